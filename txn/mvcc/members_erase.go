@@ -65,7 +65,9 @@ func (e *eval) eraseSender(r *internalpb.EraseSenderRequest) (*internalpb.EraseS
 	}
 	a, err := e.newAppender(r.Stream)
 	if err == nil && resp.NextSeq == 0 {
-		err = e.eraseMember(s, r.User, proto.Timestamp(r.ErasedAt))
+		var kept bool
+		kept, err = e.eraseMember(s, r.User, proto.Timestamp(r.ErasedAt))
+		resp.Kept = resp.Kept || kept
 	}
 	if err != nil {
 		return nil, err
@@ -142,28 +144,41 @@ func (e *eval) eraseRecords(
 
 // eraseMember replaces all versions of a former member and its cursor by a tombstone that tells backups of the erasure. at
 // is the time of the erasure, or 0 for the present.
-func (e *eval) eraseMember(s streamKeys, user string, at proto.Timestamp) error {
+//
+// If the user was a member again since then, the versions stay below the tombstone, and kept is true. The erasure does not
+// cover that membership, so backups still need its beginning and its end.
+func (e *eval) eraseMember(s streamKeys, user string, at proto.Timestamp) (kept bool, err error) {
 	if m, err := e.findMember(s, user); err != nil || m != nil {
-		return err // a user who was added again stays, and the caller finds that in the index
+		return false, err // a user who was added again stays, and the caller finds that in the index
 	}
 	key := s.ofUser(user, keys.OfMember)
-	lower, upper := keys.DataSpan(key, s.ofUser(user, keys.OfCursor+1))
-	err := e.each(lower, upper, func(k, v []byte) error {
-		f, err := parseItem(k, v)
-		if at != 0 {
-			at = max(at, f.erasedAt())
-		}
-		e.drop(bytes.Clone(k), len(v))
-		e.removes = true
-		return err
-	})
+	lower, upper := keys.DataSpan(key, s.ofUser(user, keys.OfMember+1))
+	if at != 0 {
+		var joined proto.Timestamp
+		err = e.each(lower, upper, func(k, v []byte) error {
+			f, err := parseItem(k, v)
+			if at = max(at, f.erasedAt()); f.kind == kindPut {
+				joined = max(joined, f.ts)
+			}
+			return err
+		})
+		kept = joined >= at
+	}
+	if err == nil && !kept {
+		lower, upper = keys.DataSpan(key, s.ofUser(user, keys.OfCursor+1))
+		err = e.each(lower, upper, func(k, v []byte) error {
+			e.drop(bytes.Clone(k), len(v))
+			e.removes = true
+			return nil
+		})
+	}
 	h := header{kind: kindTombstone, start: e.Now}
 	stored := append(h.append(nil), erasedMember...)
 	if at != 0 {
 		stored = binary.BigEndian.AppendUint64(stored, uint64(at))
 	}
 	e.set(keys.Version(key, e.Now), stored)
-	return err
+	return kept, err
 }
 
 // erasedAt returns the time of the erasure that has left this version of a member, and 0 for any other version.

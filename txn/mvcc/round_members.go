@@ -84,15 +84,11 @@ func (r *roundReader) addCursor(key []byte, after proto.Timestamp) error {
 	return nil
 }
 
-// addErasure adds the tombstone of an erased member, unless visit will. That is always the key's oldest version. A backup
-// needs it in a full run, which may be the first after the erasure. It also needs one that is newer than the round, because
-// the erasure has dropped the versions that the round would show, such as a removal. So does a round with later_erasures.
+// addErasure adds the tombstone of an erased member, unless visit will. A backup needs it in a full run, which may be the
+// first after the erasure. It also needs one that is newer than the round, if the erasure has dropped the versions that the
+// round would show, such as a removal. So does a round with later_erasures. That tombstone is the key's oldest version.
 func (r *roundReader) addErasure(key []byte, after proto.Timestamp) error {
-	it, err := r.eval.iter()
-	if err != nil || !it.SeekLT(keys.Data(append(bytes.Clone(key), 0))) || !isVersionOf(it, keys.Data(key)) {
-		return err
-	}
-	f, err := parseItem(it.Item())
+	f, err := r.findErasure(key)
 	if err != nil || f.erasedAt() == 0 || r.req.From != 0 && f.ts <= r.Now || min(f.ts, r.Now) <= after {
 		return err
 	}
@@ -102,6 +98,25 @@ func (r *roundReader) addErasure(key []byte, after proto.Timestamp) error {
 		r.put(key, c)
 	}
 	return err
+}
+
+// findErasure returns a member's oldest version. In a full run, it prefers the newest erasure up to the round's end, which
+// may have kept older versions (see eraseMember).
+func (r *roundReader) findErasure(key []byte) (foundVersion, error) {
+	it, err := r.eval.iter()
+	if err != nil {
+		return foundVersion{}, err
+	}
+	prefix := keys.Data(key)
+	for ok := r.req.From == 0 && it.SeekGE(prefix); ok && isVersionOf(it, prefix); ok = it.Next() {
+		if f, err := parseItem(it.Item()); err != nil || f.erasedAt() != 0 && f.ts <= r.Now {
+			return f, err
+		}
+	}
+	if !it.SeekLT(keys.Data(append(bytes.Clone(key), 0))) || !isVersionOf(it, prefix) {
+		return foundVersion{}, nil
+	}
+	return parseItem(it.Item())
 }
 
 // memberChange is change for a member or a cursor. row is the key without the stream's prefix.

@@ -45,6 +45,50 @@ func TestRoundReportsALaterErasure(t *testing.T) {
 	}
 }
 
+// A replacement repeats an erasure, after whose time the user has joined and left. Without the removal, a restore would
+// make the user a member again.
+func TestRepeatedErasureDropsALaterRemoval(t *testing.T) {
+	c := withMembers(t, "ada")
+	must(t, c.setMembers(removing("s", "ada")))
+	erasedAt := uint64(c.tick(1))
+	must(t, c.setMembers(adding("s", "ada")))
+	joined := uint64(c.tick(1))
+	must(t, c.setMembers(removing("s", "ada")))
+	left := uint64(c.tick(1))
+	erase := func(at uint64) (kept bool) {
+		p := mvcc.NewErasePlan(testTenant, &internalpb.EraseSenderRequest{Stream: []byte("s"), User: "ada", FromSeq: 1, ErasedAt: at}, 10)
+		must(t, c.run(p, nil))
+		total, _ := p.Response()
+		return total.Kept
+	}
+	want := func(from, to uint64, want string) {
+		t.Helper()
+		var got []string
+		for _, row := range c.round(t, &internalpb.RoundRequest{From: from, To: to, Backup: vipkvpb.BackupSection_BACKUP_SECTION_MEMBERS}) {
+			switch {
+			case row.Kind != vipkvpb.ChangeKind_CHANGE_KIND_MEMBER:
+			case row.Erased:
+				got = append(got, fmt.Sprint("erased after ", row.Member.Version > joined))
+			default:
+				got = append(got, fmt.Sprint("removed ", row.Removed))
+			}
+		}
+		if fmt.Sprint(got) != want {
+			t.Errorf("from %d to %d: got %v, want %s", from, to, got, want)
+		}
+	}
+	if !erase(erasedAt) {
+		t.Error("the later membership is not reported as kept")
+	}
+	want(erasedAt, left, "[removed false removed true]")
+	want(joined, uint64(c.tick(1)), "[removed true erased after false]")
+	want(0, uint64(c.tick(1)), "[erased after false]")
+	if erase(left) {
+		t.Error("an erasure after the membership keeps it")
+	}
+	want(erasedAt, uint64(c.tick(1)), "[erased after true]")
+}
+
 // A backup has the cursor of the membership at its moment, whatever has happened since. Watches get only the present one.
 func TestCursorOutlivesItsMember(t *testing.T) {
 	c := withMembers(t, "ada")

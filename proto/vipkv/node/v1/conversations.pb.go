@@ -730,7 +730,7 @@ type EraseSenderResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records uint64                 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"`
 	NextSeq uint64                 `protobuf:"varint,2,opt,name=next_seq,json=nextSeq,proto3" json:"next_seq,omitempty"` // from_seq of the next request; 0: the stream is done
-	Kept    bool                   `protobuf:"varint,3,opt,name=kept,proto3" json:"kept,omitempty"`                      // a record of the user is newer than erased_at
+	Kept    bool                   `protobuf:"varint,3,opt,name=kept,proto3" json:"kept,omitempty"`                      // a record or an ended membership of the user is newer than erased_at
 	// The record next_seq is to be erased, but lies outside the range of the tail, and until has passed (gate version.Users).
 	NeedsLease    bool   `protobuf:"varint,4,opt,name=needs_lease,json=needsLease,proto3" json:"needs_lease,omitempty"`
 	Until         uint64 `protobuf:"varint,5,opt,name=until,proto3" json:"until,omitempty"` // to lease_ms: see EditResponse.until
