@@ -26,7 +26,8 @@ func enterBox(t *testing.T) bool {
 	if os.Geteuid() != 0 {
 		t.Fatal("this test makes namespaces, and needs root")
 	}
-	dir, err := os.MkdirTemp("", "box") // the paths of sockets must be short
+	run(t, nil, root+"/tools/notices.sh") // downloads the modules of all platforms, which the image's build cannot do in the box
+	dir, err := os.MkdirTemp("", "box")   // the paths of sockets must be short
 	must(t, err)
 	defer func() { must(t, os.RemoveAll(dir)) }()
 	var namespaces []string
