@@ -36,7 +36,8 @@ type tenant struct {
 	lost        bool    // it existed when its cluster was lost
 	imported    bool    // it or one of its sources comes from an export
 	successors  []succession
-	predecessor *tenant // the one that it has replaced last
+	taken       []string // the names that it has taken by replacing another
+	predecessor *tenant  // the one that it has replaced last
 
 	rotated    bool                // its keys have been rotated
 	redactions map[recordID]uint64 // with the timestamp of each

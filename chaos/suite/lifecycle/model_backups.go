@@ -64,7 +64,7 @@ func (p promises) forget(t *tenant) {
 func (p promises) ambiguous(t *tenant) bool {
 	for u := t.source; u != nil; u = u.source {
 		w := p.windows[u]
-		if u.lost && len(w) > 0 && w[len(w)-1].last > t.sourceAt && slices.ContainsFunc(t.past, func(e period) bool { return e.name == u.name }) {
+		if u.lost && len(w) > 0 && w[len(w)-1].last > t.sourceAt && (t.past[0].name == u.name || slices.Contains(t.taken, u.name)) {
 			return true
 		}
 	}

@@ -222,6 +222,7 @@ func (t *tenant) replaceBy(by *tenant, keep time.Duration, at uint64) {
 	t.role, by.role = by.role, t.role
 	t.phase, by.phase = suspended, t.phase
 	t.successors, by.predecessor = append(t.successors, succession{by, at}), t
+	by.taken = append(by.taken, by.name)
 	by.keep, by.since = keep, at
 	t.ownHistory, by.ownHistory, t.ownSince, by.ownSince = by.ownHistory, t.ownHistory, at, at
 }

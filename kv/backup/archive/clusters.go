@@ -67,9 +67,21 @@ func (s *Summary) IsCopyOf(source *Summary) bool {
 }
 
 // hasHad reports whether the tenant has or had a name. Its replacements show that also when the runs of that time are pruned.
+// A name that it only got by being replaced does not count, because it did not take that name's customer.
 func (s *Summary) hasHad(name string) bool {
-	return slices.ContainsFunc(s.names, func(n naming) bool { return n.name == name }) ||
-		slices.ContainsFunc(s.Successions, func(r Succession) bool { return r.Name == name || r.OtherName == name })
+	i := slices.IndexFunc(s.Successions, func(r Succession) bool { return r.Name == name || r.OtherName == name })
+	if i < 0 {
+		return slices.ContainsFunc(s.names, func(n naming) bool { return n.name == name })
+	}
+	first := s.Successions[i]
+	return first.Predecessor != s.Domain || first.Name == name ||
+		slices.ContainsFunc(s.Successions, func(r Succession) bool { return r.Successor == s.Domain && r.Name == name })
+}
+
+// madeBeside reports whether a copy was made in the cluster of its source, which may have been recovered since.
+func (c *Catalog) madeBeside(copied, source *Summary) bool {
+	return source.Cluster() == copied.origin.cluster || c.takenOver[clusterPair{copied.origin.cluster, source.Cluster()}] ||
+		slices.ContainsFunc(copied.Successions, func(r Succession) bool { return r.Predecessor == source.Domain || r.Successor == source.Domain })
 }
 
 // hasHadNameOf reports whether a copy has or had the name of a source. The source may have got another name after its last
@@ -84,7 +96,7 @@ func (c *Catalog) resolveMoves() {
 	for _, successor := range c.Tenants {
 		for _, domain := range successor.origin.sources {
 			s := c.byDomain[domain]
-			if s == nil || s == successor || s.Cluster() == successor.origin.cluster || !successor.hasHadNameOf(s) {
+			if s == nil || s == successor || c.madeBeside(successor, s) || !successor.hasHadNameOf(s) {
 				continue
 			}
 			later, _ := c.indexOf(successor.origin.since)

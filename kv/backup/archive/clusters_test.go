@@ -72,6 +72,35 @@ func TestErasuresMissATenantThatWasRenamedBeforeItsMove(t *testing.T) {
 	}
 }
 
+func TestARecoveryTurnsAReplacementIntoAMove(t *testing.T) {
+	f := openFixture(t, t.TempDir())
+	f.run(1, map[string]int64{"app": 0, "other": 0})
+	f.adjust = f.restoredAs("copy", day(1)+1)
+	f.run(2, map[string]int64{"app": 1, "other": 1, "copy": 0})
+	f.adjust = f.replaced("app", "copy", day(3))
+	f.run(4, map[string]int64{"app": 2, "other": 2, "copy": 0})
+	f.cluster = "recovered"
+	f.run(5, map[string]int64{"app": 0, "other": 0})
+	f.run(6, map[string]int64{"other": 5})
+	c := f.catalog()
+	f.expectTenants("successors after the replacement", c.Successors(c.byDomain[f.keys["app"].DomainId], day(4)))
+}
+
+// The restored cluster has a clone of "app", which gets that name when the tenant of the name replaces it.
+func TestAReplacedCloneSucceedsALostTenant(t *testing.T) {
+	f := openFixture(t, t.TempDir())
+	f.run(1, map[string]int64{"app": 0})
+	f.cluster, f.adjust = "new", f.restoredAs("clone", day(2))
+	f.run(3, map[string]int64{"copy": 0})
+	f.adjust = func(p *Part) {
+		p.Successions = []Succession{{f.keys["copy"].DomainId, 7, day(4), "clone", "app"}}
+		f.restoredAs("app", day(2))(p)
+	}
+	f.run(5, map[string]int64{"copy": 3})
+	c := f.catalog()
+	f.expectTenants("successors", c.Successors(c.byDomain[f.keys["app"].DomainId], day(1)))
+}
+
 func TestPruneAndForgetNameTheChainsOfALostCluster(t *testing.T) {
 	f := openFixture(t, t.TempDir())
 	f.run(1, map[string]int64{"app": 0, "deleted": 0, "unrestored": 0})
