@@ -33,6 +33,8 @@ type tenant struct {
 	since       uint64  // reads before this timestamp are refused: the tenant was filled, or took another's place
 	source      *tenant // of a clone or a restore
 	sourceAt    uint64  // the moment of the source that it began with
+	movedFrom   *tenant // the tenant of a lost cluster that it continues
+	losses      int     // how many clusters were lost before it was made
 	lost        bool    // it existed when its cluster was lost
 	imported    bool    // it or one of its sources comes from an export
 	successors  []succession

@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/vipkv/vipkv/kv/client"
@@ -64,11 +65,41 @@ func (p promises) forget(t *tenant) {
 func (p promises) ambiguous(t *tenant) bool {
 	for u := t.source; u != nil; u = u.source {
 		w := p.windows[u]
-		if u.lost && len(w) > 0 && w[len(w)-1].last > t.sourceAt && (t.past[0].name == u.name || slices.Contains(t.taken, u.name)) {
+		if u.lost && len(w) > 0 && w[len(w)-1].last > t.sourceAt && t.hasServed(u.name) {
 			return true
 		}
 	}
 	return false
+}
+
+// hasServed reports whether the tenant was made with a name, or has taken it by replacing another.
+func (t *tenant) hasServed(name string) bool {
+	return t.past[0].name == name || slices.Contains(t.taken, name)
+}
+
+// succeedsElsewhere reports whether the tenant descends from one of an earlier cluster, and has served under its name.
+func (t *tenant) succeedsElsewhere(former *tenant) bool {
+	for u := t; u != nil; u = cmp.Or(u.source, u.movedFrom) {
+		if u == former {
+			return t.losses > former.losses && t.hasServed(former.name)
+		}
+	}
+	return false
+}
+
+// forgotHeir reports whether a forgotten tenant among all succeeds t after a moment, by replacements or as its copy in a
+// later cluster. A restore of the moment may then be refused.
+func (p promises) forgotHeir(t *tenant, at uint64, all []*tenant) bool {
+	heirs := []*tenant{t}
+	for i := 0; i < len(heirs); i++ {
+		replacements := heirs[i].line(at, func(succession) bool { return true })
+		for _, u := range all {
+			if !slices.Contains(heirs, u) && (slices.Contains(replacements, u) || u.succeedsElsewhere(heirs[i])) {
+				heirs = append(heirs, u)
+			}
+		}
+	}
+	return slices.ContainsFunc(heirs, func(u *tenant) bool { return p.forgotten[u] })
 }
 
 // knowsRedacted reports whether the destination holds the redaction of a record that a tenant had at a moment, in that

@@ -68,7 +68,8 @@ func (s *sequence) fromBackup(d *destination, t *tenant, at uint64) source {
 	equal(s, "the tenant that is found", s.withDomain(stored.Domain), t)
 	opened, err := restore.FromBackup(s.ctx, b, stored, chain, proto.Timestamp(at))
 	promised := slices.ContainsFunc(d.windows[t], func(w window) bool { return w.has(at) })
-	if is[*restore.LaterRunError](err) && !promised && stored.PrunedAfter(proto.Timestamp(at)) { // the run stays for other tenants
+	pruned := !promised && stored.PrunedAfter(proto.Timestamp(at)) // the run stays for other tenants
+	if is[*restore.LaterRunError](err) && (pruned || d.forgotHeir(t, at, s.tenants)) {
 		s.logf("refused: %v", err)
 		b.SkipLaterRuns = true
 		opened, err = restore.FromBackup(s.ctx, b, stored, chain, proto.Timestamp(at))

@@ -58,6 +58,7 @@ type sequence struct {
 
 	cluster *bubble.Cluster
 	spare   *site // the second cluster; may be nil
+	losses  int   // how many clusters have been lost
 	wire    wire
 	root    *client.Client // has the admin credential; all other clients share its connections
 	admin   *client.Admin

@@ -148,7 +148,7 @@ func (s *sequence) loseCluster() bool {
 	s.fillSecondSite(at, true)
 
 	s.closeCluster()
-	s.cluster, s.spare = s.spare.Cluster, nil
+	s.cluster, s.spare, s.losses = s.spare.Cluster, nil, s.losses+1
 	for range nodes[1:] {
 		s.cluster.AddStopped(s.cluster.EmptyDirs())
 	}
@@ -186,6 +186,7 @@ func (s *sequence) adoptMoved(t *tenant, at, lostAt uint64) {
 	}
 	next := s.adoptCopy(t.name, backupOf(t, at))
 	next.keep, next.quota, next.role, next.imported = t.keep, t.quota, t.role, t.imported
+	next.movedFrom = t
 	next.past[0].state = next.clone()
 	t.successors = append(t.successors, succession{next, lostAt})
 	s.passes[next.client] = s.passes[t.client]

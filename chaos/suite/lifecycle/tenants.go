@@ -63,7 +63,7 @@ func (s *sequence) create(name string) *tenant {
 
 // adopt adds a new tenant with the given content to the model.
 func (s *sequence) adopt(made *vipkvpb.Tenant, credential string, content state) *tenant {
-	t := &tenant{id: made.Id, client: s.root.WithCredential(credential), state: content, redactions: map[recordID]uint64{}}
+	t := &tenant{losses: s.losses, id: made.Id, client: s.root.WithCredential(credential), state: content, redactions: map[recordID]uint64{}}
 	t.name, t.phase = made.Name, active
 	listed, err := s.admin.ListBackupTenants(s.ctx, &vipkvpb.ListBackupTenantsRequest{Names: []string{t.name}})
 	s.must(err)
