@@ -50,6 +50,19 @@ func (s *sequence) checkWindows(d *destination) {
 	}
 }
 
+// streamGaps returns the moments of a window just before a deleted stream was made again. A drawn moment seldom lies there.
+func (s *sequence) streamGaps(t *tenant, w window) (moments []uint64) {
+	for i := 1; i < len(t.past); i++ {
+		before := t.past[i].from - 1
+		for name, st := range t.past[i-1].streams {
+			if st.deletedAt != 0 && t.past[i].streams[name].deletedAt == 0 && w.has(before) && slices.Contains(s.marks, before) {
+				moments = append(moments, before)
+			}
+		}
+	}
+	return moments
+}
+
 // drawIn draws a moment of a window at which the model knows the state.
 func (s *sequence) drawIn(w window) uint64 { return cmp.Or(pick(s, s.marksIn(w)...), w.last) }
 
@@ -112,14 +125,29 @@ func (s *sequence) fromCluster(t *tenant, at uint64) (_ source, ok bool) {
 
 // drawKept draws 0 for the present, or a moment that stays within a tenant's history for some time.
 func (s *sequence) drawKept(t *tenant) uint64 {
-	now := s.now()
-	return pick(s, 0, pick(s, s.marksIn(window{max(t.past[0].from, t.keptFrom(minus(now, -spread))), now})...))
+	return pick(s, 0, pick(s, s.marksIn(s.kept(t))...))
 }
 
-// digest reads a tenant of the cluster as vipkv tenant digest does.
+// kept returns the moments that stay within a tenant's history for some time.
+func (s *sequence) kept(t *tenant) window {
+	now := s.now()
+	return window{max(t.past[0].from, t.keptFrom(minus(now, -spread))), now}
+}
+
+// digest reads a tenant of the cluster as vipkv tenant digest does. It then reads each tenant at its streamGaps.
 func (s *sequence) digest() bool {
 	t := pick(s, s.inPhase(active, suspended)...)
-	from, ok := s.fromCluster(t, s.drawKept(t))
+	ok := s.digestAt(t, s.drawKept(t))
+	for _, t := range s.inPhase(active, suspended) {
+		for _, at := range s.streamGaps(t, s.kept(t)) {
+			s.digestAt(t, at)
+		}
+	}
+	return ok
+}
+
+func (s *sequence) digestAt(t *tenant, at uint64) bool {
+	from, ok := s.fromCluster(t, at)
 	if ok {
 		defer from.Close()
 		s.judgeSource(from)
