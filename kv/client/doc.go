@@ -69,5 +69,5 @@
 //
 // How to test it: go test ./kv/client. Package clienttest runs a node's services in memory, and can inject faults.
 //
-// Decided in ADR 0014 (TLS for clients), 0015 (request ids), 0026 (pipes).
+// Decided in ADR 0014 (TLS for clients), 0015 (request ids), 0026 (pipes), 0091 (overload).
 package client

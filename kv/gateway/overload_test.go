@@ -48,6 +48,9 @@ func TestOverloadedNodeShedsOnlyNewWorkOfTheLoudTenant(t *testing.T) {
 		return err == nil && scheduler.CallCounts().Unsent == 7
 	})
 
+	pass(time.Minute) // the node forgets how fast those calls were
+	pass(time.Minute)
+
 	var calls sync.WaitGroup
 	for i := range running + queued {
 		calls.Go(func() { // each kind of call has a queue of its own
@@ -82,7 +85,7 @@ func TestOverloadedNodeShedsOnlyNewWorkOfTheLoudTenant(t *testing.T) {
 	}
 	_, unlockErr := unary.Lock(loud, &vipkvpb.LockRequest{Key: []byte("k"), Release: true})
 	_, progressErr := unary.Progress(loud, &vipkvpb.ProgressRequest{})
-	if status.Code(unlockErr) != codes.Unimplemented || status.Code(progressErr) != codes.Unimplemented {
+	if status.Code(unlockErr) != codes.FailedPrecondition || status.Code(progressErr) != codes.Unimplemented {
 		t.Errorf("calls that end work have not reached their handlers: %v; %v", unlockErr, progressErr)
 	}
 	endCommits()

@@ -20,6 +20,9 @@
 //     interleaved with other answers.
 //  5. clientPipe.receive wakes the callers.
 //
+// An overloaded server refuses calls before step 3 (Server.Refuse), and tells the client how many it should have in
+// progress (Conn.Window).
+//
 // A call carries its timeout: the time that remains until its deadline. If the caller cancels a call, the client sends
 // a cancellation. The server asks clients to end their pipes when it stops (Drain), and when a pipe has been idle for a
 // minute. Calls in progress still get their answers.

@@ -5,6 +5,9 @@
 // the followers and the applier. So a Scheduler holds back the commands of a dominant tenant before they take latches.
 // Quotas, which hold whatever the load, are not its concern.
 //
+// A Scheduler also limits the calls that its node runs at a time, and sheds the excess (calls.go). Package shed makes those
+// decisions. A call passes Scheduler.Start at the node that receives it, and its commands pass Scheduler.Admit at the leaders.
+//
 // The life of a command:
 //
 //  1. Scheduler.Admit passes it to the tenant's policy.Tenant. Usually it starts at once, at the cost of one lock.
@@ -16,9 +19,9 @@
 // Waiting changes nothing but the moment at which a command begins, and a refused command has no effect. So reports may be
 // lost, late or missing, as they are from nodes of 0.3.0.
 //
-// A tenant has one goroutine while it has waiting commands. Scheduler.mu is taken before account.mu, and neither is held
-// while waiting.
+// A tenant has one goroutine while it has waiting commands. So has the node while calls wait. Scheduler.mu is taken before
+// account.mu and calls.mu, and none is held while waiting.
 //
 // To test: go test ./txn/fair/... runs tenants against models of a store, in virtual time. make neighbour measures real
-// processes. Decided in ADR 0075.
+// processes. Decided in ADR 0075 and 0091.
 package fair

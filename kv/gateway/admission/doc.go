@@ -20,9 +20,10 @@
 //  2. Do authenticates the caller before it reads any byte of the request. Authentication blocks only if the credential
 //     is not cached.
 //  3. Package authz decides whether the caller's role may call the method.
-//  4. The call takes a slot in its party's pool.
+//  4. The call takes a slot in its party's pool, unless the node is overloaded and sheds it (load.go).
 //  5. Share.Receive charges the request before it is read. Share.ChargeDecoding then charges the memory needed to
 //     decode it. A large request first waits for a turn: only a few large requests of one party run at a time.
+//     Share.Authorize then waits until the node's limit on running calls has room.
 //  6. After the call has executed, Share.Answer charges the answer until it is sent.
 //  7. Do releases the slot and the request's charge, logs administrative calls, and updates the metrics. It removes
 //     internal details from the error that the caller gets.
@@ -48,5 +49,5 @@
 //
 // How to test it: go test ./kv/gateway/...
 //
-// Decided in ADR 0019 (admission).
+// Decided in ADR 0019 (admission) and 0091 (overload).
 package admission

@@ -29,6 +29,9 @@ type demand struct {
 	startedRate, shedRate float64 // moving averages, per second
 }
 
+// wasShed reports whether calls were shed in the last seconds.
+func (d *demand) wasShed() bool { return d.shed+d.shedRate > 0 }
+
 // sweep ends a span of time.
 func (d *demand) sweep(span float64) {
 	keep := math.Exp(-span / rateTime)

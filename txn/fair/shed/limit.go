@@ -46,6 +46,7 @@ type limit struct {
 	value     float64
 	kinds     [kinds]latency
 	busyUntil float64 // see calmTime
+	rising    bool    // the last tick has found room for half as many calls more
 	learnedAt float64 // see baseTime
 	// runQueueDelay is a moving average. One tick says little, least of all where a CPU quota stops the process now and then.
 	runQueueDelay float64
@@ -89,6 +90,7 @@ func (l *limit) tick(now, ticks, runQueueDelay float64) {
 		}
 		wanted, crowded = min(wanted, fits), crowded || crowd > max(fits, limitMin)
 	}
+	l.rising = wanted > 1.5*l.value && !math.IsInf(wanted, 1) && l.value < limitMax
 	switch calm := now >= l.busyUntil && !crowded; {
 	case calm && math.IsInf(wanted, 1):
 		l.value = limitFirst

@@ -149,6 +149,7 @@ func (n *Node) decide(now float64, c *Call) State {
 		return Refused
 	case t.waiting == 0 && (n.turns.waiting == 0 && float64(n.turns.running) < n.room() || n.mayOverdraw(t, 1)):
 		return Running
+	case t.running+t.waiting == 0 && !t.wasShed(): // a quiet tenant, even among more loud ones than the limit
 	case n.Overloaded(now) && n.turns.ahead(c, n.room()) > max(queueTime*n.rate(), limitMin): // I2, I3
 		return Refused
 	}
@@ -268,7 +269,8 @@ func (n *Node) observe(now float64, c *Call, took float64) {
 	t.usual[c.kind()] += (min(took, n.limit.stallTime) - t.usual[c.kind()]) / 8
 	t.served, t.waited, t.took = t.served+1, t.waited+waited, t.took+took
 	n.limit.observe(c, took)
-	if n.crowd.limit > 0 { // the crowd's calls must wait here, where their number shows
+	// A crowd's calls must wait here, where their number shows. And while the limit rises fast, the wait ends by itself.
+	if n.crowd.limit > 0 || n.limit.rising {
 		waited = 0
 	}
 	c.Window.observe(now, waited, took, false)

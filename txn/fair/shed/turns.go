@@ -70,7 +70,9 @@ func (q *turns) change(t *tenant, running, waiting int) {
 	case queued:
 		heap.Fix(&q.tenants, t.heapAt)
 	case t.waiting > 0:
-		t.tag = max(t.tag, q.clock)
+		if t.tag = max(t.tag, q.clock-1); t.wasShed() { // any other may go before the present round
+			t.tag = max(t.tag, q.clock)
+		}
 		heap.Push(&q.tenants, t)
 	}
 }
