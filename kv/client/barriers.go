@@ -24,7 +24,7 @@ type Barrier struct {
 // too old, the error is a *rpcerr.BelowSafePointError.
 func (c *Client) SetBarrier(ctx context.Context, owner string, at uint64, ttl time.Duration) error {
 	req := &vipkvpb.SetBarrierRequest{Owner: owner, At: at, TtlMs: ceilMs(ttl)}
-	return c.do(ctx, call{name: "set barrier", writes: true, withoutID: req,
+	return c.do(ctx, call{name: "set barrier", writes: true, ungated: true, withoutID: req,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
 			_, err := vipkvpb.NewKVClient(conn).SetBarrier(ctx, req, opts...)
 			return err

@@ -47,6 +47,7 @@ type gate struct {
 
 	mu               sync.Mutex
 	window           int
+	advised          bool // the node has advised a window, or has shed the last attempt
 	running, waiting int
 	parties          map[partyKey]*party // those with running or waiting calls
 	spare            *party              // unused ones, linked by party.nextSpare
@@ -147,9 +148,11 @@ func (g *gate) forgetLocked(p *party) {
 }
 
 // isOwedLocked reports whether a party has less than half of an equal share of the window in flight. It may then exceed the
-// window, which the calls of a tenant with a stalled range may have filled.
+// window, which the calls of a tenant with a stalled range may have filled. That tenant may have a credential for each user, so
+// while the node advises nothing, any party is owed one place.
 func (g *gate) isOwedLocked(p *party) bool {
-	return p.running < g.window/(2*len(g.parties)) && g.running < g.window+g.window/2
+	return p.running == 0 && !g.advised && g.running < windowMax ||
+		p.running < g.window/(2*len(g.parties)) && g.running < g.window+g.window/2
 }
 
 func (g *gate) turnLocked(p *party) turn {
@@ -208,7 +211,7 @@ func (t turn) leave(advice int, v verdict) {
 	g, p := t.gate, t.party
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if v.shed {
+	if g.advised = advice > 0 || v.shed; v.shed {
 		g.window = max(g.window-shedPlaces, windowMin)
 	} else if !v.retry && !v.maybeDone {
 		g.attemptTime += (g.world.Now().Sub(t.began) - g.attemptTime) / 16

@@ -113,7 +113,7 @@ func TestStandingQueueServesTheNewestAndShedsTheOldest(t *testing.T) {
 
 func TestCredentialsTakeTurnsAndTheQuietGoFirst(t *testing.T) {
 	inGateTest(t, func(t *testing.T, g *gateTest) {
-		g.window = 4
+		g.window, g.advised = 4, true
 		g.call(newRouteCache(), 14, time.Hour)
 		g.call(newRouteCache(), 10, time.Hour) // the first gets its guaranteed place
 		g.call(newRouteCache(), 10, time.Hour)
@@ -140,11 +140,22 @@ func TestStalledTenantDoesNotFillTheWindowForOthers(t *testing.T) {
 	})
 }
 
+func TestStalledTenantWithManyTokensKeepsNobodyOut(t *testing.T) {
+	inGateTest(t, func(t *testing.T, g *gateTest) {
+		for range 500 {
+			g.call(newRouteCache(), 1, time.Hour)
+		}
+		if last := g.call(newRouteCache(), 1, time.Hour); g.last() != last {
+			t.Errorf("only %d calls were admitted", len(g.admitted))
+		}
+	})
+}
+
 func TestOwedCredentialDoesNotWaitForAStalledOne(t *testing.T) {
 	inGateTest(t, func(t *testing.T, g *gateTest) {
 		g.window = 140
 		g.call(newRouteCache(), 140, time.Hour)
-		g.turns, g.window = nil, 100 // they never end
+		g.turns, g.window, g.advised = nil, 100, true // they never end
 		g.call(newRouteCache(), 10, time.Hour)
 		last := g.call(newRouteCache(), 1, time.Hour)
 		if g.end(1, 100, verdict{}); g.last() != last {

@@ -25,6 +25,11 @@ func TestOverloadedNodeShedsOnlyNewWorkOfTheLoudTenant(t *testing.T) {
 	var clock, executed atomic.Int64
 	scheduler := fair.New(fair.Config{Clock: func() time.Duration { return time.Hour + time.Duration(clock.Load()) }})
 	s := serveWith(t, func(c *admission.Config) { c.RequestsMax, c.DeadlineMax, c.Scheduler = 4096, time.Hour, scheduler })
+	var onPipe atomic.Bool
+	s.admitting.pipes.Refuse = func(ctx context.Context, r *pipe.Request, deadline time.Time) error {
+		onPipe.Store(true)
+		return s.admitting.refusePiped(ctx, r, deadline)
+	}
 	pass := func(d time.Duration) {
 		clock.Add(int64(d))
 		scheduler.Load() // makes a tick
@@ -44,8 +49,8 @@ func TestOverloadedNodeShedsOnlyNewWorkOfTheLoudTenant(t *testing.T) {
 	loud, unary, piped := of("tenant1"), vipkvpb.NewKVClient(s.dial()), pipe.New(s.dial())
 	defer piped.Close()
 	s.until("a call on a pipe", func() bool {
-		_, err := vipkvpb.NewKVClient(piped).Put(loud, &vipkvpb.PutRequest{}, pipe.Unsent(7))
-		return err == nil && scheduler.CallCounts().Unsent == 7
+		_, err := vipkvpb.NewKVClient(piped).Put(loud, &vipkvpb.PutRequest{})
+		return err == nil && onPipe.Load()
 	})
 
 	pass(time.Minute) // the node forgets how fast those calls were
@@ -77,8 +82,9 @@ func TestOverloadedNodeShedsOnlyNewWorkOfTheLoudTenant(t *testing.T) {
 	if _, err := unary.Commit(loud, &vipkvpb.CommitRequest{}); !scheduler.Overloaded() || !rpcerr.IsOverloaded(rpcerr.Decode(err)) {
 		t.Errorf("a commit that needs no goroutine: %v", err)
 	}
-	if _, err := vipkvpb.NewKVClient(piped).Put(loud, &vipkvpb.PutRequest{}); !rpcerr.IsOverloaded(rpcerr.Decode(err)) || piped.Window() == 0 {
-		t.Errorf("a put on the pipe: %v, with the window %d", err, piped.Window())
+	_, err := vipkvpb.NewKVClient(piped).Put(loud, &vipkvpb.PutRequest{}, pipe.Unsent(7))
+	if !rpcerr.IsOverloaded(rpcerr.Decode(err)) || piped.Window() == 0 || scheduler.CallCounts().Unsent != 7 {
+		t.Errorf("a put on the pipe: %v, with the window %d; counts %+v", err, piped.Window(), scheduler.CallCounts())
 	}
 	if _, err := unary.Put(of("tenant2"), &vipkvpb.PutRequest{}); err != nil {
 		t.Errorf("a put of the quiet tenant: %v", err)

@@ -235,8 +235,12 @@ func Overloaded(reason string, retryAfter time.Duration) error {
 	return &ThrottledError{&vipkvpb.Throttled{Reason: reason, RetryAfterMs: retryAfter.Milliseconds(), Overloaded: true}}
 }
 
-// IsOverloaded reports whether err is, or wraps, an error of Overloaded.
+// IsOverloaded reports whether err is, or wraps, an error of Overloaded, so that the call has had no effect. It is false for
+// a write whose outcome is unknown, even if its last attempt was shed.
 func IsOverloaded(err error) bool {
+	if _, unknown := errors.AsType[*AmbiguousError](err); unknown {
+		return false
+	}
 	throttled, ok := errors.AsType[*ThrottledError](err)
 	return ok && throttled.GetOverloaded()
 }

@@ -137,8 +137,8 @@ func (s *Scheduler) left(deadline time.Time) float64 {
 }
 
 func (s *Scheduler) shedLocked(now float64, c *Call) error {
-	if !s.calls.node.Busy(now) { // only this tenant's calls are slow, so its client must not hold back those of others
-		return rpcerr.Throttled("the tenant's calls take longer than the time until this call's deadline", retryAfter)
+	if !s.calls.node.IsFull(now) { // the client must not hold back other calls
+		return rpcerr.Throttled("earlier calls are too slow for this one to end before its deadline", retryAfter)
 	}
 	c.window.publishLocked()
 	return rpcerr.Overloaded("the node is overloaded", time.Duration(math.Round(s.calls.node.Pause()*1000))*time.Millisecond)

@@ -37,12 +37,15 @@ func (c *Control) RefuseEarly(call Call, deadline time.Time) error {
 		by.Window, by.Unsent = &call.From.window, call.Piped.Unsent
 	}
 	load.Init(by)
-	if err = c.cfg.Scheduler.Screen(&load, deadline); !rpcerr.IsOverloaded(err) {
+	if err = c.cfg.Scheduler.Screen(&load, deadline); err == nil {
 		return nil
 	}
 	c.latencyOf(method, call.Method, codes.ResourceExhausted).Observe(0)
 	if c.cfg.Monitor != nil {
 		c.cfg.Monitor.Record(Ended{Method: call.Method, Tenant: p.Tenant(), Code: codes.ResourceExhausted})
+	}
+	if !rpcerr.IsOverloaded(err) {
+		return rpcerr.Encode(err)
 	}
 	last := c.lastRefusal.Load()
 	if pause := rpcerr.PauseOf(err); last == nil || last.pause != pause {

@@ -41,7 +41,7 @@ func loadClassOfMethod(name string) loadClass {
 	switch name {
 	case vipkvpb.Pipe_Connect_FullMethodName, vipkvpb.Pipe_Share_FullMethodName, vipkvpb.Watch_Subscribe_FullMethodName,
 		vipkvpb.KV_Lock_FullMethodName, vipkvpb.KV_Progress_FullMethodName, vipkvpb.KV_Locate_FullMethodName,
-		vipkvpb.KV_ReleaseBarrier_FullMethodName, vipkvpb.Watch_RegisterConsumer_FullMethodName:
+		vipkvpb.KV_SetBarrier_FullMethodName, vipkvpb.KV_ReleaseBarrier_FullMethodName, vipkvpb.Watch_RegisterConsumer_FullMethodName:
 		return exempt
 	case vipkvpb.Conversations_Import_FullMethodName:
 		return background

@@ -17,6 +17,8 @@ const (
 	unsentMax = 1000
 	// demandMax bounds Load.Demand, for the same reason.
 	demandMax = 4
+	// Fewer shed calls than this share of the served ones do not lift the limit of a crowd.
+	noticeableShare = 0.001
 	// listedMax bounds Load.Tenants.
 	listedMax = 10
 )
@@ -28,9 +30,6 @@ type demand struct {
 	served, waited, took  float64
 	startedRate, shedRate float64 // moving averages, per second
 }
-
-// wasShed reports whether calls were shed in the last seconds.
-func (d *demand) wasShed() bool { return d.shed+d.shedRate > 0 }
 
 // sweep ends a span of time.
 func (d *demand) sweep(span float64) {
@@ -73,10 +72,12 @@ func (n *Node) sweep(now float64) {
 	n.all.sweep(span)
 	load := &Load{Served: n.all.startedRate, Shed: n.all.shedRate}
 	var tenants census
+	equalShare := load.Served / float64(max(1, len(n.tenants)))
 	for id, t := range n.tenants {
 		used := t.started > 0 || t.running+t.waiting > 0
 		tenants.add(&t.demand, span)
-		if t.sweep(span); t.shedRate > 0 {
+		t.sweep(span)
+		if t.greedy = t.shedRate > 0 && t.startedRate+t.shedRate > equalShare; t.shedRate > 0 {
 			if load.demand == nil {
 				load.demand = map[proto.TenantID]float64{}
 			}
@@ -92,6 +93,6 @@ func (n *Node) sweep(now float64) {
 	}
 	slices.SortFunc(load.Tenants, func(a, b TenantLoad) int { return cmp.Or(cmp.Compare(b.Shed, a.Shed), cmp.Compare(a.Tenant, b.Tenant)) })
 	load.Tenants = slices.Clone(load.Tenants[:min(len(load.Tenants), listedMax)])
-	n.crowd.sweep(now, tenants, n.limit.base(), load.Shed > 0)
+	n.crowd.sweep(now, tenants, n.limit.base(), load.Shed > noticeableShare*load.Served)
 	load.Limit, n.load = int(n.room()), load
 }

@@ -80,7 +80,9 @@ type Node struct {
 	running Call // the head of a ring of the calls that count, in the order in which they started
 
 	tickedAt, overloadedUntil float64
-	nextUntil                 float64 // at or before the until of all waiting calls
+	// progressAt is when a call was last served, or started on an idle node. stalledAt is when isStalled was last true.
+	progressAt, stalledAt float64
+	nextUntil             float64 // at or before the until of all waiting calls
 	// starts and refusals are the sums of the recent ticks, and span is their time. All three fade.
 	starts, refusals, span float64
 
@@ -101,7 +103,7 @@ func NewNode(weight func(proto.TenantID) float64) *Node {
 func (n *Node) Screen(now float64, c *Call) (refused bool) {
 	n.attach(c)
 	if refused = n.decide(now, c) == Refused; refused {
-		n.countUnsent(c)
+		n.countUnsent(now, c)
 		n.refuse(now, c)
 	}
 	return refused
@@ -110,7 +112,7 @@ func (n *Node) Screen(now float64, c *Call) (refused bool) {
 // Arrive sets the call's state to Running, Waiting or Refused.
 func (n *Node) Arrive(now float64, c *Call) {
 	n.attach(c)
-	n.countUnsent(c)
+	n.countUnsent(now, c)
 	c.at = now
 	switch n.decide(now, c) {
 	case Running:
@@ -136,8 +138,9 @@ func (n *Node) attach(c *Call) {
 	}
 }
 
-func (n *Node) countUnsent(c *Call) {
-	if unsent := min(c.Unsent, unsentMax); unsent > 0 {
+// countUnsent counts what the call's client has shed, unless the node has given it no cause for that.
+func (n *Node) countUnsent(now float64, c *Call) {
+	if unsent := min(c.Unsent, unsentMax); unsent > 0 && !n.isStalled(now) && (n.Busy(now) || c.Window != nil && c.Window.Size() > 0) {
 		c.tenant.shed, n.all.shed = c.tenant.shed+float64(unsent), n.all.shed+float64(unsent)
 		n.counts.Unsent += uint64(unsent)
 	}
@@ -149,7 +152,7 @@ func (n *Node) decide(now float64, c *Call) State {
 		return Refused
 	case t.waiting == 0 && (n.turns.waiting == 0 && float64(n.turns.running) < n.room() || n.mayOverdraw(t, 1)):
 		return Running
-	case t.running+t.waiting == 0 && !t.wasShed(): // a quiet tenant, even among more loud ones than the limit
+	case t.running+t.waiting == 0 && !t.greedy: // a quiet tenant, even among more loud ones than the limit
 	case n.Overloaded(now) && n.turns.ahead(c, n.room()) > max(queueTime*n.rate(), limitMin): // I2, I3
 		return Refused
 	}
@@ -182,6 +185,9 @@ func (n *Node) mayOverdraw(t *tenant, atLeast float64) bool {
 func (n *Node) rate() float64 { return n.starts / max(n.span, Tick) }
 
 func (n *Node) start(now float64, c *Call) {
+	if n.turns.running == 0 && !n.Busy(now) {
+		n.progressAt = now
+	}
 	n.turns.change(c.tenant, 1, 0)
 	c.State, c.Age, c.at, c.crowd = Running, c.Age+now-c.at, now, n.turns.running
 	c.prev, c.next = n.running.prev, &n.running
@@ -192,13 +198,16 @@ func (n *Node) start(now float64, c *Call) {
 
 // refuse ends a call that is not in a lane.
 func (n *Node) refuse(now float64, c *Call) {
-	if c.State == Waiting && now-c.at >= queueTime || n.Overloaded(now) && n.turns.waiting > 0 {
+	waited := c.State == Waiting && n.waited(now, c) >= queueTime
+	if c.State = Refused; !n.IsFull(now) {
+		return
+	}
+	if waited || n.Overloaded(now) && n.turns.waiting > 0 {
 		n.overloadedUntil = now + overloadLife
 	}
-	c.State = Refused
 	c.tenant.shed, n.all.shed, n.refusals = c.tenant.shed+1, n.all.shed+1, n.refusals+1
 	n.counts.Refused++
-	if c.Left >= neededMax && n.Busy(now) { // a smaller window would not help a call that comes late
+	if c.Left >= neededMax { // a smaller window would not help a call that comes late
 		c.Window.observe(now, 0, 0, true)
 	}
 }
@@ -216,7 +225,7 @@ func (n *Node) Advance(now float64, decided []*Call) []*Call {
 			break
 		}
 		c := n.turns.pop(t)
-		if now-c.at >= burstTime {
+		if n.waited(now, c) >= burstTime {
 			n.overloadedUntil = now + overloadLife
 		}
 		n.start(now, c)
@@ -248,7 +257,7 @@ func (n *Node) expire(now float64, decided []*Call) []*Call {
 func (n *Node) End(now float64, c *Call, served bool) {
 	switch c.State {
 	case Waiting:
-		if now-c.at >= queueTime { // callers over HTTP tell no deadline, and hang up
+		if n.waited(now, c) >= queueTime { // callers over HTTP tell no deadline, and hang up
 			n.overloadedUntil = now + overloadLife
 		}
 		n.turns.remove(c.tenant, func(other *Call) bool { return other == c })
@@ -265,7 +274,11 @@ func (n *Node) End(now float64, c *Call, served bool) {
 
 // observe adds the times of a call that has run.
 func (n *Node) observe(now float64, c *Call, took float64) {
-	t, waited := c.tenant, c.Age
+	if n.isStalled(now) {
+		n.stalledAt = now
+	}
+	n.progressAt = now
+	t, waited := c.tenant, min(c.Age, max(0, c.at-n.stalledAt))
 	t.usual[c.kind()] += (min(took, n.limit.stallTime) - t.usual[c.kind()]) / 8
 	t.served, t.waited, t.took = t.served+1, t.waited+waited, t.took+took
 	n.limit.observe(c, took)
@@ -303,6 +316,23 @@ func (n *Node) Tick(now, runQueueDelay float64) {
 
 // Busy reports whether a call has lately found no room.
 func (n *Node) Busy(now float64) bool { return now < n.limit.busyUntil }
+
+// IsFull reports whether the node is Busy because of its load. Otherwise a refusal has another cause, such as a failover, or
+// the slow calls of one tenant, and does not count as shed.
+func (n *Node) IsFull(now float64) bool { return n.Busy(now) && !n.isStalled(now) }
+
+// isStalled reports whether the running calls have all stopped although the CPU has room, as while the oracle has no leader.
+func (n *Node) isStalled(now float64) bool {
+	return n.turns.running+n.turns.waiting > 0 && now-n.progressAt > n.limit.stallTime && !n.ShortOfCPU()
+}
+
+// waited returns how long a waiting call has waited since the last stall.
+func (n *Node) waited(now float64, c *Call) float64 {
+	if n.isStalled(now) {
+		return 0
+	}
+	return now - max(c.at, n.stalledAt)
+}
 
 // Overloaded reports whether the node's queue stands.
 func (n *Node) Overloaded(now float64) bool { return now < n.overloadedUntil }

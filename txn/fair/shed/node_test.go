@@ -103,6 +103,19 @@ func TestStalledRangeKeepsNobodyOut(t *testing.T) {
 	}
 }
 
+func TestFailoverIsNoOverload(t *testing.T) {
+	w := newModel(largeMachine)
+	s := w.add(source{tenant: 1, rate: 2000, deadline: 1})
+	w.run(3)
+	for _, s.stalled = range []bool{true, false} {
+		for range 30 {
+			if w.run(0.1); w.node.Overloaded(w.now) || w.node.Load().Shed > 0 {
+				t.Fatalf("stalled %v: the node reports overload, with %.0f calls shed a second", s.stalled, w.node.Load().Shed)
+			}
+		}
+	}
+}
+
 func TestTenantsShareAnOverloadedNodeByWeight(t *testing.T) {
 	w := newModel(smallMachine)
 	w.weights[2] = 4
@@ -186,6 +199,11 @@ func TestLoadNamesWhoseCallsAreShed(t *testing.T) {
 func TestUnsentCallsCountWithinBounds(t *testing.T) {
 	w := newModel(smallMachine)
 	c := &Call{Tenant: 1, Left: 1, Unsent: math.MaxUint32}
+	w.node.Arrive(w.now, c)
+	if w.node.End(w.now, c, true); w.node.Counts().Unsent > 0 {
+		t.Errorf("a calm node has counted %d unsent calls", w.node.Counts().Unsent)
+	}
+	w.node.limit.busyUntil = w.now + calmTime
 	w.node.Arrive(w.now, c)
 	w.node.End(w.now, c, true)
 	if w.run(1); w.node.Counts().Unsent != unsentMax || w.node.Load().Demand(1) != demandMax {

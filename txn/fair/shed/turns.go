@@ -20,6 +20,8 @@ type tenant struct {
 	heapAt int               // its place in turns.tenants while it has waiting calls
 
 	usual [kinds]float64 // moving averages of the times of its served calls
+	// greedy is true if it is being shed, and asks for more than an equal share of what the node serves.
+	greedy bool
 	demand
 }
 
@@ -70,7 +72,7 @@ func (q *turns) change(t *tenant, running, waiting int) {
 	case queued:
 		heap.Fix(&q.tenants, t.heapAt)
 	case t.waiting > 0:
-		if t.tag = max(t.tag, q.clock-1); t.wasShed() { // any other may go before the present round
+		if t.tag = max(t.tag, q.clock-1); t.greedy { // any other may go before the present round
 			t.tag = max(t.tag, q.clock)
 		}
 		heap.Push(&q.tenants, t)

@@ -153,8 +153,12 @@ export class Gate {
     return Math.floor(this.#window / (2 * this.#parties.size))
   }
 
-  /** A party below its share may exceed the window, which the calls of a tenant with a stalled range may have filled. */
+  /**
+   * A party below its share may exceed the window, which the calls of a tenant with a stalled range may have filled. That
+   * tenant may have a credential for each user, so while the node advises nothing, any party is owed one place.
+   */
   #isOwed(party: Party): boolean {
+    if (party.running === 0 && !this.#advice && this.#window >= windowFirst && this.#running < windowMax) return true
     return party.running < this.#share() && this.#running < Math.floor(1.5 * this.#window)
   }
 

@@ -163,7 +163,12 @@ class Gate:
         return self._window // (2 * len(self._parties))
 
     def _is_owed(self, party: _Party) -> bool:
-        """A party below its share may exceed the window, which the calls of a tenant with a stalled range may have filled."""
+        """A party below its share may exceed the window, which the calls of a tenant with a stalled range may have filled.
+
+        That tenant may have a credential for each user, so while the node advises nothing, any party is owed one place.
+        """
+        if party.running == 0 and self._adviser is None and self._window >= _WINDOW_FIRST and self._running < _WINDOW_MAX:
+            return True
         return party.running < self._share() and self._running < 3 * self._window // 2
 
     def _start(self, party: _Party) -> Turn:
