@@ -1,6 +1,8 @@
 package txn_test
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,22 +15,29 @@ import (
 func TestLoadCountsTheShedCallsOfItsTenant(t *testing.T) {
 	// loadOfAPut returns the load of one put, after a call of some tenant has reported unsent calls.
 	loadOfAPut := func(of proto.TenantID, unsent uint32) float64 {
-		var now time.Duration
-		clock := func() time.Duration { return now }
+		var now atomic.Int64
+		clock := func() time.Duration { return time.Duration(now.Load()) }
 		scheduler, meter := fair.New(fair.Config{Clock: clock}), traffic.New(clock)
+		ended, end := context.WithCancel(t.Context())
+		end()
+		for err := error(nil); err == nil; { // only a full node believes such a report
+			filler := new(fair.Call)
+			filler.Init(fair.Caller{Tenant: tenant + 2})
+			err = scheduler.Start(ended, filler)
+		}
 		var call fair.Call
 		call.Init(fair.Caller{Tenant: of, Unsent: unsent})
 		if err := scheduler.Start(t.Context(), &call); err != nil {
 			t.Fatal(err)
 		}
-		now += time.Second
+		now.Add(int64(time.Second))
 		scheduler.Finish(&call, true)
 		b := newBench(nil, func(c *txn.Config) { c.Scheduler, c.Meter, c.Clock = scheduler, meter, clock })
 		if _, err := b.call(t.Context(), putRequest("k", "v")); err != nil {
 			t.Fatal(err)
 		}
 		b.exec.Drain()
-		now += 10 * time.Second
+		now.Add(int64(10 * time.Second))
 		_, load := meter.Collect(func(proto.RangeID, uint64) bool { return true })
 		return load
 	}

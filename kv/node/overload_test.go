@@ -10,13 +10,15 @@ import (
 	"github.com/vipkv/vipkv/txn/fair"
 )
 
-// overload fills the node with calls of a tenant that never end, until one is refused. Each reports an unsent call.
+// overload fills the node with calls of a tenant until one is refused, and then ends them. Each reports an unsent call.
 func overload(ctx context.Context, n *Node, tenant proto.TenantID) {
 	for err := error(nil); err == nil; {
 		call := new(fair.Call)
 		call.Init(fair.Caller{Tenant: tenant, Unsent: 1})
 		limited, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
-		err = n.member.Scheduler().Start(limited, call)
+		if err = n.member.Scheduler().Start(limited, call); err == nil {
+			defer n.member.Scheduler().Finish(call, true)
+		}
 		cancel()
 	}
 }

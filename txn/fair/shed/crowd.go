@@ -5,14 +5,15 @@ const (
 	// quietPresence, which is more than one caller that never pauses has.
 	loudPresence, quietPresence = 4, 1.5
 	// Quiet tenants are active if their presence, plus callCredit for each call in a second, reaches activeMin. As in package
-	// policy, that takes about 50 fast calls a second.
+	// policy, that takes about 50 fast calls a second. They stay active down to a third of it, because a crowd slows
+	// their callers down outside the node too.
 	callCredit, activeMin = 0.015, 0.75
 	// Loud tenants are a crowd if there are at least crowdMin on a node, and all others have at most restShare of the presence.
 	// Tenants of all sizes are none, because their callers would all wait for the sake of the smallest.
 	crowdMin, restShare = 2, 0.05
 	// The crowd's limit falls until its calls take crowdFactor times those of a calm node, or its rate has fallen to keptMax of
 	// what it was. Below keptMin, the limit rises again.
-	crowdFactor, keptMin, keptMax = 4, 0.74, 0.8
+	crowdFactor, keptMin, keptMax = 3, 0.74, 0.8
 	crowdLimitMin, crowdStep      = 8, 1.3
 	// The limit is lifted for liftTime if the crowd's presence grows by growthMax, or its calls wait for crowdWaitMax.
 	growthMax, crowdWaitMax, liftTime = 1.5, 0.3, 30.0
@@ -63,7 +64,7 @@ type crowd struct {
 // sweep sets the limit for the time until the next sweep. base is the time of a call on a calm node.
 func (g *crowd) sweep(now float64, c census, base float64, shedding bool) {
 	last := g.last
-	g.last, g.quietHere = c, c.quietActivity >= activeMin
+	g.last, g.quietHere = c, c.quietActivity >= activeMin || g.quietHere && c.quietActivity >= activeMin/3
 	isCrowd := func(c *census) bool { return c.loud >= crowdMin && c.restPresence <= restShare*c.loudPresence }
 	guards := g.quietHere || last.quietActivity >= activeMin || now < g.heardUntil
 	switch {

@@ -11,7 +11,7 @@ const (
 	limitMin, limitFirst, limitMax = 16, 256, 4096
 	// Calls may take longTime more than on a calm node, or shortTime while the node is short of CPU. The shorter time
 	// never takes the limit below batchMin, because fewer calls would share too few log entries, syncs and messages.
-	shortTime, longTime, batchMin = 0.15, 0.4, 256
+	shortTime, longTime, batchMin = 0.15, 0.4, 128
 	// shortOfCPU is the mean wait of goroutines for a processor from which a node is short of CPU.
 	shortOfCPU = 0.0005
 	// stallMin is the least time after which a running call stops counting.

@@ -150,7 +150,7 @@ func (n *Node) decide(now float64, c *Call) State {
 	switch t := c.tenant; {
 	case n.isLate(now, c):
 		return Refused
-	case t.waiting == 0 && (n.turns.waiting == 0 && float64(n.turns.running) < n.room() || n.mayOverdraw(t, 1)):
+	case t.waiting == 0 && (n.turns.waiting == 0 && float64(n.turns.running) < n.room() || n.mayOverdraw(t, n.turns.starved == 0)):
 		return Running
 	case t.running+t.waiting == 0 && !t.greedy: // a quiet tenant, even among more loud ones than the limit
 	case n.Overloaded(now) && n.turns.ahead(c, n.room()) > max(queueTime*n.rate(), limitMin): // I2, I3
@@ -175,10 +175,11 @@ func (n *Node) needed(c *Call, spread float64) float64 {
 	return base + min(spread*(took-base), neededMax)
 }
 
-// mayOverdraw reports whether a call of the tenant may start although the limit is reached (I4). The tenant may have
-// that many running calls however small its share is.
-func (n *Node) mayOverdraw(t *tenant, atLeast float64) bool {
-	return float64(t.running+1) <= max(n.turns.share(t, n.room())/2, atLeast) && float64(n.turns.running) < overdraft*n.room()
+// mayOverdraw reports whether a call of the tenant may start although the limit is reached (I4). If oneAnyway is
+// true, the tenant may have one running call however small its share is.
+func (n *Node) mayOverdraw(t *tenant, oneAnyway bool) bool {
+	owed := oneAnyway && t.running == 0 || float64(t.running+1) <= n.turns.share(t, n.room())/2
+	return owed && float64(n.turns.running) < overdraft*n.room()
 }
 
 // rate returns the calls that have lately started in a second.
@@ -220,7 +221,7 @@ func (n *Node) Advance(now float64, decided []*Call) []*Call {
 	}
 	for n.turns.waiting > 0 {
 		t := n.turns.tenants[0]
-		if float64(n.turns.running) >= n.room() && !n.mayOverdraw(t, 0) {
+		if float64(n.turns.running) >= n.room() && !n.mayOverdraw(t, false) {
 			n.limit.busyUntil = now + calmTime
 			break
 		}
