@@ -26,8 +26,10 @@ func (s *Scheduler) Hear(from proto.StoreID, r *internalpb.DemandReport, sentByt
 }
 
 func encodeReport(r *policy.Report, hasQuiet bool) *internalpb.DemandReport {
-	if r == nil {
+	if r == nil && !hasQuiet {
 		return nil
+	} else if r == nil { // the node only passes the quiet tenants' calls on
+		r = &policy.Report{}
 	}
 	out := &internalpb.DemandReport{Asked: float32(r.Asked), Light: float32(r.Light),
 		Harmed: r.Harmed, Uneasy: r.Uneasy, Probing: r.Probing, HasQuiet: hasQuiet}

@@ -29,7 +29,8 @@ func TestOverloadedNodeServesItsCapacityAndRecovers(t *testing.T) {
 				if served := float64(sum.served) / 5 / m.capacity; served < 0.85 || sum.late > (sum.served+sum.shed)/100 {
 					t.Errorf("served %.2f of the capacity; %d calls were shed, and %d ended late", served, sum.shed, sum.late)
 				}
-				if quiet.shed+quiet.late > 0 {
+				// With fewer places than tenants, a second call at a time is already more than a share.
+				if quiet.shed+quiet.late > 0 && w.node.Load().Limit > row.tenants {
 					t.Errorf("of the quiet tenant's calls, %d were shed and %d ended late", quiet.shed, quiet.late)
 				}
 				for _, s := range loud {

@@ -1,0 +1,72 @@
+package fair_test
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/txn/fair"
+	"github.com/vipkv/vipkv/txn/fair/policy"
+)
+
+// The crowd's calls come to one node, and those of the quiet tenant to another, which passes them on.
+func TestCrowdYieldsToAQuietTenantOnAnotherNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel()
+		calm, crowded := m.scheduler(), m.scheduler()
+		ctx, stop := context.WithCancel(t.Context())
+		var all sync.WaitGroup
+		defer time.Sleep(time.Second) // the schedulers' goroutines end
+		defer all.Wait()
+		defer stop()
+		var last time.Duration // of the quiet tenant's calls
+		start := func(s *fair.Scheduler, tenant proto.TenantID) {
+			all.Go(func() {
+				for ctx.Err() == nil {
+					var call fair.Call
+					call.Init(fair.Caller{Tenant: tenant, Writes: true})
+					began := time.Now()
+					if s.Start(ctx, &call) != nil {
+						continue
+					}
+					ticket, _ := crowded.Admit(ctx, tenant, policy.Command{Work: 1})
+					m.mu.Lock()
+					m.freeAt = time.Now().Add(max(0, time.Until(m.freeAt)) + 2*timePerWork)
+					pause := time.Until(m.freeAt) + roundTrip
+					m.mu.Unlock()
+					time.Sleep(pause)
+					ticket.Done(policy.Outcome{})
+					if s.Finish(&call, true); tenant == quiet {
+						m.mu.Lock()
+						last = time.Since(began)
+						m.mu.Unlock()
+					}
+				}
+			})
+		}
+		for i := range 12 {
+			m.weight[proto.TenantID(10+i)] = 1
+		}
+		start(calm, quiet)
+		for i := range 480 {
+			start(crowded, proto.TenantID(10+i%12))
+		}
+		for range 100 {
+			time.Sleep(50 * time.Millisecond)
+			if r := crowded.Report(); r != nil {
+				calm.Hear(2, r, 0)
+			}
+			if r := calm.Report(); r != nil {
+				crowded.Hear(1, r, 0)
+			}
+		}
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if last > 20*time.Millisecond {
+			t.Errorf("a call of the quiet tenant takes %v", last)
+		}
+	})
+}
