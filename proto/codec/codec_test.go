@@ -176,7 +176,7 @@ func TestInputThatOnlyTheGeneratedCodeAcceptsIsRefused(t *testing.T) {
 		"the same, overwritten":        "\x12\x01\xff\x12\x01a",
 		"a number of 65 bits":          "\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x03",
 		"a field number of 2^32+1":     "\x88\x80\x80\x80\x80\x01\x01",
-		"a group with a different end": "\x33\x3c",
+		"a group with a different end": "\x73\x7c",
 	} {
 		if new(vipkvpb.Call).UnmarshalVT([]byte(b)) != nil {
 			t.Errorf("%s: the generated code refuses it too", name)
