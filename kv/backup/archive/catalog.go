@@ -24,6 +24,7 @@ type Catalog struct {
 	scope    scope
 
 	forgotten map[uint64]bool     // by domain
+	unlisted  map[uint64]*Summary // by domain, the forgotten tenants that have a remnant but no part
 	lastRun   map[uint64]*Run     // by domain, also for the parts that the scope lacks
 	takeOvers map[uint64]TakeOver // by domain, the newest
 	takenOver map[clusterPair]bool
@@ -48,7 +49,8 @@ type Summary struct {
 	Successions []Succession
 	// Deleted is true if a later run would have included the tenant, had it still existed. Gone is also true if it has moved.
 	Deleted, Gone bool
-	// MovedTo has its successors in other clusters, which were restored from it under its name.
+	// MovedTo has its successors in other clusters, which were restored from it under its name. Those that are forgotten
+	// and pruned are not in Catalog.Tenants.
 	MovedTo []*Summary
 	// Forgotten is true if Forget has deleted its keys, and Forgetting if Forget has begun but some keys are left.
 	Forgotten, Forgetting bool
@@ -66,6 +68,9 @@ type Summary struct {
 	names   []naming // the oldest first
 	keys    []keysUse
 	origin  copyOf
+
+	originPruned bool       // it is forgotten, and only its remnant has its origin
+	restoredAs   []*Summary // MovedTo, and the copies that are discarded and pruned
 }
 
 // keysUse is an object with wrapped keys, and the first run that refers to it. All later parts that refer to it continue
@@ -130,8 +135,11 @@ func (a *Archive) catalog(ctx context.Context, l *listing, within scope) (_ *Cat
 			return nil, r.err
 		}
 	}
+	if err := c.markForgotten(ctx); err != nil {
+		return nil, err
+	}
 	c.finish()
-	return c, c.markForgotten(ctx)
+	return c, nil
 }
 
 // NewestCluster returns the id of the cluster that has made the newest run. It is empty if there is no run, or if that
@@ -164,7 +172,7 @@ func (c *Catalog) add(m *Manifest) {
 			s = &Summary{Domain: p.Domain}
 			c.byDomain[p.Domain], c.Tenants = s, append(c.Tenants, s)
 		}
-		if len(s.origin.sources) == 0 {
+		if len(s.origin.Sources) == 0 {
 			s.origin = copyOf{p.Sources, p.SourceAt, p.SourceName, m.Cluster, p.Since}
 		}
 		s.noteName(p)
@@ -219,15 +227,25 @@ func (c *Catalog) indexOf(to proto.Timestamp) (int, bool) {
 	return slices.BinarySearchFunc(c.Runs, to, func(r *Run, to proto.Timestamp) int { return cmp.Compare(r.To, to) })
 }
 
+// indexAfter returns the index of the first run after a timestamp.
+func (c *Catalog) indexAfter(to proto.Timestamp) int {
+	i, found := c.indexOf(to)
+	if found {
+		i++
+	}
+	return i
+}
+
 // finish derives what needs all runs.
 func (c *Catalog) finish() {
+	c.addRemnants()
 	c.resolveNames()
 	for _, s := range c.Tenants {
 		slices.SortStableFunc(s.spans, func(a, b Window) int { return cmp.Compare(a.First, b.First) })
-		newest, _ := c.indexOf(s.Newest())
-		s.Deleted = c.wouldBeIn(s, c.Runs[newest+1:]...) || c.markedDeleted(s)
+		s.Deleted = c.wouldBeIn(s, c.Runs[c.indexAfter(s.Newest()):]...) || c.markedDeleted(s)
 	}
 	c.resolveMoves()
+	c.hideUnlisted()
 	slices.SortStableFunc(c.Tenants, func(a, b *Summary) int { return cmp.Compare(a.Name, b.Name) })
 }
 

@@ -54,16 +54,16 @@ func (c *Catalog) speaksFor(r *Run, cluster string) bool {
 
 // copyOf is what the first part of a restored or cloned tenant says about its origin.
 type copyOf struct {
-	sources []uint64        // see Part.Sources
-	at      proto.Timestamp // see Part.SourceAt
-	name    string          // see Part.SourceName
-	cluster string          // in which it was made
-	since   proto.Timestamp
+	Sources []uint64        `json:"sources"`   // see Part.Sources
+	At      proto.Timestamp `json:"at,string"` // see Part.SourceAt
+	Name    string          `json:"name"`      // see Part.SourceName
+	Cluster string          `json:"cluster"`   // in which it was made
+	Since   proto.Timestamp `json:"since,string"`
 }
 
 // IsCopyOf reports whether the tenant was restored or cloned from another, directly or not.
 func (s *Summary) IsCopyOf(source *Summary) bool {
-	return slices.Contains(s.origin.sources, source.Domain)
+	return slices.Contains(s.origin.Sources, source.Domain)
 }
 
 // hasHad reports whether the tenant has or had a name. Its replacements show that also when the runs of that time are pruned.
@@ -71,7 +71,7 @@ func (s *Summary) IsCopyOf(source *Summary) bool {
 func (s *Summary) hasHad(name string) bool {
 	i := slices.IndexFunc(s.Successions, func(r Succession) bool { return r.Name == name || r.OtherName == name })
 	if i < 0 {
-		return slices.ContainsFunc(s.names, func(n naming) bool { return n.name == name })
+		return slices.ContainsFunc(s.names, func(n naming) bool { return n.Name == name })
 	}
 	first := s.Successions[i]
 	return first.Predecessor != s.Domain || first.Name == name ||
@@ -80,34 +80,42 @@ func (s *Summary) hasHad(name string) bool {
 
 // madeBeside reports whether a copy was made in the cluster of its source, which may have been recovered since.
 func (c *Catalog) madeBeside(copied, source *Summary) bool {
-	return source.Cluster() == copied.origin.cluster || c.takenOver[clusterPair{copied.origin.cluster, source.Cluster()}] ||
+	return source.Cluster() == copied.origin.Cluster || c.takenOver[clusterPair{copied.origin.Cluster, source.Cluster()}] ||
 		slices.ContainsFunc(copied.Successions, func(r Succession) bool { return r.Predecessor == source.Domain || r.Successor == source.Domain })
 }
 
 // hasHadNameOf reports whether a copy has or had the name of a source. The source may have got another name after its last
 // run in this archive, if it was copied from another archive.
 func (s *Summary) hasHadNameOf(source *Summary) bool {
-	return s.hasHad(source.Name) || s.origin.sources[0] == source.Domain && s.origin.at > source.Newest() && s.hasHad(s.origin.name)
+	return s.hasHad(source.Name) || s.origin.Sources[0] == source.Domain && s.origin.At > source.Newest() && s.hasHad(s.origin.Name)
 }
 
 // resolveMoves sets MovedTo. A copy that another cluster has under the tenant's name succeeds the tenant, unless the
-// tenant's own cluster has gone on with it, as after a drill.
+// tenant's own cluster has gone on with it, as after a drill. A copy that is forgotten and pruned succeeds it only if the
+// copy was not discarded.
 func (c *Catalog) resolveMoves() {
 	for _, successor := range c.Tenants {
-		for _, domain := range successor.origin.sources {
+		for _, domain := range successor.origin.Sources {
 			s := c.byDomain[domain]
 			if s == nil || s == successor || c.madeBeside(successor, s) || !successor.hasHadNameOf(s) {
 				continue
 			}
-			later, _ := c.indexOf(successor.origin.since)
+			later, _ := c.indexOf(successor.origin.Since)
 			if s.Deleted || !slices.ContainsFunc(c.Runs[later:], func(r *Run) bool { return r.Cluster == s.Cluster() }) {
-				s.MovedTo = append(s.MovedTo, successor)
+				s.restoredAs = append(s.restoredAs, successor)
 			}
 		}
 	}
 	for _, s := range c.Tenants {
+		s.MovedTo = slices.DeleteFunc(slices.Clone(s.restoredAs), func(o *Summary) bool { return o.originPruned && c.discarded(o) })
 		s.Gone = s.Deleted || len(s.MovedTo) > 0
 	}
+}
+
+// discarded reports whether a copy and all its successors were forgotten although no run shows their deletion. That is how
+// an operator gives up a drill's copy. Any other forgotten copy was deleted by its cluster, or has passed its customer on.
+func (c *Catalog) discarded(copied *Summary) bool {
+	return copied.Forgotten && !slices.ContainsFunc(c.possibleLine(copied), func(o *Summary) bool { return !o.Forgotten || o.Deleted })
 }
 
 // MovedAt returns when the tenant's first successor in another cluster was complete, or 0 if it has none.
@@ -115,12 +123,12 @@ func (s *Summary) MovedAt() proto.Timestamp {
 	if len(s.MovedTo) == 0 {
 		return 0
 	}
-	return s.MovedTo[0].origin.since
+	return s.MovedTo[0].origin.Since
 }
 
 // MovedFrom returns the tenants of other clusters that s succeeds, except the forgotten ones.
 func (c *Catalog) MovedFrom(s *Summary) (found []*Summary) {
-	for _, domain := range s.origin.sources {
+	for _, domain := range s.origin.Sources {
 		if source := c.byDomain[domain]; source != nil && !source.Forgotten && slices.Contains(source.MovedTo, s) {
 			found = append(found, source)
 		}
@@ -139,10 +147,10 @@ func (c *Catalog) Namesakes(s *Summary) []*Summary {
 // not show which has the customer's data: a drill's cluster may outlive the original, and the source of a move its target.
 func (c *Catalog) Rivals(s *Summary, at proto.Timestamp) []*Summary {
 	return slices.DeleteFunc(c.Namesakes(s), func(o *Summary) bool {
-		if len(o.origin.sources) == 0 {
-			return len(s.origin.sources) == 0
+		if len(o.origin.Sources) == 0 {
+			return len(s.origin.Sources) == 0
 		}
-		return at != 0 && at < o.origin.since && o.IsCopyOf(s)
+		return at != 0 && at < o.origin.Since && o.IsCopyOf(s)
 	})
 }
 

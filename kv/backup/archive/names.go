@@ -9,14 +9,14 @@ import (
 
 // naming says that a tenant has a name from a moment on.
 type naming struct {
-	from proto.Timestamp
-	name string
+	From proto.Timestamp `json:"from,string"`
+	Name string          `json:"name"`
 }
 
 // noteName records the name and the replacements that a part shows. A manifest has the name at the time of its run, so
 // the moment of a change is known only after resolveNames.
 func (s *Summary) noteName(p *Part) {
-	if n := len(s.names); n == 0 || s.names[n-1].name != p.Name {
+	if n := len(s.names); n == 0 || s.names[n-1].Name != p.Name {
 		s.names = append(s.names, naming{p.To, p.Name})
 	}
 	for _, r := range p.Successions {
@@ -43,9 +43,9 @@ func (p *Part) nameSince() string {
 // FormerName returns the name that the tenant had in its recovery window before the present one, and when it lost that
 // name. The name is empty if there is none.
 func (s *Summary) FormerName() (name string, until proto.Timestamp) {
-	for i := len(s.names) - 1; i > 0 && len(s.spans) > 0 && s.names[i].from > s.spans[0].First; i-- {
-		if s.names[i-1].name != s.Name {
-			return s.names[i-1].name, s.names[i].from
+	for i := len(s.names) - 1; i > 0 && len(s.spans) > 0 && s.names[i].From > s.spans[0].First; i-- {
+		if s.names[i-1].Name != s.Name {
+			return s.names[i-1].Name, s.names[i].From
 		}
 	}
 	return "", 0
@@ -88,10 +88,10 @@ func (c *Catalog) resolveNames() {
 func (c *Catalog) indexNames() {
 	c.byName = map[string][]*Summary{}
 	for _, s := range c.Tenants {
-		s.Name = s.names[len(s.names)-1].name
+		s.Name = s.names[len(s.names)-1].Name
 		for _, n := range s.names {
-			if !slices.Contains(c.byName[n.name], s) {
-				c.byName[n.name] = append(c.byName[n.name], s)
+			if !slices.Contains(c.byName[n.Name], s) {
+				c.byName[n.Name] = append(c.byName[n.Name], s)
 			}
 		}
 	}
@@ -108,10 +108,10 @@ func (c *Catalog) inferPredecessor(r *Succession) bool {
 	before, _ := c.indexOf(r.At)
 	var found *Summary
 	for _, s := range c.byName[r.Name] {
-		if s == successor || s.newest.Cluster != successor.newest.Cluster || s.names[0].from > r.At || s.NameAt(r.At) != r.Name {
+		if s == successor || s.newest.Cluster != successor.newest.Cluster || s.names[0].From > r.At || s.NameAt(r.At) != r.Name {
 			continue
 		}
-		if newest, _ := c.indexOf(s.Newest()); newest+1 >= before || !c.wouldBeIn(s, c.Runs[newest+1:before]...) {
+		if next := c.indexAfter(s.Newest()); next >= before || !c.wouldBeIn(s, c.Runs[next:before]...) {
 			found = s
 		}
 	}
@@ -119,8 +119,8 @@ func (c *Catalog) inferPredecessor(r *Succession) bool {
 		return false
 	}
 	r.Predecessor = found.Domain
-	if i := slices.IndexFunc(found.names, func(n naming) bool { return n.from >= r.At }); i >= 0 {
-		r.OtherName = cmp.Or(r.OtherName, found.names[i].name)
+	if i := slices.IndexFunc(found.names, func(n naming) bool { return n.From >= r.At }); i >= 0 {
+		r.OtherName = cmp.Or(r.OtherName, found.names[i].Name)
 	}
 	return true
 }
@@ -128,11 +128,11 @@ func (c *Catalog) inferPredecessor(r *Succession) bool {
 // rename records that the tenant got a name in a replacement. The name is empty if it is unknown.
 func (s *Summary) rename(r Succession, to string) {
 	s.Successions = append(s.Successions, r)
-	i, _ := slices.BinarySearchFunc(s.names, r.At, func(n naming, at proto.Timestamp) int { return cmp.Compare(n.from, at) })
+	i, _ := slices.BinarySearchFunc(s.names, r.At, func(n naming, at proto.Timestamp) int { return cmp.Compare(n.From, at) })
 	switch {
 	case i == 0 || to == "": // i is 0 if its first run came later
-	case i < len(s.names) && s.names[i].name == to:
-		s.names[i].from = r.At
+	case i < len(s.names) && s.names[i].Name == to:
+		s.names[i].From = r.At
 	default:
 		s.names = slices.Insert(s.names, i, naming{r.At, to})
 	}
@@ -141,34 +141,47 @@ func (s *Summary) rename(r Succession, to string) {
 // NameAt returns the name that the tenant had at a moment. Before its first run, that is the name in that run.
 func (s *Summary) NameAt(at proto.Timestamp) string {
 	for _, n := range slices.Backward(s.names) {
-		if n.from <= at {
-			return n.name
+		if n.From <= at {
+			return n.Name
 		}
 	}
-	return s.names[0].name
+	return s.names[0].Name
 }
 
 // Successors returns the tenants that have taken the place of s after a moment, directly or through others, in the order
 // in which they did within a cluster. Forgotten tenants are among them, but not those that are in no run.
 func (c *Catalog) Successors(s *Summary, at proto.Timestamp) []*Summary {
+	line := c.line(s, at, func(o *Summary) []*Summary { return o.MovedTo })
+	return slices.DeleteFunc(line[1:], func(o *Summary) bool { return c.unlisted[o.Domain] != nil })
+}
+
+// possibleLine returns s and all its successors, including the forgotten copies that may have been a drill's.
+func (c *Catalog) possibleLine(s *Summary) []*Summary {
+	return c.line(s, 0, func(o *Summary) []*Summary { return o.restoredAs })
+}
+
+// line returns s and then its successors after a moment, including the unlisted ones. moves returns those of a tenant in
+// other clusters.
+func (c *Catalog) line(s *Summary, at proto.Timestamp, moves func(*Summary) []*Summary) []*Summary {
+	summary := func(domain uint64) *Summary { return cmp.Or(c.byDomain[domain], c.unlisted[domain]) }
 	line, found := map[uint64]bool{s.Domain: true}, []*Summary{s}
 	add := func(domain uint64) {
-		if !line[domain] && c.byDomain[domain] != nil {
-			found = append(found, c.byDomain[domain])
+		if !line[domain] && summary(domain) != nil {
+			found = append(found, summary(domain))
 		}
 		line[domain] = true
 	}
 	for followed := 0; followed < len(found); { // one round for each cluster
 		for _, r := range c.successions {
-			if r.At > at && line[r.Predecessor] && !slices.Contains(found[:followed], c.byDomain[r.Predecessor]) {
+			if r.At > at && line[r.Predecessor] && !slices.Contains(found[:followed], summary(r.Predecessor)) {
 				add(r.Successor)
 			}
 		}
 		for end := len(found); followed < end; followed++ {
-			for _, successor := range found[followed].MovedTo {
+			for _, successor := range moves(found[followed]) {
 				add(successor.Domain)
 			}
 		}
 	}
-	return found[1:]
+	return found
 }

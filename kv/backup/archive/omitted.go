@@ -35,8 +35,7 @@ func (c *Catalog) AbsentAt(at proto.Timestamp) []Absent {
 
 // LastOmission returns the newest run after the tenant's last backup that has omitted it, or nil.
 func (c *Catalog) LastOmission(s *Summary) *Run {
-	newest, _ := c.indexOf(s.Newest())
-	for _, r := range slices.Backward(c.Runs[newest+1:]) {
+	for _, r := range slices.Backward(c.Runs[c.indexAfter(s.Newest()):]) {
 		if r.omits(s.Domain) {
 			return r
 		}

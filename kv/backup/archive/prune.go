@@ -218,16 +218,20 @@ func (p *pruning) pin(run int) {
 	}
 }
 
-// mark stores the floors and the deleted tenants, unless it has done so. That must precede the deletions, or the parts
-// that stay for other tenants would look like broken chains after a crash.
+// mark stores the floors, the deleted tenants and the remnants, unless it has done so. That must precede the deletions, or
+// the parts that stay for other tenants would look like broken chains after a crash.
 func (p *pruning) mark(ctx context.Context) error {
 	if p.marked || p.DryRun {
 		return nil
 	}
-	marks := pruneMarks{floors: maps.Clone(p.pruned.floors), deleted: map[uint64]proto.Timestamp{}, objects: p.pruned.objects}
+	marks := pruneMarks{floors: maps.Clone(p.pruned.floors), deleted: map[uint64]proto.Timestamp{}, remnants: p.neededRemnants(),
+		objects: p.pruned.objects}
 	maps.DeleteFunc(marks.floors, func(domain uint64, _ proto.Timestamp) bool { return p.byDomain[domain] == nil })
 	if len(p.Damaged) > 0 { // a damaged manifest may come back from a copy, and its tenants with it
 		maps.Copy(marks.deleted, p.pruned.deleted)
+		for domain, r := range p.pruned.remnants {
+			marks.addRemnant(domain, r)
+		}
 	}
 	for _, s := range p.Tenants {
 		if floor := min(p.floors[s.Domain], s.Newest()+1); floor > marks.floors[s.Domain] {
@@ -235,6 +239,11 @@ func (p *pruning) mark(ctx context.Context) error {
 		}
 		if s.Deleted {
 			marks.deleted[s.Domain] = max(p.pruned.deleted[s.Domain], p.Runs[len(p.Runs)-1].To)
+		}
+	}
+	for domain := range marks.remnants {
+		if s := p.unlisted[domain]; s != nil && s.Deleted && len(p.Runs) > 0 {
+			marks.deleted[domain] = max(p.pruned.deleted[domain], p.Runs[len(p.Runs)-1].To)
 		}
 	}
 	err := p.archive.storePruneMarks(ctx, marks)

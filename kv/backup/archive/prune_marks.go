@@ -13,24 +13,65 @@ import (
 	"github.com/vipkv/vipkv/proto"
 )
 
-// deletedName begins the names of the objects that hold pruneMarks.deleted.
-const deletedName = prunedName + ".deleted"
+const (
+	// deletedName begins the names of the objects that hold pruneMarks.deleted.
+	deletedName = prunedName + ".deleted"
+	// remnantsName begins the names of the objects that hold pruneMarks.remnants.
+	remnantsName = prunedName + ".successors"
+)
 
-var prunedPattern = regexp.MustCompile(`^` + prunedName + `(\.\d+|\.deleted\.\d+)?$`)
+var prunedPattern = regexp.MustCompile(`^` + prunedName + `((\.deleted|\.successors)?\.\d+)?$`)
 
 // pruneMarks says which parts Prune may have deleted. A part that has lost its predecessor in this way is no damage.
 type pruneMarks struct {
 	floors map[uint64]proto.Timestamp // by domain: the start of the oldest chain that it needs
 	// deleted has, by domain, a timestamp at which the runs showed that the tenant was deleted. A deleted tenant keeps its
 	// last chain, but the later runs that show its deletion are pruned.
-	deleted map[uint64]proto.Timestamp
-	objects []string // that hold them
+	deleted  map[uint64]proto.Timestamp
+	remnants map[uint64]remnant // by domain
+	objects  []string           // that hold them
+}
+
+// addRemnant adds a remnant, unless the marks have one of the domain that is at least as new.
+func (m pruneMarks) addRemnant(domain uint64, r remnant) {
+	if r.Newest > m.remnants[domain].Newest {
+		m.remnants[domain] = r
+	}
+}
+
+// merge adds the marks in the body of an object. It returns false if the body is malformed.
+func (m pruneMarks) merge(name string, body []byte) bool {
+	if strings.HasPrefix(name, remnantsName) {
+		var stored map[uint64]remnant
+		if json.Unmarshal(body, &stored) != nil {
+			return false
+		}
+		for domain, r := range stored {
+			if len(r.Names) == 0 {
+				return false
+			}
+			m.addRemnant(domain, r)
+		}
+		return true
+	}
+	var stored map[uint64]proto.Timestamp
+	if json.Unmarshal(body, &stored) != nil {
+		return false
+	}
+	marks := m.floors
+	if strings.HasPrefix(name, deletedName) {
+		marks = m.deleted
+	}
+	for domain, at := range stored {
+		marks[domain] = max(marks[domain], at)
+	}
+	return true
 }
 
 func (m pruneMarks) cover(p *Part) bool { return p.before(m.floors[p.Domain]) }
 
 func (a *Archive) readPruneMarks(ctx context.Context) (m pruneMarks, damaged []error, err error) {
-	m.floors, m.deleted = map[uint64]proto.Timestamp{}, map[uint64]proto.Timestamp{}
+	m.floors, m.deleted, m.remnants = map[uint64]proto.Timestamp{}, map[uint64]proto.Timestamp{}, map[uint64]remnant{}
 	for o, err := range a.store.List(ctx, prunedName, nil) {
 		if err != nil {
 			return m, nil, err
@@ -39,22 +80,14 @@ func (a *Archive) readPruneMarks(ctx context.Context) (m pruneMarks, damaged []e
 		}
 	}
 	for _, name := range m.objects {
-		var stored map[uint64]proto.Timestamp
 		body, err := a.get(ctx, name)
-		if err == nil && json.Unmarshal(body, &stored) != nil {
+		if err == nil && !m.merge(name, body) {
 			err = a.wrap(name, ErrDamaged)
 		}
 		if errors.Is(err, ErrDamaged) {
 			damaged = append(damaged, err)
 		} else if err != nil && !errors.Is(err, store.ErrMissing) { // another Prune may have replaced it
 			return m, nil, err
-		}
-		marks := m.floors
-		if strings.HasPrefix(name, deletedName) {
-			marks = m.deleted
-		}
-		for domain, at := range stored {
-			marks[domain] = max(marks[domain], at)
 		}
 	}
 	return m, damaged, nil
@@ -64,11 +97,12 @@ func (a *Archive) readPruneMarks(ctx context.Context) (m pruneMarks, damaged []e
 // objects from which they were read. It also replaces the object that 0.3.0 reads, unless a lock forbids that.
 func (a *Archive) storePruneMarks(ctx context.Context, m pruneMarks) error {
 	if len(m.deleted) > 0 {
-		body, err := json.Marshal(m.deleted)
-		if err != nil {
+		if err := a.putJSON(ctx, fmt.Sprintf("%s.%d", deletedName, rand.Uint64()), m.deleted); err != nil {
 			return err
 		}
-		if err := a.store.Put(ctx, fmt.Sprintf("%s.%d", deletedName, rand.Uint64()), withHeader(body)); err != nil {
+	}
+	if len(m.remnants) > 0 {
+		if err := a.putJSON(ctx, fmt.Sprintf("%s.%d", remnantsName, rand.Uint64()), m.remnants); err != nil {
 			return err
 		}
 	}

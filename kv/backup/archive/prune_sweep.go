@@ -19,7 +19,7 @@ import (
 const abandonedAfter = 24 * time.Hour
 
 // temporaryPattern matches what a killed process leaves outside the runs.
-var temporaryPattern = regexp.MustCompile(`^((keys|forgotten)/\.[0-9a-f]{16}|\.` + prunedName + `(\.deleted)?)[-.0-9a-f]*-\d+$`)
+var temporaryPattern = regexp.MustCompile(`^((keys|forgotten)/\.[0-9a-f]{16}|\.` + prunedName + `(\.deleted|\.successors)?)[-.0-9a-f]*-\d+$`)
 
 // sweep deletes what killed processes have left, and the keys to which no part refers any more.
 func (p *pruning) sweep(ctx context.Context) error {

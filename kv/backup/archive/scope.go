@@ -215,7 +215,9 @@ func (s *survey) scope() scope {
 func (s *survey) confirms(c *Catalog) bool {
 	return len(c.Damaged) == 0 && !slices.ContainsFunc(c.Tenants, func(t *Summary) bool {
 		if _, gone := s.gone[t.Domain]; gone {
-			return !t.Gone || t.Newest() > s.census || t.MovedAt() > s.census
+			// A pruned successor is no proof, because followMoved has not chosen the runs that would show a drill.
+			shown := t.Deleted || slices.ContainsFunc(t.MovedTo, func(o *Summary) bool { return !o.originPruned })
+			return !shown || t.Newest() > s.census || t.MovedAt() > s.census
 		}
 		return t.Broken && !t.Forgotten
 	})

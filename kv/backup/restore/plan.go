@@ -90,6 +90,8 @@ func (p *Plan) choose(ctx context.Context) error {
 		case left[s] == "":
 		case other == nil && (at != 0 || !p.moved(s)): // otherwise its successor is listed
 			p.Skipped = append(p.Skipped, Skipped{s.Name, left[s]})
+		case other == nil && !s.Forgotten && len(p.Catalog.Successors(s, s.Newest())) == 0: // no successor is left to be listed
+			p.Skipped = append(p.Skipped, Skipped{s.Name, left[s] + ", and that copy is forgotten"})
 		case other != nil && at == 0 && other.Cluster() != s.Cluster() && other.Newest() < s.Newest():
 			p.domains[s.Name] = archive.DomainText(other.Domain)
 		}
