@@ -58,13 +58,19 @@ func (c *Catalog) OfCluster(id string) (retired, others []*Summary, err error) {
 	for _, s := range c.Tenants {
 		switch {
 		case s.Cluster() != id || s.Forgotten:
-		case len(s.MovedTo) > 0 && !slices.ContainsFunc(s.MovedTo, func(o *Summary) bool { return o.Broken }) || c.showsDeleted(s):
+		case c.hasIntactSuccessor(s) || c.showsDeleted(s):
 			retired = append(retired, s)
 		default:
 			others = append(others, s)
 		}
 	}
 	return retired, others, nil
+}
+
+// hasIntactSuccessor reports whether a tenant has moved to a copy that is not discarded, and none of its copies is broken.
+func (c *Catalog) hasIntactSuccessor(s *Summary) bool {
+	return slices.ContainsFunc(s.MovedTo, func(o *Summary) bool { return !c.discarded(o) }) &&
+		!slices.ContainsFunc(s.MovedTo, func(o *Summary) bool { return o.Broken })
 }
 
 // showsDeleted reports whether a later run of all tenants lacks the tenant. To a job with a list of names, a tenant that

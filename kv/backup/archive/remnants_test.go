@@ -128,3 +128,17 @@ func TestForgettingADrillsCopyRevivesTheOriginal(t *testing.T) {
 		})
 	}
 }
+
+func TestForgettingAClusterTakesTheOriginalOfAForgottenDrill(t *testing.T) {
+	f := openMoved(t)
+	must(t, f.Forget(t.Context(), f.keys["copy"].DomainId))
+	retired, others, err := f.catalog().OfCluster("cluster")
+	must(t, err)
+	f.expectTenants("retired", retired)
+	f.expectTenants("others", others, "app")
+
+	f.run(4, map[string]int64{"other": 0})
+	retired, _, err = f.catalog().OfCluster("cluster")
+	must(t, err)
+	f.expectTenants("retired after the copy's deletion", retired, "app")
+}
