@@ -106,11 +106,11 @@ func refusals() []refusal {
 			return map[string]string{"data": p.file(t, "plain", "dear", 0o600)}
 		}, 1, []string{"not a directory", "choose another path"}},
 		{"newer format", false, func(t *testing.T, p *place) map[string]string {
-			p.mark(t, "format 1", "format 99")
+			p.mark(t, "format ", "format 99")
 			return nil
 		}, 8, []string{"99", "the version of vipkv that wrote the directory"}},
 		{"marker without a format", false, func(t *testing.T, p *place) map[string]string {
-			p.mark(t, "format 1", "form")
+			p.mark(t, "format ", "form ")
 			return nil
 		}, 9, []string{"VIPKV", "names no format"}},
 		{"directory in use", true, flag1("", ""), 8, []string{"stop the other process"}},
