@@ -113,7 +113,7 @@ func TestRecoveredStreamsAreOrdinary(t *testing.T) {
 			t.Errorf("stream %s: readable records, stubs, next number and own retention are %s, want %s", stream, got, want)
 		}
 	}
-	c.backUp("backups")
+	c.run("backup run --take-over --to", "dir:"+c.cli.Dir+"/backups") // the recovered cluster has inherited the job
 	c.run("backup verify --from", "dir:"+c.cli.Dir+"/backups", "--keyfile", c.Keyfile())
 	if c.restore("backups", "after"); c.digest("after") != c.digest("acme") {
 		t.Error("the restored tenant differs from the recovered one")
