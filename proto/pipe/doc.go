@@ -15,7 +15,7 @@
 //     calls stay unary. A connection with more than pipesMax credentials opens one shared pipe for all of them.
 //  2. clientPipe.write sends all queued calls in one message.
 //  3. serverPipe.startCalls runs each call on its own goroutine, except that Gets with a timeout share a goroutine
-//     (getCall). Before startCalls starts more calls, it waits briefly for the handlers to charge their requests.
+//     (getCall). After each backlogMax calls, the pipe waits briefly for the handlers to charge their requests.
 //  4. serverPipe.write sends all queued answers in one message. A large answer is split into parts, which are
 //     interleaved with other answers.
 //  5. clientPipe.receive wakes the callers.
