@@ -8,7 +8,7 @@ base=$(git rev-parse --verify --quiet "$1^{commit}") || {
 	echo "the commit $1 is not in this clone, so there is nothing to compare with"
 	exit 0
 }
-windows=5
+windows=21
 dir=$(mktemp -d)
 export VIPKV_CONTEXT_FILE=$dir/contexts.json
 declare -A demo
@@ -31,34 +31,37 @@ for build in before now; do
 	done
 done
 
-# ticks prints the processor time that the nodes of a build have used, in hundredths of a second.
-ticks() {
-	cat /proc/[0-9]*/stat 2>/dev/null | sed 's/.*) //' |
-		awk -v demo="${demo[$1]}" '$2 == demo {sum += $12 + $13} END {print sum}'
+# used prints the CPU time that the nodes of a build have used, in nanoseconds.
+used() {
+	local pid
+	for pid in $(cat /proc/"${demo[$1]}"/task/*/children); do cat /proc/"$pid"/task/*/schedstat; done |
+		awk '{sum += $1} END {printf "%.0f\n", sum}'
 }
 
-# cost BUILD OPERATION prints the microseconds for one operation, measured for two seconds.
+# cost BUILD OPERATION prints the nanoseconds for one operation. The window is short, because a machine's speed can change
+# within seconds.
 cost() {
 	local from count
-	from=$(ticks "$1")
+	from=$(used "$1")
 	count=$(eval "$(grep 'export VIPKV' "$dir/$1.log")" &&
-		"$dir/$1" --json bench "$2" --callers 64 --keys 100 --duration 2s | grep -oE '"begun": *[0-9]+' | grep -oE '[0-9]+')
-	echo $((($(ticks "$1") - from) * 10000 / count))
+		"$dir/$1" --json bench "$2" --callers 64 --keys 100 --duration 700ms | grep -oE '"begun": *[0-9]+' | grep -oE '[0-9]+')
+	echo $((($(used "$1") - from) / count))
 }
 
-median() { sort -n | sed -n "$((windows / 2 + 1))p"; }
+median() { printf '%s\n' "$@" | sort -n | sed -n "$((windows / 2 + 1))p"; }
 
 # dearer OPERATION measures both builds by turns, and reports whether the new one needs over 25 % more.
 dearer() {
-	local before=() now=() b n
+	local before=() now=() percents=() percent
 	for ((i = 0; i < windows; i++)); do
 		before+=("$(cost before "$1")")
 		now+=("$(cost now "$1")")
+		percents+=($(((200 * now[i] / before[i] + 1) / 2)))
 	done
-	b=$(printf '%s\n' "${before[@]}" | median)
-	n=$(printf '%s\n' "${now[@]}" | median)
-	printf '%s: %d us of processor time, %d us at %s\n' "$1" "$n" "$b" "${base:0:10}"
-	((n * 100 > b * 125))
+	percent=$(median "${percents[@]}")
+	printf '%s: %d us of CPU time, %d us at %s; median of the pairs: %d %%\n' "$1" $(($(median "${now[@]}") / 1000)) \
+		$(($(median "${before[@]}") / 1000)) "${base:0:10}" "$percent"
+	((percent > 125))
 }
 
 for op in put get; do
