@@ -18,6 +18,9 @@ const (
 	// keptShare is the part of its earlier rate that a tenant should keep while it rests. It should keep more if it
 	// had no long queue, and all if its commands took no longer than a burst does. keptMax leaves it room to catch up.
 	keptShare, keptMax = 0.3, 1.5
+	// A tenant whose calls were shed within trialTime should keep keptShed, and its rests are divided by at least easeShed.
+	// Its callers do not wait, so rests cost it calls.
+	keptShed, easeShed = 0.75, 4
 	// To reach that, the time from one burst to the next may shrink to cycleMin times its usual length. If all the
 	// burst's work is hidden, it may grow to cycleMax times that.
 	cycleMin, cycleMax = 0.7, 5
@@ -89,7 +92,7 @@ func (l *Limit) cycle(b burst, took float64) float64 {
 func (s *Store) stallTime() float64 { return max(stallMin, stallUnits*s.unit()) }
 
 // setBursts makes the given tenants rest, and shares the time between them by weight.
-func (s *Store) setBursts(resting []*member) {
+func (s *Store) setBursts(now float64, resting []*member) {
 	var weights float64
 	for _, m := range resting {
 		weights += m.Weight
@@ -99,8 +102,11 @@ func (s *Store) setBursts(resting []*member) {
 		kept = clamp(burstUnits*s.unit()/took, keptShare, keptMax)
 	}
 	for _, m := range resting {
-		share := m.Weight / weights * m.partHere()
-		m.limit = Limit{Mode: Bursts, Share: share, Ease: s.guard.ease,
+		share, kept, ease := m.Weight/weights*m.partHere(), kept, s.guard.ease
+		if now < s.shedUntil[m.Tenant] {
+			kept, ease = max(kept, keptShed), max(ease, easeShed)
+		}
+		m.limit = Limit{Mode: Bursts, Share: share, Ease: ease,
 			Work:      max(burstMin, (burstUnits-1)*s.unit()*s.free.work*share),
 			BurstTime: burstUnits * s.unit(),
 			Rate:      kept * s.free.work * share, HiddenRate: keptShare * s.free.hidden * share}

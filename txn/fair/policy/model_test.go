@@ -31,8 +31,9 @@ type model struct {
 	freeAt  []float64 // by core
 	stores  []*store
 	weights map[proto.TenantID]float64
-	stalled proto.RangeID // its commands fail after a second
-	debt    float64       // hidden work that compactions have still to do
+	stalled proto.RangeID  // its commands fail after a second
+	shed    proto.TenantID // the node sheds its calls
+	debt    float64        // hidden work that compactions have still to do
 }
 
 type event struct {
@@ -91,7 +92,7 @@ func (m *model) tick() {
 		var usages []policy.Usage
 		for _, a := range s.accounts {
 			u := a.Sample(m.now)
-			u.Tenant, u.Weight = a.id, max(1, m.weights[a.id])
+			u.Tenant, u.Weight, u.Shed = a.id, max(1, m.weights[a.id]), a.id == m.shed
 			usages = append(usages, u)
 		}
 		s.verdict = s.Tick(m.now, usages, s.runQueueDelay)

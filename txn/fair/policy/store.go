@@ -51,7 +51,8 @@ type Store struct {
 		easedAt float64                    // when ease was last set
 		trialAt float64                    // see trialTime
 	}
-	limits bool // some tenant has a limit on this store
+	shedUntil map[proto.TenantID]float64 // see keptShed
+	limits    bool                       // some tenant has a limit on this store
 }
 
 // Verdict is the result of a tick, apart from the tenants' limits.
@@ -85,9 +86,10 @@ func (s *Store) Tick(now float64, usages []Usage, runQueueDelay float64) Verdict
 	s.fastest.tick(now, shortest, wasCalm && !s.loaded || s.limits && s.fastest.probeUntil != 0, v.Probing)
 	own.Probing = s.fastest.probeUntil != 0
 
+	s.noteShed(now, usages)
 	heavy := v.markHeavy()
 	if resting := s.chooseResting(now, v, heavy); len(resting) > 0 {
-		s.setBursts(resting)
+		s.setBursts(now, resting)
 	} else {
 		s.noteFree(span, heavy)
 	}
@@ -122,6 +124,19 @@ func (s *Store) sumUp(now, span float64, usages []Usage, peers *view) (r *Report
 	s.asked = max(0, s.asked)
 	r.Asked, r.Light = s.asked, max(0, s.light-noLongerLight)
 	return r, shortest, level
+}
+
+// noteShed updates s.shedUntil.
+func (s *Store) noteShed(now float64, usages []Usage) {
+	maps.DeleteFunc(s.shedUntil, func(_ proto.TenantID, until float64) bool { return now >= until })
+	for i := range usages {
+		if usages[i].Shed {
+			if s.shedUntil == nil {
+				s.shedUntil = map[proto.TenantID]float64{}
+			}
+			s.shedUntil[usages[i].Tenant] = now + trialTime
+		}
+	}
 }
 
 // chooseResting returns the heavy tenants that must rest (I2).

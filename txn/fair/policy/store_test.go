@@ -79,6 +79,18 @@ func TestLightTenantIsGuardedFromTheStartOfALoad(t *testing.T) {
 	}
 }
 
+func TestTenantWhoseCallsAreShedKeepsMore(t *testing.T) {
+	m := newModel(small(), 3)
+	_, usual := beside(m, probe(0), flood())
+	m = newModel(small(), 3)
+	m.shed = loud
+	growth, kept := beside(m, probe(0), flood())
+	t.Logf("the p99 grows %.1f times, and the load keeps %.2f instead of %.2f", growth, kept, usual)
+	if growth > 5 || kept < 0.55 || usual > 0.45 {
+		t.Error("that is too much or too little")
+	}
+}
+
 // guarded returns a model in which a load has harmed a light tenant, and goes on doing so whenever it may.
 func guarded(t *testing.T, l load) (m *model, light, heavy *load) {
 	t.Helper()

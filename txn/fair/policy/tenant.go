@@ -110,9 +110,10 @@ type Demand struct {
 	Busy, Pressing, Held bool
 }
 
-// Usage is a tenant's part of a tick. The caller of Tenant.Sample sets Tenant, and the Weight of a busy or held tenant.
+// Usage is a tenant's part of a tick. The caller of Tenant.Sample sets Tenant, and Weight and Shed of a busy or held tenant.
 type Usage struct {
 	Demand
+	Shed          bool    // the node is shedding its calls
 	light         float64 // moving average of the tenant's activity; see commandCredit
 	asked, credit float64 // since the tick before
 	fastest       float64
