@@ -29,8 +29,8 @@ const (
 	unsentPause = 500 * time.Millisecond
 	// A party's newest call goes first if its queue would take more than 1/standingDivisor of the time that this call can wait.
 	standingDivisor = 4
-	// unsentPartiesMax bounds the parties whose shed calls a gate remembers until it can report them.
-	unsentPartiesMax = 4096
+	// rememberedMax bounds the parties of which a gate remembers the recent calls, or the shed ones.
+	rememberedMax = 4096
 )
 
 // errNotSent is the error of a call whose context ended while it waited for its turn.
@@ -51,9 +51,10 @@ type gate struct {
 	running, waiting int
 	parties          map[partyKey]*party // those with running or waiting calls
 	spare            *party              // unused ones, linked by party.nextSpare
-	// Each party with waiting calls is in one of these lists. One whose queue was empty is fresh until its next turn, and
-	// goes before the others. So a quiet tenant does not wait for a whole round of loud ones.
+	// Each party with waiting calls is in one of these lists. A quiet one whose queue was empty is fresh until its next
+	// turn, and goes before the others. So it does not wait for a whole round of loud ones.
 	fresh, rota list.List
+	recent      recentCalls
 	attemptTime time.Duration       // moving average
 	unsent      map[partyKey]uint32 // shed calls that the node has not been told of
 }
@@ -104,9 +105,13 @@ func (g *gate) enter(ctx context.Context, key partyKey, sendBy func() time.Time)
 	p := g.partyLocked(key)
 	if p.waiters.Len() == 0 && (g.waiting == 0 && g.running < g.window || g.isOwedLocked(p)) {
 		p.running, g.running = p.running+1, g.running+1
-		return g.turnLocked(p), false, nil
+		if t = g.turnLocked(p); g.advised {
+			g.recent.add(key, t.began)
+		}
+		return t, false, nil
 	}
-	w := g.enqueueLocked(p, sendBy().Sub(g.world.Now()))
+	now := g.world.Now()
+	w := g.enqueueLocked(p, sendBy().Sub(now), g.recent.add(key, now))
 	g.mu.Unlock()
 	patience, cancel := g.world.Wait.WithTimeout(ctx, w.patience)
 	_ = g.world.Wait.Await(patience, w.decided) // w.admitted has the result
@@ -122,7 +127,7 @@ func (g *gate) enter(ctx context.Context, key partyKey, sendBy func() time.Time)
 	if ctx.Err() != nil {
 		return turn{}, true, errNotSent
 	}
-	if n := g.unsent[key]; n > 0 || len(g.unsent) < unsentPartiesMax {
+	if n := g.unsent[key]; n > 0 || len(g.unsent) < rememberedMax {
 		g.unsent[key] = n + 1
 	}
 	return turn{}, true, rpcerr.Overloaded("not sent, because the node cannot keep up with this client's calls", unsentPause)
@@ -165,10 +170,12 @@ func (g *gate) turnLocked(p *party) turn {
 }
 
 // enqueueLocked adds a waiter. If the gate is full, it sheds the party's oldest one, which may be the new one.
-func (g *gate) enqueueLocked(p *party, patience time.Duration) *waiter {
+func (g *gate) enqueueLocked(p *party, patience time.Duration, quiet bool) *waiter {
 	w := &waiter{patience: patience, decided: make(chan struct{})}
-	if w.queued, g.waiting = p.waiters.PushBack(w), g.waiting+1; p.waiters.Len() == 1 {
+	if w.queued, g.waiting = p.waiters.PushBack(w), g.waiting+1; p.waiters.Len() == 1 && quiet {
 		p.listed = g.fresh.PushBack(p)
+	} else if p.waiters.Len() == 1 {
+		p.listed = g.rota.PushBack(p)
 	}
 	if g.waiting > queueMax {
 		g.dequeueLocked(p, p.waiters.Front().Value.(*waiter))
@@ -190,6 +197,18 @@ func (g *gate) dequeueLocked(p *party, w *waiter) {
 func (g *gate) unlistLocked(p *party) {
 	g.fresh.Remove(p.listed) // a list ignores the elements of other lists
 	g.rota.Remove(p.listed)
+}
+
+// nextLocked returns the party whose turn it is. If each call has its own credential, it is the list of fresh ones that stands.
+func (g *gate) nextLocked() *party {
+	if g.fresh.Len() == 0 {
+		return g.rota.Front().Value.(*party)
+	}
+	newest, queueTime := g.fresh.Back().Value.(*party), g.attemptTime*time.Duration(g.fresh.Len())/time.Duration(g.window)
+	if queueTime > newest.waiters.Front().Value.(*waiter).patience/standingDivisor {
+		return newest
+	}
+	return g.fresh.Front().Value.(*party)
 }
 
 // admitLocked gives a turn to one of the party's waiters. That is the oldest, unless the queue stands: in order of arrival,
@@ -228,11 +247,7 @@ func (t turn) leave(advice int, v verdict) {
 		g.admitLocked(g.fresh.Front().Value.(*party))
 	}
 	for g.waiting > 0 && g.running < g.window {
-		next := g.fresh.Front()
-		if next == nil {
-			next = g.rota.Front()
-		}
-		g.admitLocked(next.Value.(*party))
+		g.admitLocked(g.nextLocked())
 	}
 	g.forgetLocked(p)
 }

@@ -119,13 +119,49 @@ func TestCredentialsTakeTurnsAndTheQuietGoFirst(t *testing.T) {
 		g.call(newRouteCache(), 10, time.Hour)
 		g.admitted = nil
 		g.end(7, 4, verdict{retry: true})
-		if want := []int{5, 16, 25, 6, 17, 26}; !slices.Equal(g.admitted, want) {
+		if want := []int{16, 25, 5, 17, 26, 6}; !slices.Equal(g.admitted, want) {
 			t.Errorf("admitted %v, want %v", g.admitted, want)
 		}
 		quiet := g.call(newRouteCache(), 1, time.Hour)
 		if g.end(1, 4, verdict{retry: true}); g.last() != quiet {
 			t.Errorf("admitted call %d before that of the quiet credential", g.last())
 		}
+	})
+}
+
+func TestQuietCredentialPassesLoudOnesThatHaveOneCallEach(t *testing.T) {
+	inGateTest(t, func(t *testing.T, g *gateTest) {
+		g.window, g.advised = 4, true
+		var loud []partyKey
+		for range 20 {
+			loud = append(loud, newRouteCache())
+		}
+		for round := range 6 {
+			for _, key := range loud {
+				g.call(key, 1, time.Second)
+			}
+			if round < 5 {
+				time.Sleep(1100 * time.Millisecond)
+			}
+		}
+		quiet := g.call(newRouteCache(), 1, time.Second)
+		if g.end(1, 4, verdict{retry: true}); g.last() != quiet {
+			t.Errorf("call %d went before the quiet one", g.last())
+		}
+		time.Sleep(time.Second)
+	})
+}
+
+func TestStandingQueueOfCallsWithTheirOwnTokensServesTheNewest(t *testing.T) {
+	inGateTest(t, func(t *testing.T, g *gateTest) {
+		g.window, g.advised, g.attemptTime = 4, true, 100*time.Millisecond
+		for range 50 {
+			g.call(newRouteCache(), 1, time.Second)
+		}
+		if g.end(1, 4, verdict{retry: true}); g.last() != 50 {
+			t.Errorf("call %d was admitted, and not the newest", g.last())
+		}
+		time.Sleep(time.Second)
 	})
 }
 

@@ -2,9 +2,12 @@ package node
 
 import (
 	"context"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/txn/fair"
@@ -21,6 +24,31 @@ func overload(ctx context.Context, n *Node, tenant proto.TenantID) {
 		}
 		cancel()
 	}
+}
+
+func TestCallsThatStartAtOnceAreAllAnswered(t *testing.T) {
+	calls := 20_000
+	if testing.Short() {
+		calls = 2000
+	}
+	_, admin := startFullNode(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	_, credential, err := admin.Admin().CreateTenant(ctx, "burst")
+	mustSucceed(t, err)
+	c := admin.WithCredential(credential)
+	var all errgroup.Group
+	for i := range calls {
+		all.Go(func() (err error) {
+			if key := []byte(strconv.Itoa(i)); i%10 == 0 {
+				_, err = c.Put(ctx, key, key)
+			} else {
+				_, err = c.Get(ctx, key)
+			}
+			return err
+		})
+	}
+	mustSucceed(t, all.Wait())
 }
 
 func TestStatusAndMetricsNameTheTenantWhoseCallsAreShed(t *testing.T) {

@@ -7,7 +7,7 @@ const (
 	// while answers and new calls travel. It is well below queueTime, so that none is refused.
 	waitTarget = 0.075
 	// A window has room for at least windowMin calls. From windowMax on, which is what a pipe holds, it is lifted.
-	windowMin, windowMax = 4, 1024
+	windowMin, windowMax = 8, 1024
 	// windowLife is the time without calls after which a window is lifted.
 	windowLife = 2.0
 )

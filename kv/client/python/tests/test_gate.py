@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 import vipkv
-from vipkv import _gate, _retry_budget
+from vipkv import _gate, _recent_calls, _retry_budget
 
 CONNECTION = object()
 
@@ -54,7 +54,7 @@ def story(monkeypatch):
     with asyncio.Runner() as runner:
         story = Story(runner.get_loop())
         story.loop.time = lambda: story.now
-        for module in (_gate, _retry_budget):
+        for module in (_gate, _recent_calls, _retry_budget):
             monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=story.loop.time))
         yield story
 
@@ -116,6 +116,28 @@ def test_credentials_take_turns_and_a_quiet_one_goes_first(story):
     story.wait("q", "q")
     story.leave(turns[2:], "failed")
     assert "".join(story.admitted) == "abqab"
+
+
+def test_a_quiet_credential_passes_loud_ones_that_have_one_call_each(story):
+    story.limit(4)
+    turns = story.fill("full")
+    for _ in range(6):
+        story.advance(1.1)
+        for i in range(20):
+            story.wait(f"loud{i}", i)
+    story.wait("q", "q")
+    story.leave(turns[:1], "failed")
+    assert story.admitted == ["q"]
+
+
+def test_a_standing_queue_of_calls_with_their_own_tokens_serves_the_newest(story):
+    story.limit(4)
+    turns = story.fill("a")
+    story.advance(1.9)
+    for i in range(50):
+        story.wait(f"token{i}", i)
+    story.leave(turns[:1], "answered")
+    assert story.admitted == [49]
 
 
 def test_a_stalled_credential_leaves_the_others_their_share(story):

@@ -1,5 +1,6 @@
 import { ThrottledError } from './errors.js'
 import { Queue } from './queue.js'
+import { RecentCalls } from './recent-calls.js'
 import { onAbort } from './wait.js'
 
 /**
@@ -63,11 +64,12 @@ export class Gate {
   /** Those with running or waiting calls. */
   readonly #parties = new Map<string, Party>()
   /**
-   * Each party with waiting calls is in one of these queues. One that begins to wait within its share is fresh until its next
-   * turn, and goes before the others. So a quiet tenant does not wait for a whole round of loud ones.
+   * Each party with waiting calls is in one of these queues. A quiet one that begins to wait within its share is fresh until
+   * its next turn, and goes before the others. So it does not wait for a whole round of loud ones.
    */
   readonly #fresh = new Queue<Party>()
   readonly #rota = new Queue<Party>()
+  readonly #recent = new RecentCalls()
   /** A moving average over the attempts that were answered. */
   #attemptMs = 0
   /** The shed calls that the node has not been told of, by credential. */
@@ -82,7 +84,10 @@ export class Gate {
   /** Returns a turn if the call need not wait. The caller ends each turn with `leave`. */
   tryEnter(credential: string): Turn | undefined {
     const party = this.#partyOf(credential)
-    if (this.#running < this.#window || party.waiters.size === 0 && this.#isOwed(party)) return this.#start(party)
+    if (this.#running < this.#window || party.waiters.size === 0 && this.#isOwed(party)) {
+      if (this.#advice) this.#recent.add(credential)
+      return this.#start(party)
+    }
     this.#forget(party)
     return undefined
   }
@@ -99,7 +104,8 @@ export class Gate {
         forget?.()
       }
       const waiter: Waiter = { patienceMs, stop, resolve, reject }
-      if (waiters.size === 0) (party.running <= this.#share() ? this.#fresh : this.#rota).push(party)
+      const quiet = this.#recent.add(credential)
+      if (waiters.size === 0) (quiet && party.running <= this.#share() ? this.#fresh : this.#rota).push(party)
       waiters.push(waiter)
       if (++this.#waiting > (waiters.size > 1 ? queueMax : 2 * queueMax)) this.#shed(party, waiters.oldest ?? waiter)
     })
@@ -133,8 +139,15 @@ export class Gate {
     this.#running--
     for (let quiet; (quiet = this.#fresh.oldest) && this.#isOwed(quiet);) this.#admit(quiet)
     while (party.waiters.size > 0 && this.#isOwed(party)) this.#admit(party)
-    for (let next; this.#running < this.#window && (next = this.#fresh.oldest ?? this.#rota.oldest);) this.#admit(next)
+    for (let next; this.#running < this.#window && (next = this.#next());) this.#admit(next)
     this.#forget(party)
+  }
+
+  /** Returns the party whose turn it is. If each call has its own credential, it is the queue of fresh ones that stands. */
+  #next(): Party | undefined {
+    const { oldest, newest, size } = this.#fresh
+    const stands = this.#attemptMs * size / this.#window > (newest?.waiters.oldest?.patienceMs ?? 0) * standingShare
+    return (stands ? newest : oldest) ?? this.#rota.oldest
   }
 
   #partyOf(credential: string): Party {

@@ -96,6 +96,27 @@ test('credentials take turns, and a quiet one goes first', async (t) => {
   assert.equal(admitted.join(''), 'abqab')
 })
 
+test('a quiet credential passes loud ones that have one call each', async (t) => {
+  const { admitted, fill, wait, pass, leave } = start(t, 4), turns = fill('full')
+  for (let round = 0; round < 6; round++) {
+    await pass(1100)
+    for (let i = 0; i < 20; i++) wait(`loud${i}`, i)
+  }
+  wait('q', 'q')
+  leave(turns.slice(0, 1), 'failed')
+  await pass(0)
+  assert.deepEqual(admitted, ['q'])
+})
+
+test('a standing queue of calls with their own tokens serves the newest', async (t) => {
+  const { admitted, fill, wait, pass, leave } = start(t, 4), turns = fill('a')
+  await pass(1900)
+  for (let i = 0; i < 50; i++) wait(`token${i}`, i)
+  leave(turns.slice(0, 1), 'answered')
+  await pass(0)
+  assert.deepEqual(admitted, [49])
+})
+
 test('a stalled credential leaves the others their share, also one that had to wait', async (t) => {
   const { gate, admitted, fill, wait, pass } = start(t, 24)
   fill('stalled')

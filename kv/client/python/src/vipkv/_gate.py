@@ -4,6 +4,7 @@ from collections import OrderedDict
 from dataclasses import dataclass, field
 from typing import Literal
 
+from vipkv._recent_calls import RecentCalls
 from vipkv._status import with_fields
 from vipkv.errors import ThrottledError
 
@@ -70,10 +71,11 @@ class Gate:
         self._running = 0
         self._waiting = 0
         self._parties: dict[str, _Party] = {}  # those with running or waiting calls
-        # Each party with waiting calls is in one of these queues. One that begins to wait within its share is fresh until its
-        # next turn, and goes before the others. So a quiet tenant does not wait for a whole round of loud ones.
+        # Each party with waiting calls is in one of these queues. A quiet one that begins to wait within its share is fresh
+        # until its next turn, and goes before the others. So it does not wait for a whole round of loud ones.
         self._fresh: OrderedDict[_Party, None] = OrderedDict()
         self._rota: OrderedDict[_Party, None] = OrderedDict()
+        self._recent = RecentCalls()
         self._attempt_seconds = 0.0  # a moving average over the attempts that were answered
         self._unsent: dict[str, int] = {}  # the shed calls that the node has not been told of, by credential
 
@@ -88,6 +90,8 @@ class Gate:
         """Return a turn if the call need not wait. The caller ends each turn with `leave`."""
         party = self._party_of(credential)
         if self._running < self._window or (not party.waiters and self._is_owed(party)):
+            if self._adviser is not None:
+                self._recent.add(credential)
             return self._start(party)
         self._forget(party)
         return None
@@ -96,8 +100,9 @@ class Gate:
         """Wait for a turn, after `try_enter` has found none. After `patience` seconds, fail with a ThrottledError."""
         loop, party = asyncio.get_running_loop(), self._party_of(credential)
         waiter = _Waiter(patience, loop.create_future())
+        quiet = self._recent.add(credential)
         if not party.waiters:
-            (self._fresh if party.running <= self._share() else self._rota)[party] = None
+            (self._fresh if quiet and party.running <= self._share() else self._rota)[party] = None
         party.waiters[waiter] = loop.call_later(patience, self._shed, party, waiter)
         self._waiting += 1
         if self._waiting > (_QUEUE_MAX if len(party.waiters) > 1 else 2 * _QUEUE_MAX):
@@ -145,8 +150,16 @@ class Gate:
         while party.waiters and self._is_owed(party):
             self._admit(party)
         while self._waiting and self._running < self._window:
-            self._admit(next(iter(self._fresh or self._rota)))
+            self._admit(self._next())
         self._forget(party)
+
+    def _next(self) -> _Party:
+        """Return the party whose turn it is. If each call has its own credential, it is the queue of fresh ones that stands."""
+        if not self._fresh:
+            return next(iter(self._rota))
+        newest = next(reversed(self._fresh))
+        stands = self._attempt_seconds * len(self._fresh) / self._window > next(iter(newest.waiters)).patience * _STANDING_SHARE
+        return newest if stands else next(iter(self._fresh))
 
     def _party_of(self, credential: str) -> _Party:
         if (party := self._parties.get(credential)) is None:
