@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/txn/fair"
 )
@@ -41,9 +43,9 @@ func TestCallsThatStartAtOnceAreAllAnswered(t *testing.T) {
 	for i := range calls {
 		all.Go(func() (err error) {
 			if key := []byte(strconv.Itoa(i)); i%10 == 0 {
-				_, err = c.Put(ctx, key, key)
-			} else {
-				_, err = c.Get(ctx, key)
+				_, err = c.Put(ctx, key, key, client.PutOptions{})
+			} else if _, err = c.Get(ctx, key); errors.Is(err, client.ErrNotFound) {
+				err = nil
 			}
 			return err
 		})
