@@ -218,6 +218,14 @@ func (k *Keyring) Domain(ctx context.Context, tenant proto.TenantID) (*Domain, e
 	return loaded, err
 }
 
+// Holds reports whether the tenant's keys are cached. It neither loads them nor counts as a use.
+func (k *Keyring) Holds(tenant proto.TenantID) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	e := k.mu.entries[tenant]
+	return e != nil && e.domain != nil
+}
+
 // Sync returns nil once this process seals and opens a tenant's values with keys of at least the given generation, also
 // in commands that are in flight, or has no keys of the tenant because they are refused to it.
 func (k *Keyring) Sync(ctx context.Context, tenant proto.TenantID, generation uint64) error {

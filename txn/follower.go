@@ -86,7 +86,7 @@ func (c *command) readLocal(ctx context.Context) (resp *mvcc.Response, err error
 		return nil, err
 	}
 	err = c.whenApplied(ctx, cl, func(view storage.View) error {
-		res, err := c.evaluate(view, cmp.Or(proto.Timestamp(c.ReadAt), cl.at))
+		res, err := c.evaluate(view, nil, cmp.Or(proto.Timestamp(c.ReadAt), cl.at))
 		if err == nil {
 			resp = res.Response
 		}
@@ -193,7 +193,7 @@ func (c *command) askLeader(
 // that the apply path does not have to track waiting reads.
 func (c *command) whenApplied(ctx context.Context, cl closedTS, f func(storage.View) error) error {
 	for pause := time.Millisecond / 2; ; pause += pause / 2 {
-		err := c.withView(ctx, mvcc.NoCache, func(view storage.View) error {
+		err := c.withView(ctx, cacheUse{}, func(view storage.View) error {
 			state, err := c.e.cfg.Engine.StateIn(view, c.Range)
 			if err != nil {
 				return err

@@ -9,6 +9,7 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/storage"
 	"github.com/vipkv/vipkv/txn/mvcc"
+	"github.com/vipkv/vipkv/txn/rowcache"
 )
 
 // readLatest reads the newest state. If the value has an expiry, readLatest takes a timestamp, waits for writers again,
@@ -106,9 +107,10 @@ func (c *command) readTimestamp(ctx context.Context) (proto.Timestamp, error) {
 func (c *command) read(ctx context.Context, now proto.Timestamp) (*mvcc.Response, error) {
 	defer c.times.Stop(phase.Evaluate, c.times.Start())
 	var res *mvcc.Result
-	err := c.withView(ctx, c.Cache, func(view storage.View) (err error) {
+	err := c.withView(ctx, c.cache(), func(view storage.View) (err error) {
 		if err = c.checkEpoch(); err == nil {
-			res, err = c.evaluate(view, now)
+			cached, _ := view.(*rowcache.View)
+			res, err = c.evaluate(view, cached, now)
 		}
 		return err
 	})

@@ -68,12 +68,15 @@ type room struct {
 
 func roomName() []byte { return []byte("room") }
 
-func newRoom(t *testing.T, members int) *room {
+func newRoom(t *testing.T, members int, configure ...func(*txn.Config)) *room {
 	r := &room{t: t, counted: &meteredEngine{}}
 	r.bench = newBench(func(proto.RangeID, *internalpb.Command) (f txntest.Fault) {
 		f, r.fault = r.fault, txntest.None
 		return f
 	}, func(c *txn.Config) {
+		for _, f := range configure {
+			f(c)
+		}
 		r.other = txn.NewExecutor(*c)
 		r.counted.Engine = c.Engine.(*txntest.Engine)
 		c.Engine = r.counted
@@ -164,7 +167,11 @@ func TestWarmCommandsDoNotReadTheStore(t *testing.T) {
 		{"head", func() { r.do(&vipkvpb.HeadRequest{Stream: roomName()}) }, storeReads{}},
 		{"unread", func() { r.joined("u9"); r.conversation("u9") }, storeReads{}},
 		{"get", func() { r.do(&vipkvpb.GetRequest{Key: []byte("missing")}) }, storeReads{}},
-		{"latest", func() { r.do(&vipkvpb.ReadRequest{Stream: roomName(), Reverse: true, Limit: 50}) }, storeReads{1, 1, 1}},
+		{"latest", func() { r.do(&vipkvpb.ReadRequest{Stream: roomName(), Reverse: true, Limit: 50}) }, storeReads{}},
+		{"history after a send", func() {
+			r.send("u7")
+			r.do(&vipkvpb.HistoryRequest{Stream: roomName(), User: "u8", Reverse: true, Limit: 50})
+		}, storeReads{}},
 	} {
 		c.run()
 		c.run() // the first append to a stream looks for no receipts
@@ -257,6 +264,7 @@ func TestCachedConversationFollowsEveryChange(t *testing.T) {
 		r := warm(t)
 		r.counted.beforeView = func() { r.engine.Split(proto.FirstUserRange, keys.Plain(tenant, nil)) }
 		sent := r.sendRequest("stranger")
+		sent.Stream = []byte("not cached")
 		if _, err := r.try(r.exec, sent); rpcerr.RetryOf(err) != rpcerr.Elsewhere {
 			t.Errorf("the Send got %v", err)
 		}

@@ -19,3 +19,6 @@ func (n *Node) sealerFor(ctx context.Context, t proto.TenantID) (mvcc.Sealer, er
 	}
 	return d, nil
 }
+
+// hasKeys implements txn.Config.HasKeys.
+func (n *Node) hasKeys(t proto.TenantID) bool { return t == proto.SystemTenant || n.keyring.Holds(t) }

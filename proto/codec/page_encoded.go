@@ -25,6 +25,21 @@ func ReverseRecords(dst, src []byte) {
 	}
 }
 
+// CutRecords divides encoded records after the first n.
+func CutRecords(records []byte, n int) (first, rest []byte) {
+	for rest = records; n > 0; n-- {
+		_, rest, _ = cutRecord(rest)
+	}
+	return records[:len(records)-len(rest)], rest
+}
+
+// DecodeRecords returns the records that AppendRecord has encoded.
+func DecodeRecords(records []byte) ([]*vipkvpb.Record, error) {
+	var page vipkvpb.ReadResponse
+	err := Unmarshal(records, &page)
+	return page.Records, err
+}
+
 // SetEncodedRecords gives encoded records to a page that has no others.
 func SetEncodedRecords(page proto.Message, records []byte) { page.ProtoReflect().SetUnknown(records) }
 

@@ -16,6 +16,7 @@ const (
 	NoCache      CacheClass = iota
 	CachePlain              // plain keys
 	CacheStreams            // heads, members, cursors, receipts, single records, and the lists of joined streams
+	CachePages              // the latest pages of streams, which the commands with CacheStreams use
 )
 
 // Cell describes a set of replicated keys that are cached together: all of them, or none.
@@ -33,6 +34,8 @@ type Cell struct {
 	Trim func(stored []byte) []byte
 	// Sparse is true if a reader of the whole cell needs no deleted keys. It requires Trim.
 	Sparse bool
+	// Conversation is true for a result of ConversationOf.
+	Conversation bool
 }
 
 // Omits reports whether the cell leaves out a key with this newest version.
@@ -43,7 +46,7 @@ func (c Cell) Omits(stored []byte) bool {
 // receiptsBytesMax is the size of a few receipts. Most streams have none, and their empty cell spares each append a seek.
 const receiptsBytesMax = 512
 
-// CellOf returns the cell of a replicated key. Its class is NoCache if there is none.
+// CellOf returns the cell of a replicated key. Its class is NoCache if there is none. ConversationOf goes before it.
 func CellOf(key []byte) Cell {
 	if len(key) > keys.TenantLength && key[keys.TenantLength] == byte(keys.SpacePlain) {
 		return Cell{Class: CachePlain, Length: len(key)}
@@ -53,11 +56,11 @@ func CellOf(key []byte) Cell {
 	}
 	prefix, row, _ := splitStreamKey(key)
 	switch {
-	case isRow(row, rowHead), len(row) == 1+seqBytes && row[0] == keys.PartRecords:
+	case len(row) == 1+seqBytes && row[0] == keys.PartRecords:
 		return Cell{Class: CacheStreams, Length: len(key)}
 	case len(row) >= 2 && isRow(row[:2], rowReceipt):
 		return Cell{Class: CacheStreams, Length: len(prefix) + 2, Span: true, BytesMax: receiptsBytesMax}
-	case isMemberRow(row): // a member and its cursor
+	case isMemberRow(row): // a member of a large conversation, and its cursor
 		if n, ok := nameEnd(key, len(prefix)+2); ok {
 			return Cell{Class: CacheStreams, Length: n, Span: true}
 		}

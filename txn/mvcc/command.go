@@ -108,6 +108,8 @@ type Command struct {
 	// Cache names the leader's cache that has the rows which the command usually reads. It is CachePlain only for a Get
 	// of the newest version.
 	Cache CacheClass
+	// ReadsMembers is true if a conversation that the command misses in the cache should be added with its members.
+	ReadsMembers bool
 	// Window identifies the cache of recent ids (type Window) that an evaluation uses. It is the prefix of a stream, or
 	// the plain key whose new version will store the request id. It is nil if the command uses no such cache. A
 	// continued Truncate uses none, because it does not touch the stream's tail block.

@@ -31,7 +31,7 @@ func readOfHistory(r *vipkvpb.HistoryRequest, hiddenUpTo uint64) *vipkvpb.ReadRe
 
 func (c *Command) history(r *vipkvpb.HistoryRequest) error {
 	c.initRead(KindLatest, c.headKey(r.Stream))
-	c.Cache = CacheStreams
+	c.Cache, c.ReadsMembers = CacheStreams, true
 	c.run = func(e *eval) (gproto.Message, error) {
 		if !c.Continued {
 			return e.history(r)

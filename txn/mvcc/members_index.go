@@ -169,7 +169,7 @@ func (c *Command) dropIndex(r *internalpb.DropIndexRequest) error {
 }
 
 func (c *Command) inboxPart(r *internalpb.InboxPartRequest) error {
-	c.OneRange, c.Cache, c.Spans = true, CacheStreams, make([]Span, len(r.Streams))
+	c.OneRange, c.Cache, c.ReadsMembers, c.Spans = true, CacheStreams, true, make([]Span, len(r.Streams))
 	size := 0
 	for _, name := range r.Streams {
 		size += keys.StreamPrefixOverhead + len(name) + 3
@@ -213,13 +213,14 @@ type inboxAnswer struct {
 	entry        internalpb.InboxEntry
 	conversation vipkvpb.Conversation
 	head         headAnswer
+	member       vipkvpb.Member
 }
 
 func (e *eval) inboxEntry(a *inboxAnswer, s streamKeys, user string, withRecord bool) (*internalpb.InboxEntry, error) {
 	if err := e.checkTailInRange(s); err != nil {
 		return nil, err
 	}
-	m, memberErr := e.findMember(s, user) // in the order of the keys, which makes the seeks cheap
+	m, memberErr := e.findMemberIn(&a.member, s, user) // in the order of the keys, which makes the seeks cheap
 	c, cursorErr := e.cursorAt(keys.AppendMemberRow(e.rowKey(s), user, keys.OfCursor))
 	h, err := e.readHead(s)
 	if err = cmp.Or(err, memberErr, cursorErr); err != nil || m == nil {

@@ -24,7 +24,7 @@ func (c *Command) send(r *vipkvpb.SendRequest) error {
 	} else if err == nil {
 		err = c.appendRemembered(&vipkvpb.AppendRememberedRequest{Append: add, RememberMs: r.RememberMs})
 	}
-	c.Written, c.RequestID = r, &r.RequestId
+	c.Written, c.RequestID, c.ReadsMembers = r, &r.RequestId, true
 	c.Price += len(r.Stream) + 2*len(r.User) + versionOverhead
 	c.run = func(e *eval) (gproto.Message, error) { return e.send(r, appendOfSend(r, records)) } // r may get its id later
 	return err
@@ -80,7 +80,7 @@ func (c *Command) markRead(r *vipkvpb.MarkReadRequest) error {
 	}
 	c.initWrite(r, nil, c.headKey(r.Stream))
 	c.Price += len(r.Stream) + len(r.User)
-	c.Cache = CacheStreams
+	c.Cache, c.ReadsMembers = CacheStreams, true
 	c.run = func(e *eval) (gproto.Message, error) { return e.markRead(r) }
 	return cmp.Or(validStream(r.Stream), ValidUser("user", r.User))
 }

@@ -14,10 +14,11 @@ import (
 
 // Cache is a store's cache of rows. It is safe for concurrent use.
 type Cache struct {
-	classes [mvcc.CacheStreams + 1]class
+	classes [mvcc.CachePages + 1]class
 	clock   atomic.Uint64 // the newest tick
 	stripes []stripe
 	wide    []stripe
+	owners  owners
 	views   sync.Pool // of *View
 	buffers sync.Pool // of *[]byte, for Change.End
 }
@@ -37,15 +38,19 @@ const (
 	wideStripeFactor = 0x9E3779B97F4A7C15 // 2^64 divided by the golden ratio, which spreads consecutive ids
 )
 
-// New returns an empty cache with the given memory for mvcc.CachePlain and mvcc.CacheStreams.
-func New(plain, streams slab.Config) *Cache {
+// New returns an empty cache with the given memory for mvcc.CachePlain, mvcc.CacheStreams and mvcc.CachePages.
+func New(plain, streams, pages slab.Config) *Cache {
 	n := min(max((plain.BytesMax+streams.BytesMax)/bytesPerStripe, stripesMin), stripesMax)
 	c := &Cache{stripes: make([]stripe, n), wide: make([]stripe, n/stripesPerWide)}
 	c.classes[mvcc.CachePlain].cells, c.classes[mvcc.CacheStreams].cells = slab.New(plain), slab.New(streams)
+	c.classes[mvcc.CachePages].cells = slab.New(pages)
 	c.views.New = func() any { return new(View) }
 	c.buffers.New = func() any { return new([]byte) }
 	return c
 }
+
+// LimitPages lowers the memory of mvcc.CachePages.
+func (c *Cache) LimitPages(bytes int64) { c.classes[mvcc.CachePages].cells.Limit(bytes) }
 
 // Stats describes a cache.
 type Stats struct {

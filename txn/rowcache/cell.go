@@ -16,6 +16,8 @@ const (
 	cellTooLarge = 1
 	// cellSparse takes the place of cellComplete for a sparse cell (sparse.go).
 	cellSparse = 2
+	// The cell of a conversation has only the head if it has too many members, or if none was asked for so far.
+	cellHead, cellHeadSoFar = 3, 4
 
 	cellHeaderBytesMax = stampBytesMax + binary.MaxVarintLen64 + 1
 )

@@ -75,8 +75,13 @@ func (ch *Change) End(applied bool) {
 // update applies a write of one engine key to its cell, if that is cached (I2).
 func (ch *Change) update(op storage.Op, applied bool, buffer *[]byte) {
 	key, ts, _ := keys.ParseData(op.Key)
+	if ts > keys.NewestVersion { // the cache has no marks
+		return
+	}
+	ch.updateConversation(key, ts, op, applied, buffer)
+	ch.updatePage(key, ts, op, applied, buffer)
 	of := mvcc.CellOf(key)
-	if of.Class == mvcc.NoCache || ts > keys.NewestVersion { // the cache has no marks
+	if of.Class == mvcc.NoCache {
 		return
 	}
 	ch.cache.classes[of.Class].cells.Update(key[:of.Length], func(old []byte) []byte {

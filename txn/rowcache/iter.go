@@ -18,8 +18,10 @@ type iter struct {
 
 	// The cell that was used last. name is empty if there is none.
 	name   []byte
+	state  byte
 	rows   rows
 	buffer []byte // holds rows
+	held   []byte // holds a value that is not in rows
 
 	// The position. Unless it is atStore, the iterator of the store may be anywhere.
 	at         position
@@ -59,6 +61,11 @@ func (i *iter) toRow(r row, at position) bool {
 
 func (i *iter) SeekPrefixGE(target []byte) bool {
 	key, ts, _ := keys.ParseData(target)
+	if of, kind := mvcc.ConversationOf(key); kind != mvcc.OtherRow && of.Class == i.view.o.Class && ts <= keys.NewestVersion {
+		if found, answered := i.seekInConversation(key, ts, of, kind); answered {
+			return found
+		}
+	}
 	of, bare := mvcc.CellOf(key), keys.Split(target) == len(target)
 	if of.Class == i.view.o.Class && of.Trim == nil && ts <= keys.NewestVersion && i.load(key[:of.Length], of) {
 		_, newest, _ := i.rows.find(key[of.Length:])
@@ -142,14 +149,14 @@ func (i *iter) Close() error {
 	}
 	if err == nil {
 		for op := range i.read.Ops {
-			i.view.add(op.Key, op.Value)
+			i.view.add(&i.view.cache.classes[i.view.o.Class], op.Key, op.Value)
 		}
 	}
 	if i.read.SizeBytes() > keptBytesMax {
 		i.read = storage.Batch{}
 	}
 	i.read.Reset()
-	*i = iter{view: i.view, name: i.name[:0], buffer: i.buffer, key: i.key, read: i.read}
+	*i = iter{view: i.view, name: i.name[:0], buffer: i.buffer, held: i.held, key: i.key, read: i.read}
 	i.view.idle = append(i.view.idle, i)
 	return err
 }
@@ -180,8 +187,8 @@ func (i *iter) load(name []byte, of mvcc.Cell) bool {
 	if i.name = i.name[:0]; !i.covers(name, of) {
 		return false
 	}
-	c, ok := i.view.find(name, &i.buffer)
-	if ok && c.usable() {
+	c, ok := i.view.find(&i.view.cache.classes[i.view.o.Class], name, &i.buffer)
+	if ok = ok && (c.state != cellHeadSoFar || i.view.o.Sealer == nil); ok && c.usable() {
 		i.view.hits++
 	} else {
 		i.view.misses++
@@ -192,7 +199,7 @@ func (i *iter) load(name []byte, of mvcc.Cell) bool {
 	if !ok || !c.usable() {
 		return false
 	}
-	i.name, i.rows = append(i.name, name...), c.rows
+	i.name, i.state, i.rows = append(i.name, name...), c.state, c.rows
 	return true
 }
 
@@ -200,6 +207,9 @@ func (i *iter) load(name []byte, of mvcc.Cell) bool {
 func (i *iter) fill(name []byte, of mvcc.Cell) (_ cell, ok bool) {
 	if !i.toStore() {
 		return cell{}, false
+	}
+	if of.Conversation {
+		return i.fillConversation(name, of)
 	}
 	seek := i.store.SeekPrefixGE
 	if of.Span {
@@ -212,7 +222,7 @@ func (i *iter) fill(name []byte, of mvcc.Cell) (_ cell, ok bool) {
 	if of.Sparse {
 		i.buffer = s.append(appendCellHeader(i.buffer[:0], v.stamp, v.o.Since, cellSparse))
 	}
-	for ok = seek(i.key); ok; {
+	for ok = seek(i.key); i.pastMarks(ok, seek); {
 		k, stored := i.store.Item()
 		key, ts, err := keys.ParseData(k)
 		if err == nil && !bytes.HasPrefix(key, name) {
@@ -220,11 +230,6 @@ func (i *iter) fill(name []byte, of mvcc.Cell) (_ cell, ok bool) {
 		}
 		if err != nil || ts == 0 {
 			return cell{}, false
-		}
-		if ts > keys.NewestVersion { // a mark
-			i.key = keys.AppendSuffix(keys.AppendData(i.key[:0], key, nil), keys.NewestVersion)
-			ok = seek(i.key)
-			continue
 		}
 		if of.Omits(stored) {
 			s.omitted = max(s.omitted, ts)
@@ -242,4 +247,19 @@ func (i *iter) fill(name []byte, of mvcc.Cell) (_ cell, ok bool) {
 	}
 	i.read.Set(name, i.buffer)
 	return parseCell(i.buffer, v.stamp)
+}
+
+// pastMarks moves the store's iterator from marks to the versions that follow. ok says whether it has a position, and so does
+// the result.
+func (i *iter) pastMarks(ok bool, seek func([]byte) bool) bool {
+	for ok {
+		k, _ := i.store.Item()
+		key, ts, err := keys.ParseData(k)
+		if err != nil || ts <= keys.NewestVersion {
+			break
+		}
+		i.key = keys.AppendSuffix(keys.AppendData(i.key[:0], key, nil), keys.NewestVersion)
+		ok = seek(i.key)
+	}
+	return ok
 }

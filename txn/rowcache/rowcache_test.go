@@ -47,7 +47,7 @@ type bench struct {
 
 func newBench(bytesMax int64) *bench {
 	size := slab.Config{BytesMax: bytesMax}
-	return &bench{store: txntest.NewStore(), cache: rowcache.New(size, size), stamp: rowcache.Stamp{Range: 1, Term: 1, Epoch: 1}}
+	return &bench{store: txntest.NewStore(), cache: rowcache.New(size, size, size), stamp: rowcache.Stamp{Range: 1, Term: 1, Epoch: 1}}
 }
 
 func (b *bench) view(class mvcc.CacheClass, open func() storage.View) *rowcache.View {

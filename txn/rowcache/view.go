@@ -18,6 +18,10 @@ type Options struct {
 	Since Tick
 	Stamp Stamp
 	Class mvcc.CacheClass // the cells that the view uses and adds
+	// Start and End are the range's span.
+	Start, End []byte
+	// Sealer, if set, lets the view add conversations with their members.
+	Sealer mvcc.Sealer
 	// Latched is true if the caller's latches keep other commands from changing what it reads. The view then never fails
 	// with ErrChanged.
 	Latched bool
@@ -38,6 +42,12 @@ type View struct {
 	used         []*stripe    // of the cells that were used before the store was opened
 	hits, misses uint64
 	idle         []*iter // closed iterators, with their buffers
+
+	tails          *iter  // has the conversation that was used last; nil until it is needed
+	bounds         []byte // the memory of its bounds
+	membersChanged bool   // see Overlay
+	// pageRoom has the result of Page, or the value that KeepPage has offered for pageName.
+	pageName, pageRoom []byte
 }
 
 // NewView returns a view, which must be closed after its iterators.
@@ -53,17 +63,23 @@ func (v *View) Err() error { return v.err }
 
 // Close implements storage.View.
 func (v *View) Close() (err error) {
+	if v.tails != nil {
+		err = v.tails.Close()
+	}
 	if v.store != nil {
-		err = v.store.Close()
+		err = errors.Join(err, v.store.Close())
 	}
 	c := v.cache
+	if len(v.pageName) > 0 && err == nil && v.err == nil {
+		v.add(&c.classes[mvcc.CachePages], v.pageName, v.pageRoom)
+	}
 	if v.hits > 0 {
 		c.classes[v.o.Class].hits.Add(v.hits)
 	}
 	if v.misses > 0 {
 		c.classes[v.o.Class].misses.Add(v.misses)
 	}
-	*v = View{stamp: v.stamp, used: v.used[:0], idle: v.idle}
+	*v = View{stamp: v.stamp, used: v.used[:0], idle: v.idle, bounds: v.bounds, pageName: v.pageName[:0], pageRoom: v.pageRoom}
 	c.views.Put(v)
 	return err
 }
@@ -100,13 +116,17 @@ func (v *View) NewIter(o storage.IterOptions) (storage.Iter, error) {
 		}
 		return v.store.NewIter(o)
 	}
+	return v.newIter(o), nil
+}
+
+func (v *View) newIter(o storage.IterOptions) *iter {
 	n := len(v.idle)
 	if n == 0 {
-		return &iter{view: v, bounds: o}, nil
+		return &iter{view: v, bounds: o}
 	}
 	it := v.idle[n-1]
 	v.idle, it.bounds = v.idle[:n-1], o
-	return it, nil
+	return it
 }
 
 // stripesOf returns the two stripes that cover a cell.
@@ -115,8 +135,8 @@ func (v *View) stripesOf(name []byte) (narrow, wide *stripe) {
 }
 
 // find returns the cached cell with a name, if the view may use it. The cell aliases the buffer.
-func (v *View) find(name []byte, buffer *[]byte) (found cell, ok bool) {
-	*buffer, _ = v.cache.classes[v.o.Class].cells.Get((*buffer)[:0], name)
+func (v *View) find(in *class, name []byte, buffer *[]byte) (found cell, ok bool) {
+	*buffer, _ = in.cells.Get((*buffer)[:0], name)
 	if found, ok = parseCell(*buffer, v.stamp); !ok {
 		return cell{}, false
 	}
@@ -134,12 +154,15 @@ func (v *View) find(name []byte, buffer *[]byte) (found cell, ok bool) {
 
 // add caches the value of a cell that was read from the store, unless the cell may have changed since. A change that
 // begins after the check finds the cell when it ends.
-func (v *View) add(name, value []byte) {
+func (v *View) add(to *class, name, value []byte) {
 	narrow, wide := v.stripesOf(name)
-	v.cache.classes[v.o.Class].cells.Update(name, func(old []byte) []byte {
+	to.cells.Update(name, func(old []byte) []byte {
 		if narrow.unchangedSince(v.o.Since) && wide.unchangedSince(v.o.Since) {
 			return value
 		}
 		return old
 	})
+	if v.o.Class == mvcc.CacheStreams {
+		v.cache.owners.add(owner{v.o.Stamp, keys.TenantOf(name)})
+	}
 }

@@ -36,7 +36,9 @@ func (e entry) value() []byte {
 
 func (e entry) setValue(value []byte) {
 	binary.LittleEndian.PutUint16(e[valueLengthAt:], uint16(len(value)))
-	copy(e.value(), value)
+	if to := e.value(); &to[0] != &value[0] {
+		copy(to, value)
+	}
 }
 
 // place locates an entry in its shard.
@@ -104,7 +106,7 @@ func (s *shard) makeRoom(size int, forTenant proto.TenantID) {
 	if len(s.segments) > 0 && free() >= size {
 		return
 	}
-	mayGrow, allocated := len(s.segments) < s.cache.segments, len(s.segments)*segmentBytes
+	mayGrow, allocated := len(s.segments) < int(s.cache.segments.Load()), len(s.segments)*segmentBytes
 	for n := 0; n < min(compactionsMax, len(s.segments)) && (!mayGrow || s.live < allocated/4*3); n++ {
 		if mayGrow || s.live < allocated/8*7 {
 			s.compactNext(func(entry) bool { return false })
@@ -131,8 +133,36 @@ func (s *shard) makeRoom(size int, forTenant proto.TenantID) {
 func (s *shard) grow() {
 	c := s.cache
 	s.current, s.segments = len(s.segments), append(s.segments, make([]byte, 0, c.segmentBytes))
-	if c.bytes.Add(int64(c.bytesPerSegment())); c.cfg.Grown != nil {
-		c.cfg.Grown(c.bytesPerSegment())
+	c.count(c.bytesPerSegment())
+}
+
+// count adds to the allocated memory.
+func (c *Cache) count(bytes int) {
+	if c.bytes.Add(int64(bytes)); c.cfg.Grown != nil {
+		c.cfg.Grown(bytes)
+	}
+}
+
+// shrink frees the segments that the shard may no longer have.
+func (s *shard) shrink() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for last := len(s.segments) - 1; last >= int(s.cache.segments.Load()); last-- {
+		current := s.current
+		s.current = last - 1
+		s.compactNext(func(entry) bool { return true })
+		s.segments[last], s.segments, s.current = nil, s.segments[:last], min(current, last-1)
+		s.cache.count(-s.cache.bytesPerSegment())
+	}
+}
+
+func (s *shard) deleteFunc(del func(key, value []byte) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for range s.segments {
+		s.compactNext(func(e entry) bool { return del(e.key(), e.value()) })
+		kept := s.segments[s.current]
+		clear(kept[len(kept):cap(kept)])
 	}
 }
 

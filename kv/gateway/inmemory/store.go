@@ -47,7 +47,7 @@ func newStore(oracle *clock) *store {
 	tc := txn.DefaultConfig()
 	tc.Engine, tc.Oracle, tc.Store, tc.ClusterVersion = engine, oracle, storeID, newestVersion
 	tc.Recover, tc.Push, tc.Send = s.commits.Recover, s.commits.Push, s.router.Send
-	tc.NewestBytes, tc.StreamBytes = 0, 0 // the rows are in memory already
+	tc.NewestBytes, tc.StreamBytes, tc.PageBytes = 0, 0, 0 // the rows are in memory already
 	tc.Fences = tenant.NewFences(func() tenant.SystemKV { return s.system })
 	tc.Clock = func() time.Duration { return time.Since(began) }
 	tc.Draw = func(b []byte) { _, _ = rand.Read(b) } // never fails

@@ -11,7 +11,7 @@ import (
 // has the rest, and whatever they do not use.
 func (m *Member) shareCache(c *txn.Config) {
 	if total := m.cfg.CacheBytes; total > 0 {
-		c.StreamBytes, c.NewestBytes, c.SmallWindowBytes = total/8*5, total/8, total/8
+		c.StreamBytes, c.NewestBytes, c.SmallWindowBytes, c.PageBytes = total/8*5, total/8, total/8, total/8*6
 		c.CacheGrown = m.cfg.Engine.ShrinkCache
 		c.PushBytes = min(c.PushBytes, int(total)) // not a cache, but a small node should hold little
 	}
@@ -32,6 +32,10 @@ func (m *Member) registerCaches(r prometheus.Registerer) {
 			"Lookups of heads, members, cursors and inboxes that were answered from memory.",
 			"Lookups of heads, members, cursors and inboxes that read the store.",
 			"Memory used by the cache of heads, members, cursors and inboxes."},
+		{"page_cache", (*txn.Executor).PageStats,
+			"Reads of a stream's latest records that found a page of the stream in memory.",
+			"Reads of a stream's latest records that found no page of the stream in memory.",
+			"Memory used by the cache of latest pages."},
 		{"id_cache", (*txn.Executor).WindowStats,
 			"Writes to streams that found the stream's recent ids in memory.",
 			"Writes to streams that did not find the stream's recent ids in memory.",

@@ -1,0 +1,80 @@
+package mvcc
+
+import (
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// This file describes the cell of a conversation: its head, and unless it is large, its cursors and its decrypted members.
+
+// Decrypted is the part of the leader's caches that holds plaintext. It shows the same state as Env.Reader. Its results are
+// valid until the next use of either.
+type Decrypted interface {
+	// Member returns the newest version of a member's row as DecryptMember has returned it; ts is 0 if there is none. If known
+	// is false, the caller must read the row itself.
+	Member(key []byte) (ts proto.Timestamp, decrypted []byte, known bool)
+	// Page returns the value of a PageCell, or nil.
+	Page(name []byte) []byte
+	// KeepPage offers such a value.
+	KeepPage(name, value []byte)
+}
+
+// TailRow says what a key is in the cell of its conversation.
+type TailRow byte
+
+// The values of TailRow.
+const (
+	OtherRow TailRow = iota
+	HeadRow
+	MemberRow
+	CursorRow
+)
+
+// conversationBytesMax has room for about 25 members. Each send rewrites the cell.
+const conversationBytesMax = 2 << 10
+
+// ConversationOf returns the conversation's cell that may have a replicated key.
+func ConversationOf(key []byte) (Cell, TailRow) {
+	prefix, row, _ := splitStreamKey(key)
+	cell := Cell{Class: CacheStreams, Length: len(prefix) + 1, Span: true, BytesMax: conversationBytesMax, Conversation: true}
+	switch {
+	case isRow(row, rowHead):
+		return cell, HeadRow
+	case !isMemberRow(row):
+		return Cell{}, OtherRow
+	case row[len(row)-1] == keys.OfMember:
+		return cell, MemberRow
+	}
+	return cell, CursorRow
+}
+
+// DecryptMember appends the form in which a version of a member is cached: nothing for a tombstone, and else the plaintext.
+func DecryptMember(dst []byte, sealer Sealer, key, stored []byte) (_ []byte, ok bool) {
+	f, err := parseStored(0, stored)
+	if err != nil || f.kind == kindTombstone {
+		return dst, err == nil
+	}
+	plain, err := sealer.Open(dst, f.meta(key), f.rest)
+	if err != nil || f.kind != kindPut || f.hasID || len(plain) == len(dst) || plain[len(dst)] != f.kindByte() {
+		return dst, false
+	}
+	return plain, validMemberValue(plain[len(dst)+1:])
+}
+
+// cachedMember is findMember without the store. It sets *m, which must be empty, if found is true.
+func (e *eval) cachedMember(m *vipkvpb.Member, key []byte, user string) (found, known bool) {
+	if e.Decrypted == nil {
+		return false, false
+	}
+	ts, plain, known := e.Decrypted.Member(key)
+	if !known || len(plain) == 0 {
+		return false, known
+	}
+	if setMember(m, user, ts, plain[1:]); len(m.Data) > 0 {
+		m.Data = append(e.alloc(len(m.Data)), m.Data...)
+	} else {
+		m.Data = nil
+	}
+	return true, true
+}

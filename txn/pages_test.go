@@ -1,0 +1,123 @@
+package txn_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	gproto "google.golang.org/protobuf/proto"
+	"pgregory.net/rapid"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/codec"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn"
+)
+
+// answerOf returns the answer to a read as its caller would decode it, or its error.
+func (r *room) answerOf(e *txn.Executor, m gproto.Message, encoded bool) string {
+	req := request(1)
+	req.Message, req.NoWait, req.Encoded = m, true, encoded
+	resp, err := execute(r.t.Context(), e, req)
+	if err != nil {
+		return err.Error()
+	}
+	received := resp.Message.ProtoReflect().New().Interface()
+	sent, err := codec.Marshal(resp.Message)
+	if err == nil {
+		err = gproto.Unmarshal(sent, received)
+	}
+	if history, ok := received.(*vipkvpb.HistoryResponse); ok {
+		history.ResumeSeq = 0 // the gateway sets it in a page that is not encoded
+	}
+	return fmt.Sprint(received, err)
+}
+
+// Whatever happens to a conversation, the leader's caches answer as the store does.
+func TestCachedPagesAndMembersEqualTheStore(t *testing.T) {
+	var hits uint64
+	rapid.Check(t, func(rt *rapid.T) {
+		var plain *txn.Executor
+		size := rapid.SampledFrom([]int64{1 << 20, 1 << 20, 16 << 10}).Draw(rt, "size")
+		r := newRoom(t, rapid.SampledFrom([]int{3, 3, 40}).Draw(rt, "members"), func(c *txn.Config) {
+			none := *c
+			none.NewestBytes, none.StreamBytes, none.PageBytes = 0, 0, 0
+			plain, c.StreamBytes, c.PageBytes = txn.NewExecutor(none), size, 2*size
+		})
+		last := uint64(1)
+		user := func() string { return fmt.Sprint("u", rapid.IntRange(0, 3).Draw(rt, "user")) }
+		seq := func() uint64 { return last - min(last, rapid.Uint64Range(0, 12).Draw(rt, "back")) }
+		limit := func() uint32 { return rapid.SampledFrom([]uint32{5, 5, 5, 1, 8, 0}).Draw(rt, "limit") }
+		compare := func(m gproto.Message) {
+			encoded := rapid.Bool().Draw(rt, "encoded")
+			if got, want := r.answerOf(r.exec, m, encoded), r.answerOf(plain, m, false); got != want {
+				rt.Fatalf("%v\nhas the answer %s\nand not %s", m, got, want)
+			}
+		}
+		send := func(*rapid.T) {
+			for range rapid.IntRange(1, 7).Draw(rt, "sends") {
+				s := r.sendRequest(user())
+				s.Body = []byte(fmt.Sprint(last, strings.Repeat("x", rapid.SampledFrom([]int{0, 0, 0, 200, 9000}).Draw(rt, "bytes"))))
+				if sent, err := r.try(r.exec, s); err == nil {
+					last = sent.(*vipkvpb.SendResponse).Seq
+				}
+			}
+		}
+		latest := func(*rapid.T) { compare(&vipkvpb.ReadRequest{Stream: roomName(), Reverse: true, Limit: limit()}) }
+		rt.Repeat(map[string]func(*rapid.T){
+			"send": send, "send more": send,
+			"redact":   func(*rapid.T) { _, _ = r.try(r.exec, &vipkvpb.RedactRequest{Stream: roomName(), Seq: seq()}) },
+			"truncate": func(*rapid.T) { _, _ = r.try(r.exec, &vipkvpb.TruncateRequest{Stream: roomName(), BeforeSeq: seq()}) },
+			"mark read": func(*rapid.T) {
+				_, _ = r.try(r.exec, &vipkvpb.MarkReadRequest{Stream: roomName(), User: user(), Seq: seq()})
+			},
+			"join": func(*rapid.T) {
+				member := &vipkvpb.Member{User: user(), Data: fmt.Append(nil, last), ReadOnly: rapid.IntRange(0, 3).Draw(rt, "read-only") == 2}
+				r.setMembers(&vipkvpb.SetMembersRequest{Stream: roomName(), Set: []*vipkvpb.Member{member}})()
+			},
+			"leave": func(*rapid.T) {
+				r.setMembers(&vipkvpb.SetMembersRequest{Stream: roomName(), Remove: []string{user()}})()
+			},
+			"part": func(*rapid.T) {
+				compare(&vipkvpb.ReadRequest{Stream: roomName(), AfterSeq: seq(), BeforeSeq: rapid.SampledFrom([]uint64{0, seq()}).Draw(rt, "before"),
+					Reverse: rapid.Bool().Draw(rt, "reverse"), Limit: limit(), MaxBytes: rapid.SampledFrom([]uint32{0, 0, 150}).Draw(rt, "max")})
+			},
+			"latest": latest, "latest again": latest,
+			"history": func(*rapid.T) {
+				compare(&vipkvpb.HistoryRequest{Stream: roomName(), User: user(), Reverse: true, Limit: limit()})
+			},
+			"inbox": func(*rapid.T) { compare(&internalpb.InboxPartRequest{User: user(), Streams: [][]byte{roomName()}}) },
+		})
+		hits += r.exec.PageStats().Hits
+	})
+	if hits < 5 {
+		t.Errorf("the cache of pages had only %d hits", hits)
+	}
+}
+
+func TestPlaintextLeavesTheCachesWithItsKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var revoked atomic.Bool
+		r := newRoom(t, 2, func(c *txn.Config) { c.HasKeys = func(proto.TenantID) bool { return !revoked.Load() } })
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go func() { _ = r.exec.RunSweeps(ctx) }()
+		isCached := func() bool {
+			time.Sleep(6 * time.Second)
+			r.counted.views = 0
+			r.do(&vipkvpb.HistoryRequest{Stream: roomName(), User: "u1", Reverse: true})
+			return r.counted.views == 0
+		}
+		if isCached() || !isCached() {
+			t.Fatal("a page is not cached from its first read on")
+		}
+		if revoked.Store(true); isCached() {
+			t.Error("a page has outlived its key")
+		}
+	})
+}
