@@ -22,7 +22,9 @@ const (
 // candidates are the ranges of the window that have a voter on one store.
 type candidates struct {
 	held []*Range // the healthy ones
-	led  []*Range // those that the store leads, except the system range, whose transfer interrupts the driver and the oracle
+	// led are those that the store leads. It lacks the groups that stay together, and the system range, whose transfer
+	// interrupts the driver and the oracle.
+	led []*Range
 }
 
 // moveWindow selects the ranges from which this tick's balancing chooses.
@@ -43,7 +45,7 @@ func (p *Planner) candidates(l *load) *candidates {
 			if !v.hasLiveLeader(r) {
 				continue
 			}
-			if on := &p.byStore[v.load(r.Leader).index]; r.ID() != proto.SystemRange {
+			if on := &p.byStore[v.load(r.Leader).index]; r.ID() != proto.SystemRange && !r.group.keptByNumbers() {
 				on.led = append(on.led, r)
 			}
 			if !v.healthy(r) {
@@ -80,8 +82,10 @@ func (p *Planner) balanceable(r *Range) bool {
 	return !r.Hot && !p.awaitsLoad(r) && p.held[r.ID()] <= p.tick && p.movable(r)
 }
 
-// hold keeps balancing by numbers and bytes away from a range for holdTicks.
-func (p *Planner) hold(id proto.RangeID) { p.held[id] = p.tick + holdTicks }
+// hold keeps balancing by numbers and bytes, and gathering, away from a range for holdTicks.
+func (p *Planner) hold(id proto.RangeID) {
+	p.held[id], p.apart[id] = p.tick+holdTicks, p.tick+holdTicks
+}
 
 // balanceMovesMax is how many replicas a store may be receiving before it gets no more for balance. The other half of
 // AddsPerStoreMax is left for repairs.
@@ -117,7 +121,7 @@ func (p *Planner) repairingPools() map[string]bool {
 	return pools
 }
 
-// balance evens out leaders, free space, replicas and bytes, in this order. Then it gathers leaders.
+// balance evens out leaders, free space, replicas and bytes, in this order.
 func (p *Planner) balance(c *Cluster) {
 	p.moveWindow(c)
 	pools := p.pools()
@@ -137,6 +141,5 @@ func (p *Planner) balance(c *Cluster) {
 		clear(p.tried)
 		clear(p.triedBytes)
 	}
-	p.gather(c)
 	p.window, p.byStore = nil, nil
 }

@@ -73,6 +73,7 @@ type Range struct {
 
 	sum       summary       // owned by the planner
 	traffic   *rangeTraffic // likewise; nil while no load is reported
+	group     *group        // likewise; nil if the range is linked to no other
 	coldSince uint64        // likewise; the tick from which ColdTicks counts, or 0
 }
 
@@ -91,7 +92,7 @@ type Cluster struct {
 	Policies []*Policy // sorted by tenant
 	// Neighbours lists the ranges that may merge, the most urgent first.
 	Neighbours []Neighbours
-	// Consecutive has some or all ranges, in the order of their keys. Only their leaders are gathered.
+	// Consecutive has some or all ranges, in the order of their keys. The planner finds groups among them.
 	Consecutive []*Range
 }
 

@@ -18,8 +18,8 @@
 //     missing and lost replicas, removes surplus ones, or brings a range in line with its Policy (planRepair).
 //  3. It moves leaders off draining stores (drainLeaders), and voters out of failure domains that they need not
 //     share (respread).
-//  4. Within each pool, it splits and moves ranges by load (balanceLoad), and then balances leaders, free space, replicas
-//     and bytes (balance). When nothing else moves, it gives the ranges of a small tenant one leader (gather).
+//  4. Within each pool, it splits and moves ranges by load (balanceLoad), gives the ranges of a small tenant one leader
+//     (gather), and then balances leaders, free space, replicas and bytes (balance, balanceGroups).
 //  5. Planner.Step returns the request that a range's leader should carry out now. It returns the same request until
 //     the leader's report shows that the step is done. Steps are idempotent, so resending is safe.
 //
@@ -49,8 +49,9 @@
 //	I9. Balancing by numbers or bytes moves no range that is Hot, or that an administrator has just moved.
 //	I10. A range's voters come to share as few failure domains as its policy and the available stores allow. No move
 //	    for balance, load or a merge makes them share more.
-//	I11. Gathering exchanges leaders between two stores, so their counts stay. It moves no range that the planner has just
-//	    moved by load or for an administrator, and makes no pool's load uneven.
+//	I11. The ranges of a small tenant form a group, whose leaders are gathered on one store and move together. Balancing
+//	    divides a group only beyond the limits up to which it is gathered. A group that was divided by load or by an
+//	    administrator is not gathered for holdTicks.
 //
 // Goroutines and locks: none; the caller serialises calls.
 //

@@ -33,7 +33,7 @@ func (p *Planner) merge(c *Cluster) {
 			continue
 		}
 		cold := n.ColdTicks == 0 || min(p.ColdTicks(n.Left), p.ColdTicks(n.Right)) >= n.ColdTicks
-		if !cold || taken[left] || taken[right] {
+		if !cold || taken[left] || taken[right] || n.ColdTicks > 0 && chains(n.Left, n.Right) {
 			continue
 		}
 		why := "too many other merges are in progress"
@@ -105,6 +105,7 @@ func (p *Planner) beginMerge(n Neighbours) (why string) {
 	if len(p.storesOnlyOf(left, right)) == 0 {
 		p.hold(right.ID())
 		delete(p.held, left.ID()) // the merged range may be balanced at once
+		delete(p.apart, left.ID())
 		p.begin(newOperator(left, MergeRange, reason, step{action: merge, right: right.Desc}), left)
 		return ""
 	}

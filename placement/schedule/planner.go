@@ -33,10 +33,10 @@ type Planner struct {
 
 	held   map[proto.RangeID]uint64 // the tick until which balancing leaves each range alone; see hold
 	pinned map[proto.RangeID]uint64 // likewise for respread, after an administrator's move
+	apart  map[proto.RangeID]uint64 // likewise for gather
 	rounds int                      // number of calls of Tick
 
 	respreadFrom int // the position in Cluster.Ranges at which respread continues
-	gatherFrom   int // likewise in Cluster.Consecutive, for gather
 
 	traffic traffic // the reported load
 
@@ -56,7 +56,7 @@ func New(cfg Config) *Planner {
 	return &Planner{
 		cfg: cfg, backoff: map[proto.RangeID]uint64{}, notes: map[proto.RangeID]string{},
 		view: newView(&cfg, &Cluster{}, nil), held: map[proto.RangeID]uint64{}, pinned: map[proto.RangeID]uint64{},
-		tried: map[proto.StoreID]bool{}, triedBytes: map[proto.StoreID]bool{},
+		apart: map[proto.RangeID]uint64{}, tried: map[proto.StoreID]bool{}, triedBytes: map[proto.StoreID]bool{},
 	}
 }
 
@@ -76,11 +76,16 @@ func (p *Planner) Tick(c *Cluster) []Event {
 	}
 	maps.DeleteFunc(p.held, func(_ proto.RangeID, until uint64) bool { return until <= p.tick })
 	maps.DeleteFunc(p.pinned, func(_ proto.RangeID, until uint64) bool { return until <= p.tick })
+	maps.DeleteFunc(p.apart, func(_ proto.RangeID, until uint64) bool { return until <= p.tick })
 	p.repair()
 	p.drainLeaders(c)
 	p.respread(c)
+	p.expireTraffic()
+	groups := p.weighGroups(c)
 	p.balanceLoad(c)
+	p.gather(c, groups)
 	p.balance(c)
+	p.balanceGroups(c, groups)
 	p.merge(c)
 	for _, o := range p.ops {
 		if r := c.rangeByID(o.rangeID); r != nil {

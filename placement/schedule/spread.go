@@ -69,9 +69,8 @@ type spreading struct {
 }
 
 // balanceLoad splits and moves ranges until the stores of each busy pool have about the same load, and sets Range.Hot.
-// Each move lowers the greater load of its two stores, so the moves end while the load stays the same.
+// Each move lowers the greater load of its two stores, or the bulk of a crowded one, so the moves end while the load stays the same.
 func (p *Planner) balanceLoad(c *Cluster) {
-	p.expireTraffic()
 	if len(p.traffic.ranges) == 0 {
 		clear(p.traffic.pools)
 		return
@@ -210,10 +209,12 @@ func (s *spreading) sort() {
 
 // option is a way in which a range's load can leave a store.
 type option struct {
-	t      *rangeTraffic
-	to     *load
-	shift  float64 // the load that moves
-	copies bool    // the replica moves, with the leadership if it has it; otherwise only the leadership does
+	t       *rangeTraffic
+	to      *load
+	shift   float64 // the load that moves
+	copies  bool    // the replica moves, with the leadership if it has it; otherwise only the leadership does
+	whole   bool    // the leadership of the range's whole group moves
+	divides bool    // the range leaves a group that is kept together
 }
 
 // options lists where the load of a range on a store may go, to stores that have clearly less.
@@ -225,27 +226,66 @@ func (s *spreading) options(t *rangeTraffic, from *load) (out []option) {
 		shift = t.ofLeader()
 		for _, rep := range r.Desc.GetReplicas() {
 			if to := v.loadOf(rep); v.mayLead(r, rep) && lighter(to) && slices.Contains(s.stores, to) {
-				out = append(out, option{t, to, shift - t.ofFollower(), false})
+				out = append(out, option{t: t, to: to, shift: shift - t.ofFollower()})
 			}
 		}
 	}
 	for _, to := range s.stores[max(0, len(s.stores)-targetsMax):] {
 		if shift >= hotFrom*s.mean && lighter(to) && v.mayMove(r, from, to) {
-			out = append(out, option{t, to, shift, true})
+			out = append(out, option{t: t, to: to, shift: shift, copies: true})
 		}
 	}
 	return out
 }
 
+// groupOptions is options with regard to the range's group. The leaders of a group that is kept together move as a whole,
+// and are listed for only one of its ranges: seen has the groups that have been listed. A range leaves such a group only
+// if the store is crowded.
+func (s *spreading) groupOptions(c *Cluster, t *rangeTraffic, from *load, seen map[*group]bool) (out []option) {
+	g := t.r.group
+	if t.r.Leader != from.ID || !g.keptByLoad() {
+		return s.options(t, from)
+	}
+	if s.crowded(g) {
+		out = s.options(t, from)
+		for i := range out {
+			out[i].divides = true
+		}
+	}
+	if seen[g] || slices.ContainsFunc(g.ranges, func(r *Range) bool { return r.traffic != nil && r.traffic.restsUntil > s.p.tick }) {
+		return out
+	}
+	seen[g] = true
+	for _, rep := range t.r.Desc.GetReplicas() {
+		if to := s.p.view.loadOf(rep); slices.Contains(s.stores, to) && s.of(from)-s.of(to) > gapMin*s.mean &&
+			to.bulk.load+g.load <= comfortable*g.share.load && s.p.mayLeadGroup(c, g, to) {
+			out = append(out, option{t: t, to: to, shift: g.load, whole: true})
+		}
+	}
+	return out
+}
+
+// crowded reports whether a group's store is overloaded, and would still be so without its small single ranges.
+func (s *spreading) crowded(g *group) bool {
+	return s.of(g.leader) > unevenAbove*s.mean && g.leader.bulk.load > unevenAbove*g.share.load
+}
+
 // helps reports whether the gap between two stores is clearly more than the load that moves. A factor of 2 would be too
-// much: two ranges of equal load would stay together.
-func (s *spreading) helps(o option, from *load) bool { return s.of(from)-s.of(o.to) > 1.5*o.shift }
+// much: two ranges of equal load would stay together. A group always helps by leaving a crowded store, because its target
+// has room for it after passing on single ranges.
+func (s *spreading) helps(o option, from *load) bool {
+	return s.of(from)-s.of(o.to) > 1.5*o.shift || o.whole && s.crowded(o.t.r.group)
+}
 
 // rank orders options, the best first: a transfer that leaves its target comfortable, a move of a replica, any other
-// transfer. Among equals, it prefers the greater shift, and then the idler target.
+// transfer, a move that divides a group. Among equals, it prefers the greater shift, and then the idler target.
 func (s *spreading) rank(a, b option) int {
 	class := func(o option) int {
 		switch {
+		case o.divides && o.copies:
+			return 4
+		case o.divides:
+			return 3
 		case o.copies:
 			return 1
 		case s.of(o.to)+o.shift <= comfortable*s.mean:
@@ -260,6 +300,7 @@ func (s *spreading) rank(a, b option) int {
 func (s *spreading) shed(c *Cluster, from *load) (moved, waits bool) {
 	p := s.p
 	var best *option
+	seen := map[*group]bool{}
 	for _, t := range s.held[from.index] {
 		if t.restsUntil > p.tick {
 			continue
@@ -268,7 +309,7 @@ func (s *spreading) shed(c *Cluster, from *load) (moved, waits bool) {
 			waits = waits || p.busy(t.r.ID()) && t.ofLeader() >= splitMin*s.mean
 			continue
 		}
-		for _, o := range s.options(t, from) {
+		for _, o := range s.groupOptions(c, t, from, seen) {
 			switch {
 			case !s.helps(o, from):
 			case o.copies && o.to.incoming >= p.balanceMovesMax():
@@ -281,20 +322,40 @@ func (s *spreading) shed(c *Cluster, from *load) (moved, waits bool) {
 	if best == nil || waits && s.of(best.to)+best.shift > comfortable*s.mean {
 		return false, waits
 	}
-	r, handOver := best.t.r, step{action: transfer, store: best.to.ID}
-	reason := fmt.Sprintf("store %d has a load of %.0f, store %d has %.0f", from.ID, s.of(from), best.to.ID, s.of(best.to))
-	o := newOperator(r, TransferLeader, reason, handOver)
-	if best.copies {
-		if o = moveOperator(r, MoveReplica, reason, from.ID, best.to.ID); r.Leader == from.ID {
-			o.steps = append(o.steps, handOver)
+	s.move(*best, from)
+	return true, false
+}
+
+// move begins the operators of an option.
+func (s *spreading) move(o option, from *load) {
+	p, r, g := s.p, o.t.r, o.t.r.group
+	reason := fmt.Sprintf("store %d has a load of %.0f, store %d has %.0f", from.ID, s.of(from), o.to.ID, s.of(o.to))
+	moved, leads, handOver := []*Range{r}, r.Leader == from.ID, step{action: transfer, store: o.to.ID}
+	switch {
+	case o.whole:
+		moved = g.ranges
+		p.moveGroup(g, o.to, reason)
+	case o.copies:
+		op := moveOperator(r, MoveReplica, reason, from.ID, o.to.ID)
+		if leads {
+			op.steps = append(op.steps, handOver)
+		}
+		p.begin(op, r)
+	default:
+		p.begin(newOperator(r, TransferLeader, reason, handOver), r)
+	}
+	// A group that had to be divided stays so for the next burst. One that is merely not gathered yet need not wait.
+	if g != nil && leads && !o.whole && (g.leader != nil || g.heavy()) {
+		g.setLeader(nil)
+		p.hold(r.ID())
+	}
+	for _, r := range moved {
+		if p.held[r.ID()] = p.tick + holdTicks; r.traffic != nil {
+			r.traffic.restsUntil = p.tick + restFor*s.interval
 		}
 	}
-	p.begin(o, r)
-	p.hold(r.ID())
-	best.t.restsUntil = p.tick + restFor*s.interval
-	s.sums[from.index] -= best.shift
-	s.sums[best.to.index] += best.shift
-	return true, false
+	s.sums[from.index] -= o.shift
+	s.sums[o.to.index] += o.shift
 }
 
 // split splits the busiest range that an overloaded store leads, if its load is spread over its keys and another store
@@ -303,7 +364,7 @@ func (s *spreading) split(c *Cluster, from *load) {
 	p := s.p
 	var best *rangeTraffic
 	for _, t := range s.held[from.index] {
-		if t.r.Leader == from.ID && s.divisible(t) &&
+		if t.r.Leader == from.ID && s.divisible(t) && (!t.r.group.keptByLoad() || s.crowded(t.r.group)) &&
 			t.ofLeader() >= splitMin*s.mean && (best == nil || t.ofLeader() > best.ofLeader()) &&
 			p.view.healthy(t.r) && p.movable(t.r) && c.rangeByID(t.r.ID()) == t.r && len(s.options(t, from)) > 0 {
 			best = t

@@ -38,6 +38,8 @@ type loadSim struct {
 	now    int
 	demand map[proto.RangeID]*demand
 	silent bool // the stores report no load
+
+	splitAt func(r *simRange, key []byte) // carries out a split at a key; set if the ranges have keys
 }
 
 // newLoadSim returns a cluster that is balanced by numbers.
@@ -115,6 +117,8 @@ func (s *loadSim) run(rounds int) {
 			r := s.ranges[id-1]
 			switch req := s.planner.Step(&r.Range); {
 			case req == nil || s.rng.Float64() < s.slow || s.rng.Float64() < s.slow:
+			case req.GetSplit().GetKey() != nil:
+				s.splitAt(r, req.GetSplit().Key)
 			case req.GetSplit() != nil:
 				s.splitByLoad(r, int(req.GetSplit().LoadPieces))
 			default:

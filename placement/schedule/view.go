@@ -15,7 +15,8 @@ type load struct {
 	replicas int
 	bytes    int64 // the sum of its replicas' sizes
 	leaders  int
-	incoming int // replicas that it is receiving or about to receive
+	incoming int  // replicas that it is receiving or about to receive
+	bulk     bulk // set by weighGroups
 	Store
 	index int // its position in view.loads
 	// domains has a number for each level of Locality. Two stores have the same number if they agree in this level and
