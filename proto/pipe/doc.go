@@ -14,8 +14,8 @@
 //     ordinary unary call, and a goroutine opens a pipe for later calls. If the server does not support pipes, all
 //     calls stay unary. A connection with more than pipesMax credentials opens one shared pipe for all of them.
 //  2. clientPipe.write sends all queued calls in one message.
-//  3. serverPipe.startCalls runs each call on its own goroutine, except that Gets with a timeout share a goroutine
-//     (getCall). After each backlogMax calls, the pipe waits briefly for the handlers to charge their requests.
+//  3. serverPipe.startCalls runs each call on its own goroutine, except that reads with a timeout share a goroutine
+//     (readCall). After each backlogMax calls, the pipe waits briefly for the handlers to charge their requests.
 //  4. serverPipe.write sends all queued answers in one message. A large answer is split into parts, which are
 //     interleaved with other answers.
 //  5. clientPipe.receive wakes the callers.
@@ -41,7 +41,7 @@
 //     because a call that the Handler refuses also gets an answer. Between nodes (NewPeerServer) and on shared pipes,
 //     only callsMax bounds the waiting answers.
 //   - I6. A slow call does not block other calls. A call waits only for earlier requests to be charged, and for room
-//     in the backlog (I5). A Get also waits for the earlier Gets of its message, but only while they run without
+//     in the backlog (I5). A read also waits for the earlier reads of its message, but only while they run without
 //     blocking.
 //   - I7. A call's timeout keeps running while the server delays the call's message or an earlier message. If the
 //     timeout has passed before the call begins, the call is not executed and gets the code DeadlineExceeded. The

@@ -25,7 +25,7 @@ func hot() []protoreflect.FullName {
 	return slices.Concat(aliased(), names("vipkv.v1",
 		"Calls", "Call", "Answers", "Answer", "RequestId", "GetRequest", "GetResponse", "PutRequest", "PutResponse",
 		"Record", "HeadResponse", "AppendRequest", "AppendResponse", "ReadRequest", "ReadResponse",
-		"Member", "SendRequest", "SendResponse", "HistoryRequest", "HistoryResponse", "InboxResponse", "Conversation",
+		"Member", "SendRequest", "SendResponse", "HistoryRequest", "HistoryResponse", "InboxRequest", "InboxResponse", "Conversation",
 		"SubscribeResponse", "WatchEvent", "Change",
 	), names("vipkv.node.v1",
 		"ExecuteRequest", "ExecuteResponse", "ExecuteAllRequest", "ExecuteAllResponse", "InboxPartResponse", "InboxEntry",

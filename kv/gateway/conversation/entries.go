@@ -6,13 +6,20 @@ import (
 
 	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/coordinator"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
+// shortInbox is the number of conversations up to which other calls may wait for the goroutine that reads them.
+const shortInbox = 64
+
 // entries reads a user's entry in each of the streams. If recordBytes is not 0, it also reads last records of about that
 // total size. Entries that did not fit are nil, but never the first one.
 func (s *Service) entries(ctx context.Context, user string, names [][]byte, recordBytes int) ([]*internalpb.InboxEntry, error) {
+	if len(names) > shortInbox {
+		wait.WillBlock(ctx)
+	}
 	entries, places := make([]*internalpb.InboxEntry, len(names)), make([]int, len(names))
 	size := 0
 	for _, name := range names {

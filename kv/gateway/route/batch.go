@@ -42,7 +42,10 @@ func (r *Router) TryAll(ctx context.Context, commands []*mvcc.Command) []*mvcc.R
 		last := len(batches) - 1 // wait.All runs it on this goroutine, while the other calls travel
 		batches[n], batches[last] = batches[last], batches[n]
 	}
-	ctx, cancel := r.cfg.Wait.WithTimeout(ctx, r.cfg.AttemptTimeout)
+	if len(batches) > 1 {
+		wait.WillBlock(ctx)
+	}
+	ctx, cancel := wait.EnsureTimeout(ctx, r.cfg.Wait, r.cfg.AttemptTimeout)
 	defer cancel()
 	work := make([]func(), len(batches))
 	for i, b := range batches {
