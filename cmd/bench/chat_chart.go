@@ -8,16 +8,17 @@ import (
 
 // The layout of the chart, in pixels.
 const (
-	chartWidth  = 860
+	chartWidth  = 940
 	chartTop    = 84  // above the first cell
-	chartLabels = 250 // left of the first panel
+	chartLabels = 330 // left of the first panel
 	panelWidth  = 300
 	barWidthMax = 230
 	barPitch    = 19
 	cellGap     = 16
 )
 
-// chart draws the rate and the p99 of each cell and system as bars, in SVG. Each cell has its own scales, from 0.
+// chart draws the median rate and p99 of each cell and system as bars, with a line between the quartiles,
+// in SVG. Each cell has its own scales, from 0.
 func (r *chatReport) chart() []byte {
 	var body bytes.Buffer
 	text := func(x, y int, attributes, s string) {
@@ -43,13 +44,15 @@ func (r *chatReport) chart() []byte {
 				colour = "#0969da"
 			}
 			for i, p := range panels {
-				n, largest := s.Cells[c.name][p.figure], 0.0
+				q, largest := quartilesOf(s.Cells[c.name], p.figure), 0.0
 				for _, other := range systems {
-					largest = max(largest, other.Cells[c.name][p.figure])
+					largest = max(largest, quartilesOf(other.Cells[c.name], p.figure).high)
 				}
-				x, width := chartLabels+i*panelWidth, barWidthMax*n/largest
+				x, width := chartLabels+i*panelWidth, barWidthMax*q.median/largest
 				fmt.Fprintf(&body, "<rect x=\"%d\" y=\"%d\" width=\"%.1f\" height=\"15\" fill=\"%s\"/>\n", x, y, width, colour)
-				text(x+int(width)+6, y+12, "", threeDigits(n))
+				low, high := x+int(barWidthMax*q.low/largest), x+int(barWidthMax*q.high/largest)
+				fmt.Fprintf(&body, "<path d=\"M%d %dH%d\" stroke=\"#1f2328\"/>\n", low, y+8, high)
+				text(high+6, y+12, "", threeDigits(q.median))
 			}
 			y += barPitch
 		}

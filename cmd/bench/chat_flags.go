@@ -13,16 +13,18 @@ import (
 	"github.com/vipkv/vipkv/cmd/bench/chat"
 )
 
-// chatWindow is the default of -window for the chat workload. It is long enough to contain compactions.
-const chatWindow = 30 * time.Second
+// chatWindows is the default of -windows for the chat workload.
+const chatWindows = 7
 
 // chatOptions are the flags of the chat workload.
 type chatOptions struct {
 	on                           bool
 	size                         chat.Size
 	ranges, callers, natsStreams int
-	schedulerPairs               int
+	warmUp, restartWindow        time.Duration
+	restarts, schedulerPairs     int
 	systemList                   string
+	keep, baseBinary             string
 	messages, svg, profileDir    string
 
 	systems []chatSystem // those in systemList
@@ -31,7 +33,12 @@ type chatOptions struct {
 
 func (c *chatOptions) define(f *flag.FlagSet) {
 	f.BoolVar(&c.on, "chat", false, "measure the chat workload (docs/internals/chat-benchmark.md) instead of the other cells")
-	f.StringVar(&c.systemList, "systems", "vipkv,vipkv-3,vipkv-keys,etcd,nats,postgres", "with -chat: the `list` of systems to measure")
+	f.StringVar(&c.systemList, "systems", "vipkv,postgres-live,postgres,vipkv-3,vipkv-keys,etcd,nats", "with -chat: the `list` of systems to measure")
+	f.StringVar(&c.baseBinary, "vipkv-base", "", "with -chat: `path` of the vipkv binary of the system vipkv-base; -systems is then vipkv,vipkv-base by default")
+	f.StringVar(&c.keep, "keep", "", "with -chat: keep the loaded data of VIPKV and PostgreSQL in `directory`, and start from a copy of it")
+	f.DurationVar(&c.warmUp, "warm-up", 20*time.Second, "with -chat: duration of the load on each system before the windows of a cell")
+	f.DurationVar(&c.restartWindow, "restart-window", 30*time.Second, "with -chat: duration of a window of the cell restart")
+	f.IntVar(&c.restarts, "restarts", 3, "with -chat: number of restarts of each system in the cell restart, with one window after each")
 	f.IntVar(&c.size.Tenants, "tenants", 200, "with -chat: number of tenants")
 	f.IntVar(&c.size.Conversations, "conversations", 100_000, "with -chat: number of conversations")
 	f.IntVar(&c.size.History, "history", 20, "with -chat: mean number of messages in a conversation")
@@ -40,20 +47,29 @@ func (c *chatOptions) define(f *flag.FlagSet) {
 	f.IntVar(&c.schedulerPairs, "against-no-scheduler", 0, "with -chat: after each cell of VIPKV, measure `N` pairs of windows without and with admission control")
 	f.StringVar(&c.messages, "messages", "", "with -chat: take texts from the field \"text\" of the JSON lines in `file`")
 	f.StringVar(&c.svg, "svg", "", "with -chat: draw a chart to `file`")
-	f.StringVar(&c.profileDir, "profile", "", "with -chat or -single online: write profiles of VIPKV's nodes to `directory`")
+	f.StringVar(&c.profileDir, "profile", "", "with -chat or -single online: write profiles of VIPKV's nodes and of the bench to `directory`")
 }
 
 // checkChat checks the flags of a run with -chat, and derives the other fields of o.chat. given lists the flags on the
 // command line.
 func (o *options) checkChat(given []string, only *regexp.Regexp) error {
 	c := &o.chat
-	for _, name := range []string{"peer", "keys", "windows", "saturate", "restart", "watches", "http", "all", "single"} {
+	for _, name := range []string{"peer", "keys", "saturate", "restart", "watches", "http", "all", "single"} {
 		if slices.Contains(given, name) {
 			return fmt.Errorf("-%s cannot be combined with -chat", name)
 		}
 	}
-	if !slices.Contains(given, "window") {
-		o.window = chatWindow
+	if !slices.Contains(given, "windows") {
+		o.windows = chatWindows
+	}
+	if c.baseBinary != "" && !slices.Contains(given, "systems") {
+		c.systemList = "vipkv,vipkv-base"
+	}
+	if slices.Contains(strings.Split(c.systemList, ","), "vipkv-base") != (c.baseBinary != "") {
+		return errors.New("-vipkv-base and the system vipkv-base in -systems need each other")
+	}
+	if c.warmUp < 0 || c.warmUp > 0 && c.warmUp < windowMin || c.restartWindow < windowMin || c.restarts < 1 {
+		return fmt.Errorf("-warm-up must be 0 or at least %v, -restart-window at least %[1]v, and -restarts at least 1", windowMin)
 	}
 	if c.ranges = o.ranges; c.ranges == 0 {
 		c.ranges = manyRanges
@@ -68,7 +84,7 @@ func (o *options) checkChat(given []string, only *regexp.Regexp) error {
 		named := func(s chatSystem) bool { return s.flag == name }
 		i := slices.IndexFunc(o.chatSystems(), named)
 		if i < 0 || slices.ContainsFunc(c.systems, named) {
-			return fmt.Errorf("-systems has %q: list any of vipkv, vipkv-3, vipkv-keys, etcd, nats and postgres, each once", name)
+			return fmt.Errorf("-systems has %q: list any of vipkv, vipkv-base, vipkv-3, vipkv-keys, etcd, nats, postgres and postgres-live, each once", name)
 		}
 		c.systems = append(c.systems, o.chatSystems()[i])
 	}
@@ -82,7 +98,7 @@ func (o *options) checkChat(given []string, only *regexp.Regexp) error {
 		return !only.MatchString(cell.name) && !only.MatchString(fmt.Sprint(cell.name, ", ", c.callers))
 	})
 	if len(c.cells) == 0 {
-		return errors.New("-only matches none of the cells latest, unread, mix, deliver and send")
+		return errors.New("-only matches none of the cells latest, history, unread, mix, deliver, send and restart")
 	}
 	return c.size.Validate()
 }

@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/vipkv/vipkv/cmd/bench/chat"
@@ -14,10 +13,13 @@ import (
 
 // The names of the figures that only the chat workload has.
 const (
-	deliveryP99 = "delivery p99 ms"      // from the start of a send to its delivery
-	staleReads  = "stale"                // numbers that were out of date when they were read
-	compacted   = "compacted MB"         // by the nodes of VIPKV
-	scheduled   = "against no scheduler" // see compareScheduler
+	deliveryP99   = "delivery p99 ms"  // from the start of a send to its delivery
+	staleReads    = "stale"            // numbers that were out of date when they were read
+	compacted     = "compacted MB"     // by the nodes of VIPKV
+	backgroundCPU = "background us/op" // the part of serverCPU that was used after the window
+	// forwarded is the number of calls between VIPKV's nodes for 100 inboxes. It is an upper bound of the percentage of inboxes
+	// that needed another node: an inbox may take several calls, and the calls of other operations count too.
+	forwarded = "forwarded % of inboxes"
 )
 
 // chatReport holds the results of the chat workload.
@@ -31,26 +33,32 @@ type chatReport struct {
 	CacheBytes     int64         `json:"cache_bytes"`
 	GeneratedTexts bool          `json:"generated_texts"`
 	Callers        int           `json:"callers"`
+	Windows        int           `json:"windows"`
+	Restarts       int           `json:"restarts"`
+	RestartSeconds float64       `json:"restart_seconds"`
 	WindowSeconds  float64       `json:"window_seconds"`
 	Systems        []*chatResult `json:"systems"`
 }
 
 // chatResult holds the results of one system.
 type chatResult struct {
-	System      string             `json:"system"`
-	Note        string             `json:"note"`
-	Ranges      int                `json:"ranges,omitempty"` // of VIPKV, at the end
-	LoadSeconds float64            `json:"load_seconds"`
-	Cells       map[string]figures `json:"cells"`           // one window of each, by name
-	Error       string             `json:"error,omitempty"` // if set, cells may be missing
+	System      string               `json:"system"`
+	Note        string               `json:"note"`
+	Ranges      int                  `json:"ranges,omitempty"` // of VIPKV, at the end
+	LoadSeconds float64              `json:"load_seconds"`
+	Cells       map[string][]figures `json:"cells"`                          // the windows of each, by name; those with the same index are of one round
+	Scheduled   map[string]float64   `json:"against_no_scheduler,omitempty"` // by cell; see compareScheduler
+	Error       string               `json:"error,omitempty"`                // if set, cells may be missing
 }
 
-// isVariant reports whether the system is VIPKV with other ranges or another schema.
-func (s *chatResult) isVariant() bool { return s.System == chatKeys || s.System == chatFewRanges }
+// isVariant reports whether the system is VIPKV with other ranges, another schema or another binary.
+func (s *chatResult) isVariant() bool {
+	return s.System == chatKeys || s.System == chatFewRanges || s.System == chatBase
+}
 
 func (r *chatReport) subtitle() string {
-	return fmt.Sprintf("%d tenants, %d conversations, %.1f MB of messages, %.1f MB of cache, %d callers, windows of %g s",
-		r.Tenants, r.Conversations, float64(r.DataBytes)/1e6, float64(r.CacheBytes)/1e6, r.Callers, r.WindowSeconds)
+	return fmt.Sprintf("%d tenants, %d conversations, %.1f MB of messages, %.1f MB of cache, %d callers, %d windows of %g s",
+		r.Tenants, r.Conversations, float64(r.DataBytes)/1e6, float64(r.CacheBytes)/1e6, r.Callers, r.Windows, r.WindowSeconds)
 }
 
 // save writes the report as JSON and as a chart. It skips a file whose name is empty. A report without results is not
@@ -87,51 +95,92 @@ func (r *chatReport) measured(c chatCell) []*chatResult {
 	return slices.DeleteFunc(slices.Clone(r.Systems), func(s *chatResult) bool { return s.Cells[c.name] == nil })
 }
 
-// contenders returns VIPKV and the peer with the highest rate in c. Either is nil if it was not measured.
-func (r *chatReport) contenders(c chatCell) (ours, fastest *chatResult) {
-	for _, s := range r.measured(c) {
-		switch {
-		case s.System == chatSubject:
-			ours = s
-		case s.isVariant(): // is no peer
-		case fastest == nil || s.Cells[c.name][rate] > fastest.Cells[c.name][rate]:
-			fastest = s
+// failure returns an error if a system or an operation has failed.
+func (r *chatReport) failure() (err error) {
+	for _, s := range r.Systems {
+		failed := 0.0
+		for _, windows := range s.Cells {
+			for _, f := range windows {
+				failed += f[failures]
+			}
+		}
+		if s.Error != "" {
+			err = errors.Join(err, fmt.Errorf("%s: %s", s.System, s.Error))
+		} else if failed > 0 {
+			err = errors.Join(err, fmt.Errorf("%s: %.0f operations failed", s.System, failed))
 		}
 	}
-	return ours, fastest
+	return err
 }
 
-// print prints all figures, and then VIPKV's ratios to the fastest peer.
-func (r *chatReport) print(w io.Writer) {
-	names := []string{rate, p50, p99, deliveryP99, serverCPU, clientCPU, memory, deviceIO, compacted, otherCores, staleReads, failures}
-	fmt.Fprintf(w, "\n| cell    | system          | %s |\n%s|\n", strings.Join(names, " | "), strings.Repeat("|---", len(names)+2))
-	for _, c := range r.cells() {
-		for _, s := range r.measured(c) {
-			fmt.Fprintf(w, "| %-7s | %-15s |", c.name, s.System)
-			for _, name := range names {
-				text := ""
-				if n, ok := s.Cells[c.name][name]; ok {
-					text = threeDigits(n)
-				}
-				fmt.Fprintf(w, " %*s |", len(name), text)
-			}
-			fmt.Fprintln(w)
+// windows returns the windows of a cell on the system with the given name, or nil.
+func (r *chatReport) windows(system, cell string) []figures {
+	for _, s := range r.Systems {
+		if s.System == system {
+			return s.Cells[cell]
 		}
 	}
-	fmt.Fprintln(w)
+	return nil
+}
+
+// figuresTable has the figures of each cell and system.
+func (r *chatReport) figuresTable() table {
+	spread := []string{rate, p99, serverCPU, clientCPU}
+	names := slices.Concat(spread, []string{backgroundCPU, p50, deliveryP99, memory, deviceIO, compacted, forwarded, otherCores, staleReads})
+	t := table{append([]string{"cell", "system"}, names...)}
 	for _, c := range r.cells() {
-		if ours, fastest := r.contenders(c); ours != nil && fastest != nil {
-			a, b := ours.Cells[c.name], fastest.Cells[c.name]
-			fmt.Fprintf(w, "%s: VIPKV has %.2f times the rate and %.2f times the p99 of %s, the fastest peer.\n",
-				c.name, a[rate]/b[rate], a[p99]/b[p99], fastest.System)
-		}
 		for _, s := range r.measured(c) {
-			if ratio, ok := s.Cells[c.name][scheduled]; ok {
+			row, windows := []string{c.name, s.System}, s.Cells[c.name]
+			for i, name := range names {
+				switch _, ok := windows[0][name]; {
+				case !ok:
+					row = append(row, "")
+				case i < len(spread):
+					row = append(row, quartilesOf(windows, name).String())
+				default:
+					row = append(row, readable(quartilesOf(windows, name).median))
+				}
+			}
+			t = append(t, row)
+		}
+	}
+	return t
+}
+
+// ratiosTable has VIPKV's ratios to each other system.
+func (r *chatReport) ratiosTable() table {
+	names := []string{rate, p99, serverCPU, clientCPU, memory}
+	t := table{append([]string{"cell", "VIPKV divided by"}, names...)}
+	for _, c := range r.cells() {
+		ours := r.windows(chatSubject, c.name)
+		for _, s := range r.measured(c) {
+			if ours == nil || s.System == chatSubject {
+				continue
+			}
+			row := []string{c.name, s.System}
+			for _, name := range names {
+				row = append(row, ratioOf(ours, s.Cells[c.name], name).String())
+			}
+			t = append(t, row)
+		}
+	}
+	return t
+}
+
+// print prints all figures, and then VIPKV's ratios.
+func (r *chatReport) print(w io.Writer) {
+	for _, t := range []table{r.figuresTable(), r.ratiosTable()} {
+		if len(t) > 1 {
+			fmt.Fprintf(w, "\n%s", t.aligned())
+		}
+	}
+	fmt.Fprintln(w, "\nFigures are medians, with the quartiles in parentheses. Ratios compare the windows of one round.")
+	for _, s := range r.Systems {
+		for _, c := range r.cells() {
+			if ratio, ok := s.Scheduled[c.name]; ok {
 				fmt.Fprintf(w, "%s: %s has %.2f times the rate that it has without admission control.\n", c.name, s.System, ratio)
 			}
 		}
-	}
-	for _, s := range r.Systems {
 		if s.Ranges > 0 {
 			fmt.Fprintf(w, "%s had %d ranges at the end.\n", s.System, s.Ranges)
 		}
@@ -139,5 +188,5 @@ func (r *chatReport) print(w io.Writer) {
 			fmt.Fprintf(w, "%s: %s.\n", s.System, s.Note)
 		}
 	}
-	fmt.Fprintf(w, "If %q is above 0.2, other work has disturbed the window: repeat the run later.\n", otherCores)
+	fmt.Fprintf(w, "If %q is above %g, other work has disturbed the windows: repeat the run later.\n", otherCores, disturbedCores)
 }

@@ -7,39 +7,39 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/observe"
-	"github.com/vipkv/vipkv/cmd/bench/chat"
 )
 
-// compareScheduler measures a cell of VIPKV in pairs of windows, without and with admission control. It returns the
+// compareScheduler measures a cell of VIPKV in pairs of windows, without and with admission control. It records the
 // median ratio of the rate with it to the rate without, and leaves admission control on.
-func (b *bench) compareScheduler(ctx context.Context, s *chatServers, m meter, run *chat.Run, c chatCell) (float64, error) {
+func (b *chatBench) compareScheduler(ctx context.Context, s *chatServers, c chatCell) error {
 	measure := func(value string) (figures, error) {
 		if err := s.setAdmissionControl(ctx, value); err != nil {
 			return nil, err
 		}
-		f, err := b.measureChatCell(ctx, s, m, run, c)
-		if err := errors.Join(run.Wrong(), err); err != nil {
+		f, err := s.measure(ctx, b.windowOf(c, b.window))
+		if err != nil {
 			return nil, err
 		}
 		if f[failures] > 0 {
 			return nil, fmt.Errorf("%.0f operations failed with admission-control %s", f[failures], value)
 		}
-		fmt.Printf("%s: %s, admission-control %s: %s ops/s, p99 %s ms\n", s.name, c.name, value, threeDigits(f[rate]), threeDigits(f[p99]))
+		fmt.Printf("%s: %s, admission-control %s: %s ops/s, p99 %s ms\n", s.title, c.name, value, threeDigits(f[rate]), threeDigits(f[p99]))
 		return f, nil
 	}
 	var pairs result
 	for range b.chat.schedulerPairs {
 		off, err := measure("off")
 		if err != nil {
-			return 0, err
+			return err
 		}
 		on, err := measure("on")
 		if err != nil {
-			return 0, err
+			return err
 		}
 		pairs.VIPKV, pairs.Peer = append(pairs.VIPKV, on), append(pairs.Peer, off)
 	}
-	return pairs.ratio(rate), nil
+	s.result.Scheduled[c.name] = pairs.ratio(rate)
+	return nil
 }
 
 // setAdmissionControl changes that setting, and waits until all nodes have it.

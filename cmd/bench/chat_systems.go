@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os/exec"
 
@@ -9,45 +10,62 @@ import (
 	"github.com/vipkv/vipkv/cmd/bench/chat"
 )
 
-// The names of VIPKV and its variants in the report.
+// The names of systems in the report.
 const (
-	chatSubject   = "VIPKV"           // with conversations
-	chatFewRanges = "VIPKV, 3 ranges" // with conversations, in fewRanges ranges
-	chatKeys      = "VIPKV keys"      // with cursors in plain keys
+	chatSubject           = "VIPKV"                   // with conversations
+	chatBase              = "VIPKV base"              // the same, with the binary of -vipkv-base
+	chatFewRanges         = "VIPKV, 3 ranges"         // with conversations, in fewRanges ranges
+	chatKeys              = "VIPKV keys"              // with cursors in plain keys
+	chatPostgresLive      = "PostgreSQL, interleaved" // with its history in the order of time
+	chatPostgresClustered = "PostgreSQL, clustered"   // with its history conversation by conversation
 )
 
 const fewRanges = 3
 
 // chatSystem is a system on which the chat workload can run.
 type chatSystem struct {
-	flag, name string // its names in -systems, and in the report
+	flag, title string // its names in -systems, and in the report
+	// keptAs names the directory of its data below -keep. It is empty if the bench cannot reopen the system.
+	keptAs string
+	ranges int // of VIPKV, before the load
 	// find returns the path of the server's program, or an error that says how to install it.
 	find func() (string, error)
-	// start starts the servers in dir and creates the schema. It sets the fields of s as far as it gets.
-	start func(ctx context.Context, s *chatServers, binary, dir string) error
+	// start starts the servers in s.dir, and creates the schema unless s.isLoaded. It sets the fields of s as far as it gets.
+	start func(ctx context.Context, s *chatServers) error
 }
 
 // chatServers is a running system.
 type chatServers struct {
+	chatSystem
+	manifest
+	binary, dir string
+	data        *chat.Data
+	cacheBytes  int64
+	isLoaded    bool // dir holds the history
+	run         *chat.Run
+	result      *chatResult
+
+	// These fields are set by start, and are nil while the servers are stopped.
 	*cluster
-	data       *chat.Data
-	cacheBytes int64
-	store      chat.Store
-	vipkv      *proc.Cluster // nil for the other systems
-	note       string        // about the configuration, for the report
+	store       chat.Store
+	vipkv       *proc.Cluster // nil for the other systems
+	stopCleanly func() error  // nil if keptAs is empty
 }
 
 func (o *options) chatSystems() []chatSystem {
 	built := func(name, path string) func() (string, error) {
 		return func() (string, error) { return findBuilt(name, path) }
 	}
+	vipkv, postgres := built("vipkv", o.vipkvBinary), func() (string, error) { return findPostgres(o.postgresDir) }
 	return []chatSystem{
-		{"vipkv", chatSubject, built("vipkv", o.vipkvBinary), o.startChatVIPKV},
-		{"vipkv-3", chatFewRanges, built("vipkv", o.vipkvBinary), startChatVIPKVFewRanges},
-		{"vipkv-keys", chatKeys, built("vipkv", o.vipkvBinary), o.startChatVIPKVKeys},
-		{"etcd", "etcd", built("etcd", o.etcdBinary), startChatEtcd},
-		{"nats", "NATS", built("nats", o.natsBinary), o.startChatNATS},
-		{"postgres", "PostgreSQL", func() (string, error) { return findPostgres(o.postgresDir) }, startChatPostgres},
+		{"vipkv", chatSubject, "vipkv", o.chat.ranges, vipkv, startChatVIPKV},
+		{"vipkv-base", chatBase, "vipkv", o.chat.ranges, built("vipkv-base", o.chat.baseBinary), startChatVIPKV},
+		{"vipkv-3", chatFewRanges, "vipkv-3", fewRanges, vipkv, startChatVIPKV},
+		{"vipkv-keys", chatKeys, "vipkv-keys", o.chat.ranges, vipkv, startChatVIPKVKeys},
+		{"etcd", "etcd", "", 0, built("etcd", o.etcdBinary), startChatEtcd},
+		{"nats", "NATS", "", 0, built("nats", o.natsBinary), o.startChatNATS},
+		{"postgres", chatPostgresClustered, "postgres", 0, postgres, startChatPostgres},
+		{"postgres-live", chatPostgresLive, "postgres-live", 0, postgres, startChatPostgres},
 	}
 }
 
@@ -60,64 +78,66 @@ func findBuilt(name, path string) (string, error) {
 	return found, nil
 }
 
-func (o *options) startChatVIPKV(ctx context.Context, s *chatServers, binary, dir string) error {
-	s.note = "TLS, credentials and encryption"
-	_, _, err := openChatVIPKV(ctx, s, binary, dir, o.chat.ranges)
+func startChatVIPKV(ctx context.Context, s *chatServers) error {
+	s.Note = "TLS, credentials and encryption"
+	_, _, err := openChatVIPKV(ctx, s)
 	return err
 }
 
-func startChatVIPKVFewRanges(ctx context.Context, s *chatServers, binary, dir string) error {
-	if _, _, err := openChatVIPKV(ctx, s, binary, dir, fewRanges); err != nil {
-		return err
-	}
-	s.name = chatFewRanges
-	return nil
-}
-
-func (o *options) startChatVIPKVKeys(ctx context.Context, s *chatServers, binary, dir string) error {
-	store, twoRanges, err := openChatVIPKV(ctx, s, binary, dir, o.chat.ranges)
+func startChatVIPKVKeys(ctx context.Context, s *chatServers) error {
+	store, twoRanges, err := openChatVIPKV(ctx, s)
 	if err != nil {
 		return err
 	}
-	s.name, s.store = chatKeys, chat.VIPKVKeys{VIPKV: store}
-	s.note = fmt.Sprintf("TLS, credentials and encryption; no check of members; at first, %.0f %% of the sends write to two ranges", 100*twoRanges)
+	s.store = chat.VIPKVKeys{VIPKV: store}
+	if !s.isLoaded {
+		s.Note = fmt.Sprintf("TLS, credentials and encryption; no check of members; at first, %.0f %% of the sends write to two ranges", 100*twoRanges)
+	}
 	return nil
 }
 
-// openChatVIPKV starts the nodes, and sets s.store. For twoRanges, see chat.VIPKV.Split.
-func openChatVIPKV(ctx context.Context, s *chatServers, binary, dir string, ranges int) (store *chat.VIPKV, twoRanges float64, err error) {
-	s.cluster, s.vipkv, err = startVIPKV(ctx, binary, dir, 3, fmt.Sprint("cache-bytes=", s.cacheBytes))
+// openChatVIPKV starts the nodes, and sets s.store. Unless s.isLoaded, it creates the tenants and the ranges. For twoRanges,
+// see chat.VIPKV.Split.
+func openChatVIPKV(ctx context.Context, s *chatServers) (store *chat.VIPKV, twoRanges float64, err error) {
+	start := proc.New
+	if s.isLoaded {
+		start = proc.Reopen
+	}
+	nodes, err := start(ctx, proc.Options{Binary: s.binary, Dir: s.dir, Nodes: 3, Set: []string{fmt.Sprint("cache-bytes=", s.cacheBytes)}})
 	if err != nil {
 		return nil, 0, err
 	}
-	credential, err := s.vipkv.AdminCredential()
+	s.cluster, s.vipkv, s.stopCleanly = clusterOf(nodes), nodes, func() error { return nodes.Stop(1, 2, 3) }
+	credential, err := nodes.AdminCredential()
 	if err != nil {
 		return nil, 0, err
 	}
-	if store, err = chat.OpenVIPKV(ctx, s.data, s.clients, credential); err != nil {
+	if store, err = chat.OpenVIPKV(ctx, s.data, s.clients, credential, s.Tenants); err != nil {
 		return nil, 0, err
 	}
-	s.store = store
-	if twoRanges, err = store.Split(ctx, ranges); err != nil {
+	if s.store, s.Tenants = store, store.Tenants(); s.isLoaded {
+		return store, 0, nil
+	}
+	if twoRanges, err = store.Split(ctx, s.ranges); err != nil {
 		return nil, 0, fmt.Errorf("split: %w", err)
 	}
-	return store, twoRanges, s.vipkv.WaitHealthy(ctx, s.vipkv.Len())
+	return store, twoRanges, nodes.WaitHealthy(ctx, nodes.Len())
 }
 
-func startChatEtcd(ctx context.Context, s *chatServers, binary, dir string) (err error) {
-	if s.cluster, err = startPlainEtcd(ctx, binary, dir, "--auto-compaction-retention", "1m"); err != nil {
+func startChatEtcd(ctx context.Context, s *chatServers) (err error) {
+	if s.cluster, err = startPlainEtcd(ctx, s.binary, s.dir, "--auto-compaction-retention", "1m"); err != nil {
 		return err
 	}
 	cl, err := dialPlainEtcd(ctx, s.clients)
 	if err != nil {
 		return err
 	}
-	s.store, s.note = chat.NewEtcd(s.data, cl.Client), "no TLS, credentials or encryption"
+	s.store, s.Note = chat.NewEtcd(s.data, cl.Client), "no TLS, credentials or encryption"
 	return nil
 }
 
-func (o *options) startChatNATS(ctx context.Context, s *chatServers, binary, dir string) (err error) {
-	if s.cluster, err = startNATS(ctx, binary, dir); err != nil {
+func (o *options) startChatNATS(ctx context.Context, s *chatServers) (err error) {
+	if s.cluster, err = startNATS(ctx, s.binary, s.dir); err != nil {
 		return err
 	}
 	store, err := chat.OpenNATS(ctx, s.data, s.clients, o.chat.natsStreams)
@@ -125,30 +145,54 @@ func (o *options) startChatNATS(ctx context.Context, s *chatServers, binary, dir
 		return err
 	}
 	s.store = store
-	s.note = fmt.Sprintf("no TLS, credentials or encryption; reads may be stale, and a send is not atomic; streams: %d",
+	s.Note = fmt.Sprintf("no TLS, credentials or encryption; reads may be stale, and a send is not atomic; streams: %d",
 		min(o.chat.natsStreams, len(s.data.Tenants)))
 	return nil
 }
 
-func startChatPostgres(ctx context.Context, s *chatServers, bin, dir string) (err error) {
-	if s.cluster, err = startPostgres(ctx, bin, dir, s.cacheBytes); err != nil {
+func startChatPostgres(ctx context.Context, s *chatServers) (err error) {
+	servers := &postgresServers{bin: s.binary, dir: s.dir}
+	if s.cluster, err = servers.start(ctx, s.cacheBytes, s.isLoaded); err != nil {
 		return err
 	}
 	store, err := chat.OpenPostgres(ctx, s.data, postgresURL(s.clients[0]))
 	if err != nil {
 		return err
 	}
-	s.store, s.note = store, "no TLS, credentials, encryption or failover"
+	s.store, s.stopCleanly, s.Note = store, servers.shutDown, "no TLS, credentials, encryption or failover"
+	if s.isLoaded {
+		return nil
+	}
+	return store.Create(ctx, s.title == chatPostgresLive)
+}
+
+// shutDown stops the servers cleanly, so that their next start needs no recovery.
+func (s *chatServers) shutDown() error {
+	s.store.Close()
+	s.store = nil
+	return errors.Join(s.stopCleanly(), s.stop())
+}
+
+// restart shuts all servers down, and returns when they serve again, to new clients.
+func (s *chatServers) restart(ctx context.Context) error {
+	if err := s.shutDown(); err != nil {
+		return err
+	}
+	if err := s.start(ctx, s); err != nil {
+		return err
+	}
+	s.run.Use(s.store)
 	return nil
 }
 
-// stop closes what start has opened.
-func (s *chatServers) stop() error {
+// stop closes what start has opened, and kills the servers. It is idempotent.
+func (s *chatServers) stop() (err error) {
 	if s.store != nil {
 		s.store.Close()
 	}
-	if s.cluster == nil || s.close == nil {
-		return nil
+	if s.cluster != nil && s.close != nil {
+		err = s.close()
 	}
-	return s.close()
+	s.cluster, s.store, s.vipkv, s.stopCleanly = nil, nil, nil, nil
+	return err
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"slices"
@@ -8,6 +9,9 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/vipkv/vipkv/chaos/observe"
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 // usage holds the resources that processes and the machine have used since they started.
@@ -37,13 +41,9 @@ type meter struct {
 	all     []int  // process ids of both systems' nodes
 	dir     string // a directory on the block device
 	forks   bool   // the children of the nodes count too
-	syncs   bool   // each reading first syncs the file system, so that bytes count when they are written to the page cache
 }
 
 func (m meter) read() usage {
-	if m.syncs {
-		syncFileSystem(m.dir)
-	}
 	var u usage
 	servers, all, resident := m.servers, m.all, memoryOf
 	if m.forks {
@@ -62,6 +62,44 @@ func (m meter) read() usage {
 	}
 	u.written, _ = deviceWrites(m.dir)
 	return u
+}
+
+// serverClock returns a function that reads the processor time of the servers' current processes. It is cheaper than read,
+// and more precise.
+func (m meter) serverClock() func() time.Duration {
+	pids := m.servers
+	if m.forks {
+		pids = withChildren(pids)
+	}
+	times := make([]time.Duration, len(pids)) // a process that ends keeps its last reading
+	return func() (sum time.Duration) {
+		for i, pid := range pids {
+			var t unix.Timespec
+			if unix.ClockGettime(int32(^pid<<3|2), &t) == nil { // the clock that clock_getcpuclockid(3) returns
+				times[i] = time.Duration(t.Nano())
+			}
+			sum += times[i]
+		}
+		return sum
+	}
+}
+
+// settle waits, for at most limit, until the servers have done the work that the load has left behind.
+func settle(ctx context.Context, m meter, limit time.Duration) error {
+	const busyMax = 300 * time.Millisecond // of processor time in a second
+	observe.Poll(ctx, limit, func() bool {
+		before := m.read()
+		return wait.Real{}.Sleep(ctx, time.Second) != nil || m.read().since(before).servers < busyMax
+	})
+	return ctx.Err()
+}
+
+// syncedDeviceBytes returns the bytes written to dir's block device. It syncs the file system first, so that bytes count
+// when they are written to the page cache.
+func syncedDeviceBytes(dir string) int64 {
+	syncFileSystem(dir)
+	written, _ := deviceWrites(dir)
+	return written
 }
 
 // syncFileSystem writes the dirty pages of dir's file system to its device, as far as possible.

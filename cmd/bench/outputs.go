@@ -15,6 +15,11 @@ func (o *options) checkOutputs() error {
 	if err := checkWritable(o.chat.svg); err != nil {
 		return fmt.Errorf("-svg: %w", err)
 	}
+	if o.chat.keep != "" {
+		if err := os.MkdirAll(o.chat.keep, 0o700); err != nil {
+			return fmt.Errorf("-keep: %w", err)
+		}
+	}
 	if o.chat.profileDir != "" {
 		if err := os.MkdirAll(o.chat.profileDir, 0o755); err != nil {
 			return fmt.Errorf("-profile: %w", err)

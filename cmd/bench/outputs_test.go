@@ -25,6 +25,10 @@ func TestCheckOutputs(t *testing.T) {
 		"-chat -systems vipkv-3 -against-no-scheduler 5":  "",
 		"-chat -systems etcd -against-no-scheduler 5":     "-against-no-scheduler needs vipkv",
 		"-chat -against-no-scheduler -1":                  "-against-no-scheduler must",
+		"-chat -vipkv-base old":                           "",
+		"-chat -systems vipkv-base":                       "-vipkv-base and the system",
+		"-chat -restarts 0":                               "-warm-up must",
+		"-chat -keep old.json":                            "-keep: ",
 		"-chat -against-no-scheduler 5 -profile profiles": "-against-no-scheduler must",
 	} {
 		o, err := parseFlags(flag.NewFlagSet("bench", flag.ContinueOnError), strings.Fields(args))
@@ -45,7 +49,7 @@ func TestReportWithoutResultsReplacesNoFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "chat.json")
 	system := &chatResult{System: "VIPKV", Error: "context canceled"}
 	r := &chatReport{Systems: []*chatResult{system}}
-	for _, cells := range []map[string]figures{nil, {"send": {rate: 1}}} {
+	for _, cells := range []map[string][]figures{nil, {"send": {{rate: 1}}}} {
 		system.Cells = cells
 		if err := r.save(file, ""); err != nil {
 			t.Fatal(err)

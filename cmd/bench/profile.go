@@ -52,6 +52,17 @@ func profileNodes(ctx context.Context, nodes *proc.Cluster, kind, prefix string,
 	return g.Wait()
 }
 
+// profileWindow waits for leadIn, and then writes processor profiles of the nodes and of this process that cover d.
+func profileWindow(ctx context.Context, nodes *proc.Cluster, prefix string, leadIn, d time.Duration) error {
+	if err := (wait.Real{}).Sleep(ctx, leadIn); err != nil {
+		return err
+	}
+	var g errgroup.Group
+	g.Go(func() error { return profileNodes(ctx, nodes, "cpu", prefix, d, 0) })
+	g.Go(func() error { return profileClient(ctx, prefix, d) })
+	return g.Wait()
+}
+
 // profileClient writes a processor profile of this process to the file PREFIX-client.pprof.
 func profileClient(ctx context.Context, prefix string, d time.Duration) error {
 	file, err := os.Create(prefix + "-client.pprof")

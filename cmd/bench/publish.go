@@ -19,7 +19,8 @@ const (
 )
 
 const (
-	commitDigits = 8
+	commitDigits        = 8
+	publishedWindowsMin = 5 // of each cell of the chat workload, except restart
 	// disturbedCores is the value of the figure otherCores above which a window says little about the system.
 	disturbedCores = 0.2
 )
@@ -56,13 +57,8 @@ func readResults(dir string) (*results, error) {
 	if r.chat.Commit == "" {
 		return nil, errors.New("chat.json names no commit: commit your changes, and run make bench again")
 	}
-	for _, s := range r.chat.Systems {
-		if s.Error != "" || len(s.Cells) != len(chatCells()) {
-			return nil, fmt.Errorf("chat.json lacks results of %s: run make bench again", s.System)
-		}
-		if s.Cells[chatHeadline][otherCores] > disturbedCores {
-			return nil, errDisturbed("chat.json")
-		}
+	if err := r.chat.checkPublishable(); err != nil {
+		return nil, err
 	}
 	for name, into := range map[string]*report{
 		"plain.json": &r.plain, "ranges.json": &r.ranges, "scale.json": &r.scale, "conversations.json": &r.conversations,
@@ -80,6 +76,33 @@ func readResults(dir string) (*results, error) {
 		}
 	}
 	return r, nil
+}
+
+// checkPublishable returns an error unless the report is complete and undisturbed.
+func (r *chatReport) checkPublishable() error {
+	if err := r.failure(); err != nil {
+		return fmt.Errorf("chat.json has failures: run make bench again: %w", err)
+	}
+	for _, name := range []string{chatSubject, chatPostgresLive, chatPostgresClustered} {
+		if r.windows(name, chatHeadline) == nil {
+			return fmt.Errorf("chat.json lacks results of %s: run make bench again", name)
+		}
+	}
+	for _, s := range r.Systems {
+		for _, c := range chatCells() {
+			switch n := len(s.Cells[c.name]); {
+			case !c.appliesTo(s.System):
+			case n == 0:
+				return fmt.Errorf("chat.json lacks results of %s: run make bench again", s.System)
+			case n < publishedWindowsMin && c.name != chatRestart:
+				return fmt.Errorf("chat.json has %d windows of %s: run make bench with at least %d", n, c.name, publishedWindowsMin)
+			}
+		}
+		if median(s.Cells[chatHeadline], otherCores) > disturbedCores {
+			return errDisturbed("chat.json")
+		}
+	}
+	return nil
 }
 
 func errDisturbed(file string) error {

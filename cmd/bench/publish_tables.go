@@ -20,6 +20,20 @@ func (t table) String() string {
 	return b.String()
 }
 
+// aligned pads the columns to equal widths, for a terminal.
+func (t table) aligned() table {
+	for column := range t[0] {
+		width := 0
+		for _, row := range t {
+			width = max(width, len(row[column]))
+		}
+		for _, row := range t {
+			row[column] = fmt.Sprintf("%-*s", width, row[column])
+		}
+	}
+	return t
+}
+
 // readable is threeDigits with a separator of thousands.
 func readable(n float64) string {
 	text := threeDigits(n)
@@ -29,13 +43,38 @@ func readable(n float64) string {
 	return text
 }
 
-// row returns the labels, followed by a figure of a cell for each system.
-func (r *chatReport) row(cell, figure string, labels ...string) []string {
+// row returns the labels, followed by a text for each system that has windows of the cell.
+func (r *chatReport) row(cell string, text func([]figures) string, labels ...string) []string {
 	for _, s := range r.Systems {
-		labels = append(labels, readable(s.Cells[cell][figure]))
+		if windows := s.Cells[cell]; windows != nil {
+			labels = append(labels, text(windows))
+		} else {
+			labels = append(labels, "")
+		}
 	}
 	return labels
 }
+
+func medianText(figure string) func([]figures) string {
+	return func(windows []figures) string { return readable(quartilesOf(windows, figure).median) }
+}
+
+func quartilesText(figure string) func([]figures) string {
+	return func(windows []figures) string { return quartilesOf(windows, figure).String() }
+}
+
+// ratioRow returns the labels, followed by the ratio of VIPKV's rate to that of each system.
+func (r *chatReport) ratioRow(cell string, labels ...string) []string {
+	ours := r.windows(chatSubject, cell)
+	return r.row(cell, func(theirs []figures) string {
+		if ours == nil || &ours[0] == &theirs[0] {
+			return ""
+		}
+		return ratioOf(ours, theirs, rate).String()
+	}, labels...)
+}
+
+const ratioLabel = "VIPKV's rate divided by it"
 
 func (r *chatReport) head(labels ...string) table {
 	for _, s := range r.Systems {
@@ -48,19 +87,24 @@ func (r *chatReport) head(labels ...string) table {
 func (r *chatReport) table() string {
 	t := r.head("workload", "metric")
 	for _, c := range r.cells() {
-		t = append(t, r.row(c.name, rate, c.title, rate), r.row(c.name, p99, "", p99))
+		t = append(t, r.row(c.name, quartilesText(rate), c.title, rate), r.ratioRow(c.name, "", ratioLabel), r.row(c.name, quartilesText(p99), "", p99))
 		if c.name == chatHeadline {
-			t = append(t, r.row(c.name, deliveryP99, "", "p99 of delivery, ms"), r.row(c.name, memory, "", "memory of the servers, MB"),
-				r.row(c.name, deviceIO, "", "device bytes for an operation"))
+			t = append(t, r.row(c.name, medianText(deliveryP99), "", "p99 of delivery, ms"),
+				r.row(c.name, medianText(serverCPU), "", "CPU of the servers for an operation, µs"),
+				r.row(c.name, medianText(clientCPU), "", "CPU of the client for an operation, µs"),
+				r.row(c.name, medianText(memory), "", "memory of the servers, MB"),
+				r.row(c.name, medianText(deviceIO), "", "device bytes for an operation"))
 		}
 	}
-	return t.String()
+	return fmt.Sprintf("%s\nFigures are medians, with the quartiles in parentheses. Those after a restart are of %d windows of %g s.\n",
+		t, r.Restarts, r.RestartSeconds)
 }
 
 // headline is the table of the README: the mix, without the variants of VIPKV.
 func (r *chatReport) headline() string {
 	short := chatReport{Systems: slices.DeleteFunc(slices.Clone(r.Systems), (*chatResult).isVariant)}
-	return append(short.head(""), short.row(chatHeadline, rate, "operations a second"), short.row(chatHeadline, p99, "p99 in ms")).String()
+	return append(short.head(""), short.row(chatHeadline, medianText(rate), "operations a second"),
+		short.ratioRow(chatHeadline, ratioLabel+" (quartiles)"), short.row(chatHeadline, medianText(p99), "p99 in ms")).String()
 }
 
 // table has a row for each cell. ours and theirs name the two sides.

@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -14,10 +15,12 @@ func writeResults(t *testing.T, change func(*results)) (dir string) {
 			VIPKV: []figures{{rate: 12345, p99: 7}}, Peer: []figures{{rate: 4115, p99: 21}}}}}
 	}
 	r := &results{chat: chatReport{Commit: "0123abcd"}, plain: pair("put, 64"), ranges: pair("put, 64"), scale: pair("put"), conversations: pair("send")}
-	for i, name := range []string{chatSubject, chatFewRanges, chatKeys, "PostgreSQL"} {
-		s := &chatResult{System: name, Cells: map[string]figures{}}
+	for i, name := range []string{chatSubject, chatFewRanges, chatKeys, chatPostgresLive, chatPostgresClustered} {
+		s := &chatResult{System: name, Cells: map[string][]figures{}}
 		for _, c := range chatCells() {
-			s.Cells[c.name] = figures{rate: float64(1000 * (i + 1)), p99: 50}
+			for round := 0; round < publishedWindowsMin && c.appliesTo(name); round++ {
+				s.Cells[c.name] = append(s.Cells[c.name], figures{rate: float64((800 + 100*round) * (i + 1)), p99: 50})
+			}
 		}
 		r.chat.Systems = append(r.chat.Systems, s)
 	}
@@ -60,8 +63,9 @@ func TestPublish(t *testing.T) {
 	}
 	first := read()
 	for _, want := range []string{
-		"at commit 0123abcd", "| chat: all together | ops/s | 1,000 | 2,000 | 3,000 | 4,000 |", "| put, 64 | 12,345 | 4,115 | 3.00 | 7.00 | 21.0 |",
-		"| operations a second | 1,000 | 4,000 |", "| put |\n|---|\n| 3.0 |",
+		"at commit 0123abcd", "| chat: all together | ops/s | 1,000 (900-1,100) | 2,000 (1,800-2,200) |", "| put, 64 | 12,345 | 4,115 | 3.00 | 7.00 | 21.0 |",
+		"| VIPKV | PostgreSQL, interleaved | PostgreSQL, clustered |", "(quartiles) |  | 0.25 (0.25-0.25) | 0.20 (0.20-0.20) |",
+		"| operations a second | 1,000 | 4,000 | 5,000 |", "| put |\n|---|\n| 3.0 |",
 	} {
 		if !strings.Contains(first, want) {
 			t.Errorf("the documents lack %q", want)
@@ -79,7 +83,9 @@ func TestPublishRefusesDoubtfulResults(t *testing.T) {
 		"lacks results of":       func(r *results) { delete(r.chat.Systems[1].Cells, "send") },
 		"failed operations":      func(r *results) { r.plain.Cells[0].Peer[0][failures] = 1 },
 		"beside other work":      func(r *results) { r.ranges.Cells[0].Peer[0][otherCores] = 1 },
-		"chat.json was measured": func(r *results) { r.chat.Systems[0].Cells[chatHeadline][otherCores] = 1 },
+		"chat.json was measured": func(r *results) { r.chat.Systems[0].Cells[chatHeadline] = slices.Repeat([]figures{{otherCores: 1}}, 5) },
+		"has 1 windows":          func(r *results) { r.chat.Systems[0].Cells["send"] = []figures{{}} },
+		"has failures":           func(r *results) { r.chat.Systems[0].Cells["send"][0][failures] = 1 },
 	} {
 		root, read := copyDocuments(t)
 		before := read()

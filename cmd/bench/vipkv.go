@@ -33,17 +33,7 @@ func startNodesOfVIPKV(ctx context.Context, o proc.Options, api bool) (_ *cluste
 	if err != nil {
 		return nil, nil, err
 	}
-	c := &cluster{
-		name: "VIPKV", clients: nodes.Endpoints(),
-		syncMetric: "vipkv_raftstore_log_sync_seconds", refusalText: "Unauthenticated",
-		close: nodes.Close,
-	}
-	for n := 1; n <= nodes.Len(); n++ {
-		c.peers = append(c.peers, nodes.Peer(n))
-		c.metrics = append(c.metrics, "http://"+nodes.HTTP(n)+"/metrics")
-		c.data = append(c.data, nodes.DataDir(n))
-		c.pids = append(c.pids, nodes.Process(n).PID())
-	}
+	c := clusterOf(nodes)
 	credential, err := nodes.NewTenant(ctx, tenant)
 	if err != nil {
 		return nil, nil, errors.Join(err, nodes.Close())
@@ -80,6 +70,22 @@ func startNodesOfVIPKV(ctx context.Context, o proc.Options, api bool) (_ *cluste
 		return open(ctx, client.Options{Roots: roots})
 	}
 	return c, nodes, nil
+}
+
+// clusterOf describes running nodes. The result cannot open clients.
+func clusterOf(nodes *proc.Cluster) *cluster {
+	c := &cluster{
+		name: "VIPKV", clients: nodes.Endpoints(),
+		syncMetric: "vipkv_raftstore_log_sync_seconds", refusalText: "Unauthenticated",
+		close: nodes.Close,
+	}
+	for n := 1; n <= nodes.Len(); n++ {
+		c.peers = append(c.peers, nodes.Peer(n))
+		c.metrics = append(c.metrics, "http://"+nodes.HTTP(n)+"/metrics")
+		c.data = append(c.data, nodes.DataDir(n))
+		c.pids = append(c.pids, nodes.Process(n).PID())
+	}
+	return c
 }
 
 // vipkv is a client of VIPKV.

@@ -1,8 +1,10 @@
 package chat
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"iter"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -114,6 +116,29 @@ func (d *Data) addTenant(r *rand.Rand, conversations, history int) {
 		d.Messages += c.History
 	}
 	d.Tenants = append(d.Tenants, t)
+}
+
+// TextsDigest identifies the texts of the messages.
+func (d *Data) TextsDigest() string {
+	h := sha256.New()
+	for _, text := range d.texts {
+		fmt.Fprintf(h, "%d:%s", len(text), text)
+	}
+	return fmt.Sprintf("%.8x", h.Sum(nil))
+}
+
+// inOrderOfTime yields the conversation and the number of each message of the history. All conversations are active
+// during the whole time, so their messages interleave at random.
+func (d *Data) inOrderOfTime() iter.Seq2[*Conversation, uint64] {
+	return func(yield func(*Conversation, uint64) bool) {
+		last := make([]uint64, len(d.Conversations))
+		for _, id := range rand.New(rand.NewPCG(3, 3)).Perm(int(d.Messages)) {
+			c := d.holder(uint64(id))
+			if last[c.ID]++; !yield(c, last[c.ID]) {
+				return
+			}
+		}
+	}
 }
 
 // holder returns the conversation of the message of the history that has the given id.

@@ -33,6 +33,12 @@ type Store interface {
 	Close()
 }
 
+// MemberStore is a Store that can check a reader's membership.
+type MemberStore interface {
+	// History is like Store.Latest, but returns messages only if u is a member of c.
+	History(ctx context.Context, c *Conversation, u *User) ([]Message, error)
+}
+
 // Sends describes the sends of a Store.
 type Sends struct {
 	CheckMembers bool // the send of a user who is no member fails with ErrNotMember, and stores nothing

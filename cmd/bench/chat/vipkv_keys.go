@@ -21,7 +21,7 @@ func vipkvCursor(u *User, c *Conversation, n uint64) client.NumberChange {
 
 // Load implements Store.
 func (s VIPKVKeys) Load(ctx context.Context, t *Tenant, done func(int)) error {
-	cl := s.loader.WithCredential(s.credentials[t.ID])
+	cl := s.loader.WithCredential(s.accounts[t.ID].Credential)
 	if err := s.loadMessages(ctx, cl, t, done); err != nil {
 		return err
 	}
