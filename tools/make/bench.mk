@@ -13,8 +13,8 @@ bench-report:
 	$(MAKE) bench-chat BENCH='-json $(RESULTS)/chat.json'
 	bin/bench -publish $(RESULTS)
 
-bench-chat: build build-bench ## compare a chat workload with etcd, NATS and PostgreSQL (35 minutes; MESSAGES=FILE: its texts)
-	bin/bench -chat -messages '$(MESSAGES)' $(BENCH)
+bench-chat: build build-bench ## compare a chat workload with etcd, NATS and PostgreSQL (an hour; MESSAGES=FILE: its texts; KEEP=DIR: keep the loaded data)
+	bin/bench -chat -messages '$(MESSAGES)' -keep '$(KEEP)' $(BENCH)
 
 bench-plain: build build-bench ## compare with an etcd without TLS and authentication (six minutes)
 	bin/bench -peer etcd-plain -only '^(put|get|scan|transfer), (64|256)$$' $(BENCH)
