@@ -67,7 +67,15 @@ func appendGenerated(b []byte, g generated, size int) ([]byte, error) {
 
 // Unmarshal replaces m with the message in b. m keeps no reference to b.
 func Unmarshal(b []byte, m proto.Message) error {
-	if unmarshalGenerated(b, m) {
+	if unmarshalGenerated(b, m, false) {
+		return nil
+	}
+	return proto.Unmarshal(b, m)
+}
+
+// UnmarshalOwned is Unmarshal for a caller that gives b away. The bodies of a page are then parts of b, which do not overlap.
+func UnmarshalOwned(b []byte, m proto.Message) error {
+	if unmarshalGenerated(b, m, true) {
 		return nil
 	}
 	return proto.Unmarshal(b, m)
@@ -90,20 +98,20 @@ const requestBytesMax = 64 << 10
 
 // UnmarshalKnown is like Unmarshal, but discards unknown fields. It is meant for the requests of clients.
 func UnmarshalKnown(b []byte, m proto.Message) error {
-	if len(b) <= requestBytesMax && unmarshalGenerated(b, m) {
+	if len(b) <= requestBytesMax && unmarshalGenerated(b, m, false) {
 		return nil
 	}
 	return proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(b, m)
 }
 
 // unmarshalGenerated reports whether it has decoded a plain message.
-func unmarshalGenerated(b []byte, m proto.Message) bool {
+func unmarshalGenerated(b []byte, m proto.Message, aliases bool) bool {
 	g, ok := m.(generated)
 	if !ok {
 		return false
 	}
 	g.Reset()
-	rest, ok := cutPage(b, g)
+	rest, ok := cutPage(b, g, aliases)
 	return ok && g.UnmarshalVT(rest) == nil && isExact(g, b)
 }
 

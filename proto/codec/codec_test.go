@@ -147,7 +147,7 @@ func TestOrdinaryMessagesUseTheGeneratedCode(t *testing.T) {
 		for range 30 {
 			m := f.fill(typ.New())
 			got := f.fill(typ.New()) // decoding replaces what it holds
-			if !unmarshalGenerated(compareEncoding(t, m), got) || !proto.Equal(got, m) {
+			if !unmarshalGenerated(compareEncoding(t, m), got, true) || !proto.Equal(got, m) {
 				t.Fatalf("%T{%v} is decoded as {%v}, or by the library", m, m, got)
 			}
 		}

@@ -29,16 +29,19 @@ const (
 	recordTimeMs          = 9
 )
 
-// cutPage decodes the records at the beginning of b if m is a page, and returns the rest of b. m must be empty.
-func cutPage(b []byte, m generated) (rest []byte, ok bool) {
+// cutPage decodes the records at the beginning of b if m is a page, and returns the rest of b. m must be empty. If aliases is
+// true, the bodies are parts of b.
+func cutPage(b []byte, m generated, aliases bool) (rest []byte, ok bool) {
 	if len(b) > pageBytesMax {
 		return b, true
 	}
 	switch page := m.(type) {
 	case *vipkvpb.ReadResponse:
-		page.Records, b, ok = cutRecords(b)
+		page.Records, b, ok = cutRecords(b, aliases)
 	case *vipkvpb.HistoryResponse:
-		page.Records, b, ok = cutRecords(b)
+		page.Records, b, ok = cutRecords(b, aliases)
+	case *vipkvpb.InboxResponse:
+		page.Conversations, b, ok = cutConversations(b)
 	default:
 		ok = true
 	}
@@ -57,29 +60,35 @@ func cutRecord(b []byte) (record, rest []byte, ok bool) {
 	return record, b[1+n:], true
 }
 
-func cutRecords(b []byte) (list []*vipkvpb.Record, rest []byte, ok bool) {
-	count := 0
-	for _, rest, ok = cutRecord(b); ok; _, rest, ok = cutRecord(rest) {
+// countRecords returns the number of records at the beginning of a page.
+func countRecords(b []byte) (count int) {
+	for _, rest, ok := cutRecord(b); ok; _, rest, ok = cutRecord(rest) {
 		count++
 	}
+	return count
+}
+
+func cutRecords(b []byte, aliases bool) (list []*vipkvpb.Record, rest []byte, ok bool) {
+	count := countRecords(b)
 	if count == 0 {
 		return nil, b, true
 	}
 	records, list := make([]vipkvpb.Record, count), make([]*vipkvpb.Record, count)
-	d := recordDecoder{left: len(b) - len(rest), records: count}
+	d := recordDecoder{left: len(b), records: count, aliases: aliases}
 	for i := range records {
 		var encoded []byte
 		if encoded, b, _ = cutRecord(b); !d.decode(encoded, &records[i]) {
 			return nil, nil, false
 		}
-		list[i], d.left, d.records = &records[i], len(b)-len(rest), d.records-1
+		list[i], d.left, d.records = &records[i], len(b), d.records-1
 	}
-	return list, rest, true
+	return list, b, true
 }
 
 // recordDecoder has the memory of a page's bodies and strings.
 type recordDecoder struct {
 	left, records int // the bytes and the number of the records that are not decoded yet
+	aliases       bool
 	bodies        []byte
 	texts         strings.Builder
 }
@@ -133,6 +142,10 @@ func (d *recordDecoder) setBytes(r *vipkvpb.Record, field byte, value []byte) (o
 	case recordSender:
 		r.Sender = d.text(value)
 	case recordBody:
+		if d.aliases {
+			r.Body = value[:len(value):len(value)] // so that an append to it copies
+			break
+		}
 		if d.bodies == nil {
 			d.bodies = make([]byte, 0, d.left)
 		}

@@ -33,10 +33,10 @@ func CutRecords(records []byte, n int) (first, rest []byte) {
 	return records[:len(records)-len(rest)], rest
 }
 
-// DecodeRecords returns the records that AppendRecord has encoded.
+// DecodeRecords returns the records that AppendRecord has encoded, and takes over their memory.
 func DecodeRecords(records []byte) ([]*vipkvpb.Record, error) {
 	var page vipkvpb.ReadResponse
-	err := Unmarshal(records, &page)
+	err := UnmarshalOwned(records, &page)
 	return page.Records, err
 }
 
