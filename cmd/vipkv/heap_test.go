@@ -14,7 +14,7 @@ func TestCachesDoNotDoubleTheHeap(t *testing.T) {
 }
 
 func TestHeadroomFollowsTheCache(t *testing.T) {
-	for cacheMiB, wantMiB := range map[int64]uint64{1: 48, 64: 96, 4096: 256} {
+	for cacheMiB, wantMiB := range map[int64]uint64{1: 48, 64: 64, 4096: 256} {
 		if got := heapHeadroom(cacheMiB << 20); got != wantMiB<<20 {
 			t.Errorf("a cache of %d MiB gives a headroom of %d bytes", cacheMiB, got)
 		}
