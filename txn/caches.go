@@ -53,12 +53,16 @@ func (e *Executor) newCaches() {
 func (e *Executor) RunSweeps(ctx context.Context) error {
 	for e.cfg.Wait.Sleep(ctx, sweepInterval) == nil {
 		e.rows.Sweep(func(s rowcache.Stamp, t proto.TenantID) bool {
-			state, err := e.cfg.Engine.Begin(ctx, s.Range)
-			return err == nil && state.Term == s.Term && state.Descriptor.GetEpoch().GetVersion() == s.Epoch &&
-				(e.cfg.HasKeys == nil || e.cfg.HasKeys(t))
+			return e.reignsUnder(ctx, s) && (e.cfg.HasKeys == nil || e.cfg.HasKeys(t))
 		})
 	}
 	return nil
+}
+
+// reignsUnder reports whether this store leads a range in the term and the epoch of a stamp.
+func (e *Executor) reignsUnder(ctx context.Context, s rowcache.Stamp) bool {
+	state, err := e.cfg.Engine.Begin(ctx, s.Range)
+	return err == nil && state.Term == s.Term && state.Descriptor.GetEpoch().GetVersion() == s.Epoch
 }
 
 // NewestStats returns the statistics of the cache of plain keys, which serves Gets.

@@ -201,6 +201,13 @@ func (l *latches) WaitUpTo(ctx context.Context, spans []mvcc.Span, at uint64) er
 	return nil
 }
 
+// IsFree reports whether Wait would return at once.
+func (l *latches) IsFree(s mvcc.Span) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.releasesLocked([]mvcc.Span{s}, math.MaxUint64)) == 0
+}
+
 // stopWaiting removes a caller of Wait from the number of waiters.
 func (l *latches) stopWaiting() {
 	l.mu.Lock()

@@ -40,11 +40,12 @@ func (r *room) answerOf(e *txn.Executor, m gproto.Message, encoded bool) string 
 
 // Whatever happens to a conversation, the leader's caches answer as the store does.
 func TestCachedPagesAndMembersEqualTheStore(t *testing.T) {
-	var hits uint64
+	var hits, passes uint64
 	rapid.Check(t, func(rt *rapid.T) {
 		var plain *txn.Executor
 		size := rapid.SampledFrom([]int64{1 << 20, 1 << 20, 16 << 10}).Draw(rt, "size")
 		r := newRoom(t, rapid.SampledFrom([]int{3, 3, 40}).Draw(rt, "members"), func(c *txn.Config) {
+			c.Leased = func(proto.RangeID, uint64) bool { return true }
 			none := *c
 			none.NewestBytes, none.StreamBytes, none.PageBytes = 0, 0, 0
 			plain, c.StreamBytes, c.PageBytes = txn.NewExecutor(none), size, 2*size
@@ -91,12 +92,27 @@ func TestCachedPagesAndMembersEqualTheStore(t *testing.T) {
 			"history": func(*rapid.T) {
 				compare(&vipkvpb.HistoryRequest{Stream: roomName(), User: user(), Reverse: true, Limit: limit()})
 			},
+			"inbox from memory": func(*rapid.T) {
+				part := &internalpb.InboxPartRequest{User: user(), Streams: [][]byte{roomName()}}
+				streams, entries, ok := r.exec.CachedInbox(t.Context(), tenant, part.User, func([]byte) bool { return true })
+				if ok && len(streams) != r.joined(part.User) {
+					rt.Fatalf("the list has %q", streams)
+				}
+				if len(entries) == 1 && entries[0] != nil {
+					passes, entries[0].Conversation.Stream = passes+1, nil
+					if got, want := fmt.Sprint(&internalpb.InboxPartResponse{Entries: entries}, nil), r.answerOf(plain, part, false); got != want {
+						rt.Fatalf("the entry is %s\nand not %s", got, want)
+					}
+				}
+				r.joined(part.User)
+				compare(part)
+			},
 			"inbox": func(*rapid.T) { compare(&internalpb.InboxPartRequest{User: user(), Streams: [][]byte{roomName()}}) },
 		})
 		hits += r.exec.PageStats().Hits
 	})
-	if hits < 5 {
-		t.Errorf("the cache of pages had only %d hits", hits)
+	if hits < 5 || passes == 0 && !testing.Short() {
+		t.Errorf("the cache of pages had only %d hits, and %d inboxes came from memory", hits, passes)
 	}
 }
 

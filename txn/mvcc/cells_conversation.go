@@ -1,8 +1,11 @@
 package mvcc
 
 import (
+	"bytes"
+
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -77,4 +80,57 @@ func (e *eval) cachedMember(m *vipkvpb.Member, key []byte, user string) (found, 
 		m.Data = nil
 	}
 	return true, true
+}
+
+// IsIndexEntry reports whether the newest version of a key in a list of joined streams stands for a stream.
+func IsIndexEntry(stored []byte) bool { return len(stored) > 0 && valueKind(stored[0]) == kindPut }
+
+// CachedVersion is the newest version of a key. Its timestamp is 0 if there is none.
+type CachedVersion struct {
+	Timestamp proto.Timestamp
+	Stored    []byte
+}
+
+// EntryRows are the rows behind a user's entry in an inbox.
+type EntryRows struct {
+	Head, Member, Cursor CachedVersion
+	Decrypted            bool // Member.Stored is a result of DecryptMember
+}
+
+// InboxAnswers is the memory for the entries of an inbox.
+type InboxAnswers struct{ all []inboxAnswer }
+
+// NewInboxAnswers returns the memory for n entries.
+func NewInboxAnswers(n int) InboxAnswers { return InboxAnswers{make([]inboxAnswer, n)} }
+
+// Entry returns entry i as an InboxPartRequest would, without a reference to the rows. It returns nil if a row is malformed,
+// which such a request then reports.
+func (in InboxAnswers) Entry(i int, sealer Sealer, memberKey []byte, user string, rows EntryRows) *internalpb.InboxEntry {
+	a, plain, ok := &in.all[i], rows.Member.Stored, true
+	if !rows.Decrypted && rows.Member.Timestamp != 0 {
+		plain, ok = DecryptMember(nil, sealer, memberKey, plain)
+	}
+	if ok && len(plain) == 0 {
+		return &a.entry
+	}
+	h := headRow{version: rows.Head.Timestamp}
+	f, err := parseStored(h.version, rows.Head.Stored)
+	if !ok || err != nil || f.kind != kindRow || h.parse(f.rest) != nil {
+		return nil
+	}
+	var c cursor
+	if rows.Cursor.Timestamp != 0 {
+		if f, err = parseStored(rows.Cursor.Timestamp, rows.Cursor.Stored); err == nil {
+			c, err = cursorOf(&f)
+		}
+		if err != nil {
+			return nil
+		}
+	}
+	if setMember(&a.member, user, rows.Member.Timestamp, plain[1:]); len(a.member.Data) > 0 {
+		a.member.Data = bytes.Clone(a.member.Data)
+	} else {
+		a.member.Data = nil
+	}
+	return a.set(&h, &a.member, c)
 }

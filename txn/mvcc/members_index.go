@@ -216,6 +216,16 @@ type inboxAnswer struct {
 	member       vipkvpb.Member
 }
 
+// set returns the entry of a member.
+func (a *inboxAnswer) set(h *headRow, m *vipkvpb.Member, c cursor) *internalpb.InboxEntry {
+	m.ReadSeq = c.seq
+	entry, v := &a.entry, &a.conversation
+	v.Head, v.Member, v.Unread = h.responseIn(&a.head), m, unread(h, m)
+	entry.Conversation, entry.EditsUntil = v, uint64(h.editsUntil)
+	entry.Changed = uint64(max(h.lastVersion, h.membersVersion, h.edited, c.version))
+	return entry
+}
+
 func (e *eval) inboxEntry(a *inboxAnswer, s streamKeys, user string, withRecord bool) (*internalpb.InboxEntry, error) {
 	if err := e.checkTailInRange(s); err != nil {
 		return nil, err
@@ -226,11 +236,7 @@ func (e *eval) inboxEntry(a *inboxAnswer, s streamKeys, user string, withRecord 
 	if err = cmp.Or(err, memberErr, cursorErr); err != nil || m == nil {
 		return &a.entry, err
 	}
-	m.ReadSeq = c.seq
-	entry, v := &a.entry, &a.conversation
-	v.Head, v.Member, v.Unread = h.responseIn(&a.head), m, unread(&h, m)
-	entry.Conversation, entry.EditsUntil = v, uint64(h.editsUntil)
-	entry.Changed = uint64(max(h.lastVersion, h.membersVersion, h.edited, c.version))
+	entry := a.set(&h, m, c)
 	if !withRecord || h.last <= hiddenUpTo(&h, m) {
 		return entry, nil
 	}

@@ -95,6 +95,11 @@ func (s *stripe) unchangedSince(t Tick) bool {
 	return s.changing.Load() == 0 && Tick(s.changed.Load()) <= t
 }
 
+// holds reports whether a cell of the stripe that was read at readAt has equalled the store from a tick until now.
+func (s *stripe) holds(since, readAt Tick) bool {
+	return s.unchangedSince(since) && Tick(s.cleared.Load()) <= readAt
+}
+
 func raise(v *atomic.Uint64, to Tick) {
 	for old := v.Load(); old < uint64(to) && !v.CompareAndSwap(old, uint64(to)); old = v.Load() {
 	}

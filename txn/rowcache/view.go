@@ -142,7 +142,7 @@ func (v *View) find(in *class, name []byte, buffer *[]byte) (found cell, ok bool
 	}
 	narrow, wide := v.stripesOf(name)
 	for _, s := range [...]*stripe{narrow, wide} { // after the copy, so the copy has no later change
-		if !s.unchangedSince(v.o.Since) || Tick(s.cleared.Load()) > found.readAt {
+		if !s.holds(v.o.Since, found.readAt) {
 			return cell{}, false
 		}
 	}

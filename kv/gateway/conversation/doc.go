@@ -5,6 +5,7 @@
 //  1. If the caller wants a token, Service.Inbox takes a timestamp. It becomes the token.
 //  2. It reads the user's list of joined streams from the index.
 //  3. It reads each stream's head with the user's member row and cursor, in one call to each node (Service.entries).
+//     What this node leads and has in memory, it takes in one pass for both steps (route.Router.CachedInbox).
 //  4. It sorts the conversations, or selects those that have changed and adds those that were left, and cuts a page.
 //  5. If the caller wants last records, it reads the conversations of the page again, with these records.
 //

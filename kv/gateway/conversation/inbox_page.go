@@ -115,13 +115,32 @@ func (in *inbox) readAll(ctx context.Context, at proto.Timestamp) ([]*internalpb
 		in.reads += reads
 		return all, err
 	}
-	names, err := in.Joined(ctx, in.req.User, 0)
-	if err != nil {
-		return nil, err
+	names, all, ok := in.Router.CachedInbox(ctx, in.Tenant, in.req.User, in.Sees)
+	if !ok {
+		var err error
+		if names, err = in.Joined(ctx, in.req.User, 0); err != nil {
+			return nil, err
+		}
+		names = slices.DeleteFunc(names, func(name []byte) bool { return !in.Sees(name) })
+		all = make([]*internalpb.InboxEntry, len(names))
 	}
-	names = slices.DeleteFunc(names, func(name []byte) bool { return !in.Sees(name) })
 	in.reads += len(names)
-	return in.Entries(ctx, in.req.User, names)
+	missing := names[:0]
+	for i, name := range names {
+		if all[i] == nil {
+			missing = append(missing, name)
+		}
+	}
+	if len(missing) == 0 {
+		return all, nil
+	}
+	read, err := in.Entries(ctx, in.req.User, missing)
+	for i := 0; i < len(all) && err == nil; i++ {
+		if all[i] == nil {
+			all[i], read = read[0], read[1:]
+		}
+	}
+	return all, err
 }
 
 // fill adds the conversations after a place to resp, as many as fit. It returns the last one that it has dealt with, and

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
@@ -59,4 +60,14 @@ func (r *Router) TryAll(ctx context.Context, commands []*mvcc.Command) []*mvcc.R
 	}
 	wait.All(r.cfg.Wait, work...)
 	return responses
+}
+
+// CachedInbox reads as much of an inbox as this node has in memory, without a command (txn.Executor.CachedInbox).
+func (r *Router) CachedInbox(
+	ctx context.Context, t proto.TenantID, user string, sees func(stream []byte) bool,
+) (streams [][]byte, entries []*internalpb.InboxEntry, ok bool) {
+	if r.cfg.CachedInbox == nil {
+		return nil, nil, false
+	}
+	return r.cfg.CachedInbox(ctx, t, user, sees)
 }

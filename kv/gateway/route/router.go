@@ -39,6 +39,8 @@ type Config struct {
 	// ExecuteAll, if set, runs several reads on the store's node in one call. It returns nothing, or a response or nil
 	// for each.
 	ExecuteAll func(ctx context.Context, store proto.StoreID, cmds []*mvcc.Command) []*mvcc.Response
+	// CachedInbox, if set, is txn.Executor.CachedInbox of this node.
+	CachedInbox func(context.Context, proto.TenantID, string, func([]byte) bool) ([][]byte, []*internalpb.InboxEntry, bool)
 	// Self is the store of this node.
 	Self proto.StoreID
 	// Timeout bounds one command with all its attempts, if the caller's context has no deadline. DefaultConfig sets 10
