@@ -150,7 +150,7 @@ func (p *Planner) balanceGroups(c *Cluster, groups []*group) {
 		if g.leader == nil {
 			continue
 		}
-		from, gap := g.leader, len(g.ranges)+p.view.tolerance(p.cfg.LeaderTolerance, int(g.share.leaders))
+		from, gap := g.leader, len(g.ranges)+p.leaderTolerance(g.leader.Pool, int(g.share.leaders))
 		for _, rep := range g.ranges[0].Desc.GetReplicas() {
 			if to := p.view.loadOf(rep); to != nil && from.leaders-to.leaders >= gap && g.hasRoom(to) &&
 				!slices.ContainsFunc(g.ranges, func(r *Range) bool { return !p.balanceable(r) }) && p.mayLeadGroup(c, g, to) {

@@ -301,3 +301,24 @@ func TestMergeDoesNotChainLongGroups(t *testing.T) {
 		}
 	}
 }
+
+func TestPausesOfTheLoadDoNotUndoItsMoves(t *testing.T) {
+	for seed := range uint64(4) {
+		s := newChatSim(t, seed, 3, 0, 0)
+		s.restart()
+		s.run(60 * second)
+		for _, r := range s.ordered {
+			if r.Leader == s.ordered[0].Leader {
+				s.weights[int(chatPosition(r.Desc.Start))] = 1.6 * 0.17 / (float64(int(chatPosition(r.Desc.Start))) + 1)
+			}
+		}
+		s.total = chatLoad
+		s.offer(0)
+		s.run(90 * second)
+		s.total, s.begun = 0, 0
+		s.offer(0)
+		if s.run(120 * second); s.begun > 0 {
+			s.fail("seed %d: %d operators in a pause", seed, s.begun)
+		}
+	}
+}

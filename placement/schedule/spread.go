@@ -354,6 +354,10 @@ func (s *spreading) move(o option, from *load) {
 			r.traffic.restsUntil = p.tick + restFor*s.interval
 		}
 	}
+	if p.traffic.placedUntil == nil {
+		p.traffic.placedUntil = map[string]uint64{}
+	}
+	p.traffic.placedUntil[from.Pool] = p.tick + holdTicks
 	s.sums[from.index] -= o.shift
 	s.sums[o.to.index] += o.shift
 }
