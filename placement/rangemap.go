@@ -59,16 +59,17 @@ func (m *rangeMap) ascendFrom(key []byte, f func(r *schedule.Range) bool) {
 }
 
 // keyWindow is how many ranges one run of the planner examines for merges, and for leaders to gather.
-const keyWindow = 2000
+// Two windows share windowOverlap ranges, so that a small tenant lies wholly in one of them.
+const keyWindow, windowOverlap = 2000, 100
 
-// nextWindow returns up to keyWindow ranges in key order. It begins with the last range of the call before, or after the
+// nextWindow returns up to keyWindow ranges in key order. It begins with the last ranges of the call before, or after the
 // end of all keys with the first one.
 func (m *rangeMap) nextWindow() (window []*schedule.Range) {
 	from := m.windowStart
 	m.windowStart = nil
 	m.ascendFrom(from, func(r *schedule.Range) bool {
 		if window = append(window, r); len(window) == keyWindow {
-			m.windowStart = r.Desc.GetStart()
+			m.windowStart = window[keyWindow-windowOverlap].Desc.GetStart()
 		}
 		return len(window) < keyWindow
 	})
