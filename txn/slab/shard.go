@@ -35,6 +35,9 @@ func (e entry) value() []byte {
 }
 
 func (e entry) setValue(value []byte) {
+	if old := e.value(); len(value) < len(old) {
+		clear(old[len(value):])
+	}
 	binary.LittleEndian.PutUint16(e[valueLengthAt:], uint16(len(value)))
 	if to := e.value(); &to[0] != &value[0] {
 		copy(to, value)
@@ -67,9 +70,10 @@ func (s *shard) find(hash uint32, key []byte) entry {
 	return nil
 }
 
-// remove takes a live entry out of the index. Its bytes stay until its segment is compacted.
+// remove takes a live entry out of the index, and overwrites its value. Its room is free when its segment is compacted.
 func (s *shard) remove(hash uint32, e entry) {
 	delete(s.index, hash)
+	clear(e.value())
 	e[flagsAt] = 0
 	s.live -= len(e)
 	s.shares.Add(keys.TenantOf(e.key()), -len(e))
@@ -156,14 +160,18 @@ func (s *shard) shrink() {
 	}
 }
 
-func (s *shard) deleteFunc(del func(key, value []byte) bool) {
+// deleteIn removes the entries of one segment for which del returns true. It returns false if there is no such segment.
+func (s *shard) deleteIn(segment int, del func(key, value []byte) bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for range s.segments {
-		s.compactNext(func(e entry) bool { return del(e.key(), e.value()) })
-		kept := s.segments[s.current]
-		clear(kept[len(kept):cap(kept)])
+	if segment >= len(s.segments) {
+		return false
 	}
+	current := s.current
+	s.current = segment - 1
+	s.compactNext(func(e entry) bool { return del(e.key(), e.value()) })
+	s.current = current
+	return true
 }
 
 // evictUnused compacts the next segment, and evicts the entries that were not read since its last compaction. It spares
@@ -199,5 +207,6 @@ func (s *shard) compactNext(evict func(entry) bool) {
 			kept += len(e)
 		}
 	}
+	clear(segment[kept:])
 	s.segments[s.current] = segment[:kept]
 }
