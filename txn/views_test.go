@@ -283,3 +283,37 @@ func TestQuietStreamNeedsNoIDs(t *testing.T) {
 		t.Errorf("got %v after %+v", resp, r.counted.storeReads)
 	}
 }
+
+var errUnreadable = errors.New("unreadable")
+
+// unreadableEngine has iterators that find nothing, and say why when they are closed.
+type unreadableEngine struct{ txn.Engine }
+type unreadableView struct{ storage.View }
+type unreadableIter struct{ storage.Iter }
+
+func (e unreadableEngine) NewView() storage.View { return unreadableView{e.Engine.NewView()} }
+
+func (v unreadableView) NewIter(o storage.IterOptions) (storage.Iter, error) {
+	it, err := v.View.NewIter(o)
+	return unreadableIter{it}, err
+}
+
+func (unreadableIter) SeekGE([]byte) bool       { return false }
+func (unreadableIter) SeekPrefixGE([]byte) bool { return false }
+func (i unreadableIter) Close() error           { return errors.Join(errUnreadable, i.Iter.Close()) }
+
+func TestFailedReadDoesNotPassForAMissingMember(t *testing.T) {
+	var cached, plain *txn.Executor
+	r := newRoom(t, 2, func(c *txn.Config) {
+		broken := *c
+		broken.Engine = unreadableEngine{c.Engine}
+		cached = txn.NewExecutor(broken)
+		broken.NewestBytes, broken.StreamBytes, broken.PageBytes = 0, 0, 0
+		plain = txn.NewExecutor(broken)
+	})
+	for _, e := range []*txn.Executor{cached, plain} {
+		if _, err := r.try(e, &vipkvpb.HistoryRequest{Stream: roomName(), User: "u1"}); !errors.Is(err, errUnreadable) {
+			t.Errorf("the error is %v", err)
+		}
+	}
+}
