@@ -2,6 +2,7 @@ package txn_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -17,6 +18,8 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn"
+	"github.com/vipkv/vipkv/txn/fair"
+	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
 // answerOf returns the answer to a read as its caller would decode it, or its error.
@@ -136,4 +139,86 @@ func TestPlaintextLeavesTheCachesWithItsKey(t *testing.T) {
 			t.Error("a page has outlived its key")
 		}
 	})
+}
+
+// warmRoom is a room whose latest page, and whose inbox of u1, are cached.
+type warmRoom struct {
+	*room
+	revoked, unleased atomic.Bool
+}
+
+func newWarmRoom(t *testing.T, configure ...func(*txn.Config)) *warmRoom {
+	w := new(warmRoom)
+	w.room = newRoom(t, 2, append(configure, func(c *txn.Config) {
+		sealerFor := c.SealerFor
+		c.Leased = func(proto.RangeID, uint64) bool { return !w.unleased.Load() }
+		c.SealerFor = func(ctx context.Context, id proto.TenantID) (mvcc.Sealer, error) {
+			if w.revoked.Load() {
+				return nil, errors.New("revoked")
+			}
+			return sealerFor(ctx, id)
+		}
+	})...)
+	send := w.sendRequest("u0")
+	send.Body = []byte("secret")
+	w.do(send)
+	w.joined("u1")
+	if !w.shows("u1") || !w.shows("u1") || w.exec.PageStats().Hits == 0 || !w.hasInbox() {
+		t.Fatal("the page or the inbox is not cached")
+	}
+	return w
+}
+
+// shows reports whether a user's latest page has the message.
+func (w *warmRoom) shows(user string) bool {
+	return strings.Contains(w.answerOf(w.exec, &vipkvpb.HistoryRequest{Stream: roomName(), User: user, Reverse: true}, true), "secret")
+}
+
+func (w *warmRoom) hasInbox() bool {
+	_, entries, _ := w.exec.CachedInbox(w.t.Context(), tenant, "u1", func([]byte) bool { return true })
+	return len(entries) == 1 && entries[0] != nil
+}
+
+func TestCachesKeepTheRulesOfCommands(t *testing.T) {
+	recall := func(w *warmRoom, e *txn.Executor) {
+		if _, err := w.try(e, &vipkvpb.RedactRequest{Stream: roomName(), Seq: 2}); err != nil {
+			w.t.Fatal(err)
+		}
+	}
+	for name, serves := range map[string]func(*warmRoom) bool{
+		"page after a recall": func(w *warmRoom) bool { recall(w, w.exec); return w.shows("u1") },
+		"page of an earlier term": func(w *warmRoom) bool {
+			w.engine.SetLeads(proto.FirstUserRange, true)
+			recall(w, w.other)
+			return w.shows("u1")
+		},
+		"page from before joining": func(w *warmRoom) bool {
+			w.setMembers(&vipkvpb.SetMembersRequest{Stream: roomName(), Set: []*vipkvpb.Member{{User: "new"}}})()
+			w.do(w.sendRequest("u0"))
+			return !w.shows("u1") || w.shows("new")
+		},
+		"page without a key":    func(w *warmRoom) bool { w.revoked.Store(true); return w.shows("u1") },
+		"inbox without a key":   func(w *warmRoom) bool { w.revoked.Store(true); return w.hasInbox() },
+		"inbox without a lease": func(w *warmRoom) bool { w.unleased.Store(true); return w.hasInbox() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			if serves(newWarmRoom(t)) {
+				t.Error("it is served")
+			}
+		})
+	}
+}
+
+func TestCachedInboxesCountTowardsTheTenantsShare(t *testing.T) {
+	var now atomic.Int64
+	clock := func() time.Duration { return time.Duration(now.Load()) }
+	scheduler := fair.New(fair.Config{Clock: clock})
+	w := newWarmRoom(t, func(c *txn.Config) { c.Scheduler, c.Clock = scheduler, clock })
+	for range 20_000 {
+		now.Add(int64(time.Millisecond))
+		w.hasInbox()
+	}
+	if asked := scheduler.Report().GetAsked(); asked < 200 {
+		t.Errorf("1000 inboxes a second count as %.0f units of work", asked)
+	}
 }

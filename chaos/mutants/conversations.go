@@ -53,7 +53,7 @@ func conversationMutants() []Mutant {
 			Breaks:  "kv/gateway/conversation: a sync returns every conversation that has changed",
 			Killers: []string{history},
 			Focus:   "conversations fast",
-			Edits:   []Edit{{"txn/mvcc.eval.inboxEntry", "m.ReadSeq = c.seq", "m.ReadSeq = c.seq; if MUTANT { h.edited = 0 }"}},
+			Edits:   []Edit{{"txn/mvcc.inboxAnswer.set", "m.ReadSeq = c.seq", "m.ReadSeq = c.seq; if MUTANT { h.edited = 0 }"}},
 		},
 	}
 }
