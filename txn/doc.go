@@ -107,7 +107,8 @@
 //	    was told that it failed.
 //	I9. A cached row is used only in the term and epoch in which it was read. Meanwhile every change to the range is
 //	    proposed by this executor, which shows each batch to the cache before the proposal and after its outcome. So the
-//	    cache is never stale. Cached values remain encrypted.
+//	    cache is never stale. Members and latest pages are cached as plaintext. It is used only while the node has the
+//	    tenant's keys, and RunSweeps removes it when the keys or the leadership are gone.
 //	I10. A prewrite does not lock a key for which a read or an older request is waiting, so no command starves. A
 //	    write that meets intents on several keys can be in several queues. When it starts to wait for a key, it leaves
 //	    the queues of all greater keys, so waits cannot form a cycle.

@@ -2,7 +2,9 @@
 // no view of the store and no seek.
 //
 // It knows nothing of commands. It is a storage.View in front of the store, and it follows the store by reading the
-// batches that the leader proposes. mvcc.CellOf says which rows it holds. Values stay sealed, as on the disk.
+// batches that the leader proposes. mvcc.CellOf says which rows it holds. Values stay sealed, as on the disk, except in two
+// kinds of cells: the members of a small conversation (conversation.go), and a stream's latest page (page.go). A Pass reads
+// cells without a view.
 //
 // Terms:
 //
