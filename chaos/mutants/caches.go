@@ -20,7 +20,7 @@ func cacheMutants() []Mutant {
 			Killers: []string{history},
 			Focus:   "conversations fast",
 			Edits: []Edit{{"txn/rowcache.Change.updateConversation", "kind == mvcc.OtherRow",
-				"kind == mvcc.OtherRow || MUTANT && kind == mvcc.MemberRow && (ts == 0 || len(op.Value) == 0 || op.Value[0] == 2)"}},
+				"kind == mvcc.OtherRow || MUTANT && (ts == 0 || kind == mvcc.MemberRow && len(op.Value) > 0 && op.Value[0] == 2)"}},
 		},
 		{
 			Name:    "cached-redacted-body",
