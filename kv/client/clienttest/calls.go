@@ -11,6 +11,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 // interceptor returns the interceptor of node i for unary calls. It runs before admission, so Faults also see the calls
@@ -59,6 +60,7 @@ func (f Fault) run(ctx context.Context, call Call) error {
 	if f == nil {
 		return nil
 	}
+	wait.WillBlock(ctx) // f may, and reads share a goroutine until then
 	return rpcerr.Encode(f(ctx, call))
 }
 
