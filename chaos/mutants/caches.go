@@ -15,12 +15,13 @@ func cacheMutants() []Mutant {
 		},
 		{
 			Name:    "cached-removed-member",
-			Does:    "keeps a cached member when the member is removed",
+			Does:    "caches a removed member as it was before the removal",
 			Breaks:  follows,
 			Killers: []string{history},
 			Focus:   "conversations fast",
-			Edits: []Edit{{"txn/rowcache.Change.updateConversation", "kind == mvcc.OtherRow",
-				"kind == mvcc.OtherRow || MUTANT && (ts == 0 || kind == mvcc.MemberRow && len(op.Value) > 0 && op.Value[0] == 2)"}},
+			Edits: []Edit{{"txn/rowcache.iter.readConversation", "i.held, ok = mvcc",
+				"if key = bytes.Clone(key); MUTANT && stored[0] == 2 && i.store.Next() { _, stored = i.store.Item() }; " +
+					"i.held, ok = mvcc"}},
 		},
 		{
 			Name:    "cached-redacted-body",
