@@ -163,7 +163,8 @@ func newWarmRoom(t *testing.T, configure ...func(*txn.Config)) *warmRoom {
 	send.Body = []byte("secret")
 	w.do(send)
 	w.joined("u1")
-	if !w.shows("u1") || !w.shows("u1") || w.exec.PageStats().Hits == 0 || !w.hasInbox() {
+	w.shows("u1")
+	if !w.shows("u1") || w.exec.PageStats().Hits == 0 || !w.hasInbox() {
 		t.Fatal("the page or the inbox is not cached")
 	}
 	return w
