@@ -3,6 +3,7 @@ package importer
 import (
 	"cmp"
 	"context"
+	"time"
 )
 
 // job is a message for a worker.
@@ -30,11 +31,8 @@ type worker struct {
 func (w *worker) run(ctx context.Context) error {
 	w.unflushed = make(map[*stream]bool)
 	for {
-		var j job
-		ok := false
-		select {
-		case j, ok = <-w.jobs:
-		default:
+		j, ok, idle := w.poll()
+		if idle {
 			if err := w.flush(ctx); err != nil {
 				return err
 			}
@@ -51,6 +49,27 @@ func (w *worker) run(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// continuePatience is how long a worker waits for further messages before it appends a short batch with Config.Continue. An
+// erased message is recognized by the messages after it, so the end of a batch should not depend on the scheduler.
+const continuePatience = 250 * time.Millisecond
+
+// poll returns the next job. ok is false if the queue is closed or idle.
+func (w *worker) poll() (j job, ok, idle bool) {
+	select {
+	case j, ok = <-w.jobs:
+		return j, ok, false
+	default:
+	}
+	if w.im.Continue && len(w.unflushed) > 0 {
+		select {
+		case j, ok = <-w.jobs:
+			return j, ok, false
+		case <-time.After(continuePatience):
+		}
+	}
+	return j, false, true
 }
 
 // process passes a message to the stream of its conversation. It flushes if the worker holds too much memory. It
