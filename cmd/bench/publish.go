@@ -130,7 +130,7 @@ func publish(dir, root string) error {
 	files := map[string][]byte{chartFile: r.chat.chart()}
 	for name, blocks := range map[string]map[string]string{
 		performancePage: {
-			"commit": fmt.Sprintf("All figures on this page are from one `make bench`, at commit %s.\n", r.chat.Commit),
+			"commit": fmt.Sprintf("All figures up to the section on overload are from one `make bench`, at commit %s.\n", r.chat.Commit),
 			"chat":   r.chat.subtitle() + ".\n\n" + r.chat.table(), "plain": r.plain.table("VIPKV", "etcd"),
 			"ranges": r.ranges.table("64 ranges", "one range"), "scale": r.scale.table("six nodes", "three nodes"),
 			"conversations": r.conversations.table("first", "second"),
