@@ -15,8 +15,9 @@ const (
 	// what it was. Below keptMin, the limit rises again.
 	crowdFactor, keptMin, keptMax = 3, 0.74, 0.8
 	crowdLimitMin, crowdStep      = 8, 1.3
-	// The limit is lifted for liftTime if the crowd's presence grows by growthMax, or its calls wait for crowdWaitMax.
-	growthMax, crowdWaitMax, liftTime = 1.5, 0.3, 30.0
+	// The limit is lifted for liftTime if the crowd's calls wait for crowdWaitMax, or for grownWaitMax after its presence has grown
+	// by growthMax. Callers that wait add to the presence too, as they gather here from their clients and from other nodes.
+	growthMax, grownWaitMax, crowdWaitMax, liftTime = 4, 0.1, 0.3, 30.0
 	// heardLife is how long another node's word of its quiet tenants counts.
 	heardLife = 1.0
 )
@@ -68,7 +69,7 @@ func (g *crowd) sweep(now float64, c census, base float64, shedding bool) {
 	isCrowd := func(c *census) bool { return c.loud >= crowdMin && c.restPresence <= restShare*c.loudPresence }
 	guards := g.quietHere || last.quietActivity >= activeMin || now < g.heardUntil
 	switch {
-	case shedding || g.limit > 0 && (c.loudPresence > growthMax*g.presence || c.waiting > crowdWaitMax*c.rate):
+	case shedding || g.limit > 0 && (c.loudPresence > growthMax*g.presence && c.waiting > grownWaitMax*c.rate || c.waiting > crowdWaitMax*c.rate):
 		g.limit, g.liftedUntil = 0, now+liftTime
 	case !guards || g.off || now < g.liftedUntil || !isCrowd(&c) && !isCrowd(&last):
 		g.limit = 0
@@ -79,7 +80,7 @@ func (g *crowd) sweep(now float64, c census, base float64, shedding bool) {
 			g.limit = max(fits, 2*limitMin)
 		}
 	case c.rate < keptMin*g.freeRate:
-		g.limit = min(g.limit*crowdStep, g.presence)
+		g.limit = min(g.limit*crowdStep, max(g.presence, c.loudPresence))
 	case c.rate > keptMax*g.freeRate:
 		g.limit = max(g.limit/crowdStep, crowdFactor*base*c.rate, crowdLimitMin)
 	}
