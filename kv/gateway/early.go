@@ -35,3 +35,12 @@ func (r *Registrar) refusePiped(ctx context.Context, req *pipe.Request, deadline
 	}
 	return r.control.RefuseEarly(pipedCall(ctx.Value(callerKey{}).(*caller), req), deadline)
 }
+
+// RefuseEarly returns the error of Call if the node is sure to shed a call without a deadline. Only an overloaded node asks for
+// the call's description.
+func (r *Registrar) RefuseEarly(describe func() admission.Call) error {
+	if !r.control.Overloaded() {
+		return nil
+	}
+	return r.control.RefuseEarly(describe(), time.Time{})
+}

@@ -39,6 +39,8 @@ type Caller struct {
 	Tenant proto.TenantID
 	User   string // of the token, if any
 	Writes bool
+	// HidesDeadline is true if the caller may give up long before the deadline of the call's context.
+	HidesDeadline bool
 	// For a call on a pipe: the window of its connection, how long it has been delayed on its way, and how many calls its
 	// client reports as shed.
 	Window *Window
@@ -48,7 +50,7 @@ type Caller struct {
 
 // Init prepares an unused Call.
 func (c *Call) Init(by Caller) {
-	c.call = shed.Call{Tenant: by.Tenant, User: by.User, Writes: by.Writes, Age: seconds(by.Age), Unsent: by.Unsent}
+	c.call = shed.Call{Tenant: by.Tenant, User: by.User, Writes: by.Writes, HidesDeadline: by.HidesDeadline, Age: seconds(by.Age), Unsent: by.Unsent}
 	if c.window = by.Window; by.Window != nil {
 		c.call.Window = &by.Window.state
 	}

@@ -77,7 +77,7 @@ func (s *Share) screen(ctx context.Context, began time.Time) error {
 	if scheduler == nil || s.call.Stream {
 		return nil
 	}
-	by := fair.Caller{Tenant: s.Principal.Tenant(), User: s.Principal.User(), Writes: s.Rule.Writes}
+	by := fair.Caller{Tenant: s.Principal.Tenant(), User: s.Principal.User(), Writes: s.Rule.Writes, HidesDeadline: s.call.HidesDeadline}
 	if piped := s.call.Piped; !piped.Sent.IsZero() {
 		by.Window, by.Age, by.Unsent = &s.call.From.window, max(0, began.Sub(piped.Sent)), piped.Unsent
 	}

@@ -180,19 +180,37 @@ func (x *exchange) release() {
 // fail answers with an error.
 func (x *exchange) fail(err error) { x.failWith(rpcerr.HTTPStatus(err), err) }
 
-func (x *exchange) failWith(httpStatus int, err error) {
-	header := x.w.Header()
+func (x *exchange) failWith(httpStatus int, err error) { x.sendFailure(newFailure(httpStatus, err)) }
+
+// failure is an encoded error. It is immutable.
+type failure struct {
+	err        error
+	status     int
+	retryAfter string // in seconds; empty: none
+	body       []byte
+}
+
+func newFailure(httpStatus int, err error) *failure {
+	f := &failure{err: err, status: httpStatus, body: encodeError(err)}
 	if pause := rpcerr.PauseOf(rpcerr.Decode(err)); pause > 0 || httpStatus == http.StatusTooManyRequests {
-		header.Set("Retry-After", strconv.Itoa(max(1, int((pause+time.Second-1)/time.Second))))
+		f.retryAfter = strconv.Itoa(max(1, int((pause+time.Second-1)/time.Second)))
 	}
-	if status.Code(err) == codes.Unauthenticated {
+	return f
+}
+
+func (x *exchange) sendFailure(f *failure) {
+	header := x.w.Header()
+	if f.retryAfter != "" {
+		header.Set("Retry-After", f.retryAfter)
+	}
+	if status.Code(f.err) == codes.Unauthenticated {
 		header.Set("WWW-Authenticate", "Bearer")
 	}
 	// net/http would read the rest of the body before it answers, and admission reads slowly from unknown callers.
 	if !x.bodyRead && (x.r.ContentLength < 0 || x.r.ContentLength > skipBytesMax) {
 		header.Set("Connection", "close")
 	}
-	x.status, x.contentType, x.version, x.body = httpStatus, jsonType, 0, encodeError(err)
+	x.status, x.contentType, x.version, x.body = f.status, jsonType, 0, f.body
 	x.send()
 }
 

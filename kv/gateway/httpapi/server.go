@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -19,6 +20,7 @@ import (
 	"github.com/vipkv/vipkv/docs"
 	"github.com/vipkv/vipkv/kv/gateway"
 	"github.com/vipkv/vipkv/kv/gateway/admission"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
 const (
@@ -35,6 +37,7 @@ type Server struct {
 	http     *http.Server
 	conns    sync.WaitGroup
 	stopping context.Context // ends when Stop is called
+	lastShed atomic.Pointer[failure]
 }
 
 // path is the routes of one path, by HTTP method.
@@ -116,6 +119,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		x.failWith(http.StatusMethodNotAllowed, status.Error(codes.Unimplemented, "this path takes only "+allowed))
 	case x.route.watches:
 		s.watch(x)
+	case s.shed(x):
 	default:
 		if err := s.call(r.Context(), x); err != nil {
 			x.fail(err)
@@ -123,6 +127,22 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		}
 		x.send()
 	}
+}
+
+// shed refuses a request for which an overloaded node has no room, and reports whether it has. Such refusals are many and
+// alike, so the last one's encoding is kept.
+func (s *Server) shed(x *exchange) bool {
+	err := s.services.RefuseEarly(func() admission.Call { return x.admissionCall(x.r.Context()) })
+	if err == nil {
+		return false
+	}
+	last := s.lastShed.Load()
+	if last == nil || last.err != err {
+		last = newFailure(rpcerr.HTTPStatus(err), err)
+		s.lastShed.Store(last)
+	}
+	x.sendFailure(last)
+	return true
 }
 
 // find returns the routes of the request's path, or nil, and sets x.name. It does not clean the path as a ServeMux
@@ -158,7 +178,7 @@ func (s *Server) call(ctx context.Context, x *exchange) error {
 
 // admissionCall describes a call of the method of x's route.
 func (x *exchange) admissionCall(ctx context.Context) admission.Call {
-	call := admission.Call{Method: x.route.method, From: ctx.Value(connectionKey{}).(*admission.Connection)}
+	call := admission.Call{Method: x.route.method, From: ctx.Value(connectionKey{}).(*admission.Connection), HidesDeadline: true}
 	if v := x.r.Header["Authorization"]; len(v) == 1 {
 		if scheme, credential, _ := strings.Cut(v[0], " "); strings.EqualFold(scheme, "Bearer") {
 			call.Credential = strings.TrimSpace(credential)

@@ -16,6 +16,9 @@ const (
 	burstTime, queueTime, overloadLife = 0.5, 0.2, 1.0
 	// A call waits for at most patienceShare of the time until its deadline, and for at most waitMax.
 	patienceShare, waitMax = 0.5, 10.0
+	// On an overloaded node, a call that hides its deadline waits for at most hiddenWaitMax. A client of HTTP/1.1 that gives a call
+	// up loses its connection, and the handshake of a new one costs the node as much as ten calls.
+	hiddenWaitMax = 0.25
 	// On a busy node, a call needs spreadFactor times the mean time that load adds to its tenant's calls, but at most
 	// neededMax. The latter is well below the time of an SDK's attempt.
 	spreadFactor, neededMax = 2.5, 0.5
@@ -42,6 +45,8 @@ type Call struct {
 	Tenant proto.TenantID
 	Writes bool
 	State  State
+	// HidesDeadline is true if the caller may give up long before Left has passed.
+	HidesDeadline bool
 	// User is the user of the caller's token, if any.
 	User string
 	// Window is that of the call's connection, if the call has come on a pipe.
@@ -83,6 +88,7 @@ type Node struct {
 	// progressAt is when a call was last served, or started on an idle node. stalledAt is when isStalled was last true.
 	progressAt, stalledAt float64
 	nextUntil             float64 // at or before the until of all waiting calls
+	nextHidden            float64 // at or before the end of any waiting call's hiddenWaitMax
 	// starts and refusals are the sums of the recent ticks, and span is their time. All three fade.
 	starts, refusals, span float64
 
@@ -123,6 +129,9 @@ func (n *Node) Arrive(now float64, c *Call) {
 		c.State, c.until = Waiting, now+min(patienceShare*c.Left, c.Left-n.needed(c, spreadFactor), waitMax)
 		if n.turns.waiting == 0 || c.until < n.nextUntil {
 			n.nextUntil = c.until
+		}
+		if c.HidesDeadline {
+			n.nextHidden = min(n.nextHidden, now+hiddenWaitMax)
 		}
 		n.limit.busyUntil = now + calmTime
 		n.counts.Queued++
@@ -216,7 +225,7 @@ func (n *Node) refuse(now float64, c *Call) {
 // Advance starts and refuses waiting calls, and appends them to decided. While calls wait, it must be called after each End
 // and Tick.
 func (n *Node) Advance(now float64, decided []*Call) []*Call {
-	if n.turns.waiting > 0 && now >= n.nextUntil {
+	if n.turns.waiting > 0 && (now >= n.nextUntil || n.Overloaded(now) && now >= n.nextHidden) {
 		decided = n.expire(now, decided)
 	}
 	for n.turns.waiting > 0 {
@@ -238,9 +247,14 @@ func (n *Node) Advance(now float64, decided []*Call) []*Call {
 // expire refuses the waiting calls whose time is up. So that it need not visit all calls for each of them, it also refuses
 // those whose time is nearly up.
 func (n *Node) expire(now float64, decided []*Call) []*Call {
-	n.nextUntil = math.Inf(1)
+	n.nextUntil, n.nextHidden = math.Inf(1), math.Inf(1)
 	for _, t := range slices.Clone(n.turns.tenants) {
 		n.turns.remove(t, func(c *Call) bool {
+			if c.HidesDeadline && n.Overloaded(now) {
+				c.until = min(c.until, c.at+hiddenWaitMax)
+			} else if c.HidesDeadline {
+				n.nextHidden = min(n.nextHidden, c.at+hiddenWaitMax)
+			}
 			if c.until > now+Tick/10 {
 				n.nextUntil = min(n.nextUntil, c.until)
 				return false

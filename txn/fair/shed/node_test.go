@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math"
 	"testing"
+
+	"github.com/vipkv/vipkv/proto"
 )
 
 func machines() map[string]machine {
@@ -176,6 +178,37 @@ func TestQuietTenantPassesACrowd(t *testing.T) {
 				t.Errorf("%d tenants, guard %v: the p99 grew %.1f times, and the crowd kept %.2f; %d shed", tenants, guards, growth, kept, total(loud).shed)
 			}
 		}
+	}
+}
+
+func TestCrowdStaysLimitedWhenItsCallersGather(t *testing.T) {
+	w := newModel(machine{capacity: 8000, isCPU: true, distance: 0.004})
+	quiet := w.add(source{tenant: 1, callers: 1, deadline: 10})
+	w.run(2)
+	alone := quiet.p99()
+	for range 2 {
+		w.addTenants(12, source{callers: 384, deadline: 10, clients: newClients(1)})
+		w.run(3)
+	}
+	if w.run(5); quiet.p99() > 4*alone {
+		t.Errorf("the quiet tenant's p99 grew %.1f times", quiet.p99()/alone)
+	}
+}
+
+func TestHiddenDeadlineShortensTheWaitOnlyUnderOverload(t *testing.T) {
+	n := NewNode(func(proto.TenantID) float64 { return 1 })
+	for range limitFirst {
+		n.Arrive(1, &Call{Tenant: 1, Left: 60})
+	}
+	hidden, told := &Call{Tenant: 1, Left: 60, HidesDeadline: true}, &Call{Tenant: 1, Left: 60}
+	n.Arrive(1, hidden)
+	n.Arrive(1, told)
+	if n.Advance(1.3, nil); hidden.State != Waiting {
+		t.Fatalf("in a burst, the call has the state %d", hidden.State)
+	}
+	n.overloadedUntil = 2
+	if n.Advance(1.4, nil); hidden.State != Refused || told.State != Waiting {
+		t.Errorf("under overload, the states are %d with a hidden deadline and %d with a known one", hidden.State, told.State)
 	}
 }
 
