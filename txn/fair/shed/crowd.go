@@ -15,6 +15,8 @@ const (
 	// what it was. Below keptMin, the limit rises again.
 	crowdFactor, keptMin, keptMax = 3, 0.74, 0.8
 	crowdLimitMin, crowdStep      = 8, 1.3
+	// The limit begins at no less than firstShare of the running calls. A deeper cut can take most of the rate at once.
+	firstShare = 0.17
 	// The limit is lifted for liftTime if the crowd's calls wait for crowdWaitMax, or for grownWaitMax after its presence has grown
 	// by growthMax. Callers that wait add to the presence too, as they gather here from their clients and from other nodes.
 	growthMax, grownWaitMax, crowdWaitMax, liftTime = 4, 0.1, 0.3, 30.0
@@ -77,7 +79,7 @@ func (g *crowd) sweep(now float64, c census, base float64, shedding bool) {
 	case g.limit == 0:
 		if fits := crowdFactor * base * c.rate; fits < c.running {
 			g.freeRate, g.presence = max(c.rate, last.rate), max(c.loudPresence, last.loudPresence)
-			g.limit = max(fits, 2*limitMin)
+			g.limit = max(fits, 2*limitMin, firstShare*c.running)
 		}
 	case c.rate < keptMin*g.freeRate:
 		g.limit = min(g.limit*crowdStep, max(g.presence, c.loudPresence))
