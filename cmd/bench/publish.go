@@ -5,9 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -42,40 +45,69 @@ func commitOf(binary string) (commit string) {
 	return commit
 }
 
-// results are the reports of one `make bench`.
-type results struct {
-	chat                                chatReport
-	plain, ranges, scale, conversations report
+// publication is what -publish writes: the blocks of the performance page and of the README by their names, and the chart.
+type publication struct {
+	page, readme map[string]string
+	chart        []byte
 }
 
-// readResults reads the reports in dir. They must be complete, and of one commit.
-func readResults(dir string) (*results, error) {
-	r := &results{}
-	if err := readJSON(filepath.Join(dir, "chat.json"), &r.chat); err != nil {
-		return nil, err
+// addChat adds the report of the chat workload, which must be complete.
+func (p *publication) addChat(dir string) error {
+	var r chatReport
+	if err := readJSON(filepath.Join(dir, "chat.json"), &r); err != nil {
+		return err
 	}
-	if r.chat.Commit == "" {
-		return nil, errors.New("chat.json names no commit: commit your changes, and run make bench again")
+	if r.Commit == "" {
+		return errNoCommit("chat.json")
 	}
-	if err := r.chat.checkPublishable(); err != nil {
-		return nil, err
+	if err := r.checkPublishable(); err != nil {
+		return err
 	}
-	for name, into := range map[string]*report{
-		"plain.json": &r.plain, "ranges.json": &r.ranges, "scale.json": &r.scale, "conversations.json": &r.conversations,
+	p.page["chat"], p.readme["chat"], p.chart = r.subtitle()+".\n\n"+r.table()+measuredAt(r.Commit), r.headline(), r.chart()
+	return nil
+}
+
+// addPairs adds the report with the given name. ours and theirs name its two sides.
+func (p *publication) addPairs(dir, name, ours, theirs string) error {
+	var r report
+	file := name + ".json"
+	switch err := readJSON(filepath.Join(dir, file), &r); {
+	case err != nil:
+		return err
+	case r.Commit == "":
+		return errNoCommit(file)
+	case len(r.Cells) == 0 || r.failed() > 0:
+		return fmt.Errorf("%s has no results, or failed operations: run make bench again", file)
+	case r.otherCores() > disturbedCores:
+		return errDisturbed(file)
+	}
+	if p.page[name] = r.table(ours, theirs) + "\n" + measuredAt(r.Commit); name == "plain" {
+		p.readme[name] = r.headline()
+	}
+	return nil
+}
+
+// readPublication reads the reports that dir has.
+func readPublication(dir string) (*publication, error) {
+	p := &publication{page: map[string]string{}, readme: map[string]string{}}
+	for _, err := range []error{
+		p.addChat(dir), p.addPairs(dir, "plain", "VIPKV", "etcd"), p.addPairs(dir, "ranges", "64 ranges", "one range"),
+		p.addPairs(dir, "scale", "six nodes", "three nodes"), p.addPairs(dir, "conversations", "first", "second"),
 	} {
-		if err := readJSON(filepath.Join(dir, name), into); err != nil {
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
-		switch {
-		case into.Commit != r.chat.Commit:
-			return nil, fmt.Errorf("%s is of the commit %q, but chat.json of %q: run make bench again", name, into.Commit, r.chat.Commit)
-		case len(into.Cells) == 0 || into.failed() > 0:
-			return nil, fmt.Errorf("%s has no results, or failed operations: run make bench again", name)
-		case into.otherCores() > disturbedCores:
-			return nil, errDisturbed(name)
-		}
 	}
-	return r, nil
+	if len(p.page) == 0 {
+		return nil, fmt.Errorf("%s has no report: run make bench", dir)
+	}
+	return p, nil
+}
+
+func measuredAt(commit string) string { return "Measured at commit " + commit + ".\n" }
+
+func errNoCommit(file string) error {
+	return fmt.Errorf("%s names no commit: commit your changes, and run make bench again", file)
 }
 
 // checkPublishable returns an error unless the report is complete and undisturbed.
@@ -120,23 +152,18 @@ func readJSON(file string, into any) error {
 	return nil
 }
 
-// publish rewrites the figures in the documents below root from the reports in dir. If a report or a marker is missing,
-// it writes nothing.
+// publish rewrites the figures in the documents below root from the reports in dir. A table without a report stays. If a
+// report is doubtful or a marker is missing, it writes nothing.
 func publish(dir, root string) error {
-	r, err := readResults(dir)
+	p, err := readPublication(dir)
 	if err != nil {
 		return err
 	}
-	files := map[string][]byte{chartFile: r.chat.chart()}
-	for name, blocks := range map[string]map[string]string{
-		performancePage: {
-			"commit": fmt.Sprintf("All figures up to the section on overload are from one `make bench`, at commit %s.\n", r.chat.Commit),
-			"chat":   r.chat.subtitle() + ".\n\n" + r.chat.table(), "plain": r.plain.table("VIPKV", "etcd"),
-			"ranges": r.ranges.table("64 ranges", "one range"), "scale": r.scale.table("six nodes", "three nodes"),
-			"conversations": r.conversations.table("first", "second"),
-		},
-		readmeFile: {"chat": r.chat.headline(), "plain": r.plain.headline()},
-	} {
+	files := map[string][]byte{}
+	if p.chart != nil {
+		files[chartFile] = p.chart
+	}
+	for name, blocks := range map[string]map[string]string{performancePage: p.page, readmeFile: p.readme} {
 		text, err := os.ReadFile(filepath.Join(root, name))
 		if err != nil {
 			return err
@@ -150,7 +177,7 @@ func publish(dir, root string) error {
 			return err
 		}
 	}
-	fmt.Printf("Wrote %s, %s and %s.\n", performancePage, chartFile, readmeFile)
+	fmt.Printf("Published in %s: %s.\n", performancePage, strings.Join(slices.Sorted(maps.Keys(p.page)), ", "))
 	return nil
 }
 

@@ -1,12 +1,18 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 )
+
+type results struct {
+	chat                                chatReport
+	plain, ranges, scale, conversations report
+}
 
 // writeResults writes the reports of a run, after change has edited them.
 func writeResults(t *testing.T, change func(*results)) (dir string) {
@@ -76,10 +82,22 @@ func TestPublish(t *testing.T) {
 	}
 }
 
+func TestTableWithoutReportKeepsItsCommit(t *testing.T) {
+	root, read := copyDocuments(t)
+	later := writeResults(t, func(r *results) { r.chat.Commit, r.scale.Commit = "89abcdef", "89abcdef" })
+	err := errors.Join(os.Remove(filepath.Join(later, "chat.json")), publish(writeResults(t, func(*results) {}), root), publish(later, root))
+	if n := strings.Count(read(), "89abcdef"); err != nil || n != 1 || strings.Count(read(), "0123abcd") != 4 {
+		t.Errorf("%d tables name the later commit: %v", n, err)
+	}
+	if publish(t.TempDir(), root) == nil {
+		t.Error("an empty directory was published")
+	}
+}
+
 func TestPublishRefusesDoubtfulResults(t *testing.T) {
 	for want, change := range map[string]func(*results){
 		"names no commit":        func(r *results) { r.chat.Commit = "" },
-		"is of the commit":       func(r *results) { r.scale.Commit = "89abcdef" },
+		"scale.json names no":    func(r *results) { r.scale.Commit = "" },
 		"lacks results of":       func(r *results) { delete(r.chat.Systems[1].Cells, "send") },
 		"failed operations":      func(r *results) { r.plain.Cells[0].Peer[0][failures] = 1 },
 		"beside other work":      func(r *results) { r.ranges.Cells[0].Peer[0][otherCores] = 1 },
