@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Shows that each mutant is killed by a checker that is nominated for it: of the simulator, in one process a core, and of
-# tests of raftstore and txn, some of them on real Pebble.
+# tests of raftstore, txn and the gateway, some of them on real Pebble.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 cores=$(nproc)
@@ -18,7 +18,8 @@ for ((i = 0; i < cores; i++)); do
 	tests='^TestMutants$' # the others are not shared
 done
 status=0
-go test -tags chaos -overlay "$overlay" ./raftstore ./raftstore/replica ./raftstore/support ./txn -run Mutant -count=1 -v -timeout=15m || status=1
+go test -tags chaos -overlay "$overlay" ./raftstore ./raftstore/replica ./raftstore/support ./txn ./kv/gateway/conversation \
+	-run Mutant -count=1 -v -timeout=15m || status=1
 for ((i = 0; i < cores; i++)); do
 	wait "${pids[$i]}" || status=1
 	cat "$logs/$i"

@@ -97,5 +97,12 @@ func cacheMutants() []Mutant {
 			Killers: []string{ownTest},
 			Edits:   []Edit{{"txn.Executor.CachedInbox", "s != nil", "s != nil && !MUTANT"}},
 		},
+		{
+			Name:    "inbox-without-quota",
+			Does:    "does not charge the conversations of a cached inbox to its tenant's quota",
+			Breaks:  "kv/tenant/quota: a call's price does not depend on the leader's caches",
+			Killers: []string{ownTest},
+			Edits:   []Edit{{"kv/gateway/conversation.inbox.readAll", "in.reads += len(names)", "if !ok || !MUTANT { in.reads += len(names) }"}},
+		},
 	}
 }

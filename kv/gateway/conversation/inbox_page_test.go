@@ -1,0 +1,37 @@
+package conversation
+
+import (
+	"context"
+	"testing"
+
+	"github.com/vipkv/vipkv/kv/gateway/route"
+	"github.com/vipkv/vipkv/proto"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// chargedFromMemory reads an inbox of n conversations that the leader has cached. It returns for how many the quota is charged.
+func chargedFromMemory(t *testing.T, n byte) uint32 {
+	t.Helper()
+	cfg := route.DefaultConfig()
+	cfg.CachedInbox = func(context.Context, proto.TenantID, string, func([]byte) bool) (names [][]byte, all []*internalpb.InboxEntry, ok bool) {
+		for i := range n {
+			c := &vipkvpb.Conversation{Stream: []byte{i}, Head: &vipkvpb.HeadResponse{}}
+			names, all = append(names, c.Stream), append(all, &internalpb.InboxEntry{Conversation: c})
+		}
+		return names, all, true
+	}
+	in := &inbox{Service: &Service{Router: route.New(cfg)}, req: &vipkvpb.InboxRequest{User: "ada"}, limit: limitDefault,
+		Caller: Caller{Sees: func([]byte) bool { return true }, Rights: func() uint64 { return 0 }}}
+	resp, err := in.read(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return resp.Total - resp.Cached
+}
+
+func TestAnInboxFromMemoryCountsTowardsTheQuota(t *testing.T) {
+	if got := chargedFromMemory(t, 50); got != 50 {
+		t.Errorf("%d of 50 conversations are charged", got)
+	}
+}
