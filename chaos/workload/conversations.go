@@ -107,6 +107,8 @@ func (w *chat) drawOp(r *rand.Rand, slot int) history.Op {
 		}
 	case percent < 72 && w.lastSend.Key != "" && w.drawn-w.sentAt <= resendWithin:
 		op.Key, op.User, op.Arg, op.Expect = w.lastSend.Key, w.lastSend.User, w.lastSend.Arg, w.lastSend.Expect
+	case percent >= 97:
+		op = w.op(history.Log, op.Key)
 	default:
 		room.sent[user]++
 		op.Expect = fmt.Sprint("m", room.sent[user])

@@ -104,8 +104,13 @@ func execMembers(ctx context.Context, s Store, op *history.Op) error {
 	return nil
 }
 
+// execLog begins with the latest page, because only such a read makes the leader cache it.
 func execLog(ctx context.Context, s Store, op *history.Op) error {
-	records, err := ReadStream(ctx, s, op.Key)
+	latest, err := s.Read(ctx, op.Key, client.ReadOptions{Reverse: true, Limit: 100})
+	records := latest.Records
+	if slices.Reverse(records); err == nil && latest.More {
+		records, err = ReadStream(ctx, s, op.Key)
+	}
 	if err != nil {
 		return err
 	}

@@ -47,6 +47,7 @@ func (s *sequence) readHistory() bool {
 	if !o.Reverse && s.oneIn(2) {
 		o.ChangedAfter = pick(s, s.marks...)
 	}
+	s.judgeLatest(t, name)
 	s.logf("%v %s as %q, %+v", t, name, user, o)
 	m, isMember := st.members[user]
 	var got []record

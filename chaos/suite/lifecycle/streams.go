@@ -229,6 +229,18 @@ func (s *sequence) readStream() bool {
 	st, _ := t.stream(name)
 	o := client.ReadOptions{After: pick(s, 0, s.rand.Uint64N(st.last+2)), Before: pick(s, 0, s.rand.Uint64N(st.last+3)),
 		Reverse: s.oneIn(3), Limit: pick(s, 1, 5, 1000)}
+	s.judgeLatest(t, name)
+	return s.judgePage(t, name, o)
+}
+
+// judgeLatest reads a stream's latest page. The leader then caches it, so later reads and changes meet that cache.
+func (s *sequence) judgeLatest(t *tenant, name string) {
+	s.judgePage(t, name, client.ReadOptions{Reverse: true, Limit: 7})
+}
+
+// judgePage reads a page, and compares it with the model. It returns false if the page is empty.
+func (s *sequence) judgePage(t *tenant, name string, o client.ReadOptions) bool {
+	st, _ := t.stream(name)
 	s.logf("%v %s after %d, before %d, reverse %t, limit %d", t, name, o.After, o.Before, o.Reverse, o.Limit)
 	page, err := t.client.Read(s.ctx, name, o)
 	if !o.Reverse && o.After > 0 && o.After+1 < st.floor {
