@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 )
 
 // The files that -publish rewrites, relative to the repository's root.
@@ -63,7 +64,7 @@ func (p *publication) addChat(dir string) error {
 	if err := r.checkPublishable(); err != nil {
 		return err
 	}
-	p.page["chat"], p.readme["chat"], p.chart = r.subtitle()+".\n\n"+r.table()+measuredAt(r.Commit), r.headline(), r.chart()
+	p.page["chat"], p.readme["chat"], p.chart = r.subtitle()+".\n\n"+r.table()+"Measured at commit "+r.Commit+".\n", r.headline(), r.chart()
 	return nil
 }
 
@@ -81,7 +82,7 @@ func (p *publication) addPairs(dir, name, ours, theirs string) error {
 	case r.otherCores() > disturbedCores:
 		return errDisturbed(file)
 	}
-	if p.page[name] = r.table(ours, theirs) + "\n" + measuredAt(r.Commit); name == "plain" {
+	if p.page[name] = r.table(ours, theirs) + "\nMeasured on " + r.Date.Format(time.DateOnly) + ".\n"; name == "plain" {
 		p.readme[name] = r.headline()
 	}
 	return nil
@@ -103,8 +104,6 @@ func readPublication(dir string) (*publication, error) {
 	}
 	return p, nil
 }
-
-func measuredAt(commit string) string { return "Measured at commit " + commit + ".\n" }
 
 func errNoCommit(file string) error {
 	return fmt.Errorf("%s names no commit: commit your changes, and run make bench again", file)

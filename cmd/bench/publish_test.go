@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 type results struct {
@@ -82,12 +83,12 @@ func TestPublish(t *testing.T) {
 	}
 }
 
-func TestTableWithoutReportKeepsItsCommit(t *testing.T) {
+func TestTableWithoutReportStays(t *testing.T) {
 	root, read := copyDocuments(t)
-	later := writeResults(t, func(r *results) { r.chat.Commit, r.scale.Commit = "89abcdef", "89abcdef" })
+	later := writeResults(t, func(r *results) { r.chat.Commit, r.scale.Date = "89abcdef", time.Date(2001, 2, 3, 0, 0, 0, 0, time.UTC) })
 	err := errors.Join(os.Remove(filepath.Join(later, "chat.json")), publish(writeResults(t, func(*results) {}), root), publish(later, root))
-	if n := strings.Count(read(), "89abcdef"); err != nil || n != 1 || strings.Count(read(), "0123abcd") != 4 {
-		t.Errorf("%d tables name the later commit: %v", n, err)
+	if n := strings.Count(read(), "2001-02-03"); err != nil || n != 1 || strings.Count(read(), "0123abcd") != 1 {
+		t.Errorf("%d tables name the later date: %v", n, err)
 	}
 	if publish(t.TempDir(), root) == nil {
 		t.Error("an empty directory was published")
