@@ -38,6 +38,7 @@ const (
 	Push                              // changes that leaders push to watches, watches of inboxes, and records with their original times
 	Succession                        // the lineage of clusters, and backups with credentials
 	Users                             // conditional changes of members, and the rows that bound each user's cost and share in conversations
+	Annotations                       // annotations of records and conversations
 	end
 )
 

@@ -27,6 +27,7 @@ func hot() []protoreflect.FullName {
 		"Record", "HeadResponse", "AppendRequest", "AppendResponse", "ReadRequest", "ReadResponse",
 		"Member", "SendRequest", "SendResponse", "HistoryRequest", "HistoryResponse", "InboxRequest", "InboxResponse", "Conversation",
 		"SubscribeResponse", "WatchEvent", "Change",
+		"Annotation", "AnnotationSet", "AnnotationChange", "AnnotateRequest", "AnnotateResponse",
 	), names("vipkv.node.v1",
 		"ExecuteRequest", "ExecuteResponse", "ExecuteAllRequest", "ExecuteAllResponse", "InboxPartResponse", "InboxEntry",
 		"InboxPartRequest", "IndexRequest", "IndexResponse", "IndexEntry",

@@ -29,7 +29,9 @@ const (
 	BackupSection_BACKUP_SECTION_UNSPECIFIED BackupSection = 0
 	BackupSection_BACKUP_SECTION_KEYS        BackupSection = 1 // PUT, DELETE
 	BackupSection_BACKUP_SECTION_HEADS       BackupSection = 2 // TRUNCATE, RETAIN, DELETE_STREAM
-	BackupSection_BACKUP_SECTION_RECORDS     BackupSection = 3 // APPEND, REPLACE, REDACT; may include records below a stream's floor
+	// APPEND, REPLACE, REDACT, ANNOTATION; may include records below a stream's floor. Annotations follow their record, ordered
+	// by user and then by version. Those of the stream itself come last.
+	BackupSection_BACKUP_SECTION_RECORDS     BackupSection = 3
 	BackupSection_BACKUP_SECTION_DESCRIPTION BackupSection = 4 // one frame without rows: roles, quotas, placement, retention and key service
 	// MEMBER, CURSOR. Ordered by name, then by user; a user's MEMBER rows, the oldest first, precede the CURSOR row. Cursors
 	// have no past, so that row has the cursor at the time of reading, with a version of at most the run's end.
@@ -1223,9 +1225,10 @@ type ReadBackupRequest struct {
 	Cursor  []byte                 `protobuf:"bytes,5,opt,name=cursor,proto3" json:"cursor,omitempty"`                                // from the previous answer; empty: from the start
 	// The caller knows the section MEMBERS. Otherwise a request for only the DESCRIPTION of a tenant with conversations fails
 	// with FAILED_PRECONDITION.
-	KnowsMembers  bool `protobuf:"varint,6,opt,name=knows_members,json=knowsMembers,proto3" json:"knows_members,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KnowsMembers     bool `protobuf:"varint,6,opt,name=knows_members,json=knowsMembers,proto3" json:"knows_members,omitempty"`
+	KnowsAnnotations bool `protobuf:"varint,7,opt,name=knows_annotations,json=knowsAnnotations,proto3" json:"knows_annotations,omitempty"` // the caller can store frames that have annotations
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ReadBackupRequest) Reset() {
@@ -1300,6 +1303,13 @@ func (x *ReadBackupRequest) GetKnowsMembers() bool {
 	return false
 }
 
+func (x *ReadBackupRequest) GetKnowsAnnotations() bool {
+	if x != nil {
+		return x.KnowsAnnotations
+	}
+	return false
+}
+
 type ReadBackupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Frames        []*BackupFrame         `protobuf:"bytes,1,rep,name=frames,proto3" json:"frames,omitempty"`                                     // may be empty before the end
@@ -1309,6 +1319,7 @@ type ReadBackupResponse struct {
 	RowBytes      uint64                 `protobuf:"varint,5,opt,name=row_bytes,json=rowBytes,proto3" json:"row_bytes,omitempty"`                // their size before compression
 	Conversations bool                   `protobuf:"varint,6,opt,name=conversations,proto3" json:"conversations,omitempty"`                      // these frames have members or senders
 	OriginalTimes bool                   `protobuf:"varint,7,opt,name=original_times,json=originalTimes,proto3" json:"original_times,omitempty"` // these frames have records with a time_ms
+	Annotations   bool                   `protobuf:"varint,8,opt,name=annotations,proto3" json:"annotations,omitempty"`                          // a frame of this answer has annotations
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1388,6 +1399,13 @@ func (x *ReadBackupResponse) GetConversations() bool {
 func (x *ReadBackupResponse) GetOriginalTimes() bool {
 	if x != nil {
 		return x.OriginalTimes
+	}
+	return false
+}
+
+func (x *ReadBackupResponse) GetAnnotations() bool {
+	if x != nil {
+		return x.Annotations
 	}
 	return false
 }
@@ -1620,14 +1638,15 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x0esource_domains\x18\x15 \x03(\x06R\rsourceDomains\x12\x1b\n" +
 	"\tsource_at\x18\x16 \x01(\x04R\bsourceAt\x12\x1f\n" +
 	"\vsource_name\x18\x17 \x01(\tR\n" +
-	"sourceName\"\xbf\x01\n" +
+	"sourceName\"\xec\x01\n" +
 	"\x11ReadBackupRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x03 \x01(\x04R\x02to\x121\n" +
 	"\asection\x18\x04 \x01(\x0e2\x17.vipkv.v1.BackupSectionR\asection\x12\x16\n" +
 	"\x06cursor\x18\x05 \x01(\fR\x06cursor\x12#\n" +
-	"\rknows_members\x18\x06 \x01(\bR\fknowsMembers\"\xed\x01\n" +
+	"\rknows_members\x18\x06 \x01(\bR\fknowsMembers\x12+\n" +
+	"\x11knows_annotations\x18\a \x01(\bR\x10knowsAnnotations\"\x8f\x02\n" +
 	"\x12ReadBackupResponse\x12-\n" +
 	"\x06frames\x18\x01 \x03(\v2\x15.vipkv.v1.BackupFrameR\x06frames\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12\x12\n" +
@@ -1635,7 +1654,8 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x04rows\x18\x04 \x01(\x04R\x04rows\x12\x1b\n" +
 	"\trow_bytes\x18\x05 \x01(\x04R\browBytes\x12$\n" +
 	"\rconversations\x18\x06 \x01(\bR\rconversations\x12%\n" +
-	"\x0eoriginal_times\x18\a \x01(\bR\roriginalTimes\"j\n" +
+	"\x0eoriginal_times\x18\a \x01(\bR\roriginalTimes\x12 \n" +
+	"\vannotations\x18\b \x01(\bR\vannotations\"j\n" +
 	"\x19ReadClusterRecordsRequest\x12\x1b\n" +
 	"\tusage_day\x18\x01 \x01(\rR\busageDay\x12\x18\n" +
 	"\atenants\x18\x02 \x03(\tR\atenants\x12\x16\n" +

@@ -804,7 +804,10 @@ type HistoryRequest struct {
 	MaxBytes  uint32                 `protobuf:"varint,7,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	// If not 0, only the records with a greater version: those that were appended, replaced or redacted since. It never
 	// expires. It cannot be combined with reverse.
-	ChangedAfter  uint64 `protobuf:"varint,8,opt,name=changed_after,json=changedAfter,proto3" json:"changed_after,omitempty"`
+	ChangedAfter uint64 `protobuf:"varint,8,opt,name=changed_after,json=changedAfter,proto3" json:"changed_after,omitempty"`
+	// Fill Record.annotations and HistoryResponse.annotation. changed_after then also selects the records whose annotations
+	// have changed. Each record comes with all its annotations, which replace those that the caller has.
+	Annotations   bool `protobuf:"varint,9,opt,name=annotations,proto3" json:"annotations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -895,16 +898,25 @@ func (x *HistoryRequest) GetChangedAfter() uint64 {
 	return 0
 }
 
+func (x *HistoryRequest) GetAnnotations() bool {
+	if x != nil {
+		return x.Annotations
+	}
+	return false
+}
+
 type HistoryResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*Record              `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	Head    *HeadResponse          `protobuf:"bytes,2,opt,name=head,proto3" json:"head,omitempty"`
 	Member  *Member                `protobuf:"bytes,3,opt,name=member,proto3" json:"member,omitempty"`
 	// There may be more records. With changed_after, such a page may be short or empty.
-	More          bool   `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`
-	ResumeSeq     uint64 `protobuf:"varint,5,opt,name=resume_seq,json=resumeSeq,proto3" json:"resume_seq,omitempty"` // with more: the after_seq of the next page, or with reverse its before_seq
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	More            bool        `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`
+	ResumeSeq       uint64      `protobuf:"varint,5,opt,name=resume_seq,json=resumeSeq,proto3" json:"resume_seq,omitempty"`                   // with more: the after_seq of the next page, or with reverse its before_seq
+	Annotation      *Annotation `protobuf:"bytes,6,opt,name=annotation,proto3" json:"annotation,omitempty"`                                   // with annotations: that of the conversation, changed or not; absent if it has none
+	WithAnnotations bool        `protobuf:"varint,7,opt,name=with_annotations,json=withAnnotations,proto3" json:"with_annotations,omitempty"` // confirms the option annotations, which older releases ignore
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *HistoryResponse) Reset() {
@@ -970,6 +982,20 @@ func (x *HistoryResponse) GetResumeSeq() uint64 {
 		return x.ResumeSeq
 	}
 	return 0
+}
+
+func (x *HistoryResponse) GetAnnotation() *Annotation {
+	if x != nil {
+		return x.Annotation
+	}
+	return nil
+}
+
+func (x *HistoryResponse) GetWithAnnotations() bool {
+	if x != nil {
+		return x.WithAnnotations
+	}
+	return false
 }
 
 type AmendRequest struct {
@@ -1116,6 +1142,151 @@ func (x *AmendResponse) GetDuplicate() bool {
 	return false
 }
 
+type AnnotateRequest struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Stream    []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	User      string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`                                   // empty: the user of the caller's token, or else the application
+	Seq       uint64                 `protobuf:"varint,3,opt,name=seq,proto3" json:"seq,omitempty"`                                    // of the record; 0: the conversation itself, which only the application annotates
+	Value     []byte                 `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`                                 // at most 256 bytes for a user, and 4 KiB for the application; empty: delete the annotation
+	IfVersion *uint64                `protobuf:"varint,5,opt,name=if_version,json=ifVersion,proto3,oneof" json:"if_version,omitempty"` // if set, the annotation must have this version; 0: it must not exist
+	RequestId *RequestId             `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// For history from another system: the user need not be a member. It needs the same actions as Import.
+	Imported      bool `protobuf:"varint,7,opt,name=imported,proto3" json:"imported,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AnnotateRequest) Reset() {
+	*x = AnnotateRequest{}
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AnnotateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AnnotateRequest) ProtoMessage() {}
+
+func (x *AnnotateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AnnotateRequest.ProtoReflect.Descriptor instead.
+func (*AnnotateRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *AnnotateRequest) GetStream() []byte {
+	if x != nil {
+		return x.Stream
+	}
+	return nil
+}
+
+func (x *AnnotateRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *AnnotateRequest) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *AnnotateRequest) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *AnnotateRequest) GetIfVersion() uint64 {
+	if x != nil && x.IfVersion != nil {
+		return *x.IfVersion
+	}
+	return 0
+}
+
+func (x *AnnotateRequest) GetRequestId() *RequestId {
+	if x != nil {
+		return x.RequestId
+	}
+	return nil
+}
+
+func (x *AnnotateRequest) GetImported() bool {
+	if x != nil {
+		return x.Imported
+	}
+	return false
+}
+
+type AnnotateResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`     // the commit timestamp
+	Duplicate     bool                   `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"` // an earlier attempt with this request id was carried out
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AnnotateResponse) Reset() {
+	*x = AnnotateResponse{}
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AnnotateResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AnnotateResponse) ProtoMessage() {}
+
+func (x *AnnotateResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AnnotateResponse.ProtoReflect.Descriptor instead.
+func (*AnnotateResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *AnnotateResponse) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *AnnotateResponse) GetDuplicate() bool {
+	if x != nil {
+		return x.Duplicate
+	}
+	return false
+}
+
 type InboxRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	User        string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
@@ -1125,7 +1296,7 @@ type InboxRequest struct {
 	Page        []byte                 `protobuf:"bytes,5,opt,name=page,proto3" json:"page,omitempty"`                                   // next_page of the previous answer to the same request; empty: the first page
 	Sync        bool                   `protobuf:"varint,6,opt,name=sync,proto3" json:"sync,omitempty"`                                  // return a token and at; since implies it
 	// A token. Only conversations that have changed after it are returned: by a new, replaced or redacted record, a
-	// truncation, a change of any member, or this user's read cursor. So are those from which the user was removed. A
+	// truncation, an annotation, a change of any member, or this user's read cursor. So are those from which the user was removed. A
 	// conversation may be returned again without a change, and all are if the caller's role lets it read other streams than
 	// before. A device that then has more conversations than total must list the inbox, and drop those that are missing.
 	//
@@ -1133,13 +1304,14 @@ type InboxRequest struct {
 	// restore fails with Gap: list the inbox again, and drop what the device has.
 	Since         []byte `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
 	WaitMs        uint32 `protobuf:"varint,8,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"` // with since and without page: if nothing has changed, wait this long for a change; at most 30,000
+	Annotations   bool   `protobuf:"varint,9,opt,name=annotations,proto3" json:"annotations,omitempty"`     // fill Conversation.annotation
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *InboxRequest) Reset() {
 	*x = InboxRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[15]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1151,7 +1323,7 @@ func (x *InboxRequest) String() string {
 func (*InboxRequest) ProtoMessage() {}
 
 func (x *InboxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[15]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1164,7 +1336,7 @@ func (x *InboxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxRequest.ProtoReflect.Descriptor instead.
 func (*InboxRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *InboxRequest) GetUser() string {
@@ -1223,6 +1395,13 @@ func (x *InboxRequest) GetWaitMs() uint32 {
 	return 0
 }
 
+func (x *InboxRequest) GetAnnotations() bool {
+	if x != nil {
+		return x.Annotations
+	}
+	return false
+}
+
 type InboxResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Without since: by head.last_version, the newest first, and then by name. One that gets a record during the paging moves
@@ -1239,14 +1418,15 @@ type InboxResponse struct {
 	At      uint64 `protobuf:"varint,6,opt,name=at,proto3" json:"at,omitempty"`                          // with sync or since: a timestamp from before the first page was read; see HistoryRequest.changed_after
 	SinceAt uint64 `protobuf:"varint,7,opt,name=since_at,json=sinceAt,proto3" json:"since_at,omitempty"` // with since: the at of that token
 	// How many of total the node did not have to read, because it knew them from an earlier page or wait. They cost no units.
-	Cached        uint32 `protobuf:"varint,8,opt,name=cached,proto3" json:"cached,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Cached          uint32 `protobuf:"varint,8,opt,name=cached,proto3" json:"cached,omitempty"`
+	WithAnnotations bool   `protobuf:"varint,9,opt,name=with_annotations,json=withAnnotations,proto3" json:"with_annotations,omitempty"` // as in HistoryResponse
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *InboxResponse) Reset() {
 	*x = InboxResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[16]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1258,7 +1438,7 @@ func (x *InboxResponse) String() string {
 func (*InboxResponse) ProtoMessage() {}
 
 func (x *InboxResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[16]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1271,7 +1451,7 @@ func (x *InboxResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxResponse.ProtoReflect.Descriptor instead.
 func (*InboxResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *InboxResponse) GetConversations() []*Conversation {
@@ -1330,6 +1510,13 @@ func (x *InboxResponse) GetCached() uint32 {
 	return 0
 }
 
+func (x *InboxResponse) GetWithAnnotations() bool {
+	if x != nil {
+		return x.WithAnnotations
+	}
+	return false
+}
+
 // Conversation is an entry of an inbox.
 type Conversation struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1339,15 +1526,16 @@ type Conversation struct {
 	Member *Member                `protobuf:"bytes,4,opt,name=member,proto3" json:"member,omitempty"`
 	// The number of records after the read cursor that the member may see: last_seq - max(read_seq, first_seq - 1,
 	// floor_seq - 1). Redacted records count too.
-	Unread        uint64  `protobuf:"varint,5,opt,name=unread,proto3" json:"unread,omitempty"`
-	LastRecord    *Record `protobuf:"bytes,6,opt,name=last_record,json=lastRecord,proto3" json:"last_record,omitempty"` // with last_records; absent if the member may see no record
+	Unread        uint64      `protobuf:"varint,5,opt,name=unread,proto3" json:"unread,omitempty"`
+	LastRecord    *Record     `protobuf:"bytes,6,opt,name=last_record,json=lastRecord,proto3" json:"last_record,omitempty"` // with last_records; absent if the member may see no record
+	Annotation    *Annotation `protobuf:"bytes,7,opt,name=annotation,proto3" json:"annotation,omitempty"`                   // with annotations: that of the conversation; absent if it has none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Conversation) Reset() {
 	*x = Conversation{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[17]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1359,7 +1547,7 @@ func (x *Conversation) String() string {
 func (*Conversation) ProtoMessage() {}
 
 func (x *Conversation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[17]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1372,7 +1560,7 @@ func (x *Conversation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Conversation.ProtoReflect.Descriptor instead.
 func (*Conversation) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Conversation) GetStream() []byte {
@@ -1417,6 +1605,13 @@ func (x *Conversation) GetLastRecord() *Record {
 	return nil
 }
 
+func (x *Conversation) GetAnnotation() *Annotation {
+	if x != nil {
+		return x.Annotation
+	}
+	return nil
+}
+
 type EraseUserRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	User          string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
@@ -1427,7 +1622,7 @@ type EraseUserRequest struct {
 
 func (x *EraseUserRequest) Reset() {
 	*x = EraseUserRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[18]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1439,7 +1634,7 @@ func (x *EraseUserRequest) String() string {
 func (*EraseUserRequest) ProtoMessage() {}
 
 func (x *EraseUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[18]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1452,7 +1647,7 @@ func (x *EraseUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseUserRequest.ProtoReflect.Descriptor instead.
 func (*EraseUserRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *EraseUserRequest) GetUser() string {
@@ -1480,7 +1675,7 @@ type EraseUserResponse struct {
 
 func (x *EraseUserResponse) Reset() {
 	*x = EraseUserResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[19]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1492,7 +1687,7 @@ func (x *EraseUserResponse) String() string {
 func (*EraseUserResponse) ProtoMessage() {}
 
 func (x *EraseUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[19]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1505,7 +1700,7 @@ func (x *EraseUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseUserResponse.ProtoReflect.Descriptor instead.
 func (*EraseUserResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *EraseUserResponse) GetResumeToken() []byte {
@@ -1538,7 +1733,7 @@ type ImportRequest struct {
 
 func (x *ImportRequest) Reset() {
 	*x = ImportRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[20]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1550,7 +1745,7 @@ func (x *ImportRequest) String() string {
 func (*ImportRequest) ProtoMessage() {}
 
 func (x *ImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[20]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1563,7 +1758,7 @@ func (x *ImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportRequest.ProtoReflect.Descriptor instead.
 func (*ImportRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ImportRequest) GetAppend() *AppendRequest {
@@ -1642,7 +1837,7 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x05epoch\x18\x04 \x01(\fR\x05epoch\"E\n" +
 	"\x10MarkReadResponse\x12\x19\n" +
 	"\bread_seq\x18\x01 \x01(\x04R\areadSeq\x12\x16\n" +
-	"\x06unread\x18\x02 \x01(\x04R\x06unread\"\xea\x01\n" +
+	"\x06unread\x18\x02 \x01(\x04R\x06unread\"\x8c\x02\n" +
 	"\x0eHistoryRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1b\n" +
@@ -1652,14 +1847,19 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\areverse\x18\x05 \x01(\bR\areverse\x12\x14\n" +
 	"\x05limit\x18\x06 \x01(\rR\x05limit\x12\x1b\n" +
 	"\tmax_bytes\x18\a \x01(\rR\bmaxBytes\x12#\n" +
-	"\rchanged_after\x18\b \x01(\x04R\fchangedAfter\"\xc6\x01\n" +
+	"\rchanged_after\x18\b \x01(\x04R\fchangedAfter\x12 \n" +
+	"\vannotations\x18\t \x01(\bR\vannotations\"\xa7\x02\n" +
 	"\x0fHistoryResponse\x12*\n" +
 	"\arecords\x18\x01 \x03(\v2\x10.vipkv.v1.RecordR\arecords\x12*\n" +
 	"\x04head\x18\x02 \x01(\v2\x16.vipkv.v1.HeadResponseR\x04head\x12(\n" +
 	"\x06member\x18\x03 \x01(\v2\x10.vipkv.v1.MemberR\x06member\x12\x12\n" +
 	"\x04more\x18\x04 \x01(\bR\x04more\x12\x1d\n" +
 	"\n" +
-	"resume_seq\x18\x05 \x01(\x04R\tresumeSeq\"\xcb\x01\n" +
+	"resume_seq\x18\x05 \x01(\x04R\tresumeSeq\x124\n" +
+	"\n" +
+	"annotation\x18\x06 \x01(\v2\x14.vipkv.v1.AnnotationR\n" +
+	"annotation\x12)\n" +
+	"\x10with_annotations\x18\a \x01(\bR\x0fwithAnnotations\"\xcb\x01\n" +
 	"\fAmendRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x10\n" +
@@ -1672,7 +1872,21 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"request_id\x18\a \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\"G\n" +
 	"\rAmendResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1c\n" +
-	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"\xcf\x01\n" +
+	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"\xe8\x01\n" +
+	"\x0fAnnotateRequest\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x10\n" +
+	"\x03seq\x18\x03 \x01(\x04R\x03seq\x12\x14\n" +
+	"\x05value\x18\x04 \x01(\fR\x05value\x12\"\n" +
+	"\n" +
+	"if_version\x18\x05 \x01(\x04H\x00R\tifVersion\x88\x01\x01\x122\n" +
+	"\n" +
+	"request_id\x18\x06 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\x12\x1a\n" +
+	"\bimported\x18\a \x01(\bR\bimportedB\r\n" +
+	"\v_if_version\"J\n" +
+	"\x10AnnotateResponse\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1c\n" +
+	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"\xf1\x01\n" +
 	"\fInboxRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12!\n" +
@@ -1681,7 +1895,8 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x04page\x18\x05 \x01(\fR\x04page\x12\x12\n" +
 	"\x04sync\x18\x06 \x01(\bR\x04sync\x12\x14\n" +
 	"\x05since\x18\a \x01(\fR\x05since\x12\x17\n" +
-	"\await_ms\x18\b \x01(\rR\x06waitMs\"\xfc\x01\n" +
+	"\await_ms\x18\b \x01(\rR\x06waitMs\x12 \n" +
+	"\vannotations\x18\t \x01(\bR\vannotations\"\xa7\x02\n" +
 	"\rInboxResponse\x12<\n" +
 	"\rconversations\x18\x01 \x03(\v2\x16.vipkv.v1.ConversationR\rconversations\x12\x1b\n" +
 	"\tnext_page\x18\x02 \x01(\fR\bnextPage\x12!\n" +
@@ -1690,7 +1905,8 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x05token\x18\x05 \x01(\fR\x05token\x12\x0e\n" +
 	"\x02at\x18\x06 \x01(\x04R\x02at\x12\x19\n" +
 	"\bsince_at\x18\a \x01(\x04R\asinceAt\x12\x16\n" +
-	"\x06cached\x18\b \x01(\rR\x06cached\"\xdb\x01\n" +
+	"\x06cached\x18\b \x01(\rR\x06cached\x12)\n" +
+	"\x10with_annotations\x18\t \x01(\bR\x0fwithAnnotations\"\x91\x02\n" +
 	"\fConversation\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04left\x18\x02 \x01(\bR\x04left\x12*\n" +
@@ -1698,7 +1914,10 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x06member\x18\x04 \x01(\v2\x10.vipkv.v1.MemberR\x06member\x12\x16\n" +
 	"\x06unread\x18\x05 \x01(\x04R\x06unread\x121\n" +
 	"\vlast_record\x18\x06 \x01(\v2\x10.vipkv.v1.RecordR\n" +
-	"lastRecord\"I\n" +
+	"lastRecord\x124\n" +
+	"\n" +
+	"annotation\x18\a \x01(\v2\x14.vipkv.v1.AnnotationR\n" +
+	"annotation\"I\n" +
 	"\x10EraseUserRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12!\n" +
 	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\"v\n" +
@@ -1707,7 +1926,7 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\rconversations\x18\x02 \x01(\rR\rconversations\x12\x18\n" +
 	"\arecords\x18\x03 \x01(\x04R\arecords\"@\n" +
 	"\rImportRequest\x12/\n" +
-	"\x06append\x18\x01 \x01(\v2\x17.vipkv.v1.AppendRequestR\x06append2\xa5\x05\n" +
+	"\x06append\x18\x01 \x01(\v2\x17.vipkv.v1.AppendRequestR\x06append2\xe8\x05\n" +
 	"\rConversations\x12G\n" +
 	"\n" +
 	"SetMembers\x12\x1b.vipkv.v1.SetMembersRequest\x1a\x1c.vipkv.v1.SetMembersResponse\x12K\n" +
@@ -1716,7 +1935,8 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x04Send\x12\x15.vipkv.v1.SendRequest\x1a\x16.vipkv.v1.SendResponse\x12A\n" +
 	"\bMarkRead\x12\x19.vipkv.v1.MarkReadRequest\x1a\x1a.vipkv.v1.MarkReadResponse\x12C\n" +
 	"\aHistory\x12\x18.vipkv.v1.HistoryRequest\x1a\x19.vipkv.v1.HistoryResponse\"\x03\x90\x02\x01\x128\n" +
-	"\x05Amend\x12\x16.vipkv.v1.AmendRequest\x1a\x17.vipkv.v1.AmendResponse\x12=\n" +
+	"\x05Amend\x12\x16.vipkv.v1.AmendRequest\x1a\x17.vipkv.v1.AmendResponse\x12A\n" +
+	"\bAnnotate\x12\x19.vipkv.v1.AnnotateRequest\x1a\x1a.vipkv.v1.AnnotateResponse\x12=\n" +
 	"\x05Inbox\x12\x16.vipkv.v1.InboxRequest\x1a\x17.vipkv.v1.InboxResponse\"\x03\x90\x02\x01\x12D\n" +
 	"\tEraseUser\x12\x1a.vipkv.v1.EraseUserRequest\x1a\x1b.vipkv.v1.EraseUserResponse\x12;\n" +
 	"\x06Import\x12\x17.vipkv.v1.ImportRequest\x1a\x18.vipkv.v1.AppendResponseB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
@@ -1733,7 +1953,7 @@ func file_vipkv_v1_conversations_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_conversations_proto_rawDescData
 }
 
-var file_vipkv_v1_conversations_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_vipkv_v1_conversations_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_vipkv_v1_conversations_proto_goTypes = []any{
 	(*Member)(nil),              // 0: vipkv.v1.Member
 	(*SetMembersRequest)(nil),   // 1: vipkv.v1.SetMembersRequest
@@ -1750,62 +1970,70 @@ var file_vipkv_v1_conversations_proto_goTypes = []any{
 	(*HistoryResponse)(nil),     // 12: vipkv.v1.HistoryResponse
 	(*AmendRequest)(nil),        // 13: vipkv.v1.AmendRequest
 	(*AmendResponse)(nil),       // 14: vipkv.v1.AmendResponse
-	(*InboxRequest)(nil),        // 15: vipkv.v1.InboxRequest
-	(*InboxResponse)(nil),       // 16: vipkv.v1.InboxResponse
-	(*Conversation)(nil),        // 17: vipkv.v1.Conversation
-	(*EraseUserRequest)(nil),    // 18: vipkv.v1.EraseUserRequest
-	(*EraseUserResponse)(nil),   // 19: vipkv.v1.EraseUserResponse
-	(*ImportRequest)(nil),       // 20: vipkv.v1.ImportRequest
-	(*Record)(nil),              // 21: vipkv.v1.Record
-	(*RequestId)(nil),           // 22: vipkv.v1.RequestId
-	(*HeadResponse)(nil),        // 23: vipkv.v1.HeadResponse
-	(*AppendRequest)(nil),       // 24: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),      // 25: vipkv.v1.AppendResponse
+	(*AnnotateRequest)(nil),     // 15: vipkv.v1.AnnotateRequest
+	(*AnnotateResponse)(nil),    // 16: vipkv.v1.AnnotateResponse
+	(*InboxRequest)(nil),        // 17: vipkv.v1.InboxRequest
+	(*InboxResponse)(nil),       // 18: vipkv.v1.InboxResponse
+	(*Conversation)(nil),        // 19: vipkv.v1.Conversation
+	(*EraseUserRequest)(nil),    // 20: vipkv.v1.EraseUserRequest
+	(*EraseUserResponse)(nil),   // 21: vipkv.v1.EraseUserResponse
+	(*ImportRequest)(nil),       // 22: vipkv.v1.ImportRequest
+	(*Record)(nil),              // 23: vipkv.v1.Record
+	(*RequestId)(nil),           // 24: vipkv.v1.RequestId
+	(*HeadResponse)(nil),        // 25: vipkv.v1.HeadResponse
+	(*Annotation)(nil),          // 26: vipkv.v1.Annotation
+	(*AppendRequest)(nil),       // 27: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),      // 28: vipkv.v1.AppendResponse
 }
 var file_vipkv_v1_conversations_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.SetMembersRequest.set:type_name -> vipkv.v1.Member
-	21, // 1: vipkv.v1.SetMembersRequest.record:type_name -> vipkv.v1.Record
-	22, // 2: vipkv.v1.SetMembersRequest.request_id:type_name -> vipkv.v1.RequestId
+	23, // 1: vipkv.v1.SetMembersRequest.record:type_name -> vipkv.v1.Record
+	24, // 2: vipkv.v1.SetMembersRequest.request_id:type_name -> vipkv.v1.RequestId
 	1,  // 3: vipkv.v1.SetMembersIfRequest.change:type_name -> vipkv.v1.SetMembersRequest
 	3,  // 4: vipkv.v1.SetMembersIfRequest.conditions:type_name -> vipkv.v1.MemberCondition
-	22, // 5: vipkv.v1.SetMembersIfRequest.request_id:type_name -> vipkv.v1.RequestId
+	24, // 5: vipkv.v1.SetMembersIfRequest.request_id:type_name -> vipkv.v1.RequestId
 	0,  // 6: vipkv.v1.MembersResponse.members:type_name -> vipkv.v1.Member
-	23, // 7: vipkv.v1.MembersResponse.head:type_name -> vipkv.v1.HeadResponse
-	22, // 8: vipkv.v1.SendRequest.request_id:type_name -> vipkv.v1.RequestId
-	21, // 9: vipkv.v1.HistoryResponse.records:type_name -> vipkv.v1.Record
-	23, // 10: vipkv.v1.HistoryResponse.head:type_name -> vipkv.v1.HeadResponse
+	25, // 7: vipkv.v1.MembersResponse.head:type_name -> vipkv.v1.HeadResponse
+	24, // 8: vipkv.v1.SendRequest.request_id:type_name -> vipkv.v1.RequestId
+	23, // 9: vipkv.v1.HistoryResponse.records:type_name -> vipkv.v1.Record
+	25, // 10: vipkv.v1.HistoryResponse.head:type_name -> vipkv.v1.HeadResponse
 	0,  // 11: vipkv.v1.HistoryResponse.member:type_name -> vipkv.v1.Member
-	22, // 12: vipkv.v1.AmendRequest.request_id:type_name -> vipkv.v1.RequestId
-	17, // 13: vipkv.v1.InboxResponse.conversations:type_name -> vipkv.v1.Conversation
-	23, // 14: vipkv.v1.Conversation.head:type_name -> vipkv.v1.HeadResponse
-	0,  // 15: vipkv.v1.Conversation.member:type_name -> vipkv.v1.Member
-	21, // 16: vipkv.v1.Conversation.last_record:type_name -> vipkv.v1.Record
-	24, // 17: vipkv.v1.ImportRequest.append:type_name -> vipkv.v1.AppendRequest
-	1,  // 18: vipkv.v1.Conversations.SetMembers:input_type -> vipkv.v1.SetMembersRequest
-	2,  // 19: vipkv.v1.Conversations.SetMembersIf:input_type -> vipkv.v1.SetMembersIfRequest
-	5,  // 20: vipkv.v1.Conversations.Members:input_type -> vipkv.v1.MembersRequest
-	7,  // 21: vipkv.v1.Conversations.Send:input_type -> vipkv.v1.SendRequest
-	9,  // 22: vipkv.v1.Conversations.MarkRead:input_type -> vipkv.v1.MarkReadRequest
-	11, // 23: vipkv.v1.Conversations.History:input_type -> vipkv.v1.HistoryRequest
-	13, // 24: vipkv.v1.Conversations.Amend:input_type -> vipkv.v1.AmendRequest
-	15, // 25: vipkv.v1.Conversations.Inbox:input_type -> vipkv.v1.InboxRequest
-	18, // 26: vipkv.v1.Conversations.EraseUser:input_type -> vipkv.v1.EraseUserRequest
-	20, // 27: vipkv.v1.Conversations.Import:input_type -> vipkv.v1.ImportRequest
-	4,  // 28: vipkv.v1.Conversations.SetMembers:output_type -> vipkv.v1.SetMembersResponse
-	4,  // 29: vipkv.v1.Conversations.SetMembersIf:output_type -> vipkv.v1.SetMembersResponse
-	6,  // 30: vipkv.v1.Conversations.Members:output_type -> vipkv.v1.MembersResponse
-	8,  // 31: vipkv.v1.Conversations.Send:output_type -> vipkv.v1.SendResponse
-	10, // 32: vipkv.v1.Conversations.MarkRead:output_type -> vipkv.v1.MarkReadResponse
-	12, // 33: vipkv.v1.Conversations.History:output_type -> vipkv.v1.HistoryResponse
-	14, // 34: vipkv.v1.Conversations.Amend:output_type -> vipkv.v1.AmendResponse
-	16, // 35: vipkv.v1.Conversations.Inbox:output_type -> vipkv.v1.InboxResponse
-	19, // 36: vipkv.v1.Conversations.EraseUser:output_type -> vipkv.v1.EraseUserResponse
-	25, // 37: vipkv.v1.Conversations.Import:output_type -> vipkv.v1.AppendResponse
-	28, // [28:38] is the sub-list for method output_type
-	18, // [18:28] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	26, // 12: vipkv.v1.HistoryResponse.annotation:type_name -> vipkv.v1.Annotation
+	24, // 13: vipkv.v1.AmendRequest.request_id:type_name -> vipkv.v1.RequestId
+	24, // 14: vipkv.v1.AnnotateRequest.request_id:type_name -> vipkv.v1.RequestId
+	19, // 15: vipkv.v1.InboxResponse.conversations:type_name -> vipkv.v1.Conversation
+	25, // 16: vipkv.v1.Conversation.head:type_name -> vipkv.v1.HeadResponse
+	0,  // 17: vipkv.v1.Conversation.member:type_name -> vipkv.v1.Member
+	23, // 18: vipkv.v1.Conversation.last_record:type_name -> vipkv.v1.Record
+	26, // 19: vipkv.v1.Conversation.annotation:type_name -> vipkv.v1.Annotation
+	27, // 20: vipkv.v1.ImportRequest.append:type_name -> vipkv.v1.AppendRequest
+	1,  // 21: vipkv.v1.Conversations.SetMembers:input_type -> vipkv.v1.SetMembersRequest
+	2,  // 22: vipkv.v1.Conversations.SetMembersIf:input_type -> vipkv.v1.SetMembersIfRequest
+	5,  // 23: vipkv.v1.Conversations.Members:input_type -> vipkv.v1.MembersRequest
+	7,  // 24: vipkv.v1.Conversations.Send:input_type -> vipkv.v1.SendRequest
+	9,  // 25: vipkv.v1.Conversations.MarkRead:input_type -> vipkv.v1.MarkReadRequest
+	11, // 26: vipkv.v1.Conversations.History:input_type -> vipkv.v1.HistoryRequest
+	13, // 27: vipkv.v1.Conversations.Amend:input_type -> vipkv.v1.AmendRequest
+	15, // 28: vipkv.v1.Conversations.Annotate:input_type -> vipkv.v1.AnnotateRequest
+	17, // 29: vipkv.v1.Conversations.Inbox:input_type -> vipkv.v1.InboxRequest
+	20, // 30: vipkv.v1.Conversations.EraseUser:input_type -> vipkv.v1.EraseUserRequest
+	22, // 31: vipkv.v1.Conversations.Import:input_type -> vipkv.v1.ImportRequest
+	4,  // 32: vipkv.v1.Conversations.SetMembers:output_type -> vipkv.v1.SetMembersResponse
+	4,  // 33: vipkv.v1.Conversations.SetMembersIf:output_type -> vipkv.v1.SetMembersResponse
+	6,  // 34: vipkv.v1.Conversations.Members:output_type -> vipkv.v1.MembersResponse
+	8,  // 35: vipkv.v1.Conversations.Send:output_type -> vipkv.v1.SendResponse
+	10, // 36: vipkv.v1.Conversations.MarkRead:output_type -> vipkv.v1.MarkReadResponse
+	12, // 37: vipkv.v1.Conversations.History:output_type -> vipkv.v1.HistoryResponse
+	14, // 38: vipkv.v1.Conversations.Amend:output_type -> vipkv.v1.AmendResponse
+	16, // 39: vipkv.v1.Conversations.Annotate:output_type -> vipkv.v1.AnnotateResponse
+	18, // 40: vipkv.v1.Conversations.Inbox:output_type -> vipkv.v1.InboxResponse
+	21, // 41: vipkv.v1.Conversations.EraseUser:output_type -> vipkv.v1.EraseUserResponse
+	28, // 42: vipkv.v1.Conversations.Import:output_type -> vipkv.v1.AppendResponse
+	32, // [32:43] is the sub-list for method output_type
+	21, // [21:32] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_conversations_proto_init() }
@@ -1816,13 +2044,14 @@ func file_vipkv_v1_conversations_proto_init() {
 	file_vipkv_v1_request_proto_init()
 	file_vipkv_v1_streams_proto_init()
 	file_vipkv_v1_conversations_proto_msgTypes[1].OneofWrappers = []any{}
+	file_vipkv_v1_conversations_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_conversations_proto_rawDesc), len(file_vipkv_v1_conversations_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   21,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -26,6 +26,7 @@ const (
 	Conversations_MarkRead_FullMethodName     = "/vipkv.v1.Conversations/MarkRead"
 	Conversations_History_FullMethodName      = "/vipkv.v1.Conversations/History"
 	Conversations_Amend_FullMethodName        = "/vipkv.v1.Conversations/Amend"
+	Conversations_Annotate_FullMethodName     = "/vipkv.v1.Conversations/Annotate"
 	Conversations_Inbox_FullMethodName        = "/vipkv.v1.Conversations/Inbox"
 	Conversations_EraseUser_FullMethodName    = "/vipkv.v1.Conversations/EraseUser"
 	Conversations_Import_FullMethodName       = "/vipkv.v1.Conversations/Import"
@@ -75,6 +76,18 @@ type ConversationsClient interface {
 	// seq is below the floor or the member's first_seq; NotSender; StreamConflict if it would replace a redacted record;
 	// ConditionFailed.
 	Amend(ctx context.Context, in *AmendRequest, opts ...grpc.CallOption) (*AmendResponse, error)
+	// Annotate sets or deletes an annotation: a small encrypted value that changes no number, cursor, unread count, order of an
+	// inbox or version of a record. Each member has one on each record, such as a reaction. The application has one on each
+	// record, and one on the conversation, such as a title. Whoever sees a record sees its annotations. They go with a
+	// truncation, but stay after a redaction. EraseUser deletes those of the user.
+	//
+	// A member's annotation needs append, and read_only does not forbid it. The application's needs amend, and no user's token
+	// can write it. A record may have 1,000 annotations, which may take 256 KiB. Each counts as 64 bytes, plus its user and
+	// its value.
+	//
+	// Errors, in this order: NotMember; NOT_FOUND if the stream does not exist or seq is above its last number; BelowFloor if
+	// seq is below the floor or the member's first_seq; ConditionFailed; TooLarge.
+	Annotate(ctx context.Context, in *AnnotateRequest, opts ...grpc.CallOption) (*AnnotateResponse, error)
 	// Inbox lists a user's conversations, or those that have changed since a sync token. It is no snapshot: each
 	// conversation is current at some moment of the call. It leaves out the conversations that the caller may not read,
 	// also from the totals.
@@ -174,6 +187,16 @@ func (c *conversationsClient) Amend(ctx context.Context, in *AmendRequest, opts 
 	return out, nil
 }
 
+func (c *conversationsClient) Annotate(ctx context.Context, in *AnnotateRequest, opts ...grpc.CallOption) (*AnnotateResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AnnotateResponse)
+	err := c.cc.Invoke(ctx, Conversations_Annotate_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *conversationsClient) Inbox(ctx context.Context, in *InboxRequest, opts ...grpc.CallOption) (*InboxResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(InboxResponse)
@@ -248,6 +271,18 @@ type ConversationsServer interface {
 	// seq is below the floor or the member's first_seq; NotSender; StreamConflict if it would replace a redacted record;
 	// ConditionFailed.
 	Amend(context.Context, *AmendRequest) (*AmendResponse, error)
+	// Annotate sets or deletes an annotation: a small encrypted value that changes no number, cursor, unread count, order of an
+	// inbox or version of a record. Each member has one on each record, such as a reaction. The application has one on each
+	// record, and one on the conversation, such as a title. Whoever sees a record sees its annotations. They go with a
+	// truncation, but stay after a redaction. EraseUser deletes those of the user.
+	//
+	// A member's annotation needs append, and read_only does not forbid it. The application's needs amend, and no user's token
+	// can write it. A record may have 1,000 annotations, which may take 256 KiB. Each counts as 64 bytes, plus its user and
+	// its value.
+	//
+	// Errors, in this order: NotMember; NOT_FOUND if the stream does not exist or seq is above its last number; BelowFloor if
+	// seq is below the floor or the member's first_seq; ConditionFailed; TooLarge.
+	Annotate(context.Context, *AnnotateRequest) (*AnnotateResponse, error)
 	// Inbox lists a user's conversations, or those that have changed since a sync token. It is no snapshot: each
 	// conversation is current at some moment of the call. It leaves out the conversations that the caller may not read,
 	// also from the totals.
@@ -297,6 +332,9 @@ func (UnimplementedConversationsServer) History(context.Context, *HistoryRequest
 }
 func (UnimplementedConversationsServer) Amend(context.Context, *AmendRequest) (*AmendResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Amend not implemented")
+}
+func (UnimplementedConversationsServer) Annotate(context.Context, *AnnotateRequest) (*AnnotateResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Annotate not implemented")
 }
 func (UnimplementedConversationsServer) Inbox(context.Context, *InboxRequest) (*InboxResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Inbox not implemented")
@@ -454,6 +492,24 @@ func _Conversations_Amend_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Conversations_Annotate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AnnotateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ConversationsServer).Annotate(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Conversations_Annotate_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ConversationsServer).Annotate(ctx, req.(*AnnotateRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Conversations_Inbox_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(InboxRequest)
 	if err := dec(in); err != nil {
@@ -542,6 +598,10 @@ var Conversations_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Amend",
 			Handler:    _Conversations_Amend_Handler,
+		},
+		{
+			MethodName: "Annotate",
+			Handler:    _Conversations_Annotate_Handler,
 		},
 		{
 			MethodName: "Inbox",

@@ -261,7 +261,9 @@ type LoadedStream struct {
 	// Ordered by user; in the part with the head, or in later parts. They keep their versions, unless those are 0. A read
 	// cursor is lowered to the last number. Load counts the members itself, and derives the users' inboxes from members and
 	// senders.
-	Members       []*Member `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`
+	Members []*Member `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`
+	// That of the conversation, in the part with the head. Like those of the records, it keeps its version, unless that is 0.
+	Annotation    *Annotation `protobuf:"bytes,5,opt,name=annotation,proto3" json:"annotation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -320,6 +322,13 @@ func (x *LoadedStream) GetHead() *HeadResponse {
 func (x *LoadedStream) GetMembers() []*Member {
 	if x != nil {
 		return x.Members
+	}
+	return nil
+}
+
+func (x *LoadedStream) GetAnnotation() *Annotation {
+	if x != nil {
+		return x.Annotation
 	}
 	return nil
 }
@@ -968,12 +977,15 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\vLoadRequest\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\rR\btenantId\x12$\n" +
 	"\x05items\x18\x02 \x03(\v2\x0e.vipkv.v1.ItemR\x05items\x120\n" +
-	"\astreams\x18\x03 \x03(\v2\x16.vipkv.v1.LoadedStreamR\astreams\"\xa6\x01\n" +
+	"\astreams\x18\x03 \x03(\v2\x16.vipkv.v1.LoadedStreamR\astreams\"\xdc\x01\n" +
 	"\fLoadedStream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12*\n" +
 	"\arecords\x18\x02 \x03(\v2\x10.vipkv.v1.RecordR\arecords\x12*\n" +
 	"\x04head\x18\x03 \x01(\v2\x16.vipkv.v1.HeadResponseR\x04head\x12*\n" +
-	"\amembers\x18\x04 \x03(\v2\x10.vipkv.v1.MemberR\amembers\"(\n" +
+	"\amembers\x18\x04 \x03(\v2\x10.vipkv.v1.MemberR\amembers\x124\n" +
+	"\n" +
+	"annotation\x18\x05 \x01(\v2\x14.vipkv.v1.AnnotationR\n" +
+	"annotation\"(\n" +
 	"\fLoadResponse\x12\x18\n" +
 	"\awritten\x18\x01 \x01(\rR\awritten\"R\n" +
 	"\x14FinishRestoreRequest\x12\x12\n" +
@@ -1072,10 +1084,11 @@ var file_vipkv_v1_restore_proto_goTypes = []any{
 	(*Record)(nil),                     // 16: vipkv.v1.Record
 	(*HeadResponse)(nil),               // 17: vipkv.v1.HeadResponse
 	(*Member)(nil),                     // 18: vipkv.v1.Member
-	(*Tenant)(nil),                     // 19: vipkv.v1.Tenant
-	(*BackupFrame)(nil),                // 20: vipkv.v1.BackupFrame
-	(*Change)(nil),                     // 21: vipkv.v1.Change
-	(*EraseUserResponse)(nil),          // 22: vipkv.v1.EraseUserResponse
+	(*Annotation)(nil),                 // 19: vipkv.v1.Annotation
+	(*Tenant)(nil),                     // 20: vipkv.v1.Tenant
+	(*BackupFrame)(nil),                // 21: vipkv.v1.BackupFrame
+	(*Change)(nil),                     // 22: vipkv.v1.Change
+	(*EraseUserResponse)(nil),          // 23: vipkv.v1.EraseUserResponse
 }
 var file_vipkv_v1_restore_proto_depIdxs = []int32{
 	14, // 0: vipkv.v1.BeginRestoreRequest.origin:type_name -> vipkv.v1.TenantOrigin
@@ -1084,32 +1097,33 @@ var file_vipkv_v1_restore_proto_depIdxs = []int32{
 	16, // 3: vipkv.v1.LoadedStream.records:type_name -> vipkv.v1.Record
 	17, // 4: vipkv.v1.LoadedStream.head:type_name -> vipkv.v1.HeadResponse
 	18, // 5: vipkv.v1.LoadedStream.members:type_name -> vipkv.v1.Member
-	0,  // 6: vipkv.v1.ReplaceTenantRequest.retention:type_name -> vipkv.v1.ReplaceRetention
-	8,  // 7: vipkv.v1.ReplaceTenantRequest.search:type_name -> vipkv.v1.RedactionSearch
-	19, // 8: vipkv.v1.ReplaceTenantResponse.current:type_name -> vipkv.v1.Tenant
-	19, // 9: vipkv.v1.ReplaceTenantResponse.replaced:type_name -> vipkv.v1.Tenant
-	8,  // 10: vipkv.v1.ReplaceTenantResponse.search:type_name -> vipkv.v1.RedactionSearch
-	20, // 11: vipkv.v1.OpenFrameRequest.frame:type_name -> vipkv.v1.BackupFrame
-	21, // 12: vipkv.v1.OpenFrameResponse.rows:type_name -> vipkv.v1.Change
-	1,  // 13: vipkv.v1.Restore.BeginRestore:input_type -> vipkv.v1.BeginRestoreRequest
-	3,  // 14: vipkv.v1.Restore.Load:input_type -> vipkv.v1.LoadRequest
-	6,  // 15: vipkv.v1.Restore.FinishRestore:input_type -> vipkv.v1.FinishRestoreRequest
-	7,  // 16: vipkv.v1.Restore.ReplaceTenant:input_type -> vipkv.v1.ReplaceTenantRequest
-	2,  // 17: vipkv.v1.Restore.EraseTenantUser:input_type -> vipkv.v1.EraseTenantUserRequest
-	10, // 18: vipkv.v1.Restore.OpenFrame:input_type -> vipkv.v1.OpenFrameRequest
-	12, // 19: vipkv.v1.Restore.LoadClusterRecords:input_type -> vipkv.v1.LoadClusterRecordsRequest
-	19, // 20: vipkv.v1.Restore.BeginRestore:output_type -> vipkv.v1.Tenant
-	5,  // 21: vipkv.v1.Restore.Load:output_type -> vipkv.v1.LoadResponse
-	19, // 22: vipkv.v1.Restore.FinishRestore:output_type -> vipkv.v1.Tenant
-	9,  // 23: vipkv.v1.Restore.ReplaceTenant:output_type -> vipkv.v1.ReplaceTenantResponse
-	22, // 24: vipkv.v1.Restore.EraseTenantUser:output_type -> vipkv.v1.EraseUserResponse
-	11, // 25: vipkv.v1.Restore.OpenFrame:output_type -> vipkv.v1.OpenFrameResponse
-	13, // 26: vipkv.v1.Restore.LoadClusterRecords:output_type -> vipkv.v1.LoadClusterRecordsResponse
-	20, // [20:27] is the sub-list for method output_type
-	13, // [13:20] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	19, // 6: vipkv.v1.LoadedStream.annotation:type_name -> vipkv.v1.Annotation
+	0,  // 7: vipkv.v1.ReplaceTenantRequest.retention:type_name -> vipkv.v1.ReplaceRetention
+	8,  // 8: vipkv.v1.ReplaceTenantRequest.search:type_name -> vipkv.v1.RedactionSearch
+	20, // 9: vipkv.v1.ReplaceTenantResponse.current:type_name -> vipkv.v1.Tenant
+	20, // 10: vipkv.v1.ReplaceTenantResponse.replaced:type_name -> vipkv.v1.Tenant
+	8,  // 11: vipkv.v1.ReplaceTenantResponse.search:type_name -> vipkv.v1.RedactionSearch
+	21, // 12: vipkv.v1.OpenFrameRequest.frame:type_name -> vipkv.v1.BackupFrame
+	22, // 13: vipkv.v1.OpenFrameResponse.rows:type_name -> vipkv.v1.Change
+	1,  // 14: vipkv.v1.Restore.BeginRestore:input_type -> vipkv.v1.BeginRestoreRequest
+	3,  // 15: vipkv.v1.Restore.Load:input_type -> vipkv.v1.LoadRequest
+	6,  // 16: vipkv.v1.Restore.FinishRestore:input_type -> vipkv.v1.FinishRestoreRequest
+	7,  // 17: vipkv.v1.Restore.ReplaceTenant:input_type -> vipkv.v1.ReplaceTenantRequest
+	2,  // 18: vipkv.v1.Restore.EraseTenantUser:input_type -> vipkv.v1.EraseTenantUserRequest
+	10, // 19: vipkv.v1.Restore.OpenFrame:input_type -> vipkv.v1.OpenFrameRequest
+	12, // 20: vipkv.v1.Restore.LoadClusterRecords:input_type -> vipkv.v1.LoadClusterRecordsRequest
+	20, // 21: vipkv.v1.Restore.BeginRestore:output_type -> vipkv.v1.Tenant
+	5,  // 22: vipkv.v1.Restore.Load:output_type -> vipkv.v1.LoadResponse
+	20, // 23: vipkv.v1.Restore.FinishRestore:output_type -> vipkv.v1.Tenant
+	9,  // 24: vipkv.v1.Restore.ReplaceTenant:output_type -> vipkv.v1.ReplaceTenantResponse
+	23, // 25: vipkv.v1.Restore.EraseTenantUser:output_type -> vipkv.v1.EraseUserResponse
+	11, // 26: vipkv.v1.Restore.OpenFrame:output_type -> vipkv.v1.OpenFrameResponse
+	13, // 27: vipkv.v1.Restore.LoadClusterRecords:output_type -> vipkv.v1.LoadClusterRecordsResponse
+	21, // [21:28] is the sub-list for method output_type
+	14, // [14:21] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_restore_proto_init() }

@@ -86,7 +86,9 @@ type Record struct {
 	Sender          string      `protobuf:"bytes,8,opt,name=sender,proto3" json:"sender,omitempty"`                                           // the user of Conversations.Send, or as given to Conversations.Import; otherwise empty
 	// The original time of an imported record, in milliseconds since 1970, as given to Conversations.Import. Seek and
 	// retention go by it. 0: the record's time is that of its append. Replace and Redact keep it.
-	TimeMs        int64 `protobuf:"varint,9,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	TimeMs int64 `protobuf:"varint,9,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// Set by Read and History with the option annotations, and read by Restore.Load. Absent if the record never had any.
+	Annotations   *AnnotationSet `protobuf:"bytes,10,opt,name=annotations,proto3" json:"annotations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -184,6 +186,127 @@ func (x *Record) GetTimeMs() int64 {
 	return 0
 }
 
+func (x *Record) GetAnnotations() *AnnotationSet {
+	if x != nil {
+		return x.Annotations
+	}
+	return nil
+}
+
+// Annotation is a small value on a record or a conversation; see Conversations.Annotate.
+type Annotation struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	User          string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"` // its owner; empty: the application
+	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	Version       uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // the commit timestamp
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Annotation) Reset() {
+	*x = Annotation{}
+	mi := &file_vipkv_v1_streams_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Annotation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Annotation) ProtoMessage() {}
+
+func (x *Annotation) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_streams_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Annotation.ProtoReflect.Descriptor instead.
+func (*Annotation) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Annotation) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *Annotation) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *Annotation) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+// AnnotationSet has all annotations of one record.
+type AnnotationSet struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []*Annotation          `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`      // ordered by user, so the application's comes first; empty if all were deleted
+	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // of the newest change, which may be a deletion
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AnnotationSet) Reset() {
+	*x = AnnotationSet{}
+	mi := &file_vipkv_v1_streams_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AnnotationSet) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AnnotationSet) ProtoMessage() {}
+
+func (x *AnnotationSet) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_streams_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AnnotationSet.ProtoReflect.Descriptor instead.
+func (*AnnotationSet) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *AnnotationSet) GetItems() []*Annotation {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+func (x *AnnotationSet) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 type AppendRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`   // the name, 1 to 1,024 bytes
@@ -197,7 +320,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[1]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -209,7 +332,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[1]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -222,7 +345,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{1}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *AppendRequest) GetStream() []byte {
@@ -273,7 +396,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[2]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -285,7 +408,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[2]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -298,7 +421,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{2}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *AppendResponse) GetFirstSeq() uint64 {
@@ -351,7 +474,7 @@ type BatchAppendRequest struct {
 
 func (x *BatchAppendRequest) Reset() {
 	*x = BatchAppendRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[3]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -363,7 +486,7 @@ func (x *BatchAppendRequest) String() string {
 func (*BatchAppendRequest) ProtoMessage() {}
 
 func (x *BatchAppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[3]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -376,7 +499,7 @@ func (x *BatchAppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchAppendRequest.ProtoReflect.Descriptor instead.
 func (*BatchAppendRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *BatchAppendRequest) GetAppends() []*AppendRequest {
@@ -409,7 +532,7 @@ type BatchAppendResponse struct {
 
 func (x *BatchAppendResponse) Reset() {
 	*x = BatchAppendResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[4]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -421,7 +544,7 @@ func (x *BatchAppendResponse) String() string {
 func (*BatchAppendResponse) ProtoMessage() {}
 
 func (x *BatchAppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[4]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -434,7 +557,7 @@ func (x *BatchAppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchAppendResponse.ProtoReflect.Descriptor instead.
 func (*BatchAppendResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *BatchAppendResponse) GetOutcomes() []*AppendOutcome {
@@ -455,7 +578,7 @@ type AppendOutcome struct {
 
 func (x *AppendOutcome) Reset() {
 	*x = AppendOutcome{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[5]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -467,7 +590,7 @@ func (x *AppendOutcome) String() string {
 func (*AppendOutcome) ProtoMessage() {}
 
 func (x *AppendOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[5]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -480,7 +603,7 @@ func (x *AppendOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendOutcome.ProtoReflect.Descriptor instead.
 func (*AppendOutcome) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AppendOutcome) GetAppended() *AppendResponse {
@@ -505,13 +628,14 @@ type ReadRequest struct {
 	Reverse       bool                   `protobuf:"varint,4,opt,name=reverse,proto3" json:"reverse,omitempty"`                      // newest first
 	Limit         uint32                 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`                          // 0: 100; at most 10,000
 	MaxBytes      uint32                 `protobuf:"varint,6,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`    // 0: 4 MiB, which is also the maximum
+	Annotations   bool                   `protobuf:"varint,7,opt,name=annotations,proto3" json:"annotations,omitempty"`              // fill Record.annotations and ReadResponse.annotation
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[6]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -523,7 +647,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[6]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -536,7 +660,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReadRequest) GetStream() []byte {
@@ -581,18 +705,26 @@ func (x *ReadRequest) GetMaxBytes() uint32 {
 	return 0
 }
 
+func (x *ReadRequest) GetAnnotations() bool {
+	if x != nil {
+		return x.Annotations
+	}
+	return false
+}
+
 type ReadResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Records       []*Record              `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	Head          *HeadResponse          `protobuf:"bytes,2,opt,name=head,proto3" json:"head,omitempty"`
-	More          bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"` // the page ended by limit or max_bytes: there may be more records
+	More          bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`            // the page ended by limit or max_bytes: there may be more records
+	Annotation    *Annotation            `protobuf:"bytes,4,opt,name=annotation,proto3" json:"annotation,omitempty"` // with annotations: that of the stream itself; absent if it has none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[7]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -604,7 +736,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[7]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -617,7 +749,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReadResponse) GetRecords() []*Record {
@@ -641,6 +773,13 @@ func (x *ReadResponse) GetMore() bool {
 	return false
 }
 
+func (x *ReadResponse) GetAnnotation() *Annotation {
+	if x != nil {
+		return x.Annotation
+	}
+	return nil
+}
+
 type ReplaceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
@@ -654,7 +793,7 @@ type ReplaceRequest struct {
 
 func (x *ReplaceRequest) Reset() {
 	*x = ReplaceRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[8]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -666,7 +805,7 @@ func (x *ReplaceRequest) String() string {
 func (*ReplaceRequest) ProtoMessage() {}
 
 func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[8]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -679,7 +818,7 @@ func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReplaceRequest) GetStream() []byte {
@@ -727,7 +866,7 @@ type ReplaceResponse struct {
 
 func (x *ReplaceResponse) Reset() {
 	*x = ReplaceResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[9]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -739,7 +878,7 @@ func (x *ReplaceResponse) String() string {
 func (*ReplaceResponse) ProtoMessage() {}
 
 func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[9]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -752,7 +891,7 @@ func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReplaceResponse) GetVersion() uint64 {
@@ -779,7 +918,7 @@ type RedactRequest struct {
 
 func (x *RedactRequest) Reset() {
 	*x = RedactRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[10]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -791,7 +930,7 @@ func (x *RedactRequest) String() string {
 func (*RedactRequest) ProtoMessage() {}
 
 func (x *RedactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[10]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -804,7 +943,7 @@ func (x *RedactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactRequest.ProtoReflect.Descriptor instead.
 func (*RedactRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RedactRequest) GetStream() []byte {
@@ -830,7 +969,7 @@ type RedactResponse struct {
 
 func (x *RedactResponse) Reset() {
 	*x = RedactResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[11]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -842,7 +981,7 @@ func (x *RedactResponse) String() string {
 func (*RedactResponse) ProtoMessage() {}
 
 func (x *RedactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[11]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -855,7 +994,7 @@ func (x *RedactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactResponse.ProtoReflect.Descriptor instead.
 func (*RedactResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RedactResponse) GetVersion() uint64 {
@@ -875,7 +1014,7 @@ type TruncateRequest struct {
 
 func (x *TruncateRequest) Reset() {
 	*x = TruncateRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[12]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -887,7 +1026,7 @@ func (x *TruncateRequest) String() string {
 func (*TruncateRequest) ProtoMessage() {}
 
 func (x *TruncateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[12]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -900,7 +1039,7 @@ func (x *TruncateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateRequest.ProtoReflect.Descriptor instead.
 func (*TruncateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TruncateRequest) GetStream() []byte {
@@ -926,7 +1065,7 @@ type TruncateResponse struct {
 
 func (x *TruncateResponse) Reset() {
 	*x = TruncateResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[13]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -938,7 +1077,7 @@ func (x *TruncateResponse) String() string {
 func (*TruncateResponse) ProtoMessage() {}
 
 func (x *TruncateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[13]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -951,7 +1090,7 @@ func (x *TruncateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateResponse.ProtoReflect.Descriptor instead.
 func (*TruncateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TruncateResponse) GetFloorSeq() uint64 {
@@ -972,7 +1111,7 @@ type RetainRequest struct {
 
 func (x *RetainRequest) Reset() {
 	*x = RetainRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[14]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -984,7 +1123,7 @@ func (x *RetainRequest) String() string {
 func (*RetainRequest) ProtoMessage() {}
 
 func (x *RetainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[14]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -997,7 +1136,7 @@ func (x *RetainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetainRequest.ProtoReflect.Descriptor instead.
 func (*RetainRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RetainRequest) GetStream() []byte {
@@ -1029,7 +1168,7 @@ type RetainResponse struct {
 
 func (x *RetainResponse) Reset() {
 	*x = RetainResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[15]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1041,7 +1180,7 @@ func (x *RetainResponse) String() string {
 func (*RetainResponse) ProtoMessage() {}
 
 func (x *RetainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[15]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1054,7 +1193,7 @@ func (x *RetainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetainResponse.ProtoReflect.Descriptor instead.
 func (*RetainResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{17}
 }
 
 type DeleteStreamRequest struct {
@@ -1068,7 +1207,7 @@ type DeleteStreamRequest struct {
 
 func (x *DeleteStreamRequest) Reset() {
 	*x = DeleteStreamRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[16]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1080,7 +1219,7 @@ func (x *DeleteStreamRequest) String() string {
 func (*DeleteStreamRequest) ProtoMessage() {}
 
 func (x *DeleteStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[16]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1093,7 +1232,7 @@ func (x *DeleteStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStreamRequest.ProtoReflect.Descriptor instead.
 func (*DeleteStreamRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DeleteStreamRequest) GetStream() []byte {
@@ -1126,7 +1265,7 @@ type DeleteStreamResponse struct {
 
 func (x *DeleteStreamResponse) Reset() {
 	*x = DeleteStreamResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[17]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1138,7 +1277,7 @@ func (x *DeleteStreamResponse) String() string {
 func (*DeleteStreamResponse) ProtoMessage() {}
 
 func (x *DeleteStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[17]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1151,7 +1290,7 @@ func (x *DeleteStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStreamResponse.ProtoReflect.Descriptor instead.
 func (*DeleteStreamResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DeleteStreamResponse) GetVersion() uint64 {
@@ -1170,7 +1309,7 @@ type HeadRequest struct {
 
 func (x *HeadRequest) Reset() {
 	*x = HeadRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[18]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1182,7 +1321,7 @@ func (x *HeadRequest) String() string {
 func (*HeadRequest) ProtoMessage() {}
 
 func (x *HeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[18]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1195,7 +1334,7 @@ func (x *HeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeadRequest.ProtoReflect.Descriptor instead.
 func (*HeadRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *HeadRequest) GetStream() []byte {
@@ -1216,13 +1355,14 @@ type HeadResponse struct {
 	KeepSet       bool                   `protobuf:"varint,7,opt,name=keep_set,json=keepSet,proto3" json:"keep_set,omitempty"`                   // Retain was called; otherwise the tenant's default applies in place of keep_ms
 	Members       uint32                 `protobuf:"varint,8,opt,name=members,proto3" json:"members,omitempty"`                                  // the number of its members; see Conversations
 	OriginalTimes bool                   `protobuf:"varint,9,opt,name=original_times,json=originalTimes,proto3" json:"original_times,omitempty"` // it may have records with a time_ms
+	Annotated     bool                   `protobuf:"varint,10,opt,name=annotated,proto3" json:"annotated,omitempty"`                             // it or its records may have annotations
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeadResponse) Reset() {
 	*x = HeadResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[19]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1234,7 +1374,7 @@ func (x *HeadResponse) String() string {
 func (*HeadResponse) ProtoMessage() {}
 
 func (x *HeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[19]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1247,7 +1387,7 @@ func (x *HeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeadResponse.ProtoReflect.Descriptor instead.
 func (*HeadResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *HeadResponse) GetExists() bool {
@@ -1313,6 +1453,13 @@ func (x *HeadResponse) GetOriginalTimes() bool {
 	return false
 }
 
+func (x *HeadResponse) GetAnnotated() bool {
+	if x != nil {
+		return x.Annotated
+	}
+	return false
+}
+
 type BatchHeadRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Streams       [][]byte               `protobuf:"bytes,1,rep,name=streams,proto3" json:"streams,omitempty"` // at most 1,000
@@ -1322,7 +1469,7 @@ type BatchHeadRequest struct {
 
 func (x *BatchHeadRequest) Reset() {
 	*x = BatchHeadRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[20]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1334,7 +1481,7 @@ func (x *BatchHeadRequest) String() string {
 func (*BatchHeadRequest) ProtoMessage() {}
 
 func (x *BatchHeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[20]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1347,7 +1494,7 @@ func (x *BatchHeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchHeadRequest.ProtoReflect.Descriptor instead.
 func (*BatchHeadRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *BatchHeadRequest) GetStreams() [][]byte {
@@ -1366,7 +1513,7 @@ type BatchHeadResponse struct {
 
 func (x *BatchHeadResponse) Reset() {
 	*x = BatchHeadResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[21]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1525,7 @@ func (x *BatchHeadResponse) String() string {
 func (*BatchHeadResponse) ProtoMessage() {}
 
 func (x *BatchHeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[21]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1538,7 @@ func (x *BatchHeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchHeadResponse.ProtoReflect.Descriptor instead.
 func (*BatchHeadResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *BatchHeadResponse) GetHeads() []*HeadResponse {
@@ -1415,7 +1562,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[22]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1427,7 +1574,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[22]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1440,7 +1587,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListRequest) GetPrefix() []byte {
@@ -1488,7 +1635,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[23]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1500,7 +1647,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[23]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1513,7 +1660,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListResponse) GetStreams() []*NamedHead {
@@ -1540,7 +1687,7 @@ type NamedHead struct {
 
 func (x *NamedHead) Reset() {
 	*x = NamedHead{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[24]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1552,7 +1699,7 @@ func (x *NamedHead) String() string {
 func (*NamedHead) ProtoMessage() {}
 
 func (x *NamedHead) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[24]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1565,7 +1712,7 @@ func (x *NamedHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedHead.ProtoReflect.Descriptor instead.
 func (*NamedHead) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *NamedHead) GetStream() []byte {
@@ -1593,7 +1740,7 @@ type AppendRememberedRequest struct {
 
 func (x *AppendRememberedRequest) Reset() {
 	*x = AppendRememberedRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[25]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1605,7 +1752,7 @@ func (x *AppendRememberedRequest) String() string {
 func (*AppendRememberedRequest) ProtoMessage() {}
 
 func (x *AppendRememberedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[25]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1618,7 +1765,7 @@ func (x *AppendRememberedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRememberedRequest.ProtoReflect.Descriptor instead.
 func (*AppendRememberedRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AppendRememberedRequest) GetAppend() *AppendRequest {
@@ -1646,7 +1793,7 @@ type SeekRequest struct {
 
 func (x *SeekRequest) Reset() {
 	*x = SeekRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[26]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1658,7 +1805,7 @@ func (x *SeekRequest) String() string {
 func (*SeekRequest) ProtoMessage() {}
 
 func (x *SeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[26]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1671,7 +1818,7 @@ func (x *SeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekRequest.ProtoReflect.Descriptor instead.
 func (*SeekRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SeekRequest) GetStream() []byte {
@@ -1705,7 +1852,7 @@ type SeekResponse struct {
 
 func (x *SeekResponse) Reset() {
 	*x = SeekResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[27]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1717,7 +1864,7 @@ func (x *SeekResponse) String() string {
 func (*SeekResponse) ProtoMessage() {}
 
 func (x *SeekResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[27]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1730,7 +1877,7 @@ func (x *SeekResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekResponse.ProtoReflect.Descriptor instead.
 func (*SeekResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SeekResponse) GetSeq() uint64 {
@@ -1757,7 +1904,7 @@ type BatchLastRequest struct {
 
 func (x *BatchLastRequest) Reset() {
 	*x = BatchLastRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[28]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1769,7 +1916,7 @@ func (x *BatchLastRequest) String() string {
 func (*BatchLastRequest) ProtoMessage() {}
 
 func (x *BatchLastRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[28]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1782,7 +1929,7 @@ func (x *BatchLastRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchLastRequest.ProtoReflect.Descriptor instead.
 func (*BatchLastRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *BatchLastRequest) GetStreams() [][]byte {
@@ -1808,7 +1955,7 @@ type BatchLastResponse struct {
 
 func (x *BatchLastResponse) Reset() {
 	*x = BatchLastResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[29]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1820,7 +1967,7 @@ func (x *BatchLastResponse) String() string {
 func (*BatchLastResponse) ProtoMessage() {}
 
 func (x *BatchLastResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[29]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1833,7 +1980,7 @@ func (x *BatchLastResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchLastResponse.ProtoReflect.Descriptor instead.
 func (*BatchLastResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *BatchLastResponse) GetStreams() []*LastRecord {
@@ -1853,7 +2000,7 @@ type LastRecord struct {
 
 func (x *LastRecord) Reset() {
 	*x = LastRecord{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[30]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1865,7 +2012,7 @@ func (x *LastRecord) String() string {
 func (*LastRecord) ProtoMessage() {}
 
 func (x *LastRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[30]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1878,7 +2025,7 @@ func (x *LastRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastRecord.ProtoReflect.Descriptor instead.
 func (*LastRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LastRecord) GetHead() *HeadResponse {
@@ -1899,7 +2046,7 @@ var File_vipkv_v1_streams_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\n" +
-	"\x16vipkv/v1/streams.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/request.proto\"\x90\x02\n" +
+	"\x16vipkv/v1/streams.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/request.proto\"\xcb\x02\n" +
 	"\x06Record\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x1b\n" +
 	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12\x12\n" +
@@ -1910,7 +2057,17 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\x05state\x18\x06 \x01(\x0e2\x15.vipkv.v1.RecordStateR\x05state\x12)\n" +
 	"\x10appended_version\x18\a \x01(\x04R\x0fappendedVersion\x12\x16\n" +
 	"\x06sender\x18\b \x01(\tR\x06sender\x12\x17\n" +
-	"\atime_ms\x18\t \x01(\x03R\x06timeMs\"\xeb\x01\n" +
+	"\atime_ms\x18\t \x01(\x03R\x06timeMs\x129\n" +
+	"\vannotations\x18\n" +
+	" \x01(\v2\x17.vipkv.v1.AnnotationSetR\vannotations\"P\n" +
+	"\n" +
+	"Annotation\x12\x12\n" +
+	"\x04user\x18\x01 \x01(\tR\x04user\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"U\n" +
+	"\rAnnotationSet\x12*\n" +
+	"\x05items\x18\x01 \x03(\v2\x14.vipkv.v1.AnnotationR\x05items\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"\xeb\x01\n" +
 	"\rAppendRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12*\n" +
 	"\arecords\x18\x02 \x03(\v2\x10.vipkv.v1.RecordR\arecords\x12+\n" +
@@ -1935,7 +2092,7 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\boutcomes\x18\x01 \x03(\v2\x17.vipkv.v1.AppendOutcomeR\boutcomes\"r\n" +
 	"\rAppendOutcome\x124\n" +
 	"\bappended\x18\x01 \x01(\v2\x18.vipkv.v1.AppendResponseR\bappended\x12+\n" +
-	"\x05error\x18\x02 \x01(\v2\x15.vipkv.v1.ErrorDetailR\x05error\"\xae\x01\n" +
+	"\x05error\x18\x02 \x01(\v2\x15.vipkv.v1.ErrorDetailR\x05error\"\xd0\x01\n" +
 	"\vReadRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x1b\n" +
 	"\tafter_seq\x18\x02 \x01(\x04R\bafterSeq\x12\x1d\n" +
@@ -1943,11 +2100,15 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"before_seq\x18\x03 \x01(\x04R\tbeforeSeq\x12\x18\n" +
 	"\areverse\x18\x04 \x01(\bR\areverse\x12\x14\n" +
 	"\x05limit\x18\x05 \x01(\rR\x05limit\x12\x1b\n" +
-	"\tmax_bytes\x18\x06 \x01(\rR\bmaxBytes\"z\n" +
+	"\tmax_bytes\x18\x06 \x01(\rR\bmaxBytes\x12 \n" +
+	"\vannotations\x18\a \x01(\bR\vannotations\"\xb0\x01\n" +
 	"\fReadResponse\x12*\n" +
 	"\arecords\x18\x01 \x03(\v2\x10.vipkv.v1.RecordR\arecords\x12*\n" +
 	"\x04head\x18\x02 \x01(\v2\x16.vipkv.v1.HeadResponseR\x04head\x12\x12\n" +
-	"\x04more\x18\x03 \x01(\bR\x04more\"\xa1\x01\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\x124\n" +
+	"\n" +
+	"annotation\x18\x04 \x01(\v2\x14.vipkv.v1.AnnotationR\n" +
+	"annotation\"\xa1\x01\n" +
 	"\x0eReplaceRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x12\n" +
@@ -1985,7 +2146,7 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\x14DeleteStreamResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\"%\n" +
 	"\vHeadRequest\x12\x16\n" +
-	"\x06stream\x18\x01 \x01(\fR\x06stream\"\x8c\x02\n" +
+	"\x06stream\x18\x01 \x01(\fR\x06stream\"\xaa\x02\n" +
 	"\fHeadResponse\x12\x16\n" +
 	"\x06exists\x18\x01 \x01(\bR\x06exists\x12\x19\n" +
 	"\blast_seq\x18\x02 \x01(\x04R\alastSeq\x12\x1b\n" +
@@ -1995,7 +2156,9 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\akeep_ms\x18\x06 \x01(\x03R\x06keepMs\x12\x19\n" +
 	"\bkeep_set\x18\a \x01(\bR\akeepSet\x12\x18\n" +
 	"\amembers\x18\b \x01(\rR\amembers\x12%\n" +
-	"\x0eoriginal_times\x18\t \x01(\bR\roriginalTimes\",\n" +
+	"\x0eoriginal_times\x18\t \x01(\bR\roriginalTimes\x12\x1c\n" +
+	"\tannotated\x18\n" +
+	" \x01(\bR\tannotated\",\n" +
 	"\x10BatchHeadRequest\x12\x18\n" +
 	"\astreams\x18\x01 \x03(\fR\astreams\"A\n" +
 	"\x11BatchHeadResponse\x12,\n" +
@@ -2065,98 +2228,103 @@ func file_vipkv_v1_streams_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_streams_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_streams_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_vipkv_v1_streams_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_vipkv_v1_streams_proto_goTypes = []any{
 	(RecordState)(0),                // 0: vipkv.v1.RecordState
 	(*Record)(nil),                  // 1: vipkv.v1.Record
-	(*AppendRequest)(nil),           // 2: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),          // 3: vipkv.v1.AppendResponse
-	(*BatchAppendRequest)(nil),      // 4: vipkv.v1.BatchAppendRequest
-	(*BatchAppendResponse)(nil),     // 5: vipkv.v1.BatchAppendResponse
-	(*AppendOutcome)(nil),           // 6: vipkv.v1.AppendOutcome
-	(*ReadRequest)(nil),             // 7: vipkv.v1.ReadRequest
-	(*ReadResponse)(nil),            // 8: vipkv.v1.ReadResponse
-	(*ReplaceRequest)(nil),          // 9: vipkv.v1.ReplaceRequest
-	(*ReplaceResponse)(nil),         // 10: vipkv.v1.ReplaceResponse
-	(*RedactRequest)(nil),           // 11: vipkv.v1.RedactRequest
-	(*RedactResponse)(nil),          // 12: vipkv.v1.RedactResponse
-	(*TruncateRequest)(nil),         // 13: vipkv.v1.TruncateRequest
-	(*TruncateResponse)(nil),        // 14: vipkv.v1.TruncateResponse
-	(*RetainRequest)(nil),           // 15: vipkv.v1.RetainRequest
-	(*RetainResponse)(nil),          // 16: vipkv.v1.RetainResponse
-	(*DeleteStreamRequest)(nil),     // 17: vipkv.v1.DeleteStreamRequest
-	(*DeleteStreamResponse)(nil),    // 18: vipkv.v1.DeleteStreamResponse
-	(*HeadRequest)(nil),             // 19: vipkv.v1.HeadRequest
-	(*HeadResponse)(nil),            // 20: vipkv.v1.HeadResponse
-	(*BatchHeadRequest)(nil),        // 21: vipkv.v1.BatchHeadRequest
-	(*BatchHeadResponse)(nil),       // 22: vipkv.v1.BatchHeadResponse
-	(*ListRequest)(nil),             // 23: vipkv.v1.ListRequest
-	(*ListResponse)(nil),            // 24: vipkv.v1.ListResponse
-	(*NamedHead)(nil),               // 25: vipkv.v1.NamedHead
-	(*AppendRememberedRequest)(nil), // 26: vipkv.v1.AppendRememberedRequest
-	(*SeekRequest)(nil),             // 27: vipkv.v1.SeekRequest
-	(*SeekResponse)(nil),            // 28: vipkv.v1.SeekResponse
-	(*BatchLastRequest)(nil),        // 29: vipkv.v1.BatchLastRequest
-	(*BatchLastResponse)(nil),       // 30: vipkv.v1.BatchLastResponse
-	(*LastRecord)(nil),              // 31: vipkv.v1.LastRecord
-	(*RequestId)(nil),               // 32: vipkv.v1.RequestId
-	(*ErrorDetail)(nil),             // 33: vipkv.v1.ErrorDetail
+	(*Annotation)(nil),              // 2: vipkv.v1.Annotation
+	(*AnnotationSet)(nil),           // 3: vipkv.v1.AnnotationSet
+	(*AppendRequest)(nil),           // 4: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),          // 5: vipkv.v1.AppendResponse
+	(*BatchAppendRequest)(nil),      // 6: vipkv.v1.BatchAppendRequest
+	(*BatchAppendResponse)(nil),     // 7: vipkv.v1.BatchAppendResponse
+	(*AppendOutcome)(nil),           // 8: vipkv.v1.AppendOutcome
+	(*ReadRequest)(nil),             // 9: vipkv.v1.ReadRequest
+	(*ReadResponse)(nil),            // 10: vipkv.v1.ReadResponse
+	(*ReplaceRequest)(nil),          // 11: vipkv.v1.ReplaceRequest
+	(*ReplaceResponse)(nil),         // 12: vipkv.v1.ReplaceResponse
+	(*RedactRequest)(nil),           // 13: vipkv.v1.RedactRequest
+	(*RedactResponse)(nil),          // 14: vipkv.v1.RedactResponse
+	(*TruncateRequest)(nil),         // 15: vipkv.v1.TruncateRequest
+	(*TruncateResponse)(nil),        // 16: vipkv.v1.TruncateResponse
+	(*RetainRequest)(nil),           // 17: vipkv.v1.RetainRequest
+	(*RetainResponse)(nil),          // 18: vipkv.v1.RetainResponse
+	(*DeleteStreamRequest)(nil),     // 19: vipkv.v1.DeleteStreamRequest
+	(*DeleteStreamResponse)(nil),    // 20: vipkv.v1.DeleteStreamResponse
+	(*HeadRequest)(nil),             // 21: vipkv.v1.HeadRequest
+	(*HeadResponse)(nil),            // 22: vipkv.v1.HeadResponse
+	(*BatchHeadRequest)(nil),        // 23: vipkv.v1.BatchHeadRequest
+	(*BatchHeadResponse)(nil),       // 24: vipkv.v1.BatchHeadResponse
+	(*ListRequest)(nil),             // 25: vipkv.v1.ListRequest
+	(*ListResponse)(nil),            // 26: vipkv.v1.ListResponse
+	(*NamedHead)(nil),               // 27: vipkv.v1.NamedHead
+	(*AppendRememberedRequest)(nil), // 28: vipkv.v1.AppendRememberedRequest
+	(*SeekRequest)(nil),             // 29: vipkv.v1.SeekRequest
+	(*SeekResponse)(nil),            // 30: vipkv.v1.SeekResponse
+	(*BatchLastRequest)(nil),        // 31: vipkv.v1.BatchLastRequest
+	(*BatchLastResponse)(nil),       // 32: vipkv.v1.BatchLastResponse
+	(*LastRecord)(nil),              // 33: vipkv.v1.LastRecord
+	(*RequestId)(nil),               // 34: vipkv.v1.RequestId
+	(*ErrorDetail)(nil),             // 35: vipkv.v1.ErrorDetail
 }
 var file_vipkv_v1_streams_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.Record.state:type_name -> vipkv.v1.RecordState
-	1,  // 1: vipkv.v1.AppendRequest.records:type_name -> vipkv.v1.Record
-	32, // 2: vipkv.v1.AppendRequest.request_id:type_name -> vipkv.v1.RequestId
-	2,  // 3: vipkv.v1.BatchAppendRequest.appends:type_name -> vipkv.v1.AppendRequest
-	32, // 4: vipkv.v1.BatchAppendRequest.request_id:type_name -> vipkv.v1.RequestId
-	6,  // 5: vipkv.v1.BatchAppendResponse.outcomes:type_name -> vipkv.v1.AppendOutcome
-	3,  // 6: vipkv.v1.AppendOutcome.appended:type_name -> vipkv.v1.AppendResponse
-	33, // 7: vipkv.v1.AppendOutcome.error:type_name -> vipkv.v1.ErrorDetail
-	1,  // 8: vipkv.v1.ReadResponse.records:type_name -> vipkv.v1.Record
-	20, // 9: vipkv.v1.ReadResponse.head:type_name -> vipkv.v1.HeadResponse
-	32, // 10: vipkv.v1.ReplaceRequest.request_id:type_name -> vipkv.v1.RequestId
-	32, // 11: vipkv.v1.RetainRequest.request_id:type_name -> vipkv.v1.RequestId
-	32, // 12: vipkv.v1.DeleteStreamRequest.request_id:type_name -> vipkv.v1.RequestId
-	20, // 13: vipkv.v1.BatchHeadResponse.heads:type_name -> vipkv.v1.HeadResponse
-	25, // 14: vipkv.v1.ListResponse.streams:type_name -> vipkv.v1.NamedHead
-	20, // 15: vipkv.v1.NamedHead.head:type_name -> vipkv.v1.HeadResponse
-	2,  // 16: vipkv.v1.AppendRememberedRequest.append:type_name -> vipkv.v1.AppendRequest
-	20, // 17: vipkv.v1.SeekResponse.head:type_name -> vipkv.v1.HeadResponse
-	31, // 18: vipkv.v1.BatchLastResponse.streams:type_name -> vipkv.v1.LastRecord
-	20, // 19: vipkv.v1.LastRecord.head:type_name -> vipkv.v1.HeadResponse
-	1,  // 20: vipkv.v1.LastRecord.record:type_name -> vipkv.v1.Record
-	2,  // 21: vipkv.v1.Streams.Append:input_type -> vipkv.v1.AppendRequest
-	26, // 22: vipkv.v1.Streams.AppendRemembered:input_type -> vipkv.v1.AppendRememberedRequest
-	4,  // 23: vipkv.v1.Streams.BatchAppend:input_type -> vipkv.v1.BatchAppendRequest
-	7,  // 24: vipkv.v1.Streams.Read:input_type -> vipkv.v1.ReadRequest
-	27, // 25: vipkv.v1.Streams.Seek:input_type -> vipkv.v1.SeekRequest
-	29, // 26: vipkv.v1.Streams.BatchLast:input_type -> vipkv.v1.BatchLastRequest
-	9,  // 27: vipkv.v1.Streams.Replace:input_type -> vipkv.v1.ReplaceRequest
-	11, // 28: vipkv.v1.Streams.Redact:input_type -> vipkv.v1.RedactRequest
-	13, // 29: vipkv.v1.Streams.Truncate:input_type -> vipkv.v1.TruncateRequest
-	15, // 30: vipkv.v1.Streams.Retain:input_type -> vipkv.v1.RetainRequest
-	17, // 31: vipkv.v1.Streams.DeleteStream:input_type -> vipkv.v1.DeleteStreamRequest
-	19, // 32: vipkv.v1.Streams.Head:input_type -> vipkv.v1.HeadRequest
-	21, // 33: vipkv.v1.Streams.BatchHead:input_type -> vipkv.v1.BatchHeadRequest
-	23, // 34: vipkv.v1.Streams.List:input_type -> vipkv.v1.ListRequest
-	3,  // 35: vipkv.v1.Streams.Append:output_type -> vipkv.v1.AppendResponse
-	3,  // 36: vipkv.v1.Streams.AppendRemembered:output_type -> vipkv.v1.AppendResponse
-	5,  // 37: vipkv.v1.Streams.BatchAppend:output_type -> vipkv.v1.BatchAppendResponse
-	8,  // 38: vipkv.v1.Streams.Read:output_type -> vipkv.v1.ReadResponse
-	28, // 39: vipkv.v1.Streams.Seek:output_type -> vipkv.v1.SeekResponse
-	30, // 40: vipkv.v1.Streams.BatchLast:output_type -> vipkv.v1.BatchLastResponse
-	10, // 41: vipkv.v1.Streams.Replace:output_type -> vipkv.v1.ReplaceResponse
-	12, // 42: vipkv.v1.Streams.Redact:output_type -> vipkv.v1.RedactResponse
-	14, // 43: vipkv.v1.Streams.Truncate:output_type -> vipkv.v1.TruncateResponse
-	16, // 44: vipkv.v1.Streams.Retain:output_type -> vipkv.v1.RetainResponse
-	18, // 45: vipkv.v1.Streams.DeleteStream:output_type -> vipkv.v1.DeleteStreamResponse
-	20, // 46: vipkv.v1.Streams.Head:output_type -> vipkv.v1.HeadResponse
-	22, // 47: vipkv.v1.Streams.BatchHead:output_type -> vipkv.v1.BatchHeadResponse
-	24, // 48: vipkv.v1.Streams.List:output_type -> vipkv.v1.ListResponse
-	35, // [35:49] is the sub-list for method output_type
-	21, // [21:35] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	3,  // 1: vipkv.v1.Record.annotations:type_name -> vipkv.v1.AnnotationSet
+	2,  // 2: vipkv.v1.AnnotationSet.items:type_name -> vipkv.v1.Annotation
+	1,  // 3: vipkv.v1.AppendRequest.records:type_name -> vipkv.v1.Record
+	34, // 4: vipkv.v1.AppendRequest.request_id:type_name -> vipkv.v1.RequestId
+	4,  // 5: vipkv.v1.BatchAppendRequest.appends:type_name -> vipkv.v1.AppendRequest
+	34, // 6: vipkv.v1.BatchAppendRequest.request_id:type_name -> vipkv.v1.RequestId
+	8,  // 7: vipkv.v1.BatchAppendResponse.outcomes:type_name -> vipkv.v1.AppendOutcome
+	5,  // 8: vipkv.v1.AppendOutcome.appended:type_name -> vipkv.v1.AppendResponse
+	35, // 9: vipkv.v1.AppendOutcome.error:type_name -> vipkv.v1.ErrorDetail
+	1,  // 10: vipkv.v1.ReadResponse.records:type_name -> vipkv.v1.Record
+	22, // 11: vipkv.v1.ReadResponse.head:type_name -> vipkv.v1.HeadResponse
+	2,  // 12: vipkv.v1.ReadResponse.annotation:type_name -> vipkv.v1.Annotation
+	34, // 13: vipkv.v1.ReplaceRequest.request_id:type_name -> vipkv.v1.RequestId
+	34, // 14: vipkv.v1.RetainRequest.request_id:type_name -> vipkv.v1.RequestId
+	34, // 15: vipkv.v1.DeleteStreamRequest.request_id:type_name -> vipkv.v1.RequestId
+	22, // 16: vipkv.v1.BatchHeadResponse.heads:type_name -> vipkv.v1.HeadResponse
+	27, // 17: vipkv.v1.ListResponse.streams:type_name -> vipkv.v1.NamedHead
+	22, // 18: vipkv.v1.NamedHead.head:type_name -> vipkv.v1.HeadResponse
+	4,  // 19: vipkv.v1.AppendRememberedRequest.append:type_name -> vipkv.v1.AppendRequest
+	22, // 20: vipkv.v1.SeekResponse.head:type_name -> vipkv.v1.HeadResponse
+	33, // 21: vipkv.v1.BatchLastResponse.streams:type_name -> vipkv.v1.LastRecord
+	22, // 22: vipkv.v1.LastRecord.head:type_name -> vipkv.v1.HeadResponse
+	1,  // 23: vipkv.v1.LastRecord.record:type_name -> vipkv.v1.Record
+	4,  // 24: vipkv.v1.Streams.Append:input_type -> vipkv.v1.AppendRequest
+	28, // 25: vipkv.v1.Streams.AppendRemembered:input_type -> vipkv.v1.AppendRememberedRequest
+	6,  // 26: vipkv.v1.Streams.BatchAppend:input_type -> vipkv.v1.BatchAppendRequest
+	9,  // 27: vipkv.v1.Streams.Read:input_type -> vipkv.v1.ReadRequest
+	29, // 28: vipkv.v1.Streams.Seek:input_type -> vipkv.v1.SeekRequest
+	31, // 29: vipkv.v1.Streams.BatchLast:input_type -> vipkv.v1.BatchLastRequest
+	11, // 30: vipkv.v1.Streams.Replace:input_type -> vipkv.v1.ReplaceRequest
+	13, // 31: vipkv.v1.Streams.Redact:input_type -> vipkv.v1.RedactRequest
+	15, // 32: vipkv.v1.Streams.Truncate:input_type -> vipkv.v1.TruncateRequest
+	17, // 33: vipkv.v1.Streams.Retain:input_type -> vipkv.v1.RetainRequest
+	19, // 34: vipkv.v1.Streams.DeleteStream:input_type -> vipkv.v1.DeleteStreamRequest
+	21, // 35: vipkv.v1.Streams.Head:input_type -> vipkv.v1.HeadRequest
+	23, // 36: vipkv.v1.Streams.BatchHead:input_type -> vipkv.v1.BatchHeadRequest
+	25, // 37: vipkv.v1.Streams.List:input_type -> vipkv.v1.ListRequest
+	5,  // 38: vipkv.v1.Streams.Append:output_type -> vipkv.v1.AppendResponse
+	5,  // 39: vipkv.v1.Streams.AppendRemembered:output_type -> vipkv.v1.AppendResponse
+	7,  // 40: vipkv.v1.Streams.BatchAppend:output_type -> vipkv.v1.BatchAppendResponse
+	10, // 41: vipkv.v1.Streams.Read:output_type -> vipkv.v1.ReadResponse
+	30, // 42: vipkv.v1.Streams.Seek:output_type -> vipkv.v1.SeekResponse
+	32, // 43: vipkv.v1.Streams.BatchLast:output_type -> vipkv.v1.BatchLastResponse
+	12, // 44: vipkv.v1.Streams.Replace:output_type -> vipkv.v1.ReplaceResponse
+	14, // 45: vipkv.v1.Streams.Redact:output_type -> vipkv.v1.RedactResponse
+	16, // 46: vipkv.v1.Streams.Truncate:output_type -> vipkv.v1.TruncateResponse
+	18, // 47: vipkv.v1.Streams.Retain:output_type -> vipkv.v1.RetainResponse
+	20, // 48: vipkv.v1.Streams.DeleteStream:output_type -> vipkv.v1.DeleteStreamResponse
+	22, // 49: vipkv.v1.Streams.Head:output_type -> vipkv.v1.HeadResponse
+	24, // 50: vipkv.v1.Streams.BatchHead:output_type -> vipkv.v1.BatchHeadResponse
+	26, // 51: vipkv.v1.Streams.List:output_type -> vipkv.v1.ListResponse
+	38, // [38:52] is the sub-list for method output_type
+	24, // [24:38] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_streams_proto_init() }
@@ -2166,14 +2334,14 @@ func file_vipkv_v1_streams_proto_init() {
 	}
 	file_vipkv_v1_errors_proto_init()
 	file_vipkv_v1_request_proto_init()
-	file_vipkv_v1_streams_proto_msgTypes[1].OneofWrappers = []any{}
+	file_vipkv_v1_streams_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_streams_proto_rawDesc), len(file_vipkv_v1_streams_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   31,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

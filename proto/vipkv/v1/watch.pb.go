@@ -35,6 +35,7 @@ const (
 	ChangeKind_CHANGE_KIND_DELETE_STREAM ChangeKind = 8
 	ChangeKind_CHANGE_KIND_MEMBER        ChangeKind = 9  // a member was set or removed
 	ChangeKind_CHANGE_KIND_CURSOR        ChangeKind = 10 // a read cursor has advanced; of several advances, only the newest may be delivered
+	ChangeKind_CHANGE_KIND_ANNOTATION    ChangeKind = 11 // an annotation was set or deleted
 )
 
 // Enum value maps for ChangeKind.
@@ -51,6 +52,7 @@ var (
 		8:  "CHANGE_KIND_DELETE_STREAM",
 		9:  "CHANGE_KIND_MEMBER",
 		10: "CHANGE_KIND_CURSOR",
+		11: "CHANGE_KIND_ANNOTATION",
 	}
 	ChangeKind_value = map[string]int32{
 		"CHANGE_KIND_UNSPECIFIED":   0,
@@ -64,6 +66,7 @@ var (
 		"CHANGE_KIND_DELETE_STREAM": 8,
 		"CHANGE_KIND_MEMBER":        9,
 		"CHANGE_KIND_CURSOR":        10,
+		"CHANGE_KIND_ANNOTATION":    11,
 	}
 )
 
@@ -161,8 +164,11 @@ type WatchTarget struct {
 	Kind isWatchTarget_Kind `protobuf_oneof:"kind"`
 	// For streams only: also deliver changes of the kind MEMBER, or CURSOR. A token does not depend on these fields. Within a
 	// stream, they may arrive after records with greater versions.
-	Members       bool `protobuf:"varint,5,opt,name=members,proto3" json:"members,omitempty"`
-	Cursors       bool `protobuf:"varint,6,opt,name=cursors,proto3" json:"cursors,omitempty"`
+	Members bool `protobuf:"varint,5,opt,name=members,proto3" json:"members,omitempty"`
+	Cursors bool `protobuf:"varint,6,opt,name=cursors,proto3" json:"cursors,omitempty"`
+	// For streams and inboxes: also deliver changes of the kind ANNOTATION. A token does not depend on this field. They follow
+	// the append of their record. The changes of one annotation arrive in order, but there is no order across annotations.
+	Annotations   bool `protobuf:"varint,8,opt,name=annotations,proto3" json:"annotations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -263,6 +269,13 @@ func (x *WatchTarget) GetCursors() bool {
 	return false
 }
 
+func (x *WatchTarget) GetAnnotations() bool {
+	if x != nil {
+		return x.Annotations
+	}
+	return false
+}
+
 type isWatchTarget_Kind interface {
 	isWatchTarget_Kind()
 }
@@ -295,6 +308,8 @@ type WatchTarget_Inbox struct {
 	//   - MEMBER: the user's own join, change or removal. A join precedes the record of its SetMembers, and a removed user
 	//     does not get that record
 	//   - CURSOR: the user's own read cursor, also after a Send
+	//   - ANNOTATION, with the option annotations: of the conversation, and of the records from the member's first_seq on.
+	//     Drop one whose version is not above that of the AnnotationSet which History has returned for its record
 	//
 	// The changes of an event belong to one conversation, and a conversation's appends arrive in order, without gaps. An
 	// event names all watches of the call that get it, so put many users on one call.
@@ -393,7 +408,8 @@ type Change struct {
 	Removed bool    `protobuf:"varint,11,opt,name=removed,proto3" json:"removed,omitempty"` // MEMBER: the user is no member any more, and has no cursor
 	// MEMBER, with removed: EraseUser has erased the user from this stream. A restore to an earlier time must leave out the
 	// membership, and the body, sender and client id of the user's records, as far as they are older than this change.
-	Erased        bool `protobuf:"varint,12,opt,name=erased,proto3" json:"erased,omitempty"`
+	Erased        bool              `protobuf:"varint,12,opt,name=erased,proto3" json:"erased,omitempty"`
+	Annotation    *AnnotationChange `protobuf:"bytes,13,opt,name=annotation,proto3" json:"annotation,omitempty"` // ANNOTATION
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -512,6 +528,82 @@ func (x *Change) GetErased() bool {
 	return false
 }
 
+func (x *Change) GetAnnotation() *AnnotationChange {
+	if x != nil {
+		return x.Annotation
+	}
+	return nil
+}
+
+// AnnotationChange is the new state of one annotation. Its version is that of its Change.
+type AnnotationChange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`    // of the record; 0: the conversation
+	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`   // empty: the application
+	Value         []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"` // empty if it was deleted, with keys_only, and with Change.truncated
+	Deleted       bool                   `protobuf:"varint,4,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AnnotationChange) Reset() {
+	*x = AnnotationChange{}
+	mi := &file_vipkv_v1_watch_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AnnotationChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AnnotationChange) ProtoMessage() {}
+
+func (x *AnnotationChange) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_watch_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AnnotationChange.ProtoReflect.Descriptor instead.
+func (*AnnotationChange) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *AnnotationChange) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *AnnotationChange) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *AnnotationChange) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *AnnotationChange) GetDeleted() bool {
+	if x != nil {
+		return x.Deleted
+	}
+	return false
+}
+
 type ChangesRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Target *WatchTarget           `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
@@ -533,7 +625,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_vipkv_v1_watch_proto_msgTypes[3]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -545,7 +637,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_watch_proto_msgTypes[3]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -558,7 +650,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ChangesRequest) GetTarget() *WatchTarget {
@@ -631,7 +723,7 @@ type ChangesResponse struct {
 
 func (x *ChangesResponse) Reset() {
 	*x = ChangesResponse{}
-	mi := &file_vipkv_v1_watch_proto_msgTypes[4]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -643,7 +735,7 @@ func (x *ChangesResponse) String() string {
 func (*ChangesResponse) ProtoMessage() {}
 
 func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_watch_proto_msgTypes[4]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -656,7 +748,7 @@ func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesResponse.ProtoReflect.Descriptor instead.
 func (*ChangesResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ChangesResponse) GetChanges() []*Change {
@@ -705,7 +797,7 @@ type SubscribeRequest struct {
 
 func (x *SubscribeRequest) Reset() {
 	*x = SubscribeRequest{}
-	mi := &file_vipkv_v1_watch_proto_msgTypes[5]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -717,7 +809,7 @@ func (x *SubscribeRequest) String() string {
 func (*SubscribeRequest) ProtoMessage() {}
 
 func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_watch_proto_msgTypes[5]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -730,7 +822,7 @@ func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscribeRequest.ProtoReflect.Descriptor instead.
 func (*SubscribeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SubscribeRequest) GetStart() []*WatchStart {
@@ -773,7 +865,7 @@ type WatchStart struct {
 
 func (x *WatchStart) Reset() {
 	*x = WatchStart{}
-	mi := &file_vipkv_v1_watch_proto_msgTypes[6]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -785,7 +877,7 @@ func (x *WatchStart) String() string {
 func (*WatchStart) ProtoMessage() {}
 
 func (x *WatchStart) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_watch_proto_msgTypes[6]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -798,7 +890,7 @@ func (x *WatchStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStart.ProtoReflect.Descriptor instead.
 func (*WatchStart) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *WatchStart) GetId() uint64 {
@@ -860,7 +952,7 @@ type WatchCredit struct {
 
 func (x *WatchCredit) Reset() {
 	*x = WatchCredit{}
-	mi := &file_vipkv_v1_watch_proto_msgTypes[7]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -872,7 +964,7 @@ func (x *WatchCredit) String() string {
 func (*WatchCredit) ProtoMessage() {}
 
 func (x *WatchCredit) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_watch_proto_msgTypes[7]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -885,7 +977,7 @@ func (x *WatchCredit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchCredit.ProtoReflect.Descriptor instead.
 func (*WatchCredit) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WatchCredit) GetId() uint64 {
@@ -911,7 +1003,7 @@ type SubscribeResponse struct {
 
 func (x *SubscribeResponse) Reset() {
 	*x = SubscribeResponse{}
-	mi := &file_vipkv_v1_watch_proto_msgTypes[8]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -923,7 +1015,7 @@ func (x *SubscribeResponse) String() string {
 func (*SubscribeResponse) ProtoMessage() {}
 
 func (x *SubscribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_watch_proto_msgTypes[8]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -936,7 +1028,7 @@ func (x *SubscribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscribeResponse.ProtoReflect.Descriptor instead.
 func (*SubscribeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SubscribeResponse) GetEvents() []*WatchEvent {
@@ -970,7 +1062,7 @@ type WatchEvent struct {
 
 func (x *WatchEvent) Reset() {
 	*x = WatchEvent{}
-	mi := &file_vipkv_v1_watch_proto_msgTypes[9]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -982,7 +1074,7 @@ func (x *WatchEvent) String() string {
 func (*WatchEvent) ProtoMessage() {}
 
 func (x *WatchEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_watch_proto_msgTypes[9]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -995,7 +1087,7 @@ func (x *WatchEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEvent.ProtoReflect.Descriptor instead.
 func (*WatchEvent) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WatchEvent) GetIds() []uint64 {
@@ -1073,7 +1165,7 @@ type WatchError struct {
 
 func (x *WatchError) Reset() {
 	*x = WatchError{}
-	mi := &file_vipkv_v1_watch_proto_msgTypes[10]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1085,7 +1177,7 @@ func (x *WatchError) String() string {
 func (*WatchError) ProtoMessage() {}
 
 func (x *WatchError) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_watch_proto_msgTypes[10]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1098,7 +1190,7 @@ func (x *WatchError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchError.ProtoReflect.Descriptor instead.
 func (*WatchError) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *WatchError) GetCode() uint32 {
@@ -1138,7 +1230,7 @@ type RegisterConsumerRequest struct {
 
 func (x *RegisterConsumerRequest) Reset() {
 	*x = RegisterConsumerRequest{}
-	mi := &file_vipkv_v1_watch_proto_msgTypes[11]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1150,7 +1242,7 @@ func (x *RegisterConsumerRequest) String() string {
 func (*RegisterConsumerRequest) ProtoMessage() {}
 
 func (x *RegisterConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_watch_proto_msgTypes[11]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1163,7 +1255,7 @@ func (x *RegisterConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterConsumerRequest.ProtoReflect.Descriptor instead.
 func (*RegisterConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RegisterConsumerRequest) GetCursor() []byte {
@@ -1220,7 +1312,7 @@ type RegisterConsumerResponse struct {
 
 func (x *RegisterConsumerResponse) Reset() {
 	*x = RegisterConsumerResponse{}
-	mi := &file_vipkv_v1_watch_proto_msgTypes[12]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1232,7 +1324,7 @@ func (x *RegisterConsumerResponse) String() string {
 func (*RegisterConsumerResponse) ProtoMessage() {}
 
 func (x *RegisterConsumerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_watch_proto_msgTypes[12]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1245,7 +1337,7 @@ func (x *RegisterConsumerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterConsumerResponse.ProtoReflect.Descriptor instead.
 func (*RegisterConsumerResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RegisterConsumerResponse) GetStart() []byte {
@@ -1296,7 +1388,7 @@ type Consumer struct {
 
 func (x *Consumer) Reset() {
 	*x = Consumer{}
-	mi := &file_vipkv_v1_watch_proto_msgTypes[13]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1308,7 +1400,7 @@ func (x *Consumer) String() string {
 func (*Consumer) ProtoMessage() {}
 
 func (x *Consumer) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_watch_proto_msgTypes[13]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1321,7 +1413,7 @@ func (x *Consumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumer.ProtoReflect.Descriptor instead.
 func (*Consumer) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Consumer) GetCursor() []byte {
@@ -1402,7 +1494,7 @@ type ListConsumersRequest struct {
 
 func (x *ListConsumersRequest) Reset() {
 	*x = ListConsumersRequest{}
-	mi := &file_vipkv_v1_watch_proto_msgTypes[14]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1414,7 +1506,7 @@ func (x *ListConsumersRequest) String() string {
 func (*ListConsumersRequest) ProtoMessage() {}
 
 func (x *ListConsumersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_watch_proto_msgTypes[14]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1427,7 +1519,7 @@ func (x *ListConsumersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConsumersRequest.ProtoReflect.Descriptor instead.
 func (*ListConsumersRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{15}
 }
 
 type ListConsumersResponse struct {
@@ -1439,7 +1531,7 @@ type ListConsumersResponse struct {
 
 func (x *ListConsumersResponse) Reset() {
 	*x = ListConsumersResponse{}
-	mi := &file_vipkv_v1_watch_proto_msgTypes[15]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1451,7 +1543,7 @@ func (x *ListConsumersResponse) String() string {
 func (*ListConsumersResponse) ProtoMessage() {}
 
 func (x *ListConsumersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_watch_proto_msgTypes[15]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1464,7 +1556,7 @@ func (x *ListConsumersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConsumersResponse.ProtoReflect.Descriptor instead.
 func (*ListConsumersResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListConsumersResponse) GetConsumers() []*Consumer {
@@ -1483,7 +1575,7 @@ type ListTenantConsumersRequest struct {
 
 func (x *ListTenantConsumersRequest) Reset() {
 	*x = ListTenantConsumersRequest{}
-	mi := &file_vipkv_v1_watch_proto_msgTypes[16]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1495,7 +1587,7 @@ func (x *ListTenantConsumersRequest) String() string {
 func (*ListTenantConsumersRequest) ProtoMessage() {}
 
 func (x *ListTenantConsumersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_watch_proto_msgTypes[16]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1508,7 +1600,7 @@ func (x *ListTenantConsumersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTenantConsumersRequest.ProtoReflect.Descriptor instead.
 func (*ListTenantConsumersRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListTenantConsumersRequest) GetTenant() string {
@@ -1528,7 +1620,7 @@ type ReleaseConsumerRequest struct {
 
 func (x *ReleaseConsumerRequest) Reset() {
 	*x = ReleaseConsumerRequest{}
-	mi := &file_vipkv_v1_watch_proto_msgTypes[17]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1540,7 +1632,7 @@ func (x *ReleaseConsumerRequest) String() string {
 func (*ReleaseConsumerRequest) ProtoMessage() {}
 
 func (x *ReleaseConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_watch_proto_msgTypes[17]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1553,7 +1645,7 @@ func (x *ReleaseConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseConsumerRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReleaseConsumerRequest) GetTenant() string {
@@ -1579,7 +1671,7 @@ type ReleaseConsumerResponse struct {
 
 func (x *ReleaseConsumerResponse) Reset() {
 	*x = ReleaseConsumerResponse{}
-	mi := &file_vipkv_v1_watch_proto_msgTypes[18]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1591,7 +1683,7 @@ func (x *ReleaseConsumerResponse) String() string {
 func (*ReleaseConsumerResponse) ProtoMessage() {}
 
 func (x *ReleaseConsumerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_watch_proto_msgTypes[18]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1604,7 +1696,7 @@ func (x *ReleaseConsumerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseConsumerResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseConsumerResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReleaseConsumerResponse) GetFound() bool {
@@ -1625,7 +1717,7 @@ type TenantHistory struct {
 
 func (x *TenantHistory) Reset() {
 	*x = TenantHistory{}
-	mi := &file_vipkv_v1_watch_proto_msgTypes[19]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1637,7 +1729,7 @@ func (x *TenantHistory) String() string {
 func (*TenantHistory) ProtoMessage() {}
 
 func (x *TenantHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_watch_proto_msgTypes[19]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1650,7 +1742,7 @@ func (x *TenantHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantHistory.ProtoReflect.Descriptor instead.
 func (*TenantHistory) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TenantHistory) GetName() string {
@@ -1676,7 +1768,7 @@ type GetTenantHistoryRequest struct {
 
 func (x *GetTenantHistoryRequest) Reset() {
 	*x = GetTenantHistoryRequest{}
-	mi := &file_vipkv_v1_watch_proto_msgTypes[20]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1688,7 +1780,7 @@ func (x *GetTenantHistoryRequest) String() string {
 func (*GetTenantHistoryRequest) ProtoMessage() {}
 
 func (x *GetTenantHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_watch_proto_msgTypes[20]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1701,7 +1793,7 @@ func (x *GetTenantHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTenantHistoryRequest.ProtoReflect.Descriptor instead.
 func (*GetTenantHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GetTenantHistoryRequest) GetName() string {
@@ -1715,7 +1807,7 @@ var File_vipkv_v1_watch_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\n" +
-	"\x14vipkv/v1/watch.proto\x12\bvipkv.v1\x1a\x1cvipkv/v1/conversations.proto\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/streams.proto\"\xec\x01\n" +
+	"\x14vipkv/v1/watch.proto\x12\bvipkv.v1\x1a\x1cvipkv/v1/conversations.proto\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/streams.proto\"\x8e\x02\n" +
 	"\vWatchTarget\x12'\n" +
 	"\x04keys\x18\x01 \x01(\v2\x11.vipkv.v1.KeySpanH\x00R\x04keys\x12\x1f\n" +
 	"\n" +
@@ -1724,11 +1816,12 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\rstream_prefix\x18\x04 \x01(\fH\x00R\fstreamPrefix\x12\x16\n" +
 	"\x05inbox\x18\a \x01(\tH\x00R\x05inbox\x12\x18\n" +
 	"\amembers\x18\x05 \x01(\bR\amembers\x12\x18\n" +
-	"\acursors\x18\x06 \x01(\bR\acursorsB\x06\n" +
+	"\acursors\x18\x06 \x01(\bR\acursors\x12 \n" +
+	"\vannotations\x18\b \x01(\bR\vannotationsB\x06\n" +
 	"\x04kind\"1\n" +
 	"\aKeySpan\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
-	"\x03end\x18\x02 \x01(\fR\x03end\"\xed\x02\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\"\xa9\x03\n" +
 	"\x06Change\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.vipkv.v1.ChangeKindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x18\n" +
@@ -1743,7 +1836,15 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\x06member\x18\n" +
 	" \x01(\v2\x10.vipkv.v1.MemberR\x06member\x12\x18\n" +
 	"\aremoved\x18\v \x01(\bR\aremoved\x12\x16\n" +
-	"\x06erased\x18\f \x01(\bR\x06erased\"\xfb\x01\n" +
+	"\x06erased\x18\f \x01(\bR\x06erased\x12:\n" +
+	"\n" +
+	"annotation\x18\r \x01(\v2\x1a.vipkv.v1.AnnotationChangeR\n" +
+	"annotation\"h\n" +
+	"\x10AnnotationChange\x12\x10\n" +
+	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x14\n" +
+	"\x05value\x18\x03 \x01(\fR\x05value\x12\x18\n" +
+	"\adeleted\x18\x04 \x01(\bR\adeleted\"\xfb\x01\n" +
 	"\x0eChangesRequest\x12-\n" +
 	"\x06target\x18\x01 \x01(\v2\x15.vipkv.v1.WatchTargetR\x06target\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\fR\x05token\x12#\n" +
@@ -1833,7 +1934,7 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\n" +
 	"history_ms\x18\x02 \x01(\x03R\thistoryMs\"-\n" +
 	"\x17GetTenantHistoryRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name*\xa0\x02\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name*\xbc\x02\n" +
 	"\n" +
 	"ChangeKind\x12\x1b\n" +
 	"\x17CHANGE_KIND_UNSPECIFIED\x10\x00\x12\x13\n" +
@@ -1847,7 +1948,8 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\x19CHANGE_KIND_DELETE_STREAM\x10\b\x12\x16\n" +
 	"\x12CHANGE_KIND_MEMBER\x10\t\x12\x16\n" +
 	"\x12CHANGE_KIND_CURSOR\x10\n" +
-	"*\x9b\x01\n" +
+	"\x12\x1a\n" +
+	"\x16CHANGE_KIND_ANNOTATION\x10\v*\x9b\x01\n" +
 	"\rConsumerState\x12\x1e\n" +
 	"\x1aCONSUMER_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15CONSUMER_STATE_ACTIVE\x10\x01\x12\x1a\n" +
@@ -1873,68 +1975,70 @@ func file_vipkv_v1_watch_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_watch_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_vipkv_v1_watch_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_vipkv_v1_watch_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_vipkv_v1_watch_proto_goTypes = []any{
 	(ChangeKind)(0),                    // 0: vipkv.v1.ChangeKind
 	(ConsumerState)(0),                 // 1: vipkv.v1.ConsumerState
 	(*WatchTarget)(nil),                // 2: vipkv.v1.WatchTarget
 	(*KeySpan)(nil),                    // 3: vipkv.v1.KeySpan
 	(*Change)(nil),                     // 4: vipkv.v1.Change
-	(*ChangesRequest)(nil),             // 5: vipkv.v1.ChangesRequest
-	(*ChangesResponse)(nil),            // 6: vipkv.v1.ChangesResponse
-	(*SubscribeRequest)(nil),           // 7: vipkv.v1.SubscribeRequest
-	(*WatchStart)(nil),                 // 8: vipkv.v1.WatchStart
-	(*WatchCredit)(nil),                // 9: vipkv.v1.WatchCredit
-	(*SubscribeResponse)(nil),          // 10: vipkv.v1.SubscribeResponse
-	(*WatchEvent)(nil),                 // 11: vipkv.v1.WatchEvent
-	(*WatchError)(nil),                 // 12: vipkv.v1.WatchError
-	(*RegisterConsumerRequest)(nil),    // 13: vipkv.v1.RegisterConsumerRequest
-	(*RegisterConsumerResponse)(nil),   // 14: vipkv.v1.RegisterConsumerResponse
-	(*Consumer)(nil),                   // 15: vipkv.v1.Consumer
-	(*ListConsumersRequest)(nil),       // 16: vipkv.v1.ListConsumersRequest
-	(*ListConsumersResponse)(nil),      // 17: vipkv.v1.ListConsumersResponse
-	(*ListTenantConsumersRequest)(nil), // 18: vipkv.v1.ListTenantConsumersRequest
-	(*ReleaseConsumerRequest)(nil),     // 19: vipkv.v1.ReleaseConsumerRequest
-	(*ReleaseConsumerResponse)(nil),    // 20: vipkv.v1.ReleaseConsumerResponse
-	(*TenantHistory)(nil),              // 21: vipkv.v1.TenantHistory
-	(*GetTenantHistoryRequest)(nil),    // 22: vipkv.v1.GetTenantHistoryRequest
-	(*Record)(nil),                     // 23: vipkv.v1.Record
-	(*Member)(nil),                     // 24: vipkv.v1.Member
-	(*Gap)(nil),                        // 25: vipkv.v1.Gap
-	(*ErrorDetail)(nil),                // 26: vipkv.v1.ErrorDetail
+	(*AnnotationChange)(nil),           // 5: vipkv.v1.AnnotationChange
+	(*ChangesRequest)(nil),             // 6: vipkv.v1.ChangesRequest
+	(*ChangesResponse)(nil),            // 7: vipkv.v1.ChangesResponse
+	(*SubscribeRequest)(nil),           // 8: vipkv.v1.SubscribeRequest
+	(*WatchStart)(nil),                 // 9: vipkv.v1.WatchStart
+	(*WatchCredit)(nil),                // 10: vipkv.v1.WatchCredit
+	(*SubscribeResponse)(nil),          // 11: vipkv.v1.SubscribeResponse
+	(*WatchEvent)(nil),                 // 12: vipkv.v1.WatchEvent
+	(*WatchError)(nil),                 // 13: vipkv.v1.WatchError
+	(*RegisterConsumerRequest)(nil),    // 14: vipkv.v1.RegisterConsumerRequest
+	(*RegisterConsumerResponse)(nil),   // 15: vipkv.v1.RegisterConsumerResponse
+	(*Consumer)(nil),                   // 16: vipkv.v1.Consumer
+	(*ListConsumersRequest)(nil),       // 17: vipkv.v1.ListConsumersRequest
+	(*ListConsumersResponse)(nil),      // 18: vipkv.v1.ListConsumersResponse
+	(*ListTenantConsumersRequest)(nil), // 19: vipkv.v1.ListTenantConsumersRequest
+	(*ReleaseConsumerRequest)(nil),     // 20: vipkv.v1.ReleaseConsumerRequest
+	(*ReleaseConsumerResponse)(nil),    // 21: vipkv.v1.ReleaseConsumerResponse
+	(*TenantHistory)(nil),              // 22: vipkv.v1.TenantHistory
+	(*GetTenantHistoryRequest)(nil),    // 23: vipkv.v1.GetTenantHistoryRequest
+	(*Record)(nil),                     // 24: vipkv.v1.Record
+	(*Member)(nil),                     // 25: vipkv.v1.Member
+	(*Gap)(nil),                        // 26: vipkv.v1.Gap
+	(*ErrorDetail)(nil),                // 27: vipkv.v1.ErrorDetail
 }
 var file_vipkv_v1_watch_proto_depIdxs = []int32{
 	3,  // 0: vipkv.v1.WatchTarget.keys:type_name -> vipkv.v1.KeySpan
 	0,  // 1: vipkv.v1.Change.kind:type_name -> vipkv.v1.ChangeKind
-	23, // 2: vipkv.v1.Change.record:type_name -> vipkv.v1.Record
-	24, // 3: vipkv.v1.Change.member:type_name -> vipkv.v1.Member
-	2,  // 4: vipkv.v1.ChangesRequest.target:type_name -> vipkv.v1.WatchTarget
-	4,  // 5: vipkv.v1.ChangesResponse.changes:type_name -> vipkv.v1.Change
-	25, // 6: vipkv.v1.ChangesResponse.resynced:type_name -> vipkv.v1.Gap
-	8,  // 7: vipkv.v1.SubscribeRequest.start:type_name -> vipkv.v1.WatchStart
-	9,  // 8: vipkv.v1.SubscribeRequest.credit:type_name -> vipkv.v1.WatchCredit
-	2,  // 9: vipkv.v1.WatchStart.target:type_name -> vipkv.v1.WatchTarget
-	11, // 10: vipkv.v1.SubscribeResponse.events:type_name -> vipkv.v1.WatchEvent
-	4,  // 11: vipkv.v1.WatchEvent.changes:type_name -> vipkv.v1.Change
-	12, // 12: vipkv.v1.WatchEvent.error:type_name -> vipkv.v1.WatchError
-	26, // 13: vipkv.v1.WatchError.detail:type_name -> vipkv.v1.ErrorDetail
-	2,  // 14: vipkv.v1.RegisterConsumerRequest.target:type_name -> vipkv.v1.WatchTarget
-	2,  // 15: vipkv.v1.Consumer.target:type_name -> vipkv.v1.WatchTarget
-	1,  // 16: vipkv.v1.Consumer.state:type_name -> vipkv.v1.ConsumerState
-	15, // 17: vipkv.v1.ListConsumersResponse.consumers:type_name -> vipkv.v1.Consumer
-	5,  // 18: vipkv.v1.Watch.Changes:input_type -> vipkv.v1.ChangesRequest
-	7,  // 19: vipkv.v1.Watch.Subscribe:input_type -> vipkv.v1.SubscribeRequest
-	13, // 20: vipkv.v1.Watch.RegisterConsumer:input_type -> vipkv.v1.RegisterConsumerRequest
-	16, // 21: vipkv.v1.Watch.ListConsumers:input_type -> vipkv.v1.ListConsumersRequest
-	6,  // 22: vipkv.v1.Watch.Changes:output_type -> vipkv.v1.ChangesResponse
-	10, // 23: vipkv.v1.Watch.Subscribe:output_type -> vipkv.v1.SubscribeResponse
-	14, // 24: vipkv.v1.Watch.RegisterConsumer:output_type -> vipkv.v1.RegisterConsumerResponse
-	17, // 25: vipkv.v1.Watch.ListConsumers:output_type -> vipkv.v1.ListConsumersResponse
-	22, // [22:26] is the sub-list for method output_type
-	18, // [18:22] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	24, // 2: vipkv.v1.Change.record:type_name -> vipkv.v1.Record
+	25, // 3: vipkv.v1.Change.member:type_name -> vipkv.v1.Member
+	5,  // 4: vipkv.v1.Change.annotation:type_name -> vipkv.v1.AnnotationChange
+	2,  // 5: vipkv.v1.ChangesRequest.target:type_name -> vipkv.v1.WatchTarget
+	4,  // 6: vipkv.v1.ChangesResponse.changes:type_name -> vipkv.v1.Change
+	26, // 7: vipkv.v1.ChangesResponse.resynced:type_name -> vipkv.v1.Gap
+	9,  // 8: vipkv.v1.SubscribeRequest.start:type_name -> vipkv.v1.WatchStart
+	10, // 9: vipkv.v1.SubscribeRequest.credit:type_name -> vipkv.v1.WatchCredit
+	2,  // 10: vipkv.v1.WatchStart.target:type_name -> vipkv.v1.WatchTarget
+	12, // 11: vipkv.v1.SubscribeResponse.events:type_name -> vipkv.v1.WatchEvent
+	4,  // 12: vipkv.v1.WatchEvent.changes:type_name -> vipkv.v1.Change
+	13, // 13: vipkv.v1.WatchEvent.error:type_name -> vipkv.v1.WatchError
+	27, // 14: vipkv.v1.WatchError.detail:type_name -> vipkv.v1.ErrorDetail
+	2,  // 15: vipkv.v1.RegisterConsumerRequest.target:type_name -> vipkv.v1.WatchTarget
+	2,  // 16: vipkv.v1.Consumer.target:type_name -> vipkv.v1.WatchTarget
+	1,  // 17: vipkv.v1.Consumer.state:type_name -> vipkv.v1.ConsumerState
+	16, // 18: vipkv.v1.ListConsumersResponse.consumers:type_name -> vipkv.v1.Consumer
+	6,  // 19: vipkv.v1.Watch.Changes:input_type -> vipkv.v1.ChangesRequest
+	8,  // 20: vipkv.v1.Watch.Subscribe:input_type -> vipkv.v1.SubscribeRequest
+	14, // 21: vipkv.v1.Watch.RegisterConsumer:input_type -> vipkv.v1.RegisterConsumerRequest
+	17, // 22: vipkv.v1.Watch.ListConsumers:input_type -> vipkv.v1.ListConsumersRequest
+	7,  // 23: vipkv.v1.Watch.Changes:output_type -> vipkv.v1.ChangesResponse
+	11, // 24: vipkv.v1.Watch.Subscribe:output_type -> vipkv.v1.SubscribeResponse
+	15, // 25: vipkv.v1.Watch.RegisterConsumer:output_type -> vipkv.v1.RegisterConsumerResponse
+	18, // 26: vipkv.v1.Watch.ListConsumers:output_type -> vipkv.v1.ListConsumersResponse
+	23, // [23:27] is the sub-list for method output_type
+	19, // [19:23] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_watch_proto_init() }
@@ -1958,7 +2062,7 @@ func file_vipkv_v1_watch_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_watch_proto_rawDesc), len(file_vipkv_v1_watch_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

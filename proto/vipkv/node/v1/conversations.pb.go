@@ -315,9 +315,11 @@ type InboxPartRequest struct {
 	User    string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
 	Streams [][]byte               `protobuf:"bytes,2,rep,name=streams,proto3" json:"streams,omitempty"`
 	// If not 0, last records are read too. The range then answers only the first streams that fit, but at least one.
-	RecordBytes   uint32 `protobuf:"varint,3,opt,name=record_bytes,json=recordBytes,proto3" json:"record_bytes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	RecordBytes uint32 `protobuf:"varint,3,opt,name=record_bytes,json=recordBytes,proto3" json:"record_bytes,omitempty"`
+	// If not 0, the same for the annotations of the conversations. With record_bytes, both share the greater number.
+	AnnotationBytes uint32 `protobuf:"varint,4,opt,name=annotation_bytes,json=annotationBytes,proto3" json:"annotation_bytes,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *InboxPartRequest) Reset() {
@@ -367,6 +369,13 @@ func (x *InboxPartRequest) GetStreams() [][]byte {
 func (x *InboxPartRequest) GetRecordBytes() uint32 {
 	if x != nil {
 		return x.RecordBytes
+	}
+	return 0
+}
+
+func (x *InboxPartRequest) GetAnnotationBytes() uint32 {
+	if x != nil {
+		return x.AnnotationBytes
 	}
 	return 0
 }
@@ -475,7 +484,7 @@ func (x *InboxEntry) GetEditsUntil() uint64 {
 	return 0
 }
 
-// EditRequest replaces or redacts a record of a conversation. Without until, it goes to the range of the tail.
+// EditRequest replaces, redacts or annotates a record of a conversation. Without until, it goes to the range of the tail.
 type EditRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Amend         *v1.AmendRequest       `protobuf:"bytes,1,opt,name=amend,proto3" json:"amend,omitempty"`                              // without a user, neither membership nor sender is checked
@@ -483,6 +492,7 @@ type EditRequest struct {
 	FindAnswer    bool                   `protobuf:"varint,3,opt,name=find_answer,json=findAnswer,proto3" json:"find_answer,omitempty"` // go to the range of the record, and only answer a retry
 	Unanswered    bool                   `protobuf:"varint,4,opt,name=unanswered,proto3" json:"unanswered,omitempty"`                   // that range knows of no earlier attempt
 	LeaseMs       int64                  `protobuf:"varint,5,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`          // the length of a lease, if one is needed; 0: the longest
+	Annotate      *v1.AnnotateRequest    `protobuf:"bytes,6,opt,name=annotate,proto3" json:"annotate,omitempty"`                        // in place of amend (gate version.Annotations)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -550,6 +560,13 @@ func (x *EditRequest) GetLeaseMs() int64 {
 		return x.LeaseMs
 	}
 	return 0
+}
+
+func (x *EditRequest) GetAnnotate() *v1.AnnotateRequest {
+	if x != nil {
+		return x.Annotate
+	}
+	return nil
 }
 
 type EditResponse struct {
@@ -826,11 +843,12 @@ const file_vipkv_node_v1_conversations_proto_rawDesc = "" +
 	"\x04left\x18\x02 \x01(\bR\x04left\x12/\n" +
 	"\x05entry\x18\x03 \x01(\v2\x19.vipkv.node.v1.IndexEntryR\x05entry\"&\n" +
 	"\x10LoadIndexRequest\x12\x12\n" +
-	"\x04keys\x18\x01 \x03(\fR\x04keys\"c\n" +
+	"\x04keys\x18\x01 \x03(\fR\x04keys\"\x8e\x01\n" +
 	"\x10InboxPartRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
 	"\astreams\x18\x02 \x03(\fR\astreams\x12!\n" +
-	"\frecord_bytes\x18\x03 \x01(\rR\vrecordBytes\"H\n" +
+	"\frecord_bytes\x18\x03 \x01(\rR\vrecordBytes\x12)\n" +
+	"\x10annotation_bytes\x18\x04 \x01(\rR\x0fannotationBytes\"H\n" +
 	"\x11InboxPartResponse\x123\n" +
 	"\aentries\x18\x01 \x03(\v2\x19.vipkv.node.v1.InboxEntryR\aentries\"\x83\x01\n" +
 	"\n" +
@@ -838,7 +856,7 @@ const file_vipkv_node_v1_conversations_proto_rawDesc = "" +
 	"\fconversation\x18\x01 \x01(\v2\x16.vipkv.v1.ConversationR\fconversation\x12\x18\n" +
 	"\achanged\x18\x02 \x01(\x04R\achanged\x12\x1f\n" +
 	"\vedits_until\x18\x03 \x01(\x04R\n" +
-	"editsUntil\"\xad\x01\n" +
+	"editsUntil\"\xe4\x01\n" +
 	"\vEditRequest\x12,\n" +
 	"\x05amend\x18\x01 \x01(\v2\x16.vipkv.v1.AmendRequestR\x05amend\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x12\x1f\n" +
@@ -847,7 +865,8 @@ const file_vipkv_node_v1_conversations_proto_rawDesc = "" +
 	"\n" +
 	"unanswered\x18\x04 \x01(\bR\n" +
 	"unanswered\x12\x19\n" +
-	"\blease_ms\x18\x05 \x01(\x03R\aleaseMs\"\xcc\x01\n" +
+	"\blease_ms\x18\x05 \x01(\x03R\aleaseMs\x125\n" +
+	"\bannotate\x18\x06 \x01(\v2\x19.vipkv.v1.AnnotateRequestR\bannotate\"\xcc\x01\n" +
 	"\fEditResponse\x121\n" +
 	"\aamended\x18\x01 \x01(\v2\x17.vipkv.v1.AmendResponseR\aamended\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x12\x18\n" +
@@ -901,7 +920,8 @@ var file_vipkv_node_v1_conversations_proto_goTypes = []any{
 	(*EraseSenderResponse)(nil), // 11: vipkv.node.v1.EraseSenderResponse
 	(*v1.Conversation)(nil),     // 12: vipkv.v1.Conversation
 	(*v1.AmendRequest)(nil),     // 13: vipkv.v1.AmendRequest
-	(*v1.AmendResponse)(nil),    // 14: vipkv.v1.AmendResponse
+	(*v1.AnnotateRequest)(nil),  // 14: vipkv.v1.AnnotateRequest
+	(*v1.AmendResponse)(nil),    // 15: vipkv.v1.AmendResponse
 }
 var file_vipkv_node_v1_conversations_proto_depIdxs = []int32{
 	2,  // 0: vipkv.node.v1.IndexResponse.entries:type_name -> vipkv.node.v1.IndexEntry
@@ -909,12 +929,13 @@ var file_vipkv_node_v1_conversations_proto_depIdxs = []int32{
 	7,  // 2: vipkv.node.v1.InboxPartResponse.entries:type_name -> vipkv.node.v1.InboxEntry
 	12, // 3: vipkv.node.v1.InboxEntry.conversation:type_name -> vipkv.v1.Conversation
 	13, // 4: vipkv.node.v1.EditRequest.amend:type_name -> vipkv.v1.AmendRequest
-	14, // 5: vipkv.node.v1.EditResponse.amended:type_name -> vipkv.v1.AmendResponse
-	6,  // [6:6] is the sub-list for method output_type
-	6,  // [6:6] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	14, // 5: vipkv.node.v1.EditRequest.annotate:type_name -> vipkv.v1.AnnotateRequest
+	15, // 6: vipkv.node.v1.EditResponse.amended:type_name -> vipkv.v1.AmendResponse
+	7,  // [7:7] is the sub-list for method output_type
+	7,  // [7:7] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_conversations_proto_init() }

@@ -214,6 +214,11 @@ func (m *InboxPartRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.AnnotationBytes != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AnnotationBytes))
+		i--
+		dAtA[i] = 0x20
+	}
 	if m.RecordBytes != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RecordBytes))
 		i--
@@ -402,7 +407,7 @@ func (m *InboxPartRequest) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *InboxPartRequest) {
-	_ = &InboxPartRequest{protoimpl.MessageState{}, m.User, m.Streams, m.RecordBytes, nil, 0}
+	_ = &InboxPartRequest{protoimpl.MessageState{}, m.User, m.Streams, m.RecordBytes, m.AnnotationBytes, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -527,6 +532,9 @@ func (m *InboxPartRequest) SizeVT() (n int) {
 	}
 	if m.RecordBytes != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.RecordBytes))
+	}
+	if m.AnnotationBytes != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.AnnotationBytes))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1074,6 +1082,25 @@ func (m *InboxPartRequest) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.RecordBytes |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field AnnotationBytes", wireType)
+			}
+			m.AnnotationBytes = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.AnnotationBytes |= uint32(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -53,6 +53,8 @@ type RoundRequest struct {
 	// With members (gate version.Push): also report the members who were erased after to. An erasure drops the member's
 	// versions, so the round lacks any removal. Such a change has erased but not removed, and the version to.
 	LaterErasures bool `protobuf:"varint,18,opt,name=later_erasures,json=laterErasures,proto3" json:"later_erasures,omitempty"`
+	// With streams: as in WatchTarget. It needs no gate, because no annotation exists while any node would ignore it.
+	Annotations   bool `protobuf:"varint,19,opt,name=annotations,proto3" json:"annotations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -209,6 +211,13 @@ func (x *RoundRequest) GetSubscription() uint64 {
 func (x *RoundRequest) GetLaterErasures() bool {
 	if x != nil {
 		return x.LaterErasures
+	}
+	return false
+}
+
+func (x *RoundRequest) GetAnnotations() bool {
+	if x != nil {
+		return x.Annotations
 	}
 	return false
 }
@@ -502,7 +511,7 @@ var File_vipkv_node_v1_round_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_round_proto_rawDesc = "" +
 	"\n" +
-	"\x19vipkv/node/v1/round.proto\x12\rvipkv.node.v1\x1a\x15vipkv/v1/backup.proto\x1a\x14vipkv/v1/watch.proto\"\x89\x04\n" +
+	"\x19vipkv/node/v1/round.proto\x12\rvipkv.node.v1\x1a\x15vipkv/v1/backup.proto\x1a\x14vipkv/v1/watch.proto\"\xab\x04\n" +
 	"\fRoundRequest\x12\x18\n" +
 	"\astreams\x18\x01 \x01(\bR\astreams\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
@@ -525,7 +534,8 @@ const file_vipkv_node_v1_round_proto_rawDesc = "" +
 	"subscriber\x18\x10 \x01(\x04R\n" +
 	"subscriber\x12\"\n" +
 	"\fsubscription\x18\x11 \x01(\x04R\fsubscription\x12%\n" +
-	"\x0elater_erasures\x18\x12 \x01(\bR\rlaterErasures\"\xa7\x02\n" +
+	"\x0elater_erasures\x18\x12 \x01(\bR\rlaterErasures\x12 \n" +
+	"\vannotations\x18\x13 \x01(\bR\vannotations\"\xa7\x02\n" +
 	"\rRoundResponse\x12*\n" +
 	"\achanges\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\achanges\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12\x1d\n" +
