@@ -96,6 +96,9 @@ type HistoryOptions struct {
 	// ChangedAfter, if not 0, selects the records that were sent, edited or recalled after this timestamp, such as an
 	// InboxPage.At. It cannot be combined with Reverse.
 	ChangedAfter uint64
+	// Annotations sets Record.Annotations and HistoryPage.Annotation. ChangedAfter then also selects the records whose
+	// annotations have changed.
+	Annotations bool
 }
 
 // HistoryPage is one page of a conversation's records.
@@ -105,6 +108,8 @@ type HistoryPage struct {
 	Member  Member // the reader's membership
 	// Next, if not nil, reads the next page. With ChangedAfter, a page may be empty although more follow.
 	Next *HistoryOptions
+	// Annotation is that of the conversation itself, with HistoryOptions.Annotations.
+	Annotation Annotation
 }
 
 // HistoryPage returns one page of the records that a member may see: those from Member.FirstSeq on that are not
@@ -114,12 +119,16 @@ func (c *Client) HistoryPage(ctx context.Context, stream, user string, o History
 		return HistoryPage{}, rpcerr.Invalid("limit", "is negative")
 	}
 	req := &vipkvpb.HistoryRequest{Stream: []byte(stream), User: user, AfterSeq: o.After, BeforeSeq: o.Before, Reverse: o.Reverse,
-		Limit: clampUint32(o.Limit), MaxBytes: clampUint32(o.MaxBytes), ChangedAfter: o.ChangedAfter}
+		Limit: clampUint32(o.Limit), MaxBytes: clampUint32(o.MaxBytes), ChangedAfter: o.ChangedAfter, Annotations: o.Annotations}
 	res, err := callConversations(ctx, c, vipkvpb.ConversationsClient.History, req, call{name: "read history", key: streamRoutingKey(stream)})
 	if err != nil {
 		return HistoryPage{}, err
 	}
-	page := HistoryPage{Records: make([]Record, len(res.Records)), Head: head(res.Head), Member: memberOf(res.Member)}
+	if o.Annotations && !res.WithAnnotations {
+		return HistoryPage{}, errNoAnnotations
+	}
+	page := HistoryPage{Records: make([]Record, len(res.Records)), Head: head(res.Head), Member: memberOf(res.Member),
+		Annotation: annotationOf(0, res.Annotation)}
 	for i, r := range res.Records {
 		page.Records[i] = recordOf(r)
 	}

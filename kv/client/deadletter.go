@@ -27,7 +27,7 @@ type DeadLetter struct {
 	Seq     uint64 `json:"seq,omitempty"`  // of the record
 	Data    string `json:"data,omitempty"` // the value or the body
 	// User is the sender of the record, or the user of a change of a member or a cursor. For a member, Data is its
-	// data. For a cursor, Seq is the read cursor.
+	// data. For a cursor, Seq is the read cursor. For an annotation, User is its owner, and Data is empty if it was deleted.
 	User    string `json:"user,omitempty"`
 	Removed bool   `json:"removed,omitempty"` // see Change.Removed
 	// DataFollows is true if the data is too large for this record. The next record has it as its body.
@@ -42,12 +42,14 @@ func deadLetterRecords(cursor []byte, failure *BatchError) ([]Record, error) {
 	data := c.Value
 	if c.Kind == ChangeMember {
 		data = c.Member.Data
+	} else if c.Kind == ChangeAnnotation {
+		data = c.Annotation.Value
 	} else if c.Stream != "" {
 		data = c.Record.Body
 	}
 	letter := DeadLetter{Error: strings.ToValidUTF8(cause[:min(len(cause), deadErrorBytesMax)], "?"), Attempts: failure.Attempts,
-		Kind: c.Kind.String(), Version: c.Version, Seq: cmp.Or(c.Record.Seq, c.Member.ReadSeq),
-		User: cmp.Or(c.Record.Sender, c.Member.User), Removed: c.Removed}
+		Kind: c.Kind.String(), Version: c.Version, Seq: cmp.Or(c.Record.Seq, c.Member.ReadSeq, c.Annotation.Seq),
+		User: cmp.Or(c.Record.Sender, c.Member.User, c.Annotation.User), Removed: c.Removed}
 	encode := func(b []byte) string { return string(b) }
 	if !utf8.Valid(cursor) || !utf8.Valid(c.Key) || !utf8.ValidString(c.Stream) || !utf8.Valid(data) {
 		letter.Encoding, encode = "base64", base64.StdEncoding.EncodeToString

@@ -38,13 +38,13 @@ type catchUp struct {
 
 func (s *syncer) newCatchUp(v Conversation) *catchUp {
 	r := &catchUp{user: s.user, o: s.o, stream: v.Stream, from: s.state.Conversations[v.Stream], bounded: s.o.MaxBehind > 0}
-	if r.next = (&HistoryOptions{Limit: syncPageLimit, ChangedAfter: r.from.ChangedAfter}); r.bounded {
+	if r.next = (&HistoryOptions{Limit: syncPageLimit, ChangedAfter: r.from.ChangedAfter, Annotations: s.o.Annotations}); r.bounded {
 		r.next.Limit = max(behindPageMin, min(s.o.MaxBehind, syncPageLimit-1)+1)
 	}
 	if d := s.delivered[v.Stream]; d != nil {
 		r.lastSeq = d.LastSeq
 	}
-	if !r.from.matches(v.Head, v.Member) {
+	if !r.from.matches(v.Head, v.Member) || r.from.Annotations != s.o.Annotations {
 		r.restart(v.Head, v.Member)
 	}
 	return r
@@ -52,8 +52,8 @@ func (s *syncer) newCatchUp(v Conversation) *catchUp {
 
 // restart makes the next update begin the conversation anew.
 func (r *catchUp) restart(h Head, m Member) {
-	r.from, r.reset, r.bounded = SyncPosition{Epoch: h.Epoch, FirstSeq: m.FirstSeq}, true, false
-	r.next = &HistoryOptions{Limit: syncPageLimit}
+	r.from, r.reset, r.bounded = SyncPosition{Epoch: h.Epoch, FirstSeq: m.FirstSeq, Annotations: r.o.Annotations}, true, false
+	r.next = &HistoryOptions{Limit: syncPageLimit, Annotations: r.o.Annotations}
 	if recent := cmp.Or(r.o.Recent, r.o.MaxBehind); recent > 0 {
 		r.next.After = h.LastSeq - min(h.LastSeq, uint64(recent))
 	}
@@ -72,8 +72,12 @@ func (r *catchUp) read(ctx context.Context, c *Client) (Update, error) {
 		if !r.from.matches(page.Head, page.Member) || r.bounded && r.behind(page) > uint64(r.o.MaxBehind) {
 			r.restart(page.Head, page.Member)
 		} else if r.next = page.Next; len(page.Records) > 0 || r.next == nil {
-			v := Conversation{Stream: r.stream, Head: page.Head, Member: page.Member, Unread: page.Member.Unread(page.Head)}
+			v := Conversation{Stream: r.stream, Head: page.Head, Member: page.Member, Unread: page.Member.Unread(page.Head),
+				Annotation: page.Annotation}
 			u := Update{Conversation: v, Reset: r.reset, Records: page.Records}
+			if r.o.Annotations {
+				u.detachAnnotations(r.from.ChangedAfter)
+			}
 			r.reset = false
 			return u, nil
 		}
@@ -84,6 +88,10 @@ func (r *catchUp) read(ctx context.Context, c *Client) (Update, error) {
 func (r *catchUp) behind(page HistoryPage) uint64 {
 	var later uint64
 	for _, record := range page.Records {
+		if record.onlyAnnotated(r.from.ChangedAfter) {
+			r.missed++
+			continue
+		}
 		if record.Seq > r.lastSeq || record.State != RecordAppended {
 			r.missed++
 		}

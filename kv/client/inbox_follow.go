@@ -37,6 +37,8 @@ type Delivered struct {
 	Member  Member            `json:"member"`
 	LastSeq uint64            `json:"last_seq"`        // the greatest number yielded
 	Edits   map[uint64]uint64 `json:"edits,omitempty"` // by number: the versions yielded above SyncPosition.ChangedAfter
+
+	Annotation Annotation `json:"annotation,omitzero"` // of the conversation itself
 }
 
 // FollowOptions holds the options for FollowInbox.
@@ -49,8 +51,9 @@ type FollowOptions struct {
 	Since []byte
 	// OnLive, if set, is called whenever the loop has caught up: at its start, and after each interruption. It runs on the
 	// loop's goroutine.
-	OnLive    func()
-	MaxBehind int // see SyncOptions
+	OnLive      func()
+	MaxBehind   int  // see SyncOptions
+	Annotations bool // see SyncOptions
 }
 
 // FollowInbox yields what Sync does, and then each change of the user's conversations as it happens: new, edited and
@@ -70,7 +73,7 @@ func (c *Client) FollowInbox(ctx context.Context, user string, state *FollowStat
 	return func(yield func(Update, error) bool) {
 		queued := *c
 		queued.follows = true
-		f := follower{c: &queued, user: user, state: state, o: o, yield: yield, left: map[string]uint64{}}
+		f := follower{c: &queued, user: user, state: state, o: o, yield: yield, left: map[string]uint64{}, sets: map[recordRef]uint64{}}
 		if err := f.run(ctx); !errors.Is(err, errSyncStopped) {
 			yield(Update{}, cmp.Or(ctx.Err(), err))
 		}
@@ -86,6 +89,11 @@ type follower struct {
 	yield func(Update, error) bool
 	// left has the newest version yielded of each conversation that a read has found left, while the watch may be behind that.
 	left map[string]uint64
+	// sets has the version of each AnnotationSet that was yielded, while the watch may be behind that.
+	sets map[recordRef]uint64
+	// outdated is SyncState.outdated at the start of the catch-up. The state's token may not lead to these conversations again,
+	// so they get a position only with their last page.
+	outdated map[string]SyncPosition
 }
 
 // start waits for a turn in pool.followStarts, and starts the watch. The loop's calls need no other turn until endStart,
@@ -95,7 +103,7 @@ func (f *follower) start(ctx context.Context) (*activeWatch, error) {
 		return nil, err
 	}
 	f.c.follows = false
-	inbox := &vipkvpb.WatchTarget{Kind: &vipkvpb.WatchTarget_Inbox{Inbox: f.user}}
+	inbox := &vipkvpb.WatchTarget{Kind: &vipkvpb.WatchTarget_Inbox{Inbox: f.user}, Annotations: f.o.Annotations}
 	return f.c.startWatch(ctx, Target{message: inbox}, WatchOptions{}, f.state.Token)
 }
 
@@ -128,6 +136,7 @@ func (f *follower) run(ctx context.Context) error {
 	}
 	for begun := false; ; {
 		clear(f.left) // a new watch begins after all that has been read
+		clear(f.sets)
 		w, err := f.start(ctx)
 		if err == nil {
 			var stopped error
@@ -158,7 +167,7 @@ func (f *follower) startAtToken(ctx context.Context) error {
 				return err
 			}
 			for _, v := range page.Conversations {
-				positions[v.Stream] = SyncPosition{Epoch: v.Head.Epoch, FirstSeq: v.Member.FirstSeq}
+				positions[v.Stream] = SyncPosition{Epoch: v.Head.Epoch, FirstSeq: v.Member.FirstSeq, Annotations: f.o.Annotations}
 			}
 			o, at = page.Next, page.SinceAt
 		}
@@ -173,11 +182,13 @@ func (f *follower) startAtToken(ctx context.Context) error {
 
 func (f *follower) handle(ctx context.Context, b queuedBatch) error {
 	if b.sync {
-		if !b.unchanged || !f.hasExactly(b.conversations) {
+		f.outdated = f.state.outdated(f.o.Annotations)
+		if !b.unchanged || !f.hasExactly(b.conversations) || len(f.outdated) > 0 {
 			if err := f.catchUp(ctx); err != nil {
 				return err
 			}
 		}
+		f.outdated = nil
 		if f.endStart(); f.o.OnLive != nil {
 			f.o.OnLive()
 		}
@@ -205,6 +216,7 @@ func (f *follower) hasExactly(names [][]byte) bool {
 // advance notes that all changes up to a timestamp have been yielded.
 func (f *follower) advance(resolved uint64) {
 	maps.DeleteFunc(f.left, func(_ string, version uint64) bool { return version <= resolved })
+	maps.DeleteFunc(f.sets, func(_ recordRef, version uint64) bool { return version <= resolved })
 	for stream, at := range f.state.Conversations {
 		at.ChangedAfter = max(at.ChangedAfter, resolved)
 		f.state.Conversations[stream] = at
@@ -216,7 +228,8 @@ func (f *follower) advance(resolved uint64) {
 
 // syncer returns a syncer whose updates pass through f.filter.
 func (f *follower) syncer() *syncer {
-	return &syncer{c: f.c, user: f.user, state: &f.state.SyncState, o: SyncOptions{Recent: f.o.Recent, MaxBehind: f.o.MaxBehind},
+	o := SyncOptions{Recent: f.o.Recent, MaxBehind: f.o.MaxBehind, Annotations: f.o.Annotations}
+	return &syncer{c: f.c, user: f.user, state: &f.state.SyncState, o: o,
 		delivered: f.state.Delivered, yield: func(u Update, _ error) bool { return f.filter(u) == nil }}
 }
 
@@ -253,7 +266,7 @@ func (f *follower) skipToNow(ctx context.Context) (complete bool, err error) {
 
 // skipPages starts the new conversations of all pages at began, or else at the present, and returns the last page.
 func (f *follower) skipPages(ctx context.Context, o InboxOptions, began uint64) (InboxPage, error) {
-	for {
+	for o.Annotations = f.o.Annotations; ; {
 		page, err := f.c.InboxPage(ctx, f.user, o)
 		if err != nil {
 			return page, err
@@ -279,8 +292,8 @@ func (f *follower) skipPages(ctx context.Context, o InboxOptions, began uint64) 
 
 // reset starts a conversation after a record and a timestamp, and yields it without records.
 func (f *follower) reset(v Conversation, lastSeq, at uint64) error {
-	f.state.Conversations[v.Stream] = SyncPosition{Epoch: v.Head.Epoch, FirstSeq: v.Member.FirstSeq, ChangedAfter: at}
-	f.state.Delivered[v.Stream] = &Delivered{Head: v.Head, Member: v.Member, LastSeq: lastSeq}
+	f.state.Conversations[v.Stream] = SyncPosition{Epoch: v.Head.Epoch, FirstSeq: v.Member.FirstSeq, ChangedAfter: at, Annotations: f.o.Annotations}
+	f.state.Delivered[v.Stream] = &Delivered{Head: v.Head, Member: v.Member, LastSeq: lastSeq, Annotation: v.Annotation}
 	return f.emit(Update{Conversation: v, Reset: true})
 }
 
@@ -292,8 +305,11 @@ func (f *follower) filter(u Update) error {
 		}
 		return f.leave(u.Stream)
 	}
-	if u.Reset {
-		f.state.Conversations[u.Stream] = SyncPosition{Epoch: u.Head.Epoch, FirstSeq: u.Member.FirstSeq, ChangedAfter: completeUpTo(u)}
+	if _, outdated := f.outdated[u.Stream]; outdated {
+		f.state.Conversations[u.Stream] = u.Position
+	} else if u.Reset {
+		f.state.Conversations[u.Stream] = SyncPosition{Epoch: u.Head.Epoch, FirstSeq: u.Member.FirstSeq, ChangedAfter: completeUpTo(u),
+			Annotations: f.o.Annotations}
 	}
 	d := f.state.Delivered[u.Stream]
 	if d == nil || u.Reset {
@@ -309,9 +325,14 @@ func (f *follower) filter(u Update) error {
 	}
 	f.state.Conversations[u.Stream] = f.state.Conversations[u.Stream].raised(u.Position.ChangedAfter)
 	f.state.Token = u.Token
-	same := len(u.Records) == 0 && u.Member.Version == d.Member.Version && u.Member.ReadSeq == d.Member.ReadSeq &&
-		u.Head.FloorSeq == d.Head.FloorSeq && u.Head.Members == d.Head.Members
-	if d.Head, d.Member = u.Head, u.Member; same {
+	for _, set := range u.AnnotationSets {
+		if set.Version > u.Position.ChangedAfter {
+			f.sets[recordRef{u.Stream, set.Seq}] = set.Version
+		}
+	}
+	same := len(u.Records)+len(u.AnnotationSets) == 0 && u.Member.Version == d.Member.Version && u.Member.ReadSeq == d.Member.ReadSeq &&
+		u.Head.FloorSeq == d.Head.FloorSeq && u.Head.Members == d.Head.Members && u.Annotation.Version == d.Annotation.Version
+	if d.Head, d.Member, d.Annotation = u.Head, u.Member, u.Annotation; same {
 		return nil
 	}
 	return f.emit(u)
@@ -366,13 +387,18 @@ func (f *follower) apply(ctx context.Context, c *Change) error {
 		return f.leave(c.Stream)
 	case d == nil || c.Kind == ChangeMember && c.Member.FirstSeq != d.Member.FirstSeq:
 		return f.load(ctx, c)
+	case c.Kind == ChangeAnnotation:
+		return f.annotate(d, c)
 	}
 	records, changed := d.apply(c, f.state.Conversations[c.Stream].ChangedAfter)
 	if !changed {
 		return nil
 	}
-	return f.emit(Update{Conversation: Conversation{Stream: c.Stream, Head: d.Head, Member: d.Member, Unread: d.Member.Unread(d.Head)},
-		Records: records})
+	return f.emit(Update{Conversation: d.conversation(c.Stream), Records: records})
+}
+
+func (d *Delivered) conversation(stream string) Conversation {
+	return Conversation{Stream: stream, Head: d.Head, Member: d.Member, Unread: d.Member.Unread(d.Head), Annotation: d.Annotation}
 }
 
 // apply returns the record of a change if it is new, and whether the change has any effect.

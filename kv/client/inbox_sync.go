@@ -27,6 +27,7 @@ type SyncPosition struct {
 	Epoch        []byte `json:"epoch"`
 	FirstSeq     uint64 `json:"first_seq"`
 	ChangedAfter uint64 `json:"changed_after,string"`
+	Annotations  bool   `json:"annotations,omitempty"` // the copy was loaded with the option Annotations
 }
 
 // SyncOptions holds the options for Sync.
@@ -38,6 +39,9 @@ type SyncOptions struct {
 	// MaxBehind, if not 0, bounds the catch-up of each conversation. One in which the device has missed more new, edited or
 	// recalled records begins anew, with Update.Reset and the Recent newest records. It is also the default of Recent.
 	MaxBehind int
+	// Annotations also delivers the annotations of conversations and records. A record whose annotations have changed then
+	// counts towards MaxBehind. If the state was stored with the other setting, each conversation is loaded anew once.
+	Annotations bool
 }
 
 // Update is a change to a device's copy of one conversation. To apply it:
@@ -45,18 +49,25 @@ type SyncOptions struct {
 //  1. If Left is true, delete the conversation.
 //  2. If Reset is true, delete its records. In any case, delete those below Head.FloorSeq.
 //  3. Store each of Records in place of the record with its number.
+//  4. With the option Annotations, store Annotation, which is always the conversation's current one. Keep those of the
+//     records apart from the records, as ApplyAnnotations does.
 //
 // A conversation with many new records has several updates in a row. An update may repeat records.
 type Update struct {
-	Conversation      // without LastRecord
-	Reset        bool // the conversation is new to the device, or the copy is out of date as a whole
-	Records      []Record
+	Conversation          // without LastRecord
+	Reset        bool     // the conversation is new to the device, or the copy is out of date as a whole
+	Records      []Record // without their annotations
 
 	// Position and Token let a device keep its own SyncState, without being sent the whole of it. With the update, it stores
 	// Position as that of Stream, or deletes that if Left is true. It stores Token unless that is empty. The last update of a
 	// catch-up usually has a new token; a device without that one only reads more the next time.
 	Position SyncPosition
 	Token    []byte
+
+	// AnnotationSets replace all annotations of their records. Each of Annotations, which only FollowInbox sets, replaces that
+	// of its user on its record, or deletes it if its value is empty. Both may concern records that the device has not loaded.
+	AnnotationSets []AnnotationSet
+	Annotations    []Annotation
 }
 
 // Sync yields the updates that bring a device up to date, however long it was away: new, edited and recalled records,
@@ -86,7 +97,7 @@ type syncer struct {
 	yield     func(Update, error) bool
 	delivered map[string]*Delivered // of FollowInbox; nil for Sync
 
-	unlisted map[string]SyncPosition // in list: the device's conversations that the inbox has not shown yet
+	unlisted map[string]SyncPosition // the device's conversations that the inbox has yet to show: the outdated ones, or in list all
 	paged    bool                    // the inbox had several pages
 	removed  bool                    // the user has left a conversation after the inbox had counted it
 }
@@ -100,6 +111,9 @@ func (s *syncer) run(ctx context.Context) error {
 	}
 	if len(s.state.Token) == 0 {
 		return s.list(ctx)
+	}
+	if s.unlisted = s.state.outdated(s.o.Annotations); len(s.unlisted) > 0 {
+		s.o.Wait = 0
 	}
 	last, err := s.applyInbox(ctx, InboxOptions{Since: s.state.Token, Wait: s.o.Wait})
 	if _, restored := errors.AsType[*rpcerr.GapError](err); restored {
@@ -117,6 +131,17 @@ func (s *syncer) run(ctx context.Context) error {
 	}
 	s.state.Token = last.Token
 	return nil
+}
+
+// outdated returns the conversations that must be loaded anew, even if they have not changed since the state's token.
+func (s *SyncState) outdated(annotations bool) map[string]SyncPosition {
+	found := map[string]SyncPosition{}
+	for stream, p := range s.Conversations {
+		if len(p.Epoch) == 0 || p.Annotations != annotations {
+			found[stream] = p
+		}
+	}
+	return found
 }
 
 // agreesWith reports whether the state has the conversations that a page counts. No sync reports what EraseUser has removed,

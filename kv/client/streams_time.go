@@ -15,7 +15,8 @@ import (
 func recordOf(r *vipkvpb.Record) Record {
 	record := Record{
 		Seq: r.Seq, ClientID: r.ClientId, Body: r.Body, Version: r.Version, State: RecordState(r.State), Sender: r.Sender,
-		AppendTime: time.UnixMilli(proto.Timestamp(cmp.Or(r.AppendedVersion, r.Version)).Physical()),
+		AppendTime:  time.UnixMilli(proto.Timestamp(cmp.Or(r.AppendedVersion, r.Version)).Physical()),
+		Annotations: annotationsOf(r), AnnotationsVersion: r.Annotations.GetVersion(),
 	}
 	if r.TimeMs != 0 {
 		record.OriginalTime = time.UnixMilli(r.TimeMs)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -45,13 +46,23 @@ func StreamPrefix(prefix string) Target {
 // WithMembers returns a target of streams whose watch also gets changes of the kind ChangeMember. Within a stream, these
 // may arrive after records with greater versions. The tokens of both targets are interchangeable.
 func (t Target) WithMembers() Target {
-	t.message = &vipkvpb.WatchTarget{Kind: t.message.GetKind(), Members: true, Cursors: t.message.GetCursors()}
-	return t
+	return t.with(&vipkvpb.WatchTarget{Members: true})
 }
 
 // WithCursors is like WithMembers for changes of the kind ChangeCursor.
 func (t Target) WithCursors() Target {
-	t.message = &vipkvpb.WatchTarget{Kind: t.message.GetKind(), Members: t.message.GetMembers(), Cursors: true}
+	return t.with(&vipkvpb.WatchTarget{Cursors: true})
+}
+
+// WithAnnotations is like WithMembers for changes of the kind ChangeAnnotation. The changes of one annotation are in order.
+func (t Target) WithAnnotations() Target {
+	return t.with(&vipkvpb.WatchTarget{Annotations: true})
+}
+
+// with returns the target with further options. It takes ownership of them.
+func (t Target) with(options *vipkvpb.WatchTarget) Target {
+	gproto.Merge(options, t.message)
+	t.message = options
 	return t
 }
 
@@ -68,8 +79,9 @@ const (
 	ChangeTruncate
 	ChangeRetain
 	ChangeDeleteStream
-	ChangeMember // a member was set or removed; see Target.WithMembers
-	ChangeCursor // a read cursor has advanced; of several advances, only the newest may be delivered
+	ChangeMember     // a member was set or removed; see Target.WithMembers
+	ChangeCursor     // a read cursor has advanced; of several advances, only the newest may be delivered
+	ChangeAnnotation // an annotation was set or deleted; see Target.WithAnnotations
 )
 
 // String names the kind, such as "put" or "delete_stream".
@@ -99,6 +111,10 @@ type Change struct {
 	Member  Member
 	Removed bool // the user is no member any more
 	Erased  bool // with Removed: by EraseUser
+
+	// Annotation is the annotation after a ChangeAnnotation. It has no value if Deleted or Truncated is true.
+	Annotation Annotation
+	Deleted    bool
 }
 
 // Batch is some changes of a watch, with the position after them. The versions of a key and the appends to a stream are
@@ -177,6 +193,9 @@ func changesOf(list []*vipkvpb.Change) []Change {
 			out[i].Key = c.Key
 		} else {
 			out[i].Stream = string(c.Key)
+		}
+		if a := c.Annotation; a != nil {
+			out[i].Annotation, out[i].Deleted = Annotation{Seq: a.Seq, User: a.User, Value: a.Value, Version: c.Version}, a.Deleted
 		}
 		if c.Record != nil {
 			out[i].Record = recordOf(c.Record)
