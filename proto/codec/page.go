@@ -27,6 +27,7 @@ const (
 	recordAppendedVersion = 7
 	recordSender          = 8
 	recordTimeMs          = 9
+	recordAnnotations     = 10
 )
 
 // cutPage decodes the records at the beginning of b if m is a page, and returns the rest of b. m must be empty. If aliases is
@@ -91,6 +92,7 @@ type recordDecoder struct {
 	aliases       bool
 	bodies        []byte
 	texts         strings.Builder
+	annotationRoom
 }
 
 func (d *recordDecoder) decode(b []byte, r *vipkvpb.Record) (ok bool) {
@@ -142,20 +144,27 @@ func (d *recordDecoder) setBytes(r *vipkvpb.Record, field byte, value []byte) (o
 	case recordSender:
 		r.Sender = d.text(value)
 	case recordBody:
-		if d.aliases {
-			r.Body = value[:len(value):len(value)] // so that an append to it copies
-			break
-		}
-		if d.bodies == nil {
-			d.bodies = make([]byte, 0, d.left)
-		}
-		at := len(d.bodies)
-		d.bodies = append(d.bodies, value...)
-		r.Body = d.bodies[at:len(d.bodies):len(d.bodies)] // so that an append to it copies
+		r.Body = d.bytes(value)
+	case recordAnnotations:
+		r.Annotations, ok = d.decodeSet(value)
+		return ok
 	default:
 		return false
 	}
 	return true
+}
+
+// bytes returns b or a copy of it. The result has no spare capacity, so that an append to it copies.
+func (d *recordDecoder) bytes(b []byte) []byte {
+	if d.aliases {
+		return b[:len(b):len(b)]
+	}
+	if d.bodies == nil {
+		d.bodies = make([]byte, 0, d.left)
+	}
+	at := len(d.bodies)
+	d.bodies = append(d.bodies, b...)
+	return d.bodies[at:len(d.bodies):len(d.bodies)]
 }
 
 // text returns a copy of b. It expects that the remaining records have half as much text again.

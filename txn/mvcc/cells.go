@@ -15,7 +15,7 @@ type CacheClass byte
 const (
 	NoCache      CacheClass = iota
 	CachePlain              // plain keys
-	CacheStreams            // heads, members, cursors, receipts, single records, and the lists of joined streams
+	CacheStreams            // heads, members, cursors, receipts, single records, annotations, and the lists of joined streams
 	CachePages              // the latest pages of streams, which the commands with CacheStreams use
 )
 
@@ -46,6 +46,9 @@ func (c Cell) Omits(stored []byte) bool {
 // receiptsBytesMax is the size of a few receipts. Most streams have none, and their empty cell spares each append a seek.
 const receiptsBytesMax = 512
 
+// annotationsBytesMax has room for about 20 reactions to a record. Each of them rewrites the cell.
+const annotationsBytesMax = 2 << 10
+
 // CellOf returns the cell of a replicated key. Its class is NoCache if there is none. ConversationOf goes before it.
 func CellOf(key []byte) Cell {
 	if len(key) > keys.TenantLength && key[keys.TenantLength] == byte(keys.SpacePlain) {
@@ -56,8 +59,10 @@ func CellOf(key []byte) Cell {
 	}
 	prefix, row, _ := splitStreamKey(key)
 	switch {
-	case len(row) == 1+seqBytes && row[0] == keys.PartRecords:
+	case len(row) == 1+seqBytes && row[0] == keys.PartRecords, isRow(row, keys.RowAnnotation):
 		return Cell{Class: CacheStreams, Length: len(key)}
+	case inAnnotationSet(row):
+		return Cell{Class: CacheStreams, Length: len(prefix) + summaryRowBytes, Span: true, BytesMax: annotationsBytesMax}
 	case len(row) >= 2 && isRow(row[:2], rowReceipt):
 		return Cell{Class: CacheStreams, Length: len(prefix) + 2, Span: true, BytesMax: receiptsBytesMax}
 	case isMemberRow(row): // a member of a large conversation, and its cursor

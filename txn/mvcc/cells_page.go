@@ -12,11 +12,14 @@ import (
 // This file describes the cell with a stream's latest page. The cell has consecutive records in the form in which they are
 // sent, the newest first. A new record is added as it is stored, and the next read decrypts it. So a write needs no key for
 // that, and pays next to nothing for a page that nobody reads again.
+//
+// If the read that has filled the cell asked for annotations, the records have them, and a change of one drops the cell. Such a
+// cell serves all reads. One without annotations outlasts their changes, but serves only the reads that need none.
 
 const (
 	// A longer or larger page is not cached.
 	pageCellRecordsMax, pageCellBytesMax = 128, 24 << 10
-	pageHeaderBytes                      = 2*seqBytes + 1 + 1 + 4
+	pageHeaderBytes                      = 2*seqBytes + 1 + 1 + 4 + 1
 )
 
 // pageCell is the parsed value of a cell.
@@ -26,11 +29,16 @@ type pageCell struct {
 	// sealed has the newest records, the oldest of them first: each with its timestamp, its length and its stored value.
 	encoded, sealed []byte
 	sealedCount     int
+	withSets        bool // see eval.withSets
 }
 
 func (p *pageCell) appendHeader(b []byte) []byte {
 	le := binary.LittleEndian
-	return le.AppendUint32(append(le.AppendUint64(le.AppendUint64(b, p.seqs.lo), p.seqs.hi), byte(p.keep), byte(p.sealedCount)), uint32(len(p.encoded)))
+	b = le.AppendUint32(append(le.AppendUint64(le.AppendUint64(b, p.seqs.lo), p.seqs.hi), byte(p.keep), byte(p.sealedCount)), uint32(len(p.encoded)))
+	if p.withSets {
+		return append(b, 1)
+	}
+	return append(b, 0)
 }
 
 // parsePageCell returns a cell that aliases b.
@@ -38,7 +46,7 @@ func parsePageCell(b []byte) pageCell {
 	le := binary.LittleEndian
 	end := pageHeaderBytes + le.Uint32(b[2*seqBytes+2:])
 	return pageCell{seqs: seqSpan{le.Uint64(b), le.Uint64(b[seqBytes:])}, keep: int(b[2*seqBytes]), sealedCount: int(b[2*seqBytes+1]),
-		encoded: b[pageHeaderBytes:end], sealed: b[end:]}
+		encoded: b[pageHeaderBytes:end], sealed: b[end:], withSets: b[pageHeaderBytes-1] != 0}
 }
 
 // PageCell returns the name of the page's cell on which a write of a replicated key can have an effect, or nil.
@@ -60,6 +68,9 @@ func UpdatePage(value []byte, at int, key []byte, ts proto.Timestamp, stored []b
 		if ts != 0 && stored != nil && hidesRecords(stored, p.seqs.lo) {
 			return nil
 		}
+		return value
+	}
+	if inAnnotationSet(row) && (!p.withSets || decodeSeq(row[1:]) < p.seqs.lo) {
 		return value
 	}
 	if len(row) != 1+seqBytes {
@@ -103,7 +114,7 @@ func (e *eval) cachedPage(s streamKeys, r *vipkvpb.ReadRequest, here seqSpan, re
 		return false, nil
 	}
 	p := parsePageCell(value)
-	if want.lo < max(p.seqs.lo, p.seqs.hi-min(p.seqs.hi, uint64(p.keep))) || want.hi > p.seqs.hi {
+	if want.lo < max(p.seqs.lo, p.seqs.hi-min(p.seqs.hi, uint64(p.keep))) || want.hi > p.seqs.hi || e.withSets && !p.withSets {
 		return false, nil
 	}
 	if p.sealedCount > 0 {
@@ -116,6 +127,9 @@ func (e *eval) cachedPage(s streamKeys, r *vipkvpb.ReadRequest, here seqSpan, re
 	if want != p.seqs {
 		_, records = codec.CutRecords(records, int(p.seqs.hi-want.hi))
 		records, _ = codec.CutRecords(records, n)
+	}
+	if p.withSets && !e.withSets {
+		records = codec.WithoutAnnotations(records)
 	}
 	if _, bytesLeft := pageLimits(r, defaultReadItems); len(records)+n*recordOverhead > bytesLeft {
 		return false, nil
@@ -160,7 +174,7 @@ func (e *eval) decryptNewest(s streamKeys, p pageCell) (_ pageCell, err error) {
 
 // keepPage offers the cache the latest page, which encodedPage has just returned for a reverse read of here.
 func (e *eval) keepPage(s streamKeys, r *vipkvpb.ReadRequest, here seqSpan, resp *vipkvpb.ReadResponse) {
-	p := pageCell{seqs: seqSpan{e.lastEncoded, here.hi}, encoded: codec.EncodedRecords(resp)}
+	p := pageCell{seqs: seqSpan{e.lastEncoded, here.hi}, encoded: codec.EncodedRecords(resp), withSets: e.withSets}
 	if p.keep, _ = pageLimits(r, defaultReadItems); p.keep <= pageCellRecordsMax && len(p.encoded) <= pageCellBytesMax {
 		e.pageRoom = append(p.appendHeader(e.pageRoom[:0]), p.encoded...)
 		e.Decrypted.KeepPage(append(e.rowKey(s), keys.PartRecords), e.pageRoom)

@@ -44,6 +44,9 @@
 //	tenant (4, big endian) | 'k' | key                  a plain key
 //	tenant (4, big endian) | 's' | name | 0x00 0x01     P, the prefix of a stream
 //	P | 'm' | seq (8, big endian)                       a record
+//	P | 'm' | seq | 'a'                                 the summary of its annotations
+//	P | 'm' | seq | 'a' | 'u' | user                    one of them; without a user, the application's
+//	P | 'z' | 'D'                                       the annotation of the stream itself
 //	P | 'z' | 'h'                                       head row
 //	P | 'z' | 'w' | seq (8, big endian)                 id block: the ids of the records from seq on
 //	P | 'z' | 'd' | user | 0x00 0x01 | 0 or 1           a member, or its read cursor
@@ -107,7 +110,7 @@
 //
 // Heads, id blocks and read cursors have only one version each: writing a new version deletes the old one. But the last
 // cursor of a removed member stays below a tombstone, until garbage collection or an erasure removes both. In a tail
-// block, only members are sealed: stream names, ids, sequence numbers and times are metadata that the envelope does not
+// block, only members and the annotation are sealed: stream names, ids, sequence numbers and times are metadata that the envelope does not
 // cover.
 //
 // # How a stream detects duplicate records
@@ -195,6 +198,13 @@
 // SetMembers changes members: it is a transaction on the index, whose changes to the members follow the records in the
 // intent on the head. A user's list of joined streams is never split, so it can be counted (members_count.go).
 //
+// # Annotations
+//
+// An annotation (annotations*.go) is sealed and versioned like a plain key, and its versions recognise retries in the same
+// way. Each owner has a row of its own, so writers never conflict. A record's summary has the number (4) and the cost (4) of its
+// annotations. It has only one version, which tells a sync that the set has changed, also after the tombstones are collected.
+// A flag in the head says whether reads need to look for annotations.
+//
 // # Invariants
 //
 //	I1. The result of Evaluate depends on Env (with the bytes from Draw) and the command alone. Evaluate changes
@@ -236,6 +246,8 @@
 //	I14. The times of a stream's readable records (RecordTimeMs) never fall, and none lies after its record's append. An
 //	    original time serves only Seek and retention. Ids, rounds and garbage collection go by versions.
 //	I15. If a list of joined streams has a count, it is the number of keys whose newest version or intent is an entry.
+//	I16. A record, its summary and its annotations lie in one range, and are purged in one batch. Each change of an annotation
+//	    replaces the summary, which counts those that are not deleted.
 //
 // To test: go test ./txn/mvcc. The tests compare plain keys and streams with models, under random splits and garbage
 // collection, and recount the stored bytes after each command. testdata holds data-driven tests of garbage collection.

@@ -43,11 +43,14 @@ const (
 // Add a new kind here first: the tests of this package refuse a write of any other key. TestEveryKindOfRow (here, for
 // rotation and garbage collection) and TestEveryKindOfRowIsCopied (chaos/suite/streams, for backup, clone, export and
 // digest) then fail until they have an example of it, and until each feature treats the example as the table says.
-func rowKinds() [15]RowKind {
+func rowKinds() [18]RowKind {
 	const tail = string(rune(keys.PartTail))
 	return [...]RowKind{
 		{"key", keys.SpacePlain, "", "", true, InAllCopies},
-		{"record", keys.SpaceStreams, string(rune(keys.PartRecords)), "", true, InAllCopies},
+		{recordKind, keys.SpaceStreams, string(rune(keys.PartRecords)), "", true, InAllCopies},
+		{annotationKind, keys.SpaceStreams, string(rune(keys.PartRecords)), "", true, InAllCopies},
+		{summaryKind, keys.SpaceStreams, string(rune(keys.PartRecords)), "", false, Derived},
+		{"stream annotation", keys.SpaceStreams, tail + string(rune(keys.RowAnnotation)), "", true, InAllCopies},
 		{"head", keys.SpaceStreams, tail + string(rune(rowHead)), "", false, InAllCopies},
 		{"event", keys.SpaceStreams, tail + string(rowEvents), "", false, InAllCopies},
 		{"id block", keys.SpaceStreams, tail + string(rowIDs), "", false, InNoCopy},
@@ -64,8 +67,28 @@ func rowKinds() [15]RowKind {
 	}
 }
 
-// joinedCountKind names the only kind that its Part and Suffix do not tell from another: its key lacks a stream's name.
-const joinedCountKind = "joined count"
+// The kinds that their Part and Suffix do not tell from others.
+const (
+	joinedCountKind = "joined count"
+	recordKind      = "record"
+	annotationKind  = "annotation"
+	summaryKind     = "annotation summary"
+)
+
+// hasShape tells those kinds apart. part is the end of the key that begins with RowKind.Part.
+func (k RowKind) hasShape(key, part []byte) bool {
+	switch k.Name {
+	case joinedCountKind:
+		return isJoinedCount(key)
+	case recordKind:
+		return len(part) == recordRowBytes
+	case annotationKind:
+		return isAnnotation(part)
+	case summaryKind:
+		return isSummary(part)
+	}
+	return true
+}
 
 // RowKinds returns all kinds of rows.
 func RowKinds() []RowKind {
@@ -82,7 +105,7 @@ func KindOf(key []byte) (RowKind, error) {
 			part = key[keys.TenantLength+1:]
 		}
 		for _, kind := range rowKinds() {
-			if kind.Name == joinedCountKind && !isJoinedCount(key) {
+			if !kind.hasShape(key, part) {
 				continue
 			}
 			if kind.Space == space && bytes.HasPrefix(part, []byte(kind.Part)) && bytes.HasSuffix(part, []byte(kind.Suffix)) {
@@ -99,7 +122,7 @@ func envelopeOf(key []byte, f *foundVersion) ([]byte, error) {
 	case kindPut:
 		return f.rest, nil
 	case kindTombstone:
-		if f.hasID { // the envelope has the request's digest; the mark of a purge has other bytes there
+		if f.hasID && len(f.rest) > 0 { // the envelope has the request's digest; the mark of a purge has other bytes there
 			return f.rest, nil
 		}
 	case kindRecord:

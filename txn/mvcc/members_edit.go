@@ -36,6 +36,9 @@ func validAmend(r *vipkvpb.AmendRequest) error {
 }
 
 func (c *Command) edit(r *internalpb.EditRequest) error {
+	if r.Annotate != nil {
+		return c.annotate(r)
+	}
 	m := r.Amend
 	if err := validAmend(m); err != nil {
 		return err
@@ -45,13 +48,24 @@ func (c *Command) edit(r *internalpb.EditRequest) error {
 	if !goesToRecord(r) {
 		c.Window = keys.StreamPrefix(c.Tenant, m.Stream)
 	} else {
-		c.Route.Key = keys.StreamRecord(c.Tenant, m.Stream, m.Seq)
+		c.Route = editRoute(c.Tenant, r)
 	}
 	c.run = func(e *eval) (gproto.Message, error) { return e.edit(r) }
 	return nil
 }
 
 func goesToRecord(r *internalpb.EditRequest) bool { return r.Until != 0 || r.FindAnswer }
+
+func editRoute(tenant proto.TenantID, r *internalpb.EditRequest) Route {
+	stream, seq := r.Amend.GetStream(), r.Amend.GetSeq()
+	if r.Annotate != nil {
+		stream, seq = r.Annotate.Stream, r.Annotate.Seq
+	}
+	if goesToRecord(r) {
+		return Route{Key: keys.StreamRecord(tenant, stream, seq)}
+	}
+	return Route{Key: keys.StreamTail(tenant, stream)}
+}
 
 func (e *eval) edit(step *internalpb.EditRequest) (*internalpb.EditResponse, error) {
 	r, until := step.Amend, proto.Timestamp(step.Until)
@@ -157,10 +171,11 @@ func (e *eval) noteEdit(s streamKeys, h headRow) error {
 	return (&appender{eval: e, keys: s, h: h, window: e.Window}).replaceHead()
 }
 
-// EditPlan drives the replacement or redaction of a record in a stream with members.
+// EditPlan drives the replacement or redaction of a record in a stream with members, or an annotation.
 type EditPlan struct {
 	tenant      proto.TenantID
 	req         *vipkvpb.AmendRequest
+	annotate    *vipkvpb.AnnotateRequest // in place of req
 	last        *internalpb.EditResponse
 	leaseMillis int64
 }
@@ -172,12 +187,9 @@ func NewEditPlan(tenant proto.TenantID, req *vipkvpb.AmendRequest) (*EditPlan, e
 
 // Next returns the command to send; ok is false when the edit is done.
 func (p *EditPlan) Next() (step Step, ok bool) {
-	r := &internalpb.EditRequest{Amend: p.req, Until: p.last.GetUntil(), LeaseMs: p.leaseMillis,
+	r := &internalpb.EditRequest{Amend: p.req, Annotate: p.annotate, Until: p.last.GetUntil(), LeaseMs: p.leaseMillis,
 		FindAnswer: p.last.GetFindAnswer(), Unanswered: p.last.GetUnanswered()}
-	if step.Route.Key = keys.StreamTail(p.tenant, p.req.Stream); goesToRecord(r) {
-		step.Route.Key = keys.StreamRecord(p.tenant, p.req.Stream, p.req.Seq)
-	}
-	step.Request = Request{Tenant: p.tenant, Message: r}
+	step = Step{editRoute(p.tenant, r), Request{Tenant: p.tenant, Message: r}}
 	return step, p.last.GetAmended() == nil && !p.last.GetMissing()
 }
 

@@ -21,6 +21,7 @@ const (
 	eraseRecordsMax = 256
 	eraseVisitsMax  = 10_000
 	eraseReadBytes  = 8 << 20
+	eraseWriteBytes = 512 << 10
 )
 
 func (c *Command) eraseSender(r *internalpb.EraseSenderRequest) error {
@@ -60,7 +61,7 @@ func (e *eval) eraseSender(r *internalpb.EraseSenderRequest) (*internalpb.EraseS
 	}
 	resp, inTail := &internalpb.EraseSenderResponse{}, e.checkTailInRange(s) == nil
 	mayErase := inTail || !e.Users || uint64(e.Now) <= r.Until
-	if err := e.eraseRecords(s, r, mayErase, resp); err != nil || resp.NextSeq != 0 && (!inTail || resp.Records == 0) {
+	if err := e.eraseRecords(s, r, mayErase, resp); err != nil || resp.NextSeq != 0 && (!inTail || e.batch.SizeBytes() == 0) {
 		return resp, err
 	}
 	a, err := e.newAppender(r.Stream)
@@ -83,8 +84,9 @@ func (e *eval) eraseSender(r *internalpb.EraseSenderRequest) (*internalpb.EraseS
 	return resp, a.finish(nil, true)
 }
 
-// eraseRecords redacts the user's records from r.FromSeq on, and removes their ids. It sets resp.NextSeq unless it has
-// passed the stream's last record. If mayErase is false, it stops at the first such record, and asks for a lease.
+// eraseRecords redacts the user's records from r.FromSeq on, removes their ids, and erases the user's annotations. It sets
+// resp.NextSeq unless it has passed the stream's last record. If mayErase is false, it stops at the first record with any of
+// these, and asks for a lease.
 func (e *eval) eraseRecords(
 	s streamKeys, r *internalpb.EraseSenderRequest, mayErase bool, resp *internalpb.EraseSenderResponse,
 ) (err error) {
@@ -96,14 +98,20 @@ func (e *eval) eraseRecords(
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	visits, readBytes := 0, 0
-	for ok := it.SeekGE(lower); ok; ok = it.NextPrefix() {
+	for ok := it.SeekGE(lower); ok; ok = s.nextRecordOrSummary(it) {
 		k, v := it.Item()
 		f, err := parseItem(k, v)
 		seq, seqErr := recordSeq(s, k)
 		if err = cmp.Or(err, seqErr); err != nil {
 			return err
 		}
-		if visits == eraseVisitsMax || readBytes >= eraseReadBytes || resp.Records == eraseRecordsMax {
+		if isSummary(s.rowOf(k)) { // in the same step as its record
+			if err := e.eraseAnnotation(s, seq, r, mayErase, resp); err != nil || resp.NeedsLease {
+				return err
+			}
+			continue
+		}
+		if visits == eraseVisitsMax || readBytes >= eraseReadBytes || resp.Records == eraseRecordsMax || e.batch.SizeBytes() >= eraseWriteBytes {
 			resp.NextSeq = seq
 			return nil
 		}
@@ -138,6 +146,24 @@ func (e *eval) eraseRecords(
 	}
 	if end != math.MaxUint64 {
 		resp.NextSeq = end
+	}
+	return nil
+}
+
+// eraseAnnotation is eraseRecords for the user's annotation of one record.
+func (e *eval) eraseAnnotation(
+	s streamKeys, seq uint64, r *internalpb.EraseSenderRequest, mayErase bool, resp *internalpb.EraseSenderResponse,
+) error {
+	w := e.newAnnotationWrite(s, seq, r.User)
+	switch err := w.readOld(); {
+	case err != nil || w.old.ts == 0 || w.old.erasesAnnotation():
+		return err
+	case r.ErasedAt != 0 && uint64(w.old.ts) >= r.ErasedAt:
+		resp.Kept = true
+	case !mayErase:
+		resp.NextSeq, resp.NeedsLease = seq, true
+	default:
+		return w.erase()
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ func validHistory(r *vipkvpb.HistoryRequest) error {
 // readOfHistory returns the Read for a History that may see the records after a sequence number.
 func readOfHistory(r *vipkvpb.HistoryRequest, hiddenUpTo uint64) *vipkvpb.ReadRequest {
 	return &vipkvpb.ReadRequest{Stream: r.Stream, AfterSeq: max(r.AfterSeq, hiddenUpTo), BeforeSeq: r.BeforeSeq,
-		Reverse: r.Reverse, Limit: r.Limit, MaxBytes: r.MaxBytes}
+		Reverse: r.Reverse, Limit: r.Limit, MaxBytes: r.MaxBytes, Annotations: r.Annotations}
 }
 
 func (c *Command) history(r *vipkvpb.HistoryRequest) error {
@@ -36,6 +36,7 @@ func (c *Command) history(r *vipkvpb.HistoryRequest) error {
 		if !c.Continued {
 			return e.history(r)
 		}
+		e.withSets = r.Annotations
 		resp, want := &vipkvpb.HistoryResponse{}, seqSpan{r.AfterSeq + 1, r.BeforeSeq}
 		s := streamKeys{keys.StreamPrefix(e.Tenant, r.Stream)}
 		if err := e.checkInRange(s.record(want.lo)); err != nil {
@@ -64,11 +65,16 @@ func (e *eval) history(r *vipkvpb.HistoryRequest) (*vipkvpb.HistoryResponse, err
 	m.ReadSeq = c.seq
 	resp, read := &vipkvpb.HistoryResponse{Head: h.response(), Member: m}, readOfHistory(r, hiddenUpTo(&h, m))
 	if r.ChangedAfter != 0 {
+		if e.withSets = r.Annotations && h.annotated; e.withSets {
+			if resp.Annotation, err = e.streamAnnotation(s, &h); err != nil {
+				return nil, err
+			}
+		}
 		want := seqSpan{min(read.AfterSeq, h.last) + 1, min(cmp.Or(r.BeforeSeq, math.MaxUint64), h.last+1)}
 		return resp, e.changedRecords(s, r, want, resp)
 	}
 	page, resume, err := e.read(read, false)
-	resp.Records, resp.More, e.resume = page.GetRecords(), page.GetMore(), resume
+	resp.Records, resp.More, resp.Annotation, e.resume = page.GetRecords(), page.GetMore(), page.GetAnnotation(), resume
 	if records := codec.EncodedRecords(page); records != nil {
 		if codec.SetEncodedRecords(resp, records); resp.More {
 			resp.ResumeSeq = e.lastEncoded
@@ -95,7 +101,8 @@ func (e *eval) changedRecords(s streamKeys, r *vipkvpb.HistoryRequest, want seqS
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	limit, bytesLeft := pageLimits(r, defaultReadItems)
-	for ok, visits := it.SeekGE(lower), 0; ok; ok, visits = it.NextPrefix(), visits+1 {
+	var added uint64 // the last record of the page
+	for ok, visits := it.SeekGE(lower), 0; ok; ok, visits = s.nextRecordOrSummary(it), visits+1 {
 		k, v := it.Item()
 		f, err := parseItem(k, v)
 		seq, seqErr := recordSeq(s, k)
@@ -103,24 +110,38 @@ func (e *eval) changedRecords(s streamKeys, r *vipkvpb.HistoryRequest, want seqS
 			return err
 		}
 		var rec *vipkvpb.Record
-		if uint64(f.ts) > r.ChangedAfter && f.kind != kindTombstone { // a tombstone is from a concurrent purge
-			if rec, err = e.recordAt(s, seq, &f, false); err != nil {
+		// A record's tombstone is from a concurrent purge. A summary counts unless its record was just added.
+		if uint64(f.ts) > r.ChangedAfter && (f.kind == kindRecord || f.kind == kindRow && e.withSets && seq != added) {
+			if rec, err = e.changedRecord(s, seq, f); err != nil {
 				return err
 			}
 			bytesLeft -= recordBytes(rec)
 		}
 		if n := len(resp.Records); visits == maxScanVisits || rec != nil && (n == limit || bytesLeft < 0 && n > 0) {
-			resp.More, resp.ResumeSeq = true, seq-1
+			resp.More, resp.ResumeSeq = true, max(seq-1, added)
 			return nil
 		}
 		if rec != nil {
-			resp.Records = append(resp.Records, rec)
+			resp.Records, added = append(resp.Records, rec), seq
 		}
 	}
 	if own.hi < want.hi {
 		e.resume = encodeSeq(own.hi)
 	}
 	return nil
+}
+
+// changedRecord returns a record for changedRecords. f is the newest version of the record or of its summary.
+func (e *eval) changedRecord(s streamKeys, seq uint64, f foundVersion) (rec *vipkvpb.Record, err error) {
+	if f.kind != kindRecord {
+		if f, err = e.lookup(s.record(seq), 0); err != nil {
+			return nil, err
+		}
+	}
+	if rec, err = e.recordAt(s, seq, &f, false); err == nil && e.withSets {
+		rec.Annotations, err = e.annotationsOf(s, seq)
+	}
+	return rec, err
 }
 
 // historyRangesMax bounds the ranges that one History with changed_after reads.
@@ -205,7 +226,7 @@ func (p *HistoryPlan) Answer(resp *Response) error {
 
 // Response returns the page. It is complete when Next has returned false.
 func (p *HistoryPlan) Response() *vipkvpb.HistoryResponse {
-	if p.read != nil {
+	if p.resp.WithAnnotations = p.req.Annotations; p.read != nil {
 		page := p.read.Response()
 		if p.resp.Records, p.resp.More = page.Records, page.More; page.More && len(page.Records) > 0 {
 			p.resp.ResumeSeq = page.Records[len(page.Records)-1].Seq

@@ -188,19 +188,24 @@ func (c *Command) inboxPart(r *internalpb.InboxPartRequest) error {
 func ConversationBytes(c *vipkvpb.Conversation) int {
 	const overhead = 192 // at least its numbers, encoded
 	return overhead + len(c.GetStream()) + len(c.GetMember().GetUser()) + len(c.GetMember().GetData()) +
-		recordContentBytes(c.GetLastRecord())
+		previewBytes(c)
+}
+
+// previewBytes returns the size of the parts of a conversation that a caller must ask for.
+func previewBytes(c *vipkvpb.Conversation) int {
+	return recordContentBytes(c.GetLastRecord()) + c.GetAnnotation().SizeVT()
 }
 
 func (e *eval) inboxPart(r *internalpb.InboxPartRequest) (*internalpb.InboxPartResponse, error) {
-	resp, bytesLeft := &internalpb.InboxPartResponse{Entries: make([]*internalpb.InboxEntry, 0, len(r.Streams))}, int(r.RecordBytes)
+	resp, bytesLeft := &internalpb.InboxPartResponse{Entries: make([]*internalpb.InboxEntry, 0, len(r.Streams))}, int(max(r.RecordBytes, r.AnnotationBytes))
 	answers, s := make([]inboxAnswer, len(r.Streams)), streamKeys{}
 	for i, name := range r.Streams {
 		s.prefix, e.expectItems = keys.AppendStreamPrefix(s.prefix[:0], e.Tenant, name), len(r.Streams)-i
-		entry, err := e.inboxEntry(&answers[i], s, r.User, r.RecordBytes != 0)
+		entry, err := e.inboxEntry(&answers[i], s, r)
 		if err != nil {
 			return nil, err
 		}
-		if bytesLeft -= recordContentBytes(entry.Conversation.GetLastRecord()); bytesLeft < 0 && len(resp.Entries) > 0 {
+		if bytesLeft -= previewBytes(entry.Conversation); bytesLeft < 0 && len(resp.Entries) > 0 {
 			break
 		}
 		resp.Entries = append(resp.Entries, entry)
@@ -226,7 +231,8 @@ func (a *inboxAnswer) set(h *headRow, m *vipkvpb.Member, c cursor) *internalpb.I
 	return entry
 }
 
-func (e *eval) inboxEntry(a *inboxAnswer, s streamKeys, user string, withRecord bool) (*internalpb.InboxEntry, error) {
+func (e *eval) inboxEntry(a *inboxAnswer, s streamKeys, r *internalpb.InboxPartRequest) (*internalpb.InboxEntry, error) {
+	user, withRecord := r.User, r.RecordBytes != 0
 	if err := e.checkTailInRange(s); err != nil {
 		return nil, err
 	}
@@ -237,6 +243,11 @@ func (e *eval) inboxEntry(a *inboxAnswer, s streamKeys, user string, withRecord 
 		return &a.entry, err
 	}
 	entry := a.set(&h, m, c)
+	if r.AnnotationBytes != 0 {
+		if entry.Conversation.Annotation, err = e.streamAnnotation(s, &h); err != nil {
+			return nil, err
+		}
+	}
 	if !withRecord || h.last <= hiddenUpTo(&h, m) {
 		return entry, nil
 	}

@@ -50,9 +50,10 @@ type streamRows struct {
 	head      headRow
 	intent    versionRef // on the head; its key is nil if there is none
 	events    []versionRef
-	members   []versionRef // and their cursors
+	members   []versionRef // with their cursors, and the stream's own annotation
 
-	originalTimes bool // a record has an original time
+	originalTimes bool   // a record has an original time
+	annotated     uint64 // the last record with annotations; 0: none
 }
 
 // BeginRange says that the next items belong to a range that starts at a replicated key.
@@ -80,7 +81,9 @@ func (s *StreamSurvey) Add(engineKey, value []byte) {
 	case err != nil || f.kind == kindMark:
 	case isRow(part, rowEvents):
 		rows.events = append(rows.events, ref())
-	case isMemberRow(part):
+	case inAnnotationSet(part):
+		rows.annotated = decodeSeq(part[1:])
+	case isMemberRow(part), isRow(part, keys.RowAnnotation):
 		rows.members = append(rows.members, ref())
 	case isRow(part, rowHead):
 		if h := (headRow{version: ts, size: len(value)}); rows.head.version == 0 && h.parse(f.rest) == nil {
@@ -186,7 +189,7 @@ func (r *streamRows) judge() *BrokenStream {
 	}
 	b.findLost()
 	b.Deleted = b.Floor > b.Last && b.newEpoch
-	if !b.HeadLost && len(b.Lost) == 0 && b.Floor == h.floor && b.keepsOpenRecords() {
+	if !b.HeadLost && len(b.Lost) == 0 && b.Floor == h.floor && b.keepsOpenRecords() && (h.annotated || r.annotated < b.Floor) {
 		return nil
 	}
 	return b
@@ -259,7 +262,7 @@ func (b *BrokenStream) Mend(m Mending) error {
 	if !b.keepsOpenRecords() {
 		h.savedSeq, h.openBytes = b.Last, 0
 	}
-	h.originalTimes = h.originalTimes || r.originalTimes
+	h.originalTimes, h.annotated = h.originalTimes || r.originalTimes, h.annotated || r.annotated >= b.Floor
 	if n := len(r.runs); n > 0 {
 		h.lastVersion = max(h.lastVersion, r.runs[n-1].appended)
 	}

@@ -158,7 +158,7 @@ func (m *IndexMending) checkEntry(entry *storedKey, listed bool, user string, s 
 // streamUsers are the users of whom a stream has rows.
 type streamUsers struct {
 	prefix  []byte
-	present map[string]bool // true for members; false for other senders, and for former members who are not erased
+	present map[string]bool // true for members; false for other senders and annotators, and for former members who are not erased
 	pending map[string]bool // see storedKey.pendingUsers
 }
 
@@ -169,6 +169,10 @@ func (s *streamUsers) add(part []byte, k *storedKey) {
 	case isMemberRow(part): // these follow the records
 		if user, of, err := parseMemberRow(part); err == nil && of == keys.OfMember && k.newest.erasedAt() == 0 {
 			s.present[user] = k.newest.kind == kindPut
+		}
+	case isAnnotation(part):
+		if _, user, _ := parseAnnotationRow(part); len(user) > 0 && !k.newest.erasesAnnotation() {
+			s.present[string(user)] = false
 		}
 	case k.newest.kind == kindRecord:
 		if rec, err := recordOf(&k.newest); err == nil {

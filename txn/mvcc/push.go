@@ -25,6 +25,7 @@ const (
 	PushIntent                      // an intent that may become versions at or above PushRow.At
 	PushLargeIntent                 // the same, of a large transaction
 	PushNoIntent                    // the key has no such intent any more
+	PushAnnotation                  // an annotation was set or deleted
 )
 
 // PushRow is a row of a batch that matters to subscriptions.
@@ -88,7 +89,7 @@ func (r *PushRow) classifyVersion() (matters bool, err error) {
 		return true, nil
 	}
 	isRecord := len(row) == 1+seqBytes && row[0] == keys.PartRecords
-	if !isRecord && !isRow(row, rowEvents) && !isMemberRow(row) {
+	if !isRecord && !isRow(row, rowEvents) && !isMemberRow(row) && !isAnnotation(row) {
 		return false, nil
 	}
 	f, err := parseStored(r.At, r.Stored)
@@ -100,6 +101,10 @@ func (r *PushRow) classifyVersion() (matters bool, err error) {
 			r.Kind = PushErasure
 		}
 	case isRecord:
+	case isAnnotation(row):
+		if r.Kind = PushAnnotation; f.erasesAnnotation() {
+			r.Kind = PushErasure
+		}
 	case !isMemberRow(row):
 		var event streamEvent
 		event, err = parseEvent(&f)
@@ -125,7 +130,7 @@ func (r PushRow) Clone() PushRow {
 func (r *PushRow) Truncate(rows []PushRow) {
 	prefix, _, _ := splitStreamKey(r.Key)
 	for i := range rows {
-		if rows[i].Kind == PushVersion && bytes.HasPrefix(rows[i].Key, prefix) {
+		if (rows[i].Kind == PushVersion || rows[i].Kind == PushAnnotation) && bytes.HasPrefix(rows[i].Key, prefix) {
 			rows[i].floor = max(rows[i].floor, r.floor)
 		}
 	}

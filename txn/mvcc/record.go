@@ -109,13 +109,13 @@ func parseRecord(s streamKeys, k, v []byte) (storedRecord, error) {
 	return r, err
 }
 
-// recordSeq returns the sequence number in a record's engine key.
+// recordSeq returns the sequence number in the engine key of a record, or of its summary or annotations.
 func recordSeq(s streamKeys, engineKey []byte) (uint64, error) {
 	key, _, err := keys.ParseData(engineKey)
-	if err != nil || len(key) != len(s.prefix)+1+seqBytes {
+	if err != nil || len(key) != len(s.prefix)+recordRowBytes && !inAnnotationSet(s.rowOf(engineKey)) {
 		return 0, rpcerr.Integrity("a record's key is malformed")
 	}
-	return binary.BigEndian.Uint64(key[len(key)-seqBytes:]), nil
+	return decodeSeq(key[len(s.prefix)+1:]), nil
 }
 
 func errMissingRecord(seq uint64) error {

@@ -96,7 +96,8 @@ func holdsRound(r *internalpb.RoundRequest, spanEnd, rangeEnd []byte) bool {
 // ChangeBytes returns what a change counts against the limit of a page.
 func ChangeBytes(c *vipkvpb.Change) int {
 	const overhead = 64 // at least its other fields, encoded
-	return overhead + len(c.Key) + len(c.Value) + recordContentBytes(c.Record) + len(c.Member.GetUser()) + len(c.Member.GetData())
+	return overhead + len(c.Key) + len(c.Value) + recordContentBytes(c.Record) + len(c.Member.GetUser()) + len(c.Member.GetData()) +
+		len(c.Annotation.GetUser()) + len(c.Annotation.GetValue())
 }
 
 // roundReader fills one page of a round.
@@ -206,6 +207,10 @@ func (r *roundReader) visit(prefix []byte) (ok bool, err error) {
 	if r.req.Streams {
 		if ok, handled, err := r.visitMembers(key, after); handled {
 			return ok, err
+		}
+		if row := key[len(r.stream.prefix):]; inAnnotationSet(row) && !r.wantsAnnotations() {
+			r.lastKey, r.lastVersion = key, r.Now
+			return r.iter.SeekGE(r.stream.pastRecord(decodeSeq(row[1:]))), nil
 		}
 	}
 	f, ok, err := r.newestVersion(prefix)
@@ -377,6 +382,9 @@ func (r *roundReader) streamChange(row []byte, f *foundVersion) (*vipkvpb.Change
 	if isMemberRow(row) {
 		return r.memberChange(row, f)
 	}
+	if seq, user, ok := parseAnnotationRow(row); ok {
+		return r.annotationChange(seq, string(user), f)
+	}
 	c := &vipkvpb.Change{Key: r.name, Version: uint64(f.ts)}
 	if isRow(row, rowEvents) && r.req.Backup != vipkvpb.BackupSection_BACKUP_SECTION_RECORDS {
 		event, err := parseEvent(f)
@@ -443,7 +451,8 @@ func RoundWrites(batch *storage.Batch, f func(key []byte, w RoundWrite)) {
 			continue
 		}
 		prefix, row, isStream := splitStreamKey(key)
-		if isStream && ts != 0 && len(row) >= 2 && row[0] == keys.PartTail && row[1] != rowEvents && row[1] != rowMembers {
+		if isStream && ts != 0 && len(row) >= 2 && row[0] == keys.PartTail && row[1] != rowEvents && row[1] != rowMembers &&
+			row[1] != keys.RowAnnotation || isSummary(row) {
 			continue
 		}
 		end := append(append(make([]byte, 0, len(key)+1), key...), 0)

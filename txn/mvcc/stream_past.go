@@ -132,6 +132,9 @@ func (e *eval) deleteStream(r *vipkvpb.DeleteStreamRequest) (proto.Timestamp, er
 	if err := a.loadWindow(); err != nil {
 		return 0, err
 	}
+	if err := a.deleteOwnAnnotation(); err != nil {
+		return 0, err
+	}
 	a.keepEpoch()
 	before := a.h
 	a.h.deleted, a.h.floor, a.h.keepMs, a.h.keepIssuedMs = true, a.h.last+1, 0, 0

@@ -120,7 +120,8 @@ func (s *Subscription) add(rows []mvcc.PushRow, sealer mvcc.Sealer) bool {
 }
 
 func (s *Subscription) wants(row *mvcc.PushRow) bool {
-	if row.Kind == mvcc.PushMember && !s.req.Members || row.Kind == mvcc.PushCursor && !s.req.Cursors {
+	if row.Kind == mvcc.PushMember && !s.req.Members || row.Kind == mvcc.PushCursor && !s.req.Cursors ||
+		row.Kind == mvcc.PushAnnotation && !s.req.Annotations {
 		return false
 	}
 	return keys.Within(row.Key, s.span.Start, s.span.End)
