@@ -75,6 +75,8 @@ func (c *checker) conversationRequest(request any) {
 		if c.conversation(r.User, r.Stream, amend); !r.Redact { // it has a condition
 			c.conversation(r.User, r.Stream, read)
 		}
+	case *vipkvpb.AnnotateRequest:
+		c.annotate(r)
 	case *vipkvpb.InboxRequest: // see Principal.SeesConversation
 		if c.actFor(r.User); !c.isMember() && len(c.policy.permitted[read]) == 0 {
 			c.refuse("read an inbox, because it may read no stream%s", c.subjectHint())
@@ -86,6 +88,24 @@ func (c *checker) conversationRequest(request any) {
 		c.actOnlyFor(r.User)
 	default:
 		c.refuse("make this call, which needs a credential without a role")
+	}
+}
+
+func (c *checker) annotate(r *vipkvpb.AnnotateRequest) {
+	switch {
+	case c.user != "" && r.Seq == 0:
+		c.refuse("annotate the conversation itself with a user's token; only a back end may")
+	case c.user != "" && r.Imported:
+		c.refuse("import an annotation with a user's token; only a back end may")
+	case r.Imported:
+		c.conversationRequest(&vipkvpb.ImportRequest{Append: &vipkvpb.AppendRequest{Stream: r.Stream}})
+	case c.user == "" && r.User == "":
+		c.conversation("", r.Stream, amend)
+	default:
+		c.conversation(r.User, r.Stream, appendTo)
+	}
+	if r.IfVersion != nil {
+		c.conversation(r.User, r.Stream, read)
 	}
 }
 

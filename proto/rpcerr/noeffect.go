@@ -35,6 +35,9 @@ func ProvesNoEffect(err error, request any) bool {
 			return int(failed.Index) < len(r.Conditions) && r.Conditions[failed.Index].GetVersion() != 0
 		}
 		return ProvesNoEffect(err, r.Change)
+	case *vipkvpb.AnnotateRequest: // a record that is full now may have room later
+		_, full := errors.AsType[*TooLargeError](err)
+		return !full && isPermanentRefusal(err, func(uint32) bool { return r.GetIfVersion() != 0 })
 	case *vipkvpb.CommitRequest:
 		var conflict *StreamConflictError
 		if errors.As(err, &conflict) {

@@ -14,9 +14,14 @@ import (
 // shortInbox is the number of conversations up to which other calls may wait for the goroutine that reads them.
 const shortInbox = 64
 
-// entries reads a user's entry in each of the streams. If recordBytes is not 0, it also reads last records of about that
-// total size. Entries that did not fit are nil, but never the first one.
-func (s *Service) entries(ctx context.Context, user string, names [][]byte, recordBytes int) ([]*internalpb.InboxEntry, error) {
+// previews says what entries reads besides the heads, and about how many bytes of it in all.
+type previews struct {
+	records, annotations bool
+	bytes                int
+}
+
+// entries reads a user's entry in each of the streams. Entries that did not fit are nil, but never the first one.
+func (s *Service) entries(ctx context.Context, user string, names [][]byte, with previews) ([]*internalpb.InboxEntry, error) {
 	if len(names) > shortInbox {
 		wait.WillBlock(ctx)
 	}
@@ -38,8 +43,12 @@ func (s *Service) entries(ctx context.Context, user string, names [][]byte, reco
 			for n, i := range part {
 				r.Streams[n] = names[i]
 			}
-			if recordBytes != 0 {
-				r.RecordBytes = uint32(1 + recordBytes*len(part)/len(names))
+			share := uint32(1 + with.bytes*len(part)/len(names))
+			if with.records {
+				r.RecordBytes = share
+			}
+			if with.annotations {
+				r.AnnotationBytes = share
 			}
 			return mvcc.Parse(mvcc.Request{Tenant: s.Tenant, Message: r})
 		},

@@ -43,7 +43,7 @@ func (s *Service) removeOlder(ctx context.Context, user string, before uint64, r
 	for i, e := range joined {
 		names[i] = e.Stream
 	}
-	entries, err := s.entries(ctx, user, names, 0)
+	entries, err := s.entries(ctx, user, names, previews{})
 	for i := 0; err == nil && i < len(entries); i++ {
 		if m := entries[i].GetConversation().GetMember(); m != nil && m.Version < before {
 			_, err = remove(ctx, &vipkvpb.SetMembersRequest{Stream: names[i], Remove: []string{user}})

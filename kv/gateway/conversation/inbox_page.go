@@ -19,7 +19,7 @@ const envelopeBytes = 2 << 10
 
 // read reads the page as it is now (I1).
 func (in *inbox) read(ctx context.Context) (_ *vipkvpb.InboxResponse, err error) {
-	resp := &vipkvpb.InboxResponse{At: in.page.at, SinceAt: uint64(in.since)}
+	resp := &vipkvpb.InboxResponse{At: in.page.at, SinceAt: uint64(in.since), WithAnnotations: in.req.Annotations}
 	if in.wantsToken() && resp.At == 0 {
 		now, err := in.now(ctx)
 		if err != nil {
@@ -164,7 +164,7 @@ func (in *inbox) fill(ctx context.Context, l *listing, passed item, resp *vipkvp
 			resp.Conversations = append(resp.Conversations, last.value)
 		}
 	}
-	if in.since == 0 && in.req.LastRecords {
+	if in.since == 0 && (in.req.LastRecords || in.req.Annotations) {
 		slices.SortFunc(resp.Conversations, func(a, b *vipkvpb.Conversation) int {
 			return item{a.Stream, a.Head.LastVersion, a}.compare(item{b.Stream, b.Head.LastVersion, b})
 		})
@@ -198,10 +198,12 @@ func fitting(page []item, maxBytes int) []item {
 	return page
 }
 
-// complete reads what the first items of a page lack: their values, or their last records. An item has no value afterwards if
+// complete reads what the first items of a page lack: their values, or their previews. An item has no value afterwards if
 // the user has been removed, or if it has moved to the front since its listing was kept. The next sync reports both.
 func (in *inbox) complete(ctx context.Context, page []item, maxBytes int) ([]item, error) {
-	lacks := func(it item) bool { return it.value == nil || in.req.LastRecords && !it.value.Left }
+	lacks := func(it item) bool {
+		return it.value == nil || in.req.LastRecords && !it.value.Left || in.req.Annotations && it.value.Head.GetAnnotated()
+	}
 	var names [][]byte
 	for _, it := range page {
 		if lacks(it) {
@@ -211,10 +213,7 @@ func (in *inbox) complete(ctx context.Context, page []item, maxBytes int) ([]ite
 	if len(names) == 0 {
 		return page, nil
 	}
-	if !in.req.LastRecords {
-		maxBytes = 0
-	}
-	entries, err := in.entries(ctx, in.req.User, names, maxBytes)
+	entries, err := in.entries(ctx, in.req.User, names, previews{in.req.LastRecords, in.req.Annotations, maxBytes})
 	if err != nil {
 		return nil, err
 	}

@@ -23,7 +23,7 @@ func (s *Service) Joined(ctx context.Context, user string, after proto.Timestamp
 
 // Entries implements online.Store.
 func (s *Service) Entries(ctx context.Context, user string, streams [][]byte) ([]*internalpb.InboxEntry, error) {
-	return s.entries(ctx, user, streams, 0)
+	return s.entries(ctx, user, streams, previews{})
 }
 
 // Conversations returns all conversations of a user, without last records. Each is current at some moment of the call.

@@ -18,6 +18,10 @@ func conversationPaths() []path {
 			http.MethodPut:    newRoute(vipkvpb.Conversations_Amend_FullMethodName, decodeEdit, encodeAmend),
 			http.MethodDelete: newRoute(vipkvpb.Conversations_Amend_FullMethodName, decodeRecall, encodeAmend),
 		}},
+		{"/v1/annotations/", map[string]route{
+			http.MethodPut:    newRoute(vipkvpb.Conversations_Annotate_FullMethodName, decodeAnnotate, encodeWritten[*vipkvpb.AnnotateResponse]),
+			http.MethodDelete: newRoute(vipkvpb.Conversations_Annotate_FullMethodName, decodeAnnotationTarget, encodeWritten[*vipkvpb.AnnotateResponse]),
+		}},
 		{"/v1/members/", map[string]route{
 			http.MethodGet: newRoute(vipkvpb.Conversations_Members_FullMethodName, decodeMembers, encodeMembers)}},
 		{"/v1/cursors/", map[string]route{
@@ -108,6 +112,7 @@ func decodeHistory(x *exchange, r *vipkvpb.HistoryRequest) error {
 	o := &x.options
 	r.Stream, r.User, r.AfterSeq, r.BeforeSeq = []byte(x.name), o.unicode("user"), o.number("after", 64), o.number("before", 64)
 	r.Limit, r.Reverse, r.ChangedAfter = uint32(o.number("limit", 32)), o.flag("reverse"), o.number("changedAfter", 64)
+	r.Annotations = o.flag("annotations")
 	return nil
 }
 
@@ -115,10 +120,11 @@ func encodeHistory(_ *exchange, r *vipkvpb.HistoryResponse) ([]byte, error) {
 	return marshalLine(struct {
 		Records []*record `json:"records"`
 		conversationHead
-		Member    *member `json:"member"`
-		More      bool    `json:"more"`
-		ResumeSeq uint64  `json:"resumeSeq,string,omitempty"`
-	}{recordsOf(r.Records), headOf(r.Head), memberOf(r.Member, true), r.More, r.ResumeSeq})
+		Member     *member     `json:"member"`
+		More       bool        `json:"more"`
+		ResumeSeq  uint64      `json:"resumeSeq,string,omitempty"`
+		Annotation *annotation `json:"annotation,omitempty"`
+	}{recordsOf(r.Records), headOf(r.Head), memberOf(r.Member, true), r.More, r.ResumeSeq, annotationOf(r.Annotation)})
 }
 
 func decodeMarkRead(x *exchange, r *vipkvpb.MarkReadRequest) error {
@@ -159,6 +165,7 @@ func decodeInbox(x *exchange, r *vipkvpb.InboxRequest) error {
 	o := &x.options
 	r.User, r.Limit, r.LastRecords, r.Page = o.unicode("user"), uint32(o.number("limit", 32)), o.flag("lastRecords"), o.token("resumeToken")
 	r.Sync, r.Since, r.WaitMs = o.flag("sync"), o.token("since"), uint32(min(o.millis("wait"), math.MaxUint32))
+	r.Annotations = o.flag("annotations")
 	if r.WaitMs > 0 && len(r.Since) == 0 { // a client would poll without a pause
 		o.refuse("wait", "needs since, which is the token of an answer with sync")
 	}
@@ -172,8 +179,9 @@ type conversation struct {
 	Left         bool    `json:"left,omitempty"`
 	Unread       *uint64 `json:"unread,string,omitempty"`
 	*conversationHead
-	Member     *member `json:"member,omitempty"`
-	LastRecord *record `json:"lastRecord,omitempty"`
+	Member     *member     `json:"member,omitempty"`
+	LastRecord *record     `json:"lastRecord,omitempty"`
+	Annotation *annotation `json:"annotation,omitempty"`
 }
 
 func encodeInbox(_ *exchange, r *vipkvpb.InboxResponse) ([]byte, error) {
@@ -185,7 +193,7 @@ func encodeInbox(_ *exchange, r *vipkvpb.InboxResponse) ([]byte, error) {
 			continue
 		}
 		out.Unread, out.conversationHead, out.Member = &in.Unread, new(headOf(in.Head)), memberOf(in.Member, true)
-		if in.LastRecord != nil {
+		if out.Annotation = annotationOf(in.Annotation); in.LastRecord != nil {
 			out.LastRecord = recordOf(in.LastRecord, true)
 		}
 	}

@@ -56,7 +56,7 @@ func encodeDeleteStream(_ *exchange, r *vipkvpb.DeleteStreamResponse) ([]byte, e
 func decodeRead(x *exchange, r *vipkvpb.ReadRequest) error {
 	o := &x.options
 	r.Stream, r.AfterSeq, r.BeforeSeq = []byte(x.name), o.number("after", 64), o.number("before", 64)
-	r.Limit, r.Reverse = uint32(o.number("limit", 32)), o.flag("reverse")
+	r.Limit, r.Reverse, r.Annotations = uint32(o.number("limit", 32)), o.flag("reverse"), o.flag("annotations")
 	o.text("since") // seekTimes has turned both into x.bounds
 	o.text("until")
 	if r.BeforeSeq != 0 {
@@ -77,13 +77,15 @@ type record struct {
 	State      string  `json:"state"`
 	AppendedMs int64   `json:"appendedMs,string"`
 	TimeMs     int64   `json:"timeMs,omitempty,string"`
+
+	Annotations *annotationSet `json:"annotations,omitempty"`
 }
 
 func recordOf(r *vipkvpb.Record, withBody bool) *record {
 	out := &record{Seq: r.Seq, Sender: r.Sender, ClientID: r.ClientId, Version: r.Version, TimeMs: r.TimeMs,
 		AppendedMs: proto.Timestamp(cmp.Or(r.AppendedVersion, r.Version)).Physical(),
 		State:      strings.ToLower(strings.TrimPrefix(r.State.String(), "RECORD_"))}
-	if withBody && r.State != vipkvpb.RecordState_RECORD_REDACTED {
+	if out.Annotations = annotationSetOf(r.Annotations); withBody && r.State != vipkvpb.RecordState_RECORD_REDACTED {
 		out.Body, out.BodyBase64 = textOrBytes(r.Body)
 	}
 	return out
@@ -99,11 +101,12 @@ func recordsOf(list []*vipkvpb.Record) []*record {
 
 func encodeRead(_ *exchange, r *vipkvpb.ReadResponse) ([]byte, error) {
 	return marshalLine(struct {
-		Records  []*record `json:"records"`
-		LastSeq  uint64    `json:"lastSeq,string"`
-		FloorSeq uint64    `json:"floorSeq,string"`
-		More     bool      `json:"more"`
-	}{recordsOf(r.Records), r.Head.GetLastSeq(), r.Head.GetFloorSeq(), r.More})
+		Records    []*record   `json:"records"`
+		LastSeq    uint64      `json:"lastSeq,string"`
+		FloorSeq   uint64      `json:"floorSeq,string"`
+		More       bool        `json:"more"`
+		Annotation *annotation `json:"annotation,omitempty"`
+	}{recordsOf(r.Records), r.Head.GetLastSeq(), r.Head.GetFloorSeq(), r.More, annotationOf(r.Annotation)})
 }
 
 func decodeList(x *exchange, r *vipkvpb.ListRequest) error {

@@ -133,7 +133,7 @@ func decodeWatch(x *exchange, r *vipkvpb.ChangesRequest) error {
 	if targets != 1 {
 		o.refuse("query", "needs exactly one of key, prefix, stream, streamPrefix and inbox")
 	}
-	r.Target.Members, r.Target.Cursors = o.flag("members"), o.flag("cursors")
+	r.Target.Members, r.Target.Cursors, r.Target.Annotations = o.flag("members"), o.flag("cursors"), o.flag("annotations")
 	r.InitialState, r.KeysOnly, r.Token, r.MaxBytes = o.flag("initialState"), o.flag("keysOnly"), o.token("token"), eventBytesMax
 	if id := x.r.Header.Get("Last-Event-ID"); id != "" { // a client that reconnects repeats its first URL
 		r.Token = o.decodeToken("Last-Event-ID", id)
@@ -157,12 +157,15 @@ type change struct {
 	Member       *member `json:"member,omitempty"`
 	Removed      bool    `json:"removed,omitempty"`
 	Erased       bool    `json:"erased,omitempty"`
+
+	Annotation *annotation `json:"annotation,omitempty"`
 }
 
 func changeOf(in *vipkvpb.Change, keysOnly bool) change {
 	out := change{Kind: strings.ToLower(strings.TrimPrefix(in.Kind.String(), "CHANGE_KIND_")),
 		item: item{Version: in.Version, ExpiresMs: in.ExpiresMs}, Truncated: in.Truncated, FloorSeq: in.FloorSeq, KeepMs: in.KeepMs,
-		Member: memberOf(in.Member, in.Kind == vipkvpb.ChangeKind_CHANGE_KIND_CURSOR), Removed: in.Removed, Erased: in.Erased}
+		Member: memberOf(in.Member, in.Kind == vipkvpb.ChangeKind_CHANGE_KIND_CURSOR), Removed: in.Removed, Erased: in.Erased,
+		Annotation: annotationOfChange(in)}
 	isPut := in.Kind == vipkvpb.ChangeKind_CHANGE_KIND_PUT
 	if isPut || in.Kind == vipkvpb.ChangeKind_CHANGE_KIND_DELETE {
 		out.Key, out.KeyBase64 = textOrBytes(in.Key)

@@ -55,7 +55,8 @@ func watchError(e *vipkvpb.WatchError) error {
 
 func decodeInboxWatch(x *exchange, r *vipkvpb.SubscribeRequest) error {
 	user, _ := x.options.text("inbox")
-	r.Start = []*vipkvpb.WatchStart{{Target: &vipkvpb.WatchTarget{Kind: &vipkvpb.WatchTarget_Inbox{Inbox: user}}}}
+	r.Start = []*vipkvpb.WatchStart{{Target: &vipkvpb.WatchTarget{Kind: &vipkvpb.WatchTarget_Inbox{Inbox: user},
+		Annotations: x.options.flag("annotations")}}}
 	return nil
 }
 

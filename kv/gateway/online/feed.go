@@ -164,6 +164,8 @@ func (f *feed) apply(c *vipkvpb.Change) {
 				f.offer(w, c)
 			}
 		}
+	case vipkvpb.ChangeKind_CHANGE_KIND_ANNOTATION:
+		f.applyAnnotation(c)
 	case vipkvpb.ChangeKind_CHANGE_KIND_APPEND, vipkvpb.ChangeKind_CHANGE_KIND_REPLACE, vipkvpb.ChangeKind_CHANGE_KIND_REDACT,
 		vipkvpb.ChangeKind_CHANGE_KIND_TRUNCATE:
 		if s := f.streams[string(c.Key)]; s != nil {
@@ -172,6 +174,18 @@ func (f *feed) apply(c *vipkvpb.Change) {
 					f.offer(m.follower, c)
 				}
 			}
+		}
+	}
+}
+
+func (f *feed) applyAnnotation(c *vipkvpb.Change) {
+	s, seq := f.streams[string(c.Key)], c.Annotation.Seq
+	if s == nil {
+		return
+	}
+	for _, m := range s.members {
+		if m.follower.annotations && (seq == 0 && m.firstSeq != noSeq || seq >= m.firstSeq) {
+			f.offer(m.follower, c)
 		}
 	}
 }

@@ -21,7 +21,9 @@ type follower struct {
 	state   followerState
 	queued  bool // it is in feed.waiting
 	owed    bool // it is in Session.owed
-	joined  []*member
+	// annotations is WatchTarget.annotations.
+	annotations bool
+	joined      []*member
 	// early has the newest member change of each stream that the feed has applied during the load.
 	early map[string]*vipkvpb.Change
 	since []byte // WatchStart.since, until the load begins

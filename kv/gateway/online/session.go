@@ -120,7 +120,7 @@ func (s *Session) Start(ctx context.Context, start *vipkvpb.WatchStart, user str
 	if s.closed {
 		return context.Canceled
 	}
-	w := &follower{id: start.Id, user: user, session: s, window: int(start.WindowBytes)}
+	w := &follower{id: start.Id, user: user, session: s, window: int(start.WindowBytes), annotations: start.Target.GetAnnotations()}
 	if len(start.Since) <= sinceBytesMax {
 		w.since = start.Since
 	}

@@ -303,6 +303,9 @@ func withoutValue(c *vipkvpb.Change) *vipkvpb.Change {
 	if m := c.Member; m != nil {
 		bare.Member = &vipkvpb.Member{User: m.User, FirstSeq: m.FirstSeq, ReadOnly: m.ReadOnly, ReadSeq: m.ReadSeq, Version: m.Version}
 	}
+	if a := c.Annotation; a != nil {
+		bare.Annotation = &vipkvpb.AnnotationChange{Seq: a.Seq, User: a.User, Deleted: a.Deleted}
+	}
 	return bare
 }
 

@@ -199,7 +199,7 @@ type page struct {
 
 // fetch reads the page at a cursor from one range. If the cursor is between rounds, the range's leader begins one.
 func (h *Hub) fetch(ctx context.Context, q query, at cursor) (page, error) {
-	r := &internalpb.RoundRequest{Streams: q.streams, Members: q.members, Cursors: q.cursors, LaterErasures: q.ordered,
+	r := &internalpb.RoundRequest{Streams: q.streams, Members: q.members, Cursors: q.cursors, Annotations: q.annotations, LaterErasures: q.ordered,
 		Start: []byte(q.lo), End: []byte(q.hi), From: uint64(at.from), To: uint64(at.to), KeysOnly: q.keysOnly,
 		Limit: uint32(q.limit), MaxBytes: uint32(q.maxBytes), WaitMs: uint32(q.wait.Milliseconds())}
 	if q.intake != nil {
@@ -276,6 +276,9 @@ func (h *Hub) hideTruncated(ctx context.Context, t proto.TenantID, resp *interna
 	for _, c := range resp.Changes {
 		if c.Record != nil && string(c.Key) == string(resp.UncheckedStream) && (!head.Exists || c.Record.Seq < head.FloorSeq) {
 			c.Truncated, c.Record.Body = true, nil
+		}
+		if a := c.Annotation; a != nil && string(c.Key) == string(resp.UncheckedStream) && (!head.Exists || a.Seq < head.FloorSeq) {
+			c.Truncated, a.Value = true, nil
 		}
 		if !c.Truncated || !state {
 			kept = append(kept, c)

@@ -18,7 +18,7 @@ const (
 	heldFreeBytes = 2 << 20
 )
 
-// OrderedWatch follows all streams of a tenant with their members and cursors, and yields each stream's changes by
+// OrderedWatch follows all streams of a tenant with all kinds of changes, and yields each stream's changes by
 // version. A round yields them by key, so a page may have a stream's records but not yet its members. The watch holds
 // such changes until the round has passed the stream. While a range is unavailable, it goes on with the others. One
 // goroutine may use it.
@@ -44,7 +44,7 @@ func (h *Hub) WatchInOrder(ctx context.Context, t proto.TenantID, b Budget) (*Or
 		w.failure = err
 		return &vipkvpb.WatchError{}
 	})
-	all := source{streams: true, members: true, cursors: true, ordered: true}
+	all := source{streams: true, members: true, cursors: true, annotations: true, ordered: true}
 	w.sub.feeds.mu.Lock()
 	err = w.sub.startLocked(&vipkvpb.WatchStart{}, opening{target: target{source: all}}, now)
 	w.watcher = w.sub.byID[0]

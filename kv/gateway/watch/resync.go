@@ -63,6 +63,8 @@ func unseen(changes []*vipkvpb.Change, t proto.TenantID, seen []cursor) []*vipkv
 			key = keys.AppendMemberRow(keys.StreamPrefix(t, c.Key), c.Member.User, keys.OfMember)
 		} else if c.Kind == vipkvpb.ChangeKind_CHANGE_KIND_CURSOR {
 			key = keys.AppendMemberRow(keys.StreamPrefix(t, c.Key), c.Member.User, keys.OfCursor)
+		} else if a := c.Annotation; a != nil {
+			key = keys.AppendAnnotation(keys.StreamPrefix(t, c.Key), a.Seq, a.User)
 		}
 		had := func(version uint64) bool {
 			return slices.ContainsFunc(seen, func(old cursor) bool {

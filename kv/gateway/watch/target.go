@@ -61,13 +61,13 @@ type target struct {
 
 // source is the kind of a target's names and changes. Its fields are those of internalpb.RoundRequest, but for ordered,
 // which is set for an OrderedWatch.
-type source struct{ streams, members, cursors, ordered bool }
+type source struct{ streams, members, cursors, annotations, ordered bool }
 
 // nameSpan returns the span of one name.
 func nameSpan(name []byte) span { return span{string(name), string(name) + "\x00"} }
 
 func parseTarget(t *vipkvpb.WatchTarget) (out target, err error) {
-	ofStreams := source{streams: true, members: t.GetMembers(), cursors: t.GetCursors()}
+	ofStreams := source{streams: true, members: t.GetMembers(), cursors: t.GetCursors(), annotations: t.GetAnnotations()}
 	switch k := t.GetKind().(type) {
 	case *vipkvpb.WatchTarget_Keys:
 		out.span = span{string(k.Keys.GetStart()), string(k.Keys.GetEnd())}
@@ -88,6 +88,9 @@ func parseTarget(t *vipkvpb.WatchTarget) (out target, err error) {
 	}
 	if !out.streams && (t.Members || t.Cursors) {
 		return out, rpcerr.Invalid("target", "only streams have members and cursors")
+	}
+	if !out.streams && t.Annotations {
+		return out, rpcerr.Invalid("target", "only streams have annotations")
 	}
 	if n := max(len(out.lo), len(out.hi)-1); err == nil && n > mvcc.MaxKeyBytes {
 		err = rpcerr.TooLarge("target", n, mvcc.MaxKeyBytes)

@@ -126,6 +126,10 @@ func priceOf(request any) (p price) {
 		p.units += int64(len(r.Conditions))
 	case *vipkvpb.AmendRequest:
 		p.units, p.addsData = writeUnits(nil, r.Body), !r.Redact
+	case *vipkvpb.AnnotateRequest:
+		if p.units, p.addsData = writeUnits(nil, r.Value), len(r.Value) > 0 || r.Imported; r.Imported {
+			p.units += 2 // the user's entry in the index is written twice
+		}
 	case *vipkvpb.EraseUserRequest:
 		p.units = eraseUnits
 	case *vipkvpb.ScanRequest, *vipkvpb.ReadRequest, *vipkvpb.ListRequest, *vipkvpb.ChangesRequest,
@@ -164,9 +168,9 @@ func surchargeOf(request, answer any) (units int64) {
 			pageBytes += itemBytes + len(item.Key) + len(item.Value)
 		}
 	case *vipkvpb.ReadResponse:
-		pageBytes = recordBytes(a.GetRecords(), codec.EncodedRecords(a))
+		pageBytes = recordBytes(a, codec.EncodedRecords(a))
 	case *vipkvpb.HistoryResponse:
-		pageBytes = recordBytes(a.GetRecords(), codec.EncodedRecords(a))
+		pageBytes = recordBytes(a, codec.EncodedRecords(a))
 	case *vipkvpb.MembersResponse:
 		for _, m := range a.GetMembers() {
 			pageBytes += itemBytes + len(m.User) + len(m.Data)
@@ -174,7 +178,7 @@ func surchargeOf(request, answer any) (units int64) {
 	case *vipkvpb.InboxResponse:
 		units = int64((a.GetTotal() - a.GetCached()) / inboxUnitConversations)
 		for _, c := range a.GetConversations() {
-			pageBytes += itemBytes + len(c.Stream) + len(c.LastRecord.GetBody())
+			pageBytes += itemBytes + len(c.Stream) + len(c.LastRecord.GetBody()) + c.Annotation.SizeVT()
 		}
 	case *vipkvpb.EraseUserResponse:
 		return int64(a.GetRecords()) + int64(a.GetConversations())
@@ -194,11 +198,20 @@ func surchargeOf(request, answer any) (units int64) {
 	return units + started(pageBytes, readUnitBytes) - 1
 }
 
-func recordBytes(records []*vipkvpb.Record, encoded []byte) int {
+// recordPage is the answer to a Read or History.
+type recordPage interface {
+	GetHead() *vipkvpb.HeadResponse
+	GetRecords() []*vipkvpb.Record
+	GetAnnotation() *vipkvpb.Annotation
+}
+
+func recordBytes(page recordPage, encoded []byte) int {
 	count, n := codec.CountRecords(encoded)
-	n += count * itemBytes
-	for _, record := range records {
-		n += itemBytes + len(record.Body)
+	if n += count * itemBytes; page.GetHead().GetAnnotated() {
+		n += codec.AnnotationBytes(encoded) + page.GetAnnotation().SizeVT()
+	}
+	for _, record := range page.GetRecords() {
+		n += itemBytes + len(record.Body) + record.Annotations.SizeVT()
 	}
 	return n
 }
@@ -217,7 +230,7 @@ func unitsOfAppends(request, answer any, matches func(outcome codes.Code) bool) 
 
 func changeBytes(changes []*vipkvpb.Change) (n int) {
 	for _, c := range changes {
-		n += itemBytes + len(c.Key) + len(c.Value) + len(c.Record.GetBody()) + len(c.Member.GetData())
+		n += itemBytes + len(c.Key) + len(c.Value) + len(c.Record.GetBody()) + len(c.Member.GetData()) + len(c.Annotation.GetValue())
 	}
 	return n
 }
