@@ -15,7 +15,7 @@ import (
 func newConversation(a *app) *cobra.Command {
 	c := newGroup("conversation", "Send messages in streams that have members, and read users' inboxes",
 		newMembersAdd(a), newMembersRemove(a), newMembersList(a), newSend(a), newHistory(a), newMarkRead(a), newEdit(a),
-		newRecall(a), newInbox(a), newEraseUser(a))
+		newRecall(a), newAnnotate(a), newInbox(a), newEraseUser(a))
 	c.SuggestFor = []string{"send", "inbox", "chat", "members"}
 	c.Long = "A conversation is a stream with members. Each member has a read cursor, and each user has an\n" +
 		"inbox. With a tenant's credential, --user names the user to act for. With a user's token\n" +

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"strings"
 	"sync"
 
 	"github.com/vipkv/vipkv/kv/client"
@@ -9,15 +11,17 @@ import (
 
 // followInbox prints a user's conversations, or what has changed after the token since, and then their changes, until ctx
 // ends.
-func (a *app) followInbox(ctx context.Context, cl *client.Client, user string, since []byte) error {
-	o := client.FollowOptions{FromNow: len(since) == 0, Since: since, OnLive: sync.OnceFunc(func() {
+func (a *app) followInbox(ctx context.Context, cl *client.Client, user string, since []byte, annotations bool) error {
+	o := client.FollowOptions{FromNow: len(since) == 0, Since: since, Annotations: annotations, OnLive: sync.OnceFunc(func() {
 		if !a.json {
 			a.note("following the inbox; Ctrl-C ends it")
 		}
 	})}
+	printed := map[string]uint64{} // by conversation: the version of its own annotation
 	for u, err := range cl.FollowInbox(ctx, user, &client.FollowState{}, o) {
 		if err == nil {
-			err = a.printUpdate(u)
+			err = a.printUpdate(u, u.Annotation.Version != printed[u.Stream])
+			printed[u.Stream] = u.Annotation.Version
 		}
 		if err != nil {
 			return unlessInterrupted(ctx, err)
@@ -26,19 +30,24 @@ func (a *app) followInbox(ctx context.Context, cl *client.Client, user string, s
 	return nil
 }
 
-// printUpdate prints each record of an update as vipkv watch does, and one line for anything else.
-func (a *app) printUpdate(u client.Update) error {
+// printUpdate prints each record and annotation of an update as vipkv watch does, and one line for anything else.
+// annotated is true if the conversation's own annotation has changed.
+func (a *app) printUpdate(u client.Update, annotated bool) error {
 	line, name := object{}.bytes("stream", []byte(u.Stream)), quote([]byte(u.Stream))
 	if u.Left {
 		line["kind"] = "left"
 		return a.result(line, "left %s\n", name)
 	}
-	if u.Reset || len(u.Records) == 0 {
+	if u.Reset || annotated || len(u.Records)+len(u.Annotations) == 0 {
 		if line["kind"] = "update"; u.Reset {
 			line["kind"] = "conversation"
 		}
 		line["unread"], line["head"], line["member"] = u.Unread, headJSON(u.Head), memberJSON(u.Member)
-		if err := a.result(line, "%s %s %d unread\n", line["kind"], name, u.Unread); err != nil {
+		own := ""
+		if u.Annotation.Version != 0 {
+			line["annotation"], own = annotationJSON(u.Annotation), ", annotation "+quote(u.Annotation.Value)
+		}
+		if err := a.result(line, "%s %s %d unread%s\n", line["kind"], name, u.Unread, own); err != nil {
 			return err
 		}
 	}
@@ -48,5 +57,27 @@ func (a *app) printUpdate(u client.Update) error {
 	for i, r := range u.Records {
 		changes[i] = client.Change{Kind: kinds[r.State], Version: r.Version, Stream: u.Stream, Record: r}
 	}
-	return a.printChanges(changes)
+	for _, v := range u.Annotations {
+		changes = append(changes, client.Change{Kind: client.ChangeAnnotation, Version: v.Version, Stream: u.Stream, Annotation: v,
+			Deleted: len(v.Value) == 0})
+	}
+	if err := a.printChanges(changes); err != nil {
+		return err
+	}
+	return a.printAnnotationSets([]byte(u.Stream), u.AnnotationSets)
+}
+
+func (a *app) printAnnotationSets(stream []byte, sets []client.AnnotationSet) error {
+	for _, set := range sets {
+		texts := make([]string, len(set.Annotations))
+		for i, v := range set.Annotations {
+			texts[i] = ownedText(v.User, quote(v.Value))
+		}
+		line := object{"kind": "annotations", "seq": set.Seq, "version": set.Version, "annotations": annotationsJSON(set.Annotations)}
+		text := cmp.Or(strings.Join(texts, " "), "(none)")
+		if err := a.result(line.withText("version").bytes("stream", stream), "annotations %s %d %s\n", quote(stream), set.Seq, text); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -60,7 +60,7 @@ func TestInboxIsFollowed(t *testing.T) {
 		{"remove room ada", "left room"},
 	})
 
-	do(exitOK, "add new bob")
+	do(exitOK, "add new bob --history")
 	_, listed, _ := vipkv(t, "", args("inbox --user ada --sync")...)
 	_, token, _ := strings.Cut(listed, "\ntoken ")
 	do(exitOK, "send new missed --user bob")
@@ -68,5 +68,12 @@ func TestInboxIsFollowed(t *testing.T) {
 	follow("inbox --user ada --follow --since="+token, [][]string{
 		{"", "append new 2 <bob> missed", "following the inbox; Ctrl-C ends it"},
 		{"send new live --user bob", "append new 3 <bob> live"},
+	})
+
+	do(exitOK, "annotate new 1 yes --user bob")
+	follow("inbox --user ada --follow --annotations --since="+token, [][]string{
+		{"", "append new 2 <bob> missed", "append new 3 <bob> live", "annotations new 1 <bob> yes", "following the inbox; Ctrl-C ends it"},
+		{"annotate new 0 Lunch", "update new 3 unread, annotation Lunch"},
+		{"annotate new 1 --delete --user bob", "annotation new 1 <bob> (deleted)"},
 	})
 }

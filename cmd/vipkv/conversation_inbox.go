@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/base64"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -20,7 +21,10 @@ that the user has left are listed, followed by a new token. Tokens never expire.
 --follow prints a line for each conversation, and then each new, edited and recalled message
 as it happens, until Ctrl-C. It also prints joins, removals and changes of the unread count.
 After an interruption, it prints what it has missed. With --since, it begins with the messages
-after that token instead of the list.`
+after that token instead of the list.
+
+--annotations adds each conversation's own annotation, such as its title. With --follow, a line
+"annotation" has one changed value of a message, and a line "annotations" has all its values.`
 
 const restoredInboxHint = "the tenant was restored; begin again with --sync"
 
@@ -57,7 +61,7 @@ func newInbox(a *app) *cobra.Command {
 			}
 			defer cl.Close()
 			if follow {
-				return withHint[*rpcerr.GapError](a.followInbox(c.Context(), cl, user.name, o.Since), restoredInboxHint)
+				return withHint[*rpcerr.GapError](a.followInbox(c.Context(), cl, user.name, o.Since, o.Annotations), restoredInboxHint)
 			}
 			var list []client.Conversation
 			var page client.InboxPage
@@ -75,7 +79,7 @@ func newInbox(a *app) *cobra.Command {
 					defer a.noteMore("conversations")
 				}
 			}
-			return a.printInbox(list, page)
+			return a.printInbox(list, page, o.Annotations)
 		},
 	}
 	user.register(c)
@@ -84,13 +88,17 @@ func newInbox(a *app) *cobra.Command {
 	f.BoolVar(&o.Sync, "sync", false, "list all conversations, and print a token for --since")
 	f.StringVar(&since, "since", "", "list only what has changed after this token")
 	f.BoolVar(&follow, "follow", false, "go on printing the user's messages as they arrive")
+	f.BoolVar(&o.Annotations, "annotations", false, "also print the conversations' annotations, and with --follow those of messages")
 	f.DurationVar(&o.Wait, "wait", 0, "with --since: if nothing has changed, wait this long for a change, at most 30s")
 	return c
 }
 
 // printInbox prints conversations, and the totals and the token of the last page.
-func (a *app) printInbox(conversations []client.Conversation, last client.InboxPage) error {
+func (a *app) printInbox(conversations []client.Conversation, last client.InboxPage, withAnnotations bool) error {
 	list, rows := []object{}, [][]string{{"CONVERSATION", "UNREAD", "MEMBERS", "SENT", "SENDER", "LAST MESSAGE"}}
+	if withAnnotations {
+		rows[0] = slices.Insert(rows[0], 1, "ANNOTATION")
+	}
 	for _, v := range conversations {
 		o, row := object{"left": v.Left}.bytes("stream", []byte(v.Stream)), []string{quote([]byte(v.Stream)), "-", "-", "-", "-", "(left)"}
 		if !v.Left {
@@ -100,6 +108,11 @@ func (a *app) printInbox(conversations []client.Conversation, last client.InboxP
 		if r := v.LastRecord; r != nil {
 			o["last_record"] = recordJSON(*r)
 			row[3], row[4], row[5] = timeText(r.Time().UnixMilli()), senderText(*r), preview(messageText(*r))
+		}
+		if withAnnotations {
+			if o["annotation"], row = annotationJSON(v.Annotation), slices.Insert(row, 1, "-"); v.Annotation.Version != 0 {
+				row[1] = preview(quote(v.Annotation.Value))
+			}
 		}
 		list, rows = append(list, o), append(rows, row)
 	}

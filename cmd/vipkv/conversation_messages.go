@@ -82,9 +82,16 @@ func newHistory(a *app) *cobra.Command {
 			if o.ChangedAfter, o.Limit = changedAfter.timestamp, 1000; limit > 0 {
 				o.Limit = min(limit, 999) + 1 // the extra record shows whether there are more
 			}
-			records, more, err := firstOf(cl.History(c.Context(), args[0], user.name, o), limit)
-			if err != nil {
-				return conversationError(args[0], err)
+			var records []client.Record
+			var page client.HistoryPage
+			var more bool
+			for next := &o; next != nil && !more; next = page.Next {
+				if page, err = cl.HistoryPage(c.Context(), args[0], user.name, *next); err != nil {
+					return conversationError(args[0], err)
+				}
+				if records = append(records, page.Records...); limit > 0 && len(records) > limit {
+					records, more = records[:limit], true
+				}
 			}
 			if more && o.Reverse {
 				defer a.note("there are earlier messages: go on with --before " + u64(records[limit-1].Seq))
@@ -94,7 +101,7 @@ func newHistory(a *app) *cobra.Command {
 			if o.Reverse {
 				slices.Reverse(records)
 			}
-			return a.printMessages(records)
+			return a.printMessages(records, o.Annotations, page.Annotation)
 		},
 	}
 	user.register(c)
@@ -102,17 +109,32 @@ func newHistory(a *app) *cobra.Command {
 	f.Uint64Var(&o.After, "after", 0, "print messages with a greater number")
 	f.Uint64Var(&o.Before, "before", 0, "print messages with a smaller number; 0: no limit")
 	f.Var(&changedAfter, "changed-after", "print messages that were sent, edited or recalled after this timestamp or time, such as -1h")
+	f.BoolVar(&o.Annotations, "annotations", false, "also print the annotations of the messages, and as number 0 that of the conversation")
 	f.IntVar(&limit, "limit", 100, "maximum number of messages; 0: no limit")
 	return c
 }
 
-func (a *app) printMessages(records []client.Record) error {
+// printMessages prints a history. own is the annotation of the conversation itself.
+func (a *app) printMessages(records []client.Record, withAnnotations bool, own client.Annotation) error {
 	list, rows := []object{}, [][]string{{"SEQ", "SENT", "SENDER", "TEXT"}}
-	for _, r := range records {
-		list = append(list, recordJSON(r))
-		rows = append(rows, []string{u64(r.Seq), timeText(r.Time().UnixMilli()), senderText(r), messageText(r)})
+	if own.Version != 0 {
+		rows = append(rows, annotationRow(own))
 	}
-	return a.resultTable(object{"records": list}, rows)
+	for _, r := range records {
+		o := recordJSON(r)
+		if list = append(list, o); withAnnotations {
+			o["annotations"] = annotationsJSON(r.Annotations)
+		}
+		rows = append(rows, []string{u64(r.Seq), timeText(r.Time().UnixMilli()), senderText(r), messageText(r)})
+		for _, v := range r.Annotations {
+			rows = append(rows, annotationRow(v))
+		}
+	}
+	document := object{"records": list}
+	if withAnnotations {
+		document["annotation"] = annotationJSON(own)
+	}
+	return a.resultTable(document, rows)
 }
 
 func senderText(r client.Record) string {

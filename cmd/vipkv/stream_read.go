@@ -95,20 +95,6 @@ func readRecords(ctx context.Context, cl *client.Client, name string, o client.R
 	return cl.Records(ctx, name, o)
 }
 
-// firstOf returns at most limit records, and whether there are more. Limit 0 means all.
-func firstOf(records iter.Seq2[client.Record, error], limit int) (out []client.Record, more bool, err error) {
-	for r, err := range records {
-		if err != nil {
-			return nil, false, err
-		}
-		if limit > 0 && len(out) == limit {
-			return out, true, nil
-		}
-		out = append(out, r)
-	}
-	return out, false, nil
-}
-
 // recordListing lists records, in a table with their times only if times is true, and with their senders if any has one.
 func recordListing(times bool) listing[client.Record] {
 	return listing[client.Record]{field: "records", object: recordJSON, bytes: func(r client.Record) int { return len(r.Body) },

@@ -19,6 +19,7 @@ type watchFlags struct {
 	enc                    codec
 	streams, exact, tokens bool
 	members, readCursors   bool
+	annotations            bool
 	prefix, token          string
 	consumeFlags
 }
@@ -70,6 +71,7 @@ func newWatch(a *app) *cobra.Command {
 	f.BoolVar(&w.streams, "streams", false, "watch streams instead of keys")
 	f.BoolVar(&w.members, "members", false, "with --streams: also print the changes of their members")
 	f.BoolVar(&w.readCursors, "read-cursors", false, "with --streams: also print the advances of their members' read cursors")
+	f.BoolVar(&w.annotations, "annotations", false, "with --streams: also print the changes of their annotations")
 	f.BoolVar(&w.exact, "exact", false, "watch only the key or stream with this name")
 	f.BoolVar(&w.enc.hex, "hex", false, "PREFIX is hexadecimal")
 	f.BoolVar(&w.InitialState, "initial-state", false, "first print the keys or records that exist")
@@ -111,6 +113,8 @@ func (w *watchFlags) parse(c *cobra.Command) (t client.Target, err error) {
 		return t, usagef("", "--batch must be between 1 and 10000")
 	case (w.members || w.readCursors) && !w.streams:
 		return t, usagef("", "--members and --read-cursors need --streams")
+	case w.annotations && !w.streams:
+		return t, usagef("", "--annotations needs --streams")
 	case w.exact && prefix == "":
 		return t, usagef("", "--exact needs a name")
 	}
@@ -136,6 +140,9 @@ func (w *watchFlags) target(name []byte) client.Target {
 	}
 	if w.members {
 		t = t.WithMembers()
+	}
+	if w.annotations {
+		t = t.WithAnnotations()
 	}
 	if w.readCursors {
 		t = t.WithCursors()
@@ -204,6 +211,8 @@ func describeChange(c client.Change) (object, string) {
 		return o, name + " " + c.Keep.String()
 	case client.ChangeMember, client.ChangeCursor:
 		return o, name + " " + describeMemberChange(o, c)
+	case client.ChangeAnnotation:
+		return o, name + " " + describeAnnotationChange(o, c)
 	}
 	r, body := c.Record, bodyText(c.Record)
 	o["appended_ms"] = r.AppendTime.UnixMilli()
@@ -211,8 +220,5 @@ func describeChange(c client.Change) (object, string) {
 	if c.Truncated {
 		body = "(truncated)"
 	}
-	if r.Sender != "" {
-		body = "<" + senderText(r) + "> " + body
-	}
-	return o.bytes("body", r.Body).sender(r).originalTime(r), name + " " + u64(r.Seq) + " " + body
+	return o.bytes("body", r.Body).sender(r).originalTime(r), name + " " + u64(r.Seq) + " " + ownedText(r.Sender, body)
 }

@@ -1,0 +1,144 @@
+package main
+
+import (
+	"errors"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+)
+
+const annotateHelp = `Sets an annotation: a small encrypted value that changes no unread count. With "-", the value
+is read from standard input. --delete or an empty value deletes it.
+
+Each member has one annotation of up to 256 bytes on each message, such as a reaction. With a
+tenant's credential and no --user, the command sets the application's annotation, of up to 4 KiB.
+SEQ may then be 0, for the conversation itself.
+
+"vipkv conversation history", "vipkv conversation inbox" and "vipkv watch" print annotations
+with --annotations.`
+
+func newAnnotate(a *app) *cobra.Command {
+	var user string
+	var remove bool
+	var ifVersion uint64
+	c := &cobra.Command{
+		Use: "annotate NAME SEQ VALUE|-|--delete [--user USER]", Short: "Set a reaction, a title or another annotation", Long: annotateHelp,
+		Args: argsBetween(2, 3), SuggestFor: []string{"react", "title"},
+		Example: "  vipkv conversation annotate room/1 2 :+1: --user bob\n" +
+			"  vipkv conversation annotate room/1 2 --delete --user bob\n" +
+			"  vipkv conversation annotate room/1 0 '{\"title\":\"Lunch\"}'",
+		RunE: func(c *cobra.Command, args []string) error {
+			seq, err := strconv.ParseUint(args[1], 10, 64)
+			switch {
+			case err != nil:
+				return usagef("vipkv conversation history shows the numbers", "SEQ must be a message's number, or 0 for the conversation, not %q", args[1])
+			case remove == (len(args) == 3):
+				return usagef("", "give either a VALUE or --delete")
+			case seq == 0 && user != "":
+				return usagef("leave out --user", "only the application annotates the conversation itself")
+			case c.Flags().Changed("user"):
+				if err := checkUsers(user); err != nil {
+					return err
+				}
+			}
+			var value []byte
+			if !remove {
+				if value, err = a.textArgument(args, 2); err != nil {
+					return err
+				}
+			}
+			cl, err := a.open(c.Context())
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			var o client.AnnotateOptions
+			if c.Flags().Changed("if-version") {
+				o.IfVersion = &ifVersion
+			}
+			done, err := cl.Annotate(c.Context(), args[0], user, seq, value, o)
+			if err != nil {
+				return conversationError(args[0], writeError(annotateError(err), o.IfVersion != nil))
+			}
+			target, action := "message "+u64(seq), "set"
+			if seq == 0 {
+				target = "the conversation"
+			}
+			if len(value) == 0 {
+				action = "deleted"
+			}
+			return a.result(object{"seq": seq, "version": done.Version, "deleted": len(value) == 0}.withText("version"),
+				"ok, the annotation on %s is %s\n", target, action)
+		},
+	}
+	f := c.Flags()
+	f.StringVarP(&user, "user", "u", "", "the member to act for (default: the user of the token in --credential, or else the application)")
+	f.BoolVar(&remove, "delete", false, "delete the annotation")
+	f.Uint64Var(&ifVersion, "if-version", 0, "only if the annotation has this version; 0: only if it does not exist")
+	return c
+}
+
+// annotateError words the error of an Annotate for the command line.
+func annotateError(err error) error {
+	_, ambiguous := errors.AsType[*rpcerr.AmbiguousError](err)
+	failed, ok := errors.AsType[*rpcerr.ConditionFailedError](err)
+	if !ok || ambiguous {
+		return withHint[*rpcerr.BelowFloorError](err, hiddenHint)
+	}
+	state := "has the version " + u64(failed.ActualVersion)
+	if failed.ActualVersion == 0 {
+		state = "does not exist"
+	}
+	return failf(exitConflict, "vipkv conversation history --annotations --json shows its version_text", "the annotation %s", state)
+}
+
+// annotationJSON returns nil for the zero value. The application's annotation has no field "user".
+func annotationJSON(v client.Annotation) object {
+	if v.Version == 0 {
+		return nil
+	}
+	o := object{"version": v.Version}.withText("version").bytes("value", v.Value)
+	if v.User != "" {
+		o["user"] = v.User
+	}
+	return o
+}
+
+func annotationsJSON(annotations []client.Annotation) []object {
+	list := make([]object, len(annotations))
+	for i, v := range annotations {
+		list[i] = annotationJSON(v)
+	}
+	return list
+}
+
+// annotationRow is a row in the table of a history.
+func annotationRow(v client.Annotation) []string {
+	return []string{u64(v.Seq), "(annotation)", senderText(client.Record{Sender: v.User}), quote(v.Value)}
+}
+
+// ownedText puts a user, if there is one, before a text.
+func ownedText(user, text string) string {
+	if user == "" {
+		return text
+	}
+	return "<" + quote([]byte(user)) + "> " + text
+}
+
+// describeAnnotationChange adds the fields of a ChangeAnnotation to o, and returns them as text.
+func describeAnnotationChange(o object, c client.Change) string {
+	v, text := c.Annotation, quote(c.Annotation.Value)
+	o.bytes("value", v.Value)
+	if o["seq"], o["deleted"], o["truncated"] = v.Seq, c.Deleted, c.Truncated; v.User != "" {
+		o["user"] = v.User
+	}
+	if c.Deleted {
+		text = "(deleted)"
+	} else if c.Truncated {
+		text = "(truncated)"
+	}
+	return u64(v.Seq) + " " + ownedText(v.User, text)
+}
