@@ -239,4 +239,11 @@ func tokens(t tenant) {
 	own.expect("room/ours reset unread=0 [1 created; 2 ada: hi]", "live")
 	t.send("room/ours", "", "", "again")
 	own.expect("room/ours unread=0 [3 ada: again]")
+
+	t.expect(t.annotate("room/ours", "", 3, "x"), "ok")
+	t.expect(t.annotate("room/ours", "bob", 3, "x"), "PermissionDenied")
+	t.expect(t.annotate("room/ours", "", 0, "x"), "PermissionDenied")
+	t.expect(t.annotate("room/bobs", "", 1, "x"), "NotMember")
+	t.expect(outcome(t.c.Annotate(ctx, "room/bobs", "", 1, []byte("x"), client.AnnotateOptions{Imported: true})), "PermissionDenied")
+	t.expect(t.history("room/ours", "", client.HistoryOptions{After: 2, Annotations: true}), "[3 ada: again [3/ada=x]]")
 }

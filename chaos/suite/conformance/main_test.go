@@ -35,6 +35,7 @@ var scenarios = []struct {
 	{"members", members}, {"messages", messages}, {"amendments", amendments}, {"inbox", inbox}, {"erasure", erasure},
 	{"tokens", tokens}, {"devices", devices}, {"changes", changes}, {"watches", watches}, {"consumers", consumers},
 	{"following", following}, {"following-since", followingSince}, {"followers", followers}, {"slow-follower", slowFollower},
+	{"annotations", annotations}, {"conditional-annotations", conditionalAnnotations}, {"following-annotations", followingAnnotations},
 	{"snapshot", snapshot}, {"expiry", expiry}, {"sizes", sizes},
 }
 
@@ -121,6 +122,12 @@ func describe(v any) string {
 		return words("changed", when(v.Seq != 0, "seq=", v.Seq), when(v.Duplicate, "duplicate"))
 	case client.Sent:
 		return words(fmt.Sprint("seq=", v.Seq), when(v.Duplicate, "duplicate"))
+	case client.Annotated:
+		return words("ok", when(v.Duplicate, "duplicate"))
+	case client.Annotation:
+		return when(v.Version != 0, v.Seq, "/", v.User, "=", string(v.Value))
+	case client.AnnotationSet:
+		return fmt.Sprint(v.Seq, " ", describeAll(v.Annotations))
 	case client.Marked:
 		return fmt.Sprint("read=", v.ReadSeq, " unread=", v.Unread)
 	case client.Erased:
@@ -132,9 +139,9 @@ func describe(v any) string {
 			when(v.ReadOnly, "read-only"), string(v.Data))
 	case client.Record:
 		return words(when(v.Seq != 0, v.Seq), when(v.Sender != "", v.Sender, ":"), when(v.ClientID != "", "#", v.ClientID),
-			string(v.Body), when(v.State != client.RecordAppended, "(", v.State, ")"))
+			string(v.Body), when(v.State != client.RecordAppended, "(", v.State, ")"), when(len(v.Annotations) > 0, describeAll(v.Annotations)))
 	case client.Conversation:
-		return words(v.Stream, when(v.Left, "left"), when(!v.Left, "unread=", v.Unread), describe(v.LastRecord))
+		return words(v.Stream, when(v.Left, "left"), when(!v.Left, "unread=", v.Unread), describe(v.LastRecord), describe(v.Annotation))
 	case *client.Record:
 		if v == nil {
 			return ""
@@ -145,7 +152,7 @@ func describe(v any) string {
 	case client.Change:
 		return words(v.Kind.String(), string(v.Key), string(v.Value), v.Stream, describe(v.Record), describe(v.Member),
 			when(v.Truncated, "truncated"), when(v.FloorSeq != 0, "floor=", v.FloorSeq), when(v.Keep != 0, v.Keep),
-			when(v.Removed, "removed"), when(v.Erased, "erased"))
+			when(v.Removed, "removed"), when(v.Erased, "erased"), describe(v.Annotation), when(v.Deleted, "deleted"))
 	}
 	return "ok"
 }

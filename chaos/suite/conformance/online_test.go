@@ -37,7 +37,8 @@ func (t tenant) follow(user string, state *client.FollowState, o client.FollowOp
 				report(u.Stream + " left")
 			} else {
 				report(words(u.Stream, when(u.Reset, "reset"), fmt.Sprint("unread=", u.Unread), when(u.Head.FloorSeq > 1, "floor=", u.Head.FloorSeq),
-					string(u.Member.Data), when(len(u.Records) > 0, describeAll(u.Records))))
+					string(u.Member.Data), when(len(u.Records) > 0, describeAll(u.Records)), describe(u.Annotation),
+					when(len(u.AnnotationSets) > 0, "sets ", describeAll(u.AnnotationSets)), when(len(u.Annotations) > 0, describeAll(u.Annotations))))
 			}
 		}
 	}()
