@@ -18,11 +18,8 @@ def test_examples(db, tmp_path, page):
     blocks = re.findall(r"(?ms)^```python\n(.*?)^```", text)
     assert blocks
     leader()
-    db.delete_range("example/")
-    for user in "ada", "bob":
-        db.conversations.erase_user(user)
-    db.streams.delete("room/example")
     db.put("colour", "blue")  # as the README's quick start does
+    db.conversations.set_members("chat", ["ada", "bob"], record="created")
     shutil.copy(DEMO["ca"], tmp_path / "ca.crt")
     shutil.copy(DIR / "EdDSA.key", tmp_path / "demo.key")
     env = {**os.environ, "VIPKV_ENDPOINTS": ",".join(ENDPOINTS), "VIPKV_CREDENTIAL": CREDENTIAL}

@@ -18,21 +18,22 @@ async function freePort() {
   return port
 }
 
-/** Leaves the tenant as the README's quick start does, as far as the blocks can tell. */
-async function reset(db) {
+// The pages then run one after the other, as a reader would run them.
+test("the tenant is as the README's quick start leaves it", async (t) => {
+  await leader()
+  const db = open(t)
   await db.deleteRange({ prefix: 'example/' })
   await db.deleteRange({ prefix: 'langgraph/' })
-  for (const user of ['ada', 'bob']) await db.conversations.eraseUser(user)
-  for await (const { stream } of db.streams.list({ prefix: 'room/example' })) await db.streams.delete(stream)
+  for (const user of ['ada', 'max', 'tom']) await db.conversations.eraseUser(user)
+  for (const stream of ['room/js', 'room/example']) await db.streams.delete(stream)
+  await db.conversations.setMembers('chat', { set: ['ada', 'bob'], record: 'created' })
   await db.put('colour', 'blue')
-}
+})
 
 for (const page of pages) {
   const blocks = [...readFileSync(`${checkout}/${page}`, 'utf8').matchAll(/^```js\n(.*?)^```/gms)].map((match) => match[1])
   test(`the ${blocks.length} examples of ${page}`, async (t) => {
     assert.ok(blocks.length > 0)
-    await leader()
-    await reset(open(t))
     const cwd = mkdtempSync('manual-'), port = await freePort()
     cpSync(demo.ca, `${cwd}/ca.crt`)
     cpSync(`${dir}/EdDSA.key`, `${cwd}/demo.key`)
