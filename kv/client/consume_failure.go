@@ -97,6 +97,8 @@ func (c Change) name() string {
 	switch {
 	case c.Stream == "":
 		return fmt.Sprintf("%s %q version %d", c.Kind, c.Key, c.Version)
+	case c.Kind == ChangeAnnotation:
+		return fmt.Sprintf("%s %q record %d", c.Kind, c.Stream, c.Annotation.Seq)
 	case c.Member.User != "":
 		return fmt.Sprintf("%s %q user %q", c.Kind, c.Stream, c.Member.User)
 	case c.Record.Seq == 0:

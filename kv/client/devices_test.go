@@ -35,10 +35,11 @@ const devicesFile = "testdata/devices.json"
 type deviceCase struct {
 	Name    string `json:"name"`
 	Options struct {
-		Recent    int    `json:"recent,omitempty"`
-		MaxBehind int    `json:"maxBehind,omitempty"`
-		FromNow   bool   `json:"fromNow,omitempty"`
-		Since     []byte `json:"since,omitempty"`
+		Recent      int    `json:"recent,omitempty"`
+		MaxBehind   int    `json:"maxBehind,omitempty"`
+		FromNow     bool   `json:"fromNow,omitempty"`
+		Since       []byte `json:"since,omitempty"`
+		Annotations bool   `json:"annotations,omitempty"`
 	} `json:"options"`
 	State  client.SyncState  `json:"state"`
 	Events []json.RawMessage `json:"events"` // of the watch, which sends them all at its start
@@ -46,7 +47,7 @@ type deviceCase struct {
 	Calls []*exchange `json:"calls"`
 	// Together is the number of calls of History that must have arrived before one is answered.
 	Together int              `json:"together"`
-	Updates  []string         `json:"updates"` // by describeUpdate
+	Updates  []string         `json:"updates"` // by describeUpdate; "too old" for the error about a node's release
 	End      client.SyncState `json:"end"`
 }
 
@@ -141,8 +142,21 @@ func describeUpdate(u client.Update) string {
 	for _, r := range u.Records {
 		words = append(words, fmt.Sprintf("%d@%d=%s", r.Seq, r.Version, r.Body))
 	}
-	return fmt.Sprintf("%s, %d unread, position %s/%d/%d, token %s", strings.Join(words, " "), u.Unread,
-		u.Position.Epoch, u.Position.FirstSeq, u.Position.ChangedAfter, u.Token)
+	value := func(a client.Annotation) string { return fmt.Sprintf("%d/%s@%d=%s", a.Seq, a.User, a.Version, a.Value) }
+	if u.Annotation.Version != 0 {
+		words = append(words, value(u.Annotation))
+	}
+	for _, set := range u.AnnotationSets {
+		words = append(words, fmt.Sprintf("set %d@%d", set.Seq, set.Version))
+		for _, a := range set.Annotations {
+			words = append(words, value(a))
+		}
+	}
+	for _, a := range u.Annotations {
+		words = append(words, "change", value(a))
+	}
+	return fmt.Sprintf("%s, %d unread, position %s/%d/%d%s, token %s", strings.Join(words, " "), u.Unread,
+		u.Position.Epoch, u.Position.FirstSeq, u.Position.ChangedAfter, map[bool]string{true: "/annotations"}[u.Position.Annotations], u.Token)
 }
 
 // play runs the case, and replaces its requests, updates and final state by those of this client.
@@ -167,13 +181,17 @@ func (c *deviceCase) play(t *testing.T) {
 	if err := json.Unmarshal(compactJSON(t, c.State), state); err != nil {
 		t.Fatal(err)
 	}
-	updates := cl.Sync(ctx, "u", &state.SyncState, client.SyncOptions{Recent: o.Recent, MaxBehind: o.MaxBehind})
+	updates := cl.Sync(ctx, "u", &state.SyncState, client.SyncOptions{Recent: o.Recent, MaxBehind: o.MaxBehind, Annotations: o.Annotations})
 	if len(c.Events) > 0 {
-		updates = cl.FollowInbox(ctx, "u", state, client.FollowOptions{Recent: o.Recent, MaxBehind: o.MaxBehind, FromNow: o.FromNow, Since: o.Since})
+		updates = cl.FollowInbox(ctx, "u", state, client.FollowOptions{Recent: o.Recent, MaxBehind: o.MaxBehind, FromNow: o.FromNow, Since: o.Since,
+			Annotations: o.Annotations})
 	}
 	c.Updates = []string{}
 	for u, err := range updates {
-		if err != nil {
+		if status.Code(err) == codes.FailedPrecondition && strings.Contains(err.Error(), "too old") {
+			c.Updates = append(c.Updates, "too old")
+			break
+		} else if err != nil {
 			t.Fatalf("after %q: %v", c.Updates, err)
 		}
 		if c.Updates = append(c.Updates, describeUpdate(u)); strings.Contains(describeUpdate(u), "=end,") {

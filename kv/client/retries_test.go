@@ -93,6 +93,15 @@ func retryCalls() map[string]retryCall {
 		"replace": func(ctx context.Context, c *client.Client) error {
 			return errorOf(c.Replace(ctx, "s", client.Record{Seq: 1, Body: v, Version: 7}))
 		},
+		"edit": func(ctx context.Context, c *client.Client) error {
+			return errorOf(c.Edit(ctx, "s", "u", client.Record{Seq: 1, Body: v, Version: 7}))
+		},
+		"annotate_if_absent": func(ctx context.Context, c *client.Client) error {
+			return errorOf(c.Annotate(ctx, "s", "u", 1, v, client.AnnotateOptions{IfVersion: new(uint64)}))
+		},
+		"annotate_if_version": func(ctx context.Context, c *client.Client) error {
+			return errorOf(c.Annotate(ctx, "s", "u", 1, v, client.AnnotateOptions{IfVersion: new(uint64(7))}))
+		},
 		"set_members": func(ctx context.Context, c *client.Client) error {
 			return errorOf(c.SetMembers(ctx, "s", client.MemberChanges{Set: []client.Member{{User: "u"}}}))
 		},

@@ -1,7 +1,7 @@
 // Package clienttest provides an in-memory cluster for tests of code that uses kv/client. Its nodes are gRPC servers on
-// loopback. Behind them runs the code of a real node, so keys, transactions, streams, conversations, watches, consumers,
-// roles and tokens have the same results and limits as in production. Tests can inject faults, inspect all calls, and move
-// the clock.
+// loopback. Behind them runs the code of a real node, so keys, transactions, streams, conversations, annotations, watches,
+// consumers, roles and tokens have the same results and limits as in production. Tests can inject faults, inspect all calls,
+// and move the clock.
 //
 // The cluster has one range, keeps nothing on disk, and replicates nothing. It differs from a real one in these ways:
 //   - A revocation or a changed role applies to the next call.

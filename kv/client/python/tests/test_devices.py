@@ -5,7 +5,6 @@ import threading
 from base64 import b64decode
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
 from typing import Any
 
 import grpc
@@ -66,11 +65,20 @@ class Replay(grpc.GenericRpcHandler):
                 yield ParseDict({"events": events}, watch_pb2.SubscribeResponse()).SerializeToString()
 
 
+def value(a: vipkv.Annotation) -> str:
+    return f"{a.seq}/{a.user}@{a.version}={a.value.decode()}"
+
+
 def describe(u: vipkv.Update) -> str:
     if u.left:
         return f"{u.stream} left, token {text(u.token)}"
     words = [u.stream, *["reset"] * u.reset, *(f"{r.seq}@{r.version}={r.body.decode()}" for r in u.records)]
+    words += [value(u.annotation)] if u.annotation else []
+    for whole in u.annotation_sets:
+        words += [f"set {whole.seq}@{whole.version}", *map(value, whole.annotations)]
+    words += [f"change {value(a)}" for a in u.annotations]
     position = f"{text(u.position['epoch'])}/{u.position['first_seq']}/{u.position['changed_after']}"
+    position += "/annotations" * u.position.get("annotations", False)
     return f"{' '.join(words)}, {u.unread} unread, position {position}, token {text(u.token)}"
 
 
@@ -82,16 +90,23 @@ def test_shared_device_case(case: dict[str, Any], request: pytest.FixtureRequest
     server.start()
     request.addfinalizer(lambda: server.stop(0).wait())
     state, limits = vipkv.FollowState.loads(json.dumps(case["state"])), {"recent": o.get("recent"), "max_behind": o.get("maxBehind")}
+    limits["annotations"] = "annotations" in o
     with vipkv.connect(f"127.0.0.1:{port}", "any", plaintext=True, timeout=PATIENCE) as db:
         if case["events"]:
             source = db.conversations.follow_inbox("u", state, from_now="fromNow" in o, since=b64decode(o.get("since", "")), **limits)
         else:
             source = db.conversations.sync("u", state, **limits)
-        with closing(source):
+        try:
             for update in source:
                 updates.append(describe(update))
                 if "=end," in updates[-1]:
                     break
+        except vipkv.VipkvError as err:
+            if err.code != "FAILED_PRECONDITION" or "too old" not in str(err):
+                raise
+            updates.append("too old")
+        finally:
+            source.close()
     assert updates == case["updates"]
     assert script.calls == case["calls"]
     assert vars(vipkv.SyncState.loads(state.dumps())) == vars(vipkv.SyncState.loads(json.dumps(case["end"])))

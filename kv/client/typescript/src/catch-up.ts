@@ -1,7 +1,8 @@
+import type { AnnotationSet } from './annotations.js'
 import type { HistoryOptions, HistoryPage, Reads } from './conversation-pages.js'
 import { NotMemberError } from './errors.js'
-import type { Head, Member } from './records.js'
-import type { Position } from './sync-state.js'
+import type { Head, Member, StreamRecord } from './records.js'
+import { type Position, positionOf } from './sync-state.js'
 
 /** The most calls in progress with which all syncs of a client read ahead. */
 const readAheadMax = 64
@@ -11,6 +12,7 @@ const pageLimit = 1000, behindPageMin = 100
 export interface Limits {
   recent?: number | undefined
   maxBehind?: number | undefined
+  annotations?: boolean | undefined
   signal?: AbortSignal | undefined
 }
 
@@ -22,7 +24,7 @@ export interface Source {
 }
 
 /** A page to yield, or undefined if the user is no member. */
-type Step = HistoryPage & { reset: boolean } | undefined
+type Step = HistoryPage & { reset: boolean, annotationSets: AnnotationSet[] } | undefined
 
 /** @internal Reads what a device lacks of one conversation. It does not touch the state, so it can run ahead of its turn. */
 export class CatchUp {
@@ -41,7 +43,7 @@ export class CatchUp {
     this.stream = listed.stream
     this.#maxBehind = o.maxBehind ?? Infinity
     this.#next = { limit: Math.max(behindPageMin, Math.min(this.#maxBehind + 1, pageLimit)), changedAfter: from.changedAfter, signal: o.signal }
-    if (!this.#matches(listed.head, listed.member)) this.#restart(listed.head, listed.member)
+    if (!this.#matches(listed.head, listed.member) || from.annotations !== (o.annotations ?? false)) this.#restart(listed.head, listed.member)
   }
 
   /** Starts to read the first page, and reports whether the client had room for the call. */
@@ -62,7 +64,7 @@ export class CatchUp {
 
   async #read(calls: Reads): Promise<Step> {
     for (;;) {
-      const page = await calls.historyPage(this.stream, this.user, this.#next).catch((err: unknown) => {
+      const page = await calls.historyPage(this.stream, this.user, { ...this.#next, annotations: this.o.annotations }).catch((err: unknown) => {
         if (!(err instanceof NotMemberError)) throw err
       })
       if (!page) return undefined
@@ -73,9 +75,25 @@ export class CatchUp {
       } else if (page.records.length > 0 || !page.next) {
         const reset = this.#reset
         this.#reset = false
-        return { ...page, reset }
+        return { ...page, reset, ...this.#detachAnnotations(page.records) }
       }
     }
+  }
+
+  /** Separates records from their annotations, and drops the records that the page has only because of those. */
+  #detachAnnotations(page: StreamRecord[]): { records: StreamRecord[], annotationSets: AnnotationSet[] } {
+    const records: StreamRecord[] = [], annotationSets: AnnotationSet[] = []
+    if (!this.o.annotations) return { records: page, annotationSets }
+    for (const whole of page) {
+      const { annotations = [], annotationsVersion: version, ...record } = whole
+      if (version) annotationSets.push({ seq: record.seq, version, annotations })
+      if (!this.#onlyAnnotated(whole)) records.push(record)
+    }
+    return { records, annotationSets }
+  }
+
+  #onlyAnnotated({ version, annotationsVersion = 0n }: StreamRecord): boolean {
+    return version <= this.from.changedAfter && this.from.changedAfter < annotationsVersion
   }
 
   #matches(head: Head, member: Member): boolean {
@@ -85,7 +103,7 @@ export class CatchUp {
   /** Makes the next update begin the conversation anew. */
   #restart(head: Head, member: Member): void {
     const { recent, maxBehind, signal } = this.o
-    this.from = { epoch: head.epoch, firstSeq: member.firstSeq, changedAfter: 0n }
+    this.from = positionOf(head, member, 0n, this.o.annotations)
     this.#next = { after: Math.max(0, head.lastSeq - (recent ?? maxBehind ?? Infinity)), limit: pageLimit, signal }
     this.#reset = true
     this.#maxBehind = Infinity
@@ -94,7 +112,9 @@ export class CatchUp {
   /** Counts a page, and returns how many records the device has missed at least. */
   #behind({ records, head }: HistoryPage): number {
     let later = 0
-    for (const { seq, state } of records) {
+    const changed = records.filter((record) => !this.#onlyAnnotated(record))
+    this.#missed += records.length - changed.length
+    for (const { seq, state } of changed) {
       if (seq > this.lastSeq || state !== 'appended') this.#missed++
       if (later > 0 || state === 'appended') later = Math.max(0, head.lastSeq - Math.max(seq, this.lastSeq)) // all after a new one are new
     }

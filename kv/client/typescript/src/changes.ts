@@ -1,4 +1,5 @@
 import { create } from '@bufbuild/protobuf'
+import { type Annotation, annotationOf } from './annotations.js'
 import * as args from './args.js'
 import type { Caller } from './caller.js'
 import { GapError, invalid } from './errors.js'
@@ -12,6 +13,8 @@ export type Target = Span | ({ stream: string } | { streamPrefix: string }) & {
   members?: boolean | undefined
   /** Also deliver changes of the kind 'cursor'. */
   cursors?: boolean | undefined
+  /** Also deliver changes of the kind 'annotation'. */
+  annotations?: boolean | undefined
 }
 
 /** One change. `version` is its commit timestamp. The expiry of a key is no change. */
@@ -24,6 +27,8 @@ export type Change = { version: bigint } & (
   | { kind: 'retain', stream: string, keepMs: number }
   | { kind: 'member', stream: string, member: Member, removed: boolean, erased: boolean }
   | { kind: 'cursor', stream: string, user: string, readSeq: number }
+  /** The annotation has no value if it was deleted, or if its record has been truncated since. */
+  | { kind: 'annotation', stream: string, annotation: Annotation, deleted: boolean, truncated: boolean }
   /** From a newer cluster. */
   | { kind: 'unknown', key: Buffer }
 )
@@ -68,12 +73,12 @@ export const watchChecks = { token: args.opaque, initialState: args.flag, keysOn
 
 /** @internal */
 export function targetOf(given: unknown): pb.WatchTarget {
-  const { stream, streamPrefix, members, cursors, ...span } =
-    args.fields(given, { ...spanChecks, stream: streamName, streamPrefix: streamName, members: args.flag, cursors: args.flag }, 'target')
+  const { stream, streamPrefix, members, cursors, annotations, ...span } = args.fields(given,
+    { ...spanChecks, stream: streamName, streamPrefix: streamName, members: args.flag, cursors: args.flag, annotations: args.flag }, 'target')
   if ([stream, streamPrefix, span.prefix ?? span.start ?? span.end].filter(Boolean).length !== 1) {
     throw invalid('target', 'needs either a span of keys (prefix, start, end), or stream, or streamPrefix')
   }
-  const target = create(pb.WatchTargetSchema, { members, cursors })
+  const target = create(pb.WatchTargetSchema, { members, cursors, annotations })
   if (stream) {
     target.kind = { case: 'stream', value: stream }
   } else if (streamPrefix) {
@@ -105,6 +110,10 @@ export function changeOf(c: pb.Change): Change {
     case pb.ChangeKind.RETAIN: return { kind: 'retain', version, stream: stream(), keepMs: Number(c.keepMs) }
     case pb.ChangeKind.MEMBER: return { kind: 'member', version, stream: stream(), member: memberOf(c.member), removed: c.removed, erased: c.erased }
     case pb.ChangeKind.CURSOR: return { kind: 'cursor', version, stream: stream(), user: c.member?.user ?? '', readSeq: Number(c.member?.readSeq ?? 0) }
+    case pb.ChangeKind.ANNOTATION: {
+      const { seq, user, value, deleted } = args.required(c.annotation, 'the annotation of a change')
+      return { kind: 'annotation', version, stream: stream(), annotation: annotationOf(seq, { user, value, version }), deleted, truncated: c.truncated }
+    }
     default: return { kind: 'unknown', version, key: Buffer.from(c.key) }
   }
 }

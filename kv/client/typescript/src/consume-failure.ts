@@ -103,6 +103,7 @@ export function deadLetter(cursor: Buffer, change: Change, { attempts, cause }: 
 function detailsOf(change: Change): { data?: Buffer, seq?: number, user?: string, removed?: boolean } {
   if ('record' in change) return { data: change.record.body, seq: change.record.seq, user: change.record.sender }
   if (change.kind === 'member') return { data: change.member.data, user: change.member.user, removed: change.removed }
+  if (change.kind === 'annotation') return { data: change.annotation.value, seq: change.annotation.seq, user: change.annotation.user }
   if (change.kind === 'cursor') return { seq: change.readSeq, user: change.user }
   return change.kind === 'put' ? { data: change.value } : {}
 }
@@ -115,7 +116,7 @@ function kindOf({ kind }: Change): string {
 function nameOf(change: Change): string {
   if ('key' in change) return `${kindOf(change)} ${JSON.stringify(change.key.toString())} version ${String(change.version)}`
   const { seq, user } = detailsOf(change), name = `${kindOf(change)} ${JSON.stringify(change.stream)}`
-  return 'record' in change ? `${name} record ${String(seq)}` : user ? `${name} user ${JSON.stringify(user)}` : name
+  return 'record' in change || 'annotation' in change ? `${name} record ${String(seq)}` : user ? `${name} user ${JSON.stringify(user)}` : name
 }
 
 function messageOf(err: unknown): string {

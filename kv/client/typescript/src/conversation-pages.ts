@@ -1,10 +1,11 @@
 // The pages of a history and of an inbox, which the calls on conversations return and a sync reads.
+import type { Annotation } from './annotations.js'
 import type * as args from './args.js'
 import type * as r from './records.js'
 import type { RecordsOptions } from './streams.js'
 
 export interface HistoryOptions extends RecordsOptions {
-  /** Only records that were sent, edited or recalled after this timestamp. It cannot be combined with `reverse`. */
+  /** Only records that were sent, edited or recalled after this timestamp, or with `annotations` annotated. It cannot be combined with `reverse`. */
   changedAfter?: bigint | undefined
 }
 
@@ -14,6 +15,8 @@ export interface HistoryPage {
   member: r.Member
   /** The options for the next page, if there may be one. */
   next: HistoryOptions | undefined
+  /** With the option `annotations`: that of the conversation itself, if it has one. */
+  annotation?: Annotation | undefined
 }
 
 /** An entry of a user's inbox. */
@@ -26,12 +29,16 @@ export interface Conversation {
   unread: number
   /** With the option `lastRecords`. */
   lastRecord?: r.StreamRecord | undefined
+  /** With the option `annotations`: that of the conversation itself, if it has one. */
+  annotation?: Annotation | undefined
 }
 
 export interface InboxOptions extends args.CallOptions {
   /** The most conversations. A page has 100 by default, and at most 10,000. An iterator has no limit by default. */
   limit?: number | undefined
   lastRecords?: boolean | undefined
+  /** Also return each conversation's own annotation, such as its title. */
+  annotations?: boolean | undefined
 }
 
 /** `sync` uses the last three for you. */

@@ -1,7 +1,9 @@
+import { checkConfirmed, ownAnnotation } from './annotations.js'
 import * as args from './args.js'
 import type { Caller } from './caller.js'
 import type { Written } from './commit.js'
 import type { Conversation, HistoryOptions, HistoryPage, InboxOptions, InboxPage, InboxPageOptions } from './conversation-pages.js'
+import { invalid } from './errors.js'
 import { followInbox, type FollowOptions } from './follow.js'
 import { Conversations as Service } from './gen/vipkv/v1/conversations_pb.js'
 import * as r from './records.js'
@@ -46,6 +48,13 @@ export interface ImportedRecord {
   timeMs?: number | undefined
 }
 
+export interface AnnotateOptions extends args.WriteOptions {
+  /** Write only if the annotation has this version. `0n`: it must not exist. */
+  ifVersion?: bigint | undefined
+  /** For history from another system: the user need not be a member. It needs the rights of `importRecords`. */
+  imported?: boolean | undefined
+}
+
 export interface Sent extends Written {
   seq: number
   epoch: Buffer
@@ -54,7 +63,7 @@ export interface Sent extends Written {
 const calling = { signal: args.signal }
 const writing = { signal: args.signal, requestId: args.requestId }
 const historyChecks = { ...recordsChecks, changedAfter: args.versionOrZero }
-const inboxChecks = { limit: args.natural, lastRecords: args.flag, ...calling }
+const inboxChecks = { limit: args.natural, lastRecords: args.flag, annotations: args.flag, ...calling }
 
 function newMember(value: unknown, name: string): { user: string } {
   if (typeof value !== 'object') return { user: args.text(value, name) }
@@ -138,6 +147,21 @@ export class Conversations {
     return (await this.#caller.call(Service.method.amend, request, args.fields(options, calling))).version
   }
 
+  /**
+   * Sets a member's annotation on a record, of at most 256 bytes. An empty value deletes it. It changes no unread count.
+   * With the user '' and a credential that is no user's token, it sets the application's annotation, of at most 4 KiB. `seq`
+   * may then be 0, for the conversation itself.
+   */
+  async annotate(stream: string, user: string, seq: number, value: args.Data, options?: AnnotateOptions): Promise<Written> {
+    const { signal, requestId = {}, ...o } = args.fields(options, { ifVersion: args.versionOrZero, imported: args.flag, ...writing })
+    if (options && 'ifVersion' in options && options.ifVersion === undefined) {
+      throw invalid('ifVersion', 'is undefined; leave it out to write in any case, or use 0n if the annotation must be missing')
+    }
+    const request = { ...who(stream, user), seq: args.wide(seq, 'seq'), value: args.data(value, 'value'), requestId, ...o }
+    const { version, duplicate } = await this.#caller.call(Service.method.annotate, request, { signal })
+    return { version, duplicate }
+  }
+
   /** Raises a member's read cursor, and never lowers it. A number above the last one, such as Infinity, marks all as read. */
   async markRead(
     stream: string, user: string, seq: number, options?: args.CallOptions & { expectEpoch?: Uint8Array | undefined },
@@ -152,8 +176,9 @@ export class Conversations {
   async historyPage(stream: string, user: string, options?: HistoryOptions): Promise<HistoryPage> {
     const { signal, after = 0, before = 0, ...o } = args.fields(options, { ...historyChecks, limit: args.positive })
     const page = await this.#caller.call(Service.method.history, { ...who(stream, user), afterSeq: BigInt(after), beforeSeq: BigInt(before), ...o }, { signal })
+    checkConfirmed(o.annotations, page)
     const next = page.more ? { ...options, [o.reverse ? 'before' : 'after']: Number(page.resumeSeq) } : undefined
-    return { records: page.records.map(r.recordOf), head: r.headOf(page.head), member: r.memberOf(page.member), next }
+    return { records: page.records.map(r.recordOf), head: r.headOf(page.head), member: r.memberOf(page.member), next, ...ownAnnotation(page) }
   }
 
   /** Yields the records of all pages of `historyPage`. */
@@ -172,10 +197,11 @@ export class Conversations {
     const { signal, ...o } = args.fields(options,
       { ...inboxChecks, limit: args.positive, page: args.opaque, sync: args.flag, since: args.opaque, waitMs: args.count })
     const page = await this.#caller.call(Service.method.inbox, { user: args.text(user, 'user'), ...o }, { signal, waitMs: o.waitMs })
+    checkConfirmed(o.annotations, page)
     return {
       conversations: page.conversations.map((c) => ({
         stream: r.textOf(c.stream), left: c.left, head: r.headOf(c.head), member: r.memberOf(c.member), unread: Number(c.unread),
-        lastRecord: c.lastRecord && r.recordOf(c.lastRecord),
+        lastRecord: c.lastRecord && r.recordOf(c.lastRecord), ...ownAnnotation(c),
       })),
       total: page.total, totalUnread: Number(page.totalUnread), token: Buffer.from(page.token), at: page.at, sinceAt: page.sinceAt,
       next: page.nextPage.length > 0 ? { ...options, page: Buffer.from(page.nextPage), waitMs: 0 } : undefined,

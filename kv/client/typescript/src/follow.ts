@@ -8,10 +8,10 @@ import { type Change, changeOf } from './changes.js'
 import type { InboxPage, InboxPageOptions, Reads } from './conversation-pages.js'
 import { GapError, invalid, NotMemberError } from './errors.js'
 import { type WatchEvent, WatchStartSchema } from './gen/vipkv/v1/watch_pb.js'
-import { type Head, headOf, type Member, type StreamRecord, textOf } from './records.js'
+import { headOf, type StreamRecord, textOf } from './records.js'
 import { transientPauseMs } from './retry.js'
-import { type Delivered, FollowState, nowhere, type Position, raised } from './sync-state.js'
-import { departure, Syncer, type Update, updateOf, type Updates } from './sync.js'
+import { type Delivered, FollowState, nowhere, type Position, positionOf, raised } from './sync-state.js'
+import { departure, type Listed, Syncer, type Update, updateOf, type Updates } from './sync.js'
 import { type Feed, mayRestart, startFeed } from './watch.js'
 
 export interface FollowOptions extends args.CallOptions {
@@ -22,6 +22,11 @@ export interface FollowOptions extends args.CallOptions {
    * the `recent` newest records. It is also the default of `recent`.
    */
   maxBehind?: number | undefined
+  /**
+   * Also deliver the annotations of conversations and records. A record whose annotations have changed then counts towards
+   * `maxBehind`. If the state was stored with the other setting, each conversation is loaded anew once.
+   */
+  annotations?: boolean | undefined
   /** With a new state: yield the user's conversations without their records, and then only what happens later. */
   fromNow?: boolean | undefined
   /**
@@ -38,11 +43,13 @@ type StreamChange = Extract<Change, { stream: string }>
 /** @internal */
 export async function* followInbox(caller: Caller, reads: Reads, user: string, state: FollowState, options: FollowOptions | undefined): Updates {
   if (!(state instanceof FollowState)) throw invalid('state', 'must be a FollowState: use new FollowState() or FollowState.parse()')
-  const o = args.fields(options,
-    { recent: args.positive, maxBehind: args.positive, fromNow: args.flag, since: args.opaque, onLive: args.callable, signal: args.signal })
+  const o = args.fields(options, {
+    recent: args.positive, maxBehind: args.positive, annotations: args.flag, fromNow: args.flag, since: args.opaque, onLive: args.callable,
+    signal: args.signal,
+  })
   const { signal, since } = o
   if (o.fromNow && since?.length) throw invalid('options', 'fromNow and since exclude each other')
-  const start = create(WatchStartSchema, { target: { kind: { case: 'inbox', value: args.text(user, 'user') } } })
+  const start = create(WatchStartSchema, { target: { kind: { case: 'inbox', value: args.text(user, 'user') }, annotations: o.annotations } })
   // A start keeps its turn until the caller's code runs, so the users of a storm become live one after the other.
   let starting = false
   const endStart = () => {
@@ -63,6 +70,7 @@ export async function* followInbox(caller: Caller, reads: Reads, user: string, s
       starting = true;
       [feed, event] = await startFeed(caller, { ...start, since: state.token }, signal)
       follower.left.clear() // a new watch begins after all that has been read
+      follower.sets.clear()
       for (begun = true; ; event = await feed.next({ deadline: Infinity, signal })) {
         for await (const update of follower.handle(event)) {
           endStart()
@@ -85,6 +93,10 @@ export async function* followInbox(caller: Caller, reads: Reads, user: string, s
 class Follower {
   /** The newest version yielded of each conversation that a read has found left, while the watch may be behind that. */
   readonly left = new Map<string, bigint>()
+  /** By "SEQ STREAM": the version of each set of annotations that was yielded, while the watch may be behind that. */
+  readonly sets = new Map<string, bigint>()
+  /** As of the start of the catch-up. The token may not lead to these conversations again, so they get a position only with their last page. */
+  #outdated = new Set<string>()
 
   constructor(private readonly source: Source, private readonly user: string, private readonly state: FollowState, private readonly o: FollowOptions) {}
 
@@ -96,7 +108,7 @@ class Follower {
     for (const since of [undefined, token]) {
       for (let o: InboxPageOptions | undefined = { since, limit: 10_000, signal: this.o.signal }; o;) {
         const page: InboxPage = await this.source.inTurn.inboxPage(this.user, o)
-        for (const { stream, head, member } of page.conversations) positions.set(stream, { epoch: head.epoch, firstSeq: member.firstSeq, changedAfter: 0n })
+        for (const { stream, head, member } of page.conversations) positions.set(stream, positionOf(head, member, 0n, this.o.annotations))
         at = page.sinceAt
         o = page.next
       }
@@ -110,9 +122,11 @@ class Follower {
   async *handle({ sync, unchanged, conversations, changes, token, resolved }: WatchEvent): Updates {
     if (sync) {
       const { positions } = this.state
+      this.#outdated = this.state.outdated(this.o.annotations)
       const complete = unchanged && conversations.length === positions.size && conversations.every((name) => positions.has(textOf(name))) ||
         this.o.fromNow && this.state.token.length === 0 && (yield* this.#skipToNow())
-      if (!complete) yield* this.#filter(this.#syncer().run())
+      if (!complete || this.#outdated.size > 0) yield* this.#filter(this.#syncer().run())
+      this.#outdated.clear()
       this.#advance(0n)
       this.o.onLive?.()
     }
@@ -136,7 +150,7 @@ class Follower {
   /** Notes that all changes up to a timestamp have been yielded. */
   #advance(resolved: bigint): void {
     const { positions, delivered } = this.state
-    this.left.forEach((version, stream) => { if (version <= resolved) this.left.delete(stream) })
+    for (const ahead of [this.left, this.sets]) ahead.forEach((version, key) => { if (version <= resolved) ahead.delete(key) })
     for (const [stream, position] of positions) {
       const changedAfter = greater(position.changedAfter, resolved), edits = delivered.get(stream)?.edits
       positions.set(stream, { ...position, changedAfter })
@@ -159,12 +173,12 @@ class Follower {
 
   /** Starts the new conversations of all pages at `began`, or else at the present, and returns the last page. */
   async *#skipPages(first: InboxPageOptions, began: bigint): Updates<InboxPage> {
-    for (let o: InboxPageOptions = { ...first, limit: 10_000, signal: this.o.signal }; ;) {
+    for (let o: InboxPageOptions = { ...first, limit: 10_000, annotations: this.o.annotations, signal: this.o.signal }; ;) {
       const page = await this.source.inTurn.inboxPage(this.user, o)
-      for (const { stream, left, head, member } of page.conversations) {
+      for (const { stream, left, head, member, annotation } of page.conversations) {
         if (left || this.state.positions.has(stream)) continue
         const behind = began !== 0n && head.lastVersion > began // the catch-up finds its new records
-        yield this.#reset(stream, head, member, began === 0n ? page.at : began, behind ? 0 : head.lastSeq)
+        yield this.#reset({ stream, head, member, annotation }, began === 0n ? page.at : began, behind ? 0 : head.lastSeq)
       }
       if (!page.next) return page
       o = page.next
@@ -172,31 +186,34 @@ class Follower {
   }
 
   /** Starts a conversation after a record and a timestamp. */
-  #reset(stream: string, head: Head, member: Member, changedAfter: bigint, lastSeq = head.lastSeq): Update {
-    this.state.positions.set(stream, { epoch: head.epoch, firstSeq: member.firstSeq, changedAfter })
-    this.state.delivered.set(stream, { head, member, lastSeq, edits: new Map() })
-    return updateOf(this.state, { stream, head, member }, true, [])
+  #reset({ stream, head, member, annotation }: Listed, changedAfter: bigint, lastSeq = head.lastSeq): Update {
+    this.state.positions.set(stream, positionOf(head, member, changedAfter, this.o.annotations))
+    this.state.delivered.set(stream, { head, member, lastSeq, edits: new Map(), annotation })
+    return updateOf(this.state, { stream, head, member, annotation }, true, [])
   }
 
   /** Yields the updates of a catch-up, without what has been yielded before. */
   async *#filter(updates: Updates): Updates {
     const { positions, delivered } = this.state
     for await (const update of updates) {
-      const { stream, head, member } = update
+      const { stream, head, member, annotation, annotationSets, position } = update
       if (update.left) {
         const known = delivered.get(stream)
         if (known) this.left.set(stream, [known.head.lastVersion, ...known.edits.values()].reduce(greater, known.member.version))
         yield* this.#leave(stream)
         continue
       }
-      if (update.reset) positions.set(stream, { epoch: head.epoch, firstSeq: member.firstSeq, changedAfter: completeUpTo(update) })
-      const old = update.reset ? undefined : delivered.get(stream), d = { lastSeq: 0, edits: new Map<number, bigint>(), ...old, head, member }
+      const at = BigInt(position.changed_after)
+      if (this.#outdated.has(stream)) positions.set(stream, position.epoch ? positionOf(head, member, at, this.o.annotations) : nowhere)
+      else if (update.reset) positions.set(stream, positionOf(head, member, completeUpTo(update), this.o.annotations))
+      for (const { seq, version } of annotationSets) if (version > at) this.sets.set(`${seq} ${stream}`, version)
+      const old = update.reset ? undefined : delivered.get(stream), d = { lastSeq: 0, edits: new Map<number, bigint>(), ...old, head, member, annotation }
       delivered.set(stream, d)
       const records = update.records.filter((record) => take(d, record, this.#changedAfter(stream)))
-      positions.set(stream, raised(positions.get(stream) ?? nowhere, BigInt(update.position.changed_after)))
+      positions.set(stream, raised(positions.get(stream) ?? nowhere, at))
       this.state.token = Buffer.from(update.token, 'base64')
-      const same = records.length === 0 && member.version === old?.member.version && member.readSeq === old.member.readSeq &&
-        head.floorSeq === old.head.floorSeq && head.members === old.head.members
+      const same = records.length + annotationSets.length === 0 && member.version === old?.member.version && member.readSeq === old.member.readSeq &&
+        head.floorSeq === old.head.floorSeq && head.members === old.head.members && annotation?.version === old.annotation?.version
       if (!same) yield updateOf(this.state, update, update.reset, records)
     }
   }
@@ -210,10 +227,22 @@ class Follower {
       yield* this.#leave(stream)
     } else if (!d || change.kind === 'member' && change.member.firstSeq !== d.member.firstSeq) {
       yield* this.#load(change)
+    } else if (change.kind === 'annotation') {
+      yield* this.#annotate(d, change)
     } else {
       const records = applyTo(d, change, this.#changedAfter(stream))
       if (records) yield updateOf(this.state, { stream, ...d }, false, records)
     }
+  }
+
+  /** Yields only changes above the conversation's position, so the next catch-up replaces all that they have touched. */
+  *#annotate(d: Delivered, change: Extract<Change, { kind: 'annotation' }>): Generator<Update, void, undefined> {
+    const { stream, version, annotation } = change, { seq } = annotation
+    const known = seq === 0 ? d.annotation?.version : this.sets.get(`${seq} ${stream}`)
+    if (change.truncated || version <= greater(this.#changedAfter(stream), known ?? 0n)) return
+    if (seq === 0) d.annotation = change.deleted ? undefined : annotation
+    else if (seq < Math.max(d.member.firstSeq, d.head.floorSeq)) return
+    yield updateOf(this.state, { stream, ...d, annotations: seq === 0 ? [] : [annotation] }, false, [])
   }
 
   /** Reads a conversation that is new to the state, or in which the member has got another firstSeq. The read includes the change. */
@@ -228,7 +257,7 @@ class Follower {
     }
     if (!joined || this.#isPast(change)) return
     // This membership has ended already. The watch has its records, and then its end.
-    yield this.#reset(stream, { ...headOf(), exists: true, lastSeq: joined.firstSeq - 1, floorSeq: 1 }, joined, version)
+    yield this.#reset({ stream, head: { ...headOf(), exists: true, lastSeq: joined.firstSeq - 1, floorSeq: 1 }, member: joined }, version)
   }
 
   #isPast({ stream, version }: StreamChange): boolean {

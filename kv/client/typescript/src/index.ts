@@ -1,3 +1,4 @@
+export { type Annotation, type AnnotationChanges, type AnnotationSet, applyAnnotations } from './annotations.js'
 export type { CallOptions, Data, WriteOptions } from './args.js'
 export type { Batch, Change, ChangesOptions, ChangesPage, Target, WatchOptions } from './changes.js'
 export { Client, connect, type ConnectOptions } from './client.js'
@@ -5,7 +6,7 @@ export { type Commit, type Committed, type Mutation, UnresolvedError, type Writt
 export { BatchError, type FailureAction, type FailurePolicy } from './consume-failure.js'
 export type { ConsumeOptions } from './consume.js'
 export type { Conversation, HistoryOptions, HistoryPage, InboxOptions, InboxPage, InboxPageOptions } from './conversation-pages.js'
-export type { Conversations, ImportedRecord, MemberChanges, MemberCondition, NewMember, Sent } from './conversations.js'
+export type { AnnotateOptions, Conversations, ImportedRecord, MemberChanges, MemberCondition, NewMember, Sent } from './conversations.js'
 export { type Credential, signToken, type TokenOptions } from './credential.js'
 export {
   AmbiguousError, BelowFloorError, BelowSafePointError, ClosedError, type Code, ConditionFailedError, DeadlockError, DiskFullError,

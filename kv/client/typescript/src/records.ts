@@ -1,5 +1,6 @@
 // Records, heads and members, as callers give and get them.
 import { create } from '@bufbuild/protobuf'
+import { type Annotation, annotationOf } from './annotations.js'
 import * as args from './args.js'
 import type * as conversations from './gen/vipkv/v1/conversations_pb.js'
 import * as pb from './gen/vipkv/v1/streams_pb.js'
@@ -28,6 +29,10 @@ export interface StreamRecord {
   appendedMs: number
   /** The time to show: its original time if it was imported with one, and otherwise appendedMs. */
   timeMs: number
+  /** From reads with the option `annotations`, if the record ever had any. Ordered by user, so the application's comes first. */
+  annotations?: Annotation[]
+  /** With `annotations`: the version of their newest change, which may be a deletion. */
+  annotationsVersion?: bigint
 }
 
 /** The state of a stream. */
@@ -106,10 +111,12 @@ export function newAppend(value: unknown, name: string): pb.AppendRequest {
 /** @internal */
 export function recordOf(r: pb.Record): StreamRecord {
   const appendedMs = timeOf(r.appendedVersion || r.version)
-  return {
+  const record: StreamRecord = {
     seq: Number(r.seq), body: Buffer.from(r.body), clientId: r.clientId, sender: r.sender,
     state: (['appended', 'replaced', 'redacted'] as const)[r.state], version: r.version, appendedMs, timeMs: Number(r.timeMs) || appendedMs,
   }
+  if (!r.annotations) return record
+  return { ...record, annotations: r.annotations.items.map((a) => annotationOf(r.seq, a)), annotationsVersion: r.annotations.version }
 }
 
 /** @internal */

@@ -1,9 +1,11 @@
 // What an error means for a retry. kv/client/testdata/retries.json has the cases that all clients must agree on.
 import { isMessage, type Message } from '@bufbuild/protobuf'
 import * as errors from './errors.js'
-import { ImportRequestSchema, SetMembersIfRequestSchema, SetMembersRequestSchema } from './gen/vipkv/v1/conversations_pb.js'
+import {
+  AmendRequestSchema, AnnotateRequestSchema, ImportRequestSchema, SetMembersIfRequestSchema, SetMembersRequestSchema,
+} from './gen/vipkv/v1/conversations_pb.js'
 import { CommitRequestSchema, DeleteRangeRequestSchema, DeleteRequestSchema, PutRequestSchema } from './gen/vipkv/v1/kv_pb.js'
-import { AppendRememberedRequestSchema, type AppendRequest, AppendRequestSchema } from './gen/vipkv/v1/streams_pb.js'
+import { AppendRememberedRequestSchema, type AppendRequest, AppendRequestSchema, ReplaceRequestSchema } from './gen/vipkv/v1/streams_pb.js'
 
 export interface Verdict {
   /** Another attempt may succeed. */
@@ -85,6 +87,8 @@ export function provesNoEffect(err: unknown, request: Message): boolean {
   }
   if (err instanceof errors.ConditionFailedError) {
     if (isMessage(request, PutRequestSchema) || isMessage(request, DeleteRequestSchema)) return request.ifVersion !== 0n
+    if (isMessage(request, ReplaceRequestSchema) || isMessage(request, AmendRequestSchema)) return true
+    if (isMessage(request, AnnotateRequestSchema)) return (request.ifVersion ?? 0n) !== 0n
     if (!isMessage(request, CommitRequestSchema)) return false
     const condition = request.conditions[err.index]
     return condition ? condition.version !== 0n : err.index < request.conditions.length + request.unchanged.length
@@ -101,6 +105,7 @@ export function provesNoEffect(err: unknown, request: Message): boolean {
   // A timestamp in the future becomes valid, and what is too full now may have room later.
   if (isMessage(request, DeleteRangeRequestSchema)) return err.constructor === errors.VipkvError
   if (!(err instanceof errors.TooLargeError)) return true
+  if (isMessage(request, AnnotateRequestSchema)) return false
   return !isMessage(request, SetMembersRequestSchema) && !(isMessage(request, CommitRequestSchema) && request.unchanged.length > 0)
 }
 

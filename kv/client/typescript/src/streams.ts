@@ -1,3 +1,4 @@
+import { type Annotation, ownAnnotation } from './annotations.js'
 import * as args from './args.js'
 import { batchAppend } from './batch.js'
 import type { Caller } from './caller.js'
@@ -19,6 +20,8 @@ export interface RecordsOptions extends args.CallOptions {
   reverse?: boolean | undefined
   /** The most records. A page has 100 by default, and at most 10,000. An iterator has no limit by default. */
   limit?: number | undefined
+  /** Also return the annotations of the records, and in a page that of the stream. */
+  annotations?: boolean | undefined
 }
 
 export interface RecordsPage {
@@ -26,12 +29,16 @@ export interface RecordsPage {
   head: r.Head
   /** The page is full, so more records may follow. */
   more: boolean
+  /** With the option `annotations`: that of the stream itself, if it has one. */
+  annotation?: Annotation | undefined
 }
 
 const calling = { signal: args.signal }
 const writing = { signal: args.signal, requestId: args.requestId }
 /** @internal The cluster takes `before: 0` for no bound, so 0 is refused. */
-export const recordsChecks = { after: args.natural, before: args.between(1, Number.MAX_SAFE_INTEGER), reverse: args.flag, limit: args.natural, ...calling }
+export const recordsChecks = {
+  after: args.natural, before: args.between(1, Number.MAX_SAFE_INTEGER), reverse: args.flag, limit: args.natural, annotations: args.flag, ...calling,
+}
 
 /** The calls on streams, which are sequences of numbered records. */
 export class Streams {
@@ -67,7 +74,7 @@ export class Streams {
   async read(stream: string, options?: RecordsOptions): Promise<RecordsPage> {
     const { signal, after = 0, before = 0, ...o } = args.fields(options, { ...recordsChecks, limit: args.positive })
     const page = await this.#caller.call(Service.method.read, { stream: r.streamName(stream), afterSeq: BigInt(after), beforeSeq: BigInt(before), ...o }, { signal })
-    return { records: page.records.map(r.recordOf), head: r.headOf(page.head), more: page.more }
+    return { records: page.records.map(r.recordOf), head: r.headOf(page.head), more: page.more, ...ownAnnotation(page) }
   }
 
   /** Yields the records of all pages. */

@@ -1,3 +1,4 @@
+import type { Annotation } from './annotations.js'
 import * as args from './args.js'
 import { invalid } from './errors.js'
 import type { Head, Member } from './records.js'
@@ -7,6 +8,7 @@ export interface Position {
   epoch: Buffer
   firstSeq: number
   changedAfter: bigint
+  annotations: boolean
 }
 
 /** The value for one stream under `conversations` in the JSON of a SyncState. */
@@ -14,11 +16,13 @@ export interface SyncPosition {
   epoch: string
   first_seq: number
   changed_after: string
+  /** The copy was loaded with the option `annotations`. */
+  annotations?: boolean
 }
 
 /** @internal */
 export function stored(p: Position): SyncPosition {
-  return { epoch: p.epoch.toString('base64'), first_seq: p.firstSeq, changed_after: String(p.changedAfter) }
+  return { epoch: p.epoch.toString('base64'), first_seq: p.firstSeq, changed_after: String(p.changedAfter), ...p.annotations && { annotations: true } }
 }
 
 /** @internal Returns the position with a changedAfter of at least `at`. */
@@ -27,7 +31,12 @@ export function raised(p: Position, at: bigint): Position {
 }
 
 /** @internal The copy must be loaded anew. */
-export const nowhere: Position = { epoch: Buffer.alloc(0), firstSeq: 0, changedAfter: 0n }
+export const nowhere: Position = { epoch: Buffer.alloc(0), firstSeq: 0, changedAfter: 0n, annotations: false }
+
+/** @internal */
+export function positionOf(head: Head, member: Member, changedAfter: bigint, annotations = false): Position {
+  return { epoch: head.epoch, firstSeq: member.firstSeq, changedAfter, annotations }
+}
 
 /** @internal What `followInbox` knows of a conversation, besides its position. */
 export interface Delivered {
@@ -37,6 +46,8 @@ export interface Delivered {
   lastSeq: number
   /** By number: the versions that were yielded above the position's changedAfter. */
   edits: Map<number, bigint>
+  /** That of the conversation itself. */
+  annotation: Annotation | undefined
 }
 
 type Fields = Record<string, unknown>
@@ -77,8 +88,16 @@ export class SyncState {
   load({ token, conversations }: Fields): void {
     this.token = bytesIn(token)
     for (const [stream, p] of Object.entries(conversations === null ? {} : conversations as Record<string, Fields>)) {
-      this.positions.set(stream, { epoch: bytesIn(p.epoch), firstSeq: numberIn(p.first_seq), changedAfter: versionIn(p.changed_after) })
+      this.positions.set(stream, {
+        epoch: bytesIn(p.epoch), firstSeq: numberIn(p.first_seq), changedAfter: versionIn(p.changed_after),
+        annotations: args.flag(p.annotations ?? false, 'annotations'),
+      })
     }
+  }
+
+  /** @internal Returns the conversations that must be loaded anew, even if they have not changed since the token. */
+  outdated(annotations = false): Set<string> {
+    return new Set([...this.positions].filter(([, p]) => p.epoch.length === 0 || p.annotations !== annotations).map(([stream]) => stream))
   }
 
   toJSON(): object {
@@ -105,7 +124,7 @@ export class FollowState extends SyncState {
   override load(fields: Fields): void {
     super.load(fields)
     for (const [stream, d] of Object.entries((fields.followed ?? {}) as Record<string, Fields>)) {
-      const h = d.head as Fields, m = d.member as Fields
+      const h = d.head as Fields, m = d.member as Fields, a = d.annotation as Fields | undefined
       this.delivered.set(stream, {
         head: {
           exists: true, lastSeq: numberIn(h.last_seq), floorSeq: numberIn(h.floor_seq), epoch: bytesIn(h.epoch),
@@ -117,12 +136,13 @@ export class FollowState extends SyncState {
         },
         lastSeq: numberIn(d.last_seq),
         edits: new Map(Object.entries(d.edits as Fields).map(([seq, version]) => [numberIn(Number(seq)), versionIn(version)])),
+        annotation: a && { seq: 0, user: '', value: bytesIn(a.value), version: versionIn(a.version) },
       })
     }
   }
 
   override toJSON(): object {
-    const followed = [...this.delivered].map(([stream, { head: h, member: m, lastSeq, edits }]) => [stream, {
+    const followed = [...this.delivered].map(([stream, { head: h, member: m, lastSeq, edits, annotation: a }]) => [stream, {
       head: {
         last_seq: h.lastSeq, floor_seq: h.floorSeq, epoch: h.epoch.toString('base64'), last_version: String(h.lastVersion),
         keep_ms: h.keepMs ?? null, members: h.members,
@@ -132,6 +152,7 @@ export class FollowState extends SyncState {
       },
       last_seq: lastSeq,
       edits: Object.fromEntries([...edits].map(([seq, version]) => [seq, String(version)])),
+      ...a && { annotation: { value: a.value.toString('base64'), version: String(a.version) } },
     }] as const)
     return { ...super.toJSON(), followed: Object.fromEntries(followed) }
   }

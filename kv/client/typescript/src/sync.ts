@@ -1,3 +1,4 @@
+import type { AnnotationChanges } from './annotations.js'
 import * as args from './args.js'
 import { CatchUp, type Source } from './catch-up.js'
 import type { Conversation, InboxPage, InboxPageOptions } from './conversation-pages.js'
@@ -18,13 +19,20 @@ export interface SyncOptions extends args.CallOptions {
    * the `recent` newest records. It is also the default of `recent`.
    */
   maxBehind?: number | undefined
+  /**
+   * Also deliver the annotations of conversations and records. A record whose annotations have changed then counts towards
+   * `maxBehind`. If the state was stored with the other setting, each conversation is loaded anew once.
+   */
+  annotations?: boolean | undefined
 }
 
 /**
  * A change to a device's copy of one conversation. If `left` is true, delete the conversation. If `reset` is true, delete
  * its records; in any case, delete those below `head.floorSeq`. Then store each record in place of the one with its number.
+ * With the option `annotations`, `annotation` is always the conversation's current one. The records come without theirs: keep
+ * those apart, as `applyAnnotations` does.
  */
-export interface Update extends Omit<Conversation, 'lastRecord'> {
+export interface Update extends Omit<Conversation, 'lastRecord'>, AnnotationChanges {
   reset: boolean
   records: StreamRecord[]
   /**
@@ -41,17 +49,19 @@ export type Updates<T = void> = AsyncGenerator<Update, T, undefined>
 /** @internal */
 export async function* sync(source: Source, user: string, state: SyncState, options: SyncOptions | undefined): Updates {
   if (!(state instanceof SyncState)) throw invalid('state', 'must be a SyncState: use new SyncState() or SyncState.parse()')
-  const o = args.fields(options, { waitMs: args.count, recent: args.positive, maxBehind: args.positive, signal: args.signal })
+  const o = args.fields(options, { waitMs: args.count, recent: args.positive, maxBehind: args.positive, annotations: args.flag, signal: args.signal })
   yield* new Syncer(source, user, state, o).run()
 }
 
-type Listed = Pick<Conversation, 'stream' | 'head' | 'member'>
+/** @internal */
+export type Listed = Pick<Conversation, 'stream' | 'head' | 'member' | 'annotation'>
 
 /** @internal Returns an update with the state's present position. */
-export function updateOf(state: SyncState, { stream, head, member }: Listed, reset: boolean, records: StreamRecord[]): Update {
+export function updateOf(state: SyncState, content: Listed & Partial<AnnotationChanges>, reset: boolean, records: StreamRecord[]): Update {
+  const { stream, head, member, annotation, annotationSets = [], annotations = [] } = content
   const unread = Math.max(0, head.lastSeq - Math.max(member.readSeq, member.firstSeq - 1, head.floorSeq - 1))
   const position = stored(state.positions.get(stream) ?? nowhere)
-  return { stream, left: false, head, member, unread, reset, records, position, token: state.token.toString('base64') }
+  return { stream, left: false, head, member, unread, reset, records, annotation, annotationSets, annotations, position, token: state.token.toString('base64') }
 }
 
 /** @internal */
@@ -61,7 +71,7 @@ export function departure(state: SyncState, stream: string): Update {
 
 /** @internal */
 export class Syncer {
-  /** In a listing: the device's conversations that the inbox has not shown yet. */
+  /** The device's conversations that the inbox has yet to show: the outdated ones, or in a listing all. */
   #unlisted = new Set<string>()
   #paged = false
   /** The user has left a conversation after the inbox had counted it, so equal numbers prove nothing. */
@@ -75,8 +85,9 @@ export class Syncer {
   async *run(): Updates {
     const { state } = this
     if (state.token.length > 0) {
+      this.#unlisted = state.outdated(this.o.annotations)
       try {
-        const last = yield* this.#applyInbox({ since: state.token, waitMs: this.o.waitMs })
+        const last = yield* this.#applyInbox({ since: state.token, waitMs: this.#unlisted.size > 0 ? 0 : this.o.waitMs })
         if (this.#agreesWith(last)) {
           state.token = last.token
           return

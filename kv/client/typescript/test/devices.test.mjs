@@ -55,10 +55,14 @@ async function replay(t, { calls, events, together }) {
 }
 
 /** @param {import('vipkv').Update} update */
-function describe({ stream, left, reset, records, unread, position: p, token }) {
+function describe({ stream, left, reset, records, annotation, annotationSets, annotations, unread, position: p, token }) {
   if (left) return `${stream} left, token ${atob(token)}`
   const words = [stream, ...reset ? ['reset'] : [], ...records.map((r) => `${r.seq}@${r.version}=${r.body}`)]
-  return `${words.join(' ')}, ${unread} unread, position ${atob(p.epoch)}/${p.first_seq}/${p.changed_after}, token ${atob(token)}`
+  const value = (a) => `${a.seq}/${a.user}@${a.version}=${a.value}`
+  if (annotation) words.push(value(annotation))
+  for (const set of annotationSets) words.push(`set ${set.seq}@${set.version}`, ...set.annotations.map(value))
+  for (const a of annotations) words.push('change', value(a))
+  return `${words.join(' ')}, ${unread} unread, position ${atob(p.epoch)}/${p.first_seq}/${p.changed_after}${p.annotations ? '/annotations' : ''}, token ${atob(token)}`
 }
 
 for (const expected of table('devices')) {
@@ -67,9 +71,14 @@ for (const expected of table('devices')) {
     const db = open(t, { endpoints: await replay(t, { ...expected, calls }), credential: 'any', plaintext: true })
     const state = (follows ? FollowState : SyncState).parse(JSON.stringify(expected.state)), options = { ...expected.options }
     if (options.since) options.since = Buffer.from(options.since, 'base64')
-    for await (const update of db.conversations[follows ? 'followInbox' : 'sync']('u', state, options)) {
-      updates.push(describe(update))
-      if (updates.at(-1).includes('=end,')) break
+    try {
+      for await (const update of db.conversations[follows ? 'followInbox' : 'sync']('u', state, options)) {
+        updates.push(describe(update))
+        if (updates.at(-1).includes('=end,')) break
+      }
+    } catch (err) {
+      if (err.code !== 'FAILED_PRECONDITION' || !err.message.includes('too old')) throw err
+      updates.push('too old')
     }
     assert.deepEqual(updates, expected.updates)
     assert.deepEqual(calls, expected.calls)

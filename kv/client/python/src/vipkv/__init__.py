@@ -12,6 +12,8 @@ from vipkv._sync import Update
 from vipkv._txn import TxnResult
 from vipkv._types import (
     Add,
+    Annotation,
+    AnnotationSet,
     Append,
     Appended,
     Committed,
@@ -72,6 +74,8 @@ from vipkv.errors import (
 __all__ = [
     "Add",
     "AmbiguousError",
+    "Annotation",
+    "AnnotationSet",
     "Append",
     "Appended",
     "Batch",

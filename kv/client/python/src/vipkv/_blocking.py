@@ -109,6 +109,7 @@ class Conversations(_Wrapper):
     send = _blocking(AsyncConversations.send)
     edit = _blocking(AsyncConversations.edit)
     recall = _blocking(AsyncConversations.recall)
+    annotate = _blocking(AsyncConversations.annotate)
     mark_read = _blocking(AsyncConversations.mark_read)
     history_page = _blocking(AsyncConversations.history_page)
     history = _iterating(AsyncConversations.history, _AHEAD)
@@ -128,9 +129,10 @@ class Conversations(_Wrapper):
         from_now: bool = False,
         since: bytes | None = None,
         on_live: Callable[[], object] | None = None,
+        annotations: bool = False,
     ) -> Generator[Update, None, None]:
         """Like `AsyncConversations.follow_inbox`. `on_live` runs on the thread of the loop over the updates."""
-        start = functools.partial(self._inner._follow, user, state, recent, max_behind, from_now, since)
+        start = functools.partial(self._inner._follow, user, state, recent, max_behind, from_now, since, annotations)
         return BlockingIterator(self._runner, LiveIterator(self._inner._caller.pool, start), on_live)
 
 

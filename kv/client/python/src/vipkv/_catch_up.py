@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from vipkv._state import Position
-from vipkv._types import Head, HistoryPage, InboxPage, Member
+from vipkv._types import AnnotationSet, Head, HistoryPage, InboxPage, Member, Record
 from vipkv.errors import NotMemberError
 
 _READ_AHEAD_MAX = 64  # calls in progress with which all syncs of a client read ahead
@@ -20,6 +20,10 @@ class Limits(NamedTuple):
 
     recent: int
     max_behind: int
+    annotations: bool
+
+    def position(self, head: Head, member: Member, changed_after: int = 0) -> Position:
+        return Position(head.epoch, member.first_seq, changed_after, self.annotations)
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +69,7 @@ class CatchUp:
 
     def restart(self, head: Head, member: Member) -> None:
         recent = self.limits.recent or self.limits.max_behind
-        self.start, self.reset, self._restarted = Position(head.epoch, member.first_seq), True, True
+        self.start, self.reset, self._restarted = self.limits.position(head, member), True, True
         self._after = max(0, head.last_seq - recent) if recent else 0
 
     def read_ahead(self) -> bool:
@@ -95,7 +99,7 @@ class CatchUp:
         while True:
             bound = 0 if self._restarted else self.limits.max_behind
             limit = max(_BEHIND_PAGE_MIN, min(bound + 1, _PAGE_LIMIT)) if bound else _PAGE_LIMIT
-            page = await reads.history(self.stream, self.user, after=self._after, limit=limit, changed_after=self.start.changed_after)
+            page = await reads.history(self.stream, self.user, after=self._after, limit=limit, changed_after=self.start.changed_after, annotations=self.limits.annotations)
             if page is None:
                 return None
             self._after = page.resume_seq or 0
@@ -105,10 +109,22 @@ class CatchUp:
             elif page.records or page.resume_seq is None:
                 return page
 
+    def detach_annotations(self, page: list[Record]) -> tuple[list[Record], list[AnnotationSet]]:
+        """Separate records from their annotations, and drop the records that the page has only because of those."""
+        sets = [AnnotationSet(r.seq, r.annotations_version, r.annotations) for r in page if r.annotations_version]
+        changed = (r for r in page if not self._only_annotated(r))
+        return [replace(r, annotations=(), annotations_version=0) if r.annotations_version else r for r in changed], sets
+
+    def _only_annotated(self, record: Record) -> bool:
+        return record.version <= self.start.changed_after < record.annotations_version
+
     def _behind(self, page: HistoryPage) -> int:
         """Count a page, and return how many records the device has missed at least."""
         later = 0
         for record in page.records:
+            if self._only_annotated(record):
+                self._missed += 1
+                continue
             if record.seq > self.last_seq or record.state != "appended":
                 self._missed += 1
             if later or record.state == "appended":  # all records after a new one are new

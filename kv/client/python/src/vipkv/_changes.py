@@ -9,13 +9,13 @@ from vipkv._args import Data
 from vipkv._caller import Caller
 from vipkv._pool import Method
 from vipkv._status import invalid
-from vipkv._types import Member, Record
+from vipkv._types import Annotation, Member, Record
 from vipkv.errors import GapError
 from vipkv.v1 import watch_pb2 as pb
 
 _CHANGES = Method("Watch/Changes", pb.ChangesResponse)
 
-ChangeKind = Literal["unknown", "put", "delete", "append", "replace", "redact", "truncate", "retain", "delete_stream", "member", "cursor"]
+ChangeKind = Literal["unknown", "put", "delete", "append", "replace", "redact", "truncate", "retain", "delete_stream", "member", "cursor", "annotation"]
 _KINDS: dict[int, ChangeKind] = {
     pb.CHANGE_KIND_PUT: "put",
     pb.CHANGE_KIND_DELETE: "delete",
@@ -27,6 +27,7 @@ _KINDS: dict[int, ChangeKind] = {
     pb.CHANGE_KIND_DELETE_STREAM: "delete_stream",
     pb.CHANGE_KIND_MEMBER: "member",
     pb.CHANGE_KIND_CURSOR: "cursor",
+    pb.CHANGE_KIND_ANNOTATION: "annotation",
 }
 
 
@@ -43,6 +44,8 @@ class Target:
     """For streams: also deliver changes of the kind "member"."""
     cursors: bool = False
     """For streams: also deliver changes of the kind "cursor"."""
+    annotations: bool = False
+    """For streams: also deliver changes of the kind "annotation"."""
 
 
 def target_message(given: Target) -> pb.WatchTarget:
@@ -50,7 +53,7 @@ def target_message(given: Target) -> pb.WatchTarget:
     bounded = t.start is not None or t.end is not None
     if (bounded or t.prefix is not None) + (t.stream is not None) + (t.stream_prefix is not None) != 1:
         raise invalid("target", "needs either a span of keys (prefix, start, end), or stream, or stream_prefix")
-    message = pb.WatchTarget(members=t.members, cursors=t.cursors)
+    message = pb.WatchTarget(members=t.members, cursors=t.cursors, annotations=t.annotations)
     if t.stream is not None:
         message.stream = args.stream(t.stream)
     elif t.stream_prefix is not None:
@@ -88,12 +91,19 @@ class Change:
     """Of the kinds member and cursor. If it was removed, only `user` is set."""
     removed: bool = False
     erased: bool = False
+    annotation: Annotation | None = None
+    """Of the kind annotation. It has no value if `deleted` or `truncated` is true."""
+    deleted: bool = False
 
     @classmethod
     def _of(cls, m: pb.Change) -> Self:
         kind = _KINDS.get(m.kind, "unknown")
         if kind in ("put", "delete"):
             return cls(kind, m.version, m.key, m.value, args.moment(m.expires_ms) if m.expires_ms else None)
+        if kind == "annotation":
+            a, stream = m.annotation, args.stream_name(m.key)
+            annotation = Annotation(a.seq, a.user, a.value, m.version)
+            return cls(kind, m.version, stream=stream, truncated=m.truncated, annotation=annotation, deleted=a.deleted)
         return cls(
             kind,
             m.version,

@@ -3,6 +3,8 @@
 from collections.abc import AsyncGenerator, Callable, Iterable
 from dataclasses import dataclass
 
+import grpc
+
 from vipkv import _args as args
 from vipkv import _types as t
 from vipkv._args import Data, Duration
@@ -12,7 +14,7 @@ from vipkv._follow import Follower, Turns, calling_on_live
 from vipkv._live import LiveIterator
 from vipkv._pool import Method
 from vipkv._state import FollowState, SyncState
-from vipkv._status import invalid
+from vipkv._status import from_code, invalid
 from vipkv._sync import Syncer, Update
 from vipkv._watch import Feed
 from vipkv.v1 import conversations_pb2 as pb
@@ -23,6 +25,7 @@ _SET_MEMBERS_IF = Method("Conversations/SetMembersIf", pb.SetMembersResponse)
 _MEMBERS = Method("Conversations/Members", pb.MembersResponse)
 _SEND = Method("Conversations/Send", pb.SendResponse)
 _AMEND = Method("Conversations/Amend", pb.AmendResponse)
+_ANNOTATE = Method("Conversations/Annotate", pb.AnnotateResponse)
 _MARK_READ = Method("Conversations/MarkRead", pb.MarkReadResponse)
 _HISTORY = Method("Conversations/History", pb.HistoryResponse)
 _INBOX = Method("Conversations/Inbox", pb.InboxResponse)
@@ -80,8 +83,13 @@ def _changes(
     )
 
 
-def _limits(recent: int | None, max_behind: int | None) -> Limits:
-    return Limits(args.positive(recent, "recent"), args.positive(max_behind, "max_behind"))
+def _limits(recent: int | None, max_behind: int | None, annotations: bool) -> Limits:
+    return Limits(args.positive(recent, "recent"), args.positive(max_behind, "max_behind"), bool(annotations))
+
+
+def _check_confirmed(annotations: bool, answer: pb.HistoryResponse | pb.InboxResponse) -> None:
+    if annotations and not answer.with_annotations:
+        raise from_code(grpc.StatusCode.FAILED_PRECONDITION.value[0], "a node's release is too old for annotations: upgrade all nodes")
 
 
 class AsyncConversations:
@@ -183,6 +191,35 @@ class AsyncConversations:
         request = pb.AmendRequest(stream=args.stream(stream), user=args.text(user, "user"), seq=args.whole(seq, "seq"), redact=True)
         return (await self._caller.write(_AMEND, request)).version
 
+    async def annotate(
+        self,
+        stream: str,
+        user: str,
+        seq: int,
+        value: Data,
+        *,
+        if_version: int | None = None,
+        imported: bool = False,
+        request_id: bytes | None = None,
+    ) -> t.Written:
+        """Set a member's annotation on a record, of at most 256 bytes. An empty value deletes it. No unread count changes.
+
+        With an empty `user` and a credential that is no user's token, set the application's annotation, of at most 4 KiB.
+        `seq` may then be 0, for the conversation itself. An `if_version` of 0 means that the annotation must not exist.
+        With `imported`, the user need not be a member, and the call needs the rights of `import_records`.
+        """
+        request = pb.AnnotateRequest(
+            stream=args.stream(stream),
+            user=args.text(user, "user"),
+            seq=args.whole(seq, "seq"),
+            value=args.data(value, "value"),
+            if_version=None if if_version is None else args.whole(if_version, "if_version"),
+            imported=imported,
+            request_id=args.request_id(request_id),
+        )
+        answer = await self._caller.write(_ANNOTATE, request)
+        return t.Written(answer.version, answer.duplicate)
+
     async def mark_read(self, stream: str, user: str, seq: int = 2**64 - 1, *, expect_epoch: bytes | None = None) -> Marked:
         """Raise a member's read cursor to `seq`, by default to the last record. It is never lowered."""
         epoch = args.opaque(expect_epoch, "expect_epoch")
@@ -200,10 +237,13 @@ class AsyncConversations:
         reverse: bool = False,
         limit: int = 100,
         changed_after: int = 0,
+        annotations: bool = False,
     ) -> t.HistoryPage:
         """Return one page of the records that a member may see.
 
         `changed_after` selects those that were sent, edited or recalled after a timestamp. It excludes `reverse`.
+        `annotations` adds those of the records and of the conversation. `changed_after` then also selects the records whose
+        annotations have changed.
         """
         request = pb.HistoryRequest(
             stream=args.stream(stream),
@@ -213,10 +253,13 @@ class AsyncConversations:
             reverse=reverse,
             limit=args.positive(limit, "limit", 10_000),
             changed_after=args.whole(changed_after, "changed_after"),
+            annotations=annotations,
         )
         page = await self._caller.read(_HISTORY, request)
+        _check_confirmed(annotations, page)
         records = [t.Record._of(m) for m in page.records]
-        return t.HistoryPage(records, t.Head._of(page.head), t.Member._of(page.member), page.resume_seq if page.more else None)
+        resume_seq = page.resume_seq if page.more else None
+        return t.HistoryPage(records, t.Head._of(page.head), t.Member._of(page.member), resume_seq, t.own_annotation(page.annotation))
 
     async def history(
         self,
@@ -228,12 +271,13 @@ class AsyncConversations:
         reverse: bool = False,
         limit: int | None = None,
         changed_after: int = 0,
+        annotations: bool = False,
     ) -> AsyncGenerator[t.Record, None]:
         """Yield the records of all pages of `history_page`."""
         left = args.left(limit)
         while left > 0:
             page = await self.history_page(
-                stream, user, after=after, before=before, reverse=reverse, limit=min(left, 1000), changed_after=changed_after
+                stream, user, after=after, before=before, reverse=reverse, limit=min(left, 1000), changed_after=changed_after, annotations=annotations
             )
             for record in page.records:
                 yield record
@@ -252,11 +296,13 @@ class AsyncConversations:
         sync: bool = False,
         since: bytes | None = None,
         wait: Duration = 0,
+        annotations: bool = False,
     ) -> t.InboxPage:
         """Return one page of a user's conversations, the one with the newest record first, and the user's totals.
 
         `page` is the `next_page` of an earlier answer. `sync` asks for a token. With such a token as `since`, only the
         conversations that have changed are returned, after waiting up to `wait` (at most 30 s) for one.
+        `annotations` adds each conversation's own annotation, such as its title.
         """
         request = pb.InboxRequest(
             user=args.text(user, "user"),
@@ -266,8 +312,10 @@ class AsyncConversations:
             sync=sync,
             since=args.opaque(since, "since"),
             wait_ms=args.millis(wait, "wait", 30_000),
+            annotations=annotations,
         )
         answer = await self._caller.read(_INBOX, request, request.wait_ms)
+        _check_confirmed(annotations, answer)
         conversations = [
             t.Conversation(
                 args.stream_name(m.stream),
@@ -276,23 +324,24 @@ class AsyncConversations:
                 t.Member._of(m.member),
                 m.unread,
                 t.Record._of(m.last_record) if m.HasField("last_record") else None,
+                t.own_annotation(m.annotation),
             )
             for m in answer.conversations
         ]
         return t.InboxPage(conversations, answer.total, answer.total_unread, answer.next_page, answer.token, answer.at, answer.since_at)
 
-    async def inbox(self, user: str, *, limit: int | None = None, last_records: bool = False) -> AsyncGenerator[t.Conversation, None]:
+    async def inbox(self, user: str, *, limit: int | None = None, last_records: bool = False, annotations: bool = False) -> AsyncGenerator[t.Conversation, None]:
         """Yield the conversations of all pages of `inbox_page`."""
         left, next_page = args.left(limit), None
         size = min(left, 1000)
         while left > 0 and next_page != b"":
-            page = await self.inbox_page(user, limit=size, last_records=last_records, page=next_page)
+            page = await self.inbox_page(user, limit=size, last_records=last_records, page=next_page, annotations=annotations)
             for conversation in page.conversations[:left]:
                 yield conversation
             left, next_page = left - len(page.conversations), page.next_page
 
     def sync(
-        self, user: str, state: SyncState, *, wait: Duration = 0, recent: int | None = None, max_behind: int | None = None
+        self, user: str, state: SyncState, *, wait: Duration = 0, recent: int | None = None, max_behind: int | None = None, annotations: bool = False
     ) -> AsyncGenerator[Update, None]:
         """Yield the updates that bring a device up to date, however long it was away.
 
@@ -300,9 +349,12 @@ class AsyncConversations:
         stored at any point. Of a conversation that is new to the device, only about `recent` records are loaded. One in
         which the device has missed more than `max_behind` new, edited or recalled records begins anew in the same way, with `reset`.
         `max_behind` is also the default of `recent`. Many conversations are read at a time, the one with the newest record first.
+
+        `annotations` also delivers those of conversations and records. A record whose annotations have changed then counts towards
+        `max_behind`. If the state was stored with the other setting, each conversation is loaded anew once.
         """
         reads = Reads(self.inbox_page, self.history_page, self._caller.pool.reads_ahead)
-        return Syncer(reads, user, args.instance(state, SyncState, "state"), _limits(recent, max_behind), {}).run(wait)
+        return Syncer(reads, user, args.instance(state, SyncState, "state"), _limits(recent, max_behind, annotations), {}).run(wait)
 
     def follow_inbox(
         self,
@@ -314,6 +366,7 @@ class AsyncConversations:
         from_now: bool = False,
         since: bytes | None = None,
         on_live: Callable[[], object] | None = None,
+        annotations: bool = False,
     ) -> AsyncGenerator[Update, None]:
         """Yield what `sync` does, and then each change of the user's conversations as it happens.
 
@@ -326,17 +379,18 @@ class AsyncConversations:
         node, and a slow one delays no other.
         """
         return LiveIterator(
-            self._caller.pool, lambda: calling_on_live(self._follow(user, state, recent, max_behind, from_now, since), on_live)
+            self._caller.pool, lambda: calling_on_live(self._follow(user, state, recent, max_behind, from_now, since, annotations), on_live)
         )
 
     def _follow(
-        self, user: str, state: FollowState, recent: int | None, max_behind: int | None, from_now: bool, since: bytes | None
+        self, user: str, state: FollowState, recent: int | None, max_behind: int | None, from_now: bool, since: bytes | None, annotations: bool
     ) -> AsyncGenerator[Update | Feed | None, None]:
         if (token := args.opaque(since, "since")) and from_now:
             raise invalid("from_now, since", "exclude each other")
         turns = Turns(self._caller)
         reads = Reads(self.inbox_page, self.history_page, self._caller.pool.reads_ahead, turns)
-        follower = Follower(reads, args.text(user, "user"), args.instance(state, FollowState, "state"), _limits(recent, max_behind))
+        limits = _limits(recent, max_behind, annotations)
+        follower = Follower(reads, args.text(user, "user"), args.instance(state, FollowState, "state"), limits)
         return follower.run(self._caller, turns, from_now, token)
 
     async def import_records(

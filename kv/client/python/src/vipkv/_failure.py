@@ -104,6 +104,8 @@ def dead_letter(cursor: bytes, failure: BatchError) -> list[bytes]:
     change = failure.changes[0]
     record, member = change.record, change.member
     data = record.body if record else member.data if member else change.value
+    if annotation := change.annotation:
+        data = annotation.value
     raw = {"cursor": cursor, "key": change.key, "stream": args.stream(change.stream), "data": data}
     try:
         texts = {name: value.decode() for name, value in raw.items()}
@@ -114,8 +116,8 @@ def dead_letter(cursor: bytes, failure: BatchError) -> list[bytes]:
         "attempts": failure.attempts,
         "kind": change.kind,
         "version": str(change.version),
-        "seq": record.seq if record else member.read_seq if member else 0,
-        "user": record.sender if record else member.user if member else "",
+        "seq": record.seq if record else member.read_seq if member else annotation.seq if annotation else 0,
+        "user": record.sender if record else member.user if member else annotation.user if annotation else "",
         "removed": change.removed,
         **texts,
     }
@@ -135,5 +137,6 @@ def _name_of(change: Change) -> str:
     """Identify a change for a person, without its data."""
     if not change.stream:
         return f"{change.kind} {change.key!r} version {change.version}"
-    which = f" record {change.record.seq}" if change.record else f" user {change.member.user!r}" if change.member else ""
+    numbered = change.record or change.annotation
+    which = f" record {numbered.seq}" if numbered else f" user {change.member.user!r}" if change.member else ""
     return f"{change.kind} {change.stream!r}{which}"

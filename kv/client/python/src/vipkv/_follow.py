@@ -14,7 +14,7 @@ from vipkv._state import Delivered, FollowState, Position
 from vipkv._status import invalid
 from vipkv._sync import Syncer, Update, Updates, placed
 from vipkv._txn import call_function
-from vipkv._types import Head, InboxPage, Member, Record
+from vipkv._types import Annotation, Head, InboxPage, Member, Record
 from vipkv._watch import Feed, may_restart, start_feed
 from vipkv.errors import GapError, VipkvError
 from vipkv.v1 import watch_pb2 as pb
@@ -67,18 +67,23 @@ class Follower:
         self._limits = limits
         # The newest version yielded of each conversation that a read has found left, while the watch may be behind that.
         self._left: dict[str, int] = {}
+        # By stream and number: the version of each set of annotations that was yielded, while the watch may be behind that.
+        self._sets: dict[tuple[str, int], int] = {}
+        # As of the start of the catch-up. The token may not lead to these again, so they get a position only with their last page.
+        self._outdated: set[str] = set()
 
     async def run(self, caller: Caller, turns: Turns, from_now: bool, since: bytes) -> AsyncGenerator[Update | Feed | None, None]:
         """Yield the updates, and None after each catch-up."""
         if since and not self._state._token and not self._state._positions:
             await self._start_at(since)
-        target, begun = pb.WatchTarget(inbox=self._user), False
+        target, begun = pb.WatchTarget(inbox=self._user, annotations=self._limits.annotations), False
         while True:
             feed = None
             try:
                 await turns.start()
                 feed, event = await start_feed(caller, pb.WatchStart(target=target, since=self._state._token))
                 self._left.clear()  # a new watch begins after all that has been read
+                self._sets.clear()
                 begun = True
                 while True:
                     if event.sync:
@@ -114,7 +119,7 @@ class Follower:
         # The sync adds the conversations that were left, and those that the pages of the list have missed.
         for since in None, token:
             async for page in self._reads.inbox(self._user, since=since, limit=10_000):
-                positions.update((entry.stream, Position(entry.head.epoch, entry.member.first_seq)) for entry in page.conversations)
+                positions.update((entry.stream, self._limits.position(entry.head, entry.member)) for entry in page.conversations)
                 at = page.since_at
         if not at:
             raise invalid("since", "the cluster's release is too old for it")
@@ -130,6 +135,7 @@ class Follower:
     def _advance(self, resolved: int) -> None:
         """Note that all changes up to a timestamp have been yielded."""
         self._left = {stream: version for stream, version in self._left.items() if version > resolved}
+        self._sets = {record: version for record, version in self._sets.items() if version > resolved}
         positions = self._state._positions
         for stream, position in positions.items():
             changed_after = max(position.changed_after, resolved)
@@ -138,19 +144,20 @@ class Follower:
                 d.edits = {seq: version for seq, version in d.edits.items() if version > changed_after}
 
     async def _catch_up(self, event: pb.WatchEvent, from_now: bool) -> Updates:
-        state = self._state
-        if event.unchanged and set(map(stream_name, event.conversations)) == state._positions.keys():
+        state, annotations = self._state, self._limits.annotations
+        self._outdated = state._outdated(annotations)
+        if event.unchanged and not self._outdated and set(map(stream_name, event.conversations)) == state._positions.keys():
             return
         if from_now and not state._token:
             complete = not state._positions
             # The present of an earlier call, whose state was stored without a token.
             began = min((p.changed_after for p in state._positions.values() if p.changed_after), default=0)
-            async for page in self._reads.inbox(self._user, sync=True, limit=10_000):
+            async for page in self._reads.inbox(self._user, sync=True, limit=10_000, annotations=annotations):
                 for update in self._skip(page, began):
                     yield update
             # Pages miss the conversations that move to the front. The watch has the changes of the others.
             if len(state._positions) < page.total:
-                async for moved in self._reads.inbox(self._user, since=page.token, limit=10_000):
+                async for moved in self._reads.inbox(self._user, since=page.token, limit=10_000, annotations=annotations):
                     for update in self._skip(moved, began):
                         yield update
             if complete:
@@ -158,22 +165,23 @@ class Follower:
                 return
         async for update in self._filter(self._syncer().run()):
             yield update
+        self._outdated.clear()
         self._advance(0)
 
     def _skip(self, page: InboxPage, began: int) -> Iterator[Update]:
         """Start the new conversations of a page at `began`, or else at the present."""
         for entry in page.conversations:
             if not entry.left and entry.stream not in self._state._positions:
-                update = self._reset(entry.stream, entry.head, entry.member, began or page.at)
+                update = self._reset(entry.stream, entry.head, entry.member, began or page.at, entry.annotation)
                 if 0 < began < entry.head.last_version:  # the catch-up finds its new records
                     self._state._delivered[entry.stream].last_seq = 0
                 yield update
 
-    def _reset(self, stream: str, head: Head, member: Member, changed_after: int) -> Update:
+    def _reset(self, stream: str, head: Head, member: Member, changed_after: int, annotation: Annotation | None = None) -> Update:
         """Start a conversation after its last record and a timestamp."""
-        self._state._positions[stream] = Position(head.epoch, member.first_seq, changed_after)
-        self._state._delivered[stream] = Delivered(head, member, head.last_seq)
-        return Update(stream, head, member, reset=True)
+        self._state._positions[stream] = self._limits.position(head, member, changed_after)
+        self._state._delivered[stream] = Delivered(head, member, head.last_seq, annotation=annotation)
+        return Update(stream, head, member, reset=True, annotation=annotation)
 
     async def _filter(self, updates: Updates) -> Updates:
         """Yield the updates of a catch-up, without what has been yielded before."""
@@ -185,14 +193,19 @@ class Follower:
                 for departure in self._leave(stream):
                     yield departure
                 continue
-            if update.reset:
-                self._state._positions[stream] = Position(head.epoch, member.first_seq, _complete_up_to(update))
+            at = int(update.position["changed_after"])
+            self._sets.update(((stream, whole.seq), whole.version) for whole in update.annotation_sets if whole.version > at)
+            if stream in self._outdated:
+                self._state._positions[stream] = self._limits.position(head, member, at) if update.position["epoch"] else Position()
+            elif update.reset:
+                self._state._positions[stream] = self._limits.position(head, member, _complete_up_to(update))
             old = None if update.reset else self._state._delivered.get(stream)
             d = self._state._delivered[stream] = replace(old, head=head, member=member) if old else Delivered(head, member)
+            d.annotation = update.annotation
             records = [record for record in update.records if _take(d, record, self._changed_after(stream))]
-            self._state._positions[stream] = self._state._positions[stream].raised(int(update.position["changed_after"]))
+            self._state._positions[stream] = self._state._positions[stream].raised(at)
             self._state._token = b64decode(update.token)
-            if records or not old or _visible(old) != _visible(d):
+            if records or update.annotation_sets or not old or _visible(old) != _visible(d):
                 yield replace(update, records=records)
 
     async def _apply(self, change: Change) -> Updates:
@@ -209,8 +222,21 @@ class Follower:
         elif not d or (joined and joined.first_seq != d.member.first_seq):
             async for update in self._load(change.stream, change.version, joined):
                 yield update
+        elif annotation := change.annotation:
+            if not change.truncated and self._is_news(change.stream, d, annotation):
+                if not annotation.seq:
+                    d.annotation = None if change.deleted else annotation
+                yield Update(change.stream, d.head, d.member, annotation=d.annotation, annotations=[annotation] if annotation.seq else [])
         elif (records := _apply_to(d, change, self._changed_after(change.stream))) is not None:
-            yield Update(change.stream, d.head, d.member, records)
+            yield Update(change.stream, d.head, d.member, records, annotation=d.annotation)
+
+    def _is_news(self, stream: str, d: Delivered, changed: Annotation) -> bool:
+        """Only changes above the conversation's position pass, so the next catch-up replaces all that they have touched."""
+        if changed.version <= self._changed_after(stream):
+            return False
+        if not changed.seq:
+            return not d.annotation or changed.version > d.annotation.version
+        return changed.seq >= max(d.member.first_seq, d.head.floor_seq) and changed.version > self._sets.get((stream, changed.seq), 0)
 
     async def _load(self, stream: str, version: int, joined: Member | None) -> Updates:
         """Read a conversation that is new to the state, or in which the member has got another first_seq."""
@@ -230,8 +256,8 @@ class Follower:
             yield Update(stream, left=True)
 
 
-def _visible(d: Delivered) -> tuple[int, ...]:
-    return d.member.version, d.member.read_seq, d.head.floor_seq, d.head.members
+def _visible(d: Delivered) -> tuple[object, ...]:
+    return d.member.version, d.member.read_seq, d.head.floor_seq, d.head.members, d.annotation
 
 
 def _complete_up_to(first: Update) -> int:

@@ -88,6 +88,13 @@ def proves_no_effect(err: BaseException, request: Message) -> bool:
             return proves_no_effect(err, append)
         case errors.ConditionFailedError(), kv_pb2.PutRequest(if_version=version) | kv_pb2.DeleteRequest(if_version=version):
             return version != 0
+        case (
+            errors.ConditionFailedError(),
+            streams_pb2.ReplaceRequest(if_version=version)
+            | conversations_pb2.AmendRequest(if_version=version)
+            | conversations_pb2.AnnotateRequest(if_version=version),
+        ):
+            return version != 0
         case errors.ConditionFailedError(index=index), kv_pb2.CommitRequest(conditions=conditions, unchanged=unchanged):
             return conditions[index].version != 0 if index < len(conditions) else index < len(conditions) + len(unchanged)
         case errors.ConditionFailedError(index=index), conversations_pb2.SetMembersIfRequest(conditions=members):
@@ -104,7 +111,7 @@ def proves_no_effect(err: BaseException, request: Message) -> bool:
         # A timestamp in the future becomes valid, and what is too full now may have room later.
         case errors.VipkvError(code="INVALID_ARGUMENT"), kv_pb2.DeleteRangeRequest():
             return type(err) is errors.VipkvError
-        case errors.TooLargeError(), conversations_pb2.SetMembersRequest() | conversations_pb2.SetMembersIfRequest():
+        case errors.TooLargeError(), conversations_pb2.SetMembersRequest() | conversations_pb2.SetMembersIfRequest() | conversations_pb2.AnnotateRequest():
             return False
         case errors.TooLargeError(), kv_pb2.CommitRequest(unchanged=unchanged):
             return not unchanged

@@ -4,11 +4,11 @@ import json
 from base64 import b64decode, b64encode
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import Any, NamedTuple, Self, TypedDict
+from typing import Any, NamedTuple, NotRequired, Self, TypedDict
 
 from vipkv import _args as args
 from vipkv._status import invalid
-from vipkv._types import Head, Member
+from vipkv._types import Annotation, Head, Member
 
 
 class SyncPosition(TypedDict):
@@ -17,6 +17,8 @@ class SyncPosition(TypedDict):
     epoch: str
     first_seq: int
     changed_after: str
+    annotations: NotRequired[bool]
+    """The copy was loaded with the option `annotations`."""
 
 
 class Position(NamedTuple):
@@ -25,6 +27,7 @@ class Position(NamedTuple):
     epoch: bytes = b""
     first_seq: int = 0
     changed_after: int = 0
+    annotations: bool = False
 
     def matches(self, head: Head, member: Member) -> bool:
         return self.epoch == head.epoch and self.first_seq == member.first_seq
@@ -33,7 +36,10 @@ class Position(NamedTuple):
         return self._replace(changed_after=max(self.changed_after, at))
 
     def stored(self) -> SyncPosition:
-        return {"epoch": _encode(self.epoch), "first_seq": self.first_seq, "changed_after": str(self.changed_after)}
+        fields: SyncPosition = {"epoch": _encode(self.epoch), "first_seq": self.first_seq, "changed_after": str(self.changed_after)}
+        if self.annotations:
+            fields["annotations"] = True
+        return fields
 
 
 @dataclass(slots=True)
@@ -44,6 +50,7 @@ class Delivered:
     member: Member
     last_seq: int = 0  # the greatest number that was yielded
     edits: dict[int, int] = field(default_factory=dict)  # by number: the versions that were yielded above changed_after
+    annotation: Annotation | None = None  # of the conversation itself
 
 
 def _encode(value: bytes) -> str:
@@ -86,7 +93,12 @@ class SyncState:
     def _load(self, fields: Any) -> None:
         self._token = _decode(fields["token"])
         for stream, p in (fields["conversations"] or {}).items():
-            self._positions[stream] = Position(_decode(p["epoch"]), _number(p["first_seq"]), _number(p["changed_after"]))
+            annotations = args.instance(p.get("annotations", False), bool, "annotations")
+            self._positions[stream] = Position(_decode(p["epoch"]), _number(p["first_seq"]), _number(p["changed_after"]), annotations)
+
+    def _outdated(self, annotations: bool) -> set[str]:
+        """Return the conversations that must be loaded anew, even if they have not changed since the token."""
+        return {stream for stream, p in self._positions.items() if not p.epoch or p.annotations != annotations}
 
 
 class FollowState(SyncState):
@@ -123,12 +135,14 @@ class FollowState(SyncState):
                 "last_seq": d.last_seq,
                 "edits": {seq: str(version) for seq, version in d.edits.items()},
             }
+            if d.annotation:
+                followed[stream]["annotation"] = {"value": _encode(d.annotation.value), "version": str(d.annotation.version)}
         return {**super()._fields(), "followed": followed}
 
     def _load(self, fields: Any) -> None:
         super()._load(fields)
         for stream, d in fields.get("followed", {}).items():
-            h, m = d["head"], d["member"]
+            h, m, a = d["head"], d["member"], d.get("annotation")
             keep = None if h["keep_ms"] is None else timedelta(milliseconds=h["keep_ms"])
             last_seq, floor_seq, last_version, members = (_number(h[k]) for k in ("last_seq", "floor_seq", "last_version", "members"))
             first_seq, read_seq, version = (_number(m[k]) for k in ("first_seq", "read_seq", "version"))
@@ -137,4 +151,5 @@ class FollowState(SyncState):
                 Member(args.text(m["user"], "user"), first_seq, bool(m["read_only"]), _decode(m["data"]), read_seq, version),
                 _number(d["last_seq"]),
                 {_number(seq): _number(edit) for seq, edit in d["edits"].items()},
+                Annotation(0, "", _decode(a["value"]), _number(a["version"])) if a else None,
             )

@@ -10,7 +10,7 @@ from vipkv._args import Data, Duration
 from vipkv._batch import batch_append
 from vipkv._caller import Caller
 from vipkv._pool import Method
-from vipkv._types import Append, Appended, Head, NewRecords, Record, append_messages
+from vipkv._types import Annotation, Append, Appended, Head, NewRecords, Record, append_messages, own_annotation
 from vipkv.errors import VipkvError
 from vipkv.v1 import streams_pb2 as pb
 
@@ -35,6 +35,8 @@ class RecordsPage:
     head: Head
     more: bool
     """The page is full, so more records may follow."""
+    annotation: Annotation | None = None
+    """With the option `annotations`: that of the stream itself."""
 
 
 class AsyncStreams:
@@ -72,7 +74,7 @@ class AsyncStreams:
         """
         return await batch_append(self._caller, append_messages(appends), args.request_id(request_id))
 
-    async def read(self, stream: str, *, after: int = 0, before: int | None = None, reverse: bool = False, limit: int = 100) -> RecordsPage:
+    async def read(self, stream: str, *, after: int = 0, before: int | None = None, reverse: bool = False, limit: int = 100, annotations: bool = False) -> RecordsPage:
         """Return one page of the records whose numbers lie between `after` and `before`. With `reverse`, the newest come first."""
         request = pb.ReadRequest(
             stream=args.stream(stream),
@@ -80,17 +82,18 @@ class AsyncStreams:
             before_seq=args.positive(before, "before"),
             reverse=reverse,
             limit=args.positive(limit, "limit", 10_000),
+            annotations=annotations,
         )
         page = await self._caller.read(_READ, request)
-        return RecordsPage([Record._of(m) for m in page.records], Head._of(page.head), page.more)
+        return RecordsPage([Record._of(m) for m in page.records], Head._of(page.head), page.more, own_annotation(page.annotation))
 
     async def records(
-        self, stream: str, *, after: int = 0, before: int | None = None, reverse: bool = False, limit: int | None = None
+        self, stream: str, *, after: int = 0, before: int | None = None, reverse: bool = False, limit: int | None = None, annotations: bool = False
     ) -> AsyncGenerator[Record, None]:
         """Yield the records of all pages of `read`."""
         left = args.left(limit)
         while left > 0:
-            page = await self.read(stream, after=after, before=before, reverse=reverse, limit=min(left, 1000))
+            page = await self.read(stream, after=after, before=before, reverse=reverse, limit=min(left, 1000), annotations=annotations)
             for record in page.records:
                 yield record
             if not page.more or not page.records:

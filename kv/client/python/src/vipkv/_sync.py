@@ -1,14 +1,14 @@
 """Brings a device's copy of a user's conversations up to date."""
 
 from base64 import b64encode
-from collections.abc import AsyncGenerator, Iterator, Mapping
+from collections.abc import AsyncGenerator, Iterator, Mapping, MutableMapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
 from vipkv._args import Duration
 from vipkv._catch_up import CatchUp, Limits, Reads
 from vipkv._state import Delivered, Position, SyncPosition, SyncState
-from vipkv._types import Conversation, Head, Member, Record
+from vipkv._types import Annotation, AnnotationSet, Conversation, Head, Member, Record
 from vipkv.errors import GapError
 
 _READ_AHEAD_WINDOW = 32  # further conversations whose first pages a sync reads ahead
@@ -19,7 +19,8 @@ class Update:
     """A change to a device's copy of one conversation.
 
     If `left` is true, delete the conversation. If `reset` is true, delete its records; in any case, delete those below
-    `head.floor_seq`. Then store each record in place of the one with its number.
+    `head.floor_seq`. Then store each record in place of the one with its number. The records come without their
+    annotations: keep those apart, as `apply_annotations` does.
 
     `position` and `token` let a device keep its own state, `{"token": token, "conversations": {stream: position}}`, which `loads`
     accepts as JSON. With the update, it stores the position, or deletes it if `left` is true, and the token unless that is "".
@@ -33,10 +34,36 @@ class Update:
     left: bool = False
     position: SyncPosition = field(default_factory=Position().stored, compare=False)
     token: str = field(default="", compare=False)
+    annotation: Annotation | None = None
+    """With the option `annotations`: always the conversation's current one."""
+    annotation_sets: list[AnnotationSet] = field(default_factory=list)
+    """Each replaces all annotations of its record, which the device may not have loaded."""
+    annotations: list[Annotation] = field(default_factory=list)
+    """Only from `follow_inbox`. Each replaces that of its user on its record, or deletes it if its value is empty."""
 
     @property
     def unread(self) -> int:
         return max(0, self.head.last_seq - max(self.member.read_seq, self.member.first_seq - 1, self.head.floor_seq - 1))
+
+    def apply_annotations(self, by_seq: MutableMapping[int, tuple[Annotation, ...]]) -> None:
+        """Apply the update to a device's copy of the annotations on the records of its conversation. They stay ordered by user."""
+
+        def store(seq: int, annotations: tuple[Annotation, ...]) -> None:
+            if annotations:
+                by_seq[seq] = annotations
+            else:
+                by_seq.pop(seq, None)
+
+        if self.left or self.reset:
+            by_seq.clear()
+        elif self.head.floor_seq > 1:
+            for seq in [seq for seq in by_seq if seq < self.head.floor_seq]:
+                del by_seq[seq]
+        for whole in self.annotation_sets:
+            store(whole.seq, whole.annotations)
+        for changed in self.annotations:
+            by_user = {a.user: a for a in (*by_seq.get(changed.seq, ()), changed)}
+            store(changed.seq, tuple(a for _, a in sorted(by_user.items()) if a.value))
 
 
 Updates = AsyncGenerator[Update, None]
@@ -55,7 +82,7 @@ class Syncer:
         self._state = state
         self._limits = limits
         self._delivered = delivered
-        self._unlisted: set[str] = set()  # in a listing: the device's conversations that the inbox has not shown yet
+        self._unlisted: set[str] = set()  # what the inbox has yet to show: the outdated conversations, or in a listing all
         self._paged = False
         self._removed = False  # the user has left a conversation after the inbox had counted it
         self._token = b""  # of the latest page
@@ -64,8 +91,9 @@ class Syncer:
     async def run(self, wait: Duration = 0) -> Updates:
         state = self._state
         if state._token:
+            self._unlisted = state._outdated(self._limits.annotations)
             try:
-                async for update in self._apply_inbox(since=state._token, wait=wait):
+                async for update in self._apply_inbox(since=state._token, wait=0 if self._unlisted else wait):
                     yield update
             except GapError:  # the tenant was restored
                 state._positions.update(dict.fromkeys(state._positions, Position()))
@@ -115,7 +143,7 @@ class Syncer:
     def catch_up(self, stream: str, head: Head, member: Member) -> CatchUp:
         start, d = self._state._positions.get(stream, Position()), self._delivered.get(stream)
         catch_up = CatchUp(self._reads, self._user, self._limits, stream, start, d.last_seq if d else 0)
-        if not start.matches(head, member):
+        if not start.matches(head, member) or start.annotations != self._limits.annotations:
             catch_up.restart(head, member)
         return catch_up
 
@@ -127,7 +155,9 @@ class Syncer:
             if reset:
                 positions[stream] = Position()
             end = catch_up.start.raised(at) if page.resume_seq is None else None
-            update = placed(Update(stream, page.head, page.member, page.records, reset), self._state, end)
+            records, sets = catch_up.detach_annotations(page.records)
+            update = Update(stream, page.head, page.member, records, reset, annotation=page.annotation, annotation_sets=sets)
+            update = placed(update, self._state, end)
             if end and last and self._agrees():  # with this update, the device lacks nothing
                 update = replace(update, token=b64encode(self._token).decode())
             yield update

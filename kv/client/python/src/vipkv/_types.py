@@ -139,6 +139,35 @@ def append_messages(appends: Sequence[Append]) -> list[streams_pb2.AppendRequest
     return [args.instance(append, Append, "appends")._message() for append in args.several(appends, "appends")]
 
 
+@dataclass(frozen=True, slots=True)
+class Annotation:
+    """A small encrypted value on a record or a conversation, such as a reaction or a title."""
+
+    seq: int
+    """Of the record; 0: the conversation itself."""
+    user: str
+    """Its owner; empty: the application."""
+    value: bytes
+    version: int
+    """The commit timestamp."""
+
+
+def own_annotation(m: streams_pb2.Annotation) -> Annotation | None:
+    """Return the annotation of a conversation itself, or None if the field is absent."""
+    return Annotation(0, "", m.value, m.version) if m.version else None
+
+
+@dataclass(frozen=True, slots=True)
+class AnnotationSet:
+    """All annotations of one record."""
+
+    seq: int
+    version: int
+    """Of the newest change, which may be a deletion."""
+    annotations: tuple[Annotation, ...]
+    """Ordered by user; empty if all were deleted."""
+
+
 RecordState = Literal["appended", "replaced", "redacted"]
 _STATES: tuple[RecordState, ...] = ("appended", "replaced", "redacted")
 
@@ -157,12 +186,18 @@ class Record:
     appended: datetime
     time: datetime
     """The time to show: its original time if it was imported with one, and otherwise that of its append."""
+    annotations: tuple[Annotation, ...] = ()
+    """From reads with the option `annotations`. Ordered by user, so the application's comes first."""
+    annotations_version: int = 0
+    """Of their newest change, which may be a deletion; 0 if the record never had any."""
 
     @classmethod
     def _of(cls, m: streams_pb2.Record) -> Self:
         appended = args.moment(time_of(m.appended_version or m.version))
         time = args.moment(m.time_ms) if m.time_ms else appended
-        return cls(m.seq, m.body, m.client_id, m.sender, _STATES[m.state], m.version, appended, time)
+        changed = m.annotations.version if m.HasField("annotations") else 0
+        annotations = tuple(Annotation(m.seq, a.user, a.value, a.version) for a in m.annotations.items) if changed else ()
+        return cls(m.seq, m.body, m.client_id, m.sender, _STATES[m.state], m.version, appended, time, annotations, changed)
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,6 +251,8 @@ class Conversation:
     member: Member
     unread: int
     last_record: Record | None
+    annotation: Annotation | None = None
+    """With the option `annotations`: that of the conversation itself."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -240,6 +277,8 @@ class HistoryPage:
     member: Member
     resume_seq: int | None
     """If more records may follow: the `after` of the next page, or with `reverse` its `before`."""
+    annotation: Annotation | None = None
+    """With the option `annotations`: that of the conversation itself."""
 
 
 @dataclass(frozen=True, slots=True)
