@@ -24,6 +24,8 @@ func ProvesNoEffect(err error, request any) bool {
 		return isPermanentRefusal(err, func(uint32) bool { return r.IfVersion != 0 })
 	case *vipkvpb.DeleteRequest:
 		return isPermanentRefusal(err, func(uint32) bool { return r.IfVersion != 0 })
+	case *vipkvpb.ReplaceRequest, *vipkvpb.AmendRequest: // a retry is recognised even after a later replacement
+		return isPermanentRefusal(err, func(uint32) bool { return true })
 	case *vipkvpb.DeleteRangeRequest, *vipkvpb.SetBarrierRequest:
 		return false // a timestamp that is refused because it lies in the future becomes valid later
 	case *vipkvpb.SetMembersRequest:

@@ -22,6 +22,7 @@ func TestProvesNoEffect(t *testing.T) {
 		want    bool
 	}{
 		"a version never returns":             {failed(0), conditions, true},
+		"a record's version never returns":    {failed(0), &vipkvpb.ReplaceRequest{IfVersion: 3}, true},
 		"a key that exists may be deleted":    {failed(1), conditions, false},
 		"the index of no condition":           {failed(2), conditions, false},
 		"a stream beyond the expected number": {conflict, expect(4), true},
