@@ -127,7 +127,7 @@ func nameEnd(key []byte, from int) (end int, ok bool) {
 // SplitPoint returns key if a range may be split there, and otherwise the end of the stream that contains key. Inside a
 // stream, a range may be split only at an existing record that is not after the first open record (I5). The system
 // tenant is never split, so SplitPoint returns nil for its keys. Nor is a user's list of joined streams, whose end it
-// returns instead. The key of an annotation stands for that of its record.
+// returns instead. The key of an annotation stands for that of the next record.
 func SplitPoint(r storage.Reader, key []byte) ([]byte, error) {
 	if len(key) < keys.TenantLength || keys.TenantOf(key) == proto.SystemTenant {
 		return nil, nil
@@ -140,7 +140,8 @@ func SplitPoint(r storage.Reader, key []byte) ([]byte, error) {
 		return bytes.Clone(key), nil
 	}
 	if inAnnotationSet(rest) { // they stay with their record (I16)
-		key, rest = key[:len(prefix)+recordRowBytes], rest[:recordRowBytes]
+		key = streamKeys{prefix}.record(decodeSeq(rest[1:]) + 1)
+		rest = key[len(prefix):]
 	}
 	if rest[0] != keys.PartRecords || len(rest) != 1+seqBytes {
 		return streamEnd(prefix), nil
