@@ -38,6 +38,10 @@ const (
 	splitSend   = "send, split tenant"
 	smallList   = "inbox of 100"
 	largeList   = "inbox of 1,000"
+
+	smallAnnotate = "annotate, 4 members"
+	plainPage     = "page of 50"
+	annotatedPage = "page, 30 reactions"
 )
 
 // conversationTarget compares two cells.
@@ -52,6 +56,9 @@ func conversationTargets() []conversationTarget {
 		{largeSend, plainAppend, target{figure: rate, ratio: 0.8}},
 		{splitSend, smallSend, target{figure: rate, ratio: 0.9}},
 		{largeList, smallList, target{figure: p50, ratio: 10}},
+		{smallAnnotate, smallSend, target{figure: rate, ratio: 0.8}},
+		{annotatedPage, plainPage, target{figure: serverCPU, ratio: 1.5}},
+		{annotatedPage, plainPage, target{figure: p50, ratio: 1.5}},
 	}
 }
 
@@ -65,6 +72,11 @@ func (b *bench) measureConversations(ctx context.Context, dir string, r *report)
 	if err != nil {
 		return err
 	}
+	annotations, err := b.fillAnnotations(ctx)
+	if err != nil {
+		return err
+	}
+	rooms = append(rooms, annotations...)
 	inboxes, err := b.fillInboxes(ctx)
 	if err != nil {
 		return err
@@ -172,6 +184,10 @@ func (b *bench) openTenant(ctx context.Context, name string, splitBefore ...stri
 
 func userName(i int) string { return fmt.Sprintf("user%06d", i) }
 
+func newMessage(w *caller) client.Record {
+	return client.Record{ClientID: fmt.Sprintf("%016x", w.rand.Uint64()), Body: w.value()[:messageBytes]}
+}
+
 // addMembers makes a conversation of the first n users.
 func addMembers(ctx context.Context, cl *client.Client, room string, n int) error {
 	for from := 0; from < n; from += membersPerCall {
@@ -197,11 +213,8 @@ func (b *bench) fillRooms(ctx context.Context) ([]cell, error) {
 	if err != nil {
 		return nil, err
 	}
-	message := func(w *caller) client.Record {
-		return client.Record{ClientID: fmt.Sprintf("%016x", w.rand.Uint64()), Body: w.value()[:messageBytes]}
-	}
 	cells := []cell{{workload{plainAppend, func(ctx context.Context, w *caller) error {
-		_, err := whole.Append(ctx, "plain", []client.Record{message(w)}, client.AppendOptions{})
+		_, err := whole.Append(ctx, "plain", []client.Record{newMessage(w)}, client.AppendOptions{})
 		return err
 	}}, roomCallers}}
 	for _, c := range []struct {
@@ -213,7 +226,7 @@ func (b *bench) fillRooms(ctx context.Context) ([]cell, error) {
 			return nil, err
 		}
 		cells = append(cells, cell{workload{c.name, func(ctx context.Context, w *caller) error {
-			_, err := c.cl.Send(ctx, c.room, userName(w.rand.IntN(c.members)), message(w), client.SendOptions{})
+			_, err := c.cl.Send(ctx, c.room, userName(w.rand.IntN(c.members)), newMessage(w), client.SendOptions{})
 			return err
 		}}, roomCallers})
 	}

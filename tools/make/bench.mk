@@ -23,7 +23,7 @@ CASE ?= ranges
 bench-single: build build-bench ## measure VIPKV alone: CASE=ranges (64 against one), keys (2,000,000 against 20,000), scale (six nodes against three) or idle
 	bin/bench -single $(CASE) $(BENCH)
 
-bench-conversations: build ## compare sends with appends, a split tenant with a whole one, and two sizes of inbox (two minutes)
+bench-conversations: build ## compare sends with appends and annotations, a split tenant with a whole one, pages, and inboxes (three minutes)
 	cd cmd/bench && go build -o ../../bin/bench .
 	bin/bench -single conversations $(BENCH)
 
