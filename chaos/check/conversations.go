@@ -10,7 +10,7 @@ import (
 // NewConversations checks the operations on streams with members (see history.Join). Every answer that shows whether a
 // user is a member must fit the joins and removals: those of sends, of lists of members, of inboxes and of devices. A
 // cursor goes back only by a removal. Each acknowledged message is stored once, with its sender. After a sync, a device
-// has all messages, edits and recalls that were known before the sync began.
+// has all messages, edits, recalls and reactions that were known before the sync began.
 //
 // Anomalies:
 //
@@ -25,6 +25,7 @@ import (
 //	duplicate-record   a message has two numbers
 //	diverging-reads    a number has two messages
 //	wrong-text         nobody has given the record this text, or has recalled it
+//	stale-reaction, phantom-reaction
 //	malformed
 func NewConversations() Checker {
 	return checker{"conversations", func(ops []history.Op, f *findings) {
@@ -85,6 +86,8 @@ func (c *chat) gatherWrite(o *history.Op) {
 		r.addAttempt(messageID{o.User, o.Expect}, o)
 	case history.MarkRead:
 		m.requests = append(m.requests, cursorFact{spanOf(o), o.Seq})
+	case history.React:
+		r.reactions[o.Seq] = append(r.reactions[o.Seq], o)
 	case history.Edit, history.Recall:
 		r.amends[o.Seq] = append(r.amends[o.Seq], o)
 	}
@@ -98,7 +101,7 @@ func (c *chat) gatherAnswer(o *history.Op) {
 		expected = c.room(o.Tenant, o.Key).members
 	case history.List, history.Sync:
 		expected = c.byUser[keyID{o.Tenant, o.User}]
-	case history.Send, history.MarkRead, history.Edit, history.Recall:
+	case history.Send, history.MarkRead, history.Edit, history.Recall, history.React:
 		c.gatherCall(o)
 	}
 	for _, m := range expected {

@@ -15,9 +15,10 @@ type room struct {
 	members []*membership
 	reads   []roomRead
 
-	messages map[messageID]*message
-	ordered  []*message               // in the order of the history
-	amends   map[uint64][]*history.Op // the edits and recalls that may have taken effect, by number
+	messages  map[messageID]*message
+	ordered   []*message               // in the order of the history
+	amends    map[uint64][]*history.Op // the edits and recalls that may have taken effect, by number
+	reactions map[uint64][]*history.Op // likewise
 
 	numbered map[uint64]*message
 	lasts    series[uint64]             // a record with this number exists from this time on
@@ -26,7 +27,7 @@ type room struct {
 
 func newRoom(name keyID, f *findings) *room {
 	return &room{f: f, name: name, messages: map[messageID]*message{}, amends: map[uint64][]*history.Op{},
-		numbered: map[uint64]*message{}, ages: map[uint64]*series[uint64]{}}
+		reactions: map[uint64][]*history.Op{}, numbered: map[uint64]*message{}, ages: map[uint64]*series[uint64]{}}
 }
 
 type roomRead struct {
@@ -163,6 +164,9 @@ func (r *room) checkComplete(o *history.Op, v *history.View) {
 		last = min(last, v.First-1+uint64(len(v.Messages)))
 	}
 	for _, record := range v.Messages {
+		if o.Kind == history.Sync && o.With == history.PartRead {
+			r.checkReactions(o, record)
+		}
 		if age, by := getOrCreate(r.ages, record.Seq).before(o.Invoke); ageOf(record.Version, record.Recalled) < age {
 			r.f.report("stale-record", evidence(by, o), "%s: %+v is out of date", r.name, record)
 		}

@@ -17,6 +17,7 @@ const (
 	adaMarks
 	adaEdits
 	bobRecalls
+	adaReacts
 	bobSyncs
 	adaLists
 	bobLeaves
@@ -34,7 +35,7 @@ func conversationStory() []history.Op {
 	records := []history.Message{
 		{Seq: 1, Version: 10, ID: "a", Text: "a"},
 		{Seq: 2, Version: 50, Sender: "ada", ID: "m1", Text: "hello"},
-		{Seq: 3, Version: 60, Sender: "bob", ID: "m1", Recalled: true},
+		{Seq: 3, Version: 60, Sender: "bob", ID: "m1", Recalled: true, Reactions: []history.Reaction{{User: "ada", Text: "+1", Version: 65}}},
 	}
 	ada := history.View{Conversation: "room", Last: 3, First: 1, User: "ada", Data: "a", Version: 10, Cursor: 3}
 	bob := history.View{Conversation: "room", Last: 3, First: 2, User: "bob", Data: "b", Version: 20, Cursor: 3, Messages: slices.Clone(records[1:])}
@@ -46,7 +47,8 @@ func conversationStory() []history.Op {
 		adaMarks:      {Kind: history.MarkRead, User: "ada", Seq: 3, Result: "3"},
 		adaEdits:      {Kind: history.Edit, User: "ada", Seq: 2, Arg: "hello", Base: 30, Version: 50},
 		bobRecalls:    {Kind: history.Recall, User: "bob", Seq: 3},
-		bobSyncs:      {Kind: history.Sync, User: "bob", Views: []history.View{bob}},
+		adaReacts:     {Kind: history.React, User: "ada", Seq: 3, Arg: "+1", Version: 65},
+		bobSyncs:      {Kind: history.Sync, With: history.PartRead, User: "bob", Views: []history.View{bob}},
 		adaLists:      {Kind: history.List, User: "ada", Views: []history.View{ada}},
 		bobLeaves:     {Kind: history.Leave, User: "bob", Version: 70},
 		bobIsDenied:   {Kind: history.Send, User: "bob", Expect: "m2", Arg: "bye", Result: history.NotMember},
@@ -122,6 +124,9 @@ func TestCorruptedConversations(t *testing.T) {
 		{"a device misses a recall", "stale-record", func(h ops) {
 			h[bobSyncs].Views[0].Messages[1] = history.Message{Seq: 3, Version: 40, Sender: "bob", ID: "m1", Text: "oops"}
 		}},
+		{"a device misses a reaction", "stale-reaction", func(h ops) { h[bobSyncs].Views[0].Messages[1].Reactions = nil }},
+		{"a device keeps a deleted reaction", "stale-reaction", func(h ops) { h[adaReacts].Arg, h[adaReacts].Version = "", 66 }},
+		{"a refused reaction is stored", "phantom-reaction", func(h ops) { h[adaReacts].Type = history.Fail }},
 		{"a text changes", "wrong-text", func(h ops) { h[readLog].Views[0].Messages[0].Text = "b" }},
 		{"a refused recall takes effect", "wrong-text", func(h ops) { h[bobRecalls].Type = history.Fail }},
 	} {

@@ -17,11 +17,13 @@ const (
 	MarkRead Kind = "mark-read" // raises the member's cursor to at least Seq; Result is the cursor, decimal
 	Edit     Kind = "edit"      // replaces the text of record Seq with Arg, if the record's version is Base
 	Recall   Kind = "recall"    // redacts record Seq
+	React    Kind = "react"     // sets the member's annotation on record Seq to Arg, which is unique, or deletes it if Arg is empty
 	Members  Kind = "members"   // Views has an entry for each member
 	Log      Kind = "log"       // Views has one entry, without a user, with all records of the conversation
 	List     Kind = "list"      // Views has an entry for each conversation in the user's inbox
 	// Sync brings a device of the user up to date, and waits for up to WaitMs if nothing has changed. Views is the device's
 	// copy of its conversations, and Device is its position. A sync changes both, even if it fails.
+	// If With is PartRead, the device also keeps reactions.
 	Sync Kind = "sync"
 )
 
@@ -51,12 +53,21 @@ type Message struct {
 	ID       string `json:"id"` // unique among the records of its sender
 	Text     string `json:"text,omitempty"`
 	Recalled bool   `json:"recalled,omitempty"`
+
+	Reactions []Reaction `json:"reactions,omitempty"` // only for Sync
+}
+
+// Reaction is a member's annotation on a record.
+type Reaction struct {
+	User    string `json:"user"`
+	Text    string `json:"text"`
+	Version uint64 `json:"version"`
 }
 
 // OnConversation reports whether k is one of the kinds of operations on conversations.
 func (k Kind) OnConversation() bool {
 	switch k {
-	case Join, Leave, Send, MarkRead, Edit, Recall, Members, Log, List, Sync:
+	case Join, Leave, Send, MarkRead, Edit, Recall, React, Members, Log, List, Sync:
 		return true
 	}
 	return false
@@ -76,6 +87,8 @@ func (o *Op) conversationRequest() string {
 		return fmt.Sprintf("changed record %d of %s to %q for %s", o.Seq, o.Key, o.Arg, o.User)
 	case Recall:
 		return fmt.Sprintf("recalled record %d of %s for %s", o.Seq, o.Key, o.User)
+	case React:
+		return fmt.Sprintf("set the reaction of %s to record %d of %s to %q", o.User, o.Seq, o.Key, o.Arg)
 	case Members:
 		return "listed the members of " + o.Key
 	case List:

@@ -118,7 +118,7 @@ func (o *Op) Writes() bool {
 	switch o.Kind {
 	case Write, Append, Add, Incr, Touch, Join, Leave:
 		return true
-	case Send, MarkRead, Edit, Recall:
+	case Send, MarkRead, Edit, Recall, React:
 		return o.Result != NotMember
 	case Advance:
 		return o.Arg != AdvanceReadOnly

@@ -55,5 +55,21 @@ func conversationMutants() []Mutant {
 			Focus:   "conversations fast",
 			Edits:   []Edit{{"txn/mvcc.inboxAnswer.set", "m.ReadSeq = c.seq", "m.ReadSeq = c.seq; if MUTANT { h.edited = 0 }"}},
 		},
+		{
+			Name:    "sync-without-reactions",
+			Does:    "does not note an annotation in the head",
+			Breaks:  "txn/mvcc I13: any change leaves a timestamp in the head",
+			Killers: []string{history},
+			Focus:   "conversations fast",
+			Edits:   []Edit{{"txn/mvcc.eval.admitAnnotation", "a.h.edited = e.Now", "if !MUTANT { a.h.edited = e.Now }"}},
+		},
+		{
+			Name:    "reaction-without-membership",
+			Does:    "stores the annotation of a user who is no member",
+			Breaks:  "txn/mvcc I12: only a member's row grants access",
+			Killers: []string{history},
+			Focus:   "conversations fast",
+			Edits:   []Edit{{"txn/mvcc.eval.admitAnnotation", "!r.Imported", "!r.Imported && !MUTANT"}},
+		},
 	}
 }

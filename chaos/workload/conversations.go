@@ -24,8 +24,8 @@ const (
 	amendableMax      = 8 // edits and recalls choose among this many messages
 )
 
-// chat is the workload "conversations". Users join and leave conversations, send, edit and recall messages, mark them as
-// read, and list their inboxes. Each user has two devices that follow only by Sync. One syncs often. The other sleeps
+// chat is the workload "conversations". Users join and leave conversations, send, edit and recall messages, react to them,
+// mark them as read, and list their inboxes. Each user has two devices that follow only by Sync. One syncs often. The other sleeps
 // for long, as both do once their circle has been replaced.
 type chat struct {
 	*base
@@ -109,6 +109,10 @@ func (w *chat) drawOp(r *rand.Rand, slot int) history.Op {
 		op.Key, op.User, op.Arg, op.Expect = w.lastSend.Key, w.lastSend.User, w.lastSend.Arg, w.lastSend.Expect
 	case percent >= 97:
 		op = w.op(history.Log, op.Key)
+	case percent >= 90:
+		if op.Kind, op.Seq = history.React, room.last-r.Uint64N(min(room.last, 3)); r.IntN(3) == 0 {
+			op.Arg = ""
+		}
 	default:
 		room.sent[user]++
 		op.Expect = fmt.Sprint("m", room.sent[user])
@@ -152,6 +156,8 @@ func (c *circle) ended(op *history.Op) {
 		// Two syncs of one device may overlap. Each leaves a copy that fits its position, so either can be continued.
 		if d := &c.devices[i]; d.Key == op.Key {
 			d.Views, d.Device = op.Views, op.Device
+		} else if op.Kind == history.React && op.Type == history.OK { // the cluster's version allows annotations
+			d.With = history.PartRead
 		}
 	}
 	if op.Type == history.OK {

@@ -24,6 +24,7 @@ type Conversations interface {
 	MarkRead(ctx context.Context, stream, user string, seq uint64, o client.MarkReadOptions) (client.Marked, error)
 	Edit(ctx context.Context, stream, user string, r client.Record) (version uint64, err error)
 	Recall(ctx context.Context, stream, user string, seq uint64) (version uint64, err error)
+	Annotate(ctx context.Context, stream, user string, seq uint64, value []byte, o client.AnnotateOptions) (client.Annotated, error)
 	InboxPage(ctx context.Context, user string, o client.InboxOptions) (client.InboxPage, error)
 	Sync(ctx context.Context, user string, state *client.SyncState, o client.SyncOptions) iter.Seq2[client.Update, error]
 }
@@ -43,6 +44,8 @@ func execConversation(ctx context.Context, s Store, op *history.Op) (err error) 
 		op.Version, err = s.Edit(ctx, op.Key, op.User, client.Record{Seq: op.Seq, Version: op.Base, Body: addCanary(op, op.Arg)})
 	case history.Recall:
 		_, err = s.Recall(ctx, op.Key, op.User, op.Seq) // the version may be that of an earlier recall
+	case history.React:
+		err = execReact(ctx, s, op)
 	case history.Members:
 		return execMembers(ctx, s, op)
 	case history.Log:
@@ -87,6 +90,16 @@ func execSend(ctx context.Context, s Store, op *history.Op) (unknown error) {
 		unknown = err
 	}
 	return unknown
+}
+
+func execReact(ctx context.Context, s Store, op *history.Op) error {
+	var value []byte
+	if op.Arg != "" {
+		value = addCanary(op, op.Arg)
+	}
+	done, err := s.Annotate(ctx, op.Key, op.User, op.Seq, value, client.AnnotateOptions{})
+	op.Version = done.Version
+	return err
 }
 
 func execMembers(ctx context.Context, s Store, op *history.Op) error {
@@ -141,7 +154,8 @@ func execSync(ctx context.Context, s Store, op *history.Op) (failure error) {
 		return fmt.Errorf("the position of the device: %w", err)
 	}
 	op.Views = slices.Clone(op.Views) // the history has the copy of the previous sync
-	for u, err := range s.Sync(ctx, op.User, &state, client.SyncOptions{Wait: time.Duration(op.WaitMs) * time.Millisecond}) {
+	o := client.SyncOptions{Wait: time.Duration(op.WaitMs) * time.Millisecond, Annotations: op.With == history.PartRead}
+	for u, err := range s.Sync(ctx, op.User, &state, o) {
 		if failure = err; err == nil {
 			applyUpdate(op, u)
 		}
@@ -168,9 +182,23 @@ func applyUpdate(op *history.Op, u client.Update) {
 		if !found {
 			next.Messages = slices.Insert(next.Messages, i, history.Message{})
 		}
-		next.Messages[i] = messageOf(op, r)
+		m := messageOf(op, r)
+		m.Reactions = next.Messages[i].Reactions
+		next.Messages[i] = m
+	}
+	for _, set := range u.AnnotationSets {
+		if i := slices.IndexFunc(next.Messages, func(m history.Message) bool { return m.Seq == set.Seq }); i >= 0 {
+			next.Messages[i].Reactions = reactionsOf(op, set)
+		}
 	}
 	op.Views = append(op.Views, next)
+}
+
+func reactionsOf(op *history.Op, set client.AnnotationSet) (all []history.Reaction) {
+	for _, a := range set.Annotations {
+		all = append(all, history.Reaction{User: a.User, Text: stripCanary(op, a.Value), Version: a.Version})
+	}
+	return all
 }
 
 func viewOf(op *history.Op, c client.Conversation) history.View {

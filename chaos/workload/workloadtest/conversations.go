@@ -116,6 +116,26 @@ func (t *tenant) amend(ctx context.Context, stream, user string, r client.Record
 	})
 }
 
+// Annotate implements workload.Store, for members only.
+func (t *tenant) Annotate(ctx context.Context, stream, user string, seq uint64, value []byte, _ client.AnnotateOptions) (client.Annotated, error) {
+	return write(ctx, t.c, func(how mode) (done client.Annotated, err error) {
+		if _, err := t.memberLocked(stream, user, how); err != nil {
+			return done, err
+		}
+		if seq > uint64(len(t.streams[stream])) {
+			return done, errRefused
+		}
+		if done.Version = t.c.nextLocked(); !how.dryRun {
+			r := &t.streams[stream][seq-1]
+			r.Annotations = slices.DeleteFunc(slices.Clone(r.Annotations), func(a client.Annotation) bool { return a.User == user })
+			if len(value) > 0 {
+				r.Annotations = append(r.Annotations, client.Annotation{Seq: seq, User: user, Value: value, Version: done.Version})
+			}
+		}
+		return done, nil
+	})
+}
+
 // MembersPage implements workload.Store. It returns all members in one page.
 func (t *tenant) MembersPage(ctx context.Context, stream string, _ client.MembersOptions) (page client.MembersPage, err error) {
 	err = t.c.call(ctx, func() error {
@@ -164,7 +184,11 @@ func (t *tenant) Sync(ctx context.Context, user string, state *client.SyncState,
 			for _, c := range t.inboxLocked(user) {
 				state.Conversations[c.Stream] = client.SyncPosition{FirstSeq: c.Member.FirstSeq}
 				records := slices.Clone(t.streams[c.Stream][c.Member.FirstSeq-1:])
-				updates = append(updates, client.Update{Conversation: c, Reset: true, Records: records})
+				u := client.Update{Conversation: c, Reset: true, Records: records}
+				for _, r := range records {
+					u.AnnotationSets = append(u.AnnotationSets, client.AnnotationSet{Seq: r.Seq, Annotations: r.Annotations})
+				}
+				updates = append(updates, u)
 			}
 			return nil
 		})
