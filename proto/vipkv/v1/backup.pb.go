@@ -1225,8 +1225,9 @@ type ReadBackupRequest struct {
 	Cursor  []byte                 `protobuf:"bytes,5,opt,name=cursor,proto3" json:"cursor,omitempty"`                                // from the previous answer; empty: from the start
 	// The caller knows the section MEMBERS. Otherwise a request for only the DESCRIPTION of a tenant with conversations fails
 	// with FAILED_PRECONDITION.
-	KnowsMembers     bool `protobuf:"varint,6,opt,name=knows_members,json=knowsMembers,proto3" json:"knows_members,omitempty"`
-	KnowsAnnotations bool `protobuf:"varint,7,opt,name=knows_annotations,json=knowsAnnotations,proto3" json:"knows_annotations,omitempty"` // the caller can store frames that have annotations
+	KnowsMembers bool `protobuf:"varint,6,opt,name=knows_members,json=knowsMembers,proto3" json:"knows_members,omitempty"`
+	// The caller knows annotations. It matters only to a request for one section, whose caller reads the rows itself.
+	KnowsAnnotations bool `protobuf:"varint,7,opt,name=knows_annotations,json=knowsAnnotations,proto3" json:"knows_annotations,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
