@@ -58,6 +58,12 @@ func TestCachedPagesAndMembersEqualTheStore(t *testing.T) {
 		seq := func() uint64 { return last - min(last, rapid.Uint64Range(0, 12).Draw(rt, "back")) }
 		limit := func() uint32 { return rapid.SampledFrom([]uint32{5, 5, 5, 1, 8, 0}).Draw(rt, "limit") }
 		compare := func(m gproto.Message) {
+			switch page := m.(type) {
+			case *vipkvpb.ReadRequest:
+				page.Annotations = rapid.Bool().Draw(rt, "annotations")
+			case *vipkvpb.HistoryRequest:
+				page.Annotations = rapid.Bool().Draw(rt, "annotations")
+			}
 			encoded := rapid.Bool().Draw(rt, "encoded")
 			if got, want := r.answerOf(r.exec, m, encoded), r.answerOf(plain, m, false); got != want {
 				rt.Fatalf("%v\nhas the answer %s\nand not %s", m, got, want)
@@ -72,9 +78,17 @@ func TestCachedPagesAndMembersEqualTheStore(t *testing.T) {
 				}
 			}
 		}
+		annotate := func(*rapid.T) {
+			a := &vipkvpb.AnnotateRequest{Stream: roomName(), Seq: seq(), Value: make([]byte, rapid.SampledFrom([]int{1, 2, 0, 3000}).Draw(rt, "value"))}
+			if a.Seq != 0 && len(a.Value) <= mvcc.MaxUserAnnotationBytes {
+				a.User = user()
+			}
+			_, _ = r.try(r.exec, &internalpb.EditRequest{Annotate: a})
+		}
 		latest := func(*rapid.T) { compare(&vipkvpb.ReadRequest{Stream: roomName(), Reverse: true, Limit: limit()}) }
 		rt.Repeat(map[string]func(*rapid.T){
 			"send": send, "send more": send,
+			"annotate": annotate, "annotate more": annotate,
 			"redact":   func(*rapid.T) { _, _ = r.try(r.exec, &vipkvpb.RedactRequest{Stream: roomName(), Seq: seq()}) },
 			"truncate": func(*rapid.T) { _, _ = r.try(r.exec, &vipkvpb.TruncateRequest{Stream: roomName(), BeforeSeq: seq()}) },
 			"mark read": func(*rapid.T) {

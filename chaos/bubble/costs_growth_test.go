@@ -85,6 +85,9 @@ func (c sizedChat) roomCalls() []countedCall {
 		}},
 		{"History", false, func(int) error { return failure(c.HistoryPage(ctx, "hall", author, client.HistoryOptions{Limit: 50})) }},
 		{"Amend", false, func(run int) error { return failure(c.Recall(ctx, "hall", author, uint64(2+run))) }},
+		{"Annotate", false, func(run int) error {
+			return failure(c.Annotate(ctx, "hall", author, uint64(2+run), []byte("👍"), client.AnnotateOptions{}))
+		}},
 		{"Import", false, func(int) error {
 			return failure(c.Import(ctx, "hall", []client.Record{{Sender: "ada"}}, client.AppendOptions{}))
 		}},

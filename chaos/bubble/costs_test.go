@@ -204,6 +204,13 @@ func operations(t *testing.T, cl *client.Client) map[string]func(i int) error {
 			}
 			return err
 		},
+		"react": func(i int) error { // each call is the first reaction to its record
+			return failure(cl.Annotate(t.Context(), room(i%roomCount), "bob", uint64(1+i/roomCount), []byte("👍"), client.AnnotateOptions{}))
+		},
+		"reactions with the latest 50": func(i int) error {
+			o := client.HistoryOptions{Reverse: true, Limit: pageRecords, Annotations: true}
+			return failure(cl.HistoryPage(t.Context(), room(i%roomCount), "bob", o))
+		},
 		"inbox of ten conversations": func(int) error {
 			_, err := cl.InboxPage(t.Context(), "bob", client.InboxOptions{})
 			return err

@@ -16,3 +16,12 @@ func TestSetMembersIfNeedsItsGate(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// An older leader would take the rows for damage.
+func TestAnnotateNeedsItsGate(t *testing.T) {
+	c := &Conversations{Gateway: New(Config{ClusterVersion: version.Fixed(version.Annotations - 1)})}
+	_, err := c.Annotate(t.Context(), &vipkvpb.AnnotateRequest{})
+	if _, ok := errors.AsType[*version.ClosedError](err); !ok {
+		t.Error(err)
+	}
+}

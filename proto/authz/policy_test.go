@@ -135,7 +135,10 @@ func TestRequestsAgainstNaiveCheck(t *testing.T) {
 					Kind: &vipkvpb.WatchTarget_Stream{Stream: b}}}: n.may(a, read, write) && n.may(b, read, watch),
 				&vipkvpb.SetMembersIfRequest{Change: &vipkvpb.SetMembersRequest{
 					Stream: a, Remove: []string{"u"}}}: n.may(a, read, appendTo, amend, remove),
-				"a request of a later version": false,
+				&vipkvpb.AnnotateRequest{Stream: a, Seq: 1, User: "u"}:         n.may(a, appendTo),
+				&vipkvpb.AnnotateRequest{Stream: a, IfVersion: new(uint64(0))}: n.may(a, amend, read),
+				&vipkvpb.AnnotateRequest{Stream: a, Imported: true}:            n.may(a, read, appendTo, amend),
+				"a request of a later version":                                 false,
 			} {
 				if err := rule.CheckRequest(p, "m", request); (err == nil) != want {
 					t.Fatalf("%T %v: %v, want permitted: %v", request, request, err, want)
@@ -278,5 +281,21 @@ func BenchmarkCheckRequest(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+// Even a role with all actions lets a user's token write only that user's annotations.
+func TestTokenAnnotatesOnlyForItsUser(t *testing.T) {
+	rule, s := Rules()[vipkvpb.Conversations_Annotate_FullMethodName], []byte("s")
+	for _, actions := range [][]vipkvpb.Action{{member}, Actions()} {
+		ada := principal(t, 7, RoleTenant).Restrict(mustCompile(t, allow("", actions...))).OnlyFor("ada")
+		for r, want := range map[*vipkvpb.AnnotateRequest]bool{
+			{Stream: s, Seq: 1}: true, {Stream: s, Seq: 1, User: "ada", IfVersion: new(uint64(0))}: true,
+			{Stream: s}: false, {Stream: s, Seq: 1, User: "bob"}: false, {Stream: s, Seq: 1, Imported: true}: false,
+		} {
+			if err := rule.CheckRequest(ada, "m", r); (err == nil) != want {
+				t.Errorf("%v with %v: %v", r, actions, err)
+			}
+		}
 	}
 }

@@ -21,6 +21,9 @@ func fullPage(count int) *vipkvpb.HistoryResponse {
 
 func TestPageIsDecodedWithFewAllocations(t *testing.T) {
 	want, got := fullPage(50), &vipkvpb.HistoryResponse{}
+	for _, r := range want.Records {
+		r.Annotations = nil
+	}
 	b, _ := Marshal(want)
 	allocations := testing.AllocsPerRun(10, func() {
 		if err := Unmarshal(b, got); err != nil {
@@ -34,6 +37,21 @@ func TestPageIsDecodedWithFewAllocations(t *testing.T) {
 	_ = append(got.Records[0].Body, "an application may append to a body"...)
 	if !proto.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestAnnotationsOfAPage(t *testing.T) {
+	want, got := &vipkvpb.ReadResponse{Records: fullPage(10).Records}, &vipkvpb.ReadResponse{}
+	b, _ := Marshal(want)
+	if n := testing.AllocsPerRun(10, func() { _ = Unmarshal(b, got) }); n > 12 || !proto.Equal(got, want) {
+		t.Errorf("got %v with %v allocations, want %v", got, n, want)
+	}
+	if n, each := AnnotationBytes(b), Size(want.Records[0].Annotations); n != 10*each || each == 0 {
+		t.Errorf("10 sets of %d bytes count as %d", each, n)
+	}
+	want.Records[0].Annotations = nil // the records are all the same one
+	if err := proto.Unmarshal(WithoutAnnotations(b), got); err != nil || !proto.Equal(got, want) {
+		t.Errorf("without annotations: %v, %v", got, err)
 	}
 }
 

@@ -15,9 +15,11 @@ import (
 type kindExample struct {
 	write []gproto.Message // stores rows of the kind
 	// pending is a transaction that would write such rows. A sealed kind needs one, because intents hold envelopes too.
-	pending gproto.Message // a Commit or a SetMembers
+	pending gproto.Message // a Commit or a SetMembers; noTransaction if none can
 	remove  gproto.Message // afterwards, garbage collection must leave nothing
 }
+
+var noTransaction gproto.Message = &internalpb.Empty{}
 
 func kindExamples(c *cluster) map[string]kindExample {
 	s, k, id := []byte("s"), []byte("k"), requestID(1, c.now.Physical())
@@ -31,7 +33,12 @@ func kindExamples(c *cluster) map[string]kindExample {
 	for i := range 40 {
 		inboxes.Keys = append(inboxes.Keys, keys.Joined.Entry("ann", []byte{byte(i)}))
 	}
+	retracted := annotating(1, "ann", "")
+	retracted.RequestId = id
+	annotated := kindExample{[]gproto.Message{adding("s", "ann", "bob"), annotating(1, "ann", "a"), retracted, annotating(1, "bob", "b"),
+		annotating(1, "", "c"), annotating(0, "", "d")}, noTransaction, ofMembers.remove}
 	return map[string]kindExample{
+		"annotation": annotated, "stream annotation": annotated, "annotation summary": {write: annotated.write, remove: annotated.remove},
 		"joined count": {write: []gproto.Message{inboxes, adding("s", "ann")}, remove: ofMembers.remove},
 		"lease": {write: []gproto.Message{adding("s", "ann"), records("s", 200),
 			&vipkvpb.AmendRequest{Stream: s, User: "ann", Seq: 1, Redact: true}}, remove: ofMembers.remove},
@@ -72,7 +79,7 @@ func TestEveryKindOfRow(t *testing.T) {
 				t.Fatalf("the example has %d rows with %d envelopes, and Sealed is %v", rows, envelopes, kind.Sealed)
 			}
 			must(t, c.rotate())
-			if kind.Sealed {
+			if kind.Sealed && example.pending != noTransaction {
 				c.checkRotationWaitsFor(t, example.pending)
 			}
 			c.collectAt(t, c.tick(1), func() {})
@@ -94,6 +101,9 @@ func (c *cluster) carryOut(t *testing.T, m gproto.Message) error {
 		c.split(keys.StreamRecord(testTenant, r.Stream, r.Seq+1))
 		defer func() { c.splits, c.bytes = nil, []int64{c.bytes[0] + c.bytes[1]} }()
 		m = &internalpb.EditRequest{Amend: r}
+	case *vipkvpb.AnnotateRequest:
+		_, err := c.annotate(r)
+		return err
 	case *vipkvpb.EraseUserRequest:
 		must(t, c.setMembers(removing("s", "ann", "bob")))
 		for _, entry := range c.listed(t, "ann", false, 0) {

@@ -79,6 +79,10 @@ type chat struct {
 
 	watched proto.Timestamp
 	seen    map[[2]string]*vipkvpb.Member // by stream and user
+
+	annotations, seenAnnotations annotations
+	annotated                    []answered
+	plainDevice                  bool // the device asks for no annotations
 }
 
 func same[M gproto.Message](t rapid.TB, what string, got, want []M) {
@@ -270,6 +274,7 @@ func (m *chat) deleteStream(t *rapid.T) {
 	if !refused[*rpcerr.StreamConflictError](t, len(r.members) > 0, err) {
 		check(t, err)
 		r.exists, r.records = false, map[uint64]*vipkvpb.Record{}
+		m.annotations.drop(func(id annotationID) bool { return id.stream == r.name })
 	}
 }
 
@@ -280,9 +285,11 @@ func (m *chat) erase(t *rapid.T) {
 		check(t, m.c.setMembers(removing(string(entry.Stream), user)))
 	}
 	m.c.eraseLeft(t, user)
+	m.annotations.drop(func(id annotationID) bool { return id.user == user })
 	m.c.store.Each(func(k, v []byte) {
 		key, _, _ := keys.ParseData(k)
 		if kind, _ := mvcc.KindOf(key); kind.Name == "record" && bytes.Contains(v, []byte(user)) ||
+			kind.Name == "annotation" && bytes.HasSuffix(key, []byte(user)) && len(m.c.keys.keysIn(v)) > 0 ||
 			(kind.Name == "cursor" || kind.Name == "member" && len(v) > 16) && bytes.Contains(key, []byte(user)) {
 			t.Fatalf("%q is left after the erasure", key)
 		}
@@ -306,6 +313,7 @@ func (m *chat) split(t *rapid.T) {
 	m.c.split(rapid.SampledFrom([][]byte{
 		keys.StreamRecord(testTenant, name, rapid.Uint64Range(1, r.last+1).Draw(t, "seq")), keys.StreamRecord(testTenant, name, r.last),
 		keys.AppendMemberRow(keys.StreamPrefix(testTenant, name), user, keys.OfCursor),
+		keys.AppendAnnotation(keys.StreamPrefix(testTenant, name), r.last/2, user),
 		keys.Index(testTenant, keys.Joined.Entry(user, name)), keys.Index(testTenant, keys.Left.Entry(user, name)),
 	}).Draw(t, "key"))
 }
@@ -349,7 +357,7 @@ func (c *cluster) history(t rapid.TB, req *vipkvpb.HistoryRequest) (all []*vipkv
 }
 
 func (c *cluster) inboxEntry(t rapid.TB, user string, stream []byte) *internalpb.InboxEntry {
-	part, err := ask[*internalpb.InboxPartResponse](c, &internalpb.InboxPartRequest{User: user, Streams: [][]byte{stream}, RecordBytes: 1})
+	part, err := ask[*internalpb.InboxPartResponse](c, &internalpb.InboxPartRequest{User: user, Streams: [][]byte{stream}, RecordBytes: 1, AnnotationBytes: 1})
 	check(t, err)
 	return part.Entries[0]
 }
@@ -369,7 +377,8 @@ func (m *chat) sync(t *rapid.T) {
 		if own == nil || !bytes.Equal(own.Head.Epoch, now.Head.Epoch) || own.Member.FirstSeq != now.Member.FirstSeq {
 			own = &copyOfRoom{records: map[uint64]*vipkvpb.Record{}}
 		}
-		changed, err := m.c.history(t, &vipkvpb.HistoryRequest{Stream: joined.Stream, User: user, ChangedAfter: uint64(own.at), Limit: 2})
+		changed, err := m.c.history(t, &vipkvpb.HistoryRequest{Stream: joined.Stream, User: user, ChangedAfter: uint64(own.at), Limit: 2,
+			Annotations: !m.plainDevice})
 		check(t, err)
 		for _, rec := range changed {
 			own.records[rec.Seq] = rec
@@ -391,7 +400,11 @@ func (m *chat) checkDevice(t *rapid.T) {
 			continue
 		}
 		bySeq := func(a, b *vipkvpb.Record) int { return cmp.Compare(a.Seq, b.Seq) }
-		same(t, "the device's records", slices.SortedFunc(maps.Values(own.records), bySeq), r.visible(user))
+		records := slices.SortedFunc(maps.Values(own.records), bySeq)
+		if m.checkTitle(t, r, own.Annotation); !m.plainDevice {
+			records = m.withoutAnnotations(t, r, records)
+		}
+		same(t, "the device's records", records, r.visible(user))
 		if own.Unread != r.unread(user) || int(own.Head.Members) != len(r.members) {
 			t.Fatalf("the device has %v, and there are %d unread", own.Conversation, r.unread(user))
 		}
@@ -459,6 +472,7 @@ func (m *chat) watch(t *rapid.T) {
 	}
 	same(t, "a backup", present, backedUp)
 	m.replay(t, "the watcher's member", m.seen, changes)
+	m.watchAnnotations(t, m.watched, proto.Timestamp(to))
 	m.watched = proto.Timestamp(to)
 }
 
@@ -473,9 +487,12 @@ func (m *chat) copy(t *rapid.T) {
 		if !r.exists {
 			continue
 		}
-		parts := []*vipkvpb.LoadedStream{{Name: []byte(r.name), Head: &vipkvpb.HeadResponse{FloorSeq: r.floor, LastSeq: r.last}}}
+		parts := []*vipkvpb.LoadedStream{{Name: []byte(r.name), Head: &vipkvpb.HeadResponse{FloorSeq: r.floor, LastSeq: r.last, Annotated: true},
+			Annotation: m.annotations[annotationID{stream: r.name}]}}
 		for seq := r.floor; seq <= r.last; seq++ {
-			parts[0].Records = append(parts[0].Records, r.records[seq])
+			rec := gproto.CloneOf(r.records[seq])
+			rec.Annotations = &vipkvpb.AnnotationSet{Items: m.annotations.of(r.name, seq)}
+			parts[0].Records = append(parts[0].Records, rec)
 		}
 		for _, member := range r.sortedMembers() {
 			parts = append(parts, &vipkvpb.LoadedStream{Name: parts[0].Name, Members: []*vipkvpb.Member{member}})
@@ -505,6 +522,7 @@ func (m *chat) compare(t *rapid.T, c *cluster) {
 			}
 		}
 		same(t, "members", members, r.sortedMembers())
+		m.compareAnnotations(t, c, r)
 		for _, user := range userNames() {
 			reverse := c.steps%2 == 0
 			got, err := c.history(t, &vipkvpb.HistoryRequest{Stream: []byte(r.name), User: user, Reverse: reverse, Limit: 3})
@@ -516,7 +534,8 @@ func (m *chat) compare(t *rapid.T, c *cluster) {
 				slices.Reverse(got)
 			}
 			same(t, "history", got, r.visible(user))
-			want := &vipkvpb.Conversation{Head: entry.GetHead(), Member: r.members[user], Unread: r.unread(user)}
+			want := &vipkvpb.Conversation{Head: entry.GetHead(), Member: r.members[user], Unread: r.unread(user),
+				Annotation: m.annotations[annotationID{stream: r.name}]}
 			if len(got) > 0 {
 				want.LastRecord = got[len(got)-1]
 			}
@@ -544,10 +563,12 @@ func TestConversationsAgainstModel(t *testing.T) {
 		for _, name := range roomNames() {
 			m.rooms = append(m.rooms, &room{name: name, records: map[uint64]*vipkvpb.Record{}, members: map[string]*vipkvpb.Member{}})
 		}
+		m.annotations, m.seenAnnotations, m.plainDevice = annotations{}, annotations{}, rapid.IntRange(0, 3).Draw(t, "device") == 3
 		m.c.beforeUsers = rapid.Bool().Draw(t, "upgrades")
 		upgrade := func(*rapid.T) { m.c.beforeUsers = false }
-		actions := []func(*rapid.T){m.send, m.setMembers, m.amend, m.split, m.send, m.checkDevice, m.amend, m.markRead, m.send, m.setMembers,
-			m.deliverLate, m.truncate, m.deleteStream, m.erase, m.collect, m.watch, m.copy, m.rotate, upgrade}
+		annotate := func(t *rapid.T) { upgrade(t); m.annotate(t) }
+		actions := []func(*rapid.T){m.send, m.setMembers, annotate, m.amend, m.split, m.send, m.checkDevice, m.amend, m.markRead, m.send, m.setMembers,
+			annotate, annotate, m.annotateAgain, m.deliverLate, m.truncate, m.deleteStream, m.erase, m.collect, m.watch, m.copy, m.rotate, upgrade}
 		steps := map[string]func(*rapid.T){"": func(t *rapid.T) { m.compare(t, m.c) }}
 		steps["some calls"] = func(t *rapid.T) {
 			for range 3 {

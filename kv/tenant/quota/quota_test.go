@@ -245,6 +245,8 @@ func TestPrices(t *testing.T) {
 				nil, codes.OK, 5},
 			"members if": {&vipkvpb.SetMembersIfRequest{Change: &vipkvpb.SetMembersRequest{Remove: []string{"a"}},
 				Conditions: []*vipkvpb.MemberCondition{{}, {}}}, nil, codes.OK, 4},
+			"annotated page": {&vipkvpb.ReadRequest{}, &vipkvpb.ReadResponse{Records: []*vipkvpb.Record{{
+				Annotations: &vipkvpb.AnnotationSet{Items: []*vipkvpb.Annotation{{Value: make([]byte, 4096)}}}}}}, codes.OK, 2},
 			"page of 63 records": {&vipkvpb.ReadRequest{}, encodedPage(t, 63, 1), codes.OK, 1},
 			"page of 64 records": {&vipkvpb.ReadRequest{}, encodedPage(t, 64, 1), codes.OK, 2},
 			"inbox":              {&vipkvpb.InboxRequest{}, &vipkvpb.InboxResponse{Total: 105}, codes.OK, 11},

@@ -1,0 +1,150 @@
+package mvcc_test
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/storage"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+func annotating(seq uint64, user, value string) *vipkvpb.AnnotateRequest {
+	return &vipkvpb.AnnotateRequest{Stream: []byte("s"), Seq: seq, User: user, Value: []byte(value)}
+}
+
+func (c *cluster) annotate(r *vipkvpb.AnnotateRequest) (*vipkvpb.AmendResponse, error) {
+	p, err := mvcc.NewAnnotatePlan(testTenant, r)
+	if err == nil {
+		err = c.run(p, nil)
+	}
+	return p.Response(), err
+}
+
+// annotationsOn describes the annotations of a record of the stream s.
+func (c *cluster) annotationsOn(t *testing.T, seq uint64) (text string) {
+	t.Helper()
+	page, err := c.read(&vipkvpb.ReadRequest{Stream: []byte("s"), AfterSeq: seq - 1, Limit: 1, Annotations: true}, nil)
+	must(t, err)
+	for _, a := range page.Records[0].Annotations.GetItems() {
+		text += fmt.Sprintf("%s=%s ", a.User, a.Value)
+	}
+	return text
+}
+
+func TestLimitsOfAnnotations(t *testing.T) {
+	for value, fit := range map[string]int{"x": 1000, strings.Repeat("x", 256): 809} {
+		c := withMembers(t, "ann")
+		set := func(user int, value string) error {
+			r := annotating(1, fmt.Sprintf("%04d", user), value)
+			r.Imported = true
+			return c.carryOut(t, r)
+		}
+		for user := range fit {
+			must(t, set(user, value))
+		}
+		if err := set(fit, value); !isA[*rpcerr.TooLargeError](err) {
+			t.Errorf("annotation %d of %d bytes: %v", fit+1, len(value), err)
+		}
+		must(t, set(0, value))
+		must(t, set(0, ""))
+		must(t, set(fit, value))
+		if n := strings.Count(c.annotationsOn(t, 1), "="); n != fit {
+			t.Errorf("the record has %d annotations, want %d", n, fit)
+		}
+	}
+}
+
+func TestInvalidAnnotations(t *testing.T) {
+	c := withMembers(t, "ann")
+	first, other := annotating(1, "ann", "a"), annotating(1, "ann", "b")
+	first.RequestId, other.RequestId = requestID(1, baseMillis), requestID(1, baseMillis)
+	must(t, c.carryOut(t, first))
+	for r, is := range map[*vipkvpb.AnnotateRequest]func(error) bool{
+		annotating(1, "ann", strings.Repeat("x", 257)): isA[*rpcerr.TooLargeError],
+		annotating(0, "", strings.Repeat("x", 4097)):   isA[*rpcerr.TooLargeError],
+		annotating(1, strings.Repeat("u", 129), "x"):   isA[*rpcerr.TooLargeError],
+		annotating(0, "ann", "x"):                      isA[*rpcerr.InvalidArgumentError],
+		annotating(^uint64(0), "eve", "x"):             isA[*rpcerr.NotMemberError],
+		other:                                          isA[*rpcerr.RequestReusedError],
+	} {
+		if _, err := c.annotate(r); !is(err) {
+			t.Errorf("%.80v: %v", r, err)
+		}
+	}
+}
+
+// The removal with which an erasure begins waits for the lease. So the leased write precedes the walk, or is refused.
+func TestErasureDuringTheLeaseOfAnAnnotation(t *testing.T) {
+	for _, inTime := range []bool{true, false} {
+		c, r := withRecordsOfEve(t), annotating(2, "ann", "secret")
+		must(t, c.carryOut(t, annotating(2, "eve", "stays")))
+		lease := loadAnswer[*internalpb.EditResponse](t, c, &internalpb.EditRequest{Annotate: r})
+		removal, write := c.membersTxn(removing("s", "ann")), &internalpb.EditRequest{Annotate: r, Until: lease.Until}
+		if must(t, removal.prewrite()); lease.Until == 0 || removal.editsUntil != lease.Until {
+			t.Fatalf("the removal waits until %d, and the lease ends at %d", removal.editsUntil, lease.Until)
+		}
+		if inTime && loadAnswer[*internalpb.EditResponse](t, c, write).Amended == nil {
+			t.Fatal("a write within its lease is refused")
+		}
+		must(t, removal.settle(uint64(c.tick(5000))))
+		c.eraseLeft(t, "ann")
+		if late := loadAnswer[*internalpb.EditResponse](t, c, write); !late.Expired || c.annotationsOn(t, 2) != "eve=stays " {
+			t.Errorf("a late write gets %v, and the record has %s", late, c.annotationsOn(t, 2))
+		}
+	}
+}
+
+// The user has sent nothing, and has changed one reaction so often that its versions go in a span deletion.
+func TestErasedAnnotationsReachDevicesAndLeaveNoName(t *testing.T) {
+	c, s := withRecordsOfEve(t), []byte("s")
+	for i := range uint64(200) {
+		r := annotating(2+500*min(i, 1), "ann", "secret")
+		r.RequestId = requestID(i, c.now.Physical())
+		must(t, c.carryOut(t, r))
+	}
+	must(t, c.setMembers(removing("s", "ann")))
+	since, seen := c.tick(6000), 0
+	must(t, c.run(mvcc.NewErasePlan(testTenant, &internalpb.EraseSenderRequest{Stream: s, User: "ann", FromSeq: 1}, 10), func() {
+		if mvcc.ChangedSince(c.inboxEntry(t, "eve", s), since) {
+			changed, err := c.history(t, &vipkvpb.HistoryRequest{Stream: s, User: "eve", ChangedAfter: uint64(since), Annotations: true})
+			must(t, err)
+			seen += len(changed)
+		}
+		since = c.tick(1)
+	}))
+	if left := c.annotationsOn(t, 2) + c.annotationsOn(t, 502); seen != 2 || left != "" {
+		t.Errorf("the device has seen %d changes, and %q is left", seen, left)
+	}
+	c.eraseLeft(t, "ann")
+	c.collectAt(t, c.tick(weekMillis), func() {})
+	c.store.Each(func(k, _ []byte) {
+		if bytes.Contains(k, []byte("ann")) {
+			t.Errorf("%q is left", k)
+		}
+	})
+}
+
+func TestSplitKeepsAnnotationsWithTheirRecord(t *testing.T) {
+	c, s := withRecordsOfEve(t), []byte("s")
+	must(t, c.carryOut(t, annotating(7, "ann", "x")))
+	at, err := mvcc.SplitPoint(c.store.NewView(), keys.AppendAnnotation(keys.StreamPrefix(testTenant, s), 7, "ann"))
+	if err != nil || !bytes.Equal(at, keys.StreamRecord(testTenant, s, 8)) {
+		t.Errorf("the split point is %q, %v", at, err)
+	}
+}
+
+func TestRecoveryWithAnOlderHeadKeepsAnnotations(t *testing.T) {
+	c := withRecordsOfEve(t)
+	before := c.store.NewView()
+	must(t, c.carryOut(t, annotating(7, "ann", "x")))
+	c.recoverFrom(t, []storage.Reader{c.store.NewView(), before})
+	if got := c.annotationsOn(t, 7); got != "ann=x " {
+		t.Errorf("the record has %q", got)
+	}
+}
