@@ -131,15 +131,18 @@ func (a *app) runImport(ctx context.Context, flags importFlags, cfg importer.Con
 
 func importText(s importer.Summary) string {
 	var b strings.Builder
-	appended, added, created := "appended", "members added", "created tenants"
+	appended, added, annotated, created := "appended", "members added", "annotations written", "created tenants"
 	if s.DryRun {
 		b.WriteString("dry run: nothing was written\n")
-		appended, added, created = "to append", "members to add", "tenants to create"
+		appended, added, annotated, created = "to append", "members to add", "annotations to write", "tenants to create"
 	}
 	fmt.Fprintf(&b, "messages: %d, conversations: %d, tenants: %d; %s: %d, imported before: %d\n",
 		s.Messages, s.Conversations, s.Tenants, appended, s.Appended, s.Duplicates)
 	if s.Members > 0 {
 		fmt.Fprintf(&b, "%s: %d\n", added, s.Members)
+	}
+	if s.Annotations > 0 {
+		fmt.Fprintf(&b, "%s: %d\n", annotated, s.Annotations)
 	}
 	if len(s.CreatedTenants) > 0 {
 		fmt.Fprintf(&b, "%s: %s\n", created, strings.Join(s.CreatedTenants, " "))

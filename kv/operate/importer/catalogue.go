@@ -23,6 +23,7 @@ const (
 	chatPrefix         = "vipkv-import/chat/"         // by the chat's id: a chatEntry
 	conversationPrefix = "vipkv-import/conversation/" // by the conversation's name: the chat's id
 	userPrefix         = "vipkv-import/user/"         // by the user's id: the name
+	unfinishedPrefix   = "vipkv-import/unfinished/"   // by the conversation's name; see annotate.go
 )
 
 // chatEntry describes an imported chat, as its latest import had it.
@@ -103,7 +104,7 @@ func (f *filing) decide(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if known.Conversation != "" {
+	if f.chat.former = known; known.Conversation != "" {
 		if known.Name != o.Name {
 			f.warn("the chat was renamed; it continues the conversation that has its former name")
 		}

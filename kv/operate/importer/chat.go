@@ -63,6 +63,10 @@ type chat struct {
 	users    map[string]bool // the members, and the senders of the held entries
 	filed    bool            // name is final; see importer.file
 
+	readReaction    reactionReader
+	former          chatEntry // what the catalogue had before this run
+	namedAfterUsers bool
+
 	held      entries
 	heldBytes int
 	count     int     // of the entries so far
@@ -143,12 +147,21 @@ func (c *chat) pass(e *entry, p post) (err error) {
 		m.verbatimMs = p.verbatimTime.UnixMilli()
 		m.verbatim, _ = encodeBody(p.from, p.verbatimTime.Unix(), p.text, further) // fails only for a body that no stream can hold
 	}
+	if r.extra != ExtraDrop {
+		var anonymous []map[string]any
+		if m.reactions, anonymous = c.takeReactions(e.line, p.further); anonymous != nil {
+			m.withReactors, further["reactions"] = m.body, anonymous
+			if m.body, err = encodeBody(p.from, at.Unix(), p.text, further); err != nil {
+				return r.malformed(e.line, "%v", err)
+			}
+		}
+	}
 	if err := c.fileOnce(m); err != nil {
 		return err
 	}
 	m.conversation = c.name
 	c.last = m
-	c.last.body, c.last.verbatim = nil, nil
+	c.last.body, c.last.verbatim, c.last.withReactors, c.last.reactions = nil, nil, nil, nil
 	return r.pass(m, at)
 }
 
@@ -192,7 +205,7 @@ func shortName(name string) string {
 	return strings.Clone(strings.ToValidUTF8(name[:memberBytesMax], ""))
 }
 
-// end passes on the remaining messages and the members. The conversation is listed on a line of the current file.
+// end passes on the remaining messages, the title and the members. The conversation is listed on a line of the current file.
 func (c *chat) end(line int) error {
 	if err := c.release(0); err != nil {
 		return err
@@ -200,10 +213,12 @@ func (c *chat) end(line int) error {
 	if c.last.line == 0 && len(c.r.problems) == 0 {
 		c.r.warn(line, "the conversation has no messages, and is left out")
 	}
-	if c.last.line == 0 || len(c.r.problems) > 0 || len(c.members) == 0 {
+	if c.last.line == 0 || len(c.r.problems) > 0 {
 		return nil
 	}
 	m := c.last
+	m.members = make([]client.Member, 0, len(c.members))
+	c.addTitle(line, &m)
 	for _, user := range slices.Sorted(maps.Keys(c.members)) {
 		m.members = append(m.members, client.Member{User: user, FirstSeq: 1, ReadOnly: c.readOnly, Data: []byte(c.members[user])})
 	}

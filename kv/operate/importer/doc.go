@@ -11,6 +11,7 @@
 //  4. stream.add collects a batch. stream.settle removes the messages that the stream already has.
 //  5. stream.flush appends the rest, on condition that the stream has not grown since settle. If it has, or if the
 //     outcome is unknown, flush settles again.
+//  6. stream.storeReactions annotates the new records. At the end of a chat, stream.end stores its title and members.
 //
 // Invariants:
 //
@@ -19,11 +20,13 @@
 //	    its client id and its original time.
 //	I2. No run appends a message that its stream holds, wherever earlier runs were interrupted. Between runs, the importer
 //	    keeps no state outside the streams and the catalogue.
-//	I3. The body of a message never changes between releases, because I1 compares bodies.
+//	I3. I1 compares bodies, so message.hasBody knows each body that a release has stored for a message.
 //	I4. Memory does not grow with the number of messages or conversations. What must be remembered of each lies in a table.
 //	I5. A message with an original time is appended only after all older messages and records of its conversation.
 //	I6. A chat with an id gets its conversation in the catalogue before its first message is appended to a new stream. No chat
 //	    with another id goes there afterwards, unless Config.Conversation names it.
+//	I7. A record gets its reactions from the run that appends it, or from the next one if that is interrupted. No later run brings
+//	    back a reaction that was withdrawn or erased.
 //
 // Goroutines: Run owns one reader and Config.Parallel workers. Each stream belongs to one worker. The only lock guards the
 // type shared.

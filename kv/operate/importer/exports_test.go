@@ -265,12 +265,14 @@ func fuzzExport(t *testing.T, read func(*reader) error) {
 func FuzzTelegram(f *testing.F) {
 	f.Add(telegramGroup)
 	f.Add(telegramAccount)
+	f.Add(chatOf("Team", "private_group", 5, reactedMessage))
 	f.Fuzz(func(t *testing.T, file string) {
 		fuzzExport(t, func(r *reader) error { r.format = FormatTelegram; return r.read(strings.NewReader(file)) })
 	})
 }
 
 func FuzzSlack(f *testing.F) {
+	f.Add(`[{"id":"C1","name":"c","topic":{"value":"t"}}]`, reactedDay, "[]")
 	f.Add(`[{"name":"c","members":["U1"]}]`, slackDay, workspace()["x/ge\u0301ne\u0301ral/2023-11-15.json"])
 	f.Fuzz(func(t *testing.T, list, day, next string) {
 		folder := folderOf(map[string]string{"users.json": list, "channels.json": list, "c/2023-11-14.json": day, "c/2023-11-15.json": next})

@@ -119,7 +119,8 @@ type Summary struct {
 	CreatedTenants []string  `json:"created_tenants"` // in the order of the file
 	Warnings       []Warning `json:"warnings"`
 	DryRun         bool      `json:"dry_run"`
-	Members        uint64    `json:"members"` // that were added
+	Members        uint64    `json:"members"`     // that were added
+	Annotations    uint64    `json:"annotations"` // that were written: titles, and the reactions of one user to one message
 	// Problems has the bad lines of a dry run, up to Config.ProblemsMax. The first one is also the error of the run.
 	Problems []*Error `json:"-"`
 }
@@ -136,7 +137,7 @@ type importer struct {
 	// Only the reader uses these fields.
 	tenants map[string]tenantState
 	created []string
-	status  *vipkvpb.StatusResponse // nil until checkCluster has asked for it
+	status  *vipkvpb.StatusResponse // nil until currentVersion has asked for it
 	filed   digestTable             // a hash of the id of each chat, by its conversation; a dry run has no other catalogue
 }
 
@@ -217,7 +218,7 @@ func (im *importer) summary(r *reader) Summary {
 		}
 	}
 	s.Tenants, s.Messages, s.Appended, s.Duplicates = len(im.tenants), total.messages, total.appended, total.duplicates
-	s.Unverified, s.Uncompared, s.Members = total.unverified, total.uncompared, total.members
+	s.Unverified, s.Uncompared, s.Members, s.Annotations = total.unverified, total.uncompared, total.members, total.annotations
 	return s
 }
 
@@ -238,6 +239,9 @@ func interruptible(ctx context.Context, r io.Reader) io.Reader {
 // and while the worker's queue is full.
 func (im *importer) dispatch(ctx context.Context, m message) error {
 	if err := im.checkCluster(ctx, &m); err != nil {
+		return err
+	}
+	if err := im.checkAnnotations(ctx, &m); err != nil {
 		return err
 	}
 	t, err := im.tenant(ctx, m.tenant, m.timeMs != 0)

@@ -24,9 +24,6 @@ const (
 // The cursors move last, so they show that an earlier run has finished this step. setMembers then adds nobody, because a
 // user who is missing has been removed since. Nor does it add a user whose messages it has found erased.
 func (s *stream) setMembers(ctx context.Context, end message) error {
-	if err := s.finish(ctx); err != nil {
-		return err
-	}
 	wanted := slices.DeleteFunc(end.members, func(m client.Member) bool { return s.erased[m.User] })
 	s.erased = nil
 	cursors, err := s.cursorsOf(ctx, wanted)

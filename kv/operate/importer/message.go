@@ -43,6 +43,13 @@ type message struct {
 	fromEdit bool
 	// members is not nil if this is no message, but the end of a conversation. They are ordered by user.
 	members []client.Member
+	// At the end of a conversation, title is its annotation, and formerTitle that of the previous import. Both may be nil.
+	title, formerTitle []byte
+
+	reactions []reaction // ordered by user
+	// withReactors is the body with the users who have reacted, or nil if there are none. Streams that were imported without
+	// annotations hold this body (I3).
+	withReactors []byte
 }
 
 // needsImport reports whether the record has more than Append stores.
@@ -50,7 +57,8 @@ func (m *message) needsImport() bool { return m.timeMs != 0 || m.sender != "" }
 
 // hasBody reports whether the body of a record is that of the message.
 func (m *message) hasBody(body digest) bool {
-	return body == digestOf(m.body) || m.verbatim != nil && body == digestOf(m.verbatim)
+	return body == digestOf(m.body) || m.verbatim != nil && body == digestOf(m.verbatim) ||
+		m.withReactors != nil && body == digestOf(m.withReactors)
 }
 
 func (m *message) place() string { return place(m.file, m.line) }
@@ -65,6 +73,7 @@ func describeStream(place, tenant, conversation string) string {
 func (m *message) memoryBytes() int64 {
 	const overheadBytes, memberBytes = 768, 160 // the former includes a stream, which may have only this message
 	n := len(m.tenant) + len(m.conversation) + len(m.clientID) + len(m.sender) + cap(m.body) + cap(m.verbatim)
+	n += cap(m.withReactors) + cap(m.title) + cap(m.formerTitle) + (userBytesMax+reactionBytesMax)*len(m.reactions)
 	return int64(n+memberBytes*len(m.members)) + overheadBytes
 }
 

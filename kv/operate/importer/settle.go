@@ -61,7 +61,7 @@ func (s *stream) settle(ctx context.Context, ours bool) (err error) {
 	if len(missing) > 0 { // an empty slice would keep the bodies in memory
 		s.pending = missing
 	}
-	return nil
+	return s.storeReactions(ctx)
 }
 
 // seqOf returns the number of the record that belongs to a message's position.
@@ -139,6 +139,9 @@ func (s *stream) compare(m message, e indexEntry) error {
 		if m.sender != "" && !e.hasSender {
 			s.shared.warn(m, "the message was imported before without its sender, and stays so; "+notErasable)
 		}
+		if m.withReactors != nil && e.body != digestOf(m.body) {
+			s.shared.warn(m, "the message was imported before with the users of its reactions in the body, and stays so; erasing them will not reach it")
+		}
 		if s.verified = true; m.timeMs != 0 && e.timeMs == 0 {
 			s.shared.warn(m, "the message was imported before without its original time, and stays so")
 		}
@@ -148,6 +151,9 @@ func (s *stream) compare(m message, e indexEntry) error {
 	default:
 		return s.mismatch(m, e.seq, fmt.Sprintf("the stream has client id %q with another body", m.clientID),
 			"a new message needs a client id that its conversation has not used; vipkv stream read shows the record")
+	}
+	if e.state != client.RecordRedacted { // an erased record may be that of another message
+		s.noteReacted(m, e.seq)
 	}
 	return nil
 }

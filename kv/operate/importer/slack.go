@@ -20,7 +20,7 @@ type slackChat struct {
 
 func (r *reader) newSlackChat(name string, names map[string]string) *slackChat {
 	c := &slackChat{chat: r.newChat(name), names: names}
-	c.convert = c.convertEntries
+	c.convert, c.readReaction = c.convertEntries, slackReaction
 	return c
 }
 

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"golang.org/x/text/encoding/charmap"
@@ -159,6 +160,7 @@ func (x *slackExport) takeConversation(line int, raw []byte) error {
 	}
 	public := x.r.file == "channels.json" && string(f["is_private"].raw) != "true"
 	c.origin, c.readOnly = slackOrigin(f, public), string(f["is_archived"].raw) == "true"
+	c.namedAfterUsers = x.r.file == "dms.json" || x.r.file == "mpims.json" || strings.HasPrefix(name, "mpdm-")
 	// An archived channel may have lost its list. Those who wrote in a private one may have been removed on purpose.
 	c.listed = listed && (len(members) > 0 || !c.readOnly || !public)
 	for _, user := range members {

@@ -58,6 +58,11 @@ type stream struct {
 	messageSeq uint64          // the number of the newest record that is known to belong to a message
 	erased     map[string]bool // the senders whose records were erased
 
+	reacted []reacted // the messages that were found or appended since storeReactions
+	// The records from unfinished on may lack their reactions; 0: none. It is valid if unfinishedKnown is true.
+	unfinished      uint64
+	unfinishedKnown bool
+
 	tally
 	doubt     error // describes the first unverified message
 	doubtLine int   // the line of that message
@@ -72,11 +77,13 @@ type tally struct {
 	duplicates uint64 // messages that the stream already had
 	unverified uint64 // duplicates whose record has lost its body
 	uncompared uint64 // messages of a dry run that cannot read the stream
+
+	annotations uint64 // that this import has written
 }
 
 func (t *tally) add(o tally) {
 	*t = tally{t.messages + o.messages, t.members + o.members, t.appended + o.appended, t.duplicates + o.duplicates,
-		t.unverified + o.unverified, t.uncompared + o.uncompared}
+		t.unverified + o.unverified, t.uncompared + o.uncompared, t.annotations + o.annotations}
 }
 
 // done returns the number of messages that need no more work.
@@ -139,11 +146,17 @@ func (s *stream) flush(ctx context.Context) error {
 			s.uncompared += s.takePending()
 			return nil
 		case s.cfg.DryRun:
+			for _, m := range s.pending {
+				s.annotations += uint64(len(m.reactions))
+			}
 			s.messageSeq = math.MaxUint64
 			s.appended += s.takePending()
 			return nil
 		case attempts == limit:
 			return s.unconfirmedError(outcomeUnknown)
+		}
+		if err := s.markUnfinished(ctx); err != nil {
+			return err
 		}
 		expectedSeq := s.lastSeq
 		reply, err := s.append(ctx)
@@ -157,8 +170,11 @@ func (s *stream) flush(ctx context.Context) error {
 				s.floorSeq, s.offset, s.aligned = reply.FirstSeq, reply.FirstSeq-1, true
 			}
 			s.lastSeq, s.indexed, s.messageSeq, s.epoch = reply.LastSeq, reply.LastSeq, reply.LastSeq, hashOf(reply.Epoch)
+			for i, m := range s.pending {
+				s.noteReacted(m, reply.FirstSeq+uint64(i))
+			}
 			s.appended += s.takePending()
-			return nil
+			return s.storeReactions(ctx)
 		case ambiguous && ctx.Err() == nil, err == nil && expectedSeq == 0: // the latter may be the client's own retry
 			outcomeUnknown = true
 		case err != nil && !conflict:
@@ -259,6 +275,20 @@ func (s *stream) finish(ctx context.Context) error {
 		return err
 	}
 	return s.checkDoubt()
+}
+
+// end completes the conversation of a chat.
+func (s *stream) end(ctx context.Context, end message) error {
+	if err := s.finish(ctx); err != nil {
+		return err
+	}
+	if err := s.markFinished(ctx); err != nil {
+		return err
+	}
+	if err := s.setTitle(ctx, end); err != nil || len(end.members) == 0 {
+		return err
+	}
+	return s.setMembers(ctx, end)
 }
 
 // unconfirmedError returns the error of a flush that gives up. unknown is true if an append may still take effect.

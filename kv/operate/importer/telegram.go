@@ -96,7 +96,7 @@ type telegramChat struct {
 
 func (x *telegramExport) newChat(list string) *telegramChat {
 	c := &telegramChat{chat: x.r.newChat(""), export: x, list: list, about: fieldSet{}, byName: make(map[string][]string)}
-	c.convert = c.convertEntries
+	c.convert, c.readReaction = c.convertEntries, telegramReaction
 	return c
 }
 

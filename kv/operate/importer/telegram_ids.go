@@ -114,7 +114,7 @@ func (c *telegramChat) identify() error {
 	default:
 		o.id, o.suffix, o.idInName = "telegram/channel"+id, id, c.list != ""
 	}
-	c.origin = o
+	c.origin, c.namedAfterUsers = o, isPersonal(about) || isBuiltIn(about)
 	return nil
 }
 

@@ -22,14 +22,10 @@ func (im *importer) checkCluster(ctx context.Context, m *message) error {
 	if im.Admin == nil || !m.needsImport() {
 		return nil
 	}
-	if im.status == nil {
-		s, err := im.Admin.Admin().Status(ctx)
-		if err != nil {
-			return fmt.Errorf("ask for the cluster's version: %w", err)
-		}
-		im.status = s
+	current, err := im.currentVersion(ctx)
+	if err != nil {
+		return err
 	}
-	current := cmp.Or(im.clusterVersion, im.status.ClusterVersion)
 	switch err := version.Fixed(version.Of(current)).Require(version.Push, "importing records with senders or original times"); {
 	case err == nil:
 	case m.timeMs == 0 && !m.mayChange:
@@ -39,6 +35,18 @@ func (im *importer) checkCluster(ctx context.Context, m *message) error {
 		return &Error{Mismatch, err.Error(), "import again after the upgrade"}
 	}
 	return nil
+}
+
+// currentVersion returns the cluster's version, or 0 if the cluster does not say. It asks once.
+func (im *importer) currentVersion(ctx context.Context) (uint32, error) {
+	if im.status == nil {
+		s, err := im.Admin.Admin().Status(ctx)
+		if err != nil {
+			return 0, fmt.Errorf("ask for the cluster's version: %w", err)
+		}
+		im.status = s
+	}
+	return cmp.Or(im.clusterVersion, im.status.ClusterVersion), nil
 }
 
 // checkTimes fails if the stream has a record that is newer than the first pending message (I5). It reads that record only

@@ -82,7 +82,7 @@ func (w *worker) process(ctx context.Context, j job) error {
 	w.heldBytes += j.memoryBytes()
 	before := s.done()
 	if j.members != nil {
-		err = s.setMembers(ctx, j.message)
+		err = s.end(ctx, j.message)
 	} else {
 		err = s.add(ctx, j.message)
 	}
