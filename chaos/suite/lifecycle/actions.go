@@ -51,6 +51,10 @@ func actions() []action {
 		{"read inbox", 8, (*sequence).readInbox},
 		{"sync devices", 16, (*sequence).syncDevices},
 		{"pause devices", 2, (*sequence).pauseDevices},
+		// annotations.go
+		{"annotate", 30, (*sequence).annotate},
+		{"annotate apart", 3, (*sequence).annotateApart},
+		{"erase annotator", 1, (*sequence).eraseAnnotator},
 		// online.go
 		{"watch inboxes", 3, (*sequence).watchInboxes},
 		{"follow inboxes", 3, (*sequence).followInboxes},

@@ -230,6 +230,7 @@ func (s *sequence) eraseWith(t *tenant, user string, began uint64, call func() (
 	got, _ := s.dump(t.client)
 	for _, name := range t.streamNames() {
 		t.removeMember(name, user)
+		t.eraseAnnotations(name, func(key annotationKey, _ annotation) bool { return key.user == user })
 		for i, r := range t.streams[name].readable() {
 			if r.sender == user && i < len(got.streams[name].records) {
 				version := got.streams[name].records[i].version

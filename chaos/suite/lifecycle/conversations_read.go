@@ -123,11 +123,16 @@ type device struct {
 	state  client.SyncState
 	copies map[string]*conversationCopy
 	synced uint64 // 0: never
+
+	annotated bool // it asks for annotations
 }
 
 type conversationCopy struct {
 	summary string
 	records map[uint64]record
+
+	title       client.Annotation
+	annotations map[uint64][]client.Annotation
 }
 
 // summary describes what a device shows of a conversation besides its records.
@@ -142,7 +147,7 @@ func (s *sequence) syncDevices() (updated bool) {
 	})
 	if len(s.devices) < devicesMax {
 		s.devices = append(s.devices, &device{client: s.drawActive().client, user: pick(s, users()...), sleepy: len(s.devices)%2 == 1,
-			copies: map[string]*conversationCopy{}})
+			copies: map[string]*conversationCopy{}, annotated: s.oneIn(2)})
 	}
 	for _, d := range s.devices {
 		if t := s.serving(d); t != nil && (d.synced == 0 || !d.sleepy && !s.oneIn(3)) {
@@ -158,7 +163,7 @@ func (s *sequence) pauseDevices() bool {
 	s.syncDevices()
 	for range 12 {
 		time.Sleep(2 * time.Millisecond) // as between steps
-		pick(s, s.setMembers, s.send, s.send, s.amend, s.amend, s.markRead, s.truncate, s.eraseUser)()
+		pick(s, s.setMembers, s.send, s.send, s.amend, s.amend, s.annotate, s.annotate, s.markRead, s.truncate, s.eraseUser)()
 	}
 	collected := s.collectGarbage()
 	return s.syncAll() && collected
@@ -182,7 +187,7 @@ func (s *sequence) serving(d *device) *tenant {
 // sync applies a device's updates. It must then have exactly what its user may see.
 func (s *sequence) sync(d *device, t *tenant) (updated bool) {
 	s.logf("%v %q, last at %d", t, d.user, d.synced)
-	o := client.SyncOptions{Wait: pick(s, 0, 0, 50*time.Millisecond)}
+	o := client.SyncOptions{Wait: pick(s, 0, 0, 50*time.Millisecond), Annotations: d.annotated}
 	for u, err := range d.client.Sync(s.ctx, d.user, &d.state, o) {
 		s.must(err)
 		d.apply(u)
@@ -206,6 +211,7 @@ func (s *sequence) sync(d *device, t *tenant) (updated bool) {
 		}
 	}
 	equalLists(s, fmt.Sprintf("the device of %q in %v", d.user, t), got, want)
+	s.judgeAnnotations(d, t)
 	return updated
 }
 
@@ -216,9 +222,11 @@ func (d *device) apply(u client.Update) {
 		return
 	}
 	if u.Reset {
-		d.copies[u.Stream] = &conversationCopy{records: map[uint64]record{}}
+		d.copies[u.Stream] = &conversationCopy{records: map[uint64]record{}, annotations: map[uint64][]client.Annotation{}}
 	}
 	c := d.copies[u.Stream]
+	c.title = u.Annotation
+	u.ApplyAnnotations(c.annotations)
 	c.summary = summary(u.Stream, headOf(u.Head), memberOf(u.Member), u.Unread)
 	maps.DeleteFunc(c.records, func(seq uint64, _ record) bool { return seq < u.Head.FloorSeq })
 	for _, r := range u.Records {

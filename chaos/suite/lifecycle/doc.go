@@ -16,7 +16,7 @@
 //  4. The steps of finale read all tenants, and each recovery window at its ends and at sampled moments.
 //
 // The model is model.go (each tenant's states and changes), model_writes.go (the rules of writes), model_members.go
-// (conversations) and model_backups.go (what a destination must restore). It states what the manual promises. Where the
+// (conversations), model_annotations.go, and model_backups.go (what a destination must restore). It states what the manual promises. Where the
 // manual leaves a choice, such as a read that is older than the history, the model allows each answer and still judges
 // its content.
 //

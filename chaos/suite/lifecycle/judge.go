@@ -51,6 +51,8 @@ func refusalOf(err error) refusal {
 		return readOnly
 	case is[*rpcerr.NotSenderError](err):
 		return notSender
+	case is[*rpcerr.TooLargeError](err):
+		return tooLarge
 	case errors.Is(err, client.ErrNotFound), status.Code(err) == codes.NotFound:
 		return notFound
 	}
@@ -148,6 +150,7 @@ func (s *sequence) dump(c *client.Client) (state, uint64) {
 				s.must(err)
 				read.members[m.User] = memberOf(m)
 			}
+			read.annotations = s.readAnnotations(c, named.Name)
 		}
 		st.streams[named.Name] = read
 	}

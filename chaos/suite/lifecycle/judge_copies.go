@@ -91,6 +91,9 @@ func (k sink) Record(name []byte, r *vipkvpb.Record) error {
 	st.records = append(st.records, record{r.Seq, r.ClientId, string(r.Body), client.RecordState(r.State), r.Version,
 		millis(cmp.Or(r.AppendedVersion, r.Version)), r.Sender, r.TimeMs})
 	k.streams[string(name)] = st
+	for _, a := range r.Annotations.GetItems() {
+		k.annotate(string(name), client.Annotation{Seq: r.Seq, User: a.User, Value: a.Value, Version: a.Version})
+	}
 	return nil
 }
 

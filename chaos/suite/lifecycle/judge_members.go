@@ -7,7 +7,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// This file judges the members, cursors and senders of copies.
+// This file judges the members, cursors, senders and annotations of copies.
 
 func (k sink) Member(name []byte, m *vipkvpb.Member) error {
 	k.setMember(string(name), m.User, member{m.FirstSeq, m.ReadSeq, m.ReadOnly, string(m.Data), m.Version})
@@ -31,6 +31,9 @@ func (s *sequence) erasedFrom(want state, name string, copied stream, must []era
 		}
 	}
 	want.streams[name] = st
+	want.eraseAnnotations(name, func(key annotationKey, a annotation) bool {
+		return erased(key.user, a.version, copied.annotations[key] != a)
+	})
 	for user, m := range st.members {
 		if _, found := copied.members[user]; erased(user, m.version, !found) {
 			want.removeMember(name, user)
@@ -64,6 +67,8 @@ func (s *sequence) judgeRepeatedErasures(t, by *tenant, got state, search *vipkv
 			}
 		}
 		equal(s, fmt.Sprintf("the members of %s in %v", name, by), fmt.Sprint(got.streams[name].members), fmt.Sprint(by.streams[name].members))
+		equalLists(s, fmt.Sprint("the annotations in ", by), got.streams[name].annotations.lines(name, 0),
+			by.streams[name].annotations.lines(name, by.streams[name].floor))
 	}
 	by.repeated = append(by.repeated, repeated...)
 }

@@ -82,9 +82,10 @@ type item struct {
 // stream is a value: a change replaces records, and never writes to it.
 type stream struct {
 	head
-	records   []record // up to head.last; those below the floor are truncated
-	members   map[string]member
-	deletedAt uint64 // 0: the stream exists. Otherwise only head.last counts
+	records     []record // up to head.last; those below the floor are truncated
+	members     map[string]member
+	annotations annotations
+	deletedAt   uint64 // 0: the stream exists. Otherwise only head.last counts
 }
 
 type head struct {
@@ -215,6 +216,7 @@ func (st state) lines(at uint64) (lines []string) {
 		for _, user := range st.streams[name].users() {
 			lines = append(lines, memberLine(name, user, st.streams[name].members[user]))
 		}
+		lines = append(lines, st.streams[name].annotations.lines(name, st.streams[name].floor)...)
 	}
 	return lines
 }

@@ -22,10 +22,10 @@ const deliveryTime = 5 * time.Second
 
 // converse makes some writes to conversations, and splits and merges their ranges. It then waits for their delivery.
 func (s *sequence) converse() {
-	for range 12 {
+	for range 15 {
 		time.Sleep(2 * time.Millisecond) // as between steps
 		pick(s, s.setMembers, s.setMembers, s.setMembers, s.send, s.send, s.send, s.send, s.amend, s.amend, s.markRead, s.truncate,
-			pick(s, s.splitConversation, s.merge))()
+			s.annotate, s.annotate, s.annotate, pick(s, s.splitConversation, s.merge))()
 	}
 	time.Sleep(deliveryTime)
 }
@@ -133,14 +133,15 @@ type onlineDevice struct {
 	seen   map[recordKey]record // the newest versions that it has ever got from that tenant
 }
 
-func newOnlineDevice(c *client.Client, user string) *onlineDevice {
+func (s *sequence) newOnlineDevice(c *client.Client, user string) *onlineDevice {
 	return &onlineDevice{last: map[string]client.Update{}, newest: map[string]uint64{},
-		device: device{client: c, user: user, copies: map[string]*conversationCopy{}}}
+		device: device{client: c, user: user, copies: map[string]*conversationCopy{}, annotated: s.oneIn(2)}}
 }
 
 // followUntil collects updates until ctx ends, with a pause after each catch-up.
 func (d *onlineDevice) followUntil(ctx context.Context, pause time.Duration) (updates []client.Update, failure error) {
-	for u, err := range d.client.FollowInbox(ctx, d.user, &d.follow, client.FollowOptions{OnLive: func() { time.Sleep(pause) }}) {
+	o := client.FollowOptions{OnLive: func() { time.Sleep(pause) }, Annotations: d.annotated}
+	for u, err := range d.client.FollowInbox(ctx, d.user, &d.follow, o) {
 		if err == nil {
 			updates = append(updates, u)
 		} else if ctx.Err() == nil {
@@ -157,7 +158,7 @@ func (s *sequence) followInboxes() (updated bool) {
 		return slices.ContainsFunc(s.inPhase(active, suspended), func(t *tenant) bool { return t.client == d.client })
 	})
 	for len(s.online) < 3 {
-		s.online = append(s.online, newOnlineDevice(s.drawActive().client, pick(s, users()...)))
+		s.online = append(s.online, s.newOnlineDevice(s.drawActive().client, pick(s, users()...)))
 	}
 	devices := filter(s.online, func(d *onlineDevice) bool { return s.serving(&d.device) != nil })
 	ctx, cancel := context.WithCancel(s.ctx)
@@ -212,4 +213,5 @@ func (s *sequence) judgeOnlineDevice(d *onlineDevice, t *tenant) {
 		}
 	}
 	equalLists(s, fmt.Sprintf("the online device of %q in %v", d.user, t), got, want)
+	s.judgeAnnotations(&d.device, t)
 }

@@ -31,9 +31,9 @@ func (s *sequence) connectMidway() bool {
 	}
 	guest := s.unique("guest")
 	s.logf("%v %s with %q", t, name, guest)
-	devices := []*onlineDevice{newOnlineDevice(t.client, guest)}
+	devices := []*onlineDevice{s.newOnlineDevice(t.client, guest)}
 	for len(devices) < midwayDevices {
-		devices = append(devices, newOnlineDevice(t.client, pick(s, st.users()...)))
+		devices = append(devices, s.newOnlineDevice(t.client, pick(s, st.users()...)))
 	}
 	s.connectDuring(t, devices, func() {
 		s.visit(t, name, guest)
