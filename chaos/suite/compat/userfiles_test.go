@@ -81,6 +81,7 @@ func TestSampleBackupsRestore(t *testing.T) {
 			source.Close()
 			must(t, err)
 			checkDigest(t, admin, name, m)
+			checkCopiedAnnotations(t, c, admin, name)
 		}
 	})
 }
@@ -95,6 +96,7 @@ func TestSampleExportsImport(t *testing.T) {
 		_, _, err = r.Import(t.Context(), admin, "imported", "")
 		must(t, err)
 		checkDigest(t, admin, "imported", c.Files.Moments[len(c.Files.Moments)-1])
+		checkCopiedAnnotations(t, c, admin, "imported")
 	})
 }
 

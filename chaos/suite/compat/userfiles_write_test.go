@@ -66,6 +66,9 @@ func TestWriteUserFiles(t *testing.T) {
 			addImported(t, members)
 			sample.Files.Devices = addDevices(t, members, c.Endpoint(1), user.Credential)
 		}
+		if sample.Format >= version.Annotations {
+			addAnnotations(t, members)
+		}
 	}
 	backUp()
 	mark("kv put colour green", "kv del doomed", "stream replace chat 3 drei")

@@ -96,6 +96,9 @@ func TestWriteSample(t *testing.T) {
 	if format >= version.Users {
 		addTickets(t, fillers[0].c.WithCredential(sample.Rooms.Credential))
 	}
+	if format >= version.Annotations {
+		addAnnotations(t, fillers[0].c.WithCredential(sample.Rooms.Credential))
+	}
 	if format >= version.Push {
 		addImported(t, fillers[0].c.WithCredential(sample.Rooms.Credential))
 		placeSystemRange(t, admin)

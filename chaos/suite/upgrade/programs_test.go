@@ -21,23 +21,31 @@ var release = flag.String("release", "", "the commit from which to upgrade; empt
 type binaries struct {
 	old, new string // vipkv of the release, and of this build
 	program  string // testdata/program, built with the SDK of the release
+	source   string // the folder with the release's code
 }
 
 func build(t *testing.T) binaries {
 	dir := t.TempDir()
-	source := filepath.Join(dir, "source")
-	b := binaries{filepath.Join(dir, "vipkv-old"), filepath.Join(dir, "vipkv-new"), filepath.Join(dir, "program")}
-	run := func(name string, args ...string) {
-		if out, err := exec.CommandContext(t.Context(), name, args...).CombinedOutput(); err != nil {
-			t.Fatalf("build the release: %v\n%s", err, out)
-		}
-	}
-	run("../../../tools/checkout.sh", source, *release)
-	must(t, os.CopyFS(filepath.Join(source, "program"), os.DirFS("testdata/program")))
-	run("go", "build", "-C", source, "-trimpath", "-buildvcs=false", "-o", b.old, "./cmd/vipkv")
-	run("go", "build", "-C", source, "-trimpath", "-buildvcs=false", "-o", b.program, "./program")
+	b := binaries{old: filepath.Join(dir, "vipkv-old"), new: filepath.Join(dir, "vipkv-new"), source: filepath.Join(dir, "source")}
+	buildStep(t, "../../../tools/checkout.sh", b.source, *release)
+	buildStep(t, "go", "build", "-C", b.source, "-trimpath", "-buildvcs=false", "-o", b.old, "./cmd/vipkv")
+	b.program = b.buildProgram(t, "program")
 	must(t, proc.Build(b.new, "-trimpath"))
 	return b
+}
+
+// buildProgram builds a program of testdata with the SDK of the release, and returns its path.
+func (b binaries) buildProgram(t *testing.T, name string) string {
+	binary := filepath.Join(filepath.Dir(b.source), name)
+	must(t, os.CopyFS(filepath.Join(b.source, name), os.DirFS(filepath.Join("testdata", name))))
+	buildStep(t, "go", "build", "-C", b.source, "-trimpath", "-buildvcs=false", "-o", binary, "./"+name)
+	return binary
+}
+
+func buildStep(t *testing.T, name string, args ...string) {
+	if out, err := exec.CommandContext(t.Context(), name, args...).CombinedOutput(); err != nil {
+		t.Fatalf("build the release: %v\n%s", err, out)
+	}
 }
 
 // cli runs commands of one binary with one credential.

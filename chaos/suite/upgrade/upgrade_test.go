@@ -77,12 +77,16 @@ func TestRollingUpgrade(t *testing.T) {
 	if released < version.Members {
 		s.refuseConversations()
 	}
+	if released < version.Annotations {
+		s.refuseAnnotations(released)
+	}
 	s.operator.expect(0, "", "upgrade", "finish", "--yes")
 	s.operator.expect(0, "", "config", "set", "lost-after", "2m")
 	s.operator.expect(0, `"step":"none"`, "--json", "upgrade", "status")
 	s.work()
 	s.useOldCommands()
 	s.useConversations(released)
+	s.useAnnotations(released)
 	for n := 1; n <= 3; n++ {
 		s.refuseOldBinary(n)
 	}
