@@ -29,8 +29,9 @@ func (c counters) Record(stream []byte, rec *vipkvpb.Record) (err error) {
 	return err
 }
 
-func (counters) Head([]byte, *vipkvpb.HeadResponse) error { return nil }
-func (counters) Member([]byte, *vipkvpb.Member) error     { return nil }
+func (counters) Head([]byte, *vipkvpb.HeadResponse) error     { return nil }
+func (counters) Annotation([]byte, *vipkvpb.Annotation) error { return nil }
+func (counters) Member([]byte, *vipkvpb.Member) error         { return nil }
 
 // countUp writes rising numbers by puts, appends and transactions over three ranges, whatever the errors, until stop is
 // called. stop returns the last acknowledged number of each key and stream.

@@ -85,6 +85,9 @@ func countsText(c export.Counts) string {
 	if c.Members > 0 {
 		text += fmt.Sprintf(", members: %d", c.Members)
 	}
+	if c.Annotations > 0 {
+		text += fmt.Sprintf(", annotations: %d", c.Annotations)
+	}
 	return text
 }
 
@@ -158,7 +161,8 @@ func (a *app) loadExport(ctx context.Context, r *export.Reader, flags importFlag
 		verb = "was imported before"
 	}
 	return a.result(object{"tenant": flags.as, "keys": counts.Keys, "streams": counts.Streams, "records": counts.Records,
-		"members": counts.Members, "imported_before": before}, "tenant %s %s; %s\n", flags.as, verb, countsText(counts))
+		"members": counts.Members, "annotations": counts.Annotations, "imported_before": before},
+		"tenant %s %s; %s\n", flags.as, verb, countsText(counts))
 }
 
 // saveCredential saves a new credential of a loaded tenant. If the tenant was complete before, a saved one stays.

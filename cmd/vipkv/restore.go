@@ -218,6 +218,9 @@ func copiedText(c load.Counts) string {
 	if c.Members > 0 {
 		members = " and " + plural(c.Members, "member")
 	}
+	if c.Annotations > 0 {
+		members += ", " + plural(c.Annotations, "annotation")
+	}
 	return fmt.Sprintf("%s, %s with %s%s, %s", plural(c.Keys, "key"), plural(c.Streams, "stream"), plural(c.Records, "record"),
 		members, size(c.Bytes))
 }
@@ -227,6 +230,7 @@ func restoredJSON(r restore.Result, warnings []string) object {
 	o["warnings"] = append([]string{}, warnings...)
 	if !r.Earlier {
 		o["keys"], o["streams"], o["records"], o["members"], o["bytes"] = r.Keys, r.Streams, r.Records, r.Members, r.Bytes
+		o["annotations"] = r.Annotations
 	}
 	return withBrokenStreams(o, r.BrokenStreams)
 }

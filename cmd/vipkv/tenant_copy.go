@@ -109,7 +109,8 @@ func newTenantDigest(a *app) *cobra.Command {
 			}
 			a.noteBrokenStreams("the digest", source.BrokenStreams)
 			return a.result(withBrokenStreams(object{"name": args[0], "at": source.Origin.At, "digest": d.Sum(),
-				"keys": d.Keys, "streams": d.Streams, "records": d.Records, "members": d.Members, "bytes": d.Bytes}.withText("at"),
+				"keys": d.Keys, "streams": d.Streams, "records": d.Records, "members": d.Members, "annotations": d.Annotations,
+				"bytes": d.Bytes}.withText("at"),
 				source.BrokenStreams),
 				"%s  %s at %s: %s\n", d.Sum(), args[0], restore.TimeText(source.Origin.At), copiedText(d.Counts))
 		}),

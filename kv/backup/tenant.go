@@ -103,7 +103,7 @@ func (c *tenantCopy) copyPart(ctx context.Context, from proto.Timestamp) (*archi
 			return nil, err
 		}
 		part.Rows, part.Conversations = part.Rows+resp.Rows, part.Conversations || resp.Conversations
-		part.OriginalTimes = part.OriginalTimes || resp.OriginalTimes
+		part.OriginalTimes, part.Annotations = part.OriginalTimes || resp.OriginalTimes, part.Annotations || resp.Annotations
 		r.Progress.Rows.Add(int64(resp.Rows))
 		if err := r.rate.Wait(ctx, uint64(resp.RowBytes)); err != nil {
 			return nil, err

@@ -20,8 +20,8 @@ import (
 // This file has Load, which writes existing rows into a tenant that does not serve yet. Rows keep their versions, so
 // Load writes below the present, and the gateway must refuse reads from before the load's end.
 //
-// Load never changes a key that has a version, except to redact a record and to count new members in a head. So it can be
-// repeated, and a delayed attempt that arrives after the tenant has begun to serve undoes no write.
+// Load never changes a key that has a version, except to redact a record and to note new members or an annotation in a head.
+// So it can be repeated, and a delayed attempt that arrives after the tenant has begun to serve undoes no write.
 
 // parseLoad parses a LoadRequest, which must lie in one range (see CutLoad).
 func (c *Command) parseLoad() error {
@@ -65,7 +65,11 @@ func validLoad(r *vipkvpb.LoadRequest) (price int, err error) {
 		if err != nil {
 			return 0, err
 		}
-		price += ofMembers + priceAppend(&vipkvpb.AppendRequest{Stream: s.Name, Records: s.Records}) + 2*(len(s.Name)+versionOverhead)
+		ofAnnotations, err := validLoadedAnnotations(s)
+		if err != nil {
+			return 0, err
+		}
+		price += ofMembers + ofAnnotations + priceAppend(&vipkvpb.AppendRequest{Stream: s.Name, Records: s.Records}) + 2*(len(s.Name)+versionOverhead)
 	}
 	if price > maxBatchBytes {
 		return 0, rpcerr.TooLarge("stored size of the rows", price, maxBatchBytes)
@@ -148,7 +152,7 @@ func CutLoad(t proto.TenantID, r *vipkvpb.LoadRequest, at []byte) (before, rest 
 		s := right[0]
 		if n := sort.Search(len(s.Records), func(i int) bool { return reached(loadedKey(t, s, i)) }); n > 0 {
 			left = append(left, &vipkvpb.LoadedStream{Name: s.Name, Records: s.Records[:n]})
-			right[0] = &vipkvpb.LoadedStream{Name: s.Name, Records: s.Records[n:], Head: s.Head, Members: s.Members}
+			right[0] = &vipkvpb.LoadedStream{Name: s.Name, Records: s.Records[n:], Head: s.Head, Members: s.Members, Annotation: s.Annotation}
 		}
 	}
 	part := func(items []*vipkvpb.Item, streams []*vipkvpb.LoadedStream) *vipkvpb.LoadRequest {
@@ -235,7 +239,7 @@ func (l *loader) item(item *vipkvpb.Item) error {
 func (l *loader) stream(s *vipkvpb.LoadedStream) error {
 	k := streamKeys{keys.StreamPrefix(l.Tenant, s.Name)}
 	for _, rec := range s.Records {
-		if err := l.record(k.record(rec.Seq), rec); err != nil {
+		if err := l.record(k, rec); err != nil {
 			return err
 		}
 	}
@@ -252,7 +256,11 @@ func (l *loader) stream(s *vipkvpb.LoadedStream) error {
 	if err != nil || h.deleted {
 		return err
 	}
-	if wrote, err := l.members(k, s, &h); err != nil || !wrote && f.ts != 0 {
+	annotated, err := l.streamAnnotation(k, s.Annotation, &h)
+	if err != nil {
+		return err
+	}
+	if wrote, err := l.members(k, s, &h); err != nil || !wrote && !annotated && f.ts != 0 {
 		return err
 	}
 	return l.writeHead(k, &h)
@@ -272,7 +280,7 @@ func (l *loader) newHead(k streamKeys, s *vipkvpb.LoadedStream) (headRow, error)
 	}
 	// No record is open: the ids of the loaded records are not remembered.
 	h := headRow{last: s.Head.LastSeq, floor: s.Head.FloorSeq, savedSeq: s.Head.LastSeq, lastVersion: lastVersion,
-		keepMs: s.Head.KeepMs, originalTimes: s.Head.OriginalTimes}
+		keepMs: s.Head.KeepMs, originalTimes: s.Head.OriginalTimes, annotated: HasAnnotations(s)}
 	if s.Head.KeepSet || h.keepMs != 0 {
 		h.keepIssuedMs = 1 // before every request
 	}
@@ -281,7 +289,8 @@ func (l *loader) newHead(k streamKeys, s *vipkvpb.LoadedStream) (headRow, error)
 	return h, nil
 }
 
-func (l *loader) record(key []byte, rec *vipkvpb.Record) error {
+func (l *loader) record(k streamKeys, rec *vipkvpb.Record) error {
+	key := k.record(rec.Seq)
 	ts, err := l.timestamp(rec.Version)
 	if err != nil {
 		return err
@@ -300,6 +309,8 @@ func (l *loader) record(key []byte, rec *vipkvpb.Record) error {
 			return err
 		}
 		l.drop(keys.Version(key, f.ts), f.size)
+	} else if err := l.annotations(k, rec); err != nil {
+		return err
 	}
 	stored := storedRecord{state: byte(rec.State), appended: cmp.Or(proto.Timestamp(rec.AppendedVersion), ts), timeMs: rec.TimeMs}
 	if rec.TimeMs < 0 || rec.TimeMs > stored.appended.Physical() { // I14

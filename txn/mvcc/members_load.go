@@ -67,17 +67,23 @@ func (l *loader) members(k streamKeys, s *vipkvpb.LoadedStream, h *headRow) (wro
 }
 
 // IndexOfLoad returns the keys of the index that the rows of a request need, in order. A member gets an entry among
-// the joined streams. A sender gets one among those that were left, by which EraseUser finds the records. Having both is
+// the joined streams. A sender or annotator gets one among those that were left, by which EraseUser finds the records. Having both is
 // harmless, because a sync reports only entries that are newer than its token.
 func IndexOfLoad(r *vipkvpb.LoadRequest) (entries [][]byte) {
 	for _, s := range r.Streams {
 		for _, m := range s.Members {
 			entries = append(entries, keys.Joined.Entry(m.User, s.Name))
 		}
-		senders := map[string]bool{"": true}
+		entered := map[string]bool{"": true}
+		enter := func(user string) {
+			if !entered[user] {
+				entries, entered[user] = append(entries, keys.Left.Entry(user, s.Name)), true
+			}
+		}
 		for _, rec := range s.Records {
-			if !senders[rec.Sender] {
-				entries, senders[rec.Sender] = append(entries, keys.Left.Entry(rec.Sender, s.Name)), true
+			enter(rec.Sender)
+			for _, a := range rec.Annotations.GetItems() {
+				enter(a.GetUser())
 			}
 		}
 	}

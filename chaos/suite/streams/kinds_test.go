@@ -32,7 +32,22 @@ func examples() map[string]example {
 			return fmt.Sprint(page.Members, page.Head.Members), err
 		}
 	}
+	annotated := func(stream, user string, seq uint64) example {
+		return example{func(ctx context.Context, cl *client.Client) error {
+			return second(cl.Annotate(ctx, stream, user, seq, []byte("value"), client.AnnotateOptions{Imported: user != ""}))
+		}, func(ctx context.Context, cl *client.Client) (string, error) {
+			page, err := cl.Read(ctx, stream, client.ReadOptions{Annotations: true})
+			seen := fmt.Sprintln(page.Annotation)
+			for _, r := range page.Records {
+				seen += fmt.Sprintln(r.Annotations, r.AnnotationsVersion)
+			}
+			return seen, err
+		}}
+	}
 	return map[string]example{
+		"annotation":         annotated("amended", "ada", 1),
+		"annotation summary": annotated("retained", "", 2),
+		"stream annotation":  annotated("emptied", "", 0),
 		"key": {func(ctx context.Context, cl *client.Client) error {
 			return second(cl.Put(ctx, []byte("k"), []byte("v"), client.PutOptions{}))
 		}, func(ctx context.Context, cl *client.Client) (string, error) {
@@ -144,6 +159,10 @@ func TestEveryKindOfRowIsCopied(t *testing.T) {
 		// Only an erasure needs the rows of the kind "left".
 		if erased, err := cl.EraseUser(ctx, "ada", client.EraseOptions{}); err != nil || erased.Records != 1 {
 			t.Errorf("in the copy %q, an erasure misses the record of a former member: %+v, %v", tenant, erased, err)
+		}
+		page, err := cl.Read(ctx, "amended", client.ReadOptions{Annotations: true})
+		if err != nil || len(page.Records[0].Annotations) > 0 {
+			t.Errorf("in the copy %q, an erasure misses the annotation of a user who is no member: %+v, %v", tenant, page.Records, err)
 		}
 	}
 }

@@ -43,16 +43,17 @@ func day(n int64) proto.Timestamp { return proto.MakeTimestamp(n*24*3600*1000, 0
 // fixture is an archive in a directory. Its keyfile is the file "keyfile" there.
 type fixture struct {
 	*Archive
-	t       *testing.T
-	dir     string
-	keyfile *encryption.Keyfile
-	keys    map[string]*internalpb.TenantKeys
-	adjust  func(*Part) // if not nil, changes each part of a run
-	omitted []Omission
-	cluster string // that makes the runs
-	only    []string
-	members bool // each part gets a frame of members
-	times   bool // each part gets a record with an original time
+	t         *testing.T
+	dir       string
+	keyfile   *encryption.Keyfile
+	keys      map[string]*internalpb.TenantKeys
+	adjust    func(*Part) // if not nil, changes each part of a run
+	omitted   []Omission
+	cluster   string // that makes the runs
+	only      []string
+	members   bool // each part gets a frame of members
+	annotated bool // the parts get an annotation
+	times     bool // each part gets a record with an original time
 }
 
 func openFixture(t *testing.T, dir string) *fixture {
@@ -97,6 +98,13 @@ func (f *fixture) run(to int64, from map[string]int64) {
 			rows, err := frame.SealRows(d, frame.Position{From: p.From, To: day(to), Section: frame.Records}, []*vipkvpb.Change{
 				{Kind: vipkvpb.ChangeKind_CHANGE_KIND_APPEND, Key: []byte("s"), Version: uint64(day(to)),
 					Record: &vipkvpb.Record{Seq: 1, Version: uint64(day(to)), TimeMs: 1000}}})
+			must(t, errors.Join(err, w.Add(ctx, p, &vipkvpb.BackupFrame{Section: frame.Records, Sealed: rows})))
+		}
+		if p.Annotations = f.annotated; f.annotated {
+			counts = frame.Counts{1, 0, 1}.WithAnnotations()
+			rows, err := frame.SealRows(d, frame.Position{From: p.From, To: day(to), Section: frame.Records}, []*vipkvpb.Change{
+				{Kind: vipkvpb.ChangeKind_CHANGE_KIND_ANNOTATION, Key: []byte("s"), Version: uint64(day(to)),
+					Annotation: &vipkvpb.AnnotationChange{Seq: 1, User: "ada", Value: []byte("+1")}}})
 			must(t, errors.Join(err, w.Add(ctx, p, &vipkvpb.BackupFrame{Section: frame.Records, Sealed: rows})))
 		}
 		last, err := frame.SealDescription(d, p.From, day(to), &internalpb.TenantDescription{Frames: counts})
@@ -368,34 +376,20 @@ func TestSampleOfFormat2(t *testing.T) {
 	}
 }
 
-// The second run of the sample has members. Only its manifest has format 3.
 func TestSampleOfFormat3(t *testing.T) {
-	const sample = "testdata/format-3"
-	write := func(f *fixture) *fixture {
-		f.run(1, map[string]int64{"a": 0})
-		f.members = true
-		f.run(2, map[string]int64{"a": 1})
-		return f
-	}
-	if flag.Lookup("sample").Value.String() == "true" {
-		must(t, os.MkdirAll(sample, 0o700))
-		write(openFixture(t, sample))
-	}
-	for _, f := range []*fixture{openSample(t, sample), write(openFixture(t, t.TempDir()))} {
-		for name, content := range f.files() {
-			if strings.HasPrefix(content, "vipkv-backup 3 ") != (name == folder{to: day(2)}.manifest()) {
-				t.Errorf("%s is %.20q", name, content)
-			}
-		}
-	}
+	checkRaisedFormat(t, 3, func(f *fixture) { f.members = true })
+}
+func TestSampleOfFormat4(t *testing.T) { checkRaisedFormat(t, 4, func(f *fixture) { f.times = true }) }
+func TestSampleOfFormat5(t *testing.T) {
+	checkRaisedFormat(t, 5, func(f *fixture) { f.annotated = true })
 }
 
-// The second run of the sample has a record with an original time. Only its manifest has format 4.
-func TestSampleOfFormat4(t *testing.T) {
-	const sample = "testdata/format-4"
+// checkRaisedFormat checks a sample whose second run has the rows that enable adds. Only that run's manifest has the format.
+func checkRaisedFormat(t *testing.T, format int, enable func(*fixture)) {
+	sample := fmt.Sprint("testdata/format-", format)
 	write := func(f *fixture) *fixture {
 		f.run(1, map[string]int64{"a": 0})
-		f.times = true
+		enable(f)
 		f.run(2, map[string]int64{"a": 1})
 		return f
 	}
@@ -405,7 +399,7 @@ func TestSampleOfFormat4(t *testing.T) {
 	}
 	for _, f := range []*fixture{openSample(t, sample), write(openFixture(t, t.TempDir()))} {
 		for name, content := range f.files() {
-			if strings.HasPrefix(content, "vipkv-backup 4 ") != (name == folder{to: day(2)}.manifest()) {
+			if strings.HasPrefix(content, fmt.Sprintf("vipkv-backup %d ", format)) != (name == folder{to: day(2)}.manifest()) {
 				t.Errorf("%s is %.20q", name, content)
 			}
 		}

@@ -70,6 +70,8 @@ type Part struct {
 	Conversations bool `json:"conversations,omitempty"`
 	// OriginalTimes is true if records have original times. The manifest then has format 4.
 	OriginalTimes bool `json:"original_times,omitempty"`
+	// Annotations is true if the rows have annotations. The manifest then has format 5.
+	Annotations bool `json:"annotations,omitempty"`
 	// Keys names the wrapped keys that open the frames, the newest last. It is empty in format 1.
 	Keys   []KeysRef  `json:"keys,omitempty"`
 	Frames []FrameRef `json:"frames"` // ordered by section, as in frame.Sections, and by index

@@ -73,9 +73,12 @@ func (w *Writer) Commit(ctx context.Context, parts []*Part, only []string, omitt
 	slices.SortStableFunc(parts, func(a, b *Part) int { return cmp.Compare(a.ID, b.ID) })
 	format := plainFormat
 	for _, p := range parts {
-		if p.Run, p.To = m.Run, m.To; p.OriginalTimes {
+		switch p.Run, p.To = m.Run, m.To; {
+		case p.Annotations:
 			format = Format
-		} else if p.Conversations {
+		case p.OriginalTimes:
+			format = max(format, timesFormat)
+		case p.Conversations:
 			format = max(format, conversationsFormat)
 		}
 	}

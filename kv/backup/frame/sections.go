@@ -24,24 +24,31 @@ func Sections() []vipkvpb.BackupSection {
 // Records, unless the part has members or senders. It then ends with Members, and has a 0 for Description. A program that
 // knows no conversations compares that 0 with the one description, and so refuses the part, whoever wrote the manifest.
 // A part with original times has a further 0 after Members, so that a program that knows none refuses it too.
+// A part with annotations has two.
 type Counts []uint32
 
 // NewCounts returns the counts of a part without frames.
 func NewCounts() Counts { return make(Counts, Records) }
 
-// Valid reports whether c has one of the three lengths.
+// Valid reports whether c has one of the four lengths.
 func (c Counts) Valid() bool {
-	return len(c) == int(Records) || len(c) == int(Members) || len(c) == int(Members)+1
+	return len(c) == int(Records) || len(c) >= int(Members) && len(c) <= int(Members)+2
 }
 
 // HasConversations reports whether the part may have members or senders.
 func (c Counts) HasConversations() bool { return len(c) >= int(Members) }
+
+// HasAnnotations reports whether the part has annotations.
+func (c Counts) HasAnnotations() bool { return len(c) >= int(Members)+2 }
 
 // WithConversations returns c for a part that has members or senders.
 func (c Counts) WithConversations() Counts { return c.extended(int(Members)) }
 
 // WithOriginalTimes returns c for a part that has records with original times.
 func (c Counts) WithOriginalTimes() Counts { return c.extended(int(Members) + 1) }
+
+// WithAnnotations returns c for a part that has annotations.
+func (c Counts) WithAnnotations() Counts { return c.extended(int(Members) + 2) }
 
 func (c Counts) extended(length int) Counts {
 	return slices.Concat(c, make(Counts, max(length-len(c), 0)))

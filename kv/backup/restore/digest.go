@@ -67,6 +67,11 @@ func (d *Digest) Record(_ []byte, rec *vipkvpb.Record) error {
 			return err
 		}
 	}
+	for _, a := range rec.Annotations.GetItems() {
+		if err := d.annotation('a', a); err != nil {
+			return err
+		}
+	}
 	version := rec.Version
 	if rec.State == vipkvpb.RecordState_RECORD_REDACTED {
 		version = 0
@@ -78,6 +83,14 @@ func (d *Digest) Record(_ []byte, rec *vipkvpb.Record) error {
 func (d *Digest) Head(stream []byte, head *vipkvpb.HeadResponse) error {
 	d.Streams++
 	return d.add('h', [][]byte{stream}, head.FloorSeq, head.LastSeq, uint64(head.KeepMs))
+}
+
+// Annotation implements Sink. The stream's head has been hashed before.
+func (d *Digest) Annotation(_ []byte, a *vipkvpb.Annotation) error { return d.annotation('A', a) }
+
+func (d *Digest) annotation(kind byte, a *vipkvpb.Annotation) error {
+	d.Annotations, d.Bytes = d.Annotations+1, d.Bytes+uint64(len(a.User)+len(a.Value))
+	return d.add(kind, [][]byte{[]byte(a.User), a.Value}, a.Version)
 }
 
 // Member implements Sink. The stream's head has been hashed before.

@@ -10,7 +10,7 @@
 // Invariants:
 //   - I1. The new tenant serves only after all frames were opened, and all rows stored.
 //   - I2. A record that any run shows as redacted, in the tenant or in one that has succeeded it, is loaded without its body.
-//     Likewise, a user who was erased loses all memberships and records from before the erasure (erasures).
+//     Likewise, a user who was erased loses all memberships, records and annotations from before the erasure (erasures).
 //   - I3. The new tenant has the key service and the placement policy of the newest run of the source or its successor
 //     before it gets a row.
 //   - I4. The new tenant has no default retention that was set after the moment, unless it is the longer one (describeAt).

@@ -11,7 +11,7 @@ import (
 // the tenant's streams, because a successor may not know each one that the user was in at the moment.
 type erasures map[string]uint64
 
-// covers reports whether a user's membership or record from a timestamp is erased. A user may come back after an erasure.
+// covers reports whether a user's membership, record or annotation from a timestamp is erased. A user may come back after an erasure.
 func (e erasures) covers(user string, ts uint64) bool { return ts < e[user] }
 
 // collect adds the erasures of a run whose rows are newer than a timestamp.
@@ -19,6 +19,16 @@ func (e erasures) collect(members pages, after uint64) error {
 	return eachRow(members, func(row *vipkvpb.Change) {
 		if user := row.Member.GetUser(); row.Erased && row.Version > after {
 			e[user] = max(e[user], row.Member.GetVersion())
+		}
+	})
+}
+
+// collectOvertaking adds the erasures that happened after the end of a run, but before it was read. They have dropped the versions
+// of annotations that the run would show, so the values of earlier runs would come back, even deleted ones.
+func (e erasures) collectOvertaking(members pages, end uint64) error {
+	return eachRow(members, func(row *vipkvpb.Change) {
+		if m := row.Member; row.Erased && m.GetVersion() > end {
+			e[m.User] = max(e[m.User], m.Version)
 		}
 	})
 }

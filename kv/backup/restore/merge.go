@@ -80,10 +80,12 @@ func packRows(rows []*vipkvpb.Change) (packed []byte, err error) {
 	return packed, nil
 }
 
-// comparePlace orders rows by key or stream, and then by sequence number or user.
+// comparePlace orders rows by key or stream, and then by sequence number and user.
 func comparePlace(a, b *vipkvpb.Change) int {
-	return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(a.Record.GetSeq(), b.Record.GetSeq()),
-		cmp.Compare(a.Member.GetUser(), b.Member.GetUser()))
+	seqA, rankA := placeInStream(a)
+	seqB, rankB := placeInStream(b)
+	return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(seqA, seqB), rankA-rankB,
+		cmp.Compare(a.Annotation.GetUser(), b.Annotation.GetUser()), cmp.Compare(a.Member.GetUser(), b.Member.GetUser()))
 }
 
 // cursors is a heap of the cursors that have a row.

@@ -87,6 +87,7 @@ func openReader(ctx context.Context, b Backup, t *archive.Tenant, s *Source) (*b
 func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Chain, at proto.Timestamp) (err error) {
 	s, last := r.source, needed[len(needed)-1]
 	var before, after *internalpb.TenantDescription
+	annotated := false
 	for parts := range slices.Chunk(needed, describesMax) {
 		descriptions, err := r.describeAll(ctx, parts)
 		if err != nil {
@@ -96,6 +97,7 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 			before, after = after, descriptions[i]
 			s.Frames += uint64(len(part.Frames) - 1)
 			s.conversations = s.conversations || frame.Counts(after.Frames).HasConversations()
+			annotated = annotated || frame.Counts(after.Frames).HasAnnotations()
 		}
 	}
 	if last.To == at {
@@ -121,6 +123,10 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 	for _, part := range later {
 		s.Frames += uint64(len(part.Section(frame.Records)) + len(part.Section(frame.Members)))
 	}
+	searchLast := annotated && last.To == at // otherwise last is among the later parts
+	if searchLast {
+		s.Frames += uint64(len(last.Section(frame.Members)))
+	}
 	s.state = func(ctx context.Context) (state, error) {
 		st := state{at: uint64(at), runs: func(s vipkvpb.BackupSection) (runs []pages) {
 			for _, part := range needed {
@@ -129,6 +135,9 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 			return runs
 		}}
 		err := future.search(ctx, later, last, &st, s.conversations)
+		if err == nil && searchLast {
+			err = st.erased.collectOvertaking(r.pages(ctx, last, frame.Members), st.at)
+		}
 		return st, err
 	}
 	return nil

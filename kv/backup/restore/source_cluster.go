@@ -86,7 +86,7 @@ func (r *clusterReader) pages(ctx context.Context, s vipkvpb.BackupSection) page
 				return nil, io.EOF
 			}
 			resp, err = r.admin.ReadBackup(ctx, &vipkvpb.ReadBackupRequest{Tenant: r.tenant, To: uint64(r.at), Section: s,
-				Cursor: resp.GetCursor()})
+				Cursor: resp.GetCursor(), KnowsAnnotations: true})
 			if err != nil {
 				return nil, err
 			}

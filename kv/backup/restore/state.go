@@ -12,12 +12,13 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Sink takes a tenant's state: its keys in order, then its streams in order, each as its records, its head, and its
-// members in order. *load.Loader is one.
+// Sink takes a tenant's state: its keys in order, then its streams in order, each as its records, its head, its own
+// annotation if it has one, and its members in order. A record comes with its annotations. *load.Loader is one.
 type Sink interface {
 	Key(item *vipkvpb.Item) error
 	Record(stream []byte, rec *vipkvpb.Record) error
 	Head(stream []byte, head *vipkvpb.HeadResponse) error
+	Annotation(stream []byte, a *vipkvpb.Annotation) error
 	Member(stream []byte, m *vipkvpb.Member) error
 }
 
@@ -73,10 +74,11 @@ func (s state) withoutBroken() (rest state, broken []*BrokenStreamError, err err
 
 type discard struct{}
 
-func (discard) Key(*vipkvpb.Item) error                  { return nil }
-func (discard) Record([]byte, *vipkvpb.Record) error     { return nil }
-func (discard) Head([]byte, *vipkvpb.HeadResponse) error { return nil }
-func (discard) Member([]byte, *vipkvpb.Member) error     { return nil }
+func (discard) Key(*vipkvpb.Item) error                      { return nil }
+func (discard) Record([]byte, *vipkvpb.Record) error         { return nil }
+func (discard) Head([]byte, *vipkvpb.HeadResponse) error     { return nil }
+func (discard) Annotation([]byte, *vipkvpb.Annotation) error { return nil }
+func (discard) Member([]byte, *vipkvpb.Member) error         { return nil }
 
 func (s state) copyStreams(sink Sink) error {
 	heads := newMerge(s.runs(vipkvpb.BackupSection_BACKUP_SECTION_HEADS), s.at)
@@ -110,8 +112,13 @@ func (s state) copyStream(name []byte, heads, records, members *merge, sink Sink
 		}
 	}
 	skip := s.skipped[string(name)]
+	var own *vipkvpb.Annotation
 	for heads.err == nil && records.isAt(name) {
-		rec := records.newest().GetRecord()
+		row := records.newest()
+		if a := row.GetAnnotation(); a != nil && a.Seq == 0 {
+			own = s.annotationOf(row, deletedAt)
+		}
+		rec := row.GetRecord()
 		if skip || rec == nil || rec.Seq < head.FloorSeq || appendedAt(rec) <= deletedAt {
 			continue
 		}
@@ -130,6 +137,9 @@ func (s state) copyStream(name []byte, heads, records, members *merge, sink Sink
 		}
 		head.LastSeq, head.LastVersion = rec.Seq, appendedAt(rec)
 		s.applyLater(name, rec)
+		if rec.Annotations = s.annotationsOf(name, rec.Seq, deletedAt, records); records.err != nil {
+			return records.err // a repeated load would not complete the record's annotations
+		}
 		if err := sink.Record(name, rec); err != nil {
 			return err
 		}
@@ -139,6 +149,11 @@ func (s state) copyStream(name []byte, heads, records, members *merge, sink Sink
 	}
 	if err := sink.Head(name, head); err != nil {
 		return err
+	}
+	if own != nil {
+		if err := sink.Annotation(name, own); err != nil {
+			return err
+		}
 	}
 	return s.copyMembers(name, head.LastSeq, members, sink)
 }

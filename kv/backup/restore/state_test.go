@@ -30,6 +30,12 @@ type modelStream struct {
 	floor, last uint64
 	keepMs      int64
 	records     map[uint64]*vipkvpb.Record
+	annotations map[annotationKey]*vipkvpb.Annotation
+}
+
+type annotationKey struct {
+	seq  uint64
+	user string
 }
 
 const (
@@ -45,7 +51,7 @@ func (m *model) step(r *rand.Rand) {
 	c, section := &vipkvpb.Change{Key: []byte(name), Version: m.now}, headsSection
 	s := cmp.Or(m.streams[name], &modelStream{records: map[uint64]*vipkvpb.Record{}})
 	m.streams[name] = s
-	switch op := r.IntN(12); {
+	switch op := r.IntN(20); {
 	case op < 2:
 		c.Kind, c.Value, section = vipkvpb.ChangeKind_CHANGE_KIND_PUT, fmt.Append(nil, m.now), keysSection
 		m.keys[name] = &vipkvpb.Item{Key: c.Key, Value: c.Value, Version: m.now}
@@ -55,7 +61,7 @@ func (m *model) step(r *rand.Rand) {
 	case op < 8 || !s.exists:
 		if !s.exists {
 			s.last *= r.Uint64N(2) // the numbers of a deleted stream continue, until it is collected
-			s.exists, s.floor = true, s.last+1
+			s.exists, s.floor, s.annotations = true, s.last+1, map[annotationKey]*vipkvpb.Annotation{}
 		}
 		s.last++
 		c.Kind, section = vipkvpb.ChangeKind_CHANGE_KIND_APPEND, recordsSection
@@ -69,6 +75,16 @@ func (m *model) step(r *rand.Rand) {
 	case op == 9 && s.floor <= s.last:
 		s.floor += 1 + r.Uint64N(s.last-s.floor+1)
 		c.Kind, c.FloorSeq = vipkvpb.ChangeKind_CHANGE_KIND_TRUNCATE, s.floor
+	case op >= 12:
+		a := &vipkvpb.AnnotationChange{Deleted: op < 14}
+		if s.floor <= s.last && r.IntN(4) > 0 {
+			a.Seq, a.User = s.floor+r.Uint64N(s.last-s.floor+1), []string{"", "ada", "bob"}[r.IntN(3)]
+		}
+		c.Kind, c.Annotation, section = vipkvpb.ChangeKind_CHANGE_KIND_ANNOTATION, a, recordsSection
+		if delete(s.annotations, annotationKey{a.Seq, a.User}); !a.Deleted {
+			a.Value = fmt.Append(nil, m.now)
+			s.annotations[annotationKey{a.Seq, a.User}] = &vipkvpb.Annotation{User: a.User, Value: a.Value, Version: m.now}
+		}
 	case op == 10:
 		s.exists, s.keepMs = false, 0
 		c.Kind, c.FloorSeq = vipkvpb.ChangeKind_CHANGE_KIND_DELETE_STREAM, s.last+1
@@ -87,9 +103,18 @@ func (m *model) digest() string {
 	for _, name := range slices.Sorted(maps.Keys(m.streams)) {
 		if s := m.streams[name]; s.exists {
 			for seq := s.floor; seq <= s.last; seq++ {
-				_ = d.Record([]byte(name), s.records[seq])
+				rec := pb.CloneOf(s.records[seq])
+				for _, user := range []string{"", "ada", "bob"} {
+					if a := s.annotations[annotationKey{seq, user}]; a != nil {
+						rec.Annotations = &vipkvpb.AnnotationSet{Items: append(rec.Annotations.GetItems(), a)}
+					}
+				}
+				_ = d.Record([]byte(name), rec)
 			}
 			_ = d.Head([]byte(name), &vipkvpb.HeadResponse{FloorSeq: s.floor, LastSeq: s.last, KeepMs: s.keepMs})
+			if a := s.annotations[annotationKey{}]; a != nil {
+				_ = d.Annotation([]byte(name), a)
+			}
 		}
 	}
 	return d.Sum()
@@ -127,7 +152,7 @@ func TestMergedRunsGiveTheStateAtEachMoment(t *testing.T) {
 		m := &model{keys: map[string]*vipkvpb.Item{}, streams: map[string]*modelStream{},
 			log: map[vipkvpb.BackupSection][]*vipkvpb.Change{}}
 		want := map[uint64]string{}
-		for range 120 {
+		for range 180 {
 			m.step(r)
 			want[m.now] = m.digest()
 		}

@@ -59,9 +59,13 @@ func (s *Service) announceMembers(ctx context.Context, r *reading, callerKnows b
 	}
 	found, err := s.cfg.hasConversations(ctx, r.Query)
 	if found {
-		return status.Error(codes.FailedPrecondition, "the tenant has conversations, which this program would leave out: use a newer vipkv")
+		return errOldCaller("conversations")
 	}
 	return err
+}
+
+func errOldCaller(unknown string) error {
+	return status.Errorf(codes.FailedPrecondition, "the tenant has %s, which this program would leave out: use a newer vipkv", unknown)
 }
 
 // hasConversations reports whether the tenant's index of conversations has an entry at q.To.

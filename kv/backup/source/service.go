@@ -190,6 +190,9 @@ func (s *Service) ReadBackup(ctx context.Context, req *vipkvpb.ReadBackupRequest
 		if err := s.addRows(ctx, r); err != nil {
 			return nil, err
 		}
+		if r.resp.Annotations && req.Section != 0 && !req.KnowsAnnotations { // a backup job reads all sections, and opens no frame
+			return nil, errOldCaller("annotations")
+		}
 		if req.Section != 0 && r.cursor.Section != req.Section {
 			return r.resp, nil
 		}
@@ -279,6 +282,9 @@ func (s *Service) addRows(ctx context.Context, r *reading) error {
 	}
 	if slices.ContainsFunc(rows, func(row *vipkvpb.Change) bool { return row.Record.GetTimeMs() != 0 }) {
 		c.Frames, r.resp.OriginalTimes = frame.Counts(c.Frames).WithOriginalTimes(), true
+	}
+	if slices.ContainsFunc(rows, func(row *vipkvpb.Change) bool { return row.Annotation != nil }) {
+		c.Frames, r.resp.Annotations = frame.Counts(c.Frames).WithAnnotations(), true
 	}
 	count := &c.Frames[r.Section-frame.Keys]
 	sealed, err := frame.SealRows(r.domain, frame.Position{From: r.From, To: r.To, Section: r.Section, Index: *count}, rows)

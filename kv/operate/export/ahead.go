@@ -27,7 +27,8 @@ type opened struct {
 func open(ctx context.Context, cl *client.Client, s client.NamedHead) opened {
 	o := opened{NamedHead: s}
 	if h := s.Head; h.FloorSeq <= h.LastSeq {
-		first := client.ReadOptions{After: h.FloorSeq - 1, Before: h.LastSeq + 1, Limit: membersPage, MaxBytes: aheadPageBytes}
+		first := client.ReadOptions{After: h.FloorSeq - 1, Before: h.LastSeq + 1, Limit: membersPage, MaxBytes: aheadPageBytes,
+			Annotations: h.Annotated}
 		if page, err := cl.Read(ctx, s.Name, first); err == nil {
 			o.records = &page
 		}

@@ -25,23 +25,26 @@ const (
 	VersionPlain         = 1
 	VersionConversations = 2 // a stream had members when the export began
 	VersionOriginalTimes = 3 // a stream had records with original times when the export began
+	VersionAnnotations   = 4 // a stream had been annotated when the export began
 )
 
-// Sink receives rows: the keys in order, then the streams in order, each with its records, its head, and its members in
-// order. It may keep the arguments.
+// Sink receives rows: the keys in order, then the streams in order, each with its records, its head, its own annotation
+// if it has one, and its members in order. A record comes with its annotations. It may keep the arguments.
 type Sink interface {
 	Key(item *vipkvpb.Item) error
 	Record(stream []byte, rec *vipkvpb.Record) error
 	Head(stream []byte, head *vipkvpb.HeadResponse) error
+	Annotation(stream []byte, a *vipkvpb.Annotation) error
 	Member(stream []byte, m *vipkvpb.Member) error
 }
 
 // Counts says how many rows a file has.
 type Counts struct {
-	Keys    uint64 `json:"keys"`
-	Streams uint64 `json:"streams"`
-	Records uint64 `json:"records"`
-	Members uint64 `json:"members,omitempty"`
+	Keys        uint64 `json:"keys"`
+	Streams     uint64 `json:"streams"`
+	Records     uint64 `json:"records"`
+	Members     uint64 `json:"members,omitempty"`
+	Annotations uint64 `json:"annotations,omitempty"`
 }
 
 // Header is the first line of a file.
@@ -56,7 +59,7 @@ type Header struct {
 
 // row is a line after the header. Timestamps are strings, because jq and JavaScript round large numbers.
 type row struct {
-	Type string `json:"type"` // key, record, stream, member or end
+	Type string `json:"type"` // key, record, stream, annotation, member or end
 
 	Key          *string `json:"key,omitempty"`
 	KeyBase64    []byte  `json:"key_base64,omitempty"`
@@ -67,7 +70,7 @@ type row struct {
 	Sender       string  `json:"sender,omitempty"`
 	User         string  `json:"user,omitempty"`
 	State        string  `json:"state,omitempty"`
-	Value        *string `json:"value,omitempty"` // of a key, the body of a record, or a member's data
+	Value        *string `json:"value,omitempty"` // of a key or an annotation, the body of a record, or a member's data
 	ValueBase64  []byte  `json:"value_base64,omitempty"`
 
 	Version         uint64  `json:"version,omitempty,string"`
@@ -140,7 +143,10 @@ func (w *Writer) Record(stream []byte, rec *vipkvpb.Record) error {
 	r.Stream, r.StreamBase64 = encode(stream)
 	r.Value, r.ValueBase64 = encode(rec.Body)
 	w.counts.Records++
-	return w.encoder.Encode(&r)
+	if err := w.encoder.Encode(&r); err != nil {
+		return err
+	}
+	return w.annotations(stream, rec.Seq, rec.Annotations.GetItems()...)
 }
 
 // Head implements Sink.

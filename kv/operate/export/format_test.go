@@ -33,7 +33,7 @@ func rewrite(file string) (header, rows string, err error) {
 
 func TestSampleAndItsDamage(t *testing.T) {
 	file := sample(t, "v1")
-	checkSample(t, file, strings.Replace(file, `"version":1,`, `"version":4,`, 1), strings.Replace(file, "expires_ms", "expire_ms", 1))
+	checkSample(t, file, strings.Replace(file, `"version":1,`, `"version":5,`, 1), strings.Replace(file, "expires_ms", "expire_ms", 1))
 }
 
 func TestSampleWithConversationsAndItsDamage(t *testing.T) {
@@ -55,11 +55,22 @@ func TestSampleWithOriginalTimesAndItsDamage(t *testing.T) {
 	checkSample(t, file, damaged...)
 }
 
+func TestSampleWithAnnotationsAndItsDamage(t *testing.T) {
+	file := sample(t, "v4")
+	var damaged []string
+	for from, to := range map[string]string{`"user":"bob"`: `"user":"abe"`, `1,"user":"bob"`: `2,"user":"bob"`, `"seq":1,"user":"bob",`: ``,
+		`👍 🎉`: ``, `🎉`: strings.Repeat("🎉", 64), `Garden`: strings.Repeat("x", 4096), `"room/1","value"`: `"room/1","user":"ada","value"`,
+		`1","value"`: `2","value"`, `,"annotations":4`: ``} {
+		damaged = append(damaged, strings.Replace(file, from, to, 1))
+	}
+	checkSample(t, file, damaged...)
+}
+
 // The HTTP API prints numbers as strings, and so do scripts that build a file from its answers.
 func TestNumbersAsStrings(t *testing.T) {
-	for _, name := range []string{"v1", "v2", "v3"} {
+	for _, name := range []string{"v1", "v2", "v3", "v4"} {
 		header, want, _ := strings.Cut(sample(t, name), "\n")
-		quoted := regexp.MustCompile(`":(\d+)`).ReplaceAllString(want, `":"$1"`)
+		quoted := regexp.MustCompile(`\b":(\d+)`).ReplaceAllString(want, `":"$1"`)
 		if _, rows, err := rewrite(header + "\n" + quoted); err != nil || rows != want || quoted == want {
 			t.Errorf("%s: %v\n%s", name, err, rows)
 		}
@@ -97,6 +108,7 @@ func FuzzReader(f *testing.F) {
 	f.Add(sample(f, "v1"))
 	f.Add(sample(f, "v2"))
 	f.Add(sample(f, "v3"))
+	f.Add(sample(f, "v4"))
 	f.Fuzz(func(t *testing.T, file string) {
 		header, rows, err := rewrite(file)
 		if err != nil {

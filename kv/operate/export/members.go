@@ -20,10 +20,13 @@ func versionFor(ctx context.Context, cl *client.Client) (int, error) {
 		if err != nil {
 			return 0, fmt.Errorf("list the streams: %w", err)
 		}
-		if s.Head.OriginalTimes {
-			return VersionOriginalTimes, nil
-		} else if s.Head.Members > 0 {
-			version = VersionConversations
+		switch {
+		case s.Head.Annotated:
+			return VersionAnnotations, nil
+		case s.Head.OriginalTimes:
+			version = VersionOriginalTimes
+		case s.Head.Members > 0:
+			version = max(version, VersionConversations)
 		}
 	}
 	return version, nil

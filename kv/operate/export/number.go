@@ -40,12 +40,13 @@ func notWhole(b []byte, err error) error {
 
 // rowCounts is Counts in the last line.
 type rowCounts struct {
-	Keys    count `json:"keys"`
-	Streams count `json:"streams"`
-	Records count `json:"records"`
-	Members count `json:"members,omitempty"`
+	Keys        count `json:"keys"`
+	Streams     count `json:"streams"`
+	Records     count `json:"records"`
+	Members     count `json:"members,omitempty"`
+	Annotations count `json:"annotations,omitempty"`
 }
 
 func (c Counts) row() rowCounts {
-	return rowCounts{count(c.Keys), count(c.Streams), count(c.Records), count(c.Members)}
+	return rowCounts{count(c.Keys), count(c.Streams), count(c.Records), count(c.Members), count(c.Annotations)}
 }

@@ -36,6 +36,9 @@ type Reader struct {
 	timeMs           int64  // of the newest record of the open stream
 	timed            bool   // it has a record with an original time
 	user             string // the newest member of the ended stream, whose last number is in last
+
+	record   *vipkvpb.Record // the newest one
+	previous string          // the type of the previous row
 }
 
 // NewReader reads the header of a file.
@@ -53,9 +56,9 @@ func NewReader(file io.Reader) (*Reader, error) {
 	switch h := &r.Header; {
 	case json.Unmarshal(line, h) != nil || h.Format != formatName || h.ID == "":
 		return nil, r.malformed(errors.New("the first line is not the header that vipkv export writes"))
-	case h.Version < VersionPlain || h.Version > VersionOriginalTimes:
+	case h.Version < VersionPlain || h.Version > VersionAnnotations:
 		return nil, r.malformed(fmt.Errorf("the format has version %d, and this vipkv reads versions %d to %d",
-			h.Version, VersionPlain, VersionOriginalTimes))
+			h.Version, VersionPlain, VersionAnnotations))
 	}
 	return r, nil
 }
@@ -83,6 +86,13 @@ func (r *Reader) next() ([]byte, error) {
 
 // Copy passes all rows to sink, or only checks them if sink is nil. It fails unless the file is complete.
 func (r *Reader) Copy(sink Sink) (Counts, error) {
+	var held func(Sink) error // passes the previous row; a record waits for its annotations
+	release := func() error {
+		if sink == nil || held == nil {
+			return nil
+		}
+		return held(sink)
+	}
 	for {
 		line, err := r.next()
 		if err == io.EOF {
@@ -96,16 +106,20 @@ func (r *Reader) Copy(sink Sink) (Counts, error) {
 			return r.counts, r.malformed(err)
 		}
 		if row.Type == "end" {
-			return r.counts, r.end(row)
+			if err = r.end(row); err == nil {
+				err = release()
+			}
+			return r.counts, err
 		}
 		pass, err := r.accept(row)
 		if err != nil {
 			return r.counts, r.malformed(err)
 		}
-		if sink != nil {
-			if err := pass(sink); err != nil {
+		if r.previous = row.Type; pass != nil {
+			if err := release(); err != nil {
 				return r.counts, err
 			}
+			held = pass
 		}
 	}
 }
@@ -139,8 +153,8 @@ func (r *Reader) end(row *row) error {
 	case r.open != nil:
 		return r.malformed(fmt.Errorf(`stream %q has no line of type "stream"`, r.open))
 	case row.Counts == nil || *row.Counts != r.counts.row():
-		return r.malformed(fmt.Errorf("the file has %d keys, %d streams, %d records and %d members, but its last line has other counts",
-			r.counts.Keys, r.counts.Streams, r.counts.Records, r.counts.Members))
+		return r.malformed(fmt.Errorf("the file has %d keys, %d streams, %d records, %d annotations and %d members, but its last line has other counts",
+			r.counts.Keys, r.counts.Streams, r.counts.Records, r.counts.Annotations, r.counts.Members))
 	}
 	if _, err := r.next(); err != io.EOF {
 		return cmp.Or(err, r.malformed(errors.New(`text follows the line of type "end"`)))
@@ -153,6 +167,8 @@ func (r *Reader) accept(row *row) (func(Sink) error, error) {
 	switch row.Type {
 	case "key":
 		return r.acceptKey(row)
+	case "annotation":
+		return r.acceptAnnotation(row)
 	case "member":
 		return r.acceptMember(row)
 	case "record", "stream":
@@ -220,6 +236,7 @@ func (r *Reader) acceptRecord(stream []byte, row *row) (func(Sink) error, error)
 	r.counts.Records++
 	rec := &vipkvpb.Record{Seq: uint64(row.Seq), ClientId: row.ClientID, Sender: row.Sender, Body: body, State: state,
 		Version: row.Version, AppendedVersion: row.AppendedVersion, TimeMs: int64(row.TimeMs)}
+	r.record = rec
 	return func(s Sink) error { return s.Record(stream, rec) }, nil
 }
 

@@ -107,13 +107,14 @@ func copyKeys(ctx context.Context, cl *client.Client, at uint64, sink Sink) erro
 	return nil
 }
 
-// copyStream copies a stream's records, head and members. If the stream is truncated or deleted before a record was
+// copyStream copies a stream's records, head, annotations and members. If the stream is truncated or deleted before a record was
 // copied, it begins again with the new head.
 func copyStream(ctx context.Context, cl *client.Client, s opened, sink Sink) error {
 	name, head := s.Name, s.Head
+	var last *client.ReadPage
 	for next := head.FloorSeq; head.Exists && next <= head.LastSeq; {
 		page, err := orRead(&s.records, func() (client.ReadPage, error) {
-			return cl.Read(ctx, name, client.ReadOptions{After: next - 1, Before: head.LastSeq + 1, Limit: pageItems})
+			return cl.Read(ctx, name, client.ReadOptions{After: next - 1, Before: head.LastSeq + 1, Limit: pageItems, Annotations: head.Annotated})
 		})
 		if _, truncated := errors.AsType[*rpcerr.BelowFloorError](err); err != nil && !truncated {
 			return err
@@ -129,9 +130,10 @@ func copyStream(ctx context.Context, cl *client.Client, s opened, sink Sink) err
 			next, s.members = head.FloorSeq, nil
 			continue
 		}
+		last = &page
 		for _, r := range page.Records {
 			rec := &vipkvpb.Record{Seq: r.Seq, ClientId: r.ClientID, Sender: r.Sender, Body: r.Body, Version: r.Version,
-				State: vipkvpb.RecordState(r.State)}
+				State: vipkvpb.RecordState(r.State), Annotations: annotationsOf(r)}
 			if !r.OriginalTime.IsZero() {
 				rec.TimeMs = r.OriginalTime.UnixMilli()
 			}
@@ -149,6 +151,9 @@ func copyStream(ctx context.Context, cl *client.Client, s opened, sink Sink) err
 	}
 	err := sink.Head([]byte(name), &vipkvpb.HeadResponse{FloorSeq: head.FloorSeq, LastSeq: head.LastSeq,
 		LastVersion: head.LastVersion, KeepMs: head.Keep.Milliseconds(), KeepSet: head.KeepSet})
+	if err == nil {
+		err = copyAnnotation(ctx, cl, name, head, last, sink)
+	}
 	if err != nil {
 		return err
 	}

@@ -10,12 +10,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -28,8 +28,8 @@ const (
 
 // Counts says how much was passed to a Loader.
 type Counts struct {
-	Keys, Streams, Records, Members uint64
-	Bytes                           uint64 // of keys, values, client ids, bodies, users and members' data
+	Keys, Streams, Records, Members, Annotations uint64
+	Bytes                                        uint64 // of keys, values, client ids, bodies, users, members' data and annotations
 }
 
 // Loader fills one tenant. It is not safe for concurrent use. It keeps the rows that it gets, so the caller must not
@@ -43,10 +43,9 @@ type Loader struct {
 	send    func(*vipkvpb.LoadRequest) error // starts a call, or returns the error of an earlier one
 	cancel  context.CancelFunc
 	written atomic.Uint64
-	// requireConversations is checkConversations, and asks the cluster once.
-	requireConversations func() error
-	requireOriginalTimes func() error // likewise for checkOriginalTimes
-	originalTimes        bool         // the open stream has a record with one
+
+	requireConversations, requireOriginalTimes, requireAnnotations func() error // see gateCheck
+	originalTimes, annotated                                       bool         // the open stream has such a record
 
 	counts  Counts
 	pending *vipkvpb.LoadRequest
@@ -75,8 +74,9 @@ func Begin(ctx context.Context, admin *client.Admin, req *vipkvpb.BeginRestoreRe
 	ctx, l.cancel = context.WithCancel(ctx)
 	l.calls, ctx = errgroup.WithContext(ctx)
 	l.calls.SetLimit(callsMax)
-	l.requireConversations = sync.OnceValue(func() error { return checkConversations(ctx, admin) })
-	l.requireOriginalTimes = sync.OnceValue(func() error { return checkOriginalTimes(ctx, admin) })
+	l.requireConversations = gateCheck(ctx, admin, version.Members, "a conversation")
+	l.requireOriginalTimes = gateCheck(ctx, admin, version.Push, "records with original times")
+	l.requireAnnotations = gateCheck(ctx, admin, version.Annotations, "annotations")
 	l.send = func(req *vipkvpb.LoadRequest) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -100,7 +100,7 @@ func (l *Loader) Finished() bool { return l.tenant.Phase != vipkvpb.TenantPhase_
 // Counts returns how much was passed to the Loader so far.
 func (l *Loader) Counts() Counts { return l.counts }
 
-// Written returns the number of keys, records, heads and members that the cluster has written, and not skipped.
+// Written returns the number of keys, records, heads, members and annotations that the cluster has written, and not skipped.
 func (l *Loader) Written() uint64 { return l.written.Load() }
 
 // Key loads a plain key. Each key may be passed once.
@@ -138,6 +138,9 @@ func (l *Loader) Record(stream []byte, rec *vipkvpb.Record) error {
 		return fmt.Errorf("stream %q: record %d follows record %d", stream, rec.Seq, l.last)
 	}
 	part, err := l.part(stream)
+	if err == nil {
+		err = l.countAnnotations(stream, rec)
+	}
 	if err != nil {
 		return err
 	}
@@ -162,6 +165,7 @@ func (l *Loader) Head(stream []byte, head *vipkvpb.HeadResponse) error {
 		return err
 	}
 	head.OriginalTimes, l.originalTimes = l.originalTimes, false
+	head.Annotated, l.annotated = l.annotated, false
 	l.open, l.ended, part.Head = nil, part, head
 	l.counts.Streams++
 	return l.added(0, len(stream)+rowOverhead)
@@ -192,6 +196,19 @@ func (l *Loader) part(stream []byte) (*vipkvpb.LoadedStream, error) {
 	part := &vipkvpb.LoadedStream{Name: stream}
 	l.pending.Streams = append(l.pending.Streams, part)
 	return part, nil
+}
+
+// partWithHead returns the part for a row that follows the head of its stream. Calls may overtake each other, so each such
+// part has the head.
+func (l *Loader) partWithHead(stream []byte, what string) (*vipkvpb.LoadedStream, error) {
+	if l.open != nil || l.ended == nil || !bytes.Equal(l.ended.Name, stream) {
+		return nil, fmt.Errorf("stream %q: %s does not follow its head", stream, what)
+	}
+	if n := len(l.pending.Streams); n == 0 || l.pending.Streams[n-1] != l.ended {
+		l.ended = &vipkvpb.LoadedStream{Name: stream, Head: l.ended.Head}
+		l.pending.Streams = append(l.pending.Streams, l.ended)
+	}
+	return l.ended, nil
 }
 
 // added counts a row with the given bytes of data and of its stream's name, and sends the request if it is full.
