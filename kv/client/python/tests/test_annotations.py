@@ -29,7 +29,11 @@ def test_annotations_are_written_read_and_watched(db):
 
     c.annotate(room, ada, 1, "", if_version=own.version)
     changes = db.changes(vipkv.Target(stream=room, annotations=True), token=token).changes
-    assert sorted((e.annotation.seq, e.annotation.value, e.deleted) for e in changes) == [(0, b"Lunch", False), (1, b"", True), (1, b"yes", False)]
+    assert sorted((e.annotation.seq, e.annotation.value, e.deleted) for e in changes) == [
+        (0, b"Lunch", False),
+        (1, b"", True),
+        (1, b"yes", False),
+    ]
 
 
 def test_device_that_syncs_has_the_annotations_of_a_live_one():

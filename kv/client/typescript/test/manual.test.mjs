@@ -32,7 +32,7 @@ test("the tenant is as the README's quick start leaves it", async (t) => {
 
 for (const page of pages) {
   const blocks = [...readFileSync(`${checkout}/${page}`, 'utf8').matchAll(/^```js\n(.*?)^```/gms)].map((match) => match[1])
-  test(`the ${blocks.length} examples of ${page}`, async (t) => {
+  test(`the ${blocks.length} examples of ${page}`, async () => {
     assert.ok(blocks.length > 0)
     const cwd = mkdtempSync('manual-'), port = await freePort()
     cpSync(demo.ca, `${cwd}/ca.crt`)

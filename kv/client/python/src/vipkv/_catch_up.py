@@ -99,7 +99,14 @@ class CatchUp:
         while True:
             bound = 0 if self._restarted else self.limits.max_behind
             limit = max(_BEHIND_PAGE_MIN, min(bound + 1, _PAGE_LIMIT)) if bound else _PAGE_LIMIT
-            page = await reads.history(self.stream, self.user, after=self._after, limit=limit, changed_after=self.start.changed_after, annotations=self.limits.annotations)
+            page = await reads.history(
+                self.stream,
+                self.user,
+                after=self._after,
+                limit=limit,
+                changed_after=self.start.changed_after,
+                annotations=self.limits.annotations,
+            )
             if page is None:
                 return None
             self._after = page.resume_seq or 0

@@ -15,7 +15,9 @@ from vipkv.v1 import watch_pb2 as pb
 
 _CHANGES = Method("Watch/Changes", pb.ChangesResponse)
 
-ChangeKind = Literal["unknown", "put", "delete", "append", "replace", "redact", "truncate", "retain", "delete_stream", "member", "cursor", "annotation"]
+ChangeKind = Literal[
+    "unknown", "put", "delete", "append", "replace", "redact", "truncate", "retain", "delete_stream", "member", "cursor", "annotation"
+]
 _KINDS: dict[int, ChangeKind] = {
     pb.CHANGE_KIND_PUT: "put",
     pb.CHANGE_KIND_DELETE: "delete",

@@ -277,7 +277,14 @@ class AsyncConversations:
         left = args.left(limit)
         while left > 0:
             page = await self.history_page(
-                stream, user, after=after, before=before, reverse=reverse, limit=min(left, 1000), changed_after=changed_after, annotations=annotations
+                stream,
+                user,
+                after=after,
+                before=before,
+                reverse=reverse,
+                limit=min(left, 1000),
+                changed_after=changed_after,
+                annotations=annotations,
             )
             for record in page.records:
                 yield record
@@ -330,7 +337,9 @@ class AsyncConversations:
         ]
         return t.InboxPage(conversations, answer.total, answer.total_unread, answer.next_page, answer.token, answer.at, answer.since_at)
 
-    async def inbox(self, user: str, *, limit: int | None = None, last_records: bool = False, annotations: bool = False) -> AsyncGenerator[t.Conversation, None]:
+    async def inbox(
+        self, user: str, *, limit: int | None = None, last_records: bool = False, annotations: bool = False
+    ) -> AsyncGenerator[t.Conversation, None]:
         """Yield the conversations of all pages of `inbox_page`."""
         left, next_page = args.left(limit), None
         size = min(left, 1000)
@@ -341,7 +350,14 @@ class AsyncConversations:
             left, next_page = left - len(page.conversations), page.next_page
 
     def sync(
-        self, user: str, state: SyncState, *, wait: Duration = 0, recent: int | None = None, max_behind: int | None = None, annotations: bool = False
+        self,
+        user: str,
+        state: SyncState,
+        *,
+        wait: Duration = 0,
+        recent: int | None = None,
+        max_behind: int | None = None,
+        annotations: bool = False,
     ) -> AsyncGenerator[Update, None]:
         """Yield the updates that bring a device up to date, however long it was away.
 
@@ -383,7 +399,14 @@ class AsyncConversations:
         )
 
     def _follow(
-        self, user: str, state: FollowState, recent: int | None, max_behind: int | None, from_now: bool, since: bytes | None, annotations: bool
+        self,
+        user: str,
+        state: FollowState,
+        recent: int | None,
+        max_behind: int | None,
+        from_now: bool,
+        since: bytes | None,
+        annotations: bool,
     ) -> AsyncGenerator[Update | Feed | None, None]:
         if (token := args.opaque(since, "since")) and from_now:
             raise invalid("from_now, since", "exclude each other")

@@ -111,7 +111,10 @@ def proves_no_effect(err: BaseException, request: Message) -> bool:
         # A timestamp in the future becomes valid, and what is too full now may have room later.
         case errors.VipkvError(code="INVALID_ARGUMENT"), kv_pb2.DeleteRangeRequest():
             return type(err) is errors.VipkvError
-        case errors.TooLargeError(), conversations_pb2.SetMembersRequest() | conversations_pb2.SetMembersIfRequest() | conversations_pb2.AnnotateRequest():
+        case (
+            errors.TooLargeError(),
+            conversations_pb2.SetMembersRequest() | conversations_pb2.SetMembersIfRequest() | conversations_pb2.AnnotateRequest(),
+        ):
             return False
         case errors.TooLargeError(), kv_pb2.CommitRequest(unchanged=unchanged):
             return not unchanged

@@ -74,7 +74,9 @@ class AsyncStreams:
         """
         return await batch_append(self._caller, append_messages(appends), args.request_id(request_id))
 
-    async def read(self, stream: str, *, after: int = 0, before: int | None = None, reverse: bool = False, limit: int = 100, annotations: bool = False) -> RecordsPage:
+    async def read(
+        self, stream: str, *, after: int = 0, before: int | None = None, reverse: bool = False, limit: int = 100, annotations: bool = False
+    ) -> RecordsPage:
         """Return one page of the records whose numbers lie between `after` and `before`. With `reverse`, the newest come first."""
         request = pb.ReadRequest(
             stream=args.stream(stream),
@@ -88,7 +90,14 @@ class AsyncStreams:
         return RecordsPage([Record._of(m) for m in page.records], Head._of(page.head), page.more, own_annotation(page.annotation))
 
     async def records(
-        self, stream: str, *, after: int = 0, before: int | None = None, reverse: bool = False, limit: int | None = None, annotations: bool = False
+        self,
+        stream: str,
+        *,
+        after: int = 0,
+        before: int | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+        annotations: bool = False,
     ) -> AsyncGenerator[Record, None]:
         """Yield the records of all pages of `read`."""
         left = args.left(limit)
