@@ -5,6 +5,7 @@ listen: 0.0.0.0:7400
 listen-peer: 0.0.0.0:7401
 listen-http: 127.0.0.1:7402
 # listen-api: 127.0.0.1:7403 # HTTP/JSON; off by default
+# cors-origin: ["https://app.example.com"] # web pages that may call it
 # Others reach a node under its machine's name. Where that name does not resolve, say so on each machine:
 #   advertise: 192.0.2.1:7400
 #   advertise-peer: 192.0.2.1:7401

@@ -63,6 +63,7 @@ type demo struct {
 	plaintext    bool
 	restartDelay time.Duration // delay before a node that has ended is restarted; 0: no restart
 	set          []string      // the values of --set, passed on to every node
+	corsOrigins  []string      // the values of --cors-origin, likewise
 	noContext    bool          // --no-context
 	exe          string        // path of this program
 
@@ -96,6 +97,9 @@ func newDemo(a *app) *cobra.Command {
 				return err
 			}
 			var err error
+			if d.corsOrigins, err = parseOrigins("--cors-origin", input.List(d.corsOrigins)); err != nil {
+				return err
+			}
 			if d.plaintext, err = a.resolvePlaintext(); err != nil {
 				return err
 			}
@@ -114,6 +118,7 @@ func newDemo(a *app) *cobra.Command {
 	f.StringVar(&dir, "data", "", "directory for everything that the demo stores")
 	f.BoolVar(&noRestart, "no-restart", false, "do not start a node again after it has ended")
 	f.BoolVar(&d.noContext, "no-context", false, "do not save or select a context")
+	f.StringSliceVar(&d.corsOrigins, "cors-origin", nil, corsOriginUsage)
 	f.StringArrayVar(&d.set, "set", nil,
 		"a setting for the nodes, KEY=VALUE; can be repeated (see vipkv start)")
 	c.AddCommand(newDemoAdd(a), newDemoSwitch(a, true), newDemoSwitch(a, false))
@@ -177,6 +182,9 @@ func (d *demo) run(ctx context.Context) error {
 		args := append(d.plan.startArgs(d.dir, node, d.set), "--listen-api", apis[node-1])
 		if d.plaintext {
 			args = append(args, "--plaintext")
+		}
+		for _, origin := range d.corsOrigins {
+			args = append(args, "--cors-origin", origin)
 		}
 		child := &demoChild{
 			node: node, exe: d.exe, args: args, log: d.dir.log(node),

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/activity/monitor/otlp"
+	"github.com/vipkv/vipkv/kv/gateway/httpapi"
 	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/proto/input"
 )
@@ -27,6 +28,8 @@ type nodeConfig struct {
 	ListenPeer string `yaml:"listen-peer"` // for nodes
 	ListenHTTP string `yaml:"listen-http"` // /metrics, /healthz, /readyz, /votez
 	ListenAPI  string `yaml:"listen-api"`  // for clients that use HTTP/JSON; empty: off
+
+	CORSOrigins stringList `yaml:"cors-origin"` // of the web pages that may call ListenAPI
 
 	OTLPEndpoint string `yaml:"otlp-endpoint"` // the OpenTelemetry collector; empty: none
 
@@ -69,13 +72,15 @@ directory is empty. So a node whose data disk is not mounted does not create a s
 by accident.
 
 All flags except --init can also be given in a YAML file (--config), with their names as keys.
-In the file, join and names are lists, and locality and set are maps. The first three may also be
-written as in the flag. A flag on the command line overrides the file. An unknown key is an
-error.
+In the file, join, names and cors-origin are lists, and locality and set are maps. All but set may
+also be written as in the flag. A flag on the command line overrides the file. An unknown key is
+an error.
 
 Clients connect with TLS. The node's certificate is valid for the addresses at which it listens,
 for those that it advertises, and for the machine's name. If clients use other names, add them
 with --names.`
+
+const corsOriginUsage = "origin of web pages that may call the HTTP API, such as https://app.example.com, or *; can be repeated (default: none)"
 
 func newStart(a *app) *cobra.Command { return newStartWith(a, runNode) }
 
@@ -131,6 +136,7 @@ func newStartWith(a *app, run func(context.Context, nodeConfig) error) *cobra.Co
 		"address for /metrics, /healthz, /readyz and /votez (default "+defaultListenHTTP+")")
 	f.StringVar(&flags.ListenAPI, "listen-api", "",
 		"address for clients that use HTTP/JSON, with the TLS of --listen (default: none)")
+	f.StringSliceVar((*[]string)(&flags.CORSOrigins), "cors-origin", nil, corsOriginUsage)
 	f.StringVar(&flags.Advertise, "advertise", "",
 		"address at which clients reach the node (default --listen)")
 	f.StringVar(&flags.AdvertisePeer, "advertise-peer", "",
@@ -192,6 +198,9 @@ func overrideConfig(cfg, flags *nodeConfig, isSet func(string) bool) {
 	if isSet("locality") {
 		cfg.Locality = flags.Locality
 	}
+	if isSet("cors-origin") {
+		cfg.CORSOrigins = input.List(flags.CORSOrigins)
+	}
 	if isSet("names") {
 		cfg.Names = input.List(flags.Names)
 	}
@@ -230,6 +239,12 @@ func (c *nodeConfig) validate() error {
 	if _, err := otlp.ParseEndpoint(c.OTLPEndpoint); c.OTLPEndpoint != "" && err != nil {
 		return usagef("leave it out to export nothing", "%s %v", c.origin("otlp-endpoint"), err)
 	}
+	if _, err := parseOrigins(c.origin("cors-origin"), c.CORSOrigins); err != nil {
+		return err
+	}
+	if len(c.CORSOrigins) > 0 && c.ListenAPI == "" {
+		return usagef("add --listen-api HOST:PORT", "%s is for the HTTP API, which is off", c.origin("cors-origin"))
+	}
 	if c.Init && c.JoinToken != "" {
 		return usagef("", "--init makes a new cluster and --join-token joins one: give one of them")
 	}
@@ -246,6 +261,15 @@ func (c *nodeConfig) validate() error {
 		}
 	}
 	return c.checkSettings()
+}
+
+// parseOrigins checks the values of --cors-origin. place says where they were given.
+func parseOrigins(place string, texts []string) (httpapi.Origins, error) {
+	origins, err := httpapi.ParseOrigins(texts)
+	if err != nil {
+		return nil, usagef("https://app.example.com,http://localhost:5173", "%s: %v", place, err)
+	}
+	return origins, nil
 }
 
 // flagAddress is an address, together with the name of the flag that sets it.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/encryption/vault"
+	"github.com/vipkv/vipkv/kv/gateway/httpapi"
 	"github.com/vipkv/vipkv/proto/settings"
 	"github.com/vipkv/vipkv/proto/version"
 	"github.com/vipkv/vipkv/raftstore/engine"
@@ -30,6 +31,8 @@ type Config struct {
 	Listen, ListenPeer, ListenHTTP string
 	// ListenAPI is the address for clients that use HTTP/JSON. Default: none.
 	ListenAPI string
+	// CORSOrigins are the origins of the web pages that may call ListenAPI. Default: none.
+	CORSOrigins httpapi.Origins
 	// Advertise, AdvertisePeer and AdvertiseHTTP are the corresponding addresses that the node announces to others.
 	// Default: those of its listeners.
 	Advertise, AdvertisePeer, AdvertiseHTTP string

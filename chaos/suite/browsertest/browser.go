@@ -38,7 +38,7 @@ type Browser struct {
 
 // Start starts the program chromium from PATH, which ends with the test. The browser makes no requests of its own, and
 // can reach only loopback.
-func Start(t testing.TB) *Browser {
+func Start(t testing.TB, more ...chromedp.ExecAllocatorOption) *Browser {
 	t.Helper()
 	path, err := exec.LookPath("chromium")
 	if err != nil {
@@ -55,7 +55,7 @@ func Start(t testing.TB) *Browser {
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost"))
 	b := &Browser{t: t}
 	b.mu.urls = map[network.RequestID]string{}
-	process, stop := chromedp.NewExecAllocator(context.Background(), options...)
+	process, stop := chromedp.NewExecAllocator(context.Background(), append(options, more...)...)
 	t.Cleanup(stop)
 	tab, closeTab := chromedp.NewContext(process, chromedp.WithListener(b.observe))
 	t.Cleanup(closeTab)

@@ -53,6 +53,8 @@ clusterDomain: cluster.local
 http:
   # Serve HTTP/JSON on port 7403.
   enabled: false
+  # The origins of web pages that may call it, such as https://app.example.com.
+  corsOrigins: []
 
 vault:
   # The content of --key-services. Relative paths name keys of the Secret below.

@@ -47,12 +47,12 @@ type path struct {
 }
 
 // New returns a server for the unary methods of the services. All services must be registered before Serve is called.
-func New(services *gateway.Registrar, log *slog.Logger) *Server {
+func New(services *gateway.Registrar, origins Origins, log *slog.Logger) *Server {
 	stopping, stop := context.WithCancel(context.Background())
 	s := &Server{services: services, stopping: stopping,
 		paths: slices.Concat(keyPaths(), streamPaths(), conversationPaths(), watchPaths())}
 	s.http = &http.Server{
-		Handler: http.HandlerFunc(s.serve), MaxHeaderBytes: headerBytesMax, ReadHeaderTimeout: headerTimeout,
+		Handler: origins.allow(s.serve), MaxHeaderBytes: headerBytesMax, ReadHeaderTimeout: headerTimeout,
 		ReadTimeout: admission.ReceiveTimeout, IdleTimeout: idleTimeout,
 		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug), // anybody can cause a failed handshake
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {

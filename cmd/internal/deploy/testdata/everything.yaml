@@ -10,7 +10,7 @@ zones: {spread: required}
 secrets: {keyfile: own-keyfile, admin: own-admin}
 service: {type: LoadBalancer, annotations: {example.net/internal: "true"}}
 names: [kv.example.net]
-http: {enabled: true}
+http: {enabled: true, corsOrigins: ["https://app.example.com"]}
 vault:
   services:
     bank: {address: "https://vault.example.net:8200", token-file: token}

@@ -83,6 +83,11 @@ spec:
             - --listen-http=:7402
             {{- if $v.http.enabled }}
             - --listen-api=:7403
+            {{- range $v.http.corsOrigins }}
+            - {{ print "--cors-origin=" . | quote }}
+            {{- end }}
+            {{- else if $v.http.corsOrigins }}
+            {{- fail "http.corsOrigins needs http.enabled" }}
             {{- end }}
             - --advertise=$(POD).{{ include "vipkv.domain" $ }}:7400
             - --advertise-peer=$(POD).{{ include "vipkv.domain" $ }}:7401
