@@ -64,6 +64,15 @@ func (s *Share) beginRecord(request any) (err error) {
 	return err
 }
 
+// noteErasure makes a tenant's call of EraseUser an audited one. Its steps are counted, so that a tenant cannot flood the
+// log. The record names no user, because it outlives the erasure.
+func (s *Share) noteErasure(request any) {
+	if _, erases := request.(*vipkvpb.EraseUserRequest); erases && s.control.cfg.Audit != nil && s.act == nil {
+		s.act = new(s.describe(act.Bulk))
+		s.act.User = ""
+	}
+}
+
 // noteAnswer adds the id of what a call has made to its record.
 func (s *Share) noteAnswer(answer any) {
 	switch m := answer.(type) {
@@ -97,11 +106,18 @@ func (s *Share) endRecord(code codes.Code) {
 func (s *Share) RecordRefusal(err error) { s.recordDenial(status.Code(rpcerr.Encode(err))) }
 
 func (s *Share) recordDenial(code codes.Code) {
-	if s.control.cfg.Audit != nil && (code == codes.Unauthenticated || code == codes.PermissionDenied) {
-		a := s.describe(act.Denial)
-		a.Outcome = code.String()
-		s.control.cfg.Audit.Record(a)
+	if s.control.cfg.Audit == nil || code != codes.Unauthenticated && code != codes.PermissionDenied {
+		return
 	}
+	if code == codes.Unauthenticated && s.Principal.User() != "" {
+		return // the call was admitted, and has outlasted its user's token, as each watch of a device does
+	}
+	a := s.describe(act.Denial)
+	a.Outcome = code.String()
+	if policy := cmp.Or(s.Principal, s.refused).Policy(); policy != nil {
+		a.Details = map[string]string{"role": detail(policy.Access().Role)}
+	}
+	s.control.cfg.Audit.Record(a)
 }
 
 // describe returns an act with the call's method and caller.

@@ -128,6 +128,7 @@ func (s *Share) Authorize(request any) error {
 			return err
 		}
 	}
+	s.noteErasure(request)
 	if err := s.startRunning(request); err != nil {
 		return err
 	}
