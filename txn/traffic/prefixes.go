@@ -87,9 +87,10 @@ func divideByKind(shares []prefixShare, samples [][]byte, extents []extent) {
 }
 
 // nextPart returns the prefix of a key that is one part longer than length. The first part is the tenant with the space.
+// The index of inboxes has no further parts, because they would name users.
 func nextPart(key []byte, length int) []byte {
 	key = key[:min(len(key), keyBytesMax)]
-	if length == 0 {
+	if length == 0 || len(key) > keys.TenantLength && key[keys.TenantLength] == byte(keys.SpaceInternal) {
 		return key[:min(len(key), keys.TenantLength+1)]
 	}
 	for i := length; i < len(key); i++ {

@@ -31,11 +31,13 @@ func (r *Recorder) tenants(ctx context.Context, nowMs int64) (map[proto.TenantID
 	return tenants, nil
 }
 
-// HideDeleted returns a copy of a column in which a tenant that does not exist has its load, but none of its keys.
+// HideDeleted returns a copy of a column in which a tenant that does not exist has its load, but none of its keys. The
+// users in the index of inboxes are hidden too, because they may have been erased.
 func HideDeleted(c *vipkvpb.KeyMapColumn, exists func(proto.TenantID) bool) *vipkvpb.KeyMapColumn {
 	entries := make([]*vipkvpb.KeyLoad, len(c.Keys))
 	for i, k := range c.Keys {
 		e := clone(k)
+		hideUsers(e)
 		if t := keys.TenantOf(e.First); !exists(t) {
 			e.First, e.PrefixLength = keys.TenantPrefix(t), keys.TenantLength
 		}
@@ -47,4 +49,16 @@ func HideDeleted(c *vipkvpb.KeyMapColumn, exists func(proto.TenantID) bool) *vip
 		entries[i] = e
 	}
 	return &vipkvpb.KeyMapColumn{StartMs: c.StartMs, Keys: Fold(entries, entriesMax)}
+}
+
+// hideUsers cuts the keys of an entry that lie in the index of inboxes down to the prefix of that index.
+func hideUsers(e *vipkvpb.KeyLoad) {
+	if index := keys.Index(keys.TenantOf(e.First), nil); bytes.HasPrefix(e.First, index) {
+		e.First, e.PrefixLength = index, min(e.PrefixLength, uint32(len(index)))
+	}
+	if index := keys.Index(keys.TenantOf(e.Last), nil); bytes.HasPrefix(e.Last, index) {
+		if e.Last = index; bytes.Equal(e.Last, e.First) {
+			e.Last = nil
+		}
+	}
 }
