@@ -25,4 +25,6 @@ echo "Watch the cluster in its console: $(field console)"
 if [ -n "$(field context)" ]; then
 	echo "Or in another terminal: bin/vipkv status --context $(field context)"
 fi
-bin/chat -endpoints "$endpoints" -admin-credential "$1/admin.credential" -assistant "${ASSISTANT:-}"
+# The console and the context have the credential of the tenant demo, so that is the first workspace.
+echo "The console's pages Streams and Inbox show the workspace demo."
+bin/chat -tenants demo,acme,globex -endpoints "$endpoints" -admin-credential "$1/admin.credential" -assistant "${ASSISTANT:-}"

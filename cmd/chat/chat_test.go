@@ -36,7 +36,7 @@ func TestPublicRoomIsFoundAndReadFromItsBeginning(t *testing.T) {
 		t.Errorf("the directory: %+v", d)
 	}
 	f.do("join", request{User: "Bob", Room: room})
-	f.hasUnread("Bob", map[string]uint64{general: 1, room: 2})
+	f.hasUnread("Bob", map[string]uint64{general: 1, room: 1})
 	f.do("read", request{User: "Bob", Room: room, Seq: 2})
 	f.do("create", request{User: "Cy", Name: "launch"}) // it exists, so Cy joins it
 	f.say("Cy", room, "two")
@@ -71,18 +71,18 @@ func TestPrivateRoomIsForItsMembersOnly(t *testing.T) {
 		f.do("invite", request{User: "Ada", Room: room, Name: "Bob"})
 	}
 	f.say("Bob", room, "after")
-	f.sees("Bob", room, "Ada invited Bob.", "Bob: after")
+	f.sees("Bob", room, "Bob: after")
 	f.expect(http.StatusConflict, "recall", request{User: "Bob", Room: room, Seq: 2})
 	f.do("leave", request{User: "Bob", Room: room})
 
 	for _, user := range []string{"Bob", "Eve"} {
-		q := request{User: user, Room: room, Name: user, Text: "hi", ID: "2", Seq: 4}
-		for _, action := range []string{"history", "send", "edit", "recall", "read", "invite"} {
+		q := request{User: user, Room: room, Name: user, Text: "hi", ID: "2", Seq: 3}
+		for _, action := range []string{"history", "send", "edit", "recall", "read", "invite", "react", "rename", "mute", "typing"} {
 			f.expect(http.StatusForbidden, action, q)
 		}
 		f.expect(http.StatusConflict, "join", q)
 		f.do("leave", q)
-		f.do("create-private", request{User: user, Name: "plans", ID: "1"})
+		f.expect(http.StatusForbidden, "create-private", request{User: user, Name: "plans", ID: "1"})
 		f.hasUnread(user, nil)
 		if d := ask[directory](f, "browse", request{User: user}); len(d.Rooms) != 1 {
 			t.Errorf("%s finds %v", user, d.Rooms)
@@ -192,6 +192,7 @@ func TestReceiptsReachMembersOnly(t *testing.T) {
 		t.Errorf("Bob's first receipts must come with his invitation: %+v", e)
 	}
 	ada.until(func(e event) bool { return len(e.Members) == 2 })
+	f.say("Ada", room, "welcome")
 	f.do("read", request{User: "Bob", Room: room, Seq: 3})
 	ada.until(func(e event) bool { return e.Cursors["Bob"] == 3 })
 }
@@ -294,6 +295,8 @@ func TestBadRequestsReachNoCluster(t *testing.T) {
 		{"send", request{User: "Ada", Room: general, ID: "1", Text: " "}},
 		{"send", request{User: "Ada", Room: general, ID: "1", Text: strings.Repeat("x", textBytesMax+1)}},
 		{"recall", request{User: "Ada", Room: general}},
+		{"react", request{User: "Ada", Room: general, Seq: 1, Text: "a b"}},
+		{"history", request{User: "Ada", Room: selfPrefix + f.alias("Ada")}},
 	} {
 		f.expect(http.StatusBadRequest, c.action, c.q)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
@@ -22,6 +23,8 @@ type event struct {
 	Members map[string]uint64 `json:"members,omitempty"` // all members of the open room, with their read cursors
 	Cursors map[string]uint64 `json:"cursors,omitempty"` // those of the cursors that have advanced
 
+	Typing string `json:"typing,omitempty"` // a user who is typing in the open room
+
 	Error string `json:"error,omitempty"` // why the page cannot continue from its state
 }
 
@@ -35,6 +38,33 @@ type update struct {
 	Unread   uint64              `json:"unread"`
 	Messages []message           `json:"messages"`
 	Position client.SyncPosition `json:"position"` // for the page's client.SyncState
+
+	Title       string       `json:"title"`             // empty: the page takes it from the name of the stream
+	Order       uint64       `json:"order"`             // greater for a room with a newer message
+	Cleared     []uint64     `json:"cleared,omitempty"` // the messages that have no other annotations than those below
+	Annotations []annotation `json:"annotations,omitempty"`
+	Settings    *settings    `json:"settings,omitempty"` // only in the user's own conversation
+}
+
+func (r rooms) updateOf(ctx context.Context, user string, u client.Update) (update, error) {
+	out := update{Room: u.Stream, Left: u.Left, Reset: u.Reset, Unread: u.Unread, Position: u.Position}
+	if strings.HasPrefix(u.Stream, selfPrefix) {
+		for _, record := range u.Records {
+			out.Settings = new(settingsOf(record))
+		}
+		return out, nil
+	}
+	out.First, out.Last, out.Order = max(u.Member.FirstSeq, u.Head.FloorSeq), u.Head.LastSeq, u.Head.LastVersion
+	out.Messages, out.Title = messagesOf(u.Records), appValueOf(u.Annotation.Value).Title
+	if strings.HasPrefix(u.Stream, directPrefix) {
+		out.Title = anyAlias.FindString(strings.Replace(u.Stream, r.alias(user), "", 1))
+	}
+	for _, set := range u.AnnotationSets {
+		out.Cleared, out.Annotations = append(out.Cleared, set.Seq), append(out.Annotations, annotationsOf(set.Annotations)...)
+	}
+	out.Annotations = append(out.Annotations, annotationsOf(u.Annotations)...)
+	err := r.resolve(ctx, append(noticesIn(out.Messages, out.Annotations), &out.Title)...)
+	return out, err
 }
 
 // followInbox delivers what changes in a user's rooms after from, until ctx ends or a call fails. The first event has all
@@ -52,17 +82,19 @@ func (r rooms) followInbox(ctx context.Context, user string, from client.SyncSta
 		}
 		updates, live = nil, true
 	}
-	o := client.FollowOptions{Recent: pageMessages, MaxBehind: missedMax, OnLive: flush}
+	o := client.FollowOptions{Recent: pageMessages, MaxBehind: missedMax, Annotations: true, OnLive: flush}
 	for u, err := range r.c.FollowInbox(ctx, user, state, o) {
 		if err != nil {
 			return cmp.Or(context.Cause(ctx), err)
 		}
-		if !validRoom.MatchString(u.Stream) { // other programs may have conversations in this tenant
+		if !validRoom.MatchString(u.Stream) && u.Stream != selfPrefix+r.alias(user) { // other programs may have conversations in this tenant
 			continue
 		}
-		updates = append(updates, update{Room: u.Stream, Left: u.Left, Reset: u.Reset, Unread: u.Unread, Position: u.Position,
-			First: max(u.Member.FirstSeq, u.Head.FloorSeq), Last: u.Head.LastSeq, Messages: messagesOf(u.Records)})
-		if live {
+		next, err := r.updateOf(ctx, user, u)
+		if err != nil {
+			return err
+		}
+		if updates = append(updates, next); live {
 			flush()
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
@@ -45,8 +46,8 @@ func (f *fixture) anotherServer() *fixture {
 	c, err := client.Open(t.Context(), client.Options{Endpoints: f.cluster.Endpoints(), Credential: f.secret, Timeout: time.Minute})
 	check(t, err)
 	t.Cleanup(func() { c.Close() })
-	f.rooms = rooms{c}
-	check(t, f.welcome(t.Context(), "Welcome!"))
+	f.rooms, err = openRooms(t.Context(), c, "Welcome!")
+	check(t, err)
 	web := httptest.NewServer((&server{tenants: map[string]rooms{"acme": f.rooms}, log: slog.New(slog.DiscardHandler)}).handler())
 	t.Cleanup(web.Close)
 	f.url = web.URL
@@ -105,6 +106,18 @@ func lines(messages []message) (all []string) {
 		default:
 			all = append(all, m.User+": "+m.Text)
 		}
+		all = append(all, annotationLines(m.Annotations)...)
+	}
+	return all
+}
+
+func annotationLines(annotations []annotation) (all []string) {
+	for _, a := range annotations {
+		if a.User == "" {
+			all = append(all, a.Items...)
+		} else {
+			all = append(all, fmt.Sprint(a.User, " ", a.Items))
+		}
 	}
 	return all
 }
@@ -143,7 +156,9 @@ func (f *fixture) unread(user string) map[string]uint64 {
 	f.t.Helper()
 	counts := map[string]uint64{}
 	for _, u := range f.open(request{User: user}).until(isSync).Updates {
-		counts[u.Room] = u.Unread
+		if validRoom.MatchString(u.Room) || u.Unread > 0 {
+			counts[u.Room] = u.Unread
+		}
 	}
 	return counts
 }

@@ -58,3 +58,15 @@ func (r rooms) adoptCursors(ctx context.Context, user string) error {
 	}
 	return nil
 }
+
+// legacyRoomPattern matches the rooms of release 0.4.0, which have their title or their users in the name of the stream.
+const legacyRoomPattern = privatePrefix + namePattern + `/` + idPattern + `|` + directPrefix + namePattern + `/` + namePattern
+
+// legacyDirect returns such a room of two users if both are still in it, and otherwise "".
+func (r rooms) legacyDirect(ctx context.Context, user, other string) (room string, err error) {
+	room = directPrefix + min(user, other) + "/" + max(user, other)
+	if head, err := r.c.Head(ctx, room); err != nil || head.Members < 2 {
+		return "", err
+	}
+	return room, nil
+}

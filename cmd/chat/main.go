@@ -1,14 +1,17 @@
 // Command chat is a chat application on VIPKV, to be read and copied. It uses only the Go SDK, and keeps no state of its
 // own, so any number of its servers can share a cluster.
 //
-//	rooms.go      public and private rooms and direct messages, each of which is a conversation
-//	messages.go   how messages are sent, read, edited and recalled
-//	events.go     how a page stays up to date
-//	request.go    the calls that a page can make
-//	server.go     the HTTP server
-//	legacy.go     the data of release 0.3.0
-//	assistant.go  a bot that answers with the output of a command
-//	web/          the page
+//	rooms.go        public and private rooms and direct messages, each of which is a conversation
+//	messages.go     how messages are sent, read, edited and recalled
+//	annotations.go  reactions, titles and notices
+//	users.go        private settings, and the aliases that keep names erasable
+//	typing.go       who is typing
+//	events.go       how a page stays up to date
+//	request.go      the calls that a page can make
+//	server.go       the HTTP server
+//	legacy.go       the data of earlier releases
+//	assistant.go    a bot that answers with the output of a command
+//	web/            the page
 //
 // It has no sign-in: users are who they say they are. So it listens on loopback only.
 //
@@ -74,8 +77,8 @@ func run(ctx context.Context) error {
 			return fmt.Errorf("tenant %q: %w", name, err)
 		}
 		defer revoke()
-		s.tenants[name] = rooms{c}
-		if err := s.tenants[name].welcome(ctx, "Welcome to "+name+"!"); err != nil {
+		s.order = append(s.order, name)
+		if s.tenants[name], err = openRooms(ctx, c, "Welcome to "+name+"!"); err != nil {
 			return fmt.Errorf("tenant %q: %w", name, err)
 		}
 	}

@@ -12,6 +12,8 @@ import (
 
 const pageMessages = 50
 
+const errNoSuchMessage = refusal("There is no such message.")
+
 // body is what a record holds.
 type body struct {
 	User   string `json:"user,omitempty"` // the author of a record that has no sender, such as the assistant
@@ -35,10 +37,12 @@ type message struct {
 	Time     time.Time `json:"time"`
 	Edited   bool      `json:"edited"`
 	Recalled bool      `json:"recalled"`
+
+	Annotations []annotation `json:"annotations,omitempty"` // only in the history; an update has them apart
 }
 
 func messageOf(r client.Record) message {
-	m := message{Seq: r.Seq, ID: r.ClientID, Version: r.Version, Time: r.Time(),
+	m := message{Seq: r.Seq, ID: r.ClientID, Version: r.Version, Time: r.Time(), Annotations: annotationsOf(r.Annotations),
 		Edited: r.State == client.RecordReplaced, Recalled: r.State == client.RecordRedacted}
 	if json.Unmarshal(r.Body, &m.body) != nil || m.Text == "" { // it was recalled, or written by another program
 		m.body = body{Text: string(r.Body)}
@@ -71,9 +75,13 @@ func (r rooms) send(ctx context.Context, user, room, id, text string) error {
 
 // history returns a page of the messages before a number, the oldest first. If before is 0, it returns the last page.
 func (r rooms) history(ctx context.Context, user, room string, before uint64) ([]message, error) {
-	page, err := r.c.HistoryPage(ctx, room, user, client.HistoryOptions{Before: before, Reverse: true, Limit: pageMessages})
+	page, err := r.c.HistoryPage(ctx, room, user, client.HistoryOptions{Before: before, Reverse: true, Limit: pageMessages, Annotations: true})
+	if err != nil {
+		return nil, err
+	}
 	slices.Reverse(page.Records)
-	return messagesOf(page.Records), err
+	messages := messagesOf(page.Records)
+	return messages, r.resolve(ctx, noticesIn(messages, nil)...)
 }
 
 // markRead records that a user has read a room up to a message. The cursor never goes back, whichever window comes last.
@@ -89,7 +97,7 @@ func (r rooms) record(ctx context.Context, user, room string, seq uint64) (clien
 		return client.Record{}, err
 	}
 	if len(page.Records) == 0 || page.Records[0].Seq != seq {
-		return client.Record{}, refusal("There is no such message.")
+		return client.Record{}, errNoSuchMessage
 	}
 	return page.Records[0], nil
 }

@@ -13,16 +13,19 @@ const textBytesMax = 16 << 10
 var (
 	validName = regexp.MustCompile(`^` + namePattern + `$`)
 	validID   = regexp.MustCompile(`^` + idPattern + `$`)
+
+	validReaction = regexp.MustCompile(`^[^\pZ\p{Cc}]{1,64}$`)
 )
 
 // request is the body of each call of the page.
 type request struct {
 	User  string           `json:"user"` // a real application takes the user from its session instead
 	Room  string           `json:"room"`
-	Name  string           `json:"name"` // of a new room, or of another user
+	Name  string           `json:"name"` // of a room, or of another user
 	Text  string           `json:"text"`
 	ID    string           `json:"id"`
 	Seq   uint64           `json:"seq"`
+	On    bool             `json:"on"` // set a reaction or a mute, instead of removing it
 	State client.SyncState `json:"state"`
 }
 
@@ -36,6 +39,7 @@ const (
 	needText
 	needID
 	needSeq
+	needReaction // Text, for a reaction
 )
 
 // problem returns what is wrong with the user or the needed fields of a request, or "".
@@ -51,6 +55,8 @@ func (q request) problem(needs fields) string {
 		return "A message must have some text, and at most 16 KiB."
 	case needs&needID != 0 && !validID.MatchString(q.ID):
 		return "The request needs an id of up to 64 letters, digits and dashes."
+	case needs&needReaction != 0 && !validReaction.MatchString(q.Text):
+		return "A reaction has up to 64 characters, and no spaces."
 	case needs&needSeq != 0 && q.Seq == 0:
 		return "The request does not say which message it means."
 	}
@@ -101,6 +107,18 @@ func actions() map[string]action {
 		}},
 		"recall": {needRoom | needSeq, func(ctx context.Context, r rooms, q request) (any, error) {
 			return nil, r.recall(ctx, q.User, q.Room, q.Seq)
+		}},
+		"react": {needRoom | needSeq | needReaction, func(ctx context.Context, r rooms, q request) (any, error) {
+			return nil, r.react(ctx, q.User, q.Room, q.Seq, q.Text, q.On)
+		}},
+		"rename": {needRoom | needName, func(ctx context.Context, r rooms, q request) (any, error) {
+			return nil, r.rename(ctx, q.User, q.Room, q.Name)
+		}},
+		"mute": {needRoom, func(ctx context.Context, r rooms, q request) (any, error) {
+			return nil, r.mute(ctx, q.User, q.Room, q.On)
+		}},
+		"typing": {needRoom, func(ctx context.Context, r rooms, q request) (any, error) {
+			return nil, r.typing(ctx, q.User, q.Room)
 		}},
 		"read": {needRoom | needSeq, func(ctx context.Context, r rooms, q request) (any, error) {
 			return nil, r.markRead(ctx, q.User, q.Room, q.Seq)

@@ -6,10 +6,8 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
-	"maps"
 	"net/http"
 	"regexp"
-	"slices"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -27,6 +25,7 @@ var localHost = regexp.MustCompile(`^(127\.0\.0\.1|localhost)(:\d+)?$`)
 
 type server struct {
 	tenants      map[string]rooms
+	order        []string // of the tenants on the first page
 	hasAssistant bool
 	log          *slog.Logger
 }
@@ -36,7 +35,7 @@ func (s *server) handler() http.Handler {
 	files, _ := fs.Sub(web, "web") // the name is valid
 	mux.Handle("GET /", http.FileServerFS(files))
 	mux.HandleFunc("GET /api/setup", func(w http.ResponseWriter, _ *http.Request) {
-		reply(w, map[string]any{"tenants": slices.Sorted(maps.Keys(s.tenants)), "assistant": s.hasAssistant})
+		reply(w, map[string]any{"tenants": s.order, "assistant": s.hasAssistant})
 	})
 	mux.HandleFunc("POST /api/{tenant}/events", s.events)
 	for name, a := range actions() {
@@ -92,8 +91,8 @@ func (s *server) act(w http.ResponseWriter, r *http.Request, a action) {
 	}
 }
 
-// events sends a page the changes of its user's rooms, and the receipts of the room that it has open, as lines of JSON.
-// Both share one response, because a browser makes only six connections to a server for all its windows.
+// events sends a page the changes of its user's rooms, and the receipts and typists of its open room, as lines of JSON.
+// All share one response, because a browser makes only six connections to a server for all its windows.
 func (s *server) events(w http.ResponseWriter, r *http.Request) {
 	tenant, q, ok := s.parse(w, r, 0)
 	if !ok {
@@ -111,6 +110,7 @@ func (s *server) events(w http.ResponseWriter, r *http.Request) {
 	g.Go(func() error { return keepOpen(ctx, deliver) })
 	if validRoom.MatchString(q.Room) {
 		g.Go(func() error { return tenant.followReceipts(ctx, q.User, q.Room, deliver) })
+		g.Go(func() error { return tenant.followTyping(ctx, q.User, q.Room, deliver) })
 	}
 	if err := g.Wait(); r.Context().Err() == nil { // the page connects again
 		s.log.Warn("the events of a page have ended", "error", err)

@@ -32,10 +32,10 @@ func TestTwoServersDeliverEachOthersMessages(t *testing.T) {
 	one.do("invite", request{User: "Ada", Room: room, Name: "Bob"})
 	two.say("Bob", room, "hello")
 	one.say("Ada", room, "welcome")
-	gets(bob, "Ada invited Bob.", "Bob: hello", "Ada: welcome")
+	gets(bob, "Bob: hello", "Ada: welcome")
 	two.do("leave", request{User: "Bob", Room: room})
 	one.say("Ada", room, "after")
-	gets(ada, "Ada: before", "Ada invited Bob.", "Bob: hello", "Ada: welcome", "Bob left.", "Ada: after")
+	gets(ada, "Ada: before", "Bob: hello", "Ada: welcome", "Ada: after")
 
 	two.do("direct", request{User: "Cy", Name: "Bob"})
 	gets(bob, "(left)", "Cy started the conversation.")

@@ -45,7 +45,8 @@ func TestIntegrationPrivateRoomAndDirectMessagesThroughAKill(t *testing.T) {
 	links := "See " + long + ", (https://example.com/a_(b)). Not javascript:alert(1), https://a.example@b.example or <a href=x>this</a>."
 	say(ada, links)
 	shows(ada, ".receipt", "Sent")
-	shows(bob, "#rooms a:first-child .unread", "2")
+	shows(bob, "#rooms a:first-child .unread", "1") // the invitation does not count
+	shows(bob, "#rooms a:first-child", "Ada: See")
 	fits(t, bob, "phone-list")
 	enter(bob, "Surprise party")
 	sees(bob, links)
@@ -81,6 +82,28 @@ func TestIntegrationPrivateRoomAndDirectMessagesThroughAKill(t *testing.T) {
 	shows(ada, "#messages li:last-child .receipt", "Read by Bob")
 	private := browsertest.Eval[string](ada, "location.hash")
 
+	// Reactions, a new title, typing and mute.
+	for _, b := range []*browsertest.Browser{ada, bob} {
+		browsertest.Eval[bool](b, `document.querySelector("#messages li:last-child .actions .react").click(); true`)
+	}
+	shows(ada, ".reactions", "👍 2")
+	ada.Do(chromedp.Click("#show-members"), chromedp.Click("#show-rename"), chromedp.SendKeys("#new-title", "Garden party\r"))
+	shows(bob, "#title", "Garden party")
+	shows(bob, "#messages", "Ada renamed the room.")
+	ada.Do(chromedp.SendKeys("#text", "Bring"))
+	shows(bob, "#typing", "Ada is typing")
+	fits(t, bob, "phone-reactions")
+	bob.Do(chromedp.Click(".reactions button"))
+	shows(ada, ".reactions", "👍 1")
+	bob.Do(chromedp.Click("#mute"))
+	shows(bob, "#mute", "Unmute")
+	bob.Do(chromedp.Click("#back"))
+	shows(bob, "#rooms .muted", "Garden party")
+	say(ada, "Bring a hat.")
+	shows(bob, "#rooms .muted .unread", "1")
+	bob.Wait(patience, `document.title === "(1) VIPKV chat"`) // of general
+	enter(bob, "Garden party")
+
 	// A direct message.
 	bob.Do(chromedp.Click("#back"), chromedp.Click("#show-direct"), chromedp.SendKeys("#other", "Ada\r"))
 	shows(bob, "#messages", "Bob started the conversation.")
@@ -95,7 +118,7 @@ func TestIntegrationPrivateRoomAndDirectMessagesThroughAKill(t *testing.T) {
 
 	// Bob leaves the private room.
 	bob.Do(chromedp.Click("#back"))
-	enter(bob, "Surprise party")
+	enter(bob, "Garden party")
 	bob.Do(chromedp.Click("#show-members"))
 	shows(bob, "#member-list", "Ada")
 	fits(t, bob, "phone-members")

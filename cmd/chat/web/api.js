@@ -25,6 +25,9 @@ export async function call(action, body) {
   }
 }
 
+/** Makes a call that is useless if it comes late. @param {string} action @param {object} body */
+export const callOnce = (action, body) => post(action, body).catch(() => null);
+
 /**
  * Passes the server's events to receive until the signal aborts. When the connection breaks, it passes null, and connects
  * again with a new request.

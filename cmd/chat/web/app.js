@@ -3,7 +3,8 @@
 import { call, follow, tenant, user } from "./api.js";
 import { confirmThen, drawMembers, join, wireDialogs } from "./dialogs.js";
 import { $, complain, field } from "./dom.js";
-import { apply, general, members, newest, pending, rooms, state, store } from "./store.js";
+import { apply, general, members, muted, newest, pending, rooms, state, store } from "./store.js";
+import { resetTyping, showTyping, tellTyping } from "./typing.js";
 import { drawRoom, drawRooms, titleOf } from "./view.js";
 
 /** @type {{tenants: string[], assistant: boolean}} */
@@ -25,6 +26,9 @@ const handlers = {
     compose(m.seq, m.text);
     input.focus();
   },
+  react({ seq }, text, on) {
+    call("react", { room: current, seq, text, on }).catch(complain);
+  },
   recall({ seq }) {
     const room = current;
     confirmThen("Recall this message?", "Its text is removed for everybody, for good.", "Recall", () => call("recall", { room, seq }));
@@ -35,6 +39,7 @@ function draw() {
   const room = rooms.get(current);
   drawRoom(current, handlers);
   drawMembers(current);
+  input.placeholder = `Message ${titleOf(current)}`;
   $("outside").hidden = Boolean(room) || !synced;
   // On a phone, the list of rooms hides the open room.
   if (room && room.last > room.read && !document.hidden && $("scroll").offsetParent) {
@@ -55,6 +60,10 @@ function receive(event) {
     synced = $("offline").hidden = Boolean(event);
     $("state").textContent = synced ? "Live" : "Reconnecting";
     $("state").classList.toggle("live", synced);
+  }
+  if (event?.typing) showTyping(event.typing, true);
+  for (const u of event?.updates ?? []) {
+    if (u.room === current && !u.reset) for (const m of u.messages) showTyping(m.user ?? "", false);
   }
   if (event) apply(event);
   draw();
@@ -81,7 +90,7 @@ function navigate() {
     if (!editing) unsent.set(current, input.value);
     current = room;
     resumeDraft();
-    input.placeholder = `Message ${titleOf(room)}`;
+    resetTyping();
     members.clear();
     synced = false;
     connection.abort();
@@ -141,6 +150,8 @@ function start() {
     event.preventDefault();
     $("send").click();
   };
+  input.oninput = () => { if (input.value && !editing) tellTyping(current); };
+  $("mute").onclick = () => call("mute", { room: current, on: !muted.has(current) }).catch(complain);
   $("older").onclick = () => loadOlder().catch(complain);
   $("join-room").onclick = () => join(current);
   wireDialogs(() => current);

@@ -70,6 +70,7 @@ async function search() {
 /** @param {string} current */
 export function drawMembers(current) {
   $("leave").hidden = current === general;
+  field("new-title").placeholder = titleOf(current);
   fill($("member-list"), [...members.keys()].sort(), (name) => element("li", "", avatar(name), element("span", "name", name),
     name === user ? element("span", "note", "you") : button("quiet", "Message", () => message(name).catch(complain))));
 }
@@ -80,6 +81,7 @@ export function wireDialogs(current) {
     { name: field("new-room").value.trim(), id: crypto.randomUUID() }).then(go));
   wire("direct", () => message(field("other").value.trim()));
   wire("members", () => call("invite", { room: current(), name: field("guest").value.trim() }));
+  wire("rename", () => call("rename", { room: current(), name: field("new-title").value.trim() }).then(() => go(current())));
   $("search").oninput = () => search().catch(complain);
   $("show-browse").onclick = () => {
     field("search").value = "";

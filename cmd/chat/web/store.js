@@ -5,12 +5,16 @@ import { user } from "./api.js";
 /**
  * @typedef {{room: string, id: string, user: string, text: string}} Draft
  * @typedef {{seq: number, id: string, version: string, time: string, user?: string, text: string,
- *   notice?: boolean, edited: boolean, recalled: boolean}} Message
- * @typedef {{first: number, last: number, read: number, messages: Map<number, Message>}} Room
+ *   notice?: boolean, edited: boolean, recalled: boolean, annotations?: Annotation[]}} Message
+ * @typedef {{seq: number, user: string, items?: string[]}} Annotation
+ * @typedef {{whole: boolean, byUser: Map<string, string[]>}} AnnotationSet whole: updates have brought all of it
+ * @typedef {{first: number, last: number, read: number, title: string, order: number, messages: Map<number, Message>,
+ *   annotations: Map<number, AnnotationSet>}} Room
  * @typedef {{room: string, left: boolean, reset: boolean, first: number, last: number, unread: number,
- *   messages: Message[], position: object}} Update
+ *   messages: Message[], position: object, title: string, order: number, cleared?: number[], annotations?: Annotation[],
+ *   settings?: {muted?: string[]}}} Update
  * @typedef {{updates?: Update[], token?: string, members?: Record<string, number>, cursors?: Record<string, number>,
- *   error?: string}} Event
+ *   typing?: string, error?: string}} Event
  */
 
 export const general = "room/general";
@@ -20,6 +24,8 @@ export const rooms = new Map();
 export const pending = new Map();
 /** @type {Map<string, number>} The members of the open room, with their read cursors. */
 export const members = new Map();
+/** @type {Set<string>} The rooms that do not count towards the badge. */
+export const muted = new Set();
 /** @type {{token?: string, conversations: Record<string, object>}} How far the copy has got. Only the server reads it. */
 export const state = { conversations: {} };
 
@@ -45,24 +51,54 @@ function applyUpdate(u) {
     delete state.conversations[u.room];
   }
   if (u.left) return;
-  const room = rooms.get(u.room) ?? { first: 0, last: 0, read: 0, messages: new Map() };
-  if (u.first > room.first) {
-    for (const seq of room.messages.keys()) if (seq < u.first) room.messages.delete(seq);
-  }
-  rooms.set(u.room, Object.assign(room, { first: u.first, last: u.last, read: Math.max(room.read, u.last - u.unread) }));
-  store(room, u.messages);
   state.conversations[u.room] = u.position;
+  if (u.settings) muted.clear();
+  for (const id of u.settings?.muted ?? []) muted.add(id);
+  if (u.room.startsWith("self/")) return;
+  const room = rooms.get(u.room) ?? { first: 0, last: 0, read: 0, title: "", order: 0, messages: new Map(), annotations: new Map() };
+  if (u.first > room.first) {
+    for (const bySeq of [room.messages, room.annotations]) for (const seq of bySeq.keys()) if (seq < u.first) bySeq.delete(seq);
+  }
+  rooms.set(u.room, Object.assign(room, { first: u.first, last: u.last, title: u.title, order: u.order,
+    read: Math.max(room.read, u.last - u.unread) }));
+  store(room, u.messages);
+  for (const seq of u.cleared ?? []) room.annotations.set(seq, { whole: true, byUser: new Map() });
+  for (const a of u.annotations ?? []) annotationsOf(room, a.seq).byUser.set(a.user, a.items ?? []);
+}
+
+/** @param {Room} room @param {number} seq */
+function annotationsOf(room, seq) {
+  const set = room.annotations.get(seq) ?? { whole: false, byUser: new Map() };
+  room.annotations.set(seq, set);
+  return set;
+}
+
+/** Returns what has happened after a message. @param {Room} room @param {number} seq */
+export const noticesOf = (room, seq) => room.annotations.get(seq)?.byUser.get("") ?? [];
+
+/** Returns each reaction to a message with its users. @param {Room} room @param {number} seq */
+export function reactionsOf(room, seq) {
+  /** @type {Map<string, string[]>} */
+  const users = new Map();
+  for (const [name, items] of room.annotations.get(seq)?.byUser ?? []) {
+    for (const item of name ? new Set(items) : []) users.set(item, [...(users.get(item) ?? []), name]);
+  }
+  return [...users].sort(([a], [b]) => a.localeCompare(b));
 }
 
 /**
  * Takes in messages from an update or the history. A message may come from both, in either order: its number gives its
- * place, and the greater version wins.
+ * place, and the greater version wins. Of annotations, the history only adds those that no update has set or deleted.
  * @param {Room} room @param {Message[]} messages
  */
 export function store(room, messages) {
   for (const m of messages) {
     if (BigInt(m.version) > BigInt(room.messages.get(m.seq)?.version ?? 0)) room.messages.set(m.seq, m);
     if (m.user === user) pending.delete(m.id);
+    for (const a of m.annotations ?? []) {
+      const { whole, byUser } = annotationsOf(room, m.seq);
+      if (!whole && !byUser.has(a.user)) byUser.set(a.user, a.items ?? []);
+    }
   }
 }
 
@@ -73,8 +109,9 @@ export function newest(room) {
   return list.reverse();
 }
 
-/** Reads the name of a room's stream; see rooms.go. @param {string} id */
+/** Returns a room's kind and title; see rooms.go. @param {string} id */
 export function describe(id) {
   const [kind = "", a = "", b = ""] = id.split("/");
-  return { kind, name: kind === "direct" && a === user ? b : a };
+  const named = kind !== "room" && !b ? "Private conversation" : kind === "direct" && a === user ? b : a;
+  return { kind, name: rooms.get(id)?.title || named };
 }

@@ -2,15 +2,17 @@
 
 import { user } from "./api.js";
 import { $, button, element, fill, withLinks } from "./dom.js";
-import { describe, members, newest, pending, rooms } from "./store.js";
+import { describe, members, muted, newest, noticesOf, pending, reactionsOf, rooms } from "./store.js";
 
 /**
  * @typedef {import("./store.js").Message} Message
  * @typedef {import("./store.js").Draft} Draft
- * @typedef {{edit: (m: Message) => void, recall: (m: Message) => void}} Handlers
+ * @typedef {{edit: (m: Message) => void, recall: (m: Message) => void,
+ *   react: (m: Message, reaction: string, on: boolean) => void}} Handlers
  */
 
 const recalled = "This message was recalled.";
+const offered = ["👍", "❤️", "😂", "🎉"];
 
 /** @param {string} id */
 export const linkTo = (id) => `#${new URLSearchParams({ room: id })}`;
@@ -41,17 +43,18 @@ function badge(id) {
 export function drawRooms(current) {
   const entries = [...rooms].map(([id, room]) => {
     const m = room.messages.get(room.last);
-    const preview = m?.recalled ? recalled : `${m?.user ? `${m.user}: ` : ""}${m?.text.slice(0, 100) ?? ""}`;
-    return { id, preview, time: m ? Date.parse(m.time) : 0, unread: room.last - room.read, open: id === current };
-  }).sort((a, b) => b.time - a.time);
-  fill($("rooms"), entries, ({ id, preview, unread, open }) => {
-    const link = element("a", "", badge(id), element("span", "name", describe(id).name), element("span", "preview", preview));
+    const text = m?.recalled ? recalled : `${m?.user ? `${m.user}: ` : ""}${m?.text.slice(0, 100) ?? "No messages yet"}`;
+    return { id, name: describe(id).name, preview: noticesOf(room, room.last).at(-1) ?? text, order: room.order,
+      unread: room.last - room.read, quiet: muted.has(id), open: id === current };
+  }).sort((a, b) => b.order - a.order);
+  fill($("rooms"), entries, ({ id, name, preview, unread, quiet, open }) => {
+    const link = element("a", quiet ? "muted" : "", badge(id), element("span", "name", name), element("span", "preview", preview));
     link.href = linkTo(id);
     if (open) link.ariaCurrent = "page";
     if (unread > 0) link.append(element("span", "unread", String(unread)));
     return link;
   });
-  const unread = entries.reduce((sum, e) => sum + Math.max(e.unread, 0), 0);
+  const unread = entries.reduce((sum, e) => sum + (e.quiet ? 0 : Math.max(e.unread, 0)), 0);
   $("elsewhere").textContent = String(unread);
   $("elsewhere").hidden = unread === 0;
   document.title = `${unread ? `(${unread}) ` : ""}VIPKV chat`;
@@ -68,8 +71,8 @@ function receiptOf(id, m) {
 /** @param {Message | Draft} m */
 const timeOf = (m) => ("time" in m ? Date.parse(m.time) : Date.now());
 
-/** @param {{m: Message | Draft, follows: boolean, receipt: string}} item @param {Handlers} handlers */
-function row({ m, follows, receipt }, handlers) {
+/** @param {{m: Message | Draft, follows: boolean, receipt: string, reactions: [string, string[]][]}} item @param {Handlers} handlers */
+function row({ m, follows, receipt, reactions }, handlers) {
   const stored = "seq" in m ? m : null;
   if (stored?.notice) return element("li", "notice", m.text);
   const line = element("div", "line", stored?.recalled ? element("span", "recalled", recalled) : element("span", "text", ...withLinks(m.text)));
@@ -81,12 +84,21 @@ function row({ m, follows, receipt }, handlers) {
     li.prepend(avatar(m.user ?? ""), element("span", "author", m.user ?? ""), element("span", "note", time));
   }
   if (stored?.edited) line.append(element("span", "note", "(edited)"));
+  if (!stored || stored.recalled) return li;
+  const toggle = (/** @type {string} */ reaction, /** @type {string} */ label) => {
+    const users = reactions.find(([r]) => r === reaction)?.[1] ?? [];
+    const own = users.includes(user);
+    const b = button("react quiet", label, () => handlers.react(stored, reaction, !own));
+    return Object.assign(b, { title: users.join(", "), ariaPressed: String(own) });
+  };
+  if (reactions.length) li.append(element("div", "reactions", ...reactions.map(([r, users]) => toggle(r, `${r} ${users.length}`))));
   if (receipt) li.append(element("div", "receipt note", receipt));
-  if (stored && m.user === user && !stored.recalled) {
-    li.tabIndex = 0; // a tap shows the buttons
-    li.append(element("div", "actions",
-      button("edit quiet", "Edit", () => handlers.edit(stored)), button("recall quiet", "Recall", () => handlers.recall(stored))));
+  const actions = element("div", "actions", ...offered.map((r) => toggle(r, r)));
+  if (m.user === user) {
+    actions.append(button("edit quiet", "Edit", () => handlers.edit(stored)), button("recall quiet", "Recall", () => handlers.recall(stored)));
   }
+  li.tabIndex = 0; // a tap shows the buttons
+  li.append(actions);
   return li;
 }
 
@@ -96,7 +108,9 @@ export function drawRoom(id, handlers) {
   const { kind, name } = describe(id);
   $("title").textContent = $("name").textContent = titleOf(id);
   $("title").dataset.kind = kind;
-  $("scroll").hidden = $("compose").hidden = $("hint").hidden = !room;
+  $("scroll").hidden = $("compose").hidden = $("hint").hidden = $("mute").hidden = !room;
+  $("mute").textContent = muted.has(id) ? "Unmute" : "Mute";
+  $("show-rename").hidden = kind !== "private";
   $("join-room").hidden = kind !== "room";
   $("show-members").hidden = !room || kind === "direct";
   $("show-members").textContent = members.size ? `${members.size} member${members.size > 1 ? "s" : ""}` : "Members";
@@ -109,11 +123,14 @@ export function drawRoom(id, handlers) {
   const messages = room ? newest(room) : [];
   const own = messages.findLast((m) => m.user === user && !m.recalled);
   const all = [...messages, ...[...pending.values()].filter((m) => m.room === id)];
-  fill($("messages"), all.map((m, i) => ({
+  const noticesAfter = (/** @type {Message | Draft} */ m) =>
+    room && "seq" in m ? noticesOf(room, m.seq).map((notice, i) => ({ notice, place: [m.seq, i] })) : [];
+  fill($("messages"), all.flatMap((m, i) => [{
     m,
-    follows: i > 0 && all[i - 1].user === m.user && timeOf(m) - timeOf(all[i - 1]) < 300_000,
+    follows: i > 0 && all[i - 1].user === m.user && timeOf(m) - timeOf(all[i - 1]) < 300_000 && noticesAfter(all[i - 1]).length === 0,
     receipt: m === own ? receiptOf(id, own) : "",
-  })), (item) => row(item, handlers));
+    reactions: room && "seq" in m ? reactionsOf(room, m.seq) : [],
+  }, ...noticesAfter(m)]), (item) => ("notice" in item ? element("li", "notice", item.notice) : row(item, handlers)));
   $("older").hidden = (messages[0]?.seq ?? 0) <= (room?.first ?? 0);
   $("intro").hidden = !$("older").hidden;
   if (atEnd) scroll.scrollTop = scroll.scrollHeight;
