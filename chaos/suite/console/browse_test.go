@@ -43,6 +43,10 @@ func (c *cluster) fill() {
 		must(t, err)
 		_, err = cl.Send(ctx, room, script, client.Record{Body: []byte(text)}, client.SendOptions{})
 		must(t, err)
+		_, err = cl.Annotate(ctx, room, script, 2, []byte("👍 "+script), client.AnnotateOptions{})
+		must(t, err)
+		_, err = cl.Annotate(ctx, room, "", 0, []byte(`{"title":"About `+text+`"}`), client.AnnotateOptions{})
+		must(t, err)
 	}
 	// A consumer that stops after its first record.
 	consuming, stop := context.WithTimeout(ctx, slow)
@@ -90,12 +94,18 @@ func (b tab) browseAsOwner(link string) {
 	b.show("streams")
 	b.Picture("streams")
 	b.follow("td a", script)
-	for _, selector := range []string{"h1", ".message b", ".message p", "td"} {
+	for _, selector := range []string{"h1", ".message b", ".message p", ".message .parts", ".fact", "td"} {
 		b.says(selector, script)
 	}
+	b.fitsLaptop("annotations")
 	b.follow(".message a", "#2")
 	b.says("pre", script)
+	b.says("td", "👍")
 	b.Picture("record")
+	b.follow("nav a", "Inbox")
+	b.Do(chromedp.SendKeys("input.prefix", script))
+	b.says("td", "About hello")
+	b.fitsLaptop("inbox")
 	b.show("consumers")
 	b.says("td", "cursor/search")
 	if pending := b.Text(`td[data-column="Records to do"]`); pending != "1" {
@@ -122,6 +132,9 @@ func (b tab) browseWithRole(link string) {
 	}
 	b.lacks("private")
 	b.Picture("streams-role")
+	b.show("inbox?user=" + url.QueryEscape(script))
+	b.says("td", "room/sales")
+	b.lacks("private", secret)
 	b.show("consumers")
 	b.lacks("cursor/search")
 	for _, page := range []string{"key?key=billing/note", "stream?stream=room/private/plans", "record?seq=2&stream=room/private/plans", "quota"} {

@@ -187,6 +187,21 @@ func (b tab) tour(suffix string, visits ...visit) {
 		b.lacks(secret)
 		name, _, _ := strings.Cut(v.page, "?")
 		b.Picture(name + suffix)
+		b.fitsLaptop(name + suffix)
+	}
+}
+
+// fitsLaptop checks that at 1,280 px no table is cut off, and no tile stands alone.
+func (b tab) fitsLaptop(name string) {
+	b.t.Helper()
+	b.Do(chromedp.EmulateViewport(1280, 800))
+	defer b.Do(chromedp.EmulateViewport(1440, 900))
+	b.Picture(name + "-laptop")
+	const misfits = `[...document.querySelectorAll(".scroll, .tile + .tile:last-child")]
+		.filter(e => e.matches(".tile") ? e.offsetTop > e.previousSibling.offsetTop : e.scrollWidth > e.clientWidth)
+		.map(e => e.scrollWidth - e.clientWidth + " px: " + e.innerText)`
+	if got := browsertest.Eval[[]string](b.Browser, misfits); len(got) > 0 {
+		b.t.Errorf("%s does not fit: %.100q", name, got)
 	}
 }
 
@@ -300,7 +315,7 @@ func (b tab) nodeDown(c *cluster) int {
 	b.tour("-trouble",
 		visit{fmt.Sprint("node?node=", driver), ".legend", fmt.Sprint("no figures from node ", driver)},
 		visit{"slow", "td", "KV/Put"}, // the writes have waited for an election
-		visit{"ranges", ".card:first-child td", "under-replicated"}, visit{"range?range=2", "td", "down"},
+		visit{"ranges", ".card:first-child td", "under-replicated"}, visit{"range?range=2", "td", "unreachable"},
 		visit{"nodes", "td", "silent for"}, visit{"events?show=errors", "td", "unreachable"}, visit{"tenant?tenant=1", "td", "under-replicated"},
 		visit{"usage", "h2", "Totals"}, visit{"audit", "td", "SuspendTenant"}, visit{"backups", "td", "backed up"},
 		visit{"overview", ".legend", fmt.Sprint("no figures from node ", driver)})

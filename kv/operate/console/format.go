@@ -142,15 +142,21 @@ func (n names) of(id uint32) string {
 func (n names) key(key []byte) string {
 	parts := []string{n.of(uint32(keys.TenantOf(key)))}
 	kind, name := splitKey(key)
-	if kind == "stream" {
+	if kind != "key" {
 		parts = append(parts, kind)
 	}
 	return strings.TrimSuffix(strings.Join(append(parts, name), " "), " ")
 }
 
-// splitKey returns "key" or "stream", and the printable name, for a replicated key or a prefix of one.
+// inboxesKind is the kind of the keys in the index of conversations. Their users are not shown.
+const inboxesKind = "inboxes"
+
+// splitKey returns "key", "stream" or inboxesKind, and the printable name, for a replicated key or a prefix of one.
 func splitKey(key []byte) (kind, name string) {
 	_, space, rest, err := keys.ParseReplicated(key)
+	if space == keys.SpaceInternal {
+		return inboxesKind, ""
+	}
 	if kind = "key"; space == keys.SpaceStreams {
 		kind = "stream"
 		rest, _, _ = bytes.Cut(rest, []byte{0}) // binary data follows the stream's name

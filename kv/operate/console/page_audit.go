@@ -27,7 +27,7 @@ func (s *source) auditPart(ctx context.Context, q query) []widget {
 			filter.Since = time.Now().Add(-q.window)
 			return audit.List(ctx, s.admin, filter)
 		}))
-	t := newTable("Time", "Act", "Outcome", "Tenant", "Credential", "Role", "From", "Node", "Details")
+	t := newTable("Time", "Act", "Outcome", "Tenant", "Credential and role", "From", "Node", "Details")
 	for _, r := range slices.Backward(records) {
 		outcome, tenant, what := badge(r.Outcome, bad), tenants.cell(r.Tenant), text(r.Act)
 		switch r.Outcome {
@@ -44,7 +44,7 @@ func (s *source) auditPart(ctx context.Context, q query) []widget {
 		if r.Repeats > 0 {
 			what.Sub = counted(int(r.Repeats), "repeat")
 		}
-		t.add(timeCell(r.Time.UnixMilli()), what, outcome, tenant, keyCell(r.Credential), text(r.Role), keyCell(r.From),
+		t.add(timeCell(r.Time.UnixMilli()), what, outcome, tenant, cell{Text: r.Credential, Style: "key", Sub: r.Role}, keyCell(r.From),
 			nodeCell(r.Node), prose(labels(r.Details)))
 	}
 	w := widget{Title: "Newest records", Note: fmt.Sprintf("At most %d.", rowsMax), Error: failure(err), Table: t,

@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"time"
 
 	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -18,10 +19,7 @@ func (s *source) consumersPart(ctx context.Context, _ query) []widget {
 func consumersWidget(consumers []*vipkvpb.Consumer, err error, browsable bool) widget {
 	t := &table{Columns: []string{"Cursor", "State", "Follows", ">Lag", ">Records to do", "Processed up to", "Last saved"}, Brief: len(consumers) <= briefRows}
 	for _, c := range consumers {
-		cursor, state, target := nameCell("key", string(c.Cursor)), badge(proto.Word(c.State), bad), targetCell(c.Target)
-		if c.State == vipkvpb.ConsumerState_CONSUMER_STATE_ACTIVE {
-			state.Tone = good
-		}
+		cursor, state, target := nameCell("key", string(c.Cursor)), consumerState(c), targetCell(c.Target)
 		if c.Loading {
 			state.Sub = "loads the initial state"
 		}
@@ -38,6 +36,24 @@ func consumersWidget(consumers []*vipkvpb.Consumer, err error, browsable bool) w
 	}
 	return widget{Title: "Durable consumers", Note: "A bar shows the lag against the time for which changes are kept.", Error: failure(err),
 		Empty: "There is no consumer. vipkv watch --help says how to start one.", Table: t}
+}
+
+// stalledAfter is how long a consumer may go without saving. One that runs saves each minute, also while it is idle.
+const stalledAfter = 3 * time.Minute
+
+// consumerState tells the active consumers that make no progress from the others. A consumer of records saves only when
+// it has work, so without any it is not known whether its program runs.
+func consumerState(c *vipkvpb.Consumer) cell {
+	nowMs := c.PositionMs + c.LagMs // by the cluster's clock
+	switch {
+	case c.State != vipkvpb.ConsumerState_CONSUMER_STATE_ACTIVE:
+		return badge(proto.Word(c.State), bad)
+	case c.Records && c.PendingRecords == 0:
+		return badge("idle", "")
+	case min(c.LagMs, nowMs-c.SavedMs) > stalledAfter.Milliseconds():
+		return cell{Text: "stalled", Style: "badge", Tone: warn, Sub: "check its program"}
+	}
+	return badge("active", good)
 }
 
 func targetCell(t *vipkvpb.WatchTarget) cell {

@@ -178,6 +178,10 @@ func rowLabel(k *vipkvpb.KeyLoad) string {
 	kind, name := splitKey(k.First)
 	lastKind, last := splitKey(k.Last)
 	switch {
+	case kind == inboxesKind && k.Last == nil:
+		return "users' inboxes"
+	case kind == inboxesKind || lastKind == inboxesKind:
+		return "users' inboxes and more"
 	case k.Last != nil && kind != lastKind:
 		return "various keys and streams"
 	case k.Last != nil && name == "":

@@ -85,14 +85,16 @@ func (s *source) slowPart(ctx context.Context, _ query) []widget {
 	var err error
 	var tenants names
 	wait.All(wait.Real{}, func() { slow, err = s.slowCalls(ctx) }, func() { tenants = s.names(ctx) })
-	t := newTable("Time", "Tenant", "Operation", "Result", ">Duration", "Phases", "Node", "Range", "Hash of the key")
+	t := newTable("Time", "Tenant", "Operation", "Result", ">Duration", "Phases", "Node", "Range and key hash")
 	for _, c := range slow.GetCalls() {
 		result := badge(c.Code, bad)
 		if c.Code == "OK" {
 			result.Tone = good
 		}
+		place := rangeCell(c.RangeId)
+		place.Sub = c.KeyHash
 		t.add(timeCell(c.TimeMs), tenantCell(c.TenantId, tenants.of(c.TenantId)), text(c.Operation), result,
-			number(float64(c.TotalUs)/1000, millis), phasesCell(c.Phases), nodeCell(c.NodeId), rangeCell(c.RangeId), keyCell(c.KeyHash))
+			number(float64(c.TotalUs)/1000, millis), phasesCell(c.Phases), nodeCell(c.NodeId), place)
 	}
 	w := widget{Title: "Slow calls", Error: failure(err, slow.GetSilent()...), Empty: "No call was slow.", Table: t}
 	for p := range callphase.Count {

@@ -48,7 +48,7 @@ func (s *source) nodesPart(ctx context.Context, q query) []widget {
 		}
 		groups[i].Nodes = append(groups[i].Nodes, card)
 		t.add(nodeCell(n.Id), card.State, h.uptime(n, f), keyCell(n.ClientAddress), prose(labels(n.Locality)), leaders, replicas,
-			used, clock, text(n.Version))
+			used, clock, prose(n.Version))
 	}
 	slices.SortFunc(groups, func(a, b nodeGroup) int { return cmp.Or(cmp.Compare(a.Pool, b.Pool), cmp.Compare(a.Zone, b.Zone)) })
 	const none = "No node has answered yet."
@@ -103,14 +103,35 @@ func zoneOf(n *vipkvpb.Node) string {
 	return cmp.Or(strings.Trim(n.Locality["region"]+" / "+n.Locality["zone"], " /"), "no zone")
 }
 
+// silentBadge has the word that all pages use for a node that does not answer.
+func silentBadge(n *vipkvpb.Node) cell {
+	if n.State == vipkvpb.NodeState_NODE_STATE_LOST {
+		return badge("lost", bad)
+	}
+	return badge("unreachable", bad)
+}
+
+// silentCounts returns a text such as "1 lost, 2 unreachable".
+func (h health) silentCounts() string {
+	counts := map[string]int{}
+	for _, n := range h.status.GetNodes() {
+		if h.silent(n) {
+			counts[silentBadge(n).Text]++
+		}
+	}
+	var parts []string
+	for _, word := range slices.Sorted(maps.Keys(counts)) {
+		parts = append(parts, fmt.Sprint(counts[word], " ", word))
+	}
+	return strings.Join(parts, ", ")
+}
+
 func (h health) nodeState(n *vipkvpb.Node) cell {
 	switch {
 	case h.err != nil && h.downSince[n.Id] == 0:
 		return badge("unknown", "")
-	case n.State == vipkvpb.NodeState_NODE_STATE_LOST:
-		return badge("lost", bad)
 	case h.silent(n):
-		return badge("unreachable", bad)
+		return silentBadge(n)
 	case n.State != vipkvpb.NodeState_NODE_STATE_LIVE:
 		return badge(proto.Word(n.State), warn)
 	case n.Decommissioning:

@@ -37,7 +37,7 @@ func (s *source) tilesPart(ctx context.Context, q query) []widget {
 	if silent := h.silentNodes(); h.err == nil {
 		nodes.Value, nodes.Sub, nodes.Tone = fmt.Sprintf("%d / %d", len(st.Nodes)-len(silent), len(st.Nodes)), "all are live", good
 		if len(silent) > 0 {
-			nodes.Sub, nodes.Tone = fmt.Sprint(len(silent), " unreachable"), bad
+			nodes.Sub, nodes.Tone = h.silentCounts(), bad
 		}
 	} else if h.members > 0 {
 		nodes.Value, nodes.Sub, nodes.Tone = fmt.Sprintf("%d / %d", h.members-len(h.downSince), h.members), "answer pings", bad

@@ -87,7 +87,7 @@ func (h health) replicaTable(r *vipkvpb.RangeInfo) *table {
 		state, role, zone := badge("live", good), proto.Word(rep.Role), cell{}
 		switch {
 		case h.storeDown(rep.StoreId):
-			state = badge("down", bad)
+			state = silentBadge(h.nodeOf(rep.StoreId))
 		case !h.counted():
 			state = badge("unknown", "")
 		case !rep.Live:

@@ -67,7 +67,7 @@ func (s *source) streamPart(ctx context.Context, q query) []widget {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	name, before := q.name("stream"), q.number("before")
-	page, err := s.data().Read(ctx, name, client.ReadOptions{Reverse: true, Before: before, Limit: browseRows, MaxBytes: browseBytes})
+	page, err := s.data().Read(ctx, name, client.ReadOptions{Reverse: true, Before: before, Limit: browseRows, MaxBytes: browseBytes, Annotations: true})
 	h := page.Head
 	records := widget{Title: "Records", Width: 8, Empty: "It has no such record.", Messages: []message{}}
 	if err != nil || !h.Exists {
@@ -93,13 +93,14 @@ func (s *source) streamPart(ctx context.Context, q query) []widget {
 	}
 	facts := widget{Title: "Stream", Facts: []fact{{"Kind", kindCell(h)}, {"Records", recordsCell(h)}, {"Members", number(float64(h.Members), whole)},
 		{"Last append", lastAppendCell(h)}, {"Keeps records", retentionCell(h)}}}
+	facts.Facts = append(annotationFacts(page.Annotation), facts.Facts...)
 	read := command{"Read it", "vipkv stream read " + argument(name)}
 	if h.Members == 0 {
 		return []widget{facts, records, commandsWidget(4, read, command{"Append a record", "vipkv stream append " + argument(name) + " hello"})}
 	}
 	user := "USER"
-	if len(members.Members) > 0 {
-		user = quoted(members.Members[0].User)
+	if i := slices.IndexFunc(members.Members, func(m client.Member) bool { return !m.ReadOnly }); i >= 0 {
+		user = quoted(members.Members[i].User)
 	}
 	return []widget{facts, records, dataWidget(membersWidget(members, h, q), err),
 		commandsWidget(0, command{"Send a message", "vipkv conversation send --user " + user + " " + argument(name) + " hello"},
@@ -136,6 +137,7 @@ func messageOf(stream string, r client.Record, shownAs map[string]string) messag
 		m.Lines[messageLinesMax] = "…"
 	}
 	m.Mark = map[client.RecordState]string{client.RecordReplaced: "edited", client.RecordRedacted: "redacted"}[r.State]
+	m.Annotations = summarise(r.Annotations)
 	return m
 }
 
@@ -143,7 +145,7 @@ func membersWidget(page client.MembersPage, h client.Head, q query) widget {
 	w := widget{Title: "Members", Width: 4, Empty: "There are no more members.", Table: &table{Columns: []string{"User", "Data", ">Unread"}, Brief: true}}
 	shown := page.Members[:min(len(page.Members), browseRows)]
 	for _, m := range shown {
-		user := keyCell(m.User)
+		user := userCell(m.User)
 		if m.ReadOnly {
 			user.Sub = "read-only"
 		}
@@ -165,7 +167,7 @@ func (s *source) recordPart(ctx context.Context, q query) []widget {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	name, seq := q.name("stream"), q.number("seq")
-	page, err := s.data().Read(ctx, name, client.ReadOptions{After: max(seq, 1) - 1, Limit: 1})
+	page, err := s.data().Read(ctx, name, client.ReadOptions{After: max(seq, 1) - 1, Limit: 1, Annotations: true})
 	if err != nil {
 		return []widget{dataWidget(widget{Title: "Record", Facts: []fact{}}, err)}
 	} else if len(page.Records) == 0 || page.Records[0].Seq != seq {
@@ -174,9 +176,10 @@ func (s *source) recordPart(ctx context.Context, q query) []widget {
 	r := page.Records[0]
 	state := cmp.Or(messageOf(name, r, nil).Mark, "as appended")
 	return []widget{
-		{Title: "Record", Facts: []fact{{"Stream", nameCell("stream", name)}, {"Sender", keyCell(r.Sender)}, {"Time", timeCell(r.Time().UnixMilli())},
+		{Title: "Record", Facts: []fact{{"Stream", nameCell("stream", name)}, {"Sender", userCell(r.Sender)}, {"Time", timeCell(r.Time().UnixMilli())},
 			{"Written, and version", versionCell(r.Version)}, {"State", text(state)}, {"Client id", keyCell(r.ClientID)}}},
 		valueWidget("Body", r.Body, q),
 		commandsWidget(4, command{"Delete its body for ever", fmt.Sprintf("vipkv stream redact %s %d", argument(name), seq)}),
+		annotationsWidget(r.Annotations),
 	}
 }

@@ -93,6 +93,8 @@ func layouts() map[string]layout {
 			parts: []part{s.streamPart}},
 		"record": {ofData: true, menu: "streams", name: numbered("Record", "seq"), intro: "A record with its whole body.",
 			refresh: browseInterval, parts: []part{s.recordPart}},
+		"inbox": {ofData: true, title: "Inbox", intro: "A user's conversations, as that user's devices get them. Looking marks nothing as read.",
+			refresh: browseInterval, parts: []part{s.inboxPart}},
 		"consumers": {ofData: true, title: "Consumers", intro: "How far each durable consumer is behind.", refresh: browseInterval,
 			parts: []part{s.consumersPart}},
 		"quota": {ofData: true, title: "Quota and usage", intro: "What the tenant may use, and what it has used.", windows: days,

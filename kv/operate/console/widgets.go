@@ -85,6 +85,8 @@ type message struct {
 	Lines  []string `json:"lines"`
 	Raw    bool     `json:"raw,omitempty"`  // the lines are the whole body, and no text of a chat
 	Mark   string   `json:"mark,omitempty"` // edited or redacted
+
+	Annotations []string `json:"annotations,omitempty"` // see summarise
 }
 
 type problemView struct {

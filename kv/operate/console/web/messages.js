@@ -11,7 +11,8 @@ function drawMessage(m) {
   const about = [m.user, formatTime(m.timeMs), m.mark].filter(Boolean).join(" · ");
   return el("div", "message", avatar, el("div", "",
     el("div", "about", ...(m.sender ? [el("b", "", m.sender)] : []), el("span", "", about), link(m.link, "", `#${m.seq}`)),
-    el("p", m.raw ? "raw" : "", m.lines.join("\n"))));
+    el("p", m.raw ? "raw" : "", m.lines.join("\n")),
+    el("div", "parts", ...(m.annotations ?? []).map((text) => el("span", "", text)))));
 }
 
 /**
