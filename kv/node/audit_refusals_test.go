@@ -240,3 +240,32 @@ func TestARefusedCredentialIsNamedInTheAuditLog(t *testing.T) {
 		}
 	}
 }
+
+func TestTheAuditLogOfAUsersToken(t *testing.T) {
+	r, ctx := newRefusals(t), t.Context()
+	backEnd := r.tenant("acme")
+	r.must(r.admin.Admin().SetRole(ctx, "acme", &vipkvpb.Role{Name: "phone",
+		Allow: []*vipkvpb.Grant{{Action: vipkvpb.Action_ACTION_MEMBER, Prefix: []byte("chat/")}}}))
+	r.must(second(backEnd.EraseUser(ctx, "bob", client.EraseOptions{})))
+	jwt, err := r.signer("acme").SignFor("ada", "phone", time.Now(), 5*time.Second)
+	r.must(err)
+	phone := refusedCaller{jwt, uint32(r.tenantID("acme")), authz.RoleTenant.String()}
+	stream, err := vipkvpb.NewWatchClient(r.conn).Subscribe(r.as(jwt))
+	r.must(err)
+	r.must(stream.Send(&vipkvpb.SubscribeRequest{Start: []*vipkvpb.WatchStart{{Id: 1,
+		Target: &vipkvpb.WatchTarget{Kind: &vipkvpb.WatchTarget_Inbox{}}}}}))
+	for r.must(second(stream.Recv())); err == nil; {
+		_, err = stream.Recv()
+	}
+	if grpcstatus.Code(err) != codes.Unauthenticated {
+		t.Fatalf("the watch has ended with %v", err)
+	}
+	r.byGRPC(vipkvpb.Conversations_Inbox_FullMethodName, phone) // the only denial
+	if details := r.logged()[0].Details; details["role"] != "phone" || !strings.HasPrefix(details["user"], "u-") {
+		t.Errorf("the denial has the details %v", details)
+	}
+	records, err := audit.List(ctx, r.admin.Admin(), audit.Filter{Kinds: []string{string(act.Bulk)}})
+	if err != nil || len(records) == 0 || records[0].Act != "EraseUser" || records[0].TenantID != phone.tenant || len(records[0].Details) > 0 {
+		t.Errorf("the erasure has left %+v: %v", records, err)
+	}
+}
