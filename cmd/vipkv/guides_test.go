@@ -40,14 +40,16 @@ func TestGuideToTransactionsQuotesItsExample(t *testing.T) {
 	}
 }
 
-func TestGuideToChatQuotesItsExample(t *testing.T) {
-	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(readPage(t, "docs/develop/chat.md"), -1)
-	if len(blocks) == 0 {
-		t.Error("the guide has no Go code")
-	}
-	for _, block := range blocks {
-		if !strings.Contains(readPage(t, "kv/client/example_chat_test.go"), block[1]) {
-			t.Errorf("kv/client/example_chat_test.go does not have this code:\n%s", block[1])
+func TestGuidesToChatQuoteTheirExamples(t *testing.T) {
+	for _, name := range []string{"chat", "recipes"} {
+		blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(readPage(t, "docs/develop/"+name+".md"), -1)
+		if len(blocks) == 0 {
+			t.Errorf("the guide %s has no Go code", name)
+		}
+		for _, block := range blocks {
+			if example := "kv/client/example_" + name + "_test.go"; !strings.Contains(readPage(t, example), block[1]) {
+				t.Errorf("%s does not have this code:\n%s", example, block[1])
+			}
 		}
 	}
 }

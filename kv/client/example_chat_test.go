@@ -3,6 +3,8 @@ package client_test
 import (
 	"context"
 	"crypto/ed25519"
+	"crypto/hmac"
+	"crypto/sha256"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -24,19 +26,33 @@ func signIn(signer token.Signer, user string) (string, error) {
 	return signer.SignFor(user, "phone", time.Now(), 15*time.Minute)
 }
 
-// directChat returns the conversation of two users, and creates it if necessary. Their ids must have no slash.
-func directChat(ctx context.Context, c *client.Client, a, b string) (string, error) {
-	name := "chat/direct/" + min(a, b) + "/" + max(a, b)
-	_, err := c.SetMembers(ctx, name, client.MemberChanges{
-		Set:           []client.Member{{User: a}, {User: b}},
-		Record:        &client.Record{Body: []byte("say hello")},
-		ExpectLastSeq: new(uint64(0)), // only if it does not exist
-	})
-	var conflict *rpcerr.StreamConflictError
-	if errors.As(err, &conflict) && conflict.LastSeq > 0 {
-		return name, nil
+// enrol creates a conversation if necessary, and adds the members that it lacks. They join after its first record, so
+// nothing is unread.
+func enrol(ctx context.Context, c *client.Client, room string, members ...client.Member) error {
+	_, err := c.Append(ctx, room, []client.Record{{Body: []byte("{}")}}, client.AppendOptions{ExpectLastSeq: new(uint64(0))})
+	if err != nil && !failedWith[*rpcerr.StreamConflictError](err) {
+		return err
 	}
-	return name, err
+	for _, m := range members {
+		_, err := c.SetMembersIf(ctx, room, client.MemberChanges{Set: []client.Member{m}}, client.MemberCondition{User: m.User})
+		if err != nil && !failedWith[*rpcerr.ConditionFailedError](err) {
+			return err
+		}
+	}
+	return nil
+}
+
+// directChat returns the conversation of two users. secret is a random key of your back end, which never changes.
+func directChat(ctx context.Context, c *client.Client, secret []byte, a, b string) (string, error) {
+	mac := hmac.New(sha256.New, secret)
+	fmt.Fprintf(mac, "%q%q", min(a, b), max(a, b))
+	room := fmt.Sprintf("chat/direct/%.16x", mac.Sum(nil))
+	return room, enrol(ctx, c, room, client.Member{User: a}, client.Member{User: b})
+}
+
+func failedWith[E error](err error) bool {
+	_, ok := errors.AsType[E](err)
+	return ok
 }
 
 // send can be repeated for a week with the same id, which the device makes for each message.
@@ -84,27 +100,6 @@ func serveSocket(ctx context.Context, c *client.Client, user string, state *clie
 	return nil
 }
 
-// notify calls push at least once for each message and each member who has not read it yet.
-func notify(ctx context.Context, c *client.Client, push func(user string, message client.Change) error) error {
-	o := client.ConsumeOptions{Cursor: []byte("cursors/push"), InitialState: true}
-	return c.Consume(ctx, client.StreamPrefix("chat/"), o, func(_ *client.Tx, changes []client.Change) error {
-		for _, change := range changes {
-			if change.Kind != client.ChangeAppend || change.Record.Sender == "" {
-				continue
-			}
-			for m, err := range c.Members(ctx, change.Stream, client.MembersOptions{}) {
-				if seq := change.Record.Seq; err == nil && m.FirstSeq <= seq && m.ReadSeq < seq {
-					err = push(m.User, change)
-				}
-				if err != nil {
-					return err
-				}
-			}
-		}
-		return nil
-	})
-}
-
 // chatSigner does what the guide does on the command line.
 func chatSigner(t *testing.T, admin *client.Admin) token.Signer {
 	public, private, err := ed25519.GenerateKey(nil)
@@ -138,10 +133,10 @@ func TestExampleChat(t *testing.T) {
 	bobToken, err := signIn(signer, "bob")
 	took("AddTokenKey SetRole", errors.Join(adaErr, err))
 	ada, bob := c.WithCredential(adaToken), c.WithCredential(bobToken)
-	_, err = directChat(ctx, c, "ada", "bob")
-	took("SetMembers", err)
-	room, err := directChat(ctx, c, "bob", "ada")
-	took("SetMembers", err)
+	_, err = directChat(ctx, c, []byte("secret"), "ada", "bob")
+	took("Append SetMembersIf SetMembersIf", err)
+	room, err := directChat(ctx, c, []byte("secret"), "bob", "ada")
+	took("Append SetMembersIf SetMembersIf", err)
 	for _, id := range []string{"1", "2", "1"} { // the first message is sent again
 		_, err := send(ctx, ada, room, id, "hello")
 		took("Send", err)
@@ -150,18 +145,12 @@ func TestExampleChat(t *testing.T) {
 	took("Inbox History", d.sync(ctx, bob))
 	_, err = ada.Recall(ctx, room, "", 2)
 	took("Amend Inbox History", errors.Join(err, d.sync(ctx, bob)))
-	if m := d.messages[room]; len(m) != 3 || m[2].State != client.RecordRedacted || m[3].Sender != "ada" {
+	if m := d.messages[room]; len(m) != 2 || m[2].State != client.RecordRedacted || m[3].Sender != "ada" {
 		t.Errorf("bob's device has %+v", m)
 	}
 
 	_, err = bob.MarkRead(ctx, room, "", 2, client.MarkReadOptions{})
 	took("MarkRead", err)
-	err = notify(ctx, c, func(user string, message client.Change) error {
-		return fmt.Errorf("%s gets %d", user, message.Record.Seq)
-	})
-	if fmt.Sprint(err) != "bob gets 3" {
-		t.Errorf("the first notification: %v", err)
-	}
 
 	if _, err := c.SetMembers(ctx, room, client.MemberChanges{Remove: []string{"bob"}}); err != nil {
 		t.Fatal(err)
@@ -177,7 +166,10 @@ func TestExampleChat(t *testing.T) {
 
 func TestExampleGateway(t *testing.T) {
 	c, ctx := open(t, clienttest.Start(t, 3), client.Options{}), t.Context()
-	room, err := directChat(ctx, c, "ada", "bob")
+	room, err := directChat(ctx, c, []byte("secret"), "ada", "bob")
+	if err == nil {
+		_, err = c.Send(ctx, room, "ada", client.Record{Body: []byte("say hello")}, client.SendOptions{})
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
