@@ -81,3 +81,17 @@ func TestConfigKeysAreFlags(t *testing.T) {
 		}
 	}
 }
+
+func TestCORSOriginsAreChecked(t *testing.T) {
+	for _, c := range []struct{ api, origin, want string }{
+		{"127.0.0.1:0", "https://app.example", ""},
+		{"127.0.0.1:0", "app.example", "neither * nor an origin"},
+		{"", "*", "the HTTP API, which is off"},
+	} {
+		cfg := defaultNodeConfig()
+		cfg.Data, cfg.Keyfile, cfg.ListenAPI, cfg.CORSOrigins = "d", "k", c.api, stringList{c.origin}
+		if err := cfg.validate(); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}

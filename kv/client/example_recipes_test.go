@@ -237,9 +237,10 @@ func dueKey(at time.Time) []byte { return fmt.Appendf(nil, "due/%015d/", at.Unix
 
 func queueTimers(ctx context.Context, c *client.Client) error {
 	return consumeChats(ctx, c, "timers", func(tx *client.Tx, change client.Change) error {
-		if ttl := time.Duration(contentOf(change.Record).TTL) * time.Second; ttl > 0 {
-			place := fmt.Append(nil, change.Record.Seq, " ", change.Stream)
-			tx.Put(append(dueKey(change.Record.AppendTime.Add(ttl)), place...), place)
+		if r := change.Record; contentOf(r).TTL > 0 {
+			due := r.AppendTime.Add(time.Duration(contentOf(r).TTL) * time.Second)
+			place := fmt.Appendf(nil, "%q %d %d", change.Stream, r.Seq, r.AppendTime.UnixMilli())
+			tx.Put(append(dueKey(due), place...), place)
 		}
 		return nil
 	})
@@ -251,13 +252,15 @@ func redactDue(ctx context.Context, c *client.Client, now time.Time) error {
 		if err != nil {
 			return err
 		}
-		number, room, _ := strings.Cut(string(item.Value), " ")
-		seq, _ := strconv.ParseUint(number, 10, 64)
-		head, err := c.Head(ctx, room)
-		if err == nil && head.Exists && seq >= head.FloorSeq { // or it is gone already
+		room, seq, sentMs := "", uint64(0), int64(0)
+		if _, err := fmt.Sscanf(string(item.Value), "%q %d %d", &room, &seq, &sentMs); err != nil {
+			return err
+		}
+		page, err := c.Read(ctx, room, client.ReadOptions{After: seq - 1, Before: seq + 1})
+		if len(page.Records) == 1 && page.Records[0].AppendTime.UnixMilli() == sentMs { // the room may have been made anew
 			_, err = c.Redact(ctx, room, seq)
 		}
-		if err == nil {
+		if err == nil || failedWith[*rpcerr.BelowFloorError](err) {
 			_, err = c.Delete(ctx, item.Key, client.DeleteOptions{})
 		}
 		if err != nil {

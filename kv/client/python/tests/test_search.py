@@ -43,7 +43,7 @@ def test_search_follows_the_messages(db, connect, threads, tmp_path):
 
     client.close()
     running.exception(PATIENCE)
-    chat.edit(room, ada, chat.history_page(room, ada, after=3).records[0], '{"text":"坐火车"}')
+    chat.edit(room, ada, 4, '{"text":"坐火车"}', if_version=chat.history_page(room, ada, after=3).records[0].version)
     chat.recall(room, ada, 5)
     chat.erase_user(bob)
     db.streams.truncate(room, 3)
