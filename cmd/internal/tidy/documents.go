@@ -57,11 +57,12 @@ func duplicateADRNumbers(t *Tree) []Offence {
 func brokenLinks(t *Tree) []Offence {
 	var out []Offence
 	link := regexp.MustCompile(`\]\(([^)#:]+)(#[^)]*)?\)`)
+	goBlock := regexp.MustCompile("(?ms)^```go\n.*?^```") // a call of a generic function looks like a link
 	for name, text := range t.texts {
 		if path.Ext(name) != ".md" {
 			continue
 		}
-		for _, m := range link.FindAllSubmatch(text, -1) {
+		for _, m := range link.FindAllSubmatch(goBlock.ReplaceAll(text, nil), -1) {
 			to := path.Join(path.Dir(name), string(m[1]))
 			if !t.exists(to) {
 				out = append(out, Offence{name, "links to " + to + ", which is not there"})
