@@ -28,7 +28,7 @@ func Lifecycle() []Mutant {
 			Breaks:  "no state of a stream holds up the rotation of its tenant's keys",
 			Killers: []string{lifecycle},
 			Edits: []Edit{
-				{"txn/mvcc.envelopeOf", "if f.hasID {", "if f.hasID || MUTANT && len(f.rest) > 0 {"},
+				{"txn/mvcc.envelopeOf", "if f.hasID &&", "if (f.hasID || MUTANT) &&"},
 			},
 		},
 		{
