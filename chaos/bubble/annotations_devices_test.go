@@ -70,8 +70,13 @@ func TestDeviceThatWasAwayHasTheAnnotationsOfALiveOne(t *testing.T) {
 		const records = 12
 		ctx, random, users := t.Context(), rand.New(rand.NewPCG(1, 2)), []string{"", "ada", "bob", "cy", "dee"}
 		check := func(_ any, err error) { t.Helper(); must(t, err) }
+		kept := map[string]string{} // by record and user: the values that outlast the truncation and the erasures
 		annotate := func(user string, seq uint64, value string) {
 			check(c.acme.Annotate(ctx, "room", user, seq, []byte(value), client.AnnotateOptions{}))
+			key := fmt.Sprint(seq, "/", user)
+			if kept[key] = value; value == "" || seq < 2 || user == "cy" || user == "dee" {
+				delete(kept, key)
+			}
 		}
 		check(c.acme.SetMembers(ctx, "room", client.MemberChanges{Record: &client.Record{},
 			Set: []client.Member{{User: "ada"}, {User: "bob"}, {User: "cy"}, {User: "dee"}}}))
@@ -132,18 +137,16 @@ func TestDeviceThatWasAwayHasTheAnnotationsOfALiveOne(t *testing.T) {
 		loops.Wait()
 		catchUp()
 
-		want := newAnnotatedRoom()
+		want, read := newAnnotatedRoom(), map[string]string{}
 		for r, err := range c.acme.History(ctx, "room", "ada", client.HistoryOptions{Annotations: true}) {
 			must(t, err)
 			want.Bodies[r.Seq] = string(r.Body)
 			for _, a := range r.Annotations {
-				if want.Annotations[r.Seq] = r.Annotations; a.User == "cy" || a.User == "dee" || string(a.Value) == "goes" {
-					t.Errorf("%+v is still there", a)
-				}
+				want.Annotations[r.Seq], read[fmt.Sprint(a.Seq, "/", a.User)] = r.Annotations, string(a.Value)
 			}
 		}
-		if len(want.Annotations) < 5 {
-			t.Errorf("only %d records have annotations", len(want.Annotations))
+		if len(kept) == 0 || !maps.Equal(read, kept) {
+			t.Errorf("the history has the annotations %v, want %v", read, kept)
 		}
 		for name, d := range map[string]annotatedDevice{"was live": live, "reconnects": flaky, "syncs": syncs, "follows": follows} {
 			if !reflect.DeepEqual(d.room, want) || d.resets != 1 {
