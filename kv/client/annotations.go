@@ -51,8 +51,10 @@ func (c *Client) Annotate(ctx context.Context, stream, user string, seq uint64, 
 	return Annotated{Version: res.Version, Duplicate: res.Duplicate}, nil
 }
 
-// errNoAnnotations is the error for an answer that does not confirm the option Annotations.
-var errNoAnnotations = status.Error(codes.FailedPrecondition, "a node's release is too old for annotations: upgrade all nodes")
+// errNoAnnotations returns the error for an answer that does not confirm the option Annotations.
+func errNoAnnotations() error {
+	return status.Error(codes.FailedPrecondition, "a node's release is too old for annotations: upgrade all nodes")
+}
 
 func annotationOf(seq uint64, a *vipkvpb.Annotation) Annotation {
 	return Annotation{Seq: seq, User: a.GetUser(), Value: a.GetValue(), Version: a.GetVersion()}

@@ -125,7 +125,7 @@ func (c *Client) HistoryPage(ctx context.Context, stream, user string, o History
 		return HistoryPage{}, err
 	}
 	if o.Annotations && !res.WithAnnotations {
-		return HistoryPage{}, errNoAnnotations
+		return HistoryPage{}, errNoAnnotations()
 	}
 	page := HistoryPage{Records: make([]Record, len(res.Records)), Head: head(res.Head), Member: memberOf(res.Member),
 		Annotation: annotationOf(0, res.Annotation)}
