@@ -23,14 +23,12 @@ func (e erasures) collect(members pages, after uint64) error {
 	})
 }
 
-// collectOvertaking adds the erasures that happened after the end of a run, but before it was read. They have dropped the versions
+// collectOvertaking adds the erasures that wrote after the end of a run, but before it was read. They have dropped the versions
 // of annotations that the run would show, so the values of earlier runs would come back, even deleted ones.
+//
+// Their rows have the run's end as their version. An erasure's own time may be earlier, above all if a replacement repeats it.
 func (e erasures) collectOvertaking(members pages, end uint64) error {
-	return eachRow(members, func(row *vipkvpb.Change) {
-		if m := row.Member; row.Erased && m.GetVersion() > end {
-			e[m.User] = max(e[m.User], m.Version)
-		}
-	})
+	return e.collect(members, end-1)
 }
 
 // inferErasures adds the senders of those records that a later run has without their sender. It finds the erasures that

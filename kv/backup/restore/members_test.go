@@ -74,16 +74,19 @@ func TestKnownErasureKeepsItsTime(t *testing.T) {
 	}
 }
 
-// The user annotates at 2, and is erased at 5. The run that ends at 4 is read after that.
+// The user annotates at 2. The erasure begins at 3 or 5, and writes at 6. The run that ends at 4 is read after that.
 func TestErasureThatOvertakesARunReachesAnnotations(t *testing.T) {
 	const members = vipkvpb.BackupSection_BACKUP_SECTION_MEMBERS
 	m := &model{now: 4, log: map[vipkvpb.BackupSection][]*vipkvpb.Change{
 		recordsSection: {{Key: []byte("s"), Version: 1, Record: &vipkvpb.Record{Seq: 1, Version: 1}},
 			{Key: []byte("s"), Version: 2, Annotation: &vipkvpb.AnnotationChange{Seq: 1, User: "ada", Value: []byte("x")}},
 			{Key: []byte("s"), Version: 2, Annotation: &vipkvpb.AnnotationChange{Seq: 1, User: "bob", Value: []byte("y")}}},
-		members: {{Key: []byte("s"), Version: 4, Removed: true, Erased: true, Member: &vipkvpb.Member{User: "ada", Version: 5}}}}}
-	s, d := state{at: 4, runs: m.runs(2, io.EOF), erased: erasures{}}, NewDigest()
-	if err := errors.Join(s.erased.collectOvertaking(s.runs(members)[1], 4), s.copyTo(d)); err != nil || d.Annotations != 1 {
-		t.Errorf("%d annotations, want 1: %v", d.Annotations, err)
+		members: {{Key: []byte("s"), Version: 4, Removed: true, Erased: true, Member: &vipkvpb.Member{User: "ada"}}}}}
+	for _, began := range []uint64{3, 5} {
+		m.log[members][0].Member.Version = began
+		s, d := state{at: 4, runs: m.runs(2, io.EOF), erased: erasures{}}, NewDigest()
+		if err := errors.Join(s.erased.collectOvertaking(s.runs(members)[1], 4), s.copyTo(d)); err != nil || d.Annotations != 1 {
+			t.Errorf("erasure from %d: %d annotations, want 1: %v", began, d.Annotations, err)
+		}
 	}
 }
