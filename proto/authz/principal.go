@@ -58,6 +58,7 @@ type Principal struct {
 
 	historyFrom uint64
 	swapped     bool
+	generation  uint64
 }
 
 // NewPrincipal returns the principal of a caller. Call it only after checking the caller's credential. RoleTenant needs
@@ -106,6 +107,15 @@ func (p Principal) WithSwapped(swapped bool) Principal {
 // Inherits reports whether the principal's tenant has got its data or its credentials from another tenant. Its clients
 // may then hold positions in that tenant's history.
 func (p Principal) Inherits() bool { return p.historyFrom != 0 || p.swapped }
+
+// WithGeneration returns p for a tenant that is paired with another cluster.
+func (p Principal) WithGeneration(generation uint64) Principal {
+	p.generation = generation
+	return p
+}
+
+// Generation returns the number that each switch and promotion of the principal's tenant raises, or 0 if it is unpaired.
+func (p Principal) Generation() uint64 { return p.generation }
 
 // Policy returns the policy that restricts the principal within its tenant, or nil if there is none.
 func (p Principal) Policy() *Policy { return p.policy }

@@ -57,6 +57,7 @@ func Rules() map[string]Rule {
 	add(vipkvpb.File_vipkv_v1_watch_proto, RoleTenant)
 	add(vipkvpb.File_vipkv_v1_admin_proto, RoleAdmin)
 	add(vipkvpb.File_vipkv_v1_audit_proto, RoleAdmin)
+	add(vipkvpb.File_vipkv_v1_standby_proto, RoleAdmin)
 	add(vipkvpb.File_vipkv_v1_monitor_proto, RoleAdmin)
 	add(vipkvpb.File_vipkv_v1_restore_proto, RoleAdmin)
 	add(vipkvpb.File_vipkv_v1_backup_proto, RoleAdmin)

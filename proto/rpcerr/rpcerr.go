@@ -74,6 +74,9 @@ type (
 	TailFullError struct{ *vipkvpb.TailFull }
 	// TenantStateError: the tenant is not active; for example, it is suspended or being deleted.
 	TenantStateError struct{ *vipkvpb.TenantState }
+	// NotPrimaryError: the other cluster of a pair serves the tenant. Within a cluster the error is final. A client
+	// retries at the other one, with the same request id.
+	NotPrimaryError struct{ *vipkvpb.NotPrimary }
 	// DiskFullError: too few replicas of the range have disk space for new data. Nothing was written. Reads and
 	// deletions still work.
 	DiskFullError struct{ *vipkvpb.DiskFull }
@@ -198,6 +201,15 @@ func (e *TenantStateError) Error() string {
 		return "the tenant is suspended while it is being replaced"
 	}
 	return "the tenant is " + proto.Word(e.Phase)
+}
+
+func (e *NotPrimaryError) Error() string {
+	return "this cluster is not the tenant's primary: use the endpoints of both clusters, or see `vipkv standby status`"
+}
+
+// NotPrimary returns a *NotPrimaryError. generation is 0 if it is unknown.
+func NotPrimary(generation uint64) error {
+	return &NotPrimaryError{&vipkvpb.NotPrimary{Generation: generation}}
 }
 
 func (e *DiskFullError) Error() string {

@@ -61,6 +61,9 @@ func (e *TailFullError) Code() codes.Code { return codes.ResourceExhausted }
 func (e *TenantStateError) Code() codes.Code { return codes.PermissionDenied }
 
 // Code implements Error.
+func (e *NotPrimaryError) Code() codes.Code { return codes.Unavailable }
+
+// Code implements Error.
 func (e *DiskFullError) Code() codes.Code { return codes.ResourceExhausted }
 
 // Code implements Error.
@@ -170,6 +173,11 @@ func (e *TenantStateError) Detail() *vipkvpb.ErrorDetail {
 }
 
 // Detail implements Error.
+func (e *NotPrimaryError) Detail() *vipkvpb.ErrorDetail {
+	return &vipkvpb.ErrorDetail{Kind: &vipkvpb.ErrorDetail_NotPrimary{NotPrimary: e.NotPrimary}}
+}
+
+// Detail implements Error.
 func (e *DiskFullError) Detail() *vipkvpb.ErrorDetail {
 	return &vipkvpb.ErrorDetail{Kind: &vipkvpb.ErrorDetail_DiskFull{DiskFull: e.DiskFull}}
 }
@@ -238,6 +246,8 @@ func FromDetail(d *vipkvpb.ErrorDetail) Error {
 		return &TailFullError{k.TailFull}
 	case *vipkvpb.ErrorDetail_TenantState:
 		return &TenantStateError{k.TenantState}
+	case *vipkvpb.ErrorDetail_NotPrimary:
+		return &NotPrimaryError{k.NotPrimary}
 	case *vipkvpb.ErrorDetail_DiskFull:
 		return &DiskFullError{k.DiskFull}
 	case *vipkvpb.ErrorDetail_QuotaFull:

@@ -190,13 +190,14 @@ type Tenant struct {
 	Phase         TenantPhase            `protobuf:"varint,3,opt,name=phase,proto3,enum=vipkv.v1.TenantPhase" json:"phase,omitempty"`
 	CreatedMs     int64                  `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	Credentials   uint32                 `protobuf:"varint,5,opt,name=credentials,proto3" json:"credentials,omitempty"`
-	Deletion      *Deletion              `protobuf:"bytes,6,opt,name=deletion,proto3" json:"deletion,omitempty"`                                 // only in the phase DELETING
-	StoredBytes   *uint64                `protobuf:"varint,7,opt,name=stored_bytes,json=storedBytes,proto3,oneof" json:"stored_bytes,omitempty"` // only from GetTenant; absent while a range is not counted
-	KeepMs        int64                  `protobuf:"varint,8,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`                      // the default retention of its streams; 0: forever
-	Origin        *TenantOrigin          `protobuf:"bytes,20,opt,name=origin,proto3" json:"origin,omitempty"`                                    // absent unless the tenant was restored, cloned or imported
-	Successions   []*Succession          `protobuf:"bytes,21,rep,name=successions,proto3" json:"successions,omitempty"`                          // those of the tenant and of its predecessors, the oldest first
-	DomainId      uint64                 `protobuf:"fixed64,22,opt,name=domain_id,json=domainId,proto3" json:"domain_id,omitempty"`              // identifies the tenant's keys, also across clusters; 0 in the phase DELETING
-	Fenced        bool                   `protobuf:"varint,23,opt,name=fenced,proto3" json:"fenced,omitempty"`                                   // only from SuspendTenant: no write can take effect any more
+	Deletion      *Deletion              `protobuf:"bytes,6,opt,name=deletion,proto3" json:"deletion,omitempty"`                                          // only in the phase DELETING
+	StoredBytes   *uint64                `protobuf:"varint,7,opt,name=stored_bytes,json=storedBytes,proto3,oneof" json:"stored_bytes,omitempty"`          // only from GetTenant; absent while a range is not counted
+	KeepMs        int64                  `protobuf:"varint,8,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`                               // the default retention of its streams; 0: forever
+	Origin        *TenantOrigin          `protobuf:"bytes,20,opt,name=origin,proto3" json:"origin,omitempty"`                                             // absent unless the tenant was restored, cloned or imported
+	Successions   []*Succession          `protobuf:"bytes,21,rep,name=successions,proto3" json:"successions,omitempty"`                                   // those of the tenant and of its predecessors, the oldest first
+	DomainId      uint64                 `protobuf:"fixed64,22,opt,name=domain_id,json=domainId,proto3" json:"domain_id,omitempty"`                       // identifies the tenant's keys, also across clusters; 0 in the phase DELETING
+	Fenced        bool                   `protobuf:"varint,23,opt,name=fenced,proto3" json:"fenced,omitempty"`                                            // only from SuspendTenant: no write can take effect any more
+	PairRole      PairRole               `protobuf:"varint,27,opt,name=pair_role,json=pairRole,proto3,enum=vipkv.v1.PairRole" json:"pair_role,omitempty"` // unspecified unless the tenant is paired
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -313,6 +314,13 @@ func (x *Tenant) GetFenced() bool {
 		return x.Fenced
 	}
 	return false
+}
+
+func (x *Tenant) GetPairRole() PairRole {
+	if x != nil {
+		return x.PairRole
+	}
+	return PairRole_PAIR_ROLE_UNSPECIFIED
 }
 
 type SetTenantRetentionRequest struct {
@@ -2353,6 +2361,7 @@ type StatusResponse struct {
 	ClusterVersion      uint32             `protobuf:"varint,40,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"` // as the answering node knows it; 0 stands for 1
 	Survival            *Survival          `protobuf:"bytes,13,opt,name=survival,proto3" json:"survival,omitempty"`                                    // absent while the placement driver does not know which nodes run
 	Ancestors           []*ClusterAncestor `protobuf:"bytes,14,rep,name=ancestors,proto3" json:"ancestors,omitempty"`                                  // the cluster's lineage, newest first
+	Standby             *StandbySummary    `protobuf:"bytes,18,opt,name=standby,proto3" json:"standby,omitempty"`                                      // absent if the cluster has no peer
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -2495,6 +2504,13 @@ func (x *StatusResponse) GetSurvival() *Survival {
 func (x *StatusResponse) GetAncestors() []*ClusterAncestor {
 	if x != nil {
 		return x.Ancestors
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetStandby() *StandbySummary {
+	if x != nil {
+		return x.Standby
 	}
 	return nil
 }
@@ -3299,7 +3315,7 @@ var File_vipkv_v1_admin_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x16vipkv/v1/custody.proto\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/overview.proto\x1a\x15vipkv/v1/origin.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\x1a\x14vipkv/v1/watch.proto\"\xb9\x03\n" +
+	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x16vipkv/v1/custody.proto\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/overview.proto\x1a\x15vipkv/v1/origin.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/standby.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\x1a\x14vipkv/v1/watch.proto\"\xea\x03\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -3313,7 +3329,8 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x06origin\x18\x14 \x01(\v2\x16.vipkv.v1.TenantOriginR\x06origin\x126\n" +
 	"\vsuccessions\x18\x15 \x03(\v2\x14.vipkv.v1.SuccessionR\vsuccessions\x12\x1b\n" +
 	"\tdomain_id\x18\x16 \x01(\x06R\bdomainId\x12\x16\n" +
-	"\x06fenced\x18\x17 \x01(\bR\x06fencedB\x0f\n" +
+	"\x06fenced\x18\x17 \x01(\bR\x06fenced\x12/\n" +
+	"\tpair_role\x18\x1b \x01(\x0e2\x12.vipkv.v1.PairRoleR\bpairRoleB\x0f\n" +
 	"\r_stored_bytes\"L\n" +
 	"\x19SetTenantRetentionRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x17\n" +
@@ -3461,7 +3478,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x12ListRangesResponse\x12+\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x13.vipkv.v1.RangeInfoR\x06ranges\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\fR\x04next\"\x0f\n" +
-	"\rStatusRequest\"\xfb\x04\n" +
+	"\rStatusRequest\"\xaf\x05\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x18\n" +
@@ -3480,7 +3497,8 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x0fproblem_details\x182 \x03(\v2\x11.vipkv.v1.ProblemR\x0eproblemDetails\x12'\n" +
 	"\x0fcluster_version\x18( \x01(\rR\x0eclusterVersion\x12.\n" +
 	"\bsurvival\x18\r \x01(\v2\x12.vipkv.v1.SurvivalR\bsurvival\x127\n" +
-	"\tancestors\x18\x0e \x03(\v2\x19.vipkv.v1.ClusterAncestorR\tancestors\"M\n" +
+	"\tancestors\x18\x0e \x03(\v2\x19.vipkv.v1.ClusterAncestorR\tancestors\x122\n" +
+	"\astandby\x18\x12 \x01(\v2\x18.vipkv.v1.StandbySummaryR\astandby\"M\n" +
 	"\x15TransferLeaderRequest\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\x04R\astoreId\"\x18\n" +
@@ -3697,247 +3715,251 @@ var file_vipkv_v1_admin_proto_goTypes = []any{
 	(TenantPhase)(0),                       // 59: vipkv.v1.TenantPhase
 	(*TenantOrigin)(nil),                   // 60: vipkv.v1.TenantOrigin
 	(*Succession)(nil),                     // 61: vipkv.v1.Succession
-	(*Overload)(nil),                       // 62: vipkv.v1.Overload
-	(*Problem)(nil),                        // 63: vipkv.v1.Problem
-	(*Survival)(nil),                       // 64: vipkv.v1.Survival
-	(*ClusterAncestor)(nil),                // 65: vipkv.v1.ClusterAncestor
-	(*CreateTenantUnderRequest)(nil),       // 66: vipkv.v1.CreateTenantUnderRequest
-	(*GetTenantKeysRequest)(nil),           // 67: vipkv.v1.GetTenantKeysRequest
-	(*RotateTenantKeysRequest)(nil),        // 68: vipkv.v1.RotateTenantKeysRequest
-	(*ShredTenantRequest)(nil),             // 69: vipkv.v1.ShredTenantRequest
-	(*CreateLimitedCredentialRequest)(nil), // 70: vipkv.v1.CreateLimitedCredentialRequest
-	(*SetRoleRequest)(nil),                 // 71: vipkv.v1.SetRoleRequest
-	(*GetRoleRequest)(nil),                 // 72: vipkv.v1.GetRoleRequest
-	(*ListRolesRequest)(nil),               // 73: vipkv.v1.ListRolesRequest
-	(*DeleteRoleRequest)(nil),              // 74: vipkv.v1.DeleteRoleRequest
-	(*AddTokenKeyRequest)(nil),             // 75: vipkv.v1.AddTokenKeyRequest
-	(*ListTokenKeysRequest)(nil),           // 76: vipkv.v1.ListTokenKeysRequest
-	(*RevokeTokenKeyRequest)(nil),          // 77: vipkv.v1.RevokeTokenKeyRequest
-	(*SetQuotaRequest)(nil),                // 78: vipkv.v1.SetQuotaRequest
-	(*GetQuotaRequest)(nil),                // 79: vipkv.v1.GetQuotaRequest
-	(*TopTenantsRequest)(nil),              // 80: vipkv.v1.TopTenantsRequest
-	(*ListTenantUseRequest)(nil),           // 81: vipkv.v1.ListTenantUseRequest
-	(*ListUsageRequest)(nil),               // 82: vipkv.v1.ListUsageRequest
-	(*TenantHistory)(nil),                  // 83: vipkv.v1.TenantHistory
-	(*GetTenantHistoryRequest)(nil),        // 84: vipkv.v1.GetTenantHistoryRequest
-	(*ListTenantConsumersRequest)(nil),     // 85: vipkv.v1.ListTenantConsumersRequest
-	(*ReleaseConsumerRequest)(nil),         // 86: vipkv.v1.ReleaseConsumerRequest
-	(*TopRangesRequest)(nil),               // 87: vipkv.v1.TopRangesRequest
-	(*KeyMapRequest)(nil),                  // 88: vipkv.v1.KeyMapRequest
-	(*CapacityRequest)(nil),                // 89: vipkv.v1.CapacityRequest
-	(*VerifyRangeRequest)(nil),             // 90: vipkv.v1.VerifyRangeRequest
-	(*ListEventsRequest)(nil),              // 91: vipkv.v1.ListEventsRequest
-	(*ConfirmRecoveryRequest)(nil),         // 92: vipkv.v1.ConfirmRecoveryRequest
-	(*DecommissionNodeRequest)(nil),        // 93: vipkv.v1.DecommissionNodeRequest
-	(*GetDecommissionRequest)(nil),         // 94: vipkv.v1.GetDecommissionRequest
-	(*MarkNodeDeadRequest)(nil),            // 95: vipkv.v1.MarkNodeDeadRequest
-	(*PlaceTenantRequest)(nil),             // 96: vipkv.v1.PlaceTenantRequest
-	(*TenantPlacementRequest)(nil),         // 97: vipkv.v1.TenantPlacementRequest
-	(*PlaceSystemRangeRequest)(nil),        // 98: vipkv.v1.PlaceSystemRangeRequest
-	(*GetSystemRangePlacementRequest)(nil), // 99: vipkv.v1.GetSystemRangePlacementRequest
-	(*MoveReplicaRequest)(nil),             // 100: vipkv.v1.MoveReplicaRequest
-	(*ListOperatorsRequest)(nil),           // 101: vipkv.v1.ListOperatorsRequest
-	(*CancelOperatorRequest)(nil),          // 102: vipkv.v1.CancelOperatorRequest
-	(*UpgradeStatusRequest)(nil),           // 103: vipkv.v1.UpgradeStatusRequest
-	(*FinishUpgradeRequest)(nil),           // 104: vipkv.v1.FinishUpgradeRequest
-	(*ListSettingsRequest)(nil),            // 105: vipkv.v1.ListSettingsRequest
-	(*ChangeSettingsRequest)(nil),          // 106: vipkv.v1.ChangeSettingsRequest
-	(*TenantKeysInfo)(nil),                 // 107: vipkv.v1.TenantKeysInfo
-	(*ShredTenantResponse)(nil),            // 108: vipkv.v1.ShredTenantResponse
-	(*Role)(nil),                           // 109: vipkv.v1.Role
-	(*ListRolesResponse)(nil),              // 110: vipkv.v1.ListRolesResponse
-	(*DeleteRoleResponse)(nil),             // 111: vipkv.v1.DeleteRoleResponse
-	(*AddTokenKeyResponse)(nil),            // 112: vipkv.v1.AddTokenKeyResponse
-	(*ListTokenKeysResponse)(nil),          // 113: vipkv.v1.ListTokenKeysResponse
-	(*RevokeTokenKeyResponse)(nil),         // 114: vipkv.v1.RevokeTokenKeyResponse
-	(*Quota)(nil),                          // 115: vipkv.v1.Quota
-	(*TenantUse)(nil),                      // 116: vipkv.v1.TenantUse
-	(*TopTenantsResponse)(nil),             // 117: vipkv.v1.TopTenantsResponse
-	(*ListTenantUseResponse)(nil),          // 118: vipkv.v1.ListTenantUseResponse
-	(*ListUsageResponse)(nil),              // 119: vipkv.v1.ListUsageResponse
-	(*ListConsumersResponse)(nil),          // 120: vipkv.v1.ListConsumersResponse
-	(*ReleaseConsumerResponse)(nil),        // 121: vipkv.v1.ReleaseConsumerResponse
-	(*TopRangesResponse)(nil),              // 122: vipkv.v1.TopRangesResponse
-	(*KeyMapResponse)(nil),                 // 123: vipkv.v1.KeyMapResponse
-	(*CapacityResponse)(nil),               // 124: vipkv.v1.CapacityResponse
-	(*Verification)(nil),                   // 125: vipkv.v1.Verification
-	(*ListEventsResponse)(nil),             // 126: vipkv.v1.ListEventsResponse
-	(*ConfirmRecoveryResponse)(nil),        // 127: vipkv.v1.ConfirmRecoveryResponse
-	(*Decommission)(nil),                   // 128: vipkv.v1.Decommission
-	(*MarkNodeDeadResponse)(nil),           // 129: vipkv.v1.MarkNodeDeadResponse
-	(*TenantPlacement)(nil),                // 130: vipkv.v1.TenantPlacement
-	(*MoveReplicaResponse)(nil),            // 131: vipkv.v1.MoveReplicaResponse
-	(*ListOperatorsResponse)(nil),          // 132: vipkv.v1.ListOperatorsResponse
-	(*Operator)(nil),                       // 133: vipkv.v1.Operator
-	(*Upgrade)(nil),                        // 134: vipkv.v1.Upgrade
-	(*Settings)(nil),                       // 135: vipkv.v1.Settings
+	(PairRole)(0),                          // 62: vipkv.v1.PairRole
+	(*Overload)(nil),                       // 63: vipkv.v1.Overload
+	(*Problem)(nil),                        // 64: vipkv.v1.Problem
+	(*Survival)(nil),                       // 65: vipkv.v1.Survival
+	(*ClusterAncestor)(nil),                // 66: vipkv.v1.ClusterAncestor
+	(*StandbySummary)(nil),                 // 67: vipkv.v1.StandbySummary
+	(*CreateTenantUnderRequest)(nil),       // 68: vipkv.v1.CreateTenantUnderRequest
+	(*GetTenantKeysRequest)(nil),           // 69: vipkv.v1.GetTenantKeysRequest
+	(*RotateTenantKeysRequest)(nil),        // 70: vipkv.v1.RotateTenantKeysRequest
+	(*ShredTenantRequest)(nil),             // 71: vipkv.v1.ShredTenantRequest
+	(*CreateLimitedCredentialRequest)(nil), // 72: vipkv.v1.CreateLimitedCredentialRequest
+	(*SetRoleRequest)(nil),                 // 73: vipkv.v1.SetRoleRequest
+	(*GetRoleRequest)(nil),                 // 74: vipkv.v1.GetRoleRequest
+	(*ListRolesRequest)(nil),               // 75: vipkv.v1.ListRolesRequest
+	(*DeleteRoleRequest)(nil),              // 76: vipkv.v1.DeleteRoleRequest
+	(*AddTokenKeyRequest)(nil),             // 77: vipkv.v1.AddTokenKeyRequest
+	(*ListTokenKeysRequest)(nil),           // 78: vipkv.v1.ListTokenKeysRequest
+	(*RevokeTokenKeyRequest)(nil),          // 79: vipkv.v1.RevokeTokenKeyRequest
+	(*SetQuotaRequest)(nil),                // 80: vipkv.v1.SetQuotaRequest
+	(*GetQuotaRequest)(nil),                // 81: vipkv.v1.GetQuotaRequest
+	(*TopTenantsRequest)(nil),              // 82: vipkv.v1.TopTenantsRequest
+	(*ListTenantUseRequest)(nil),           // 83: vipkv.v1.ListTenantUseRequest
+	(*ListUsageRequest)(nil),               // 84: vipkv.v1.ListUsageRequest
+	(*TenantHistory)(nil),                  // 85: vipkv.v1.TenantHistory
+	(*GetTenantHistoryRequest)(nil),        // 86: vipkv.v1.GetTenantHistoryRequest
+	(*ListTenantConsumersRequest)(nil),     // 87: vipkv.v1.ListTenantConsumersRequest
+	(*ReleaseConsumerRequest)(nil),         // 88: vipkv.v1.ReleaseConsumerRequest
+	(*TopRangesRequest)(nil),               // 89: vipkv.v1.TopRangesRequest
+	(*KeyMapRequest)(nil),                  // 90: vipkv.v1.KeyMapRequest
+	(*CapacityRequest)(nil),                // 91: vipkv.v1.CapacityRequest
+	(*VerifyRangeRequest)(nil),             // 92: vipkv.v1.VerifyRangeRequest
+	(*ListEventsRequest)(nil),              // 93: vipkv.v1.ListEventsRequest
+	(*ConfirmRecoveryRequest)(nil),         // 94: vipkv.v1.ConfirmRecoveryRequest
+	(*DecommissionNodeRequest)(nil),        // 95: vipkv.v1.DecommissionNodeRequest
+	(*GetDecommissionRequest)(nil),         // 96: vipkv.v1.GetDecommissionRequest
+	(*MarkNodeDeadRequest)(nil),            // 97: vipkv.v1.MarkNodeDeadRequest
+	(*PlaceTenantRequest)(nil),             // 98: vipkv.v1.PlaceTenantRequest
+	(*TenantPlacementRequest)(nil),         // 99: vipkv.v1.TenantPlacementRequest
+	(*PlaceSystemRangeRequest)(nil),        // 100: vipkv.v1.PlaceSystemRangeRequest
+	(*GetSystemRangePlacementRequest)(nil), // 101: vipkv.v1.GetSystemRangePlacementRequest
+	(*MoveReplicaRequest)(nil),             // 102: vipkv.v1.MoveReplicaRequest
+	(*ListOperatorsRequest)(nil),           // 103: vipkv.v1.ListOperatorsRequest
+	(*CancelOperatorRequest)(nil),          // 104: vipkv.v1.CancelOperatorRequest
+	(*UpgradeStatusRequest)(nil),           // 105: vipkv.v1.UpgradeStatusRequest
+	(*FinishUpgradeRequest)(nil),           // 106: vipkv.v1.FinishUpgradeRequest
+	(*ListSettingsRequest)(nil),            // 107: vipkv.v1.ListSettingsRequest
+	(*ChangeSettingsRequest)(nil),          // 108: vipkv.v1.ChangeSettingsRequest
+	(*TenantKeysInfo)(nil),                 // 109: vipkv.v1.TenantKeysInfo
+	(*ShredTenantResponse)(nil),            // 110: vipkv.v1.ShredTenantResponse
+	(*Role)(nil),                           // 111: vipkv.v1.Role
+	(*ListRolesResponse)(nil),              // 112: vipkv.v1.ListRolesResponse
+	(*DeleteRoleResponse)(nil),             // 113: vipkv.v1.DeleteRoleResponse
+	(*AddTokenKeyResponse)(nil),            // 114: vipkv.v1.AddTokenKeyResponse
+	(*ListTokenKeysResponse)(nil),          // 115: vipkv.v1.ListTokenKeysResponse
+	(*RevokeTokenKeyResponse)(nil),         // 116: vipkv.v1.RevokeTokenKeyResponse
+	(*Quota)(nil),                          // 117: vipkv.v1.Quota
+	(*TenantUse)(nil),                      // 118: vipkv.v1.TenantUse
+	(*TopTenantsResponse)(nil),             // 119: vipkv.v1.TopTenantsResponse
+	(*ListTenantUseResponse)(nil),          // 120: vipkv.v1.ListTenantUseResponse
+	(*ListUsageResponse)(nil),              // 121: vipkv.v1.ListUsageResponse
+	(*ListConsumersResponse)(nil),          // 122: vipkv.v1.ListConsumersResponse
+	(*ReleaseConsumerResponse)(nil),        // 123: vipkv.v1.ReleaseConsumerResponse
+	(*TopRangesResponse)(nil),              // 124: vipkv.v1.TopRangesResponse
+	(*KeyMapResponse)(nil),                 // 125: vipkv.v1.KeyMapResponse
+	(*CapacityResponse)(nil),               // 126: vipkv.v1.CapacityResponse
+	(*Verification)(nil),                   // 127: vipkv.v1.Verification
+	(*ListEventsResponse)(nil),             // 128: vipkv.v1.ListEventsResponse
+	(*ConfirmRecoveryResponse)(nil),        // 129: vipkv.v1.ConfirmRecoveryResponse
+	(*Decommission)(nil),                   // 130: vipkv.v1.Decommission
+	(*MarkNodeDeadResponse)(nil),           // 131: vipkv.v1.MarkNodeDeadResponse
+	(*TenantPlacement)(nil),                // 132: vipkv.v1.TenantPlacement
+	(*MoveReplicaResponse)(nil),            // 133: vipkv.v1.MoveReplicaResponse
+	(*ListOperatorsResponse)(nil),          // 134: vipkv.v1.ListOperatorsResponse
+	(*Operator)(nil),                       // 135: vipkv.v1.Operator
+	(*Upgrade)(nil),                        // 136: vipkv.v1.Upgrade
+	(*Settings)(nil),                       // 137: vipkv.v1.Settings
 }
 var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	59,  // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
 	6,   // 1: vipkv.v1.Tenant.deletion:type_name -> vipkv.v1.Deletion
 	60,  // 2: vipkv.v1.Tenant.origin:type_name -> vipkv.v1.TenantOrigin
 	61,  // 3: vipkv.v1.Tenant.successions:type_name -> vipkv.v1.Succession
-	3,   // 4: vipkv.v1.CreateTenantResponse.tenant:type_name -> vipkv.v1.Tenant
-	3,   // 5: vipkv.v1.ListTenantsResponse.tenants:type_name -> vipkv.v1.Tenant
-	12,  // 6: vipkv.v1.CreateCredentialResponse.info:type_name -> vipkv.v1.Credential
-	12,  // 7: vipkv.v1.ListCredentialsResponse.credentials:type_name -> vipkv.v1.Credential
-	0,   // 8: vipkv.v1.RootKeyInfo.state:type_name -> vipkv.v1.RootKeyState
-	26,  // 9: vipkv.v1.ListRootKeysResponse.keys:type_name -> vipkv.v1.RootKeyInfo
-	57,  // 10: vipkv.v1.Node.locality:type_name -> vipkv.v1.Node.LocalityEntry
-	1,   // 11: vipkv.v1.Node.state:type_name -> vipkv.v1.NodeState
-	58,  // 12: vipkv.v1.Node.pins:type_name -> vipkv.v1.Node.PinsEntry
-	62,  // 13: vipkv.v1.Node.overload:type_name -> vipkv.v1.Overload
-	31,  // 14: vipkv.v1.ListNodesResponse.nodes:type_name -> vipkv.v1.Node
-	2,   // 15: vipkv.v1.ReplicaInfo.role:type_name -> vipkv.v1.ReplicaRole
-	34,  // 16: vipkv.v1.RangeInfo.replicas:type_name -> vipkv.v1.ReplicaInfo
-	35,  // 17: vipkv.v1.ListRangesResponse.ranges:type_name -> vipkv.v1.RangeInfo
-	31,  // 18: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
-	63,  // 19: vipkv.v1.StatusResponse.problem_details:type_name -> vipkv.v1.Problem
-	64,  // 20: vipkv.v1.StatusResponse.survival:type_name -> vipkv.v1.Survival
-	65,  // 21: vipkv.v1.StatusResponse.ancestors:type_name -> vipkv.v1.ClusterAncestor
-	7,   // 22: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
-	66,  // 23: vipkv.v1.Admin.CreateTenantUnder:input_type -> vipkv.v1.CreateTenantUnderRequest
-	67,  // 24: vipkv.v1.Admin.GetTenantKeys:input_type -> vipkv.v1.GetTenantKeysRequest
-	68,  // 25: vipkv.v1.Admin.RotateTenantKeys:input_type -> vipkv.v1.RotateTenantKeysRequest
-	69,  // 26: vipkv.v1.Admin.ShredTenant:input_type -> vipkv.v1.ShredTenantRequest
-	9,   // 27: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
-	10,  // 28: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
-	13,  // 29: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
-	15,  // 30: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
-	17,  // 31: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
-	70,  // 32: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
-	71,  // 33: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
-	72,  // 34: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
-	73,  // 35: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
-	74,  // 36: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
-	75,  // 37: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
-	76,  // 38: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
-	77,  // 39: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
-	4,   // 40: vipkv.v1.Admin.SetTenantRetention:input_type -> vipkv.v1.SetTenantRetentionRequest
-	78,  // 41: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
-	79,  // 42: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
-	80,  // 43: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
-	81,  // 44: vipkv.v1.Admin.ListTenantUse:input_type -> vipkv.v1.ListTenantUseRequest
-	82,  // 45: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
-	19,  // 46: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
-	20,  // 47: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
-	21,  // 48: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
-	83,  // 49: vipkv.v1.Admin.SetTenantHistory:input_type -> vipkv.v1.TenantHistory
-	84,  // 50: vipkv.v1.Admin.GetTenantHistory:input_type -> vipkv.v1.GetTenantHistoryRequest
-	85,  // 51: vipkv.v1.Admin.ListTenantConsumers:input_type -> vipkv.v1.ListTenantConsumersRequest
-	86,  // 52: vipkv.v1.Admin.ReleaseConsumer:input_type -> vipkv.v1.ReleaseConsumerRequest
-	27,  // 53: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
-	29,  // 54: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
-	23,  // 55: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
-	24,  // 56: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
-	25,  // 57: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
-	32,  // 58: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
-	37,  // 59: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
-	87,  // 60: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	88,  // 61: vipkv.v1.Admin.KeyMap:input_type -> vipkv.v1.KeyMapRequest
-	89,  // 62: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
-	39,  // 63: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
-	41,  // 64: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
-	43,  // 65: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
-	45,  // 66: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	90,  // 67: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
-	91,  // 68: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
-	92,  // 69: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
-	47,  // 70: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
-	49,  // 71: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	51,  // 72: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	53,  // 73: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	93,  // 74: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	94,  // 75: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	95,  // 76: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	96,  // 77: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
-	97,  // 78: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	97,  // 79: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	98,  // 80: vipkv.v1.Admin.PlaceSystemRange:input_type -> vipkv.v1.PlaceSystemRangeRequest
-	99,  // 81: vipkv.v1.Admin.GetSystemRangePlacement:input_type -> vipkv.v1.GetSystemRangePlacementRequest
-	36,  // 82: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
-	100, // 83: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	101, // 84: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	102, // 85: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	103, // 86: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	104, // 87: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	105, // 88: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	106, // 89: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	55,  // 90: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
-	8,   // 91: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
-	8,   // 92: vipkv.v1.Admin.CreateTenantUnder:output_type -> vipkv.v1.CreateTenantResponse
-	107, // 93: vipkv.v1.Admin.GetTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
-	107, // 94: vipkv.v1.Admin.RotateTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
-	108, // 95: vipkv.v1.Admin.ShredTenant:output_type -> vipkv.v1.ShredTenantResponse
-	3,   // 96: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
-	11,  // 97: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
-	14,  // 98: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	16,  // 99: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
-	18,  // 100: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
-	14,  // 101: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	109, // 102: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
-	109, // 103: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
-	110, // 104: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
-	111, // 105: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
-	112, // 106: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
-	113, // 107: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
-	114, // 108: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
-	5,   // 109: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
-	115, // 110: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
-	116, // 111: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
-	117, // 112: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
-	118, // 113: vipkv.v1.Admin.ListTenantUse:output_type -> vipkv.v1.ListTenantUseResponse
-	119, // 114: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
-	3,   // 115: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
-	3,   // 116: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
-	3,   // 117: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
-	83,  // 118: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
-	83,  // 119: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
-	120, // 120: vipkv.v1.Admin.ListTenantConsumers:output_type -> vipkv.v1.ListConsumersResponse
-	121, // 121: vipkv.v1.Admin.ReleaseConsumer:output_type -> vipkv.v1.ReleaseConsumerResponse
-	28,  // 122: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
-	30,  // 123: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
-	22,  // 124: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
-	22,  // 125: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
-	22,  // 126: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
-	33,  // 127: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
-	38,  // 128: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
-	122, // 129: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	123, // 130: vipkv.v1.Admin.KeyMap:output_type -> vipkv.v1.KeyMapResponse
-	124, // 131: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
-	40,  // 132: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
-	42,  // 133: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
-	44,  // 134: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
-	46,  // 135: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	125, // 136: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
-	126, // 137: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
-	127, // 138: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
-	48,  // 139: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
-	50,  // 140: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	52,  // 141: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	54,  // 142: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	128, // 143: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
-	128, // 144: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
-	129, // 145: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	130, // 146: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
-	130, // 147: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	130, // 148: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	130, // 149: vipkv.v1.Admin.PlaceSystemRange:output_type -> vipkv.v1.TenantPlacement
-	130, // 150: vipkv.v1.Admin.GetSystemRangePlacement:output_type -> vipkv.v1.TenantPlacement
-	35,  // 151: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
-	131, // 152: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	132, // 153: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	133, // 154: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
-	134, // 155: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	134, // 156: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	135, // 157: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
-	135, // 158: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
-	56,  // 159: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
-	91,  // [91:160] is the sub-list for method output_type
-	22,  // [22:91] is the sub-list for method input_type
-	22,  // [22:22] is the sub-list for extension type_name
-	22,  // [22:22] is the sub-list for extension extendee
-	0,   // [0:22] is the sub-list for field type_name
+	62,  // 4: vipkv.v1.Tenant.pair_role:type_name -> vipkv.v1.PairRole
+	3,   // 5: vipkv.v1.CreateTenantResponse.tenant:type_name -> vipkv.v1.Tenant
+	3,   // 6: vipkv.v1.ListTenantsResponse.tenants:type_name -> vipkv.v1.Tenant
+	12,  // 7: vipkv.v1.CreateCredentialResponse.info:type_name -> vipkv.v1.Credential
+	12,  // 8: vipkv.v1.ListCredentialsResponse.credentials:type_name -> vipkv.v1.Credential
+	0,   // 9: vipkv.v1.RootKeyInfo.state:type_name -> vipkv.v1.RootKeyState
+	26,  // 10: vipkv.v1.ListRootKeysResponse.keys:type_name -> vipkv.v1.RootKeyInfo
+	57,  // 11: vipkv.v1.Node.locality:type_name -> vipkv.v1.Node.LocalityEntry
+	1,   // 12: vipkv.v1.Node.state:type_name -> vipkv.v1.NodeState
+	58,  // 13: vipkv.v1.Node.pins:type_name -> vipkv.v1.Node.PinsEntry
+	63,  // 14: vipkv.v1.Node.overload:type_name -> vipkv.v1.Overload
+	31,  // 15: vipkv.v1.ListNodesResponse.nodes:type_name -> vipkv.v1.Node
+	2,   // 16: vipkv.v1.ReplicaInfo.role:type_name -> vipkv.v1.ReplicaRole
+	34,  // 17: vipkv.v1.RangeInfo.replicas:type_name -> vipkv.v1.ReplicaInfo
+	35,  // 18: vipkv.v1.ListRangesResponse.ranges:type_name -> vipkv.v1.RangeInfo
+	31,  // 19: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
+	64,  // 20: vipkv.v1.StatusResponse.problem_details:type_name -> vipkv.v1.Problem
+	65,  // 21: vipkv.v1.StatusResponse.survival:type_name -> vipkv.v1.Survival
+	66,  // 22: vipkv.v1.StatusResponse.ancestors:type_name -> vipkv.v1.ClusterAncestor
+	67,  // 23: vipkv.v1.StatusResponse.standby:type_name -> vipkv.v1.StandbySummary
+	7,   // 24: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
+	68,  // 25: vipkv.v1.Admin.CreateTenantUnder:input_type -> vipkv.v1.CreateTenantUnderRequest
+	69,  // 26: vipkv.v1.Admin.GetTenantKeys:input_type -> vipkv.v1.GetTenantKeysRequest
+	70,  // 27: vipkv.v1.Admin.RotateTenantKeys:input_type -> vipkv.v1.RotateTenantKeysRequest
+	71,  // 28: vipkv.v1.Admin.ShredTenant:input_type -> vipkv.v1.ShredTenantRequest
+	9,   // 29: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
+	10,  // 30: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
+	13,  // 31: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
+	15,  // 32: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
+	17,  // 33: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
+	72,  // 34: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
+	73,  // 35: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
+	74,  // 36: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
+	75,  // 37: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
+	76,  // 38: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
+	77,  // 39: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
+	78,  // 40: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
+	79,  // 41: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
+	4,   // 42: vipkv.v1.Admin.SetTenantRetention:input_type -> vipkv.v1.SetTenantRetentionRequest
+	80,  // 43: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
+	81,  // 44: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
+	82,  // 45: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
+	83,  // 46: vipkv.v1.Admin.ListTenantUse:input_type -> vipkv.v1.ListTenantUseRequest
+	84,  // 47: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
+	19,  // 48: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
+	20,  // 49: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
+	21,  // 50: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
+	85,  // 51: vipkv.v1.Admin.SetTenantHistory:input_type -> vipkv.v1.TenantHistory
+	86,  // 52: vipkv.v1.Admin.GetTenantHistory:input_type -> vipkv.v1.GetTenantHistoryRequest
+	87,  // 53: vipkv.v1.Admin.ListTenantConsumers:input_type -> vipkv.v1.ListTenantConsumersRequest
+	88,  // 54: vipkv.v1.Admin.ReleaseConsumer:input_type -> vipkv.v1.ReleaseConsumerRequest
+	27,  // 55: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
+	29,  // 56: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
+	23,  // 57: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
+	24,  // 58: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
+	25,  // 59: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
+	32,  // 60: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
+	37,  // 61: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
+	89,  // 62: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	90,  // 63: vipkv.v1.Admin.KeyMap:input_type -> vipkv.v1.KeyMapRequest
+	91,  // 64: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
+	39,  // 65: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
+	41,  // 66: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
+	43,  // 67: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
+	45,  // 68: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	92,  // 69: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
+	93,  // 70: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
+	94,  // 71: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
+	47,  // 72: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
+	49,  // 73: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	51,  // 74: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	53,  // 75: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	95,  // 76: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	96,  // 77: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	97,  // 78: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	98,  // 79: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
+	99,  // 80: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	99,  // 81: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	100, // 82: vipkv.v1.Admin.PlaceSystemRange:input_type -> vipkv.v1.PlaceSystemRangeRequest
+	101, // 83: vipkv.v1.Admin.GetSystemRangePlacement:input_type -> vipkv.v1.GetSystemRangePlacementRequest
+	36,  // 84: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
+	102, // 85: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	103, // 86: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	104, // 87: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	105, // 88: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	106, // 89: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	107, // 90: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	108, // 91: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	55,  // 92: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
+	8,   // 93: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
+	8,   // 94: vipkv.v1.Admin.CreateTenantUnder:output_type -> vipkv.v1.CreateTenantResponse
+	109, // 95: vipkv.v1.Admin.GetTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
+	109, // 96: vipkv.v1.Admin.RotateTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
+	110, // 97: vipkv.v1.Admin.ShredTenant:output_type -> vipkv.v1.ShredTenantResponse
+	3,   // 98: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
+	11,  // 99: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
+	14,  // 100: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	16,  // 101: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
+	18,  // 102: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
+	14,  // 103: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	111, // 104: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
+	111, // 105: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
+	112, // 106: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
+	113, // 107: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
+	114, // 108: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
+	115, // 109: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
+	116, // 110: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
+	5,   // 111: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
+	117, // 112: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
+	118, // 113: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
+	119, // 114: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
+	120, // 115: vipkv.v1.Admin.ListTenantUse:output_type -> vipkv.v1.ListTenantUseResponse
+	121, // 116: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
+	3,   // 117: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
+	3,   // 118: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
+	3,   // 119: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
+	85,  // 120: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	85,  // 121: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	122, // 122: vipkv.v1.Admin.ListTenantConsumers:output_type -> vipkv.v1.ListConsumersResponse
+	123, // 123: vipkv.v1.Admin.ReleaseConsumer:output_type -> vipkv.v1.ReleaseConsumerResponse
+	28,  // 124: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
+	30,  // 125: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
+	22,  // 126: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
+	22,  // 127: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
+	22,  // 128: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
+	33,  // 129: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
+	38,  // 130: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
+	124, // 131: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	125, // 132: vipkv.v1.Admin.KeyMap:output_type -> vipkv.v1.KeyMapResponse
+	126, // 133: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
+	40,  // 134: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
+	42,  // 135: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
+	44,  // 136: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
+	46,  // 137: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	127, // 138: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
+	128, // 139: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
+	129, // 140: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
+	48,  // 141: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
+	50,  // 142: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	52,  // 143: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	54,  // 144: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	130, // 145: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
+	130, // 146: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
+	131, // 147: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	132, // 148: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
+	132, // 149: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	132, // 150: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	132, // 151: vipkv.v1.Admin.PlaceSystemRange:output_type -> vipkv.v1.TenantPlacement
+	132, // 152: vipkv.v1.Admin.GetSystemRangePlacement:output_type -> vipkv.v1.TenantPlacement
+	35,  // 153: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
+	133, // 154: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	134, // 155: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	135, // 156: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
+	136, // 157: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	136, // 158: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	137, // 159: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
+	137, // 160: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
+	56,  // 161: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
+	93,  // [93:162] is the sub-list for method output_type
+	24,  // [24:93] is the sub-list for method input_type
+	24,  // [24:24] is the sub-list for extension type_name
+	24,  // [24:24] is the sub-list for extension extendee
+	0,   // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_admin_proto_init() }
@@ -3955,6 +3977,7 @@ func file_vipkv_v1_admin_proto_init() {
 	file_vipkv_v1_quotas_proto_init()
 	file_vipkv_v1_placement_proto_init()
 	file_vipkv_v1_settings_proto_init()
+	file_vipkv_v1_standby_proto_init()
 	file_vipkv_v1_upgrade_proto_init()
 	file_vipkv_v1_verify_proto_init()
 	file_vipkv_v1_watch_proto_init()

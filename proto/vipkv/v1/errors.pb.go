@@ -108,6 +108,7 @@ type ErrorDetail struct {
 	//	*ErrorDetail_NotMember
 	//	*ErrorDetail_ReadOnly
 	//	*ErrorDetail_NotSender
+	//	*ErrorDetail_NotPrimary
 	Kind          isErrorDetail_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -366,6 +367,15 @@ func (x *ErrorDetail) GetNotSender() *NotSender {
 	return nil
 }
 
+func (x *ErrorDetail) GetNotPrimary() *NotPrimary {
+	if x != nil {
+		if x, ok := x.Kind.(*ErrorDetail_NotPrimary); ok {
+			return x.NotPrimary
+		}
+	}
+	return nil
+}
+
 type isErrorDetail_Kind interface {
 	isErrorDetail_Kind()
 }
@@ -466,6 +476,10 @@ type ErrorDetail_NotSender struct {
 	NotSender *NotSender `protobuf:"bytes,25,opt,name=not_sender,json=notSender,proto3,oneof"`
 }
 
+type ErrorDetail_NotPrimary struct {
+	NotPrimary *NotPrimary `protobuf:"bytes,29,opt,name=not_primary,json=notPrimary,proto3,oneof"`
+}
+
 func (*ErrorDetail_NotLeader) isErrorDetail_Kind() {}
 
 func (*ErrorDetail_StaleEpoch) isErrorDetail_Kind() {}
@@ -513,6 +527,8 @@ func (*ErrorDetail_NotMember) isErrorDetail_Kind() {}
 func (*ErrorDetail_ReadOnly) isErrorDetail_Kind() {}
 
 func (*ErrorDetail_NotSender) isErrorDetail_Kind() {}
+
+func (*ErrorDetail_NotPrimary) isErrorDetail_Kind() {}
 
 // NotLeader: the node does not lead the range. Retry at the leader if it is known, or ask for the routes again.
 type NotLeader struct {
@@ -575,6 +591,52 @@ func (x *NotLeader) GetLeaderStore() uint64 {
 	return 0
 }
 
+// NotPrimary: the tenant is paired, and this cluster does not serve it now. Retry at the other cluster, with the same
+// request id: a transaction that was in progress may still commit there. During a switch, both refuse for a moment.
+type NotPrimary struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Generation    uint64                 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"` // raised whenever the tenant changes its cluster; 0: unknown
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NotPrimary) Reset() {
+	*x = NotPrimary{}
+	mi := &file_vipkv_v1_errors_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NotPrimary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NotPrimary) ProtoMessage() {}
+
+func (x *NotPrimary) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_errors_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NotPrimary.ProtoReflect.Descriptor instead.
+func (*NotPrimary) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *NotPrimary) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
 // StaleEpoch: the range was split or moved since the caller learned its route. ranges has the current ranges, clipped
 // to the tenant.
 type StaleEpoch struct {
@@ -586,7 +648,7 @@ type StaleEpoch struct {
 
 func (x *StaleEpoch) Reset() {
 	*x = StaleEpoch{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[2]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -598,7 +660,7 @@ func (x *StaleEpoch) String() string {
 func (*StaleEpoch) ProtoMessage() {}
 
 func (x *StaleEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[2]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -611,7 +673,7 @@ func (x *StaleEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StaleEpoch.ProtoReflect.Descriptor instead.
 func (*StaleEpoch) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{2}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *StaleEpoch) GetRanges() []*RangeRoute {
@@ -636,7 +698,7 @@ type RangeRoute struct {
 
 func (x *RangeRoute) Reset() {
 	*x = RangeRoute{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[3]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -648,7 +710,7 @@ func (x *RangeRoute) String() string {
 func (*RangeRoute) ProtoMessage() {}
 
 func (x *RangeRoute) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[3]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -661,7 +723,7 @@ func (x *RangeRoute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeRoute.ProtoReflect.Descriptor instead.
 func (*RangeRoute) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RangeRoute) GetRangeId() uint64 {
@@ -720,7 +782,7 @@ type Throttled struct {
 
 func (x *Throttled) Reset() {
 	*x = Throttled{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[4]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -732,7 +794,7 @@ func (x *Throttled) String() string {
 func (*Throttled) ProtoMessage() {}
 
 func (x *Throttled) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[4]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -745,7 +807,7 @@ func (x *Throttled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Throttled.ProtoReflect.Descriptor instead.
 func (*Throttled) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Throttled) GetReason() string {
@@ -780,7 +842,7 @@ type Ambiguous struct {
 
 func (x *Ambiguous) Reset() {
 	*x = Ambiguous{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[5]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -792,7 +854,7 @@ func (x *Ambiguous) String() string {
 func (*Ambiguous) ProtoMessage() {}
 
 func (x *Ambiguous) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[5]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -805,7 +867,7 @@ func (x *Ambiguous) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ambiguous.ProtoReflect.Descriptor instead.
 func (*Ambiguous) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Ambiguous) GetReason() string {
@@ -826,7 +888,7 @@ type ConditionFailed struct {
 
 func (x *ConditionFailed) Reset() {
 	*x = ConditionFailed{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[6]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -838,7 +900,7 @@ func (x *ConditionFailed) String() string {
 func (*ConditionFailed) ProtoMessage() {}
 
 func (x *ConditionFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[6]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -851,7 +913,7 @@ func (x *ConditionFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConditionFailed.ProtoReflect.Descriptor instead.
 func (*ConditionFailed) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ConditionFailed) GetIndex() uint32 {
@@ -878,7 +940,7 @@ type NotNumber struct {
 
 func (x *NotNumber) Reset() {
 	*x = NotNumber{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[7]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -890,7 +952,7 @@ func (x *NotNumber) String() string {
 func (*NotNumber) ProtoMessage() {}
 
 func (x *NotNumber) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[7]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -903,7 +965,7 @@ func (x *NotNumber) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotNumber.ProtoReflect.Descriptor instead.
 func (*NotNumber) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *NotNumber) GetReason() string {
@@ -925,7 +987,7 @@ type Deadlock struct {
 
 func (x *Deadlock) Reset() {
 	*x = Deadlock{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[8]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -937,7 +999,7 @@ func (x *Deadlock) String() string {
 func (*Deadlock) ProtoMessage() {}
 
 func (x *Deadlock) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[8]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -950,7 +1012,7 @@ func (x *Deadlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deadlock.ProtoReflect.Descriptor instead.
 func (*Deadlock) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Deadlock) GetCycle() []*LockWait {
@@ -971,7 +1033,7 @@ type LockWait struct {
 
 func (x *LockWait) Reset() {
 	*x = LockWait{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[9]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -983,7 +1045,7 @@ func (x *LockWait) String() string {
 func (*LockWait) ProtoMessage() {}
 
 func (x *LockWait) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[9]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -996,7 +1058,7 @@ func (x *LockWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockWait.ProtoReflect.Descriptor instead.
 func (*LockWait) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LockWait) GetOwner() []byte {
@@ -1024,7 +1086,7 @@ type TooLarge struct {
 
 func (x *TooLarge) Reset() {
 	*x = TooLarge{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[10]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1036,7 +1098,7 @@ func (x *TooLarge) String() string {
 func (*TooLarge) ProtoMessage() {}
 
 func (x *TooLarge) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[10]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1049,7 +1111,7 @@ func (x *TooLarge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TooLarge.ProtoReflect.Descriptor instead.
 func (*TooLarge) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TooLarge) GetWhat() string {
@@ -1083,7 +1145,7 @@ type Integrity struct {
 
 func (x *Integrity) Reset() {
 	*x = Integrity{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[11]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1095,7 +1157,7 @@ func (x *Integrity) String() string {
 func (*Integrity) ProtoMessage() {}
 
 func (x *Integrity) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[11]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1108,7 +1170,7 @@ func (x *Integrity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Integrity.ProtoReflect.Descriptor instead.
 func (*Integrity) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Integrity) GetReason() string {
@@ -1134,7 +1196,7 @@ type StreamConflict struct {
 
 func (x *StreamConflict) Reset() {
 	*x = StreamConflict{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[12]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1146,7 +1208,7 @@ func (x *StreamConflict) String() string {
 func (*StreamConflict) ProtoMessage() {}
 
 func (x *StreamConflict) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[12]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1159,7 +1221,7 @@ func (x *StreamConflict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamConflict.ProtoReflect.Descriptor instead.
 func (*StreamConflict) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *StreamConflict) GetLastSeq() uint64 {
@@ -1214,7 +1276,7 @@ type RequestOutsideWindow struct {
 
 func (x *RequestOutsideWindow) Reset() {
 	*x = RequestOutsideWindow{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[13]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1226,7 +1288,7 @@ func (x *RequestOutsideWindow) String() string {
 func (*RequestOutsideWindow) ProtoMessage() {}
 
 func (x *RequestOutsideWindow) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[13]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1239,7 +1301,7 @@ func (x *RequestOutsideWindow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestOutsideWindow.ProtoReflect.Descriptor instead.
 func (*RequestOutsideWindow) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RequestOutsideWindow) GetNowMs() int64 {
@@ -1286,7 +1348,7 @@ type RequestReused struct {
 
 func (x *RequestReused) Reset() {
 	*x = RequestReused{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[14]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1298,7 +1360,7 @@ func (x *RequestReused) String() string {
 func (*RequestReused) ProtoMessage() {}
 
 func (x *RequestReused) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[14]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1311,7 +1373,7 @@ func (x *RequestReused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestReused.ProtoReflect.Descriptor instead.
 func (*RequestReused) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{15}
 }
 
 // KeyUnavailable: the tenant's data key is unavailable (key service unreachable, or key revoked).
@@ -1325,7 +1387,7 @@ type KeyUnavailable struct {
 
 func (x *KeyUnavailable) Reset() {
 	*x = KeyUnavailable{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[15]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1337,7 +1399,7 @@ func (x *KeyUnavailable) String() string {
 func (*KeyUnavailable) ProtoMessage() {}
 
 func (x *KeyUnavailable) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[15]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1350,7 +1412,7 @@ func (x *KeyUnavailable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyUnavailable.ProtoReflect.Descriptor instead.
 func (*KeyUnavailable) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *KeyUnavailable) GetReason() string {
@@ -1377,7 +1439,7 @@ type BelowFloor struct {
 
 func (x *BelowFloor) Reset() {
 	*x = BelowFloor{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[16]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1389,7 +1451,7 @@ func (x *BelowFloor) String() string {
 func (*BelowFloor) ProtoMessage() {}
 
 func (x *BelowFloor) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[16]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1402,7 +1464,7 @@ func (x *BelowFloor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BelowFloor.ProtoReflect.Descriptor instead.
 func (*BelowFloor) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *BelowFloor) GetFloorSeq() uint64 {
@@ -1424,7 +1486,7 @@ type BelowSafePoint struct {
 
 func (x *BelowSafePoint) Reset() {
 	*x = BelowSafePoint{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[17]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1436,7 +1498,7 @@ func (x *BelowSafePoint) String() string {
 func (*BelowSafePoint) ProtoMessage() {}
 
 func (x *BelowSafePoint) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[17]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1449,7 +1511,7 @@ func (x *BelowSafePoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BelowSafePoint.ProtoReflect.Descriptor instead.
 func (*BelowSafePoint) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *BelowSafePoint) GetAt() uint64 {
@@ -1476,7 +1538,7 @@ type Gap struct {
 
 func (x *Gap) Reset() {
 	*x = Gap{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[18]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1488,7 +1550,7 @@ func (x *Gap) String() string {
 func (*Gap) ProtoMessage() {}
 
 func (x *Gap) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[18]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1501,7 +1563,7 @@ func (x *Gap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gap.ProtoReflect.Descriptor instead.
 func (*Gap) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Gap) GetReason() string {
@@ -1523,7 +1585,7 @@ type TailFull struct {
 
 func (x *TailFull) Reset() {
 	*x = TailFull{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[19]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1535,7 +1597,7 @@ func (x *TailFull) String() string {
 func (*TailFull) ProtoMessage() {}
 
 func (x *TailFull) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[19]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1548,7 +1610,7 @@ func (x *TailFull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailFull.ProtoReflect.Descriptor instead.
 func (*TailFull) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TailFull) GetBytes() uint64 {
@@ -1582,7 +1644,7 @@ type TenantState struct {
 
 func (x *TenantState) Reset() {
 	*x = TenantState{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[20]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1594,7 +1656,7 @@ func (x *TenantState) String() string {
 func (*TenantState) ProtoMessage() {}
 
 func (x *TenantState) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[20]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1607,7 +1669,7 @@ func (x *TenantState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantState.ProtoReflect.Descriptor instead.
 func (*TenantState) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TenantState) GetPhase() TenantPhase {
@@ -1635,7 +1697,7 @@ type DiskFull struct {
 
 func (x *DiskFull) Reset() {
 	*x = DiskFull{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[21]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1647,7 +1709,7 @@ func (x *DiskFull) String() string {
 func (*DiskFull) ProtoMessage() {}
 
 func (x *DiskFull) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[21]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1660,7 +1722,7 @@ func (x *DiskFull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFull.ProtoReflect.Descriptor instead.
 func (*DiskFull) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DiskFull) GetStoreIds() []uint64 {
@@ -1681,7 +1743,7 @@ type QuotaFull struct {
 
 func (x *QuotaFull) Reset() {
 	*x = QuotaFull{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[22]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1693,7 +1755,7 @@ func (x *QuotaFull) String() string {
 func (*QuotaFull) ProtoMessage() {}
 
 func (x *QuotaFull) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[22]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1706,7 +1768,7 @@ func (x *QuotaFull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaFull.ProtoReflect.Descriptor instead.
 func (*QuotaFull) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *QuotaFull) GetStoredBytes() uint64 {
@@ -1732,7 +1794,7 @@ type NotMember struct {
 
 func (x *NotMember) Reset() {
 	*x = NotMember{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[23]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1744,7 +1806,7 @@ func (x *NotMember) String() string {
 func (*NotMember) ProtoMessage() {}
 
 func (x *NotMember) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[23]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1757,7 +1819,7 @@ func (x *NotMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotMember.ProtoReflect.Descriptor instead.
 func (*NotMember) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{24}
 }
 
 // ReadOnly: the member may not send or replace records. Nothing was written.
@@ -1769,7 +1831,7 @@ type ReadOnly struct {
 
 func (x *ReadOnly) Reset() {
 	*x = ReadOnly{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[24]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1781,7 +1843,7 @@ func (x *ReadOnly) String() string {
 func (*ReadOnly) ProtoMessage() {}
 
 func (x *ReadOnly) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[24]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1794,7 +1856,7 @@ func (x *ReadOnly) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOnly.ProtoReflect.Descriptor instead.
 func (*ReadOnly) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{25}
 }
 
 // NotSender: the record is not one that the user has sent. Nothing was written.
@@ -1806,7 +1868,7 @@ type NotSender struct {
 
 func (x *NotSender) Reset() {
 	*x = NotSender{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[25]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1818,7 +1880,7 @@ func (x *NotSender) String() string {
 func (*NotSender) ProtoMessage() {}
 
 func (x *NotSender) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[25]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1831,7 +1893,7 @@ func (x *NotSender) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotSender.ProtoReflect.Descriptor instead.
 func (*NotSender) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{26}
 }
 
 type InvalidArgument struct {
@@ -1844,7 +1906,7 @@ type InvalidArgument struct {
 
 func (x *InvalidArgument) Reset() {
 	*x = InvalidArgument{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[26]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1856,7 +1918,7 @@ func (x *InvalidArgument) String() string {
 func (*InvalidArgument) ProtoMessage() {}
 
 func (x *InvalidArgument) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[26]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1869,7 +1931,7 @@ func (x *InvalidArgument) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidArgument.ProtoReflect.Descriptor instead.
 func (*InvalidArgument) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *InvalidArgument) GetField() string {
@@ -1890,7 +1952,7 @@ var File_vipkv_v1_errors_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\n" +
-	"\x15vipkv/v1/errors.proto\x12\bvipkv.v1\"\x9e\v\n" +
+	"\x15vipkv/v1/errors.proto\x12\bvipkv.v1\"\xd7\v\n" +
 	"\vErrorDetail\x124\n" +
 	"\n" +
 	"not_leader\x18\x01 \x01(\v2\x13.vipkv.v1.NotLeaderH\x00R\tnotLeader\x127\n" +
@@ -1923,12 +1985,19 @@ const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"not_member\x18\x17 \x01(\v2\x13.vipkv.v1.NotMemberH\x00R\tnotMember\x121\n" +
 	"\tread_only\x18\x18 \x01(\v2\x12.vipkv.v1.ReadOnlyH\x00R\breadOnly\x124\n" +
 	"\n" +
-	"not_sender\x18\x19 \x01(\v2\x13.vipkv.v1.NotSenderH\x00R\tnotSenderB\x06\n" +
+	"not_sender\x18\x19 \x01(\v2\x13.vipkv.v1.NotSenderH\x00R\tnotSender\x127\n" +
+	"\vnot_primary\x18\x1d \x01(\v2\x14.vipkv.v1.NotPrimaryH\x00R\n" +
+	"notPrimaryB\x06\n" +
 	"\x04kindJ\x04\b\x0e\x10\x0fR\vmulti_range\"r\n" +
 	"\tNotLeader\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12'\n" +
 	"\x0fleader_endpoint\x18\x02 \x01(\tR\x0eleaderEndpoint\x12!\n" +
-	"\fleader_store\x18\x03 \x01(\x04R\vleaderStore\":\n" +
+	"\fleader_store\x18\x03 \x01(\x04R\vleaderStore\",\n" +
+	"\n" +
+	"NotPrimary\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x01 \x01(\x04R\n" +
+	"generation\":\n" +
 	"\n" +
 	"StaleEpoch\x12,\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x14.vipkv.v1.RangeRouteR\x06ranges\"\xca\x01\n" +
@@ -2032,70 +2101,72 @@ func file_vipkv_v1_errors_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_errors_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_errors_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_vipkv_v1_errors_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_vipkv_v1_errors_proto_goTypes = []any{
 	(TenantPhase)(0),             // 0: vipkv.v1.TenantPhase
 	(*ErrorDetail)(nil),          // 1: vipkv.v1.ErrorDetail
 	(*NotLeader)(nil),            // 2: vipkv.v1.NotLeader
-	(*StaleEpoch)(nil),           // 3: vipkv.v1.StaleEpoch
-	(*RangeRoute)(nil),           // 4: vipkv.v1.RangeRoute
-	(*Throttled)(nil),            // 5: vipkv.v1.Throttled
-	(*Ambiguous)(nil),            // 6: vipkv.v1.Ambiguous
-	(*ConditionFailed)(nil),      // 7: vipkv.v1.ConditionFailed
-	(*NotNumber)(nil),            // 8: vipkv.v1.NotNumber
-	(*Deadlock)(nil),             // 9: vipkv.v1.Deadlock
-	(*LockWait)(nil),             // 10: vipkv.v1.LockWait
-	(*TooLarge)(nil),             // 11: vipkv.v1.TooLarge
-	(*Integrity)(nil),            // 12: vipkv.v1.Integrity
-	(*StreamConflict)(nil),       // 13: vipkv.v1.StreamConflict
-	(*RequestOutsideWindow)(nil), // 14: vipkv.v1.RequestOutsideWindow
-	(*RequestReused)(nil),        // 15: vipkv.v1.RequestReused
-	(*KeyUnavailable)(nil),       // 16: vipkv.v1.KeyUnavailable
-	(*BelowFloor)(nil),           // 17: vipkv.v1.BelowFloor
-	(*BelowSafePoint)(nil),       // 18: vipkv.v1.BelowSafePoint
-	(*Gap)(nil),                  // 19: vipkv.v1.Gap
-	(*TailFull)(nil),             // 20: vipkv.v1.TailFull
-	(*TenantState)(nil),          // 21: vipkv.v1.TenantState
-	(*DiskFull)(nil),             // 22: vipkv.v1.DiskFull
-	(*QuotaFull)(nil),            // 23: vipkv.v1.QuotaFull
-	(*NotMember)(nil),            // 24: vipkv.v1.NotMember
-	(*ReadOnly)(nil),             // 25: vipkv.v1.ReadOnly
-	(*NotSender)(nil),            // 26: vipkv.v1.NotSender
-	(*InvalidArgument)(nil),      // 27: vipkv.v1.InvalidArgument
+	(*NotPrimary)(nil),           // 3: vipkv.v1.NotPrimary
+	(*StaleEpoch)(nil),           // 4: vipkv.v1.StaleEpoch
+	(*RangeRoute)(nil),           // 5: vipkv.v1.RangeRoute
+	(*Throttled)(nil),            // 6: vipkv.v1.Throttled
+	(*Ambiguous)(nil),            // 7: vipkv.v1.Ambiguous
+	(*ConditionFailed)(nil),      // 8: vipkv.v1.ConditionFailed
+	(*NotNumber)(nil),            // 9: vipkv.v1.NotNumber
+	(*Deadlock)(nil),             // 10: vipkv.v1.Deadlock
+	(*LockWait)(nil),             // 11: vipkv.v1.LockWait
+	(*TooLarge)(nil),             // 12: vipkv.v1.TooLarge
+	(*Integrity)(nil),            // 13: vipkv.v1.Integrity
+	(*StreamConflict)(nil),       // 14: vipkv.v1.StreamConflict
+	(*RequestOutsideWindow)(nil), // 15: vipkv.v1.RequestOutsideWindow
+	(*RequestReused)(nil),        // 16: vipkv.v1.RequestReused
+	(*KeyUnavailable)(nil),       // 17: vipkv.v1.KeyUnavailable
+	(*BelowFloor)(nil),           // 18: vipkv.v1.BelowFloor
+	(*BelowSafePoint)(nil),       // 19: vipkv.v1.BelowSafePoint
+	(*Gap)(nil),                  // 20: vipkv.v1.Gap
+	(*TailFull)(nil),             // 21: vipkv.v1.TailFull
+	(*TenantState)(nil),          // 22: vipkv.v1.TenantState
+	(*DiskFull)(nil),             // 23: vipkv.v1.DiskFull
+	(*QuotaFull)(nil),            // 24: vipkv.v1.QuotaFull
+	(*NotMember)(nil),            // 25: vipkv.v1.NotMember
+	(*ReadOnly)(nil),             // 26: vipkv.v1.ReadOnly
+	(*NotSender)(nil),            // 27: vipkv.v1.NotSender
+	(*InvalidArgument)(nil),      // 28: vipkv.v1.InvalidArgument
 }
 var file_vipkv_v1_errors_proto_depIdxs = []int32{
 	2,  // 0: vipkv.v1.ErrorDetail.not_leader:type_name -> vipkv.v1.NotLeader
-	3,  // 1: vipkv.v1.ErrorDetail.stale_epoch:type_name -> vipkv.v1.StaleEpoch
-	5,  // 2: vipkv.v1.ErrorDetail.throttled:type_name -> vipkv.v1.Throttled
-	6,  // 3: vipkv.v1.ErrorDetail.ambiguous:type_name -> vipkv.v1.Ambiguous
-	7,  // 4: vipkv.v1.ErrorDetail.condition_failed:type_name -> vipkv.v1.ConditionFailed
-	11, // 5: vipkv.v1.ErrorDetail.too_large:type_name -> vipkv.v1.TooLarge
-	12, // 6: vipkv.v1.ErrorDetail.integrity:type_name -> vipkv.v1.Integrity
-	13, // 7: vipkv.v1.ErrorDetail.stream_conflict:type_name -> vipkv.v1.StreamConflict
-	14, // 8: vipkv.v1.ErrorDetail.request_outside_window:type_name -> vipkv.v1.RequestOutsideWindow
-	15, // 9: vipkv.v1.ErrorDetail.request_reused:type_name -> vipkv.v1.RequestReused
-	16, // 10: vipkv.v1.ErrorDetail.key_unavailable:type_name -> vipkv.v1.KeyUnavailable
-	17, // 11: vipkv.v1.ErrorDetail.below_floor:type_name -> vipkv.v1.BelowFloor
-	20, // 12: vipkv.v1.ErrorDetail.tail_full:type_name -> vipkv.v1.TailFull
-	21, // 13: vipkv.v1.ErrorDetail.tenant_state:type_name -> vipkv.v1.TenantState
-	22, // 14: vipkv.v1.ErrorDetail.disk_full:type_name -> vipkv.v1.DiskFull
-	27, // 15: vipkv.v1.ErrorDetail.invalid_argument:type_name -> vipkv.v1.InvalidArgument
-	18, // 16: vipkv.v1.ErrorDetail.below_safe_point:type_name -> vipkv.v1.BelowSafePoint
-	8,  // 17: vipkv.v1.ErrorDetail.not_number:type_name -> vipkv.v1.NotNumber
-	9,  // 18: vipkv.v1.ErrorDetail.deadlock:type_name -> vipkv.v1.Deadlock
-	19, // 19: vipkv.v1.ErrorDetail.gap:type_name -> vipkv.v1.Gap
-	23, // 20: vipkv.v1.ErrorDetail.quota_full:type_name -> vipkv.v1.QuotaFull
-	24, // 21: vipkv.v1.ErrorDetail.not_member:type_name -> vipkv.v1.NotMember
-	25, // 22: vipkv.v1.ErrorDetail.read_only:type_name -> vipkv.v1.ReadOnly
-	26, // 23: vipkv.v1.ErrorDetail.not_sender:type_name -> vipkv.v1.NotSender
-	4,  // 24: vipkv.v1.StaleEpoch.ranges:type_name -> vipkv.v1.RangeRoute
-	10, // 25: vipkv.v1.Deadlock.cycle:type_name -> vipkv.v1.LockWait
-	0,  // 26: vipkv.v1.TenantState.phase:type_name -> vipkv.v1.TenantPhase
-	27, // [27:27] is the sub-list for method output_type
-	27, // [27:27] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	4,  // 1: vipkv.v1.ErrorDetail.stale_epoch:type_name -> vipkv.v1.StaleEpoch
+	6,  // 2: vipkv.v1.ErrorDetail.throttled:type_name -> vipkv.v1.Throttled
+	7,  // 3: vipkv.v1.ErrorDetail.ambiguous:type_name -> vipkv.v1.Ambiguous
+	8,  // 4: vipkv.v1.ErrorDetail.condition_failed:type_name -> vipkv.v1.ConditionFailed
+	12, // 5: vipkv.v1.ErrorDetail.too_large:type_name -> vipkv.v1.TooLarge
+	13, // 6: vipkv.v1.ErrorDetail.integrity:type_name -> vipkv.v1.Integrity
+	14, // 7: vipkv.v1.ErrorDetail.stream_conflict:type_name -> vipkv.v1.StreamConflict
+	15, // 8: vipkv.v1.ErrorDetail.request_outside_window:type_name -> vipkv.v1.RequestOutsideWindow
+	16, // 9: vipkv.v1.ErrorDetail.request_reused:type_name -> vipkv.v1.RequestReused
+	17, // 10: vipkv.v1.ErrorDetail.key_unavailable:type_name -> vipkv.v1.KeyUnavailable
+	18, // 11: vipkv.v1.ErrorDetail.below_floor:type_name -> vipkv.v1.BelowFloor
+	21, // 12: vipkv.v1.ErrorDetail.tail_full:type_name -> vipkv.v1.TailFull
+	22, // 13: vipkv.v1.ErrorDetail.tenant_state:type_name -> vipkv.v1.TenantState
+	23, // 14: vipkv.v1.ErrorDetail.disk_full:type_name -> vipkv.v1.DiskFull
+	28, // 15: vipkv.v1.ErrorDetail.invalid_argument:type_name -> vipkv.v1.InvalidArgument
+	19, // 16: vipkv.v1.ErrorDetail.below_safe_point:type_name -> vipkv.v1.BelowSafePoint
+	9,  // 17: vipkv.v1.ErrorDetail.not_number:type_name -> vipkv.v1.NotNumber
+	10, // 18: vipkv.v1.ErrorDetail.deadlock:type_name -> vipkv.v1.Deadlock
+	20, // 19: vipkv.v1.ErrorDetail.gap:type_name -> vipkv.v1.Gap
+	24, // 20: vipkv.v1.ErrorDetail.quota_full:type_name -> vipkv.v1.QuotaFull
+	25, // 21: vipkv.v1.ErrorDetail.not_member:type_name -> vipkv.v1.NotMember
+	26, // 22: vipkv.v1.ErrorDetail.read_only:type_name -> vipkv.v1.ReadOnly
+	27, // 23: vipkv.v1.ErrorDetail.not_sender:type_name -> vipkv.v1.NotSender
+	3,  // 24: vipkv.v1.ErrorDetail.not_primary:type_name -> vipkv.v1.NotPrimary
+	5,  // 25: vipkv.v1.StaleEpoch.ranges:type_name -> vipkv.v1.RangeRoute
+	11, // 26: vipkv.v1.Deadlock.cycle:type_name -> vipkv.v1.LockWait
+	0,  // 27: vipkv.v1.TenantState.phase:type_name -> vipkv.v1.TenantPhase
+	28, // [28:28] is the sub-list for method output_type
+	28, // [28:28] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_errors_proto_init() }
@@ -2128,6 +2199,7 @@ func file_vipkv_v1_errors_proto_init() {
 		(*ErrorDetail_NotMember)(nil),
 		(*ErrorDetail_ReadOnly)(nil),
 		(*ErrorDetail_NotSender)(nil),
+		(*ErrorDetail_NotPrimary)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2135,7 +2207,7 @@ func file_vipkv_v1_errors_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_errors_proto_rawDesc), len(file_vipkv_v1_errors_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

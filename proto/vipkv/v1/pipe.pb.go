@@ -233,9 +233,10 @@ func (x *Answers) GetWindow() uint32 {
 type Answer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Response      []byte                 `protobuf:"bytes,2,opt,name=response,proto3" json:"response,omitempty"` // the method's response, encoded, or its next part
-	More          bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`        // further parts follow
-	Status        []byte                 `protobuf:"bytes,4,opt,name=status,proto3" json:"status,omitempty"`     // of a failed call: google.rpc.Status, encoded, as in gRPC's header grpc-status-details-bin
+	Response      []byte                 `protobuf:"bytes,2,opt,name=response,proto3" json:"response,omitempty"`      // the method's response, encoded, or its next part
+	More          bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`             // further parts follow
+	Status        []byte                 `protobuf:"bytes,4,opt,name=status,proto3" json:"status,omitempty"`          // of a failed call: google.rpc.Status, encoded, as in gRPC's header grpc-status-details-bin
+	Generation    uint64                 `protobuf:"varint,8,opt,name=generation,proto3" json:"generation,omitempty"` // of the caller's tenant, if that is paired; see NotPrimary
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -298,6 +299,13 @@ func (x *Answer) GetStatus() []byte {
 	return nil
 }
 
+func (x *Answer) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
 var File_vipkv_v1_pipe_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_pipe_proto_rawDesc = "" +
@@ -317,12 +325,15 @@ const file_vipkv_v1_pipe_proto_rawDesc = "" +
 	"\aAnswers\x12*\n" +
 	"\aanswers\x18\x01 \x03(\v2\x10.vipkv.v1.AnswerR\aanswers\x12\x18\n" +
 	"\aclosing\x18\x02 \x01(\bR\aclosing\x12\x16\n" +
-	"\x06window\x18\x03 \x01(\rR\x06window\"`\n" +
+	"\x06window\x18\x03 \x01(\rR\x06window\"\x80\x01\n" +
 	"\x06Answer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1a\n" +
 	"\bresponse\x18\x02 \x01(\fR\bresponse\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x16\n" +
-	"\x06status\x18\x04 \x01(\fR\x06status2j\n" +
+	"\x06status\x18\x04 \x01(\fR\x06status\x12\x1e\n" +
+	"\n" +
+	"generation\x18\b \x01(\x04R\n" +
+	"generation2j\n" +
 	"\x04Pipe\x121\n" +
 	"\aConnect\x12\x0f.vipkv.v1.Calls\x1a\x11.vipkv.v1.Answers(\x010\x01\x12/\n" +
 	"\x05Share\x12\x0f.vipkv.v1.Calls\x1a\x11.vipkv.v1.Answers(\x010\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
