@@ -39,6 +39,7 @@ const (
 	Succession                        // the lineage of clusters, and backups with credentials
 	Users                             // conditional changes of members, and the rows that bound each user's cost and share in conversations
 	Annotations                       // annotations of records and conversations
+	Standby                           // paired tenants, with their journals, patches and records
 	end
 )
 

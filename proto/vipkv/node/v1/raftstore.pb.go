@@ -541,6 +541,7 @@ type RangeState struct {
 	Freeze  *Freeze `protobuf:"bytes,21,opt,name=freeze,proto3" json:"freeze,omitempty"` // set while the range is the right-hand side of one, and serves nothing
 	// The version that the last merge gave to this range, or to the range from which it has split. 0: there was none.
 	MergedVersion uint64 `protobuf:"varint,22,opt,name=merged_version,json=mergedVersion,proto3" json:"merged_version,omitempty"`
+	OpenedAt      uint64 `protobuf:"fixed64,26,opt,name=opened_at,json=openedAt,proto3" json:"opened_at,omitempty"` // of the last CollectCommand that had one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -669,6 +670,13 @@ func (x *RangeState) GetFreeze() *Freeze {
 func (x *RangeState) GetMergedVersion() uint64 {
 	if x != nil {
 		return x.MergedVersion
+	}
+	return 0
+}
+
+func (x *RangeState) GetOpenedAt() uint64 {
+	if x != nil {
+		return x.OpenedAt
 	}
 	return 0
 }
@@ -1249,6 +1257,7 @@ type Command struct {
 	//	*Command_Collect
 	//	*Command_Writes
 	//	*Command_Merge
+	//	*Command_Journal
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1391,6 +1400,15 @@ func (x *Command) GetMerge() *MergeCommand {
 	return nil
 }
 
+func (x *Command) GetJournal() []byte {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_Journal); ok {
+			return x.Journal
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -1428,6 +1446,10 @@ type Command_Merge struct {
 	Merge *MergeCommand `protobuf:"bytes,20,opt,name=merge,proto3,oneof"` // behind the gate version.Merges
 }
 
+type Command_Journal struct {
+	Journal []byte `protobuf:"bytes,24,opt,name=journal,proto3,oneof"` // storage.Batch over the range's journal; behind the gate version.Standby
+}
+
 func (*Command_Write) isCommand_Kind() {}
 
 func (*Command_Split) isCommand_Kind() {}
@@ -1444,12 +1466,16 @@ func (*Command_Writes) isCommand_Kind() {}
 
 func (*Command_Merge) isCommand_Kind() {}
 
+func (*Command_Journal) isCommand_Kind() {}
+
 type WriteCommand struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tenant        uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"` // all keys of the batch have its prefix
-	Batch         []byte                 `protobuf:"bytes,2,opt,name=batch,proto3" json:"batch,omitempty"`    // storage.Batch over engine keys in the range's span
-	DeltaBytes    int64                  `protobuf:"zigzag64,3,opt,name=delta_bytes,json=deltaBytes,proto3" json:"delta_bytes,omitempty"`
-	Removal       uint64                 `protobuf:"varint,4,opt,name=removal,proto3" json:"removal,omitempty"` // if the batch deletes versions of plain keys: the new value of Past.removals; else 0
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Tenant     uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"` // all keys of the batch have its prefix
+	Batch      []byte                 `protobuf:"bytes,2,opt,name=batch,proto3" json:"batch,omitempty"`    // storage.Batch over engine keys in the range's span
+	DeltaBytes int64                  `protobuf:"zigzag64,3,opt,name=delta_bytes,json=deltaBytes,proto3" json:"delta_bytes,omitempty"`
+	Removal    uint64                 `protobuf:"varint,4,opt,name=removal,proto3" json:"removal,omitempty"` // if the batch deletes versions of plain keys: the new value of Past.removals; else 0
+	// If not 0, the batch is also stored in the journal, at this timestamp. Behind the gate version.Standby.
+	JournalAt     uint64 `protobuf:"fixed64,8,opt,name=journal_at,json=journalAt,proto3" json:"journal_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1512,6 +1538,13 @@ func (x *WriteCommand) GetRemoval() uint64 {
 	return 0
 }
 
+func (x *WriteCommand) GetJournalAt() uint64 {
+	if x != nil {
+		return x.JournalAt
+	}
+	return 0
+}
+
 // WritesCommand has writes of any tenants to different keys. All of them take effect, or none. None has a removal.
 type WritesCommand struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1559,10 +1592,13 @@ func (x *WritesCommand) GetWrites() []*WriteCommand {
 
 // CollectCommand is garbage collection: it removes versions that no read at or above the new safe point needs.
 type CollectCommand struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Batch         []byte                 `protobuf:"bytes,1,opt,name=batch,proto3" json:"batch,omitempty"` // storage.Batch that only deletes, in the range's span
-	DeltaBytes    int64                  `protobuf:"zigzag64,2,opt,name=delta_bytes,json=deltaBytes,proto3" json:"delta_bytes,omitempty"`
-	Past          *Past                  `protobuf:"bytes,3,opt,name=past,proto3" json:"past,omitempty"` // the range's new Past
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Batch      []byte                 `protobuf:"bytes,1,opt,name=batch,proto3" json:"batch,omitempty"` // storage.Batch that only deletes, in the range's span
+	DeltaBytes int64                  `protobuf:"zigzag64,2,opt,name=delta_bytes,json=deltaBytes,proto3" json:"delta_bytes,omitempty"`
+	Past       *Past                  `protobuf:"bytes,3,opt,name=past,proto3" json:"past,omitempty"` // the range's new Past
+	// These lie behind the gate version.Standby.
+	Journal       []byte `protobuf:"bytes,7,opt,name=journal,proto3" json:"journal,omitempty"`                     // storage.Batch over the range's journal
+	OpenedAt      uint64 `protobuf:"fixed64,8,opt,name=opened_at,json=openedAt,proto3" json:"opened_at,omitempty"` // if not 0, the command opens standbys at this timestamp, and may lower their safe points
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1616,6 +1652,20 @@ func (x *CollectCommand) GetPast() *Past {
 		return x.Past
 	}
 	return nil
+}
+
+func (x *CollectCommand) GetJournal() []byte {
+	if x != nil {
+		return x.Journal
+	}
+	return nil
+}
+
+func (x *CollectCommand) GetOpenedAt() uint64 {
+	if x != nil {
+		return x.OpenedAt
+	}
+	return 0
 }
 
 type SplitCommand struct {
@@ -3248,7 +3298,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x04vote\x18\x02 \x01(\x04R\x04vote\x12\x16\n" +
 	"\x06commit\x18\x03 \x01(\x04R\x06commit\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x04 \x01(\x04R\treplicaId\"\xad\x04\n" +
+	"replica_id\x18\x04 \x01(\x04R\treplicaId\"\xca\x04\n" +
 	"\n" +
 	"RangeState\x12-\n" +
 	"\x04desc\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04desc\x12#\n" +
@@ -3267,7 +3317,8 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	" \x01(\v2\x15.vipkv.node.v1.OriginR\x06origin\x12*\n" +
 	"\x05merge\x18\x14 \x01(\v2\x14.vipkv.node.v1.MergeR\x05merge\x12-\n" +
 	"\x06freeze\x18\x15 \x01(\v2\x15.vipkv.node.v1.FreezeR\x06freeze\x12%\n" +
-	"\x0emerged_version\x18\x16 \x01(\x04R\rmergedVersion\"\x8f\x02\n" +
+	"\x0emerged_version\x18\x16 \x01(\x04R\rmergedVersion\x12\x1b\n" +
+	"\topened_at\x18\x1a \x01(\x06R\bopenedAt\"\x8f\x02\n" +
 	"\x05Merge\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\x04R\aattempt\x120\n" +
 	"\x05phase\x18\x02 \x01(\x0e2\x1a.vipkv.node.v1.Merge.PhaseR\x05phase\x12/\n" +
@@ -3312,7 +3363,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\tTombstone\x12&\n" +
 	"\x0fnext_replica_id\x18\x01 \x01(\x04R\rnextReplicaId\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x04R\aversion\"\xde\x04\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"\xfa\x04\n" +
 	"\aCommand\x12\x1f\n" +
 	"\vproposal_id\x18\x01 \x01(\x04R\n" +
 	"proposalId\x12%\n" +
@@ -3329,21 +3380,26 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"checkpoint\x129\n" +
 	"\acollect\x18\x0e \x01(\v2\x1d.vipkv.node.v1.CollectCommandH\x00R\acollect\x126\n" +
 	"\x06writes\x18\x0f \x01(\v2\x1c.vipkv.node.v1.WritesCommandH\x00R\x06writes\x123\n" +
-	"\x05merge\x18\x14 \x01(\v2\x1b.vipkv.node.v1.MergeCommandH\x00R\x05mergeB\x06\n" +
-	"\x04kind\"w\n" +
+	"\x05merge\x18\x14 \x01(\v2\x1b.vipkv.node.v1.MergeCommandH\x00R\x05merge\x12\x1a\n" +
+	"\ajournal\x18\x18 \x01(\fH\x00R\ajournalB\x06\n" +
+	"\x04kind\"\x96\x01\n" +
 	"\fWriteCommand\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x14\n" +
 	"\x05batch\x18\x02 \x01(\fR\x05batch\x12\x1f\n" +
 	"\vdelta_bytes\x18\x03 \x01(\x12R\n" +
 	"deltaBytes\x12\x18\n" +
-	"\aremoval\x18\x04 \x01(\x04R\aremoval\"D\n" +
+	"\aremoval\x18\x04 \x01(\x04R\aremoval\x12\x1d\n" +
+	"\n" +
+	"journal_at\x18\b \x01(\x06R\tjournalAt\"D\n" +
 	"\rWritesCommand\x123\n" +
-	"\x06writes\x18\x01 \x03(\v2\x1b.vipkv.node.v1.WriteCommandR\x06writes\"p\n" +
+	"\x06writes\x18\x01 \x03(\v2\x1b.vipkv.node.v1.WriteCommandR\x06writes\"\xa7\x01\n" +
 	"\x0eCollectCommand\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\fR\x05batch\x12\x1f\n" +
 	"\vdelta_bytes\x18\x02 \x01(\x12R\n" +
 	"deltaBytes\x12'\n" +
-	"\x04past\x18\x03 \x01(\v2\x13.vipkv.node.v1.PastR\x04past\"\xad\x01\n" +
+	"\x04past\x18\x03 \x01(\v2\x13.vipkv.node.v1.PastR\x04past\x12\x18\n" +
+	"\ajournal\x18\a \x01(\fR\ajournal\x12\x1b\n" +
+	"\topened_at\x18\b \x01(\x06R\bopenedAt\"\xad\x01\n" +
 	"\fSplitCommand\x12-\n" +
 	"\x04left\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04left\x12/\n" +
 	"\x05right\x18\x02 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x05right\x12\x1d\n" +
@@ -3633,6 +3689,7 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 		(*Command_Collect)(nil),
 		(*Command_Writes)(nil),
 		(*Command_Merge)(nil),
+		(*Command_Journal)(nil),
 	}
 	file_vipkv_node_v1_raftstore_proto_msgTypes[35].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),

@@ -127,6 +127,22 @@ func (m *Command_Writes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+func (m *Command_Journal) MarshalToVT(dAtA []byte) (int, error) {
+	size := m.SizeVT()
+	return m.MarshalToSizedBufferVT(dAtA[:size])
+}
+
+func (m *Command_Journal) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	i -= len(m.Journal)
+	copy(dAtA[i:], m.Journal)
+	i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Journal)))
+	i--
+	dAtA[i] = 0x1
+	i--
+	dAtA[i] = 0xc2
+	return len(dAtA) - i, nil
+}
 func (m *Command_Checkpoint) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -171,6 +187,12 @@ func (m *WriteCommand) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.JournalAt != 0 {
+		i -= 8
+		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.JournalAt))
+		i--
+		dAtA[i] = 0x41
 	}
 	if m.Removal != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Removal))
@@ -513,7 +535,7 @@ func (m *WriteCommand) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *WriteCommand) {
-	_ = &WriteCommand{protoimpl.MessageState{}, m.Tenant, m.Batch, m.DeltaBytes, m.Removal, nil, 0}
+	_ = &WriteCommand{protoimpl.MessageState{}, m.Tenant, m.Batch, m.DeltaBytes, m.Removal, m.JournalAt, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -675,6 +697,16 @@ func (m *Command_Writes) SizeVT() (n int) {
 	}
 	return n
 }
+func (m *Command_Journal) SizeVT() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	l = len(m.Journal)
+	n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	return n
+}
 func (m *Command_Checkpoint) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -702,6 +734,9 @@ func (m *WriteCommand) SizeVT() (n int) {
 	}
 	if m.Removal != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Removal))
+	}
+	if m.JournalAt != 0 {
+		n += 9
 	}
 	n += len(m.unknownFields)
 	return n
@@ -993,6 +1028,39 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				m.Kind = &Command_Writes{Writes: v}
 			}
 			iNdEx = postIndex
+		case 24:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Journal", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			v := make([]byte, postIndex-iNdEx)
+			copy(v, dAtA[iNdEx:postIndex])
+			m.Kind = &Command_Journal{Journal: v}
+			iNdEx = postIndex
 		case 40:
 			if wireType != 1 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Checkpoint", wireType)
@@ -1148,6 +1216,16 @@ func (m *WriteCommand) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 8:
+			if wireType != 1 {
+				return fmt.Errorf("proto: wrong wireType = %d for field JournalAt", wireType)
+			}
+			m.JournalAt = 0
+			if (iNdEx + 8) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.JournalAt = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+			iNdEx += 8
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
