@@ -22,7 +22,7 @@ type target struct {
 // chooseTarget picks the endpoint for the next attempt.
 func (c *Client) chooseTarget(ctx context.Context, op call, state *callState) (to target, err error) {
 	preferred := c.endpointsFor(ctx, op, state)
-	to.addr, to.conn, to.limited, err = c.pool.pick(preferred, state.nextAddr, state.failures)
+	to.addr, to.conn, to.limited, err = c.pool.pick(state.primary.after(preferred), state.nextAddr, state.failures)
 	// A single endpoint may be a balancer, unless the route has only this node, as its leader and its replica.
 	_, isLink := to.conn.(*link)
 	alone := len(preferred) == 1 || len(preferred) == 2

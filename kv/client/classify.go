@@ -15,6 +15,7 @@ import (
 type verdict struct {
 	retry         bool          // another attempt may succeed
 	reroute       bool          // retry at once if there is a better endpoint
+	otherSite     bool          // the endpoint's cluster does not serve the tenant
 	newRoutes     bool          // the error brought new routes
 	wait          time.Duration // shortest pause before the retry, as the server asked
 	shed          bool          // the server is overloaded
@@ -72,7 +73,9 @@ func classifyTyped(e rpcerr.Error) verdict {
 	case rpcerr.Unknown:
 		return verdict{retry: true, maybeDone: true}
 	}
-	switch e.(type) {
+	switch e := e.(type) {
+	case *rpcerr.NotPrimaryError: // with a generation, the call was not admitted
+		return verdict{retry: true, maybeDone: e.GetGeneration() == 0}
 	case *rpcerr.TooLargeError, *rpcerr.InvalidArgumentError:
 		return verdict{noEffect: true}
 	}

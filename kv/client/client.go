@@ -21,7 +21,8 @@ var ErrNotFound = errors.New("not found")
 // Options configures a Client.
 type Options struct {
 	// Endpoints are host:port addresses of nodes. One reachable node is enough, also behind a port forwarding or a load
-	// balancer. The client also uses the addresses that nodes advertise, as far as it can connect to them. Required.
+	// balancer. The client also uses the addresses that nodes advertise, as far as it can connect to them. For a tenant
+	// with a standby, list nodes of both clusters: the client then follows a switch or a promotion. Required.
 	Endpoints []string
 	// Credential is the API key of a tenant, or the cluster's admin credential. It also contains the fingerprint of the
 	// cluster's certificate authority: the client connects only to servers with a certificate from this authority.

@@ -42,6 +42,7 @@ type pool struct {
 	connect   dial.Func // Options.Dial, or its default
 
 	watches      watchStreams
+	primaries    primaries
 	followStarts *wait.Turns[string] // by credential; see followCallsMax
 	followTurns  *wait.Turns[string] // likewise
 	lockTurns    *wait.Turns[string] // by credential; see firstLocksMax
@@ -75,6 +76,7 @@ func newPool(o Options) (*pool, error) {
 		lockTurns:    wait.NewTurns[string](firstLocksMax, o.World.Wait),
 		followStarts: wait.NewTurns[string](followCallsMax, o.World.Wait),
 		followTurns:  wait.NewTurns[string](followCallsMax, o.World.Wait)}
+	p.watches.primaries = &p.primaries
 	p.mu.endpoints = make(map[string]*endpoint, len(seeds))
 	p.mu.firstSeed = int(p.world.Draw(int64(len(seeds))))
 	for _, s := range seeds {

@@ -43,9 +43,9 @@ func (a *Admin) SlowCalls(ctx context.Context, req *vipkvpb.ListSlowCallsRequest
 }
 
 // invokeTraced makes one attempt at op, and passes its phases to Options.OnTrace if the node sends them.
-func (c *Client) invokeTraced(ctx context.Context, op call, conn connection, server grpc.CallOption) error {
+func (c *Client) invokeTraced(ctx context.Context, op call, conn connection, server, generation grpc.CallOption) error {
 	var trailers metadata.MD
-	err := op.invoke(metadata.AppendToOutgoingContext(ctx, phase.Header, "1"), conn, server, grpc.Trailer(&trailers))
+	err := op.invoke(metadata.AppendToOutgoingContext(ctx, phase.Header, "1"), conn, server, generation, grpc.Trailer(&trailers))
 	for _, encoded := range trailers.Get(phase.Trailer) {
 		if timed := new(vipkvpb.TimedCall); gproto.Unmarshal([]byte(encoded), timed) == nil {
 			c.opts.OnTrace(timed)

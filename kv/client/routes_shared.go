@@ -76,6 +76,9 @@ func (s *sharedRoutes) renew(old *route, now time.Time) *route {
 	if r.version != old.version || !r.fresh(now) {
 		return nil
 	}
+	if len(old.replicas) > 0 && !old.has(r.leader) { // it may be a range of the other site
+		return nil
+	}
 	r.start, r.end = old.start, old.end
 	return &r
 }

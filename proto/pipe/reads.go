@@ -19,7 +19,7 @@ type readCall struct {
 
 	mu      sync.Mutex
 	rest    []*readCall // the later reads of the message, while they wait for this one
-	blocked bool       // Blocks was called
+	blocked bool        // Blocks was called
 }
 
 // runReads carries out reads one after the other on a worker. Their answers are sent together.

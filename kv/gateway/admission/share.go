@@ -106,6 +106,9 @@ func (s *Share) enter(ctx context.Context, began time.Time) error {
 	if p.Role() != authz.RoleTenant {
 		return nil
 	}
+	if err := s.checkGeneration(); err != nil {
+		return err
+	}
 	if err = c.cfg.Active(ctx, p.Tenant()); err == nil && !s.Rule.OpensPipe {
 		s.bill, err = c.cfg.Quotas.Begin(ctx, p.Tenant(), p.User(), s.call.Method)
 	}

@@ -15,6 +15,7 @@ import { type Node, type Pool, timeOf } from './pool.js'
 import type { RetryBudget } from './retry-budget.js'
 import { ambiguous, classify, isOverloaded, isUnreachable, provesNoEffect } from './retry.js'
 import { Semaphore } from './semaphore.js'
+import { isUnknownHere, withGeneration } from './sites.js'
 import { type Bounds, share } from './wait.js'
 
 /** With one endpoint, an attempt gets the time to send its request at this rate, because gRPC reports no progress. */
@@ -22,6 +23,8 @@ const uploadBytesPerMs = 200
 /** A waiting call is shed when the time until its deadline has fallen to this, or to half if that is less. */
 const sendMarginMs = 500
 const backoffMaxMs = 500
+/** Bounds the pause after a standby's refusal, so that a switch is noticed soon. */
+const standbyPauseMaxMs = 100
 
 export interface Settings {
   timeoutMs: number
@@ -68,7 +71,13 @@ class Progress {
   connection: Connection | undefined
   /** When the newest attempt got its connection. */
   connectedAt = 0
+  /** The credential's header, and the same with the tenant's generation. */
+  header = ''
   authorization = ''
+  /** A node has sent the call to the other site. */
+  otherSite = false
+  /** The next attempt needs no pause. */
+  atOnce = false
   /** The newest attempt may have left this process. */
   sent = false
   /** The attempt timeout doubles each time this has grown by Pool.round. */
@@ -94,7 +103,9 @@ class Progress {
 
   /** Returns the pause before the next attempt. */
   nextPauseMs(err: unknown): number {
-    const backoffMs = Math.min(10 * 2 ** this.pauses++, backoffMaxMs), askedMs = classify(err).pauseMs ?? 0
+    if (this.atOnce) return 0
+    const maxMs = err instanceof errors.NotPrimaryError ? standbyPauseMaxMs : backoffMaxMs
+    const backoffMs = Math.min(10 * 2 ** this.pauses++, maxMs), askedMs = classify(err).pauseMs ?? 0
     const urgent = this.maybeDone && isOverloaded(err) // the outcome stays unknown until an attempt gets through
     return Math.max(backoffMs * (1 + Math.random()) / 2, urgent ? Math.min(askedMs, backoffMaxMs) : askedMs)
   }
@@ -190,7 +201,7 @@ export class Caller {
 
   async #attempt<T>(op: Operation<T>, p: Progress, bounds: Bounds, extraMs: number): Promise<T> {
     const { pool } = this
-    p.sent = false
+    p.sent = p.atOnce = false
     p.node = p.connection = undefined
     const node = p.node = await this.#chooseNode(op, p, bounds), { authorization } = p
     const limitMs = this.settings.attemptTimeoutMs * 2 ** Math.min(Math.floor(p.timeouts / pool.round), 6) + extraMs
@@ -212,6 +223,7 @@ export class Caller {
     const answer = await op.send(attempt)
     attempt.connection.lastAnswer = performance.now()
     attempt.connection.abortedMs = node.avoidUntil = 0
+    if (p.otherSite || p.failures && pool.primaries.of(authorization)) pool.primaries.served(authorization, node, 0n)
     return answer
   }
 
@@ -222,9 +234,10 @@ export class Caller {
       op.signal?.throwIfAborted()
       pool.closed.throwIfAborted()
       const header = this.#bearer.header()
-      p.authorization = typeof header === 'string' ? header : await share(bounds, header)
+      p.header = typeof header === 'string' ? header : await share(bounds, header)
       if (this.settings.pinned && this.#bearer.authority !== pool.authority) await this.#checkAuthority(bounds)
-      const node = pool.pick(p.failures)
+      const primary = pool.primaries.of(p.header), node = pool.pick(p.failures, primary?.node)
+      p.authorization = withGeneration(p.header, primary)
       if (!isGated(op) || p.turn?.gate === node.gate) return node
       p.leaveGate('failed')
       p.turn = node.gate.tryEnter(p.authorization)
@@ -267,6 +280,7 @@ export class Caller {
       }
       return false
     }
+    if (this.#triesOtherSite(p, p.node, err)) return true
     if (isUnreachable(err) && !answers) connection?.retire()
     if (err instanceof errors.RequestOutsideWindowError) {
       pool.clock.observe(err.nowMs)
@@ -278,7 +292,7 @@ export class Caller {
       }
     }
     if (err instanceof errors.UnauthenticatedError && !p.renewedCredential) {
-      v.retry = p.renewedCredential = this.#bearer.refused(p.authorization)
+      v.retry = p.renewedCredential = this.#bearer.refused(p.header)
     }
     // A node that answers other calls is busy rather than down, so it gets the call again, with twice the time.
     const busy = timeout && answers
@@ -286,6 +300,19 @@ export class Caller {
     if (v.silent && !busy) pool.avoid(p.node)
     if (!busy && !v.pauseMs) (p.failures ??= new Map<Node, number>()).set(p.node, (p.failures.get(p.node) ?? 0) + 1)
     return Boolean(v.retry) && !(v.likelyToRecur && ++p.recurring >= 3)
+  }
+
+  /** Reports whether the node's cluster does not serve the tenant, and another endpoint may. */
+  #triesOtherSite(p: Progress, node: Node, err: unknown): boolean {
+    const unknown = isUnknownHere(err)
+    if (!unknown && !(err instanceof errors.NotPrimaryError)) return false
+    const failures = p.failures ??= new Map<Node, number>(), before = failures.get(node) ?? 0
+    failures.set(node, unknown ? Infinity : before + 1)
+    p.otherSite = true
+    p.atOnce = before === 0
+    if (this.pool.nodes.some((other) => failures.get(other) !== Infinity)) return true
+    failures.clear() // a renewed credential may be known anywhere
+    return false
   }
 }
 

@@ -3,6 +3,7 @@ import { checkServerIdentity } from 'node:tls'
 import { create, type DescMethod, fromBinary, type MessageInitShape, type MessageShape, toBinary } from '@bufbuild/protobuf'
 import * as grpc from '@grpc/grpc-js'
 import { fromCode, fromStatus, UnavailableError, UntrustedServerError, type VipkvError } from './errors.js'
+import { generationHeader } from './sites.js'
 import type { Address } from './trust.js'
 import { type Bounds, within } from './wait.js'
 
@@ -44,7 +45,8 @@ export interface Duplex<T> {
 }
 
 export interface DuplexEvents<T> {
-  opened?(): void
+  /** The generation is 0n unless the tenant is paired. */
+  opened?(generation: bigint): void
   message(message: T): void
   /** Called once, and last. */
   ended(err: VipkvError): void
@@ -58,6 +60,8 @@ export class Connection {
   lastAnswer = -Infinity
   /** How long the calls that were aborted since the last answer had waited, together. */
   abortedMs = 0
+  /** Gets the generation in each answer for a paired tenant. */
+  onGeneration: ((authorization: string, generation: bigint) => void) | undefined
   #lastBulk = -Infinity
   #retired = false
   readonly #keepUntil: number
@@ -147,7 +151,10 @@ export class Connection {
         if (err) reject(errorOf(err))
         else resolve(answer ?? Buffer.alloc(0))
       })
-      call.on('metadata', () => { begun = true })
+      call.on('metadata', (metadata: grpc.Metadata) => {
+        begun = true
+        this.#noteGeneration(authorization, metadata)
+      })
       const end = (err: VipkvError) => {
         reject(err)
         call.cancel()
@@ -168,11 +175,17 @@ export class Connection {
       this.#closeIfDrained()
     }
     this.#calls.add(cancel)
-    call.on('metadata', () => { if (this.#calls.has(cancel)) events.opened?.() })
+    call.on('metadata', (metadata: grpc.Metadata) => { if (this.#calls.has(cancel)) events.opened?.(this.#noteGeneration(authorization, metadata)) })
     call.on('data', (message: MessageShape<M['output']>) => { if (this.#calls.has(cancel)) events.message(message) })
     call.on('error', (err: grpc.ServiceError) => { cancel(errorOf(err)) })
     call.on('end', () => { cancel(new UnavailableError('the node has ended the call')) })
     return { write: (message) => { call.write(message) }, end: () => { call.end() }, cancel }
+  }
+
+  #noteGeneration(authorization: string, metadata: grpc.Metadata): bigint {
+    const [digits] = metadata.get(generationHeader), generation = typeof digits === 'string' && /^\d+$/.test(digits) ? BigInt(digits) : 0n
+    if (generation) this.onGeneration?.(authorization, generation)
+    return generation
   }
 
   /** Ends the calls in progress with an error. */

@@ -30,6 +30,11 @@ export class PermissionDeniedError extends VipkvError { override readonly code =
 export class NotFoundError extends VipkvError { override readonly code = 'NOT_FOUND' }
 /** No node could be reached, or none could serve the call. */
 export class UnavailableError extends VipkvError { override readonly code = 'UNAVAILABLE' }
+/** The cluster is not the tenant's primary, and no other endpoint has served the call in time. */
+export class NotPrimaryError extends UnavailableError {
+  /** The number that each switch and promotion raises; 0 if the cluster had admitted the call. */
+  readonly generation: number = 0
+}
 /** The call got no answer in time. */
 export class TimeoutError extends VipkvError { override readonly code = 'DEADLINE_EXCEEDED' }
 /** The server is not a node of the credential's cluster, or not under this name. It has not got the credential. */
@@ -148,7 +153,7 @@ const byDetail: Record<NonNullable<ErrorDetail['kind']['case']>, typeof VipkvErr
   keyUnavailable: KeyUnavailableError, belowFloor: BelowFloorError, tailFull: TailFullError, tenantState: TenantStateError,
   diskFull: DiskFullError, invalidArgument: InvalidArgumentError, belowSafePoint: BelowSafePointError,
   notNumber: NotNumberError, deadlock: DeadlockError, gap: GapError, quotaFull: QuotaFullError, notMember: NotMemberError,
-  readOnly: ReadOnlyError, notSender: NotSenderError,
+  readOnly: ReadOnlyError, notSender: NotSenderError, notPrimary: NotPrimaryError,
 }
 
 const byCode: Partial<Record<Code, typeof VipkvError>> = {

@@ -11,8 +11,8 @@ export { type Credential, signToken, type TokenOptions } from './credential.js'
 export {
   AmbiguousError, BelowFloorError, BelowSafePointError, ClosedError, type Code, ConditionFailedError, DeadlockError, DiskFullError,
   GapError, IntegrityError, InvalidArgumentError, KeyUnavailableError, NotFoundError, NotLeaderError, NotMemberError, NotNumberError,
-  NotSenderError, PermissionDeniedError, QuotaFullError, ReadOnlyError, RequestOutsideWindowError, RequestReusedError, StaleEpochError,
-  StreamConflictError, TailFullError, TenantStateError, ThrottledError, TimeoutError, TooLargeError, UnauthenticatedError,
+  NotPrimaryError, NotSenderError, PermissionDeniedError, QuotaFullError, ReadOnlyError, RequestOutsideWindowError, RequestReusedError,
+  StaleEpochError, StreamConflictError, TailFullError, TenantStateError, ThrottledError, TimeoutError, TooLargeError, UnauthenticatedError,
   UnavailableError, UntrustedServerError, VipkvError,
 } from './errors.js'
 export type { FollowOptions } from './follow.js'

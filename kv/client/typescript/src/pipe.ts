@@ -109,7 +109,7 @@ export class Pipe {
   #receive({ answers, closing, window }: Answers): void {
     this.gate.advise(this.connection, window)
     this.connection.received(answers.reduce((bytes, { response }) => bytes + response.length, 0))
-    for (const { id, response, more, status } of answers) {
+    for (const { id, response, more, status, generation } of answers) {
       const call = this.#calls.get(id)
       if (!call) {
         this.#stream.cancel(new UnavailableError('the node has answered an unknown call'))
@@ -120,6 +120,7 @@ export class Pipe {
         continue
       }
       this.#calls.delete(id)
+      if (generation) this.connection.onGeneration?.(call.authorization, generation)
       if (status.length > 0) call.reject(errorOf(call, status))
       else call.resolve(call.parts.length > 0 ? Buffer.concat([...call.parts, response]) : response)
     }

@@ -5,6 +5,7 @@ import { ClosedError, invalid, UnavailableError } from './errors.js'
 import { Gate } from './gate.js'
 import { Pipe } from './pipe.js'
 import { RetryBudget } from './retry-budget.js'
+import { Primaries } from './sites.js'
 import { type Address, fetchRoots } from './trust.js'
 import { type Bounds, onAbort, within } from './wait.js'
 
@@ -36,7 +37,7 @@ export class Node {
   #knownRoots: Buffer | undefined
   readonly #pipes = new WeakMap<Connection, Pipe>()
 
-  constructor(readonly address: Address, private readonly roots: Roots, private readonly closed: AbortSignal) {}
+  constructor(readonly address: Address, private readonly roots: Roots, private readonly closed: AbortSignal, private readonly primaries: Primaries) {}
 
   /** Returns a connection with room for a call, if there is one. */
   available(): Connection | undefined {
@@ -71,6 +72,7 @@ export class Node {
       this.#knownRoots = undefined // the authority may have a successor
       throw err
     })
+    connection.onGeneration = (authorization, generation) => { this.primaries.served(authorization, this, generation) }
     if (this.closed.aborted || this.available()) connection.close(new UnavailableError('the connection is not needed'))
     else this.#connections.push(connection)
     this.closed.throwIfAborted()
@@ -102,6 +104,7 @@ export class Pool {
   readsAhead = 0
   readonly nodes: Node[]
   readonly clock = new Clock()
+  readonly primaries = new Primaries()
   /** The fingerprint of the certificate authority by which nodes are verified; empty until the first credential is known. */
   authority = ''
   #first: number
@@ -110,7 +113,7 @@ export class Pool {
   constructor(endpoints: string[], plaintext: boolean, ca: Buffer | undefined) {
     if (endpoints.length === 0) throw invalid('endpoints', 'none given: pass them, or set VIPKV_ENDPOINTS')
     const roots: Roots = async (address, bounds) => plaintext ? undefined : ca ?? await fetchRoots(address, this.authority, bounds)
-    this.nodes = [...new Set(endpoints)].map((endpoint) => new Node(addressOf(endpoint, plaintext), roots, this.closed))
+    this.nodes = [...new Set(endpoints)].map((endpoint) => new Node(addressOf(endpoint, plaintext), roots, this.closed, this.primaries))
     this.#first = Math.floor(Math.random() * this.nodes.length)
   }
 
@@ -124,11 +127,12 @@ export class Pool {
     return this.#closing.signal
   }
 
-  /** Returns the node at which the call has failed least often, and of those one that has answered lately. */
-  pick(failures: Map<Node, number> | undefined): Node {
+  /** Returns the node at which the call has failed least often, and of those one that has answered lately, if possible `preferred`. */
+  pick(failures: Map<Node, number> | undefined, preferred?: Node): Node {
     const now = performance.now()
     const rank = (node: Node) => 2 * (failures?.get(node) ?? 0) + Number(now < node.avoidUntil)
     const inTurn = [...this.nodes.slice(this.#first), ...this.nodes.slice(0, this.#first)]
+    if (preferred) inTurn.unshift(preferred)
     return inTurn.reduce((best, node) => rank(node) < rank(best) ? node : best)
   }
 

@@ -30,6 +30,7 @@ export function classify(err: unknown): Verdict {
   if (err instanceof errors.ThrottledError && err.reason === tooManyWatches) return { retry: true, likelyToRecur: true }
   if (err instanceof errors.ThrottledError || err instanceof errors.TailFullError) return { retry: true, pauseMs: err.retryAfterMs }
   if (err instanceof errors.NotLeaderError || err instanceof errors.StaleEpochError) return { retry: true }
+  if (err instanceof errors.NotPrimaryError) return { retry: true, maybeDone: err.generation === 0 }
   if (err instanceof errors.KeyUnavailableError) return { retry: !err.revoked }
   if (err instanceof errors.AmbiguousError) return { retry: true, maybeDone: true }
   if (err instanceof errors.UntrustedServerError) return { retry: true, silent: true, likelyToRecur: true }

@@ -3,7 +3,7 @@
 import { create, toBinary } from '@bufbuild/protobuf'
 import type { Attempt, Caller } from './caller.js'
 import type { Connection, Duplex } from './connection.js'
-import { fromCode, fromDetail, TooLargeError, UnauthenticatedError, UnavailableError, type VipkvError, withCallersStack } from './errors.js'
+import { fromCode, fromDetail, NotPrimaryError, TooLargeError, UnauthenticatedError, UnavailableError, type VipkvError, withCallersStack } from './errors.js'
 import * as pb from './gen/vipkv/v1/watch_pb.js'
 import { isTransient, isUnreachable, transientPauseMs } from './retry.js'
 import { type Bounds, within } from './wait.js'
@@ -95,8 +95,14 @@ class Subscription {
     const silence = setTimeout(() => {
       this.#stream.cancel(new UnavailableError(`${node.address.name} has been silent for too long`))
     }, silenceMs)
+    let generation = 0n
     this.#stream = connection.duplex(pb.Watch.method.subscribe, authorization, {
+      opened: (ofNode) => { generation = ofNode },
       message: ({ events }) => {
+        if (generation && generation < (caller.pool.primaries.of(authorization)?.generation ?? 0n)) {
+          this.#stream.cancel(new NotPrimaryError('the tenant has a newer primary'))
+          return
+        }
         silence.refresh()
         for (const event of events) for (const id of event.ids) this.feeds.get(id)?.push(event)
       },

@@ -22,6 +22,7 @@ from vipkv._gate import Outcome, Turn
 from vipkv._pool import Connection, M, Method, Node, Pool
 from vipkv._retry import ambiguous, classify, is_overloaded, is_unreachable, proves_no_effect
 from vipkv._retry_budget import RetryBudget
+from vipkv._sites import is_unknown_here
 from vipkv._types import time_of
 from vipkv.v1 import kv_pb2
 from vipkv.v1.request_pb2 import RequestId
@@ -35,6 +36,8 @@ _UPLOAD_BYTES_PER_SECOND = 200_000
 # A waiting call is shed when the time until its deadline has fallen to this, or to half if that is less.
 _SEND_MARGIN_SECONDS = 0.5
 _BACKOFF_MAX_SECONDS = 0.5
+_STANDBY_PAUSE_MAX_SECONDS = 0.1  # after a standby's refusal, so that a switch is noticed soon
+_UNKNOWN_FAILURES = 1 << 20  # counted for a node that does not know the credential, so it is tried last
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +62,9 @@ class Call(Generic[T]):
     node: Node | None = None  # of the newest attempt
     connection: Connection | None = None
     header: str = ""
+    authorization: str = ""  # the header with the tenant's generation
+    other_site: bool = False  # a node has sent the call to the other site
+    at_once: bool = False  # the next attempt needs no pause
     sent: bool = False  # the newest attempt may have left this process
     failures: dict[Node, int] = field(default_factory=dict)
     timeouts: int = 0  # the attempt timeout doubles each time this has grown by Pool.round
@@ -77,7 +83,10 @@ class Call(Generic[T]):
         return self._send_by
 
     def next_pause(self, err: Exception) -> float:
-        backoff, asked = min(0.01 * (1 << min(self.pauses, 10)), _BACKOFF_MAX_SECONDS), classify(err).pause
+        if self.at_once:
+            return 0
+        longest = _STANDBY_PAUSE_MAX_SECONDS if isinstance(err, errors.NotPrimaryError) else _BACKOFF_MAX_SECONDS
+        backoff, asked = min(0.01 * (1 << min(self.pauses, 10)), longest), classify(err).pause
         self.pauses += 1
         if self.maybe_done and is_overloaded(err):  # the outcome stays unknown until an attempt gets through
             asked = min(asked, _BACKOFF_MAX_SECONDS)
@@ -184,10 +193,10 @@ class Caller:
     async def _attempt(self, call: Call[T], deadline: float) -> T:
         pool = self.pool
         outcome: Outcome = "failed"
-        call.sent, call.node, call.connection = False, None, None
+        call.sent, call.at_once, call.node, call.connection = False, False, None, None
         try:
             node = call.node = await self._choose_node(call, deadline)
-            header = call.header = self._bearer.header
+            header = call.authorization
             limit = self._settings.attempt_timeout * (1 << min(call.timeouts // pool.round, 6)) + call.extra
             needs_time = call.id is not None and not call.id.id
             while True:  # nothing is awaited between finding room on a connection and taking it
@@ -207,6 +216,8 @@ class Caller:
             call.sent = True
             answer = await call.send(node, connection, header, min(deadline, now + limit))
             connection.last_answer, connection.cancelled_seconds, node.avoid_until = time.monotonic(), 0, 0
+            if call.other_site or (call.failures and pool.primaries.of(header).node):
+                pool.primaries.served(node, header, 0)
             outcome = "answered"
             return answer
         except asyncio.CancelledError:
@@ -235,14 +246,16 @@ class Caller:
                     await pool.share(renewal, deadline)
             if bearer.authority != pool.authority:
                 await self._check_authority(deadline)
-            node = pool.pick(call.failures, time.monotonic())
+            primary = pool.primaries.of(bearer.header)
+            call.header, call.authorization = bearer.header, primary.authorize(bearer.header)
+            node = pool.pick(call.failures, time.monotonic(), primary.node)
             if not call.gated or (call.turn and call.turn.gate is node.gate):
                 return node
             call.leave_gate("failed")
-            call.turn = node.gate.try_enter(bearer.header)
+            call.turn = node.gate.try_enter(call.authorization)
             if call.turn:
                 return node
-            call.turn = await node.gate.wait(bearer.header, call.send_by(deadline) - time.monotonic())
+            call.turn = await node.gate.wait(call.authorization, call.send_by(deadline) - time.monotonic())
 
     def _answers(self, connection: Connection | None) -> bool:
         """Report whether another call has just succeeded on the connection."""
@@ -283,6 +296,8 @@ class Caller:
             call.key_error = err if isinstance(err, errors.KeyUnavailableError) else None
         if node is None:
             return False
+        if self._tries_other_site(call, node, err):
+            return True
         if isinstance(err, errors.RequestOutsideWindowError):
             pool.clock.observe(err.now_ms)
             if call.id is not None and call.own_id and not call.maybe_done and not err.client_id:  # I1
@@ -304,3 +319,16 @@ class Caller:
             call.failures[node] = call.failures.get(node, 0) + 1
         call.recurring += verdict.likely_to_recur
         return verdict.retry and call.recurring < 3
+
+    def _tries_other_site(self, call: Call[T], node: Node, err: Exception) -> bool:
+        """Report whether the node's cluster does not serve the tenant, and another endpoint may."""
+        unknown = is_unknown_here(err)
+        if not unknown and not isinstance(err, errors.NotPrimaryError):
+            return False
+        before = call.failures.get(node, 0)
+        call.failures[node] = _UNKNOWN_FAILURES if unknown else before + 1
+        call.other_site, call.at_once = True, before == 0
+        if any(call.failures.get(other, 0) < _UNKNOWN_FAILURES for other in self.pool.nodes):
+            return True
+        call.failures.clear()  # a renewed credential may be known anywhere
+        return False

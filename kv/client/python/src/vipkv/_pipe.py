@@ -19,6 +19,7 @@ from vipkv.v1 import kv_pb2
 from vipkv.v1 import pipe_pb2 as pb
 
 Spawn = Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
+OnGeneration = Callable[[str, int], None]  # gets the header of a paired tenant's call, and the generation in its answer
 
 _CALLS_MAX = 1024  # the node ends a pipe with more calls in progress
 _REQUEST_BYTES_MAX = 32 << 10  # a larger request would delay the calls behind it
@@ -51,7 +52,9 @@ class _Call:
 class Pipe:
     """The cluster must have accepted `header` just now, or one bad credential could keep the pipe shut for all."""
 
-    def __init__(self, channel: Any, header: str, arrivals: Arrivals, gate: Gate, spawn: Spawn, on_end: Callable[[], None]) -> None:
+    def __init__(
+        self, channel: Any, header: str, arrivals: Arrivals, gate: Gate, spawn: Spawn, on_end: Callable[[], None], served: OnGeneration
+    ) -> None:
         self.replace_at = math.inf  # the time after which another pipe may replace this one
         self._state: Literal["opening", "open", "closing", "ended"] = "opening"
         self._calls: dict[int, _Call] = {}  # a call that was sent counts until its last answer, also if nobody waits for it
@@ -62,6 +65,7 @@ class Pipe:
         self._arrivals = arrivals
         self._gate = gate
         self._on_end = on_end
+        self._served = served
         self._loop = asyncio.get_running_loop()
         self._wake = asyncio.Event()
         self._linger: asyncio.TimerHandle | None = None
@@ -159,6 +163,8 @@ class Pipe:
             call.parts += (answer.response,)
             return
         del self._calls[call.id]
+        if answer.generation:
+            self._served(call.header, answer.generation)
         if answer.status:
             # The node gives a call up at its deadline. That is a timeout, also if the client has waited for longer.
             if is_unreachable(err := from_status(answer.status)) and time.monotonic() >= call.deadline:

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 import ipaddress
 import math
 import os
@@ -18,6 +19,7 @@ from vipkv._fork import claim_process
 from vipkv._gate import Gate
 from vipkv._pipe import Pipe
 from vipkv._retry_budget import RetryBudget
+from vipkv._sites import Primaries, generation_in
 from vipkv._status import from_rpc, invalid
 from vipkv._trust import Address, explain_refusal, fetch_roots
 from vipkv.errors import ClosedError, DeadlineExceededError, UnavailableError
@@ -59,14 +61,15 @@ class Method(Generic[M]):
 class Connection:
     """One established connection. It is not used again after it has broken, so a request that found none was not sent."""
 
-    def __init__(self, channel: Any, pool: "Pool", gate: Gate, opening: float) -> None:
+    def __init__(self, channel: Any, pool: "Pool", node: "Node", opening: float) -> None:
         self.channel = channel
         self.calls = 0  # in progress; each ends with `leave`
         self.closed = False
         self.last_answer = -math.inf
         self.cancelled_seconds = 0.0  # how long the calls that were cancelled since the last answer had waited, together
         self._pool = pool
-        self._gate = gate
+        self._gate = node.gate
+        self._served = functools.partial(pool.primaries.served, node)
         self._keep_until = time.monotonic() + min(_LIFE_MIN_SECONDS + _LIFE_PER_OPENING * opening, _KEEP_MAX_SECONDS)
         self._retired = False
         self._arrivals = Arrivals()
@@ -99,7 +102,7 @@ class Connection:
         response = await self._unary(method.path, encoded, header, deadline, patience)
         # A pipe pays only while calls overlap.
         if self.calls and not waits and (not self._pipe or time.monotonic() >= self._pipe.replace_at) and self.has_room():
-            self._pipe = Pipe(self.channel, header, self._arrivals, self._gate, self._pool.spawn, self.leave)
+            self._pipe = Pipe(self.channel, header, self._arrivals, self._gate, self._pool.spawn, self.leave, self._served)
             self.calls += 1
         return method.response.FromString(response)
 
@@ -116,6 +119,8 @@ class Connection:
             timeout = max((patience.until if patience else deadline) - time.monotonic(), 0.001)
             call = stub(request, timeout=timeout, metadata=(("authorization", header),))
             response: bytes = await (self._read_answer(call, deadline, patience) if patience else call)
+            if generation := generation_in(await call.initial_metadata()):
+                self._served(header, generation)
         except grpc.aio.AioRpcError as err:
             raise from_rpc(err) from None
         except (asyncio.CancelledError, grpc.aio.UsageError):
@@ -222,7 +227,7 @@ class Node:
             if state is not _STATE.READY:
                 await channel.close()
         if state is _STATE.READY:
-            return Connection(channel, pool, self.gate, time.monotonic() - began)
+            return Connection(channel, pool, self, time.monotonic() - began)
         self._known_roots = None  # the authority may have a successor
         if roots is not None and not known:
             await explain_refusal(self.address, roots)
@@ -259,6 +264,7 @@ class Pool:
         self.ca = ca
         self.authority = ""  # the fingerprint by which nodes are verified; empty until the first credential is known
         self.clock = Clock()
+        self.primaries = Primaries()
         self.closed = False
         nodes = [Node(_address_of(name, plaintext), self) for name in dict.fromkeys(endpoints)]
         first = os.urandom(1)[0] % len(nodes)
@@ -271,11 +277,12 @@ class Pool:
         self._closing: asyncio.Future[None] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None  # of the first call
 
-    def pick(self, failures: dict[Node, int], now: float) -> Node:
-        """Return the node at which the call has failed least often, and of those one that has answered lately."""
-        if not failures and now >= self.nodes[0].avoid_until:
-            return self.nodes[0]
-        return min(self.nodes, key=lambda node: (failures.get(node, 0), now < node.avoid_until))
+    def pick(self, failures: dict[Node, int], now: float, preferred: Node | None = None) -> Node:
+        """Return the node at which the call has failed least often, and of those one that has answered lately, if possible `preferred`."""
+        first = preferred or self.nodes[0]
+        if not failures and now >= first.avoid_until:
+            return first
+        return min(first, *self.nodes, key=lambda node: (failures.get(node, 0), now < node.avoid_until))
 
     def avoid(self, node: Node) -> None:
         """Make further calls begin elsewhere."""

@@ -32,6 +32,8 @@ def classify(err: BaseException) -> Verdict:
             return Verdict(retry=True, pause=err.retry_after_ms / 1000)
         case errors.NotLeaderError() | errors.StaleEpochError():
             return Verdict(retry=True)
+        case errors.NotPrimaryError():
+            return Verdict(retry=True, maybe_done=not err.generation)
         case errors.KeyUnavailableError():
             return Verdict(retry=not err.revoked)
         case errors.AmbiguousError():

@@ -18,6 +18,7 @@ from vipkv._caller import Call, Caller
 from vipkv._changes import Batch, Change
 from vipkv._pool import Connection, Node, Pool
 from vipkv._retry import is_transient, is_unreachable, transient_pause
+from vipkv._sites import generation_in
 from vipkv._status import from_code, from_detail, from_rpc, with_fields
 from vipkv.v1 import watch_pb2 as pb
 
@@ -95,6 +96,7 @@ class _Subscription:
         self._wake = asyncio.Event()
         self._last_id = 0
         self._ended = False
+        self._generation: int | None = None  # of the tenant at this node
         stub = connection.channel.stream_stream(
             "/vipkv.v1.Watch/Subscribe", pb.SubscribeRequest.SerializeToString, pb.SubscribeResponse.FromString
         )
@@ -140,6 +142,15 @@ class _Subscription:
                 self._wake.clear()
             await self._call.write(request)
 
+    async def _is_superseded(self) -> bool:
+        """Report whether another site has served the credential with a higher generation. The node must have answered."""
+        header = self._route[1]
+        if self._generation is None:
+            self._generation = generation_in(await self._call.initial_metadata())
+            if self._generation:
+                self._pool.primaries.served(self._node, header, self._generation)
+        return 0 < self._generation < self._pool.primaries.of(header).generation
+
     async def _read(self) -> None:
         try:
             while True:
@@ -147,6 +158,9 @@ class _Subscription:
                     response = await self._call.read()
                 if response is grpc.aio.EOF:
                     break
+                if await self._is_superseded():
+                    self._end(errors.NotPrimaryError("the tenant has a newer primary"))
+                    return
                 for event in response.events:
                     for watch_id in event.ids:
                         if feed := self.feeds.get(watch_id):

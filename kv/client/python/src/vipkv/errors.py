@@ -238,3 +238,10 @@ class NotSenderError(VipkvError):
     """Somebody else has sent the record."""
 
     code = "PERMISSION_DENIED"
+
+
+class NotPrimaryError(UnavailableError):
+    """The cluster is not the tenant's primary, and no other endpoint has served the call in time."""
+
+    generation: int = 0
+    """The number that each switch and promotion raises; 0 if the cluster had admitted the call."""

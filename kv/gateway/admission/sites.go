@@ -1,0 +1,39 @@
+package admission
+
+import (
+	"errors"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/site"
+)
+
+// This file has the node's side of package site.
+
+// checkGeneration refuses a caller who has been served by a newer primary of its tenant.
+func (s *Share) checkGeneration() error {
+	if own := s.Principal.Generation(); own != 0 && own < s.call.Generation {
+		return rpcerr.NotPrimary(own)
+	}
+	return nil
+}
+
+// referToPeer marks the refusal of an unknown credential if the cluster has a peer, which may know it.
+func (c *Control) referToPeer(err error) error {
+	if c.cfg.HasPeer == nil || status.Code(err) != codes.Unauthenticated || !strings.Contains(err.Error(), "not known here") || !c.cfg.HasPeer() {
+		return err
+	}
+	return status.Error(codes.Unauthenticated, status.Convert(err).Message()+site.UnknownHere)
+}
+
+// withoutGeneration returns the error of a call that was admitted. A NotPrimaryError with a generation would tell the
+// caller that nothing was done.
+func withoutGeneration(err error) error {
+	if _, ok := errors.AsType[*rpcerr.NotPrimaryError](err); ok {
+		return rpcerr.NotPrimary(0)
+	}
+	return err
+}
