@@ -48,6 +48,9 @@ The demo saves its addresses and credentials as the context "demo", and selects 
 context is selected. Other vipkv commands then need no flags: see vipkv context. The nodes share
 the block cache that a single node would have on this machine.
 
+With --standby, the demo runs two paired clusters in the folders east and west, and west is the
+tenant's standby. It saves the contexts "east" and "west", and "both" for the tenant's commands.
+
 With --json, the command prints one line when the cluster is ready, and one line each time it
 has started a node again: {"event":"restarted","node":1,"pid":4711}. With --no-restart it prints
 a line for each node that has ended: {"event":"exited",...}.`
@@ -59,6 +62,7 @@ type demo struct {
 	// absolute is dir as an absolute path, for commands that run in other directories.
 	absolute demoDir
 	plan     demoPlan
+	site     demoSite
 	// plaintext is true if the nodes serve clients without TLS.
 	plaintext    bool
 	restartDelay time.Duration // delay before a node that has ended is restarted; 0: no restart
@@ -83,7 +87,7 @@ func newDemo(a *app) *cobra.Command {
 	d := &demo{a: a}
 	var nodes int
 	var dir string
-	var noRestart bool
+	var noRestart, standby bool
 	c := &cobra.Command{
 		Use: "demo --data DIR", Short: "Run a cluster on this machine", Long: demoHelp, Args: argsBetween(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -107,6 +111,9 @@ func newDemo(a *app) *cobra.Command {
 			if noRestart {
 				d.restartDelay = 0
 			}
+			if standby || d.dir.site("east").hasPlan() && !d.dir.hasPlan() {
+				return d.runSites(c.Context(), nodes)
+			}
 			if err := d.prepare(nodes); err != nil {
 				return err
 			}
@@ -116,6 +123,7 @@ func newDemo(a *app) *cobra.Command {
 	f := c.Flags()
 	f.IntVar(&nodes, "nodes", 0, "number of nodes (default: that of the last run, or 3)")
 	f.StringVar(&dir, "data", "", "directory for everything that the demo stores")
+	f.BoolVar(&standby, "standby", false, "run two paired clusters, each with --nodes nodes")
 	f.BoolVar(&noRestart, "no-restart", false, "do not start a node again after it has ended")
 	f.BoolVar(&d.noContext, "no-context", false, "do not save or select a context")
 	f.StringSliceVar(&d.corsOrigins, "cors-origin", nil, corsOriginUsage)
@@ -272,15 +280,8 @@ func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
 	}); err != nil {
 		return err
 	}
-	creds, err := loadCredentials(d.dir.credentials())
+	credential, err := d.ensureTenant(ctx, cl.Admin())
 	if err != nil {
-		return err
-	}
-	credential, _, err := importer.EnsureTenant(ctx, cl.Admin(), demoTenant, creds.byTenant[demoTenant])
-	if err != nil {
-		return err
-	}
-	if err := creds.set(demoTenant, credential); err != nil {
 		return err
 	}
 	ready := demoReady{
@@ -310,6 +311,22 @@ func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
 	d.saveContext(&ready)
 	d.ready = ready
 	return d.announce(ready)
+}
+
+// ensureTenant creates the demo's tenant if necessary, and returns its credential.
+func (d *demo) ensureTenant(ctx context.Context, admin *client.Admin) (string, error) {
+	if d.site.credential != "" {
+		return d.site.credential, nil
+	}
+	creds, err := loadCredentials(d.dir.credentials())
+	if err != nil {
+		return "", err
+	}
+	credential, _, err := importer.EnsureTenant(ctx, admin, demoTenant, creds.byTenant[demoTenant])
+	if err != nil {
+		return "", err
+	}
+	return credential, creds.set(demoTenant, credential)
 }
 
 // awaitAdminCredential returns the admin credential. It waits for the file that node 1 writes when it creates the

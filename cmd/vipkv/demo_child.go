@@ -24,6 +24,7 @@ type demoEvent struct {
 	Node  int    `json:"node"`
 	PID   int    `json:"pid"`
 	Code  int    `json:"code,omitempty"` // exit code, for "exited"; -1: ended by a signal
+	Site  string `json:"site,omitempty"` // east or west, with --standby
 }
 
 // demoChild runs the process of one node and restarts it.

@@ -42,6 +42,10 @@ func (d *demo) announce(r demoReady) error {
 	d.a.showProgress("")
 	d.mu.ready = true
 	r.PIDs = slices.Clone(d.mu.pids)
+	if d.site.ready != nil {
+		d.site.ready <- r
+		return nil
+	}
 	if d.a.json {
 		return d.a.printJSON(r)
 	}
@@ -69,10 +73,7 @@ Ctrl-C stops the cluster.
 
 // firstSteps returns commands that the user can paste. Scripts evaluate the line that begins with "export".
 func (d *demo) firstSteps(r demoReady) string {
-	export := fmt.Sprintf("  export VIPKV_ENDPOINTS=%s VIPKV_CREDENTIAL=%s", strings.Join(r.Endpoints, ","), r.Credential)
-	if d.plaintext {
-		export += " VIPKV_PLAINTEXT=true"
-	}
+	export := d.exportLine(r)
 	vipkv := commandName(d.exe)
 	try := fmt.Sprintf("  %s kv put hello world && %[1]s kv get hello\n  %[1]s status", vipkv)
 	if r.Context == "" {
@@ -87,6 +88,15 @@ func (d *demo) firstSteps(r demoReady) string {
 		intro += "  unset " + over + "\n"
 	}
 	return fmt.Sprintf("%s%s\n\nFor your own programs:\n\n%s\n", intro, try, export)
+}
+
+// exportLine returns the command that gives programs the endpoints and the tenant's credential.
+func (d *demo) exportLine(r demoReady) string {
+	export := fmt.Sprintf("  export VIPKV_ENDPOINTS=%s VIPKV_CREDENTIAL=%s", strings.Join(r.Endpoints, ","), r.Credential)
+	if d.plaintext {
+		export += " VIPKV_PLAINTEXT=true"
+	}
+	return export
 }
 
 // commandName returns the word with which a shell runs the executable: its name if PATH leads to it, or else its path.
@@ -116,7 +126,7 @@ func (d *demo) saveContext(r *demoReady) {
 		return
 	}
 	err := contexts.Update(contexts.Path(d.a.env), func(set *contexts.Set) error {
-		r.Context = set.AddDemo(contexts.Context{
+		r.Context = set.AddDemo(cmp.Or(d.site.name, "demo"), contexts.Context{
 			Endpoints: r.Endpoints, Credential: r.Credential, AdminCredential: r.AdminCredential,
 			Plaintext: d.plaintext, Demo: string(d.absolute),
 		})
@@ -147,7 +157,7 @@ func (d *demo) handleEvent(e demoEvent) {
 		}
 		return
 	}
-	if d.a.json {
+	if e.Site = d.site.name; d.a.json {
 		if e.Event == "exited" && d.restartDelay > 0 {
 			return // the event "restarted" will be printed instead
 		}
@@ -169,5 +179,5 @@ func (d *demo) handleEvent(e demoEvent) {
 // logf prints to standard error.
 func (d *demo) logf(format string, args ...any) {
 	d.a.showProgress("")
-	fmt.Fprint(d.a.err, printable.Text(fmt.Sprintf("demo: "+format, args...)))
+	fmt.Fprint(d.a.err, printable.Text(fmt.Sprintf(cmp.Or(d.site.name, "demo")+": "+format, args...)))
 }

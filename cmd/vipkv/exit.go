@@ -59,7 +59,7 @@ func exitCodes() []exitCodeInfo {
 		exitCorrupt:     {"corrupt", "stored data is damaged"},
 		exitDiskFull:    {"disk-full", "there is no space on the disk"},
 		exitVerdict:     {"verdict", "a chaos run found a violation, or did too little to prove anything"},
-		exitProblems:    {"problems", "status, doctor, range verify or audit verify found problems"},
+		exitProblems:    {"problems", "status, doctor or a command named verify found problems"},
 		exitQuotaFull:   {"quota-full", "a conditional write was refused, because the tenant is at its storage quota"},
 	}
 }
@@ -210,6 +210,8 @@ func explainTyped(err error) (code int, hint string, ok bool) {
 		return exitDenied, "a back end changes any message with vipkv stream replace or vipkv stream redact", true
 	case *rpcerr.TenantStateError:
 		return exitDenied, "", true
+	case *rpcerr.NotPrimaryError:
+		return exitUnavailable, "", true
 	case *rpcerr.IntegrityError:
 		return exitCorrupt, "the value was changed or moved outside of vipkv; restore it from a backup", true
 	case *rpcerr.DiskFullError:

@@ -113,7 +113,7 @@ func addCommands(a *app, root *cobra.Command) {
 	section("Get started", newDemo(a), newContext(a), newConsole(a))
 	section("Read and write data", newKV(a), newStream(a), newConversation(a), newTxn(a), newWatch(a), newConsumer(a))
 	section("Manage tenants", newTenant(a), newToken(a), newImport(a), newExport(a))
-	section("Back up and restore", newBackup(a), newRestore(a))
+	section("Back up and restore", newBackup(a), newRestore(a), newStandby(a))
 	section("Run a cluster", newStart(a), newKeyfile(a), newCluster(a), newNode(a), newRange(a), newOperator(a),
 		newConfig(a), newCapacity(a), newUpgrade(a), newMigrate(a), newKubernetes(a))
 	section("Monitor and troubleshoot", withWatch(a, newStatus(a)), newDoctor(a), newEvents(a), newSlow(a), newAudit(a),

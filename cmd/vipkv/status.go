@@ -100,6 +100,9 @@ func statusJSON(s *vipkvpb.StatusResponse) object {
 			"command": p.Command, "age_ms": p.AgeMs, "outage": p.Outage, "node": p.NodeId})
 	}
 	o["problem_details"], o["ancestors"] = details, ancestorsJSON(s)
+	if s.Standby != nil {
+		o["standby"] = standbySummaryJSON(s.Standby)
+	}
 	if s.Survival != nil {
 		o["survival"] = survivalJSON(s.Survival)
 	}
@@ -147,7 +150,7 @@ func (a *app) printStatus(s *vipkvpb.StatusResponse, backups *vipkvpb.ListBackup
 		err = a.printf("placement driver: node %d\n"+
 			"ranges: %d, under-replicated %d, without a leader %d, without a quorum %d\ntenants: %d\n%s%s\n",
 			s.PlacementLeaderNode, s.Ranges, s.UnderReplicated, s.WithoutLeader, s.WithoutQuorum, s.Tenants,
-			survivalLine(s.Survival), backupLines(backups))
+			survivalLine(s.Survival), backupLines(backups)+standbyLine(s.Standby))
 	}
 	if err != nil {
 		return err

@@ -124,7 +124,7 @@ func TestAddDemoReplacesOnlyStaleContexts(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { mark.Close() })
-		if got := s.AddDemo(Context{Demo: dir}); got != name || s.Selected != selected || s.Contexts[name].Demo != dir {
+		if got := s.AddDemo("demo", Context{Demo: dir}); got != name || s.Selected != selected || s.Contexts[name].Demo != dir {
 			t.Fatalf("got %s in %+v, want %s with %s selected", got, s, name, selected)
 		}
 		return mark.Close

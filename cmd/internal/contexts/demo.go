@@ -33,18 +33,18 @@ func (c Context) Stale() bool {
 	return !errors.Is(flock(f, syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK)
 }
 
-// AddDemo saves the context of a demo that has started, and returns its name: demo, or else demo-2 and so on. It
+// AddDemo saves the context of a demo that has started, and returns its name: base, or else base-2 and so on. It
 // replaces and deselects only stale contexts. That loses nothing, because a demo saves its context at each start.
-func (s *Set) AddDemo(c Context) (name string) {
+func (s *Set) AddDemo(base string, c Context) (name string) {
 	for other, old := range s.Contexts {
 		if old.Demo == c.Demo {
 			name = other
 		}
 	}
 	for n := 1; name == ""; n++ {
-		candidate := "demo"
+		candidate := base
 		if n > 1 {
-			candidate = fmt.Sprint("demo-", n)
+			candidate = fmt.Sprint(base, "-", n)
 		}
 		if old, taken := s.Contexts[candidate]; !taken || old.Stale() {
 			name = candidate

@@ -73,7 +73,7 @@ func (s *source) tilesPart(ctx context.Context, q query) []widget {
 			online.Value, online.Sub = whole(users), "follow their inboxes"
 		}
 	}
-	return []widget{{Title: "Figures", Tiles: []tile{nodes, ranges, tenants, stored, calls, latency, online}}}
+	return []widget{{Title: "Figures", Tiles: append([]tile{nodes, ranges, tenants, stored, calls, latency, online}, standbyTiles(st.GetStandby())...)}}
 }
 
 // fillTraffic fills the tiles about calls. A call counts only when it ends, so during an outage, few errors prove nothing.

@@ -1,0 +1,155 @@
+package main
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/operate/sites"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+const standbyAddHelp = `Copies a tenant to the other cluster of the pair, which then follows its writes. The tenant keeps
+serving. The command waits for the first copy; until that is complete, the standby cannot take over.
+
+The copy requires the labels of the tenant's placement policy. If the other cluster's nodes have
+other labels, give those with --require, or none with --require ''.`
+
+func newStandbyAdd(a *app) *cobra.Command {
+	s := &standbyCall{app: a}
+	c := &cobra.Command{Use: "add NAME|--all", Short: "Give a tenant a standby", Long: standbyAddHelp,
+		Example: "  vipkv standby add bank --from east --to west\n  vipkv standby add --all --from east --to west"}
+	to := c.Flags().String("to", "", "the other cluster (default: the peer)")
+	require := c.Flags().String("require", "", "the labels of the nodes for the copy, KEY=VALUE,... (default: those of the tenant's policy)")
+	s.waitFlags(c)
+	return s.onSite(c, "from", "the cluster that serves the tenant", "all tenants, also those that are created later", func(ctx context.Context) (err error) {
+		req := &vipkvpb.AddStandbyRequest{Tenants: s.tenants, OverridePlacement: c.Flags().Changed("require")}
+		if *require != "" {
+			if req.Require, err = parseLabels("require", []string{*require}); err != nil {
+				return err
+			}
+		}
+		if c.Flags().Changed("to") {
+			if err := s.checkPeer(ctx, *to); err != nil {
+				return err
+			}
+		}
+		status, err := s.admin.AddStandby(ctx, req)
+		if err != nil {
+			return err
+		}
+		names := sites.Names(status)
+		if status, err = s.await(ctx, names, sites.Following, "copying"); err != nil {
+			return err
+		}
+		return a.result(standbyJSON(status), "%s %s the standby of %s\n", status.Summary.GetPeer(), s.isOrBecomes(), tenantsText(names))
+	})
+}
+
+func (s *standbyCall) isOrBecomes() string {
+	if s.noWait {
+		return "is becoming"
+	}
+	return "is"
+}
+
+// checkPeer fails unless name is the name of the cluster's peer, or a context that leads to it.
+func (s *standbyCall) checkPeer(ctx context.Context, name string) error {
+	status, err := s.admin.StandbyStatus(ctx, s.tenants.Name)
+	if err != nil || status.Summary == nil || status.Summary.Peer == name { // without a peer, the cluster says what to do
+		return err
+	}
+	cl, err := s.openSite(ctx, name)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	other, err := cl.Admin().Site(ctx)
+	if err == nil && other.ClusterId != status.Summary.PeerClusterId {
+		return failf(exitConflict, "a cluster has one peer", "%s is paired with %s, and not with %s", status.Summary.Name, status.Summary.Peer, name)
+	}
+	return err
+}
+
+const standbyRejoinHelp = `Makes a former primary the standby of the cluster that was promoted. The tenant may have writes
+there that the new primary lacks. So the command first clones it to NAME-lost, for inspection, and
+then copies it anew. The clone has no credential, and later erasures do not reach it: delete it
+when you are done.
+
+The command also renews a stale standby, which cannot follow any more. That needs no clone.`
+
+func newStandbyRejoin(a *app) *cobra.Command {
+	s := &standbyCall{app: a}
+	c := &cobra.Command{Use: "rejoin NAME|--all", Short: "Make a former primary the standby, and keep its lost writes",
+		Long: standbyRejoinHelp, Example: "  vipkv standby rejoin bank --on east"}
+	discard := c.Flags().Bool("discard", false, "do not keep the lost writes")
+	s.waitFlags(c)
+	return s.onSite(c, "on", "the former primary", "all superseded and stale tenants", func(ctx context.Context) error {
+		status, err := s.admin.StandbyStatus(ctx, s.tenants.Name)
+		if err != nil {
+			return err
+		}
+		clones, notes := map[string]string{}, ""
+		for i, t := range status.Tenants {
+			if *discard || t.Role != vipkvpb.PairRole_PAIR_ROLE_SUPERSEDED || t.State == vipkvpb.PairState_PAIR_STATE_REMOVING {
+				continue
+			}
+			a.showProgress(progressBar(uint64(i), uint64(len(status.Tenants))) + "cloning tenant " + t.Name)
+			if clones[t.Name], err = sites.KeepLost(ctx, s.admin, t); err != nil {
+				return err
+			}
+			notes += fmt.Sprintf("tenant %s keeps the lost writes of %s, until vipkv tenant delete %[1]s\n", clones[t.Name], t.Name)
+		}
+		names := sites.Names(status, vipkvpb.PairRole_PAIR_ROLE_SUPERSEDED, vipkvpb.PairRole_PAIR_ROLE_STANDBY)
+		if _, err = s.admin.RejoinStandby(ctx, &vipkvpb.RejoinStandbyRequest{Tenants: s.tenants, Discard: *discard}); err != nil {
+			return err
+		}
+		if status, err = s.await(ctx, names, sites.Following, "copying"); err != nil {
+			return err
+		}
+		o := standbyJSON(status)
+		o["clones"] = clones
+		return a.result(o, "%s%s %s the standby of %s\n", notes, status.Summary.GetName(), s.isOrBecomes(), tenantsText(names))
+	})
+}
+
+const standbyRemoveHelp = `Deletes the standby's copy of a tenant. The primary serves on, unpaired. After a switch, this
+completes the move of a tenant. A key in Vault is not deleted.
+
+If the other cluster is lost for good, run the command with --force on the primary. That ends the
+pairing, and deletes nothing.`
+
+func newStandbyRemove(a *app) *cobra.Command {
+	s := &standbyCall{app: a}
+	c := &cobra.Command{Use: "remove NAME|--all", Short: "Delete a tenant's standby", Long: standbyRemoveHelp,
+		Example: "  vipkv standby remove bank --on east"}
+	force := c.Flags().Bool("force", false, "on the primary: end the pairing without the other cluster")
+	s.waitFlags(c)
+	return s.onSite(c, "on", "the standby", "all copies in this cluster; new tenants get none either", func(ctx context.Context) error {
+		status, err := s.admin.RemoveStandby(ctx, &vipkvpb.RemoveStandbyRequest{Tenants: s.tenants, Force: *force})
+		if err != nil {
+			return err
+		}
+		var names []string
+		for _, t := range status.Tenants {
+			if t.State == vipkvpb.PairState_PAIR_STATE_REMOVING {
+				names = append(names, t.Name)
+			}
+		}
+		if status, err = s.await(ctx, names, sites.Removed, "deleting the copy of"); err != nil {
+			return err
+		}
+		which := "tenant " + s.tenants.Name
+		if s.tenants.All {
+			which = "any tenant"
+		}
+		switch {
+		case len(status.Tenants) > 0:
+			return a.result(standbyJSON(status), "deleting the copy of %s\n", tenantsText(sites.Names(status)))
+		case *force:
+			return a.result(standbyJSON(status), "the cluster no longer keeps a standby of %s\n", which)
+		}
+		return a.result(standbyJSON(status), "the cluster is no longer the standby of %s\n", which)
+	})
+}
