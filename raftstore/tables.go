@@ -28,8 +28,10 @@ func Export(view storage.Reader, s *internalpb.RangeState, tableBytes int64,
 	if err != nil {
 		return 0, fmt.Errorf("create a zstd encoder: %w", err)
 	}
-	if err := x.walk(view, s, tableBytes); err != nil {
-		return x.total, err
+	for lower, upper := range keys.EngineSpans(replica.HeldSpan(s)) {
+		if err := x.walk(view, lower, upper, tableBytes); err != nil {
+			return x.total, err
+		}
 	}
 	return x.total, x.send(&internalpb.SnapshotChunk{Kind: &internalpb.SnapshotChunk_End{
 		End: &internalpb.SnapshotEnd{Tables: x.tables}}}, x.total)
@@ -61,9 +63,8 @@ type exporter struct {
 	tables    uint32         // the number of complete tables
 }
 
-// walk writes the range's data into tables, and starts a new table whenever one reaches tableBytes.
-func (x *exporter) walk(view storage.Reader, s *internalpb.RangeState, tableBytes int64) (err error) {
-	lower, upper := keys.DataSpan(replica.HeldSpan(s))
+// walk writes a span of engine keys into tables, and starts a new table whenever one reaches tableBytes.
+func (x *exporter) walk(view storage.Reader, lower, upper []byte, tableBytes int64) (err error) {
 	it, err := view.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
 	if err != nil {
 		return err

@@ -85,6 +85,7 @@ func (s *store) install(in *replica.Install) error {
 	}
 	if err := s.engine.IngestAndExcise(context.Background(), engine.Ingest{
 		Tables: snap.tables, Local: &in.Local,
+		Second: engine.Span{Start: in.JournalStart, End: in.JournalEnd},
 		Excise: engine.Span{Start: in.ExciseStart, End: in.ExciseEnd},
 	}); err != nil {
 		return fmt.Errorf("install of range %d: %w", in.Range, err)

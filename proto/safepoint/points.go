@@ -9,7 +9,7 @@
 //
 // Invariants:
 //
-//	I1. The safe point that a range records for a tenant never decreases: see Recedes.
+//	I1. The safe point that a range records for a tenant never decreases (see Recedes), except by Open.
 //	I2. Neither Advance nor Merge raises a tenant's safe point above the wanted one.
 //	I3. A Past has at most 2 * PartsMax parts, because it is written with each applied command.
 package safepoint

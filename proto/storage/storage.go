@@ -112,6 +112,9 @@ func (b *Batch) Delete(key []byte) { b.add(OpDelete, key, nil) }
 // DeleteRange removes all keys in [start, end).
 func (b *Batch) DeleteRange(start, end []byte) { b.add(OpDeleteRange, start, end) }
 
+// Add adds a write of any kind.
+func (b *Batch) Add(op Op) { b.add(op.Kind, op.Key, op.Value) }
+
 func (b *Batch) add(kind OpKind, key, value []byte) {
 	b.grow(1 + 2*binary.MaxVarintLen32 + len(key) + len(value))
 	b.data = append(b.data, byte(kind))

@@ -56,6 +56,9 @@ type Ingest struct {
 	Tables []string
 	// Excise is the span from which all keys are removed first. Start must be less than End.
 	Excise Span
+	// Second, if set, is another span that is replaced in the same way. It lies above Excise and the keys of Local, and
+	// nothing else may write to it meanwhile. Each table lies in one of the two.
+	Second Span
 	// Local is a small batch that writes a range's local records and deletes its old Raft log. It can be nil. All its
 	// keys and spans must lie outside Excise. Its writes take effect in order, like those of a committed batch.
 	Local *storage.Batch
@@ -67,6 +70,7 @@ type Metrics struct {
 	DiskFreeBytes  uint64 // free space of the file system; 0: not reported
 	DiskTotalBytes uint64 // size of the file system; 0: not reported
 	TableBytes     uint64 // the tables of the current state, without obsolete ones
+	JournalBytes   uint64 // an estimate of their part in keys.JournalSpan
 	Ingests        uint64 // the number of ingests
 
 	CompactionDebtBytes    uint64 // an estimate of what compactions have yet to write

@@ -20,6 +20,7 @@ type item struct{ key, value []byte }
 // plan is a validated copy of an Ingest.
 type plan struct {
 	span   Span     // the span to excise
+	second Span     // Ingest.Second
 	paths  []string // of all tables, including empty ones
 	tables []table  // sorted, without empty ones
 	local  []localRun
@@ -43,6 +44,7 @@ func planIngest(ctx context.Context, fs FS, in Ingest, readItems bool) (plan, er
 			ErrBadIngest)
 	}
 	p.span = Span{slices.Clone(in.Excise.Start), slices.Clone(in.Excise.End)}
+	p.second = Span{slices.Clone(in.Second.Start), slices.Clone(in.Second.End)}
 	p.paths = slices.Clone(in.Tables)
 	for _, path := range p.paths {
 		t, err := readTable(ctx, fs, path, readItems)
@@ -52,7 +54,7 @@ func planIngest(ctx context.Context, fs FS, in Ingest, readItems bool) (plan, er
 		if t.first == nil {
 			continue
 		}
-		if !in.Excise.Contains(t.first) || !in.Excise.Contains(t.last) {
+		if holds := func(s Span) bool { return s.Contains(t.first) && s.Contains(t.last) }; !holds(in.Excise) && !holds(in.Second) {
 			return p, fmt.Errorf("%w: table %s has keys outside the excised span", ErrBadIngest, path)
 		}
 		p.tables = append(p.tables, t)
@@ -175,20 +177,34 @@ func (e *pebbleEngine) IngestAndExcise(ctx context.Context, in Ingest) error {
 // pebbleEngine.result).
 func (e *pebbleEngine) ingest(ctx context.Context, p plan) (err error) {
 	paths := make([]string, 0, len(p.tables)+len(p.local))
-	for _, t := range p.tables {
-		paths = append(paths, t.path)
+	replaces, err := e.hasKeys(p.second)
+	if err != nil {
+		return err
 	}
-	var local []string
+	var local, rewritten []string
+	for _, t := range p.tables {
+		if replaces && p.second.Contains(t.first) {
+			rewritten = append(rewritten, t.path)
+		} else {
+			paths = append(paths, t.path)
+		}
+	}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, removeFiles(e.opts.FS, local))
 		}
 	}()
+	newPath := func() string {
+		local = append(local, e.opts.FS.PathJoin(e.dir, localTablePrefix+strconv.FormatUint(e.localTableSeq.Add(1), 10)))
+		return local[len(local)-1]
+	}
 	for _, run := range p.local {
-		n := localTablePrefix + strconv.FormatUint(e.localTableSeq.Add(1), 10)
-		path := e.opts.FS.PathJoin(e.dir, n)
-		local = append(local, path)
-		if err := writeLocal(e.opts.FS, path, run); err != nil {
+		if err := writeLocal(e.opts.FS, newPath(), run); err != nil {
+			return err
+		}
+	}
+	if replaces {
+		if err := writeReplacement(ctx, e.opts.FS, newPath(), p.second, rewritten); err != nil {
 			return err
 		}
 	}

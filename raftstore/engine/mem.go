@@ -324,6 +324,9 @@ func (e *memEngine) IngestAndExcise(ctx context.Context, in Ingest) error {
 	}
 	var b storage.Batch
 	b.DeleteRange(p.span.Start, p.span.End)
+	if p.second.Start != nil {
+		b.DeleteRange(p.second.Start, p.second.End)
+	}
 	for _, t := range p.tables {
 		for _, i := range t.items {
 			b.Set(i.key, i.value)

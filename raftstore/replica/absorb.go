@@ -66,7 +66,7 @@ func (r *replica) rightRetired(h Handoff) {
 func (r *replica) absorbRight() proto.RangeID {
 	b := &r.c.eff.Apply.Batch
 	if len(r.state.HeldEnd) > 0 {
-		b.DeleteRange(keys.DataSpan(HeldSpan(r.retired)))
+		deleteHeld(b, r.retired)
 	} else {
 		r.state.HeldEnd = r.retired.HeldEnd
 	}

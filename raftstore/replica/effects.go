@@ -63,10 +63,11 @@ type LogStep struct {
 // Install replaces a range's data by the SSTables of a range snapshot. The engine removes (excises) the old data and
 // ingests the tables in one atomic step (I3).
 type Install struct {
-	Snapshot               uint64 // the reservation to which the tables belong
-	Range                  proto.RangeID
-	ExciseStart, ExciseEnd []byte        // the engine keys between which old data is removed
-	Local                  storage.Batch // the range's state, hard state and emptied log
+	Snapshot                 uint64 // the reservation to which the tables belong
+	Range                    proto.RangeID
+	ExciseStart, ExciseEnd   []byte        // the engine keys between which old data is removed
+	JournalStart, JournalEnd []byte        // the same for the journal
+	Local                    storage.Batch // the range's state, hard state and emptied log
 }
 
 // ApplyStep is one batch with the effects of committed entries, shared by all ranges of a core.

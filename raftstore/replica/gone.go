@@ -82,10 +82,10 @@ func (r *replica) maybeDestroy() {
 	}
 	b, ack := &r.c.eff.Apply.Batch, applyAck{r: r, removed: true}
 	if r.initialised() {
-		b.DeleteRange(keys.DataSpan(HeldSpan(r.state)))
+		deleteHeld(b, r.state)
 	}
 	if r.retired != nil {
-		b.DeleteRange(keys.DataSpan(HeldSpan(r.retired)))
+		deleteHeld(b, r.retired)
 		ack.absorbed = r.buryRetired(b)
 	}
 	tombstone := &internalpb.Tombstone{NextReplicaId: r.tombstone}

@@ -142,6 +142,7 @@ func (r *replica) yieldKeys(key []byte) {
 		"so it deletes its copy of the new range's keys", r.id)
 	_, end := HeldSpan(r.state)
 	r.c.eff.Apply.Batch.DeleteRange(keys.DataSpan(key, end))
+	r.c.eff.Apply.Batch.DeleteRange(keys.JournalSpan(key, end))
 	r.state.HeldEnd = key
 	r.flushApply(applyAck{r: r, yielded: true})
 }

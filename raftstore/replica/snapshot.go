@@ -296,6 +296,7 @@ func (r *replica) install(m *raftpb.Message) {
 	state.ReplicaId = uint64(r.replicaID)
 	lower, upper := keys.DataSpan(coveringSpan(r.state, state))
 	in := &Install{Snapshot: r.snapshot.id, Range: r.id, ExciseStart: lower, ExciseEnd: upper}
+	in.JournalStart, in.JournalEnd = keys.JournalSpan(coveringSpan(r.state, state))
 	err := r.log.reset(&in.Local, state.AppliedIndex, state.AppliedTerm)
 	r.log.append(&in.Local, m.GetEntries())
 	if err := errors.Join(err,

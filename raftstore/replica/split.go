@@ -131,12 +131,13 @@ func (r *replica) createRight(e *raftpb.Entry, s *internalpb.SplitCommand) *spli
 		Bytes: r.state.Bytes - int64(s.LeftBytes), Past: r.state.Past, HeldEnd: r.state.HeldEnd,
 		Quarantined:   r.state.Quarantined,
 		MergedVersion: r.state.MergedVersion,
+		OpenedAt:      r.state.OpenedAt,
 		Origin: &internalpb.Origin{LeftRangeId: uint64(r.id), Split: &internalpb.LastApplied{
 			Term: e.GetTerm(), Index: e.GetIndex(), SenderTerm: r.currentTerm()}},
 	}
 	b := &r.c.eff.Apply.Batch
 	if skip {
-		b.DeleteRange(keys.DataSpan(HeldSpan(state)))
+		deleteHeld(b, state)
 	} else if err := writeInitial(b, state); err != nil {
 		r.c.fail(err)
 		return nil

@@ -344,6 +344,7 @@ func (s *testStore) write(queue *[]Job) {
 		Install: func(in *Install) error {
 			s.w.printf("store %d: range %d installs snapshot %d", s.id, in.Range, in.Snapshot)
 			return s.engine.IngestAndExcise(context.Background(), engine.Ingest{Tables: s.tables[in.Snapshot],
+				Second: engine.Span{Start: in.JournalStart, End: in.JournalEnd},
 				Excise: engine.Span{Start: in.ExciseStart, End: in.ExciseEnd}, Local: &in.Local})
 		},
 		Send: func(m *internalpb.RaftMessage) { s.w.wire = append(s.w.wire, m) },

@@ -67,13 +67,17 @@ func (s *rangesServer) holds(t proto.TenantID) (holds bool, err error) {
 	}
 	view := s.store.NewView()
 	defer func() { err = errors.Join(err, view.Close()) }()
-	lower, upper := keys.DataSpan(keys.TenantSpan(t))
-	it, err := view.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
-	if err != nil {
-		return false, err
+	for lower, upper := range keys.EngineSpans(keys.TenantSpan(t)) {
+		it, err := view.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
+		if err != nil {
+			return false, err
+		}
+		holds = it.SeekGE(lower)
+		if err := it.Close(); holds || err != nil {
+			return holds, err
+		}
 	}
-	holds = it.SeekGE(lower)
-	return holds, it.Close()
+	return false, nil
 }
 
 // runVacancies compacts the keys of the tenants that Vacate was asked about, until ctx ends. It also compacts the Raft
@@ -85,10 +89,14 @@ func (m *Member) runVacancies(ctx context.Context) error {
 		asked := maps.Clone(v.asked)
 		v.mu.Unlock()
 		for _, t := range slices.Sorted(maps.Keys(asked)) {
-			var data, logs engine.Span
+			var data, journal, logs engine.Span
+			journal.Start, journal.End = keys.JournalSpan(keys.TenantSpan(t))
 			data.Start, data.End = keys.DataSpan(keys.TenantSpan(t))
 			logs.Start, logs.End = keys.AllLocal()
 			_, err := m.cfg.Engine.Compact(ctx, data, false)
+			if err == nil {
+				_, err = m.cfg.Engine.Compact(ctx, journal, false)
+			}
 			if err == nil {
 				_, err = m.cfg.Engine.Compact(ctx, logs, false)
 			}

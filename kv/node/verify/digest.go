@@ -229,25 +229,26 @@ func digest(
 		h.Write(b)
 	}
 	add(encoded)
-	lower, upper := keys.DataSpan(state.Desc.Start, state.Desc.End)
-	it, err := view.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
-	if err != nil {
-		return nil, err
-	}
 	total, unpaid := 0, 0
-	for ok := it.SeekGE(lower); ok && err == nil; ok = it.Next() {
-		key, value := it.Item()
-		add(key)
-		add(value)
-		total += len(key) + len(value)
-		if unpaid += len(key) + len(value); unpaid >= paceBytes {
-			err, unpaid = read(unpaid), 0
+	for lower, upper := range keys.EngineSpans(state.Desc.Start, state.Desc.End) {
+		it, err := view.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
+		if err != nil {
+			return nil, err
+		}
+		for ok := it.SeekGE(lower); ok && err == nil; ok = it.Next() {
+			key, value := it.Item()
+			add(key)
+			add(value)
+			total += len(key) + len(value)
+			if unpaid += len(key) + len(value); unpaid >= paceBytes {
+				err, unpaid = read(unpaid), 0
+			}
+		}
+		if err = errors.Join(err, it.Close()); err != nil {
+			return nil, err
 		}
 	}
-	if err = errors.Join(err, it.Close()); err == nil {
-		err = read(unpaid)
-	}
-	if err != nil {
+	if err := read(unpaid); err != nil {
 		return nil, err
 	}
 	return &internalpb.DigestResponse{Index: state.AppliedIndex, Start: state.Desc.Start, End: state.Desc.End,

@@ -65,6 +65,7 @@ func (s *site) rebuild(ctx context.Context, copies []node.Copy, result *Result) 
 		for i, p := range pieces {
 			if p.store != st {
 				b.DeleteRange(keys.DataSpan(p.Start, p.End))
+				b.DeleteRange(keys.JournalSpan(p.Start, p.End))
 			} else if err := replica.Refound(&b, descs[i], p.Bytes, p.state.GetPast()); err != nil {
 				return err
 			}
