@@ -20,6 +20,8 @@ func (e *Executor) Collect(
 	if err != nil {
 		return false, err
 	}
+	writer := e.pairedWriters.begin(id)
+	defer e.pairedWriters.end(writer)
 	garbage, state, done, err := e.findGarbage(id, walk)
 	for _, locked := range walk.UnsettledTxns() {
 		if tenant, _, _, err := keys.ParseReplicated(locked.Key); err == nil {
@@ -32,6 +34,9 @@ func (e *Executor) Collect(
 	cmd := &internalpb.Command{
 		EpochVersion: state.Desc.Epoch.Version, EvalTerm: leader.Term,
 		Kind: &internalpb.Command_Collect{Collect: garbage},
+	}
+	if err := e.journalGarbage(ctx, state.Desc, cmd, writer); err != nil {
+		return false, err
 	}
 	change := e.beginChange(id, cmd, garbage.Batch)
 	// Wait for the outcome even if ctx is cancelled, so that the next walk sees the effect of this command.

@@ -127,6 +127,10 @@
 //	    a timestamp below all that are handed out afterwards.
 //	I15. An append looks for its receipt, unless its request id is too young for every receipt that this store has written,
 //	    and for all that were written before the range's present term and epoch (receipts.go).
+//	I16. Once a range has confirmed a tenant's pairing (pairing.go), each batch of a primary is stored in the journal, at a
+//	    timestamp taken under its latches, and no batch of a standby but a patch gets a later timestamp. A read of the journal
+//	    waits for the proposals in flight. So the entries up to any timestamp give a state that a crash could have left.
+//	I17. A range applies no patch of a tenant after one with a higher step (steps.go).
 //
 // Each wave, and each group outside the waves, runs on its own goroutine, which exits once all its outcomes are known.
 // Executor.Drain waits for all of them. No mutex is held

@@ -52,7 +52,7 @@ func (e *Executor) CachedInbox(
 	defer p.end()
 	list := keys.Index(tenant, keys.Joined.Entry(user, nil))
 	stamp, streams, ok := p.Joined(list, passStreamsMax)
-	if !ok || !p.holds(ctx, stamp, mvcc.Span{Start: list, End: keys.Index(tenant, keys.Joined.End(user))}) {
+	if !ok || e.pairing(tenant).Standby || !p.holds(ctx, stamp, mvcc.Span{Start: list, End: keys.Index(tenant, keys.Joined.End(user))}) {
 		return nil, nil, false
 	}
 	sealer, err := e.cfg.SealerFor(ctx, tenant)

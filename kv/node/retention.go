@@ -2,10 +2,12 @@ package node
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/gateway"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
 	"github.com/vipkv/vipkv/proto/wait"
 )
@@ -27,6 +29,9 @@ func (n *Node) enforceRetention(ctx context.Context) error {
 				continue // its streams may still lack records, or a change of their retention
 			}
 			truncated, err := r.Sweep(ctx, t)
+			if _, standby := errors.AsType[*rpcerr.NotPrimaryError](err); standby {
+				continue // it gets the truncations of its primary
+			}
 			if err != nil && ctx.Err() == nil {
 				n.log.Warn("some streams still have expired records", "tenant", uint32(t), "error", err)
 			}

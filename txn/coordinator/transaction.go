@@ -225,6 +225,9 @@ func (t *transaction) abort(ctx context.Context, err error) (*vipkvpb.CommitResp
 			_, _ = t.prewrite(ctx, false)
 		}
 	})
+	if refusal, switched := errors.AsType[*rpcerr.NotPrimaryError](abortErr); switched {
+		return nil, refusal // the other cluster recovers the attempt, and answers the retry
+	}
 	if abortErr != nil {
 		return nil, rpcerr.Ambiguous("a part of the transaction got no answer")
 	}

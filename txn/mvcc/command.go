@@ -82,6 +82,8 @@ type Command struct {
 	// NeedsNoSealer is true if the command neither encrypts nor decrypts values. Such a command works even after the
 	// tenant's encryption keys were destroyed.
 	NeedsNoSealer bool
+	// Raw is true if the command moves stored rows between a primary and its standby.
+	Raw bool
 	// Erases is true if the command removes stored versions, as EraseTenant and EraseHistory do. It implies OwnEntry.
 	Erases bool
 	// HasTimestamp is true if the command needs no fresh timestamp, because its sender, a node, has already obtained one
@@ -157,6 +159,8 @@ const (
 	// KindInMemory reads or changes advisory locks or heartbeats, which exist only in the leader's memory. Such a
 	// command is not passed to Evaluate.
 	KindInMemory
+	// KindJournal reads or changes the range's journal, for several tenants. It is not passed to Evaluate either.
+	KindJournal
 )
 
 // Span is an interval of replicated keys, [Start, End), that a command reads or writes.
@@ -177,7 +181,7 @@ func (s Span) Compare(o Span) int {
 }
 
 // Parse checks everything in a request that can be checked without stored state. It tries one switch per group of
-// requests, in this order: parseKV, parseStreams, parseMembers, parseTxn, parseHistory, parseErasure, parseLoad.
+// requests, in this order: parseKV, parseStreams, parseMembers, parseTxn, parseHistory, parseErasure, parseStandby, parseLoad.
 func Parse(r Request) (*Command, error) {
 	c := &Command{Request: r, Price: versionOverhead}
 	if err := c.parseKV(); err != nil {

@@ -23,7 +23,7 @@ const (
 // because both bounds of a deleted span must have the prefix of the command's tenant.
 func tenantLimit(tenant proto.TenantID) []byte { return append(keys.TenantPrefix(tenant), 0xFF) }
 
-// parseErasure parses an internal request that deletes or overwrites stored versions. It passes other requests to parseLoad.
+// parseErasure parses an internal request that deletes or overwrites stored versions. It passes other requests to parseStandby.
 func (c *Command) parseErasure() error {
 	switch r := c.Message.(type) {
 	case *internalpb.EraseTenantRequest:
@@ -33,7 +33,7 @@ func (c *Command) parseErasure() error {
 	case *internalpb.ResealRequest:
 		return c.reseal(r)
 	}
-	return c.parseLoad()
+	return c.parseStandby()
 }
 
 func (c *Command) eraseTenant(r *internalpb.EraseTenantRequest) error {

@@ -60,6 +60,7 @@ type Walk struct {
 	wanted    safepoint.Points // the new safe points
 	version   uint64           // see ForVersion; 0: the version at the first step
 	stepLimit int              // limit of keys and versions in one step
+	pairedWalk
 
 	parts        []safepoint.Part // with their new safe points; nil before the first step
 	part         int              // index of the current part; -1 before the first
@@ -115,6 +116,9 @@ func (w *Walk) Step(
 	w.unsettled, w.streams = nil, nil
 	if w.version = cmp.Or(w.version, state.Desc.GetEpoch().GetVersion()); state.MergedVersion > w.version {
 		return nil, false, &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}}
+	}
+	if w.overtaken(state) {
+		return nil, false, errStale()
 	}
 	if w.parts == nil {
 		recorded := safepoint.Parts(state.Past, state.Desc)
@@ -263,6 +267,9 @@ func (s *sweep) candidate() ([]byte, error) {
 		key, _, err := keys.ParseData(k)
 		if err != nil {
 			return nil, err
+		}
+		if s.skipStandby(key) {
+			continue
 		}
 		if _, space, _, _ := keys.ParseReplicated(key); space == keys.SpacePlain || space == keys.SpaceInternal {
 			return bytes.Clone(key), nil

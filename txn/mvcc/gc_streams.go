@@ -40,7 +40,7 @@ func (s *sweep) stream(k streamKeys) error {
 	if err != nil {
 		return err
 	}
-	removable := h.deleted && !changed && bytes.Compare(k.record(1), s.start) >= 0
+	removable := h.deleted && !changed && bytes.Compare(k.record(1), s.start) >= 0 && !s.pairingOf(key).Journalled()
 	if removable {
 		s.removesStream = true
 		s.cleanUpTo = min(s.cleanUpTo, f.ts-1) // with many records, the head goes only in the next walk

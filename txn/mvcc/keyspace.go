@@ -171,6 +171,11 @@ func (e *eval) splitPoint(s streamKeys, key []byte, seq uint64) ([]byte, error) 
 	if f.ts == 0 || h.version != 0 && seq > h.savedSeq+1 {
 		return streamEnd(s.prefix), nil
 	}
+	if h.version == 0 {
+		if precedes, err := e.precedesOpenRecords(s, seq); !precedes {
+			return streamEnd(s.prefix), err
+		}
+	}
 	return bytes.Clone(key), nil
 }
 

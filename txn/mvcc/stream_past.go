@@ -229,7 +229,7 @@ func (a *appender) purge(safe proto.Timestamp) (floor uint64, resume []byte, err
 	if err != nil {
 		return 0, nil, err
 	}
-	if !a.h.deleted || changed || resume != nil || a.SafePoint < safe {
+	if a.Paired || !a.h.deleted || changed || resume != nil || a.SafePoint < safe {
 		return floor, resume, a.dropExpiredIDs()
 	}
 	a.drop(keys.Version(a.keys.row(rowHead), a.h.version), a.h.size)

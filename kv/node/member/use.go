@@ -101,3 +101,12 @@ func (r countedReplication) count(id proto.RangeID, cmd *internalpb.Command, err
 		r.onStored(id, proto.TenantID(w.Tenant), w.DeltaBytes)
 	}
 }
+
+// journalShare implements txn.Config.JournalShare.
+func (m *Member) journalShare() float64 {
+	metrics := m.cfg.Engine.Metrics()
+	if metrics.DiskTotalBytes == 0 {
+		return 0
+	}
+	return float64(metrics.JournalBytes) / float64(metrics.DiskTotalBytes)
+}
