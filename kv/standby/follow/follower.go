@@ -1,0 +1,135 @@
+package follow
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/vipkv/vipkv/kv/standby/journal"
+	"github.com/vipkv/vipkv/kv/tenant"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/safepoint"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+)
+
+// The errors on which a caller must act.
+var (
+	ErrJournalGone = errors.New("the primary has dropped its journal, so the standby needs a new copy")
+	ErrCopying     = errors.New("the first copy is not finished")
+	errOpened      = errors.New("the tenant has stopped following its primary")
+)
+
+// Source is the cluster with the primaries. Its *journal.Journal implements it. The caller may change the answers.
+type Source interface {
+	Begin(context.Context, *internalpb.JournalBeginRequest) (*internalpb.JournalBeginResponse, error)
+	Round(context.Context, *internalpb.JournalRoundRequest) (*internalpb.JournalRoundResponse, error)
+	Rows(context.Context, *internalpb.JournalRowsRequest) (*internalpb.JournalRowsResponse, error)
+	Trim(context.Context, *internalpb.JournalTrimRequest) (*internalpb.JournalTrimResponse, error)
+}
+
+// sourceTimeout bounds a call of the Source.
+const sourceTimeout = 30 * time.Second
+
+func call[Request, Answer any](ctx context.Context, method func(context.Context, Request) (Answer, error), req Request) (Answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
+	defer cancel()
+	return method(ctx, req)
+}
+
+func failureError(f *internalpb.JournalFailure) error {
+	if f.Gone {
+		return ErrJournalGone
+	}
+	return fmt.Errorf("the other cluster cannot read its journal: %s", f.Reason)
+}
+
+// Tenant is a standby.
+type Tenant struct {
+	Local, Remote proto.TenantID // its ids in this cluster and in the Source
+	Journal       uint64         // proto.Pairing.Journal
+}
+
+// at returns a position in the primary's journal.
+func (t Tenant) at(ts proto.Timestamp) *internalpb.JournalTenant {
+	return &internalpb.JournalTenant{Id: uint32(t.Remote), Journal: t.Journal, At: uint64(ts)}
+}
+
+// Config configures a Follower. All fields are required.
+type Config struct {
+	Local  *journal.Journal
+	Source Source
+	KV     tenant.SystemKV
+	// SafePoints returns the safe points that this cluster wants at a fresh timestamp.
+	SafePoints func(context.Context) (safepoint.Points, error)
+	// Split splits a range at a replicated key.
+	Split  func(ctx context.Context, key []byte) error
+	Logger *slog.Logger
+}
+
+// Follower is safe for concurrent use. Several may work on one cluster, but they then make each other's calls fail.
+type Follower struct {
+	cfg    Config
+	ledger ledger
+
+	mu     sync.Mutex
+	states map[proto.TenantID]*state
+}
+
+// state is what a Follower remembers of a tenant, besides its position.
+type state struct {
+	job    *job // nil if there is none (I3)
+	wanted int  // callers that wait to begin a job; Run begins none meanwhile
+	due    time.Time
+	err    error // of the last job of Run
+	// followed is the applied position after the last round. The stored position is no reason to trim: after a switch, the old
+	// primary has the position up to which the new one has yet to read its journal.
+	followed proto.Timestamp
+}
+
+// New returns a Follower.
+func New(cfg Config) *Follower {
+	return &Follower{cfg: cfg, states: map[proto.TenantID]*state{},
+		ledger: ledger{kv: cfg.KV, now: cfg.Local.Now, turn: make(chan struct{}, 1)}}
+}
+
+func (f *Follower) stateLocked(t proto.TenantID) *state {
+	if f.states[t] == nil {
+		f.states[t] = &state{}
+	}
+	return f.states[t]
+}
+
+// Status describes a standby.
+type Status struct {
+	// Received is the primary's timestamp up to which Open would keep its writes. The rows have those up to Applied.
+	Received, Applied proto.Timestamp
+	// Consistent is true once the first copy is finished. Until then, CopiedBytes is its progress.
+	Consistent  bool
+	CopiedBytes uint64
+	// Err says why this Follower's last attempt to advance has failed.
+	Err error
+}
+
+// Status returns the status of the tenants that have a position or an error.
+func (f *Follower) Status(ctx context.Context) (map[proto.TenantID]Status, error) {
+	s, err := f.ledger.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	all := map[proto.TenantID]Status{}
+	for t, p := range s.positions() {
+		all[t] = Status{Received: p.received, Applied: p.applied, Consistent: p.consistent(), CopiedBytes: p.copiedBytes}
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for t, st := range f.states {
+		if status := all[t]; st.err != nil {
+			status.Err = st.err
+			all[t] = status
+		}
+	}
+	return all, nil
+}
