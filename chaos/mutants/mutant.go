@@ -32,7 +32,7 @@ type Edit struct {
 func All() []Mutant {
 	return slices.Concat(kvMutants(), evaluationMutants(), transactionMutants(), pastReadMutants(), watchMutants(),
 		placementMutants(), replicaMutants(), leaseMutants(), engineMutants(), mergeMutants(), conversationMutants(), cacheMutants(),
-		Lifecycle())
+		standbyMutants(), Lifecycle())
 }
 
 // Simulated lists the mutants that chaos/sim must find.

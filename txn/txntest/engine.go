@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	"google.golang.org/protobuf/proto"
@@ -45,6 +46,8 @@ type Engine struct {
 
 // ledRange is the state of one range of an Engine.
 type ledRange struct {
+	openedAt uint64
+
 	desc  *internalpb.Descriptor // replaced, never changed
 	term  uint64
 	index uint64 // counts the applied commands
@@ -56,7 +59,7 @@ type ledRange struct {
 // save adds the range's state to a batch.
 func (r *ledRange) save(b *storage.Batch) error {
 	state, err := proto.Marshal(&internalpb.RangeState{
-		Desc: r.desc, Bytes: r.bytes, Past: r.past, AppliedIndex: r.index})
+		Desc: r.desc, Bytes: r.bytes, Past: r.past, AppliedIndex: r.index, OpenedAt: r.openedAt})
 	b.Set(keys.Local(ids.RangeID(r.desc.RangeId), keys.KindApplied), state)
 	return err
 }
@@ -279,11 +282,25 @@ func (e *Engine) applyLocked(r *ledRange, cmd *internalpb.Command) error {
 	if removesVersions && past.GetRemovals() != r.past.GetRemovals()+1 {
 		return rpcerr.Throttled("another command removed versions since the evaluation", 0)
 	}
+	journal, err := storage.Decode(slices.Concat(cmd.GetJournal(), cmd.GetCollect().GetJournal()))
+	if err != nil {
+		return err
+	}
+	batch.Append(&journal)
+	r.journal(&batch, cmd.GetWrite())
+	r.openedAt = cmp.Or(cmd.GetCollect().GetOpenedAt(), r.openedAt)
 	r.bytes, r.past, r.index = r.bytes+delta, past, r.index+1
 	if err := r.save(&batch); err != nil {
 		return err
 	}
 	return e.store.Apply(&batch)
+}
+
+// journal adds a write's entry of the journal, if it has one, to b.
+func (r *ledRange) journal(b *storage.Batch, w *internalpb.WriteCommand) {
+	if w.GetJournalAt() != 0 {
+		b.Set(keys.Journal(keys.Anchor(ids.TenantID(w.Tenant), r.desc.Start), ids.Timestamp(w.JournalAt)), w.Batch)
+	}
 }
 
 // applySharedLocked applies the writes of a shared entry, all or none.
@@ -299,6 +316,7 @@ func (e *Engine) applySharedLocked(r *ledRange, writes []*internalpb.WriteComman
 			return err
 		}
 		all.Append(&batch)
+		r.journal(&all, w)
 		delta += w.DeltaBytes
 	}
 	r.bytes, r.index = r.bytes+delta, r.index+1

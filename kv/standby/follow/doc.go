@@ -21,5 +21,5 @@
 //
 // Run owns the goroutines of its jobs. The other methods run a job on the caller's goroutine. Follower.mu is never held across I/O.
 //
-// To test: go test ./kv/standby/follow ./chaos/suite/standby. Decided in the ADR on standby clusters.
+// To test: go test ./kv/standby/follow ./chaos/suite/standby. Decided in ADR 0095.
 package follow

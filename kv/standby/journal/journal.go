@@ -4,7 +4,7 @@
 // Trim). On a standby it stores what package follow has received (Stage, Apply, Open). All but Rows and Apply send one command
 // to each range, however many tenants that has.
 //
-// Decided in the ADR on standby clusters.
+// Decided in ADR 0095.
 package journal
 
 import (

@@ -33,6 +33,7 @@ func RunConformance(t *testing.T, open func() (*Harness, error)) {
 		{"ingest replaces a span", testIngest},
 		{"ingest replaces a Raft log atomically with the span", testIngestLocal},
 		{"local writes of an ingest take effect in order", testIngestLocalOrder},
+		{"ingest replaces a second span", testIngestSecond},
 		{"a bad ingest has no effect", testBadIngest},
 		{"a crash loses only the newest unsynced batches", testCrash},
 		{"an empty synced batch makes earlier batches durable", testBarrier},

@@ -203,3 +203,22 @@ func testIngestCrash(t *testing.T, h *Harness) {
 		commit(t, h, &b, true)
 	}
 }
+
+// testIngestSecond replaces a span of the journal that is empty at first, and then is not. Its neighbour must not change.
+func testIngestSecond(t *testing.T, h *Harness) {
+	entry := func(anchor string) KV { return KV{keys.Journal([]byte(anchor), 5), []byte(anchor)} }
+	row, beside := KV{bare("b"), []byte("1")}, entry("d")
+	commit(t, h, batch(beside.Key, beside.Value), false)
+	for _, kvs := range []Model{{row, entry("b"), entry("c")}, {row, entry("bb"), entry("c")}, {row}} {
+		in := engine.Ingest{Excise: dataSpan("b", "d")}
+		in.Second.Start, in.Second.End = keys.JournalSpan([]byte("b"), []byte("d"))
+		for _, kv := range kvs {
+			path, err := h.Table([]KV{kv})
+			noError(t, err)
+			in.Tables = append(in.Tables, path)
+		}
+		noError(t, h.Engine.IngestAndExcise(t.Context(), in))
+		noError(t, h.Crash(0))
+		expect(t, append(kvs, beside), h.Engine)
+	}
+}
