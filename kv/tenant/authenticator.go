@@ -38,6 +38,9 @@ type AuthConfig struct {
 	Now    func() time.Time // default: time.Now
 	// ClusterTime returns the cluster's time, by which credentials and tokens expire. Default: Now.
 	ClusterTime func() time.Time
+	// LearnPairs, if set, is called in each lookup for a tenant that is or was paired. So a node that accepts a credential
+	// knows the tenant's role at least as well as its phase.
+	LearnPairs func(context.Context) error
 
 	// Poll is how often Run reads the revision (the version of the key auth/revision), to see whether access was taken
 	// away. Default: 1 second. PollTimeout bounds one such read. Default: 2 seconds. With these defaults, a node sees a
@@ -160,6 +163,9 @@ func (a *Authenticator) hasEntries() bool {
 	defer a.mu.Unlock()
 	return len(a.mu.entries) > 0
 }
+
+// Refresh reads the revision now, without waiting for Run.
+func (a *Authenticator) Refresh(ctx context.Context) error { return a.poll(ctx) }
 
 // poll reads the revision, and updates a.mu.invalidations.
 func (a *Authenticator) poll(ctx context.Context) error {

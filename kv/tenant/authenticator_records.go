@@ -8,6 +8,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/authz"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -78,5 +79,14 @@ func (a *Authenticator) checkTenant(ctx context.Context, p *authz.Principal) (re
 		return nil, err
 	}
 	*p = p.WithHistoryFrom(record.HistoryFrom).WithSwapped(len(record.Successions) > 0)
-	return checkActive(record), nil
+	if record.PairRole != unpaired {
+		*p = p.WithGeneration(record.Generation)
+	}
+	if record.Generation != 0 && a.cfg.LearnPairs != nil {
+		err = a.cfg.LearnPairs(ctx)
+	}
+	if refusal = checkActive(record); refusal != nil && Elsewhere(record.PairRole) {
+		refusal = rpcerr.NotPrimary(record.Generation) // the primary may have resumed the tenant
+	}
+	return refusal, err
 }

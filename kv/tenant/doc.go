@@ -54,6 +54,8 @@
 //	tenant/fence/<10 digits>         exists while the tenant is suspended; tenant/fences is written with each change
 //	tenant/held/<10 digits>          a recovery or a restore has suspended the tenant until ConfirmRecovery
 //	tenant/held-operators            exists while restored credentials of operators wait for ConfirmRecovery
+//	tenant/pair/<10 digits>          PairRecord: the tenant's role in a pair of clusters; it changes with tenant/fences
+//	tenant/mark/<10 digits>          CopyMark; a primary writes it and tenant/marks with each change of its records
 //	tenant/role/<10 digits>/<name>   vipkvpb.Role
 //	tenant/tokenkey/<10 digits>/<id> TokenKeyRecord, used to list token keys
 //	tokenkey/<id>                    TokenKeyRecord, with which a token is checked

@@ -14,3 +14,6 @@ func (a *Authenticator) PollForTest(ctx context.Context) error { return a.poll(c
 
 // FieldOwnersForTest is fieldOwners.
 var FieldOwnersForTest = fieldOwners
+
+// FieldIsCopiedForTest is fieldIsCopied.
+var FieldIsCopiedForTest = fieldIsCopied

@@ -44,9 +44,14 @@ func (r *Registry) fenceMutations(ctx context.Context, record *internalpb.Tenant
 // Fences is what one node knows of the fenced tenants. It implements txn.Fences, which says when it is read again. It is
 // safe for concurrent use.
 type Fences struct {
+	// ForgetKeys, if set, is called before Pair shows that a tenant has become the primary, because the peer may have rotated
+	// its keys. Set it before the first Learn.
+	ForgetKeys func(proto.TenantID)
+
 	kv     func() SystemKV
 	fenced atomic.Pointer[map[proto.TenantID]bool] // never changed in place
-	begun  atomic.Uint64                           // the number of reads that have begun
+	pairs  atomic.Pointer[knownPairs]
+	begun  atomic.Uint64 // the number of reads that have begun
 
 	turn    chan struct{} // capacity 1; its holder owns the fields below
 	done    uint64        // the number of the last read that succeeded
@@ -57,6 +62,7 @@ type Fences struct {
 func NewFences(kv func() SystemKV) *Fences {
 	f := &Fences{kv: kv, turn: make(chan struct{}, 1)}
 	f.fenced.Store(&map[proto.TenantID]bool{})
+	f.pairs.Store(new(knownPairs))
 	return f
 }
 
@@ -112,6 +118,11 @@ func (f *Fences) list(ctx context.Context) error {
 		}
 		fenced[t] = true
 	}
+	pairs, err := f.readPairs(ctx, fenced)
+	if err != nil {
+		return err
+	}
 	f.fenced.Store(&fenced)
+	f.pairs.Store(pairs)
 	return nil
 }

@@ -41,6 +41,8 @@ func fieldOwners() map[protoreflect.Name]owner {
 		"keys":       ofData,
 		"origin":     ofData,
 		"past":       ofData,
+		"pair_role":  ofData,
+		"generation": ofData,
 
 		"name":     ofCustomer,
 		"quota":    ofCustomer,

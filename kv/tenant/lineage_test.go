@@ -22,6 +22,9 @@ func TestEachFieldOfATenantHasAnOwner(t *testing.T) {
 		if name := fields.Get(i).Name(); owners[name] == 0 {
 			t.Errorf("add TenantRecord.%s to fieldOwners: does it belong to the customer, or to the data?", name)
 		}
+		if _, listed := tenant.FieldIsCopiedForTest()[fields.Get(i).Name()]; !listed {
+			t.Errorf("add TenantRecord.%s to fieldIsCopied: does a standby get it from its primary?", fields.Get(i).Name())
+		}
 	}
 	if len(owners) > fields.Len() {
 		t.Error("fieldOwners lists a field that does not exist")

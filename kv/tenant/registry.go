@@ -62,6 +62,7 @@ type RegistryConfig struct {
 // Registry manages tenants and credentials. Safe for concurrent use.
 type Registry struct {
 	cfg       RegistryConfig
+	unguarded SystemKV // cfg.KV without its pairGuard
 	creations creationQueue
 	census    census
 }
@@ -84,8 +85,9 @@ func NewRegistry(cfg RegistryConfig) (*Registry, error) {
 			return proto.MakeTimestamp(cfg.ClusterTime().UnixMilli(), 0), nil
 		}
 	}
-	cfg.KV = revisionKV{cfg.KV, cfg.ClusterVersion}
-	return &Registry{cfg: cfg, census: census{turn: make(chan struct{}, 1)}}, nil
+	unguarded := revisionKV{cfg.KV, cfg.ClusterVersion}
+	cfg.KV = pairGuard{unguarded, cfg.ClusterVersion}
+	return &Registry{cfg: cfg, unguarded: unguarded, census: census{turn: make(chan struct{}, 1)}}, nil
 }
 
 // CheckName returns a *rpcerr.InvalidArgumentError unless name is a valid tenant name: 1 to 63 lowercase letters,

@@ -48,6 +48,10 @@ func (r *Registry) CheckReplacement(ctx context.Context, req *vipkvpb.ReplaceTen
 		return &Replacement{Old: by, By: old, Done: true}, nil
 	case old.Id != req.Id || by.Id != req.ById || old.Name != req.Name || by.Name != req.By:
 		return nil, status.Error(codes.FailedPrecondition, "one of the two names belongs to another tenant by now")
+	case old.PairRole != unpaired:
+		return nil, errPaired(req.Name)
+	case by.PairRole != unpaired:
+		return nil, errPaired(req.By)
 	case old.Phase == restoring:
 		return nil, errRestoring(req.Name)
 	case by.Phase == restoring:

@@ -63,14 +63,14 @@ func (r *Registry) CheckRestoring(ctx context.Context, id proto.TenantID) error 
 		record.Name, proto.Word(record.Phase))
 }
 
-// IsRestoring reports whether the tenant is in the phase restoring or waits for ConfirmRecovery, or that cannot be ruled
-// out now.
+// IsRestoring reports whether the tenant is in the phase restoring, waits for ConfirmRecovery or is served by the peer, or
+// that cannot be ruled out now.
 func (r *Registry) IsRestoring(ctx context.Context, id proto.TenantID) bool {
 	if !r.cfg.ClusterVersion.Open(version.Restores) {
 		return false
 	}
 	record, err := r.ByID(ctx, id)
-	if err != nil || record.Phase == restoring {
+	if err != nil || record.Phase == restoring || Elsewhere(record.PairRole) {
 		return true
 	}
 	held, err := r.isHeld(ctx, record)

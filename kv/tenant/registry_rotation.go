@@ -39,6 +39,9 @@ func (r *Registry) tryBeginRotation(ctx context.Context, name, service string) e
 	if err != nil {
 		return err
 	}
+	if err := CheckServedHere(record); err != nil { // before a key service makes a key
+		return err
+	}
 	if record.Phase != active {
 		return &KeyServiceError{fmt.Errorf("the tenant is %s; only the keys of an active tenant can be rotated",
 			proto.Word(record.Phase))}

@@ -12,6 +12,7 @@ func bulkMethods() []string {
 		vipkvpb.Restore_Load_FullMethodName,
 		vipkvpb.Restore_LoadClusterRecords_FullMethodName,
 		vipkvpb.Restore_OpenFrame_FullMethodName,
+		vipkvpb.Standby_VerifyStandby_FullMethodName,
 	}
 }
 
@@ -39,6 +40,9 @@ func mendingMethods() []string {
 		vipkvpb.Admin_SuspendTenant_FullMethodName,
 		vipkvpb.Admin_TransferLeader_FullMethodName,
 		vipkvpb.Backup_ReleaseBackup_FullMethodName,
+		vipkvpb.Standby_PromoteStandby_FullMethodName,
+		vipkvpb.Standby_RemoveStandby_FullMethodName,
+		vipkvpb.Standby_SwitchStandby_FullMethodName,
 	}
 }
 

@@ -97,6 +97,12 @@ func TestRules(t *testing.T) {
 	for _, m := range strings.Fields("GetAuditManifest ReadAudit ReadAuditFile CheckAudit") {
 		want["/vipkv.v1.Audit/"+m] = Rule{roles: RoleAdmin}
 	}
+	for _, m := range strings.Fields("GetSite GetStandbyStatus") {
+		want["/vipkv.v1.Standby/"+m] = Rule{roles: RoleAdmin}
+	}
+	for _, m := range strings.Fields("Pair Unpair AddStandby VerifyStandby SwitchStandby PromoteStandby RejoinStandby RemoveStandby") {
+		want["/vipkv.v1.Standby/"+m] = Rule{Writes: true, Manages: true, roles: RoleAdmin}
+	}
 	want["/vipkv.v1.Backup/ListBackups"] = Rule{roles: RoleAdmin}
 	for _, m := range strings.Fields("ListBackupTenants ReadBackup ReadClusterRecords") {
 		want["/vipkv.v1.Backup/"+m] = Rule{notViewers: true, roles: RoleAdmin | RoleBackup}

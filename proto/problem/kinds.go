@@ -34,6 +34,7 @@ const (
 	Recovery     Kind = "recovery"
 	OldCluster   Kind = "old-cluster"
 	KeyService   Kind = "key-service"
+	Standby      Kind = "standby"
 	NoAnswer     Kind = "no-answer"
 	Refused      Kind = "refused"
 	Other        Kind = "other" // reported by a node that does not know kinds
@@ -109,6 +110,8 @@ func adviceByKind() map[Kind]advice {
 			"at once if it refuses the token. Other tenants are not affected.",
 			"Start or unseal Vault, or repair the way to it. If the token is missing or refused, write a valid one to the " +
 				"token-file. The nodes need no restart.", "vault status"},
+		Standby: {false, "The loss of a site would now cost more than a few seconds of writes, or a tenant has no usable standby.",
+			"List the paired tenants on both clusters. Each problem there says what to do.", "vipkv standby status"},
 		NoAnswer: {true, "No node gives the cluster's status: most nodes are down, or cannot be reached from here.",
 			majority, StartCommand},
 		Refused: {false, "The credential has expired, was revoked, or is not an administrator's or a viewer's.",

@@ -34,7 +34,7 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// Config has the dependencies of a Keeper. All but Audit are required.
+// Config has the dependencies of a Keeper. All but Audit and AwaitStandby are required.
 type Config struct {
 	Cluster  string // the cluster's id
 	Self     proto.NodeID
@@ -50,6 +50,8 @@ type Config struct {
 	EraseHistory func(ctx context.Context, key string) error
 	// Signer returns the authority that clients know the cluster by.
 	Signer func(context.Context) (*authority.Authority, error)
+	// AwaitStandby returns nil once a tenant's standby, if it has one, has its present keys and rows.
+	AwaitStandby func(context.Context, proto.TenantID) error
 	// IsLeader reports whether this node leads the system range. It is harmless if two nodes believe so.
 	IsLeader       func() bool
 	ClusterVersion version.Source

@@ -90,3 +90,11 @@ func dropCaughtUp(indexes map[uint64]uint64, view *internalpb.ClusterViewRespons
 	}
 	return reason
 }
+
+// awaitStandby is awaitReplicas for the copy in a paired cluster, which may be promoted at any time.
+func (k *Keeper) awaitStandby(ctx context.Context, t proto.TenantID) error {
+	if k.cfg.AwaitStandby == nil {
+		return nil
+	}
+	return k.cfg.AwaitStandby(ctx, t)
+}

@@ -93,6 +93,9 @@ func (k *Keeper) advance(ctx context.Context, rot *tenant.Rotation) error {
 		if err := k.awaitReplicas(ctx, proto.SystemTenant); err != nil {
 			return err
 		}
+		if err := k.awaitStandby(ctx, rot.Tenant); err != nil {
+			return err
+		}
 		progress.Phase = switching
 		return registry.SaveRotation(ctx, rot, encryption.ActivateNewest)
 	case switching:
@@ -162,6 +165,9 @@ func (k *Keeper) endPass(ctx context.Context, rot *tenant.Rotation) error {
 	}
 	// A turn of this pass may have resealed values, and then failed before it saved that.
 	if err := k.awaitReplicas(ctx, rot.Tenant); err != nil {
+		return err
+	}
+	if err := k.awaitStandby(ctx, rot.Tenant); err != nil {
 		return err
 	}
 	rot.Progress.Phase = retiring

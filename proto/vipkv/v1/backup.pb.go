@@ -976,7 +976,8 @@ type ListBackupTenantsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"` // at most 1,000; empty: all tenants, a page at a time
 	AfterId       uint32                 `protobuf:"varint,2,opt,name=after_id,json=afterId,proto3" json:"after_id,omitempty"`
-	Partial       bool                   `protobuf:"varint,3,opt,name=partial,proto3" json:"partial,omitempty"` // names that cannot be backed up are returned in failed, and do not fail the call
+	Partial       bool                   `protobuf:"varint,3,opt,name=partial,proto3" json:"partial,omitempty"`                      // names that cannot be backed up are returned in failed, and do not fail the call
+	WithMoved     bool                   `protobuf:"varint,7,opt,name=with_moved,json=withMoved,proto3" json:"with_moved,omitempty"` // also list the tenants that have moved to a paired cluster, with elsewhere
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1028,6 +1029,13 @@ func (x *ListBackupTenantsRequest) GetAfterId() uint32 {
 func (x *ListBackupTenantsRequest) GetPartial() bool {
 	if x != nil {
 		return x.Partial
+	}
+	return false
+}
+
+func (x *ListBackupTenantsRequest) GetWithMoved() bool {
+	if x != nil {
+		return x.WithMoved
 	}
 	return false
 }
@@ -1105,6 +1113,8 @@ type BackupTenant struct {
 	SourceDomains []uint64               `protobuf:"fixed64,21,rep,packed,name=source_domains,json=sourceDomains,proto3" json:"source_domains,omitempty"` // of a restored or cloned tenant; see TenantOrigin.domain_ids
 	SourceAt      uint64                 `protobuf:"varint,22,opt,name=source_at,json=sourceAt,proto3" json:"source_at,omitempty"`                        // the timestamp whose state was copied from the first of source_domains; 0: unknown
 	SourceName    string                 `protobuf:"bytes,23,opt,name=source_name,json=sourceName,proto3" json:"source_name,omitempty"`                   // the name of that tenant at source_at
+	Elsewhere     bool                   `protobuf:"varint,27,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"`                                      // a paired cluster serves it, and backs it up
+	PrimarySince  uint64                 `protobuf:"varint,28,opt,name=primary_since,json=primarySince,proto3" json:"primary_since,omitempty"`            // when this cluster took it over from a paired one; 0: never
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1214,6 +1224,20 @@ func (x *BackupTenant) GetSourceName() string {
 		return x.SourceName
 	}
 	return ""
+}
+
+func (x *BackupTenant) GetElsewhere() bool {
+	if x != nil {
+		return x.Elsewhere
+	}
+	return false
+}
+
+func (x *BackupTenant) GetPrimarySince() uint64 {
+	if x != nil {
+		return x.PrimarySince
+	}
+	return 0
 }
 
 type ReadBackupRequest struct {
@@ -1617,15 +1641,17 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\vlast_run_ms\x18\n" +
 	" \x01(\x03R\tlastRunMs\x12/\n" +
 	"\x06failed\x18\v \x03(\v2\x17.vipkv.v1.BackupFailureR\x06failed\x12!\n" +
-	"\ffailed_count\x18\f \x01(\rR\vfailedCount\"e\n" +
+	"\ffailed_count\x18\f \x01(\rR\vfailedCount\"\x84\x01\n" +
 	"\x18ListBackupTenantsRequest\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x19\n" +
 	"\bafter_id\x18\x02 \x01(\rR\aafterId\x12\x18\n" +
-	"\apartial\x18\x03 \x01(\bR\apartial\"\xa2\x01\n" +
+	"\apartial\x18\x03 \x01(\bR\apartial\x12\x1d\n" +
+	"\n" +
+	"with_moved\x18\a \x01(\bR\twithMoved\"\xa2\x01\n" +
 	"\x19ListBackupTenantsResponse\x120\n" +
 	"\atenants\x18\x01 \x03(\v2\x16.vipkv.v1.BackupTenantR\atenants\x12\"\n" +
 	"\rnext_after_id\x18\x02 \x01(\rR\vnextAfterId\x12/\n" +
-	"\x06failed\x18\x03 \x03(\v2\x17.vipkv.v1.BackupFailureR\x06failed\"\xee\x02\n" +
+	"\x06failed\x18\x03 \x03(\v2\x17.vipkv.v1.BackupFailureR\x06failed\"\xb1\x03\n" +
 	"\fBackupTenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -1639,7 +1665,9 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x0esource_domains\x18\x15 \x03(\x06R\rsourceDomains\x12\x1b\n" +
 	"\tsource_at\x18\x16 \x01(\x04R\bsourceAt\x12\x1f\n" +
 	"\vsource_name\x18\x17 \x01(\tR\n" +
-	"sourceName\"\xec\x01\n" +
+	"sourceName\x12\x1c\n" +
+	"\telsewhere\x18\x1b \x01(\bR\telsewhere\x12#\n" +
+	"\rprimary_since\x18\x1c \x01(\x04R\fprimarySince\"\xec\x01\n" +
 	"\x11ReadBackupRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +

@@ -840,8 +840,8 @@ func (x *RejoinStandbyRequest) GetDiscard() bool {
 type RemoveStandbyRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Tenants *TenantChoice          `protobuf:"bytes,1,opt,name=tenants,proto3" json:"tenants,omitempty"` // all: later tenants are not added any more either
-	// Only on the primary: end the pairing without the peer, which is lost. Nothing is deleted. If the peer returns, its
-	// copy is STALE, and must be removed there.
+	// Act without the peer. On the primary, this ends the pairing and deletes nothing; if the peer returns, its copy is
+	// STALE. On the standby, and only by name, it deletes a copy that is not FOLLOWING.
 	Force         bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -956,6 +956,7 @@ type StandbySummary struct {
 	Copying       uint32                 `protobuf:"varint,9,opt,name=copying,proto3" json:"copying,omitempty"`                     // of both, those whose first copy is unfinished
 	LagMs         int64                  `protobuf:"varint,10,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`           // the largest of the tenants
 	AddsAll       bool                   `protobuf:"varint,11,opt,name=adds_all,json=addsAll,proto3" json:"adds_all,omitempty"`     // new tenants of this cluster get a standby
+	AddError      string                 `protobuf:"bytes,12,opt,name=add_error,json=addError,proto3" json:"add_error,omitempty"`   // why one of them has got none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1065,6 +1066,13 @@ func (x *StandbySummary) GetAddsAll() bool {
 		return x.AddsAll
 	}
 	return false
+}
+
+func (x *StandbySummary) GetAddError() string {
+	if x != nil {
+		return x.AddError
+	}
+	return ""
 }
 
 type PairedTenant struct {
@@ -1239,7 +1247,7 @@ const file_vipkv_v1_standby_proto_rawDesc = "" +
 	"\x05force\x18\x02 \x01(\bR\x05force\"u\n" +
 	"\rStandbyStatus\x122\n" +
 	"\asummary\x18\x01 \x01(\v2\x18.vipkv.v1.StandbySummaryR\asummary\x120\n" +
-	"\atenants\x18\x02 \x03(\v2\x16.vipkv.v1.PairedTenantR\atenants\"\xca\x02\n" +
+	"\atenants\x18\x02 \x03(\v2\x16.vipkv.v1.PairedTenantR\atenants\"\xe7\x02\n" +
 	"\x0eStandbySummary\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04peer\x18\x02 \x01(\tR\x04peer\x12&\n" +
@@ -1253,7 +1261,8 @@ const file_vipkv_v1_standby_proto_rawDesc = "" +
 	"\acopying\x18\t \x01(\rR\acopying\x12\x15\n" +
 	"\x06lag_ms\x18\n" +
 	" \x01(\x03R\x05lagMs\x12\x19\n" +
-	"\badds_all\x18\v \x01(\bR\aaddsAll\"\xb4\x02\n" +
+	"\badds_all\x18\v \x01(\bR\aaddsAll\x12\x1b\n" +
+	"\tadd_error\x18\f \x01(\tR\baddError\"\xb4\x02\n" +
 	"\fPairedTenant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12&\n" +

@@ -39,8 +39,11 @@ type TenantRecord struct {
 	Customer         uint32           `protobuf:"varint,23,opt,name=customer,proto3" json:"customer,omitempty"`                                           // the id of the customer's first tenant; 0: this tenant's id
 	SuspendedForSwap bool             `protobuf:"varint,24,opt,name=suspended_for_swap,json=suspendedForSwap,proto3" json:"suspended_for_swap,omitempty"` // a replacement has suspended the tenant, and no operator
 	Past             []*PastSettings  `protobuf:"bytes,25,rep,name=past,proto3" json:"past,omitempty"`                                                    // the latest changes of phase and keep_ms, the oldest first
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// These fields repeat those of the tenant's PairRecord, and are behind the gate version.Standby.
+	PairRole      v1.PairRole `protobuf:"varint,29,opt,name=pair_role,json=pairRole,proto3,enum=vipkv.v1.PairRole" json:"pair_role,omitempty"`
+	Generation    uint64      `protobuf:"varint,30,opt,name=generation,proto3" json:"generation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TenantRecord) Reset() {
@@ -162,6 +165,20 @@ func (x *TenantRecord) GetPast() []*PastSettings {
 		return x.Past
 	}
 	return nil
+}
+
+func (x *TenantRecord) GetPairRole() v1.PairRole {
+	if x != nil {
+		return x.PairRole
+	}
+	return v1.PairRole(0)
+}
+
+func (x *TenantRecord) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
 }
 
 // PastSettings is what a tenant's record said until a change.
@@ -1522,7 +1539,7 @@ var File_vipkv_node_v1_records_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\n" +
-	"\x1bvipkv/node/v1/records.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/origin.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\"\xf3\x03\n" +
+	"\x1bvipkv/node/v1/records.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/origin.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x16vipkv/v1/standby.proto\"\xc4\x04\n" +
 	"\fTenantRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -1537,7 +1554,11 @@ const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\vsuccessions\x18\x16 \x03(\v2\x14.vipkv.v1.SuccessionR\vsuccessions\x12\x1a\n" +
 	"\bcustomer\x18\x17 \x01(\rR\bcustomer\x12,\n" +
 	"\x12suspended_for_swap\x18\x18 \x01(\bR\x10suspendedForSwap\x12/\n" +
-	"\x04past\x18\x19 \x03(\v2\x1b.vipkv.node.v1.PastSettingsR\x04past\"j\n" +
+	"\x04past\x18\x19 \x03(\v2\x1b.vipkv.node.v1.PastSettingsR\x04past\x12/\n" +
+	"\tpair_role\x18\x1d \x01(\x0e2\x12.vipkv.v1.PairRoleR\bpairRole\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x1e \x01(\x04R\n" +
+	"generation\"j\n" +
 	"\fPastSettings\x12\x14\n" +
 	"\x05until\x18\x01 \x01(\x04R\x05until\x12+\n" +
 	"\x05phase\x18\x02 \x01(\x0e2\x15.vipkv.v1.TenantPhaseR\x05phase\x12\x17\n" +
@@ -1688,10 +1709,11 @@ var file_vipkv_node_v1_records_proto_goTypes = []any{
 	(*v1.Quota)(nil),                // 22: vipkv.v1.Quota
 	(*v1.TenantOrigin)(nil),         // 23: vipkv.v1.TenantOrigin
 	(*v1.Succession)(nil),           // 24: vipkv.v1.Succession
-	(*v1.TokenKey)(nil),             // 25: vipkv.v1.TokenKey
-	(*NodeInfo)(nil),                // 26: vipkv.node.v1.NodeInfo
-	(*Descriptor)(nil),              // 27: vipkv.node.v1.Descriptor
-	(*MemberState)(nil),             // 28: vipkv.node.v1.MemberState
+	(v1.PairRole)(0),                // 25: vipkv.v1.PairRole
+	(*v1.TokenKey)(nil),             // 26: vipkv.v1.TokenKey
+	(*NodeInfo)(nil),                // 27: vipkv.node.v1.NodeInfo
+	(*Descriptor)(nil),              // 28: vipkv.node.v1.Descriptor
+	(*MemberState)(nil),             // 29: vipkv.node.v1.MemberState
 }
 var file_vipkv_node_v1_records_proto_depIdxs = []int32{
 	21, // 0: vipkv.node.v1.TenantRecord.phase:type_name -> vipkv.v1.TenantPhase
@@ -1700,21 +1722,22 @@ var file_vipkv_node_v1_records_proto_depIdxs = []int32{
 	23, // 3: vipkv.node.v1.TenantRecord.origin:type_name -> vipkv.v1.TenantOrigin
 	24, // 4: vipkv.node.v1.TenantRecord.successions:type_name -> vipkv.v1.Succession
 	1,  // 5: vipkv.node.v1.TenantRecord.past:type_name -> vipkv.node.v1.PastSettings
-	21, // 6: vipkv.node.v1.PastSettings.phase:type_name -> vipkv.v1.TenantPhase
-	5,  // 7: vipkv.node.v1.TenantKeys.keks:type_name -> vipkv.node.v1.WrappedKek
-	6,  // 8: vipkv.node.v1.TenantKeys.deks:type_name -> vipkv.node.v1.WrappedDek
-	4,  // 9: vipkv.node.v1.TenantKeys.former:type_name -> vipkv.node.v1.FormerHolder
-	25, // 10: vipkv.node.v1.TokenKeyRecord.key:type_name -> vipkv.v1.TokenKey
-	20, // 11: vipkv.node.v1.RevisionRecord.changes:type_name -> vipkv.node.v1.RevisionRecord.Change
-	26, // 12: vipkv.node.v1.NodeRecord.node:type_name -> vipkv.node.v1.NodeInfo
-	27, // 13: vipkv.node.v1.RangeRecord.desc:type_name -> vipkv.node.v1.Descriptor
-	26, // 14: vipkv.node.v1.AddressBook.nodes:type_name -> vipkv.node.v1.NodeInfo
-	28, // 15: vipkv.node.v1.AddressBook.members:type_name -> vipkv.node.v1.MemberState
-	16, // [16:16] is the sub-list for method output_type
-	16, // [16:16] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	25, // 6: vipkv.node.v1.TenantRecord.pair_role:type_name -> vipkv.v1.PairRole
+	21, // 7: vipkv.node.v1.PastSettings.phase:type_name -> vipkv.v1.TenantPhase
+	5,  // 8: vipkv.node.v1.TenantKeys.keks:type_name -> vipkv.node.v1.WrappedKek
+	6,  // 9: vipkv.node.v1.TenantKeys.deks:type_name -> vipkv.node.v1.WrappedDek
+	4,  // 10: vipkv.node.v1.TenantKeys.former:type_name -> vipkv.node.v1.FormerHolder
+	26, // 11: vipkv.node.v1.TokenKeyRecord.key:type_name -> vipkv.v1.TokenKey
+	20, // 12: vipkv.node.v1.RevisionRecord.changes:type_name -> vipkv.node.v1.RevisionRecord.Change
+	27, // 13: vipkv.node.v1.NodeRecord.node:type_name -> vipkv.node.v1.NodeInfo
+	28, // 14: vipkv.node.v1.RangeRecord.desc:type_name -> vipkv.node.v1.Descriptor
+	27, // 15: vipkv.node.v1.AddressBook.nodes:type_name -> vipkv.node.v1.NodeInfo
+	29, // 16: vipkv.node.v1.AddressBook.members:type_name -> vipkv.node.v1.MemberState
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_records_proto_init() }

@@ -1,0 +1,45 @@
+package tenant
+
+import (
+	"context"
+
+	"github.com/vipkv/vipkv/proto"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+)
+
+// knownPairs has the PairRecords of one read. Neither it nor they are ever changed.
+type knownPairs struct {
+	all      []*internalpb.PairRecord // ordered by tenant
+	byTenant map[proto.TenantID]*internalpb.PairRecord
+}
+
+// Pair returns a tenant's PairRecord as of the last Learn, or nil if it was never paired. The caller must not change it.
+func (f *Fences) Pair(t proto.TenantID) *internalpb.PairRecord { return f.pairs.Load().byTenant[t] }
+
+// Pairs is Pair for all tenants, in the order of their ids.
+func (f *Fences) Pairs() []*internalpb.PairRecord { return f.pairs.Load().all }
+
+// Pairing returns what leaders need of Pair. It does not block.
+func (f *Fences) Pairing(t proto.TenantID) proto.Pairing {
+	p := f.Pair(t)
+	return proto.Pairing{Standby: p.GetRole() == standby, Journal: JournalOf(p)}
+}
+
+// readPairs reads the PairRecords, and adds the tenants that the peer has taken for good to fenced.
+func (f *Fences) readPairs(ctx context.Context, fenced map[proto.TenantID]bool) (*knownPairs, error) {
+	all, err := listPairs(ctx, f.kv())
+	if err != nil {
+		return nil, err
+	}
+	known := &knownPairs{all, make(map[proto.TenantID]*internalpb.PairRecord, len(all))}
+	for _, p := range all {
+		t := proto.TenantID(p.Tenant)
+		if known.byTenant[t] = p; p.Role == superseded || p.Step == internalpb.PairRecord_REMOVED {
+			fenced[t] = true
+		}
+		if p.Since != f.Pair(t).GetSince() && f.ForgetKeys != nil {
+			f.ForgetKeys(t)
+		}
+	}
+	return known, nil
+}
