@@ -67,10 +67,12 @@ func (r *run) store(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	tenants = r.omitElsewhere(tenants)
 	tips, err := r.tips(ctx, tenants)
 	if err != nil {
 		return err
 	}
+	endChainsAtSwitch(tenants, tips)
 	if err := r.checkInherited(tips); err != nil {
 		return err
 	}
@@ -133,7 +135,7 @@ func (r *run) failSuperseded(ctx context.Context, tips map[uint64]archive.Tip) e
 
 // tenants lists the job's tenants. A name that cannot be backed up, as after a deletion, fails alone (I4).
 func (r *run) tenants(ctx context.Context) (all []*vipkvpb.BackupTenant, err error) {
-	for req := (&vipkvpb.ListBackupTenantsRequest{Names: r.cfg.Tenants, Partial: true}); ; {
+	for req := (&vipkvpb.ListBackupTenantsRequest{Names: r.cfg.Tenants, Partial: true, WithMoved: true}); ; {
 		page, err := r.cfg.Admin.ListBackupTenants(ctx, req)
 		if err != nil {
 			return nil, err
@@ -174,7 +176,7 @@ func (r *run) tips(ctx context.Context, tenants []*vipkvpb.BackupTenant) (map[ui
 // whose restore or replacement has ended after the run's timestamp is left to the next run.
 func (r *run) backUp(ctx context.Context, t *vipkvpb.BackupTenant, tip archive.Tip) (err error) {
 	c := &tenantCopy{run: r, tenant: t, tip: tip}
-	if t.HistoryFrom <= uint64(r.result.To) {
+	if max(t.HistoryFrom, t.PrimarySince) <= uint64(r.result.To) {
 		err = c.copy(ctx)
 	}
 	if _, ends := errors.AsType[destinationError](err); ends || ctx.Err() != nil {

@@ -77,6 +77,7 @@ func (c *tenantCopy) endsChain(part *archive.Part) bool {
 func (c *tenantCopy) newPart(from proto.Timestamp) *archive.Part {
 	t := c.tenant
 	part := &archive.Part{Name: t.Name, ID: t.Id, Domain: t.Domain, From: from, Since: proto.Timestamp(t.HistoryFrom)}
+	part.Switched = t.PrimarySince != 0
 	if from == 0 && len(t.SourceDomains) > 0 {
 		part.Sources, part.SourceAt, part.SourceName = t.SourceDomains, proto.Timestamp(t.SourceAt), t.SourceName
 	}

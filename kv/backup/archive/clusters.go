@@ -31,7 +31,7 @@ func (c *Catalog) noteCluster(p *Part) {
 		}
 	}
 	last := c.lastRun[p.Domain]
-	if c.lastRun[p.Domain] = p.Run; last == nil || last.Cluster == p.Run.Cluster {
+	if c.lastRun[p.Domain] = p.Run; last == nil || last.Cluster == p.Run.Cluster || p.Switched {
 		return
 	}
 	c.takenOver[clusterPair{last.Cluster, p.Run.Cluster}] = true

@@ -37,6 +37,8 @@ type Omission struct {
 	Domain uint64          `json:"domain,string"`
 	Newest proto.Timestamp `json:"newest,string"`  // the newest earlier run that has the tenant; 0: none was found
 	Name   string          `json:"name,omitempty"` // empty: unknown
+	// Elsewhere is true if a paired cluster serves the tenant. The omission is then no failure.
+	Elsewhere bool `json:"elsewhere,omitempty"`
 }
 
 // Manifest describes a run. It holds no key, value or name of a stream.
@@ -56,6 +58,9 @@ type Part struct {
 	Rows   uint64          `json:"rows"`
 	// Since is when the tenant's history began: at the end of its restore, or when it took another's place and name.
 	Since proto.Timestamp `json:"since,string,omitempty"`
+	// Switched is true if the run's cluster has got the tenant from a paired cluster. That is no TakeOver: the other tenants
+	// of that cluster have stayed there.
+	Switched bool `json:"switched,omitempty"`
 	// Successions has the replacements of the tenant and of its predecessors, the oldest first.
 	Successions []Succession `json:"successions,omitempty"`
 	// Sources has, in a full part, the domain of the tenant from which this one was restored or cloned, and then the

@@ -25,7 +25,7 @@ func (c *Catalog) AbsentAt(at proto.Timestamp) []Absent {
 		}
 		maps.DeleteFunc(found, func(_ uint64, a Absent) bool { return c.speaksFor(r, a.Run.Cluster) && r.isFor(a.Name) })
 		for _, o := range r.Omitted {
-			if c.byDomain[o.Domain] == nil {
+			if c.byDomain[o.Domain] == nil && !o.Elsewhere {
 				found[o.Domain] = Absent{o.Domain, cmp.Or(o.Name, DomainText(o.Domain)), r, c.forgotten[o.Domain]}
 			}
 		}
@@ -36,7 +36,8 @@ func (c *Catalog) AbsentAt(at proto.Timestamp) []Absent {
 // LastOmission returns the newest run after the tenant's last backup that has omitted it, or nil.
 func (c *Catalog) LastOmission(s *Summary) *Run {
 	for _, r := range slices.Backward(c.Runs[c.indexAfter(s.Newest()):]) {
-		if r.omits(s.Domain) {
+		// The runs of a standby's cluster say nothing about the primary's backups.
+		if slices.ContainsFunc(r.Omitted, func(o Omission) bool { return o.Domain == s.Domain && (!o.Elsewhere || r.Cluster == s.Cluster()) }) {
 			return r
 		}
 	}

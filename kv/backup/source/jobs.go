@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/event"
 	"github.com/vipkv/vipkv/proto/input"
@@ -64,7 +65,7 @@ func (s *Service) addUncovered(ctx context.Context, resp *vipkvpb.ListBackupsRes
 	for after := proto.TenantID(0); ; {
 		records, err := s.cfg.Registry.ListAfter(ctx, after, tenantsMax)
 		for _, t := range records {
-			if after = proto.TenantID(t.Id); covered[t.Name] || CheckPhase(t) != nil {
+			if after = proto.TenantID(t.Id); covered[t.Name] || CheckPhase(t) != nil || tenant.Elsewhere(t.PairRole) {
 				continue
 			}
 			if resp.UncoveredCount++; len(resp.Uncovered) < namesListed {

@@ -139,7 +139,7 @@ func (s *Service) ListBackupTenants(
 				Successions: t.Successions, SourceDomains: t.Origin.GetDomainIds(), SourceAt: t.Origin.GetAt(), SourceName: t.Origin.GetTenant()})
 		}
 	}
-	return resp, nil
+	return resp, s.addPairs(ctx, req, resp)
 }
 
 // policies returns the policies whose keys have a prefix, by tenant.
@@ -236,6 +236,9 @@ func (s *Service) startReading(ctx context.Context, req *vipkvpb.ReadBackupReque
 	}
 	if err := CheckPhase(r.record); err != nil {
 		return nil, err
+	}
+	if r.record.PairRole == vipkvpb.PairRole_PAIR_ROLE_STANDBY { // a superseded tenant can be cloned
+		return nil, tenant.CheckServedHere(r.record)
 	}
 	if req.To < r.record.HistoryFrom {
 		return nil, &rpcerr.BelowSafePointError{BelowSafePoint: &vipkvpb.BelowSafePoint{At: req.To, SafePoint: r.record.HistoryFrom}}
