@@ -17,7 +17,7 @@ func (n *Node) newCustody() *custody.Keeper {
 		Registry: n.registry, Keyring: n.keyring, Services: n.keyServices,
 		View: n.member.Cluster().View, Dial: n.member.Dial, Send: n.member.Router().Send,
 		EraseHistory: n.member.SystemKV().EraseHistory, IsLeader: n.member.LeadsSystemRange,
-		ClusterVersion: n.member.Version, Audit: n.recordAct, Logger: n.log,
+		ClusterVersion: n.member.Version, Audit: n.recordAct, Logger: n.log, AwaitStandby: n.standby.pairs.AwaitStandby,
 		Signer: func(ctx context.Context) (*authority.Authority, error) {
 			ca, err := n.authority.load(ctx)
 			return ca.Authority, err
@@ -26,5 +26,8 @@ func (n *Node) newCustody() *custody.Keeper {
 
 // tryKeys lets the registry, which is made first, call the keeper.
 func (n *Node) tryKeys(ctx context.Context, keys *internalpb.TenantKeys) error {
-	return n.custody.TryEverywhere(ctx, keys)
+	if err := n.custody.TryEverywhere(ctx, keys); err != nil {
+		return err
+	}
+	return n.standby.pairs.CheckKeys(ctx, keys)
 }

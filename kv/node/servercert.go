@@ -59,7 +59,8 @@ type serverCertificate struct {
 	log     *slog.Logger
 	ready   chan struct{} // closed when mu.current is first set
 
-	signedCount int // certificates obtained since the process started; owned by run
+	renewing    chan struct{} // capacity 1; its holder owns signedCount
+	signedCount int           // certificates obtained since the process started
 
 	mu struct {
 		sync.Mutex
@@ -93,7 +94,7 @@ func serverCertificateMeta() encryption.Meta {
 
 // open reads the certificate from the store, so that a restarted node can serve at once.
 func (c *serverCertificate) open() error {
-	c.ready = make(chan struct{})
+	c.ready, c.renewing = make(chan struct{}), make(chan struct{}, 1)
 	v, err := c.engine.Get(keys.Store(certificateRecord))
 	if errors.Is(err, storage.ErrNotFound) {
 		return nil
@@ -197,6 +198,8 @@ func (c *serverCertificate) sleep(ctx context.Context, pause time.Duration) erro
 // renew obtains a certificate if the node has none. It also replaces a certificate that expires soon, covers the wrong
 // names, or comes from a replaced authority.
 func (c *serverCertificate) renew(ctx context.Context) error {
+	c.renewing <- struct{}{} // the holder is done within certificateTimeout
+	defer func() { <-c.renewing }()
 	names, err := c.names()
 	if err != nil {
 		c.log.Warn("the certificate for clients may lack names; --names adds them", "error", err)

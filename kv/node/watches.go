@@ -14,7 +14,7 @@ import (
 // newWatches returns the Watch service. n.admission must be set.
 func (n *Node) newWatches() *gateway.Watches {
 	hub := watch.NewHub(watch.Config{Send: n.member.Router().Send, Now: n.member.Commits().Begin, Poll: n.member.Poll,
-		Range: n.member.Router().Range, ClusterID: n.id.Member.Cluster[:], DomainOf: n.domainOf,
+		Range: n.member.Router().Range, ClusterID: n.id.Member.Cluster[:], DomainOf: n.domainOf, ClusterOf: n.standby.pairs.OriginOf,
 		ClusterVersion: n.member.Version, InUseSince: n.member.InUseSince})
 	n.member.OnLeader(hub.LeaderChanged)
 	n.metrics.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{

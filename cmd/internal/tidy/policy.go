@@ -28,7 +28,7 @@ func kvFolders() []layer {
 	return []layer{
 		{"kv/operate", 4},
 		{"kv/node", 3},
-		{"kv/activity", 2},
+		{"kv/activity", 2}, {"kv/standby", 2},
 		{"kv/gateway", 1}, {"kv/backup", 1},
 		{"kv/tenant", 0}, {"kv/client", 0},
 	}

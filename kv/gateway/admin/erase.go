@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 
+	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -14,6 +15,9 @@ func (r *Restores) EraseTenantUser(ctx context.Context, req *vipkvpb.EraseTenant
 		return nil, err
 	}
 	record, err := r.Admin.Registry.Get(ctx, req.Tenant)
+	if err == nil {
+		err = tenant.CheckServedHere(record)
+	}
 	if err == nil {
 		err = r.Admin.Registry.CheckActiveOrHeld(ctx, record)
 	}

@@ -76,6 +76,9 @@ func (a *Admin) ActivateRootKey(
 		return nil, fmt.Errorf("activate a root key: %w", err)
 	}
 	key, err := commonRootKey(rootKeysOf(view), req.Id)
+	if err == nil && a.Pairs != nil {
+		err = a.Pairs.CheckRootKey(ctx, key.ID, key.Fingerprint)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -46,6 +46,9 @@ func (a *Admin) SuspendTenant(ctx context.Context, req *vipkvpb.SuspendTenantReq
 // ResumeTenant implements vipkvpb.AdminServer.
 func (a *Admin) ResumeTenant(ctx context.Context, req *vipkvpb.ResumeTenantRequest) (*vipkvpb.Tenant, error) {
 	rec, err := a.Registry.Resume(ctx, req.Name)
+	if err == nil && a.Pairs != nil {
+		err = a.Pairs.Resume(ctx, rec)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -21,5 +21,10 @@ func (a *Admin) UpgradeStatus(ctx context.Context, _ *vipkvpb.UpgradeStatusReque
 
 // FinishUpgrade implements vipkvpb.AdminServer.
 func (a *Admin) FinishUpgrade(ctx context.Context, req *vipkvpb.FinishUpgradeRequest) (*vipkvpb.Upgrade, error) {
+	if a.Pairs != nil {
+		if err := a.Pairs.CheckUpgrade(ctx, req.Version); err != nil {
+			return nil, err
+		}
+	}
 	return a.Upgrades.FinishUpgrade(ctx, req)
 }

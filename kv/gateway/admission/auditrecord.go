@@ -51,6 +51,10 @@ func (s *Share) beginRecord(request any) (err error) {
 	}
 	a.Tenant = a.Details[field]
 	delete(a.Details, field)
+	if chosen, ok := a.Details["tenants.name"]; ok {
+		a.Tenant = chosen
+		delete(a.Details, "tenants.name")
+	}
 	if named, ok := m.(interface{ GetTenantId() uint32 }); ok {
 		a.TenantID = proto.TenantID(named.GetTenantId())
 	}

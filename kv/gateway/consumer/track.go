@@ -92,7 +92,7 @@ func (r *Registry) track(ctx context.Context, record *internalpb.BarriersRecord,
 	if _, gone := errors.AsType[*tenant.NotFoundError](err); gone {
 		return nil
 	}
-	if err != nil || owner.Phase != vipkvpb.TenantPhase_TENANT_PHASE_ACTIVE {
+	if err != nil || owner.Phase != vipkvpb.TenantPhase_TENANT_PHASE_ACTIVE || tenant.Elsewhere(owner.PairRole) {
 		return err
 	}
 	req := &internalpb.TenantHoldsRequest{Tenant: record.Tenant, Seen: record.Consumers}

@@ -23,7 +23,7 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// Config has the dependencies of a Hub. All are required, except Range and Wait.
+// Config has the dependencies of a Hub. All are required, except Range, ClusterOf and Wait.
 type Config struct {
 	// Send executes a command on the leader of its range, as route.Router.Send does.
 	Send func(context.Context, *mvcc.Command) (*mvcc.Response, error)
@@ -36,6 +36,8 @@ type Config struct {
 	// ClusterID and the id of a tenant's encryption domain tell apart the tokens of different histories.
 	ClusterID []byte
 	DomainOf  func(context.Context, proto.TenantID) (uint64, error)
+	// ClusterOf returns what stands for ClusterID in the tokens of a tenant that is or was paired, and otherwise nil.
+	ClusterOf func(proto.TenantID) []byte
 
 	ClusterVersion version.Source
 	// InUseSince returns the timestamp from which all nodes have used a gate, if that is known.
@@ -149,7 +151,7 @@ func (h *Hub) locate(ctx context.Context, tenant proto.TenantID, t *vipkvpb.Watc
 		return o, err
 	}
 	domain, err := h.cfg.DomainOf(ctx, tenant)
-	o.header = newTokenHeader(h.cfg.ClusterID, domain, o.target)
+	o.header = newTokenHeader(h.clusterOf(tenant), domain, o.target)
 	return o, err
 }
 

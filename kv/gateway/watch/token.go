@@ -175,7 +175,7 @@ func (h *tokenHeader) checkOrigin(other *tokenHeader) error {
 	case !bytes.Equal(other[:tokenCluster], h[:tokenCluster]):
 		return rpcerr.Invalid("token", foreignReason)
 	case !bytes.Equal(other[:tokenTarget], h[:tokenTarget]):
-		return gap("the token is from before the cluster was restored")
+		return gap("the token is from before the cluster was restored, or a standby was promoted")
 	}
 	return nil
 }
@@ -186,7 +186,7 @@ type Origin [tokenTarget - tokenTenant]byte
 // Origin returns the tenant's present origin.
 func (h *Hub) Origin(ctx context.Context, tenant proto.TenantID) (Origin, error) {
 	domain, err := h.cfg.DomainOf(ctx, tenant)
-	header := newTokenHeader(h.cfg.ClusterID, domain, target{})
+	header := newTokenHeader(h.clusterOf(tenant), domain, target{})
 	return Origin(header[tokenTenant:]), err
 }
 

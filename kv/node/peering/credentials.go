@@ -91,6 +91,9 @@ func (t transport) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo
 	}
 	defer t.h.handshakes.end(host)
 	conn, peer, err := t.h.answer(raw)
+	if errors.Is(err, credentials.ErrConnDispatched) {
+		return nil, nil, err
+	}
 	if err != nil {
 		return nil, nil, errors.Join(err, raw.Close())
 	}

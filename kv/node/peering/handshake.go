@@ -71,7 +71,7 @@ type Gate interface {
 	Admit(ctx context.Context, member authority.Member, p Process) error
 }
 
-// Config configures a Handshaker. All fields but Kin are required.
+// Config configures a Handshaker. All fields but Kin and Guests are required.
 type Config struct {
 	Identity Identity
 	// Secrets has one secret derived from each root key in the keyfile. Each side of a connection proves that it knows
@@ -81,6 +81,8 @@ type Config struct {
 	Self func() Process
 	Gate Gate
 	Kin  Kin
+	// Guests takes the connections of the paired cluster.
+	Guests Guests
 	// Join checks the token of a node that has no certificate yet, and answers its request.
 	Join func(ctx context.Context, token string, r *internalpb.JoinRequest) (*internalpb.JoinResponse,
 		error)
@@ -295,7 +297,9 @@ func exchange(
 func (h *Handshaker) answer(raw net.Conn) (net.Conn, Peer, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), answerTimeout)
 	defer cancel()
-	conn := tls.Server(raw, h.cfg.Identity.tlsConfig())
+	config := h.cfg.Identity.tlsConfig()
+	config.NextProtos = append(config.NextProtos, guestProtocol)
+	conn := tls.Server(raw, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, Peer{}, fmt.Errorf("TLS: %w", err)
 	}
@@ -308,6 +312,9 @@ func (h *Handshaker) answer(raw net.Conn) (net.Conn, Peer, error) {
 	err := checkProofs(conn.ConnectionState(), h.cfg.Secrets, roleCaller, hello.Proofs)
 	if err != nil {
 		return nil, Peer{}, errors.Join(err, h.sendWelcome(conn, &internalpb.Welcome{}, err))
+	}
+	if conn.ConnectionState().NegotiatedProtocol == guestProtocol {
+		return nil, Peer{}, h.answerGuest(ctx, conn)
 	}
 	if hello.Join != nil {
 		// The new member certificate must be for a key that the caller owns. So ignore any key in the request, and use

@@ -1,0 +1,77 @@
+package node
+
+import (
+	"context"
+
+	"github.com/vipkv/vipkv/kv/standby/journal"
+	"github.com/vipkv/vipkv/kv/standby/link"
+	"github.com/vipkv/vipkv/kv/standby/pair"
+	"github.com/vipkv/vipkv/kv/tenant"
+	"github.com/vipkv/vipkv/kv/tenant/hold"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/safepoint"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// standby has the node's parts of a pair of clusters.
+type standby struct {
+	fences *tenant.Fences
+	link   link.Server
+	pairs  *pair.Service
+}
+
+func (n *Node) newFences() *tenant.Fences {
+	f := tenant.NewFences(func() tenant.SystemKV { return n.member.SystemKV() })
+	f.ForgetKeys = func(t proto.TenantID) { n.keyring.Forget(t) }
+	return f
+}
+
+// newPairs returns the Standby service. Its function literals use components that are made later.
+func (n *Node) newPairs() *pair.Service {
+	now, kv := n.member.Commits().Begin, n.member.SystemKV()
+	s := pair.New(pair.Config{Self: n.id.Member, MemberAuthority: n.id.Authority.Raw,
+		KV: kv, EraseHistory: kv.EraseHistory, Registry: n.registry, Fences: n.standby.fences,
+		Journal: journal.New(journal.Config{Router: n.member.Router(), Now: now, Fences: n.standby.fences}),
+		Dialer:  link.Dialer{Connect: n.conns.connect, Handshake: n.conns.handshaker.CallAsGuest},
+		View:    n.member.Cluster().ViewPart, Dial: n.member.Dial, Planner: n.member.Planner(), Term: n.member.SystemTerm,
+		Now: now, NowMs: n.member.ClusterMs, Authority: n.authority.export, Adopt: n.authority.adopt, Refresh: n.refreshAccess,
+		Keys: n.keyServices, Codec: n.backupCodec,
+		TryKeys: func(ctx context.Context, keys *internalpb.TenantKeys) error {
+			return n.custody.TryEverywhere(ctx, keys)
+		},
+		Restamp: func(ctx context.Context, p *internalpb.PairRecord) error { return n.watches.Consumers.Restamp(ctx, p) },
+		Split: func(ctx context.Context, key []byte) error {
+			_, err := n.admin.SplitRange(ctx, &vipkvpb.SplitRangeRequest{Key: key})
+			return err
+		},
+		SafePoints: n.freshSafePoints, ClusterVersion: n.member.Version, Events: n.events.Record, Audit: n.recordAct, Logger: n.log})
+	n.metrics.MustRegister(s)
+	return s
+}
+
+func (n *Node) freshSafePoints(ctx context.Context) (none safepoint.Points, _ error) {
+	now, err := n.member.Commits().Begin(ctx)
+	if err != nil {
+		return none, err
+	}
+	points, err := hold.Read(ctx, n.member.SystemKV(), now, n.cfg.History)
+	if err != nil {
+		return none, err
+	}
+	return points.All, nil
+}
+
+// refreshAccess makes the node notice changed credentials and a changed authority at once.
+func (n *Node) refreshAccess(ctx context.Context) error {
+	if cert := n.certificate.current(); cert != nil && n.certificate.signersChanged(ctx, cert) {
+		if err := n.certificate.renew(ctx); err != nil {
+			return err
+		}
+	}
+	return n.auth.Refresh(ctx)
+}
+
+func (n *Node) serveLink(ctx context.Context) error {
+	return n.standby.link.Run(ctx, n.standby.pairs.Peer, n.standby.pairs.Link())
+}

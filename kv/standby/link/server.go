@@ -1,0 +1,146 @@
+// Package link carries the calls between the two clusters of a pair, on their peer ports.
+//
+// Both sides present their member certificates in a TLS 1.3 handshake, and prove that they have the keyfile (package
+// kv/node/peering). Each accepts only the authority and the cluster id in its PeerRecord. A Server offers nothing but the
+// service Link, and checks the record again for each call, so unpairing also ends the use of open connections.
+//
+// To test: go test ./chaos/bubble -run Pair.
+package link
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"github.com/vipkv/vipkv/encryption/authority"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+const (
+	messageBytesMax = 64 << 20
+	// windowBytes lets a call send 160 MB/s at a round trip of 100 ms.
+	windowBytes = 16 << 20
+	callsMax    = 64 // in progress on one connection
+)
+
+// PeerFunc returns the cluster's peer, or the reason why it has none.
+type PeerFunc func(context.Context) (*vipkvpb.Site, error)
+
+// checkMember fails unless a certificate is that of a node of the site.
+func checkMember(site *vipkvpb.Site, certificate *x509.Certificate) error {
+	root, err := x509.ParseCertificate(site.Authority)
+	if err != nil {
+		return err
+	}
+	switch m, err := authority.MemberOf(certificate, root); {
+	case err != nil:
+		return fmt.Errorf("the other node is not in the paired cluster %s", site.Name)
+	case hex.EncodeToString(m.Cluster[:]) != site.ClusterId:
+		return fmt.Errorf("the other node is in a recovery or a copy of %s; to pair with that, repeat `vipkv standby pair`", site.Name)
+	}
+	return nil
+}
+
+// Server serves the peer's calls. It implements peering.Guests. Its zero value refuses all callers until Run is called.
+type Server struct {
+	running atomic.Pointer[listener]
+}
+
+// Run serves until ctx ends.
+func (s *Server) Run(ctx context.Context, site PeerFunc, service internalpb.LinkServer) error {
+	check := func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+		from, _ := peer.FromContext(ctx)
+		if err := s.Admit(ctx, from.Addr.(guestAddr).certificate); err != nil {
+			return nil, status.Error(codes.Unavailable, status.Convert(err).Message())
+		}
+		resp, err := handler(ctx, req)
+		if err != nil { // without details, which the caller would apply to its own ranges
+			s := status.Convert(rpcerr.Encode(err))
+			return nil, status.Error(s.Code(), s.Message())
+		}
+		return resp, nil
+	}
+	server := grpc.NewServer(grpc.UnaryInterceptor(check), grpc.MaxRecvMsgSize(messageBytesMax),
+		grpc.MaxConcurrentStreams(callsMax), grpc.WaitForHandlers(true), grpc.ConnectionTimeout(dialTimeout),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: time.Minute}))
+	internalpb.RegisterLinkServer(server, service)
+	l := &listener{site: site, conns: make(chan net.Conn), closed: make(chan struct{})}
+	s.running.Store(l)
+	defer context.AfterFunc(ctx, server.Stop)()
+	return server.Serve(l)
+}
+
+// Admit implements peering.Guests.
+func (s *Server) Admit(ctx context.Context, certificate *x509.Certificate) error {
+	l := s.running.Load()
+	if l == nil {
+		return errors.New("the node is starting")
+	}
+	site, err := l.site(ctx)
+	if err != nil {
+		return errors.New(status.Convert(err).Message())
+	}
+	return checkMember(site, certificate)
+}
+
+// Serve implements peering.Guests.
+func (s *Server) Serve(conn *tls.Conn) {
+	l := s.running.Load()
+	select {
+	case l.conns <- guestConn{conn}:
+	case <-l.closed:
+		_ = conn.NetConn().Close() // the node is stopping
+	}
+}
+
+// guestConn passes the caller's certificate to the calls on a connection, as a part of its address.
+type guestConn struct{ *tls.Conn }
+
+type guestAddr struct {
+	net.Addr
+	certificate *x509.Certificate
+}
+
+func (c guestConn) RemoteAddr() net.Addr {
+	return guestAddr{c.Conn.RemoteAddr(), c.ConnectionState().PeerCertificates[0]}
+}
+
+// listener passes admitted connections to gRPC.
+type listener struct {
+	site   PeerFunc
+	conns  chan net.Conn // unbuffered
+	once   sync.Once
+	closed chan struct{}
+}
+
+func (l *listener) Accept() (net.Conn, error) {
+	select {
+	case conn := <-l.conns:
+		return conn, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (l *listener) Close() error {
+	l.once.Do(func() { close(l.closed) })
+	return nil
+}
+
+func (l *listener) Addr() net.Addr { return &net.TCPAddr{} }

@@ -1,0 +1,153 @@
+package pair
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/vipkv/vipkv/kv/standby/follow"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/event"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// probeTimeout is how long a promotion waits for a sign of the peer.
+const probeTimeout = 2 * time.Second
+
+// PromoteStandby implements vipkvpb.StandbyServer.
+func (s *Service) PromoteStandby(ctx context.Context, req *vipkvpb.PromoteStandbyRequest) (*vipkvpb.StandbyStatus, error) {
+	return onRunner(ctx, s, vipkvpb.Standby_PromoteStandby_FullMethodName, req, (*runner).promote)
+}
+
+func (r *runner) promote(ctx context.Context, req *vipkvpb.PromoteStandbyRequest) (*vipkvpb.StandbyStatus, error) {
+	work, cancel := context.WithTimeout(ctx, commandTime)
+	defer cancel()
+	probe, endProbe := context.WithTimeout(work, probeTimeout)
+	defer endProbe()
+	began := time.Now()
+	_ = r.exchange(probe) // it fails if the peer is lost
+	answers := r.seen.Load().connected() && !r.seen.Load().at.Before(began)
+	if answers || slices.ContainsFunc(r.cfg.Fences.Pairs(), isMoving) {
+		r.runTask(work, taskMove, r.move) // a switch that can still end loses nothing
+	}
+	err1 := r.disown(work)
+	chosen, err2 := r.choosePaired(work, req.Tenants)
+	positions, err3 := r.follower.Status(work)
+	if err := cmp.Or(err1, err2, err3); err != nil {
+		return nil, err
+	}
+	pairs := filter(chosen, func(p *record) bool { return promotable(p) && positions[idOf(p)].Consistent })
+	if !req.Tenants.All && len(pairs) == 0 && !claims(chosen[0]) && chosen[0].Step != opening {
+		return nil, r.whyNotPromoted(work, chosen[0])
+	}
+	if answers && r.canSwitch(work, pairs) {
+		return nil, refuse("the primary's cluster answers, so nothing has to be lost: use `vipkv standby switch`")
+	}
+	if len(pairs) > 0 && !req.AcceptLoss {
+		return nil, errLoss(pairs, positions)
+	}
+	err := r.change(work, among(pairs, promotable), func(p *record) {
+		p.Step, p.Generation, p.At = promoting, p.Generation+2, uint64(positions[idOf(p)].Received)
+	})
+	if err != nil {
+		return nil, err
+	}
+	r.runTask(work, taskMove, r.move)
+	if req.AcceptLoss {
+		if err := cmp.Or(r.resume(ctx, chosen), r.inheritAdding(ctx, req.Tenants)); err != nil {
+			return nil, err
+		}
+	}
+	return r.status(ctx, req.Tenants.Name)
+}
+
+func promotable(p *record) bool {
+	return follows(p) || p.Role == standby && (p.Step == stale || p.Step == yielded)
+}
+
+func (r *runner) whyNotPromoted(ctx context.Context, p *record) error {
+	switch peer, _, err := r.readPeer(ctx); {
+	case err != nil:
+		return err
+	case p.Role == superseded || p.Step == unusable:
+		return refuse("tenant %q: %s", p.Name, lastingProblem(peer, p))
+	case p.Step == yielding:
+		return refuse("tenant %q is still ending its service here; repeat the command when `vipkv status` shows all ranges led", p.Name)
+	}
+	return errCopying(p)
+}
+
+// canSwitch reports whether the peer, which answers, still delivers the writes of all given tenants that follow it, or is
+// in the middle of a switch with one.
+func (r *runner) canSwitch(ctx context.Context, pairs []*record) bool {
+	seen := r.seen.Load()
+	if slices.ContainsFunc(pairs, func(p *record) bool { return seen.pairOf(p).GetStep() == opening }) {
+		return true
+	}
+	following := filter(pairs, follows)
+	if len(following) == 0 {
+		return false
+	}
+	before, _ := r.follower.Status(ctx) // without it, any position counts as progress
+	if r.catchUp(ctx, following, 0) == nil {
+		return true
+	}
+	after, _ := r.follower.Status(ctx)
+	return !slices.ContainsFunc(following, func(p *record) bool { return after[idOf(p)].Received <= before[idOf(p)].Received })
+}
+
+func errLoss(pairs []*record, positions map[proto.TenantID]follow.Status) error {
+	oldest := uint64(math.MaxUint64)
+	for _, p := range pairs {
+		oldest = min(oldest, uint64(positions[idOf(p)].Received))
+	}
+	return refuse("%s: a promotion loses the primary's writes, erasures and revocations after %s; to go on, give --accept-loss",
+		nameSome(pairs[0].Name, len(pairs)), timeOf(oldest))
+}
+
+// restamp lets promoted tenants serve once their consumers can continue. One whose cursors fail does not hold up the others.
+func (r *runner) restamp(ctx context.Context) error {
+	pairs, err := r.pairs(ctx, atStep(restamping))
+	if err != nil || len(pairs) == 0 {
+		return err
+	}
+	done := make([]*record, len(pairs))
+	failure := forEach(pairs, func(i int, p *record) error {
+		_, _, hasHolds, err := r.cfg.KV.Get(ctx, barriersKey(p.Tenant))
+		if hasHolds {
+			err = r.cfg.Restamp(ctx, p)
+		}
+		if _, suspended := errors.AsType[*rpcerr.TenantStateError](err); suspended {
+			r.announce(event.Warning, pairs[i:i+1], "it was promoted while suspended, so its consumers will get a gap")
+		} else if err != nil {
+			return err
+		}
+		done[i] = p
+		return nil
+	})
+	done = filter(done, isPaired)
+	if err := r.cfg.Registry.ChangePairs(ctx, done, func(p *record) { p.Step, p.Unswept = promoted, true }); err != nil || len(done) == 0 {
+		return cmp.Or(err, failure)
+	}
+	oldest := slices.MinFunc(done, func(a, b *record) int { return cmp.Compare(a.At, b.At) })
+	r.announce(event.Warning, done, "this cluster was promoted; the peer's writes after "+timeOf(oldest.At)+" are lost")
+	return failure
+}
+
+// resume lets those of some primaries serve that wait for the peer (I4).
+func (s *Service) resume(ctx context.Context, pairs []*record) error {
+	if s.unchecked.Load() == 0 {
+		return nil
+	}
+	now, err := s.cfg.Now(ctx)
+	if err != nil {
+		return err
+	}
+	s.lowerUnchecked(ctx, uint64(now))
+	waiting := func(p *record) bool { return waits(p, uint64(now)) }
+	return s.change(ctx, among(pairs, waiting), func(p *record) { p.Resumed = uint64(now) })
+}
