@@ -38,7 +38,8 @@ func (r *Registry) deletedKeysMutations(record *internalpb.TenantRecord, shred b
 	}
 	m, err := putRecord(deletedKeysKey(record.Name, record.Id), &internalpb.DeletedKeysRecord{
 		Tenant: record.Id, Name: record.Name, CreatedMs: record.CreatedMs, DeletedMs: r.cfg.Now().UnixMilli(),
-		Keys: names, SourceDomainIds: record.GetOrigin().GetDomainIds(), Successions: record.Successions})
+		Keys: names, SourceDomainIds: record.GetOrigin().GetDomainIds(), Successions: record.Successions,
+		WasPaired: record.Generation != 0})
 	return []Mutation{m}, err
 }
 

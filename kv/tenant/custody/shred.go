@@ -42,6 +42,10 @@ func (k *Keeper) shredDeleted(ctx context.Context, deleted *internalpb.DeletedKe
 				"there until the data is erased and compacted, and in copies of the disks.",
 			"Exports, restores into other clusters, and whatever clients have read.",
 		}}}
+	if deleted.WasPaired {
+		s.report.NotCovered = append(s.report.NotCovered, "What a formerly paired cluster has: its backups, the clones that "+
+			"`vipkv standby rejoin` made there, and its copy if the pairing was ended with --force.")
+	}
 	for _, dek := range deleted.Keys.GetDeks() {
 		s.report.DataKeys = append(s.report.DataKeys, dek.Id)
 	}

@@ -191,6 +191,7 @@ type DeletedKeysRecord struct {
 	ExportableIn    []string               `protobuf:"bytes,7,rep,name=exportable_in,json=exportableIn,proto3" json:"exportable_in,omitempty"`                     // the services that allowed copies of its key when that was destroyed
 	Successions     []*v1.Succession       `protobuf:"bytes,8,rep,name=successions,proto3" json:"successions,omitempty"`                                           // TenantRecord.successions
 	Seen            []*FormerHolder        `protobuf:"bytes,9,rep,name=seen,proto3" json:"seen,omitempty"`                                                         // the keys that a shred has found before it destroyed them, with their addresses
+	WasPaired       bool                   `protobuf:"varint,13,opt,name=was_paired,json=wasPaired,proto3" json:"was_paired,omitempty"`                            // it has had a copy in a paired cluster
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -286,6 +287,13 @@ func (x *DeletedKeysRecord) GetSeen() []*FormerHolder {
 		return x.Seen
 	}
 	return nil
+}
+
+func (x *DeletedKeysRecord) GetWasPaired() bool {
+	if x != nil {
+		return x.WasPaired
+	}
+	return false
 }
 
 // ResealRequest finds or reseals a tenant's values whose data key is older than dek, from an engine key on.
@@ -435,7 +443,7 @@ const file_vipkv_node_v1_custody_proto_rawDesc = "" +
 	"\x0eRotationRecord\x121\n" +
 	"\bprogress\x18\x01 \x01(\v2\x15.vipkv.v1.KeyRotationR\bprogress\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\fR\x04next\x12#\n" +
-	"\rpass_resealed\x18\x03 \x01(\bR\fpassResealed\"\xe6\x02\n" +
+	"\rpass_resealed\x18\x03 \x01(\bR\fpassResealed\"\x85\x03\n" +
 	"\x11DeletedKeysRecord\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -447,7 +455,9 @@ const file_vipkv_node_v1_custody_proto_rawDesc = "" +
 	"\x11source_domain_ids\x18\x06 \x03(\x06R\x0fsourceDomainIds\x12#\n" +
 	"\rexportable_in\x18\a \x03(\tR\fexportableIn\x126\n" +
 	"\vsuccessions\x18\b \x03(\v2\x14.vipkv.v1.SuccessionR\vsuccessions\x12/\n" +
-	"\x04seen\x18\t \x03(\v2\x1b.vipkv.node.v1.FormerHolderR\x04seen\"I\n" +
+	"\x04seen\x18\t \x03(\v2\x1b.vipkv.node.v1.FormerHolderR\x04seen\x12\x1d\n" +
+	"\n" +
+	"was_paired\x18\r \x01(\bR\twasPaired\"I\n" +
 	"\rResealRequest\x12\x10\n" +
 	"\x03dek\x18\x01 \x01(\rR\x03dek\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\fR\x04from\x12\x12\n" +
