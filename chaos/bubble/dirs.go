@@ -60,20 +60,26 @@ func (c *Cluster) Copy(n int) (Dirs, error) {
 // CountVersions counts a tenant's keys in the storage engine of node n, which must not be running. Each version of a
 // key counts, and so does each transaction record.
 func (c *Cluster) CountVersions(n int, tenant proto.TenantID) (count int, err error) {
-	e, err := engine.OpenPebble(dataDir, engine.Options{FS: c.Dirs(n).Disk})
+	lower, upper := keys.DataSpan(keys.TenantSpan(tenant))
+	err = c.Dirs(n).Scan(lower, upper, func(_, _ []byte) { count++ })
+	return count, err
+}
+
+// Scan visits a span of engine keys in a data directory on which no node runs.
+func (d Dirs) Scan(lower, upper []byte, visit func(key, value []byte)) (err error) {
+	e, err := engine.OpenPebble(dataDir, engine.Options{FS: d.Disk})
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer func() { err = errors.Join(err, e.Close()) }()
-	lower, upper := keys.DataSpan(keys.TenantSpan(tenant))
 	it, err := e.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
 	if err != nil {
-		return 0, err
+		return err
 	}
 	for ok := it.SeekGE(lower); ok; ok = it.Next() {
-		count++
+		visit(it.Item())
 	}
-	return count, it.Close()
+	return it.Close()
 }
 
 // ReplaceDirs replaces the directories of node n by d, and returns the old ones. The node must not be running.

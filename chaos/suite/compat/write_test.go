@@ -219,6 +219,10 @@ func pack(t *testing.T, c *proc.Cluster, dir string, sample contents, archive st
 	text, err := json.MarshalIndent(sample, "", " ")
 	must(t, err)
 	must(t, os.WriteFile(filepath.Join(dir, contentsFile), text, 0o600))
+	packDir(t, dir, archive)
+}
+
+func packDir(t *testing.T, dir, archive string) {
 	var packed bytes.Buffer
 	compressor := gzip.NewWriter(&packed)
 	files := tar.NewWriter(compressor)

@@ -1,0 +1,138 @@
+package compat_test
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/vipkv/vipkv/chaos/bubble"
+	"github.com/vipkv/vipkv/chaos/suite/compat"
+	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/node"
+	"github.com/vipkv/vipkv/kv/operate/sites"
+	"github.com/vipkv/vipkv/proto/version"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/raftstore/engine"
+)
+
+// The sample of a pair has two clusters of one node. Its tenant has switched from east to west, and its last write is only in west's journal.
+
+// TestWriteSampleOfAPair is a part of make sample. It writes with this build.
+func TestWriteSampleOfAPair(t *testing.T) {
+	archive := fmt.Sprintf("testdata/pair-%d.tar.gz", version.Newest)
+	if _, err := os.Stat(archive); err == nil || *writer == "" {
+		t.Skip("needs -writer, and a format without a sample")
+	}
+	inPair(t, func(p pairSample) { p.write(archive) })
+}
+
+func TestSamplesOfPairsSwitch(t *testing.T) {
+	archives, err := filepath.Glob("testdata/pair-*.tar.gz")
+	must(t, err)
+	own := filepath.Join(t.TempDir(), "this-build")
+	inPair(t, func(p pairSample) { p.write(own) })
+	for _, archive := range append(archives, own) {
+		t.Run(filepath.Base(archive), func(t *testing.T) { inPair(t, func(p pairSample) { p.open(archive) }) })
+	}
+}
+
+type pairSample struct {
+	t    *testing.T
+	dir  string
+	host *bubble.Host
+}
+
+func inPair(t *testing.T, f func(pairSample)) {
+	runtime.GC() // as in TestSamplesOpenWhole
+	runtime.GC()
+	synctest.Test(t, func(t *testing.T) {
+		f(pairSample{t, t.TempDir(), bubble.NewNetwork(1).AddHost("127.0.0.1")})
+		time.Sleep(time.Minute)
+	})
+}
+
+func (p pairSample) path(name string) string { return filepath.Join(p.dir, name) }
+
+func (p pairSample) secret(name string) string {
+	text, err := os.ReadFile(p.path(name))
+	must(p.t, err)
+	return strings.TrimSpace(string(text))
+}
+
+// start runs a site, and returns a client with its admin credential.
+func (p pairSample) start(name string, port int, found bool) (_ *client.Client, stop func()) {
+	addr := func(n int) string { return fmt.Sprint("127.0.0.1:", port+n) }
+	result := make(chan error, 2)
+	cfg := node.Config{DataDir: p.path(name), Keyfile: p.path("keyfile"), Listen: addr(0), ListenPeer: addr(1), ListenHTTP: addr(2),
+		Net: p.host, Tunables: node.DefaultTunables(), Logger: slog.New(slog.DiscardHandler), Ready: func(node.Addresses) { result <- nil }}
+	if cfg.Init = found; found {
+		cfg.AdminCredentialOut = p.path(name + ".admin")
+	}
+	ctx, cancel := context.WithCancel(p.t.Context())
+	go func() { result <- node.Run(ctx, cfg) }()
+	must(p.t, <-result)
+	c, err := client.Open(ctx, client.Options{Endpoints: []string{addr(0)}, Credential: p.secret(name + ".admin"), Dial: p.host.Dial, Timeout: time.Minute})
+	must(p.t, err)
+	return c, func() {
+		must(p.t, c.Close())
+		cancel()
+		must(p.t, <-result)
+		must(p.t, os.RemoveAll(filepath.Join(cfg.DataDir, engine.Ballast)))
+	}
+}
+
+func (p pairSample) switchTo(site *client.Client) {
+	time.Sleep(10 * time.Second)
+	_, err := site.Admin().SwitchStandby(p.t.Context(), &vipkvpb.SwitchStandbyRequest{Tenants: &vipkvpb.TenantChoice{Name: "bank"}})
+	must(p.t, err)
+}
+
+func (p pairSample) append(site *client.Client, want uint64) {
+	got, err := site.WithCredential(p.secret("bank")).Append(p.t.Context(), "log", []client.Record{{Body: []byte("x")}}, client.AppendOptions{})
+	if err != nil || got.FirstSeq != want {
+		p.t.Errorf("record %d got the number %d: %v", want, got.FirstSeq, err)
+	}
+}
+
+func (p pairSample) write(archive string) {
+	t, ctx := p.t, p.t.Context()
+	must(t, encryption.CreateKeyfile(p.path("keyfile")))
+	east, stopEast := p.start("east", 100, true)
+	west, stopWest := p.start("west", 200, true)
+	_, credential, err := east.Admin().CreateTenant(ctx, "bank")
+	must(t, err)
+	must(t, os.WriteFile(p.path("bank"), []byte(credential), 0o600))
+	p.append(east, 1)
+	must(t, sites.Pair(ctx, sites.Site{Name: "east", Admin: east.Admin()}, sites.Site{Name: "west", Admin: west.Admin()}))
+	_, err = east.Admin().AddStandby(ctx, &vipkvpb.AddStandbyRequest{Tenants: &vipkvpb.TenantChoice{Name: "bank"}})
+	must(t, err)
+	p.switchTo(west)
+	p.append(west, 2)
+	time.Sleep(time.Second)
+	stopEast()
+	p.append(west, 3)
+	stopWest()
+	packDir(t, p.dir, archive)
+}
+
+func (p pairSample) open(archive string) {
+	must(p.t, compat.Unpack(archive, p.dir))
+	time.Sleep(time.Hour) // each bubble begins at the same time
+	east, stopEast := p.start("east", 100, false)
+	defer stopEast()
+	west, stopWest := p.start("west", 200, false)
+	defer stopWest()
+	p.switchTo(east)
+	p.append(east, 4)
+	if v, err := sites.Verify(p.t.Context(), west.Admin(), "bank", nil); err != nil || v.Rows < 4 || len(v.Differences) > 0 {
+		p.t.Errorf("the comparison of the sides: %+v, %v", v, err)
+	}
+}
