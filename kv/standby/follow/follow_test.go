@@ -198,6 +198,8 @@ func TestSwitchAndBack(t *testing.T) {
 		must(p.f.CatchUp(ctx, p.tenants, cut))
 		p.promote()
 		p.west.put(inWest, "k", "west")
+		time.Sleep(time.Second)
+		must(f.Follow(ctx, ids, p.east.now())) // by a node that was paused in the switch
 		run(f, 2*time.Second, back)
 		if p.checkEqual(); p.east.journalBytes()+p.west.journalBytes() > 0 {
 			p.Error("entries are left")

@@ -98,8 +98,8 @@ func (f *Follower) awaitClock(ctx context.Context, at proto.Timestamp) error {
 	}
 }
 
-// Follow gives a position to primaries that have become standbys, and have no write above the timestamp from. It leaves a
-// position that has reached from as it is.
+// Follow gives a position to primaries that have become standbys, and have no write above the timestamp from. A tenant that
+// follows already keeps its position, because the new primary may have written since. Follow fails if that lies above from.
 func (f *Follower) Follow(ctx context.Context, ids []proto.TenantID, from proto.Timestamp) error {
 	own, failed := f.cfg.Local.Staged(ctx, journal.At(ids, from), from)
 	if err := failed.Err(); err != nil {
@@ -107,12 +107,16 @@ func (f *Follower) Follow(ctx context.Context, ids []proto.TenantID, from proto.
 	}
 	safe := safepoint.Decode(own.SafePoints)
 	return f.do(ctx, locals(ids), true, func(ctx context.Context, j *job) error {
+		if slices.ContainsFunc(j.tenants, func(t Tenant) bool { return j.position(t).received > from }) {
+			return errOvertaken
+		}
 		j.clearErrors()
 		return j.store(ctx, j.tenants, func(t Tenant, p position) position {
-			if p.received >= from {
-				return p
+			if p.received == 0 || p.opened {
+				p = position{received: from, applied: from}
 			}
-			return position{received: from, applied: from, safePoint: min(safe.Of(t.Local), from)}
+			p.safePoint = max(p.safePoint, min(safe.Of(t.Local), from))
+			return p
 		})
 	})
 }
