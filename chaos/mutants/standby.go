@@ -41,5 +41,12 @@ func standbyMutants() []Mutant {
 			Killers: []string{ownTest},
 			Edits:   []Edit{{"kv/standby/follow.Follower.awaitClock", "now > at", "now > at || MUTANT"}},
 		},
+		{
+			Name:    "returning-primary-serves",
+			Does:    "serves a paired tenant after a full stop, before the peer has answered",
+			Breaks:  "kv/standby/pair I4: a primary that may have been replaced does not serve",
+			Killers: []string{ownTest},
+			Edits:   []Edit{{"kv/standby/pair.waits", "return ", "return !MUTANT && "}},
+		},
 	}
 }
