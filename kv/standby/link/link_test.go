@@ -1,0 +1,89 @@
+package link_test
+
+import (
+	"context"
+	"crypto/x509"
+	"encoding/hex"
+	"errors"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/vipkv/vipkv/encryption/authority"
+	"github.com/vipkv/vipkv/kv/node/peering"
+	"github.com/vipkv/vipkv/kv/standby/link"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func newNode(ca *authority.Authority, cluster byte, secret string, guests peering.Guests) (*peering.Handshaker, *vipkvpb.Site) {
+	key, m := must(authority.ParseKey(must(authority.NewKey()))), authority.Member{Cluster: [16]byte{cluster}, Node: 1, Store: 1}
+	id := peering.Identity{Member: m, Key: key, Authority: must(x509.ParseCertificate(ca.Certificate())),
+		Certificate: must(x509.ParseCertificate(must(ca.SignMember(must(authority.PublicKey(key)), m))))}
+	return peering.New(peering.Config{Identity: id, Secrets: [][]byte{[]byte(secret)}, Guests: guests}),
+		&vipkvpb.Site{ClusterId: hex.EncodeToString(m.Cluster[:]), Authority: ca.Certificate()}
+}
+
+func TestOnlyThePeerCallsAndOnlyTheLink(t *testing.T) {
+	ctx, westCA, server := t.Context(), must(authority.New()), new(link.Server)
+	handshaker, east := newNode(must(authority.New()), 1, "keyfile", server)
+	_, west := newNode(westCA, 2, "keyfile", nil)
+	port, members := must(net.Listen("tcp", "127.0.0.1:0")), grpc.NewServer(grpc.Creds(handshaker.Server()))
+	east.Addresses = []string{port.Addr().String()}
+	internalpb.RegisterPairMemberServer(members, internalpb.UnimplementedPairMemberServer{})
+	var unpaired atomic.Bool
+	var servers sync.WaitGroup
+	t.Cleanup(servers.Wait)
+	defer members.Stop()
+	servers.Go(func() { _ = members.Serve(port) })
+	servers.Go(func() {
+		_ = server.Run(ctx, func(context.Context) (*vipkvpb.Site, error) {
+			if unpaired.Load() {
+				return nil, errors.New("not paired")
+			}
+			return west, nil
+		}, internalpb.UnimplementedLinkServer{})
+	})
+	connect := func(ca *authority.Authority, cluster byte, secret string) *link.Client {
+		h, _ := newNode(ca, cluster, secret, nil)
+		tcp := func(ctx context.Context, address string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", address)
+		}
+		c := link.NewClient(link.Dialer{Connect: tcp, Handshake: h.CallAsGuest}, func(context.Context) (*vipkvpb.Site, error) { return east, nil })
+		t.Cleanup(c.Close)
+		return c
+	}
+	expect := func(c *link.Client, method, want string) {
+		t.Helper()
+		limited, cancel := context.WithTimeout(ctx, time.Minute)
+		defer cancel()
+		got := "is starting"
+		for strings.Contains(got, "is starting") {
+			got = c.Invoke(limited, method, new(internalpb.Empty), new(internalpb.Empty)).Error()
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	const greet = internalpb.Link_Greet_FullMethodName
+	peer := connect(westCA, 2, "keyfile")
+	expect(peer, greet, "method Greet not implemented")
+	expect(peer, internalpb.PairMember_Refresh_FullMethodName, "unknown service")
+	expect(connect(must(authority.New()), 2, "keyfile"), greet, "not in the paired cluster")
+	expect(connect(westCA, 3, "keyfile"), greet, "a recovery or a copy")
+	expect(connect(westCA, 2, "another"), greet, "no root key in common")
+	unpaired.Store(true)
+	expect(peer, greet, "not paired")
+}

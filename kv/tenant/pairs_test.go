@@ -1,0 +1,57 @@
+package tenant_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/vipkv/vipkv/kv/tenant"
+	"github.com/vipkv/vipkv/proto"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// newPrimary creates a primary, and returns the function that makes it a standby.
+func (f *fixture) newPrimary(t *testing.T) (id proto.TenantID, c tenant.Credential, yield func() error) {
+	ctx := t.Context()
+	record, c, err := f.registry.Create(ctx, "bank")
+	if err == nil {
+		err = f.registry.ChangePairs(ctx, []*internalpb.PairRecord{{Tenant: record.Id, Name: "bank", Domain: record.Keys.DomainId}},
+			func(p *internalpb.PairRecord) { p.Role, p.Generation = vipkvpb.PairRole_PAIR_ROLE_PRIMARY, 1 })
+	}
+	return proto.TenantID(must(record, err).Id), c, func() error {
+		return f.registry.ChangePairs(ctx, must(f.registry.Pairs(ctx)), func(p *internalpb.PairRecord) { p.Role = vipkvpb.PairRole_PAIR_ROLE_STANDBY })
+	}
+}
+
+// The new primary would not know of a revocation that succeeded after the switch.
+func TestRevocationDoesNotSlipPastASwitch(t *testing.T) {
+	f := newFixture(t, nil)
+	id, c, yield := f.newPrimary(t)
+	f.kv.Before = func(_ context.Context, method, _ string) error {
+		if method != "Commit" {
+			return nil
+		}
+		f.kv.Before = nil
+		return yield()
+	}
+	if err := f.registry.RevokeCredential(t.Context(), id, c.KeyID(), ""); err == nil || !strings.Contains(err.Error(), "not the primary") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestLateRecordsReviveNoCredential(t *testing.T) {
+	f, ctx := newFixture(t, nil), t.Context()
+	id, _, yield := f.newPrimary(t)
+	older, newer := must(f.registry.RecordsFor(ctx, id)), must(f.registry.RecordsFor(ctx, id))
+	older.Mark, newer.Mark, newer.Access = &internalpb.CopyMark{At: 1}, &internalpb.CopyMark{At: 2}, nil
+	if err := yield(); err != nil {
+		t.Fatal(err)
+	}
+	for _, records := range []*internalpb.CopiedRecords{newer, older} {
+		err := f.registry.AdoptRecords(ctx, must(f.registry.Pairs(ctx))[0], records)
+		if left := must(f.registry.Credentials(ctx, id)); err != nil || len(left) > 0 {
+			t.Errorf("after the records of %d: %v, %v", records.Mark.At, left, err)
+		}
+	}
+}
