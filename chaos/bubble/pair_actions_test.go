@@ -274,6 +274,7 @@ func TestPairStopsAfterARecovery(t *testing.T) {
 		recovered := func(s *pairSite) *pairSite {
 			s.powerOff()
 			s = asPairSite(t, s.name, sure(s.RecoverBeside(ctx, false, s.Dirs(1)))(t))
+			time.Sleep(10 * time.Second) // for the certificate of its new address
 			sure(s.admin.ConfirmRecovery(ctx))(t)
 			return s
 		}

@@ -245,7 +245,11 @@ func TestPairSwitchOutwaitsASilentNode(t *testing.T) {
 		p.east.Isolate(n, true)
 		began := time.Now()
 		time.Sleep(10 * time.Second)
-		must(t, p.west.switchHere("bank"))
+		switched := make(chan error, 1)
+		go func() { switched <- p.west.switchHere("bank") }()
+		time.Sleep(15 * time.Second)
+		p.east.await("bank", "primary following;")
+		must(t, <-switched)
 		if p.west.read(p.credential, "first"); time.Since(began) < 30*time.Second || time.Since(began) > 45*time.Second {
 			t.Errorf("the switch has ended %v after the node fell silent", time.Since(began))
 		}

@@ -28,6 +28,7 @@ func (f *fixture) newPrimary(t *testing.T) (id proto.TenantID, c tenant.Credenti
 func TestRevocationDoesNotSlipPastASwitch(t *testing.T) {
 	f := newFixture(t, nil)
 	id, c, yield := f.newPrimary(t)
+	admin := must(f.registry.BootstrapAdmin(t.Context()))
 	f.kv.Before = func(_ context.Context, method, _ string) error {
 		if method != "Commit" {
 			return nil
@@ -35,7 +36,7 @@ func TestRevocationDoesNotSlipPastASwitch(t *testing.T) {
 		f.kv.Before = nil
 		return yield()
 	}
-	if err := f.registry.RevokeCredential(t.Context(), id, c.KeyID(), ""); err == nil || !strings.Contains(err.Error(), "not the primary") {
+	if err := f.registry.RevokeCredential(t.Context(), id, c.KeyID(), admin.KeyID()); err == nil || !strings.Contains(err.Error(), "not the primary") {
 		t.Errorf("got %v", err)
 	}
 }

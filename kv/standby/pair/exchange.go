@@ -141,6 +141,8 @@ func react(p *record, theirs *state, position follow.Status) {
 			endJournal(q.Reason)(p)
 		} else if sameJournal && theirs.Position != 0 {
 			p.Whole = true
+		} else if q == nil && p.Step == stale && !p.Unswept { // the peer has no copy that could rejoin
+			beginJournal(p)
 		}
 	case p.Step == yielded:
 		if claims(q) && q.Generation == p.Generation {

@@ -141,6 +141,9 @@ func (r *runner) beginYield(ctx context.Context, req *internalpb.PairList) (*int
 			return nil, refuse("tenant %q has changed its role meanwhile; see `vipkv standby status`", q.Name)
 		}
 	}
+	if err := r.refreshNodes(ctx, true); err != nil { // the wait for a silent node is spent while the tenants are still served
+		return nil, err
+	}
 	err = r.change(ctx, due, func(p *record) { p.Role, p.Step, p.Generation, p.Whole = standby, yielding, p.Generation+1, true })
 	if err != nil {
 		return nil, err
