@@ -284,7 +284,8 @@ func checkLog(r storage.Reader, id proto.RangeID, s *internalpb.RangeState) (err
 
 // checkStrays returns an error if r holds data outside the spans of all descriptors.
 func checkStrays(r storage.Reader, descs []*internalpb.Descriptor) (err error) {
-	lower, upper := keys.DataSpan(nil, nil)
+	lower, _ := keys.DataSpan(nil, nil)
+	_, upper := keys.JournalSpan(nil, nil)
 	it, err := r.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
 	if err != nil {
 		return err
@@ -294,6 +295,9 @@ next:
 	for ok := it.SeekGE(lower); ok; ok = it.Next() {
 		k, _ := it.Item()
 		key, _, err := keys.ParseData(k)
+		if err != nil {
+			key, _, err = keys.ParseJournal(k)
+		}
 		if err != nil {
 			return err
 		}
@@ -374,25 +378,28 @@ func (l *Ledger) Compared() (ranges, compared int) {
 	return len(l.compared), compared
 }
 
-// hashSpan returns a hash of a range's data and state in r. s is a result of replica.Replicated.
+// hashSpan returns a hash of a range's data, journal and state in r. s is a result of replica.Replicated.
 func hashSpan(r storage.Reader, s *internalpb.RangeState) (sum uint64, err error) {
 	state, err := gproto.MarshalOptions{Deterministic: true}.Marshal(s)
 	if err != nil {
 		return 0, err
 	}
-	lower, upper := keys.DataSpan(s.Desc.Start, s.Desc.End)
-	it, err := r.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
-	if err != nil {
-		return 0, err
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
 	h := xxhash.New()
 	_, _ = h.Write(state)
-	for ok := it.SeekGE(lower); ok; ok = it.Next() {
-		k, v := it.Item()
-		fmt.Fprintf(h, "%d %d\n", len(k), len(v))
-		_, _ = h.Write(k) // a hash never fails
-		_, _ = h.Write(v)
+	for lower, upper := range keys.EngineSpans(s.Desc.Start, s.Desc.End) {
+		it, err := r.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
+		if err != nil {
+			return 0, err
+		}
+		for ok := it.SeekGE(lower); ok; ok = it.Next() {
+			k, v := it.Item()
+			fmt.Fprintf(h, "%d %d\n", len(k), len(v))
+			_, _ = h.Write(k) // a hash never fails
+			_, _ = h.Write(v)
+		}
+		if err := it.Close(); err != nil {
+			return 0, err
+		}
 	}
 	return h.Sum64(), nil
 }

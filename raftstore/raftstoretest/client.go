@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"time"
 
@@ -102,14 +103,19 @@ func Put(ctx context.Context, s *raftstore.Store, id proto.RangeID, key, value [
 	return s.Propose(ctx, id, WriteCommand(led.Descriptor, led.Term, key, value))
 }
 
-// WriteCommand returns a command that writes a key, evaluated under a descriptor and a term.
+// WriteCommand returns a command that writes a key, evaluated under a descriptor and a term. Some small writes also
+// enter the journal.
 func WriteCommand(d *internalpb.Descriptor, term uint64, key, value []byte) *internalpb.Command {
 	var b storage.Batch
 	k := keys.Data(key)
 	b.Set(k, value)
+	var journalAt uint64
+	if sum := crc32.ChecksumIEEE(key); sum%4 == 0 && len(value) < 4<<10 {
+		journalAt = uint64(sum)
+	}
 	return &internalpb.Command{EpochVersion: d.Epoch.Version, EvalTerm: term,
 		Kind: &internalpb.Command_Write{Write: &internalpb.WriteCommand{
-			Tenant: 1, Batch: b.Bytes(), DeltaBytes: int64(len(k) + len(value))}}}
+			Tenant: 1, JournalAt: journalAt, Batch: b.Bytes(), DeltaBytes: int64(len(k) + len(value))}}}
 }
 
 // HadNoEffect reports whether err means that a write had no effect and may be evaluated again.

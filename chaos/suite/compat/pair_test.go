@@ -44,6 +44,8 @@ func TestSamplesOfPairsSwitch(t *testing.T) {
 	}
 }
 
+const eastPort, westPort = 100, 200
+
 type pairSample struct {
 	t    *testing.T
 	dir  string
@@ -61,10 +63,13 @@ func inPair(t *testing.T, f func(pairSample)) {
 
 func (p pairSample) path(name string) string { return filepath.Join(p.dir, name) }
 
-func (p pairSample) secret(name string) string {
-	text, err := os.ReadFile(p.path(name))
+func (p pairSample) client(port int, credentialFile string) *client.Client {
+	text, err := os.ReadFile(p.path(credentialFile))
 	must(p.t, err)
-	return strings.TrimSpace(string(text))
+	c, err := client.Open(p.t.Context(), client.Options{Endpoints: []string{fmt.Sprint("127.0.0.1:", port)},
+		Credential: strings.TrimSpace(string(text)), Dial: p.host.Dial, Timeout: time.Minute})
+	must(p.t, err)
+	return c
 }
 
 // start runs a site, and returns a client with its admin credential.
@@ -79,8 +84,8 @@ func (p pairSample) start(name string, port int, found bool) (_ *client.Client, 
 	ctx, cancel := context.WithCancel(p.t.Context())
 	go func() { result <- node.Run(ctx, cfg) }()
 	must(p.t, <-result)
-	c, err := client.Open(ctx, client.Options{Endpoints: []string{addr(0)}, Credential: p.secret(name + ".admin"), Dial: p.host.Dial, Timeout: time.Minute})
-	must(p.t, err)
+	time.Sleep(5 * time.Second) // a new cluster writes the credential
+	c := p.client(port, name+".admin")
 	return c, func() {
 		must(p.t, c.Close())
 		cancel()
@@ -95,8 +100,10 @@ func (p pairSample) switchTo(site *client.Client) {
 	must(p.t, err)
 }
 
-func (p pairSample) append(site *client.Client, want uint64) {
-	got, err := site.WithCredential(p.secret("bank")).Append(p.t.Context(), "log", []client.Record{{Body: []byte("x")}}, client.AppendOptions{})
+func (p pairSample) append(port int, want uint64) {
+	c := p.client(port, "bank")
+	defer c.Close()
+	got, err := c.Append(p.t.Context(), "log", []client.Record{{Body: []byte("x")}}, client.AppendOptions{})
 	if err != nil || got.FirstSeq != want {
 		p.t.Errorf("record %d got the number %d: %v", want, got.FirstSeq, err)
 	}
@@ -105,20 +112,20 @@ func (p pairSample) append(site *client.Client, want uint64) {
 func (p pairSample) write(archive string) {
 	t, ctx := p.t, p.t.Context()
 	must(t, encryption.CreateKeyfile(p.path("keyfile")))
-	east, stopEast := p.start("east", 100, true)
-	west, stopWest := p.start("west", 200, true)
+	east, stopEast := p.start("east", eastPort, true)
+	west, stopWest := p.start("west", westPort, true)
 	_, credential, err := east.Admin().CreateTenant(ctx, "bank")
 	must(t, err)
 	must(t, os.WriteFile(p.path("bank"), []byte(credential), 0o600))
-	p.append(east, 1)
+	p.append(eastPort, 1)
 	must(t, sites.Pair(ctx, sites.Site{Name: "east", Admin: east.Admin()}, sites.Site{Name: "west", Admin: west.Admin()}))
 	_, err = east.Admin().AddStandby(ctx, &vipkvpb.AddStandbyRequest{Tenants: &vipkvpb.TenantChoice{Name: "bank"}})
 	must(t, err)
 	p.switchTo(west)
-	p.append(west, 2)
+	p.append(westPort, 2)
 	time.Sleep(time.Second)
 	stopEast()
-	p.append(west, 3)
+	p.append(westPort, 3)
 	stopWest()
 	packDir(t, p.dir, archive)
 }
@@ -126,12 +133,12 @@ func (p pairSample) write(archive string) {
 func (p pairSample) open(archive string) {
 	must(p.t, compat.Unpack(archive, p.dir))
 	time.Sleep(time.Hour) // each bubble begins at the same time
-	east, stopEast := p.start("east", 100, false)
+	east, stopEast := p.start("east", eastPort, false)
 	defer stopEast()
-	west, stopWest := p.start("west", 200, false)
+	west, stopWest := p.start("west", westPort, false)
 	defer stopWest()
 	p.switchTo(east)
-	p.append(east, 4)
+	p.append(eastPort, 4)
 	if v, err := sites.Verify(p.t.Context(), west.Admin(), "bank", nil); err != nil || v.Rows < 4 || len(v.Differences) > 0 {
 		p.t.Errorf("the comparison of the sides: %+v, %v", v, err)
 	}

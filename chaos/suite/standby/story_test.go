@@ -21,7 +21,7 @@ const switchTime = 450 * time.Millisecond
 
 func TestStory(t *testing.T) {
 	if testing.Short() {
-		t.Skip("runs eight nodes for minutes of virtual time")
+		t.Skip("needs a run without -short")
 	}
 	withWorld(t, 4, func(w *world) {
 		reshape := func() {
@@ -151,7 +151,7 @@ func TestDisksHaveTheSameRowsAndNoEntries(t *testing.T) {
 		}
 		get(c.SetMembers(ctx, room(1), client.MemberChanges{Remove: []string{"ada"}}))
 		get(c.DeleteStream(ctx, room(1), nil))
-		get(c.DeleteStream(ctx, "never", nil))
+		c.DeleteStream(ctx, "never", nil) // it finds nothing, and leaves a receipt
 		get(c.Put(ctx, []byte("k"), []byte("v"), client.PutOptions{}))
 		sent := get(c.Send(ctx, room(0), "ada", client.Record{ClientID: "id", Body: []byte("x")}, client.SendOptions{Remember: time.Hour}))
 		get(c.Append(ctx, room(0), records(200), client.AppendOptions{}))

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/standby/follow"
@@ -81,7 +82,7 @@ func TestRoundWaitsForProposals(t *testing.T) {
 		p.follow()
 		p.east.onProposal = func() { time.Sleep(100 * time.Millisecond) }
 		go p.east.put(inEast, "slow", "v")
-		time.Sleep(50 * time.Millisecond)
+		synctest.Wait()
 		p.catchUp()
 		p.follow()
 		p.checkEqual()
