@@ -131,6 +131,7 @@ func retryErrors(t *testing.T) map[string]error {
 		"stream_at_5":        `{"streamConflict": {"stream": "cw==", "lastSeq": 5}}`,
 		"overloaded":         `{"throttled": {"retryAfterMs": 20, "overloaded": true}}`,
 		"key_revoked":        `{"keyUnavailable": {"revoked": true}}`,
+		"standby":            `{"notPrimary": {"generation": 1}}`,
 		"client_id_too_old":  `{"requestOutsideWindow": {"clientId": true}}`,
 		"request_early":      `{"requestOutsideWindow": {"nowMs": 1800000000000, "issuedMs": 1800000003000}}`,
 		"request_far_ahead":  `{"requestOutsideWindow": {"nowMs": 1800000000000, "issuedMs": 1800000300000}}`,
