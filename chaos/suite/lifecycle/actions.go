@@ -125,6 +125,9 @@ func actions() []action {
 		{"lose majority", 1, (*sequence).loseMajority},
 		{"rehearse loss", 1, (*sequence).rehearseLoss},
 		{"lose cluster", 1, (*sequence).loseCluster},
+		// standby.go
+		{"switch sites", 1, (*sequence).switchSites},
+		{"promote standby", 1, (*sequence).promoteStandby},
 	}
 }
 

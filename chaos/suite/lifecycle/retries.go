@@ -77,7 +77,7 @@ func (s *sequence) resend(e exchange) (response pb.Message, err error) {
 		ctx, cancel := context.WithTimeout(metadata.NewOutgoingContext(s.ctx, e.header), spread)
 		defer cancel()
 		response = e.response.ProtoReflect().New().Interface()
-		if err = rpcerr.Decode(e.conn.Invoke(ctx, e.method, e.request, response)); err != nil && rpcerr.RetryOf(err) != rpcerr.Final {
+		if err = rpcerr.Decode(s.wire.route(e.conn).Invoke(ctx, e.method, e.request, response)); err != nil && rpcerr.RetryOf(err) != rpcerr.Final {
 			return err
 		}
 		batch, _ := response.(*vipkvpb.BatchAppendResponse)

@@ -119,13 +119,7 @@ func (s *sequence) rehearseLoss() bool {
 	admin, err := s.spare.Admin(s.ctx)
 	s.must(err)
 	for _, t := range s.inPhase(active, suspended) {
-		copied, err := restore.FromCluster(s.ctx, admin, t.name, 0)
-		s.must(err)
-		got := sink{newState()}
-		err = copied.Copy(s.ctx, got)
-		copied.Close()
-		s.must(err)
-		s.judgeCopy(got.state, copied.Origin.At, backupOf(t, at))
+		s.judgeTenantAt(admin, t.name, backupOf(t, at))
 	}
 	s.must(s.spare.Stop(1))
 	return s.readAll()

@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -31,11 +32,12 @@ type wire struct {
 	calls map[string]int // by "Service.Method"
 	last  exchange
 	conns []*pipe.Conn
+	via   *pipe.Conn // if set, it carries all calls
 }
 
 // exchange is a call that has succeeded.
 type exchange struct {
-	conn              grpc.ClientConnInterface
+	conn              *pipe.Conn
 	method            string
 	header            metadata.MD // with the credential
 	request, response pb.Message
@@ -89,6 +91,26 @@ func (w *wire) close() (err error) {
 	return err
 }
 
+// redirect sends all further calls to an endpoint that has a connection, as a change of the applications' DNS names would.
+// The empty endpoint ends that.
+func (w *wire) redirect(endpoint string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.via = nil
+	for _, c := range w.conns {
+		if c.Target() == "passthrough:///"+endpoint {
+			w.via = c
+		}
+	}
+}
+
+// route returns the connection that carries the calls for conn.
+func (w *wire) route(conn *pipe.Conn) *pipe.Conn {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return cmp.Or(w.via, conn)
+}
+
 // lastExchange returns the newest unary call that has succeeded.
 func (w *wire) lastExchange() exchange {
 	w.mu.Lock()
@@ -110,7 +132,7 @@ type tappedConn struct {
 }
 
 func (c tappedConn) Invoke(ctx context.Context, method string, request, response any, opts ...grpc.CallOption) error {
-	if err := c.Conn.Invoke(ctx, method, request, response, opts...); err != nil {
+	if err := c.wire.route(c.Conn).Invoke(ctx, method, request, response, opts...); err != nil {
 		return err
 	}
 	c.wire.count(method)
@@ -123,5 +145,5 @@ func (c tappedConn) Invoke(ctx context.Context, method string, request, response
 
 func (c tappedConn) NewStream(ctx context.Context, d *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	c.wire.count(method)
-	return c.Conn.NewStream(ctx, d, method, opts...)
+	return c.wire.route(c.Conn).NewStream(ctx, d, method, opts...)
 }
