@@ -60,6 +60,7 @@ test-all: lint test-quick ## the tests that make test leaves out (about an hour;
 	@$(STAGE) bubble $(MAKE) bubble
 	@$(STAGE) lifecycle $(MAKE) lifecycle lifecycle-mutants MINUTES=2
 	@$(STAGE) chaos-short $(MAKE) chaos-short
+	@$(STAGE) chaos-standby $(MAKE) chaos-standby SWITCHES=3
 	@$(STAGE) soak-short $(MAKE) soak-short
 
 bench: build build-bench ## measure, and rewrite the performance page: an hour, as root (BENCH=-help: run bin/bench with these flags instead)

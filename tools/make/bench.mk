@@ -76,6 +76,9 @@ bench-restore-all: ## measure restore --all of 1,000 small tenants from MinIO, w
 bench-backup-memory: ## measure the memory of run, list, prune and restore with 10,000 tenants, at 10 and 100 runs (five minutes)
 	go test ./chaos/suite/backups -run TestMemory -count=1 -v -timeout=1h -tenants=10000 $(BENCH)
 
+bench-standby: build ## measure a standby's lag, catch-up, switch, promotion, processor time and memory (five minutes; ROWS=REGEXP)
+	go test ./chaos/suite/twosites -run TestBench -count=1 -v -timeout=1h -vipkv=$(CURDIR)/bin/vipkv -rows='$(value ROWS)' $(BENCH)
+
 bench-monitor: ## measure what figures and phases add to a call, and what a poll of the figures costs
 	go test ./kv/activity/monitor -run - -bench . -cpu 1
 
@@ -115,4 +118,4 @@ load: build ## measure a running cluster (LOAD="bin/vipkv bench ...": another co
 
 .PHONY: bench-report bench-conversations bench-online bench-chat bench-plain bench-single bench-watch bench-http bench-all bench-contention bench-growth bench-saturated \
 	bench-others bench-large bench-planner bench-restore bench-repair bench-backup bench-monitor bench-scrub bench-restart \
-	bench-backup-memory bench-restore-all bench-console bench-browser build-bench density neighbour bench-overload cpu load
+	bench-standby bench-backup-memory bench-restore-all bench-console bench-browser build-bench density neighbour bench-overload cpu load

@@ -36,6 +36,9 @@ chaos: ## faults of networks and disks for 25 minutes, on real processes, as roo
 chaos-hour: ## kills, pauses, network cuts and moves of leaders for an hour, on real processes, as root
 	$(CHAOS) -timeout=2h -rounds=15 -hold=30s -faults=kill,pause,isolate,cut-send,cut-pair,move-leaders
 
+chaos-standby: build ## switch between two sites under load and kills, then lose one, on real processes (SWITCHES=20)
+	go test ./chaos/suite/twosites -run TestSwitches -count=1 -v -timeout=60m -vipkv=$(CURDIR)/bin/vipkv -switches=$(or $(SWITCHES),20)
+
 bubble: ## real nodes in virtual time, with the race detector: power losses, network cuts, wrong clocks, copied directories
 	$(RACED) ./chaos/bubble -count=1 -timeout=60m
 
@@ -65,4 +68,4 @@ sales-day: ## play a sales day on real processes; the report is in bin/sales-day
 	go test ./chaos/suite/salesday -count=1 -v -timeout=30m -out=$(CURDIR)/bin/sales-day $(DAY)
 
 .PHONY: sim mutants mutants-full processes machines chaos-smoke chaos-short chaos chaos-hour bubble bubble-day soak-short \
-	lifecycle lifecycle-mutants soak accept failover sales-day
+	chaos-standby lifecycle lifecycle-mutants soak accept failover sales-day

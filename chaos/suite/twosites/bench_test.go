@@ -1,0 +1,234 @@
+package twosites
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"flag"
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/kv/client"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
+)
+
+var (
+	rows        = flag.String("rows", "", "measure the rows that match: lag-one, catch-up-one, switch, lag-many, catch-up-many, promote, cpu, memory")
+	window      = flag.Duration("window", 6*time.Second, "of a load; the lag takes three, and each round of the processor time half of one")
+	manyTenants = flag.Int("tenants", 1000, "in the rows with many")
+	copyMiB     = flag.Int("copy-mib", 50, "the size of the smaller first copy")
+	base        = flag.String("base", "", "the vipkv with which the processor time is compared (default: the same, without a peer)")
+)
+
+// row is a measurement on a pair of clusters whose standby has caught up. It returns its figures as text.
+type row struct {
+	name    string
+	measure func(t *testing.T, east, west *site, c chat) string
+}
+
+// TestBench prints figures. It fails only if a call does.
+func TestBench(t *testing.T) {
+	if *binary == "" {
+		t.Skip("needs time: make bench-standby")
+	}
+	selected, err := regexp.Compile(*rows)
+	must(t, err)
+	var table strings.Builder
+	report := func(name, figures string) {
+		t.Log(name, figures)
+		fmt.Fprintf(&table, "\n%-14s %s", name, figures)
+	}
+	onPair := func(tenants int, all ...row) {
+		if all = slices.DeleteFunc(all, func(r row) bool { return !selected.MatchString(r.name) }); len(all) == 0 {
+			return
+		}
+		t.Run(fmt.Sprint("tenants=", tenants), func(t *testing.T) {
+			east, west := newPair(t, 3)
+			c, began := newChat(t, "t", tenants, east, west), time.Now()
+			east.add(t, &vipkvpb.TenantChoice{All: true})
+			t.Logf("the first copies took %.1f s", time.Since(began).Seconds())
+			for _, r := range all {
+				west.awaitPosition(t, now(t, c.tenants[0]))
+				report(r.name, r.measure(t, east, west, c))
+			}
+		})
+	}
+	onPair(1, row{"lag-one", measureLag}, row{"catch-up-one", measureCatchUp}, row{"switch", measureSwitch})
+	onPair(*manyTenants, row{"lag-many", measureLag}, row{"catch-up-many", measureCatchUp}, row{"promote", measurePromotion})
+	if selected.MatchString("cpu") {
+		t.Run("cpu", func(t *testing.T) { report("cpu", measureCPU(t)) })
+	}
+	if selected.MatchString("memory") {
+		for _, mib := range []int{*copyMiB, 10 * *copyMiB} {
+			t.Run(fmt.Sprint("mib=", mib), func(t *testing.T) { report("memory", measureMemory(t, mib)) })
+		}
+	}
+	if table.Len() == 0 {
+		t.Fatalf("no row that matches %q was measured", *rows)
+	}
+	t.Logf("with %v between the sites in each direction:%s", *delay, &table)
+}
+
+// sampleDuring calls sample again and again while work runs.
+func sampleDuring(t *testing.T, pause time.Duration, sample func() error, work func()) {
+	ctx, stop := context.WithCancel(t.Context())
+	var g errgroup.Group
+	g.Go(func() (err error) {
+		for err = sample(); err == nil && (wait.Real{}).Sleep(ctx, pause) == nil; {
+			err = sample()
+		}
+		return err
+	})
+	defer func() {
+		stop()
+		must(t, g.Wait())
+	}()
+	work()
+}
+
+func quantile(values []float64, q float64) float64 {
+	return slices.Sorted(slices.Values(values))[int(q*float64(len(values)))]
+}
+
+// measureLag samples the largest lag of all tenants, at half of the rate at which sends arrive on both sites.
+func measureLag(t *testing.T, _, west *site, c chat) string {
+	began := time.Now()
+	sent := c.run(t, *window, 0)
+	west.awaitPosition(t, now(t, c.tenants[0]))
+	capacity := sent / time.Since(began).Seconds()
+	var lags []float64
+	sampleDuring(t, 70*time.Millisecond, func() error {
+		status, err := west.admin.StandbyStatus(t.Context(), "t0")
+		lags = append(lags, float64(status.GetSummary().GetLagMs())/1000)
+		return err
+	}, func() { sent = c.run(t, 3**window, capacity/2) })
+	return fmt.Sprintf("p99 %.2f s, median %.2f s in %d samples, at %.0f of %.0f sends a second",
+		quantile(lags, 0.99), quantile(lags, 0.5), len(lags), sent/3/window.Seconds(), capacity)
+}
+
+// measureCatchUp lets the primary write alone. The standby's time counts from its first connection afterwards.
+func measureCatchUp(t *testing.T, east, west *site, c chat) string {
+	east.relay.cut()
+	rate := c.run(t, 2**window, 0) / 2 / window.Seconds()
+	end := now(t, c.tenants[0])
+	east.relay.heal(t)
+	west.awaitPosition(t, end)
+	return fmt.Sprintf("%.1f times the primary's highest rate of %.0f sends a second",
+		2*window.Seconds()/time.Since(east.relay.firstConnection()).Seconds(), rate)
+}
+
+// measureSwitch measures the longest send of a caller who sends every 10 ms.
+func measureSwitch(t *testing.T, east, west *site, c chat) string {
+	pauses := make([]float64, 5)
+	for i := range pauses {
+		sampleDuring(t, 10*time.Millisecond, func() error {
+			began := time.Now()
+			err := c.send(t.Context(), 0)
+			pauses[i] = max(pauses[i], time.Since(began).Seconds())
+			return err
+		}, func() {
+			time.Sleep(time.Second)
+			[]*site{west, east}[i%2].cli.Expect(0, "is the primary", "standby", "switch", "t0")
+			time.Sleep(time.Second)
+		})
+	}
+	return fmt.Sprintf("writes pause for %.2f s, and at most %.2f s in %d switches", quantile(pauses, 0.5), slices.Max(pauses), len(pauses))
+}
+
+func measurePromotion(t *testing.T, east, west *site, c chat) string {
+	c.run(t, time.Second, 0)
+	must(t, east.KillAll())
+	began := time.Now()
+	west.cli.Expect(0, "are lost", "standby", "promote", "--all", "--accept-loss")
+	took := time.Since(began)
+	inParallel(t, len(c.tenants), callers, func(i int) error { return c.send(t.Context(), i) })
+	return fmt.Sprintf("%d tenants in %.1f s; each has sent a message after %.1f s", len(c.tenants), took.Seconds(), time.Since(began).Seconds())
+}
+
+// metric returns the sum of a metric without labels over the site's nodes.
+func (s *site) metric(ctx context.Context, name string) (sum float64, _ error) {
+	for n := range s.Len() {
+		text, err := proc.Get(ctx, &http.Transport{}, s.HTTP(n+1), "/metrics")
+		if err != nil {
+			return 0, err
+		}
+		var value float64
+		_, rest, _ := strings.Cut(string(text), "\n"+name+" ")
+		if _, err := fmt.Sscan(rest, &value); err != nil {
+			return 0, fmt.Errorf("%s: %w", name, err)
+		}
+		sum += value
+	}
+	return sum, nil
+}
+
+// measureCPU compares the nodes' processor time for a send in a cluster without a peer with that of an unpaired and a paired
+// tenant of a primary. All three get the same rate in turn, because the cost of a send depends on the rate.
+func measureCPU(t *testing.T) string {
+	alone := newSite(t, "alone", proc.Options{Binary: cmp.Or(*base, *binary)})
+	east, west := newPair(t, 3)
+	plain, unpaired, paired := newChat(t, "t", 1, alone), newChat(t, "unpaired", 1, east), newChat(t, "paired", 1, east)
+	east.add(t, &vipkvpb.TenantChoice{Name: "paired0"})
+	d := *window / 2
+	rate := paired.run(t, d, 0) / d.Seconds() / 2
+	cost := func(s *site, c chat) float64 {
+		west.awaitPosition(t, now(t, paired.tenants[0]))
+		before, err := s.metric(t.Context(), "process_cpu_seconds_total")
+		must(t, err)
+		sent := c.run(t, d, rate)
+		time.Sleep(time.Second / 2) // for the last round
+		after, err := s.metric(t.Context(), "process_cpu_seconds_total")
+		must(t, err)
+		return (after - before) / sent
+	}
+	var costs, ofUnpaired, ofPaired []float64
+	for range 5 {
+		c := cost(alone, plain)
+		costs, ofUnpaired, ofPaired = append(costs, c), append(ofUnpaired, cost(east, unpaired)/c-1), append(ofPaired, cost(east, paired)/c-1)
+	}
+	return fmt.Sprintf("paired %+.0f %%, not paired %+.0f %%, against %.0f µs a send without a peer, at %.0f sends a second",
+		100*quantile(ofPaired, 0.5), 100*quantile(ofUnpaired, 0.5), 1e6*quantile(costs, 0.5), rate)
+}
+
+// measureMemory samples the resident memory during a first copy. Each site has one node, with a small block cache.
+func measureMemory(t *testing.T, mib int) string {
+	east, west := newPair(t, 1, "cache-bytes=16MiB")
+	credential, err := east.NewTenant(t.Context(), "large")
+	must(t, err)
+	c := open(t, credential, east)
+	inParallel(t, 4*mib, 4, func(i int) error {
+		records := make([]client.Record, 256)
+		for j := range records {
+			records[j].Body = make([]byte, 1<<10)
+			rand.Read(records[j].Body)
+		}
+		_, err := c.Append(t.Context(), fmt.Sprint("room/", i/8), records, client.AppendOptions{})
+		return err
+	})
+	must(t, east.Stop(1)) // frees the memory of the load
+	must(t, east.Start(1))
+	must(t, east.WaitHealthy(t.Context(), 1))
+	var peaks [2]float64
+	began := time.Now()
+	sampleDuring(t, 200*time.Millisecond, func() error {
+		for i, s := range []*site{east, west} {
+			resident, err := s.metric(t.Context(), "process_resident_memory_bytes")
+			if err != nil {
+				return err
+			}
+			peaks[i] = max(peaks[i], resident/(1<<20))
+		}
+		return nil
+	}, func() { east.add(t, &vipkvpb.TenantChoice{All: true}) })
+	return fmt.Sprintf("a first copy of %d MiB in %.1f s: at most %.0f MiB on the primary, %.0f MiB on the standby",
+		mib, time.Since(began).Seconds(), peaks[0], peaks[1])
+}

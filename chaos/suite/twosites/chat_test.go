@@ -1,0 +1,86 @@
+package twosites
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/vipkv/vipkv/kv/client"
+)
+
+const (
+	callers  = 64
+	roomsMin = 200 // of all tenants together
+)
+
+// chat is the load of the benchmarks: sends of 100 bytes, to each conversation of some tenants in turn.
+type chat struct{ tenants []*client.Client }
+
+// newChat creates the tenants PREFIX0, PREFIX1 and so on at the first site. Their clients share connections to all sites.
+func newChat(t *testing.T, prefix string, tenants int, all ...*site) chat {
+	credentials := make([]string, tenants)
+	inParallel(t, tenants, 4, func(i int) (err error) {
+		_, credentials[i], err = all[0].admin.CreateTenant(t.Context(), fmt.Sprint(prefix, i))
+		return err
+	})
+	root, c := open(t, credentials[0], all...), chat{}
+	for _, credential := range credentials {
+		c.tenants = append(c.tenants, root.WithCredential(credential))
+	}
+	inParallel(t, max(tenants, roomsMin), callers, func(i int) error {
+		tenant, room := c.room(i)
+		_, err := tenant.SetMembers(t.Context(), room, client.MemberChanges{Set: []client.Member{{User: "ada"}, {User: "bob"}},
+			Record: &client.Record{Body: []byte("created")}})
+		return err
+	})
+	return c
+}
+
+func inParallel(t *testing.T, n, limit int, f func(i int) error) {
+	var g errgroup.Group
+	g.SetLimit(limit)
+	for i := range n {
+		g.Go(func() error { return f(i) })
+	}
+	must(t, g.Wait())
+}
+
+func (c chat) room(i int) (*client.Client, string) {
+	i %= max(len(c.tenants), roomsMin)
+	return c.tenants[i%len(c.tenants)], fmt.Sprint("room/", i)
+}
+
+func (c chat) send(ctx context.Context, i int) error {
+	tenant, room := c.room(i)
+	_, err := tenant.Send(ctx, room, "ada", client.Record{Body: []byte(strings.Repeat(rand.Text(), 4)[:100])}, client.SendOptions{})
+	return err
+}
+
+// run sends for some time at a rate, or as fast as possible if that is 0. It returns the number of sends.
+func (c chat) run(t *testing.T, d time.Duration, rate float64) float64 {
+	var next, sent atomic.Int64
+	began := time.Now()
+	inParallel(t, callers, callers, func(int) error {
+		for {
+			i, due := next.Add(1), time.Since(began)
+			if rate > 0 {
+				due = max(due, time.Duration(float64(i)/rate*float64(time.Second)))
+			}
+			if due >= d {
+				return nil
+			}
+			time.Sleep(due - time.Since(began))
+			if err := c.send(t.Context(), int(i)); err != nil {
+				return err
+			}
+			sent.Add(1)
+		}
+	})
+	return float64(sent.Load())
+}
