@@ -232,3 +232,17 @@ groups:
         annotations:
           summary: "The newest complete backup of {{ $labels.job_name }} is {{ $value | humanizeDuration }} old."
           runbook: docs/runbooks.md#vipkvbackupold
+      - alert: VIPKVStandbyBehind
+        expr: max by (job) (vipkv_standby_lag_seconds) > 30
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The standby is {{ $value | humanizeDuration }} behind. A promotion would lose these writes."
+          runbook: docs/runbooks.md#vipkvstandbybehind
+      - alert: VIPKVStandbyBroken
+        expr: sum by (job, state) (vipkv_standby_tenants{state=~"stale|diverged|waiting|switching"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} paired tenants are in the state {{ $labels.state }}."
+          runbook: docs/runbooks.md#vipkvstandbybroken

@@ -99,6 +99,9 @@ func alertInputs() map[string][]input {
 		"BackupHoldNearLimit": {{`vipkv_backup_hold_used_ratio{tenant="7",`, "0.9+0", "0.5+0"}},
 		"BackupHoldEnded": {{`vipkv_hold_yields_total{holder="backup",`, "0+1", "3+0"},
 			{`vipkv_hold_yields_total{holder="consumer",`, "0+0", "0+1"}},
+		"StandbyBehind": {{"vipkv_standby_lag_seconds{", "0+60", "2+0"}},
+		"StandbyBroken": {{`vipkv_standby_tenants{role="primary",state="stale",`, "1+0", "0+0"},
+			{`vipkv_standby_tenants{role="primary",state="following",`, "5+0", "6+0"}},
 		"QuotaNearlyUsed": {{`vipkv_quota_warnings{resource="storage",`, "2+0", "0+0"}},
 	}
 }

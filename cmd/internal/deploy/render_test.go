@@ -61,6 +61,7 @@ func TestRenderEverything(t *testing.T) {
 		"StatefulSet/vipkv-vip":        {"--locality=pool=vip", "--locality=rack=7", "disk: nvme", "storage: 500Gi", "storageClassName: fast"},
 		"PodDisruptionBudget/vipkv":    {"maxUnavailable: 1"},
 		"Service/vipkv":                {"port: 7403", "type: LoadBalancer"},
+		"Service/vipkv-link":           {"port: 7401", "192.0.2.0/24"},
 		"Role/vipkv":                   {"own-admin"},
 		"Role/vipkv-hooks":             {"own-admin", "own-keyfile", "- patch"},
 		"Job/vipkv-prepare":            {"--pods=vipkv=5,vipkv-vip=3", "--keyfile-secret=own-keyfile"},

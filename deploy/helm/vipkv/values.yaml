@@ -56,6 +56,14 @@ http:
   # The origins of web pages that may call it, such as https://app.example.com.
   corsOrigins: []
 
+link:
+  # A Service RELEASE-link with the peer port, for the other cluster of `vipkv standby pair`.
+  enabled: false
+  type: LoadBalancer
+  annotations: {}
+  # The networks of the other site, for a LoadBalancer. Empty: any.
+  sourceRanges: []
+
 vault:
   # The content of --key-services. Relative paths name keys of the Secret below.
   #   bank: {address: "https://vault.example.com:8200", token-file: token}

@@ -24,3 +24,4 @@ extraArgs: [--otlp-endpoint=https://collector.example.net]
 extraEnv: [{name: TZ, value: UTC}]
 extraVolumes: [{name: shared, emptyDir: {}}]
 extraVolumeMounts: [{name: shared, mountPath: /shared}]
+link: {enabled: true, sourceRanges: [192.0.2.0/24]}

@@ -34,3 +34,22 @@ spec:
     {{- if .Values.http.enabled }}
     - {name: api, port: 7403}
     {{- end }}
+{{- if (.Values.link).enabled }}
+---
+# The endpoint for the other cluster of a pair.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "vipkv.name" $ }}-link
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{ include "vipkv.labels" . | nindent 4 }}
+  annotations: {{ toJson .Values.link.annotations }}
+spec:
+  type: {{ .Values.link.type }}
+  {{- with .Values.link.sourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
+  selector: {{ include "vipkv.selector" . | nindent 4 }}
+  ports:
+    - {name: peer, port: 7401}
+{{- end }}
