@@ -14,7 +14,9 @@ const standbyAddHelp = `Copies a tenant to the other cluster of the pair, which 
 serving. The command waits for the first copy; until that is complete, the standby cannot take over.
 
 The copy requires the labels of the tenant's placement policy. If the other cluster's nodes have
-other labels, give those with --require, or none with --require ''.`
+other labels, give those with --require, or none with --require ''.
+
+--all also covers future tenants, except restores, clones and imports.`
 
 func newStandbyAdd(a *app) *cobra.Command {
 	s := &standbyCall{app: a}
@@ -39,7 +41,7 @@ func newStandbyAdd(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		names := sites.Names(status)
+		names := sites.Names(status, vipkvpb.PairRole_PAIR_ROLE_PRIMARY)
 		if status, err = s.await(ctx, names, sites.Following, "copying"); err != nil {
 			return err
 		}
@@ -90,9 +92,15 @@ func newStandbyRejoin(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		settled := func(t *vipkvpb.PairedTenant) bool { // a cluster that has just returned may not know of the promotion yet
+			return t.GetState() != vipkvpb.PairState_PAIR_STATE_WAITING && t.GetState() != vipkvpb.PairState_PAIR_STATE_SWITCHING
+		}
+		if status, err = s.await(ctx, sites.Names(status), settled, "asking the peer about"); err != nil {
+			return err
+		}
 		clones, notes := map[string]string{}, ""
 		for i, t := range status.Tenants {
-			if *discard || t.Role != vipkvpb.PairRole_PAIR_ROLE_SUPERSEDED || t.State == vipkvpb.PairState_PAIR_STATE_REMOVING {
+			if *discard || t.Role != vipkvpb.PairRole_PAIR_ROLE_SUPERSEDED {
 				continue
 			}
 			a.showProgress(progressBar(uint64(i), uint64(len(status.Tenants))) + "cloning tenant " + t.Name)
@@ -118,13 +126,14 @@ const standbyRemoveHelp = `Deletes the standby's copy of a tenant. The primary s
 completes the move of a tenant. A key in Vault is not deleted.
 
 If the other cluster is lost for good, run the command with --force on the primary. That ends the
-pairing, and deletes nothing.`
+pairing, and deletes nothing. On the standby, NAME --force deletes a stale, superseded or unfinished
+copy without asking the primary, even if it is the last one.`
 
 func newStandbyRemove(a *app) *cobra.Command {
 	s := &standbyCall{app: a}
 	c := &cobra.Command{Use: "remove NAME|--all", Short: "Delete a tenant's standby", Long: standbyRemoveHelp,
 		Example: "  vipkv standby remove bank --on east"}
-	force := c.Flags().Bool("force", false, "on the primary: end the pairing without the other cluster")
+	force := c.Flags().Bool("force", false, "do without the other cluster")
 	s.waitFlags(c)
 	return s.onSite(c, "on", "the standby", "all copies in this cluster; new tenants get none either", func(ctx context.Context) error {
 		status, err := s.admin.RemoveStandby(ctx, &vipkvpb.RemoveStandbyRequest{Tenants: s.tenants, Force: *force})
@@ -141,14 +150,16 @@ func newStandbyRemove(a *app) *cobra.Command {
 			return err
 		}
 		which := "tenant " + s.tenants.Name
-		if s.tenants.All {
+		if s.tenants.All && *force {
+			which = "all tenants that the cluster serves"
+		} else if s.tenants.All {
 			which = "any tenant"
 		}
 		switch {
 		case len(status.Tenants) > 0:
 			return a.result(standbyJSON(status), "deleting the copy of %s\n", tenantsText(sites.Names(status)))
 		case *force:
-			return a.result(standbyJSON(status), "the cluster no longer keeps a standby of %s\n", which)
+			return a.result(standbyJSON(status), "the pairing of %s has ended\n", which)
 		}
 		return a.result(standbyJSON(status), "the cluster is no longer the standby of %s\n", which)
 	})

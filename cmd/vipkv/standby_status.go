@@ -58,6 +58,9 @@ func standbyProblems(s *vipkvpb.StandbyStatus) []string {
 	if s.Summary != nil && !s.Summary.Connected {
 		problems = append(problems, fmt.Sprintf("the link to %s is down: %s", s.Summary.Peer, s.Summary.LinkError))
 	}
+	if text := s.Summary.GetAddError(); text != "" {
+		problems = append(problems, text)
+	}
 	for _, t := range s.Tenants {
 		if t.Problem != "" {
 			problems = append(problems, t.Name+": "+t.Problem)
@@ -118,7 +121,7 @@ func standbySummaryJSON(s *vipkvpb.StandbySummary) object {
 	}
 	return object{"name": s.Name, "peer": s.Peer, "peer_cluster_id": s.PeerClusterId, "peer_addresses": s.PeerAddresses,
 		"connected": s.Connected, "link_error": s.LinkError, "primaries": s.Primaries, "standbys": s.Standbys,
-		"copying": s.Copying, "lag_ms": s.LagMs, "adds_all": s.AddsAll}
+		"copying": s.Copying, "lag_ms": s.LagMs, "adds_all": s.AddsAll, "add_error": s.AddError}
 }
 
 func standbyJSON(s *vipkvpb.StandbyStatus) object {

@@ -35,7 +35,7 @@ func TestSwitchesAndTheLossOfASite(t *testing.T) {
 	defer l.Stop()
 	r := startRoom(t, c)
 	primary.add(t, &vipkvpb.TenantChoice{Name: "bank"})
-	_, err = primary.SplitAndWait(t.Context(), "bank", []byte("bank/3"), []byte("m")) // the sites have different ranges
+	_, err = primary.SplitAndWait(t.Context(), "bank", []byte("m"), []byte("z")) // transfers then span ranges
 	must(t, err)
 
 	for i := range *switches {
