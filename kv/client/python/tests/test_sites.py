@@ -52,7 +52,10 @@ class Room:
         await self.db.conversations.send("room", "ada", self.sent[-1])
 
     async def converge(self, *lists):
-        while not (item := await self.db.get("count")) or int(item.value) != len(self.sent) or any(got != self.sent for got in (self.shown, *lists)):
+        while True:
+            item = await self.db.get("count")
+            if item and int(item.value) == len(self.sent) and all(got == self.sent for got in (self.shown, *lists)):
+                return
             await asyncio.sleep(0.025)
 
 

@@ -188,7 +188,8 @@ export class Caller {
   /** Waits before the next attempt, and returns false if no time is left for one. */
   async #pause(op: Operation<unknown>, p: Progress, bounds: Bounds, err: unknown): Promise<boolean> {
     // An attempt with little time left would add to an overload. But one that can end the doubt about a write is worth sending.
-    const shed = isOverloaded(err) && !p.maybeDone, until = shed ? p.sendBy(bounds) : bounds.deadline
+    const shed = isOverloaded(err) && !p.maybeDone
+    const until = shed || p.otherSite && !p.maybeDone ? p.sendBy(bounds) : bounds.deadline // or a timeout would hide the refusal
     const budget = shed && isGated(op) ? p.node?.retries : undefined
     do {
       const pauseMs = p.nextPauseMs(err)

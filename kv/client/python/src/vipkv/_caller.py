@@ -181,7 +181,8 @@ class Caller:
         """Wait before the next attempt, and return False if no time is left for one."""
         # An attempt with little time left would add to an overload. But one that can end the doubt about a write is worth sending.
         shed = is_overloaded(err) and not call.maybe_done
-        until = call.send_by(deadline) if shed else deadline
+        refused = call.other_site and not call.maybe_done  # a timeout would hide that
+        until = call.send_by(deadline) if shed or refused else deadline
         budget = call.node.retries if shed and call.gated and call.node else None
         while time.monotonic() + (pause := call.next_pause(err)) < until:
             await self.pool.sleep(pause)
