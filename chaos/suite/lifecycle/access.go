@@ -149,6 +149,7 @@ func (s *sequence) tryPass(t *tenant, p *pass) {
 		o.Credential, err = p.signer.SignFor("ada", roleName, time.Now(), 10*time.Minute)
 		s.must(err)
 	}
+	o.Endpoints = append(o.Endpoints, s.peer...)
 	c, err := client.Open(s.ctx, o)
 	s.must(err)
 	defer c.Close()

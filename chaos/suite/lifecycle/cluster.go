@@ -64,7 +64,7 @@ func (s *sequence) setBarrier() bool {
 func (s *sequence) releaseBarrier() bool {
 	t := pick(s, filter(s.inPhase(active), func(t *tenant) bool { return len(t.barriers) > 0 })...)
 	if t == nil {
-		return false
+		return s.setBarrier() && s.releaseBarrier()
 	}
 	s.logf("%v at %d", t, t.barriers[0].At)
 	s.must(t.client.ReleaseBarrier(s.ctx, t.barriers[0].Owner, t.barriers[0].At))

@@ -57,8 +57,9 @@ type sequence struct {
 	action string     // of the current step
 
 	cluster *bubble.Cluster
-	spare   *site // the second cluster; may be nil
-	losses  int   // how many clusters have been lost
+	spare   *site    // the second cluster; may be nil
+	peer    []string // the endpoints of the paired cluster, if there is one
+	losses  int      // how many clusters have been lost
 	wire    wire
 	root    *client.Client // has the admin credential; all other clients share its connections
 	admin   *client.Admin

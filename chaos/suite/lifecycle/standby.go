@@ -32,7 +32,9 @@ func (s *sequence) withPeer(f func(cluster *bubble.Cluster, west *client.Admin))
 	defer root.Close()
 	west := root.Admin()
 	s.must(sites.Pair(s.ctx, sites.Site{Name: "east", Admin: s.admin}, sites.Site{Name: "west", Admin: west}))
+	s.peer = c.ClientOptions().Endpoints
 	f(c, west)
+	s.peer = nil
 	for _, admin := range []*client.Admin{s.admin, west} {
 		s.await(patience, "the end of the pairing", func() error { return admin.Unpair(s.ctx) })
 	}
@@ -83,7 +85,7 @@ func (s *sequence) work(more ...func() bool) {
 // switchSites moves all tenants to west and back. The model does not notice: data, history, credentials, request ids,
 // watches, devices and consumers continue.
 func (s *sequence) switchSites() bool {
-	s.withPeer(func(cluster *bubble.Cluster, west *client.Admin) {
+	s.withPeer(func(_ *bubble.Cluster, west *client.Admin) {
 		east, all := s.admin, &vipkvpb.TenantChoice{All: true}
 		names := s.addStandby(all, s.drawActive())
 		s.work(s.split, s.splitStream, s.rotateTenantKeys, s.grantAccess, s.revokeAccess, s.setQuota)
@@ -94,7 +96,7 @@ func (s *sequence) switchSites() bool {
 		for _, to := range []struct {
 			admin    *client.Admin
 			endpoint string
-		}{{west, cluster.ClientOptions().Endpoints[0]}, {east, ""}} {
+		}{{west, s.peer[0]}, {east, ""}} {
 			s.awaitRotations()
 			s.logf("switch, and send the calls to %q", to.endpoint)
 			s.wire.redirect(to.endpoint)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/history"
 	"github.com/vipkv/vipkv/chaos/judge"
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/chaos/workload/load"
@@ -48,6 +49,11 @@ func TestSwitchesAndTheLossOfASite(t *testing.T) {
 	}
 	l.Stop()
 	judgeHistory(t, l)
+	for _, op := range l.Ops() {
+		if op.Type == history.Info {
+			t.Logf("unknown outcome: %s", op.Err)
+		}
+	}
 	t.Log(standby.cli.Expect(0, "is identical", "standby", "verify", "bank"))
 	r.checkContinuity(t)
 	standby.cli.Expect(4, "switch", "standby", "promote", "bank", "--accept-loss")
