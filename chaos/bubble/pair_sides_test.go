@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"crypto/x509"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -168,6 +169,14 @@ func TestPairPromotionAndRejoin(t *testing.T) {
 		consumed("abc")
 		p.east.until("2 tenants", func() string { return fmt.Sprint(len(sure(p.east.admin.ListTenants(ctx))(t)), " tenants") })
 		p.east.read(p.credential, "first")
+
+		audit := sure(p.east.admin.ReadAudit(ctx, &vipkvpb.ReadAuditRequest{NodeId: 1}))(t).String()
+		for _, name := range []string{"AddStandby", "Supersede", "RejoinStandby", "CreateStandby", "SwitchStandby"} {
+			if !regexp.MustCompile(name + `[^{}]*tenant\W+bank`).MatchString(audit) {
+				t.Errorf("the audit log has no %s of bank: %s", name, audit)
+			}
+		}
+		p.east.until("the peer was promoted", func() string { return sure(p.east.admin.ListEvents(ctx, &vipkvpb.ListEventsRequest{}))(t).String() })
 	})
 }
 
