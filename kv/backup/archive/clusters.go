@@ -40,6 +40,13 @@ func (c *Catalog) noteCluster(p *Part) {
 	}
 }
 
+// spansPair reports whether a tenant of the run is served by a paired cluster, or has come from one. A program that ignored
+// that would see a take-over, and take the other cluster's remaining tenants for deleted.
+func (m *Manifest) spansPair() bool {
+	return slices.ContainsFunc(m.Parts, func(p *Part) bool { return p.Switched }) ||
+		slices.ContainsFunc(m.Omitted, func(o Omission) bool { return o.Elsewhere })
+}
+
 // LastTakeOver returns the newest take-over of a tenant's backups, if the catalog has one.
 func (c *Catalog) LastTakeOver(s *Summary) (TakeOver, bool) {
 	t, ok := c.takeOvers[s.Domain]

@@ -20,8 +20,10 @@ import (
 
 // One archive may have objects of several formats.
 const (
-	// Format is the newest version that this binary reads. It writes that only for a manifest with annotations.
-	Format = 5
+	// Format is the newest version that this binary reads. It writes that only for a manifest with a paired cluster's tenants.
+	Format = 6
+	// annotationsFormat is the version of any other manifest with annotations.
+	annotationsFormat = 5
 	// timesFormat is the version of any other manifest with original times.
 	timesFormat = 4
 	// conversationsFormat is the version of any other manifest with conversations.

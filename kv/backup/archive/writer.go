@@ -75,12 +75,15 @@ func (w *Writer) Commit(ctx context.Context, parts []*Part, only []string, omitt
 	for _, p := range parts {
 		switch p.Run, p.To = m.Run, m.To; {
 		case p.Annotations:
-			format = Format
+			format = max(format, annotationsFormat)
 		case p.OriginalTimes:
 			format = max(format, timesFormat)
 		case p.Conversations:
 			format = max(format, conversationsFormat)
 		}
+	}
+	if m.spansPair() {
+		format = Format
 	}
 	body, err := json.Marshal(m)
 	if err != nil {
