@@ -157,6 +157,8 @@ func TestDisksHaveTheSameRowsAndNoEntries(t *testing.T) {
 		get(c.Append(ctx, room(0), records(200), client.AppendOptions{}))
 		get(w.primary.admin.SplitRange(ctx, keys.StreamRecord(w.id(w.primary), []byte(room(0)), 100)))
 		get(c.Recall(ctx, room(0), "ada", sent.Seq)) // in another range than the head, so it takes a lease
+		get(c.Annotate(ctx, room(0), "ada", sent.Seq+1, []byte("+1"), client.AnnotateOptions{}))
+		get(c.Annotate(ctx, room(0), "", 0, []byte("title"), client.AnnotateOptions{}))
 		time.Sleep(10 * time.Second)
 
 		var rows [2][]string
@@ -171,7 +173,7 @@ func TestDisksHaveTheSameRowsAndNoEntries(t *testing.T) {
 			lower, upper = keys.JournalSpan(nil, nil)
 			must(s.Dirs(1).Scan(lower, upper, func(k, _ []byte) { w.Errorf("site %d has the entry %x", i, k) }))
 		}
-		if !slices.Equal(rows[0], rows[1]) || len(kinds) < 15 {
+		if !slices.Equal(rows[0], rows[1]) || len(kinds) < 18 {
 			w.Errorf("the sides have %d and %d rows, of the kinds %v", len(rows[0]), len(rows[1]), kinds)
 		}
 	})
