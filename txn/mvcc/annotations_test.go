@@ -148,3 +148,25 @@ func TestRecoveryWithAnOlderHeadKeepsAnnotations(t *testing.T) {
 		t.Errorf("the record has %q", got)
 	}
 }
+
+func TestDeletionHidesTheTitleFromWatchesButNotFromBackups(t *testing.T) {
+	c := withMembers(t, "ann")
+	from := uint64(c.tick(1))
+	titles := func(r *internalpb.RoundRequest) (text string) {
+		r.From, r.To = from, uint64(c.tick(1))
+		for _, change := range c.round(t, r) {
+			text += string(change.Annotation.GetValue())
+		}
+		return text
+	}
+	must(t, c.carryOut(t, annotating(0, "", "old")))
+	must(t, c.setMembers(removing("s", "ann")))
+	loadAnswer[*vipkvpb.DeleteStreamResponse](t, c, &vipkvpb.DeleteStreamRequest{Stream: []byte("s")})
+	must(t, c.setMembers(adding("s", "bob")))
+	must(t, c.carryOut(t, annotating(0, "", "new")))
+	watch := titles(&internalpb.RoundRequest{Annotations: true})
+	backup := titles(&internalpb.RoundRequest{Backup: vipkvpb.BackupSection_BACKUP_SECTION_RECORDS})
+	if watch != "new" || backup != "oldnew" {
+		t.Errorf("a watch sees %q, and a backup %q", watch, backup)
+	}
+}

@@ -35,7 +35,8 @@ type PushRow struct {
 	Stored []byte // of a version, with its value sealed
 	At     proto.Timestamp
 
-	floor uint64 // of an event: the stream's new floor; of a record: the greatest that Truncate has passed to it
+	floor     uint64          // of an event: the stream's new floor; of a record: the greatest that Truncate has passed to it
+	deletedAt proto.Timestamp // likewise, the time at which the stream was deleted, or 0
 }
 
 // AppendPushRows appends the rows of an encoded batch that matter to subscriptions. They alias the batch.
@@ -109,6 +110,9 @@ func (r *PushRow) classifyVersion() (matters bool, err error) {
 		var event streamEvent
 		event, err = parseEvent(&f)
 		r.Kind, r.floor = PushEvent, event.floor
+		if event.kind == eventDelete {
+			r.deletedAt = r.At
+		}
 	case row[len(row)-1] == keys.OfCursor:
 		r.Kind = PushCursor
 	case f.erasedAt() != 0:
@@ -132,6 +136,7 @@ func (r *PushRow) Truncate(rows []PushRow) {
 	for i := range rows {
 		if (rows[i].Kind == PushVersion || rows[i].Kind == PushAnnotation) && bytes.HasPrefix(rows[i].Key, prefix) {
 			rows[i].floor = max(rows[i].floor, r.floor)
+			rows[i].deletedAt = max(rows[i].deletedAt, r.deletedAt)
 		}
 	}
 }
@@ -145,7 +150,7 @@ func PushedChanges(sealer Sealer, req *internalpb.RoundRequest, rows []PushRow) 
 		if prefix, _, ofStream := splitStreamKey(row.Key); ofStream && !bytes.Equal(prefix, r.stream.prefix) {
 			r.stream, r.name = streamKeys{prefix}, streamName(prefix)
 		}
-		r.floor = row.floor
+		r.floor, r.deletedAt = row.floor, row.deletedAt
 		f, err := parseStored(row.At, row.Stored)
 		if err != nil {
 			return nil, err

@@ -118,6 +118,8 @@ type roundReader struct {
 	stream streamKeys // the stream of the current key, with its name and floor
 	name   []byte
 	floor  uint64
+
+	deletedAt proto.Timestamp // of the stream; set only for its own annotation
 }
 
 func (e *eval) round(r *internalpb.RoundRequest, whole span) (*internalpb.RoundResponse, error) {
@@ -211,6 +213,10 @@ func (r *roundReader) visit(prefix []byte) (ok bool, err error) {
 		if row := key[len(r.stream.prefix):]; inAnnotationSet(row) && !r.wantsAnnotations() {
 			r.lastKey, r.lastVersion = key, r.Now
 			return r.iter.SeekGE(r.stream.pastRecord(decodeSeq(row[1:]))), nil
+		} else if isRow(row, keys.RowAnnotation) {
+			if r.deletedAt, err = r.lastDeletion(); err != nil {
+				return false, err
+			}
 		}
 	}
 	f, ok, err := r.newestVersion(prefix)

@@ -1,6 +1,12 @@
 package mvcc
 
-import vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+import (
+	"cmp"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
 
 // This file has the annotations of rounds.
 
@@ -10,7 +16,7 @@ func (r *roundReader) wantsAnnotations() bool {
 
 // annotationChange is change for an annotation of the current stream.
 func (r *roundReader) annotationChange(seq uint64, user string, f *foundVersion) (_ *vipkvpb.Change, err error) {
-	truncated := seq != 0 && seq < r.floor
+	truncated := seq != 0 && seq < r.floor || seq == 0 && f.ts < r.deletedAt
 	if !r.wantsAnnotations() || truncated && r.req.From == 0 {
 		return nil, nil
 	}
@@ -20,4 +26,25 @@ func (r *roundReader) annotationChange(seq uint64, user string, f *foundVersion)
 	}
 	return &vipkvpb.Change{Kind: vipkvpb.ChangeKind_CHANGE_KIND_ANNOTATION, Key: r.name, Version: uint64(f.ts),
 		Annotation: a, Truncated: truncated}, err
+}
+
+// lastDeletion returns when the current stream was last deleted, or 0 if no deletion hides its own annotation from the round.
+// Backups get all values, because a restore may go back to before the deletion.
+func (r *roundReader) lastDeletion() (at proto.Timestamp, err error) {
+	if !r.req.Annotations || r.req.Backup != 0 {
+		return 0, nil
+	}
+	key := r.stream.row(rowEvents)
+	err = r.each(keys.Data(key), keys.Version(key, cmp.Or(proto.Timestamp(r.req.From), r.Now)), func(k, v []byte) error {
+		f, err := parseItem(k, v)
+		if err != nil {
+			return err
+		}
+		event, err := parseEvent(&f)
+		if event.kind == eventDelete {
+			at = max(at, f.ts)
+		}
+		return err
+	})
+	return at, err
 }
