@@ -50,7 +50,7 @@ func (s streamKeys) nextRecord(it storage.Iter) bool {
 	return !inAnnotationSet(row) || it.SeekGE(s.pastRecord(decodeSeq(row[1:])))
 }
 
-// nextRecordOrSummary is like nextRecord, but also stops at each summary.
+// nextRecordOrSummary is like nextRecord, but also stops at each summary, or at the first tombstone of a set without one.
 func (s streamKeys) nextRecordOrSummary(it storage.Iter) bool {
 	if k, _ := it.Item(); inAnnotationSet(s.rowOf(k)) {
 		return it.SeekGE(s.pastRecord(decodeSeq(s.rowOf(k)[1:])))

@@ -170,3 +170,30 @@ func TestDeletionHidesTheTitleFromWatchesButNotFromBackups(t *testing.T) {
 		t.Errorf("a watch sees %q, and a backup %q", watch, backup)
 	}
 }
+
+// Record 2 needs a lease, and record 502 does not.
+func TestDeletingNoAnnotationLeavesNothingLasting(t *testing.T) {
+	for _, seq := range []uint64{2, 502} {
+		c, s, deletion := withRecordsOfEve(t), []byte("s"), annotating(seq, "ann", "")
+		deletion.RequestId = requestID(1, c.now.Physical())
+		must(t, c.carryOut(t, deletion))
+		must(t, c.carryOut(t, annotating(seq+1, "ann", "")))
+		if loadAnswer[*vipkvpb.HeadResponse](t, c, &vipkvpb.HeadRequest{Stream: s}).Annotated {
+			t.Errorf("record %d: the head announces annotations", seq)
+		}
+		must(t, c.carryOut(t, annotating(seq, "ann", "x")))
+		must(t, c.carryOut(t, deletion))
+		if got := c.annotationsOn(t, seq) + c.annotationsOn(t, seq+1); got != "ann=x " {
+			t.Errorf("record %d: %q after a late retry of the deletion", seq, got)
+		}
+		c.tick(6000)
+		must(t, c.setMembers(removing("s", "ann")))
+		c.eraseLeft(t, "ann")
+		c.collectAt(t, c.tick(weekMillis), func() {})
+		c.store.Each(func(k, _ []byte) {
+			if bytes.Contains(k, append(keys.StreamRecord(testTenant, s, seq+1), keys.OfAnnotations)) {
+				t.Errorf("%q is left", k)
+			}
+		})
+	}
+}

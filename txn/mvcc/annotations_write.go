@@ -146,7 +146,7 @@ func (e *eval) admitAnnotation(r *vipkvpb.AnnotateRequest, elsewhere bool, lease
 	case r.Seq != 0 && r.Seq < first:
 		return nil, errBelowFloor(first)
 	}
-	if a.h.annotated = true; !elsewhere {
+	if a.h.annotated = a.h.annotated || len(r.Value) > 0; !elsewhere {
 		a.h.edited = e.Now
 		return nil, a.replaceHead()
 	}
@@ -179,7 +179,7 @@ func (w *annotationWrite) put(r *vipkvpb.AnnotateRequest, digest []byte) error {
 func (w *annotationWrite) recount(cost int) error {
 	key := w.key[:len(w.stream.prefix)+summaryRowBytes]
 	f, err := w.lookup(key, 0)
-	if err != nil {
+	if err != nil || f.ts == 0 && cost == 0 { // a summary lasts, and deletions pass the storage quota
 		return err
 	}
 	s, err := summaryOf(&f)

@@ -247,7 +247,8 @@
 //	    original time serves only Seek and retention. Ids, rounds and garbage collection go by versions.
 //	I15. If a list of joined streams has a count, it is the number of keys whose newest version or intent is an entry.
 //	I16. A record, its summary and its annotations lie in one range, and are purged in one batch. Each change of an annotation
-//	    replaces the summary, which counts those that are not deleted.
+//	    replaces the summary, which counts those that are not deleted. Before the first value there is no summary, but
+//	    there may be tombstones.
 //
 // To test: go test ./txn/mvcc. The tests compare plain keys and streams with models, under random splits and garbage
 // collection, and recount the stored bytes after each command. testdata holds data-driven tests of garbage collection.

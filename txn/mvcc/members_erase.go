@@ -105,7 +105,7 @@ func (e *eval) eraseRecords(
 		if err = cmp.Or(err, seqErr); err != nil {
 			return err
 		}
-		if isSummary(s.rowOf(k)) { // in the same step as its record
+		if inAnnotationSet(s.rowOf(k)) { // in the same step as its record
 			if err := e.eraseAnnotation(s, seq, r, mayErase, resp); err != nil || resp.NeedsLease {
 				return err
 			}

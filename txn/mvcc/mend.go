@@ -82,7 +82,9 @@ func (s *StreamSurvey) Add(engineKey, value []byte) {
 	case isRow(part, rowEvents):
 		rows.events = append(rows.events, ref())
 	case inAnnotationSet(part):
-		rows.annotated = decodeSeq(part[1:])
+		if isSummary(part) {
+			rows.annotated = decodeSeq(part[1:])
+		}
 	case isMemberRow(part), isRow(part, keys.RowAnnotation):
 		rows.members = append(rows.members, ref())
 	case isRow(part, rowHead):
