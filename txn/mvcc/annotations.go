@@ -21,6 +21,10 @@ const (
 	MaxAnnotations        = 1000
 	MaxAnnotationSetBytes = 256 << 10
 
+	// loadedSetFactor is how far a loaded set may exceed these limits. If an erasure overtakes a backup, the set has the erased
+	// users' values from the run before, beside those that have taken their place. A restore cannot tell them apart.
+	loadedSetFactor = 2
+
 	annotationOverhead = 64 // about the size of a row, without the names and the value
 )
 
@@ -133,19 +137,19 @@ func summaryOf(f *foundVersion) (annotationSummary, error) {
 		return annotationSummary{}, nil
 	}
 	be := binary.BigEndian
-	if f.kind != kindRow || len(f.rest) != summaryBytes || be.Uint32(f.rest) > MaxAnnotations {
+	if f.kind != kindRow || len(f.rest) != summaryBytes || be.Uint32(f.rest) > loadedSetFactor*MaxAnnotations {
 		return annotationSummary{}, errMalformed("summary of annotations", f.rest)
 	}
 	return annotationSummary{int(be.Uint32(f.rest)), int(be.Uint32(f.rest[4:])), f.ts, f.size}, nil
 }
 
-// check checks the limits.
-func (s *annotationSummary) check() error {
-	if s.count > MaxAnnotations {
-		return rpcerr.TooLarge("number of annotations", s.count, MaxAnnotations)
+// check fails if the set exceeds a limit.
+func (s *annotationSummary) check(maxCount, maxCost int) error {
+	if s.count > maxCount {
+		return rpcerr.TooLarge("number of annotations", s.count, maxCount)
 	}
-	if s.cost > MaxAnnotationSetBytes {
-		return rpcerr.TooLarge("stored size of the annotations", s.cost, MaxAnnotationSetBytes)
+	if s.cost > maxCost {
+		return rpcerr.TooLarge("stored size of the annotations", s.cost, maxCost)
 	}
 	return nil
 }

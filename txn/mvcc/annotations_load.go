@@ -45,7 +45,7 @@ func validLoadedSet(field string, stream []byte, seq uint64, items []*vipkvpb.An
 		}
 	}
 	sum := summarize(items)
-	return sum.cost + (len(items)+1)*(len(stream)+versionOverhead), sum.check()
+	return sum.cost + (len(items)+1)*(len(stream)+versionOverhead), sum.check(loadedSetFactor*MaxAnnotations, loadedSetFactor*MaxAnnotationSetBytes)
 }
 
 // CheckLoadedAnnotations fails unless Load accepts items as all annotations of a record, or of a stream if seq is 0.

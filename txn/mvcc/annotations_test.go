@@ -197,3 +197,27 @@ func TestDeletingNoAnnotationLeavesNothingLasting(t *testing.T) {
 		})
 	}
 }
+
+func TestLoadedSetBeyondTheLimitsCanOnlyShrink(t *testing.T) {
+	c, set := withMembers(t, "ann"), &vipkvpb.AnnotationSet{}
+	for user := range mvcc.MaxAnnotations + 2 {
+		set.Items = append(set.Items, &vipkvpb.Annotation{User: fmt.Sprintf("%04d", user), Value: make([]byte, 256), Version: oldVersion(2)})
+	}
+	name := []byte("loaded")
+	loadAnswer[*vipkvpb.LoadResponse](t, c, &vipkvpb.LoadRequest{Streams: []*vipkvpb.LoadedStream{{Name: name,
+		Records: []*vipkvpb.Record{{Seq: 1, Version: oldVersion(1), Annotations: set}},
+		Head:    &vipkvpb.HeadResponse{LastSeq: 1, FloorSeq: 1, LastVersion: oldVersion(1)}}}})
+	write := func(user, value string) error {
+		return c.carryOut(t, &vipkvpb.AnnotateRequest{Stream: name, Seq: 1, User: user, Value: []byte(value), Imported: true})
+	}
+	must(t, write("0000", ""))
+	must(t, write("0001", "shorter"))
+	if err := write("new", "x"); !isA[*rpcerr.TooLargeError](err) {
+		t.Errorf("a further annotation: %v", err)
+	}
+	page, err := c.read(&vipkvpb.ReadRequest{Stream: name, Annotations: true}, nil)
+	must(t, err)
+	if n := len(page.Records[0].Annotations.GetItems()); n != mvcc.MaxAnnotations+1 {
+		t.Errorf("the record has %d annotations", n)
+	}
+}

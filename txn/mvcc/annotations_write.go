@@ -183,8 +183,9 @@ func (w *annotationWrite) recount(cost int) error {
 		return err
 	}
 	s, err := summaryOf(&f)
+	maxCount, maxCost := max(s.count, MaxAnnotations), max(s.cost, MaxAnnotationSetBytes) // see loadedSetFactor
 	s.count, s.cost = s.count+min(cost, 1)-min(w.oldCost, 1), s.cost+cost-w.oldCost
-	if err = cmp.Or(err, s.check()); err != nil {
+	if err = cmp.Or(err, s.check(maxCount, maxCost)); err != nil {
 		return err
 	}
 	return w.replaceRow(key, s.version, s.size, s.payload())
