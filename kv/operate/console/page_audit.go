@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/activity/audit"
@@ -27,7 +28,7 @@ func (s *source) auditPart(ctx context.Context, q query) []widget {
 			filter.Since = time.Now().Add(-q.window)
 			return audit.List(ctx, s.admin, filter)
 		}))
-	t := newTable("Time", "Act", "Outcome", "Tenant", "Credential and role", "From", "Node", "Details")
+	t := newTable("Time", "Act", "Outcome", "Tenant", "Caller", "Node", "Details")
 	for _, r := range slices.Backward(records) {
 		outcome, tenant, what := badge(r.Outcome, bad), tenants.cell(r.Tenant), text(r.Act)
 		switch r.Outcome {
@@ -44,8 +45,8 @@ func (s *source) auditPart(ctx context.Context, q query) []widget {
 		if r.Repeats > 0 {
 			what.Sub = counted(int(r.Repeats), "repeat")
 		}
-		t.add(timeCell(r.Time.UnixMilli()), what, outcome, tenant, cell{Text: r.Credential, Style: "key", Sub: r.Role}, keyCell(r.From),
-			nodeCell(r.Node), prose(labels(r.Details)))
+		caller := cell{Text: strings.TrimSpace(r.Role + " " + r.Credential), Style: "key", Sub: r.From}
+		t.add(timeCell(r.Time.UnixMilli()), what, outcome, tenant, caller, nodeCell(r.Node), prose(labels(r.Details)))
 	}
 	w := widget{Title: "Newest records", Note: fmt.Sprintf("At most %d.", rowsMax), Error: failure(err), Table: t,
 		Empty: "There is no such record in this time.", Chips: tenantChips(q), Tabs: []choice{{"admin and denial", q.with("kind", ""), kind == ""}}}

@@ -93,7 +93,7 @@ func (s *source) slowPart(ctx context.Context, _ query) []widget {
 		}
 		place := rangeCell(c.RangeId)
 		place.Sub = c.KeyHash
-		t.add(timeCell(c.TimeMs), tenantCell(c.TenantId, tenants.of(c.TenantId)), text(c.Operation), result,
+		t.add(timeCell(c.TimeMs), tenantCell(c.TenantId, tenants.of(c.TenantId)), prose(c.Operation), result,
 			number(float64(c.TotalUs)/1000, millis), phasesCell(c.Phases), nodeCell(c.NodeId), place)
 	}
 	w := widget{Title: "Slow calls", Error: failure(err, slow.GetSilent()...), Empty: "No call was slow.", Table: t}
