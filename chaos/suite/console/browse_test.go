@@ -76,6 +76,7 @@ func (b tab) browseAsOwner(link string) {
 	}
 	b.follow(".chips a", "all")
 	b.Do(chromedp.SendKeys("input.prefix", "profile/"))
+	b.Wait(slow, `document.documentElement.dataset.address.endsWith("profile%2F")`) // or the end of the typing would undo the next click
 	b.says("td", "until tomorrow")
 	b.Wait(slow, `document.querySelectorAll("tbody tr").length === 5`)
 	b.Picture("keys")
