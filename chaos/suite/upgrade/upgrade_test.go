@@ -233,9 +233,10 @@ func (s *scenario) judge() {
 	ops := s.run.Ops()
 	must(s.t, judge.Err(judge.All(ops, nil, judge.Options{})))
 	conflict := regexp.MustCompile(`condition \d+ failed|other clients changed|a balance would fall below zero`)
-	recordGone := regexp.MustCompile(`^(edit|recall): .*(the records were truncated|the record was redacted)`)
+	recordGone := regexp.MustCompile(`^(edit|recall|annotate): .*(the records were truncated|the record was redacted)`)
+	tooEarly := regexp.MustCompile(`^annotate: .*(code = Unimplemented|vipkv upgrade finish)`) // an old node, or the closed gate
 	for _, op := range ops {
-		if op.Type == history.Fail && recordGone.MatchString(op.Err) {
+		if op.Type == history.Fail && recordGone.MatchString(op.Err) || tooEarly.MatchString(op.Err) {
 			continue
 		}
 		if op.Type != history.OK && !conflict.MatchString(op.Err) {
