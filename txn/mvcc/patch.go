@@ -147,6 +147,10 @@ func (e *eval) patchRow(it storage.Iter, op storage.Op) {
 	}
 }
 
+// openRecordsMax bounds a stream's open records, each of which takes over 32 bytes with its key. idBlockRecords does not,
+// because it counts only unexpired ids.
+const openRecordsMax = idBlockBytes / 32
+
 // precedesOpenRecords reports whether so many records follow the record seq that it cannot be an open one, whatever the
 // stream's head says. A standby may get a stream's records before its head.
 func (e *eval) precedesOpenRecords(s streamKeys, seq uint64) (bool, error) {
@@ -154,7 +158,7 @@ func (e *eval) precedesOpenRecords(s streamKeys, seq uint64) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	size, far, end := 0, keys.Data(s.record(seq+idBlockRecords)), keys.Data(s.row(0))
+	size, far, end := 0, keys.Data(s.record(seq+openRecordsMax)), keys.Data(s.row(0))
 	for ok := it.SeekGE(keys.Data(s.record(seq))); ok; ok = it.Next() {
 		k, v := it.Item()
 		if keys.Compare(k, end) >= 0 {

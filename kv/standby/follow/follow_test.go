@@ -153,11 +153,19 @@ func TestDeletedStreamWithABorderOnTheStandby(t *testing.T) {
 
 func TestStreamWithoutItsHeadKeepsItsLastRecordsWithTheTail(t *testing.T) {
 	withPair(t, 1, func(p *pair) {
-		p.east.append(inEast, 300)
+		p.east.append(inEast, 600)
+		p.east.append(inEast, 100)
+		p.east.ahead = time.Hour // their ids expire, so more records stay open than an id block has
+		p.east.append(inEast, 1)
+		p.east.append(inEast, 39)
+		open := keys.StreamRecord(inEast, []byte("log"), 605)
+		if bytes.Equal(get(mvcc.SplitPoint(p.east.engine.NewView(), open)), open) {
+			p.Fatal("the record is not open")
+		}
 		var b storage.Batch
 		b.DeleteRange(keys.DataSpan(keys.StreamTail(inEast, []byte("log")), nil))
 		must(p.east.engine.Store().Apply(&b))
-		for seq, want := range map[uint64]bool{100: true, 250: false} {
+		for seq, want := range map[uint64]bool{100: true, 605: false, 730: false} {
 			key := keys.StreamRecord(inEast, []byte("log"), seq)
 			if splits := bytes.Equal(get(mvcc.SplitPoint(p.east.engine.NewView(), key)), key); splits != want {
 				p.Errorf("a split at record %d: %v", seq, splits)
