@@ -2,6 +2,7 @@ package raftstore_test
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"sync/atomic"
 	"testing"
@@ -196,4 +197,36 @@ func delayNewRange(t *testing.T) {
 	if waited := time.Since(stopped); waited > 3*time.Second {
 		t.Errorf("the new range has waited for %v", waited)
 	}
+}
+
+// A small range with a large journal waits until the receiver has room for both.
+func TestJournalInSnapshotSparesTheReserve(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, fill := fillableDisks(t, 3, func(cfg *raftstore.Config) { cutLog(cfg); cfg.DiskReserveBytes = 4 << 20 })
+		fill(5<<20, 3)
+		c.Net.SetIsolated(3, true)
+		time.Sleep(10 * time.Second)
+		const writes = 64
+		value := make([]byte, 64<<10)
+		s, d := c.WaitLeader(userRange)
+		for i := range uint64(writes) {
+			_, _ = rand.Read(value)
+			st, _ := s.Status(userRange)
+			cmd := raftstoretest.WriteCommand(d, st.Term, raftstoretest.Key("x"), value)
+			cmd.GetWrite().JournalAt, cmd.GetWrite().DeltaBytes = i+1, 0
+			if err := s.Propose(t.Context(), userRange, cmd); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(5 * time.Second)
+		c.Net.SetIsolated(3, false)
+		c.MustPut(raftstoretest.Key("a"), nil)
+		time.Sleep(5 * time.Second)
+		caughtUp := func() bool { st, _ := c.Node(3).Store().Status(userRange); return st.Applied > writes }
+		if caughtUp() {
+			t.Fatal("the snapshot has taken the reserve")
+		}
+		fill(100<<20, 3)
+		c.Wait("store 3 has caught up", caughtUp)
+	})
 }

@@ -17,6 +17,9 @@ var errNotWanted = errors.New("the replica no longer needs the range snapshot")
 // snapshotRetryAfterMs is the retry delay that a refusal of a range snapshot suggests to the sender.
 const snapshotRetryAfterMs = 500
 
+// tableOverheadBytes is more than the format of tables adds to a small range.
+const tableOverheadBytes = 1 << 20
+
 // snapshotStream is the receiver's end of the gRPC stream that carries a range snapshot.
 type snapshotStream interface {
 	Context() context.Context
@@ -152,7 +155,7 @@ func (s *Store) ReceiveSnapshot(stream snapshotStream) error {
 	defer func() { <-s.incoming.slots }()
 	err = stream.Send(&internalpb.SnapshotResponse{Accepted: true})
 	if err == nil {
-		err = s.receiveTables(stream, dl)
+		err = s.receiveTables(stream, dl, h.ApproximateBytes)
 	}
 	if err != nil {
 		w.post(abort)
@@ -170,9 +173,10 @@ func (s *Store) ReceiveSnapshot(stream snapshotStream) error {
 	}
 }
 
-// receiveTables writes the tables of a range snapshot to files.
-func (s *Store) receiveTables(stream snapshotStream, dl *download) error {
-	fs := s.cfg.FS
+// receiveTables writes the tables of a range snapshot to files. Its announced size lacks the range's journal, which can be far
+// larger, and which the engine may copy once. So a snapshot that outgrows that size must fit twice.
+func (s *Store) receiveTables(stream snapshotStream, dl *download, announced uint64) error {
+	fs, space, received := s.cfg.FS, s.Space(), uint64(0)
 	in, err := NewImporter(fs, fs.PathJoin(s.cfg.SnapshotDir, fmt.Sprintf("in-%d", dl.id)))
 	if err != nil {
 		return err
@@ -191,6 +195,9 @@ func (s *Store) receiveTables(stream snapshotStream, dl *download) error {
 			return err
 		}
 		if chunk.GetData() != nil {
+			if received += uint64(len(in.buf)); received > 2*announced+tableOverheadBytes && !space.fits(2*received) {
+				return errors.New("the receiver has too little free disk space for the range's journal")
+			}
 			if err := pace.after(stream.Context(), uint64(len(in.buf))); err != nil {
 				return err
 			}
