@@ -8,6 +8,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/raftstore"
 )
 
 // UseDriver is the part of the placement driver that knows what tenants use; see quota.Driver. term is the term in
@@ -102,11 +103,14 @@ func (r countedReplication) count(id proto.RangeID, cmd *internalpb.Command, err
 	}
 }
 
-// journalShare implements txn.Config.JournalShare.
-func (m *Member) journalShare() float64 {
-	metrics := m.cfg.Engine.Metrics()
-	if metrics.DiskTotalBytes == 0 {
+// journalShare implements txn.Config.JournalShare. A journal counts as the whole disk once it exceeds the space that is left for
+// new data, because it would soon stop all tenants' writes. That spares one which is too small to make a difference.
+func journalShare(bytes uint64, disk raftstore.Space) float64 {
+	switch {
+	case disk.TotalBytes == 0:
 		return 0
+	case bytes > disk.ReserveBytes/4 && bytes+disk.ReserveBytes > disk.FreeBytes:
+		return 1
 	}
-	return float64(metrics.JournalBytes) / float64(metrics.DiskTotalBytes)
+	return float64(bytes) / float64(disk.TotalBytes)
 }

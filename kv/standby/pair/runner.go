@@ -197,7 +197,7 @@ func (r *runner) dropFull(ctx context.Context) error {
 	r.oldest.Store(&backlog.Oldest)
 	ids := backlog.Full(proto.MakeTimestamp(r.cfg.NowMs(), 0))
 	full := filter(pairs, func(p *record) bool { return slices.Contains(ids, idOf(p)) })
-	const reason = "the primary's journal was full (24 hours, or a tenth of a disk), and was dropped"
+	const reason = "the primary's journal was full (24 hours, a tenth of a disk, or its free space), and was dropped"
 	if err := r.cfg.Registry.ChangePairs(ctx, full, endJournal(reason)); err != nil {
 		return err
 	}
