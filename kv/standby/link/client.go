@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
-	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
@@ -128,8 +128,9 @@ func (c *Client) connect(ctx context.Context) (*connection, error) {
 	return conn, nil
 }
 
-// dialAny returns a connection to the first of a site's nodes that completes the handshake.
-func (d Dialer) dialAny(ctx context.Context, site *vipkvpb.Site) (first net.Conn, _ error) {
+// dialAny returns a connection to the first of the peer's nodes that completes the handshake.
+func (d Dialer) dialAny(ctx context.Context, record *internalpb.PeerRecord) (first net.Conn, _ error) {
+	site := record.Peer
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	var attempts sync.WaitGroup
@@ -145,7 +146,7 @@ func (d Dialer) dialAny(ctx context.Context, site *vipkvpb.Site) (first net.Conn
 				unreached[i] = fmt.Errorf("%s: %w", site.Addresses[i], err)
 				return
 			}
-			conn, err := d.Handshake(ctx, raw, func(c *x509.Certificate) error { return checkMember(site, c) })
+			conn, err := d.Handshake(ctx, raw, func(c *x509.Certificate) error { return checkMember(record, c) })
 			if err != nil {
 				refused[i] = fmt.Errorf("%s: %w", site.Addresses[i], err)
 			} else if !won.Swap(true) {

@@ -29,7 +29,7 @@ func must[T any](v T, err error) T {
 }
 
 func newNode(ca *authority.Authority, cluster byte, secret string, guests peering.Guests) (*peering.Handshaker, *vipkvpb.Site) {
-	key, m := must(authority.ParseKey(must(authority.NewKey()))), authority.Member{Cluster: [16]byte{cluster}, Node: 1, Store: 1}
+	key, m := must(authority.ParseKey(must(authority.NewKey()))), authority.Member{Cluster: [16]byte{cluster}, Node: 1, Store: 1, CertificateNumber: 1}
 	id := peering.Identity{Member: m, Key: key, Authority: must(x509.ParseCertificate(ca.Certificate())),
 		Certificate: must(x509.ParseCertificate(must(ca.SignMember(must(authority.PublicKey(key)), m))))}
 	return peering.New(peering.Config{Identity: id, Secrets: [][]byte{[]byte(secret)}, Guests: guests}),
@@ -44,16 +44,17 @@ func TestOnlyThePeerCallsAndOnlyTheLink(t *testing.T) {
 	east.Addresses = []string{port.Addr().String()}
 	internalpb.RegisterPairMemberServer(members, internalpb.UnimplementedPairMemberServer{})
 	var unpaired atomic.Bool
+	var eastRevoked, westRevoked atomic.Uint64
 	var servers sync.WaitGroup
 	t.Cleanup(servers.Wait)
 	defer members.Stop()
 	servers.Go(func() { _ = members.Serve(port) })
 	servers.Go(func() {
-		_ = server.Run(ctx, func(context.Context) (*vipkvpb.Site, error) {
+		_ = server.Run(ctx, func(context.Context) (*internalpb.PeerRecord, error) {
 			if unpaired.Load() {
 				return nil, errors.New("not paired")
 			}
-			return west, nil
+			return &internalpb.PeerRecord{Peer: west, Revoked: map[uint64]uint64{1: westRevoked.Load()}}, nil
 		}, internalpb.UnimplementedLinkServer{})
 	})
 	connect := func(ca *authority.Authority, cluster byte, secret string) *link.Client {
@@ -61,7 +62,9 @@ func TestOnlyThePeerCallsAndOnlyTheLink(t *testing.T) {
 		tcp := func(ctx context.Context, address string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
 		}
-		c := link.NewClient(link.Dialer{Connect: tcp, Handshake: h.CallAsGuest}, func(context.Context) (*vipkvpb.Site, error) { return east, nil })
+		c := link.NewClient(link.Dialer{Connect: tcp, Handshake: h.CallAsGuest}, func(context.Context) (*internalpb.PeerRecord, error) {
+			return &internalpb.PeerRecord{Peer: east, Revoked: map[uint64]uint64{1: eastRevoked.Load()}}, nil
+		})
 		t.Cleanup(c.Close)
 		return c
 	}
@@ -84,6 +87,12 @@ func TestOnlyThePeerCallsAndOnlyTheLink(t *testing.T) {
 	expect(connect(must(authority.New()), 2, "keyfile"), greet, "not in the paired cluster")
 	expect(connect(westCA, 3, "keyfile"), greet, "a recovery or a copy")
 	expect(connect(westCA, 2, "another"), greet, "no root key in common")
+	eastRevoked.Store(1)
+	expect(connect(westCA, 2, "keyfile"), greet, "node 1 was removed")
+	eastRevoked.Store(0)
+	westRevoked.Store(1)
+	expect(peer, greet, "node 1 was removed")
+	expect(connect(westCA, 2, "keyfile"), greet, "node 1 was removed")
 	unpaired.Store(true)
 	expect(peer, greet, "not paired")
 }

@@ -1,8 +1,9 @@
 // Package link carries the calls between the two clusters of a pair, on their peer ports.
 //
 // Both sides present their member certificates in a TLS 1.3 handshake, and prove that they have the keyfile (package
-// kv/node/peering). Each accepts only the authority and the cluster id in its PeerRecord. A Server offers nothing but the
-// service Link, and checks the record again for each call, so unpairing also ends the use of open connections.
+// kv/node/peering). Each accepts only the authority and the cluster id in its PeerRecord, and no certificate that is revoked
+// there. A Server offers nothing but the service Link, and checks the record again for each call, so unpairing also ends the
+// use of open connections.
 //
 // To test: go test ./chaos/bubble -run Pair.
 package link
@@ -28,7 +29,6 @@ import (
 	"github.com/vipkv/vipkv/encryption/authority"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
-	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 const (
@@ -39,10 +39,11 @@ const (
 )
 
 // PeerFunc returns the cluster's peer, or the reason why it has none.
-type PeerFunc func(context.Context) (*vipkvpb.Site, error)
+type PeerFunc func(context.Context) (*internalpb.PeerRecord, error)
 
-// checkMember fails unless a certificate is that of a node of the site.
-func checkMember(site *vipkvpb.Site, certificate *x509.Certificate) error {
+// checkMember fails unless a certificate is the valid one of a node of the peer.
+func checkMember(record *internalpb.PeerRecord, certificate *x509.Certificate) error {
+	site := record.Peer
 	root, err := x509.ParseCertificate(site.Authority)
 	if err != nil {
 		return err
@@ -52,6 +53,8 @@ func checkMember(site *vipkvpb.Site, certificate *x509.Certificate) error {
 		return fmt.Errorf("the other node is not in the paired cluster %s", site.Name)
 	case hex.EncodeToString(m.Cluster[:]) != site.ClusterId:
 		return fmt.Errorf("the other node is in a recovery or a copy of %s; to pair with that, repeat `vipkv standby pair`", site.Name)
+	case m.CertificateNumber <= record.Revoked[uint64(m.Node)]:
+		return fmt.Errorf("node %d was removed from %s, or was given a newer certificate", m.Node, site.Name)
 	}
 	return nil
 }

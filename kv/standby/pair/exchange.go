@@ -51,7 +51,7 @@ func (r *runner) exchangeInTurn(ctx context.Context) error {
 	if err := r.reactAll(ctx, before, &seen); err != nil {
 		return err
 	}
-	if err := r.changePeer(ctx, func(peer *internalpb.PeerRecord) { peer.PeerAdds = seen.answer.Adds }); err != nil {
+	if err := r.changePeer(ctx, func(peer *internalpb.PeerRecord) { noteAnswer(peer, seen.answer) }); err != nil {
 		return err
 	}
 	setbacks, err := r.copyRecords(ctx, before, &seen)
@@ -173,11 +173,13 @@ func (r *runner) states(ctx context.Context, _ *internalpb.Empty) (*internalpb.P
 	stampOf, err4 := r.stamps(ctx) // after the roles, so that those of a tenant that has yielded are final
 	positions, err5 := r.follower.Status(ctx)
 	now, err6 := r.cfg.Now(ctx)
-	if err := cmp.Or(err1, err2, err3, err4, err5, err6); err != nil {
+	revoked, err7 := r.revoked(ctx)
+	if err := cmp.Or(err1, err2, err3, err4, err5, err6, err7); err != nil {
 		return nil, err
 	}
 	seen := r.seen.Load()
-	out := &internalpb.PairStates{Now: uint64(now), RecordsVersion: recordsVersion, Adds: peer.Add != nil, Problems: map[uint64]string{}}
+	out := &internalpb.PairStates{Now: uint64(now), RecordsVersion: recordsVersion, Adds: peer.Add != nil, Problems: map[uint64]string{},
+		ClusterId: r.cluster, Revoked: revoked}
 	for domain, p := range byDomain(pairs) {
 		st := r.progressOf(p, positions[idOf(p)], seen)
 		st.Stamp, out.States = stampOf(p), append(out.States, st)

@@ -60,9 +60,8 @@ func (s *Service) requirePeer(ctx context.Context) (*internalpb.PeerRecord, erro
 }
 
 // Peer implements link.PeerFunc.
-func (s *Service) Peer(ctx context.Context) (*vipkvpb.Site, error) {
-	peer, err := s.requirePeer(ctx)
-	return peer.GetPeer(), err
+func (s *Service) Peer(ctx context.Context) (*internalpb.PeerRecord, error) {
+	return s.requirePeer(ctx)
 }
 
 // changePeer edits the PeerRecord, which is empty if there is none. A record without a peer is deleted.
@@ -220,6 +219,9 @@ func (r *runner) storePeer(ctx context.Context, req *vipkvpb.PairRequest) error 
 	defer r.wake()
 	defer r.resetLink()
 	return r.changePeer(ctx, func(peer *internalpb.PeerRecord) {
+		if peer.Peer.GetClusterId() != other.ClusterId {
+			peer.Revoked = nil
+		}
 		peer.Name, peer.ClusterId = req.Name, r.cluster
 		peer.Peer = &vipkvpb.Site{Name: other.Name, ClusterId: other.ClusterId, Authority: other.Authority, Addresses: other.Addresses}
 	})

@@ -148,7 +148,8 @@ type PeerRecord struct {
 	// If set, each new tenant with an id above add_after is added like this.
 	Add           *v1.AddStandbyRequest `protobuf:"bytes,4,opt,name=add,proto3" json:"add,omitempty"`
 	AddAfter      uint32                `protobuf:"varint,5,opt,name=add_after,json=addAfter,proto3" json:"add_after,omitempty"`
-	PeerAdds      bool                  `protobuf:"varint,6,opt,name=peer_adds,json=peerAdds,proto3" json:"peer_adds,omitempty"` // the peer's record has add
+	PeerAdds      bool                  `protobuf:"varint,6,opt,name=peer_adds,json=peerAdds,proto3" json:"peer_adds,omitempty"`                                                          // the peer's record has add
+	Revoked       map[uint64]uint64     `protobuf:"bytes,7,rep,name=revoked,proto3" json:"revoked,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // all that the peer has reported in PairStates.revoked
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -223,6 +224,13 @@ func (x *PeerRecord) GetPeerAdds() bool {
 		return x.PeerAdds
 	}
 	return false
+}
+
+func (x *PeerRecord) GetRevoked() map[uint64]uint64 {
+	if x != nil {
+		return x.Revoked
+	}
+	return nil
 }
 
 // PairRecord is a tenant's part in a pair. It outlasts the pairing, then without a role.
@@ -768,8 +776,11 @@ type PairStates struct {
 	States         []*PairStates_State    `protobuf:"bytes,3,rep,name=states,proto3" json:"states,omitempty"`
 	Problems       map[uint64]string      `protobuf:"bytes,4,rep,name=problems,proto3" json:"problems,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by domain
 	Adds           bool                   `protobuf:"varint,5,opt,name=adds,proto3" json:"adds,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	ClusterId      string                 `protobuf:"bytes,6,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// By node, the number up to which its certificates are invalid. For a removed node, that is the largest number.
+	Revoked       map[uint64]uint64 `protobuf:"bytes,7,rep,name=revoked,proto3" json:"revoked,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PairStates) Reset() {
@@ -835,6 +846,20 @@ func (x *PairStates) GetAdds() bool {
 		return x.Adds
 	}
 	return false
+}
+
+func (x *PairStates) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *PairStates) GetRevoked() map[uint64]uint64 {
+	if x != nil {
+		return x.Revoked
+	}
+	return nil
 }
 
 type LinkRound struct {
@@ -946,7 +971,7 @@ type PairStates_State struct {
 
 func (x *PairStates_State) Reset() {
 	*x = PairStates_State{}
-	mi := &file_vipkv_node_v1_pair_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_pair_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -958,7 +983,7 @@ func (x *PairStates_State) String() string {
 func (*PairStates_State) ProtoMessage() {}
 
 func (x *PairStates_State) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_pair_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_pair_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1019,7 +1044,7 @@ type Candidates_Candidate struct {
 
 func (x *Candidates_Candidate) Reset() {
 	*x = Candidates_Candidate{}
-	mi := &file_vipkv_node_v1_pair_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_pair_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1031,7 +1056,7 @@ func (x *Candidates_Candidate) String() string {
 func (*Candidates_Candidate) ProtoMessage() {}
 
 func (x *Candidates_Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_pair_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_pair_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1067,7 +1092,7 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\n" +
 	"\x18vipkv/node/v1/pair.proto\x12\rvipkv.node.v1\x1a\x1avipkv/node/v1/access.proto\x1a\x1bvipkv/node/v1/journal.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x18vipkv/node/v1/past.proto\x1a\x1bvipkv/node/v1/records.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x16vipkv/v1/standby.proto\" \n" +
 	"\x0eUncheckedSince\x12\x0e\n" +
-	"\x02at\x18\x01 \x01(\x06R\x02at\"\xcc\x01\n" +
+	"\x02at\x18\x01 \x01(\x06R\x02at\"\xca\x02\n" +
 	"\n" +
 	"PeerRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
@@ -1076,7 +1101,11 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\x04peer\x18\x03 \x01(\v2\x0e.vipkv.v1.SiteR\x04peer\x12-\n" +
 	"\x03add\x18\x04 \x01(\v2\x1b.vipkv.v1.AddStandbyRequestR\x03add\x12\x1b\n" +
 	"\tadd_after\x18\x05 \x01(\rR\baddAfter\x12\x1b\n" +
-	"\tpeer_adds\x18\x06 \x01(\bR\bpeerAdds\"\xbf\x06\n" +
+	"\tpeer_adds\x18\x06 \x01(\bR\bpeerAdds\x12@\n" +
+	"\arevoked\x18\a \x03(\v2&.vipkv.node.v1.PeerRecord.RevokedEntryR\arevoked\x1a:\n" +
+	"\fRevokedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xbf\x06\n" +
 	"\n" +
 	"PairRecord\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
@@ -1144,14 +1173,17 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\x05roles\x18\x05 \x03(\v2\x0e.vipkv.v1.RoleR\x05roles\x129\n" +
 	"\bbarriers\x18\x06 \x01(\v2\x1d.vipkv.node.v1.BarriersRecordR\bbarriers\"K\n" +
 	"\x11CopiedRecordsList\x126\n" +
-	"\atenants\x18\x01 \x03(\v2\x1c.vipkv.node.v1.CopiedRecordsR\atenants\"\xd8\x03\n" +
+	"\atenants\x18\x01 \x03(\v2\x1c.vipkv.node.v1.CopiedRecordsR\atenants\"\xf5\x04\n" +
 	"\n" +
 	"PairStates\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x06R\x03now\x12'\n" +
 	"\x0frecords_version\x18\x02 \x01(\x06R\x0erecordsVersion\x127\n" +
 	"\x06states\x18\x03 \x03(\v2\x1f.vipkv.node.v1.PairStates.StateR\x06states\x12C\n" +
 	"\bproblems\x18\x04 \x03(\v2'.vipkv.node.v1.PairStates.ProblemsEntryR\bproblems\x12\x12\n" +
-	"\x04adds\x18\x05 \x01(\bR\x04adds\x1a\xbf\x01\n" +
+	"\x04adds\x18\x05 \x01(\bR\x04adds\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x06 \x01(\tR\tclusterId\x12@\n" +
+	"\arevoked\x18\a \x03(\v2&.vipkv.node.v1.PairStates.RevokedEntryR\arevoked\x1a\xbf\x01\n" +
 	"\x05State\x12-\n" +
 	"\x04pair\x18\x01 \x01(\v2\x19.vipkv.node.v1.PairRecordR\x04pair\x121\n" +
 	"\x05stamp\x18\x02 \x01(\v2\x1b.vipkv.node.v1.RecordsStampR\x05stamp\x12\x1a\n" +
@@ -1160,7 +1192,10 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\fcopied_bytes\x18\x05 \x01(\x04R\vcopiedBytes\x1a;\n" +
 	"\rProblemsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"o\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
+	"\fRevokedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"o\n" +
 	"\tLinkRound\x129\n" +
 	"\x05round\x18\x01 \x01(\v2#.vipkv.node.v1.JournalRoundResponseR\x05round\x12'\n" +
 	"\x0frecords_version\x18\x02 \x01(\x06R\x0erecordsVersion\"\xb6\x01\n" +
@@ -1201,7 +1236,7 @@ func file_vipkv_node_v1_pair_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_pair_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_node_v1_pair_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_vipkv_node_v1_pair_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_vipkv_node_v1_pair_proto_goTypes = []any{
 	(PairRecord_Step)(0),          // 0: vipkv.node.v1.PairRecord.Step
 	(*UncheckedSince)(nil),        // 1: vipkv.node.v1.UncheckedSince
@@ -1216,86 +1251,90 @@ var file_vipkv_node_v1_pair_proto_goTypes = []any{
 	(*PairStates)(nil),            // 10: vipkv.node.v1.PairStates
 	(*LinkRound)(nil),             // 11: vipkv.node.v1.LinkRound
 	(*Candidates)(nil),            // 12: vipkv.node.v1.Candidates
-	nil,                           // 13: vipkv.node.v1.PairRecord.RequireEntry
-	(*PairStates_State)(nil),      // 14: vipkv.node.v1.PairStates.State
-	nil,                           // 15: vipkv.node.v1.PairStates.ProblemsEntry
-	(*Candidates_Candidate)(nil),  // 16: vipkv.node.v1.Candidates.Candidate
-	(*v1.Site)(nil),               // 17: vipkv.v1.Site
-	(*v1.AddStandbyRequest)(nil),  // 18: vipkv.v1.AddStandbyRequest
-	(v1.PairRole)(0),              // 19: vipkv.v1.PairRole
-	(*TenantRecord)(nil),          // 20: vipkv.node.v1.TenantRecord
-	(*Access)(nil),                // 21: vipkv.node.v1.Access
-	(*v1.Role)(nil),               // 22: vipkv.v1.Role
-	(*BarriersRecord)(nil),        // 23: vipkv.node.v1.BarriersRecord
-	(*JournalRoundResponse)(nil),  // 24: vipkv.node.v1.JournalRoundResponse
-	(*TenantKeys)(nil),            // 25: vipkv.node.v1.TenantKeys
-	(*Empty)(nil),                 // 26: vipkv.node.v1.Empty
-	(*ClientAuthorityRecord)(nil), // 27: vipkv.node.v1.ClientAuthorityRecord
-	(*JournalBeginRequest)(nil),   // 28: vipkv.node.v1.JournalBeginRequest
-	(*JournalRoundRequest)(nil),   // 29: vipkv.node.v1.JournalRoundRequest
-	(*JournalRowsRequest)(nil),    // 30: vipkv.node.v1.JournalRowsRequest
-	(*JournalTrimRequest)(nil),    // 31: vipkv.node.v1.JournalTrimRequest
-	(*JournalBeginResponse)(nil),  // 32: vipkv.node.v1.JournalBeginResponse
-	(*JournalRowsResponse)(nil),   // 33: vipkv.node.v1.JournalRowsResponse
-	(*JournalTrimResponse)(nil),   // 34: vipkv.node.v1.JournalTrimResponse
+	nil,                           // 13: vipkv.node.v1.PeerRecord.RevokedEntry
+	nil,                           // 14: vipkv.node.v1.PairRecord.RequireEntry
+	(*PairStates_State)(nil),      // 15: vipkv.node.v1.PairStates.State
+	nil,                           // 16: vipkv.node.v1.PairStates.ProblemsEntry
+	nil,                           // 17: vipkv.node.v1.PairStates.RevokedEntry
+	(*Candidates_Candidate)(nil),  // 18: vipkv.node.v1.Candidates.Candidate
+	(*v1.Site)(nil),               // 19: vipkv.v1.Site
+	(*v1.AddStandbyRequest)(nil),  // 20: vipkv.v1.AddStandbyRequest
+	(v1.PairRole)(0),              // 21: vipkv.v1.PairRole
+	(*TenantRecord)(nil),          // 22: vipkv.node.v1.TenantRecord
+	(*Access)(nil),                // 23: vipkv.node.v1.Access
+	(*v1.Role)(nil),               // 24: vipkv.v1.Role
+	(*BarriersRecord)(nil),        // 25: vipkv.node.v1.BarriersRecord
+	(*JournalRoundResponse)(nil),  // 26: vipkv.node.v1.JournalRoundResponse
+	(*TenantKeys)(nil),            // 27: vipkv.node.v1.TenantKeys
+	(*Empty)(nil),                 // 28: vipkv.node.v1.Empty
+	(*ClientAuthorityRecord)(nil), // 29: vipkv.node.v1.ClientAuthorityRecord
+	(*JournalBeginRequest)(nil),   // 30: vipkv.node.v1.JournalBeginRequest
+	(*JournalRoundRequest)(nil),   // 31: vipkv.node.v1.JournalRoundRequest
+	(*JournalRowsRequest)(nil),    // 32: vipkv.node.v1.JournalRowsRequest
+	(*JournalTrimRequest)(nil),    // 33: vipkv.node.v1.JournalTrimRequest
+	(*JournalBeginResponse)(nil),  // 34: vipkv.node.v1.JournalBeginResponse
+	(*JournalRowsResponse)(nil),   // 35: vipkv.node.v1.JournalRowsResponse
+	(*JournalTrimResponse)(nil),   // 36: vipkv.node.v1.JournalTrimResponse
 }
 var file_vipkv_node_v1_pair_proto_depIdxs = []int32{
-	17, // 0: vipkv.node.v1.PeerRecord.peer:type_name -> vipkv.v1.Site
-	18, // 1: vipkv.node.v1.PeerRecord.add:type_name -> vipkv.v1.AddStandbyRequest
-	19, // 2: vipkv.node.v1.PairRecord.role:type_name -> vipkv.v1.PairRole
-	0,  // 3: vipkv.node.v1.PairRecord.step:type_name -> vipkv.node.v1.PairRecord.Step
-	13, // 4: vipkv.node.v1.PairRecord.require:type_name -> vipkv.node.v1.PairRecord.RequireEntry
-	3,  // 5: vipkv.node.v1.PairList.pairs:type_name -> vipkv.node.v1.PairRecord
-	3,  // 6: vipkv.node.v1.ReleaseRequest.pairs:type_name -> vipkv.node.v1.PairRecord
-	6,  // 7: vipkv.node.v1.CopyMark.stamp:type_name -> vipkv.node.v1.RecordsStamp
-	3,  // 8: vipkv.node.v1.CopiedRecords.pair:type_name -> vipkv.node.v1.PairRecord
-	7,  // 9: vipkv.node.v1.CopiedRecords.mark:type_name -> vipkv.node.v1.CopyMark
-	20, // 10: vipkv.node.v1.CopiedRecords.tenant:type_name -> vipkv.node.v1.TenantRecord
-	21, // 11: vipkv.node.v1.CopiedRecords.access:type_name -> vipkv.node.v1.Access
-	22, // 12: vipkv.node.v1.CopiedRecords.roles:type_name -> vipkv.v1.Role
-	23, // 13: vipkv.node.v1.CopiedRecords.barriers:type_name -> vipkv.node.v1.BarriersRecord
-	8,  // 14: vipkv.node.v1.CopiedRecordsList.tenants:type_name -> vipkv.node.v1.CopiedRecords
-	14, // 15: vipkv.node.v1.PairStates.states:type_name -> vipkv.node.v1.PairStates.State
-	15, // 16: vipkv.node.v1.PairStates.problems:type_name -> vipkv.node.v1.PairStates.ProblemsEntry
-	24, // 17: vipkv.node.v1.LinkRound.round:type_name -> vipkv.node.v1.JournalRoundResponse
-	16, // 18: vipkv.node.v1.Candidates.tenants:type_name -> vipkv.node.v1.Candidates.Candidate
-	3,  // 19: vipkv.node.v1.PairStates.State.pair:type_name -> vipkv.node.v1.PairRecord
-	6,  // 20: vipkv.node.v1.PairStates.State.stamp:type_name -> vipkv.node.v1.RecordsStamp
-	3,  // 21: vipkv.node.v1.Candidates.Candidate.pair:type_name -> vipkv.node.v1.PairRecord
-	25, // 22: vipkv.node.v1.Candidates.Candidate.keys:type_name -> vipkv.node.v1.TenantKeys
-	26, // 23: vipkv.node.v1.Link.Site:input_type -> vipkv.node.v1.Empty
-	26, // 24: vipkv.node.v1.Link.Greet:input_type -> vipkv.node.v1.Empty
-	27, // 25: vipkv.node.v1.Link.ShareAuthority:input_type -> vipkv.node.v1.ClientAuthorityRecord
-	12, // 26: vipkv.node.v1.Link.Check:input_type -> vipkv.node.v1.Candidates
-	26, // 27: vipkv.node.v1.Link.State:input_type -> vipkv.node.v1.Empty
-	4,  // 28: vipkv.node.v1.Link.Records:input_type -> vipkv.node.v1.PairList
-	4,  // 29: vipkv.node.v1.Link.Yield:input_type -> vipkv.node.v1.PairList
-	5,  // 30: vipkv.node.v1.Link.Release:input_type -> vipkv.node.v1.ReleaseRequest
-	28, // 31: vipkv.node.v1.Link.Begin:input_type -> vipkv.node.v1.JournalBeginRequest
-	29, // 32: vipkv.node.v1.Link.Round:input_type -> vipkv.node.v1.JournalRoundRequest
-	30, // 33: vipkv.node.v1.Link.Rows:input_type -> vipkv.node.v1.JournalRowsRequest
-	31, // 34: vipkv.node.v1.Link.Trim:input_type -> vipkv.node.v1.JournalTrimRequest
-	26, // 35: vipkv.node.v1.PairMember.Refresh:input_type -> vipkv.node.v1.Empty
-	26, // 36: vipkv.node.v1.PairMember.Unchecked:input_type -> vipkv.node.v1.Empty
-	17, // 37: vipkv.node.v1.Link.Site:output_type -> vipkv.v1.Site
-	26, // 38: vipkv.node.v1.Link.Greet:output_type -> vipkv.node.v1.Empty
-	27, // 39: vipkv.node.v1.Link.ShareAuthority:output_type -> vipkv.node.v1.ClientAuthorityRecord
-	26, // 40: vipkv.node.v1.Link.Check:output_type -> vipkv.node.v1.Empty
-	10, // 41: vipkv.node.v1.Link.State:output_type -> vipkv.node.v1.PairStates
-	9,  // 42: vipkv.node.v1.Link.Records:output_type -> vipkv.node.v1.CopiedRecordsList
-	26, // 43: vipkv.node.v1.Link.Yield:output_type -> vipkv.node.v1.Empty
-	26, // 44: vipkv.node.v1.Link.Release:output_type -> vipkv.node.v1.Empty
-	32, // 45: vipkv.node.v1.Link.Begin:output_type -> vipkv.node.v1.JournalBeginResponse
-	11, // 46: vipkv.node.v1.Link.Round:output_type -> vipkv.node.v1.LinkRound
-	33, // 47: vipkv.node.v1.Link.Rows:output_type -> vipkv.node.v1.JournalRowsResponse
-	34, // 48: vipkv.node.v1.Link.Trim:output_type -> vipkv.node.v1.JournalTrimResponse
-	26, // 49: vipkv.node.v1.PairMember.Refresh:output_type -> vipkv.node.v1.Empty
-	1,  // 50: vipkv.node.v1.PairMember.Unchecked:output_type -> vipkv.node.v1.UncheckedSince
-	37, // [37:51] is the sub-list for method output_type
-	23, // [23:37] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	19, // 0: vipkv.node.v1.PeerRecord.peer:type_name -> vipkv.v1.Site
+	20, // 1: vipkv.node.v1.PeerRecord.add:type_name -> vipkv.v1.AddStandbyRequest
+	13, // 2: vipkv.node.v1.PeerRecord.revoked:type_name -> vipkv.node.v1.PeerRecord.RevokedEntry
+	21, // 3: vipkv.node.v1.PairRecord.role:type_name -> vipkv.v1.PairRole
+	0,  // 4: vipkv.node.v1.PairRecord.step:type_name -> vipkv.node.v1.PairRecord.Step
+	14, // 5: vipkv.node.v1.PairRecord.require:type_name -> vipkv.node.v1.PairRecord.RequireEntry
+	3,  // 6: vipkv.node.v1.PairList.pairs:type_name -> vipkv.node.v1.PairRecord
+	3,  // 7: vipkv.node.v1.ReleaseRequest.pairs:type_name -> vipkv.node.v1.PairRecord
+	6,  // 8: vipkv.node.v1.CopyMark.stamp:type_name -> vipkv.node.v1.RecordsStamp
+	3,  // 9: vipkv.node.v1.CopiedRecords.pair:type_name -> vipkv.node.v1.PairRecord
+	7,  // 10: vipkv.node.v1.CopiedRecords.mark:type_name -> vipkv.node.v1.CopyMark
+	22, // 11: vipkv.node.v1.CopiedRecords.tenant:type_name -> vipkv.node.v1.TenantRecord
+	23, // 12: vipkv.node.v1.CopiedRecords.access:type_name -> vipkv.node.v1.Access
+	24, // 13: vipkv.node.v1.CopiedRecords.roles:type_name -> vipkv.v1.Role
+	25, // 14: vipkv.node.v1.CopiedRecords.barriers:type_name -> vipkv.node.v1.BarriersRecord
+	8,  // 15: vipkv.node.v1.CopiedRecordsList.tenants:type_name -> vipkv.node.v1.CopiedRecords
+	15, // 16: vipkv.node.v1.PairStates.states:type_name -> vipkv.node.v1.PairStates.State
+	16, // 17: vipkv.node.v1.PairStates.problems:type_name -> vipkv.node.v1.PairStates.ProblemsEntry
+	17, // 18: vipkv.node.v1.PairStates.revoked:type_name -> vipkv.node.v1.PairStates.RevokedEntry
+	26, // 19: vipkv.node.v1.LinkRound.round:type_name -> vipkv.node.v1.JournalRoundResponse
+	18, // 20: vipkv.node.v1.Candidates.tenants:type_name -> vipkv.node.v1.Candidates.Candidate
+	3,  // 21: vipkv.node.v1.PairStates.State.pair:type_name -> vipkv.node.v1.PairRecord
+	6,  // 22: vipkv.node.v1.PairStates.State.stamp:type_name -> vipkv.node.v1.RecordsStamp
+	3,  // 23: vipkv.node.v1.Candidates.Candidate.pair:type_name -> vipkv.node.v1.PairRecord
+	27, // 24: vipkv.node.v1.Candidates.Candidate.keys:type_name -> vipkv.node.v1.TenantKeys
+	28, // 25: vipkv.node.v1.Link.Site:input_type -> vipkv.node.v1.Empty
+	28, // 26: vipkv.node.v1.Link.Greet:input_type -> vipkv.node.v1.Empty
+	29, // 27: vipkv.node.v1.Link.ShareAuthority:input_type -> vipkv.node.v1.ClientAuthorityRecord
+	12, // 28: vipkv.node.v1.Link.Check:input_type -> vipkv.node.v1.Candidates
+	28, // 29: vipkv.node.v1.Link.State:input_type -> vipkv.node.v1.Empty
+	4,  // 30: vipkv.node.v1.Link.Records:input_type -> vipkv.node.v1.PairList
+	4,  // 31: vipkv.node.v1.Link.Yield:input_type -> vipkv.node.v1.PairList
+	5,  // 32: vipkv.node.v1.Link.Release:input_type -> vipkv.node.v1.ReleaseRequest
+	30, // 33: vipkv.node.v1.Link.Begin:input_type -> vipkv.node.v1.JournalBeginRequest
+	31, // 34: vipkv.node.v1.Link.Round:input_type -> vipkv.node.v1.JournalRoundRequest
+	32, // 35: vipkv.node.v1.Link.Rows:input_type -> vipkv.node.v1.JournalRowsRequest
+	33, // 36: vipkv.node.v1.Link.Trim:input_type -> vipkv.node.v1.JournalTrimRequest
+	28, // 37: vipkv.node.v1.PairMember.Refresh:input_type -> vipkv.node.v1.Empty
+	28, // 38: vipkv.node.v1.PairMember.Unchecked:input_type -> vipkv.node.v1.Empty
+	19, // 39: vipkv.node.v1.Link.Site:output_type -> vipkv.v1.Site
+	28, // 40: vipkv.node.v1.Link.Greet:output_type -> vipkv.node.v1.Empty
+	29, // 41: vipkv.node.v1.Link.ShareAuthority:output_type -> vipkv.node.v1.ClientAuthorityRecord
+	28, // 42: vipkv.node.v1.Link.Check:output_type -> vipkv.node.v1.Empty
+	10, // 43: vipkv.node.v1.Link.State:output_type -> vipkv.node.v1.PairStates
+	9,  // 44: vipkv.node.v1.Link.Records:output_type -> vipkv.node.v1.CopiedRecordsList
+	28, // 45: vipkv.node.v1.Link.Yield:output_type -> vipkv.node.v1.Empty
+	28, // 46: vipkv.node.v1.Link.Release:output_type -> vipkv.node.v1.Empty
+	34, // 47: vipkv.node.v1.Link.Begin:output_type -> vipkv.node.v1.JournalBeginResponse
+	11, // 48: vipkv.node.v1.Link.Round:output_type -> vipkv.node.v1.LinkRound
+	35, // 49: vipkv.node.v1.Link.Rows:output_type -> vipkv.node.v1.JournalRowsResponse
+	36, // 50: vipkv.node.v1.Link.Trim:output_type -> vipkv.node.v1.JournalTrimResponse
+	28, // 51: vipkv.node.v1.PairMember.Refresh:output_type -> vipkv.node.v1.Empty
+	1,  // 52: vipkv.node.v1.PairMember.Unchecked:output_type -> vipkv.node.v1.UncheckedSince
+	39, // [39:53] is the sub-list for method output_type
+	25, // [25:39] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_pair_proto_init() }
@@ -1314,7 +1353,7 @@ func file_vipkv_node_v1_pair_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_pair_proto_rawDesc), len(file_vipkv_node_v1_pair_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   16,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
