@@ -28,6 +28,7 @@ type Catalog struct {
 	lastRun   map[uint64]*Run     // by domain, also for the parts that the scope lacks
 	takeOvers map[uint64]TakeOver // by domain, the newest
 	takenOver map[clusterPair]bool
+	switched  map[clusterPair]bool // a tenant has changed sides between these paired clusters
 
 	successions []Succession // of all tenants, also of those that are in no run; the oldest first
 }
@@ -117,7 +118,7 @@ func (a *Archive) Catalog(ctx context.Context) (*Catalog, error) {
 
 func newCatalog(a *Archive, l *listing, within scope) *Catalog {
 	return &Catalog{archive: a, listing: l, scope: within, byDomain: map[uint64]*Summary{}, lastRun: map[uint64]*Run{},
-		takeOvers: map[uint64]TakeOver{}, takenOver: map[clusterPair]bool{}}
+		takeOvers: map[uint64]TakeOver{}, takenOver: map[clusterPair]bool{}, switched: map[clusterPair]bool{}}
 }
 
 func (a *Archive) catalog(ctx context.Context, l *listing, within scope) (_ *Catalog, err error) {

@@ -31,7 +31,12 @@ func (c *Catalog) noteCluster(p *Part) {
 		}
 	}
 	last := c.lastRun[p.Domain]
-	if c.lastRun[p.Domain] = p.Run; last == nil || last.Cluster == p.Run.Cluster || p.Switched {
+	if c.lastRun[p.Domain] = p.Run; last == nil || last.Cluster == p.Run.Cluster {
+		return
+	}
+	// A former primary may go on with its backups until it learns of a promotion.
+	if p.Switched || c.switched[clusterPair{p.Run.Cluster, last.Cluster}] {
+		c.switched[clusterPair{last.Cluster, p.Run.Cluster}] = true
 		return
 	}
 	c.takenOver[clusterPair{last.Cluster, p.Run.Cluster}] = true

@@ -36,3 +36,19 @@ func TestSampleOfFormat6(t *testing.T) {
 		}
 	}
 }
+
+func TestLateRunOfAFormerPrimaryIsNoTakeOver(t *testing.T) {
+	f := openFixture(t, t.TempDir())
+	f.adjust = func(p *Part) { p.Switched = p.Name == "a" && f.cluster == "west" }
+	f.cluster = "east"
+	f.run(1, map[string]int64{"a": 0})
+	f.cluster = "west"
+	f.run(2, map[string]int64{"a": 0, "only-west": 0})
+	f.cluster = "east"
+	f.run(3, map[string]int64{"a": 1})
+	for _, s := range f.catalog().Tenants {
+		if s.Gone {
+			t.Errorf("%s counts as deleted", s.Name)
+		}
+	}
+}
