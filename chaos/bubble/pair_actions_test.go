@@ -298,3 +298,19 @@ func TestPairStopsAfterARecovery(t *testing.T) {
 		p.west.read(p.credential, "first")
 	})
 }
+
+func TestPairKeepsItsClientsAfterAReplacement(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		p := newPaired(t, 1)
+		must(t, p.west.switchHere("bank"))
+		p.put("k", "second")
+		p.settle(p.west, p.east)
+		must(t, p.east.remove("bank", false))
+		sure(p.west.NewTenant(t.Context(), "other"))(t)
+		sure(p.west.admin.ReplaceTenant(t.Context(), "bank", "other"))(t)
+		must(t, p.west.add("bank"))
+		p.settle(p.west, p.east)
+		time.Sleep(5 * time.Second) // until the node has read the credential again
+		p.put("k", "third")
+	})
+}

@@ -42,7 +42,6 @@ func fieldOwners() map[protoreflect.Name]owner {
 		"origin":     ofData,
 		"past":       ofData,
 		"pair_role":  ofData,
-		"generation": ofData,
 
 		"name":     ofCustomer,
 		"quota":    ofCustomer,
@@ -52,6 +51,7 @@ func fieldOwners() map[protoreflect.Name]owner {
 		"suspended_for_swap": ofSwap, // cleared
 		"keep_ms":            ofSwap, // if the two differ, the request chooses the successor's
 		"history_from":       ofSwap, // the successor's history begins at the swap
+		"generation":         ofSwap, // both get the higher one, because clients refuse a primary with a lower one
 		"successions":        ofSwap, // both get the new one, and the successor also those of the predecessor
 	}
 }
@@ -69,6 +69,8 @@ func (r *Registry) succeed(old, by *internalpb.TenantRecord, at proto.Timestamp,
 		}
 	}
 	old.SuspendedForSwap, by.Phase, by.KeepMs, by.HistoryFrom = false, phase, keepMs, uint64(at)
+	old.Generation = max(old.Generation, by.Generation)
+	by.Generation = old.Generation
 	a, b := old.ProtoReflect(), by.ProtoReflect()
 	for name, o := range fieldOwners() {
 		if o == ofCustomer {

@@ -106,6 +106,17 @@ func TestReplacementKeepsAnOperatorsSuspension(t *testing.T) {
 	}
 }
 
+func TestReplacementKeepsTheGeneration(t *testing.T) {
+	f := newFixture(t, nil)
+	f.create(t, "acme")
+	f.create(t, "copy")
+	check(f.registry.ChangePairs(t.Context(), []*internalpb.PairRecord{{Tenant: 1}}, func(p *internalpb.PairRecord) { p.Generation = 4 }))
+	must(f.replace(t, "acme", "copy", 0, nil))
+	if acme := must(f.registry.Get(t.Context(), "acme")); acme.Id != 2 || acme.Generation != 4 {
+		t.Errorf("tenant %d has the generation %d, and its clients have seen 4", acme.Id, acme.Generation)
+	}
+}
+
 func TestReplacementDoesNotChooseARetention(t *testing.T) {
 	for choice, want := range map[vipkvpb.ReplaceRetention]int64{
 		vipkvpb.ReplaceRetention_REPLACE_RETENTION_CURRENT: 60_000, vipkvpb.ReplaceRetention_REPLACE_RETENTION_OTHER: 0} {

@@ -83,7 +83,7 @@ func (r *runner) addTenants(ctx context.Context, tenants []*internalpb.TenantRec
 			continue
 		}
 		p := &record{Tenant: t.Id, Name: t.Name, Domain: t.Keys.DomainId, ClusterId: r.cluster, PeerId: peer.Peer.ClusterId,
-			Generation: max(old.Generation, 1), Origin: r.cfg.Self.Cluster[:], Require: how.Require, Overridden: how.OverridePlacement}
+			Generation: max(old.Generation, t.Generation, 1), Origin: r.cfg.Self.Cluster[:], Require: how.Require, Overridden: how.OverridePlacement}
 		if beginJournal(p); old.ClusterId == r.cluster {
 			p.Origin, p.Since = old.Origin, old.Since
 		}
