@@ -14,7 +14,7 @@ import (
 )
 
 const standbySwitchHelp = `Makes the standby a tenant's primary, and the primary its standby. Nothing is lost, and calls
-pause for a few seconds, or for 35 if a node of the primary is silent. Credentials, request ids,
+pause for seconds. A silent node of the primary delays it by up to 35 s. Credentials, request ids,
 sync tokens, watches and consumers continue. SDKs that have the endpoints of both clusters follow
 by themselves.
 

@@ -165,10 +165,10 @@ func TestLargeAnswersLetOthersPass(t *testing.T) {
 		large, small, sending := new(counted), new(counted), make(chan struct{})
 		s := NewServer(func(_ context.Context, r *Request) (Response, error) {
 			if r.Id == 1 {
-				return Response{make([]byte, 1<<20), large}, nil
+				return Response{Bytes: make([]byte, 1<<20), Charge: large}, nil
 			}
 			<-sending
-			return Response{[]byte("small"), small}, nil
+			return Response{Bytes: []byte("small"), Charge: small}, nil
 		})
 		defer s.Drain()
 		f := &fake{ctx: t.Context(), calls: []*vipkvpb.Calls{{Calls: []*vipkvpb.Call{
@@ -194,7 +194,7 @@ func (failing) Send(*vipkvpb.Answers) error { return errors.New("broken") }
 func TestChargesEndWithTheStream(t *testing.T) {
 	charge := new(counted)
 	s := NewServer(func(context.Context, *Request) (Response, error) {
-		return Response{make([]byte, 1<<20), charge}, nil
+		return Response{Bytes: make([]byte, 1<<20), Charge: charge}, nil
 	})
 	defer s.Drain()
 	one := &vipkvpb.Calls{Calls: []*vipkvpb.Call{{Id: 1, Method: "x"}}}

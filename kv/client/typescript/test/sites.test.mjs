@@ -20,7 +20,7 @@ async function startSites(t) {
 
 test('calls, transactions, watches, devices and consumers follow switches and a promotion', async (t) => {
   const { endpoints, credential, run } = await startSites(t), db = open(t, { endpoints, credential }), chat = db.conversations
-  const unpaired = db.withCredential((await run('tenant create local --context east')).credential)
+  const local = await run('tenant create local --context east'), unpaired = db.withCredential(local.credential)
   const sent = ['created'], watched = [], device = [], ended = []
   await chat.setMembers('room', { set: ['ada'], record: 'created' })
   const start = (name, loop) => loop().catch((err) => ended.push(`${name}: ${err.name}`))
@@ -45,8 +45,8 @@ test('calls, transactions, watches, devices and consumers follow switches and a 
   await until('the watch has each message once', () => watched.length === sent.length)
   assert.deepEqual(ended, [])
   await assert.rejects(open(t, { endpoints: [endpoints[1]], credential, timeoutMs: 2000 }).put('k', 'v'), NotPrimaryError)
-  await run('tenant delete local --yes --context east')
-  await until('no site knows the deleted tenant', () => unpaired.get('k').then(() => false, (err) => err instanceof UnauthenticatedError))
+  await run(`tenant credential revoke local ${local.credential.split('_')[1]} --context east`)
+  await until('no site knows the revoked credential', () => unpaired.get('k').then(() => false, (err) => err instanceof UnauthenticatedError))
 
   const { version } = await db.put('k', 'v')
   await until('west has caught up', async () => BigInt((await run('standby status --on west')).tenants[0].position_text) >= version)
