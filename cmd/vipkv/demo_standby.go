@@ -83,7 +83,7 @@ func (d *demo) runSites(ctx context.Context, nodes int) error {
 // startSite runs one cluster in g, and returns when it is ready.
 func (d *demo) startSite(ctx context.Context, g *errgroup.Group, name string, nodes int, credential string) (demoReady, error) {
 	site := &demo{a: d.a, dir: d.dir.site(name), plaintext: d.plaintext, restartDelay: d.restartDelay, set: d.set, noContext: d.noContext,
-		site: demoSite{name: name, credential: credential, ready: make(chan demoReady, 1)}}
+		corsOrigins: d.corsOrigins, site: demoSite{name: name, credential: credential, ready: make(chan demoReady, 1)}}
 	if err := site.prepare(nodes); err != nil {
 		return demoReady{}, err
 	}
