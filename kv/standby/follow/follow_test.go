@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/kv/standby/follow"
+	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -201,7 +202,7 @@ func TestSwitchAndBack(t *testing.T) {
 		if !errors.As(readErr, new(*rpcerr.NotPrimaryError)) || !errors.As(writeErr, new(*rpcerr.NotPrimaryError)) {
 			p.Fatalf("a standby answers %v and %v", readErr, writeErr)
 		}
-		cut, f := p.east.now(), p.east.follower(p.west)
+		cut, f := p.east.now(), p.east.follower(p.west.feed())
 		must(f.Follow(ctx, ids, cut))
 		run(f, time.Minute, back) // it must keep the entries that west has yet to read
 		must(p.f.CatchUp(ctx, p.tenants, cut))
@@ -379,6 +380,45 @@ func TestVerifyTellsDamageFromNewWrites(t *testing.T) {
 		must(p.west.engine.Store().Apply(&b))
 		if v := verify(); v.Differing != 2 || string(v.FirstDifference) != "kdamaged" {
 			p.Errorf("with a missing and an extra row: %+v", v)
+		}
+	})
+}
+
+func TestRolledBackStandbySkipsNoEntries(t *testing.T) {
+	withPair(t, 2, func(p *pair) {
+		const key = "standby/positions"
+		ctx := p.Context()
+		p.follow()
+		image, _, _, err := p.west.kv.Get(ctx, key)
+		must(err)
+		before := get(p.f.Status(ctx))[inWest].Received
+		p.east.put(inEast, "k", "trimmed")
+		run(p.f, 2*time.Second, p.tenants[0])
+		late := &internalpb.JournalTenant{Id: uint32(inEast), Journal: 1, At: uint64(before)}
+		get(p.east.feed().Trim(ctx, &internalpb.JournalTrimRequest{Tenants: []*internalpb.JournalTenant{late}}))
+		must(p.west.kv.Commit(ctx, nil, []tenant.Mutation{{Key: key, Value: image}}))
+		p.f = p.west.follower(p.east.feed())
+		if err := p.f.CatchUp(ctx, p.tenants, 0); !errors.Is(err, follow.ErrRolledBack) {
+			p.Errorf("catching up: %v", err)
+		}
+		if status := get(p.f.Status(ctx)); status[inWest].Received != before || status[inWest+1].Received <= before {
+			p.Errorf("only the second tenant may pass %d: %+v", before, status)
+		}
+	})
+}
+
+func TestOvertakenFollowerSeesNoRollback(t *testing.T) {
+	withPair(t, 1, func(p *pair) {
+		p.follow()
+		var paused atomic.Bool
+		p.east.onCommand = func(*mvcc.Command) error {
+			if !paused.Swap(true) {
+				run(p.west.follower(p.east.feed()), 2*time.Second, p.tenants...)
+			}
+			return nil
+		}
+		if err := p.f.CatchUp(p.Context(), p.tenants, 0); err == nil || errors.Is(err, follow.ErrRolledBack) {
+			p.Errorf("the paused follower: %v", err)
 		}
 	})
 }

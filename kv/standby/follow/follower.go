@@ -18,11 +18,12 @@ import (
 // The errors on which a caller must act.
 var (
 	ErrJournalGone = errors.New("the primary has dropped its journal, so the standby needs a new copy")
+	ErrRolledBack  = errors.New("the standby was rolled back, and lacks writes that the primary's journal no longer has")
 	ErrCopying     = errors.New("the first copy is not finished")
 	errOpened      = errors.New("the tenant has stopped following its primary")
 )
 
-// Source is the cluster with the primaries. Its *journal.Journal implements it. The caller may change the answers.
+// Source is the cluster with the primaries. Its journal.Feed implements it. The caller may change the answers.
 type Source interface {
 	Begin(context.Context, *internalpb.JournalBeginRequest) (*internalpb.JournalBeginResponse, error)
 	Round(context.Context, *internalpb.JournalRoundRequest) (*internalpb.JournalRoundResponse, error)
@@ -40,6 +41,9 @@ func call[Request, Answer any](ctx context.Context, method func(context.Context,
 }
 
 func failureError(f *internalpb.JournalFailure) error {
+	if f.Gone && f.Reason != "" {
+		return ErrRolledBack
+	}
 	if f.Gone {
 		return ErrJournalGone
 	}

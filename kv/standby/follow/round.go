@@ -58,6 +58,12 @@ func (j *job) pull(ctx context.Context, after func(Tenant) proto.Timestamp, limi
 	if err != nil {
 		return nil, err
 	}
+	if slices.ContainsFunc(round.Failures, (*internalpb.JournalFailure).GetGone) {
+		// The commit proves that no other node has advanced the positions, and trimmed up to them.
+		if err := j.commit(ctx, nil); err != nil {
+			return nil, err
+		}
+	}
 	for _, f := range round.Failures {
 		if t, asked := byRemote[f.Tenant]; asked {
 			j.failed[t.Local] = failureError(f)

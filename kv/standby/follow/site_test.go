@@ -186,6 +186,8 @@ func (s *site) rows(t proto.TenantID) []byte { return s.dump(keys.DataSpan(keys.
 
 func (s *site) journalBytes() int { return len(s.dump(keys.JournalSpan(nil, nil))) }
 
+func (s *site) feed() journal.Feed { return journal.Feed{Journal: s.Journal, KV: s.kv} }
+
 func (s *site) follower(source follow.Source) *follow.Follower {
 	return follow.New(follow.Config{Local: s.Journal, Source: source, KV: s.kv, Logger: slog.New(slog.DiscardHandler),
 		SafePoints: func(context.Context) (safepoint.Points, error) { return s.wanted, nil },
@@ -215,7 +217,7 @@ type pair struct {
 func withPair(t *testing.T, tenants int, test func(p *pair)) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pair{T: t, east: newSite(), west: newSite()}
-		p.f = p.west.follower(p.east)
+		p.f = p.west.follower(p.east.feed())
 		for i := range proto.TenantID(tenants) {
 			p.tenants = append(p.tenants, follow.Tenant{Local: inWest + i, Remote: inEast + i, Journal: 1})
 			p.east.put(inEast+i, "before", "the pairing")

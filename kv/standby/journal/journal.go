@@ -1,6 +1,6 @@
 // Package journal reads and writes the stored rows and the write batches of paired tenants, in all ranges of one cluster.
 //
-// It keeps no state, knows no kind of row, and uses no encryption key. On a primary it answers the standby (Begin, Round, Rows,
+// It keeps no state in memory, knows no kind of row, and uses no encryption key. On a primary it answers the standby (Begin, Round, Rows,
 // Trim). On a standby it stores what package follow has received (Stage, Apply, Open). All but Rows and Apply send one command
 // to each range, however many tenants that has.
 //

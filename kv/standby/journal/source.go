@@ -55,18 +55,27 @@ func (j *Journal) Round(ctx context.Context, req *internalpb.JournalRoundRequest
 	if err := j.cfg.Fences.Learn(ctx); err != nil {
 		return nil, err
 	}
-	leftOut := map[uint32]bool{}
+	var failures []*internalpb.JournalFailure
 	for _, t := range req.Tenants {
 		failure := j.refusal(t, req.To != 0)
 		if err := failed[proto.TenantID(t.Id)]; err != nil && failure == nil {
 			failure = &internalpb.JournalFailure{Tenant: t.Id, Reason: err.Error()}
 		}
 		if failure != nil {
-			round.Failures, leftOut[t.Id] = append(round.Failures, failure), true
+			failures = append(failures, failure)
 		}
 	}
-	round.Entries = slices.DeleteFunc(round.Entries, func(e *internalpb.JournalEntry) bool { return leftOut[e.Tenant] })
+	LeaveOut(round, failures)
 	return round, nil
+}
+
+// LeaveOut adds failures to a round, and removes the entries of their tenants.
+func LeaveOut(round *internalpb.JournalRoundResponse, failures []*internalpb.JournalFailure) {
+	leftOut := map[uint32]bool{}
+	for _, f := range failures {
+		round.Failures, leftOut[f.Tenant] = append(round.Failures, f), true
+	}
+	round.Entries = slices.DeleteFunc(round.Entries, func(e *internalpb.JournalEntry) bool { return leftOut[e.Tenant] })
 }
 
 // read joins the rounds of all ranges. The result may have some entries of the tenants that have failed.

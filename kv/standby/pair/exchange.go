@@ -153,6 +153,8 @@ func react(p *record, theirs *state, position follow.Status) {
 	case p.Step == steady || p.Step == placing:
 		if p.Whole = p.Whole || position.Consistent; !sameJournal || !isSource(q) || errors.Is(position.Err, follow.ErrJournalGone) {
 			endJournal(cmp.Or(q.GetReason(), "the primary has ended its journal"))(p)
+		} else if errors.Is(position.Err, follow.ErrRolledBack) {
+			endJournal(follow.ErrRolledBack.Error())(p)
 		}
 	case p.Step == stale && claims(q):
 		p.Generation = max(p.Generation, q.Generation) // so that a promotion outranks the peer

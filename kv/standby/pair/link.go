@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/vipkv/vipkv/kv/standby/journal"
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -78,6 +79,10 @@ func (l linkServer) permit(ctx context.Context, tenants ...*internalpb.JournalTe
 	return pairs, nil
 }
 
+func (l linkServer) feed() journal.Feed {
+	return journal.Feed{Journal: l.s.cfg.Journal, KV: l.s.cfg.KV}
+}
+
 func (l linkServer) Begin(ctx context.Context, req *internalpb.JournalBeginRequest) (*internalpb.JournalBeginResponse, error) {
 	if _, err := l.permit(ctx, req.Tenant); err != nil {
 		return nil, err
@@ -89,7 +94,7 @@ func (l linkServer) Round(ctx context.Context, req *internalpb.JournalRoundReque
 	if _, err := l.permit(ctx, req.Tenants...); err != nil {
 		return nil, err
 	}
-	round, err := l.s.cfg.Journal.Round(ctx, req)
+	round, err := l.feed().Round(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +113,7 @@ func (l linkServer) Trim(ctx context.Context, req *internalpb.JournalTrimRequest
 	if _, err := l.permit(ctx, req.Tenants...); err != nil {
 		return nil, err
 	}
-	return l.s.cfg.Journal.Trim(ctx, req)
+	return l.feed().Trim(ctx, req)
 }
 
 // source implements follow.Source with calls to the peer.

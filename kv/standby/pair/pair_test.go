@@ -100,3 +100,12 @@ func TestPeerReachesOnlyPairedTenants(t *testing.T) {
 		t.Errorf("the refused calls have left %v", left)
 	}
 }
+
+func TestRolledBackStandbyNeedsANewCopy(t *testing.T) {
+	east, west := &record{Role: primary, Generation: 1, Journal: 1}, &record{Role: standby, Generation: 1, Journal: 1}
+	react(west, &state{Pair: east}, follow.Status{Consistent: true, Err: follow.ErrRolledBack})
+	react(east, &state{Pair: west}, follow.Status{})
+	if west.Step != stale || east.Step != stale || east.Reason != follow.ErrRolledBack.Error() {
+		t.Errorf("they became %v and %v", east, west)
+	}
+}
