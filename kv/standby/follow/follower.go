@@ -47,7 +47,7 @@ func failureError(f *internalpb.JournalFailure) error {
 	if f.Gone {
 		return ErrJournalGone
 	}
-	return fmt.Errorf("the other cluster cannot read its journal: %s", f.Reason)
+	return fmt.Errorf("the primary's journal cannot be followed: %s", f.Reason)
 }
 
 // Tenant is a standby.

@@ -21,7 +21,7 @@
 //	I1. Without a promotion, at most one cluster serves a tenant. Its generation never falls.
 //	I2. A conclusion is stored only if the tenant's record is still the one from before the peer was asked. So no late
 //	    answer undoes a later step.
-//	I3. A standby stores no round before the records that its primary had at the round's end, or reports why it cannot.
+//	I3. A standby stores no round before the records that its primary had at the round's end, except surplus credentials.
 //	I4. After a full stop, a primary serves only once the peer has answered, or an operator has resumed it.
 //	I5. The peer reads and changes only tenants that an operator of this cluster has added, or that came from the peer.
 //	I6. A copy is deleted only after the peer has confirmed that it serves the tenant, or by force.

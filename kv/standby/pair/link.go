@@ -128,9 +128,13 @@ func (s source) Begin(ctx context.Context, req *internalpb.JournalBeginRequest) 
 	return s.peer.Begin(ctx, req)
 }
 
-// Round first copies the records that have changed up to the round's end (I3).
+// Round first copies the records that have changed up to the round's end, and leaves out the tenants for which that fails (I3).
 func (s source) Round(ctx context.Context, req *internalpb.JournalRoundRequest) (*internalpb.JournalRoundResponse, error) {
-	resp, err := s.peer.Round(ctx, req)
+	asked, held := s.withoutHeld(req.Tenants)
+	if len(asked) == 0 {
+		return &internalpb.JournalRoundResponse{Failures: held}, nil
+	}
+	resp, err := s.peer.Round(ctx, &internalpb.JournalRoundRequest{Tenants: asked, To: req.To})
 	behind := func() bool { return resp.RecordsVersion > s.r.seen.Load().copied }
 	if err == nil && behind() {
 		err = s.r.exchanging.do(ctx, func() error {
@@ -140,7 +144,32 @@ func (s source) Round(ctx context.Context, req *internalpb.JournalRoundRequest) 
 			return s.r.exchangeInTurn(ctx)
 		})
 	}
-	return resp.GetRound(), err
+	if err != nil {
+		return nil, err
+	}
+	_, heldSince := s.withoutHeld(asked)
+	journal.LeaveOut(resp.Round, append(held, heldSince...))
+	return resp.Round, nil
+}
+
+// withoutHeld returns those of the peer's tenants whose standbys get their records, and failures for the others.
+func (s source) withoutHeld(tenants []*internalpb.JournalTenant) (free []*internalpb.JournalTenant, held []*internalpb.JournalFailure) {
+	seen, byJournal := s.r.seen.Load(), map[uint64]string{}
+	for _, p := range s.r.cfg.Fences.Pairs() {
+		if setback := seen.setbacks[p.Domain]; setback.holds {
+			byJournal[p.Journal] = setback.text
+		} else if p.Step == stale {
+			byJournal[p.Journal] = p.Reason
+		}
+	}
+	for _, t := range tenants {
+		if reason, found := byJournal[t.Journal]; found {
+			held = append(held, &internalpb.JournalFailure{Tenant: t.Id, Reason: reason})
+		} else {
+			free = append(free, t)
+		}
+	}
+	return free, held
 }
 
 func (s source) Rows(ctx context.Context, req *internalpb.JournalRowsRequest) (*internalpb.JournalRowsResponse, error) {

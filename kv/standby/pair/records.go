@@ -35,7 +35,10 @@ type setback struct {
 	text    string
 	stamp   *internalpb.RecordsStamp // of the refused records
 	retryAt time.Time
+	holds   bool // the standby may lack revocations or keys, so its rows wait (I3)
 }
+
+var errTooManyCredentials = errors.New("revoke some, and use tokens for users")
 
 func barriersKey(t uint32) string { return fmt.Sprintf("%s%010d", mvcc.BarriersPrefix, t) }
 
@@ -170,7 +173,7 @@ func (r *runner) fetchRecords(ctx context.Context, due []*record, setbacks map[u
 		stamp := c.Mark.Stamp
 		err := r.adoptRecords(ctx, due[i], c)
 		if err != nil && rpcerr.RetryOf(err) == rpcerr.Final {
-			failed[i], err = setback{"its records cannot be copied: " + textOf(err), stamp, time.Now().Add(setbackPause)}, nil
+			failed[i], err = refusedRecords(stamp, err), nil
 		}
 		return err
 	})
@@ -180,6 +183,14 @@ func (r *runner) fetchRecords(ctx context.Context, due []*record, setbacks map[u
 		}
 	}
 	return due[len(failed):], err
+}
+
+func refusedRecords(stamp *internalpb.RecordsStamp, err error) setback {
+	s := setback{text: "its records cannot be copied: " + textOf(err), stamp: stamp, retryAt: time.Now().Add(setbackPause)}
+	if s.holds = !errors.Is(err, errTooManyCredentials); s.holds {
+		s.text += "; meanwhile the standby gets no writes"
+	}
+	return s
 }
 
 func (r *runner) adoptRecords(ctx context.Context, p *record, c *internalpb.CopiedRecords) (err error) {
@@ -192,7 +203,7 @@ func (r *runner) adoptRecords(ctx context.Context, p *record, c *internalpb.Copi
 	}
 	var incomplete error
 	if n := c.Access.GetOmitted(); n > 0 { // the others are stored all the same, with their revocations
-		c.Mark.Stamp, incomplete = nil, fmt.Errorf("it has %d credentials too many; revoke some, and use tokens for users", n)
+		c.Mark.Stamp, incomplete = nil, fmt.Errorf("it has %d credentials too many; %w", n, errTooManyCredentials)
 	}
 	if err = r.cfg.Registry.AdoptRecords(ctx, p, c, barriers); err == nil && c.Tenant.Keys.Generation > 1 {
 		err = r.cfg.EraseHistory(ctx, tenant.RecordKey(idOf(p))) // it has the keys that a rotation has retired
