@@ -227,7 +227,8 @@ func (s *scenario) refuseOldBinary(n int) {
 // because of what other clients have written.
 //
 // If the SDK had to repeat a write whose key must not exist, and the key exists, it reports an unknown outcome (see
-// rpcerr.ProvesNoEffect). That is such a refusal too; the audit finds out whether the write took effect.
+// rpcerr.ProvesNoEffect). That is such a refusal too; the audit finds out whether the write took effect. The same holds for a repeated
+// write to a conversation, if its user is no member or its record is gone.
 func (s *scenario) judge() {
 	must(s.t, s.run.Finish(s.t.Context()).Err())
 	ops := s.run.Ops()
@@ -235,8 +236,9 @@ func (s *scenario) judge() {
 	conflict := regexp.MustCompile(`condition \d+ failed|other clients changed|a balance would fall below zero`)
 	recordGone := regexp.MustCompile(`^(edit|recall|annotate): .*(the records were truncated|the record was redacted)`)
 	tooEarly := regexp.MustCompile(`^annotate: .*(code = Unimplemented|vipkv upgrade finish)`) // an old node, or the closed gate
+	repeatedByStranger := regexp.MustCompile(`an attempt got no answer.*: the user is not a member of the conversation$`)
 	for _, op := range ops {
-		if op.Type == history.Fail && recordGone.MatchString(op.Err) || tooEarly.MatchString(op.Err) {
+		if recordGone.MatchString(op.Err) || repeatedByStranger.MatchString(op.Err) || tooEarly.MatchString(op.Err) {
 			continue
 		}
 		if op.Type != history.OK && !conflict.MatchString(op.Err) {
