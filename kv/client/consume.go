@@ -75,6 +75,8 @@ func (c *Client) Consume(ctx context.Context, t Target, o ConsumeOptions, f func
 type changeReader struct {
 	*consumer
 	f func(tx *Tx, changes []Change) error
+	// midway is true if the last save lay before the present. That position may be old, so the present is saved too.
+	midway bool
 }
 
 func (r *changeReader) step(ctx context.Context) error {
@@ -83,7 +85,7 @@ func (r *changeReader) step(ctx context.Context) error {
 	}
 	o := ChangesOptions{WatchOptions: WatchOptions{Token: r.position, InitialState: r.o.InitialState},
 		Limit: r.limit(), Resync: r.mayResync()}
-	if r.version != 0 && !r.savedAt.IsZero() { // otherwise the position is saved at once
+	if r.version != 0 && !r.savedAt.IsZero() && !r.midway { // otherwise the position is saved at once
 		o.Wait = min(consumeWait, r.saveInterval())
 	}
 	b, err := r.c.Changes(ctx, r.target, o)
@@ -96,8 +98,10 @@ func (r *changeReader) step(ctx context.Context) error {
 	changes := slices.DeleteFunc(b.Changes, func(ch Change) bool { return bytes.Equal(ch.Key, r.o.Cursor) })
 	switch {
 	case len(changes) > 0:
+		r.midway = b.More
 		return r.deliver(ctx, changes, b.Token, func(tx *Tx) error { return r.f(tx, changes) })
-	case r.version == 0 || r.now().Sub(r.savedAt) >= r.saveInterval():
+	case r.version == 0 || r.midway && !b.More || r.now().Sub(r.savedAt) >= r.saveInterval():
+		r.midway = b.More
 		return r.commit(ctx, b.Token, nil)
 	}
 	r.position = b.Token

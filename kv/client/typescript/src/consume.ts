@@ -270,15 +270,20 @@ export abstract class Consumer<T> {
 
 /** @internal Its cursor holds a token. */
 export class ChangeConsumer extends Consumer<Change> {
+  /** The last save lay before the present. That position may be old, so the present is saved too. */
+  #midway = false
+
   protected async step(): Promise<void> {
     const { version, savedAt, limit, o: { initialState } } = this
     if (version === 0n && this.registered?.start.length) return this.commit(Buffer.from(this.registered.start)) // so the hold covers the first batch
-    const waitMs = version !== 0n && savedAt !== undefined ? Math.min(pollMs, this.saveIntervalMs()) : 0
+    const waitMs = version !== 0n && savedAt !== undefined && !this.#midway ? Math.min(pollMs, this.saveIntervalMs()) : 0
     const page = await this.changes({ token: this.position, initialState, limit, waitMs, resync: this.mayResync() })
     if (page.resynced) return this.resync(page.token, page.resynced)
     const changes = page.changes.filter((change) => !('key' in change && change.key.equals(this.cursor)))
+    const due = savedAt === undefined || (this.#midway && !page.more) || performance.now() - savedAt >= this.saveIntervalMs()
+    if (due || changes.length > 0) this.#midway = page.more
     if (changes.length > 0) return this.deliver(page.token, changes, changes)
-    if (savedAt === undefined || performance.now() - savedAt >= this.saveIntervalMs()) return this.commit(page.token)
+    if (due) return this.commit(page.token)
     this.position = page.token
   }
 

@@ -272,12 +272,14 @@ class Consumer(ABC):
 class ChangeConsumer(Consumer):
     """Its cursor holds a token."""
 
+    _midway: bool = False  # the last save lay before the present; that position may be old, so the present is saved too
+
     async def step(self) -> None:
         o = self.options
         if not self.version and self.registered and self.registered.start:  # so that the hold covers the first batch
             await self.commit(self.registered.start)
             return
-        wait_ms = 0 if self.saved_at == -math.inf else min(POLL_MS, int(self.save_interval() * 1000))
+        wait_ms = 0 if self._midway or self.saved_at == -math.inf else min(POLL_MS, int(self.save_interval() * 1000))
         batch = await self.changes(
             token=self.position, initial_state=o.initial_state, limit=self.limit(), wait_ms=wait_ms, resync=self.may_resync()
         )
@@ -285,8 +287,10 @@ class ChangeConsumer(Consumer):
         if batch.resynced:
             await self.resync(batch.token, batch.resynced)
         elif changes:
+            self._midway = batch.more
             await self.deliver(batch.token, changes, changes)
-        elif time.monotonic() - self.saved_at >= self.save_interval():
+        elif (self._midway and not batch.more) or time.monotonic() - self.saved_at >= self.save_interval():
+            self._midway = batch.more
             await self.commit(batch.token)
         else:
             self.position = batch.token
