@@ -208,6 +208,18 @@ func TestConsumerIsHeldDuringItsFirstLoad(t *testing.T) {
 }
 
 // The hold lasts for the cluster's setting, or for the consumer's own time. After it, a resync loses only what is gone.
+func TestConsumerSavesThePresentAfterAnEmptyFirstLoad(t *testing.T) {
+	withConsumers(t, func(t *testing.T, c *consumers) {
+		o := client.ConsumeOptions{Cursor: []byte("bot"), InitialState: true}
+		c.expect(inbox(), o)
+		time.Sleep(time.Minute)
+		c.expect(inbox(), o)
+		if listed, err := c.acme.Consumers(t.Context()); err != nil || len(listed) != 1 || listed[0].LagMs > 10_000 {
+			t.Errorf("the consumers are %v: %v", listed, err)
+		}
+	})
+}
+
 func TestConsumerHoldExpires(t *testing.T) {
 	withConsumers(t, func(t *testing.T, c *consumers) {
 		_, err := c.admin.ChangeSettings(t.Context(), map[string]string{"consumer-hold": "30s"})
