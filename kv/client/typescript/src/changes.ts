@@ -13,9 +13,10 @@ export type Target = Span | ({ stream: string } | { streamPrefix: string }) & {
   members?: boolean | undefined
   /** Also deliver changes of the kind 'cursor'. */
   cursors?: boolean | undefined
-  /** Also deliver changes of the kind 'annotation'. */
-  annotations?: boolean | undefined
 }
+
+/** A target that also delivers changes of the kind 'annotation'. */
+export type AnnotatedTarget = Target & ({ stream: string } | { streamPrefix: string }) & { annotations: boolean }
 
 /** One change. `version` is its commit timestamp. The expiry of a key is no change. */
 export type Change = { version: bigint } & (
@@ -27,11 +28,15 @@ export type Change = { version: bigint } & (
   | { kind: 'retain', stream: string, keepMs: number }
   | { kind: 'member', stream: string, member: Member, removed: boolean, erased: boolean }
   | { kind: 'cursor', stream: string, user: string, readSeq: number }
-  /** The annotation has no value if it was deleted, or if its record has been truncated since. */
-  | { kind: 'annotation', stream: string, annotation: Annotation, deleted: boolean, truncated: boolean }
   /** From a newer cluster. */
   | { kind: 'unknown', key: Buffer }
 )
+
+/** A change of an AnnotatedTarget. An annotation has no value if it was deleted, or if its record has been truncated since. */
+export type AnyChange = Change | { kind: 'annotation', version: bigint, stream: string, annotation: Annotation, deleted: boolean, truncated: boolean }
+
+/** A Batch or a ChangesPage of an AnnotatedTarget. */
+export type WithAnnotations<B extends Batch> = Omit<B, 'changes'> & { changes: AnyChange[] }
 
 /** The versions of a key and the appends to a stream are in order. There is no order across keys or streams. */
 export interface Batch {
@@ -94,7 +99,7 @@ export function targetOf(given: unknown): pb.WatchTarget {
 }
 
 /** @internal */
-export function changeOf(c: pb.Change): Change {
+export function changeOf(c: pb.Change): AnyChange {
   const { version } = c, stream = () => textOf(c.key)
   const edit = (kind: 'append' | 'replace' | 'redact'): Change =>
     ({ kind, version, stream: stream(), record: recordOf(args.required(c.record, 'the record of a change')), truncated: c.truncated })
@@ -119,7 +124,7 @@ export function changeOf(c: pb.Change): Change {
 }
 
 /** @internal */
-export async function readChanges(caller: Caller, target: pb.WatchTarget, options: ChangesOptions | undefined): Promise<ChangesPage> {
+export async function readChanges(caller: Caller, target: pb.WatchTarget, options: ChangesOptions | undefined): Promise<WithAnnotations<ChangesPage>> {
   const { signal, ...o } = args.fields(options, { ...watchChecks, limit: args.positive, waitMs: args.count, resync: args.flag })
   // Fix the start first, or a retry would skip the changes since the first attempt.
   if (o.waitMs && !o.token?.length && !o.initialState) o.token = (await readChanges(caller, target, { signal })).token

@@ -79,31 +79,40 @@ export class Client extends Keys {
     return new Client(this.caller.withCredential(credential), false)
   }
 
+  /** Includes the changes of annotations. */
+  changes(target: c.AnnotatedTarget, options?: c.ChangesOptions): Promise<c.WithAnnotations<c.ChangesPage>>
   /** Returns one batch of changes. Calls that pass on its token return each change exactly once. */
-  async changes(target: c.Target, options?: c.ChangesOptions): Promise<c.ChangesPage> {
+  changes(target: c.Target, options?: c.ChangesOptions): Promise<c.ChangesPage>
+  async changes(target: c.Target, options?: c.ChangesOptions): Promise<c.WithAnnotations<c.ChangesPage>> {
     return c.readChanges(this.caller, c.targetOf(target), options)
   }
 
+  /** Includes the changes of annotations. */
+  watch(target: c.AnnotatedTarget, options?: c.WatchOptions): AsyncGenerator<c.WithAnnotations<c.Batch>, void, undefined>
   /**
    * Yields changes as they are committed. The first batch is empty, and says that the watch has begun. From then on it
    * reconnects by itself, until the loop is left or the signal aborts. After a reconnect, a watch on several ranges may
    * repeat changes above the last `resolved`. It never skips one, but fails with a GapError.
    */
-  async *watch(target: c.Target, options?: c.WatchOptions): AsyncGenerator<c.Batch, void, undefined> {
+  watch(target: c.Target, options?: c.WatchOptions): AsyncGenerator<c.Batch, void, undefined>
+  async *watch(target: c.Target, options?: c.WatchOptions): AsyncGenerator<c.WithAnnotations<c.Batch>, void, undefined> {
     const { signal, ...o } = args.fields(options, c.watchChecks)
     for await (const { changes, token, resolved } of follow(this.caller, create(WatchStartSchema, { target: c.targetOf(target), ...o }), signal)) {
       yield { changes: changes.map(c.changeOf), token: Buffer.from(token), resolved }
     }
   }
 
+  /** Includes the changes of annotations. */
+  consume(target: c.AnnotatedTarget, options: ConsumeOptions, f: (tx: Tx, changes: c.AnyChange[]) => unknown): Promise<never>
   /**
    * Calls `f` with the changes of a target, and commits what it writes to `tx` together with the new position. So each
    * change has exactly one effect in the store, even if the consumer crashes or several run with one cursor. `f` may run
    * more than once for a change. The call ends only with an error: that of `f` (but see `onFailure`), the signal's reason,
    * or a GapError.
    */
-  async consume(target: c.Target, options: ConsumeOptions, f: (tx: Tx, changes: c.Change[]) => unknown): Promise<never> {
-    return new ChangeConsumer(this.caller, c.targetOf(target), options, f, false).run()
+  consume(target: c.Target, options: ConsumeOptions, f: (tx: Tx, changes: c.Change[]) => unknown): Promise<never>
+  async consume(target: c.Target, options: ConsumeOptions, f: (tx: Tx, changes: never[]) => unknown): Promise<never> {
+    return new ChangeConsumer(this.caller, c.targetOf(target), options, f as (tx: Tx, changes: c.AnyChange[]) => unknown, false).run()
   }
 
   /**

@@ -1,7 +1,7 @@
 // What a consumer does about a batch that fails. Dead letters have the same format in all SDKs.
 import { isUtf8 } from 'node:buffer'
 import * as args from './args.js'
-import type { Change } from './changes.js'
+import type { AnyChange, Change } from './changes.js'
 import * as errors from './errors.js'
 import type { WatchTarget } from './gen/vipkv/v1/watch_pb.js'
 import { textOf } from './records.js'
@@ -32,10 +32,14 @@ export type FailureAction = 'retry' | 'split' | 'skip' | 'deadLetter' | 'stop'
 
 /** A failure of a consumer's batch. `cause` is the error of the last attempt. */
 export class BatchError extends errors.VipkvError {
+  /** For `consumeRecords`: an append for each record. */
+  readonly changes: Change[]
+  /** `changes`, together with those of annotations. */
+  readonly allChanges: AnyChange[]
+
   /** @internal */
   constructor(
-    /** For `consumeRecords`: an append for each record. */
-    readonly changes: Change[],
+    changes: AnyChange[],
     /** How often these changes have failed. */
     readonly attempts: number,
     /** What the consumer does about it. After 'stop', its cursor stays before the change. */
@@ -44,6 +48,8 @@ export class BatchError extends errors.VipkvError {
   ) {
     const more = changes.length > 3 ? ` and ${changes.length - 3} more` : ''
     super(`attempt ${attempts} at [${changes.slice(0, 3).map(nameOf).join(', ')}${more}] has failed (${action}): ${messageOf(cause)}`, { cause })
+    this.allChanges = changes
+    this.changes = changes.filter((change) => change.kind !== 'annotation')
   }
 }
 
@@ -87,7 +93,7 @@ export function refusesWrites(err: unknown): boolean {
 }
 
 /** @internal Returns the records for a change that has failed for good. Data that does not fit gets a record of its own. */
-export function deadLetter(cursor: Buffer, change: Change, { attempts, cause }: BatchError): Buffer[] {
+export function deadLetter(cursor: Buffer, change: AnyChange, { attempts, cause }: BatchError): Buffer[] {
   const { data, ...details } = detailsOf(change)
   const bytes = { cursor, key: 'key' in change ? change.key : undefined, stream: 'stream' in change ? Buffer.from(change.stream) : undefined, data }
   const encoding = Object.values(bytes).every((b) => !b || isUtf8(b)) ? undefined : 'base64'
@@ -100,7 +106,7 @@ export function deadLetter(cursor: Buffer, change: Change, { attempts, cause }: 
   return !data || body.length <= recordBytesMax ? [body] : [encode({ ...letter, data: undefined, data_follows: true }), data]
 }
 
-function detailsOf(change: Change): { data?: Buffer, seq?: number, user?: string, removed?: boolean } {
+function detailsOf(change: AnyChange): { data?: Buffer, seq?: number, user?: string, removed?: boolean } {
   if ('record' in change) return { data: change.record.body, seq: change.record.seq, user: change.record.sender }
   if (change.kind === 'member') return { data: change.member.data, user: change.member.user, removed: change.removed }
   if (change.kind === 'annotation') return { data: change.annotation.value, seq: change.annotation.seq, user: change.annotation.user }
@@ -108,12 +114,12 @@ function detailsOf(change: Change): { data?: Buffer, seq?: number, user?: string
   return change.kind === 'put' ? { data: change.value } : {}
 }
 
-function kindOf({ kind }: Change): string {
+function kindOf({ kind }: AnyChange): string {
   return kind === 'deleteStream' ? 'delete_stream' : kind
 }
 
 /** Identifies a change for a person, without its data. */
-function nameOf(change: Change): string {
+function nameOf(change: AnyChange): string {
   if ('key' in change) return `${kindOf(change)} ${JSON.stringify(change.key.toString())} version ${String(change.version)}`
   const { seq, user } = detailsOf(change), name = `${kindOf(change)} ${JSON.stringify(change.stream)}`
   return 'record' in change || 'annotation' in change ? `${name} record ${String(seq)}` : user ? `${name} user ${JSON.stringify(user)}` : name

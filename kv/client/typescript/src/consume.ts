@@ -3,7 +3,7 @@
 // the same format in all SDKs.
 import * as args from './args.js'
 import type { Caller } from './caller.js'
-import { type Change, type ChangesOptions, type ChangesPage, readChanges } from './changes.js'
+import { type AnyChange, type ChangesOptions, type ChangesPage, readChanges, type WithAnnotations } from './changes.js'
 import { actionOf, BatchError, deadLetter, type FailurePolicy, pauseOf, policyOf, refusesEveryBatch, refusesWrites } from './consume-failure.js'
 import * as errors from './errors.js'
 import { type RegisterConsumerResponse, Watch, type WatchTarget } from './gen/vipkv/v1/watch_pb.js'
@@ -132,7 +132,7 @@ export abstract class Consumer<T> {
     this.savedAt = undefined
   }
 
-  protected changes(options: ChangesOptions): Promise<ChangesPage> {
+  protected changes(options: ChangesOptions): Promise<WithAnnotations<ChangesPage>> {
     return readChanges(this.caller, this.target, { ...options, signal: this.o.signal }).catch((err: unknown) => { throw cursorError(err) })
   }
 
@@ -184,7 +184,7 @@ export abstract class Consumer<T> {
    * Commits the effects of a batch together with the position after it, and follows the failure policy. If it splits the
    * batch, it leaves the cursor. `check` runs last in each transaction.
    */
-  protected async deliver(position: Buffer, batch: T[], changes: Change[], check?: () => Promise<void>): Promise<void> {
+  protected async deliver(position: Buffer, batch: T[], changes: AnyChange[], check?: () => Promise<void>): Promise<void> {
     const policy = this.o.onFailure
     for (let attempts = 1; ; attempts++) {
       let failure: BatchError
@@ -215,7 +215,7 @@ export abstract class Consumer<T> {
 
   /** Carries out an action other than 'retry'. */
   async #giveUp(failure: BatchError, position: Buffer, check: (() => Promise<void>) | undefined): Promise<void> {
-    const { action, changes } = failure, stream = this.o.onFailure?.deadLetter
+    const { action, allChanges: changes } = failure, stream = this.o.onFailure?.deadLetter
     if (action === 'stop') throw failure
     if (action === 'split') {
       this.#narrowedTo = changes.length >> 1
@@ -269,7 +269,7 @@ export abstract class Consumer<T> {
 }
 
 /** @internal Its cursor holds a token. */
-export class ChangeConsumer extends Consumer<Change> {
+export class ChangeConsumer extends Consumer<AnyChange> {
   /** The last save lay before the present. That position may be old, so the present is saved too. */
   #midway = false
 

@@ -4,7 +4,7 @@ import { create } from '@bufbuild/protobuf'
 import * as args from './args.js'
 import type { Caller } from './caller.js'
 import type { Source } from './catch-up.js'
-import { type Change, changeOf } from './changes.js'
+import { type AnyChange, changeOf } from './changes.js'
 import type { InboxPage, InboxPageOptions, Reads } from './conversation-pages.js'
 import { GapError, invalid, NotMemberError } from './errors.js'
 import { type WatchEvent, WatchStartSchema } from './gen/vipkv/v1/watch_pb.js'
@@ -38,7 +38,7 @@ export interface FollowOptions extends args.CallOptions {
   onLive?: (() => void) | undefined
 }
 
-type StreamChange = Extract<Change, { stream: string }>
+type StreamChange = Extract<AnyChange, { stream: string }>
 
 /** @internal */
 export async function* followInbox(caller: Caller, reads: Reads, user: string, state: FollowState, options: FollowOptions | undefined): Updates {
@@ -236,7 +236,7 @@ class Follower {
   }
 
   /** Yields only changes above the conversation's position, so the next catch-up replaces all that they have touched. */
-  *#annotate(d: Delivered, change: Extract<Change, { kind: 'annotation' }>): Generator<Update, void, undefined> {
+  *#annotate(d: Delivered, change: Extract<AnyChange, { kind: 'annotation' }>): Generator<Update, void, undefined> {
     const { stream, version, annotation } = change, { seq } = annotation
     const known = seq === 0 ? d.annotation?.version : this.sets.get(`${seq} ${stream}`)
     if (change.truncated || version <= greater(this.#changedAfter(stream), known ?? 0n)) return

@@ -1,6 +1,6 @@
 export { type Annotation, type AnnotationChanges, type AnnotationSet, applyAnnotations } from './annotations.js'
 export type { CallOptions, Data, WriteOptions } from './args.js'
-export type { Batch, Change, ChangesOptions, ChangesPage, Target, WatchOptions } from './changes.js'
+export type { AnnotatedTarget, AnyChange, Batch, Change, ChangesOptions, ChangesPage, Target, WatchOptions, WithAnnotations } from './changes.js'
 export { Client, connect, type ConnectOptions } from './client.js'
 export { type Commit, type Committed, type Mutation, UnresolvedError, type Written } from './commit.js'
 export { BatchError, type FailureAction, type FailurePolicy } from './consume-failure.js'
