@@ -19,7 +19,7 @@ import (
 const (
 	// passStreamsMax bounds the work of a pass, which takes no evaluation slot.
 	passStreamsMax = 128
-	// entryWork is the work of one conversation, besides that of its range.
+	// entryWork is the work of one conversation. A range adds none, or a tenant's load would grow with each split.
 	entryWork = 0.1
 )
 
@@ -126,7 +126,7 @@ func (p *inboxPass) end() {
 			p.e.releaseLane(r.lane, 1)
 		}
 		if r.sample != nil {
-			p.count(r.stamp, keys.StreamHead(p.tenant, r.sample), wideReadWork+r.work)
+			p.count(r.stamp, keys.StreamHead(p.tenant, r.sample), r.work)
 		}
 	}
 	p.End()

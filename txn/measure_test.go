@@ -52,3 +52,23 @@ func TestLoadCountsTheShedCallsOfItsTenant(t *testing.T) {
 		}
 	}
 }
+
+func TestCachedInboxCountsAsOneRead(t *testing.T) {
+	var now atomic.Int64
+	clock := func() time.Duration { return time.Duration(now.Load()) }
+	meter := traffic.New(clock)
+	w := newWarmRoom(t, func(c *txn.Config) { c.Meter, c.Clock = meter, clock })
+	loadOf := func(call func()) float64 {
+		call()
+		now.Add(int64(10 * time.Second))
+		ranges, load := meter.Collect(func(proto.RangeID, uint64) bool { return true })
+		for _, r := range ranges {
+			load += r.ReadLoad
+		}
+		return load
+	}
+	loadOf(w.exec.Drain)
+	if share := loadOf(func() { w.hasInbox() }) / loadOf(func() { w.shows("u1") }); !(share > 0.5 && share < 1.5) {
+		t.Errorf("an inbox with one conversation counts as %.2f pages", share)
+	}
+}
