@@ -79,6 +79,6 @@ func (s *sharedRoutes) renew(old *route, now time.Time) *route {
 	if len(old.replicas) > 0 && !old.has(r.leader) { // it may be a range of the other site
 		return nil
 	}
-	r.start, r.end = old.start, old.end
+	r.start, r.end, r.settled = old.start, old.end, r.confirms(old)
 	return &r
 }

@@ -26,7 +26,7 @@ func TestStreamRoutes(t *testing.T) {
 
 func TestOldRoutesAreNotRefreshedAllTheTime(t *testing.T) {
 	c, learned := newRouteCache(), time.Unix(1, 0)
-	old, refreshes := &route{leader: "a", learnedAt: learned}, 0
+	old, refreshes := &route{leader: "a", learnedAt: learned, settled: true}, 0
 	for after := time.Duration(0); after < routeTTL+time.Second; after += time.Millisecond {
 		now := learned.Add(after)
 		if c.needsLocate(old, now) {
@@ -101,5 +101,25 @@ func TestBusyClientRefreshesYoungRoutes(t *testing.T) {
 	now = now.Add(refreshInterval)
 	if n := refreshes(1); n != 1 {
 		t.Errorf("%d refreshes after the interval, want 1", n)
+	}
+}
+
+func TestNewLeaderIsCheckedSoon(t *testing.T) {
+	c, now := newRouteCache(), time.Unix(1000, 0)
+	for i, step := range []struct {
+		leader string
+		want   int
+	}{{"a", 1}, {"b", 1}, {"b", 0}, {"b", 0}, {"a", 1}} {
+		c.update([]*vipkvpb.RangeRoute{{RangeId: 2, LeaderEndpoint: step.leader}}, now)
+		now = now.Add(settleTime)
+		refreshes := 0
+		for range 10 * settleCalls {
+			if c.needsLocate(c.find(nil), now) {
+				refreshes++
+			}
+		}
+		if refreshes != step.want {
+			t.Errorf("%d refreshes after answer %d, want %d", refreshes, i+1, step.want)
+		}
 	}
 }
