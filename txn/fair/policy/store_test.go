@@ -191,6 +191,22 @@ func TestCrowdNeverWaits(t *testing.T) {
 	}
 }
 
+// If they rested, the callers that all twelve share would pile up there, and the other four would stay light for good.
+func TestBusyPartOfACrowdDoesNotRest(t *testing.T) {
+	var s policy.Store
+	report := policy.Report{Asked: 12_000, Light: 2, Harmed: true}
+	for n := range proto.TenantID(12) {
+		report.Tenants = append(report.Tenants, policy.Demand{Tenant: loud + n, Weight: 1, Asked: 1000, Done: 1000, Busy: n >= 4})
+	}
+	if s.Hear(1, 2, report, 1); s.Tick(1, nil, 0).Guarding {
+		t.Error("eight of twelve equal tenants rest")
+	}
+	report.Asked, report.Tenants = 8000, report.Tenants[4:]
+	if s.Hear(2, 2, report, 1); !s.Tick(2, nil, 0).Guarding {
+		t.Error("eight tenants that have all the load do not rest")
+	}
+}
+
 // A tenant that has rested must not go on resting when it has become one of a crowd.
 func TestCrowdEndsTheRests(t *testing.T) {
 	m, _, heavy := guarded(t, flood())

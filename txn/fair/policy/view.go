@@ -182,10 +182,13 @@ func (v *view) markHeavy() (heavy []*member) {
 	return heavy
 }
 
-// standsOut reports whether the member with the given index asks for groupGap times as much as the next. A held one is
-// compared with busy ones only, because its rests slow it down and speed up the light ones.
+// standsOut reports whether the member with the given index asks for groupGap times as much as the next, and as any light
+// one. A held one is compared with busy ones only, because its rests slow it down and speed up the light ones.
 func (v *view) standsOut(i int) bool {
 	m := v.members[i]
+	if !m.Held && slices.ContainsFunc(v.members[:i], func(above *member) bool { return !above.Busy }) {
+		return false
+	}
 	for _, next := range v.members[i+1:] {
 		if next.Busy || !m.Held {
 			return m.claim() >= groupGap*next.claim()
