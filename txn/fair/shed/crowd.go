@@ -16,9 +16,10 @@ const (
 	crowdFactor, keptMin, keptMax = 3, 0.74, 0.8
 	crowdLimitMin, crowdStep      = 8, 1.3
 	// The limit begins at no less than firstShare of the running calls. A deeper cut can take most of the rate at once.
+	// Only long waits raise it further, because a rate that is still low there has another cause, such as compactions.
 	firstShare = 0.17
-	// The limit is lifted for liftTime if the crowd's calls wait for crowdWaitMax, or for grownWaitMax after its presence has grown
-	// by growthMax. Callers that wait add to the presence too, as they gather here from their clients and from other nodes.
+	// The limit is lifted for liftTime if the crowd's calls wait for crowdWaitMax in two sweeps, or for grownWaitMax after its presence
+	// has grown by growthMax. Callers that wait add to the presence too, as they gather here from their clients and from other nodes.
 	growthMax, grownWaitMax, crowdWaitMax, liftTime = 4, 0.1, 0.3, 30.0
 	// heardLife is how long another node's word of its quiet tenants counts.
 	heardLife = 1.0
@@ -47,6 +48,9 @@ func (c *census) add(d *demand, span float64) {
 	}
 }
 
+// waits reports whether the loud tenants' calls wait for longer than the given time on average.
+func (c *census) waits(time float64) bool { return c.waiting > time*c.rate }
+
 // crowd lowers the limit while many loud tenants, none of which dominates, slow down quiet ones. Their calls then wait at
 // the limit, which quiet ones pass, instead of at every hop. That costs them a part of their rate, because batches shrink.
 //
@@ -70,8 +74,9 @@ func (g *crowd) sweep(now float64, c census, base float64, shedding bool) {
 	g.last, g.quietHere = c, c.quietActivity >= activeMin || g.quietHere && c.quietActivity >= activeMin/3
 	isCrowd := func(c *census) bool { return c.loud >= crowdMin && c.restPresence <= restShare*c.loudPresence }
 	guards := g.quietHere || last.quietActivity >= activeMin || now < g.heardUntil
+	pilesUp := c.loudPresence > growthMax*g.presence && c.waits(grownWaitMax) || c.waits(crowdWaitMax) && last.waits(crowdWaitMax)
 	switch {
-	case shedding || g.limit > 0 && (c.loudPresence > growthMax*g.presence && c.waiting > grownWaitMax*c.rate || c.waiting > crowdWaitMax*c.rate):
+	case shedding || g.limit > 0 && pilesUp:
 		g.limit, g.liftedUntil = 0, now+liftTime
 	case !guards || g.off || now < g.liftedUntil || !isCrowd(&c) && !isCrowd(&last):
 		g.limit = 0
@@ -81,8 +86,10 @@ func (g *crowd) sweep(now float64, c census, base float64, shedding bool) {
 			g.freeRate, g.presence = max(c.rate, last.rate), max(c.loudPresence, last.loudPresence)
 			g.limit = max(fits, 2*limitMin, firstShare*c.running)
 		}
+	case c.waits(queueTime):
+		g.limit = min(2*g.limit, limitMax)
 	case c.rate < keptMin*g.freeRate:
-		g.limit = min(g.limit*crowdStep, max(g.presence, c.loudPresence))
+		g.limit = min(g.limit*crowdStep, max(crowdFactor*base*g.freeRate, 2*limitMin, firstShare*c.loudPresence))
 	case c.rate > keptMax*g.freeRate:
 		g.limit = max(g.limit/crowdStep, crowdFactor*base*c.rate, crowdLimitMin)
 	}

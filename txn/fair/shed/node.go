@@ -18,7 +18,7 @@ const (
 	patienceShare, waitMax = 0.5, 10.0
 	// On an overloaded node, a call that hides its deadline waits for at most hiddenWaitMax. A client of HTTP/1.1 that gives a call
 	// up loses its connection, and the handshake of a new one costs the node as much as ten calls.
-	hiddenWaitMax = 0.25
+	hiddenWaitMax = 0.1
 	// On a busy node, a call needs spreadFactor times the mean time that load adds to its tenant's calls, but at most
 	// neededMax. The latter is well below the time of an SDK's attempt.
 	spreadFactor, neededMax = 2.5, 0.5

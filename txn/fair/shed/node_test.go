@@ -195,6 +195,18 @@ func TestCrowdStaysLimitedWhenItsCallersGather(t *testing.T) {
 	}
 }
 
+func TestCrowdStaysLimitedWhenTheNodeSlowsDown(t *testing.T) {
+	w := newModel(machine{capacity: 8000, isCPU: true, distance: 0.004})
+	w.add(source{tenant: 1, callers: 1, deadline: 10})
+	w.run(2)
+	loud := w.addTenants(12, source{callers: 768, deadline: 10, clients: newClients(1)})
+	w.run(3)
+	w.capacity = 5000
+	if w.run(10); w.node.room() > 768/4 || total(loud).shed > 0 {
+		t.Errorf("%.0f of the crowd's 768 calls may run, and %d were shed", w.node.room(), total(loud).shed)
+	}
+}
+
 func TestHiddenDeadlineShortensTheWaitOnlyUnderOverload(t *testing.T) {
 	n := NewNode(func(proto.TenantID) float64 { return 1 })
 	for range limitFirst {
