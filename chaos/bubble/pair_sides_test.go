@@ -265,6 +265,23 @@ func TestPairSwitchOutwaitsASilentNode(t *testing.T) {
 	})
 }
 
+// Each node of the primary is cut off in turn, so one of them has the connection for the rows.
+func TestPairFollowsPastACutOffNode(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		p := newPaired(t, 3)
+		for i := range 6 {
+			p.east.Isolate(i%3+1, true)
+			time.Sleep(12 * time.Second)
+			if bank := p.west.await("bank", "standby"); bank.LagMs > 3000 {
+				t.Fatalf("without node %d: %v", i%3+1, bank)
+			}
+			p.east.Net.HealAll()
+			must(t, p.east.WaitHealthy(t.Context(), 3))
+			time.Sleep(10 * time.Second) // until all of its connections are back
+		}
+	})
+}
+
 func TestPairWithManyTenants(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		p, ctx, n := newPaired(t, 1), t.Context(), 1000

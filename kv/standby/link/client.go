@@ -26,6 +26,8 @@ const (
 	dialTimeout = 3 * time.Second
 	// dialStagger is the head start of each address over the next.
 	dialStagger = 150 * time.Millisecond
+	// slowFailure is the time after which a failed call suggests that the node does not reach a part of its cluster.
+	slowFailure = 2 * time.Second
 )
 
 // Dialer connects to the peer's nodes.
@@ -34,8 +36,8 @@ type Dialer struct {
 	Handshake func(ctx context.Context, raw net.Conn, admit func(*x509.Certificate) error) (net.Conn, error)
 }
 
-// Client calls any one node of the peer. It connects when it is first used, and again after a connection has ended. It
-// implements grpc.ClientConnInterface for unary calls, and is safe for concurrent use.
+// Client calls any one node of the peer. It connects when it is first used, and again after a connection has ended or its node
+// has failed a call. It implements grpc.ClientConnInterface for unary calls, and is safe for concurrent use.
 type Client struct {
 	dialer  Dialer
 	site    PeerFunc
@@ -49,6 +51,17 @@ type connection struct {
 	net.Conn
 	calls       *grpc.ClientConn
 	used, ended atomic.Bool
+	holders     atomic.Int64 // its calls, and 1 while it is Client.current
+}
+
+func (c *connection) release() {
+	if c.holders.Add(-1) == 0 {
+		c.shut()
+	}
+}
+
+func (c *connection) shut() {
+	_, _ = c.Close(), c.calls.Close() // they fail only if they are closed already
 }
 
 func (c *connection) Close() error {
@@ -67,7 +80,15 @@ func (c *Client) Invoke(ctx context.Context, method string, req, resp any, optio
 	if err != nil {
 		return status.Error(codes.Unavailable, status.Convert(err).Message())
 	}
-	return conn.calls.Invoke(ctx, method, req, resp, options...)
+	defer conn.release()
+	began := time.Now()
+	err = conn.calls.Invoke(ctx, method, req, resp, options...)
+	round, _ := resp.(*internalpb.LinkRound)
+	failed := err != nil || len(round.GetRound().GetFailures()) > 0
+	if status.Code(err) == codes.Unavailable || failed && time.Since(began) > slowFailure {
+		conn.ended.Store(true) // its other calls go on
+	}
+	return err
 }
 
 // NewStream implements grpc.ClientConnInterface.
@@ -78,7 +99,7 @@ func (c *Client) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.Ca
 // Reset ends the connection and its calls. The next call may go to another node.
 func (c *Client) Reset() {
 	if conn := c.current.Swap(nil); conn != nil {
-		_, _ = conn.Close(), conn.calls.Close() // they fail only if they are closed already
+		conn.shut()
 	}
 }
 
@@ -88,6 +109,7 @@ func (c *Client) Close() {
 	c.Reset()
 }
 
+// connect returns a connection, which the caller must release.
 func (c *Client) connect(ctx context.Context) (*connection, error) {
 	select {
 	case c.dialing <- struct{}{}:
@@ -96,9 +118,12 @@ func (c *Client) connect(ctx context.Context) (*connection, error) {
 		return nil, errors.New("none of its nodes has answered in time")
 	}
 	if conn := c.current.Load(); conn != nil && !conn.ended.Load() {
+		conn.holders.Add(1)
 		return conn, nil
 	}
-	c.Reset()
+	if old := c.current.Swap(nil); old != nil {
+		old.release()
+	}
 	site, err := c.site(ctx)
 	if err != nil {
 		return nil, err
@@ -122,6 +147,7 @@ func (c *Client) connect(ctx context.Context) (*connection, error) {
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
+	conn.holders.Store(2)
 	if c.current.Store(conn); c.closed.Load() {
 		c.Reset()
 	}

@@ -29,6 +29,7 @@ import (
 	"github.com/vipkv/vipkv/encryption/authority"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 const (
@@ -36,6 +37,10 @@ const (
 	// windowBytes lets a call send 160 MB/s at a round trip of 100 ms.
 	windowBytes = 16 << 20
 	callsMax    = 64 // in progress on one connection
+	// admitTimeout is how long a node may fail to read the PeerRecord before it counts as cut off. It outlasts an election.
+	admitTimeout = 3 * time.Second
+	// admitPause is the time between two checks during a call.
+	admitPause = time.Second
 )
 
 // PeerFunc returns the cluster's peer, or the reason why it has none.
@@ -66,19 +71,7 @@ type Server struct {
 
 // Run serves until ctx ends.
 func (s *Server) Run(ctx context.Context, site PeerFunc, service internalpb.LinkServer) error {
-	check := func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-		from, _ := peer.FromContext(ctx)
-		if err := s.Admit(ctx, from.Addr.(guestAddr).certificate); err != nil {
-			return nil, status.Error(codes.Unavailable, status.Convert(err).Message())
-		}
-		resp, err := handler(ctx, req)
-		if err != nil { // without details, which the caller would apply to its own ranges
-			s := status.Convert(rpcerr.Encode(err))
-			return nil, status.Error(s.Code(), s.Message())
-		}
-		return resp, nil
-	}
-	server := grpc.NewServer(grpc.UnaryInterceptor(check), grpc.MaxRecvMsgSize(messageBytesMax),
+	server := grpc.NewServer(grpc.UnaryInterceptor(s.intercept), grpc.MaxRecvMsgSize(messageBytesMax),
 		grpc.MaxConcurrentStreams(callsMax), grpc.WaitForHandlers(true), grpc.ConnectionTimeout(dialTimeout),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: time.Minute}))
@@ -89,12 +82,44 @@ func (s *Server) Run(ctx context.Context, site PeerFunc, service internalpb.Link
 	return server.Serve(l)
 }
 
+// intercept admits the caller before and during a call. So a node that is cut off from its cluster soon answers Unavailable,
+// wherever the handler waits.
+func (s *Server) intercept(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	from, _ := peer.FromContext(ctx)
+	certificate := from.Addr.(guestAddr).certificate
+	if err := s.Admit(ctx, certificate); err != nil {
+		return nil, status.Error(codes.Unavailable, err.Error())
+	}
+	var checking sync.WaitGroup
+	defer checking.Wait()
+	admitted, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	checking.Go(func() {
+		for admitted.Err() == nil && (wait.Real{}).Sleep(admitted, admitPause) == nil {
+			if err := s.Admit(admitted, certificate); err != nil {
+				cancel(err)
+			}
+		}
+	})
+	resp, err := handler(admitted, req)
+	switch {
+	case admitted.Err() != nil && ctx.Err() == nil:
+		return nil, status.Error(codes.Unavailable, context.Cause(admitted).Error())
+	case err != nil: // without details, which the caller would apply to its own ranges
+		st := status.Convert(rpcerr.Encode(err))
+		return nil, status.Error(st.Code(), st.Message())
+	}
+	return resp, nil
+}
+
 // Admit implements peering.Guests.
 func (s *Server) Admit(ctx context.Context, certificate *x509.Certificate) error {
 	l := s.running.Load()
 	if l == nil {
 		return errors.New("the node is starting")
 	}
+	ctx, cancel := context.WithTimeout(ctx, admitTimeout)
+	defer cancel()
 	site, err := l.site(ctx)
 	if err != nil {
 		return errors.New(status.Convert(err).Message())
