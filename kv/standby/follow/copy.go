@@ -24,19 +24,22 @@ func (j *job) firstCopy(ctx context.Context) error {
 		if err := j.beginCopy(ctx, t); err != nil {
 			return err
 		}
+	} else if err := j.checkCopies(ctx); err != nil || len(j.failed) > 0 {
+		return err
 	}
+	at := j.position(t).newest()
 	pages, from := make(chan *internalpb.JournalRowsResponse), []byte(j.position(t).nextRow)
 	both, ctx := errgroup.WithContext(ctx)
 	both.Go(func() error {
 		defer close(pages)
 		for more := true; more; more = len(from) > 0 {
-			page, err := call(ctx, j.cfg.Source.Rows, &internalpb.JournalRowsRequest{Tenant: t.at(0), From: from})
+			page, err := call(ctx, j.cfg.Source.Rows, &internalpb.JournalRowsRequest{Tenant: t.at(at), From: from})
 			if err != nil {
 				return err
 			}
 			select {
 			case pages <- page:
-				from = page.Next
+				from, at = page.Next, proto.Timestamp(page.At)
 			case <-ctx.Done():
 				return ctx.Err()
 			}
@@ -80,12 +83,16 @@ func (j *job) writePage(ctx context.Context, t Tenant, page *internalpb.JournalR
 	if err != nil {
 		return fmt.Errorf("the other cluster has sent a damaged page: %w", err)
 	}
+	p := j.position(t)
+	p.wholeAt = proto.Timestamp(page.At) // stored first, so that newest also covers a page that is written in part
+	if err := j.commit(ctx, positions{t.Local: p}); err != nil {
+		return err
+	}
 	effects := map[proto.TenantID]journal.Effect{t.Local: journal.Reduce(slices.Collect(rows.Ops))}
 	if err := j.cfg.Local.Apply(ctx, effects, j.steps)[t.Local]; err != nil {
 		return err
 	}
-	p := j.position(t)
-	p.nextRow, p.scanning, p.wholeAt = string(page.Next), len(page.Next) > 0, proto.Timestamp(page.At)
+	p.nextRow, p.scanning = string(page.Next), len(page.Next) > 0
 	p.copiedBytes += uint64(len(page.Rows))
 	return j.commit(ctx, positions{t.Local: p})
 }

@@ -47,7 +47,7 @@ func TestFirstCopyContinuesAfterEachCommand(t *testing.T) {
 			p.east.append(inEast, 1)
 			p.east.put(inEast, "before", "changed")
 			p.east.collect(inEast)
-			p.f = p.west.follower(p.east)
+			p.f = p.west.follower(p.east.feed())
 			p.follow()
 			p.checkEqual()
 		})
@@ -125,7 +125,7 @@ func TestOvertakenFollowerUndoesNothing(t *testing.T) {
 		p.west.onCommand = func(c *mvcc.Command) error {
 			if c.Kind == mvcc.KindWrite && !paused.Swap(true) {
 				p.east.append(inEast, 1)
-				must(p.west.follower(p.east).CatchUp(p.Context(), p.tenants, 0))
+				must(p.west.follower(p.east.feed()).CatchUp(p.Context(), p.tenants, 0))
 			}
 			return nil
 		}

@@ -17,10 +17,11 @@ import (
 
 // The errors on which a caller must act.
 var (
-	ErrJournalGone = errors.New("the primary has dropped its journal, so the standby needs a new copy")
-	ErrRolledBack  = errors.New("the standby was rolled back, and lacks writes that the primary's journal no longer has")
-	ErrCopying     = errors.New("the first copy is not finished")
-	errOpened      = errors.New("the tenant has stopped following its primary")
+	ErrJournalGone       = errors.New("the primary has dropped its journal, so the standby needs a new copy")
+	ErrRolledBack        = errors.New("the standby was rolled back, and lacks writes that the primary's journal no longer has")
+	ErrPrimaryRolledBack = errors.New("the primary was rolled back")
+	ErrCopying           = errors.New("the first copy is not finished")
+	errOpened            = errors.New("the tenant has stopped following its primary")
 )
 
 // Source is the cluster with the primaries. Its journal.Feed implements it. The caller may change the answers.
@@ -41,7 +42,10 @@ func call[Request, Answer any](ctx context.Context, method func(context.Context,
 }
 
 func failureError(f *internalpb.JournalFailure) error {
-	if f.Gone && f.Reason != "" {
+	if f.Gone && f.Reason == journal.ReasonNeverSent {
+		return ErrPrimaryRolledBack
+	}
+	if f.Gone && f.Reason == journal.ReasonTrimmed {
 		return ErrRolledBack
 	}
 	if f.Gone {

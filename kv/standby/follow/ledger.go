@@ -38,6 +38,9 @@ func (p position) needsRows() bool { return p.received == 0 || p.scanning }
 
 func (p position) consistent() bool { return !p.needsRows() && p.wholeAt == 0 }
 
+// newest returns a timestamp at or above all writes that the standby may have.
+func (p position) newest() proto.Timestamp { return max(p.received, p.wholeAt) }
+
 // appliedTo returns the position after the entries up to a timestamp have been applied.
 func (p position) appliedTo(at proto.Timestamp) position {
 	if p.applied = max(p.applied, at); p.applied >= p.wholeAt {

@@ -17,6 +17,9 @@ import (
 // round advances the job's tenants by one round, at most to a timestamp if that is not 0. more is true if the primary has
 // further entries.
 func (j *job) round(ctx context.Context, limit proto.Timestamp) (more bool, err error) {
+	if err := j.checkCopies(ctx); err != nil {
+		return false, err
+	}
 	if err := j.applyStaged(ctx); err != nil || len(j.failed) == len(j.tenants) {
 		return false, err
 	}

@@ -69,6 +69,9 @@ func (f *Follower) Open(ctx context.Context, ids []proto.TenantID) (map[proto.Te
 		if err := f.awaitClock(ctx, newest); err != nil {
 			return err
 		}
+		if err := (journal.Feed{Journal: f.cfg.Local, KV: f.cfg.KV}).Expect(ctx, kept); err != nil { // the old primary follows from there
+			return err
+		}
 		wanted, err := f.cfg.SafePoints(ctx)
 		if err != nil {
 			return err

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,86 +11,201 @@ import (
 
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// trimmedKey is the system tenant's key of the internalpb.StandbyPositions that the other cluster has confirmed as applied.
+// trimmedKey is the system tenant's key of the windows, as internalpb.StandbyPositions.
 const trimmedKey = "standby/trimmed"
 
-// Feed is a Journal as the other cluster sees it. It records how far that has trimmed, so a standby that was rolled back cannot
-// skip entries.
+// CheckOnly is the end of a round that reads nothing, and only reports the positions that reveal a rollback.
+const CheckOnly = 1
+
+// The reasons of a failure whose journal is gone because the standby or the primary was rolled back.
+const (
+	ReasonTrimmed   = "the next entries are trimmed"
+	ReasonNeverSent = "the position is later than all that was sent"
+)
+
+// window has the positions that a tenant's standby can have unless one side was rolled back. Both ends only rise.
+type window struct {
+	trimmed uint64 // stored before entries are deleted
+	sent    uint64 // stored before an answer leaves
+}
+
+type windows map[uint32]window
+
+// advance records that a standby gets the writes up to a timestamp, unless its position lies outside its window.
+func (all windows) advance(t *internalpb.JournalTenant, to uint64) *internalpb.JournalFailure {
+	switch w := all[t.Id]; {
+	case t.At < w.trimmed:
+		return &internalpb.JournalFailure{Tenant: t.Id, Gone: true, Reason: ReasonTrimmed}
+	case t.At > w.sent:
+		return &internalpb.JournalFailure{Tenant: t.Id, Gone: true, Reason: ReasonNeverSent}
+	}
+	all.extend(t.Id, to)
+	return nil
+}
+
+func (all windows) extend(t uint32, to uint64) { all[t] = window{all[t].trimmed, max(all[t].sent, to)} }
+
+// Feed is a Journal as the other cluster sees it. It records how far that has read and trimmed. So a standby that was rolled back
+// cannot skip entries, and a primary that was rolled back cannot add to writes that it has lost.
 type Feed struct {
 	*Journal
 	KV tenant.SystemKV
 }
 
-// Round is Journal.Round, but the journal is gone for a tenant whose position lies before an earlier Trim. Such a failure has a reason.
-func (f Feed) Round(ctx context.Context, req *internalpb.JournalRoundRequest) (*internalpb.JournalRoundResponse, error) {
-	round, err := f.Journal.Round(ctx, req)
+// Expect records that the other cluster has the writes of tenants up to the given timestamps.
+func (f Feed) Expect(ctx context.Context, at map[proto.TenantID]proto.Timestamp) error {
+	return f.change(ctx, func(all windows) {
+		for t, to := range at {
+			all.extend(uint32(t), uint64(to))
+		}
+	})
+}
+
+// Begin is Journal.Begin, and records the position.
+func (f Feed) Begin(ctx context.Context, req *internalpb.JournalBeginRequest) (*internalpb.JournalBeginResponse, error) {
+	begun, err := f.Journal.Begin(ctx, req)
+	if err != nil || begun.Failure != nil {
+		return begun, err
+	}
+	return begun, f.change(ctx, func(all windows) { all.extend(req.Tenant.Id, begun.At) })
+}
+
+// Rows is Journal.Rows. A first copy gives the timestamp of its previous page as the position, and gets one with each page.
+func (f Feed) Rows(ctx context.Context, req *internalpb.JournalRowsRequest) (*internalpb.JournalRowsResponse, error) {
+	page, err := f.Journal.Rows(ctx, req)
+	if err != nil || req.Tenant.GetAt() == 0 {
+		return page, err
+	}
+	now, err := f.Now(ctx)
 	if err != nil {
 		return nil, err
 	}
-	trimmed, _, err := f.trimmed(ctx) // after the read, so it covers each deletion that the read has met
-	if err != nil {
+	page.At = uint64(now)
+	var failure *internalpb.JournalFailure
+	if err = f.change(ctx, func(all windows) { failure = all.advance(req.Tenant, page.At) }); err == nil && failure != nil {
+		return nil, errors.New(failure.Reason)
+	}
+	return page, err
+}
+
+// Round is Journal.Round, but the journal is gone for a tenant whose position lies outside its window.
+func (f Feed) Round(ctx context.Context, req *internalpb.JournalRoundRequest) (round *internalpb.JournalRoundResponse, err error) {
+	if req.To == CheckOnly {
+		round = new(internalpb.JournalRoundResponse)
+	} else if round, err = f.Journal.Round(ctx, req); err != nil {
 		return nil, err
+	}
+	failed := map[uint32]bool{}
+	for _, failure := range round.Failures {
+		failed[failure.Tenant] = true
 	}
 	var failures []*internalpb.JournalFailure
-	for _, t := range req.Tenants {
-		if t.At < trimmed[t.Id] && f.refusal(t, true) == nil {
-			failures = append(failures, &internalpb.JournalFailure{Tenant: t.Id, Gone: true, Reason: "the next entries are trimmed"})
+	err = f.change(ctx, func(all windows) { // after the read, so it covers each deletion that the read has met
+		failures = nil
+		for _, t := range req.Tenants {
+			if failed[t.Id] {
+				continue
+			}
+			failure := f.refusal(t, true)
+			if failure == nil {
+				failure = all.advance(t, round.To)
+			}
+			if failure != nil {
+				failures = append(failures, failure)
+			}
 		}
-	}
+	})
 	LeaveOut(round, failures)
-	return round, nil
+	return round, err
 }
 
-// Trim stores the positions, and then deletes the entries up to them.
+// Trim stores the positions, and then deletes the entries up to them. It skips a position in another journal or above its window.
 func (f Feed) Trim(ctx context.Context, req *internalpb.JournalTrimRequest) (*internalpb.JournalTrimResponse, error) {
-	trimmed, version, err := f.trimmed(ctx)
-	if err == nil {
-		err = f.cfg.Fences.Learn(ctx)
-	}
+	valid := &internalpb.JournalTrimRequest{After: req.After}
+	err := f.change(ctx, func(all windows) {
+		valid.Tenants = nil
+		for _, t := range req.Tenants {
+			if w := all[t.Id]; t.At <= w.sent && f.refusal(t, true) == nil {
+				all[t.Id], valid.Tenants = window{max(w.trimmed, t.At), w.sent}, append(valid.Tenants, t)
+			}
+		}
+	})
 	if err != nil {
 		return nil, err
 	}
-	for _, t := range req.Tenants {
-		trimmed[t.Id] = max(trimmed[t.Id], t.At)
-	}
-	together := map[uint64][]uint32{}
-	for _, t := range slices.Sorted(maps.Keys(trimmed)) {
-		if f.cfg.Fences.Pairing(proto.TenantID(t)).Journal != 0 { // a later journal begins above the position
-			together[trimmed[t]] = append(together[trimmed[t]], t)
-		}
-	}
-	var record internalpb.StandbyPositions
-	for _, at := range slices.Sorted(maps.Keys(together)) {
-		record.Positions = append(record.Positions, &internalpb.StandbyPosition{Tenants: together[at], Applied: at})
-	}
-	value, err := gproto.Marshal(&record)
-	if err == nil {
-		err = f.KV.Commit(ctx, []tenant.Condition{{Key: trimmedKey, Version: version}}, []tenant.Mutation{{Key: trimmedKey, Value: value}})
-	}
-	if err != nil {
-		return nil, fmt.Errorf("store %s: %w", trimmedKey, err)
-	}
-	return f.Journal.Trim(ctx, req)
+	return f.Journal.Trim(ctx, valid)
 }
 
-// trimmed returns the timestamp up to which each tenant's entries may be deleted, and the version of the record.
-func (f Feed) trimmed(ctx context.Context) (map[uint32]uint64, uint64, error) {
-	var record internalpb.StandbyPositions
-	value, version, _, err := f.KV.Get(ctx, trimmedKey)
-	if err == nil {
-		err = gproto.Unmarshal(value, &record)
+// change edits the stored windows. It calls edit again if another node has changed them meanwhile.
+func (f Feed) change(ctx context.Context, edit func(windows)) error {
+	select {
+	case f.recording <- struct{}{}:
+		defer func() { <-f.recording }()
+	case <-ctx.Done():
+		return ctx.Err()
 	}
-	if err != nil {
-		return nil, 0, fmt.Errorf("read %s: %w", trimmedKey, err)
-	}
-	trimmed := map[uint32]uint64{}
-	for _, p := range record.Positions {
-		for _, t := range p.Tenants {
-			trimmed[t] = p.Applied
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	defer cancel()
+	for {
+		err := f.tryChange(ctx, edit)
+		if err == nil {
+			return nil
+		}
+		if _, raced := errors.AsType[*rpcerr.ConditionFailedError](err); !raced {
+			return fmt.Errorf("update %s: %w", trimmedKey, err)
 		}
 	}
-	return trimmed, version, nil
+}
+
+func (f Feed) tryChange(ctx context.Context, edit func(windows)) error {
+	value, version, _, err := f.KV.Get(ctx, trimmedKey)
+	if err != nil {
+		return err
+	}
+	stored, err := decodeWindows(value)
+	if err := errors.Join(err, f.cfg.Fences.Learn(ctx)); err != nil {
+		return err
+	}
+	all := maps.Clone(stored)
+	if edit(all); maps.Equal(all, stored) {
+		return nil
+	}
+	maps.DeleteFunc(all, func(t uint32, _ window) bool { // a later journal begins above the window
+		return f.cfg.Fences.Pairing(proto.TenantID(t)).Journal == 0
+	})
+	if value, err = all.encode(); err != nil {
+		return err
+	}
+	return f.KV.Commit(ctx, []tenant.Condition{{Key: trimmedKey, Version: version}}, []tenant.Mutation{{Key: trimmedKey, Value: value}})
+}
+
+// encode stores equal windows once.
+func (all windows) encode() ([]byte, error) {
+	var record internalpb.StandbyPositions
+	shared := map[window]*internalpb.StandbyPosition{}
+	for _, t := range slices.Sorted(maps.Keys(all)) {
+		w := all[t]
+		if shared[w] == nil {
+			shared[w] = &internalpb.StandbyPosition{Applied: w.trimmed, Received: w.sent}
+			record.Positions = append(record.Positions, shared[w])
+		}
+		shared[w].Tenants = append(shared[w].Tenants, t)
+	}
+	return gproto.Marshal(&record)
+}
+
+func decodeWindows(value []byte) (windows, error) {
+	var record internalpb.StandbyPositions
+	err := gproto.Unmarshal(value, &record)
+	all := windows{}
+	for _, p := range record.Positions {
+		for _, t := range p.Tenants {
+			all[t] = window{p.Applied, p.Received}
+		}
+	}
+	return all, err
 }

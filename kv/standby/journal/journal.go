@@ -54,10 +54,13 @@ type Config struct {
 }
 
 // Journal is safe for concurrent use. Every call can be repeated after an error.
-type Journal struct{ cfg Config }
+type Journal struct {
+	cfg       Config
+	recording chan struct{} // capacity 1; held in Feed.change, so that the calls on one node do not conflict
+}
 
 // New returns a Journal.
-func New(cfg Config) *Journal { return &Journal{cfg} }
+func New(cfg Config) *Journal { return &Journal{cfg, make(chan struct{}, 1)} }
 
 // Now takes a fresh timestamp of this cluster.
 func (j *Journal) Now(ctx context.Context) (proto.Timestamp, error) {

@@ -125,12 +125,6 @@ func (j *Journal) Rows(ctx context.Context, req *internalpb.JournalRowsRequest) 
 		sum := sha256.Sum256(page.Rows)
 		page.Rows, page.Digest = nil, sum[:]
 	}
-	if len(page.Next) == 0 {
-		now, err := j.Now(ctx)
-		if page.At = uint64(now); err != nil {
-			return nil, err
-		}
-	}
 	return page, nil
 }
 

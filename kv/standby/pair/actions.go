@@ -82,7 +82,10 @@ func (s *Service) AwaitStandby(ctx context.Context, t proto.TenantID) error {
 	for r := s.runner.Load(); r != nil && r.seen.Load().connected() && sleep(ctx, retryPause); {
 		st := r.seen.Load().states[p.GetDomain()]
 		if st.GetPosition() >= uint64(now) && st.Pair.Journal == p.Journal && st.Stamp.GetRecords() >= stampOf(p).GetRecords() {
-			return nil
+			// A standby that is rolled back to an earlier position must not get the keys that follow; see checkPositions.
+			_, err := s.feed().Trim(ctx, &internalpb.JournalTrimRequest{
+				Tenants: []*internalpb.JournalTenant{{Id: p.Tenant, Journal: p.Journal, At: uint64(now)}}})
+			return err
 		}
 	}
 	return errors.New("the tenant's standby is behind: see `vipkv standby status`")

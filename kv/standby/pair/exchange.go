@@ -26,7 +26,7 @@ type sighting struct {
 	aheadMs  int64                  // of the peer's time
 	err      error                  // of the last call
 	copied   uint64                 // the peer's records_version up to which its records are copied
-	setbacks map[uint64]setback     // by domain
+	setbacks map[uint64]setback     // by domain; nil until an exchange has succeeded
 }
 
 func (s *sighting) connected() bool { return s.answer != nil && s.err == nil }
@@ -113,7 +113,7 @@ func (r *runner) reactAll(ctx context.Context, before []*record, seen *sighting)
 	if len(filter(now, among(lost, claims))) == 0 { // otherwise another change has won, and the next exchange decides
 		r.lowerUnchecked(ctx, 0)
 	}
-	r.announce(event.Error, filter(now, among(ended, atStep(stale))), "the standby has stopped following, and needs `vipkv standby rejoin`")
+	r.announce(event.Error, filter(now, among(ended, atStep(stale))), stoppedFollowing)
 	if lost = filter(now, among(lost, func(p *record) bool { return p.Role == superseded })); len(lost) == 0 {
 		return nil
 	}
@@ -153,7 +153,9 @@ func react(p *record, theirs *state, position follow.Status) {
 	case p.Step == steady || p.Step == placing:
 		if p.Whole = p.Whole || position.Consistent; !sameJournal || !isSource(q) || errors.Is(position.Err, follow.ErrJournalGone) {
 			endJournal(cmp.Or(q.GetReason(), "the primary has ended its journal"))(p)
-		} else if errors.Is(position.Err, follow.ErrRolledBack) {
+		} else if isRollback(position.Err) {
+			endJournal(position.Err.Error())(p)
+		} else if journals(q) && q.Generation > p.Generation || q.Generation > p.Generation+1 { // it has forgotten a switch
 			endJournal(follow.ErrRolledBack.Error())(p)
 		}
 	case p.Step == stale && claims(q):

@@ -79,22 +79,20 @@ func (l linkServer) permit(ctx context.Context, tenants ...*internalpb.JournalTe
 	return pairs, nil
 }
 
-func (l linkServer) feed() journal.Feed {
-	return journal.Feed{Journal: l.s.cfg.Journal, KV: l.s.cfg.KV}
-}
+func (s *Service) feed() journal.Feed { return journal.Feed{Journal: s.cfg.Journal, KV: s.cfg.KV} }
 
 func (l linkServer) Begin(ctx context.Context, req *internalpb.JournalBeginRequest) (*internalpb.JournalBeginResponse, error) {
 	if _, err := l.permit(ctx, req.Tenant); err != nil {
 		return nil, err
 	}
-	return l.s.cfg.Journal.Begin(ctx, req)
+	return l.s.feed().Begin(ctx, req)
 }
 
 func (l linkServer) Round(ctx context.Context, req *internalpb.JournalRoundRequest) (*internalpb.LinkRound, error) {
 	if _, err := l.permit(ctx, req.Tenants...); err != nil {
 		return nil, err
 	}
-	round, err := l.feed().Round(ctx, req)
+	round, err := l.s.feed().Round(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -106,14 +104,14 @@ func (l linkServer) Rows(ctx context.Context, req *internalpb.JournalRowsRequest
 	if _, err := l.permit(ctx, req.Tenant); err != nil {
 		return nil, err
 	}
-	return l.s.cfg.Journal.Rows(ctx, req)
+	return l.s.feed().Rows(ctx, req)
 }
 
 func (l linkServer) Trim(ctx context.Context, req *internalpb.JournalTrimRequest) (*internalpb.JournalTrimResponse, error) {
 	if _, err := l.permit(ctx, req.Tenants...); err != nil {
 		return nil, err
 	}
-	return l.feed().Trim(ctx, req)
+	return l.s.feed().Trim(ctx, req)
 }
 
 // source implements follow.Source with calls to the peer.
@@ -135,7 +133,10 @@ func (s source) Round(ctx context.Context, req *internalpb.JournalRoundRequest) 
 		return &internalpb.JournalRoundResponse{Failures: held}, nil
 	}
 	resp, err := s.peer.Round(ctx, &internalpb.JournalRoundRequest{Tenants: asked, To: req.To})
-	behind := func() bool { return resp.RecordsVersion > s.r.seen.Load().copied }
+	behind := func() bool {
+		seen := s.r.seen.Load()
+		return seen.setbacks == nil || resp.RecordsVersion > seen.copied
+	}
 	if err == nil && behind() {
 		err = s.r.exchanging.do(ctx, func() error {
 			if !behind() {

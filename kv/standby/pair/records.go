@@ -165,6 +165,9 @@ func (r *runner) fetchRecords(ctx context.Context, due []*record, setbacks map[u
 	if n := len(list.GetTenants()); n == 0 || n > len(due) {
 		return nil, cmp.Or(err, errors.New("the peer has not sent the requested records"))
 	}
+	if err := r.checkPositions(limited, due[:len(list.Tenants)]); err != nil {
+		return nil, err
+	}
 	failed := make([]setback, len(list.Tenants))
 	err = forEach(list.Tenants, func(i int, c *internalpb.CopiedRecords) error {
 		if !feeds(c.Pair, due[i]) || c.Mark == nil {
