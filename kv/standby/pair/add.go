@@ -139,6 +139,21 @@ func (r *runner) addNew(ctx context.Context) error {
 	})
 }
 
+// recheckLabels stores the labels of policies that were set while their tenants were being added. If there are any, it fails, so
+// that the peer learns them before it gets the records, without which it begins no first copy.
+func (s *Service) recheckLabels(ctx context.Context, pairs []*record) error {
+	pairs = filter(pairs, func(p *record) bool { return journals(p) && !p.Whole && !p.Overridden })
+	return forEach(pairs, func(_ int, p *record) error {
+		placement, err := s.placementOf(ctx, p.Tenant)
+		labels := placement.GetPolicy().GetRequire()
+		if err != nil || len(labels) == 0 || maps.Equal(labels, p.Require) {
+			return err
+		}
+		err = s.cfg.Registry.ChangePairs(ctx, []*record{p}, func(p *record) { p.Require = labels })
+		return cmp.Or(err, refuse("the placement policy of tenant %q has just changed", p.Name))
+	})
+}
+
 // inheritAdding lets a cluster that has taken over all tenants add its new ones, if the peer has done so.
 func (r *runner) inheritAdding(ctx context.Context, c *vipkvpb.TenantChoice) error {
 	next, err := r.cfg.Registry.NextID(ctx)

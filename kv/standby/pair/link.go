@@ -62,6 +62,9 @@ func (l linkServer) Records(ctx context.Context, req *internalpb.PairList) (*int
 	if err != nil {
 		return nil, err
 	}
+	if err := l.s.recheckLabels(ctx, pairs); err != nil {
+		return nil, err
+	}
 	return l.s.readRecords(ctx, pairs)
 }
 
