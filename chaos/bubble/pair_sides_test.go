@@ -162,12 +162,17 @@ func TestPairPromotionAndRejoin(t *testing.T) {
 		for range 2 {
 			must(t, p.east.rejoin("bank", false))
 		}
-		p.settle(p.west, p.east)
+		p.west.awaitProblem("erasures do not reach its clone bank-lost on east")
+		p.east.awaitProblem("erasures do not reach its clone bank-lost on east")
+		fails(t, errorOf(p.west.admin.ShredTenant(ctx, "bank", 0)), "standby remove bank")
+		fails(t, p.east.remove("bank", false), "tenant shred bank-lost")
 		p.east.read(sure(p.east.admin.CreateCredential(ctx, client.Owner{Tenant: clone}, ""))(t).Credential, "lost")
+		sure(p.east.admin.ShredTenant(ctx, clone, 0))(t)
+		p.settle(p.west, p.east)
 		must(t, p.east.switchHere("bank"))
 		p.put("in/c", "")
 		consumed("abc")
-		p.east.until("2 tenants", func() string { return fmt.Sprint(len(sure(p.east.admin.ListTenants(ctx))(t)), " tenants") })
+		p.east.until("1 tenant", func() string { return fmt.Sprint(len(sure(p.east.admin.ListTenants(ctx))(t)), " tenant") })
 		p.east.read(p.credential, "first")
 
 		audit := sure(p.east.admin.ReadAudit(ctx, &vipkvpb.ReadAuditRequest{NodeId: 1}))(t).String()

@@ -189,6 +189,8 @@ func (r *runner) states(ctx context.Context, _ *internalpb.Empty) (*internalpb.P
 		st.Stamp, out.States = stampOf(p), append(out.States, st)
 		if err := positions[idOf(p)].Err; err != nil && follows(p) && isLate(st) {
 			out.Problems[domain] = textOf(err)
+		} else if text := r.lostProblem(peer.Name, p, st); text != "" && st.Position != 0 {
+			out.Problems[domain] = text
 		}
 	}
 	for domain, s := range seen.setbacks {

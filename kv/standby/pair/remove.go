@@ -101,7 +101,12 @@ func (r *runner) releaseCopies(ctx context.Context, peer *internalpb.PeerRecord,
 }
 
 func (r *runner) deleteCopies(ctx context.Context, pairs []*record) error {
-	err := r.change(ctx, among(pairs, isCopy), func(p *record) { p.Role, p.Step, p.Unswept = unpaired, removed, true })
+	err := r.change(ctx, among(pairs, isCopy), func(p *record) {
+		if p.Role == superseded {
+			p.Reason = wasSuperseded
+		}
+		p.Role, p.Step, p.Unswept = unpaired, removed, true
+	})
 	if err == nil {
 		r.announce(event.Warning, pairs, "this cluster's copy is being deleted")
 	}
@@ -203,7 +208,7 @@ func (r *runner) remove(ctx context.Context, req *vipkvpb.RemoveStandbyRequest) 
 	case unmet != nil:
 		err = unmet
 	default:
-		if err = r.checkCloned(ctx, copies, "--force"); err == nil {
+		if err = cmp.Or(r.checkCloned(ctx, copies, "--force"), r.checkNoLost(ctx, copies)); err == nil {
 			err = r.releaseCopies(ctx, peer, &internalpb.ReleaseRequest{Pairs: copies, All: all})
 		}
 		if err == nil && len(copies) == len(pairs) {

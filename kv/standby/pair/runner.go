@@ -20,6 +20,7 @@ import (
 const (
 	exchangePause = 500 * time.Millisecond
 	backlogPause  = 10 * time.Second
+	lostPause     = 5 * time.Second
 	// answerTimeout bounds a small call to the peer.
 	answerTimeout = 4 * time.Second
 	// taskTimeout bounds one run of a task. It exceeds silenceMax.
@@ -54,6 +55,7 @@ type runner struct {
 	seen     atomic.Pointer[sighting]
 	oldest   atomic.Pointer[map[proto.TenantID]proto.Timestamp] // the first entry of each journal; nil: not measured
 	reported atomic.Pointer[vipkvpb.StandbyStatus]              // for the metrics; nil without a peer
+	lost     atomic.Pointer[map[uint64]string]                  // the last result of lostClones
 	failures sync.Map                                           // the text of the error of each task whose last run has failed
 }
 
@@ -64,6 +66,7 @@ const (
 	taskSweep    = "delete ended journals"
 	taskAdd      = "add new tenants"
 	taskBacklog  = "measure the journals"
+	taskLost     = "look for clones with lost writes"
 	taskReport   = "measure the lag"
 )
 
@@ -115,6 +118,7 @@ func (r *runner) runTasks(ctx context.Context) {
 	start(taskSweep, exchangePause, r.sweep)
 	start(taskAdd, time.Second, r.addNew)
 	start(taskBacklog, backlogPause, r.dropFull)
+	start(taskLost, lostPause, r.findLost)
 	start(taskReport, time.Second, r.report)
 	tasks.Go(func() {
 		own := func(p *record) bool { return follows(p) && p.ClusterId == r.cluster }

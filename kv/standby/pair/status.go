@@ -109,6 +109,7 @@ func (r *runner) describe(peer *internalpb.PeerRecord, p *record, position follo
 		if t.State = vipkvpb.PairState_PAIR_STATE_FOLLOWING; t.Problem == "" && t.LagMs > lagMax.Milliseconds() {
 			t.Problem = fmt.Sprintf("the standby is %d s behind; if that grows, give it more nodes, or the link more bandwidth", t.LagMs/1000)
 		}
+		t.Problem = cmp.Or(t.Problem, r.lostProblem(peer.Name, p, progress))
 	}
 	return t
 }
