@@ -79,7 +79,8 @@ there that the new primary lacks. So the command first clones it to NAME-lost, f
 then copies it anew. The clone has no credential, and later erasures do not reach it: delete it
 when you are done.
 
-The command also renews a stale standby, which cannot follow any more. That needs no clone.`
+The command also renews a stale standby, which cannot follow any more. That needs no clone.
+If its primary was rolled back, the standby has the newer data, and the command needs --discard.`
 
 func newStandbyRejoin(a *app) *cobra.Command {
 	s := &standbyCall{app: a}
