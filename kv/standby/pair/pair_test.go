@@ -75,7 +75,7 @@ func TestPeerReachesOnlyPairedTenants(t *testing.T) {
 		}
 		return p
 	}
-	bank, l := create("bank", beginJournal), s.Link()
+	bank, l := create("bank", beginJournal, func(p *record) { p.Whole = true }), s.Link()
 	if got := must(l.Records(ctx, &internalpb.PairList{Pairs: []*record{bank}})); len(got.Tenants[0].Access.Credentials) != 1 {
 		t.Errorf("the records of a paired tenant are %v", got)
 	}
