@@ -94,3 +94,20 @@ func TestPairRolledBackStandbyKeepsItsKeys(t *testing.T) {
 		p.west.read(p.credential, "first")
 	})
 }
+
+func TestPairNoticesAnImageWhoseJournalLooksFull(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		p := newPaired(t, 1)
+		p.put("k", "second")
+		rollBack := p.east.image()
+		p.put("k", "third")
+		p.cut()
+		rollBack()
+		p.east.SetClock(1, 48*time.Hour)
+		time.Sleep(5 * time.Second)
+		sure(p.east.admin.CorrectClock(t.Context()))(t)
+		time.Sleep(30 * time.Second)
+		p.heal()
+		p.west.await("bank", "standby stale: the primary was rolled back")
+	})
+}

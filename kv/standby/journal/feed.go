@@ -30,8 +30,10 @@ const (
 // window has the positions that a tenant's standby can have unless one side was rolled back. Both ends only rise.
 type window struct {
 	trimmed uint64 // stored before entries are deleted
-	sent    uint64 // stored before an answer leaves
+	sent    uint64 // stored before an answer leaves; 0: unknown
 }
+
+func (w window) neverSent(at uint64) bool { return w.sent != 0 && at > w.sent }
 
 type windows map[uint32]window
 
@@ -40,10 +42,12 @@ func (all windows) advance(t *internalpb.JournalTenant, to uint64) *internalpb.J
 	switch w := all[t.Id]; {
 	case t.At < w.trimmed:
 		return &internalpb.JournalFailure{Tenant: t.Id, Gone: true, Reason: ReasonTrimmed}
-	case t.At > w.sent:
+	case w.neverSent(t.At):
 		return &internalpb.JournalFailure{Tenant: t.Id, Gone: true, Reason: ReasonNeverSent}
 	}
-	all.extend(t.Id, to)
+	if to != 0 { // a position that is only checked may be out of date
+		all.extend(t.Id, max(to, t.At))
+	}
 	return nil
 }
 
@@ -129,7 +133,7 @@ func (f Feed) Trim(ctx context.Context, req *internalpb.JournalTrimRequest) (*in
 	err := f.change(ctx, func(all windows) {
 		valid.Tenants = nil
 		for _, t := range req.Tenants {
-			if w := all[t.Id]; t.At <= w.sent && f.refusal(t, true) == nil {
+			if w := all[t.Id]; !w.neverSent(t.At) && f.refusal(t, true) == nil {
 				all[t.Id], valid.Tenants = window{max(w.trimmed, t.At), w.sent}, append(valid.Tenants, t)
 			}
 		}

@@ -39,8 +39,8 @@ func (s *Service) Require(ctx context.Context, t *internalpb.TenantRecord, label
 	if p := gproto.CloneOf(pairs[0]); len(labels) > 0 && journals(p) {
 		p.Require = labels
 		if err := s.checkWithPeer(ctx, &candidate{Pair: p, Keys: t.Keys}); err != nil {
-			return refuse("%s. The tenant has a standby, which does not obey this policy; "+
-				"to do without it or to add it anew, run `vipkv standby remove %s` on its cluster", textOf(err), t.Name)
+			return refuse("%s. If the tenant's standby cannot obey this policy, "+
+				"first run `vipkv standby remove %s` on its cluster", textOf(err), t.Name)
 		}
 	}
 	return s.change(ctx, differs, func(p *record) { p.Require = labels })

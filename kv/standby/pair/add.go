@@ -110,7 +110,7 @@ func (r *runner) addTenants(ctx context.Context, tenants []*internalpb.TenantRec
 	})
 	added, err2 := r.pairs(ctx, among(before, isPaired))
 	r.announce(event.Info, added, "the first copy to "+peer.Peer.Name+" begins")
-	if err := cmp.Or(err1, err2); err != nil || len(added) == len(before) {
+	if err := cmp.Or(err1, err2, r.expectCopies(ctx, added)); err != nil || len(added) == len(before) {
 		return err
 	}
 	return refuse("a tenant has changed meanwhile; repeat the command")

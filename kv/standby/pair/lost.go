@@ -10,6 +10,9 @@ import (
 // wasSuperseded is the reason in the record of a removed copy that had lost writes.
 const wasSuperseded = "superseded"
 
+// lostNotice begins the problem of a tenant that has such a clone.
+const lostNotice = "erasures do not reach its clone"
+
 // lostClones returns the name of such a clone for each domain that has one in this cluster.
 func (s *Service) lostClones(ctx context.Context) (map[uint64]string, error) {
 	losers, err := s.pairs(ctx, func(p *record) bool { return p.Step == removed && p.Reason == wasSuperseded })
@@ -44,7 +47,7 @@ func (r *runner) lostProblem(site string, p *record, progress *state) string {
 	if clones == nil || (*clones)[p.Domain] == "" || progress.LagMs > lagMax.Milliseconds() {
 		return ""
 	}
-	return fmt.Sprintf("erasures do not reach its clone %s on %s; repeat them there until you have run `vipkv tenant shred %[1]s`",
+	return fmt.Sprintf(lostNotice+" %s on %s; repeat them there until you have run `vipkv tenant shred %[1]s`",
 		(*clones)[p.Domain], site)
 }
 

@@ -135,7 +135,7 @@ func (r *runner) release(ctx context.Context, req *internalpb.ReleaseRequest) (*
 	}
 	if req.Again {
 		err = r.beginAgain(ctx, pairs, theirs)
-	} else {
+	} else if err = r.checkNoLost(ctx, pairs); err == nil {
 		err = r.unpairPrimaries(ctx, pairs, req.All)
 	}
 	if err == nil {
@@ -152,12 +152,13 @@ func (r *runner) beginAgain(ctx context.Context, pairs []*record, theirs map[uin
 		return err
 	}
 	ended := func(p *record) bool { return isSettledPrimary(p) && !journals(p) }
-	return r.change(ctx, among(pairs, ended), func(p *record) {
+	err := r.change(ctx, among(pairs, ended), func(p *record) {
 		beginJournal(p)
 		if p.PeerId, p.Unswept = theirs[p.Domain].ClusterId, false; p.Overridden {
 			p.Require = theirs[p.Domain].Require
 		}
 	})
+	return cmp.Or(err, r.expectCopies(ctx, pairs))
 }
 
 func (r *runner) unpairPrimaries(ctx context.Context, pairs []*record, all bool) error {

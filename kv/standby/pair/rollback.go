@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"github.com/vipkv/vipkv/kv/standby/follow"
+	"github.com/vipkv/vipkv/kv/standby/journal"
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/event"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
@@ -45,4 +47,31 @@ func (r *runner) checkPositions(ctx context.Context, standbys []*record) error {
 	}
 	r.announce(event.Error, ended, stoppedFollowing)
 	return failed.Err()
+}
+
+// expectCopies records that new journals have sent nothing yet, so a rollback to before their first copies is noticed too.
+func (s *Service) expectCopies(ctx context.Context, pairs []*record) error {
+	earliest := map[proto.TenantID]proto.Timestamp{}
+	for _, p := range pairs {
+		earliest[idOf(p)] = 1
+	}
+	return s.feed().Expect(ctx, earliest)
+}
+
+// withoutRolledBack leaves out the primaries that wait for the peer, or whose standbys are ahead. The journal in an old disk image
+// looks full, and its end would hide the rollback from the standby.
+func (r *runner) withoutRolledBack(ctx context.Context, pairs []*record) ([]*record, error) {
+	if pairs = filter(pairs, func(p *record) bool { return !waits(p, r.unchecked.Load()) }); len(pairs) == 0 {
+		return nil, nil
+	}
+	seen, req, ahead := r.seen.Load(), &internalpb.JournalRoundRequest{To: journal.CheckOnly}, map[uint32]bool{}
+	for _, p := range pairs {
+		req.Tenants = append(req.Tenants,
+			&internalpb.JournalTenant{Id: p.Tenant, Journal: seen.pairOf(p).GetJournal(), At: seen.states[p.Domain].GetPosition()})
+	}
+	round, err := r.feed().Round(ctx, req)
+	for _, failure := range round.GetFailures() {
+		ahead[failure.Tenant] = seen.connected() && failure.Reason == journal.ReasonNeverSent
+	}
+	return filter(pairs, func(p *record) bool { return !ahead[p.Tenant] }), err
 }

@@ -200,7 +200,10 @@ func (r *runner) dropFull(ctx context.Context) error {
 	backlog, unmeasured := r.cfg.Journal.Backlog(ctx, idsOf(pairs))
 	r.oldest.Store(&backlog.Oldest)
 	ids := backlog.Full(proto.MakeTimestamp(r.cfg.NowMs(), 0))
-	full := filter(pairs, func(p *record) bool { return slices.Contains(ids, idOf(p)) })
+	full, err := r.withoutRolledBack(ctx, filter(pairs, func(p *record) bool { return slices.Contains(ids, idOf(p)) }))
+	if err != nil {
+		return err
+	}
 	const reason = "the primary's journal was full (24 hours, a tenth of a disk, or its free space), and was dropped"
 	if err := r.cfg.Registry.ChangePairs(ctx, full, endJournal(reason)); err != nil {
 		return err

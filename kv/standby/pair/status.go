@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/standby/follow"
@@ -158,16 +159,22 @@ func (s *Service) Health(ctx context.Context) (_ *vipkvpb.StandbySummary, proble
 	}
 	var firsts []*vipkvpb.PairedTenant
 	counts := map[vipkvpb.PairState]int{}
+	group := func(t *vipkvpb.PairedTenant) vipkvpb.PairState {
+		if strings.HasPrefix(t.Problem, lostNotice) { // it must not hide another tenant's problem
+			return vipkvpb.PairState_PAIR_STATE_UNSPECIFIED
+		}
+		return t.State
+	}
 	for _, t := range st.GetTenants() {
 		if t.Problem == "" {
 			continue
 		}
-		if counts[t.State]++; counts[t.State] == 1 {
+		if counts[group(t)]++; counts[group(t)] == 1 {
 			firsts = append(firsts, t)
 		}
 	}
 	for _, t := range firsts {
-		p := problem.New(problem.Standby, 0, nameSome(t.Name, counts[t.State])+": "+t.Problem)
+		p := problem.New(problem.Standby, 0, nameSome(t.Name, counts[group(t)])+": "+t.Problem)
 		p.Outage = t.State == vipkvpb.PairState_PAIR_STATE_WAITING || t.State == vipkvpb.PairState_PAIR_STATE_SWITCHING
 		problems = append(problems, p)
 	}
