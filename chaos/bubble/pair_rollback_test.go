@@ -49,6 +49,29 @@ func TestPairNoticesARolledBackPrimary(t *testing.T) {
 	})
 }
 
+func TestPairKeepsAStandbyThatIsNewerThanAnEndedJournal(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		p := newPaired(t, 1)
+		toOldJournal, rollBackWest := p.east.image(), p.west.image()
+		p.put("k", "second")
+		time.Sleep(5 * time.Second)
+		rollBackWest()
+		p.east.await("bank", "primary stale")
+		toNoJournal := p.east.image()
+		must(t, p.west.rejoin("bank", false))
+		p.put("k", "third")
+		p.settle(p.east, p.west)
+		for _, rollBack := range []func(){toNoJournal, toOldJournal} {
+			rollBack()
+			time.Sleep(10 * time.Second)
+			p.west.await("bank", "standby stale")
+			fails(t, p.west.rejoin("bank", false), "--discard")
+		}
+		must(t, p.west.promote("bank"))
+		p.west.read(p.credential, "third")
+	})
+}
+
 func TestPairNoticesARolledBackStandby(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		p := newPaired(t, 1)

@@ -25,6 +25,9 @@ func (f *Fences) Pairing(t proto.TenantID) proto.Pairing {
 	return proto.Pairing{Standby: p.GetRole() == standby, Journal: JournalOf(p)}
 }
 
+// IsPaired reports whether a tenant has a role in a pairing, with or without a journal. It does not block.
+func (f *Fences) IsPaired(t proto.TenantID) bool { return f.Pair(t).GetRole() != unpaired }
+
 // readPairs reads the PairRecords, and adds the tenants that the peer has taken for good to fenced.
 func (f *Fences) readPairs(ctx context.Context, fenced map[proto.TenantID]bool) (*knownPairs, error) {
 	all, err := listPairs(ctx, f.kv())

@@ -103,6 +103,8 @@ func (s *site) Learn(context.Context) error {
 	return nil
 }
 
+func (s *site) IsPaired(t proto.TenantID) bool { return s.Pairing(t) != proto.Pairing{} }
+
 func (s *site) Pairing(t proto.TenantID) proto.Pairing {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -115,7 +115,7 @@ func (f Feed) Round(ctx context.Context, req *internalpb.JournalRoundRequest) (r
 				continue
 			}
 			failure := f.refusal(t, true)
-			if failure == nil {
+			if failure == nil || all[t.Id].neverSent(t.At) { // a window outlives its journal
 				failure = all.advance(t, round.To)
 			}
 			if failure != nil {
@@ -179,7 +179,7 @@ func (f Feed) tryChange(ctx context.Context, edit func(windows)) error {
 		return nil
 	}
 	maps.DeleteFunc(all, func(t uint32, _ window) bool { // a later journal begins above the window
-		return f.cfg.Fences.Pairing(proto.TenantID(t)).Journal == 0
+		return !f.cfg.Fences.IsPaired(proto.TenantID(t))
 	})
 	if value, err = all.encode(); err != nil {
 		return err

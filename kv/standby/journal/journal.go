@@ -43,6 +43,7 @@ type Fences interface {
 	// Learn returns nil once Pairing reflects all that was stored before the call.
 	Learn(context.Context) error
 	Pairing(proto.TenantID) proto.Pairing
+	IsPaired(proto.TenantID) bool
 }
 
 // Config configures a Journal. All fields are required.

@@ -2,6 +2,7 @@ package pair
 
 import (
 	"context"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -92,7 +93,10 @@ func (l linkServer) Begin(ctx context.Context, req *internalpb.JournalBeginReque
 }
 
 func (l linkServer) Round(ctx context.Context, req *internalpb.JournalRoundRequest) (*internalpb.LinkRound, error) {
-	if _, err := l.permit(ctx, req.Tenants...); err != nil {
+	read := slices.DeleteFunc(slices.Clone(req.Tenants), func(t *internalpb.JournalTenant) bool {
+		return req.To == journal.CheckOnly && l.s.cfg.Fences.IsPaired(proto.TenantID(t.GetId())) // a stale standby may check its position
+	})
+	if _, err := l.permit(ctx, read...); err != nil {
 		return nil, err
 	}
 	round, err := l.s.feed().Round(ctx, req)

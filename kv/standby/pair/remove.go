@@ -62,7 +62,11 @@ func (r *runner) rejoin(ctx context.Context, req *vipkvpb.RejoinStandbyRequest) 
 // checkCloned fails unless the writes of each superseded tenant are kept in a clone, and no standby is ahead of its primary.
 // flag is what skips the check.
 func (r *runner) checkCloned(ctx context.Context, pairs []*record, flag string) error {
-	if ahead := filter(pairs, standbyIsAhead); len(ahead) > 0 {
+	ahead, err := r.aheadOfPrimaries(ctx, pairs)
+	if err != nil {
+		return err
+	}
+	if len(ahead) > 0 {
 		return refuse("tenant %q may have writes that its primary has lost in a rollback; keep them with `vipkv standby promote`, or give %s",
 			ahead[0].Name, flag)
 	}

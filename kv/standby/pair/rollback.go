@@ -22,14 +22,28 @@ func standbyIsAhead(p *record) bool {
 	return p.Step == stale && p.Whole && p.Reason == follow.ErrPrimaryRolledBack.Error()
 }
 
+func (r *runner) askRound(ctx context.Context, req *internalpb.JournalRoundRequest) (*internalpb.JournalRoundResponse, error) {
+	resp, err := r.peer.Round(ctx, req)
+	return resp.GetRound(), err
+}
+
+// aheadOfPrimaries returns the copies that may have writes which their primaries have lost. It asks the peer about stale ones,
+// because a journal that has ended for another reason hides a rollback.
+func (r *runner) aheadOfPrimaries(ctx context.Context, copies []*record) ([]*record, error) {
+	seen := r.seen.Load()
+	unsure := filter(copies, func(p *record) bool {
+		return p.Role == standby && p.Step == stale && p.Whole && isSettledPrimary(seen.pairOf(p)) && seen.pairOf(p).Tenant == p.PeerTenant
+	})
+	failed, err := r.follower.Check(ctx, toFollow(unsure...), r.askRound)
+	return filter(copies, func(p *record) bool {
+		return standbyIsAhead(p) || errors.Is(failed[idOf(p)], follow.ErrPrimaryRolledBack)
+	}), err
+}
+
 // checkPositions fails unless the records that the peer has just sent fit the rows of some standbys. After a rollback of either
 // side they may lack revocations, or the keys of those rows. Such a standby becomes stale with the records that it has.
 func (r *runner) checkPositions(ctx context.Context, standbys []*record) error {
-	failed, err := r.follower.Check(ctx, toFollow(standbys...),
-		func(ctx context.Context, req *internalpb.JournalRoundRequest) (*internalpb.JournalRoundResponse, error) {
-			resp, err := r.peer.Round(ctx, req)
-			return resp.GetRound(), err
-		})
+	failed, err := r.follower.Check(ctx, toFollow(standbys...), r.askRound)
 	if err != nil || len(failed) == 0 {
 		return err
 	}
