@@ -130,6 +130,39 @@ func TestErasedAnnotationsReachDevicesAndLeaveNoName(t *testing.T) {
 	})
 }
 
+// An earlier run has the old values. They are changed within the next run, which is read after the first step of an erasure.
+func TestBackupDuringAnErasureKeepsNoOutdatedAnnotation(t *testing.T) {
+	for _, erasedWithinRun := range []bool{false, true} {
+		c := withRecordsOfEve(t)
+		setAll := func(value string) {
+			for seq := range uint64(3) {
+				must(t, c.carryOut(t, annotating(2+seq, "ann", value)))
+			}
+		}
+		setAll("old")
+		must(t, c.carryOut(t, annotating(2, "eve", "stays")))
+		from := c.tick(1)
+		setAll("new")
+		moment := c.tick(6000)
+		must(t, c.carryOut(t, annotating(2, "eve", "")))
+		must(t, c.setMembers(removing("s", "ann")))
+		must(t, c.run(mvcc.NewErasePlan(testTenant, &internalpb.EraseSenderRequest{Stream: []byte("s"), User: "ann", FromSeq: 1}, 1), nil))
+		run := &internalpb.RoundRequest{Backup: vipkvpb.BackupSection_BACKUP_SECTION_RECORDS, From: uint64(from), To: uint64(moment)}
+		if erasedWithinRun {
+			run.To = uint64(c.tick(1))
+		}
+		var deleted []string
+		for _, row := range c.round(t, run) {
+			if a := row.Annotation; a.GetDeleted() && run.From < row.Version && row.Version <= uint64(moment) {
+				deleted = append(deleted, fmt.Sprint(a.User, a.Seq))
+			}
+		}
+		if got := strings.Join(deleted, " "); got != "ann2 ann3 ann4" {
+			t.Errorf("erased within the run: %t; up to the moment, the run deletes %q", erasedWithinRun, got)
+		}
+	}
+}
+
 func TestSplitKeepsAnnotationsWithTheirRecord(t *testing.T) {
 	c, s := withRecordsOfEve(t), []byte("s")
 	must(t, c.carryOut(t, annotating(7, "ann", "x")))

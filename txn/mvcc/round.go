@@ -217,6 +217,10 @@ func (r *roundReader) visit(prefix []byte) (ok bool, err error) {
 			if r.deletedAt, err = r.lastDeletion(); err != nil {
 				return false, err
 			}
+		} else if isAnnotation(row) {
+			if err := r.addErasedAnnotation(key, after); err != nil || r.full {
+				return false, err
+			}
 		}
 	}
 	f, ok, err := r.newestVersion(prefix)

@@ -28,6 +28,31 @@ func (r *roundReader) annotationChange(seq uint64, user string, f *foundVersion)
 		Annotation: a, Truncated: truncated}, err
 }
 
+// addErasedAnnotation adds a deletion at the start of an incremental backup, if the annotation has been erased since then. The
+// erasure may have dropped changes within the run, so a restore would otherwise load the outdated value of an earlier run.
+// The member's tombstone does not prevent that, because only the erasure's last step writes it. after is as in visit.
+func (r *roundReader) addErasedAnnotation(key []byte, after proto.Timestamp) error {
+	if r.req.Backup == 0 || r.req.From == 0 || uint64(after) != r.req.From || after >= r.Now {
+		return nil
+	}
+	it, err := r.eval.iter()
+	if err != nil {
+		return err
+	}
+	prefix := keys.Data(key)
+	for ok := it.SeekGE(prefix); ok && isVersionOf(it, prefix); ok = it.Next() {
+		f, err := parseItem(it.Item())
+		if err != nil || f.ts <= after+1 { // visit adds a version at the start
+			return err
+		}
+		if f.erasesAnnotation() {
+			f.ts = after + 1
+			return r.add(key, &f)
+		}
+	}
+	return nil
+}
+
 // lastDeletion returns when the current stream was last deleted, or 0 if no deletion hides its own annotation from the round.
 // Backups get all values, because a restore may go back to before the deletion.
 func (r *roundReader) lastDeletion() (at proto.Timestamp, err error) {

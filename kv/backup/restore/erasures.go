@@ -23,8 +23,8 @@ func (e erasures) collect(members pages, after uint64) error {
 	})
 }
 
-// collectOvertaking adds the erasures that wrote after the end of a run, but before it was read. They have dropped the versions
-// of annotations that the run would show, so the values of earlier runs would come back, even deleted ones.
+// collectOvertaking adds the erasures that wrote after the end of a run, but before it was read. The run may have passed
+// some of the user's rows before the erasure reached them.
 //
 // Their rows have the run's end as their version. An erasure's own time may be earlier, above all if a replacement repeats it.
 func (e erasures) collectOvertaking(members pages, end uint64) error {
