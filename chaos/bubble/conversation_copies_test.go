@@ -13,6 +13,7 @@ import (
 	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/backup/frame"
 	"github.com/vipkv/vipkv/kv/backup/restore"
+	"github.com/vipkv/vipkv/kv/backup/restore/load"
 	"github.com/vipkv/vipkv/kv/backup/store"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
@@ -159,6 +160,30 @@ func TestErasureHoldsInRestoresOfEarlierMoments(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The first attempt may have loaded ada's reaction and memberships, which a second one would not remove.
+func TestCloneFromBeforeAnErasureIsNotContinued(t *testing.T) {
+	withRooms(t, func(t *testing.T, r rooms) {
+		ctx := t.Context()
+		sure(r.acme.Annotate(ctx, "kept", "ada", 3, []byte("👍"), client.AnnotateOptions{}))(t)
+		source := sure(restore.FromCluster(ctx, r.admin, "acme", 0))(t)
+		defer source.Close()
+		for _, name := range []string{"early", "late"} {
+			sure(load.Begin(ctx, r.admin, &vipkvpb.BeginRestoreRequest{Name: name, Origin: source.Origin}, load.Settings{}))(t).Close()
+		}
+		sure(source.Into(ctx, r.admin, restore.Target{Name: "early"}))(t)
+		r.eraseAda()
+		if _, err := source.Into(ctx, r.admin, restore.Target{Name: "late"}); status.Code(err) != codes.AlreadyExists {
+			t.Errorf("a clone has continued one from before the erasure: %v", err)
+		}
+		for range 2 {
+			if made := sure(source.Into(ctx, r.admin, restore.Target{Name: "new"}))(t); made.Annotations != 0 {
+				t.Errorf("a new clone has %d annotations", made.Annotations)
+			}
+		}
+		r.expect("new", withoutAda, "kept", "deleted")
+	})
 }
 
 // A replacement repeats an erasure. What the user has done after it is kept, when the swap is undone and in restores.

@@ -7,6 +7,9 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/backup/restore/load"
@@ -44,6 +47,8 @@ type Source struct {
 	then, newest *internalpb.TenantDescription
 	state        func(context.Context) (state, error)
 	releases     []func()
+	// erasedSince, if set, returns the erasures after the moment, which have removed their users from the state's rows.
+	erasedSince func(context.Context) (erasures, error)
 	// conversations is false if the state has neither members nor senders.
 	conversations bool
 	loadingBytes  int64     // an estimate of the memory that Into needs
@@ -104,7 +109,7 @@ type Result struct {
 }
 
 // Into makes a new, active tenant with the source's state and without a credential. After an error, the tenant may
-// exist in the phase RESTORING, and another call for the same source and moment completes it, unless the backup has
+// exist in the phase RESTORING, and another call for the same source and moment completes it, unless the source has
 // learned of another erased user meanwhile.
 func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Result, error) {
 	settings := load.Settings{Roles: s.then.Roles, Quota: s.then.Record.GetQuota(), Policy: s.newest.Policy,
@@ -126,16 +131,19 @@ func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Resu
 		inputs = append(inputs, "with credentials")
 	}
 	open := sync.OnceValues(func() (state, error) { return s.state(ctx) })
-	if s.conversations { // an attempt from before an erasure has left the user's memberships, so it is not continued
-		if st, err := open(); err != nil {
-			return Result{}, err
-		} else if len(st.erased) > 0 {
-			inputs = append(inputs, fmt.Sprintf("without %d erased users", len(st.erased)))
-		}
+	erased, err := s.laterErasures(ctx, open)
+	if err != nil {
+		return Result{}, err
+	}
+	if len(erased) > 0 { // an attempt from before an erasure has left the user's memberships and annotations, so it is not continued
+		inputs = append(inputs, fmt.Sprintf("without %d erased users", len(erased)))
 	}
 	s.Origin.Input = strings.Join(inputs, ", ")
 	l, err := load.Begin(ctx, admin, &vipkvpb.BeginRestoreRequest{Name: to.Name, Origin: s.Origin,
 		KeyService: encryption.ServiceOf(s.newest.Record.GetKeys())}, settings)
+	if len(erased) > 0 && status.Code(err) == codes.AlreadyExists {
+		err = fmt.Errorf("an attempt from before a user's erasure cannot be continued: %w", err)
+	}
 	if err != nil {
 		return Result{}, err
 	}
@@ -159,6 +167,18 @@ func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Resu
 	}
 	t, err := l.Finish(ctx)
 	return Result{Tenant: t, Counts: l.Counts(), BrokenStreams: s.BrokenStreams}, err
+}
+
+// laterErasures returns the users who were erased after the moment. open returns the source's state.
+func (s *Source) laterErasures(ctx context.Context, open func() (state, error)) (erasures, error) {
+	switch {
+	case !s.conversations:
+		return nil, nil
+	case s.erasedSince != nil:
+		return s.erasedSince(ctx)
+	}
+	st, err := open()
+	return st.erased, err
 }
 
 type withoutRetention struct{ Sink }

@@ -62,6 +62,10 @@ func FromCluster(ctx context.Context, admin *client.Admin, name string, at uint6
 			return []pages{r.pages(ctx, section)}
 		}}, nil
 	}
+	s.erasedSince = func(ctx context.Context) (erasures, error) {
+		erased := erasures{}
+		return erased, erased.collectOvertaking(r.pages(ctx, frame.Members), held.To)
+	}
 	return s, nil
 }
 
