@@ -62,7 +62,7 @@ func (s *stream) markUnfinished(ctx context.Context) error {
 	if i < 0 {
 		return nil
 	}
-	s.unfinished, s.unfinishedKnown = s.lastSeq+1, true
+	s.unfinished, s.unfinishedKnown, s.ownUnfinished = s.lastSeq+1, true, true
 	_, err := s.cl.Put(ctx, s.unfinishedKey(), strconv.AppendUint(nil, s.unfinished, 10), client.PutOptions{})
 	if isDenied(err) {
 		s.shared.warn(s.pending[i], "the saved credential may not write the keys under vipkv-import/, so an interrupted import may lose reactions")
@@ -133,7 +133,9 @@ func (s *stream) storeReaction(ctx context.Context, m reacted, r reaction, writt
 	_, truncated := errors.AsType[*rpcerr.BelowFloorError](err)
 	switch _, full := errors.AsType[*rpcerr.TooLargeError](err); {
 	case err == nil:
-		written.Add(1)
+		if written.Add(1); !s.ownUnfinished {
+			s.shared.warn(m.message, "the reactions of an interrupted import are completed; if you have erased users since, repeat those erasures")
+		}
 	case full:
 		s.shared.warn(m.message, "the message has as many reactions as a record holds; "+onlyCounted)
 	case !exists && !truncated:

@@ -92,7 +92,11 @@ func TestRepeatedImportFinishesReactionsAndUndoesNothing(t *testing.T) {
 				t.Fatal("was not interrupted")
 			}
 			c.cluster.Before(nil)
-			c.load(export, "[]")
+			if allowed < 3 { // the fourth call sets the title
+				c.load(export, "repeat those erasures")
+			} else {
+				c.load(export, "[]")
+			}
 			c.expectAnnotations("garden", gardenTitle, "1 U2 :+1: :tada:", "1 U9 :+1:", "2 U1 :eyes:")
 
 			must(c.client("acme").EraseUser(t.Context(), "U9", client.EraseOptions{}))

@@ -62,6 +62,7 @@ type stream struct {
 	// The records from unfinished on may lack their reactions; 0: none. It is valid if unfinishedKnown is true.
 	unfinished      uint64
 	unfinishedKnown bool
+	ownUnfinished   bool // this import has set unfinished, and not an interrupted one
 
 	tally
 	doubt     error // describes the first unverified message
