@@ -24,6 +24,7 @@ func newAnnotate(a *app) *cobra.Command {
 	var user string
 	var remove bool
 	var ifVersion uint64
+	var o client.AnnotateOptions
 	c := &cobra.Command{
 		Use: "annotate NAME SEQ VALUE|-|--delete [--user USER]", Short: "Set a reaction, a title or another annotation", Long: annotateHelp,
 		Args: argsBetween(2, 3), SuggestFor: []string{"react", "title"},
@@ -55,11 +56,13 @@ func newAnnotate(a *app) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			var o client.AnnotateOptions
 			if c.Flags().Changed("if-version") {
 				o.IfVersion = &ifVersion
 			}
 			done, err := cl.Annotate(c.Context(), args[0], user, seq, value, o)
+			if len(value) == 0 && user != "" {
+				err = withHint[*rpcerr.NotMemberError](err, "with a tenant's credential, --imported deletes the annotation of a removed member")
+			}
 			if err != nil {
 				return conversationError(args[0], writeError(annotateError(err), o.IfVersion != nil))
 			}
@@ -77,6 +80,7 @@ func newAnnotate(a *app) *cobra.Command {
 	f := c.Flags()
 	f.StringVarP(&user, "user", "u", "", "the member to act for (default: the user of the token in --credential, or else the application)")
 	f.BoolVar(&remove, "delete", false, "delete the annotation")
+	f.BoolVar(&o.Imported, "imported", false, "the user need not be a member, as for deleting a removed member's reaction")
 	f.Uint64Var(&ifVersion, "if-version", 0, "only if the annotation has this version; 0: only if it does not exist")
 	return c
 }

@@ -51,4 +51,9 @@ func TestAnnotations(t *testing.T) {
 	if code != exitOK || out.String() != "append room 1 hi\nannotation room 1 <bob> yes\nannotation room 0 Lunch\n" {
 		t.Errorf("exit %d: %s", code, out)
 	}
+
+	want(exitOK, ``, "remove room bob")
+	want(exitDenied, `--imported deletes`, "annotate room 1 --delete --user bob")
+	want(exitOK, `is deleted`, "annotate room 1 --delete --user bob --imported")
+	want(exitOK, `"records":\[\{"annotations":\[\]`, "history room -u ada --annotations --json")
 }

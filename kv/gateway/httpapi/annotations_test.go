@@ -59,3 +59,14 @@ func TestErasureFindsAnImportedAnnotation(t *testing.T) {
 	n.expect(200, "", "POST", "/vipkv.v1.Conversations/EraseUser", `{"user":"gone"}`)
 	n.expect(200, `"items":[]`, "GET", "/v1/streams/s?annotations", "")
 }
+
+func TestRemovedMembersReactionCanBeDeleted(t *testing.T) {
+	n := start(t)
+	const route = "/v1/annotations/s?seq=1&user=eve"
+	n.setMembers("s", `"set":[{"user":"ada"},{"user":"eve"}],"record":{}`)
+	n.expect(200, `"version"`, "PUT", route, "spam")
+	n.setMembers("s", `"remove":["eve"]`)
+	n.expect(403, `"notMember"`, "DELETE", route, "")
+	n.expect(200, `"version"`, "DELETE", route+"&imported", "")
+	n.expect(200, `"items":[]`, "GET", "/v1/streams/s?annotations", "")
+}
