@@ -80,6 +80,7 @@ paths:
         - {name: until, in: query, schema: *text, description: Only records appended before this time.}
         - *limit
         - *reverse
+        - &annotations {name: annotations, in: query, schema: *bool, description: Include annotations.}
       responses:
         "200":
           description: One page.
@@ -92,6 +93,7 @@ paths:
                   lastSeq: *u64
                   floorSeq: *u64
                   more: *bool
+                  annotation: &annotation {$ref: "#/components/schemas/PlainAnnotation"}
         default: *error
     post:
       operationId: appendRecord
@@ -147,6 +149,7 @@ paths:
         - {name: sync, in: query, schema: *bool, description: Return token and at.}
         - {name: since, in: query, schema: *text, description: The token of an earlier answer. Only what has changed since is returned.}
         - {name: wait, in: query, schema: *text, description: "With since: how long to wait for a change, at most 30s."}
+        - *annotations
       responses:
         "200":
           description: One page, with the newest activity first, or by name with since. The last has no resumeToken.
@@ -167,6 +170,7 @@ paths:
                         unread: *u64
                         member: &member {$ref: "#/components/schemas/PlainMember"}
                         lastRecord: *record
+                        annotation: *annotation
                   total: *count
                   totalUnread: *u64
                   resumeToken: *text
@@ -186,6 +190,7 @@ paths:
         - *limit
         - *reverse
         - {name: changedAfter, in: query, schema: *u64, description: "Only messages sent, edited or recalled after this at of an inbox."}
+        - *annotations
       responses:
         "200":
           description: One page. With more, pass resumeSeq as after, or with reverse as before.
@@ -193,7 +198,7 @@ paths:
             application/json:
               schema:
                 type: object
-                properties: {<<: *head, records: {type: array, items: *record}, member: *member, more: *bool, resumeSeq: *u64}
+                properties: {<<: *head, records: {type: array, items: *record}, member: *member, more: *bool, resumeSeq: *u64, annotation: *annotation}
         default: *error
     post:
       operationId: sendMessage
@@ -226,6 +231,25 @@ paths:
       operationId: recallMessage
       tags: [plain]
       parameters: [*user, *seq, *once]
+      responses: *amended
+  /v1/annotations/{name}:
+    parameters: *name
+    put:
+      operationId: setAnnotation
+      tags: [plain]
+      parameters: &annotate
+        - {name: user, in: query, schema: *text, description: "Default: the user of the token, or else the application."}
+        - {name: seq, in: query, required: true, schema: *u64, description: "The number of a message, or 0 for the conversation."}
+        - {name: imported, in: query, schema: *bool, description: The user need not be a member. Not with a user's token.}
+        - {name: If-Match, in: header, schema: *text, description: The version of the annotation in quotes.}
+        - {name: If-None-Match, in: header, schema: {type: string, enum: ["*"]}, description: The annotation must not exist.}
+        - *once
+      requestBody: {content: *raw}
+      responses: *amended
+    delete:
+      operationId: deleteAnnotation
+      tags: [plain]
+      parameters: *annotate
       responses: *amended
   /v1/members/{name}:
     parameters: *name
@@ -267,13 +291,14 @@ paths:
         - *prefix
         - {name: stream, in: query, schema: *text}
         - {name: streamPrefix, in: query, schema: *text}
-        - {name: inbox, in: query, schema: *text, description: "A user, or empty for that of the token. It takes no other parameter."}
+        - {name: inbox, in: query, schema: *text, description: "A user, or empty for that of the token. It takes no other parameter than annotations."}
         - {name: initialState, in: query, schema: *bool, description: Begin with the keys or records that exist.}
         - *keysOnly
         - {name: members, in: query, schema: *bool, description: Also the changes of the streams' members.}
         - {name: cursors, in: query, schema: *bool, description: Also the advances of their read cursors.}
         - {name: token, in: query, schema: *text, description: The id of an earlier event.}
         - {name: Last-Event-ID, in: header, schema: *text, description: "Like token, which it overrides."}
+        - *annotations
       responses:
         "200":
           description: >-
@@ -313,6 +338,11 @@ components:
         version: *u64
         state: {type: string, enum: [appended, replaced, redacted]}
         appendedMs: *u64
+        annotations: {type: object, properties: {items: {type: array, items: *annotation}, version: *u64}}
+    PlainAnnotation:
+      type: object
+      description: The application's has no user. Only that of a change has seq and deleted.
+      properties: {seq: *u64, user: *text, value: *text, valueBase64: *bytes, version: *u64, deleted: *bool}
     PlainMember:
       type: object
       properties: {user: *text, firstSeq: *u64, readSeq: *u64, readOnly: *bool, data: *text, dataBase64: *bytes}
@@ -327,7 +357,7 @@ components:
             type: object
             properties:
               <<: *item
-              kind: {type: string, enum: [put, delete, append, replace, redact, truncate, retain, delete_stream, member, cursor]}
+              kind: {type: string, enum: [put, delete, append, replace, redact, truncate, retain, delete_stream, member, cursor, annotation]}
               stream: *text
               streamBase64: *bytes
               record: *record
@@ -337,3 +367,4 @@ components:
               member: *member
               removed: *bool
               erased: *bool
+              annotation: *annotation
