@@ -207,7 +207,6 @@ func TestConsumerIsHeldDuringItsFirstLoad(t *testing.T) {
 	})
 }
 
-// The hold lasts for the cluster's setting, or for the consumer's own time. After it, a resync loses only what is gone.
 func TestConsumerSavesThePresentAfterAnEmptyFirstLoad(t *testing.T) {
 	withConsumers(t, func(t *testing.T, c *consumers) {
 		o := client.ConsumeOptions{Cursor: []byte("bot"), InitialState: true}
@@ -220,6 +219,7 @@ func TestConsumerSavesThePresentAfterAnEmptyFirstLoad(t *testing.T) {
 	})
 }
 
+// The hold lasts for the cluster's setting, or for the consumer's own time. After it, a resync loses only what is gone.
 func TestConsumerHoldExpires(t *testing.T) {
 	withConsumers(t, func(t *testing.T, c *consumers) {
 		_, err := c.admin.ChangeSettings(t.Context(), map[string]string{"consumer-hold": "30s"})

@@ -1,10 +1,10 @@
-"""The failure policies of consumers."""
+"""The failure policies and restarts of consumers."""
 
 import json
 from base64 import b64encode
 
 import pytest
-from cluster import PATIENCE, unique, until
+from cluster import CREDENTIAL, PATIENCE, command, unique, until
 
 import vipkv
 from vipkv import FailurePolicy, Target
@@ -97,3 +97,18 @@ def test_wrong_policy_is_refused(db):
     ]:
         with pytest.raises(vipkv.InvalidArgumentError, match=message):
             db.consume(Target(stream_prefix="jobs/"), print, cursor="c", on_failure=policy)
+
+
+def test_idle_consumer_that_restarts_saves_the_present_and_not_the_end_of_its_first_load(db, run_until):
+    target, cursor = Target(prefix=unique("empty")), unique("cursor")
+
+    def run(worker):
+        worker.consume(target, lambda _tx, _changes: None, cursor=cursor, initial_state=True)
+
+    def show():
+        return json.loads(command(CREDENTIAL, "consumer", "show", cursor, "--json"))
+
+    run_until(run, lambda: db.get(cursor))
+    stopped = show()["saved_ms"]
+    run_until(run, lambda: show()["position_ms"] > stopped)
+    assert show()["saved_ms"] - stopped < 50_000, "it has waited for the regular save, once a minute"

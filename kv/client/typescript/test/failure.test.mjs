@@ -1,8 +1,8 @@
-// The failure policies of consumers.
+// The failure policies and restarts of consumers.
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import * as v from 'vipkv'
-import { all, open, unique, until } from './cluster.mjs'
+import { all, demo, open, unique, until, vipkv } from './cluster.mjs'
 
 /** Adds up the records, and throws at one that is no number. */
 const adding = (sum) => (tx, records) => { for (const { body } of records) tx.add(sum, BigInt(String(body))) }
@@ -70,4 +70,14 @@ test('a wrong policy is refused', async (t) => {
     [{ attempts: 1, deadLetter: 'jobs/dead' }, /must lie outside/],
     [{ retries: 1 }, /unknown property "retries"/],
   ]) await assert.rejects(open(t).consume({ streamPrefix: 'jobs/' }, { cursor: 'c', onFailure }, () => {}), { name: 'InvalidArgumentError', message })
+})
+
+test('an idle consumer that restarts saves the present, and not the end of its first load', async (t) => {
+  const db = open(t), prefix = unique('empty'), cursor = unique('cursor')
+  const run = (signal) => db.consume({ prefix }, { cursor, initialState: true, signal }, () => assert.fail('there are no changes'))
+  const show = async () => JSON.parse(await vipkv(demo.credential, 'consumer', 'show', cursor, '--json'))
+  await runUntil(run, () => db.get(cursor))
+  const stopped = (await show()).saved_ms
+  await runUntil(run, async () => (await show()).position_ms > stopped)
+  assert.ok((await show()).saved_ms - stopped < 50_000, 'it has waited for the regular save, once a minute')
 })

@@ -1,7 +1,7 @@
 // The compiler checks this file against the installed package. It is not run.
 import { MessagesAnnotation, StateGraph } from '@langchain/langgraph'
 import { Server } from 'socket.io'
-import { connect, UnresolvedError } from 'vipkv'
+import { type AnnotatedTarget, type AnyChange, type Change, connect, UnresolvedError } from 'vipkv'
 import { VipkvSaver } from 'vipkv/langgraph'
 import { createAdapter } from 'vipkv/socket.io'
 
@@ -22,4 +22,23 @@ export async function application(): Promise<string[]> {
     for (const change of changes) if (change.kind === 'append') seen.push(change.record.sender)
   }
   return seen
+}
+
+/** Only a target that asks for annotations gets their kind of change. */
+export async function annotations(plain: (changes: Change[]) => void): Promise<void> {
+  const db = connect(), room = { stream: 'room/1' }, annotated: AnnotatedTarget = { ...room, annotations: true }
+  const seqs = (changes: AnyChange[]): number[] => changes.flatMap((c) => c.kind === 'annotation' ? [c.annotation.seq] : [])
+  plain((await db.changes(room)).changes)
+  for await (const { changes } of db.watch(room)) plain(changes)
+  void db.consume(room, { cursor: 'c' }, (_, changes) => { plain(changes) })
+
+  seqs((await db.changes(annotated)).changes)
+  for await (const { changes } of db.watch({ streamPrefix: 'room/', annotations: true })) seqs(changes)
+  void db.consume(annotated, { cursor: 'c' }, (_, changes) => seqs(changes))
+  // @ts-expect-error the page may have annotations
+  plain((await db.changes(annotated)).changes)
+  // @ts-expect-error so may the batch of a watch
+  for await (const { changes } of db.watch(annotated)) plain(changes)
+  // @ts-expect-error and that of a consumer
+  void db.consume(annotated, { cursor: 'c' }, (_, changes) => { plain(changes) })
 }
