@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import * as v from 'vipkv'
-import { all, open, patienceMs, unique } from './cluster.mjs'
+import * as released from 'vipkv-released'
+import { all, demo, open, patienceMs, unique } from './cluster.mjs'
 
 test('annotations are written, read and watched', { timeout: patienceMs }, async (t) => {
   const db = open(t), c = db.conversations, room = unique('room'), ada = unique('ada'), annotations = true
@@ -47,4 +48,20 @@ test('a device that syncs has the annotations of a live one', { timeout: patienc
   assert.deepEqual([...live.values()].map((list) => list.map((a) => a.user)), [[ada, bob]])
   assert.deepEqual(away, live)
   assert.deepEqual(v.FollowState.parse(JSON.stringify(following)), following)
+})
+
+test('a device with the released package follows an annotated conversation', { timeout: patienceMs }, async (t) => {
+  const { conversations: c } = open(t), room = unique('room'), [ada, bob] = ['ada', 'bob'].map(unique), seen = []
+  const old = released.connect({ endpoints: demo.endpoints, credential: demo.credential, timeoutMs: patienceMs })
+  t.after(() => old.close())
+  const annotate = (value) => Promise.all([c.annotate(room, '', 0, value), c.annotate(room, bob, 1, value)])
+  await c.setMembers(room, { set: [ada, bob], record: 'created' })
+  await annotate('x')
+  for await (const update of old.conversations.followInbox(ada, new released.FollowState())) {
+    if (update.records.length === 0) continue
+    if (seen.push(...update.records.map((r) => `${r.body} ${update.unread}`)) > 1) break
+    for (const value of ['y', '']) await annotate(value)
+    await c.send(room, bob, 'bye')
+  }
+  assert.deepEqual(seen, ['created 1', 'bye 2'])
 })
