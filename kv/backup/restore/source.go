@@ -142,7 +142,9 @@ func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Resu
 	l, err := load.Begin(ctx, admin, &vipkvpb.BeginRestoreRequest{Name: to.Name, Origin: s.Origin,
 		KeyService: encryption.ServiceOf(s.newest.Record.GetKeys())}, settings)
 	if len(erased) > 0 && status.Code(err) == codes.AlreadyExists {
-		err = fmt.Errorf("an attempt from before a user's erasure cannot be continued: %w", err)
+		if t, _ := admin.GetTenant(ctx, to.Name); t.GetOrigin().GetAt() == s.Origin.At { // otherwise err says enough
+			err = fmt.Errorf("an attempt from before a user's erasure cannot be continued: %w", err)
+		}
 	}
 	if err != nil {
 		return Result{}, err
@@ -175,6 +177,7 @@ func (s *Source) laterErasures(ctx context.Context, open func() (state, error)) 
 	case !s.conversations:
 		return nil, nil
 	case s.erasedSince != nil:
+		defer s.FramesRead.Store(s.FramesRead.Load())
 		return s.erasedSince(ctx)
 	}
 	st, err := open()
