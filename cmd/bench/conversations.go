@@ -136,7 +136,9 @@ func (b *bench) reportConversations(ctx context.Context, r *report, windows map[
 	fmt.Println()
 	for _, t := range conversationTargets() {
 		pair := result{Cell: t.cell + " against " + t.baseline, VIPKV: windows[t.cell], Peer: windows[t.baseline]}
-		r.Cells = append(r.Cells, pair)
+		if !slices.ContainsFunc(r.Cells, func(c result) bool { return c.Cell == pair.Cell }) { // a pair may have several targets
+			r.Cells = append(r.Cells, pair)
+		}
 		ratio := pair.ratio(t.figure)
 		fmt.Printf("%s: %.2f times the %s; target %g: %s\n", pair.Cell, ratio, t.figure, t.ratio, t.verdict(ratio))
 	}
