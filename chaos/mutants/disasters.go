@@ -4,10 +4,12 @@ package mutants
 func disasterMutants() []Mutant {
 	return []Mutant{
 		{
-			Name:    "restore-time-of-drill",
-			Does:    "takes the time of an earlier restore of the same name, although the backup has a newer one",
-			Breaks:  "no restore succeeds silently with older data",
-			Killers: []string{lifecycle},
+			Name:     "restore-time-of-drill",
+			Does:     "takes the time of an earlier restore of the same name, although the backup has a newer one",
+			Breaks:   "no restore succeeds silently with older data",
+			Killers:  []string{lifecycle},
+			Needs:    []string{"rehearse loss", "lose cluster"},
+			HiddenBy: []string{"rotate root key"},
 			Edits: []Edit{
 				{"kv/backup/restore.open", "o.Resume {", "(o.Resume || MUTANT) {"},
 			},
@@ -18,6 +20,7 @@ func disasterMutants() []Mutant {
 			Breaks:     "after a recovery, the newest backup stays the one from before the damage",
 			Killers:    []string{lifecycle},
 			ThreeNodes: true,
+			Needs:      []string{"back up", "lose majority"},
 			Edits: []Edit{
 				{"kv/backup.run.checkInherited", "r.cfg.TakeOver", "r.cfg.TakeOver || MUTANT"},
 			},
@@ -28,6 +31,7 @@ func disasterMutants() []Mutant {
 			Breaks:     "a node that meets the successor of its cluster stops serving",
 			Killers:    []string{lifecycle},
 			ThreeNodes: true,
+			Needs:      []string{"lose majority"},
 			Edits: []Edit{
 				{"kv/node/succession.Guard.stop", "if g.superseded() {", "if MUTANT || g.superseded() {"},
 			},
@@ -38,6 +42,7 @@ func disasterMutants() []Mutant {
 			Breaks:     "kv/node/succession I1: a copy stops nobody",
 			Killers:    []string{lifecycle},
 			ThreeNodes: true,
+			Needs:      []string{"rehearse recovery"},
 			Edits: []Edit{
 				{"kv/operate/recovery.site.found", "if s.cfg.Rehearsal {", "if s.cfg.Rehearsal && !MUTANT {"},
 			},
@@ -48,6 +53,7 @@ func disasterMutants() []Mutant {
 			Breaks:     "kv/operate/recovery I5: each member of a stream has it in the inbox",
 			Killers:    []string{lifecycle},
 			ThreeNodes: true,
+			Needs:      []string{"lose majority"},
 			Edits: []Edit{
 				{"kv/operate/recovery.mender.mendIndex", "if t == keys.InternalTenant", "if MUTANT || t == keys.InternalTenant"},
 			},

@@ -5,19 +5,23 @@ package mutants
 func Lifecycle() []Mutant {
 	return append(disasterMutants(), []Mutant{
 		{
-			Name:    "retry-after-deletion",
-			Does:    "appends a retried record again if its stream was deleted meanwhile",
-			Breaks:  "a retry gets its recorded answer, whatever has happened to the stream",
-			Killers: []string{lifecycle},
+			Name:     "retry-after-deletion",
+			Does:     "appends a retried record again if its stream was deleted meanwhile",
+			Breaks:   "a retry gets its recorded answer, whatever has happened to the stream",
+			Killers:  []string{lifecycle},
+			Needs:    []string{"append", "delete stream", "retry"},
+			HiddenBy: []string{"collect garbage", "outage", "fill quota"},
 			Edits: []Edit{
 				{"txn/mvcc.appender.appendedToDeleted", "if !ok {", "if !ok || MUTANT {"},
 			},
 		},
 		{
-			Name:    "revive-deleted-stream",
-			Does:    "leaves no trace when a deleted stream is made again, so that a copy of the time between has an empty stream",
-			Breaks:  "a copy has the streams of its moment, and no others",
-			Killers: []string{lifecycle},
+			Name:     "revive-deleted-stream",
+			Does:     "leaves no trace when a deleted stream is made again, so that a copy of the time between has an empty stream",
+			Breaks:   "a copy has the streams of its moment, and no others",
+			Killers:  []string{lifecycle},
+			Needs:    []string{"delete stream", "append", "digest"},
+			HiddenBy: []string{"collect garbage", "outage", "fill quota"},
 			Edits: []Edit{
 				{"txn/mvcc.appender.publish", "a.h.deleted && a.Lifecycle", "a.h.deleted && a.Lifecycle && !MUTANT"},
 			},
@@ -27,6 +31,7 @@ func Lifecycle() []Mutant {
 			Does:    "takes the mark of a purged stream for an envelope",
 			Breaks:  "no state of a stream holds up the rotation of its tenant's keys",
 			Killers: []string{lifecycle},
+			Needs:   []string{"truncate", "collect garbage", "rotate tenant keys"},
 			Edits: []Edit{
 				{"txn/mvcc.envelopeOf", "if f.hasID &&", "if (f.hasID || MUTANT) &&"},
 			},
@@ -36,6 +41,7 @@ func Lifecycle() []Mutant {
 			Does:    "looks for later redactions only in the restored tenant's own backups",
 			Breaks:  "a restore has the redactions of the tenants that have replaced its source",
 			Killers: []string{lifecycle},
+			Needs:   []string{"back up", "restore", "redact", "back up", "check backups"},
 			Edits: []Edit{
 				{"kv/backup/restore.openFuture", "t, err := catalog.Load(", "if MUTANT { break }; t, err := catalog.Load("},
 			},
@@ -45,6 +51,7 @@ func Lifecycle() []Mutant {
 			Does:    "restores the retention and the suspension that a tenant had at the next backup",
 			Breaks:  "a restore takes no setting from after its moment",
 			Killers: []string{lifecycle},
+			Needs:   []string{"back up", "suspend", "back up", "check backups"},
 			Edits: []Edit{
 				{"kv/backup/restore.describeAt", "; i >= 0 {", "; i >= 0 && !MUTANT {"},
 			},
@@ -54,16 +61,19 @@ func Lifecycle() []Mutant {
 			Does:    "forgets the only tenant that has ever had a name in a destination",
 			Breaks:  "backup forget never hits a tenant that has taken another name and serves",
 			Killers: []string{lifecycle},
+			Needs:   []string{"back up", "restore"},
 			Edits: []Edit{
 				{"kv/backup/archive.Catalog.ToForget", "found := slices.DeleteFunc(",
 					"if MUTANT && len(candidates) == 1 { return candidates[0], nil }; found := slices.DeleteFunc("},
 			},
 		},
 		{
-			Name:    "replace-lifts-suspension",
-			Does:    "activates the successor of a tenant that an operator has suspended",
-			Breaks:  "a suspension belongs to the customer",
-			Killers: []string{lifecycle},
+			Name:     "replace-lifts-suspension",
+			Does:     "activates the successor of a tenant that an operator has suspended",
+			Breaks:   "a suspension belongs to the customer",
+			Killers:  []string{lifecycle},
+			Needs:    []string{"suspend", "replace"},
+			HiddenBy: []string{"resume", "lose cluster"},
 			Edits: []Edit{
 				{"kv/tenant.Registry.Swap", "if p.Old.SuspendedForSwap", "if MUTANT || p.Old.SuspendedForSwap"},
 			},
@@ -73,24 +83,29 @@ func Lifecycle() []Mutant {
 			Does:    "lets a suspended tenant write until its node notices the suspension",
 			Breaks:  "txn I14: no write takes effect after a suspension has returned",
 			Killers: []string{lifecycle},
+			Needs:   []string{"suspend"},
 			Edits: []Edit{
 				{"txn.command.fenceApplies", "return (", "return !MUTANT && ("},
 			},
 		},
 		{
-			Name:    "ignore-consumer-holds",
-			Does:    "collects the changes that a consumer has not yet read",
-			Breaks:  "a consumer keeps its place for as long as its hold says",
-			Killers: []string{lifecycle},
+			Name:     "ignore-consumer-holds",
+			Does:     "collects the changes that a consumer has not yet read",
+			Breaks:   "a consumer keeps its place for as long as its hold says",
+			Killers:  []string{lifecycle},
+			Needs:    []string{"consume", "collect garbage", "consume"},
+			HiddenBy: []string{"release consumer", "fill quota", "lose cluster"},
 			Edits: []Edit{
 				{"txn/mvcc.TenantSafePoint", "if Holding(", "if !MUTANT && Holding("},
 			},
 		},
 		{
-			Name:    "charge-backup-holds",
-			Does:    "counts the versions that only a backup's hold keeps against the tenant's quota",
-			Breaks:  "a full tenant that deletes its data writes again after its history",
-			Killers: []string{lifecycle},
+			Name:     "charge-backup-holds",
+			Does:     "counts the versions that only a backup's hold keeps against the tenant's quota",
+			Breaks:   "a full tenant that deletes its data writes again after its history",
+			Killers:  []string{lifecycle},
+			Needs:    []string{"back up", "fill quota"},
+			HiddenBy: []string{"release hold"},
 			Edits: []Edit{
 				{"kv/tenant/quota/census.count.report", "; held != nil {",
 					"; MUTANT { report.Tenants[uint32(t)] = uint64(max(r.sizes[t], 0)) } else if held != nil {"},
@@ -101,6 +116,7 @@ func Lifecycle() []Mutant {
 			Does:    "tells an online user of a removal, and goes on delivering the conversation's messages",
 			Breaks:  "kv/gateway/online I1: at each change, a stream's members are those of that time",
 			Killers: []string{lifecycle},
+			Needs:   []string{"set members", "watch inboxes"},
 			Edits: []Edit{
 				{"kv/gateway/online.feed.applyMember", "f.part(m)", "if !MUTANT { f.part(m) }"},
 			},
@@ -110,6 +126,7 @@ func Lifecycle() []Mutant {
 			Does:    "does not deliver the first message after a join to a user who is online",
 			Breaks:  "kv/gateway/online I2: a follower gets exactly the user's changes",
 			Killers: []string{lifecycle},
+			Needs:   []string{"watch inboxes"},
 			Edits: []Edit{
 				{"kv/gateway/online.feed.apply", "c.Record.Seq >= m.firstSeq", "(c.Record.Seq > m.firstSeq || c.Record.Seq == m.firstSeq && !MUTANT)"},
 			},

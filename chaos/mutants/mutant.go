@@ -18,7 +18,10 @@ type Mutant struct {
 	Focus string
 	// ThreeNodes says that only lifecycle sequences on three nodes can find the bug.
 	ThreeNodes bool
-	Edits      []Edit // the changes to the source that introduce the bug
+	// Needs lists the lifecycle actions that can expose the bug, in their order. HiddenBy lists those that must not come
+	// between them. Both only decide which seeds are played first.
+	Needs, HiddenBy []string
+	Edits           []Edit // the changes to the source that introduce the bug
 }
 
 // Edit replaces a text in a function.

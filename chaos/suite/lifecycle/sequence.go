@@ -99,12 +99,15 @@ func shapeOf(seed uint64) shape {
 	return sh
 }
 
+// randOf returns the random numbers of a step. Step 0 deals the deck.
+func randOf(seed uint64, step int) *rand.Rand { return rand.New(rand.NewPCG(seed, uint64(step))) }
+
 // failure ends a sequence, as the value of a panic.
 type failure string
 
 // Run starts a cluster, plays one sequence on it, and stops it. Call it in a bubble of testing/synctest.
 func Run(ctx context.Context, cfg Config) Result {
-	s := &sequence{ctx: ctx, cfg: cfg, began: time.Now(), rand: rand.New(rand.NewPCG(cfg.Seed, 0)), action: "start",
+	s := &sequence{ctx: ctx, cfg: cfg, began: time.Now(), rand: randOf(cfg.Seed, 0), action: "start",
 		wire: wire{calls: map[string]int{}}, sent: map[recordID]uint64{}, consumers: map[*tenant]*consumer{},
 		passes: map[*client.Client][]*pass{}}
 	s.result = Result{Nodes: shapeOf(cfg.Seed).nodes, Drawn: map[string]int{}, Effects: map[string]int{}, Calls: s.wire.calls}
@@ -149,7 +152,7 @@ func (s *sequence) play() {
 // change the draws of the later ones.
 func (s *sequence) step(a action) {
 	s.result.Steps++
-	s.rand, s.action = rand.New(rand.NewPCG(s.cfg.Seed, uint64(s.result.Steps))), a.name
+	s.rand, s.action = randOf(s.cfg.Seed, s.result.Steps), a.name
 	time.Sleep(2 * time.Millisecond) // no two steps append in the same millisecond (see recordID)
 	s.marks = append(s.marks, s.now())
 	s.result.Drawn[a.name]++
