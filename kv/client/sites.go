@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -20,6 +21,9 @@ const (
 	standbyPauseMax = 100 * time.Millisecond
 	// unknownFailures is added to the failures of an endpoint that does not know the credential, so it is tried last.
 	unknownFailures = 1 << 20
+	// recheckRefusals is the number of a standby's refusals after which such endpoints are tried again. The primary may have
+	// learned the credential meanwhile.
+	recheckRefusals = 8
 )
 
 // primary is what a client knows of the site that serves a credential.
@@ -141,6 +145,8 @@ func (c *Client) judgeSite(addr string, err error, state *callState) (v verdict,
 	if state.failures[addr]++; !standby {
 		state.failures[addr] += unknownFailures
 		v.retry = slices.ContainsFunc(c.pool.seeds, func(seed string) bool { return state.failures[seed] < unknownFailures })
+	} else if state.failures[addr]%recheckRefusals == 0 {
+		maps.DeleteFunc(state.failures, func(_ string, n int) bool { return n >= unknownFailures })
 	}
 	return v, true
 }

@@ -28,6 +28,7 @@ type scriptedSite struct {
 	name    string
 	down    bool
 	tenants map[string]uint64 // the generations, by the first letter of the credential; 0: it is the standby
+	learnAt time.Time         // until then, it knows no credential
 	puts    *[]string         // the sites of all attempts
 }
 
@@ -41,7 +42,7 @@ func (s *scriptedSite) Invoke(ctx context.Context, method string, _, out any, op
 	switch {
 	case s.down:
 		return status.Error(codes.Unavailable, "down")
-	case !known:
+	case !known || time.Now().Before(s.learnAt):
 		return status.Error(codes.Unauthenticated, "unknown"+site.UnknownHere)
 	case generation == 0 || generation < seen:
 		return rpcerr.Encode(rpcerr.NotPrimary(1))
@@ -97,6 +98,11 @@ func TestEachTenantFollowsItsPrimary(t *testing.T) {
 		east.tenants["b"], west.tenants["b"] = 6, 0 // a switch
 		expect("b", "west", "east")
 		expect("b", "east")
+
+		east.learnAt = time.Now().Add(time.Second)
+		if err := put("brand-new"); err != nil {
+			t.Errorf("a credential that the primary learns during the call went to %v: %v", puts, err)
+		}
 
 		east.down, west.tenants["a"] = true, 2 // a promotion, of which east never learns
 		if err := put("a.first"); err != nil {

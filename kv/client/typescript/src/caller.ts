@@ -25,6 +25,8 @@ const sendMarginMs = 500
 const backoffMaxMs = 500
 /** Bounds the pause after a standby's refusal, so that a switch is noticed soon. */
 const standbyPauseMaxMs = 100
+/** After this many refusals by a standby, the nodes that did not know the credential are tried again. */
+const recheckRefusals = 8
 
 export interface Settings {
   timeoutMs: number
@@ -309,6 +311,9 @@ export class Caller {
     if (!unknown && !(err instanceof errors.NotPrimaryError)) return false
     const failures = p.failures ??= new Map<Node, number>(), before = failures.get(node) ?? 0
     failures.set(node, unknown ? Infinity : before + 1)
+    if (!unknown && (before + 1) % recheckRefusals === 0) {
+      for (const [other, n] of failures) if (n === Infinity) failures.delete(other)
+    }
     p.otherSite = true
     p.atOnce = before === 0
     if (this.pool.nodes.some((other) => failures.get(other) !== Infinity)) return true

@@ -38,6 +38,7 @@ _SEND_MARGIN_SECONDS = 0.5
 _BACKOFF_MAX_SECONDS = 0.5
 _STANDBY_PAUSE_MAX_SECONDS = 0.1  # after a standby's refusal, so that a switch is noticed soon
 _UNKNOWN_FAILURES = 1 << 20  # counted for a node that does not know the credential, so it is tried last
+_RECHECK_REFUSALS = 8  # refusals by a standby after which such nodes are tried again
 
 
 @dataclass(frozen=True, slots=True)
@@ -328,6 +329,8 @@ class Caller:
             return False
         before = call.failures.get(node, 0)
         call.failures[node] = _UNKNOWN_FAILURES if unknown else before + 1
+        if not unknown and (before + 1) % _RECHECK_REFUSALS == 0:
+            call.failures = {other: n for other, n in call.failures.items() if n < _UNKNOWN_FAILURES}
         call.other_site, call.at_once = True, before == 0
         if any(call.failures.get(other, 0) < _UNKNOWN_FAILURES for other in self.pool.nodes):
             return True
