@@ -124,6 +124,9 @@ func (s *sequence) leaveIndexBehind(t *tenant) {
 	time.Sleep(reporting)
 	ranges := s.ranges()
 	if i := slices.IndexFunc(ranges, isIndex); i >= 0 {
+		// No call may wait for the cut link: after about a second, node 3 relays all that node 1 has missed.
+		s.logf("hand the system range and the streams to node 3: %v", s.handOver(t, slices.Concat(ranges[:1], ranges[i+1:]), 3))
+		s.compare(t) // renews the client's routes
 		s.logf("hand the index to node 2: %v", s.admin.TransferLeader(s.ctx, ranges[i].Id, s.storeOf(2)))
 		s.cluster.Net.Cut(s.cluster.Addr(2), s.cluster.Addr(1))
 		for range 6 {
@@ -131,7 +134,8 @@ func (s *sequence) leaveIndexBehind(t *tenant) {
 			s.setMembersIn(t)
 		}
 		s.compare(t) // settles their transactions
-		err := s.catchUp(t, ranges[i+1:])
+		// As their leader, node 1 has the entries of the streams. Node 2 cannot reach it, so the way leads through node 3.
+		err := s.handOver(t, ranges[i+1:], 3, 1)
 		if err == nil {
 			time.Sleep(100 * time.Millisecond) // for its disk
 			return
@@ -142,14 +146,13 @@ func (s *sequence) leaveIndexBehind(t *tenant) {
 	time.Sleep(history)
 }
 
-// catchUp makes node 1 the leader of a tenant's ranges, which proves that it has their entries. Node 2 cannot reach it, so
-// the way leads through node 3.
-func (s *sequence) catchUp(t *tenant, ranges []*vipkvpb.RangeInfo) error {
+// handOver transfers the leadership of ranges to the nodes, one after the other. It skips the ranges after a tenant's end.
+func (s *sequence) handOver(t *tenant, ranges []*vipkvpb.RangeInfo, nodes ...int) error {
 	ctx, cancel := context.WithTimeout(s.ctx, 2*spread)
 	defer cancel()
 	_, end := keys.TenantSpan(proto.TenantID(t.id))
 	for _, r := range filter(ranges, func(r *vipkvpb.RangeInfo) bool { return bytes.Compare(r.Start, end) < 0 }) {
-		for _, n := range []int{3, 1} {
+		for _, n := range nodes {
 			if err := s.admin.TransferLeader(ctx, r.Id, s.storeOf(n)); err != nil {
 				return err
 			}
