@@ -85,7 +85,9 @@ func TestPublish(t *testing.T) {
 
 func TestTableWithoutReportStays(t *testing.T) {
 	root, read := copyDocuments(t)
-	later := writeResults(t, func(r *results) { r.chat.Commit, r.scale.Date = "89abcdef", time.Date(2001, 2, 3, 0, 0, 0, 0, time.UTC) })
+	later := writeResults(t, func(r *results) {
+		r.chat.Commit, r.scale.Date = "89abcdef", time.Date(2001, 2, 3, 0, 0, 0, 0, time.UTC)
+	})
 	err := errors.Join(os.Remove(filepath.Join(later, "chat.json")), publish(writeResults(t, func(*results) {}), root), publish(later, root))
 	if n := strings.Count(read(), "2001-02-03"); err != nil || n != 1 || strings.Count(read(), "0123abcd") != 1 {
 		t.Errorf("%d tables name the later date: %v", n, err)
