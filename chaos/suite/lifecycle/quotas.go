@@ -40,6 +40,7 @@ func (s *sequence) fillQuota() bool {
 	}
 	t.barriers = nil
 	s.must(s.admin.SetTenantHistory(s.ctx, t.name, 0)) // a copy has that of its source
+	time.Sleep(spread)                                 // the count of a new copy begins at 0
 	var stored uint64
 	s.await(patience, "the count of stored bytes", func() error {
 		use, err := s.admin.GetQuota(s.ctx, t.name)
