@@ -115,6 +115,6 @@ func TestNewClusterAtAnOldAddress(t *testing.T) {
 		must(t, w.Stop(1))
 		w.ReplaceDirs(1, own)
 		w.mend()
-		w.finish(100)
+		w.finish(500) // so many that the expected failures of the outage stay below a tenth
 	})
 }
