@@ -145,6 +145,26 @@ func TestPairReplacesTheAuthorityOnBothSides(t *testing.T) {
 	})
 }
 
+func TestPairEndsNoOldAuthority(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		ctx, o := t.Context(), options(t)
+		east := asPairSite(t, "east", sure(bubble.New(ctx, 1, o))(t))
+		sure(east.NewTenant(ctx, "bank"))(t)
+		newWest := func() *pairSite {
+			o.Neighbor, o.Dir = east.Cluster, t.TempDir()
+			return asPairSite(t, "west", sure(bubble.New(ctx, 1, o))(t))
+		}
+		for range 4 {
+			west := newWest()
+			must(t, east.pair(west))
+			must(t, east.admin.Unpair(ctx))
+			west.powerOff()
+		}
+		fails(t, east.pair(newWest()), "authority end")
+		fails(t, east.add("bank"), "repeat `vipkv standby pair`")
+	})
+}
+
 func TestPairSharesABackupDestination(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		p, ctx := newPaired(t, 1), t.Context()

@@ -29,6 +29,16 @@ func (a *clientAuthority) export(ctx context.Context) (*internalpb.ClientAuthori
 // clusters then accept the nodes. The other's authority becomes the signer, so its clients outlast End and the next
 // restore. Member certificates are not affected. ended has the fingerprints of old authorities that did not fit.
 func (a *clientAuthority) adopt(ctx context.Context, other *internalpb.ClientAuthorityRecord) (ended []string, err error) {
+	return a.merge(ctx, other, true)
+}
+
+// share is adopt for a paired cluster. It fails rather than end an old authority, which credentials may still name.
+func (a *clientAuthority) share(ctx context.Context, other *internalpb.ClientAuthorityRecord) error {
+	_, err := a.merge(ctx, other, false)
+	return err
+}
+
+func (a *clientAuthority) merge(ctx context.Context, other *internalpb.ClientAuthorityRecord, mayEnd bool) (ended []string, err error) {
 	own, err := a.load(ctx)
 	if err != nil || own.accepts(other.Certificate) && !bytes.Equal(own.Certificate(), other.Certificate) {
 		return nil, err
@@ -60,6 +70,9 @@ func (a *clientAuthority) adopt(ctx context.Context, other *internalpb.ClientAut
 	}
 	// Only the first can be from a replacement. The others are those with which restored clusters were founded.
 	if extra := len(old) - oldAuthoritiesMax; extra > 0 {
+		if !mayEnd {
+			return nil, status.Errorf(codes.FailedPrecondition, "a cluster keeps at most %d old authorities", oldAuthoritiesMax)
+		}
 		ended, next.crossChain = old[1:1+extra], slices.Delete(next.crossChain, 2, 2+2*extra)
 	}
 	if err := a.save(ctx, next); err != nil {

@@ -35,7 +35,7 @@ func (n *Node) newPairs() *pair.Service {
 		Journal: journal.New(journal.Config{Router: n.member.Router(), Now: now, Fences: n.standby.fences}),
 		Dialer:  link.Dialer{Connect: n.conns.connect, Handshake: n.conns.handshaker.CallAsGuest},
 		View:    n.member.Cluster().ViewPart, Dial: n.member.Dial, Planner: n.member.Planner(), Term: n.member.SystemTerm,
-		Now: now, NowMs: n.member.ClusterMs, Authority: n.authority.export, Adopt: n.authority.adopt, Refresh: n.refreshAccess,
+		Now: now, NowMs: n.member.ClusterMs, Authority: n.authority.export, Adopt: n.authority.share, Refresh: n.refreshAccess,
 		Keys: n.keyServices, Codec: n.backupCodec,
 		TryKeys: func(ctx context.Context, keys *internalpb.TenantKeys) error {
 			return n.custody.TryEverywhere(ctx, keys)

@@ -31,6 +31,13 @@ type pass struct {
 	limited, revoked bool
 }
 
+// addOldCA counts the old CA that a pairing or a restore with credentials adds. It returns false if the cluster can keep no
+// further one, because the sequence never replaces the credentials that name them.
+func (s *sequence) addOldCA() bool {
+	s.oldCAs++
+	return s.oldCAs <= 4
+}
+
 // changeRole sets or deletes a tenant's role.
 func (s *sequence) changeRole() bool {
 	t := s.drawActive()

@@ -60,6 +60,7 @@ type sequence struct {
 	spare   *site    // the second cluster; may be nil
 	peer    []string // the endpoints of the paired cluster, if there is one
 	losses  int      // how many clusters have been lost
+	oldCAs  int      // see addOldCA
 	wire    wire
 	root    *client.Client // has the admin credential; all other clients share its connections
 	admin   *client.Admin

@@ -85,6 +85,9 @@ func (s *sequence) work(more ...func() bool) {
 // switchSites moves all tenants to west and back. The model does not notice: data, history, credentials, request ids,
 // watches, devices and consumers continue.
 func (s *sequence) switchSites() bool {
+	if !s.addOldCA() {
+		return false
+	}
 	s.withPeer(func(_ *bubble.Cluster, west *client.Admin) {
 		east, all := s.admin, &vipkvpb.TenantChoice{All: true}
 		names := s.addStandby(all, s.drawActive())
@@ -124,6 +127,9 @@ func (s *sequence) switchSites() bool {
 // promoteStandby promotes the standby of a new clone while the link is cut, and east still writes. East rejoins, and the
 // tenant stays at west.
 func (s *sequence) promoteStandby() bool {
+	if !s.addOldCA() {
+		return false
+	}
 	original := s.drawActive()
 	s.makeRoom(original)
 	from, _ := s.fromCluster(original, 0)

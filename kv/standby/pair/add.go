@@ -100,6 +100,9 @@ func (r *runner) addTenants(ctx context.Context, tenants []*internalpb.TenantRec
 	if len(before) == 0 {
 		return nil
 	}
+	if err := r.checkAuthority(ctx, peer); err != nil {
+		return err
+	}
 	if _, err := r.peer.Check(ctx, &candidates); err != nil {
 		return ofPeer(peer, err)
 	}

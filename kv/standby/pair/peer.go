@@ -254,17 +254,27 @@ func (s *Service) shareAuthority(ctx context.Context, peer *internalpb.PeerRecor
 	return nil
 }
 
+// checkAuthority fails if shareAuthority has not finished, so that this cluster's clients may not accept the peer.
+func (s *Service) checkAuthority(ctx context.Context, peer *internalpb.PeerRecord) error {
+	theirs, err := s.peer.ShareAuthority(ctx, new(internalpb.ClientAuthorityRecord))
+	if err != nil {
+		return ofPeer(peer, err)
+	}
+	own, err := s.cfg.Authority(ctx)
+	if err == nil && !bytes.Equal(own.Certificate, theirs.Certificate) {
+		return refuse("%s and %s have different certificate authorities for clients; repeat `vipkv standby pair`", peer.Name, peer.Peer.Name)
+	}
+	return err
+}
+
 // adopt adopts an authority, unless it is empty, and returns the resulting one.
 func (s *Service) adopt(ctx context.Context, other *internalpb.ClientAuthorityRecord) (*internalpb.ClientAuthorityRecord, error) {
 	if len(other.Certificate) == 0 {
 		return s.cfg.Authority(ctx)
 	}
-	ended, err := s.cfg.Adopt(ctx, other)
+	err := s.cfg.Adopt(ctx, other)
 	if status.Code(err) == codes.FailedPrecondition {
-		return nil, refuse("both clusters have an old certificate authority; retire one with `vipkv cluster authority end`, and pair again")
-	}
-	if len(ended) > 0 {
-		s.cfg.Events.Emit(event.Event{Kind: event.Cluster, Severity: event.Warning}, "the pairing has ended the old authorities %v", ended)
+		return nil, refuse("the clusters have too many old certificate authorities; retire them with `vipkv cluster authority end`, and pair again")
 	}
 	if err := cmp.Or(err, s.refreshNodes(ctx, false)); err != nil {
 		return nil, err

@@ -68,7 +68,7 @@ type Config struct {
 	NowMs func() int64
 	// Authority returns the authority for clients. Adopt makes the nodes acceptable to another one's clients too.
 	Authority func(context.Context) (*internalpb.ClientAuthorityRecord, error)
-	Adopt     func(context.Context, *internalpb.ClientAuthorityRecord) (ended []string, err error)
+	Adopt     func(context.Context, *internalpb.ClientAuthorityRecord) error
 	// Refresh makes this node notice changed credentials and a changed authority.
 	Refresh func(context.Context) error
 	// Keys unwraps keys on this node. TryKeys fails if any node cannot.
