@@ -322,3 +322,17 @@ func TestPausesOfTheLoadDoNotUndoItsMoves(t *testing.T) {
 		}
 	}
 }
+
+func TestRangesThatAreNewerThanAMoveByLoadAreBalanced(t *testing.T) {
+	s := newLoadSim(t, 1, 3, 6)
+	s.run(10 * second)
+	s.planner.notePlaced("")
+	for id := uint64(7); id <= 24; id++ {
+		s.addRange(id)
+		s.ranges[id-1].Leader = 1
+	}
+	s.run(60 * second)
+	if gap := spread(s.planner.balancedStores(), func(l *load) int { return l.leaders }); gap > 1 {
+		s.fail("the stores' leaders differ by %d", gap)
+	}
+}

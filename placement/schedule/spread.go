@@ -354,10 +354,7 @@ func (s *spreading) move(o option, from *load) {
 			r.traffic.restsUntil = p.tick + restFor*s.interval
 		}
 	}
-	if p.traffic.placedUntil == nil {
-		p.traffic.placedUntil = map[string]uint64{}
-	}
-	p.traffic.placedUntil[from.Pool] = p.tick + holdTicks
+	p.notePlaced(from.Pool)
 	s.sums[from.index] -= o.shift
 	s.sums[o.to.index] += o.shift
 }

@@ -24,8 +24,7 @@ type traffic struct {
 	stores map[proto.StoreID]*storeTraffic
 	ranges []*rangeTraffic // sorted by range id
 	pools  map[string]*poolTraffic
-	// placedUntil has, for each pool, the tick until which a move by load widens leaderTolerance.
-	placedUntil map[string]uint64
+	placed map[string]placed // by pool
 }
 
 // storeTraffic is a store's last report, without its ranges.
