@@ -129,7 +129,9 @@ func (r *chatReport) checkPublishable() error {
 				return fmt.Errorf("chat.json has %d windows of %s: run make bench with at least %d", n, c.name, publishedWindowsMin)
 			}
 		}
-		if median(s.Cells[chatHeadline], otherCores) > disturbedCores {
+		// The kernel's threads count as other work even when they write for the system, so a cell with writes may have more.
+		all := slices.Concat(slices.Collect(maps.Values(s.Cells))...)
+		if median(all, otherCores) > disturbedCores || median(s.Cells[chatHeadline], otherCores) > 1.5*disturbedCores {
 			return errDisturbed("chat.json")
 		}
 	}
