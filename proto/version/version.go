@@ -40,6 +40,9 @@ const (
 	Users                             // conditional changes of members, and the rows that bound each user's cost and share in conversations
 	Annotations                       // annotations of records and conversations
 	Standby                           // paired tenants, with their journals, patches and records
+	Branches                          // epochs that change when a tenant's history branches, and calls that carry one
+	Readiness                         // a standby's readiness, its bound on the lag, and erasures that reach each copy
+	Turns                             // locks that give a long transaction its turn
 	end
 )
 
