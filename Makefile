@@ -4,17 +4,18 @@ NODES ?=
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 MESSAGES ?=
 PROTOS := $(wildcard proto/vipkv/v1/*.proto proto/vipkv/node/v1/*.proto)
-STAGE := ./tools/stage.sh
+GATE := go run ./cmd/internal/gate
 TOOL := go tool -modfile=tools/go.mod
 
 # As in the release, nothing needs a C compiler but the race detector. Pebble would bring half a minute of C with it.
 export CGO_ENABLED := 0
 # With the same flags, the build, the tests and the programs that tests build share their compiled packages.
-export GOFLAGS += -trimpath
-RACED := CGO_ENABLED=1 go test -race -tags pebblegozstd
-
-# The compiler and the linters spend less time collecting garbage this way.
+# Only make lint runs go vet. With GOGC, the compiler and the linters spend less time collecting garbage.
+export GOFLAGS += -trimpath -vet=off '-toolexec=env GOGC=400'
 lint: export GOGC := 400
+TEST := go test $(TEST_FLAGS)
+ASSERTED := GOFLAGS="$$GOFLAGS -tags=assertions" $(TEST)
+RACED := CGO_ENABLED=1 $(TEST) -race -tags pebblegozstd
 
 # describe prints the targets of a makefile with their comments.
 describe = grep -hE '^[a-z-]+:.*\#\#' $(1) | sed -E 's/:.*\#\# /\t/' | expand -t 18
@@ -42,26 +43,14 @@ chat: build ## start a cluster and a chat application on it (ASSISTANT='COMMAND'
 	go build -o bin/chat ./cmd/chat
 	@./tools/chat.sh $(DATA)/chat
 
-test: ## unit tests, 50 seeds, and a cluster of processes whose nodes are killed (five minutes on two cores)
-	@$(STAGE) "unit, smoke, sim" ./tools/beside.sh "$(MAKE) sim SEEDS=50" "$(MAKE) -j2 --output-sync=target unit chaos-smoke"
-	@echo "make test-all runs what is left: the race detector, large data, mutants, more seeds, faults of processes and machines, a short soak"
+test: ## unit tests, a few simulated seeds, and a cluster of processes whose nodes are killed
+	@$(GATE) run change
 
-test-all: lint test-quick ## the tests that make test leaves out (about an hour; some need root)
-	@$(STAGE) "tests of the bench" ./tools/lint-bench.sh
-	@$(STAGE) long $(MAKE) long
-	@$(STAGE) race $(MAKE) race
-	@$(STAGE) race-heavy $(MAKE) race-heavy
-	@$(STAGE) "large data" env $(RACED) -short -vet=off -run '$(LARGE)' ./kv/node ./kv/gateway
-	@$(STAGE) "random steps" go test -tags assertions ./raftstore/replica -run 'TestRandomSteps$$' -from=121 -seeds=600
-	@$(STAGE) "processes, sim, mutants" ./tools/beside.sh "$(MAKE) sim mutants" "$(MAKE) processes"
-	@$(STAGE) machines $(MAKE) machines
-	@$(STAGE) upgrade-oldest $(MAKE) upgrade-oldest
-	@$(STAGE) migration $(MAKE) migration
-	@$(STAGE) bubble $(MAKE) bubble
-	@$(STAGE) lifecycle $(MAKE) lifecycle lifecycle-mutants MINUTES=2
-	@$(STAGE) chaos-short $(MAKE) chaos-short
-	@$(STAGE) chaos-standby $(MAKE) chaos-standby SWITCHES=3
-	@$(STAGE) soak-short $(MAKE) soak-short
+test-ci: ## the stages that CI runs after make test (some need root; STAGES='A B': these stages instead)
+	@$(GATE) run $(or $(STAGES),ci)
+
+test-all: ## the release gate: all stages that have not yet passed for this code (hours, as root; STAGES='A B': only these)
+	@$(GATE) record $(STAGES)
 
 bench: build build-bench ## measure, and rewrite the performance page: an hour, as root (BENCH=-help: run bin/bench with these flags instead)
 	$(if $(BENCH),bin/bench $(BENCH),$(MAKE) bench-report)
@@ -69,10 +58,10 @@ bench: build build-bench ## measure, and rewrite the performance page: an hour, 
 lint: ## go vet, staticcheck, and the rules of this repository (cmd/internal/tidy)
 	go vet ./...
 	overlay=$$(go run ./chaos/mutants/overlay) && go vet -tags chaos -overlay "$$overlay" \
-		$$(grep -rlE --include='*.go' '^//go:build.*chaos' . | xargs -n1 dirname | sort -u)
+		$(call packages,^//go:build.*chaos)
 	go vet -tags integration $(INTEGRATION)
 	$(TOOL) staticcheck -tags integration ./...
-	go test ./cmd/internal/tidy ./chaos/mutants -count=1
+	go test ./cmd/internal/tidy ./cmd/internal/gate ./chaos/mutants -count=1
 
 proto: ## generate Go code from proto/**/*.proto (needs protoc, in Debian's protobuf-compiler)
 	@mkdir -p bin
@@ -86,4 +75,4 @@ clean: ## remove bin/ and cached test results (the data in DATA stays)
 	rm -rf bin
 	go clean -testcache
 
-.PHONY: help-all help build dist run chat test test-all bench lint proto clean
+.PHONY: help-all help build dist run chat test test-ci test-all bench lint proto clean

@@ -6,10 +6,13 @@ ACCEPT ?= go test ./chaos/proc -run Accept -count=1 -v -timeout=60m -rounds=10 -
 CHAOS ?= go test ./chaos/machine -run 'TestChaos|TestPowerLoss' -count=1 -v -timeout=60m
 FAILOVER ?= go test ./chaos/suite/failover -run TestFailover -count=1 -v -timeout=120m
 TRIALS ?= 9
-SMOKE ?= go test ./chaos/proc -run Smoke -count=1 -v -timeout=10m
+SMOKE ?= $(ASSERTED) ./chaos/proc -run Smoke -count=1 -v -timeout=10m
 
 sim: ## simulate a cluster with SEEDS=200 different seeds
 	./tools/sim.sh $(SEEDS)
+
+sim-short: ## the same with 50 seeds
+	./tools/sim.sh 50
 
 mutants: ## check that the simulator finds deliberate bugs
 	./tools/mutants-once.sh
@@ -18,11 +21,11 @@ mutants-full: ## the same with 20 runs for each bug (MUTANTS=A,B: only these); w
 	./tools/mutants.sh 20 300 $(MUTANTS)
 
 processes: ## tests with real processes: faults, bad input, a short acceptance run, vipkv chaos run
-	go test ./chaos/proc -count=1 -timeout=30m
-	go test ./chaos/live -count=1 -timeout=10m
+	$(TEST) ./chaos/proc -count=1 -timeout=30m
+	$(TEST) ./chaos/live -count=1 -timeout=10m
 
 machines: ## tests of the network namespaces and disks that make chaos uses (as root; CHAOS_REQUIRE=1: skip none)
-	go test ./chaos/host/sandbox ./chaos/host/netns ./chaos/host/disk ./chaos/host/limits -count=1 -timeout=10m
+	$(TEST) ./chaos/host/sandbox ./chaos/host/netns ./chaos/host/disk ./chaos/host/limits -count=1 -timeout=10m
 
 chaos-smoke: ## kill and pause real processes for a minute
 	$(SMOKE)
@@ -42,6 +45,12 @@ chaos-standby: build ## switch between two sites under load and kills, then lose
 bubble: ## real nodes in virtual time, with the race detector: power losses, network cuts, wrong clocks, copied directories
 	$(RACED) ./chaos/bubble -count=1 -timeout=60m
 
+pairs: ## its tests of paired clusters, without the race detector
+	$(TEST) ./chaos/bubble -short -run '^TestPair' -count=1 -timeout=60m
+
+contention: ## its test of contended keys, which is too slow for the race detector
+	$(TEST) ./chaos/bubble -run '^TestContended' -count=1 -timeout=3h
+
 bubble-day: ## an idle cluster for a day of virtual time
 	VIPKV_BUBBLE_IDLE=24h go test ./chaos/bubble -run TestIdle -count=1 -v -timeout=30m
 
@@ -53,7 +62,7 @@ lifecycle-mutants: ## check that those sequences find deliberate bugs
 	go test -tags chaos -overlay "$$(go run ./chaos/mutants/overlay)" ./chaos/suite/lifecycle -run TestMutants -count=1 -v -timeout=60m
 
 soak-short: ## make soak for two minutes
-	go test ./chaos/suite/soak -count=1 -timeout=10m -hours=0.034
+	$(TEST) ./chaos/suite/soak -count=1 -timeout=10m -hours=0.034
 
 soak: ## load and faults for HOURS=1: the memory of the nodes must not grow
 	go test ./chaos/suite/soak -count=1 -v -timeout=0 -hours=$(HOURS)
@@ -67,5 +76,5 @@ failover: ## measure how long writes wait after each fault, as root (TRIALS=9; W
 sales-day: ## play a sales day on real processes; the report is in bin/sales-day (DAY=-peak=500: flags, see docs/internals/benchmarks.md)
 	go test ./chaos/suite/salesday -count=1 -v -timeout=30m -out=$(CURDIR)/bin/sales-day $(DAY)
 
-.PHONY: sim mutants mutants-full processes machines chaos-smoke chaos-short chaos chaos-hour bubble bubble-day soak-short \
+.PHONY: sim sim-short pairs contention mutants mutants-full processes machines chaos-smoke chaos-short chaos chaos-hour bubble bubble-day soak-short \
 	chaos-standby lifecycle lifecycle-mutants soak accept failover sales-day

@@ -1,57 +1,75 @@
-# Stages of make test and make test-all, and other checks.
+# Stages of the gate (cmd/internal/gate/stages.go), and other checks.
 TEST_TIMEOUT ?= 30m
+# packages lists the packages of this module in which a Go file has a line that matches $(1).
+packages = $(filter-out ./cmd/bench%,$(sort $(patsubst %/,./%,$(dir \
+	$(shell grep -rlE --include='*.go' '$(1)' chaos cmd encryption kv placement proto raftstore txn)))))
+TESTED = $(call packages,^func (Test|Fuzz|Example))
 # These packages take minutes with the race detector. make race runs only the tests in RACE_SAMPLE with it.
 HEAVY := ./kv/node ./raftstore ./raftstore/engine/...
 RACE_SAMPLE := ^Test(ThreeNodes|SnapshotIsolation|WatchKeysThroughSplitsAndRestarts|OneClientForManyTenants|SplitUnderFire|LossyNetwork)$$
 # The other packages in which goroutines meet. The PURE packages have none: the race detector would only make them slow.
-RACE = $(shell go list ./kv/... ./raftstore/transport ./txn ./txn/fair ./txn/traffic ./placement ./placement/tso ./encryption \
-	./proto/authz ./proto/dial ./proto/pipe ./chaos/workload/load | grep -v '/kv/node$$')
+RACE = $(filter-out ./kv/node,$(filter ./kv/%,$(TESTED))) ./raftstore/transport ./txn ./txn/coordinator ./txn/fair ./txn/traffic \
+	./placement ./placement/tso ./encryption ./proto/authz ./proto/dial ./proto/pipe ./chaos/workload/load
 # These have a target of their own.
-APART := /chaos/(proc|bubble|live|host/(netns|disk|limits|sandbox)|suite/upgrade)$$
-# These tests of kv/node and kv/gateway move much data, which is slow with the race detector. make test-all runs them.
+APART := ./cmd/internal/tidy ./cmd/internal/gate ./proto/fault $(addprefix ./chaos/,proc bubble live mutants host/% \
+	$(addprefix suite/,upgrade balancer chat console curl custody monitoring overload scrub soak twosites))
+# With -short, these skip all their tests.
+ONLY_LONG := ./chaos/suite/backups ./chaos/suite/streams
+HARNESS = $(filter-out $(APART) $(ONLY_LONG) ./chaos/sim ./chaos/suite/compat,$(filter ./chaos/%,$(TESTED)))
+# These tests of kv/node and kv/gateway move much data, which is slow with the race detector. make race-heavy runs them.
 LARGE := TestLargestTransaction|TestFanOut|TestUnreadPipesDoNotLock|TestTinyFrames|TestIdlePipesHoldNo|TestUnreadAnswersHoldNo
-INTEGRATION = $(shell grep -rlE --include='*.go' '^//go:build.*integration' . | xargs -n1 dirname | sort -u)
+INTEGRATION = $(call packages,^//go:build.*integration)
 FUZZ_TIME ?= 10s
 
-test-quick: ## the quick stages of test-all, which CI runs too
-	@$(STAGE) nullcipher $(MAKE) nullcipher
-	@$(STAGE) no-faults $(MAKE) no-faults
-	@$(STAGE) costs $(MAKE) costs
-
 test-integration: ## tests with real MinIO, Vault, Chromium and Prometheus, which must be on PATH (docs/internals/testing.md)
-	go test -tags integration -run '^TestIntegration' -count=1 -p 1 -vet=off -timeout=15m $(INTEGRATION)
+	$(TEST) -tags integration -run '^TestIntegration' -count=1 -p 1 -timeout=15m $(INTEGRATION)
 
-unit: ## the tests of all packages that have no other target
-	go test -tags assertions -short -skip '$(LARGE)' -p 3 -parallel 8 -vet=off -timeout $(TEST_TIMEOUT) $(HEAVY) \
-		$(shell go list ./... | grep -vE '$(APART)')
+unit: ## the short tests of the product's packages, the simulator, and the samples of earlier releases
+	$(ASSERTED) -short -skip '$(LARGE)' -p 3 -parallel 8 -timeout $(TEST_TIMEOUT) $(HEAVY) \
+		$(filter-out $(APART) $(ONLY_LONG) $(HARNESS),$(TESTED))
+
+harness: ## the short tests of the checkers, workloads and suites in chaos, with a few sequences of the lifecycle test
+	$(ASSERTED) -short -p 3 -parallel 8 -timeout $(TEST_TIMEOUT) $(HARNESS)
 
 long: ## the packages whose tests -short skips or shortens, in full
-	go test -tags assertions -vet=off -timeout $(TEST_TIMEOUT) \
-		$$(grep -rlF --include='*_test.go' 'testing.Short()' . | xargs -n1 dirname | sort -u | grep -vE '$(APART)')
+	$(ASSERTED) -timeout $(TEST_TIMEOUT) $(filter-out $(APART),$(call packages,testing\.Short)) ./encryption/authority
+
+guides: ## paste the manual's examples into a shell, and compare what they print (needs jq and curl)
+	$(ASSERTED) ./cmd/vipkv -run '^TestGuides$$' -count=1 -timeout $(TEST_TIMEOUT)
+
+test-bench: ## vet and test cmd/bench, which has a module of its own
+	go vet -C cmd/bench ./...
+	go test -C cmd/bench $(TEST_FLAGS) ./...
+
+random-steps: ## more seeds for the replica's random steps
+	$(ASSERTED) ./raftstore/replica -run 'TestRandomSteps$$' -timeout=3h -from=121 -seeds=600
 
 race: ## the tests of packages with goroutines, with the race detector
-	$(RACED) -short -skip '$(LARGE)' -p 3 -vet=off -timeout $(TEST_TIMEOUT) $(RACE)
-	$(RACED) -short -run '$(RACE_SAMPLE)' -vet=off -timeout $(TEST_TIMEOUT) ./kv/node ./raftstore
+	$(RACED) -short -skip '$(LARGE)' -p 3 -timeout $(TEST_TIMEOUT) $(RACE)
+	$(RACED) -short -run '$(RACE_SAMPLE)' -timeout $(TEST_TIMEOUT) ./kv/node ./raftstore
 
 race-heavy: ## all tests of nodes, the raftstore and the engine, with the race detector
-	$(RACED) -short -skip '$(LARGE)' -p 3 -vet=off -timeout $(TEST_TIMEOUT) $(HEAVY)
+	$(RACED) -short -skip '$(LARGE)' -p 3 -timeout $(TEST_TIMEOUT) $(HEAVY)
+	$(RACED) -short -run '$(LARGE)' -timeout $(TEST_TIMEOUT) ./kv/node ./kv/gateway
 
 nullcipher: ## check that the search for plaintext finds it in a build that does not encrypt
-	go test -tags nullcipher ./encryption ./kv/node -run 'Null|Canar' -count=1
+	$(TEST) -tags nullcipher ./encryption ./kv/node -run 'Null|Canar' -count=1
 
 no-faults: build ## check that the release binary has no code that injects faults
 	go build -tags chaos -o bin/vipkv-chaos ./cmd/vipkv
 	go tool nm bin/vipkv-chaos | grep vipkv/proto/fault >/dev/null
 	! go tool nm bin/vipkv | grep vipkv/proto/fault
+	$(TEST) ./proto/fault
+	$(TEST) -tags chaos ./proto/fault
 
 costs: ## compare what each operation costs (round trips, log entries, syncs, messages, rows, seeks, allocations) with the allowed figures (WRITE=1 sets them)
-	$(if $(WRITE),VIPKV_WRITE_COSTS=1) go test ./chaos/bubble -run TestCosts -count=1 -v
+	$(if $(WRITE),VIPKV_WRITE_COSTS=1) go test ./chaos/bubble -run TestCosts -count=1 -v -timeout=60m
 
 way: ## print the files and functions that a Put executes
 	./tools/way.sh
 
 fuzz-short: ## run each fuzz test for FUZZ_TIME=10s
-	@for p in $$(grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n1 dirname | sort -u); do \
+	@for p in $(call packages,^func Fuzz); do \
 		for f in $$(grep -ohE '^func Fuzz[A-Za-z0-9_]+' $$p/*_test.go | cut -c6-); do \
 			echo "$$p $$f"; go test $$p -run '^$$' -fuzz "^$$f\$$" -fuzztime $(FUZZ_TIME) || exit 1; \
 		done; \
@@ -64,10 +82,10 @@ proto-check: ## check that the generated code matches the .proto files
 	./tools/proto-check.sh
 
 test-deploy: ## run the image, Compose, the chart and the manifests in real containers, as root (docs/internals/development.md lists the programs that it needs)
-	go test -tags deploy ./cmd/internal/deploy -count=1 -v -vet=off -timeout=60m
+	go test -tags deploy ./cmd/internal/deploy -count=1 -v -timeout=60m
 
 lint-chart: ## lint and render the Helm chart (needs helm)
 	go test -tags deploy ./cmd/internal/deploy -run '^TestRender' -count=1
 
-.PHONY: test-quick test-integration unit long race race-heavy nullcipher no-faults costs way fuzz-short lint-web \
+.PHONY: harness guides test-bench random-steps test-integration unit long race race-heavy nullcipher no-faults costs way fuzz-short lint-web \
 	proto-check test-deploy lint-chart

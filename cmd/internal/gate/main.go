@@ -1,0 +1,62 @@
+// Gate runs the stages of make test, CI and make test-all, which stages.go lists. Call it in the repository's root.
+//
+//	gate run NAME...       runs these tiers or stages in the working tree
+//	gate record [NAME...]  runs them, or all, in a clean checkout of HEAD, unless they have passed for this code
+//	gate missing NAME...   prints the packages that they need and this machine lacks
+//
+// It continues after a failure, ends with a table, and fails unless each stage has passed.
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"slices"
+	"syscall"
+)
+
+func main() {
+	if err := gate(os.Args[1:]); err != nil {
+		fmt.Fprintln(os.Stderr, "gate:", err)
+		os.Exit(1)
+	}
+}
+
+func gate(args []string) error {
+	if len(args) == 0 || !slices.Contains([]string{"run", "record", "missing"}, args[0]) {
+		return errors.New("usage: gate run|record|missing [TIER|STAGE]")
+	}
+	chosen, err := choose(stages(), args[1:])
+	if err != nil {
+		return err
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	r := &runner{dir: ".", logs: "bin/gate", out: os.Stdout}
+	switch args[0] {
+	case "record":
+		return r.record(ctx, chosen)
+	case "run":
+		return r.runAll(ctx, chosen)
+	}
+	for _, s := range chosen {
+		for _, program := range s.missing() {
+			fmt.Println(packageOf(program))
+		}
+	}
+	return nil
+}
+
+// choose returns the stages of the named tiers and the named stages, or all if there is no name.
+func choose(all []stage, names []string) ([]stage, error) {
+	for _, name := range names {
+		if !slices.ContainsFunc(all, func(s stage) bool { return name == s.tier || name == s.name() }) {
+			return nil, fmt.Errorf("there is no tier or stage %q: cmd/internal/gate/stages.go lists them", name)
+		}
+	}
+	return slices.DeleteFunc(all, func(s stage) bool {
+		return len(names) > 0 && !slices.Contains(names, s.tier) && !slices.Contains(names, s.name())
+	}), nil
+}
