@@ -43,6 +43,7 @@ type member struct {
 	slowDisk                  bool   // its disk is slower than those of other nodes
 	lowDisk                   bool   // its disk has less free space than the reserve
 
+	slowness
 	overload *vipkvpb.Overload // nil unless the node sheds load; immutable
 
 	ledRanges map[proto.RangeID]struct{} // the ranges that it leads
@@ -317,7 +318,7 @@ func (a *activation) plannerInput(levels []string) *schedule.Cluster {
 		}
 		labels := m.rec.GetNode().GetLocality()
 		s := schedule.Store{
-			ID: m.store(), State: m.state, Awaited: m.awaited, Draining: m.shouldDrain(),
+			ID: m.store(), State: m.state, Awaited: m.awaited, Draining: m.shouldDrain() || m.slow, Slow: m.slow && !m.shouldDrain(),
 			CapacityBytes: m.capacity, AvailableBytes: m.available,
 			Labels: labels, Pool: a.policies.poolOf(labels), Leaving: m.rec.GetLeaving(),
 		}

@@ -138,6 +138,7 @@ type cluster struct {
 	driver *Driver
 	dead   map[uint64]bool
 	slow   map[uint64]bool // stores that report slow disks
+	pace   map[uint64]*internalpb.Pace
 	low    map[uint64]bool // stores that are low on disk space
 	behind uint64          // the replicas on this store wait for range snapshots; 0: no store
 	seq    uint64
@@ -198,7 +199,7 @@ func (c *cluster) heartbeat(store uint64) *internalpb.HeartbeatResponse {
 	info.NodeId = store
 	req := &internalpb.HeartbeatRequest{
 		Node: info, Store: &internalpb.StoreInfo{StoreId: store, NodeId: store, BootEpoch: 1}, Sequence: c.seq,
-		SlowDisk: c.slow[store], LowDisk: c.low[store], Overload: c.overload[store],
+		SlowDisk: c.slow[store], LowDisk: c.low[store], Overload: c.overload[store], Pace: c.pace[store],
 		AvailableBytes: 2 << 20, ReserveBytes: 3 << 20,
 	}
 	for id, leader := range c.leader {

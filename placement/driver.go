@@ -193,6 +193,7 @@ func (d *Driver) tick() (periodic bool) {
 	}
 	a.ticks++
 	if len(changed) > 0 || a.surveyDue() {
+		d.findSlowNodes(a, now)
 		defer a.survey(&d.cfg) // after the planner has seen the new states
 	}
 	if !a.needsPlan && a.planner.BusyRanges() == 0 && a.ticks%planEveryTicks != 0 {

@@ -57,6 +57,8 @@ func (m *member) problem(now int64) (kind problem.Kind, text string) {
 		return problem.NodeStopping, "is stopping"
 	case m.state == schedule.Live && m.rec.GetDrained():
 		return problem.NodeDrained, fmt.Sprintf("is drained: it leads no ranges until vipkv node undrain %d", m.node())
+	case m.state == schedule.Live && m.slow:
+		return problem.NodeSlow, "is slow: it was starved of CPU, and leads no ranges for now"
 	case m.state == schedule.Live:
 		return "", ""
 	case m.awaited:

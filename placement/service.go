@@ -56,6 +56,10 @@ func (d *Driver) Heartbeat(
 	if bootEpoch != m.bootEpoch {
 		m.standing = nil
 	}
+	if m.pace = req.GetPace(); !m.heard && m.pace.GetSlow() {
+		m.slow = true
+		m.hold(d.cfg.NowMs())
+	}
 	m.heard, m.lastHeartbeatMs = true, d.cfg.NowMs()
 	m.bootEpoch, m.sequence = bootEpoch, req.GetSequence()
 	m.used, m.capacity = req.GetUsedBytes(), req.GetCapacityBytes()
@@ -81,6 +85,7 @@ func (d *Driver) Heartbeat(
 	}
 	resp := a.membership()
 	resp.Settings, resp.Standing = a.settingsAfter(m.saved.GetSettingsRevision()), a.standingOf(m)
+	resp.Slow = m.slow
 	d.emitMerges(a, req.GetLed())
 	a.applyReports(m, req)
 	resp.Capacity = a.applyLoad(m, req.GetLoad(), &d.cfg)

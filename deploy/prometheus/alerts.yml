@@ -111,6 +111,13 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} free."
           runbook: docs/runbooks.md#vipkvdiskfilling
+      - alert: VIPKVNodeSlow
+        expr: max_over_time(vipkv_node_slow[2m]) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is starved of CPU, and leads no ranges."
+          runbook: docs/runbooks.md#vipkvnodeslow
       - alert: VIPKVDiskSlow
         expr: histogram_quantile(0.99, rate(vipkv_raftstore_log_sync_seconds_bucket[5m])) > 0.1
         for: 10m

@@ -1,20 +1,43 @@
 package node
 
 import (
+	"fmt"
+	"os"
 	"path"
 	"slices"
 	"strings"
 )
 
-// memoryLimitFiles lists the files that may limit this process's memory: those of its control group and of all groups
-// above it, in both versions of cgroups(7). Some of them may not exist. read reads a file, as os.ReadFile does.
-func memoryLimitFiles(read func(file string) ([]byte, error)) (files []string) {
+// memoryLimitFiles lists the files that may limit this process's memory.
+func memoryLimitFiles(read func(file string) ([]byte, error)) []string {
+	return limitFiles(read, cgroupHierarchy{"cgroup2", "", "/sys/fs/cgroup", []string{"memory.max", "memory.high"}},
+		cgroupHierarchy{"cgroup", "memory", "/sys/fs/cgroup/memory", []string{"memory.limit_in_bytes"}})
+}
+
+// allowedCPUs returns how many CPUs this process may use. A quota can make that a fraction.
+func allowedCPUs() float64 { return withinCPUQuota(float64(processors()), os.ReadFile) }
+
+// withinCPUQuota lowers a number of CPUs to the quotas of this process's control groups.
+func withinCPUQuota(cpus float64, read func(file string) ([]byte, error)) float64 {
+	for _, file := range limitFiles(read, cgroupHierarchy{"cgroup2", "", "/sys/fs/cgroup", []string{"cpu.max"}},
+		cgroupHierarchy{"cgroup", "cpu", "/sys/fs/cgroup/cpu", []string{"cpu.cfs_quota_us"}}) {
+		// Version 2 has both numbers in one file. A missing file, "max" and -1 mean no limit.
+		first, _ := read(file)
+		second, _ := read(path.Join(path.Dir(file), "cpu.cfs_period_us"))
+		var quota, period float64
+		if _, err := fmt.Sscan(string(first)+" "+string(second), &quota, &period); err == nil && quota > 0 {
+			cpus = min(cpus, quota/period)
+		}
+	}
+	return cpus
+}
+
+// limitFiles lists the files with the limits of this process's control group and of all groups above it, in each
+// hierarchy. Some of them may not exist. read reads a file, as os.ReadFile does.
+func limitFiles(read func(file string) ([]byte, error), hierarchies ...cgroupHierarchy) (files []string) {
 	groups, _ := read("/proc/self/cgroup") // if it is missing, only the top groups are listed
 	mounts, _ := read("/proc/self/mountinfo")
-	for _, h := range []cgroupHierarchy{
-		{"cgroup2", "", "/sys/fs/cgroup", []string{"memory.max", "memory.high"}},
-		{"cgroup", "memory", "/sys/fs/cgroup/memory", []string{"memory.limit_in_bytes"}},
-	} {
+	for _, h := range hierarchies {
 		top, group := h.locate(string(mounts), h.groupIn(string(groups)))
 		for ; ; group = path.Dir(group) {
 			for _, name := range h.limits {
@@ -28,7 +51,7 @@ func memoryLimitFiles(read func(file string) ([]byte, error)) (files []string) {
 	return files
 }
 
-// cgroupHierarchy describes the tree of control groups that limits memory, in one version of cgroups.
+// cgroupHierarchy describes the tree of control groups that limits a resource, in one version of cgroups(7).
 type cgroupHierarchy struct {
 	fsType     string   // of its mounts
 	controller string   // its name in /proc/self/cgroup and in the options of its mounts; empty in version 2

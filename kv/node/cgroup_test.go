@@ -53,3 +53,17 @@ func FuzzMemoryLimitFiles(f *testing.F) {
 		}
 	})
 }
+
+func TestCPUQuotaIsTheLowestOfTheGroups(t *testing.T) {
+	for want, files := range map[float64]map[string]string{
+		8: {"/sys/fs/cgroup/cpu.max": "max 100000\n", "/sys/fs/cgroup/cpu/cpu.cfs_quota_us": "-1\n",
+			"/sys/fs/cgroup/cpu/cpu.cfs_period_us": "100000\n"},
+		1.5:  {"/sys/fs/cgroup/a/b/cpu.max": "400000 100000\n", "/sys/fs/cgroup/a/cpu.max": "150000 100000\n"},
+		0.25: {"/sys/fs/cgroup/cpu/c/cpu.cfs_quota_us": "5000\n", "/sys/fs/cgroup/cpu/c/cpu.cfs_period_us": "20000\n"},
+	} {
+		files["/proc/self/cgroup"] = "2:cpu,cpuacct:/c\n0::/a/b\n"
+		if got := withinCPUQuota(8, readerOf(files)); got != want {
+			t.Errorf("%v CPUs, want %v", got, want)
+		}
+	}
+}

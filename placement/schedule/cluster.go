@@ -38,6 +38,7 @@ type Store struct {
 	ID       proto.StoreID
 	State    StoreState
 	Draining bool // its leaders move away, and it gets neither leaders nor replicas
+	Slow     bool // it is Draining only because it is slow, so it takes a missing replica if no other store can
 	// Awaited is true while a new driver still waits for the store's first report. Meanwhile the store's State is
 	// Unreachable, although the store may be running.
 	Awaited bool

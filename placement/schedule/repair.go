@@ -175,6 +175,10 @@ func (p *Planner) grow(r *Range, groups *replicaGroups, need int) (o *operator, 
 	for len(promote) < need {
 		var target *load
 		target, noTargetReason = v.pickTarget(r, admitted, promote, others, p.cfg.AddsPerStoreMax)
+		if target == nil && noTargetReason == "" {
+			slow := func(s *Store) bool { return s.State == Live && s.Slow }
+			target, noTargetReason = v.pickAmong(slow, r, admitted, promote, others, p.cfg.AddsPerStoreMax)
+		}
 		if target == nil {
 			break
 		}

@@ -272,6 +272,11 @@ func (v *view) hasSpace(l *load) bool {
 //
 // When the store is nil, why gives the reason. why is empty if there are simply too few live stores.
 func (v *view) pickTarget(r *Range, least fit, taken, others []proto.StoreID, addsMax int) (best *load, why string) {
+	return v.pickAmong((*Store).available, r, least, taken, others, addsMax)
+}
+
+// pickAmong is pickTarget for the stores that usable accepts, whether they are draining or not.
+func (v *view) pickAmong(usable func(*Store) bool, r *Range, least fit, taken, others []proto.StoreID, addsMax int) (best *load, why string) {
 	fits, neighbours := v.summary(r).class.fits, v.loadsOf(others)
 	taken = append(r.storesExcept(0), taken...)
 	var busy *load
@@ -281,7 +286,7 @@ func (v *view) pickTarget(r *Range, least fit, taken, others []proto.StoreID, ad
 		if best != nil && fewestShared == 0 && l.replicas >= best.replicas {
 			continue
 		}
-		if fits[i] < least || !l.available() || slices.Contains(taken, l.ID) {
+		if fits[i] < least || !usable(&l.Store) || slices.Contains(taken, l.ID) {
 			continue
 		}
 		if !v.hasSpace(l) {

@@ -16,6 +16,7 @@ const (
 	NodeAwaited  Kind = "node-awaited"
 	NodeStopping Kind = "node-stopping"
 	NodeDrained  Kind = "node-drained"
+	NodeSlow     Kind = "node-slow"
 	NodeSlowDisk Kind = "node-slow-disk"
 	NodeFullDisk Kind = "node-full-disk"
 	NodeClock    Kind = "node-clock"
@@ -70,6 +71,9 @@ func adviceByKind() map[Kind]advice {
 			"Start it again on its machine when it has stopped.", StartCommand},
 		NodeDrained: {false, "An administrator has drained it, so the other nodes carry its load.",
 			"When the maintenance is done, use the node again.", "vipkv node undrain {id}"},
+		NodeSlow: {false, "Its process waits much longer for a CPU than those of the other nodes.",
+			"Look on its machine for other busy processes, a low CPU limit, steal time and swapping. It leads again by itself " +
+				"when it has recovered. If the machine stays slow, empty the node.", "vipkv node decommission {id}"},
 		NodeSlowDisk: {false, "Its disk was much slower than those of the other replicas.",
 			"It leads again by itself when its disk has recovered. If the disk is failing, empty the node.",
 			"vipkv node decommission {id}"},

@@ -81,6 +81,7 @@ func alertInputs() map[string][]input {
 		"DiskSlow": {{`vipkv_raftstore_log_sync_seconds_bucket{le="0.0512",`, "0+90", "0+100"},
 			{`vipkv_raftstore_log_sync_seconds_bucket{le="0.4096",`, "0+100", "0+100"},
 			{`vipkv_raftstore_log_sync_seconds_bucket{le="+Inf",`, "0+100", "0+100"}},
+		"NodeSlow":            {{"vipkv_node_slow{", "1+0", "0+0"}},
 		"WritesStall":         {{"vipkv_store_write_stalls_total{", "0+1", "9+0"}},
 		"HeartbeatsMissed":    {{"vipkv_raftstore_support_withdrawals_total{", "0+1", "9+0"}},
 		"ClockWrong":          {{"vipkv_node_clock_offset_seconds{", "-6+0", "-1+0"}},

@@ -42,7 +42,9 @@ type reporter struct {
 	load        *loadReporter
 	scheduler   *fair.Scheduler
 	overload    overloadReporter
-	stepEnded   chan struct{} // capacity 1: signals that a step has ended
+	pace        func() *internalpb.Pace // see Config.Pace
+	starved     atomic.Bool             // the driver counts this node as slow
+	stepEnded   chan struct{}           // capacity 1: signals that a step has ended
 
 	// stopping is set by announceStop. Heartbeats carry it in the field Draining, which is unrelated to DrainNode.
 	stopping  atomic.Bool
@@ -132,6 +134,11 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	req.Unconfirmed = r.links.unconfirmed()
 	req.Load = r.loadReport(req.ChangesOnly)
 	req.Overload = r.overload.observe(r.monotonicMs(), r.scheduler.Shedding(), r.scheduler.Load(), r.scheduler.CallCounts())
+	if r.pace != nil {
+		if req.Pace = r.pace(); req.Pace != nil {
+			req.Pace.Slow = r.starved.Load()
+		}
+	}
 	req.Saved = r.version.report()
 	req.Saved.SettingsRevision = r.settingsRevision
 	var resp *internalpb.HeartbeatResponse
@@ -153,6 +160,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 		return r.beat(ctx, sequence)
 	}
 	r.changesOnly = true
+	r.starved.Store(resp.Slow)
 	if req.Draining {
 		wait.Signal(r.announced)
 	}

@@ -75,6 +75,14 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 		}
 		return 0
 	}))
+	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "vipkv_node_slow", Help: "1 while this node leads no ranges because it was starved of CPU.",
+	}, func() float64 {
+		if m.reporter.starved.Load() {
+			return 1
+		}
+		return 0
+	}))
 	type health = *internalpb.ClusterHealth
 	count := func(name, help string, read func(health) uint32) gauge[health] {
 		return newGauge("cluster_"+name, help, func(h health) float64 { return float64(read(h)) })

@@ -2740,6 +2740,7 @@ type HeartbeatRequest struct {
 	Unconfirmed   []uint64       `protobuf:"varint,21,rep,packed,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
 	Load          *LoadReport    `protobuf:"bytes,25,opt,name=load,proto3" json:"load,omitempty"`         // once in each load-interval, and again if changes_only is false
 	Overload      *v1.Overload   `protobuf:"bytes,26,opt,name=overload,proto3" json:"overload,omitempty"` // set while the node sheds load
+	Pace          *Pace          `protobuf:"bytes,27,opt,name=pace,proto3" json:"pace,omitempty"`         // absent while the node starts
 	Saved         *VersionReport `protobuf:"bytes,30,opt,name=saved,proto3" json:"saved,omitempty"`       // absent if the binary knows only version 1
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2922,11 +2923,87 @@ func (x *HeartbeatRequest) GetOverload() *v1.Overload {
 	return nil
 }
 
+func (x *HeartbeatRequest) GetPace() *Pace {
+	if x != nil {
+		return x.Pace
+	}
+	return nil
+}
+
 func (x *HeartbeatRequest) GetSaved() *VersionReport {
 	if x != nil {
 		return x.Saved
 	}
 	return nil
+}
+
+// Pace says whether a node's process got a CPU when it needed one, in about the last ten seconds.
+type Pace struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	DelayUs       int64                  `protobuf:"varint,1,opt,name=delay_us,json=delayUs,proto3" json:"delay_us,omitempty"` // the median time by which a timer woke it late
+	Cpus          float64                `protobuf:"fixed64,2,opt,name=cpus,proto3" json:"cpus,omitempty"`                     // that it may use
+	CpusUsed      float64                `protobuf:"fixed64,3,opt,name=cpus_used,json=cpusUsed,proto3" json:"cpus_used,omitempty"`
+	Slow          bool                   `protobuf:"varint,4,opt,name=slow,proto3" json:"slow,omitempty"` // the last HeartbeatResponse.slow, for a new driver
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Pace) Reset() {
+	*x = Pace{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Pace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Pace) ProtoMessage() {}
+
+func (x *Pace) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Pace.ProtoReflect.Descriptor instead.
+func (*Pace) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *Pace) GetDelayUs() int64 {
+	if x != nil {
+		return x.DelayUs
+	}
+	return 0
+}
+
+func (x *Pace) GetCpus() float64 {
+	if x != nil {
+		return x.Cpus
+	}
+	return 0
+}
+
+func (x *Pace) GetCpusUsed() float64 {
+	if x != nil {
+		return x.CpusUsed
+	}
+	return 0
+}
+
+func (x *Pace) GetSlow() bool {
+	if x != nil {
+		return x.Slow
+	}
+	return false
 }
 
 type OrphanReplica struct {
@@ -2942,7 +3019,7 @@ type OrphanReplica struct {
 
 func (x *OrphanReplica) Reset() {
 	*x = OrphanReplica{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2954,7 +3031,7 @@ func (x *OrphanReplica) String() string {
 func (*OrphanReplica) ProtoMessage() {}
 
 func (x *OrphanReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2967,7 +3044,7 @@ func (x *OrphanReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphanReplica.ProtoReflect.Descriptor instead.
 func (*OrphanReplica) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *OrphanReplica) GetRangeId() uint64 {
@@ -3021,6 +3098,7 @@ type HeartbeatResponse struct {
 	Health   *ClusterHealth       `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
 	Standing *Standing            `protobuf:"bytes,21,opt,name=standing,proto3" json:"standing,omitempty"` // of the sender; an older driver sends none
 	Capacity *v1.CapacityResponse `protobuf:"bytes,26,opt,name=capacity,proto3" json:"capacity,omitempty"` // only in the answer to a LoadReport
+	Slow     bool                 `protobuf:"varint,27,opt,name=slow,proto3" json:"slow,omitempty"`        // the sender counts as starved of CPU, and leads nothing
 	// If one of these is absent, the node keeps what it has. A driver of version 1 sends neither.
 	Version       *VersionRecord  `protobuf:"bytes,30,opt,name=version,proto3" json:"version,omitempty"`
 	Settings      *SettingsRecord `protobuf:"bytes,31,opt,name=settings,proto3" json:"settings,omitempty"` // only if its revision is above the sender's
@@ -3030,7 +3108,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3042,7 +3120,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3055,7 +3133,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *HeartbeatResponse) GetNodes() []*NodeInfo {
@@ -3135,6 +3213,13 @@ func (x *HeartbeatResponse) GetCapacity() *v1.CapacityResponse {
 	return nil
 }
 
+func (x *HeartbeatResponse) GetSlow() bool {
+	if x != nil {
+		return x.Slow
+	}
+	return false
+}
+
 func (x *HeartbeatResponse) GetVersion() *VersionRecord {
 	if x != nil {
 		return x.Version
@@ -3160,7 +3245,7 @@ type Standing struct {
 
 func (x *Standing) Reset() {
 	*x = Standing{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3172,7 +3257,7 @@ func (x *Standing) String() string {
 func (*Standing) ProtoMessage() {}
 
 func (x *Standing) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3185,7 +3270,7 @@ func (x *Standing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Standing.ProtoReflect.Descriptor instead.
 func (*Standing) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Standing) GetWhyNot() string {
@@ -3218,7 +3303,7 @@ type ClusterHealth struct {
 
 func (x *ClusterHealth) Reset() {
 	*x = ClusterHealth{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3230,7 +3315,7 @@ func (x *ClusterHealth) String() string {
 func (*ClusterHealth) ProtoMessage() {}
 
 func (x *ClusterHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3243,7 +3328,7 @@ func (x *ClusterHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealth.ProtoReflect.Descriptor instead.
 func (*ClusterHealth) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{44}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ClusterHealth) GetNodes() uint32 {
@@ -3309,7 +3394,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3321,7 +3406,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3334,7 +3419,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{45}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *MemberState) GetNodeId() uint64 {
@@ -3381,7 +3466,7 @@ type TimestampsRequest struct {
 
 func (x *TimestampsRequest) Reset() {
 	*x = TimestampsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3393,7 +3478,7 @@ func (x *TimestampsRequest) String() string {
 func (*TimestampsRequest) ProtoMessage() {}
 
 func (x *TimestampsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3406,7 +3491,7 @@ func (x *TimestampsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsRequest.ProtoReflect.Descriptor instead.
 func (*TimestampsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{46}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TimestampsRequest) GetCount() uint32 {
@@ -3425,7 +3510,7 @@ type TimestampsResponse struct {
 
 func (x *TimestampsResponse) Reset() {
 	*x = TimestampsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3437,7 +3522,7 @@ func (x *TimestampsResponse) String() string {
 func (*TimestampsResponse) ProtoMessage() {}
 
 func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3450,7 +3535,7 @@ func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsResponse.ProtoReflect.Descriptor instead.
 func (*TimestampsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{47}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *TimestampsResponse) GetFirst() uint64 {
@@ -3470,7 +3555,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3482,7 +3567,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3495,7 +3580,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{48}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LookupRequest) GetStart() []byte {
@@ -3523,7 +3608,7 @@ type RangeLocation struct {
 
 func (x *RangeLocation) Reset() {
 	*x = RangeLocation{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3535,7 +3620,7 @@ func (x *RangeLocation) String() string {
 func (*RangeLocation) ProtoMessage() {}
 
 func (x *RangeLocation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3548,7 +3633,7 @@ func (x *RangeLocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeLocation.ProtoReflect.Descriptor instead.
 func (*RangeLocation) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{49}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RangeLocation) GetDesc() *Descriptor {
@@ -3583,7 +3668,7 @@ type LookupResponse struct {
 
 func (x *LookupResponse) Reset() {
 	*x = LookupResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3595,7 +3680,7 @@ func (x *LookupResponse) String() string {
 func (*LookupResponse) ProtoMessage() {}
 
 func (x *LookupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3608,7 +3693,7 @@ func (x *LookupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupResponse.ProtoReflect.Descriptor instead.
 func (*LookupResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{50}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LookupResponse) GetRanges() []*RangeLocation {
@@ -3641,7 +3726,7 @@ type AllocateIdsRequest struct {
 
 func (x *AllocateIdsRequest) Reset() {
 	*x = AllocateIdsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3653,7 +3738,7 @@ func (x *AllocateIdsRequest) String() string {
 func (*AllocateIdsRequest) ProtoMessage() {}
 
 func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3666,7 +3751,7 @@ func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsRequest.ProtoReflect.Descriptor instead.
 func (*AllocateIdsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{51}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AllocateIdsRequest) GetCount() uint32 {
@@ -3685,7 +3770,7 @@ type AllocateIdsResponse struct {
 
 func (x *AllocateIdsResponse) Reset() {
 	*x = AllocateIdsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3697,7 +3782,7 @@ func (x *AllocateIdsResponse) String() string {
 func (*AllocateIdsResponse) ProtoMessage() {}
 
 func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3710,7 +3795,7 @@ func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsResponse.ProtoReflect.Descriptor instead.
 func (*AllocateIdsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{52}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AllocateIdsResponse) GetFirst() uint64 {
@@ -3734,7 +3819,7 @@ type ClusterViewRequest struct {
 
 func (x *ClusterViewRequest) Reset() {
 	*x = ClusterViewRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3746,7 +3831,7 @@ func (x *ClusterViewRequest) String() string {
 func (*ClusterViewRequest) ProtoMessage() {}
 
 func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3759,7 +3844,7 @@ func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterViewRequest.ProtoReflect.Descriptor instead.
 func (*ClusterViewRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{53}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ClusterViewRequest) GetWithoutRanges() bool {
@@ -3811,7 +3896,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3823,7 +3908,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3836,7 +3921,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{54}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *StoreStatus) GetStore() *StoreInfo {
@@ -3990,7 +4075,7 @@ type RangeStatus struct {
 
 func (x *RangeStatus) Reset() {
 	*x = RangeStatus{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4002,7 +4087,7 @@ func (x *RangeStatus) String() string {
 func (*RangeStatus) ProtoMessage() {}
 
 func (x *RangeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4015,7 +4100,7 @@ func (x *RangeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeStatus.ProtoReflect.Descriptor instead.
 func (*RangeStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{55}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RangeStatus) GetRange() *RangeHeartbeat {
@@ -4054,7 +4139,7 @@ type ClusterViewResponse struct {
 
 func (x *ClusterViewResponse) Reset() {
 	*x = ClusterViewResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4066,7 +4151,7 @@ func (x *ClusterViewResponse) String() string {
 func (*ClusterViewResponse) ProtoMessage() {}
 
 func (x *ClusterViewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4079,7 +4164,7 @@ func (x *ClusterViewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterViewResponse.ProtoReflect.Descriptor instead.
 func (*ClusterViewResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{56}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ClusterViewResponse) GetClusterId() []byte {
@@ -4141,7 +4226,7 @@ type ServerCertificateRequest struct {
 
 func (x *ServerCertificateRequest) Reset() {
 	*x = ServerCertificateRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[57]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4153,7 +4238,7 @@ func (x *ServerCertificateRequest) String() string {
 func (*ServerCertificateRequest) ProtoMessage() {}
 
 func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[57]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4166,7 +4251,7 @@ func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateRequest.ProtoReflect.Descriptor instead.
 func (*ServerCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{57}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ServerCertificateRequest) GetPublicKey() []byte {
@@ -4192,7 +4277,7 @@ type ServerCertificateResponse struct {
 
 func (x *ServerCertificateResponse) Reset() {
 	*x = ServerCertificateResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[58]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4204,7 +4289,7 @@ func (x *ServerCertificateResponse) String() string {
 func (*ServerCertificateResponse) ProtoMessage() {}
 
 func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[58]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4217,7 +4302,7 @@ func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateResponse.ProtoReflect.Descriptor instead.
 func (*ServerCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{58}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ServerCertificateResponse) GetChain() [][]byte {
@@ -4237,7 +4322,7 @@ type ForgetRequest_Transaction struct {
 
 func (x *ForgetRequest_Transaction) Reset() {
 	*x = ForgetRequest_Transaction{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[59]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4249,7 +4334,7 @@ func (x *ForgetRequest_Transaction) String() string {
 func (*ForgetRequest_Transaction) ProtoMessage() {}
 
 func (x *ForgetRequest_Transaction) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[59]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4507,7 +4592,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x05match\x18\x02 \x01(\x04R\x05match\x12'\n" +
 	"\x0frecently_active\x18\x03 \x01(\bR\x0erecentlyActive\x12\x1f\n" +
 	"\vin_snapshot\x18\x04 \x01(\bR\n" +
-	"inSnapshot\"\xc1\x06\n" +
+	"inSnapshot\"\xea\x06\n" +
 	"\x10HeartbeatRequest\x12+\n" +
 	"\x04node\x18\x01 \x01(\v2\x17.vipkv.node.v1.NodeInfoR\x04node\x12.\n" +
 	"\x05store\x18\x02 \x01(\v2\x18.vipkv.node.v1.StoreInfoR\x05store\x12\x1d\n" +
@@ -4532,15 +4617,21 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\tunreached\x18\x14 \x03(\x04R\tunreached\x12 \n" +
 	"\vunconfirmed\x18\x15 \x03(\x04R\vunconfirmed\x12-\n" +
 	"\x04load\x18\x19 \x01(\v2\x19.vipkv.node.v1.LoadReportR\x04load\x12.\n" +
-	"\boverload\x18\x1a \x01(\v2\x12.vipkv.v1.OverloadR\boverload\x122\n" +
-	"\x05saved\x18\x1e \x01(\v2\x1c.vipkv.node.v1.VersionReportR\x05saved\"\x91\x01\n" +
+	"\boverload\x18\x1a \x01(\v2\x12.vipkv.v1.OverloadR\boverload\x12'\n" +
+	"\x04pace\x18\x1b \x01(\v2\x13.vipkv.node.v1.PaceR\x04pace\x122\n" +
+	"\x05saved\x18\x1e \x01(\v2\x1c.vipkv.node.v1.VersionReportR\x05saved\"f\n" +
+	"\x04Pace\x12\x19\n" +
+	"\bdelay_us\x18\x01 \x01(\x03R\adelayUs\x12\x12\n" +
+	"\x04cpus\x18\x02 \x01(\x01R\x04cpus\x12\x1b\n" +
+	"\tcpus_used\x18\x03 \x01(\x01R\bcpusUsed\x12\x12\n" +
+	"\x04slow\x18\x04 \x01(\bR\x04slow\"\x91\x01\n" +
 	"\rOrphanReplica\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
 	"\x05start\x18\x03 \x01(\fR\x05start\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\x04R\aversion\x12\x16\n" +
-	"\x06merged\x18\x05 \x01(\bR\x06merged\"\x8e\x05\n" +
+	"\x06merged\x18\x05 \x01(\bR\x06merged\"\xa2\x05\n" +
 	"\x11HeartbeatResponse\x12-\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x17.vipkv.node.v1.NodeInfoR\x05nodes\x12\"\n" +
 	"\rnode_of_store\x18\x02 \x03(\x04R\vnodeOfStore\x120\n" +
@@ -4553,7 +4644,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\twants_all\x18\b \x01(\bR\bwantsAll\x124\n" +
 	"\x06health\x18\x14 \x01(\v2\x1c.vipkv.node.v1.ClusterHealthR\x06health\x123\n" +
 	"\bstanding\x18\x15 \x01(\v2\x17.vipkv.node.v1.StandingR\bstanding\x126\n" +
-	"\bcapacity\x18\x1a \x01(\v2\x1a.vipkv.v1.CapacityResponseR\bcapacity\x126\n" +
+	"\bcapacity\x18\x1a \x01(\v2\x1a.vipkv.v1.CapacityResponseR\bcapacity\x12\x12\n" +
+	"\x04slow\x18\x1b \x01(\bR\x04slow\x126\n" +
 	"\aversion\x18\x1e \x01(\v2\x1c.vipkv.node.v1.VersionRecordR\aversion\x129\n" +
 	"\bsettings\x18\x1f \x01(\v2\x1d.vipkv.node.v1.SettingsRecordR\bsettings\"D\n" +
 	"\bStanding\x12\x17\n" +
@@ -4701,7 +4793,7 @@ func file_vipkv_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
+var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
 var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(SettleRequest_Step)(0),            // 0: vipkv.node.v1.SettleRequest.Step
 	(*Empty)(nil),                      // 1: vipkv.node.v1.Empty
@@ -4745,229 +4837,231 @@ var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(*RangeHeartbeat)(nil),             // 39: vipkv.node.v1.RangeHeartbeat
 	(*ReplicaProgress)(nil),            // 40: vipkv.node.v1.ReplicaProgress
 	(*HeartbeatRequest)(nil),           // 41: vipkv.node.v1.HeartbeatRequest
-	(*OrphanReplica)(nil),              // 42: vipkv.node.v1.OrphanReplica
-	(*HeartbeatResponse)(nil),          // 43: vipkv.node.v1.HeartbeatResponse
-	(*Standing)(nil),                   // 44: vipkv.node.v1.Standing
-	(*ClusterHealth)(nil),              // 45: vipkv.node.v1.ClusterHealth
-	(*MemberState)(nil),                // 46: vipkv.node.v1.MemberState
-	(*TimestampsRequest)(nil),          // 47: vipkv.node.v1.TimestampsRequest
-	(*TimestampsResponse)(nil),         // 48: vipkv.node.v1.TimestampsResponse
-	(*LookupRequest)(nil),              // 49: vipkv.node.v1.LookupRequest
-	(*RangeLocation)(nil),              // 50: vipkv.node.v1.RangeLocation
-	(*LookupResponse)(nil),             // 51: vipkv.node.v1.LookupResponse
-	(*AllocateIdsRequest)(nil),         // 52: vipkv.node.v1.AllocateIdsRequest
-	(*AllocateIdsResponse)(nil),        // 53: vipkv.node.v1.AllocateIdsResponse
-	(*ClusterViewRequest)(nil),         // 54: vipkv.node.v1.ClusterViewRequest
-	(*StoreStatus)(nil),                // 55: vipkv.node.v1.StoreStatus
-	(*RangeStatus)(nil),                // 56: vipkv.node.v1.RangeStatus
-	(*ClusterViewResponse)(nil),        // 57: vipkv.node.v1.ClusterViewResponse
-	(*ServerCertificateRequest)(nil),   // 58: vipkv.node.v1.ServerCertificateRequest
-	(*ServerCertificateResponse)(nil),  // 59: vipkv.node.v1.ServerCertificateResponse
-	(*ForgetRequest_Transaction)(nil),  // 60: vipkv.node.v1.ForgetRequest.Transaction
-	nil,                                // 61: vipkv.node.v1.NodeInfo.LocalityEntry
-	nil,                                // 62: vipkv.node.v1.NodeInfo.PinsEntry
-	nil,                                // 63: vipkv.node.v1.NodeInfo.StartedWithEntry
-	(*v1.CommitRequest)(nil),           // 64: vipkv.v1.CommitRequest
-	(*v1.SetMembersRequest)(nil),       // 65: vipkv.v1.SetMembersRequest
-	(*v1.MemberCondition)(nil),         // 66: vipkv.v1.MemberCondition
-	(*v1.AppendResponse)(nil),          // 67: vipkv.v1.AppendResponse
-	(*v1.AppendRequest)(nil),           // 68: vipkv.v1.AppendRequest
-	(*v1.LockWait)(nil),                // 69: vipkv.v1.LockWait
-	(*v1.Condition)(nil),               // 70: vipkv.v1.Condition
-	(*v1.Unchanged)(nil),               // 71: vipkv.v1.Unchanged
-	(*Epoch)(nil),                      // 72: vipkv.node.v1.Epoch
-	(Border)(0),                        // 73: vipkv.node.v1.Border
-	(*Descriptor)(nil),                 // 74: vipkv.node.v1.Descriptor
-	(*VersionRecord)(nil),              // 75: vipkv.node.v1.VersionRecord
-	(*SettingsRecord)(nil),             // 76: vipkv.node.v1.SettingsRecord
-	(*LoadReport)(nil),                 // 77: vipkv.node.v1.LoadReport
-	(*v1.Overload)(nil),                // 78: vipkv.v1.Overload
-	(*VersionReport)(nil),              // 79: vipkv.node.v1.VersionReport
-	(*v1.CapacityResponse)(nil),        // 80: vipkv.v1.CapacityResponse
-	(*v1.Survival)(nil),                // 81: vipkv.v1.Survival
-	(v1.NodeState)(0),                  // 82: vipkv.v1.NodeState
-	(*v1.Problem)(nil),                 // 83: vipkv.v1.Problem
-	(*RaftBatch)(nil),                  // 84: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),              // 85: vipkv.node.v1.SnapshotChunk
-	(*PollRequest)(nil),                // 86: vipkv.node.v1.PollRequest
-	(*VacateRequest)(nil),              // 87: vipkv.node.v1.VacateRequest
-	(*v1.CorrectClockRequest)(nil),     // 88: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),       // 89: vipkv.v1.RemoveNodeRequest
-	(*v1.MergeRangeRequest)(nil),       // 90: vipkv.v1.MergeRangeRequest
-	(*v1.DrainNodeRequest)(nil),        // 91: vipkv.v1.DrainNodeRequest
-	(*v1.TopRangesRequest)(nil),        // 92: vipkv.v1.TopRangesRequest
-	(*v1.CapacityRequest)(nil),         // 93: vipkv.v1.CapacityRequest
-	(*PolicyRecord)(nil),               // 94: vipkv.node.v1.PolicyRecord
-	(*PlacementOfRequest)(nil),         // 95: vipkv.node.v1.PlacementOfRequest
-	(*v1.DecommissionNodeRequest)(nil), // 96: vipkv.v1.DecommissionNodeRequest
-	(*v1.GetDecommissionRequest)(nil),  // 97: vipkv.v1.GetDecommissionRequest
-	(*v1.MarkNodeDeadRequest)(nil),     // 98: vipkv.v1.MarkNodeDeadRequest
-	(*v1.ListOperatorsRequest)(nil),    // 99: vipkv.v1.ListOperatorsRequest
-	(*v1.CancelOperatorRequest)(nil),   // 100: vipkv.v1.CancelOperatorRequest
-	(*v1.MoveReplicaRequest)(nil),      // 101: vipkv.v1.MoveReplicaRequest
-	(*v1.UpgradeStatusRequest)(nil),    // 102: vipkv.v1.UpgradeStatusRequest
-	(*v1.FinishUpgradeRequest)(nil),    // 103: vipkv.v1.FinishUpgradeRequest
-	(*UseReport)(nil),                  // 104: vipkv.node.v1.UseReport
-	(*UseViewRequest)(nil),             // 105: vipkv.node.v1.UseViewRequest
-	(*v1.ListSettingsRequest)(nil),     // 106: vipkv.v1.ListSettingsRequest
-	(*v1.ChangeSettingsRequest)(nil),   // 107: vipkv.v1.ChangeSettingsRequest
-	(*SnapshotResponse)(nil),           // 108: vipkv.node.v1.SnapshotResponse
-	(*PollResponse)(nil),               // 109: vipkv.node.v1.PollResponse
-	(*VacateResponse)(nil),             // 110: vipkv.node.v1.VacateResponse
-	(*v1.CorrectClockResponse)(nil),    // 111: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),      // 112: vipkv.v1.RemoveNodeResponse
-	(*v1.MergeRangeResponse)(nil),      // 113: vipkv.v1.MergeRangeResponse
-	(*v1.DrainNodeResponse)(nil),       // 114: vipkv.v1.DrainNodeResponse
-	(*v1.TopRangesResponse)(nil),       // 115: vipkv.v1.TopRangesResponse
-	(*PlacementOfResponse)(nil),        // 116: vipkv.node.v1.PlacementOfResponse
-	(*v1.Decommission)(nil),            // 117: vipkv.v1.Decommission
-	(*v1.MarkNodeDeadResponse)(nil),    // 118: vipkv.v1.MarkNodeDeadResponse
-	(*v1.ListOperatorsResponse)(nil),   // 119: vipkv.v1.ListOperatorsResponse
-	(*v1.Operator)(nil),                // 120: vipkv.v1.Operator
-	(*v1.MoveReplicaResponse)(nil),     // 121: vipkv.v1.MoveReplicaResponse
-	(*v1.Upgrade)(nil),                 // 122: vipkv.v1.Upgrade
-	(*UseAnswer)(nil),                  // 123: vipkv.node.v1.UseAnswer
-	(*UseView)(nil),                    // 124: vipkv.node.v1.UseView
-	(*v1.Settings)(nil),                // 125: vipkv.v1.Settings
+	(*Pace)(nil),                       // 42: vipkv.node.v1.Pace
+	(*OrphanReplica)(nil),              // 43: vipkv.node.v1.OrphanReplica
+	(*HeartbeatResponse)(nil),          // 44: vipkv.node.v1.HeartbeatResponse
+	(*Standing)(nil),                   // 45: vipkv.node.v1.Standing
+	(*ClusterHealth)(nil),              // 46: vipkv.node.v1.ClusterHealth
+	(*MemberState)(nil),                // 47: vipkv.node.v1.MemberState
+	(*TimestampsRequest)(nil),          // 48: vipkv.node.v1.TimestampsRequest
+	(*TimestampsResponse)(nil),         // 49: vipkv.node.v1.TimestampsResponse
+	(*LookupRequest)(nil),              // 50: vipkv.node.v1.LookupRequest
+	(*RangeLocation)(nil),              // 51: vipkv.node.v1.RangeLocation
+	(*LookupResponse)(nil),             // 52: vipkv.node.v1.LookupResponse
+	(*AllocateIdsRequest)(nil),         // 53: vipkv.node.v1.AllocateIdsRequest
+	(*AllocateIdsResponse)(nil),        // 54: vipkv.node.v1.AllocateIdsResponse
+	(*ClusterViewRequest)(nil),         // 55: vipkv.node.v1.ClusterViewRequest
+	(*StoreStatus)(nil),                // 56: vipkv.node.v1.StoreStatus
+	(*RangeStatus)(nil),                // 57: vipkv.node.v1.RangeStatus
+	(*ClusterViewResponse)(nil),        // 58: vipkv.node.v1.ClusterViewResponse
+	(*ServerCertificateRequest)(nil),   // 59: vipkv.node.v1.ServerCertificateRequest
+	(*ServerCertificateResponse)(nil),  // 60: vipkv.node.v1.ServerCertificateResponse
+	(*ForgetRequest_Transaction)(nil),  // 61: vipkv.node.v1.ForgetRequest.Transaction
+	nil,                                // 62: vipkv.node.v1.NodeInfo.LocalityEntry
+	nil,                                // 63: vipkv.node.v1.NodeInfo.PinsEntry
+	nil,                                // 64: vipkv.node.v1.NodeInfo.StartedWithEntry
+	(*v1.CommitRequest)(nil),           // 65: vipkv.v1.CommitRequest
+	(*v1.SetMembersRequest)(nil),       // 66: vipkv.v1.SetMembersRequest
+	(*v1.MemberCondition)(nil),         // 67: vipkv.v1.MemberCondition
+	(*v1.AppendResponse)(nil),          // 68: vipkv.v1.AppendResponse
+	(*v1.AppendRequest)(nil),           // 69: vipkv.v1.AppendRequest
+	(*v1.LockWait)(nil),                // 70: vipkv.v1.LockWait
+	(*v1.Condition)(nil),               // 71: vipkv.v1.Condition
+	(*v1.Unchanged)(nil),               // 72: vipkv.v1.Unchanged
+	(*Epoch)(nil),                      // 73: vipkv.node.v1.Epoch
+	(Border)(0),                        // 74: vipkv.node.v1.Border
+	(*Descriptor)(nil),                 // 75: vipkv.node.v1.Descriptor
+	(*VersionRecord)(nil),              // 76: vipkv.node.v1.VersionRecord
+	(*SettingsRecord)(nil),             // 77: vipkv.node.v1.SettingsRecord
+	(*LoadReport)(nil),                 // 78: vipkv.node.v1.LoadReport
+	(*v1.Overload)(nil),                // 79: vipkv.v1.Overload
+	(*VersionReport)(nil),              // 80: vipkv.node.v1.VersionReport
+	(*v1.CapacityResponse)(nil),        // 81: vipkv.v1.CapacityResponse
+	(*v1.Survival)(nil),                // 82: vipkv.v1.Survival
+	(v1.NodeState)(0),                  // 83: vipkv.v1.NodeState
+	(*v1.Problem)(nil),                 // 84: vipkv.v1.Problem
+	(*RaftBatch)(nil),                  // 85: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),              // 86: vipkv.node.v1.SnapshotChunk
+	(*PollRequest)(nil),                // 87: vipkv.node.v1.PollRequest
+	(*VacateRequest)(nil),              // 88: vipkv.node.v1.VacateRequest
+	(*v1.CorrectClockRequest)(nil),     // 89: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),       // 90: vipkv.v1.RemoveNodeRequest
+	(*v1.MergeRangeRequest)(nil),       // 91: vipkv.v1.MergeRangeRequest
+	(*v1.DrainNodeRequest)(nil),        // 92: vipkv.v1.DrainNodeRequest
+	(*v1.TopRangesRequest)(nil),        // 93: vipkv.v1.TopRangesRequest
+	(*v1.CapacityRequest)(nil),         // 94: vipkv.v1.CapacityRequest
+	(*PolicyRecord)(nil),               // 95: vipkv.node.v1.PolicyRecord
+	(*PlacementOfRequest)(nil),         // 96: vipkv.node.v1.PlacementOfRequest
+	(*v1.DecommissionNodeRequest)(nil), // 97: vipkv.v1.DecommissionNodeRequest
+	(*v1.GetDecommissionRequest)(nil),  // 98: vipkv.v1.GetDecommissionRequest
+	(*v1.MarkNodeDeadRequest)(nil),     // 99: vipkv.v1.MarkNodeDeadRequest
+	(*v1.ListOperatorsRequest)(nil),    // 100: vipkv.v1.ListOperatorsRequest
+	(*v1.CancelOperatorRequest)(nil),   // 101: vipkv.v1.CancelOperatorRequest
+	(*v1.MoveReplicaRequest)(nil),      // 102: vipkv.v1.MoveReplicaRequest
+	(*v1.UpgradeStatusRequest)(nil),    // 103: vipkv.v1.UpgradeStatusRequest
+	(*v1.FinishUpgradeRequest)(nil),    // 104: vipkv.v1.FinishUpgradeRequest
+	(*UseReport)(nil),                  // 105: vipkv.node.v1.UseReport
+	(*UseViewRequest)(nil),             // 106: vipkv.node.v1.UseViewRequest
+	(*v1.ListSettingsRequest)(nil),     // 107: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),   // 108: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),           // 109: vipkv.node.v1.SnapshotResponse
+	(*PollResponse)(nil),               // 110: vipkv.node.v1.PollResponse
+	(*VacateResponse)(nil),             // 111: vipkv.node.v1.VacateResponse
+	(*v1.CorrectClockResponse)(nil),    // 112: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),      // 113: vipkv.v1.RemoveNodeResponse
+	(*v1.MergeRangeResponse)(nil),      // 114: vipkv.v1.MergeRangeResponse
+	(*v1.DrainNodeResponse)(nil),       // 115: vipkv.v1.DrainNodeResponse
+	(*v1.TopRangesResponse)(nil),       // 116: vipkv.v1.TopRangesResponse
+	(*PlacementOfResponse)(nil),        // 117: vipkv.node.v1.PlacementOfResponse
+	(*v1.Decommission)(nil),            // 118: vipkv.v1.Decommission
+	(*v1.MarkNodeDeadResponse)(nil),    // 119: vipkv.v1.MarkNodeDeadResponse
+	(*v1.ListOperatorsResponse)(nil),   // 120: vipkv.v1.ListOperatorsResponse
+	(*v1.Operator)(nil),                // 121: vipkv.v1.Operator
+	(*v1.MoveReplicaResponse)(nil),     // 122: vipkv.v1.MoveReplicaResponse
+	(*v1.Upgrade)(nil),                 // 123: vipkv.v1.Upgrade
+	(*UseAnswer)(nil),                  // 124: vipkv.node.v1.UseAnswer
+	(*UseView)(nil),                    // 125: vipkv.node.v1.UseView
+	(*v1.Settings)(nil),                // 126: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	2,   // 0: vipkv.node.v1.ExecuteAllRequest.commands:type_name -> vipkv.node.v1.ExecuteRequest
 	3,   // 1: vipkv.node.v1.ExecuteAllResponse.answers:type_name -> vipkv.node.v1.ExecuteResponse
-	64,  // 2: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
-	65,  // 3: vipkv.node.v1.PrewriteRequest.members:type_name -> vipkv.v1.SetMembersRequest
-	66,  // 4: vipkv.node.v1.PrewriteRequest.member_conditions:type_name -> vipkv.v1.MemberCondition
-	67,  // 5: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
-	68,  // 6: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
-	67,  // 7: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
+	65,  // 2: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
+	66,  // 3: vipkv.node.v1.PrewriteRequest.members:type_name -> vipkv.v1.SetMembersRequest
+	67,  // 4: vipkv.node.v1.PrewriteRequest.member_conditions:type_name -> vipkv.v1.MemberCondition
+	68,  // 5: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
+	69,  // 6: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
+	68,  // 7: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
 	0,   // 8: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
-	60,  // 9: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
-	69,  // 10: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
-	69,  // 11: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
-	70,  // 12: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
-	71,  // 13: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	72,  // 14: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
+	61,  // 9: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
+	70,  // 10: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
+	70,  // 11: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
+	71,  // 12: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
+	72,  // 13: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	73,  // 14: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
 	26,  // 15: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
 	28,  // 16: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
 	29,  // 17: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
 	30,  // 18: vipkv.node.v1.AdminRangeRequest.merge:type_name -> vipkv.node.v1.MergeStep
 	27,  // 19: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
-	73,  // 20: vipkv.node.v1.SplitStep.border:type_name -> vipkv.node.v1.Border
-	74,  // 21: vipkv.node.v1.MergeStep.right:type_name -> vipkv.node.v1.Descriptor
-	74,  // 22: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
-	61,  // 23: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
+	74,  // 20: vipkv.node.v1.SplitStep.border:type_name -> vipkv.node.v1.Border
+	75,  // 21: vipkv.node.v1.MergeStep.right:type_name -> vipkv.node.v1.Descriptor
+	75,  // 22: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
+	62,  // 23: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
 	33,  // 24: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
-	62,  // 25: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
-	63,  // 26: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
+	63,  // 25: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
+	64,  // 26: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
 	32,  // 27: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
 	32,  // 28: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	75,  // 29: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	76,  // 30: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	74,  // 31: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
+	76,  // 29: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	77,  // 30: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	75,  // 31: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
 	40,  // 32: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
 	32,  // 33: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
 	34,  // 34: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
 	39,  // 35: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
-	42,  // 36: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
-	77,  // 37: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
-	78,  // 38: vipkv.node.v1.HeartbeatRequest.overload:type_name -> vipkv.v1.Overload
-	79,  // 39: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
-	32,  // 40: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	42,  // 41: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
-	25,  // 42: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
-	46,  // 43: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
-	45,  // 44: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	44,  // 45: vipkv.node.v1.HeartbeatResponse.standing:type_name -> vipkv.node.v1.Standing
-	80,  // 46: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
-	75,  // 47: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	76,  // 48: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	81,  // 49: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
-	74,  // 50: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
-	50,  // 51: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
-	32,  // 52: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	34,  // 53: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
-	32,  // 54: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
-	82,  // 55: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
-	78,  // 56: vipkv.node.v1.StoreStatus.overload:type_name -> vipkv.v1.Overload
-	39,  // 57: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
-	55,  // 58: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
-	56,  // 59: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	83,  // 60: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
-	45,  // 61: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	84,  // 62: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	85,  // 63: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
-	2,   // 64: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
-	4,   // 65: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
-	86,  // 66: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
-	25,  // 67: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	87,  // 68: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
-	35,  // 69: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	41,  // 70: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	36,  // 71: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
-	47,  // 72: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	49,  // 73: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	52,  // 74: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	54,  // 75: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	58,  // 76: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	88,  // 77: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	89,  // 78: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	90,  // 79: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	91,  // 80: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	92,  // 81: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	93,  // 82: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
-	94,  // 83: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
-	95,  // 84: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
-	96,  // 85: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	97,  // 86: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	98,  // 87: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	99,  // 88: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	100, // 89: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	101, // 90: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	102, // 91: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	103, // 92: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	104, // 93: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
-	105, // 94: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
-	106, // 95: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	107, // 96: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	1,   // 97: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	108, // 98: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	3,   // 99: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	5,   // 100: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
-	109, // 101: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
-	31,  // 102: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	110, // 103: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
-	38,  // 104: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	43,  // 105: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	37,  // 106: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
-	48,  // 107: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	51,  // 108: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	53,  // 109: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	57,  // 110: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	59,  // 111: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	111, // 112: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	112, // 113: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	113, // 114: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	114, // 115: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	115, // 116: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	80,  // 117: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
-	116, // 118: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
-	116, // 119: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
-	117, // 120: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
-	117, // 121: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
-	118, // 122: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	119, // 123: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	120, // 124: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
-	121, // 125: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	122, // 126: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	122, // 127: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	123, // 128: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
-	124, // 129: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
-	125, // 130: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
-	125, // 131: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
-	97,  // [97:132] is the sub-list for method output_type
-	62,  // [62:97] is the sub-list for method input_type
-	62,  // [62:62] is the sub-list for extension type_name
-	62,  // [62:62] is the sub-list for extension extendee
-	0,   // [0:62] is the sub-list for field type_name
+	43,  // 36: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
+	78,  // 37: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
+	79,  // 38: vipkv.node.v1.HeartbeatRequest.overload:type_name -> vipkv.v1.Overload
+	42,  // 39: vipkv.node.v1.HeartbeatRequest.pace:type_name -> vipkv.node.v1.Pace
+	80,  // 40: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
+	32,  // 41: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	43,  // 42: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
+	25,  // 43: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
+	47,  // 44: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
+	46,  // 45: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	45,  // 46: vipkv.node.v1.HeartbeatResponse.standing:type_name -> vipkv.node.v1.Standing
+	81,  // 47: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
+	76,  // 48: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	77,  // 49: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	82,  // 50: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
+	75,  // 51: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
+	51,  // 52: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
+	32,  // 53: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	34,  // 54: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
+	32,  // 55: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
+	83,  // 56: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
+	79,  // 57: vipkv.node.v1.StoreStatus.overload:type_name -> vipkv.v1.Overload
+	39,  // 58: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
+	56,  // 59: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
+	57,  // 60: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
+	84,  // 61: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
+	46,  // 62: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	85,  // 63: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	86,  // 64: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	2,   // 65: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
+	4,   // 66: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
+	87,  // 67: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
+	25,  // 68: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
+	88,  // 69: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
+	35,  // 70: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
+	41,  // 71: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	36,  // 72: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
+	48,  // 73: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	50,  // 74: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	53,  // 75: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	55,  // 76: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	59,  // 77: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	89,  // 78: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	90,  // 79: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	91,  // 80: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	92,  // 81: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	93,  // 82: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	94,  // 83: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
+	95,  // 84: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
+	96,  // 85: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
+	97,  // 86: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	98,  // 87: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	99,  // 88: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	100, // 89: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	101, // 90: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	102, // 91: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	103, // 92: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	104, // 93: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	105, // 94: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
+	106, // 95: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
+	107, // 96: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	108, // 97: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	1,   // 98: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	109, // 99: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	3,   // 100: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	5,   // 101: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
+	110, // 102: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
+	31,  // 103: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	111, // 104: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
+	38,  // 105: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	44,  // 106: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	37,  // 107: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
+	49,  // 108: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	52,  // 109: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	54,  // 110: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	58,  // 111: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	60,  // 112: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	112, // 113: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	113, // 114: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	114, // 115: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	115, // 116: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	116, // 117: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	81,  // 118: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
+	117, // 119: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
+	117, // 120: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
+	118, // 121: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
+	118, // 122: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
+	119, // 123: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	120, // 124: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	121, // 125: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
+	122, // 126: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	123, // 127: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	123, // 128: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	124, // 129: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
+	125, // 130: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
+	126, // 131: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	126, // 132: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	98,  // [98:133] is the sub-list for method output_type
+	63,  // [63:98] is the sub-list for method input_type
+	63,  // [63:63] is the sub-list for extension type_name
+	63,  // [63:63] is the sub-list for extension extendee
+	0,   // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_node_proto_init() }
@@ -4993,7 +5087,7 @@ func file_vipkv_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_node_proto_rawDesc), len(file_vipkv_node_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   63,
+			NumMessages:   64,
 			NumExtensions: 0,
 			NumServices:   3,
 		},
