@@ -92,6 +92,7 @@ func (s *Subscription) step(ctx context.Context, p *part) (err error) {
 		return err
 	}
 	p.cursor = pg.next
+	p.noteMove()
 	if p.live() { // the bridge has ended
 		pg.changes, p.pending, p.pendingBytes = append(pg.changes, p.pending...), nil, 0
 	}

@@ -97,6 +97,7 @@ func (f *feed) attach(p *part, now proto.Timestamp) {
 			p.lag()
 		}
 		l.add(p)
+		p.noteMove()
 		p = rest
 	}
 }
@@ -284,6 +285,11 @@ func (l *loop) publish(pg page) bool {
 		})
 	}
 	l.previous, l.cursor = l.cursor, pg.next
+	if l.feed.source.ordered { // other loops may have many parts
+		for _, p := range l.parts {
+			p.noteMove()
+		}
+	}
 	for _, p := range touched {
 		changes := p.matched
 		if p.matched = nil; !p.offer(changes) {

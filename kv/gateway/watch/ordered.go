@@ -26,10 +26,9 @@ type OrderedWatch struct {
 	sub       *Subscription
 	watcher   *watcher
 	held      []*vipkvpb.Change
-	heldBytes int   // charged to the budget
-	failure   error // guarded by sub.feeds.mu
-	// returned is how far the last call of Next has got, and handled how far the reader has. Guarded by sub.feeds.mu.
-	returned, handled []progress
+	heldBytes int     // charged to the budget
+	failure   error   // guarded by sub.feeds.mu
+	returned  []*part // those that had moved at the last call of Next
 }
 
 // WatchInOrder starts an OrderedWatch. It misses no change that a read which begins after its return can miss. The caller
@@ -63,7 +62,9 @@ func (h *Hub) WatchInOrder(ctx context.Context, t proto.TenantID, b Budget) (*Or
 // erasure that a later call returns (see RoundRequest.later_erasures).
 func (w *OrderedWatch) Next(ctx context.Context) (changes []*vipkvpb.Change, resolved proto.Timestamp, err error) {
 	w.sub.feeds.mu.Lock()
-	w.handled = append(w.handled[:0], w.returned...)
+	for _, p := range w.returned {
+		p.handled = p.returned
+	}
 	w.sub.feeds.mu.Unlock()
 	pause := CheckInterval
 	if len(w.held) > 0 {
@@ -82,9 +83,9 @@ func (w *OrderedWatch) Next(ctx context.Context) (changes []*vipkvpb.Change, res
 	}
 	if err = w.failure; err == nil {
 		changes, resolved = w.releaseLocked(), w.watcher.position().from
-		w.returned = w.returned[:0]
-		for _, p := range w.watcher.parts {
-			w.returned = append(w.returned, progress{p.span, p.position().from})
+		w.returned, w.watcher.moved = w.watcher.moved, w.returned[:0]
+		for _, p := range w.returned {
+			p.returned, p.moved = p.position().from, false
 		}
 	}
 	w.sub.feeds.mu.Unlock()

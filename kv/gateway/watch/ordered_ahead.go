@@ -22,12 +22,6 @@ const (
 	aheadTimeout = time.Second
 )
 
-// progress says that all changes of a span up to a timestamp have been passed on.
-type progress struct {
-	span
-	upTo proto.Timestamp
-}
-
 // lookAhead is the share of one range in a call of LookAhead.
 type lookAhead struct {
 	streams  [][]byte
@@ -46,10 +40,13 @@ func (w *OrderedWatch) LookAhead(
 	var shares []*lookAhead
 	var rounds []func()
 	w.sub.feeds.mu.Lock()
-	for _, p := range w.handled {
+	for len(streams) > 0 {
+		p := w.watcher.partAt(streams[0])
 		n := sort.Search(len(streams), func(i int) bool { return !p.endsAfter(string(streams[i])) })
-		share := lookAhead{streams: streams[:n], after: max(after, p.upTo)}
-		if streams = streams[n:]; n > 0 && share.after < upTo {
+		share := lookAhead{streams: streams[:n], after: max(after, p.handled)}
+		if streams = streams[n:]; p.handled == 0 { // the watch has just begun
+			unknown = append(unknown, share.streams...)
+		} else if share.after < upTo {
 			shares = append(shares, new(share))
 		}
 	}
@@ -70,7 +67,7 @@ func (w *OrderedWatch) LookAhead(
 			unknown = append(unknown, share.streams...)
 		}
 	}
-	return changes, append(unknown, streams...) // streams is empty unless the watch has just begun
+	return changes, unknown
 }
 
 // readAhead reads the round of a share. It gives up after an error, and once reading the streams themselves is cheaper.

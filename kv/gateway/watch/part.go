@@ -25,6 +25,8 @@ type watcher struct {
 	window, unacked int
 	resolved        proto.Timestamp // in the newest event
 	parts           []*part         // sorted; together they cover the span
+	byPosition      partHeap        // the parts, if there are several
+	moved           []*part         // see part.noteMove
 
 	indexSlot, subSlot int
 }
@@ -41,6 +43,12 @@ type part struct {
 	loopSlot int
 	joined   proto.Timestamp // the loop supplies the changes above this
 	lagging  bool            // it is in Subscription.lagging, or is being read
+
+	atLeast  proto.Timestamp // its position is not below this; see partHeap
+	heapSlot int
+	// For an OrderedWatch, returned is how far the last call of Next has got, and handled how far the reader has.
+	returned, handled proto.Timestamp
+	moved             bool // it is in watcher.moved
 
 	matched      []*vipkvpb.Change // during loop.publish
 	pending      []*vipkvpb.Change // what the loop has supplied while the part was bridging
@@ -59,11 +67,17 @@ func (w *watcher) partAt(name []byte) *part {
 
 // position returns a cursor before which the watcher has sent all changes. With one part it has sent no others.
 func (w *watcher) position() cursor {
-	at := w.parts[0].position()
-	for _, p := range w.parts[1:] {
-		at = cursor{from: min(at.from, p.position().from)}
+	if len(w.parts) == 1 {
+		return w.parts[0].position()
 	}
-	return at
+	return cursor{from: w.byPosition.least()}
+}
+
+// noteMove makes OrderedWatch.Next look at the part's position again.
+func (p *part) noteMove() {
+	if p.w.feed.source.ordered && !p.moved {
+		p.moved, p.w.moved = true, append(p.w.moved, p)
+	}
 }
 
 func (p *part) live() bool { return p.loop != nil && p.cursor.from >= p.joined }
@@ -105,6 +119,7 @@ func (p *part) detach(at cursor) {
 		p.cursor = at.after(p.joined)
 	}
 	p.leaveLoop()
+	p.w.byPosition.update(p)
 	p.lag()
 }
 
@@ -119,7 +134,9 @@ func (p *part) leaveLoop() {
 
 // divide ends the part at border, and returns a new part for the rest, with the same position and without a loop.
 func (p *part) divide(border string) *part {
-	rest := &part{span: span{border, p.hi}, w: p.w, cursor: p.cursor, joined: p.joined}
+	rest := &part{span: span{border, p.hi}, w: p.w, cursor: p.cursor, joined: p.joined, handled: p.handled}
+	p.w.byPosition.addRest(p, rest)
+	rest.noteMove()
 	if p.loop != nil && !p.live() {
 		rest.lag()
 	}
