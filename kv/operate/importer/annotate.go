@@ -41,8 +41,8 @@ func (im *importer) checkAnnotations(ctx context.Context, m *message) error {
 	return nil
 }
 
-// reacted is a message with reactions, and the number of its record.
-type reacted struct {
+// placed is a message, and the number of its record.
+type placed struct {
 	message
 	seq uint64
 }
@@ -50,7 +50,7 @@ type reacted struct {
 // noteReacted queues the reactions of a message for storeReactions.
 func (s *stream) noteReacted(m message, seq uint64) {
 	if len(m.reactions) > 0 {
-		s.reacted = append(s.reacted, reacted{m, seq})
+		s.reacted = append(s.reacted, placed{m, seq})
 	}
 }
 
@@ -116,7 +116,7 @@ func (s *stream) storeReactions(ctx context.Context) error {
 	g.SetLimit(annotationsAtOnce)
 	for _, m := range queued {
 		for _, r := range m.reactions {
-			if m.seq >= s.unfinished && !s.erased[r.user] {
+			if m.seq >= s.unfinished {
 				g.Go(func() error { return s.storeReaction(ctx, m, r, &written) })
 			}
 		}
@@ -127,7 +127,10 @@ func (s *stream) storeReactions(ctx context.Context) error {
 }
 
 // storeReaction writes an annotation unless the user has one on the record. It is safe for concurrent use.
-func (s *stream) storeReaction(ctx context.Context, m reacted, r reaction, written *atomic.Uint64) error {
+func (s *stream) storeReaction(ctx context.Context, m placed, r reaction, written *atomic.Uint64) error {
+	if erased, err := s.wasErased(r.user); err != nil || erased {
+		return err
+	}
 	_, err := s.cl.Annotate(ctx, s.name, r.user, m.seq, []byte(r.value), client.AnnotateOptions{IfVersion: new(uint64), Imported: true})
 	_, exists := errors.AsType[*rpcerr.ConditionFailedError](err)
 	_, truncated := errors.AsType[*rpcerr.BelowFloorError](err)

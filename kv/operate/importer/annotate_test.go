@@ -101,7 +101,7 @@ func TestRepeatedImportFinishesReactionsAndUndoesNothing(t *testing.T) {
 
 			must(c.client("acme").EraseUser(t.Context(), "U9", client.EraseOptions{}))
 			must(c.client("acme").Annotate(t.Context(), "garden", "U1", 2, nil, client.AnnotateOptions{}))
-			export["garden/2023-11-15.json"] = `[{"type":"message","user":"U1","ts":"1700090000.000000","reactions":[{"name":"new","users":["U2"]}]}]`
+			export["garden/2023-11-15.json"] = `[{"type":"message","user":"U1","ts":"1700090000.000000","text":"3","reactions":[{"name":"new","users":["U2"]}]}]`
 			c.load(export, "[]")
 			c.expectAnnotations("garden", gardenTitle, "1 U2 :+1: :tada:", "3 U2 :new:")
 		}

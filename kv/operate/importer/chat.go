@@ -21,6 +21,9 @@ const (
 	// The limits of the store.
 	membersMax     = 100_000
 	memberBytesMax = 256
+
+	tooManyMembers = "the conversation has more than %d members; the others are left out"
+	noMembers      = "the conversation has no members, so it is in nobody's inbox"
 )
 
 // entry is an object of an export that waits for its turn.
@@ -63,6 +66,8 @@ type chat struct {
 	users    map[string]bool // the members, and the senders of the held entries
 	filed    bool            // name is final; see importer.file
 
+	// removeCopies is optional; see slackChat.reduceCopies.
+	removeCopies    func(line int, fields fieldSet, sender string) bool
 	readReaction    reactionReader
 	former          chatEntry // what the catalogue had before this run
 	namedAfterUsers bool
@@ -90,6 +95,9 @@ func (r *reader) needTenant(what string) error {
 
 // add takes an object that begins on a line of the current file.
 func (c *chat) add(line int, raw []byte, micros, rank int64) error {
+	if tooDeep(raw) {
+		return c.r.malformed(line, "the message has more than %d levels of objects and arrays", depthMax)
+	}
 	e := &entry{micros, rank, c.count, c.r.file, line, slices.Clone(raw)}
 	heap.Push(&c.held, e)
 	c.count, c.heldBytes = c.count+1, c.heldBytes+e.memoryBytes()
@@ -121,40 +129,22 @@ func (c *chat) fieldsOf(e *entry) (fieldSet, error) {
 // post is a message of an export.
 type post struct {
 	id, sender, from, text string
+	richText               string // in place of an empty text; earlier imports have stored none
 	further                fieldSet
 	fromEdit               bool      // see message.fromEdit
 	verbatimTime           time.Time // optional: the time without regard to other messages; see message.verbatim
 }
 
 // pass makes a message of a post.
-func (c *chat) pass(e *entry, p post) (err error) {
+func (c *chat) pass(e *entry, p post) error {
 	r, at := c.r, time.UnixMicro(e.micros)
 	m := message{file: e.file, line: e.line, tenant: r.tenant, conversation: c.name, clientID: p.id, sender: p.sender,
 		sentMs: at.UnixMilli(), mayChange: true, fromEdit: p.fromEdit}
 	if err := r.checkNames(m); err != nil {
 		return err
 	}
-	further := make(map[string]any, len(p.further))
-	for name, f := range p.further {
-		if r.extra != ExtraDrop && !inBody(name) {
-			further[name] = f.value()
-		}
-	}
-	if m.body, err = encodeBody(p.from, at.Unix(), p.text, further); err != nil {
+	if err := c.setBody(&m, p); err != nil {
 		return r.malformed(e.line, "%v", err)
-	}
-	if !p.verbatimTime.IsZero() && p.verbatimTime.Unix() != at.Unix() {
-		m.verbatimMs = p.verbatimTime.UnixMilli()
-		m.verbatim, _ = encodeBody(p.from, p.verbatimTime.Unix(), p.text, further) // fails only for a body that no stream can hold
-	}
-	if r.extra != ExtraDrop {
-		var anonymous []map[string]any
-		if m.reactions, anonymous = c.takeReactions(e.line, p.further); anonymous != nil {
-			m.withReactors, further["reactions"] = m.body, anonymous
-			if m.body, err = encodeBody(p.from, at.Unix(), p.text, further); err != nil {
-				return r.malformed(e.line, "%v", err)
-			}
-		}
 	}
 	if err := c.fileOnce(m); err != nil {
 		return err
@@ -190,7 +180,7 @@ func (c *chat) join(line int, user, name string) {
 	switch {
 	case user == "" || len(user) > userBytesMax:
 	case !isMember && len(c.members) == membersMax:
-		c.r.warn(line, fmt.Sprintf("the conversation has more than %d members; the others are left out", membersMax))
+		c.r.warn(line, fmt.Sprintf(tooManyMembers, membersMax))
 	default:
 		c.members[user] = shortName(cmp.Or(name, known))
 		c.meet(user)
@@ -215,6 +205,9 @@ func (c *chat) end(line int) error {
 	}
 	if c.last.line == 0 || len(c.r.problems) > 0 {
 		return nil
+	}
+	if len(c.members) == 0 {
+		c.r.warn(line, noMembers)
 	}
 	m := c.last
 	m.members = make([]client.Member, 0, len(c.members))

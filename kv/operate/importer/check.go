@@ -29,12 +29,14 @@ type seen struct {
 	spellings digestTable       // a hash of the first name of each conversation, by tenant and normalised name
 	times     digestTable       // the newest original time of each conversation, and its line
 	ids       digestTable       // with reader.uniqueIDs: the line of each client id of each conversation
+	authors   authors           // with reader.members
 }
 
 func (s *seen) close() {
 	s.spellings.close()
 	s.times.close()
 	s.ids.close()
+	s.authors.close()
 }
 
 // errEnough ends the reading once reader.problems is full.

@@ -12,6 +12,7 @@
 //  5. stream.flush appends the rest, on condition that the stream has not grown since settle. If it has, or if the
 //     outcome is unknown, flush settles again.
 //  6. stream.storeReactions annotates the new records. At the end of a chat, stream.end stores its title and members.
+//     With Config.Members, reader.passAuthors ends the conversations of JSON and CSV after the whole file.
 //
 // Invariants:
 //
@@ -27,6 +28,8 @@
 //	    with another id goes there afterwards, unless Config.Conversation names it.
 //	I7. A record gets its reactions from the run that appends it, or from the next one if that is interrupted. No later run brings
 //	    back a reaction that was withdrawn or erased.
+//	I8. The body of a message of an export has no nested copy of another user's content, which that user's erasure would miss.
+//	I9. A message that is stored with neither a text nor a known kind of content causes a warning.
 //
 // Goroutines: Run owns one reader and Config.Parallel workers. Each stream belongs to one worker. The only lock guards the
 // type shared.

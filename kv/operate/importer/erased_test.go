@@ -29,7 +29,7 @@ func TestErasedRecordWithTheOtherReadingOfItsHourDoesNotComeBack(t *testing.T) {
 	cl, at := c.client("acme"), time.Date(2019, 11, 3, 5, 40, 0, 0, time.UTC)
 	must(cl.Import(t.Context(), "g", []client.Record{
 		{ClientID: "2", Sender: "user2", OriginalTime: at.Add(-30 * time.Minute), Body: []byte("{}")},
-		{ClientID: "1", Sender: "user1", OriginalTime: at, Body: must(encodeBody("x", at.Unix(), "", nil))}}, client.AppendOptions{}))
+		{ClientID: "1", Sender: "user1", OriginalTime: at, Body: must(encodeBody("x", at.Unix(), "hi", nil))}}, client.AppendOptions{}))
 	must(cl.EraseUser(t.Context(), "user2", client.EraseOptions{}))
 	c.expect(chatOf("g", "private_group", 5, saidLocally(1, 1, "2019-11-03T01:40:00"), saidLocally(2, 2, "2019-11-03T01:10:00")), 0, 2, 1)
 }

@@ -217,7 +217,7 @@ Alex (9) 2 user9 {"from":"Alex","ts":1700000000,"text":"b"}
 Alex (9) has user1 Ada
 Alex (9) has user9 Alex
 private_group (5) 3  {"from":"","ts":1700000000,"text":"c"}
-[] [] error: <nil>`,
+[line 6: ` + noMembers + `] [] error: <nil>`,
 		`{"name":"a","id":1,"messages":[{"id":1,"date":"2020-01-29T11:41:46"}]}`:              "with --time-zone",
 		`{"name":"a","id":1,"messages":[{"id":1,"date_unixtime":"1700000000","text":[1]}]}`:   `line 1: field "text" must be`,
 		`{"name":"a","id":1,"messages":[{"id":1,"date_unixtime":"60000000000","text":"hi"}]}`: "lies in the future",
@@ -265,6 +265,7 @@ func fuzzExport(t *testing.T, read func(*reader) error) {
 func FuzzTelegram(f *testing.F) {
 	f.Add(telegramGroup)
 	f.Add(telegramAccount)
+	f.Add(testdata("telegram-rich-message"))
 	f.Add(chatOf("Team", "private_group", 5, reactedMessage))
 	f.Fuzz(func(t *testing.T, file string) {
 		fuzzExport(t, func(r *reader) error { r.format = FormatTelegram; return r.read(strings.NewReader(file)) })
@@ -273,6 +274,7 @@ func FuzzTelegram(f *testing.F) {
 
 func FuzzSlack(f *testing.F) {
 	f.Add(`[{"id":"C1","name":"c","topic":{"value":"t"}}]`, reactedDay, "[]")
+	f.Add(`[{"name":"c"}]`, testdata("slack-reaction-to-file"), testdata("slack-reply-sent-to-channel"))
 	f.Add(`[{"name":"c","members":["U1"]}]`, slackDay, workspace()["x/ge\u0301ne\u0301ral/2023-11-15.json"])
 	f.Fuzz(func(t *testing.T, list, day, next string) {
 		folder := folderOf(map[string]string{"users.json": list, "channels.json": list, "c/2023-11-14.json": day, "c/2023-11-15.json": next})

@@ -76,6 +76,10 @@ type Config struct {
 	SameName SameName
 	// UserNames stores the names of all users of a Slack workspace as keys, which the erasure of a user does not reach.
 	UserNames bool
+	// Members makes the authors of JSON and CSV members of their conversations. Those of an export always get members.
+	Members bool
+	// Clean replaces the bodies that an earlier import has stored with other users' content, or without their text.
+	Clean bool
 	// DryRun writes nothing. The summary says what an import would do.
 	DryRun bool
 	// ProblemsMax is the number of bad lines after which a dry run stops; 0: the first.
@@ -119,8 +123,10 @@ type Summary struct {
 	CreatedTenants []string  `json:"created_tenants"` // in the order of the file
 	Warnings       []Warning `json:"warnings"`
 	DryRun         bool      `json:"dry_run"`
-	Members        uint64    `json:"members"`     // that were added
-	Annotations    uint64    `json:"annotations"` // that were written: titles, and the reactions of one user to one message
+	Members        uint64    `json:"members"`          // that were added
+	Annotations    uint64    `json:"annotations"`      // that were written: titles, and the reactions of one user to one message
+	Cleaned        uint64    `json:"cleaned"`          // records whose bodies Config.Clean has replaced
+	Example        Example   `json:"example,omitzero"` // zero after a dry run
 	// Problems has the bad lines of a dry run, up to Config.ProblemsMax. The first one is also the error of the run.
 	Problems []*Error `json:"-"`
 }
@@ -195,7 +201,7 @@ func run(ctx context.Context, cfg Config, read func(context.Context, *reader) er
 func (im *importer) newReader(ctx context.Context) *reader {
 	r := &reader{format: im.Format, tenant: im.Tenant, conversation: im.Conversation, columns: im.Columns, encoding: im.Encoding,
 		extra: im.Extra, zone: im.Zone, timeFormat: im.TimeFormat, times: im.Times, uniqueIDs: im.DryRun || im.Continue,
-		emit: func(m message) error { return im.dispatch(ctx, m) }}
+		members: im.Members, emit: func(m message) error { return im.dispatch(ctx, m) }}
 	r.fileChat = func(c *chat, first message) (string, error) { return im.file(ctx, c, first) }
 	if im.DryRun {
 		r.problemsMax = im.ProblemsMax
@@ -219,6 +225,9 @@ func (im *importer) summary(r *reader) Summary {
 	}
 	s.Tenants, s.Messages, s.Appended, s.Duplicates = len(im.tenants), total.messages, total.appended, total.duplicates
 	s.Unverified, s.Uncompared, s.Members, s.Annotations = total.unverified, total.uncompared, total.members, total.annotations
+	if s.Cleaned = total.cleaned; !im.DryRun {
+		s.Example = im.shared.example
+	}
 	return s
 }
 

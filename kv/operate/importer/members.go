@@ -24,8 +24,14 @@ const (
 // The cursors move last, so they show that an earlier run has finished this step. setMembers then adds nobody, because a
 // user who is missing has been removed since. Nor does it add a user whose messages it has found erased.
 func (s *stream) setMembers(ctx context.Context, end message) error {
-	wanted := slices.DeleteFunc(end.members, func(m client.Member) bool { return s.erased[m.User] })
-	s.erased = nil
+	wanted := end.members[:0]
+	for _, m := range end.members {
+		if erased, err := s.wasErased(m.User); err != nil {
+			return err
+		} else if !erased {
+			wanted = append(wanted, m)
+		}
+	}
 	cursors, err := s.cursorsOf(ctx, wanted)
 	if err != nil {
 		return s.wrapError(err)
@@ -37,6 +43,8 @@ func (s *stream) setMembers(ctx context.Context, end message) error {
 		seq, isMember := cursors[m.User]
 		if !isMember {
 			missing = append(missing, m)
+		} else {
+			s.offerExample(m.User, m.User == end.sender)
 		}
 		if seq < s.messageSeq {
 			unread, finished = append(unread, m.User), finished && !isMember
@@ -62,6 +70,7 @@ func (s *stream) setMembers(ctx context.Context, end message) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(marksAtOnce)
 	for _, user := range unread {
+		s.offerExample(user, user == end.sender)
 		g.Go(func() error {
 			_, err := s.cl.MarkRead(ctx, s.name, user, s.messageSeq, client.MarkReadOptions{})
 			return err
@@ -112,14 +121,11 @@ func (s *stream) cursorsOf(ctx context.Context, wanted []client.Member) (map[str
 }
 
 // noteErased remembers that the record of a message has lost its sender.
-func (s *stream) noteErased(m message) {
-	if !m.mayChange { // only the conversations of an export get members
-		return
-	}
-	if s.erased == nil {
-		s.erased = make(map[string]bool)
-	}
-	if m.sender != "" && len(s.erased) < membersMax {
-		s.erased[m.sender] = true
-	}
+func (s *stream) noteErased(m message) error {
+	return s.shared.put(&s.shared.erased, keyOf(s.tenant, s.name, m.sender))
+}
+
+// wasErased reports whether noteErased has seen a message of the user. It is safe for concurrent use.
+func (s *stream) wasErased(user string) (bool, error) {
+	return s.shared.get(&s.shared.erased, keyOf(s.tenant, s.name, user), nil)
 }

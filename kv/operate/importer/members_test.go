@@ -21,7 +21,7 @@ func TestArchivedChannelWithoutMembers(t *testing.T) {
 }
 
 func TestSubscriberOfAChannelIsReadOnly(t *testing.T) {
-	c, post := newExportCase(t), `{"id":1,"date_unixtime":"1700000000","from_id":"channel5"}`
+	c, post := newExportCase(t), `{"id":1,"date_unixtime":"1700000000","from_id":"channel5","text":"hi"}`
 	c.load(telegramFiles(accountOf(1, chatOf("News", "public_channel", 5, post), chatOf("Talk", "public_supergroup", 6, post))), "[]")
 	c.expectRooms(map[string]string{"News (5)": "1 user1(read-only)", "Talk (6)": "1 user1"})
 }

@@ -47,9 +47,9 @@ type message struct {
 	title, formerTitle []byte
 
 	reactions []reaction // ordered by user
-	// withReactors is the body with the users who have reacted, or nil if there are none. Streams that were imported without
-	// annotations hold this body (I3).
+	// withReactors is the body with the users who have reacted, or nil if there are none. A cluster without annotations gets it.
 	withReactors []byte
+	outdated     []digest // of the bodies that earlier imports may have stored, and that Config.Clean replaces (I3)
 }
 
 // needsImport reports whether the record has more than Append stores.
@@ -57,8 +57,7 @@ func (m *message) needsImport() bool { return m.timeMs != 0 || m.sender != "" }
 
 // hasBody reports whether the body of a record is that of the message.
 func (m *message) hasBody(body digest) bool {
-	return body == digestOf(m.body) || m.verbatim != nil && body == digestOf(m.verbatim) ||
-		m.withReactors != nil && body == digestOf(m.withReactors)
+	return body == digestOf(m.body) || m.verbatim != nil && body == digestOf(m.verbatim) || slices.Contains(m.outdated, body)
 }
 
 func (m *message) place() string { return place(m.file, m.line) }
@@ -145,7 +144,18 @@ func (r *reader) message(line int, fields []field) error {
 	} else {
 		r.warn(line, fmt.Sprintf("from is longer than the %d bytes of a user's id, so the record gets no sender; %s", userBytesMax, notErasable))
 	}
-	return r.pass(m, at)
+	if text == "" {
+		r.warn(line, emptyWarning)
+	}
+	for _, value := range extra {
+		if raw, ok := value.(json.RawMessage); ok && bytes.Contains(raw, []byte(strconv.Quote(known["text"].name))) {
+			r.warn(line, "a further field seems to quote another message, and stays in the body; "+notErasable)
+		}
+	}
+	if err := r.pass(m, at); err != nil || !r.members {
+		return err
+	}
+	return r.noteAuthor(m)
 }
 
 func hasNeedlessPoint(id string) bool {

@@ -56,28 +56,51 @@ func namedEmoji(name string) string {
 
 func withoutSpace(s string) string { return strings.Join(strings.Fields(s), "_") }
 
-// takeReactions returns the reactions of a message, ordered by user, and its field "reactions" without the users. That is
-// nil if the field stays as it is.
-func (c *chat) takeReactions(line int, message fieldSet) (reactions []reaction, anonymous []map[string]any) {
-	list, valid := message.objects("reactions")
-	emojis := map[string][]string{} // by user
+// removeReactors moves the users of an object's field "reactions" to emojis, which lists each user's. If the field has an unknown
+// form, it changes nothing, and valid is false.
+func (c *chat) removeReactors(object fieldSet, emojis map[string][]string) (changed, valid bool) {
+	list, valid := object.objects("reactions")
+	var found []reaction
+	var anonymous []map[string]any
 	for _, f := range list {
 		emoji, users, ok := c.readReaction(f)
 		valid = valid && ok && emoji != ""
 		for _, user := range users {
-			emojis[user] = append(emojis[user], emoji)
+			found = append(found, reaction{user, emoji})
 		}
-		rest := make(map[string]any, len(f))
-		for name, field := range f {
-			rest[name] = field.value()
+		anonymous = append(anonymous, f.values())
+	}
+	if !valid || len(found) == 0 {
+		return false, valid
+	}
+	for _, r := range found {
+		emojis[r.user] = append(emojis[r.user], r.value)
+	}
+	object["reactions"] = fieldOf(anonymous)
+	return true, true
+}
+
+// takeReactions removes the users from each field "reactions" of a message, at any depth, and reports whether there were any. It
+// returns the reactions to the message, ordered by user. Older exports of Slack have these in the message's file or comment.
+func (c *chat) takeReactions(line int, message fieldSet) (reactions []reaction, changed bool) {
+	emojis := map[string][]string{} // by user
+	remove := func(object fieldSet, into map[string][]string) bool {
+		changed, valid := c.removeReactors(object, into)
+		if !valid {
+			c.r.warn(line, `field "reactions" has an unknown form, and stays in the body; erasing a user will not reach it`)
 		}
-		anonymous = append(anonymous, rest)
+		return changed
 	}
-	if !valid {
-		c.r.warn(line, `field "reactions" has an unknown form, and stays in the body; erasing a user will not reach it`)
-	}
-	if !valid || len(emojis) == 0 {
-		return nil, nil
+	changed = remove(message, emojis)
+	for _, name := range slices.Sorted(maps.Keys(message)) {
+		if !bytes.Contains(message[name].raw, []byte(`"reactions"`)) {
+			continue
+		}
+		into := map[string][]string{} // those to something that the message only refers to
+		if name == "comment" || (name == "file" || name == "files") && !message.has("comment") {
+			into = emojis
+		}
+		changed = message.rewrite(name, func(object fieldSet) bool { return remove(object, into) }) || changed
 	}
 	for _, user := range slices.Sorted(maps.Keys(emojis)) {
 		if len(reactions) == reactorsMax {
@@ -90,7 +113,7 @@ func (c *chat) takeReactions(line int, message fieldSet) (reactions []reaction, 
 			reactions = append(reactions, reaction{user, value})
 		}
 	}
-	return reactions, anonymous
+	return reactions, changed
 }
 
 // onlyCounted ends the warnings about reactions that become no annotation.

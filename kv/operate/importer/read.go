@@ -28,6 +28,7 @@ type reader struct {
 	zone                 *time.Location
 	timeFormat           *TimeFormat
 	times                Times
+	members              bool
 	problemsMax          int
 	uniqueIDs            bool                // look for client ids that repeat anywhere in a conversation
 	emit                 func(message) error // receives the messages, in order
@@ -86,9 +87,14 @@ func (r *reader) readSource() error {
 	case format == FormatTelegram:
 		return r.readTelegram()
 	case isJSON:
-		return r.readJSON(r.plainObject)
+		err = r.readJSON(r.plainObject)
+	default:
+		err = r.readCSV()
 	}
-	return r.readCSV()
+	if err != nil || len(r.problems) > 0 {
+		return err
+	}
+	return r.passAuthors()
 }
 
 // recognise returns the format of JSON by the fields of its first object, as far as start has that.

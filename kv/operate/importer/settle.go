@@ -61,6 +61,9 @@ func (s *stream) settle(ctx context.Context, ours bool) (err error) {
 	if len(missing) > 0 { // an empty slice would keep the bodies in memory
 		s.pending = missing
 	}
+	if err := s.clean(ctx); err != nil {
+		return err
+	}
 	return s.storeReactions(ctx)
 }
 
@@ -115,7 +118,9 @@ func (s *stream) missingByPosition(ctx context.Context) ([]message, error) {
 			break
 		}
 		if m.sender != "" && isErased(r) {
-			s.noteErased(m)
+			if err := s.noteErased(m); err != nil {
+				return nil, err
+			}
 		} else if r.ClientID != m.clientID {
 			return nil, s.mismatch(m, r.Seq, fmt.Sprintf("the file has client id %q, the stream %q", m.clientID, r.ClientID),
 				"if the file continues the conversations, add --continue; otherwise the stream was not imported from this file")
@@ -133,14 +138,14 @@ func (s *stream) missingByPosition(ctx context.Context) ([]message, error) {
 // compare checks a message against the record that has its client id (I1).
 func (s *stream) compare(m message, e indexEntry) error {
 	switch s.messageSeq = max(s.messageSeq, e.seq); {
-	case e.state != client.RecordAppended:
+	case e.state != client.RecordAppended && !m.hasBody(e.body): // a cleaned record has the body
 		s.cannotVerify(m, e.seq, e.state.String())
 	case m.hasBody(e.body):
 		if m.sender != "" && !e.hasSender {
 			s.shared.warn(m, "the message was imported before without its sender, and stays so; "+notErasable)
 		}
-		if m.withReactors != nil && e.body != digestOf(m.body) {
-			s.shared.warn(m, "the message was imported before with the users of its reactions in the body, and stays so; erasing them will not reach it")
+		if m.outdated != nil && e.body != digestOf(m.body) {
+			s.noteOutdated(m, e.seq)
 		}
 		if s.verified = true; m.timeMs != 0 && e.timeMs == 0 {
 			s.shared.warn(m, "the message was imported before without its original time, and stays so")

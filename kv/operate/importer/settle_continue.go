@@ -21,7 +21,7 @@ func (s *stream) missingByID(ctx context.Context) (missing []message, err error)
 		e, found, err := s.lookUp(s.indexKey(m.clientID, 0))
 		if err == nil && !found && m.sender != "" {
 			if e, found, err = s.lookUpErased(m); found {
-				s.noteErased(m)
+				err = s.noteErased(m)
 			}
 		}
 		switch {
@@ -88,7 +88,9 @@ func (s *stream) dropErasedBefore(missing []message, taken uint64) ([]message, e
 		if err != nil || !found {
 			return missing, err
 		}
-		s.noteErased(m)
+		if err := s.noteErased(m); err != nil {
+			return nil, err
+		}
 		s.cannotVerify(m, e.seq, e.state.String())
 		missing = missing[:len(missing)-1]
 	}

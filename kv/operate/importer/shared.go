@@ -10,6 +10,8 @@ type shared struct {
 	warnings warnings
 	parked   digestTable // the streams that no worker has in memory; see parking.go
 	index    digestTable // with Config.Continue: the records by stream and client id; see stream.indexKey
+	erased   digestTable // the senders whose records were erased, by stream; see stream.noteErased
+	example  Example
 }
 
 func (s *shared) warn(m message, text string) {
@@ -38,4 +40,5 @@ func (s *shared) put(t *digestTable, key digest, words ...uint64) error {
 func (s *shared) close() {
 	s.parked.close()
 	s.index.close()
+	s.erased.close()
 }

@@ -20,7 +20,7 @@ type slackChat struct {
 
 func (r *reader) newSlackChat(name string, names map[string]string) *slackChat {
 	c := &slackChat{chat: r.newChat(name), names: names}
-	c.convert, c.readReaction = c.convertEntries, slackReaction
+	c.convert, c.readReaction, c.removeCopies = c.convertEntries, slackReaction, c.reduceCopies
 	return c
 }
 
@@ -156,7 +156,7 @@ func (c *slackChat) passMessage(e *entry, f fieldSet, fromEdit bool) (err error)
 		c.join(e.line, p.sender, cmp.Or(c.names[p.sender], profile.text("real_name"), profile.text("display_name")))
 	}
 	hasToken := func(field string) bool { return bytes.Contains(f[field].raw, []byte("t=xox")) }
-	if c.r.extra != ExtraDrop && slices.ContainsFunc([]string{"files", "file", "attachments", "root"}, hasToken) {
+	if c.r.extra != ExtraDrop && slices.ContainsFunc([]string{"files", "file", "attachments", "item"}, hasToken) {
 		c.r.warn(e.line, "the links to files contain a token of the export, which all members can read; revoke it in Slack")
 	}
 	p.further = f.without("type", "user", "user_profile", "team", "user_team", "source_team")

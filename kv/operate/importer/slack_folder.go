@@ -177,10 +177,7 @@ func (x *slackExport) takeConversation(line int, raw []byte) error {
 			break
 		}
 	}
-	if err = c.end(line); err == nil && c.last.line != 0 && len(c.members) == 0 {
-		x.r.warn(line, "the conversation has no members, so it is in nobody's inbox")
-	}
-	return err
+	return c.end(line)
 }
 
 // slackOrigin returns the origin of a listed conversation. One that is named after its id needs no entry in the catalogue.

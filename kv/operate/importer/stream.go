@@ -55,10 +55,10 @@ type stream struct {
 	// found is the last message that missingByID has found, by its position, and the number of its record.
 	found struct{ position, seq uint64 }
 
-	messageSeq uint64          // the number of the newest record that is known to belong to a message
-	erased     map[string]bool // the senders whose records were erased
+	messageSeq uint64 // the number of the newest record that is known to belong to a message
 
-	reacted []reacted // the messages that were found or appended since storeReactions
+	outdated []placed // the messages that were found with an outdated body since clean
+	reacted  []placed // the messages that were found or appended since storeReactions
 	// The records from unfinished on may lack their reactions; 0: none. It is valid if unfinishedKnown is true.
 	unfinished      uint64
 	unfinishedKnown bool
@@ -80,11 +80,12 @@ type tally struct {
 	uncompared uint64 // messages of a dry run that cannot read the stream
 
 	annotations uint64 // that this import has written
+	cleaned     uint64 // records whose bodies it has replaced
 }
 
 func (t *tally) add(o tally) {
 	*t = tally{t.messages + o.messages, t.members + o.members, t.appended + o.appended, t.duplicates + o.duplicates,
-		t.unverified + o.unverified, t.uncompared + o.uncompared, t.annotations + o.annotations}
+		t.unverified + o.unverified, t.uncompared + o.uncompared, t.annotations + o.annotations, t.cleaned + o.cleaned}
 }
 
 // done returns the number of messages that need no more work.
@@ -278,7 +279,7 @@ func (s *stream) finish(ctx context.Context) error {
 	return s.checkDoubt()
 }
 
-// end completes the conversation of a chat.
+// end completes a conversation that gets members.
 func (s *stream) end(ctx context.Context, end message) error {
 	if err := s.finish(ctx); err != nil {
 		return err

@@ -78,8 +78,8 @@ func (x *telegramExport) readChats(list string) error {
 	})
 }
 
-// telegramChat reads the messages of one chat. An export lists no members, so they are the users who have written or
-// acted, and were not removed afterwards.
+// telegramChat reads the messages of one chat. An export lists no members, so they are the users who have written,
+// acted or reacted, and were not removed afterwards.
 type telegramChat struct {
 	*chat
 	export *telegramExport
@@ -223,6 +223,12 @@ func (c *telegramChat) passMessage(e *entry) error {
 	if p.text, formatted, err = telegramText(f["text"]); err != nil {
 		return c.r.malformed(e.line, `field "text" %v`, err)
 	}
+	if p.text == "" {
+		p.richText = richText(f["rich_message"], false)
+	}
+	if string(f.object("rich_message")["part"].raw) == "true" {
+		c.r.warn(e.line, "Telegram has exported only a part of the rich message")
+	}
 	if !formatted {
 		delete(f, "text_entities") // it only repeats the text
 	} else if f["text_entities"].raw == nil {
@@ -232,6 +238,7 @@ func (c *telegramChat) passMessage(e *entry) error {
 		delete(f, "type")
 	}
 	c.saw(e.line, p.sender, name)
+	c.sawReactors(e.line, f)
 	c.follow(f)
 	p.further = f.without("id", "date", "date_unixtime", "from_id", "actor", "actor_id")
 	return c.pass(e, p)
@@ -271,6 +278,21 @@ func (c *telegramChat) saw(line int, user, name string) {
 	c.join(line, user, name)
 	if name = shortName(name); c.named < 2*membersMax && !slices.Contains(c.byName[name], user) {
 		c.byName[name], c.named = append(c.byName[name], user), c.named+1
+	}
+}
+
+// sawReactors makes members of the users who have reacted to a message. A reaction counts at the time of its message, so any later
+// removal ends the membership. The built-in chats belong to the account's owner alone.
+func (c *telegramChat) sawReactors(line int, message fieldSet) {
+	if isBuiltIn(c.about) {
+		return
+	}
+	reactions, _ := message.objects("reactions") // takeReactions warns of another form
+	for _, f := range reactions {
+		recent, _ := f.objects("recent")
+		for _, who := range recent {
+			c.saw(line, telegramUser(who.text("from_id")), who.text("from"))
+		}
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 
 // saidLocally returns a message as Telegram wrote it before May 2021.
 func saidLocally(id, from int, date string) string {
-	return fmt.Sprintf(`{"id":%d,"date":%q,"from":"x","from_id":%d}`, id, date, from)
+	return fmt.Sprintf(`{"id":%d,"date":%q,"from":"x","from_id":%d,"text":"hi"}`, id, date, from)
 }
 
 func TestShiftedIDsOfTelegram(t *testing.T) {
@@ -64,7 +64,7 @@ func TestRecordWithTheOtherReadingOfItsHourIsRecognised(t *testing.T) {
 	c.cfg.Credentials["acme"], c.cfg.Zone = c.cluster.Tenant("acme"), must(time.LoadLocation("Europe/Berlin"))
 	late := time.Date(2019, 10, 27, 1, 40, 0, 0, time.UTC)
 	must(c.client("acme").Import(t.Context(), "g", []client.Record{{ClientID: "1", Sender: "user1", OriginalTime: late,
-		Body: must(encodeBody("x", late.Unix(), "", nil))}}, client.AppendOptions{}))
+		Body: must(encodeBody("x", late.Unix(), "hi", nil))}}, client.AppendOptions{}))
 	c.expect(chatOf("g", "private_group", 5, saidLocally(1, 1, "2019-10-27T02:40:00")), 0, 1, 0)
 }
 

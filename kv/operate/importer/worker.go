@@ -149,6 +149,7 @@ func (w *worker) finish(ctx context.Context) error {
 		if err := s.finish(ctx); err != nil {
 			return err
 		}
+		s.offerExample("", false)
 	}
 	return nil
 }
