@@ -86,14 +86,19 @@ const reasonMerging = "the range takes part in a merge that has not ended"
 
 // WhyNotMergeable returns why two descriptors rule out a merge, or "".
 func WhyNotMergeable(left, right *internalpb.Descriptor) string {
-	notVoter := func(p *internalpb.Replica) bool { return p.Role != internalpb.ReplicaRole_VOTER }
+	// On two stores, the second replica stays a learner (ADR 0006). It confirms each phase as a voter does.
+	changing := func(d *internalpb.Descriptor) bool {
+		return slices.ContainsFunc(d.Replicas, func(p *internalpb.Replica) bool {
+			return p.Role != internalpb.ReplicaRole_VOTER && (p.Role != internalpb.ReplicaRole_LEARNER || len(d.Replicas) != 2)
+		})
+	}
 	onlyLeft := func(p *internalpb.Replica) bool { return replicaOnStore(right, p.StoreId) == nil }
 	switch {
 	case left.RangeId == uint64(proto.SystemRange):
 		return "the system range never merges"
 	case right.GetEpoch() == nil || len(left.End) == 0 || !bytes.Equal(left.End, right.Start):
 		return "the ranges are not neighbours"
-	case slices.ContainsFunc(left.Replicas, notVoter) || slices.ContainsFunc(right.Replicas, notVoter):
+	case changing(left) || changing(right):
 		return "a replica is being added or removed"
 	case len(left.Replicas) != len(right.Replicas) || slices.ContainsFunc(left.Replicas, onlyLeft):
 		return "the ranges are not on the same stores"

@@ -65,11 +65,18 @@ func (c story) powerLoss() {
 // One store, or all, lose power after each round of messages and writes in a merge. No write is lost, and all keys are
 // served again.
 func TestPowerLossInEachRoundOfMerge(t *testing.T) {
+	const voter, learner = internalpb.ReplicaRole_VOTER, internalpb.ReplicaRole_LEARNER
+	for _, roles := range [][]internalpb.ReplicaRole{{voter, voter, voter}, {voter, learner}, {voter}} {
+		t.Run(fmt.Sprint(roles), func(t *testing.T) { losePowerInEachRound(t, roles) })
+	}
+}
+
+func losePowerInEachRound(t *testing.T, roles []internalpb.ReplicaRole) {
 	const roundsPerTick = 14
 	outcomes := map[int]int{} // by the number of ranges in the end
 	for round := range 5 * roundsPerTick {
-		for _, victims := range [][]proto.StoreID{{1, 2, 3}, {proto.StoreID(1 + round%3)}} {
-			tr := twoRanges(t, uint64(round))
+		for _, victims := range [][]proto.StoreID{[]proto.StoreID{1, 2, 3}[:len(roles)], {proto.StoreID(1 + round%len(roles))}} {
+			tr := twoRanges(t, uint64(round), roles)
 			tr.next++
 			tr.stores[1].core(2).ProposeMerge(2, tr.next, Merge{Epoch: tr.ranges[2].Epoch, Right: tr.ranges[3]})
 			for i := range round {
@@ -94,17 +101,18 @@ func TestPowerLossInEachRoundOfMerge(t *testing.T) {
 	}
 }
 
-// twoRanges returns three stores with the neighbours 2 and 3, which have data and are led by stores 1 and 2.
-func twoRanges(t *testing.T, seed uint64) *trial {
+// twoRanges returns a store for each role, with the neighbours 2 and 3, which have data and are led by stores 1 and, if it votes, 2.
+func twoRanges(t *testing.T, seed uint64, roles []internalpb.ReplicaRole) *trial {
 	cryptotest.SetGlobalRandom(t, seed)
 	tr := &trial{world: newWorld(), rand: rand.New(rand.NewPCG(seed, 0)), merges: true,
 		ranges: map[proto.RangeID]*internalpb.Descriptor{}, putByID: map[uint64]*put{},
 		mergedAway: map[proto.RangeID]bool{}}
 	tr.onOutcome = tr.noteVerdict
 	var replicas []*internalpb.Replica
-	for id := uint64(1); id <= 3; id++ {
+	for i, role := range roles {
+		id := uint64(i + 1)
 		tr.addStore(proto.StoreID(id))
-		replicas = append(replicas, &internalpb.Replica{StoreId: id, ReplicaId: id})
+		replicas = append(replicas, &internalpb.Replica{StoreId: id, ReplicaId: id, Role: role})
 	}
 	bounds := []int{0, 500, positionsMax}
 	for i, id := range []proto.RangeID{2, 3} {
@@ -117,7 +125,9 @@ func twoRanges(t *testing.T, seed uint64) *trial {
 		t.Fatal(err)
 	}
 	tr.leader(2).core(2).TransferLeader(2, 1)
-	tr.leader(3).core(3).TransferLeader(3, 2)
+	if len(roles) > 2 {
+		tr.leader(3).core(3).TransferLeader(3, 2)
+	}
 	if err := tr.tickUntil(tr.recovered); err != nil {
 		t.Fatal(err)
 	}
