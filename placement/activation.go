@@ -302,7 +302,7 @@ func (a *activation) discountPause(now, pauseMs int64) {
 func (a *activation) plan(cfg *Config) []schedule.Event {
 	c := a.plannerInput(cfg.LocalityLevels)
 	c.Consecutive = a.ranges.nextWindow()
-	c.Neighbours = a.neighbours(cfg, c.Consecutive)
+	c.Neighbours, c.LearnersMerge = a.neighbours(cfg, c.Consecutive), a.gates().Open(version.Branches)
 	events := a.planner.Tick(c)
 	a.health = a.healthOf(a.planner.Health(len(a.ranges.ordered)))
 	return events

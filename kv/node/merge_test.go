@@ -107,7 +107,14 @@ func TestColdRangesMerge(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs time: ranges must have been cold, and the driver reads the tenants every ten seconds")
 	}
-	c := newCluster(t, 4, func(v *node.Tunables) { v.MergeAfter, v.LoadInterval = time.Second, time.Second })
+	t.Parallel()
+	for _, nodes := range []int{1, 2, 4} {
+		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) { mergeColdRanges(t, nodes) })
+	}
+}
+
+func mergeColdRanges(t *testing.T, nodes int) {
+	c := newCluster(t, nodes, func(v *node.Tunables) { v.MergeAfter, v.LoadInterval = time.Second, time.Second })
 	acme := c.tenant("acme")
 	c.tenant("beta")
 	c.splitAt("beta", "g", "p")

@@ -92,6 +92,8 @@ type Cluster struct {
 	Policies []*Policy // sorted by tenant
 	// Neighbours lists the ranges that may merge, the most urgent first.
 	Neighbours []Neighbours
+	// LearnersMerge is true if all nodes can merge ranges that have one voter and one learner.
+	LearnersMerge bool
 	// Consecutive has some or all ranges, in the order of their keys. The planner finds groups among them.
 	Consecutive []*Range
 }

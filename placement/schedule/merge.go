@@ -38,7 +38,7 @@ func (p *Planner) merge(c *Cluster) {
 		}
 		why := "too many other merges are in progress"
 		if running < mergesMax || n.ColdTicks == 0 {
-			why = p.whyNotReady(n)
+			why = p.whyNotReady(n, c.LearnersMerge)
 		}
 		if why == "" {
 			why = p.beginMerge(n)
@@ -79,12 +79,12 @@ func (p *Planner) watchMerges(c *Cluster) (taken map[proto.RangeID]bool, running
 }
 
 // whyNotReady returns why no operator for the merge of two ranges may begin now, or "".
-func (p *Planner) whyNotReady(n Neighbours) string {
+func (p *Planner) whyNotReady(n Neighbours, learners bool) string {
 	for _, r := range []*Range{n.Left, n.Right} {
 		switch {
 		case r.Merging:
 			return fmt.Sprintf("range %d takes part in a merge that has not ended", r.ID())
-		case !p.view.healthy(r):
+		case !p.view.healthy(r) && !p.view.fillsSmallCluster(r, learners):
 			return fmt.Sprintf("range %d must first have all its replicas in place, on live stores", r.ID())
 		case !p.movable(r):
 			return fmt.Sprintf("range %d is being changed", r.ID())
@@ -93,6 +93,32 @@ func (p *Planner) whyNotReady(n Neighbours) string {
 		}
 	}
 	return ""
+}
+
+// fillsSmallCluster reports whether a range lacks replicas only because its policy admits too few stores: it has all that grow
+// can give it, on live stores. On two stores one of them is a learner, which counts only if learners is true.
+func (v *view) fillsSmallCluster(r *Range, learners bool) bool {
+	stores := 0
+	for i := range v.loads {
+		if l := &v.loads[i]; l.State != Lost && v.mayHold(r, l) {
+			stores++
+		}
+	}
+	voters, replicas := 0, r.Desc.GetReplicas()
+	for _, rep := range replicas {
+		if l := v.loadOf(rep); !v.mayHold(r, l) || l.State != Live {
+			return false
+		} else if rep.GetRole() == internalpb.ReplicaRole_VOTER {
+			voters++
+		}
+	}
+	switch {
+	case stores >= v.wanted(r) || v.summary(r).straddles:
+		return false
+	case stores == 2:
+		return learners && len(replicas) == 2
+	}
+	return voters == len(replicas) && voters >= stores-1+stores%2 // the number of voters is odd
 }
 
 // beginMerge begins the merge, or a move that prepares it, and returns "". Otherwise it returns the reason.
@@ -130,7 +156,7 @@ func (p *Planner) lineUp(r, other *Range, reason string) bool {
 	return false
 }
 
-// storesOnlyOf returns the stores that have a replica of the healthy range r, but none of the other range.
+// storesOnlyOf returns the stores that have a replica of the range r, but none of the other range.
 func (p *Planner) storesOnlyOf(r, other *Range) (stores []*load) {
 	for _, rep := range r.Desc.GetReplicas() {
 		if l := p.view.loadOf(rep); other.replicaOn(l.ID) == nil {
