@@ -5,6 +5,7 @@ package deploy
 import (
 	"errors"
 	"io"
+	"maps"
 	"os"
 	"strings"
 	"testing"
@@ -14,6 +15,11 @@ import (
 
 // render returns the chart's objects as YAML, by kind and name.
 func render(t *testing.T, args ...string) map[string]string {
+	t.Helper()
+	return renderChart(t, chart, args...)
+}
+
+func renderChart(t *testing.T, chart string, args ...string) map[string]string {
 	t.Helper()
 	run(t, nil, append([]string{"helm", "lint", "--strict", chart}, args...)...)
 	text := run(t, nil, append([]string{"helm", "template", "vipkv", chart, "--namespace=db"}, args...)...)
@@ -158,4 +164,37 @@ func TestRenderAsDependency(t *testing.T) {
 	if text := run(t, nil, "helm", "template", "outer", parent, "--set=vipkv.enabled=false"); strings.Contains(text, "kind:") {
 		t.Errorf("a disabled dependency renders:\n%s", text)
 	}
+}
+
+// With --reuse-values, Helm renders the new templates with the defaults of the chart that was first installed.
+func TestRenderWithTheFirstChartsDefaults(t *testing.T) {
+	reused := t.TempDir() + "/vipkv"
+	must(t, os.CopyFS(reused, os.DirFS(chart)))
+	first, err := os.ReadFile("testdata/first-values.yaml")
+	must(t, err)
+	must(t, os.WriteFile(reused+"/values.yaml", first, 0o600))
+
+	var defaults map[string]any
+	text, err := os.ReadFile(chart + "/values.yaml")
+	must(t, errors.Join(err, yaml.Unmarshal(text, &defaults)))
+	allOn := append(switchesOf("", defaults), "--set=backup.destination=s3://b/p,backup.prune.keep=30d,pools.vip.replicas=3")
+	for _, args := range [][]string{nil, allOn, {"-f", "testdata/everything.yaml"}} {
+		want, got := render(t, args...), renderChart(t, reused, args...)
+		if !maps.Equal(got, want) {
+			maps.DeleteFunc(got, func(name, text string) bool { return text == want[name] })
+			t.Errorf("with %q, objects are missing, or differ from those of a new install: %v", args, got)
+		}
+	}
+}
+
+// switchesOf returns the flags that turn on each value that is false.
+func switchesOf(prefix string, values map[string]any) (flags []string) {
+	for name, value := range values {
+		if inner, ok := value.(map[string]any); ok {
+			flags = append(flags, switchesOf(prefix+name+".", inner)...)
+		} else if on, ok := value.(bool); ok && !on {
+			flags = append(flags, "--set="+prefix+name+"=true")
+		}
+	}
+	return flags
 }

@@ -1,4 +1,5 @@
 # The values of the chart. docs/deploy/kubernetes.md explains them, and values.schema.json refuses unknown ones.
+# `helm upgrade --reuse-values` does not read this file, so the templates must repeat the default of each new value.
 
 # The name of the Service, and RELEASE in all other names. Empty: the release's name. Set it before the install, because
 # another name is another cluster.

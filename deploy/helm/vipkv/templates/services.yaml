@@ -43,9 +43,9 @@ metadata:
   name: {{ include "vipkv.name" $ }}-link
   namespace: {{ .Release.Namespace | quote }}
   labels: {{ include "vipkv.labels" . | nindent 4 }}
-  annotations: {{ toJson .Values.link.annotations }}
+  annotations: {{ .Values.link.annotations | default dict | toJson }}
 spec:
-  type: {{ .Values.link.type }}
+  type: {{ .Values.link.type | default "LoadBalancer" }}
   {{- with .Values.link.sourceRanges }}
   loadBalancerSourceRanges: {{ toJson . }}
   {{- end }}
