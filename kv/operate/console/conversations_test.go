@@ -3,6 +3,7 @@ package console
 import (
 	"fmt"
 	"net/url"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -44,6 +45,17 @@ func TestPagesOfAReadOnlyMember(t *testing.T) {
 	}
 	if send := s.streamPart(ctx, follow(rest[0][0].Link))[3].Commands[0].Command; !strings.Contains(send, "--user bob") {
 		t.Errorf("the page offers %s", send)
+	}
+
+	then := time.UnixMilli(1_400_000_000_000)
+	if _, err := c.Import(ctx, "old", []client.Record{{ClientID: "1", Sender: "cy", OriginalTime: then}}, client.AppendOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.SetMembers(ctx, "old", client.MemberChanges{Set: []client.Member{{User: "cy", FirstSeq: 1}}}); err != nil {
+		t.Fatal(err)
+	}
+	if sent := s.inboxPart(ctx, follow(userCell("cy").Link))[0].Table.Rows[0][3]; !reflect.DeepEqual(sent, timeCell(then.UnixMilli())) {
+		t.Errorf("the inbox does not show an imported message's own time: %+v", sent)
 	}
 }
 

@@ -21,7 +21,7 @@ func (s *source) inboxPart(ctx context.Context, q query) []widget {
 	defer cancel()
 	w := widget{Title: "Conversations", Empty: "Type a user's id, or click a member of a conversation.",
 		Search: &search{Label: "User", Value: q.Get("user"), Link: "#/inbox?user="},
-		Table:  &table{Columns: []string{"Conversation", ">Unread", "Last message", "Last append", ">Members", ">Sees from", ">Read up to"}, Brief: true}}
+		Table:  &table{Columns: []string{"Conversation", ">Unread", "Last message", "Sent", ">Members", ">Sees from", ">Read up to"}, Brief: true}}
 	user := q.name("user")
 	if user == "" {
 		return []widget{w}
@@ -37,11 +37,13 @@ func (s *source) inboxPart(ctx context.Context, q query) []widget {
 		if name.Sub = titleOf(v.Annotation); v.Member.ReadOnly {
 			first.Sub = "read-only"
 		}
+		sent := lastAppendCell(v.Head)
 		if v.LastRecord != nil {
 			m := messageOf(v.Stream, *v.LastRecord, nil)
 			last = cell{Text: cmp.Or(shorten(m.Lines[0], previewBytes), m.Mark), Style: "prose", Sub: m.Sender}
+			sent = timeCell(m.TimeMs) // the original time, if the record was imported with one
 		}
-		w.Table.add(name, number(float64(v.Unread), whole), last, lastAppendCell(v.Head), number(float64(v.Head.Members), whole),
+		w.Table.add(name, number(float64(v.Unread), whole), last, sent, number(float64(v.Head.Members), whole),
 			first, number(float64(v.Member.ReadSeq), whole))
 	}
 	if q.Get("from") != "" {
