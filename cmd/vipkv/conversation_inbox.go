@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/base64"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -107,7 +108,7 @@ func (a *app) printInbox(conversations []client.Conversation, last client.InboxP
 		}
 		if r := v.LastRecord; r != nil {
 			o["last_record"] = recordJSON(*r)
-			row[3], row[4], row[5] = timeText(r.Time().UnixMilli()), senderText(*r), preview(messageText(*r))
+			row[3], row[4], row[5] = timeText(r.Time().UnixMilli()), senderText(*r), preview(messageText(onlyText(*r)))
 		}
 		if withAnnotations {
 			if o["annotation"], row = annotationJSON(v.Annotation), slices.Insert(row, 1, "-"); v.Annotation.Version != 0 {
@@ -130,6 +131,15 @@ func (a *app) printInbox(conversations []client.Conversation, last client.InboxP
 		footer = "\n" + footer
 	}
 	return a.result(document, "%s", footer)
+}
+
+// onlyText reduces a body that is JSON with a field "text", as an import writes it, to that text.
+func onlyText(r client.Record) client.Record {
+	var body struct{ Text string }
+	if json.Unmarshal(r.Body, &body) == nil && body.Text != "" {
+		r.Body = []byte(strings.Join(strings.Fields(body.Text), " "))
+	}
+	return r
 }
 
 // preview shortens a text for a table's last column.

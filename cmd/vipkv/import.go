@@ -33,12 +33,13 @@ fields are required, and --map says what the file calls them:
   client_id     unique in its conversation
   ts            seconds since 1970, or a time such as 2026-12-27T09:29:34Z or 2026/12/27 9:29
 
+With --members, the authors become members, and have the conversations in their inboxes.
 With --times original, reads by time and retention go by ts, which must not go backwards in a
 conversation. --dry-run lists the bad lines, and warns if retention would delete messages.
 
 The command needs the admin credential. With --credentials FILE, it saves the tenants' credentials
 in FILE, and later runs reuse them. Without this flag, each run creates a new credential for each
-tenant.
+tenant. Other commands take one of them as --credential @FILE:TENANT.
 
 If the import was interrupted, run it again. Message n of a conversation is record n of its
 stream: the command compares the messages that the stream has, and appends the rest. For a file
@@ -48,6 +49,7 @@ With --format export, the file is one that vipkv export has written. It is loade
 tenant that --as names, which serves only once it is complete.`
 
 const importExample = `  vipkv import --file slack-export.zip --tenant acme --credentials tenants.json
+  vipkv import --file messages.jsonl --members --times original --credentials tenants.json
   vipkv import --file chat.csv --tenant acme --conversation support --encoding gbk \
     --map 'from=Author,client_id=ID,ts=Sent,text=Content' --time-zone Asia/Shanghai --dry-run`
 
@@ -126,15 +128,15 @@ func (a *app) runImport(ctx context.Context, flags importFlags, cfg importer.Con
 	if summary.Messages == 0 && !a.json {
 		a.note("warning: " + name + " has no messages")
 	}
-	return a.result(summary, "%s", importText(summary))
+	return a.result(summary, "%s", importText(summary)+a.openingCommands(summary.Example, flags.credentials))
 }
 
 func importText(s importer.Summary) string {
 	var b strings.Builder
-	appended, added, annotated, created := "appended", "members added", "annotations written", "created tenants"
+	appended, added, annotated, created, cleaned := "appended", "members added", "annotations written", "created tenants", "records cleaned"
 	if s.DryRun {
 		b.WriteString("dry run: nothing was written\n")
-		appended, added, annotated, created = "to append", "members to add", "annotations to write", "tenants to create"
+		appended, added, annotated, created, cleaned = "to append", "members to add", "annotations to write", "tenants to create", "records to clean"
 	}
 	fmt.Fprintf(&b, "messages: %d, conversations: %d, tenants: %d; %s: %d, imported before: %d\n",
 		s.Messages, s.Conversations, s.Tenants, appended, s.Appended, s.Duplicates)
@@ -143,6 +145,9 @@ func importText(s importer.Summary) string {
 	}
 	if s.Annotations > 0 {
 		fmt.Fprintf(&b, "%s: %d\n", annotated, s.Annotations)
+	}
+	if s.Cleaned > 0 {
+		fmt.Fprintf(&b, "%s: %d\n", cleaned, s.Cleaned)
 	}
 	if len(s.CreatedTenants) > 0 {
 		fmt.Fprintf(&b, "%s: %s\n", created, strings.Join(s.CreatedTenants, " "))

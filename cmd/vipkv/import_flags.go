@@ -22,7 +22,7 @@ type importFlags struct {
 // messageFlags returns the flags that do not apply to --format export.
 func messageFlags() []string {
 	return []string{"tenant", "conversation", "map", "encoding", "time-format", "times", "time-zone", "extra", "continue",
-		"assume-imported", "same-name", "user-names", "max-errors", "batch", "parallel"}
+		"assume-imported", "same-name", "user-names", "members", "clean", "max-errors", "batch", "parallel"}
 }
 
 func (flags *importFlags) register(f *pflag.FlagSet, cfg *importer.Config) {
@@ -50,6 +50,9 @@ func (flags *importFlags) register(f *pflag.FlagSet, cfg *importer.Config) {
 	f.StringVar(&flags.sameName, "same-name", "refuse",
 		"if a conversation of unknown origin has a chat's name, but seems to be another one: refuse, join or separate")
 	f.BoolVar(&cfg.UserNames, "user-names", false, "store the names of all users of a Slack export as keys; erase-user does not delete these")
+	f.BoolVar(&cfg.Members, "members", false, "make the authors of JSON and CSV members of their conversations")
+	f.BoolVar(&cfg.Clean, "clean", false,
+		"replace the bodies that an earlier import of this export has stored with other users' content, or without their text")
 	f.IntVar(&cfg.Batch, "batch", 64,
 		"maximum number of records in one append; an append is also limited to 256 KiB")
 	f.IntVar(&cfg.Parallel, "parallel", 16,

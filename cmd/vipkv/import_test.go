@@ -116,3 +116,22 @@ func TestImportDayByDay(t *testing.T) {
 	step(line("Acme", "1", "hi"), "", exitUsage, `line 1: tenant "Acme"`)
 	step(line("new", "1", "hi")+"{\n", "", exitOther, "(created tenants: new)")
 }
+
+// The commands at the end of an import work as they are printed.
+func TestImportPrintsCommandsThatOpenItsResult(t *testing.T) {
+	cluster := clienttest.Start(t, 1)
+	keys := filepath.Join(t.TempDir(), "k.json")
+	const file = "tenant,conversation,from,client_id,ts,text\nbeta,b,bob,1,1400000000,no\nacme,-c,ada,1,1400000000,hi\nacme,-c,ada,2,1400000001,ho\n"
+	args := []string{"import", "-e", cluster.Endpoints()[0], "--credential", cluster.AdminCredential(), "--file", "-", "--times", "original"}
+	if out := expect(t, exitOK, "vipkv tenant credential create acme", file, args...); strings.Contains(out, "vipkv1_") {
+		t.Errorf("the output has a secret:\n%s", out)
+	}
+	for flag, wants := range map[string][]string{"--members=false": {"-c", "ho"}, "--members": {"2014-05-13T16:53:21.000Z  ada     ho\n", "2014-05-13"}} {
+		out := expect(t, exitOK, "vipkv console", file, append(args, flag, "--credentials", keys)...)
+		for i, want := range wants {
+			expect(t, exitOK, want, "", strings.Fields(strings.Split(out, "\n  vipkv ")[i+1])...)
+		}
+	}
+	expect(t, exitDenied, `no credential of tenant "acne"`, "", "stream", "list", "--credential", "@"+keys+":acne")
+	expect(t, exitDenied, "@FILE:TENANT", "", "stream", "list", "--credential", "@"+keys)
+}

@@ -10,7 +10,8 @@ import (
 )
 
 // secretArgument resolves a credential or token from the command line. If value has the form @FILE, the result is the
-// secret in that file. Otherwise it is value itself, without surrounding space.
+// secret in that file, and with @FILE:TENANT that of a tenant in a file of --credentials.
+// Otherwise it is value itself, without surrounding space.
 func secretArgument(value string) (string, error) {
 	value = strings.TrimSpace(strings.TrimPrefix(value, "\ufeff"))
 	file, ok := strings.CutPrefix(value, "@")
@@ -25,14 +26,31 @@ func secretArgument(value string) (string, error) {
 		return "", fmt.Errorf("read a credential or token: %w", err)
 	}
 	b, err := input.ReadSmall(file)
+	if i := strings.LastIndexByte(file, ':'); i > 0 && errors.Is(err, os.ErrNotExist) {
+		if _, err := os.Stat(file[:i]); err == nil {
+			return savedCredential(file[:i], file[i+1:])
+		}
+	}
 	if err != nil {
 		return "", fmt.Errorf("read a credential or token: %w", err)
 	}
 	secret, err := input.Secret(b)
 	if err != nil {
-		return "", failf(exitDenied, "", "%s: %w", file, err)
+		return "", failf(exitDenied, "@FILE:TENANT takes one credential from a file of --credentials", "%s: %w", file, err)
 	}
 	return secret, nil
+}
+
+// savedCredential returns the credential of a tenant from a file of --credentials.
+func savedCredential(file, tenant string) (string, error) {
+	saved, err := loadCredentials(file)
+	if err != nil {
+		return "", err
+	}
+	if saved.byTenant[tenant] == "" {
+		return "", failf(exitDenied, "vipkv tenant list shows the names", "%s has no credential of tenant %q", file, tenant)
+	}
+	return saved.byTenant[tenant], nil
 }
 
 // tokenArgument is like secretArgument, for a join token. An unusable token is a usage error.
