@@ -293,6 +293,42 @@ func watchTyping(ctx context.Context, c *client.Client, show func(room, user str
 	return nil
 }
 
+// setOnline is called every 20 s by each gateway to which a device of the user is connected.
+func setOnline(ctx context.Context, c *client.Client, user string) error {
+	_, err := c.Put(ctx, []byte("online/"+user), nil, client.PutOptions{TTL: time.Minute})
+	return err
+}
+
+// watchPresence calls show whenever a user comes or goes. It begins with those who are online.
+func watchPresence(ctx context.Context, c *client.Client, show func(user string, online bool)) error {
+	until, swept := map[string]time.Time{}, time.Time{}
+	for batch, err := range c.Watch(ctx, client.KeyPrefix([]byte("online/")), client.WatchOptions{InitialState: true}) {
+		if err != nil {
+			return err
+		}
+		for _, change := range batch.Changes {
+			user := strings.TrimPrefix(string(change.Key), "online/")
+			if _, online := until[user]; !online && change.Kind == client.ChangePut {
+				show(user, true)
+			}
+			if change.Expires.After(until[user]) { // a reconnect may repeat older changes
+				until[user] = change.Expires
+			}
+		}
+		// All renewals up to this time have arrived. A timestamp has its milliseconds above 18 bits.
+		if now := time.UnixMilli(int64(batch.Resolved >> 18)); now.Sub(swept) >= time.Second {
+			swept = now
+			for user, expires := range until {
+				if expires.Before(now) {
+					delete(until, user)
+					show(user, false)
+				}
+			}
+		}
+	}
+	return nil
+}
+
 // pushMessages calls push for each new message, and each other member who has not muted its room.
 func pushMessages(ctx context.Context, c *client.Client, push func(user, room string, seq uint64) error) error {
 	members, settings, cachedAt := map[string][]client.Member{}, map[string]preferences{}, time.Now()

@@ -233,6 +233,22 @@ func TestRecipeTyping(t *testing.T) {
 	r.is("keys after a minute", r.keys(""), "[]")
 }
 
+func TestRecipePresence(t *testing.T) {
+	r, c, ctx := startRecipe(t)
+	r.ok(errors.Join(setOnline(ctx, c, "ada"), setOnline(ctx, c, "bob")))
+	shown := make(chan string, 10)
+	r.run(func(ctx context.Context, c *client.Client) error {
+		return watchPresence(ctx, c, func(user string, online bool) { shown <- fmt.Sprint(user, " ", online) })
+	})
+	r.receive(ctx, shown, "ada true", "bob true")
+	r.cluster.SetAhead(30 * time.Second)
+	r.ok(setOnline(ctx, c, "ada"))
+	r.cluster.SetAhead(61 * time.Second)
+	r.receive(ctx, shown, "bob false") // without any write
+	r.ok(setOnline(ctx, c, "bob"))
+	r.receive(ctx, shown, "bob true")
+}
+
 func TestRecipePush(t *testing.T) {
 	r, c, ctx := startRecipe(t)
 	r.ok(errors.Join(createPreferences(ctx, c, "bob"), setMuted(ctx, c, "bob", recipeRoom, true)))
