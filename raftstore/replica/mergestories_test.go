@@ -66,7 +66,7 @@ func (c story) powerLoss() {
 // served again.
 func TestPowerLossInEachRoundOfMerge(t *testing.T) {
 	const voter, learner = internalpb.ReplicaRole_VOTER, internalpb.ReplicaRole_LEARNER
-	for _, roles := range [][]internalpb.ReplicaRole{{voter, voter, voter}, {voter, learner}, {voter}} {
+	for _, roles := range [][]internalpb.ReplicaRole{{voter, voter, voter}, {voter, learner}, {learner, voter}, {voter}} {
 		t.Run(fmt.Sprint(roles), func(t *testing.T) { losePowerInEachRound(t, roles) })
 	}
 }
@@ -89,6 +89,18 @@ func losePowerInEachRound(t *testing.T, roles []internalpb.ReplicaRole) {
 				tr.stores[id].crash(0)
 			}
 			tr.stabilize()
+			if roles[victims[0]-1] == internalpb.ReplicaRole_LEARNER && victims[0] == 2 { // the voter must decide the attempt alone
+				thawed := func([]*put) error {
+					right := tr.stores[1].core(3).replicas[3]
+					if isPinned(tr.stores[1].core(2).replicas[2].stored) || right != nil && isPinned(right.stored) {
+						return errors.New("the attempt is undecided, or a range is frozen")
+					}
+					return nil
+				}
+				if err := tr.tickUntil(thawed); err != nil {
+					t.Fatalf("the learner is down from round %d on: %v", round, err)
+				}
+			}
 			tr.restartAll()
 			if err := errors.Join(tr.tickUntil(tr.recovered), tr.checkData()); err != nil {
 				t.Fatalf("stores %v lose power after round %d: %v\n%s", victims, round, err, &tr.out)
@@ -102,6 +114,7 @@ func losePowerInEachRound(t *testing.T, roles []internalpb.ReplicaRole) {
 }
 
 // twoRanges returns a store for each role, with the neighbours 2 and 3, which have data and are led by stores 1 and, if it votes, 2.
+// If the first role is that of a learner, range 2 has the two roles swapped.
 func twoRanges(t *testing.T, seed uint64, roles []internalpb.ReplicaRole) *trial {
 	cryptotest.SetGlobalRandom(t, seed)
 	tr := &trial{world: newWorld(), rand: rand.New(rand.NewPCG(seed, 0)), merges: true,
@@ -118,6 +131,9 @@ func twoRanges(t *testing.T, seed uint64, roles []internalpb.ReplicaRole) *trial
 	for i, id := range []proto.RangeID{2, 3} {
 		tr.ranges[id] = &internalpb.Descriptor{RangeId: uint64(id), Epoch: &internalpb.Epoch{Version: 1, Conf: 1},
 			Start: positionKey(bounds[i]), End: positionKey(bounds[i+1]), Replicas: replicas, NextReplicaId: 4}
+		if id == 2 && roles[0] == internalpb.ReplicaRole_LEARNER {
+			tr.ranges[id].Replicas = []*internalpb.Replica{{StoreId: 1, ReplicaId: 1}, {StoreId: 2, ReplicaId: 2, Role: roles[0]}}
+		}
 		tr.err = errors.Join(tr.err, tr.bootstrap(tr.ranges[id]))
 	}
 	tr.restartAll()
