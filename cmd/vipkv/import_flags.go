@@ -22,7 +22,7 @@ type importFlags struct {
 // messageFlags returns the flags that do not apply to --format export.
 func messageFlags() []string {
 	return []string{"tenant", "conversation", "map", "encoding", "time-format", "times", "time-zone", "extra", "continue",
-		"assume-imported", "same-name", "user-names", "members", "clean", "max-errors", "batch", "parallel"}
+		"assume-imported", "same-name", "user-names", "members", "keep-quotes", "clean", "max-errors", "batch", "parallel"}
 }
 
 func (flags *importFlags) register(f *pflag.FlagSet, cfg *importer.Config) {
@@ -51,6 +51,7 @@ func (flags *importFlags) register(f *pflag.FlagSet, cfg *importer.Config) {
 		"if a conversation of unknown origin has a chat's name, but seems to be another one: refuse, join or separate")
 	f.BoolVar(&cfg.UserNames, "user-names", false, "store the names of all users of a Slack export as keys; erase-user does not delete these")
 	f.BoolVar(&cfg.Members, "members", false, "make the authors of JSON and CSV members of their conversations")
+	f.BoolVar(&cfg.KeepQuotes, "keep-quotes", false, "store shared and forwarded messages whole; erasing their authors does not reach these")
 	f.BoolVar(&cfg.Clean, "clean", false,
 		"replace the bodies that an earlier import of this export has stored with other users' content, or without their text")
 	f.IntVar(&cfg.Batch, "batch", 64,

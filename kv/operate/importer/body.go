@@ -12,6 +12,8 @@ import (
 
 const (
 	emptyWarning = "the message has no text, and is imported empty"
+	quoteWarning = "the message quotes or forwards another user's message or file; it keeps only the reference, " +
+		"so that erasing that user leaves no copy; --keep-quotes stores it whole"
 	// depthMax bounds the nesting of a message, because each level is parsed again. Real messages have about 15 levels.
 	depthMax = 64
 )
@@ -24,17 +26,24 @@ func contentFields() []string {
 
 // setBody sets the body of a message, its reactions, and the bodies that earlier imports may have stored for it.
 func (c *chat) setBody(m *message, p post) (err error) {
-	ts, fields := m.sentMs/1000, maps.Clone(p.further).without("from", "ts", "text")
+	ts, asExported, own := m.sentMs/1000, maps.Clone(p.further).without("from", "ts", "text"), p
+	own.text, own.further = p.text+p.richText, maps.Clone(asExported)
+	changed := own.further.rewrite("root", reduceToReference) // the first message of a Slack thread, which the conversation has
+	quotes := !c.r.keepQuotes && c.removeQuotes(&own)
+	text, fields := own.text, own.further
 	if c.r.extra == ExtraDrop {
+		clear(asExported)
 		clear(fields)
+		changed, quotes = false, text != p.text+p.richText
+	}
+	if changed = changed || quotes || text != p.text; quotes {
+		c.r.warn(m.line, quoteWarning)
 	}
 	// Errors are ignored where they only mean that no stream can hold that body.
 	if !p.verbatimTime.IsZero() && p.verbatimTime.Unix() != ts {
 		m.verbatimMs = p.verbatimTime.UnixMilli()
-		m.verbatim, _ = encodeBody(p.from, p.verbatimTime.Unix(), p.text, fields.values())
+		m.verbatim, _ = encodeBody(p.from, p.verbatimTime.Unix(), p.text, asExported.values())
 	}
-	asExported, text := maps.Clone(fields), p.text+p.richText
-	changed := c.removeCopies != nil && c.removeCopies(m.line, fields, p.sender) || p.richText != ""
 	withReactors, hasReactors := maps.Clone(fields), false
 	m.reactions, hasReactors = c.takeReactions(m.line, fields)
 	if m.body, err = encodeBody(p.from, ts, text, fields.values()); err != nil {
@@ -55,7 +64,7 @@ func (c *chat) setBody(m *message, p post) (err error) {
 			}
 		}
 	}
-	if text == "" && !slices.ContainsFunc(contentFields(), fields.has) {
+	if text == "" && !quotes && !slices.ContainsFunc(contentFields(), fields.has) {
 		c.r.warn(m.line, emptyWarning)
 	}
 	return nil

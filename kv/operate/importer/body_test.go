@@ -57,6 +57,7 @@ func TestNestedCopiesBecomeReferences(t *testing.T) {
 		`"item":{"message":{"user":"U2","ts":"1.2","text":"x"}}`:                                           `"item":{"message":{"ts":"1.2"}}`,
 		`"future":[[{"user":"U2","words":"x"}]]`:                                                           `"future":[[{}]]`,
 		`"files":[{"user":"U1","preview":"own"}]`:                                                          "",
+		`"attachments":[{"service_name":"twitter","author_subname":"@a","text":"a tweet"}]`:                "",
 		`"replies":[{"user":"U2","ts":"1.2"}]`:                                                             "",
 		`"attachments":[{"from_url":"https://example.com","author_name":"A","text":"a page"}]`:             "",
 	} {
@@ -69,6 +70,33 @@ func TestNestedCopiesBecomeReferences(t *testing.T) {
 		}
 		if !strings.Contains(got, `"text":"see",`+want+"}\n") {
 			t.Errorf("%s\nwant %s", got, want)
+		}
+	}
+}
+
+func TestTextHasNoWordsOfAnotherUser(t *testing.T) {
+	forward := func(fields string) string {
+		return chatOf("g", "private_group", 5, `{"id":1,"date_unixtime":"1700000000","from":"Ada","from_id":"user1",`+fields+`}`)
+	}
+	for file, stays := range map[string]bool{
+		forward(`"forwarded_from":"Ada","forwarded_from_id":"user2","text":[{"type":"bold","text":"tulips"}]`): false,
+		forward(`"forwarded_from":"Kim","text":"tulips","poll":{"question":"tulips"}`):                         false,
+		forward(`"forwarded_from":null,"rich_message":{"blocks":[{"text":"tulips"}]}`):                         false,
+		forward(`"forwarded_from":"Ada","text":"tulips"`):                                                      true,
+		forward(`"forwarded_from":"A.","forwarded_from_id":"user1","text":"tulips"`):                           true,
+		forward(`"forwarded_from":"News","forwarded_from_id":"channel2","text":"tulips"`):                      true,
+		`[{"type":"message","subtype":"file_comment","ts":"1700000000.000000","comment":{"user":"U1"},"file":{"id":"F1","user":"U2","title":"tulips"},
+			"text":"<@U1> commented on <https://a.slack.com/files/U2/F1/a.jpg|tulips>: nice"}]`: false,
+	} {
+		for _, extra := range []Extra{ExtraKeep, ExtraDrop} {
+			for _, keep := range []bool{false, true} {
+				got := describeChat(reader{conversation: "garden", extra: extra, keepQuotes: keep},
+					func(r *reader) error { return r.read(strings.NewReader(file)) })
+				if want := stays || keep; strings.Contains(got, "tulips") != want || strings.Contains(got, quoteWarning) == want ||
+					strings.Contains(got, ">: nice") != strings.Contains(file, ">: nice") {
+					t.Errorf("%s, extra %v, keep %v:\n%s", file, extra, keep, got)
+				}
+			}
 		}
 	}
 }
@@ -139,6 +167,8 @@ func TestImportOfAnEarlierReleaseIsRepeatedAndCleaned(t *testing.T) {
 	for name, tc := range map[string]struct{ file, former, want string }{
 		"0.4.0": {slack, start + `"hi",` + reactions + nested, anonymous + `"root":{}}`},
 		"0.5.0": {slack, anonymous + nested, anonymous + `"root":{}}`},
+		"forward": {chatOf("", "private_group", 5, `{"id":1700000000,"date_unixtime":"1700000000","from":"U1","from_id":"user1","text":"x","forwarded_from":"Kim"}`),
+			start + `"x","forwarded_from":"Kim"}`, start + `"","forwarded_from":null}`},
 		"rich": {chatOf("", "private_group", 5, `{"id":1700000000,"date_unixtime":"1700000000","from":"U1","from_id":"user1",`+rich),
 			start + `"",` + rich, start + `"hi",` + rich},
 	} {
@@ -147,12 +177,16 @@ func TestImportOfAnEarlierReleaseIsRepeatedAndCleaned(t *testing.T) {
 		must(c.client("acme").Import(t.Context(), "garden", []client.Record{{ClientID: "1700000000", Sender: "U1", Body: []byte(tc.former)}}, client.AppendOptions{}))
 		c.load(oneFile(tc.file), "--clean replaces its body")
 		c.cfg.Clean = true
+		warnings := "[]"
+		if name == "forward" {
+			warnings = quoteWarning
+		}
 		for i, want := range []struct {
 			cleaned uint64
 			body    string
 		}{{1, tc.former}, {1, tc.want}, {0, tc.want}} {
 			c.cfg.DryRun = i == 0
-			if got := c.load(oneFile(tc.file), "[]"); got.Cleaned != want.cleaned || got.Appended+got.Unverified+got.Annotations != 0 || c.bodies() != want.body {
+			if got := c.load(oneFile(tc.file), warnings); got.Cleaned != want.cleaned || got.Appended+got.Unverified+got.Annotations != 0 || c.bodies() != want.body {
 				t.Errorf("%s, run %d: %+v, %s", name, i, got, c.bodies())
 			}
 		}

@@ -66,8 +66,8 @@ type chat struct {
 	users    map[string]bool // the members, and the senders of the held entries
 	filed    bool            // name is final; see importer.file
 
-	// removeCopies is optional; see slackChat.reduceCopies.
-	removeCopies    func(line int, fields fieldSet, sender string) bool
+	// removeQuotes takes other users' content out of a post, and reports whether there was any (I8).
+	removeQuotes    func(p *post) bool
 	readReaction    reactionReader
 	former          chatEntry // what the catalogue had before this run
 	namedAfterUsers bool

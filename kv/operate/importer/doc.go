@@ -29,6 +29,7 @@
 //	I7. A record gets its reactions from the run that appends it, or from the next one if that is interrupted. No later run brings
 //	    back a reaction that was withdrawn or erased.
 //	I8. The body of a message of an export has no nested copy of another user's content, which that user's erasure would miss.
+//	    Config.KeepQuotes waives this.
 //	I9. A message that is stored with neither a text nor a known kind of content causes a warning.
 //
 // Goroutines: Run owns one reader and Config.Parallel workers. Each stream belongs to one worker. The only lock guards the

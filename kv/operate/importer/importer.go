@@ -78,6 +78,8 @@ type Config struct {
 	UserNames bool
 	// Members makes the authors of JSON and CSV members of their conversations. Those of an export always get members.
 	Members bool
+	// KeepQuotes stores the shared and forwarded messages of an export whole. The erasure of their authors does not reach them.
+	KeepQuotes bool
 	// Clean replaces the bodies that an earlier import has stored with other users' content, or without their text.
 	Clean bool
 	// DryRun writes nothing. The summary says what an import would do.
@@ -201,7 +203,7 @@ func run(ctx context.Context, cfg Config, read func(context.Context, *reader) er
 func (im *importer) newReader(ctx context.Context) *reader {
 	r := &reader{format: im.Format, tenant: im.Tenant, conversation: im.Conversation, columns: im.Columns, encoding: im.Encoding,
 		extra: im.Extra, zone: im.Zone, timeFormat: im.TimeFormat, times: im.Times, uniqueIDs: im.DryRun || im.Continue,
-		members: im.Members, emit: func(m message) error { return im.dispatch(ctx, m) }}
+		members: im.Members, keepQuotes: im.KeepQuotes, emit: func(m message) error { return im.dispatch(ctx, m) }}
 	r.fileChat = func(c *chat, first message) (string, error) { return im.file(ctx, c, first) }
 	if im.DryRun {
 		r.problemsMax = im.ProblemsMax

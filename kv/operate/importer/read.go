@@ -28,7 +28,7 @@ type reader struct {
 	zone                 *time.Location
 	timeFormat           *TimeFormat
 	times                Times
-	members              bool
+	members, keepQuotes  bool
 	problemsMax          int
 	uniqueIDs            bool                // look for client ids that repeat anywhere in a conversation
 	emit                 func(message) error // receives the messages, in order

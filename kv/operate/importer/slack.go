@@ -20,7 +20,7 @@ type slackChat struct {
 
 func (r *reader) newSlackChat(name string, names map[string]string) *slackChat {
 	c := &slackChat{chat: r.newChat(name), names: names}
-	c.convert, c.readReaction, c.removeCopies = c.convertEntries, slackReaction, c.reduceCopies
+	c.convert, c.readReaction, c.removeQuotes = c.convertEntries, slackReaction, reduceCopies
 	return c
 }
 

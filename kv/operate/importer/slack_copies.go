@@ -10,17 +10,32 @@ import (
 // Slack copies a message or a file into the messages that refer to it: replies, shares, previews of links, pins and comments. The
 // erasure of its author would not reach these records, so they keep only a reference (I8).
 
-// reduceCopies replaces the copies among the fields of a sender's message, and reports whether there were any.
-func (c *slackChat) reduceCopies(line int, fields fieldSet, sender string) (changed bool) {
-	changed = fields.rewrite("root", reduceToReference) // the thread's first message, which the conversation has
-	quotes := false
-	for name := range fields {
-		quotes = fields.rewrite(name, func(f fieldSet) bool { return isCopy(f, sender) && reduceToReference(f) }) || quotes
+// reduceCopies is chat.removeQuotes for Slack.
+func reduceCopies(p *post) (changed bool) {
+	reduce := func(f fieldSet) bool {
+		if !isCopy(f, p.sender) {
+			return false
+		}
+		if p.further.has("subtype") && f.has("id") { // Slack has worded the text, as in "commented on <LINK|TITLE>"
+			p.text = withoutLabel(p.text, "/"+f.text("id")+"/")
+		}
+		return reduceToReference(f)
 	}
-	if quotes {
-		c.r.warn(line, "the message quotes another user's message or file; it keeps only the reference, so that erasing that user leaves no copy")
+	for name := range p.further {
+		changed = p.further.rewrite(name, reduce) || changed
 	}
-	return changed || quotes
+	return changed
+}
+
+// withoutLabel turns the first <LINK|LABEL> whose link has the given part into <LINK>.
+func withoutLabel(text, part string) string {
+	before, rest, _ := strings.Cut(text, part)
+	link, after, closed := strings.Cut(rest, ">")
+	if !closed {
+		return text
+	}
+	link, _, _ = strings.Cut(link, "|")
+	return before + part + link + ">" + after
 }
 
 // isCopy reports whether a nested object has content of a user who may not be the sender.
@@ -29,9 +44,9 @@ func isCopy(f fieldSet, sender string) bool {
 		onlyNamesUser := len(f) == 2 && f.has("ts") // as in "edited" and "replies"
 		return author != sender && !onlyNamesUser
 	}
-	// Older exports have only the author's name.
+	// Older exports have only the author's name. The preview of a tweet has one too, and names its service.
 	isTrue := func(name string) bool { return string(f[name].raw) == "true" }
-	return isTrue("is_msg_unfurl") || isTrue("is_share") || f.has("author_subname") ||
+	return isTrue("is_msg_unfurl") || isTrue("is_share") || f.has("author_subname") && !f.has("service_name") ||
 		strings.Contains(f.text("author_link"), "slack.com/team/") || strings.Contains(f.text("from_url"), "slack.com/archives/")
 }
 

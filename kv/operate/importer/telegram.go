@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -96,7 +97,7 @@ type telegramChat struct {
 
 func (x *telegramExport) newChat(list string) *telegramChat {
 	c := &telegramChat{chat: x.r.newChat(""), export: x, list: list, about: fieldSet{}, byName: make(map[string][]string)}
-	c.convert, c.readReaction = c.convertEntries, telegramReaction
+	c.convert, c.readReaction, c.removeQuotes = c.convertEntries, telegramReaction, reduceForward
 	return c
 }
 
@@ -242,6 +243,24 @@ func (c *telegramChat) passMessage(e *entry) error {
 	c.follow(f)
 	p.further = f.without("id", "date", "date_unixtime", "from_id", "actor", "actor_id")
 	return c.pass(e, p)
+}
+
+// reduceForward is chat.removeQuotes for Telegram, whose replies have only an id, but whose forwards repeat a whole message.
+// Older exports and hidden accounts give only the author's name, which does not tell a user from a channel.
+func reduceForward(p *post) bool {
+	f := p.further
+	if author := telegramUser(f.text("forwarded_from_id")); author != "" {
+		if author == p.sender || !strings.HasPrefix(author, "user") {
+			return false
+		}
+	} else if f["forwarded_from"].raw == nil || p.from != "" && f.text("forwarded_from") == p.from {
+		return false
+	}
+	maps.DeleteFunc(f, func(name string, _ field) bool {
+		return !slices.Contains([]string{"forwarded_from_id", "reply_to_message_id", "reactions", "photo", "file"}, name)
+	})
+	p.text, f["forwarded_from"] = "", fieldOf(nil) // as Telegram writes it for a deleted account
+	return true
 }
 
 // telegramText joins a text that is a list of strings and formatted parts.
