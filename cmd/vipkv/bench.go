@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strconv"
 	"time"
 
@@ -16,7 +17,7 @@ import (
 
 // benchOptions are the flags of vipkv bench.
 type benchOptions struct {
-	callers   []int // the number of concurrent callers (see benchCaller) for each measurement
+	callers   []int // the number of concurrent callers for each measurement
 	duration  time.Duration
 	valueSize int
 	keys      int
@@ -136,7 +137,7 @@ func benchRuns(
 		return []benchResult{r}, nil
 	}
 	for _, callers := range o.callers {
-		r, err := measure(ctx, op, callers, o.duration)
+		r, err := measureCallers(ctx, op, callers, o.duration)
 		if err != nil {
 			return runs, fmt.Errorf("%d callers: %w", callers, err)
 		}
@@ -190,8 +191,8 @@ func checkFailureRate(runs []benchResult, percentMax float64) error {
 func benchKey(i int) []byte { return fmt.Appendf(nil, "bench/%09d", i) }
 
 func benchPut(_ context.Context, cl *client.Client, o benchOptions) (benchOp, error) {
-	return func(ctx context.Context, c *benchCaller) error {
-		_, err := cl.Put(ctx, benchKey(c.rand.IntN(o.keys)), c.value(o.valueSize), client.PutOptions{})
+	return func(ctx context.Context) error {
+		_, err := cl.Put(ctx, benchKey(rand.IntN(o.keys)), benchValue(o.valueSize), client.PutOptions{})
 		return err
 	}, nil
 }
@@ -200,8 +201,8 @@ func benchGet(ctx context.Context, cl *client.Client, o benchOptions) (benchOp, 
 	if err := benchLoad(ctx, cl, o); err != nil {
 		return nil, fmt.Errorf("write the keys to read: %w", err)
 	}
-	return func(ctx context.Context, c *benchCaller) error {
-		_, err := cl.Get(ctx, benchKey(c.rand.IntN(o.keys)))
+	return func(ctx context.Context) error {
+		_, err := cl.Get(ctx, benchKey(rand.IntN(o.keys)))
 		if errors.Is(err, client.ErrNotFound) {
 			return errors.New("a key that the benchmark has written was not found")
 		}
@@ -210,10 +211,10 @@ func benchGet(ctx context.Context, cl *client.Client, o benchOptions) (benchOp, 
 }
 
 func benchAppend(_ context.Context, cl *client.Client, o benchOptions) (benchOp, error) {
-	return func(ctx context.Context, c *benchCaller) error {
-		stream := fmt.Sprintf("bench/%06d", c.rand.IntN(o.streams))
-		id := strconv.FormatUint(c.rand.Uint64(), 36)
-		record := client.Record{ClientID: id, Body: c.value(o.valueSize)}
+	return func(ctx context.Context) error {
+		stream := fmt.Sprintf("bench/%06d", rand.IntN(o.streams))
+		id := strconv.FormatUint(rand.Uint64(), 36)
+		record := client.Record{ClientID: id, Body: benchValue(o.valueSize)}
 		_, err := cl.Append(ctx, stream, []client.Record{record}, client.AppendOptions{})
 		return err
 	}, nil

@@ -19,7 +19,7 @@ func TestBenchRateCountsServedShedAndUnknown(t *testing.T) {
 		shed, unknown := rpcerr.Overloaded("busy", time.Second), rpcerr.Ambiguous("no answer")
 		outcomes := []error{nil, shed, unknown, fmt.Errorf("%w: %w", unknown, shed), errors.New("broken")}
 		var calls atomic.Int64
-		op := func(context.Context, *benchCaller) error { return outcomes[calls.Add(1)%5] }
+		op := func(context.Context) error { return outcomes[calls.Add(1)%5] }
 		r, err := measureRate(t.Context(), op, 50, time.Second, benchInFlightMax)
 		if err != nil || r.Begun != 50 || r.Served != 10 || r.Shed != 10 || r.Unknown != 20 || r.Refused != 20 || r.Errors != 20 {
 			t.Errorf("%+v, %v", r, err)
@@ -36,7 +36,7 @@ func TestBenchRateOffersTwiceTheCapacity(t *testing.T) {
 			turns := time.NewTicker(time.Second / capacity)
 			defer turns.Stop()
 			var inFlight atomic.Int64
-			op := func(context.Context, *benchCaller) error {
+			op := func(context.Context) error {
 				defer inFlight.Add(-1)
 				if n := inFlight.Add(1); n > int64(bound) {
 					t.Errorf("%d operations are in flight", n)
@@ -59,7 +59,7 @@ func TestBenchRateOffersTwiceTheCapacity(t *testing.T) {
 
 func TestBenchGoodputLeavesOutTheBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		op := func(ctx context.Context, _ *benchCaller) error { return waiting.Real{}.Sleep(ctx, 2*time.Second) }
+		op := func(ctx context.Context) error { return waiting.Real{}.Sleep(ctx, 2*time.Second) }
 		if r, err := measureRate(t.Context(), op, 100, time.Second, benchInFlightMax); err != nil || r.Goodput != 0 || r.Served != 100 {
 			t.Errorf("%+v, %v", r, err)
 		}

@@ -1,64 +1,50 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	crand "crypto/rand"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/HdrHistogram/hdrhistogram-go"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
 const (
-	benchFailuresMax = 100 // a caller that has never succeeded stops after this many errors
-	benchLoaders     = 32  // number of batches that benchLoad commits concurrently
-	benchLoadKeys    = 200 // maximum number of keys in a batch of benchLoad
+	benchFailuresMax = 100       // a measurement without any success ends after this many errors for each caller
+	benchLoaders     = 32        // number of batches that benchLoad commits concurrently
+	benchLoadKeys    = 200       // maximum number of keys in a batch of benchLoad
+	benchRateMax     = 1_000_000 // maximum of --rate, in operations per second
+	// benchInFlightMax bounds the operations in flight with --rate. It is as many as the client lets wait for one node,
+	// and far more than it sends at once. So the cluster has all the work that it can take before the bound is reached.
+	benchInFlightMax = 100_000
+	// benchInFlightBytesMax bounds the values of those operations.
+	benchInFlightBytesMax = 1 << 30
 )
 
+// benchInFlight returns the bound on operations in flight for values of the given size.
+func benchInFlight(valueSize int) int {
+	return min(benchInFlightMax, benchInFlightBytesMax/max(1, valueSize))
+}
+
 // benchOp is the operation that a measurement repeats.
-type benchOp func(ctx context.Context, c *benchCaller) error
+type benchOp func(context.Context) error
 
-// benchCaller holds the state and results of one caller, that is, one goroutine that repeats the operation. Only that
-// goroutine uses it. All results except latency include the warm-up.
-type benchCaller struct {
-	rand     *rand.Rand
-	source   *rand.ChaCha8           // the source behind rand; also generates values
-	latency  *hdrhistogram.Histogram // microseconds
-	begun    int64                   // operations started
-	refused  int64                   // operations that failed with ThrottledError or TailFullError
-	errors   int64                   // operations that failed with any other error
-	shed     int64                   // of refused: those that were throttled and had no effect
-	unknown  int64                   // of refused and errors: those that may have taken effect
-	busy     time.Duration           // total time spent in operations
-	firstErr error                   // the first error or refusal
-}
-
-func newBenchCaller() *benchCaller {
-	c := newUntimedCaller()
-	c.latency = hdrhistogram.New(1, time.Hour.Microseconds(), 3)
-	return c
-}
-
-// newUntimedCaller returns a caller without a latency histogram.
-func newUntimedCaller() *benchCaller {
+// benchValue returns n random bytes, which nodes cannot compress.
+func benchValue(n int) []byte {
 	var seed [32]byte
-	crand.Read(seed[:])
-	source := rand.NewChaCha8(seed)
-	return &benchCaller{rand: rand.New(source), source: source}
-}
-
-// value returns n random bytes, which nodes cannot compress.
-func (c *benchCaller) value(n int) []byte {
+	binary.LittleEndian.PutUint64(seed[:], rand.Uint64())
 	b := make([]byte, n)
-	_, _ = c.source.Read(b) // never fails
+	_, _ = rand.NewChaCha8(seed).Read(b) // never fails
 	return b
 }
 
@@ -88,114 +74,95 @@ type benchResult struct {
 	Goodput float64 `json:"goodput"`
 }
 
-// measure repeats op with the given number of callers, for the duration d. The first tenth of d is a warm-up.
-func measure(ctx context.Context, op benchOp, callers int, d time.Duration) (benchResult, error) {
-	all := make([]*benchCaller, callers)
-	start := time.Now()
-	warmUpEnd, deadline := start.Add(d/10), start.Add(d)
-	var running sync.WaitGroup
-	for i := range all {
-		c := newBenchCaller()
-		all[i] = c
-		running.Go(func() { c.loop(ctx, op, warmUpEnd, deadline) })
-	}
-	running.Wait()
-	seconds := time.Since(warmUpEnd).Seconds()
-	if err := ctx.Err(); err != nil {
-		return benchResult{}, errors.New("interrupted")
-	}
-	slowest := slowestCallerRatio(all) // must come first: summarize modifies all[0]
-	r, err := summarize(all, seconds)
-	r.Callers, r.Slowest, r.Goodput = callers, slowest, r.Rate
+// benchCaller has the successes of a waiting caller, and its time in all operations.
+type benchCaller struct {
+	busy   time.Duration
+	served int
+}
+
+// measureCallers repeats op with the given number of callers, for the duration d.
+func measureCallers(ctx context.Context, op benchOp, callers int, d time.Duration) (benchResult, error) {
+	all, began := make([]benchCaller, callers), time.Now()
+	r, err := measureLoad(ctx, measure.Load{Callers: callers}, d, func(ctx context.Context, c measure.Call) error {
+		err := op(ctx)
+		if all[c.Caller].busy += time.Since(c.Due); err == nil {
+			all[c.Caller].served++
+		}
+		return err
+	})
+	r.Seconds = (time.Since(began) - d/10).Seconds() // until the last answer
+	r.Rate = float64(r.Operations) / r.Seconds
+	r.Callers, r.Slowest, r.Goodput = callers, slowestCallerRatio(all), r.Rate
 	return r, err
 }
 
 // slowestCallerRatio computes each caller's time per successful operation, and returns the maximum divided by the
 // median. It includes the warm-up, because a starved caller may start its only operation during the warm-up.
-func slowestCallerRatio(all []*benchCaller) float64 {
-	timePerOp := make([]float64, len(all))
+func slowestCallerRatio(all []benchCaller) float64 {
+	rates := make([]float64, len(all))
 	for i, c := range all {
-		timePerOp[i] = float64(max(1, c.busy)) / float64(max(1, c.succeeded()))
+		rates[i] = float64(max(1, c.served)) / float64(max(1, c.busy))
 	}
-	slices.Sort(timePerOp)
-	return timePerOp[len(timePerOp)-1] / timePerOp[(len(timePerOp)-1)/2]
+	return measure.Quantile(rates, 0.5) / slices.Min(rates)
 }
 
-// summarize adds up the results of all callers, accumulating them in all[0]. The parameter seconds is the duration of
-// the measurement without the warm-up.
-func summarize(all []*benchCaller, seconds float64) (benchResult, error) {
-	sum := all[0]
-	for _, c := range all[1:] {
-		sum.latency.Merge(c.latency)
-		sum.begun += c.begun
-		sum.refused += c.refused
-		sum.errors += c.errors
-		sum.shed += c.shed
-		sum.unknown += c.unknown
-		if sum.firstErr == nil {
-			sum.firstErr = c.firstErr
+// measureRate starts op at the given rate per second, for the duration d. An operation that is due while inFlightMax are in
+// flight is not started. It counts as shed, like one that the client does not send because its queue is full.
+func measureRate(ctx context.Context, op benchOp, rate float64, d time.Duration, inFlightMax int) (benchResult, error) {
+	var notStarted atomic.Int64
+	inFlight := make(chan struct{}, inFlightMax)
+	behind := rpcerr.Overloaded("not started, because too many operations are waiting for the cluster", 0)
+	r, err := measureLoad(ctx, measure.Load{Rate: rate}, d, func(ctx context.Context, _ measure.Call) error {
+		select {
+		case inFlight <- struct{}{}:
+			defer func() { <-inFlight }()
+			return op(ctx)
+		default:
+			notStarted.Add(1)
+			return behind
 		}
+	})
+	r.NotStarted = notStarted.Load()
+	return r, err
+}
+
+// measureLoad applies a load for the duration d, whose first tenth is a warm-up.
+func measureLoad(ctx context.Context, load measure.Load, d time.Duration, op measure.Op) (r benchResult, _ error) {
+	running, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	var mu sync.Mutex     // guards the next two, and r
+	var all measure.Tally // including the warm-up
+	var first error
+	load.WarmUp = d / 10
+	t := load.Run(running, d-load.WarmUp, func(ctx context.Context, c measure.Call) error {
+		err := op(ctx, c)
+		_, throttled := errors.AsType[*rpcerr.ThrottledError](err)
+		_, full := errors.AsType[*rpcerr.TailFullError](err)
+		mu.Lock()
+		defer mu.Unlock()
+		if first = cmp.Or(first, err); throttled || full {
+			r.Refused++
+		}
+		if all.Record(0, err); all.Served == 0 && all.Calls == benchFailuresMax*load.Callers {
+			giveUp()
+		}
+		return err
+	})
+	switch {
+	case ctx.Err() != nil:
+		return r, errors.New("interrupted")
+	case first != nil && (t.Served == 0 || running.Err() != nil):
+		return r, fmt.Errorf("no operation succeeded: %w", first)
+	case first != nil:
+		r.FirstError = first.Error()
 	}
-	n := sum.latency.TotalCount()
-	if n == 0 && sum.firstErr != nil {
-		return benchResult{}, fmt.Errorf("no operation succeeded: %w", sum.firstErr)
-	}
-	r := benchResult{
-		Seconds: seconds, Operations: n, Rate: float64(n) / seconds,
-		Begun: sum.begun, Refused: sum.refused, Errors: sum.errors,
-		Served: sum.succeeded(), Shed: sum.shed, Unknown: sum.unknown,
-		P50: sum.latency.ValueAtQuantile(50), P99: sum.latency.ValueAtQuantile(99),
-		P999: sum.latency.ValueAtQuantile(99.9), Max: sum.latency.Max(),
-	}
-	if sum.firstErr != nil {
-		r.FirstError = sum.firstErr.Error()
-	}
+	r.Seconds, r.Operations, r.Rate, r.Goodput = t.Elapsed.Seconds(), int64(t.Served), float64(t.Served)/t.Elapsed.Seconds(), t.Rate()
+	r.Begun, r.Served, r.Shed, r.Unknown = int64(all.Calls), int64(all.Served), int64(all.Shed), int64(all.Unknown)
+	r.Errors = r.Begun - r.Served - r.Refused
+	micros := func(q float64) int64 { return t.Latency(q).Microseconds() }
+	r.P50, r.P99, r.P999, r.Max = micros(0.5), micros(0.99), micros(0.999), micros(1)
 	return r, nil
 }
-
-func (c *benchCaller) recordFailure(err error) {
-	var throttled *rpcerr.ThrottledError
-	var full *rpcerr.TailFullError
-	if errors.As(err, &throttled) || errors.As(err, &full) {
-		c.refused++
-	} else {
-		c.errors++
-	}
-	if _, unknown := errors.AsType[*rpcerr.AmbiguousError](err); unknown {
-		c.unknown++ // even if the last attempt was throttled
-	} else if throttled != nil {
-		c.shed++
-	}
-	if c.firstErr == nil {
-		c.firstErr = err
-	}
-}
-
-// loop repeats op until the deadline. It records the latency of each successful operation that begins after the
-// warm-up.
-func (c *benchCaller) loop(ctx context.Context, op benchOp, warmUpEnd, deadline time.Time) {
-	for ctx.Err() == nil {
-		begin := time.Now()
-		if !begin.Before(deadline) {
-			return
-		}
-		err := op(ctx, c)
-		c.begun++
-		end := time.Now()
-		c.busy += end.Sub(begin)
-		if err != nil {
-			c.recordFailure(err)
-			if c.succeeded() == 0 && c.begun >= benchFailuresMax {
-				return
-			}
-		} else if !begin.Before(warmUpEnd) {
-			// This fails only for a latency above one hour, and the client times out long before.
-			_ = c.latency.RecordValue(max(1, end.Sub(begin).Microseconds()))
-		}
-	}
-}
-
-func (c *benchCaller) succeeded() int64 { return c.begun - c.refused - c.errors }
 
 // benchLoad writes all keys that benchGet reads, in batches.
 func benchLoad(ctx context.Context, cl *client.Client, o benchOptions) error {
@@ -211,10 +178,9 @@ func benchLoad(ctx context.Context, cl *client.Client, o benchOptions) error {
 }
 
 func benchLoadBatch(ctx context.Context, cl *client.Client, from, to, valueSize int) error {
-	c := newBenchCaller()
 	var t client.Transaction
 	for i := from; i < to; i++ {
-		t.Mutations = append(t.Mutations, client.Mutation{Key: benchKey(i), Value: c.value(valueSize)})
+		t.Mutations = append(t.Mutations, client.Mutation{Key: benchKey(i), Value: benchValue(valueSize)})
 	}
 	_, err := cl.Commit(ctx, t)
 	return err

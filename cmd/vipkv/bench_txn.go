@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 
 	"github.com/vipkv/vipkv/kv/client"
 )
@@ -11,7 +12,7 @@ func benchAccount(i int) []byte { return fmt.Appendf(nil, "bench/account/%05d", 
 
 func benchIncrement(_ context.Context, cl *client.Client, o benchOptions) (benchOp, error) {
 	counter := client.NumberChange{Key: []byte("bench/counter"), N: 1}
-	return func(ctx context.Context, _ *benchCaller) error {
+	return func(ctx context.Context) error {
 		if o.method != "add" {
 			return benchChange(ctx, cl, o, counter)
 		}
@@ -21,9 +22,9 @@ func benchIncrement(_ context.Context, cl *client.Client, o benchOptions) (bench
 }
 
 func benchTransfer(_ context.Context, cl *client.Client, o benchOptions) (benchOp, error) {
-	return func(ctx context.Context, c *benchCaller) error {
-		from := c.rand.IntN(o.accounts)
-		to := (from + 1 + c.rand.IntN(o.accounts-1)) % o.accounts
+	return func(ctx context.Context) error {
+		from := rand.IntN(o.accounts)
+		to := (from + 1 + rand.IntN(o.accounts-1)) % o.accounts
 		return benchChange(ctx, cl, o, client.NumberChange{Key: benchAccount(from), N: -1},
 			client.NumberChange{Key: benchAccount(to), N: 1})
 	}, nil

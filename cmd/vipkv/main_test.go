@@ -373,7 +373,7 @@ func TestBenchFailsWhenOperationsFail(t *testing.T) {
 
 // Failed operations are no progress of their caller.
 func TestSlowestCaller(t *testing.T) {
-	callers := []*benchCaller{{busy: 600, begun: 60}, {busy: 600, begun: 30, errors: 25}, {busy: 600, begun: 20}}
+	callers := []benchCaller{{600, 60}, {600, 5}, {600, 20}}
 	if got := slowestCallerRatio(callers); got != 4 {
 		t.Errorf("got %v", got)
 	}
