@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/vipkv/vipkv/chaos/host/limits"
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/proc/proctest"
 	"github.com/vipkv/vipkv/chaos/workload/offer"
@@ -24,6 +25,7 @@ var (
 	runs   = flag.Int("runs", 0, "runs of each row; 0: the benchmarks are skipped")
 	only   = flag.String("rows", "", "regular expression: the rows to measure")
 	server = flag.String("binary", "", "the vipkv to measure; empty: a build of this checkout")
+	report = flag.String("report", "", "the file for bench -publish; select one test with it")
 )
 
 func must(t *testing.T, err error) {
@@ -48,7 +50,7 @@ type programs struct {
 
 func newPrograms(t *testing.T) *programs {
 	if *runs == 0 {
-		t.Skip("needs -runs: make bench-overload")
+		t.Skip("needs -runs: make bench CASE=overload")
 	}
 	p := &programs{dir: t.TempDir(), server: *server}
 	if p.server == "" {
@@ -59,12 +61,17 @@ func newPrograms(t *testing.T) *programs {
 	return p
 }
 
+func (p *programs) report(t *testing.T, text, chart string) {
+	proctest.Report(t, *report, *only == "" && *runs >= 3, measure.Report{Commit: measure.CommitOf(p.server), Text: text, Chart: chart})
+}
+
 // withFormerSDK returns the load program, built with the SDK of release 0.4.0.
 func (p *programs) withFormerSDK(t *testing.T) string {
 	if p.formerSDK == "" {
 		source, program := filepath.Join(p.dir, "source"), filepath.Join(p.dir, "offer-0.4.0")
 		run(t, "../../../tools/checkout.sh", source, "f0692d4c")
 		must(t, os.CopyFS(filepath.Join(source, "chaos/workload/offer"), os.DirFS("../../workload/offer")))
+		must(t, os.CopyFS(filepath.Join(source, "chaos/measure"), os.DirFS("../../measure")))
 		must(t, os.CopyFS(filepath.Join(source, "program"), os.DirFS("testdata/program")))
 		run(t, "go", "build", "-C", source, "-buildvcs=false", "-o", program, "./program")
 		p.formerSDK = program

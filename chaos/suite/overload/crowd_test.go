@@ -5,19 +5,19 @@ package overload_test
 import (
 	"fmt"
 	"regexp"
-	"strings"
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/workload/offer"
 )
 
-// TestCrowd measures a quiet tenant beside many equally loud ones, whose callers wait. As in make neighbour, the nodes may use
+// TestCrowd measures a quiet tenant beside many equally loud ones, whose callers wait. As in make bench CASE=neighbour, the nodes may use
 // all cores.
 func TestCrowd(t *testing.T) {
 	const callers, window, settle = 768, 7 * time.Second, 3 * time.Second
 	p := newPrograms(t)
-	table := []string{"| loud tenants | quiet p99 alone, ms | beside them, ms | ratio | their appends/s alone | share that they keep |", "|" + strings.Repeat("---|", 6)}
+	table := measure.Table{{"loud tenants", "quiet p99 alone, ms", "beside them, ms", "ratio", "their appends/s alone", "share that they keep"}}
 	for _, tenants := range []int{12, 50} {
 		name := fmt.Sprint("crowd of ", tenants)
 		if !regexp.MustCompile(*only).MatchString(name) {
@@ -33,13 +33,10 @@ func TestCrowd(t *testing.T) {
 					offer.Phase{Name: "loud", Duration: window - time.Second, Settle: settle, Callers: callers})
 			}
 			results := play(t, p.sdk, spec)
-			alone := func(run int) float64 { return results["quiet"][run].Quiet.P99.Seconds() * 1000 }
-			beside := func(run int) float64 { return results["both"][run].Quiet.P99.Seconds() * 1000 }
-			free := func(run int) float64 { return results["loud"][run].Loud.Served }
-			table = append(table, fmt.Sprintf("| %d | %.1f | %.1f | %.1f | %.0f | %.2f |", tenants, median(alone), median(beside),
-				median(func(run int) float64 { return beside(run) / alone(run) }), median(free),
-				median(func(run int) float64 { return results["both"][run].Loud.Served / free(run) })))
+			p99 := func(r offer.Result) float64 { return r.Quiet.P99.Seconds() * 1000 }
+			alone, beside, free := measure.Mean(results["quiet"], p99), measure.Mean(results["both"], p99), measure.Mean(results["loud"], loudRate)
+			table.Addf("%d | %.1f | %.1f | %.1f | %.0f | %.2f", tenants, alone, beside, beside/alone, free, measure.Mean(results["both"], loudRate)/free)
 		})
 	}
-	t.Log("\n" + strings.Join(table, "\n"))
+	p.report(t, table.String(), "")
 }

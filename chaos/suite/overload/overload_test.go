@@ -3,19 +3,16 @@
 package overload_test
 
 import (
-	"flag"
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/workload/offer"
 )
-
-var chartFile = flag.String("chart", "", "the file for the chart of served against offered load, as SVG")
 
 const (
 	quarterCore = 0.25
@@ -59,17 +56,17 @@ func (r row) String() string {
 	return fmt.Sprintf("%s | %s | %d | %d | %.0f s", r.through, r.workload, r.tenants, r.clients, r.deadline.Seconds())
 }
 
-// phases returns a warm-up and the runs. The capacity is measured before and after each run, because the machine's speed varies.
+// phases returns a warm-up, the capacity and the runs. All loads and results are multiples of this one capacity, so a cluster
+// that stays slow after a run gains nothing.
 func (r row) phases() []offer.Phase {
 	const second = time.Second
-	peak, capacity := r.deadline+7*second, offer.Phase{Name: "capacity", Duration: 5 * second, Settle: second, Callers: capacityCallers}
-	phases := []offer.Phase{{Name: "warm-up", Duration: 5 * second, Callers: capacityCallers}, capacity}
+	phases := []offer.Phase{{Name: "capacity", Duration: 26 * second, Settle: 6 * second, Callers: capacityCallers}}
 	for range *runs {
 		phases = append(phases,
 			offer.Phase{Name: "1.3", Duration: 8 * second, Settle: second, Factor: 1.3},
-			offer.Phase{Name: "2", Duration: peak, Settle: second, Factor: 2},
+			offer.Phase{Name: "2", Duration: r.deadline + 7*second, Settle: second, Factor: 2},
 			offer.Phase{Name: "0.5", Duration: max(5*second, r.deadline), Settle: 2 * second, Factor: 0.5},
-			capacity)
+			offer.Phase{Name: "recovery", Duration: 5 * second, Settle: second, Callers: capacityCallers, KeepCapacity: true})
 	}
 	for i := range phases {
 		if r.quiet {
@@ -79,47 +76,42 @@ func (r row) phases() []offer.Phase {
 	return phases
 }
 
-// figures are the medians of a row's runs.
+// figures cover all runs of a row.
 type figures struct {
 	capacity float64
 	// offered and served are multiples of the capacity, by the name of the phase.
 	offered, served map[string]float64
 	// Shares of calls: with an unknown outcome at the worse load, failed after the peak, and the quiet tenants' that failed.
 	unknown, failedAfter, quietFailed float64
-	p99                               time.Duration // of the served calls at twice the capacity
+	p99                               time.Duration // of the served calls at twice the capacity, in the worst run
 }
 
-// median returns the median of a figure over the runs.
-func median(of func(run int) float64) float64 {
-	var all []float64
-	for run := range *runs {
-		all = append(all, of(run))
+func loudRate(r offer.Result) float64 { return r.Loud.Served }
+
+// shares returns which part of all calls had an unknown outcome, and which part did not succeed.
+func shares(results []offer.Result, of func(offer.Result) offer.Tally) (unknown, unserved float64) {
+	calls := 0.0
+	for _, r := range results {
+		n := of(r)
+		calls, unknown, unserved = calls+float64(n.Calls), unknown+float64(n.Unknown), unserved+float64(n.Shed+n.Unknown+n.Failed)
 	}
-	slices.Sort(all)
-	return (all[len(all)/2] + all[(len(all)-1)/2]) / 2
+	return unknown / max(1, calls), unserved / max(1, calls)
 }
-
-func failures(n offer.Tally) float64 { return float64(n.Shed + n.Unknown + n.Failed) }
 
 func summarize(results map[string][]offer.Result) figures {
-	capacity := func(run int) float64 {
-		return (results["capacity"][run].Loud.Served + results["capacity"][run+1].Loud.Served) / 2
+	f := figures{capacity: results["capacity"][0].Loud.Served, offered: map[string]float64{}, served: map[string]float64{}}
+	loud := func(r offer.Result) offer.Tally { return r.Loud }
+	for name, at := range results {
+		f.offered[name] = measure.Mean(at, func(r offer.Result) float64 { return r.Loud.Offered }) / f.capacity
+		f.served[name] = measure.Mean(at, loudRate) / f.capacity
+		unknown, _ := shares(at, loud)
+		f.unknown = max(f.unknown, unknown)
 	}
-	f := figures{capacity: median(capacity), offered: map[string]float64{}, served: map[string]float64{}}
-	for _, load := range []string{"0.5", "1.3", "2"} {
-		at := results[load]
-		f.offered[load] = median(func(run int) float64 { return at[run].Loud.Offered / capacity(run) })
-		f.served[load] = median(func(run int) float64 { return at[run].Loud.Served / capacity(run) })
-		f.unknown = max(f.unknown, median(func(run int) float64 { return float64(at[run].Loud.Unknown) / float64(at[run].Loud.Calls) }))
+	_, f.failedAfter = shares(results["0.5"], loud)
+	_, f.quietFailed = shares(slices.Concat(results["1.3"], results["2"]), func(r offer.Result) offer.Tally { return r.Quiet })
+	for _, r := range results["2"] {
+		f.p99 = max(f.p99, r.Loud.P99)
 	}
-	f.failedAfter = median(func(run int) float64 {
-		return failures(results["0.5"][run].Loud) / float64(results["0.5"][run].Loud.Calls)
-	})
-	f.quietFailed = median(func(run int) float64 {
-		a, b := results["1.3"][run].Quiet, results["2"][run].Quiet
-		return (failures(a) + failures(b)) / float64(max(1, a.Calls+b.Calls))
-	})
-	f.p99 = time.Duration(median(func(run int) float64 { return float64(results["2"][run].Loud.P99) }))
 	return f
 }
 
@@ -143,8 +135,8 @@ func (r row) measure(t *testing.T, p *programs) figures {
 // TestOverload offers nodes with a quarter of a core 1.3 times and twice their capacity, and then half of it.
 func TestOverload(t *testing.T) {
 	p := newPrograms(t)
-	table := []string{"| client | load | tenants | clients | deadline | capacity, calls/s | served at 1.3 | served at 2 | p99 at 2, ms | unknown | " +
-		"failed afterwards | quiet tenants' failed |", "|" + strings.Repeat("---|", 12)}
+	table := measure.Table{{"client", "load", "tenants", "clients", "deadline", "capacity, calls/s", "served at 1.3", "served at 2",
+		"recovery", "worst p99 at 2, ms", "unknown", "failed afterwards", "quiet tenants' failed"}}
 	var lines []line
 	for _, r := range rows() {
 		if !regexp.MustCompile(*only).MatchString(r.String()) {
@@ -155,17 +147,15 @@ func TestOverload(t *testing.T) {
 			if r.quiet {
 				quiet = percent(f.quietFailed)
 			}
-			table = append(table, fmt.Sprintf("| %s | %.0f | %.2f | %.2f | %d | %s | %s | %s |", r, f.capacity, f.served["1.3"], f.served["2"],
-				f.p99.Milliseconds(), percent(f.unknown), percent(f.failedAfter), quiet))
+			table.Addf("%s | %.0f | %.2f | %.2f | %.2f | %d | %s | %s | %s", r, f.capacity, f.served["1.3"], f.served["2"],
+				f.served["recovery"], f.p99.Milliseconds(), percent(f.unknown), percent(f.failedAfter), quiet)
 			if !slices.ContainsFunc(lines, func(l line) bool { return l.name == r.through }) {
 				lines = append(lines, line{r.through, f})
 			}
 		})
 	}
-	t.Log("\n" + strings.Join(table, "\n"))
-	if *chartFile != "" {
-		must(t, os.WriteFile(*chartFile, []byte(chart(lines)), 0o644))
-	}
+	p.report(t, "![Served against offered load](overload.svg)\n\n"+table.String()+
+		"\n*Served* and *recovery* are multiples of the capacity. *Recovery* is the rate of the same waiting callers after each overload.\n", chart(lines))
 }
 
 func percent(share float64) string {

@@ -3,7 +3,6 @@ package offer
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"sync"
 	"time"
 )
@@ -31,6 +30,8 @@ type Phase struct {
 	Settle time.Duration
 	// Callers is the number of callers that each wait for their answer. Their rate is the capacity from then on.
 	Callers int
+	// KeepCapacity leaves the capacity as it was, although the phase has Callers.
+	KeepCapacity bool
 	// Factor is the rate at which calls begin, as a multiple of the capacity.
 	Factor float64
 	// QuietRate is the rate of the quiet tenants' appends, per second.
@@ -55,52 +56,21 @@ func Run(ctx context.Context, s Spec) (results []Result, err error) {
 	if err := tenants.prepare(ctx); err != nil {
 		return nil, err
 	}
-	var calls sync.WaitGroup
-	loud, quiet := newRecorder(s.Phases), newRecorder(s.Phases)
+	var backlog, phase sync.WaitGroup
+	loud, quiet := &group{call: tenants.callLoud}, &group{call: tenants.callQuiet}
 	var capacity float64
+	results = make([]Result, len(s.Phases))
 	for i, p := range s.Phases {
-		began := time.Now()
-		end := began.Add(p.Duration)
-		loud.begin(i, began)
-		quiet.begin(i, began)
-		var generators sync.WaitGroup
-		callLoud := func(due time.Time) { loud.record(i, due, tenants.callLoud(ctx, due)) }
-		callQuiet := func(due time.Time) { quiet.record(i, due, tenants.callQuiet(ctx, due)) }
-		for range p.Callers {
-			generators.Go(func() { inTurn(ctx, end, callLoud) })
+		r, quietCallers := &results[i], 0
+		if r.Phase = p; p.QuietCaller {
+			quietCallers = 1
 		}
-		if p.QuietCaller {
-			generators.Go(func() { inTurn(ctx, end, callQuiet) })
-		}
-		generators.Go(func() { atRate(ctx, p.QuietRate, began, end, &calls, callQuiet) })
-		atRate(ctx, p.Factor*capacity, began, end, &calls, callLoud)
-		generators.Wait()
-		if time.Sleep(time.Until(end)); p.Callers > 0 {
-			capacity = loud.tally(i).Served
+		phase.Go(func() { quiet.play(ctx, p, quietCallers, p.QuietRate, &backlog, &r.Quiet) })
+		loud.play(ctx, p, p.Callers, p.Factor*capacity, &backlog, &r.Loud)
+		if phase.Wait(); p.Callers > 0 && !p.KeepCapacity {
+			capacity = r.Loud.Served
 		}
 	}
-	calls.Wait()
-	for i, p := range s.Phases {
-		results = append(results, Result{p, loud.tally(i), quiet.tally(i)})
-	}
+	backlog.Wait()
 	return results, ctx.Err()
-}
-
-// inTurn makes one call after the other.
-func inTurn(ctx context.Context, end time.Time, call func(due time.Time)) {
-	for now := time.Now(); now.Before(end) && ctx.Err() == nil; now = time.Now() {
-		call(now)
-	}
-}
-
-// atRate starts calls at random times, as independent users do, and passes each the time at which it was due.
-func atRate(ctx context.Context, rate float64, due, end time.Time, calls *sync.WaitGroup, call func(due time.Time)) {
-	for rate > 0 && ctx.Err() == nil {
-		if due = due.Add(time.Duration(rand.ExpFloat64() / rate * float64(time.Second))); !due.Before(end) {
-			return
-		}
-		time.Sleep(time.Until(due))
-		at := due
-		calls.Go(func() { call(at) })
-	}
 }

@@ -1,12 +1,12 @@
 package offer
 
 import (
-	"errors"
-	"slices"
+	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/chaos/measure"
 )
 
 // Tally counts the calls of a phase, after its time to settle.
@@ -23,74 +23,35 @@ type Tally struct {
 	P50, P99 time.Duration
 }
 
-// recorder sorts the outcomes of calls into phases.
-type recorder struct {
-	mu      sync.Mutex
-	phases  []counted
-	current int
+// group is the loud tenants, or the quiet ones.
+type group struct {
+	call   func(ctx context.Context, due time.Time) error
+	served atomic.Int64 // in all phases, because a call may succeed in a later one
 }
 
-type counted struct {
-	Tally
-	phase    Phase
-	from, to time.Time
-	ended    int
-	took     []time.Duration
-}
-
-func (c *counted) covers(t time.Time) bool { return !t.Before(c.from) && t.Before(c.to) }
-
-func newRecorder(phases []Phase) *recorder {
-	r := &recorder{}
-	for _, p := range phases {
-		r.phases = append(r.phases, counted{phase: p})
-	}
-	return r
-}
-
-func (r *recorder) begin(phase int, at time.Time) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	c := &r.phases[phase]
-	r.current, c.from, c.to = phase, at.Add(c.phase.Settle), at.Add(c.phase.Duration)
-}
-
-// record adds a call that has just ended.
-func (r *recorder) record(phase int, due time.Time, err error) {
-	now := time.Now()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if current := &r.phases[r.current]; err == nil && current.covers(now) {
-		current.ended++
-	}
-	c := &r.phases[phase]
-	if !c.covers(due) {
-		return
-	}
-	_, unknown := errors.AsType[*rpcerr.AmbiguousError](err)
-	_, throttled := errors.AsType[*rpcerr.ThrottledError](err)
-	switch c.Calls++; {
-	case err == nil:
-		c.took = append(c.took, now.Sub(due))
-	case unknown:
-		c.Unknown++
-	case throttled:
-		c.Shed++
-	default:
-		if c.Failed++; c.Failed == 1 {
-			c.FirstError = err.Error()
+// play applies the loads of a phase. It returns when the phase and its waiting callers have ended, with t.Served set. The rest
+// of t is set when backlog is done.
+func (g *group) play(ctx context.Context, p Phase, callers int, rate float64, backlog *sync.WaitGroup, t *Tally) {
+	op := func(ctx context.Context, c measure.Call) error {
+		err := g.call(ctx, c.Due)
+		if err == nil {
+			g.served.Add(1)
 		}
+		return err
 	}
-}
-
-func (r *recorder) tally(phase int) Tally {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	c := &r.phases[phase]
-	t, seconds := c.Tally, c.to.Sub(c.from).Seconds()
-	t.Offered, t.Served = float64(t.Calls)/seconds, float64(c.ended)/seconds
-	if slices.Sort(c.took); len(c.took) > 0 {
-		t.P50, t.P99 = c.took[len(c.took)/2], c.took[len(c.took)*99/100]
-	}
-	return t
+	d, waiting := p.Duration-p.Settle, make(chan measure.Tally, 1)
+	backlog.Go(func() {
+		all := measure.Load{Rate: rate, Random: true, WarmUp: p.Settle}.Run(ctx, d, op)
+		all.Add(<-waiting)
+		t.Calls, t.Shed, t.Unknown, t.Failed = all.Calls, all.Shed, all.Unknown, all.Failed
+		t.Offered, t.P50, t.P99 = float64(all.Calls)/d.Seconds(), all.Latency(0.5), all.Latency(0.99)
+		if all.Failed > 0 {
+			t.FirstError = all.Err.Error()
+		}
+	})
+	waiting <- measure.Load{Callers: callers, WarmUp: p.Settle}.During(ctx, op, func() {
+		before, began := g.served.Load(), time.Now()
+		time.Sleep(d)
+		t.Served = float64(g.served.Load()-before) / time.Since(began).Seconds()
+	})
 }
