@@ -99,6 +99,7 @@ func TestNewClusterAtAnOldAddress(t *testing.T) {
 		w := newWorld(t, 3, options(t))
 		w.sleep(2 * time.Second)
 		w.impostor("a new cluster has the leader's address", w.leader(), w.EmptyDirs(), true, "")
+		w.outage.from = w.load.Now()
 		w.PowerLoss(1, 2, 3)
 		own := w.ReplaceDirs(1, w.EmptyDirs())
 		w.sleep(time.Millisecond) // clients take the answers that had arrived
@@ -111,10 +112,11 @@ func TestNewClusterAtAnOldAddress(t *testing.T) {
 		}
 		must(t, w.Start(2))
 		must(t, w.Start(3))
+		w.outage.to = w.load.Now()
 		w.during("the others are back", 20, func() { w.sleep(5 * time.Second) })
 		must(t, w.Stop(1))
 		w.ReplaceDirs(1, own)
 		w.mend()
-		w.finish(500) // so many that the expected failures of the outage stay below a tenth
+		w.finish(100)
 	})
 }

@@ -22,6 +22,8 @@ type world struct {
 	t    *testing.T
 	load *live.Session
 	live int // how many nodes must be live at the end
+	// outage is a time without a quorum. Operations that overlap it may fail.
+	outage struct{ from, to int64 }
 }
 
 // options returns the options of a test cluster. Set VIPKV_BUBBLE_LOG to print the nodes' logs.
@@ -133,6 +135,9 @@ func (w *world) finish(writes int) {
 		if o.Type == history.Info || o.Type == history.Fail && !refused(&o) {
 			w.t.Logf("client %d at %v: %s of %s: %s: %s", o.Client, time.Duration(o.Invoke), o.Kind, o.Key,
 				o.Type, o.Err)
+			if o.Type == history.Fail && o.Return >= w.outage.from && o.Invoke < w.outage.to {
+				c.Failed--
+			}
 		}
 	}
 	if c.Failed > c.OK/10 {
