@@ -235,10 +235,9 @@ func (s *scenario) judge() {
 	must(s.t, judge.Err(judge.All(ops, nil, judge.Options{})))
 	conflict := regexp.MustCompile(`condition \d+ failed|other clients changed|a balance would fall below zero`)
 	recordGone := regexp.MustCompile(`^(edit|recall|annotate): .*(the records were truncated|the record was redacted)`)
-	tooEarly := regexp.MustCompile(`^annotate: .*(code = Unimplemented|vipkv upgrade finish)`) // an old node, or the closed gate
 	repeatedByStranger := regexp.MustCompile(`an attempt got no answer.*: the user is not a member of the conversation$`)
 	for _, op := range ops {
-		if recordGone.MatchString(op.Err) || repeatedByStranger.MatchString(op.Err) || tooEarly.MatchString(op.Err) {
+		if recordGone.MatchString(op.Err) || repeatedByStranger.MatchString(op.Err) {
 			continue
 		}
 		if op.Type != history.OK && !conflict.MatchString(op.Err) {
