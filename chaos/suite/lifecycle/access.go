@@ -5,12 +5,14 @@ import (
 	"crypto/x509"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/operate/sites"
 	"github.com/vipkv/vipkv/proto/token"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -31,11 +33,28 @@ type pass struct {
 	limited, revoked bool
 }
 
-// addOldCA counts the old CA that a pairing or a restore with credentials adds. It returns false if the cluster can keep no
-// further one, because the sequence never replaces the credentials that name them.
+// addOldCA counts the old CA that a pairing adds, as a restore with credentials does. If the cluster can keep no further one,
+// it requires that a pairing is refused and harms no credential, and returns false.
 func (s *sequence) addOldCA() bool {
-	s.oldCAs++
-	return s.oldCAs <= 4
+	if s.oldCAs++; s.oldCAs <= 4 {
+		return true
+	}
+	s.logf("pair with too many old CAs")
+	c, err := s.cluster.NewNeighbor()
+	s.must(err)
+	defer c.Close()
+	_, err = c.Add()
+	s.must(err)
+	s.must(c.WaitHealthy(s.ctx, 1))
+	west, err := c.Admin(s.ctx)
+	s.must(err)
+	err = sites.Pair(s.ctx, sites.Site{Name: "east", Admin: s.admin}, sites.Site{Name: "west", Admin: west})
+	if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "vipkv cluster authority end") {
+		s.failf("a pairing with too many old CAs returns %v", err)
+	}
+	s.await(patience, "the end of the pairing", func() error { return s.admin.Unpair(s.ctx) })
+	s.checkAccess()
+	return false
 }
 
 // changeRole sets or deletes a tenant's role.

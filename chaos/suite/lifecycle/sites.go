@@ -128,9 +128,7 @@ func (s *sequence) rehearseLoss() bool {
 // loseCluster loses all nodes a few changes after a backup. The sequence continues at the second site, where the
 // customers' credentials must work unchanged.
 func (s *sequence) loseCluster() bool {
-	if !s.addOldCA() {
-		return false
-	}
+	s.oldCAs++
 	at, old, nodes := s.backUpAll(), s.status(s.cluster).ClusterId, []int{1, 2, 3}[:s.cluster.Len()]
 	for range 3 {
 		time.Sleep(2 * time.Millisecond) // as between steps
