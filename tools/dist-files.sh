@@ -5,7 +5,7 @@ set -euo pipefail
 mkdir -p "$1"
 out=$(cd "$1" && pwd)
 cd "$(dirname "$0")/.."
-tar -c --exclude='docs/*.go' --exclude='docs/internals/*.json' --exclude=deploy/deb --exclude='cmd/chat/*_test.go' \
+tar -c --exclude='docs/*.go' --exclude=deploy/deb --exclude='cmd/chat/*_test.go' \
 	LICENSE README.md CONTRIBUTING.md SECURITY.md docs deploy chaos/README.md proto/vipkv/v1/*.proto kv/client/example*_test.go cmd/chat |
 	tar -x -C "$out"
 ./tools/notices.sh >"$out/THIRD-PARTY-NOTICES"

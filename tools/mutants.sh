@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs CAMPAIGNS campaigns of at most SEEDS seeds against each mutant, in one process a core, and puts the result into
-# docs/internals/mutants.md and docs/internals/mutants.json. It fails when a mutant got through. MUTANTS names some, parted by commas: what is
+# docs/internals/mutants.md, and each campaign into bin/campaigns. It fails when a mutant got through. MUTANTS names some, parted by commas: what is
 # written of the others stays. If it is interrupted, it writes down the finished mutants, and the next run of the same
 # code continues with the missing campaigns.
 set -euo pipefail
@@ -26,4 +26,4 @@ for ((i = 0; i < cores; i++)); do
 	pids+=($!)
 done
 wait || true # TestScore reports the campaigns that are missing
-"${test[@]}" -test.run '^TestScore$' -version="$version" -page=../../docs/internals/mutants.md -score=../../docs/internals/mutants.json
+"${test[@]}" -test.run '^TestScore$' -version="$version" -page=../../docs/internals/mutants.md

@@ -3,7 +3,6 @@
 package sim
 
 import (
-	"bytes"
 	"cmp"
 	"flag"
 	"fmt"
@@ -24,7 +23,6 @@ var (
 	scores    = flag.String("scores", "", "a directory: TestCampaigns writes into it, TestScore puts together")
 	commitID  = flag.String("version", "", "the commit that TestScore records")
 	scorePage = flag.String("page", "", "the page between whose markers TestScore puts its table")
-	scoreFile = flag.String("score", "", "the file into which TestScore writes all campaigns")
 )
 
 // campaign is a run of consecutive seeds against one mutant. It ends at the first seed that kills the mutant.
@@ -37,15 +35,7 @@ type campaign struct {
 }
 
 // score is the result of all campaigns against one mutant.
-type score struct {
-	Mutant    string     `json:"mutant"`
-	Breaks    string     `json:"breaks"`
-	Killers   []string   `json:"killers"`
-	Focus     string     `json:"focus,omitempty"`
-	Version   string     `json:"version,omitempty"` // the commit that was tested
-	Budget    int        `json:"seeds_max"`
-	Campaigns []campaign `json:"campaigns"`
-}
+type score struct{ Campaigns []campaign }
 
 // firstSeed returns the first seed of campaign n. Campaigns share no seeds with each other or with runs without a
 // mutant.
@@ -112,17 +102,26 @@ func (s *score) String() string {
 // TestScore writes down the score of each mutant whose campaigns are all in -scores, and keeps the earlier scores of the
 // others. It fails if a chosen mutant has survived a campaign, or is not finished.
 func TestScore(t *testing.T) {
-	if *scores == "" || *scorePage == "" || *scoreFile == "" {
+	if *scores == "" || *scorePage == "" {
 		return
 	}
-	var earlier, all []score
-	readJSON(t, *scoreFile, &earlier)
-	known := map[string]score{}
-	for _, s := range earlier {
-		known[s.Mutant] = s
+	page, err := os.ReadFile(*scorePage)
+	if err != nil {
+		t.Fatal(err)
+	}
+	head, rest, begins := strings.Cut(string(page), "written by make mutants-full -->\n")
+	earlier, tail, ends := strings.Cut(rest, "<!-- mutants: end -->")
+	if !begins || !ends {
+		t.Fatalf("%s has no markers", *scorePage)
+	}
+	known := map[string]string{} // the end of each mutant's row, from its focus on
+	for row := range strings.Lines(earlier) {
+		if cells := strings.SplitN(row, " | ", 3); len(cells) == 3 {
+			known[strings.Trim(cells[0], "| `")] = cells[2]
+		}
 	}
 	for _, m := range chosenMutants() {
-		s := score{Killers: m.Killers, Focus: m.Focus, Version: *commitID, Budget: *mutantSeeds}
+		var s score
 		for n := range *campaigns {
 			if c := (campaign{}); readJSON(t, campaignFile(m, n), &c) {
 				s.Campaigns = append(s.Campaigns, c)
@@ -132,31 +131,14 @@ func TestScore(t *testing.T) {
 			t.Errorf("%s is not finished", m.Name)
 			continue
 		}
-		known[m.Name] = s
+		known[m.Name] = fmt.Sprintf("%s | %s | %s |\n", m.Focus, &s, *commitID)
 		if slices.ContainsFunc(s.Campaigns, func(c campaign) bool { return !c.Named }) {
 			t.Errorf("%s got through: %s; nominated are %v", m.Name, &s, m.Killers)
 		}
 	}
 	table := "| mutant | breaks | focus | killed | median seeds | most | by | version |\n|---|---|---|---|---|---|---|---|\n"
 	for _, m := range mutants.Simulated() {
-		s := known[m.Name]
-		s.Mutant, s.Breaks = m.Name, m.Breaks
-		table += fmt.Sprintf("| `%s` | %s | %s | %s | %s |\n", s.Mutant, s.Breaks, s.Focus, &s, s.Version)
-		all = append(all, s)
-	}
-	writeJSON(t, *scoreFile, all)
-	writeTable(t, table)
-}
-
-func writeTable(t *testing.T, table string) {
-	page, err := os.ReadFile(*scorePage)
-	if err != nil {
-		t.Fatal(err)
-	}
-	head, rest, begins := bytes.Cut(page, []byte("written by make mutants-full -->\n"))
-	_, tail, ends := bytes.Cut(rest, []byte("<!-- mutants: end -->"))
-	if !begins || !ends {
-		t.Fatalf("%s has no markers", *scorePage)
+		table += fmt.Sprintf("| `%s` | %s | %s", m.Name, m.Breaks, cmp.Or(known[m.Name], fmt.Sprintf(" | %s |  |\n", &score{})))
 	}
 	text := fmt.Sprintf("%swritten by make mutants-full -->\n\n%s\n<!-- mutants: end -->%s", head, table, tail)
 	if err := os.WriteFile(*scorePage, []byte(text), 0o644); err != nil {

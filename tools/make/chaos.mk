@@ -62,7 +62,7 @@ accept: ## the long acceptance run with real processes and kills (MESSAGES=FILE:
 	$(ACCEPT)
 
 failover: ## measure how long writes wait after each fault, as root (TRIALS=9; WRITE=1 updates docs/reference/failover.md)
-	$(FAILOVER) -trials=$(TRIALS) $(if $(WRITE),-doc=$(CURDIR)/docs/reference/failover.md -figures=$(CURDIR)/docs/internals/failover.json)
+	$(FAILOVER) -trials=$(TRIALS) $(if $(WRITE),-doc=$(CURDIR)/docs/reference/failover.md)
 
 sales-day: ## play a sales day on real processes; the report is in bin/sales-day (DAY=-peak=500: flags, see docs/internals/benchmarks.md)
 	go test ./chaos/suite/salesday -count=1 -v -timeout=30m -out=$(CURDIR)/bin/sales-day $(DAY)

@@ -4,7 +4,6 @@ package failover_test
 
 import (
 	"context"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"os"
@@ -28,7 +27,6 @@ type settings struct {
 	modes  *string
 	hold   *time.Duration
 	doc    *string
-	json   *string
 	set    *string
 }
 
@@ -41,7 +39,6 @@ func TestMain(m *testing.M) {
 		modes:  flag.String("modes", "", "names, parted by commas; empty: all"),
 		hold:   flag.Duration("hold", 15*time.Second, "how long a fault lasts at most"),
 		doc:    flag.String("doc", "", "file between whose markers the table is put; empty: it is printed only"),
-		json:   flag.String("figures", "", "file for the measured figures; empty: none"),
 		set:    flag.String("set", "", "tunables of the nodes, KEY=VALUE, parted by commas"),
 	}
 	flag.Parse()
@@ -77,18 +74,13 @@ func TestFailover(t *testing.T) {
 	must(t, err)
 	t.Cleanup(func() { must(t, b.Close()) })
 	table := failover.Table{
-		When: time.Now().UTC().Format(time.DateOnly), Host: host(), Build: build(),
+		Host: host(), Build: build(),
 		Ranges: b.Ranges(), Hold: set.hold.Milliseconds(),
 	}
 	for _, m := range modes {
 		table.Rows = append(table.Rows, measure(t, b, m))
 	}
 	t.Logf("\n%s", table.Markdown())
-	text, err := json.MarshalIndent(table, "", "  ")
-	must(t, err)
-	if *set.json != "" {
-		must(t, os.WriteFile(*set.json, append(text, '\n'), 0o644))
-	}
 	if *set.doc != "" {
 		must(t, failover.WriteInto(*set.doc, table.Markdown()))
 	}
@@ -112,7 +104,7 @@ func chosen(t *testing.T) (modes []failover.Mode) {
 
 func measure(t *testing.T, b *failover.Bench, m failover.Mode) failover.Row {
 	t.Helper()
-	row := failover.Row{Mode: m.Name, Text: m.Text}
+	row := failover.Row{Text: m.Text}
 	trials := *set.trials
 	if m.Duration > 0 {
 		trials = 1
@@ -144,7 +136,7 @@ func host() string {
 
 // build returns the commit of the measured binary.
 func build() string {
-	out, err := exec.Command("git", "describe", "--always", "--dirty").Output()
+	out, err := exec.Command("git", "describe", "--always", "--dirty", "--abbrev=8", "--exclude=*").Output()
 	if err != nil {
 		return "unknown"
 	}

@@ -10,33 +10,31 @@ import (
 
 // Trial is the measurement of one fault. Times are in milliseconds.
 type Trial struct {
-	Target   string `json:"target"`   // the nodes that the fault hit
-	Evidence string `json:"evidence"` // observation that proves the fault's effect
-	Gap      int64  `json:"gap_ms"`   // gap during the fault; see the package comment
+	Target   string // the nodes that the fault hit
+	Evidence string // observation that proves the fault's effect
+	Gap      int64  // gap during the fault; see the package comment
 	// Open is true if the gap had not ended when the fault ended. Gap is then only a lower bound.
-	Open   bool           `json:"open,omitempty"`
-	Before int64          `json:"quiet_ms"`         // gap in the seconds before the fault
-	After  int64          `json:"after_ms"`         // gap after the end of the fault
-	Writes int            `json:"acked"`            // acknowledged writes
-	Failed int            `json:"failed"`           // writes that failed or have an unknown outcome
-	Errors map[string]int `json:"errors,omitempty"` // failed writes by error text
+	Open   bool
+	Before int64          // gap in the seconds before the fault
+	After  int64          // gap after the end of the fault
+	Writes int            // acknowledged writes
+	Failed int            // writes that failed or have an unknown outcome
+	Errors map[string]int // failed writes by error text
 }
 
-// Row holds the name and the description of one Mode, and all its trials.
+// Row holds the description of one Mode, and all its trials.
 type Row struct {
-	Mode   string  `json:"mode"`
-	Text   string  `json:"text"`
-	Trials []Trial `json:"trials"`
+	Text   string
+	Trials []Trial
 }
 
 // Table holds all measurements of one run.
 type Table struct {
-	When   string `json:"when"`    // date of the run, as YYYY-MM-DD
-	Host   string `json:"host"`    // description of the machine, as free text
-	Build  string `json:"build"`   // commit of the measured binary
-	Ranges int    `json:"ranges"`  // number of ranges under load
-	Hold   int64  `json:"hold_ms"` // see Bench.Hold
-	Rows   []Row  `json:"rows"`
+	Host   string // description of the machine, as free text
+	Build  string // commit of the measured binary
+	Ranges int    // number of ranges under load
+	Hold   int64  // see Bench.Hold
+	Rows   []Row
 }
 
 // compareGaps orders two trials by their gaps. An open gap (see Trial.Open) counts as longer than any other.
@@ -62,8 +60,8 @@ func seconds(ms int64) string { return fmt.Sprintf("%.2f s", float64(ms)/1000) }
 // Markdown returns the table in Markdown.
 func (t *Table) Markdown() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s, %s; %d ranges, faults last up to %s by default.\n\n",
-		t.When, t.Host, t.Ranges, seconds(t.Hold))
+	fmt.Fprintf(&b, "Measured at commit %s, on %s; %d ranges, faults last up to %s by default.\n\n",
+		t.Build, t.Host, t.Ranges, seconds(t.Hold))
 	b.WriteString("| fault | trials | gap, p50 | gap, max | no fault, max | after the fault, max " +
 		"| writes failed |\n|---|---|---|---|---|---|---|\n")
 	for _, r := range t.Rows {

@@ -10,7 +10,7 @@ import (
 )
 
 func TestMarkdown(t *testing.T) {
-	table := failover.Table{When: "2026-01-02", Host: "h", Build: "b", Ranges: 6, Hold: 15000, Rows: []failover.Row{
+	table := failover.Table{Host: "h", Build: "b", Ranges: 6, Hold: 15000, Rows: []failover.Row{
 		{Text: "killed", Trials: []failover.Trial{
 			{Gap: 3000, Before: 60, After: 100}, {Gap: 1000, Before: 90, Failed: 2}, {Gap: 2000, After: 500},
 		}},
@@ -21,7 +21,7 @@ func TestMarkdown(t *testing.T) {
 	}}
 	got := table.Markdown()
 	for _, want := range []string{
-		"| killed | 3 | 2.00 s | 3.00 s | 0.09 s | 0.50 s | 2 |\n",
+		"at commit b,", "| killed | 3 | 2.00 s | 3.00 s | 0.09 s | 0.50 s | 2 |\n",
 		"| stalled | 3 | > 14.90 s | > 15.10 s | 0.00 s | 0.00 s | 0 |\n",
 	} {
 		if !strings.Contains(got, want) {

@@ -24,7 +24,7 @@ func TestPackagesHaveWhatTheManualLinksTo(t *testing.T) {
 	for name, want := range map[string]bool{
 		"THIRD-PARTY-NOTICES": true,
 		"README.md":           true, "proto/vipkv/v1/kv.proto": true, "deploy/vault-policy.hcl": true, "deploy/prometheus/alerts.yml": true,
-		"deploy/grafana/vipkv.json": true, "docs/internals/mutants.json": false,
+		"deploy/grafana/vipkv.json": true, "deploy/deb": false,
 	} {
 		if shipped.exists(name) != want {
 			t.Errorf("%s is shipped: %v", name, !want)
