@@ -1,13 +1,12 @@
 package bubble
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"net"
 	"net/http"
-	"strconv"
-	"strings"
+
+	"github.com/vipkv/vipkv/chaos/measure"
 )
 
 // Metrics returns the sums of the running nodes' metrics, by name and labels.
@@ -38,30 +37,11 @@ func (c *Cluster) Metric(ctx context.Context, n int, name string) (float64, erro
 }
 
 func (c *Cluster) addMetrics(ctx context.Context, n int, sums map[string]float64) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+c.hostPort(n, httpPort)+"/metrics", nil)
-	if err != nil {
-		return err
-	}
 	transport := &http.Transport{DisableKeepAlives: true, DisableCompression: true,
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) { return c.clientHost.Dial(ctx, addr) }}
-	resp, err := transport.RoundTrip(req)
-	if err != nil {
-		return err
+	values, err := measure.Scrape(ctx, transport, c.hostPort(n, httpPort))
+	for name, value := range values {
+		sums[name] += value
 	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("the answer is %s", resp.Status)
-	}
-	lines := bufio.NewScanner(resp.Body)
-	for lines.Scan() {
-		line := lines.Text()
-		if i := strings.LastIndexByte(line, ' '); i > 0 && line[0] != '#' {
-			value, err := strconv.ParseFloat(line[i+1:], 64)
-			if err != nil {
-				return err
-			}
-			sums[line[:i]] += value
-		}
-	}
-	return lines.Err()
+	return err
 }

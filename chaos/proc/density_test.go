@@ -3,22 +3,20 @@ package proc_test
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"flag"
 	"fmt"
 	mrand "math/rand/v2"
-	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
-	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/kv/client"
 )
@@ -40,7 +38,7 @@ const (
 // calls for them. It prints figures and judges none.
 func TestDensity(t *testing.T) {
 	if *densityTenants == 0 {
-		t.Skip("needs time: run make density")
+		t.Skip("needs time: run make bench CASE=density")
 	}
 	sizes := []int{1, 200, 20_000}
 	if *densityTenants < 20_201 {
@@ -117,71 +115,37 @@ func (g *tenantGroup) get(ctx context.Context, key int) error {
 	return err
 }
 
-// compareGroups measures the groups in turn, and prints the medians of their rounds against those of the first group.
+// compareGroups measures the groups in turn, and prints their figures against those of the first group.
 func compareGroups(
 	t *testing.T, c *proc.Cluster, name string, groups []*tenantGroup, op func(*tenantGroup, context.Context, int) error,
 ) {
-	rates, costs := make([][]float64, len(groups)), make([][]float64, len(groups))
-	for range *densityRounds {
-		for i, g := range groups {
-			call := func(ctx context.Context, key int) error { return op(g, ctx, key) }
-			forEach(t, densityKeys, g.get) // fills the caches, also on nodes to which ranges have moved
-			profiled := profileNodes(t, c, fmt.Sprint(name, "-", len(g.credentials)))
-			cpu, began := cpuSeconds(t, c), time.Now()
-			calls := callFor(t, densityWindow, call)
-			rates[i] = append(rates[i], calls/time.Since(began).Seconds())
-			costs[i] = append(costs[i], 1e6*(cpuSeconds(t, c)-cpu)/calls)
-			must(t, profiled())
-		}
-	}
-	middle := func(v []float64) float64 { return slices.Sorted(slices.Values(v))[len(v)/2] }
-	for i, g := range groups {
-		t.Logf("%s of %5d tenants: %6.0f a second (%.2f of one tenant's), %5.1f µs of processor time each (%.2f)",
-			name, len(g.credentials), middle(rates[i]), middle(rates[i])/middle(rates[0]),
-			middle(costs[i]), middle(costs[0])/middle(costs[i]))
-	}
-}
-
-// runCallers runs densityCallers callers, each of which passes numbers from next to call until next has none.
-func runCallers(t *testing.T, next func() (int, bool), call func(context.Context, int) error) {
-	t.Helper()
-	all, ctx := errgroup.WithContext(t.Context())
-	for range densityCallers {
-		all.Go(func() error {
-			for i, ok := next(); ok; i, ok = next() {
-				if err := call(ctx, i); err != nil {
-					return err
-				}
-			}
-			return nil
+	calls, cpu := map[*tenantGroup]measure.Tally{}, map[*tenantGroup]float64{}
+	for _, g := range measure.Alternate(*densityRounds, groups...) {
+		forEach(t, densityKeys, g.get) // fills the caches, also on nodes to which ranges have moved
+		profiled, before := profileNodes(t, c, fmt.Sprint(name, "-", len(g.credentials))), cpuSeconds(t, c)
+		all := measure.Load{Callers: densityCallers}.Run(t.Context(), densityWindow, func(ctx context.Context, _ measure.Call) error {
+			return op(g, ctx, mrand.IntN(densityKeys))
 		})
+		all.Add(calls[g])
+		calls[g], cpu[g] = all, cpu[g]+cpuSeconds(t, c)-before
+		must(t, errors.Join(all.Err, profiled()))
 	}
-	must(t, all.Wait())
+	cost := func(g *tenantGroup) float64 { return 1e6 * cpu[g] / float64(calls[g].Served) }
+	for _, g := range groups {
+		t.Logf("%s of %5d tenants: %6.0f a second (%.2f of one tenant's), %5.1f µs of processor time each (%.2f)",
+			name, len(g.credentials), calls[g].Rate(), calls[g].Rate()/calls[groups[0]].Rate(), cost(g), cost(groups[0])/cost(g))
+	}
 }
 
 // forEach passes each number below n to call.
 func forEach(t *testing.T, n int, call func(context.Context, int) error) {
 	t.Helper()
-	var taken atomic.Int64
-	runCallers(t, func() (int, bool) {
-		i := int(taken.Add(1)) - 1
-		return i, i < n
-	}, call)
-}
-
-// callFor passes random keys to call for a while, and returns the number of calls.
-func callFor(t *testing.T, d time.Duration, call func(context.Context, int) error) float64 {
-	t.Helper()
-	var calls atomic.Int64
-	end := time.Now().Add(d)
-	runCallers(t, func() (int, bool) {
-		if time.Now().After(end) {
-			return 0, false
-		}
-		calls.Add(1)
-		return mrand.IntN(densityKeys), true
-	}, call)
-	return float64(calls.Load())
+	all, ctx := errgroup.WithContext(t.Context())
+	all.SetLimit(densityCallers)
+	for i := range n {
+		all.Go(func() error { return call(ctx, i) })
+	}
+	must(t, all.Wait())
 }
 
 // watchIdle lets the nodes settle, and then returns the share of a core that each uses, and its resident bytes.
@@ -210,11 +174,7 @@ func cpuSeconds(t *testing.T, c *proc.Cluster) float64 {
 func metricOfNodes(t *testing.T, c *proc.Cluster, name string) (values []float64) {
 	t.Helper()
 	for n := 1; n <= c.Len(); n++ {
-		page, err := proc.Get(t.Context(), http.DefaultTransport, c.HTTP(n), "/metrics")
-		must(t, err)
-		_, rest, _ := strings.Cut(string(page), "\n"+name+" ")
-		text, _, _ := strings.Cut(rest, "\n")
-		value, err := strconv.ParseFloat(text, 64)
+		value, err := measure.Metric(t.Context(), name, c.HTTP(n))
 		must(t, err)
 		values = append(values, value)
 	}

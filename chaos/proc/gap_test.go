@@ -13,6 +13,7 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/check"
 	"github.com/vipkv/vipkv/chaos/history"
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/workload/load"
 	"github.com/vipkv/vipkv/kv/client"
@@ -57,20 +58,13 @@ func TestAcceptWriteGap(t *testing.T) {
 		before, after := check.LongestGap(all, killed-int64(gapWarm), killed), check.LongestGap(all, killed, end)
 		t.Logf("trial %d: node %d killed: gap %v (%v before); %v", trial+1, victim,
 			after.Round(time.Millisecond), before.Round(time.Millisecond), history.CountAll(writes))
-		gaps, quiet = append(gaps, after), append(quiet, before)
+		gaps, quiet = append(gaps, after.Round(time.Millisecond)), append(quiet, before.Round(time.Millisecond))
 		must(t, c.Start(victim))
 		must(t, c.WaitHealthy(ctx, 3))
 		must(t, c.WaitCaughtUp(t.Context()))
 	}
-	slices.Sort(gaps)
-	slices.Sort(quiet)
 	t.Logf("write gap over %d trials, %d ranges: p50 %v, max %v; without a fault: p50 %v, max %v", len(gaps), len(keys),
-		median(gaps), gaps[len(gaps)-1].Round(time.Millisecond), median(quiet),
-		quiet[len(quiet)-1].Round(time.Millisecond))
-}
-
-func median(sorted []time.Duration) time.Duration {
-	return sorted[len(sorted)/2].Round(time.Millisecond)
+		measure.Quantile(gaps, 0.5), slices.Max(gaps), measure.Quantile(quiet, 0.5), slices.Max(quiet))
 }
 
 // dialClient connects to a node's client port like a client in another language: it trusts only the cluster's

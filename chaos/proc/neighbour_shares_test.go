@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	mrand "math/rand/v2"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/kv/client"
 )
@@ -20,81 +22,79 @@ func (h neighbourhood) newTenant(t *testing.T, name string) *attacker {
 	return &attacker{cl: cl, large: h.greedy.large}
 }
 
-// together returns the steady rates of loads that run at the same time, each with the attacker of the same index.
-func together(t *testing.T, loads []neighbour, attackers ...*attacker) (rates []float64) {
-	var running []*running
-	for i, n := range loads {
-		running = append(running, n.start(t, attackers[i]))
-	}
-	time.Sleep(*neighbourPause)
-	for _, r := range running {
-		r.rate()
-	}
-	time.Sleep(*neighbourWindow)
-	for _, r := range running {
-		rates = append(rates, r.rate())
-	}
-	for _, r := range running {
-		r.stop()
-	}
-	return rates
+// steady measures a window of a load, after it has settled.
+func (n neighbour) steady(t *testing.T, a *attacker) measure.Tally {
+	return n.during(t, a, *neighbourPause, oneWindow)
 }
 
-func (h neighbourhood) unequalCallers(t *testing.T) string {
-	second := h.newTenant(t, "second")
-	var one, two []float64
-	for range *neighbourWindows {
-		one = append(one, together(t, []neighbour{smallPuts(128)}, h.greedy)[0])
-		rates := together(t, []neighbour{smallPuts(112), smallPuts(16)}, h.greedy, second)
-		two = append(two, rates[0]+rates[1])
-	}
-	return fmt.Sprintf("two tenants with 112 and 16 callers against one with 128: %.2f (%.0f/s and %.0f/s)",
-		middle(two)/middle(one), middle(two), middle(one))
+// together measures the small puts of the greedy tenant and of another at the same time.
+func (h neighbourhood) together(t *testing.T, callers int, other *attacker, otherCallers int) (first, second measure.Tally) {
+	var running sync.WaitGroup
+	running.Go(func() { second = smallPuts(otherCallers).steady(t, other) })
+	first = smallPuts(callers).steady(t, h.greedy)
+	running.Wait()
+	return first, second
 }
 
-func (h neighbourhood) weights(t *testing.T) string {
-	second := h.newTenant(t, "second")
+// compareRates returns the trial whose rounds each measure a load and its baseline.
+func compareRates(baselineName string, round func() (load, baseline measure.Tally)) trial {
+	var load, baseline measure.Tally
+	return trial{[]func(){func() {
+		a, b := round()
+		load.Add(a)
+		baseline.Add(b)
+	}}, func() []string {
+		return []string{fmt.Sprintf("%.0f | %s | %.0f | %.2f", load.Rate(), baselineName, baseline.Rate(), load.Rate()/baseline.Rate())}
+	}}
+}
+
+func (h neighbourhood) unequalCallers(t *testing.T) trial {
+	other := h.newTenant(t, "second")
+	return compareRates("one with 128", func() (two, one measure.Tally) {
+		one = smallPuts(128).steady(t, h.greedy)
+		two, second := h.together(t, 112, other, 16)
+		two.Completed += second.Completed
+		return two, one
+	})
+}
+
+func (h neighbourhood) weights(t *testing.T) trial {
+	other := h.newTenant(t, "second")
 	h.setQuota(t, client.QuotaChange{Weight: new(uint32(4))})
-	var ratios, totals []float64
-	for range *neighbourWindows {
-		rates := together(t, []neighbour{smallPuts(256), smallPuts(256)}, h.greedy, second)
-		ratios, totals = append(ratios, rates[0]/rates[1]), append(totals, rates[0]+rates[1])
-	}
-	return fmt.Sprintf("weights 4 and 1, with 256 callers each: %.2f times the rate (%.0f/s in all)", middle(ratios), middle(totals))
+	return compareRates("one beside it with weight 1", func() (_, _ measure.Tally) { return h.together(t, 256, other, 256) })
 }
 
-// againstNoScheduler alternates windows of a load with admission control on and off.
-func (h neighbourhood) againstNoScheduler(t *testing.T, n neighbour) string {
+// againstNoScheduler alternates windows of a load with admission control off and on, beside a probe.
+func (h neighbourhood) againstNoScheduler(t *testing.T, n neighbour, p probe) trial {
 	admin, err := h.Admin(t.Context())
 	must(t, err)
-	rates := map[string][]float64{}
-	for range *neighbourWindows {
-		for _, value := range []string{"off", "on"} {
-			if !observe.Poll(t.Context(), time.Minute, func() bool {
-				settings, err := admin.ChangeSettings(t.Context(), map[string]string{"admission-control": value})
-				must(t, err)
-				return len(settings.Behind) == 0
-			}) {
-				t.Fatal("the setting has not reached all nodes")
-			}
-			rates[value] = append(rates[value], together(t, []neighbour{n}, h.greedy)[0])
+	with := func(value string) measure.Tally {
+		if !observe.Poll(t.Context(), time.Minute, func() bool {
+			settings, err := admin.ChangeSettings(t.Context(), map[string]string{"admission-control": value})
+			must(t, err)
+			return len(settings.Behind) == 0
+		}) {
+			t.Fatal("the setting has not reached all nodes")
 		}
+		return n.steady(t, h.greedy)
 	}
-	on, off := middle(rates["on"]), middle(rates["off"])
-	return fmt.Sprintf("%s, against no scheduler: %.2f (%.0f/s and %.0f/s)", n.name, on/off, on, off)
+	return compareRates("`admission-control off`", func() (on, off measure.Tally) {
+		h.quiet.next(p)
+		defer h.quiet.next(probe{})
+		off = with("off")
+		return with("on"), off
+	})
 }
 
-// third measures a tenant that asks for a third of what it can get alone, beside a light one.
-func (h neighbourhood) third(t *testing.T, p probe) string {
+// third measures a tenant that asks for a third of what it can get alone, beside the probe.
+func (p probe) third(h neighbourhood, t *testing.T) trial {
 	n := smallPuts(512)
-	n.name, n.perSecond = "a third of the capacity beside "+p.name, together(t, []neighbour{n}, h.greedy)[0]/3
-	h.quiet.next(p)
-	defer h.quiet.next(probe{})
-	return h.againstNoScheduler(t, n)
+	n.perSecond = n.steady(t, h.greedy).Rate() / 3
+	return h.againstNoScheduler(t, n, p)
 }
 
 // crowd measures 256 callers that choose a tenant for each put, the nth of 100 with a weight of 1/n.
-func (h neighbourhood) crowd(t *testing.T) string {
+func (h neighbourhood) crowd(t *testing.T) trial {
 	var choices []*attacker
 	for rank := 1; rank <= 100; rank++ {
 		a := h.newTenant(t, fmt.Sprint("crowd", rank))
@@ -103,8 +103,8 @@ func (h neighbourhood) crowd(t *testing.T) string {
 			choices = append(choices, a)
 		}
 	}
-	return h.againstNoScheduler(t, neighbour{name: "100 tenants of all sizes", callers: 256,
+	return h.againstNoScheduler(t, neighbour{callers: 256,
 		attack: func(ctx context.Context, _ *attacker) error {
 			return choices[mrand.IntN(len(choices))].put(ctx, 100_000, 256)
-		}})
+		}}, probe{})
 }

@@ -1,18 +1,16 @@
 package proc_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"flag"
 	"fmt"
 	mrand "math/rand/v2"
-	"net/http"
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -20,7 +18,9 @@ import (
 	"google.golang.org/grpc/metadata"
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/chaos/proc/proctest"
 	"github.com/vipkv/vipkv/kv/client"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -30,6 +30,9 @@ var (
 	neighbourWindow  = flag.Duration("window", 5*time.Second, "how long a window of TestNeighbour lasts")
 	neighbourOnly    = flag.String("loads", "", "regular expression: the loads that TestNeighbour measures")
 	neighbourPause   = flag.Duration("pause", 2*time.Second, "how long TestNeighbour lets the cluster settle after a change of load")
+	neighbourBinary  = flag.String("vipkv", "", "the vipkv that TestNeighbour measures; empty: a build of this checkout")
+	neighbourBase    = flag.String("base", "", "absolute path of another vipkv, which TestNeighbour measures in alternating windows")
+	neighbourReport  = flag.String("report", "", "the file of TestNeighbour for bench -publish")
 )
 
 // neighbour is a tenant that uses as much as it can get. Each of its callers repeats attack.
@@ -144,46 +147,18 @@ func largeCommit(t *testing.T, keys int) []byte {
 	return b
 }
 
-// running is a neighbour at work.
-type running struct {
-	done  atomic.Int64 // successful calls since since
-	since time.Time
-	stop  func()
-}
-
-// rate returns the successful calls a second since its last call, or since the start.
-func (r *running) rate() float64 {
-	since := r.since
-	r.since = time.Now()
-	return float64(r.done.Swap(0)) / r.since.Sub(since).Seconds()
-}
-
-// start starts the neighbour's callers.
-func (n neighbour) start(t *testing.T, a *attacker) *running {
+// during runs the neighbour's callers, and measures them while work runs.
+func (n neighbour) during(t *testing.T, a *attacker, warmUp time.Duration, work func()) measure.Tally {
 	calls, cancel := context.WithCancel(t.Context())
-	loop, end := context.WithCancel(calls)
-	var callers sync.WaitGroup
-	r := &running{since: time.Now(), stop: func() {
-		end()
-		defer time.AfterFunc(*neighbourPause, cancel).Stop() // a commit that is cancelled at once leaves intents behind
-		callers.Wait()
-		cancel()
-	}}
-	began := r.since
-	for caller := range n.callers {
-		callers.Go(func() {
-			for call := caller; loop.Err() == nil; call += n.callers {
-				if n.perSecond > 0 {
-					time.Sleep(time.Duration(float64(call)/n.perSecond*float64(time.Second)) - time.Since(began))
-				}
-				if n.attack(calls, a) == nil {
-					r.done.Add(1)
-				}
-			}
-		})
-	}
-	return r
+	defer cancel()
+	op := func(ctx context.Context, _ measure.Call) error { return n.attack(ctx, a) }
+	return measure.Load{Callers: n.callers, Rate: n.perSecond, WarmUp: warmUp}.During(calls, op, func() {
+		work()
+		time.AfterFunc(*neighbourPause, cancel) // a commit that is cancelled at once leaves intents behind
+	})
 }
+
+func oneWindow() { time.Sleep(*neighbourWindow) }
 
 // neighbourhood is a new cluster with a quiet tenant and a greedy one, which has 20,000 keys.
 type neighbourhood struct {
@@ -192,102 +167,111 @@ type neighbourhood struct {
 	greedy *attacker
 }
 
-// inNeighbourhood runs a measurement on a cluster of its own, if -loads selects it, and returns its rows.
-func inNeighbourhood(t *testing.T, name string, measure func(neighbourhood, *testing.T) string) (rows []string) {
-	if !regexp.MustCompile(*neighbourOnly).MatchString(name) {
-		return nil
-	}
-	t.Run(name, func(t *testing.T) {
-		c := newCluster(t, proc.Options{Binary: bin.release})
-		quiet, err := c.NewTenant(t.Context(), "quiet")
-		must(t, err)
-		greedy, err := c.NewTenant(t.Context(), "greedy")
-		must(t, err)
-		h := neighbourhood{c, newProber(t, c, quiet), newAttacker(t, c, greedy)}
-		must(t, h.greedy.commit(t.Context(), 20_000))
-		rows = []string{measure(h, t)}
-		t.Logf("%s\n%s", rows[0], h.counts(t))
-	})
-	return rows
+// trial is a measurement on one cluster. Each round runs all its windows. Then rows returns the results, without their first cell.
+type trial struct {
+	windows []func()
+	rows    func() []string
 }
 
-// counts returns how many commands have waited on each node, and how many were refused.
-func (h neighbourhood) counts(t *testing.T) (text string) {
-	counter := regexp.MustCompile(`(?m)^vipkv_fair_(\w+)_commands_total (\S+)$`)
-	for n := 1; n <= h.Len(); n++ {
-		metrics, err := proc.Get(t.Context(), http.DefaultTransport, h.HTTP(n), "/metrics")
-		must(t, err)
-		text += fmt.Sprintf("node %d:", n)
-		for _, m := range counter.FindAllSubmatch(metrics, -1) {
-			text += fmt.Sprintf(" %s %s;", m[2], m[1])
-		}
-		text += " "
+// inNeighbourhood adds the rows of a trial to a table, if -loads selects it. Each build gets a new cluster, and they take turns.
+func inNeighbourhood(t *testing.T, table *measure.Table, name string, prepare func(neighbourhood, *testing.T) trial) {
+	if !regexp.MustCompile(*neighbourOnly).MatchString(name) {
+		return
 	}
-	return text
+	t.Run(name, func(t *testing.T) {
+		var trials []trial
+		for _, binary := range []string{*neighbourBinary, *neighbourBase} {
+			if binary == "" {
+				continue
+			}
+			c := newCluster(t, proc.Options{Binary: binary})
+			quiet, err := c.NewTenant(t.Context(), "quiet")
+			must(t, err)
+			greedy, err := c.NewTenant(t.Context(), "greedy")
+			must(t, err)
+			h := neighbourhood{c, newProber(t, c, quiet), newAttacker(t, c, greedy)}
+			must(t, h.greedy.commit(t.Context(), 20_000))
+			trials = append(trials, prepare(h, t))
+			defer func() {
+				t.Logf("%s: commands by node: %v have waited, %v were refused", binary,
+					metricOfNodes(t, c, "vipkv_fair_delayed_commands_total"), metricOfNodes(t, c, "vipkv_fair_refused_commands_total"))
+			}()
+		}
+		windows := len(trials[0].windows)
+		for turn, trial := range measure.Alternate(*neighbourWindows*windows, trials...) {
+			trial.windows[turn%windows]()
+		}
+		for i, trial := range trials {
+			for _, row := range trial.rows() {
+				table.Addf("%s%s | %s", name, []string{"", " (base)"}[i], row)
+				t.Log(strings.Join((*table)[len(*table)-1], " | "))
+			}
+		}
+	})
 }
 
 // TestNeighbour prints how much a greedy tenant raises the p99 of a quiet one, what it keeps of its own rate meanwhile, and
 // how busy tenants share the cluster. The figures come from alternating windows.
 func TestNeighbour(t *testing.T) {
 	if *neighbourWindows == 0 {
-		t.Skip("needs -windows=1 or more: make neighbour")
+		t.Skip("needs -windows=1 or more: make bench CASE=neighbour")
 	}
-	rows := []string{fmt.Sprintf(neighbourRow, "beside a tenant with", "the quiet one has", "p99 alone", "growth", "worst",
-		"its rate", "it keeps", "with a quota of a quarter of its rate")}
+	*neighbourBinary = cmp.Or(*neighbourBinary, bin.release)
+	harm := measure.Table{{"load", "the quiet tenant has", "p99 alone, ms", "beside the load", "growth", "in the worst window",
+		"the load's calls/s alone", "it keeps", "with a quota of a quarter"}}
 	for _, n := range neighbours() {
-		rows = append(rows, inNeighbourhood(t, n.name, func(h neighbourhood, t *testing.T) string { return h.measure(t, n) })...)
+		inNeighbourhood(t, &harm, n.name, n.harm)
 	}
-	rows = append(rows, inNeighbourhood(t, "shares of unequal callers", neighbourhood.unequalCallers)...)
-	rows = append(rows, inNeighbourhood(t, "shares by weight", neighbourhood.weights)...)
+	shares := measure.Table{{"load", "puts/s", "compared with", "puts/s", "ratio"}}
+	inNeighbourhood(t, &shares, "shares of two tenants with 112 and 16 callers, together", neighbourhood.unequalCallers)
+	inNeighbourhood(t, &shares, "shares by weight: a tenant with weight 4", neighbourhood.weights)
 	for _, p := range probes() {
-		rows = append(rows, inNeighbourhood(t, "a third of the capacity beside "+p.name,
-			func(h neighbourhood, t *testing.T) string { return h.third(t, p) })...)
+		inNeighbourhood(t, &shares, "a third of the capacity beside "+p.name, p.third)
 	}
-	rows = append(rows, inNeighbourhood(t, "a crowd", neighbourhood.crowd)...)
-	fmt.Println(strings.Join(rows, "\n"))
+	inNeighbourhood(t, &shares, "a crowd of 100 tenants of all sizes", neighbourhood.crowd)
+	complete := *neighbourOnly == "" && *neighbourBase == "" && *neighbourWindows >= 5 && *neighbourWindow >= 5*time.Second
+	proctest.Report(t, *neighbourReport, complete, measure.Report{Commit: measure.CommitOf(*neighbourBinary), Text: harm.String() + "\n" + shares.String()})
 }
 
-const neighbourRow = "%-40s %-18s %9s %7s %6s %10s %9s  %s"
-
-// measure returns a row for each probe. The neighbour starts with each window, while the probe is running. The growth is
-// that of the median p99. Rates are means, because a window may hold only a few large commits.
-func (h neighbourhood) measure(t *testing.T, n neighbour) string {
-	type result struct {
-		alone, beside []time.Duration
-		rate          float64
-	}
-	results, free := make([]result, len(probes())), 0.0
-	window := func(then func()) (meanRate float64) {
-		r := n.start(t, h.greedy)
-		time.Sleep(*neighbourWindow)
-		meanRate = r.rate() / float64(*neighbourWindows)
-		then()
-		r.stop()
+// harm has a row for each probe. The neighbour starts with each window, while the probe is running.
+func (n neighbour) harm(h neighbourhood, t *testing.T) trial {
+	var free measure.Tally
+	results := make([]struct {
+		alone, beside, load measure.Tally
+		worst               float64
+	}, len(probes()))
+	windows := []func(){func() {
+		free.Add(n.during(t, h.greedy, 0, oneWindow))
 		time.Sleep(*neighbourPause)
-		return meanRate
-	}
-	for range *neighbourWindows {
-		free += window(func() {})
-		for i, p := range probes() {
+	}}
+	for i, p := range probes() {
+		windows = append(windows, func() {
 			r := &results[i]
 			h.quiet.next(p)
-			time.Sleep(*neighbourWindow)
-			r.alone = append(r.alone, h.quiet.next(p))
-			r.rate += window(func() { r.beside = append(r.beside, h.quiet.next(probe{})) })
-		}
+			oneWindow()
+			r.alone.Add(h.quiet.next(p))
+			r.load.Add(n.during(t, h.greedy, 0, func() {
+				oneWindow()
+				beside := h.quiet.next(probe{})
+				r.beside.Add(beside)
+				r.worst = max(r.worst, beside.Millis(0.99))
+			}))
+			time.Sleep(*neighbourPause)
+		})
 	}
-	var rows []string
-	for i, p := range probes() {
-		r, quota := results[i], ""
-		growth := func(p99 time.Duration) string { return fmt.Sprintf("%.1f", float64(p99)/float64(middle(r.alone))) }
-		if n.units > 0 && p.callers == 1 {
-			p99, rate := h.besideQuota(t, n, p, uint64(free*n.units/4))
-			quota = fmt.Sprintf("growth %s, it keeps %.2f", growth(p99), rate/free)
+	return trial{windows, func() (rows []string) {
+		for i, p := range probes() {
+			r, quota := results[i], ""
+			alone, beside := r.alone.Millis(0.99), r.beside.Millis(0.99)
+			if n.units > 0 && p.Callers == 1 {
+				quiet, load := h.besideQuota(t, n, p, uint64(free.Rate()*n.units/4))
+				quota = fmt.Sprintf("growth %.1f, it keeps %.2f", quiet.Millis(0.99)/alone, load.Rate()/free.Rate())
+			}
+			rows = append(rows, fmt.Sprintf("%s | %.1f | %.1f | %.1f | %.1f | %.1f | %.2f | %s",
+				p.name, alone, beside, beside/alone, r.worst/alone, free.Rate(), r.load.Rate()/free.Rate(), quota))
 		}
-		rows = append(rows, fmt.Sprintf(neighbourRow, n.name, p.name, middle(r.alone).Round(10*time.Microsecond),
-			growth(middle(r.beside)), growth(slices.Max(r.beside)), fmt.Sprintf("%.1f/s", free), fmt.Sprintf("%.2f", r.rate/free), quota))
-	}
-	return strings.Join(rows, "\n")
+		return rows
+	}}
 }
 
 // setQuota changes the greedy tenant's quota, and waits for it to reach the nodes.
@@ -296,27 +280,16 @@ func (h neighbourhood) setQuota(t *testing.T, change client.QuotaChange) {
 	must(t, err)
 	_, err = admin.SetQuota(t.Context(), "greedy", change)
 	must(t, err)
-	defer smallPuts(4).start(t, h.greedy).stop() // nodes ask only about active tenants
-	time.Sleep(2 * *neighbourPause)
+	smallPuts(4).during(t, h.greedy, 2**neighbourPause, func() {}) // nodes ask only about active tenants
 }
 
-// besideQuota returns the quiet tenant's p99 and the neighbour's rate, while the neighbour's callers exceed a quota.
-func (h neighbourhood) besideQuota(t *testing.T, n neighbour, p probe, units uint64) (p99 time.Duration, perSecond float64) {
+// besideQuota measures the quiet tenant and the neighbour, while the neighbour's callers exceed a quota.
+func (h neighbourhood) besideQuota(t *testing.T, n neighbour, p probe, units uint64) (quiet, load measure.Tally) {
 	h.setQuota(t, client.QuotaChange{UnitsPerSecond: &units})
-	r := n.start(t, h.greedy)
-	defer r.stop()
-	time.Sleep(*neighbourPause)
-	h.quiet.next(p)
-	defer h.quiet.next(probe{})
-	r.rate()
-	var beside []time.Duration
-	for range *neighbourWindows {
-		time.Sleep(*neighbourWindow)
-		beside = append(beside, h.quiet.next(p))
-	}
-	return middle(beside), r.rate()
-}
-
-func middle[T time.Duration | float64](values []T) T {
-	return slices.Sorted(slices.Values(values))[len(values)/2]
+	load = n.during(t, h.greedy, *neighbourPause, func() {
+		h.quiet.next(p)
+		time.Sleep(time.Duration(*neighbourWindows) * *neighbourWindow)
+		quiet = h.quiet.next(probe{})
+	})
+	return quiet, load
 }

@@ -10,12 +10,12 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/kv/client"
 )
@@ -29,7 +29,7 @@ var (
 // plain copy of as many bytes, and the p99 of a client before and during the repair. It judges no time.
 func TestRepairRate(t *testing.T) {
 	if *repairMiB == 0 {
-		t.Skip("needs -repair-mib: make bench-repair runs it")
+		t.Skip("needs -repair-mib: make bench CASE=repair runs it")
 	}
 	c, ctx := newCluster(t, proc.Options{}), t.Context()
 	cl, err := c.Tenant(ctx, "data")
@@ -78,30 +78,16 @@ func TestRepairRate(t *testing.T) {
 
 // latencies puts and gets small values, with short pauses, while f runs. It returns their p99, and how long f took.
 func latencies(t *testing.T, cl *client.Client, f func()) (p99, took time.Duration) {
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	var all []time.Duration
-	var g errgroup.Group
-	g.Go(func() (err error) {
-		for i := 0; ctx.Err() == nil && err == nil; i++ {
-			began, key := time.Now(), fmt.Appendf(nil, "data/%08d/small", i/2*7919%(*repairMiB*16))
-			if i%2 == 0 {
-				_, err = cl.Put(t.Context(), key, key, client.PutOptions{})
-			} else {
-				_, err = cl.Get(t.Context(), key)
-			}
-			all = append(all, time.Since(began))
-			time.Sleep(time.Millisecond)
+	calls := measure.Load{Callers: 1, Pause: time.Millisecond}.During(t.Context(), func(ctx context.Context, c measure.Call) (err error) {
+		if key := fmt.Appendf(nil, "data/%08d/small", c.N/2*7919%(*repairMiB*16)); c.N%2 == 0 {
+			_, err = cl.Put(ctx, key, key, client.PutOptions{})
+		} else {
+			_, err = cl.Get(ctx, key)
 		}
 		return err
-	})
-	began := time.Now()
-	f()
-	took = time.Since(began)
-	cancel()
-	must(t, g.Wait())
-	slices.Sort(all)
-	return all[len(all)*99/100].Round(10 * time.Microsecond), took
+	}, f)
+	must(t, calls.Err)
+	return calls.Latency(0.99), calls.Elapsed
 }
 
 // plainCopy returns how long it takes to send a file of this size over loopback into another file, and to sync that.

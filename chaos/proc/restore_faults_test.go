@@ -162,7 +162,7 @@ func TestRestoreFinishesAfterKills(t *testing.T) {
 
 var restoreMessages = flag.Int("restore-messages", 0, "how many messages TestRestoreRate imports and restores")
 
-// TestRestoreRate measures a restore against the import of the same messages (make bench-restore).
+// TestRestoreRate measures a restore against the import of the same messages (make bench CASE=restore).
 func TestRestoreRate(t *testing.T) {
 	if *restoreMessages == 0 {
 		t.Skip("needs -restore-messages")

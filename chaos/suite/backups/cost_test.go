@@ -1,16 +1,15 @@
 package backups_test
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"os"
-	"slices"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/kv/client"
 )
 
@@ -25,32 +24,16 @@ func TestMain(m *testing.M) {
 
 func flagValue[T any](name string) T { return flag.Lookup(name).Value.(flag.Getter).Get().(T) }
 
-// putsDuring returns the rate and the 99th percentile of the puts of 64 callers, while work runs.
-func (c *cluster) putsDuring(work func()) (perSecond float64, p99 time.Duration) {
-	var stop atomic.Bool
-	var wg sync.WaitGroup
-	times, began := make([][]time.Duration, 64), time.Now()
-	for caller := range times {
-		wg.Go(func() {
-			for i := 0; !stop.Load(); i++ {
-				sent := time.Now()
-				_, err := c.acme.Put(c.t.Context(), fmt.Appendf(nil, "a/%d/%d", caller, i%100), make([]byte, 100), client.PutOptions{})
-				if err != nil {
-					c.t.Error(err)
-					return
-				}
-				times[caller] = append(times[caller], time.Since(sent))
-			}
-		})
-	}
-	work()
-	stop.Store(true)
-	wg.Wait()
-	all := slices.Sorted(slices.Values(slices.Concat(times...)))
-	return float64(len(all)) / time.Since(began).Seconds(), all[len(all)*99/100]
+// putsDuring measures the puts of 64 callers, while work runs.
+func (c *cluster) putsDuring(work func()) measure.Tally {
+	puts := measure.Load{Callers: 64}.During(c.t.Context(), func(ctx context.Context, call measure.Call) error {
+		return second(c.acme.Put(ctx, fmt.Appendf(nil, "a/%d/%d", call.Caller, call.N%100), make([]byte, 100), client.PutOptions{}))
+	}, work)
+	must(c.t, puts.Err)
+	return puts
 }
 
-// TestCost prints the figures of `make bench-backup`. Values are random and have 1 KiB.
+// TestCost prints the figures of `make bench CASE=backup`. Values are random and have 1 KiB.
 func TestCost(t *testing.T) {
 	small, large := flagValue[int]("small-mib")<<10, flagValue[int]("large-mib")<<10
 	if small == 0 || large <= small {
@@ -77,9 +60,9 @@ func TestCost(t *testing.T) {
 		args = []string{"--rate", rate}
 	}
 	alone := func() { time.Sleep(min(20*time.Second, time.Duration(large>>10)*100*time.Millisecond)) }
-	before, beforeP99 := c.putsDuring(alone)
-	during, duringP99 := c.putsDuring(func() { full = c.backUp("dir:"+t.TempDir(), args...) })
-	after, afterP99 := c.putsDuring(alone)
+	without := c.putsDuring(alone)
+	during := c.putsDuring(func() { full = c.backUp("dir:"+t.TempDir(), args...) })
+	without.Add(c.putsDuring(alone))
 	t.Logf("puts during a full run of %d ms: %.2f of their rate (target: 0.8), %.2f of their p99 (target: at most 2)",
-		full.TookMs, 2*during/(before+after), 2*float64(duringP99)/float64(beforeP99+afterP99))
+		full.TookMs, during.Rate()/without.Rate(), during.Millis(0.99)/without.Millis(0.99))
 }

@@ -15,7 +15,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// TestMemory prints the figures of `make bench-backup-memory`. The tenants and each full run are real, and the incremental
+// TestMemory prints the figures of `make bench CASE=backup-memory`. The tenants and each full run are real, and the incremental
 // runs are generated. On Linux a command's peak is at least that of this test when it starts the command.
 func TestMemory(t *testing.T) {
 	const limitMiB = 256

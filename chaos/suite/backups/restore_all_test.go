@@ -35,7 +35,7 @@ func (s *server) delayed(t *testing.T, delay time.Duration, requests *atomic.Int
 	return p.URL
 }
 
-// TestRestoreAllTime prints the figures of `make bench-restore-all`. Each tenant begins with a key, and gets another before
+// TestRestoreAllTime prints the figures of `make bench CASE=restore-all`. Each tenant begins with a key, and gets another before
 // every tenth backup.
 func TestRestoreAllTime(t *testing.T) {
 	const to, limitMiB = "s3://backups/prod", 256

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/kv/client"
 )
@@ -36,7 +37,7 @@ func streamName(i int) string { return fmt.Sprintf("room/%08d", i) }
 // turn, prints the medians and their ratios, and judges none.
 func TestBrowserCost(t *testing.T) {
 	if *browseKeys == 0 {
-		t.Skip("needs time: run make bench-browser")
+		t.Skip("needs time: run make bench CASE=browser")
 	}
 	c := newCluster(t, proc.Options{})
 	var tenants [2]struct {
@@ -54,17 +55,14 @@ func TestBrowserCost(t *testing.T) {
 	worst := 0.0
 	for page, name := range []string{"first keys", "keys of a prefix", "keys in the middle", "one key", "first streams", "streams in the middle", "one stream"} {
 		var times [2][]time.Duration
-		for round := range 2 * *browseRounds {
-			i := (round + round/2) % 2 // each comes first in every second pair
+		for _, i := range measure.Alternate(*browseRounds, 0, 1) {
 			began := time.Now()
 			body := get(t, tenants[i].link+tenants[i].pages[page])
 			if times[i] = append(times[i], time.Since(began)); strings.Contains(body, `"error":`) || !strings.Contains(body, "some text") && !strings.Contains(body, "room/0") {
 				t.Fatalf("%s: %.500s", name, body)
 			}
 		}
-		slices.Sort(times[0])
-		slices.Sort(times[1])
-		small, large := times[0][*browseRounds/2], times[1][*browseRounds/2]
+		small, large := measure.Quantile(times[0], 0.5), measure.Quantile(times[1], 0.5)
 		worst = max(worst, float64(large)/float64(small))
 		t.Logf("%-22s small %-9v large %-9v ratio %.2f", name, small.Round(time.Microsecond), large.Round(time.Microsecond), float64(large)/float64(small))
 	}

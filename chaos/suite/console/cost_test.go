@@ -31,7 +31,7 @@ var (
 // prints figures and judges none.
 func TestCost(t *testing.T) {
 	if *costRanges == 0 {
-		t.Skip("needs time: run make bench-console")
+		t.Skip("needs time: run make bench CASE=console")
 	}
 	c := newCluster(t, proc.Options{})
 	c.grow()

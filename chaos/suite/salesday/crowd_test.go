@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/kv/client"
 )
@@ -118,7 +119,7 @@ func appendMessages(messages []message, records []client.Record) []message {
 }
 
 // send sends a message from a random member of a random room, and records the outcome.
-func (c *crowd) send(ctx context.Context) error {
+func (c *crowd) send(ctx context.Context, _ measure.Call) error {
 	room := rand.N(rooms)
 	c.mu.Lock()
 	index := len(c.ledger.sends)
@@ -137,42 +138,6 @@ func (c *crowd) begun() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.ledger.sends)
-}
-
-// measureCapacity returns the sends a second of callers that each wait for their answer, after a warm-up.
-func (c *crowd) measureCapacity(ctx context.Context, callers int, warmUp, long time.Duration) float64 {
-	from := time.Now().Add(warmUp)
-	end := from.Add(long)
-	var answered atomic.Int64
-	var calling sync.WaitGroup
-	for range callers {
-		calling.Go(func() {
-			for time.Now().Before(end) {
-				if c.send(ctx) == nil && time.Now().After(from) && time.Now().Before(end) {
-					answered.Add(1)
-				}
-			}
-		})
-	}
-	calling.Wait()
-	return float64(answered.Load()) / long.Seconds()
-}
-
-// offer starts sends at random times and at the given mean rate, whether or not answers come. The function that it
-// returns stops that, and waits for the sends in flight.
-func (c *crowd) offer(ctx context.Context, rate float64) (stop func()) {
-	offering, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
-	c.running.Go(func() {
-		defer close(done)
-		var calls sync.WaitGroup
-		for due := time.Now(); offering.Err() == nil; time.Sleep(time.Until(due)) {
-			calls.Go(func() { _ = c.send(ctx) }) // the ledger has the error
-			due = due.Add(time.Duration(rand.ExpFloat64() / rate * float64(time.Second)))
-		}
-		calls.Wait()
-	})
-	return func() { cancel(); <-done }
 }
 
 // sends returns a copy of the ledger's sends. None may be in flight.

@@ -4,16 +4,14 @@ package salesday_test
 
 import (
 	"fmt"
-	"net/http"
 	"os"
 	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/placement/schedule"
 )
 
@@ -91,13 +89,9 @@ func (d *day) operators() map[uint64][]int64 {
 func (d *day) withdrawals() map[int]int {
 	counts := map[int]int{}
 	for _, n := range d.running() {
-		metrics, err := proc.Get(d.t.Context(), http.DefaultTransport, d.c.HTTP(n), "/metrics")
+		count, err := measure.Metric(d.t.Context(), "vipkv_raftstore_support_withdrawals_total", d.c.HTTP(n))
 		must(d.t, err)
-		_, text, _ := strings.Cut(string(metrics), "\nvipkv_raftstore_support_withdrawals_total ")
-		var count int
-		_, err = fmt.Sscan(text, &count)
-		must(d.t, err)
-		counts[n] = count
+		counts[n] = int(count)
 	}
 	return counts
 }

@@ -10,31 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
-
-// outcome is what a sender has learned of its call.
-type outcome string
-
-const (
-	served  outcome = "served"
-	shed    outcome = "shed"    // throttled; must have no effect
-	unknown outcome = "unknown" // may have taken effect, once
-	failed  outcome = "failed"  // any other error; must have no effect
-)
-
-func outcomeOf(err error) outcome {
-	if err == nil {
-		return served
-	}
-	if _, ok := errors.AsType[*rpcerr.AmbiguousError](err); ok {
-		return unknown
-	}
-	if _, ok := errors.AsType[*rpcerr.ThrottledError](err); ok {
-		return shed
-	}
-	return failed
-}
 
 // send is one call that sends a message.
 type send struct {
@@ -74,12 +52,12 @@ func (l ledger) check() (found []string) {
 		}
 	}
 	for i, s := range l.sends {
-		switch o, at := outcomeOf(s.err), seqs[i]; {
-		case (o == shed || o == failed) && len(at) > 0:
+		switch o, at := measure.OutcomeOf(s.err), seqs[i]; {
+		case (o == measure.Shed || o == measure.Failed) && len(at) > 0:
 			report("%s send %d has taken effect, as %v of room %d: %v", o, i, at, s.room, s.err)
 		case len(at) > 1:
 			report("send %d is doubled, as %v of room %d", i, at, s.room)
-		case o == served && !slices.Contains(at, s.seq):
+		case o == measure.Served && !slices.Contains(at, s.seq):
 			report("send %d is lost: it was acknowledged as %d of room %d, and is stored as %v", i, s.seq, s.room, at)
 		}
 	}

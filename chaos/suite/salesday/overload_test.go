@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/history"
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc/proctest"
 	"github.com/vipkv/vipkv/chaos/report"
@@ -48,7 +50,7 @@ func (d *day) overload() {
 	d.limitCPU(overloadShare)
 	stopStatus := d.pollStatus(endpoints)
 	defer stopStatus()
-	capacity := crowd.measureCapacity(ctx, capacityCallers, 3*time.Second, 5*time.Second)
+	capacity := measure.Load{Callers: capacityCallers, WarmUp: 3 * time.Second}.Run(ctx, 5*time.Second, crowd.send).Rate()
 	d.figure("capacity", "%.0f sends a second by %d waiting callers, on three nodes with %v of a core each",
 		capacity, capacityCallers, overloadShare)
 	if capacity == 0 {
@@ -61,16 +63,19 @@ func (d *day) overload() {
 		return stages[len(stages)-1].at
 	}
 	begin("three times the capacity")
-	stopOffer := crowd.offer(ctx, overloadFactor*capacity)
-	d.sleep(stageTime)
-	loaded, busiest := d.withdrawals(), d.last().busiestNode()
-	fault := d.kill(busiest, begin("a node dies under overload"))
-	d.sleep(stageTime)
-	begin("two nodes join under overload")
-	d.join(2)
-	d.sleep(stageTime)
-	begin("the overload ends")
-	stopOffer()
+	var loaded map[int]int
+	var busiest int
+	var fault history.Fault
+	measure.Load{Rate: overloadFactor * capacity, Random: true}.During(ctx, crowd.send, func() { // the ledger has the outcomes
+		d.sleep(stageTime)
+		loaded, busiest = d.withdrawals(), d.last().busiestNode()
+		fault = d.kill(busiest, begin("a node dies under overload"))
+		d.sleep(stageTime)
+		begin("two nodes join under overload")
+		d.join(2)
+		d.sleep(stageTime)
+		begin("the overload ends")
+	})
 	stopStatus()
 	d.judgeElections(d.watcher.since(began), kill{uint64(busiest), fault.Start}, calm, loaded)
 	d.limitCPU(0)
@@ -112,10 +117,10 @@ func (d *day) pollStatus(endpoints []string) (stop func()) {
 // judgeStages reports what became of the sends that began in each stage, and requires that the overload was real.
 func (d *day) judgeStages(stages []stage, sends []send, capacity float64) {
 	describe := func(from, to stage) (offered float64) {
-		counts, example := map[outcome]int{}, ""
+		counts, example := map[measure.Outcome]int{}, ""
 		for _, s := range sends[from.send:to.send] {
-			o := outcomeOf(s.err)
-			if counts[o]++; o == failed {
+			o := measure.OutcomeOf(s.err)
+			if counts[o]++; o == measure.Failed {
 				example = "; the last failure: " + s.err.Error()
 			}
 		}
@@ -129,7 +134,7 @@ func (d *day) judgeStages(stages []stage, sends []send, capacity float64) {
 		offered = float64(to.send-from.send) / carried
 		d.figure(fmt.Sprintf("sends from %q to %q", from.name, to.name),
 			"%d served, %d shed, %d unknown, %d failed; %.2f times the capacity offered, and %.2f served meanwhile%s",
-			counts[served], counts[shed], counts[unknown], counts[failed], offered, float64(inTime)/carried, example)
+			counts[measure.Served], counts[measure.Shed], counts[measure.Unknown], counts[measure.Failed], offered, float64(inTime)/carried, example)
 		return offered
 	}
 	for i, next := range stages[1:] {
@@ -138,7 +143,7 @@ func (d *day) judgeStages(stages []stage, sends []send, capacity float64) {
 	offered, offeredMin := describe(stages[0], stages[len(stages)-1]), 0.95*overloadFactor
 	overloaded := 0
 	for _, s := range sends {
-		if outcomeOf(s.err) == shed && rpcerr.IsOverloaded(s.err) {
+		if measure.OutcomeOf(s.err) == measure.Shed && rpcerr.IsOverloaded(s.err) {
 			overloaded++
 		}
 	}

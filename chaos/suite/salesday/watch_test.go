@@ -6,14 +6,12 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/observe"
-	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/report"
 	"github.com/vipkv/vipkv/kv/client"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -111,10 +109,7 @@ func (w *watcher) take(ctx context.Context) (s sample, err error) {
 	addresses := maps.Clone(w.http)
 	w.mu.Unlock()
 	for n, address := range addresses {
-		metrics, _ := proc.Get(ctx, http.DefaultTransport, address, "/metrics") // a node that has ended has no figure
-		_, text, _ := strings.Cut(string(metrics), "\nprocess_cpu_seconds_total ")
-		var seconds float64
-		if _, err := fmt.Sscan(text, &seconds); err == nil {
+		if seconds, err := measure.Metric(ctx, "process_cpu_seconds_total", address); err == nil { // a node that has ended has no figure
 			s.processor[n] = seconds
 		}
 	}

@@ -1,16 +1,17 @@
 package scrub_test
 
 import (
+	"context"
 	"crypto/rand"
 	"flag"
 	"fmt"
 	mrand "math/rand/v2"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/proc/proctest"
 	"github.com/vipkv/vipkv/kv/client"
@@ -37,7 +38,7 @@ func key(i int) []byte { return fmt.Appendf(nil, "%08d", i) }
 
 func TestGetsBesideAScrub(t *testing.T) {
 	if *rounds == 0 {
-		t.Skip("needs -rounds: make bench-scrub")
+		t.Skip("needs -rounds: make bench CASE=scrub")
 	}
 	ctx := t.Context()
 	c := proctest.NewCluster(t, proc.Options{Binary: proctest.Build(t), Nodes: 1})
@@ -57,19 +58,12 @@ func TestGetsBesideAScrub(t *testing.T) {
 	time.Sleep(30 * time.Second) // for the compactions
 
 	rateUntil := func(end time.Time) float64 {
-		var gets atomic.Int64
-		var g errgroup.Group
-		began := time.Now()
-		for range callers {
-			g.Go(func() (err error) {
-				for ; err == nil && time.Now().Before(end); gets.Add(1) {
-					_, err = acme.Get(ctx, key(mrand.IntN(keyCount)))
-				}
-				return err
-			})
-		}
-		must(t, g.Wait())
-		return float64(gets.Load()) / time.Since(began).Seconds()
+		gets := measure.Load{Callers: callers}.Run(ctx, time.Until(end), func(ctx context.Context, _ measure.Call) error {
+			_, err := acme.Get(ctx, key(mrand.IntN(keyCount)))
+			return err
+		})
+		must(t, gets.Err)
+		return gets.Rate()
 	}
 	var beside, alone float64
 	for range *rounds {

@@ -4,10 +4,9 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 
-	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/chaos/measure"
 )
 
 // Sample holds the measurements of one process at one time.
@@ -23,7 +22,7 @@ type Sample struct {
 // TakeSample reads the metrics of the node with this HTTP address. It gives up when ctx ends.
 func TakeSample(ctx context.Context, address string) (s Sample, err error) {
 	s.At = time.Now()
-	metrics, err := proc.Get(ctx, http.DefaultTransport, address, "/metrics")
+	metrics, err := measure.Scrape(ctx, http.DefaultTransport, address)
 	if err != nil {
 		return s, err
 	}
@@ -31,9 +30,8 @@ func TakeSample(ctx context.Context, address string) (s Sample, err error) {
 		"process_resident_memory_bytes": &s.Resident, "go_memstats_heap_inuse_bytes": &s.Heap,
 		"go_goroutines": &s.Goroutines, "process_open_fds": &s.Files,
 	} {
-		_, value, _ := strings.Cut(string(metrics), "\n"+name+" ")
-		if _, err := fmt.Sscan(value, to); err != nil {
-			return s, fmt.Errorf("metric %s of %s: %w", name, address, err)
+		if *to = metrics[name]; *to == 0 {
+			return s, fmt.Errorf("%s has no metric %s", address, name)
 		}
 	}
 	return s, nil

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/vipkv/vipkv/chaos/measure"
 )
 
 // Series holds the samples of one process, from its start to its end.
@@ -66,9 +68,9 @@ func (s *Series) Growth(of func(Sample) float64) (growth, median float64) {
 		}
 	}
 	if len(slopes) == 0 {
-		return 0, medianOf(values)
+		return 0, measure.Quantile(values, 0.5)
 	}
-	return medianOf(slopes) * (at[len(at)-1] - at[0]), medianOf(values)
+	return measure.Quantile(slopes, 0.5) * (at[len(at)-1] - at[0]), measure.Quantile(values, 0.5)
 }
 
 // points reduces samples to at most pointsMax points, and returns their times in seconds and their values. Each value
@@ -81,15 +83,9 @@ func points(samples []Sample, of func(Sample) float64) (at, values []float64) {
 			v[i] = of(g[i])
 		}
 		at = append(at, g[len(g)/2].At.Sub(samples[0].At).Seconds())
-		values = append(values, medianOf(v))
+		values = append(values, measure.Quantile(v, 0.5))
 	}
 	return at, values
-}
-
-// medianOf returns the median of v, which must not be empty.
-func medianOf(v []float64) float64 {
-	v = slices.Sorted(slices.Values(v))
-	return v[len(v)/2]
 }
 
 // Judge describes each measurement that grew beyond its bound.

@@ -6,19 +6,16 @@ import (
 	"crypto/rand"
 	"flag"
 	"fmt"
-	"net/http"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/chaos/proc/proctest"
 	"github.com/vipkv/vipkv/kv/client"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
-	"github.com/vipkv/vipkv/proto/wait"
 )
 
 var (
@@ -27,6 +24,7 @@ var (
 	manyTenants = flag.Int("tenants", 1000, "in the rows with many")
 	copyMiB     = flag.Int("copy-mib", 50, "the size of the smaller first copy")
 	base        = flag.String("base", "", "the vipkv with which the processor time is compared (default: the same, without a peer)")
+	reportFile  = flag.String("report", "", "the file for bench -publish")
 )
 
 // row is a measurement on a pair of clusters whose standby has caught up. It returns its figures as text.
@@ -38,14 +36,14 @@ type row struct {
 // TestBench prints figures. It fails only if a call does.
 func TestBench(t *testing.T) {
 	if *binary == "" {
-		t.Skip("needs time: make bench-standby")
+		t.Skip("needs time: make bench CASE=standby")
 	}
 	selected, err := regexp.Compile(*rows)
 	must(t, err)
-	var table strings.Builder
-	report := func(name, figures string) {
+	table := measure.Table{{"row", "tenants", "result"}}
+	report := func(name string, tenants int, figures string) {
 		t.Log(name, figures)
-		fmt.Fprintf(&table, "\n%-14s %s", name, figures)
+		table.Addf("`%s` | %d | %s", name, tenants, figures)
 	}
 	onPair := func(tenants int, all ...row) {
 		if all = slices.DeleteFunc(all, func(r row) bool { return !selected.MatchString(r.name) }); len(all) == 0 {
@@ -58,45 +56,32 @@ func TestBench(t *testing.T) {
 			t.Logf("the first copies took %.1f s", time.Since(began).Seconds())
 			for _, r := range all {
 				west.awaitPosition(t, now(t, c.tenants[0]))
-				report(r.name, r.measure(t, east, west, c))
+				report(r.name, tenants, r.measure(t, east, west, c))
 			}
 		})
 	}
 	onPair(1, row{"lag-one", measureLag}, row{"catch-up-one", measureCatchUp}, row{"switch", measureSwitch})
 	onPair(*manyTenants, row{"lag-many", measureLag}, row{"catch-up-many", measureCatchUp}, row{"promote", measurePromotion})
 	if selected.MatchString("cpu") {
-		t.Run("cpu", func(t *testing.T) { report("cpu", measureCPU(t)) })
+		t.Run("cpu", func(t *testing.T) { report("cpu", 1, measureCPU(t)) })
 	}
 	if selected.MatchString("memory") {
 		for _, mib := range []int{*copyMiB, 10 * *copyMiB} {
-			t.Run(fmt.Sprint("mib=", mib), func(t *testing.T) { report("memory", measureMemory(t, mib)) })
+			t.Run(fmt.Sprint("mib=", mib), func(t *testing.T) { report("memory", 1, measureMemory(t, mib)) })
 		}
 	}
-	if table.Len() == 0 {
+	if len(table) == 1 {
 		t.Fatalf("no row that matches %q was measured", *rows)
 	}
-	t.Logf("with %v between the sites in each direction:%s", *delay, &table)
+	proctest.Report(t, *reportFile, *rows == "" && *base == "" && *window >= 6*time.Second, measure.Report{Commit: measure.CommitOf(*binary),
+		Text: fmt.Sprintf("With %d ms between the sites in each direction:\n\n%s", delay.Milliseconds(), table)})
 }
 
 // sampleDuring calls sample again and again while work runs.
-func sampleDuring(t *testing.T, pause time.Duration, sample func() error, work func()) {
-	ctx, stop := context.WithCancel(t.Context())
-	var g errgroup.Group
-	g.Go(func() (err error) {
-		for err = sample(); err == nil && (wait.Real{}).Sleep(ctx, pause) == nil; {
-			err = sample()
-		}
-		return err
-	})
-	defer func() {
-		stop()
-		must(t, g.Wait())
-	}()
-	work()
-}
-
-func quantile(values []float64, q float64) float64 {
-	return slices.Sorted(slices.Values(values))[int(q*float64(len(values)))]
+func sampleDuring(t *testing.T, pause time.Duration, sample func() error, work func()) measure.Tally {
+	samples := measure.Load{Callers: 1, Pause: pause}.During(t.Context(), func(context.Context, measure.Call) error { return sample() }, work)
+	must(t, samples.Err)
+	return samples
 }
 
 // measureLag samples the largest lag of all tenants, at half of the rate at which sends arrive on both sites.
@@ -112,7 +97,7 @@ func measureLag(t *testing.T, _, west *site, c chat) string {
 		return err
 	}, func() { sent = c.run(t, 3**window, capacity/2) })
 	return fmt.Sprintf("p99 %.2f s, median %.2f s in %d samples, at %.0f of %.0f sends a second",
-		quantile(lags, 0.99), quantile(lags, 0.5), len(lags), sent/3/window.Seconds(), capacity)
+		measure.Quantile(lags, 0.99), measure.Quantile(lags, 0.5), len(lags), sent/3/window.Seconds(), capacity)
 }
 
 // measureCatchUp lets the primary write alone. The standby's time counts from its first connection afterwards.
@@ -130,18 +115,13 @@ func measureCatchUp(t *testing.T, east, west *site, c chat) string {
 func measureSwitch(t *testing.T, east, west *site, c chat) string {
 	pauses := make([]float64, 5)
 	for i := range pauses {
-		sampleDuring(t, 10*time.Millisecond, func() error {
-			began := time.Now()
-			err := c.send(t.Context(), 0)
-			pauses[i] = max(pauses[i], time.Since(began).Seconds())
-			return err
-		}, func() {
+		pauses[i] = sampleDuring(t, 10*time.Millisecond, func() error { return c.send(t.Context(), 0) }, func() {
 			time.Sleep(time.Second)
 			[]*site{west, east}[i%2].cli.Expect(0, "is the primary", "standby", "switch", "t0")
 			time.Sleep(time.Second)
-		})
+		}).Latency(1).Seconds()
 	}
-	return fmt.Sprintf("writes pause for %.2f s, and at most %.2f s in %d switches", quantile(pauses, 0.5), slices.Max(pauses), len(pauses))
+	return fmt.Sprintf("writes pause for %.2f s, and at most %.2f s in %d switches", measure.Quantile(pauses, 0.5), slices.Max(pauses), len(pauses))
 }
 
 func measurePromotion(t *testing.T, east, west *site, c chat) string {
@@ -155,20 +135,12 @@ func measurePromotion(t *testing.T, east, west *site, c chat) string {
 }
 
 // metric returns the sum of a metric without labels over the site's nodes.
-func (s *site) metric(ctx context.Context, name string) (sum float64, _ error) {
+func (s *site) metric(ctx context.Context, name string) (float64, error) {
+	var addrs []string
 	for n := range s.Len() {
-		text, err := proc.Get(ctx, &http.Transport{}, s.HTTP(n+1), "/metrics")
-		if err != nil {
-			return 0, err
-		}
-		var value float64
-		_, rest, _ := strings.Cut(string(text), "\n"+name+" ")
-		if _, err := fmt.Sscan(rest, &value); err != nil {
-			return 0, fmt.Errorf("%s: %w", name, err)
-		}
-		sum += value
+		addrs = append(addrs, s.HTTP(n+1))
 	}
-	return sum, nil
+	return measure.Metric(ctx, name, addrs...)
 }
 
 // measureCPU compares the nodes' processor time for a send in a cluster without a peer with that of an unpaired and a paired
@@ -180,23 +152,21 @@ func measureCPU(t *testing.T) string {
 	east.add(t, &vipkvpb.TenantChoice{Name: "paired0"})
 	d := *window / 2
 	rate := paired.run(t, d, 0) / d.Seconds() / 2
-	cost := func(s *site, c chat) float64 {
+	var seconds, sent [3]float64
+	for _, i := range measure.Alternate(6, 0, 1, 2) {
+		s, c := []*site{alone, east, east}[i], []chat{plain, unpaired, paired}[i]
 		west.awaitPosition(t, now(t, paired.tenants[0]))
 		before, err := s.metric(t.Context(), "process_cpu_seconds_total")
 		must(t, err)
-		sent := c.run(t, d, rate)
+		sent[i] += c.run(t, d, rate)
 		time.Sleep(time.Second / 2) // for the last round
 		after, err := s.metric(t.Context(), "process_cpu_seconds_total")
 		must(t, err)
-		return (after - before) / sent
+		seconds[i] += after - before
 	}
-	var costs, ofUnpaired, ofPaired []float64
-	for range 5 {
-		c := cost(alone, plain)
-		costs, ofUnpaired, ofPaired = append(costs, c), append(ofUnpaired, cost(east, unpaired)/c-1), append(ofPaired, cost(east, paired)/c-1)
-	}
+	cost := func(i int) float64 { return seconds[i] / sent[i] }
 	return fmt.Sprintf("paired %+.0f %%, not paired %+.0f %%, against %.0f µs a send without a peer, at %.0f sends a second",
-		100*quantile(ofPaired, 0.5), 100*quantile(ofUnpaired, 0.5), 1e6*quantile(costs, 0.5), rate)
+		100*(cost(2)/cost(0)-1), 100*(cost(1)/cost(0)-1), 1e6*cost(0), rate)
 }
 
 // measureMemory samples the resident memory during a first copy. Each site has one node, with a small block cache.

@@ -5,12 +5,12 @@ import (
 	"crypto/rand"
 	"fmt"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/kv/client"
 )
 
@@ -64,23 +64,9 @@ func (c chat) send(ctx context.Context, i int) error {
 
 // run sends for some time at a rate, or as fast as possible if that is 0. It returns the number of sends.
 func (c chat) run(t *testing.T, d time.Duration, rate float64) float64 {
-	var next, sent atomic.Int64
-	began := time.Now()
-	inParallel(t, callers, callers, func(int) error {
-		for {
-			i, due := next.Add(1), time.Since(began)
-			if rate > 0 {
-				due = max(due, time.Duration(float64(i)/rate*float64(time.Second)))
-			}
-			if due >= d {
-				return nil
-			}
-			time.Sleep(due - time.Since(began))
-			if err := c.send(t.Context(), int(i)); err != nil {
-				return err
-			}
-			sent.Add(1)
-		}
+	sends := measure.Load{Callers: callers, Rate: rate}.Run(t.Context(), d, func(ctx context.Context, call measure.Call) error {
+		return c.send(ctx, call.N)
 	})
-	return float64(sent.Load())
+	must(t, sends.Err)
+	return float64(sends.Served)
 }
