@@ -63,8 +63,8 @@ test-all: lint test-quick ## the tests that make test leaves out (about an hour;
 	@$(STAGE) chaos-standby $(MAKE) chaos-standby SWITCHES=3
 	@$(STAGE) soak-short $(MAKE) soak-short
 
-bench: build build-bench ## measure, and rewrite the performance page: an hour, as root (BENCH=-help: run bin/bench with these flags instead)
-	$(if $(BENCH),bin/bench $(BENCH),$(MAKE) bench-report)
+bench: ## measure, and rewrite the performance page: three hours, as root (CASE=NAME: only this benchmark; CASE=list prints them)
+	@$(MAKE) --no-print-directory -j1 -k $(addprefix bench/,$(or $(CASE),$(if $(BENCH),etcd,$(PUBLISHED) publish)))
 
 lint: ## go vet, staticcheck, and the rules of this repository (cmd/internal/tidy)
 	go vet ./...

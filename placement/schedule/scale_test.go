@@ -145,7 +145,7 @@ func (l *large) phase(name string, change func() int) {
 }
 
 // TestLargeCluster prints the moves, the balance (the greatest count of a store over its zone's mean) and the time of a tick.
-// `make bench-planner` runs it with 1,000 stores and 1,000,000 ranges.
+// `make bench CASE=planner` runs it with 1,000 stores and 1,000,000 ranges.
 func TestLargeCluster(t *testing.T) {
 	l := newLarge(t, *scaleStores/3*3, *scaleRanges)
 	fmt.Printf("%d stores, %d ranges\n%-22s %8s %9s %6s %8s %7s %6s %6s %6s %6s %6s\n", len(l.cluster.Stores), *scaleRanges,

@@ -8,7 +8,4 @@ dist-clients: ## build the npm package and the wheel into bin/dist (after make d
 test-clients: build ## lint the clients, and test their packages against three nodes (ONLY=REGEXP: only these test files)
 	ONLY='$(ONLY)' ./tools/clients/run.sh test $(CLIENTS)
 
-bench-clients: build ## compare the clients' gets with those of stock gRPC, in two minutes (ROUND_SECONDS=3)
-	./tools/clients/run.sh bench $(CLIENTS)
-
-.PHONY: dist-clients test-clients bench-clients
+.PHONY: dist-clients test-clients

@@ -22,6 +22,6 @@
 // A tenant has one goroutine while it has waiting commands. So has the node while calls wait. Scheduler.mu is taken before
 // account.mu and calls.mu, and none is held while waiting.
 //
-// To test: go test ./txn/fair/... runs tenants against models of a store, in virtual time. make neighbour measures real
+// To test: go test ./txn/fair/... runs tenants against models of a store, in virtual time. make bench CASE=neighbour measures real
 // processes. Decided in ADR 0075 and 0091.
 package fair
