@@ -9,7 +9,6 @@ import (
 	"math"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -56,34 +55,6 @@ type slow struct {
 func (s slow) Get(context.Context, string) ([]byte, error) {
 	time.Sleep(s.takes)
 	return make([]byte, valueBytes), s.err
-}
-
-func TestMeasure(t *testing.T) {
-	for _, c := range []struct {
-		callers             int
-		takes               time.Duration
-		rate, least, atMost float64 // the latter two for p50
-	}{
-		{callers: 1, takes: 10 * time.Millisecond, rate: 100, least: 10, atMost: 10},
-		{callers: 64, takes: 10 * time.Millisecond, rate: 6400, least: 10, atMost: 10},
-		{callers: 0, takes: 10 * time.Millisecond, rate: openRate, least: 10, atMost: 10},
-		// Too slow for the rate of the open loop: latencies include the time that operations wait for a caller.
-		{callers: 0, takes: time.Second, rate: openCallers, least: 1500, atMost: 3500},
-	} {
-		t.Run(fmt.Sprintf("%d callers, %v", c.callers, c.takes), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				s := &cluster{keys: defaultKeys, stores: []store{slow{takes: c.takes}}}
-				gets := cell{workload{"get", get}, c.callers}
-				f, err := gets.measure(t.Context(), s, meter{}, 3*time.Second)
-				if err != nil {
-					t.Fatal(err)
-				}
-				if math.Abs(f[rate]-c.rate) > c.rate/50 || f[p50] < c.least || f[p50] > c.atMost {
-					t.Errorf("%v ops/s, p50 %v ms", f[rate], f[p50])
-				}
-			})
-		})
-	}
 }
 
 func TestFailedOperations(t *testing.T) {
@@ -148,20 +119,11 @@ func TestServerWithoutTLSIsFound(t *testing.T) {
 	}
 }
 
-func TestMedian(t *testing.T) {
-	var windows []figures
-	for _, n := range []float64{9, 1, 5, 3, 7} {
-		windows = append(windows, figures{rate: n})
-	}
-	if got := median(slices.Clone(windows), rate); got != 5 {
-		t.Errorf("got %v", got)
-	}
-}
-
-func TestRatioComparesPairsOfWindows(t *testing.T) {
-	r := result{VIPKV: []figures{{rate: 2}, {rate: 8}, {rate: 3}}, Peer: []figures{{rate: 1}, {rate: 4}, {rate: 3}}}
-	if got := r.ratio(rate); got != 2 {
-		t.Errorf("ratio %v, want 2", got)
+func TestSlowWindowsCount(t *testing.T) {
+	fast, slow := figures{completed: 90, rate: 90, serverCPU: 1}, figures{completed: 20, rate: 10, serverCPU: 11}
+	windows := []figures{fast, slow, fast}
+	if got := fmt.Sprint(spanOf(windows, rate), spanOf(windows, serverCPU)); got != "50.0 (10.0-90.0) 2.00 (1.00-11.0)" {
+		t.Errorf("200 operations in 4 s: %s", got)
 	}
 }
 
@@ -169,7 +131,7 @@ func TestStallAtTheEndOfAWindowIsMeasured(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &cluster{keys: defaultKeys, stores: []store{slow{takes: time.Second}, slow{takes: 9 * time.Second}}}
 		f, err := cell{workload{"get", get}, 4}.measure(t.Context(), s, meter{}, 3*time.Second)
-		if err != nil || f[p99] != 9000 || f[rate] != 2 {
+		if err != nil || math.Abs(f[p99]-9000) > 9 || f[rate] != 2 {
 			t.Errorf("two of four callers stall: %v, %v", f, err)
 		}
 	})

@@ -17,7 +17,7 @@ const (
 	cellGap     = 16
 )
 
-// chart draws the median rate and p99 of each cell and system as bars, with a line between the quartiles,
+// chart draws the rate and p99 of each cell and system as bars, with a line from the lowest window to the highest,
 // in SVG. Each cell has its own scales, from 0.
 func (r *chatReport) chart() []byte {
 	var body bytes.Buffer
@@ -44,15 +44,15 @@ func (r *chatReport) chart() []byte {
 				colour = "#0969da"
 			}
 			for i, p := range panels {
-				q, largest := quartilesOf(s.Cells[c.name], p.figure), 0.0
+				q, largest := spanOf(s.Cells[c.name], p.figure), 0.0
 				for _, other := range systems {
-					largest = max(largest, quartilesOf(other.Cells[c.name], p.figure).high)
+					largest = max(largest, spanOf(other.Cells[c.name], p.figure).high)
 				}
-				x, width := chartLabels+i*panelWidth, barWidthMax*q.median/largest
+				x, width := chartLabels+i*panelWidth, barWidthMax*q.all/largest
 				fmt.Fprintf(&body, "<rect x=\"%d\" y=\"%d\" width=\"%.1f\" height=\"15\" fill=\"%s\"/>\n", x, y, width, colour)
 				low, high := x+int(barWidthMax*q.low/largest), x+int(barWidthMax*q.high/largest)
 				fmt.Fprintf(&body, "<path d=\"M%d %dH%d\" stroke=\"#1f2328\"/>\n", low, y+8, high)
-				text(high+6, y+12, "", threeDigits(q.median))
+				text(high+6, y+12, "", threeDigits(q.all))
 			}
 			y += barPitch
 		}

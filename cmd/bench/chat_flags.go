@@ -13,8 +13,8 @@ import (
 	"github.com/vipkv/vipkv/cmd/bench/chat"
 )
 
-// chatWindows is the default of -windows for the chat workload.
-const chatWindows = 7
+// The defaults of -windows and -window for the chat workload. Together, they contain several compactions.
+const chatWindows, chatWindowLength = 6, 20 * time.Second
 
 // chatOptions are the flags of the chat workload.
 type chatOptions struct {
@@ -22,7 +22,7 @@ type chatOptions struct {
 	size                         chat.Size
 	ranges, callers, natsStreams int
 	warmUp, restartWindow        time.Duration
-	restarts, schedulerPairs     int
+	restarts                     int
 	systemList                   string
 	keep, baseBinary             string
 	messages, svg, profileDir    string
@@ -33,7 +33,7 @@ type chatOptions struct {
 
 func (c *chatOptions) define(f *flag.FlagSet) {
 	f.BoolVar(&c.on, "chat", false, "measure the chat workload (docs/internals/chat-benchmark.md) instead of the other cells")
-	f.StringVar(&c.systemList, "systems", "vipkv,postgres-live,postgres,vipkv-3,vipkv-keys,etcd,nats", "with -chat: the `list` of systems to measure")
+	f.StringVar(&c.systemList, "systems", "postgres-live,vipkv,postgres", "with -chat: the `list` of systems to measure; there are also vipkv-3, etcd and nats")
 	f.StringVar(&c.baseBinary, "vipkv-base", "", "with -chat: `path` of the vipkv binary of the system vipkv-base; -systems is then vipkv,vipkv-base by default")
 	f.StringVar(&c.keep, "keep", "", "with -chat: keep the loaded data of VIPKV and PostgreSQL in `directory`, and start from a copy of it")
 	f.DurationVar(&c.warmUp, "warm-up", 20*time.Second, "with -chat: duration of the load on each system before the windows of a cell")
@@ -44,7 +44,6 @@ func (c *chatOptions) define(f *flag.FlagSet) {
 	f.IntVar(&c.size.History, "history", 20, "with -chat: mean number of messages in a conversation")
 	f.IntVar(&c.callers, "callers", 64, "with -chat: number of concurrent callers")
 	f.IntVar(&c.natsStreams, "nats-streams", 3, "with -chat: number of NATS streams that the tenants share")
-	f.IntVar(&c.schedulerPairs, "against-no-scheduler", 0, "with -chat: after each cell of VIPKV, measure `N` pairs of windows without and with admission control")
 	f.StringVar(&c.messages, "messages", "", "with -chat: take texts from the field \"text\" of the JSON lines in `file`")
 	f.StringVar(&c.svg, "svg", "", "with -chat: draw a chart to `file`")
 	f.StringVar(&c.profileDir, "profile", "", "with -chat or -single online: write profiles of VIPKV's nodes and of the bench to `directory`")
@@ -62,6 +61,9 @@ func (o *options) checkChat(given []string, only *regexp.Regexp) error {
 	if !slices.Contains(given, "windows") {
 		o.windows = chatWindows
 	}
+	if !slices.Contains(given, "window") {
+		o.window = chatWindowLength
+	}
 	if c.baseBinary != "" && !slices.Contains(given, "systems") {
 		c.systemList = "vipkv,vipkv-base"
 	}
@@ -77,22 +79,16 @@ func (o *options) checkChat(given []string, only *regexp.Regexp) error {
 	if c.callers < 1 || c.natsStreams < 1 {
 		return errors.New("-callers and -nats-streams must be at least 1")
 	}
-	if c.schedulerPairs < 0 || c.schedulerPairs > 0 && c.profileDir != "" {
-		return errors.New("-against-no-scheduler must be at least 0, and cannot be combined with -profile")
-	}
 	for name := range strings.SplitSeq(c.systemList, ",") {
 		named := func(s chatSystem) bool { return s.flag == name }
 		i := slices.IndexFunc(o.chatSystems(), named)
 		if i < 0 || slices.ContainsFunc(c.systems, named) {
-			return fmt.Errorf("-systems has %q: list any of vipkv, vipkv-base, vipkv-3, vipkv-keys, etcd, nats, postgres and postgres-live, each once", name)
+			return fmt.Errorf("-systems has %q: list any of vipkv, vipkv-base, vipkv-3, etcd, nats, postgres and postgres-live, each once", name)
 		}
 		c.systems = append(c.systems, o.chatSystems()[i])
 	}
 	if c.profileDir != "" && !slices.ContainsFunc(c.systems, func(s chatSystem) bool { return s.flag == "vipkv" }) {
 		return errors.New("-profile needs vipkv in -systems")
-	}
-	if c.schedulerPairs > 0 && !slices.ContainsFunc(c.systems, func(s chatSystem) bool { return strings.HasPrefix(s.flag, "vipkv") }) {
-		return errors.New("-against-no-scheduler needs vipkv, vipkv-3 or vipkv-keys in -systems")
 	}
 	c.cells = slices.DeleteFunc(chatCells(), func(cell chatCell) bool {
 		return !only.MatchString(cell.name) && !only.MatchString(fmt.Sprint(cell.name, ", ", c.callers))

@@ -25,7 +25,7 @@ const (
 // chatReport holds the results of the chat workload.
 type chatReport struct {
 	Date   time.Time `json:"date"`
-	Commit string    `json:"commit"` // see commitOf
+	Commit string    `json:"commit"` // see measure.CommitOf
 	Load   string    `json:"load"`   // the machine's load average before the run
 	chat.Size
 	Messages       uint64        `json:"messages"`
@@ -46,14 +46,13 @@ type chatResult struct {
 	Note        string               `json:"note"`
 	Ranges      int                  `json:"ranges,omitempty"` // of VIPKV, at the end
 	LoadSeconds float64              `json:"load_seconds"`
-	Cells       map[string][]figures `json:"cells"`                          // the windows of each, by name; those with the same index are of one round
-	Scheduled   map[string]float64   `json:"against_no_scheduler,omitempty"` // by cell; see compareScheduler
-	Error       string               `json:"error,omitempty"`                // if set, cells may be missing
+	Cells       map[string][]figures `json:"cells"`           // the windows of each, by name; those with the same index are of one round
+	Error       string               `json:"error,omitempty"` // if set, cells may be missing
 }
 
-// isVariant reports whether the system is VIPKV with other ranges, another schema or another binary.
+// isVariant reports whether the system is VIPKV with other ranges or another binary.
 func (s *chatResult) isVariant() bool {
-	return s.System == chatKeys || s.System == chatFewRanges || s.System == chatBase
+	return s.System == chatFewRanges || s.System == chatBase
 }
 
 func (r *chatReport) subtitle() string {
@@ -100,9 +99,7 @@ func (r *chatReport) failure() (err error) {
 	for _, s := range r.Systems {
 		failed := 0.0
 		for _, windows := range s.Cells {
-			for _, f := range windows {
-				failed += f[failures]
-			}
+			failed += overall(windows, failures)
 		}
 		if s.Error != "" {
 			err = errors.Join(err, fmt.Errorf("%s: %s", s.System, s.Error))
@@ -136,9 +133,9 @@ func (r *chatReport) figuresTable() table {
 				case !ok:
 					row = append(row, "")
 				case i < len(spread):
-					row = append(row, quartilesOf(windows, name).String())
+					row = append(row, spanOf(windows, name).String())
 				default:
-					row = append(row, readable(quartilesOf(windows, name).median))
+					row = append(row, readable(overall(windows, name)))
 				}
 			}
 			t = append(t, row)
@@ -159,7 +156,7 @@ func (r *chatReport) ratiosTable() table {
 			}
 			row := []string{c.name, s.System}
 			for _, name := range names {
-				row = append(row, ratioOf(ours, s.Cells[c.name], name).String())
+				row = append(row, readable(ratioOf(ours, s.Cells[c.name], name)))
 			}
 			t = append(t, row)
 		}
@@ -171,16 +168,11 @@ func (r *chatReport) ratiosTable() table {
 func (r *chatReport) print(w io.Writer) {
 	for _, t := range []table{r.figuresTable(), r.ratiosTable()} {
 		if len(t) > 1 {
-			fmt.Fprintf(w, "\n%s", t.aligned())
+			fmt.Fprintf(w, "\n%s", aligned(t))
 		}
 	}
-	fmt.Fprintln(w, "\nFigures are medians, with the quartiles in parentheses. Ratios compare the windows of one round.")
+	fmt.Fprintln(w, "\n"+spanNote)
 	for _, s := range r.Systems {
-		for _, c := range r.cells() {
-			if ratio, ok := s.Scheduled[c.name]; ok {
-				fmt.Fprintf(w, "%s: %s has %.2f times the rate that it has without admission control.\n", c.name, s.System, ratio)
-			}
-		}
 		if s.Ranges > 0 {
 			fmt.Fprintf(w, "%s had %d ranges at the end.\n", s.System, s.Ranges)
 		}

@@ -15,7 +15,6 @@ const (
 	chatSubject           = "VIPKV"                   // with conversations
 	chatBase              = "VIPKV base"              // the same, with the binary of -vipkv-base
 	chatFewRanges         = "VIPKV, 3 ranges"         // with conversations, in fewRanges ranges
-	chatKeys              = "VIPKV keys"              // with cursors in plain keys
 	chatPostgresLive      = "PostgreSQL, interleaved" // with its history in the order of time
 	chatPostgresClustered = "PostgreSQL, clustered"   // with its history conversation by conversation
 )
@@ -61,7 +60,6 @@ func (o *options) chatSystems() []chatSystem {
 		{"vipkv", chatSubject, "vipkv", o.chat.ranges, vipkv, startChatVIPKV},
 		{"vipkv-base", chatBase, "vipkv", o.chat.ranges, built("vipkv-base", o.chat.baseBinary), startChatVIPKV},
 		{"vipkv-3", chatFewRanges, "vipkv-3", fewRanges, vipkv, startChatVIPKV},
-		{"vipkv-keys", chatKeys, "vipkv-keys", o.chat.ranges, vipkv, startChatVIPKVKeys},
 		{"etcd", "etcd", "", 0, built("etcd", o.etcdBinary), startChatEtcd},
 		{"nats", "NATS", "", 0, built("nats", o.natsBinary), o.startChatNATS},
 		{"postgres", chatPostgresClustered, "postgres", 0, postgres, startChatPostgres},
@@ -78,50 +76,33 @@ func findBuilt(name, path string) (string, error) {
 	return found, nil
 }
 
+// startChatVIPKV starts the nodes. Unless s.isLoaded, it creates the tenants and the ranges.
 func startChatVIPKV(ctx context.Context, s *chatServers) error {
 	s.Note = "TLS, credentials and encryption"
-	_, _, err := openChatVIPKV(ctx, s)
-	return err
-}
-
-func startChatVIPKVKeys(ctx context.Context, s *chatServers) error {
-	store, twoRanges, err := openChatVIPKV(ctx, s)
-	if err != nil {
-		return err
-	}
-	s.store = chat.VIPKVKeys{VIPKV: store}
-	if !s.isLoaded {
-		s.Note = fmt.Sprintf("TLS, credentials and encryption; no check of members; at first, %.0f %% of the sends write to two ranges", 100*twoRanges)
-	}
-	return nil
-}
-
-// openChatVIPKV starts the nodes, and sets s.store. Unless s.isLoaded, it creates the tenants and the ranges. For twoRanges,
-// see chat.VIPKV.Split.
-func openChatVIPKV(ctx context.Context, s *chatServers) (store *chat.VIPKV, twoRanges float64, err error) {
 	start := proc.New
 	if s.isLoaded {
 		start = proc.Reopen
 	}
 	nodes, err := start(ctx, proc.Options{Binary: s.binary, Dir: s.dir, Nodes: 3, Set: []string{fmt.Sprint("cache-bytes=", s.cacheBytes)}})
 	if err != nil {
-		return nil, 0, err
+		return err
 	}
 	s.cluster, s.vipkv, s.stopCleanly = clusterOf(nodes), nodes, func() error { return nodes.Stop(1, 2, 3) }
 	credential, err := nodes.AdminCredential()
 	if err != nil {
-		return nil, 0, err
+		return err
 	}
-	if store, err = chat.OpenVIPKV(ctx, s.data, s.clients, credential, s.Tenants); err != nil {
-		return nil, 0, err
+	store, err := chat.OpenVIPKV(ctx, s.data, s.clients, credential, s.Tenants)
+	if err != nil {
+		return err
 	}
 	if s.store, s.Tenants = store, store.Tenants(); s.isLoaded {
-		return store, 0, nil
+		return nil
 	}
-	if twoRanges, err = store.Split(ctx, s.ranges); err != nil {
-		return nil, 0, fmt.Errorf("split: %w", err)
+	if err := store.Split(ctx, s.ranges); err != nil {
+		return fmt.Errorf("split: %w", err)
 	}
-	return store, twoRanges, nodes.WaitHealthy(ctx, nodes.Len())
+	return nodes.WaitHealthy(ctx, nodes.Len())
 }
 
 func startChatEtcd(ctx context.Context, s *chatServers) (err error) {

@@ -25,14 +25,6 @@ func TestBackgroundWorkIsAwaitedAndCharged(t *testing.T) {
 	})
 }
 
-func TestRatiosIgnoreTheSpeedOfARound(t *testing.T) {
-	ours := []figures{{rate: 10}, {rate: 200}, {rate: 3}, {rate: 40}, {rate: 5}}
-	theirs := []figures{{rate: 10}, {rate: 100}, {rate: 1}, {rate: 10}, {rate: 1}}
-	if got := ratioOf(ours, theirs, rate); got != (quartiles{2, 3, 4}) {
-		t.Errorf("got %v", got)
-	}
-}
-
 func TestKeptDataOfOtherContentsIsRefused(t *testing.T) {
 	dir, kept := t.TempDir(), contents{chat.Size{Tenants: 5, Conversations: 500, History: 20}, "0123", 64}
 	if err := writeJSON(filepath.Join(dir, manifestFile), manifest{Contents: kept}); err != nil {

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
@@ -50,8 +50,8 @@ func (s *chatServers) measure(ctx context.Context, w chatWindow) (f figures, err
 	if err := errors.Join(s.run.Wrong(), err); err != nil {
 		return nil, fmt.Errorf("%s: %w", w.name, err)
 	}
-	if slices.Sort(delays); len(delays) > 0 {
-		f[deliveryP99] = delays[(len(delays)-1)*99/100].Seconds() * 1000
+	if len(delays) > 0 {
+		f[deliveryP99] = measure.Quantile(delays, .99).Seconds() * 1000
 	}
 	f[staleReads] = float64(s.run.TakeStale())
 	return f, nil

@@ -9,7 +9,6 @@ import (
 	"io"
 	"io/fs"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/proto/wait"
 )
@@ -152,32 +152,9 @@ func countsFlushes(dir string) (bool, error) {
 }
 
 // sumMetric adds up a metric over all nodes.
-func (c *cluster) sumMetric(ctx context.Context, metric string) (sum int, err error) {
-	for _, url := range c.metrics {
-		request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-		if err != nil {
-			return 0, err
-		}
-		answer, err := http.DefaultClient.Do(request)
-		if err != nil {
-			return 0, err
-		}
-		text, err := io.ReadAll(answer.Body)
-		_ = answer.Body.Close() // the body has been read, so the error does not matter
-		if err != nil {
-			return 0, fmt.Errorf("read %s: %w", url, err)
-		}
-		_, rest, found := strings.Cut(string(text), "\n"+metric+" ")
-		if !found {
-			return 0, fmt.Errorf("%s has no metric %s", url, metric)
-		}
-		var n float64 // a large value has an exponent
-		if _, err := fmt.Sscan(rest, &n); err != nil {
-			return 0, fmt.Errorf("metric %s of %s: %w", metric, url, err)
-		}
-		sum += int(n)
-	}
-	return sum, nil
+func (c *cluster) sumMetric(ctx context.Context, metric string) (int, error) {
+	sum, err := measure.Metric(ctx, metric, c.metrics...)
+	return int(sum), err
 }
 
 // readsNewest writes values through one client and reads each through another. It fails if a read is stale.

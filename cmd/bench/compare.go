@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+
+	"github.com/vipkv/vipkv/chaos/measure"
 )
 
 // compare measures a cell on both systems, in alternating windows.
@@ -27,28 +29,19 @@ func (b *bench) compare(ctx context.Context, c cell) (result, error) {
 	if err := b.warmCaches(ctx, c); err != nil {
 		return r, err
 	}
-	for i := range b.windows {
-		// Give both systems the same random seeds. Each caller consumes a seed, and filling the two systems may have taken
-		// different numbers of callers.
-		b.baseline.nextSeed = b.vipkv.nextSeed
-		order := []*cluster{b.vipkv, b.baseline}
-		if i%2 == 1 {
-			slices.Reverse(order)
+	// Give both systems the same random seeds. Each caller consumes a seed, and filling the two systems may have taken
+	// different numbers of callers.
+	b.baseline.nextSeed = b.vipkv.nextSeed
+	for _, s := range measure.Alternate(b.windows, b.vipkv, b.baseline) {
+		m := meter{servers: s.pids, all: slices.Concat(b.vipkv.pids, b.baseline.pids), dir: filepath.Dir(s.data[0])}
+		f, err := cell{c.workload, cmp.Or(s.callers, c.callers)}.measure(ctx, s, m, b.window)
+		if err != nil {
+			return r, err
 		}
-		for _, s := range order {
-			m := meter{
-				servers: s.pids, all: slices.Concat(b.vipkv.pids, b.baseline.pids),
-				dir: filepath.Dir(s.data[0]),
-			}
-			f, err := cell{c.workload, cmp.Or(s.callers, c.callers)}.measure(ctx, s, m, b.window)
-			if err != nil {
-				return r, err
-			}
-			if s == b.vipkv {
-				r.VIPKV = append(r.VIPKV, f)
-			} else {
-				r.Peer = append(r.Peer, f)
-			}
+		if s == b.vipkv {
+			r.VIPKV = append(r.VIPKV, f)
+		} else {
+			r.Peer = append(r.Peer, f)
 		}
 	}
 	return r, nil

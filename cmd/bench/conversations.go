@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
@@ -33,15 +34,15 @@ const (
 // The cells of -single conversations.
 const (
 	plainAppend = "append"
-	smallSend   = "send, 4 members"
-	largeSend   = "send, 100,000 members"
-	splitSend   = "send, split tenant"
+	smallSend   = "send to 4 members"
+	largeSend   = "send to 100,000 members"
+	splitSend   = "send in a split tenant"
 	smallList   = "inbox of 100"
 	largeList   = "inbox of 1,000"
 
-	smallAnnotate = "annotate, 4 members"
+	smallAnnotate = "annotate a message"
 	plainPage     = "page of 50"
-	annotatedPage = "page, 30 reactions"
+	annotatedPage = "page with 30 reactions"
 )
 
 // conversationTarget compares two cells.
@@ -91,24 +92,20 @@ func (b *bench) measureConversations(ctx context.Context, dir string, r *report)
 	}
 	windows := map[string][]figures{}
 	for _, cells := range [][]cell{inboxes, rooms} {
-		for i := range b.windows {
-			fmt.Printf("Round %d of %d: %v\n", i+1, b.windows, cells)
-			for _, c := range cells {
-				f, err := c.measure(ctx, b.vipkv, m, b.window)
-				if err != nil {
-					return err
-				}
-				windows[c.name] = append(windows[c.name], f)
+		fmt.Printf("%d rounds of %v\n", b.windows, cells)
+		for _, c := range measure.Alternate(b.windows, cells...) {
+			f, err := c.measure(ctx, b.vipkv, m, b.window)
+			if err != nil {
+				return err
 			}
-			cells = slices.Clone(cells)
-			slices.Reverse(cells)
+			windows[c.name] = append(windows[c.name], f)
 		}
 	}
-	fmt.Printf("\n| %-21s | callers | %s | %s | %s | %s | %s |\n|---|---|---|---|---|---|---|\n", "cell", rate, p50, p99, serverCPU, otherCores)
+	fmt.Printf("\n| %-23s | callers | %s | %s | %s | %s | %s |\n|---|---|---|---|---|---|---|\n", "cell", rate, p50, p99, serverCPU, otherCores)
 	for _, c := range slices.Concat(rooms, inboxes) {
-		fmt.Printf("| %-21s | %7d |", c.name, c.callers)
+		fmt.Printf("| %-23s | %7d |", c.name, c.callers)
 		for _, name := range []string{rate, p50, p99, serverCPU, otherCores} {
-			fmt.Printf(" %*s |", len(name), threeDigits(median(windows[c.name], name)))
+			fmt.Printf(" %*s |", len(name), threeDigits(overall(windows[c.name], name)))
 		}
 		fmt.Println()
 	}

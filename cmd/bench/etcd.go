@@ -32,7 +32,7 @@ func startEtcd(ctx context.Context, binary, dir string) (*cluster, error) {
 	}
 	err = c.startNodes(binary, dir, func(i int, data string) []string {
 		metrics := "http://" + addrs[6+i]
-		c.metrics = append(c.metrics, metrics+"/metrics")
+		c.metrics = append(c.metrics, addrs[6+i])
 		return append(c.etcdArgs("https://", i, data), "--auto-tls", "--peer-auto-tls", "--listen-metrics-urls", metrics)
 	})
 	if err != nil {

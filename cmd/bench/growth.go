@@ -71,13 +71,9 @@ func (b *bench) compareRangeCounts(ctx context.Context, dir string) error {
 			if err != nil {
 				return err
 			}
-			many, one := median(r.VIPKV, rate), median(r.Peer, rate)
-			failed := 0.0
-			for _, f := range r.VIPKV {
-				failed += f[failures]
-			}
+			many, one := overall(r.VIPKV, rate), overall(r.Peer, rate)
 			fmt.Printf("%-10s %6.0f ops/s, %.2f times the rate with one range (%.0f ops/s); %.0f errors\n",
-				c, many, many/one, one, failed)
+				c, many, many/one, one, overall(r.VIPKV, failures))
 		}
 	}
 	if err := b.awaitSleep(ctx); err != nil {

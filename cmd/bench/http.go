@@ -52,7 +52,7 @@ func (b *bench) compareHTTP(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			ours, theirs := median(r.VIPKV, rate), median(r.Peer, rate)
+			ours, theirs := overall(r.VIPKV, rate), overall(r.Peer, rate)
 			fmt.Printf("%-10s %-12s %12.0f %12.0f %6.2fx  target %dx %s\n", c, []string{"/v1/keys", "/vipkv.v1.KV"}[i],
 				ours, theirs, ours/theirs, httpRatio, target{figure: rate, ratio: httpRatio}.verdict(ours/theirs))
 			if n := (&report{Cells: []result{r}}).failed(); n > 0 {

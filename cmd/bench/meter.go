@@ -20,6 +20,9 @@ type usage struct {
 	all     time.Duration // processor time of both systems' nodes
 	client  time.Duration // processor time of this process
 	machine time.Duration // processor time of the whole machine
+	// ioThreads has the processor time of the kernel's I/O threads, which come and go, by their ids. since adds it up in io.
+	ioThreads map[int]time.Duration
+	io        time.Duration
 	// memory is the current resident memory of the measured system's nodes, in bytes, without mapped files.
 	memory int64
 	// written is the number of bytes that all processes have written to the block device.
@@ -28,10 +31,13 @@ type usage struct {
 
 // since returns the usage between an earlier reading and u. The field memory keeps the value of u.
 func (u usage) since(before usage) usage {
+	for pid, used := range u.ioThreads {
+		u.io += max(0, used-before.ioThreads[pid])
+	}
 	return usage{
 		servers: u.servers - before.servers, all: u.all - before.all,
 		client: u.client - before.client, machine: u.machine - before.machine,
-		memory: u.memory, written: u.written - before.written,
+		memory: u.memory, written: u.written - before.written, io: u.io,
 	}
 }
 
@@ -44,7 +50,7 @@ type meter struct {
 }
 
 func (m meter) read() usage {
-	var u usage
+	u := usage{ioThreads: ioThreadTimes()}
 	servers, all, resident := m.servers, m.all, memoryOf
 	if m.forks {
 		servers, all, resident = withChildren(servers), withChildren(all), memoryShareOf
@@ -119,6 +125,19 @@ func withChildren(pids []int) []int {
 		}
 	}
 	return all
+}
+
+// ioThreadTimes returns the processor time of the kernel's threads that write back pages and journals, and complete I/O.
+func ioThreadTimes() map[int]time.Duration {
+	const kthreadd = 2
+	times := map[int]time.Duration{}
+	for _, pid := range withChildren([]int{kthreadd}) {
+		name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
+		if kind, _, _ := strings.Cut(string(name), "/"); slices.Contains([]string{"kworker", "ksoftirqd", "jbd2", "xfsaild"}, kind) {
+			times[pid] = processorTime(pid)
+		}
+	}
+	return times
 }
 
 // statusOf returns the first fields of /proc/PID/stat after the command's name. They are empty if the process has ended.

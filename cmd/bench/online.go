@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/kv/client"
 )
 
@@ -114,7 +115,7 @@ func (b *bench) reportOnline(r *report) (err error) {
 	fmt.Printf("\n| cell | figure | measured | baseline | ratio | target | verdict |\n|---|---|---|---|---|---|---|\n")
 	for i, t := range []target{{figure: p99, ratio: 2}, {figure: rate, ratio: 0.8}, {figure: userBytes, ratio: 1}, {figure: liveSeconds, ratio: 1}} {
 		c := r.Cells[i]
-		ours, baseline := median(c.VIPKV, t.figure), median(c.Peer, t.figure)
+		ours, baseline := overall(c.VIPKV, t.figure), overall(c.Peer, t.figure)
 		verdict := t.verdict(ours / baseline)
 		if ours <= 0 {
 			verdict = "lost in the noise"
@@ -122,7 +123,7 @@ func (b *bench) reportOnline(r *report) (err error) {
 		fmt.Printf("| %s | %s | %s | %s | %.2f | %g | %s |\n", c.Cell, t.figure, threeDigits(ours), threeDigits(baseline), ours/baseline, t.ratio, verdict)
 	}
 	fmt.Printf("\nOther work took %.2f cores; above 0.2, it has disturbed the windows. Failed calls and missing deliveries: %d.\n",
-		median(slices.Concat(r.Cells[1].VIPKV, r.Cells[1].Peer), otherCores), r.failed())
+		overall(slices.Concat(r.Cells[1].VIPKV, r.Cells[1].Peer), otherCores), r.failed())
 	if b.json != "" {
 		err = writeJSON(b.json, r)
 	}
@@ -184,12 +185,12 @@ func (o *onlineRun) measureOthers(ctx context.Context) (windows []figures, _ err
 
 // ofEachNode returns the values of a metric.
 func (o *onlineRun) ofEachNode(ctx context.Context, metric string) (values []int, _ error) {
-	for _, url := range o.vipkv.metrics {
-		n, err := (&cluster{metrics: []string{url}}).sumMetric(ctx, metric)
+	for _, addr := range o.vipkv.metrics {
+		n, err := measure.Metric(ctx, metric, addr)
 		if err != nil {
 			return nil, err
 		}
-		values = append(values, n)
+		values = append(values, int(n))
 	}
 	return values, nil
 }
@@ -232,26 +233,15 @@ func (o *onlineRun) measureKill(ctx context.Context, g *gateway) (result, error)
 	}
 	lost := slices.Max(users)
 	fmt.Printf("Killing a node with %d users.\n", lost)
-	sending, stop := context.WithCancel(ctx)
-	defer stop()
-	type counts struct{ sent, failed int }
-	done := make(chan counts, 1)
-	go func() {
-		sent, failed := sendAtRate(sending, sendRate/10, func(due time.Time) error { return g.send(ctx, due) })
-		done <- counts{sent, failed}
-	}()
-	victim := 1 + slices.Index(users, lost)
-	before, began := g.catchUps.Load(), time.Now()
-	err = o.nodes.Kill(victim)
+	victim, before := 1+slices.Index(users, lost), g.catchUps.Load()
 	profiled := o.profile(ctx, "kill", victim)
-	if err == nil {
-		err = g.awaitCatchUps(ctx, before+int64(lost))
-	}
-	took := time.Since(began)
-	stop()
-	sends := <-done
-	_, wrong := g.takeDeliveries(ctx, sends.sent)
+	sends := measure.Load{Rate: sendRate / 10}.During(ctx, g.send, func() {
+		if err = o.nodes.Kill(victim); err == nil {
+			err = g.awaitCatchUps(ctx, before+int64(lost))
+		}
+	})
+	_, wrong := g.takeDeliveries(ctx, sends)
 	return result{Cell: fmt.Sprint("after a kill, until ", lost, " users are live again, against their first start"),
-		VIPKV: []figures{{liveSeconds: took.Seconds(), failures: float64(sends.failed + wrong)}},
+		VIPKV: []figures{{liveSeconds: sends.Elapsed.Seconds(), failures: float64(wrong)}},
 		Peer:  []figures{{liveSeconds: o.firstStart.Seconds() * float64(lost) / float64(g.users)}}}, errors.Join(err, profiled())
 }

@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -85,9 +85,9 @@ func (g *gateway) awaitCatchUps(ctx context.Context, n int64) (err error) {
 }
 
 // send sends a message that holds the time at which it was due, to a conversation whose members are all online.
-func (g *gateway) send(ctx context.Context, due time.Time) error {
+func (g *gateway) send(ctx context.Context, call measure.Call) error {
 	room, body := rand.IntN(g.users), make([]byte, messageBytes)
-	binary.BigEndian.PutUint64(body, uint64(due.UnixNano()))
+	binary.BigEndian.PutUint64(body, uint64(call.Due.UnixNano()))
 	_, err := g.client.Send(ctx, roomName(room), roomMember(room, rand.IntN(roomSize)), client.Record{Body: body}, client.SendOptions{})
 	return err
 }
@@ -95,23 +95,20 @@ func (g *gateway) send(ctx context.Context, due time.Time) error {
 // measureDelivery measures the time from each send to each of its deliveries. The first window only warms up.
 func (g *gateway) measureDelivery(ctx context.Context, windows int, d time.Duration) (all []figures, _ error) {
 	for range 1 + windows {
-		sending, stop := context.WithTimeout(ctx, d)
-		sent, failed := sendAtRate(sending, sendRate, func(due time.Time) error { return g.send(ctx, due) })
-		stop()
-		got, wrong := g.takeDeliveries(ctx, sent)
+		got, wrong := g.takeDeliveries(ctx, measure.Load{Rate: sendRate}.Run(ctx, d, g.send))
 		if len(got) == 0 || ctx.Err() != nil {
 			return nil, errors.Join(ctx.Err(), errors.New("no message was delivered"))
 		}
-		slices.Sort(got)
-		all = append(all, figures{p50: got[len(got)/2], p99: got[len(got)*99/100], failures: float64(failed + wrong)})
+		all = append(all, figures{p50: measure.Quantile(got, .5), p99: measure.Quantile(got, .99), failures: float64(wrong)})
 	}
 	all[1][failures] += all[0][failures]
 	return all[1:], nil
 }
 
 // takeDeliveries waits for the deliveries of the messages that were sent since its last call. It returns their latencies, and
-// how many are missing or too many.
-func (g *gateway) takeDeliveries(ctx context.Context, sent int) (latencies []float64, wrong int) {
+// the number of failed sends and of deliveries that are missing or too many.
+func (g *gateway) takeDeliveries(ctx context.Context, sends measure.Tally) (latencies []float64, wrong int) {
+	sent := sends.Served
 	observe.Poll(ctx, hangTimeout, func() bool {
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -120,24 +117,5 @@ func (g *gateway) takeDeliveries(ctx context.Context, sent int) (latencies []flo
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	latencies, g.latencies = g.latencies, nil
-	return latencies, max(sent*roomSize-len(latencies), len(latencies)-sent*roomSize)
-}
-
-// sendAtRate calls send at a fixed rate until ctx ends, whether or not earlier calls have returned, and then waits for them.
-func sendAtRate(ctx context.Context, perSecond int, send func(due time.Time) error) (sent, failed int) {
-	var calls sync.WaitGroup
-	var failures atomic.Int64
-	for began := time.Now(); ; sent++ {
-		due := began.Add(time.Duration(sent) * time.Second / time.Duration(perSecond))
-		if (wait.Real{}).Sleep(ctx, time.Until(due)) != nil || ctx.Err() != nil {
-			break
-		}
-		calls.Go(func() {
-			if send(due) != nil {
-				failures.Add(1)
-			}
-		})
-	}
-	calls.Wait()
-	return sent - int(failures.Load()), int(failures.Load())
+	return latencies, sends.Calls - sent + max(sent*roomSize-len(latencies), len(latencies)-sent*roomSize)
 }

@@ -14,22 +14,18 @@ func TestCheckOutputs(t *testing.T) {
 		t.Fatal(err)
 	}
 	for args, want := range map[string]string{
-		"-chat -json old.json -svg new.svg":               "",
-		"-single idle -json missing/new.json":             "-json: ",
-		"-json .":                                         "-json: ",
-		"-chat -json old.json -svg missing/c":             "-svg: ",
-		"-chat -json new.json -profile old.json":          "-profile: ",
-		"-single idle -profile profiles":                  "-profile needs -chat",
-		"-single online -profile old.json":                "-profile: ",
-		"-chat -systems etcd -profile profiles":           "-profile needs vipkv",
-		"-chat -systems vipkv-3 -against-no-scheduler 5":  "",
-		"-chat -systems etcd -against-no-scheduler 5":     "-against-no-scheduler needs vipkv",
-		"-chat -against-no-scheduler -1":                  "-against-no-scheduler must",
-		"-chat -vipkv-base old":                           "",
-		"-chat -systems vipkv-base":                       "-vipkv-base and the system",
-		"-chat -restarts 0":                               "-warm-up must",
-		"-chat -keep old.json":                            "-keep: ",
-		"-chat -against-no-scheduler 5 -profile profiles": "-against-no-scheduler must",
+		"-chat -json old.json -svg new.svg":      "",
+		"-single idle -json missing/new.json":    "-json: ",
+		"-json .":                                "-json: ",
+		"-chat -json old.json -svg missing/c":    "-svg: ",
+		"-chat -json new.json -profile old.json": "-profile: ",
+		"-single idle -profile profiles":         "-profile needs -chat",
+		"-single online -profile old.json":       "-profile: ",
+		"-chat -systems etcd -profile profiles":  "-profile needs vipkv",
+		"-chat -vipkv-base old":                  "",
+		"-chat -systems vipkv-base":              "-vipkv-base and the system",
+		"-chat -restarts 0":                      "-warm-up must",
+		"-chat -keep old.json":                   "-keep: ",
 	} {
 		o, err := parseFlags(flag.NewFlagSet("bench", flag.ContinueOnError), strings.Fields(args))
 		if err == nil {

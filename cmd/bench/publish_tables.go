@@ -4,24 +4,14 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/vipkv/vipkv/chaos/measure"
 )
 
-// table is a table in Markdown. Its first row is the head.
-type table [][]string
-
-func (t table) String() string {
-	var b strings.Builder
-	for i, row := range t {
-		fmt.Fprintf(&b, "| %s |\n", strings.Join(row, " | "))
-		if i == 0 {
-			fmt.Fprintf(&b, "%s|\n", strings.Repeat("|---", len(row)))
-		}
-	}
-	return b.String()
-}
+type table = measure.Table
 
 // aligned pads the columns to equal widths, for a terminal.
-func (t table) aligned() table {
+func aligned(t table) table {
 	for column := range t[0] {
 		width := 0
 		for _, row := range t {
@@ -55,12 +45,12 @@ func (r *chatReport) row(cell string, text func([]figures) string, labels ...str
 	return labels
 }
 
-func medianText(figure string) func([]figures) string {
-	return func(windows []figures) string { return readable(quartilesOf(windows, figure).median) }
+func overallText(figure string) func([]figures) string {
+	return func(windows []figures) string { return readable(overall(windows, figure)) }
 }
 
-func quartilesText(figure string) func([]figures) string {
-	return func(windows []figures) string { return quartilesOf(windows, figure).String() }
+func spanText(figure string) func([]figures) string {
+	return func(windows []figures) string { return spanOf(windows, figure).String() }
 }
 
 // ratioRow returns the labels, followed by the ratio of VIPKV's rate to that of each system.
@@ -70,11 +60,13 @@ func (r *chatReport) ratioRow(cell string, labels ...string) []string {
 		if ours == nil || &ours[0] == &theirs[0] {
 			return ""
 		}
-		return ratioOf(ours, theirs, rate).String()
+		return readable(ratioOf(ours, theirs, rate))
 	}, labels...)
 }
 
 const ratioLabel = "VIPKV's rate divided by it"
+
+const spanNote = "A rate is all operations divided by all time. The lowest and the highest window are in parentheses."
 
 func (r *chatReport) head(labels ...string) table {
 	for _, s := range r.Systems {
@@ -87,32 +79,36 @@ func (r *chatReport) head(labels ...string) table {
 func (r *chatReport) table() string {
 	t := r.head("workload", "metric")
 	for _, c := range r.cells() {
-		t = append(t, r.row(c.name, quartilesText(rate), c.title, rate), r.ratioRow(c.name, "", ratioLabel), r.row(c.name, quartilesText(p99), "", p99))
+		t = append(t, r.row(c.name, spanText(rate), c.title, rate), r.ratioRow(c.name, "", ratioLabel), r.row(c.name, spanText(p99), "", p99))
 		if c.name == chatHeadline {
-			t = append(t, r.row(c.name, medianText(deliveryP99), "", "p99 of delivery, ms"),
-				r.row(c.name, medianText(serverCPU), "", "CPU of the servers for an operation, µs"),
-				r.row(c.name, medianText(clientCPU), "", "CPU of the client for an operation, µs"),
-				r.row(c.name, medianText(memory), "", "memory of the servers, MB"),
-				r.row(c.name, medianText(deviceIO), "", "device bytes for an operation"))
+			t = append(t, r.row(c.name, overallText(deliveryP99), "", "p99 of delivery, ms"),
+				r.row(c.name, overallText(serverCPU), "", "CPU of the servers for an operation, µs"),
+				r.row(c.name, overallText(clientCPU), "", "CPU of the client for an operation, µs"),
+				r.row(c.name, overallText(memory), "", "memory of the servers, MB"),
+				r.row(c.name, overallText(deviceIO), "", "device bytes for an operation"))
 		}
 	}
-	return fmt.Sprintf("%s\nFigures are medians, with the quartiles in parentheses. Those after a restart are of %d windows of %g s.\n",
-		t, r.Restarts, r.RestartSeconds)
+	return fmt.Sprintf("%s\n%s\nThe figures after a restart are of %d windows of %g s.\n",
+		t, spanNote, r.Restarts, r.RestartSeconds)
 }
 
 // headline is the table of the README: the mix, without the variants of VIPKV.
 func (r *chatReport) headline() string {
 	short := chatReport{Systems: slices.DeleteFunc(slices.Clone(r.Systems), (*chatResult).isVariant)}
-	return append(short.head(""), short.row(chatHeadline, medianText(rate), "operations a second"),
-		short.ratioRow(chatHeadline, ratioLabel+" (quartiles)"), short.row(chatHeadline, medianText(p99), "p99 in ms")).String()
+	return append(short.head(""), short.row(chatHeadline, overallText(rate), "operations a second"),
+		short.ratioRow(chatHeadline, ratioLabel), short.row(chatHeadline, overallText(p99), "p99 in ms")).String()
 }
 
-// table has a row for each cell. ours and theirs name the two sides.
+// table has a row for each cell. ours and theirs name the two sides. If they are empty, each cell compares two workloads.
 func (r *report) table(ours, theirs string) string {
 	t := table{{"workload", ours + " ops/s", theirs + " ops/s", "ratio", ours + " p99 ms", theirs + " p99 ms"}}
+	if ours == "" {
+		t = table{{"workload", "baseline", "ops/s", "baseline ops/s", "ratio", "p99 ms", "baseline p99 ms"}}
+	}
 	for _, c := range r.Cells {
-		t = append(t, []string{c.Cell, readable(median(c.VIPKV, rate)), readable(median(c.Peer, rate)), fmt.Sprintf("%.2f", c.ratio(rate)),
-			readable(median(c.VIPKV, p99)), readable(median(c.Peer, p99))})
+		t = append(t, []string{strings.Replace(c.Cell, " against ", " | ", 1),
+			readable(overall(c.VIPKV, rate)), readable(overall(c.Peer, rate)), fmt.Sprintf("%.2f", c.ratio(rate)),
+			readable(overall(c.VIPKV, p99)), readable(overall(c.Peer, p99))})
 	}
 	return t.String()
 }

@@ -1,39 +1,42 @@
 package main
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/vipkv/vipkv/chaos/measure"
 )
 
 type results struct {
 	chat                                chatReport
 	plain, ranges, scale, conversations report
+	suite                               measure.Report
 }
 
 // writeResults writes the reports of a run, after change has edited them.
 func writeResults(t *testing.T, change func(*results)) (dir string) {
 	pair := func(cell string) report {
-		return report{Commit: "0123abcd", Cells: []result{{Cell: cell,
-			VIPKV: []figures{{rate: 12345, p99: 7}}, Peer: []figures{{rate: 4115, p99: 21}}}}}
+		return report{Commit: "0123abcd", Seconds: 60, Cells: []result{{Cell: cell,
+			VIPKV: []figures{{completed: 1, rate: 12345, p99: 7}}, Peer: []figures{{completed: 1, rate: 4115, p99: 21}}}}}
 	}
-	r := &results{chat: chatReport{Commit: "0123abcd"}, plain: pair("put, 64"), ranges: pair("put, 64"), scale: pair("put"), conversations: pair("send")}
-	for i, name := range []string{chatSubject, chatFewRanges, chatKeys, chatPostgresLive, chatPostgresClustered} {
+	r := &results{chat: chatReport{Commit: "0123abcd", WindowSeconds: 20}, suite: measure.Report{Commit: "0123abcd", Text: "figures\n"},
+		plain: pair("put, 64"), ranges: pair("put, 64"), scale: pair("put"), conversations: pair("send against append")}
+	for i, name := range []string{chatSubject, chatFewRanges, chatBase, chatPostgresLive, chatPostgresClustered} {
 		s := &chatResult{System: name, Cells: map[string][]figures{}}
 		for _, c := range chatCells() {
 			for round := 0; round < publishedWindowsMin && c.appliesTo(name); round++ {
-				s.Cells[c.name] = append(s.Cells[c.name], figures{rate: float64((800 + 100*round) * (i + 1)), p99: 50})
+				s.Cells[c.name] = append(s.Cells[c.name], figures{completed: float64(800 + 100*round), rate: float64((800 + 100*round) * (i + 1)), p99: 50})
 			}
 		}
 		r.chat.Systems = append(r.chat.Systems, s)
 	}
 	change(r)
 	dir = t.TempDir()
-	for name, report := range map[string]any{"chat": r.chat, "plain": r.plain, "ranges": r.ranges, "scale": r.scale, "conversations": r.conversations} {
+	for name, report := range map[string]any{"chat": r.chat, "plain": r.plain, "ranges": r.ranges, "scale": r.scale, "conversations": r.conversations,
+		"overload": r.suite, "crowd": r.suite, "neighbour": r.suite, "standby": r.suite} {
 		if err := writeJSON(filepath.Join(dir, name+".json"), report); err != nil {
 			t.Fatal(err)
 		}
@@ -65,52 +68,54 @@ func copyDocuments(t *testing.T) (root string, read func() string) {
 func TestPublish(t *testing.T) {
 	root, read := copyDocuments(t)
 	dir := writeResults(t, func(*results) {})
-	if err := publish(dir, root); err != nil {
+	if err := publish(dir, root, false); err != nil {
 		t.Fatal(err)
 	}
 	first := read()
 	for _, want := range []string{
-		"at commit 0123abcd", "| chat: all together | ops/s | 1,000 (900-1,100) | 2,000 (1,800-2,200) |", "| put, 64 | 12,345 | 4,115 | 3.00 | 7.00 | 21.0 |",
-		"| VIPKV | PostgreSQL, interleaved | PostgreSQL, clustered |", "(quartiles) |  | 0.25 (0.25-0.25) | 0.20 (0.20-0.20) |",
+		"standby -->\n\nfigures\n\nMeasured at commit 0123abcd",
+		"| chat: all together | ops/s | 1,000 (800-1,200) | 2,000 (1,600-2,400) |", "| put, 64 | 12,345 | 4,115 | 3.00 | 7.00 | 21.0 |",
+		"| VIPKV | PostgreSQL, interleaved | PostgreSQL, clustered |", "by it |  | 0.25 | 0.20 |", "| send | append | 12,345 |",
 		"| operations a second | 1,000 | 4,000 | 5,000 |", "| put |\n|---|\n| 3.0 |",
 	} {
 		if !strings.Contains(first, want) {
 			t.Errorf("the documents lack %q", want)
 		}
 	}
-	if err := publish(dir, root); err != nil || read() != first {
+	if err := publish(dir, root, false); err != nil || read() != first {
 		t.Errorf("a second run has changed the documents, or failed: %v", err)
 	}
 }
 
-func TestTableWithoutReportStays(t *testing.T) {
+func TestTableWithoutReportStaysOnlyOnRequest(t *testing.T) {
 	root, read := copyDocuments(t)
-	later := writeResults(t, func(r *results) {
-		r.chat.Commit, r.scale.Date = "89abcdef", time.Date(2001, 2, 3, 0, 0, 0, 0, time.UTC)
-	})
-	err := errors.Join(os.Remove(filepath.Join(later, "chat.json")), publish(writeResults(t, func(*results) {}), root), publish(later, root))
-	if n := strings.Count(read(), "2001-02-03"); err != nil || n != 1 || strings.Count(read(), "0123abcd") != 1 {
-		t.Errorf("%d tables name the later date: %v", n, err)
+	dir := writeResults(t, func(*results) {})
+	if err := os.Remove(filepath.Join(dir, "chat.json")); err != nil || publish(dir, root, false) == nil || publish(t.TempDir(), root, true) == nil {
+		t.Errorf("incomplete results were published (%v)", err)
 	}
-	if publish(t.TempDir(), root) == nil {
-		t.Error("an empty directory was published")
+	if err := publish(dir, root, true); err != nil || strings.Count(read(), "0123abcd") != 9 {
+		t.Errorf("%d tables name the new commit: %v", strings.Count(read(), "0123abcd"), err)
 	}
 }
 
 func TestPublishRefusesDoubtfulResults(t *testing.T) {
 	for want, change := range map[string]func(*results){
-		"names no commit":        func(r *results) { r.chat.Commit = "" },
-		"scale.json names no":    func(r *results) { r.scale.Commit = "" },
-		"lacks results of":       func(r *results) { delete(r.chat.Systems[1].Cells, "send") },
-		"failed operations":      func(r *results) { r.plain.Cells[0].Peer[0][failures] = 1 },
-		"beside other work":      func(r *results) { r.ranges.Cells[0].Peer[0][otherCores] = 1 },
-		"chat.json was measured": func(r *results) { r.chat.Systems[0].Cells[chatHeadline] = slices.Repeat([]figures{{otherCores: 1}}, 5) },
-		"has 1 windows":          func(r *results) { r.chat.Systems[0].Cells["send"] = []figures{{}} },
-		"has failures":           func(r *results) { r.chat.Systems[0].Cells["send"][0][failures] = 1 },
+		"names no commit":       func(r *results) { r.chat.Commit = "" },
+		"is of the commit":      func(r *results) { r.suite.Commit = "89abcdef" },
+		"scale.json: its rates": func(r *results) { r.scale.Seconds = 45 },
+		"chat.json: its rates":  func(r *results) { r.chat.WindowSeconds = 3 },
+		"lacks results of":      func(r *results) { delete(r.chat.Systems[1].Cells, "send") },
+		"failed operations":     func(r *results) { r.plain.Cells[0].Peer[0][failures] = 1 },
+		"beside other work":     func(r *results) { r.ranges.Cells[0].Peer[0][otherCores] = 1 },
+		"chat.json: it was": func(r *results) {
+			r.chat.Systems[0].Cells[chatHeadline] = slices.Repeat([]figures{{otherCores: .25}}, 5)
+		},
+		"has 1 windows": func(r *results) { r.chat.Systems[0].Cells["send"] = []figures{{}} },
+		"has failures":  func(r *results) { r.chat.Systems[0].Cells["send"][0][failures] = 1 },
 	} {
 		root, read := copyDocuments(t)
 		before := read()
-		if err := publish(writeResults(t, change), root); err == nil || !strings.Contains(err.Error(), want) || read() != before {
+		if err := publish(writeResults(t, change), root, false); err == nil || !strings.Contains(err.Error(), want) || read() != before {
 			t.Errorf("got %v, want %q and unchanged documents", err, want)
 		}
 	}

@@ -13,12 +13,13 @@ import (
 
 // report holds the results of a run.
 type report struct {
-	Date   time.Time `json:"date"`
-	Commit string    `json:"commit"` // see commitOf
-	Load   string    `json:"load"`   // the machine's load average before the run
-	Peer   string    `json:"peer"`   // the name of the baseline
-	Keys   int       `json:"keys"`
-	Cells  []result  `json:"cells"`
+	Date    time.Time `json:"date"`
+	Commit  string    `json:"commit"` // see measure.CommitOf
+	Load    string    `json:"load"`   // the machine's load average before the run
+	Peer    string    `json:"peer"`   // the name of the baseline
+	Keys    int       `json:"keys"`
+	Seconds float64   `json:"seconds"` // of all windows of a cell on one system
+	Cells   []result  `json:"cells"`
 
 	subject string // the name of what is compared with the baseline
 }
@@ -54,7 +55,7 @@ func (r *report) printHead(w io.Writer) {
 	fmt.Fprintln(w, "|---|---|---|---|---|---|---|")
 }
 
-// printVerdicts prints a row for each target of the cell, with both systems' medians and the verdict. If the cell has
+// printVerdicts prints a row for each target of the cell, with both systems' figures and the verdict. If the cell has
 // no targets, or targetsApply is false, it prints the rate and the p99 latency without a verdict.
 func (r *result) printVerdicts(w io.Writer, targetsApply bool) {
 	rows := r.cell.targets()
@@ -62,7 +63,7 @@ func (r *result) printVerdicts(w io.Writer, targetsApply bool) {
 		rows = []target{{figure: rate}, {figure: p99}}
 	}
 	for _, t := range rows {
-		ours, theirs := median(r.VIPKV, t.figure), median(r.Peer, t.figure)
+		ours, theirs := overall(r.VIPKV, t.figure), overall(r.Peer, t.figure)
 		ratio, goal, verdict := r.ratio(t.figure), "-", "-"
 		if t.ratio > 0 {
 			goal, verdict = strconv.FormatFloat(t.ratio, 'g', -1, 64), t.verdict(ratio)
@@ -72,15 +73,8 @@ func (r *result) printVerdicts(w io.Writer, targetsApply bool) {
 	}
 }
 
-// ratio divides VIPKV's figure by the baseline's for each pair of windows, and returns the median of these ratios. A
-// change of the machine's speed between pairs does not affect the result.
-func (r *result) ratio(figure string) float64 {
-	var pairs []figures
-	for i, ours := range r.VIPKV {
-		pairs = append(pairs, figures{figure: ours[figure] / r.Peer[i][figure]})
-	}
-	return median(pairs, figure)
-}
+// ratio divides VIPKV's figure by the baseline's.
+func (r *result) ratio(figure string) float64 { return ratioOf(r.VIPKV, r.Peer, figure) }
 
 // threeDigits formats a number with about three digits.
 func threeDigits(n float64) string {
@@ -93,7 +87,7 @@ func threeDigits(n float64) string {
 	return strconv.FormatFloat(n, 'f', 2, 64)
 }
 
-// printFigures prints the medians of all figures.
+// printFigures prints all figures.
 func (r *report) printFigures(w io.Writer) {
 	names := []string{
 		rate, p50, p90, p99, p999, serverCPU, clientCPU, memory, deviceIO, otherCores, failures,
@@ -105,7 +99,7 @@ func (r *report) printFigures(w io.Writer) {
 		for i, windows := range [][]figures{c.VIPKV, c.Peer} {
 			fmt.Fprintf(w, "| %-13s | %-*s |", c.Cell, width, [...]string{r.subject, r.Peer}[i])
 			for _, name := range names {
-				fmt.Fprintf(w, " %*s |", len(name), threeDigits(median(windows, name)))
+				fmt.Fprintf(w, " %*s |", len(name), threeDigits(overall(windows, name)))
 			}
 			fmt.Fprintln(w)
 		}
@@ -115,21 +109,19 @@ func (r *report) printFigures(w io.Writer) {
 		r.otherCores())
 }
 
-// otherCores returns the median number of cores used by unrelated processes.
+// otherCores returns the mean number of cores used by unrelated processes.
 func (r *report) otherCores() float64 {
 	var all []figures
 	for _, c := range r.Cells {
 		all = slices.Concat(all, c.VIPKV, c.Peer)
 	}
-	return median(all, otherCores)
+	return overall(all, otherCores)
 }
 
 // failed returns how many operations failed in all windows.
 func (r *report) failed() (n int) {
 	for _, c := range r.Cells {
-		for _, f := range slices.Concat(c.VIPKV, c.Peer) {
-			n += int(f[failures])
-		}
+		n += int(overall(slices.Concat(c.VIPKV, c.Peer), failures))
 	}
 	return n
 }

@@ -54,7 +54,7 @@ func (o *options) checkSingle(given []string) error {
 		o.window = window
 	}
 	if !slices.Contains(given, "windows") && o.single != "conversations" {
-		o.windows = 3
+		o.windows = 4
 	}
 	if !slices.Contains(given, "only") {
 		o.cells = slices.DeleteFunc(o.cells, func(c cell) bool { return c.callers != 64 || !slices.Contains(workloads, c.name) })

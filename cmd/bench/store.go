@@ -45,7 +45,7 @@ type cluster struct {
 	caveat     string   // how the guarantees are weaker than those of VIPKV; empty if they are not
 	clients    []string // addresses for clients
 	peers      []string // addresses at which the nodes reach each other; unrelated to the flag -peer
-	metrics    []string // URLs of the nodes' metrics
+	metrics    []string // addresses of the nodes' metrics
 	syncMetric string   // name of the histogram that records the syncs of a node's log
 	data       []string // the nodes' data directories
 	apis       []string // addresses of VIPKV's HTTP API, with -http

@@ -1,6 +1,8 @@
 package main
 
-import "slices"
+import (
+	"slices"
+)
 
 // figures are the results of one window, by name.
 type figures map[string]float64
@@ -8,6 +10,7 @@ type figures map[string]float64
 // The names of figures.
 const (
 	rate       = "ops/s"
+	completed  = "operations" // that succeeded within the window
 	p50        = "p50 ms"
 	p90        = "p90 ms"
 	p99        = "p99 ms"
@@ -16,7 +19,7 @@ const (
 	clientCPU  = "client us/op"
 	memory     = "server MB"
 	deviceIO   = "device B/op" // bytes that the whole machine has written to the block device
-	otherCores = "other cores" // processors used by neither the systems nor this program
+	otherCores = "other cores" // processors used by neither the systems, the kernel's I/O threads, nor this program
 	failures   = "errors"
 )
 
@@ -79,13 +82,4 @@ func (t target) verdict(ratio float64) string {
 		return "level"
 	}
 	return "missed"
-}
-
-func median(windows []figures, name string) float64 {
-	var all []float64
-	for _, w := range windows {
-		all = append(all, w[name])
-	}
-	slices.Sort(all)
-	return all[len(all)/2]
 }

@@ -81,7 +81,7 @@ func clusterOf(nodes *proc.Cluster) *cluster {
 	}
 	for n := 1; n <= nodes.Len(); n++ {
 		c.peers = append(c.peers, nodes.Peer(n))
-		c.metrics = append(c.metrics, "http://"+nodes.HTTP(n)+"/metrics")
+		c.metrics = append(c.metrics, nodes.HTTP(n))
 		c.data = append(c.data, nodes.DataDir(n))
 		c.pids = append(c.pids, nodes.Process(n).PID())
 	}

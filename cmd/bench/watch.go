@@ -5,11 +5,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
@@ -68,31 +68,26 @@ func (b *bench) compareWatches(ctx context.Context) error {
 	return err
 }
 
-// compareSides measures two sides in turn, and prints the medians.
+// compareSides measures two sides in turn, and prints the means.
 func compareSides(ctx context.Context, windows int, sides [2]side, rows ...row) error {
 	var results [2][][]float64
-	for range windows {
-		for i, measure := range sides {
-			window, cancel := context.WithTimeout(ctx, time.Minute)
-			got, err := measure(window)
-			if cancel(); err != nil {
-				return fmt.Errorf("%s: %w", rows[0].name, err)
-			}
-			results[i] = append(results[i], got)
+	for _, i := range measure.Alternate(windows, 0, 1) {
+		window, cancel := context.WithTimeout(ctx, time.Minute)
+		got, err := sides[i](window)
+		if cancel(); err != nil {
+			return fmt.Errorf("%s: %w", rows[0].name, err)
 		}
+		results[i] = append(results[i], got)
 	}
 	for n, r := range rows {
-		var medians [2]float64
-		for i := range medians {
-			slices.SortFunc(results[i], func(a, b []float64) int { return slices.Compare(a[n:], b[n:]) })
-			medians[i] = results[i][windows/2][n]
-		}
+		figure := func(window []float64) float64 { return window[n] }
+		first, second := measure.Mean(results[0], figure), measure.Mean(results[1], figure)
 		t := target{figure: rate, ratio: r.target}
 		if r.atMost {
 			t.figure = p50
 		}
-		ratio := medians[0] / medians[1]
-		fmt.Printf("%-58s %10.2f %10.2f %6.2f %7.2f %s\n", r.name, medians[0], medians[1], ratio, r.target, t.verdict(ratio))
+		ratio := first / second
+		fmt.Printf("%-58s %10.2f %10.2f %6.2f %7.2f %s\n", r.name, first, second, ratio, r.target, t.verdict(ratio))
 	}
 	return nil
 }
@@ -111,53 +106,36 @@ func await(ctx context.Context, counter *atomic.Int64, n int64) error {
 
 // deliveryTime writes at a fixed rate, and returns the median and the 99th percentile of the time until a watch has it.
 func (b *bench) deliveryTime(ctx context.Context, c *cluster) ([]float64, error) {
-	n, began := int(b.window.Seconds()*watchRate), time.Now()
-	took, arrived := make([]float64, n), new(atomic.Int64)
+	var deliveries measure.Tally
+	began, arrived := time.Now(), new(atomic.Int64)
 	err := c.watchable(1).Follow(ctx, keyPrefix+"timed/", func(value []byte) {
-		if i := int(arrived.Load()); i < n {
-			took[i] = float64(time.Since(began)-time.Duration(binary.BigEndian.Uint64(value))) / 1e6
-			arrived.Add(1)
-		}
+		deliveries.Record(time.Since(began)-time.Duration(binary.BigEndian.Uint64(value)), nil)
+		arrived.Add(1)
 	})
 	if err != nil {
 		return nil, err
 	}
-	var writers sync.WaitGroup
-	errs := make([]error, n)
-	for i, first := 0, time.Now(); i < n; i++ {
-		_ = wait.Real{}.Sleep(ctx, time.Until(first.Add(time.Duration(i)*time.Second/watchRate)))
-		writers.Go(func() {
-			value := make([]byte, valueBytes)
-			binary.BigEndian.PutUint64(value, uint64(time.Since(began)))
-			errs[i] = c.watchable(0).Put(ctx, fmt.Sprint(keyPrefix, "timed/", i), value)
-		})
-	}
-	writers.Wait()
-	if err := errors.Join(errs...); err != nil {
+	puts := measure.Load{Rate: watchRate}.Run(ctx, b.window, func(ctx context.Context, call measure.Call) error {
+		value := make([]byte, valueBytes)
+		binary.BigEndian.PutUint64(value, uint64(time.Since(began)))
+		return c.watchable(0).Put(ctx, fmt.Sprint(keyPrefix, "timed/", call.N), value)
+	})
+	if err := errors.Join(puts.Err, await(ctx, arrived, int64(puts.Served))); err != nil {
 		return nil, err
 	}
-	if err := await(ctx, arrived, int64(n)); err != nil {
-		return nil, err
-	}
-	slices.Sort(took)
-	return []float64{took[n/2], took[n*99/100]}, nil
+	return []float64{deliveries.Millis(.5), deliveries.Millis(.99)}, nil
 }
 
 // putFor makes callers put keys below a prefix for one window, and returns the number of puts.
 func (b *bench) putFor(ctx context.Context, c *cluster, prefix string, callers int) (int64, error) {
-	var puts atomic.Int64
-	var writers sync.WaitGroup
-	errs, end := make([]error, callers), time.Now().Add(b.window)
-	for i := range callers {
-		value := c.newCaller().value()
-		writers.Go(func() {
-			for errs[i] == nil && time.Now().Before(end) {
-				errs[i] = c.watchable(i).Put(ctx, fmt.Sprintf("%s%08d", prefix, puts.Add(1)), value)
-			}
-		})
+	values := make([][]byte, callers)
+	for i := range values {
+		values[i] = c.newCaller().value()
 	}
-	writers.Wait()
-	return puts.Load(), errors.Join(errs...)
+	puts := measure.Load{Callers: callers}.Run(ctx, b.window, func(ctx context.Context, call measure.Call) error {
+		return c.watchable(call.Caller).Put(ctx, fmt.Sprintf("%s%08d", prefix, call.N), values[call.Caller])
+	})
+	return int64(puts.Served), errors.Join(puts.Err, ctx.Err())
 }
 
 // fanOut returns the deliveries a second to the watchers of one room, which share the clients. Its messages are keys,

@@ -23,11 +23,6 @@ type caller struct {
 	keys   int // see cluster.keys
 	rand   *rand.Rand
 	source *rand.ChaCha8 // the source of rand
-
-	latencies []float64 // milliseconds
-	completed int       // operations that succeeded before the window ended
-	failed    int
-	lastErr   error // the error of the most recent failed operation
 }
 
 // newCaller returns a caller with a seed that c has not used before, so that a window does not find its keys in caches

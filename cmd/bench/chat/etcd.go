@@ -80,8 +80,8 @@ func (s *Etcd) Load(ctx context.Context, t *Tenant, done func(int)) error {
 // Loaded implements Store.
 func (s *Etcd) Loaded(context.Context) error { return nil }
 
-// Sends implements Store.
-func (s *Etcd) Sends() Sends { return Sends{CheckMembers: true, MarkAsRead: true} }
+// MarksAsRead implements Store.
+func (s *Etcd) MarksAsRead() bool { return true }
 
 // Send implements Store. It assumes that the sender has seen the last message, and then needs one transaction. Otherwise
 // that transaction reads the last number for the next attempt.

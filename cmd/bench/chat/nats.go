@@ -213,8 +213,8 @@ func (s *NATS) Load(ctx context.Context, t *Tenant, done func(int)) error {
 // Loaded implements Store.
 func (s *NATS) Loaded(context.Context) error { return nil }
 
-// Sends implements Store. The cursor is published before the message has its number.
-func (s *NATS) Sends() Sends { return Sends{CheckMembers: true} }
+// MarksAsRead implements Store. The cursor is published before the message has its number.
+func (s *NATS) MarksAsRead() bool { return false }
 
 // Send implements Store. It looks for the sender's cursor, and then publishes the message and the cursor at the same time.
 // These steps are not atomic, and the cursor is a plain put, which a concurrent send of the same user can lower.

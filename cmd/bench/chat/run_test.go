@@ -36,7 +36,7 @@ func newMemory(d *Data, defect string, marks bool) *memory {
 }
 
 func (s *memory) Linearizable() bool { return true }
-func (s *memory) Sends() Sends       { return Sends{CheckMembers: true, MarkAsRead: s.marks} }
+func (s *memory) MarksAsRead() bool  { return s.marks }
 
 func (s *memory) Send(_ context.Context, m Outgoing) (uint64, error) {
 	if !slices.Contains(m.To.Members[:], m.From) {

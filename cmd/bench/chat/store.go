@@ -17,9 +17,10 @@ type Store interface {
 	// Loaded is called once, after all tenants were loaded.
 	Loaded(ctx context.Context) error
 	// Send gives a message the conversation's next number and stores it, unless its client id is known. It also raises the
-	// sender's cursor. It returns the number when both are synced on two copies.
+	// sender's cursor. It returns the number when both are synced on two copies. A stranger gets ErrNotMember.
 	Send(ctx context.Context, m Outgoing) (number uint64, err error)
-	Sends() Sends
+	// MarksAsRead reports whether a send raises the cursor to its own number, rather than to Outgoing.Seen.
+	MarksAsRead() bool
 	// Latest returns the newest PageMessages messages of a conversation, the oldest first. The reader knows from the list
 	// of conversations that the message with the number seen exists.
 	Latest(ctx context.Context, c *Conversation, seen uint64) ([]Message, error)
@@ -37,12 +38,6 @@ type Store interface {
 type MemberStore interface {
 	// History is like Store.Latest, but returns messages only if u is a member of c.
 	History(ctx context.Context, c *Conversation, u *User) ([]Message, error)
-}
-
-// Sends describes the sends of a Store.
-type Sends struct {
-	CheckMembers bool // the send of a user who is no member fails with ErrNotMember, and stores nothing
-	MarkAsRead   bool // a send raises the cursor to its own number; otherwise to Outgoing.Seen
 }
 
 // ErrNotMember is the error of a send to a conversation of others.
