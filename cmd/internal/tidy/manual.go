@@ -14,7 +14,6 @@ import (
 const (
 	contentsPage  = "docs/README.md"
 	changelogPage = "docs/reference/changelog.md"
-	benchmarkPage = "docs/reference/performance.md" // may name one commit: that of its figures
 )
 
 // searchTerms lists the usual terms of the field, by the page that a search for them must find.
@@ -50,7 +49,7 @@ func searchTerms() map[string][]string {
 //   - The anchor of each relative link is a heading of its target.
 //   - Each page in a folder of docs is linked from contentsPage. The ADRs are linked as a folder.
 //   - Each of searchTerms is on its page.
-//   - Only the changelog and docs/internals name commits, and benchmarkPage one.
+//   - Each generated table of figures names its commit. Apart from these, only the changelog and docs/internals name commits.
 func Manual(t *Tree) []Offence {
 	return slices.Concat(brokenAnchors(t), unlistedPages(t), missingTerms(t, searchTerms()), namedCommits(t))
 }
@@ -137,16 +136,19 @@ func missingTerms(t *Tree, terms map[string][]string) []Offence {
 func namedCommits(t *Tree) []Offence {
 	var out []Offence
 	hash := regexp.MustCompile(`\b([0-9a-f]{7,8}|[0-9a-f]{40})\b`)
+	table := regexp.MustCompile(`(?s)<!-- ((?:make bench|failover): \w+).*?end -->`)
 	for _, name := range t.pages() {
 		if name == changelogPage || within(name, "docs/internals") {
 			continue
 		}
-		commits := slices.DeleteFunc(hash.FindAllString(string(t.texts[name]), -1), func(word string) bool {
+		for _, m := range table.FindAllSubmatch(t.texts[name], -1) {
+			if !hash.Match(m[0]) {
+				out = append(out, Offence{name, fmt.Sprintf("the table of %q names no commit", m[1])})
+			}
+		}
+		commits := slices.DeleteFunc(hash.FindAllString(string(table.ReplaceAll(t.texts[name], nil)), -1), func(word string) bool {
 			return !strings.ContainsAny(word, "0123456789") || !strings.ContainsAny(word, "abcdef") || word == "ed25519"
 		})
-		if name == benchmarkPage && len(commits) > 0 {
-			commits = commits[1:]
-		}
 		for _, commit := range commits {
 			out = append(out, Offence{name, "names the commit " + commit + "; name a release instead"})
 		}
