@@ -4,6 +4,7 @@ import (
 	"crypto/ed25519"
 	"crypto/x509"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -20,7 +21,7 @@ import (
 // This file has credentials, JWTs and roles. They belong to the customer, so they follow a replacement, a recovery, and
 // a restore of all tenants that keeps them.
 
-const roleName = "reader"
+const roleName, oldCAsMax = "reader", 4
 
 // guardedKeys are the keys that the role may allow to read.
 func guardedKeys() []string { return []string{"access/one", "access/two"} }
@@ -31,12 +32,13 @@ type pass struct {
 	credential       string
 	signer           *token.Signer
 	limited, revoked bool
+	stranded         bool // it names a CA that has ended
 }
 
 // addOldCA counts the old CA that a pairing adds, as a restore with credentials does. If the cluster can keep no further one,
 // it requires that a pairing is refused and harms no credential, and returns false.
 func (s *sequence) addOldCA() bool {
-	if s.oldCAs++; s.oldCAs <= 4 {
+	if s.oldCAs++; s.oldCAs <= oldCAsMax {
 		return true
 	}
 	s.logf("pair with too many old CAs")
@@ -55,6 +57,18 @@ func (s *sequence) addOldCA() bool {
 	s.await(patience, "the end of the pairing", func() error { return s.admin.Unpair(s.ctx) })
 	s.checkAccess()
 	return false
+}
+
+// noteEndedCAs strands the passes of the old CAs that a restore has ended. It may do so only for lack of room, and with a warning.
+func (s *sequence) noteEndedCAs(warnings []string) {
+	for _, m := range regexp.MustCompile(`the old authority (\S+) has ended`).FindAllStringSubmatch(strings.Join(warnings, "\n"), -1) {
+		equal(s, "whether there was no room, when "+m[0], s.oldCAs > oldCAsMax, true)
+		for _, passes := range s.passes {
+			for _, p := range passes {
+				p.stranded = p.stranded || strings.Contains(p.credential, m[1]) || p.signer != nil && p.signer.Authority == m[1]
+			}
+		}
+	}
 }
 
 // changeRole sets or deletes a tenant's role.
@@ -182,6 +196,8 @@ func (s *sequence) tryPass(t *tenant, p *pass) {
 	for _, key := range guardedKeys() {
 		what := fmt.Sprintf("the answer to %s of %v for %s", p.id, t, key)
 		switch _, err := c.Get(s.ctx, []byte(key)); {
+		case p.stranded:
+			equal(s, fmt.Sprintf("whether %s (%v) is about the CA", what, err), strings.Contains(fmt.Sprint(err), "not in the cluster"), true)
 		case p.revoked:
 			equal(s, what, status.Code(err), codes.Unauthenticated)
 		case t.phase != active:

@@ -43,7 +43,9 @@ func (s *sequence) restoreAll(o restore.Options, keepCredentials bool) ([]restor
 	}
 	outcomes, err := plan.Run(s.ctx, nil)
 	if err == nil && keepCredentials {
-		_, err = plan.Target.Keep.Finish(s.ctx)
+		var kept restore.Kept
+		kept, err = plan.Target.Keep.Finish(s.ctx)
+		s.noteEndedCAs(kept.Warnings)
 	}
 	return outcomes, err
 }
