@@ -10,7 +10,9 @@ import (
 // overall returns a figure of all windows together. Rates and costs count all operations and all time. Failures add up, and
 // the other figures are means.
 func overall(windows []figures, name string) float64 {
-	mean := func(figure string) float64 { return measure.Mean(windows, func(f figures) float64 { return f[figure] }) }
+	mean := func(figure string) float64 {
+		return measure.Mean(windows, func(f figures) float64 { return f[figure] })
+	}
 	switch name {
 	case rate:
 		return mean(completed) / measure.Mean(windows, func(f figures) float64 { return f[completed] / f[rate] })
@@ -22,7 +24,9 @@ func overall(windows []figures, name string) float64 {
 	return mean(name)
 }
 
-func ratioOf(ours, theirs []figures, name string) float64 { return overall(ours, name) / overall(theirs, name) }
+func ratioOf(ours, theirs []figures, name string) float64 {
+	return overall(ours, name) / overall(theirs, name)
+}
 
 // span is a figure of all windows together, with its extremes in single ones.
 type span struct{ low, all, high float64 }
