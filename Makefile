@@ -52,8 +52,8 @@ test-ci: ## the stages that CI runs after make test (some need root; STAGES='A B
 test-all: ## the release gate: all stages that have not yet passed for this code (hours, as root; STAGES='A B': only these)
 	@$(GATE) record $(STAGES)
 
-bench: build build-bench ## measure, and rewrite the performance page: an hour, as root (BENCH=-help: run bin/bench with these flags instead)
-	$(if $(BENCH),bin/bench $(BENCH),$(MAKE) bench-report)
+bench: ## measure, and rewrite the performance page: three hours, as root (CASE=NAME: only this benchmark; CASE=list prints them)
+	@$(MAKE) --no-print-directory -j1 -k $(addprefix bench/,$(or $(CASE),$(if $(BENCH),etcd,$(PUBLISHED) publish)))
 
 lint: ## go vet, staticcheck, and the rules of this repository (cmd/internal/tidy)
 	go vet ./...

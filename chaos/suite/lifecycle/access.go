@@ -4,13 +4,16 @@ import (
 	"crypto/ed25519"
 	"crypto/x509"
 	"fmt"
+	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/operate/sites"
 	"github.com/vipkv/vipkv/proto/token"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -18,7 +21,7 @@ import (
 // This file has credentials, JWTs and roles. They belong to the customer, so they follow a replacement, a recovery, and
 // a restore of all tenants that keeps them.
 
-const roleName = "reader"
+const roleName, oldCAsMax = "reader", 4
 
 // guardedKeys are the keys that the role may allow to read.
 func guardedKeys() []string { return []string{"access/one", "access/two"} }
@@ -29,13 +32,43 @@ type pass struct {
 	credential       string
 	signer           *token.Signer
 	limited, revoked bool
+	stranded         bool // it names a CA that has ended
 }
 
-// addOldCA counts the old CA that a pairing or a restore with credentials adds. It returns false if the cluster can keep no
-// further one, because the sequence never replaces the credentials that name them.
+// addOldCA counts the old CA that a pairing adds, as a restore with credentials does. If the cluster can keep no further one,
+// it requires that a pairing is refused and harms no credential, and returns false.
 func (s *sequence) addOldCA() bool {
-	s.oldCAs++
-	return s.oldCAs <= 4
+	if s.oldCAs++; s.oldCAs <= oldCAsMax {
+		return true
+	}
+	s.logf("pair with too many old CAs")
+	c, err := s.cluster.NewNeighbor()
+	s.must(err)
+	defer c.Close()
+	_, err = c.Add()
+	s.must(err)
+	s.must(c.WaitHealthy(s.ctx, 1))
+	west, err := c.Admin(s.ctx)
+	s.must(err)
+	err = sites.Pair(s.ctx, sites.Site{Name: "east", Admin: s.admin}, sites.Site{Name: "west", Admin: west})
+	if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "vipkv cluster authority end") {
+		s.failf("a pairing with too many old CAs returns %v", err)
+	}
+	s.await(patience, "the end of the pairing", func() error { return s.admin.Unpair(s.ctx) })
+	s.checkAccess()
+	return false
+}
+
+// noteEndedCAs strands the passes of the old CAs that a restore has ended. It may do so only for lack of room, and with a warning.
+func (s *sequence) noteEndedCAs(warnings []string) {
+	for _, m := range regexp.MustCompile(`the old authority (\S+) has ended`).FindAllStringSubmatch(strings.Join(warnings, "\n"), -1) {
+		equal(s, "whether there was no room, when "+m[0], s.oldCAs > oldCAsMax, true)
+		for _, passes := range s.passes {
+			for _, p := range passes {
+				p.stranded = p.stranded || strings.Contains(p.credential, m[1]) || p.signer != nil && p.signer.Authority == m[1]
+			}
+		}
+	}
 }
 
 // changeRole sets or deletes a tenant's role.
@@ -163,6 +196,8 @@ func (s *sequence) tryPass(t *tenant, p *pass) {
 	for _, key := range guardedKeys() {
 		what := fmt.Sprintf("the answer to %s of %v for %s", p.id, t, key)
 		switch _, err := c.Get(s.ctx, []byte(key)); {
+		case p.stranded:
+			equal(s, fmt.Sprintf("whether %s (%v) is about the CA", what, err), strings.Contains(fmt.Sprint(err), "not in the cluster"), true)
 		case p.revoked:
 			equal(s, what, status.Code(err), codes.Unauthenticated)
 		case t.phase != active:
