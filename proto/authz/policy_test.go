@@ -131,6 +131,8 @@ func TestRequestsAgainstNaiveCheck(t *testing.T) {
 				&vipkvpb.AppendRememberedRequest{Append: appendA}: n.may(a, appendTo),
 				&vipkvpb.ImportRequest{Append: appendA}:           n.may(a, read, appendTo, amend),
 				&vipkvpb.ListConsumersRequest{}:                   true,
+				&vipkvpb.LockRequest{Turn: &vipkvpb.Turn{Reads: both[:1], Writes: both[1:],
+					Scans: []*vipkvpb.Turn_Span{{Start: a, End: b}}}}: n.may(a, read) && mayLock(b) && n.mayAll(inSpan, read),
 				&vipkvpb.RegisterConsumerRequest{Cursor: a, Target: &vipkvpb.WatchTarget{
 					Kind: &vipkvpb.WatchTarget_Stream{Stream: b}}}: n.may(a, read, write) && n.may(b, read, watch),
 				&vipkvpb.SetMembersIfRequest{Change: &vipkvpb.SetMembersRequest{

@@ -69,7 +69,11 @@ func (c *checker) request(request any) {
 	case *vipkvpb.CommitRequest:
 		c.commit(r)
 	case *vipkvpb.LockRequest:
-		c.lock(r.Key)
+		if r.Turn != nil {
+			c.turn(r.Turn)
+		} else {
+			c.lock(r.Key)
+		}
 		for _, key := range r.Holds {
 			c.lock(key)
 		}

@@ -776,6 +776,7 @@ type Throttled struct {
 	// The cause is the load on the node, and not a quota or another limit of the caller. Retries add to that load, so a
 	// client should bound their number.
 	Overloaded    bool `protobuf:"varint,3,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
+	Locked        bool `protobuf:"varint,8,opt,name=locked,proto3" json:"locked,omitempty"` // the cause is the Turn of another transaction
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -827,6 +828,13 @@ func (x *Throttled) GetRetryAfterMs() int64 {
 func (x *Throttled) GetOverloaded() bool {
 	if x != nil {
 		return x.Overloaded
+	}
+	return false
+}
+
+func (x *Throttled) GetLocked() bool {
+	if x != nil {
+		return x.Locked
 	}
 	return false
 }
@@ -2008,13 +2016,14 @@ const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\x05start\x18\x03 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x04 \x01(\fR\x03end\x12'\n" +
 	"\x0fleader_endpoint\x18\x05 \x01(\tR\x0eleaderEndpoint\x12+\n" +
-	"\x11replica_endpoints\x18\x06 \x03(\tR\x10replicaEndpoints\"i\n" +
+	"\x11replica_endpoints\x18\x06 \x03(\tR\x10replicaEndpoints\"\x81\x01\n" +
 	"\tThrottled\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12$\n" +
 	"\x0eretry_after_ms\x18\x02 \x01(\x03R\fretryAfterMs\x12\x1e\n" +
 	"\n" +
 	"overloaded\x18\x03 \x01(\bR\n" +
-	"overloaded\"#\n" +
+	"overloaded\x12\x16\n" +
+	"\x06locked\x18\b \x01(\bR\x06locked\"#\n" +
 	"\tAmbiguous\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"N\n" +
 	"\x0fConditionFailed\x12\x14\n" +

@@ -1011,6 +1011,8 @@ type LockRequest struct {
 	// The keys whose locks the owner has already, at most 100. With them, a cycle of waits ends with the error Deadlock.
 	// Without them, it ends when a lock expires.
 	Holds         [][]byte `protobuf:"bytes,4,rep,name=holds,proto3" json:"holds,omitempty"`
+	Turn          *Turn    `protobuf:"bytes,5,opt,name=turn,proto3" json:"turn,omitempty"`    // instead of key and holds; a renewal and a release repeat it
+	Renew         bool     `protobuf:"varint,6,opt,name=renew,proto3" json:"renew,omitempty"` // with turn: extend it without waiting
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1073,6 +1075,83 @@ func (x *LockRequest) GetHolds() [][]byte {
 	return nil
 }
 
+func (x *LockRequest) GetTurn() *Turn {
+	if x != nil {
+		return x.Turn
+	}
+	return nil
+}
+
+func (x *LockRequest) GetRenew() bool {
+	if x != nil {
+		return x.Renew
+	}
+	return false
+}
+
+// Turn locks all that a transaction reads. Until it is released, other writes to these keys wait, or fail with Throttled
+// if their deadline is near. Keys that the caller may neither write nor delete are not locked. A turn ends 5 s after its
+// last renewal, after a minute in all, and when a range gets another leader. Its limits are those of a Commit.
+type Turn struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Reads         [][]byte               `protobuf:"bytes,1,rep,name=reads,proto3" json:"reads,omitempty"`
+	Scans         []*Turn_Span           `protobuf:"bytes,2,rep,name=scans,proto3" json:"scans,omitempty"`
+	Writes        [][]byte               `protobuf:"bytes,3,rep,name=writes,proto3" json:"writes,omitempty"` // two turns wait for each other only if one writes what the other reads
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Turn) Reset() {
+	*x = Turn{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Turn) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Turn) ProtoMessage() {}
+
+func (x *Turn) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Turn.ProtoReflect.Descriptor instead.
+func (*Turn) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *Turn) GetReads() [][]byte {
+	if x != nil {
+		return x.Reads
+	}
+	return nil
+}
+
+func (x *Turn) GetScans() []*Turn_Span {
+	if x != nil {
+		return x.Scans
+	}
+	return nil
+}
+
+func (x *Turn) GetWrites() [][]byte {
+	if x != nil {
+		return x.Writes
+	}
+	return nil
+}
+
 type LockResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Held          bool                   `protobuf:"varint,1,opt,name=held,proto3" json:"held,omitempty"` // false: the call has waited for up to 750 ms; call again
@@ -1082,7 +1161,7 @@ type LockResponse struct {
 
 func (x *LockResponse) Reset() {
 	*x = LockResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[17]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1094,7 +1173,7 @@ func (x *LockResponse) String() string {
 func (*LockResponse) ProtoMessage() {}
 
 func (x *LockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[17]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1107,7 +1186,7 @@ func (x *LockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResponse.ProtoReflect.Descriptor instead.
 func (*LockResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LockResponse) GetHeld() bool {
@@ -1128,7 +1207,7 @@ type AddRequest struct {
 
 func (x *AddRequest) Reset() {
 	*x = AddRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[18]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1140,7 +1219,7 @@ func (x *AddRequest) String() string {
 func (*AddRequest) ProtoMessage() {}
 
 func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[18]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1153,7 +1232,7 @@ func (x *AddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
 func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AddRequest) GetKey() []byte {
@@ -1190,7 +1269,7 @@ type AddExpiringRequest struct {
 
 func (x *AddExpiringRequest) Reset() {
 	*x = AddExpiringRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1202,7 +1281,7 @@ func (x *AddExpiringRequest) String() string {
 func (*AddExpiringRequest) ProtoMessage() {}
 
 func (x *AddExpiringRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1215,7 +1294,7 @@ func (x *AddExpiringRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddExpiringRequest.ProtoReflect.Descriptor instead.
 func (*AddExpiringRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AddExpiringRequest) GetKey() []byte {
@@ -1264,7 +1343,7 @@ type SetMaxRequest struct {
 
 func (x *SetMaxRequest) Reset() {
 	*x = SetMaxRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1276,7 +1355,7 @@ func (x *SetMaxRequest) String() string {
 func (*SetMaxRequest) ProtoMessage() {}
 
 func (x *SetMaxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1289,7 +1368,7 @@ func (x *SetMaxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMaxRequest.ProtoReflect.Descriptor instead.
 func (*SetMaxRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SetMaxRequest) GetKey() []byte {
@@ -1324,7 +1403,7 @@ type NumberResponse struct {
 
 func (x *NumberResponse) Reset() {
 	*x = NumberResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[21]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1336,7 +1415,7 @@ func (x *NumberResponse) String() string {
 func (*NumberResponse) ProtoMessage() {}
 
 func (x *NumberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[21]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1349,7 +1428,7 @@ func (x *NumberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NumberResponse.ProtoReflect.Descriptor instead.
 func (*NumberResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *NumberResponse) GetValue() int64 {
@@ -1383,7 +1462,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[22]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1395,7 +1474,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[22]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1408,7 +1487,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Condition) GetKey() []byte {
@@ -1438,7 +1517,7 @@ type Unchanged struct {
 
 func (x *Unchanged) Reset() {
 	*x = Unchanged{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1450,7 +1529,7 @@ func (x *Unchanged) String() string {
 func (*Unchanged) ProtoMessage() {}
 
 func (x *Unchanged) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1463,7 +1542,7 @@ func (x *Unchanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unchanged.ProtoReflect.Descriptor instead.
 func (*Unchanged) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Unchanged) GetStart() []byte {
@@ -1507,7 +1586,7 @@ type Mutation struct {
 
 func (x *Mutation) Reset() {
 	*x = Mutation{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1519,7 +1598,7 @@ func (x *Mutation) String() string {
 func (*Mutation) ProtoMessage() {}
 
 func (x *Mutation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1532,7 +1611,7 @@ func (x *Mutation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mutation.ProtoReflect.Descriptor instead.
 func (*Mutation) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Mutation) GetKey() []byte {
@@ -1619,14 +1698,15 @@ type CommitRequest struct {
 	Appends []*AppendRequest `protobuf:"bytes,5,rep,name=appends,proto3" json:"appends,omitempty"`
 	// The key of the mutation that saves a consumer's position (see Watch.RegisterConsumer). At a full storage quota, a
 	// Commit that otherwise only deletes is carried out.
-	Cursor        []byte `protobuf:"bytes,6,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Cursor        []byte     `protobuf:"bytes,6,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	TurnOwner     *RequestId `protobuf:"bytes,12,opt,name=turn_owner,json=turnOwner,proto3" json:"turn_owner,omitempty"` // LockRequest.owner, if the transaction has a Turn
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CommitRequest) Reset() {
 	*x = CommitRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[25]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1638,7 +1718,7 @@ func (x *CommitRequest) String() string {
 func (*CommitRequest) ProtoMessage() {}
 
 func (x *CommitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[25]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1651,7 +1731,7 @@ func (x *CommitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitRequest.ProtoReflect.Descriptor instead.
 func (*CommitRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CommitRequest) GetConditions() []*Condition {
@@ -1696,6 +1776,13 @@ func (x *CommitRequest) GetCursor() []byte {
 	return nil
 }
 
+func (x *CommitRequest) GetTurnOwner() *RequestId {
+	if x != nil {
+		return x.TurnOwner
+	}
+	return nil
+}
+
 type CommitResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // for a duplicate without mutations: the version of its first append, which may be 0
@@ -1707,7 +1794,7 @@ type CommitResponse struct {
 
 func (x *CommitResponse) Reset() {
 	*x = CommitResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1719,7 +1806,7 @@ func (x *CommitResponse) String() string {
 func (*CommitResponse) ProtoMessage() {}
 
 func (x *CommitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1732,7 +1819,7 @@ func (x *CommitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitResponse.ProtoReflect.Descriptor instead.
 func (*CommitResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CommitResponse) GetVersion() uint64 {
@@ -1765,7 +1852,7 @@ type ProgressRequest struct {
 
 func (x *ProgressRequest) Reset() {
 	*x = ProgressRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1777,7 +1864,7 @@ func (x *ProgressRequest) String() string {
 func (*ProgressRequest) ProtoMessage() {}
 
 func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1790,7 +1877,7 @@ func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRequest.ProtoReflect.Descriptor instead.
 func (*ProgressRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ProgressRequest) GetRequestId() *RequestId {
@@ -1812,7 +1899,7 @@ type ProgressResponse struct {
 
 func (x *ProgressResponse) Reset() {
 	*x = ProgressResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1824,7 +1911,7 @@ func (x *ProgressResponse) String() string {
 func (*ProgressResponse) ProtoMessage() {}
 
 func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1837,7 +1924,7 @@ func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressResponse.ProtoReflect.Descriptor instead.
 func (*ProgressResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ProgressResponse) GetTotal() uint32 {
@@ -1873,7 +1960,7 @@ type Barrier struct {
 
 func (x *Barrier) Reset() {
 	*x = Barrier{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1885,7 +1972,7 @@ func (x *Barrier) String() string {
 func (*Barrier) ProtoMessage() {}
 
 func (x *Barrier) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1898,7 +1985,7 @@ func (x *Barrier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Barrier.ProtoReflect.Descriptor instead.
 func (*Barrier) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Barrier) GetOwner() string {
@@ -1933,7 +2020,7 @@ type SetBarrierRequest struct {
 
 func (x *SetBarrierRequest) Reset() {
 	*x = SetBarrierRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1945,7 +2032,7 @@ func (x *SetBarrierRequest) String() string {
 func (*SetBarrierRequest) ProtoMessage() {}
 
 func (x *SetBarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1958,7 +2045,7 @@ func (x *SetBarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBarrierRequest.ProtoReflect.Descriptor instead.
 func (*SetBarrierRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetBarrierRequest) GetOwner() string {
@@ -1992,7 +2079,7 @@ type ReleaseBarrierRequest struct {
 
 func (x *ReleaseBarrierRequest) Reset() {
 	*x = ReleaseBarrierRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2004,7 +2091,7 @@ func (x *ReleaseBarrierRequest) String() string {
 func (*ReleaseBarrierRequest) ProtoMessage() {}
 
 func (x *ReleaseBarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2017,7 +2104,7 @@ func (x *ReleaseBarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseBarrierRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseBarrierRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ReleaseBarrierRequest) GetOwner() string {
@@ -2042,7 +2129,7 @@ type BarriersRequest struct {
 
 func (x *BarriersRequest) Reset() {
 	*x = BarriersRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2054,7 +2141,7 @@ func (x *BarriersRequest) String() string {
 func (*BarriersRequest) ProtoMessage() {}
 
 func (x *BarriersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2067,7 +2154,7 @@ func (x *BarriersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarriersRequest.ProtoReflect.Descriptor instead.
 func (*BarriersRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{33}
 }
 
 // BarriersResponse is the state after the call.
@@ -2082,7 +2169,7 @@ type BarriersResponse struct {
 
 func (x *BarriersResponse) Reset() {
 	*x = BarriersResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2094,7 +2181,7 @@ func (x *BarriersResponse) String() string {
 func (*BarriersResponse) ProtoMessage() {}
 
 func (x *BarriersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2107,7 +2194,7 @@ func (x *BarriersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarriersResponse.ProtoReflect.Descriptor instead.
 func (*BarriersResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BarriersResponse) GetSafePoint() uint64 {
@@ -2141,7 +2228,7 @@ type VersionsRequest struct {
 
 func (x *VersionsRequest) Reset() {
 	*x = VersionsRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2153,7 +2240,7 @@ func (x *VersionsRequest) String() string {
 func (*VersionsRequest) ProtoMessage() {}
 
 func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2166,7 +2253,7 @@ func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsRequest.ProtoReflect.Descriptor instead.
 func (*VersionsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{34}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *VersionsRequest) GetKey() []byte {
@@ -2194,7 +2281,7 @@ type VersionsResponse struct {
 
 func (x *VersionsResponse) Reset() {
 	*x = VersionsResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2206,7 +2293,7 @@ func (x *VersionsResponse) String() string {
 func (*VersionsResponse) ProtoMessage() {}
 
 func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2219,7 +2306,7 @@ func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsResponse.ProtoReflect.Descriptor instead.
 func (*VersionsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{35}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *VersionsResponse) GetLock() *Lock {
@@ -2257,7 +2344,7 @@ type StoredVersion struct {
 
 func (x *StoredVersion) Reset() {
 	*x = StoredVersion{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2269,7 +2356,7 @@ func (x *StoredVersion) String() string {
 func (*StoredVersion) ProtoMessage() {}
 
 func (x *StoredVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2282,7 +2369,7 @@ func (x *StoredVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredVersion.ProtoReflect.Descriptor instead.
 func (*StoredVersion) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{36}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *StoredVersion) GetVersion() uint64 {
@@ -2341,7 +2428,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2353,7 +2440,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2366,7 +2453,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{37}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Lock) GetOn() *Lockable {
@@ -2410,7 +2497,7 @@ type Lockable struct {
 
 func (x *Lockable) Reset() {
 	*x = Lockable{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2422,7 +2509,7 @@ func (x *Lockable) String() string {
 func (*Lockable) ProtoMessage() {}
 
 func (x *Lockable) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2435,7 +2522,7 @@ func (x *Lockable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lockable.ProtoReflect.Descriptor instead.
 func (*Lockable) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{38}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Lockable) GetName() []byte {
@@ -2475,7 +2562,7 @@ type LocksRequest struct {
 
 func (x *LocksRequest) Reset() {
 	*x = LocksRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2487,7 +2574,7 @@ func (x *LocksRequest) String() string {
 func (*LocksRequest) ProtoMessage() {}
 
 func (x *LocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2500,7 +2587,7 @@ func (x *LocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocksRequest.ProtoReflect.Descriptor instead.
 func (*LocksRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{39}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *LocksRequest) GetResumeToken() []byte {
@@ -2520,7 +2607,7 @@ type LocksResponse struct {
 
 func (x *LocksResponse) Reset() {
 	*x = LocksResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[40]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2532,7 +2619,7 @@ func (x *LocksResponse) String() string {
 func (*LocksResponse) ProtoMessage() {}
 
 func (x *LocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[40]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2545,7 +2632,7 @@ func (x *LocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocksResponse.ProtoReflect.Descriptor instead.
 func (*LocksResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{40}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *LocksResponse) GetLocks() []*Lock {
@@ -2574,7 +2661,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[41]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2586,7 +2673,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[41]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2599,7 +2686,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{41}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LocateRequest) GetStart() []byte {
@@ -2641,7 +2728,7 @@ type EndpointLocality struct {
 
 func (x *EndpointLocality) Reset() {
 	*x = EndpointLocality{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2653,7 +2740,7 @@ func (x *EndpointLocality) String() string {
 func (*EndpointLocality) ProtoMessage() {}
 
 func (x *EndpointLocality) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2666,7 +2753,7 @@ func (x *EndpointLocality) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndpointLocality.ProtoReflect.Descriptor instead.
 func (*EndpointLocality) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{42}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *EndpointLocality) GetEndpoint() string {
@@ -2694,7 +2781,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[43]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2706,7 +2793,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[43]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2719,7 +2806,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{43}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *LocateResponse) GetRanges() []*RangeRoute {
@@ -2739,6 +2826,58 @@ func (x *LocateResponse) GetNowMs() int64 {
 func (x *LocateResponse) GetLocalities() []*EndpointLocality {
 	if x != nil {
 		return x.Localities
+	}
+	return nil
+}
+
+type Turn_Span struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Start         []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"` // inclusive; empty: from the first key
+	End           []byte                 `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`     // exclusive; empty: to the last key
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Turn_Span) Reset() {
+	*x = Turn_Span{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Turn_Span) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Turn_Span) ProtoMessage() {}
+
+func (x *Turn_Span) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Turn_Span.ProtoReflect.Descriptor instead.
+func (*Turn_Span) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{17, 0}
+}
+
+func (x *Turn_Span) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *Turn_Span) GetEnd() []byte {
+	if x != nil {
+		return x.End
 	}
 	return nil
 }
@@ -2822,12 +2961,21 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"resume_key\x18\x02 \x01(\fR\tresumeKey\"\x0e\n" +
 	"\fBeginRequest\"\x1f\n" +
 	"\rBeginResponse\x12\x0e\n" +
-	"\x02at\x18\x01 \x01(\x04R\x02at\"z\n" +
+	"\x02at\x18\x01 \x01(\x04R\x02at\"\xb4\x01\n" +
 	"\vLockRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12)\n" +
 	"\x05owner\x18\x02 \x01(\v2\x13.vipkv.v1.RequestIdR\x05owner\x12\x18\n" +
 	"\arelease\x18\x03 \x01(\bR\arelease\x12\x14\n" +
-	"\x05holds\x18\x04 \x03(\fR\x05holds\"\"\n" +
+	"\x05holds\x18\x04 \x03(\fR\x05holds\x12\"\n" +
+	"\x04turn\x18\x05 \x01(\v2\x0e.vipkv.v1.TurnR\x04turn\x12\x14\n" +
+	"\x05renew\x18\x06 \x01(\bR\x05renew\"\x8f\x01\n" +
+	"\x04Turn\x12\x14\n" +
+	"\x05reads\x18\x01 \x03(\fR\x05reads\x12)\n" +
+	"\x05scans\x18\x02 \x03(\v2\x13.vipkv.v1.Turn.SpanR\x05scans\x12\x16\n" +
+	"\x06writes\x18\x03 \x03(\fR\x06writes\x1a.\n" +
+	"\x04Span\x12\x14\n" +
+	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\"\"\n" +
 	"\fLockResponse\x12\x12\n" +
 	"\x04held\x18\x01 \x01(\bR\x04held\"b\n" +
 	"\n" +
@@ -2866,7 +3014,7 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x06delete\x18\x04 \x01(\bR\x06delete\x12\x12\n" +
 	"\x03add\x18\x05 \x01(\x12H\x00R\x03add\x12\x19\n" +
 	"\aset_max\x18\x06 \x01(\x12H\x00R\x06setMaxB\b\n" +
-	"\x06number\"\xa8\x02\n" +
+	"\x06number\"\xdc\x02\n" +
 	"\rCommitRequest\x123\n" +
 	"\n" +
 	"conditions\x18\x01 \x03(\v2\x13.vipkv.v1.ConditionR\n" +
@@ -2876,7 +3024,9 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"request_id\x18\x03 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\x121\n" +
 	"\tunchanged\x18\x04 \x03(\v2\x13.vipkv.v1.UnchangedR\tunchanged\x121\n" +
 	"\aappends\x18\x05 \x03(\v2\x17.vipkv.v1.AppendRequestR\aappends\x12\x16\n" +
-	"\x06cursor\x18\x06 \x01(\fR\x06cursor\"~\n" +
+	"\x06cursor\x18\x06 \x01(\fR\x06cursor\x122\n" +
+	"\n" +
+	"turn_owner\x18\f \x01(\v2\x13.vipkv.v1.RequestIdR\tturnOwner\"~\n" +
 	"\x0eCommitResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1c\n" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x124\n" +
@@ -2989,7 +3139,7 @@ func file_vipkv_v1_kv_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_kv_proto_rawDescData
 }
 
-var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_vipkv_v1_kv_proto_goTypes = []any{
 	(*FollowerRead)(nil),          // 0: vipkv.v1.FollowerRead
 	(*GetRequest)(nil),            // 1: vipkv.v1.GetRequest
@@ -3008,38 +3158,40 @@ var file_vipkv_v1_kv_proto_goTypes = []any{
 	(*BeginRequest)(nil),          // 14: vipkv.v1.BeginRequest
 	(*BeginResponse)(nil),         // 15: vipkv.v1.BeginResponse
 	(*LockRequest)(nil),           // 16: vipkv.v1.LockRequest
-	(*LockResponse)(nil),          // 17: vipkv.v1.LockResponse
-	(*AddRequest)(nil),            // 18: vipkv.v1.AddRequest
-	(*AddExpiringRequest)(nil),    // 19: vipkv.v1.AddExpiringRequest
-	(*SetMaxRequest)(nil),         // 20: vipkv.v1.SetMaxRequest
-	(*NumberResponse)(nil),        // 21: vipkv.v1.NumberResponse
-	(*Condition)(nil),             // 22: vipkv.v1.Condition
-	(*Unchanged)(nil),             // 23: vipkv.v1.Unchanged
-	(*Mutation)(nil),              // 24: vipkv.v1.Mutation
-	(*CommitRequest)(nil),         // 25: vipkv.v1.CommitRequest
-	(*CommitResponse)(nil),        // 26: vipkv.v1.CommitResponse
-	(*ProgressRequest)(nil),       // 27: vipkv.v1.ProgressRequest
-	(*ProgressResponse)(nil),      // 28: vipkv.v1.ProgressResponse
-	(*Barrier)(nil),               // 29: vipkv.v1.Barrier
-	(*SetBarrierRequest)(nil),     // 30: vipkv.v1.SetBarrierRequest
-	(*ReleaseBarrierRequest)(nil), // 31: vipkv.v1.ReleaseBarrierRequest
-	(*BarriersRequest)(nil),       // 32: vipkv.v1.BarriersRequest
-	(*BarriersResponse)(nil),      // 33: vipkv.v1.BarriersResponse
-	(*VersionsRequest)(nil),       // 34: vipkv.v1.VersionsRequest
-	(*VersionsResponse)(nil),      // 35: vipkv.v1.VersionsResponse
-	(*StoredVersion)(nil),         // 36: vipkv.v1.StoredVersion
-	(*Lock)(nil),                  // 37: vipkv.v1.Lock
-	(*Lockable)(nil),              // 38: vipkv.v1.Lockable
-	(*LocksRequest)(nil),          // 39: vipkv.v1.LocksRequest
-	(*LocksResponse)(nil),         // 40: vipkv.v1.LocksResponse
-	(*LocateRequest)(nil),         // 41: vipkv.v1.LocateRequest
-	(*EndpointLocality)(nil),      // 42: vipkv.v1.EndpointLocality
-	(*LocateResponse)(nil),        // 43: vipkv.v1.LocateResponse
-	nil,                           // 44: vipkv.v1.EndpointLocality.LabelsEntry
-	(*RequestId)(nil),             // 45: vipkv.v1.RequestId
-	(*AppendRequest)(nil),         // 46: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),        // 47: vipkv.v1.AppendResponse
-	(*RangeRoute)(nil),            // 48: vipkv.v1.RangeRoute
+	(*Turn)(nil),                  // 17: vipkv.v1.Turn
+	(*LockResponse)(nil),          // 18: vipkv.v1.LockResponse
+	(*AddRequest)(nil),            // 19: vipkv.v1.AddRequest
+	(*AddExpiringRequest)(nil),    // 20: vipkv.v1.AddExpiringRequest
+	(*SetMaxRequest)(nil),         // 21: vipkv.v1.SetMaxRequest
+	(*NumberResponse)(nil),        // 22: vipkv.v1.NumberResponse
+	(*Condition)(nil),             // 23: vipkv.v1.Condition
+	(*Unchanged)(nil),             // 24: vipkv.v1.Unchanged
+	(*Mutation)(nil),              // 25: vipkv.v1.Mutation
+	(*CommitRequest)(nil),         // 26: vipkv.v1.CommitRequest
+	(*CommitResponse)(nil),        // 27: vipkv.v1.CommitResponse
+	(*ProgressRequest)(nil),       // 28: vipkv.v1.ProgressRequest
+	(*ProgressResponse)(nil),      // 29: vipkv.v1.ProgressResponse
+	(*Barrier)(nil),               // 30: vipkv.v1.Barrier
+	(*SetBarrierRequest)(nil),     // 31: vipkv.v1.SetBarrierRequest
+	(*ReleaseBarrierRequest)(nil), // 32: vipkv.v1.ReleaseBarrierRequest
+	(*BarriersRequest)(nil),       // 33: vipkv.v1.BarriersRequest
+	(*BarriersResponse)(nil),      // 34: vipkv.v1.BarriersResponse
+	(*VersionsRequest)(nil),       // 35: vipkv.v1.VersionsRequest
+	(*VersionsResponse)(nil),      // 36: vipkv.v1.VersionsResponse
+	(*StoredVersion)(nil),         // 37: vipkv.v1.StoredVersion
+	(*Lock)(nil),                  // 38: vipkv.v1.Lock
+	(*Lockable)(nil),              // 39: vipkv.v1.Lockable
+	(*LocksRequest)(nil),          // 40: vipkv.v1.LocksRequest
+	(*LocksResponse)(nil),         // 41: vipkv.v1.LocksResponse
+	(*LocateRequest)(nil),         // 42: vipkv.v1.LocateRequest
+	(*EndpointLocality)(nil),      // 43: vipkv.v1.EndpointLocality
+	(*LocateResponse)(nil),        // 44: vipkv.v1.LocateResponse
+	(*Turn_Span)(nil),             // 45: vipkv.v1.Turn.Span
+	nil,                           // 46: vipkv.v1.EndpointLocality.LabelsEntry
+	(*RequestId)(nil),             // 47: vipkv.v1.RequestId
+	(*AppendRequest)(nil),         // 48: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),        // 49: vipkv.v1.AppendResponse
+	(*RangeRoute)(nil),            // 50: vipkv.v1.RangeRoute
 }
 var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.GetRequest.follower:type_name -> vipkv.v1.FollowerRead
@@ -3047,71 +3199,74 @@ var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	4,  // 2: vipkv.v1.BatchGetResponse.items:type_name -> vipkv.v1.Item
 	0,  // 3: vipkv.v1.ScanRequest.follower:type_name -> vipkv.v1.FollowerRead
 	4,  // 4: vipkv.v1.ScanResponse.items:type_name -> vipkv.v1.Item
-	45, // 5: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
-	45, // 6: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
-	45, // 7: vipkv.v1.LockRequest.owner:type_name -> vipkv.v1.RequestId
-	45, // 8: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
-	45, // 9: vipkv.v1.AddExpiringRequest.request_id:type_name -> vipkv.v1.RequestId
-	45, // 10: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
-	22, // 11: vipkv.v1.CommitRequest.conditions:type_name -> vipkv.v1.Condition
-	24, // 12: vipkv.v1.CommitRequest.mutations:type_name -> vipkv.v1.Mutation
-	45, // 13: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
-	23, // 14: vipkv.v1.CommitRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	46, // 15: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
-	47, // 16: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
-	45, // 17: vipkv.v1.ProgressRequest.request_id:type_name -> vipkv.v1.RequestId
-	29, // 18: vipkv.v1.BarriersResponse.barriers:type_name -> vipkv.v1.Barrier
-	37, // 19: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
-	36, // 20: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
-	38, // 21: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
-	38, // 22: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
-	37, // 23: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
-	44, // 24: vipkv.v1.EndpointLocality.labels:type_name -> vipkv.v1.EndpointLocality.LabelsEntry
-	48, // 25: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
-	42, // 26: vipkv.v1.LocateResponse.localities:type_name -> vipkv.v1.EndpointLocality
-	1,  // 27: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
-	3,  // 28: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
-	6,  // 29: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
-	8,  // 30: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
-	10, // 31: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
-	12, // 32: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
-	18, // 33: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
-	19, // 34: vipkv.v1.KV.AddExpiring:input_type -> vipkv.v1.AddExpiringRequest
-	20, // 35: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
-	14, // 36: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
-	16, // 37: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
-	25, // 38: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
-	27, // 39: vipkv.v1.KV.Progress:input_type -> vipkv.v1.ProgressRequest
-	30, // 40: vipkv.v1.KV.SetBarrier:input_type -> vipkv.v1.SetBarrierRequest
-	31, // 41: vipkv.v1.KV.ReleaseBarrier:input_type -> vipkv.v1.ReleaseBarrierRequest
-	32, // 42: vipkv.v1.KV.Barriers:input_type -> vipkv.v1.BarriersRequest
-	34, // 43: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
-	39, // 44: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
-	41, // 45: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
-	2,  // 46: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
-	5,  // 47: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
-	7,  // 48: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
-	9,  // 49: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
-	11, // 50: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
-	13, // 51: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
-	21, // 52: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
-	21, // 53: vipkv.v1.KV.AddExpiring:output_type -> vipkv.v1.NumberResponse
-	21, // 54: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
-	15, // 55: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
-	17, // 56: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
-	26, // 57: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
-	28, // 58: vipkv.v1.KV.Progress:output_type -> vipkv.v1.ProgressResponse
-	33, // 59: vipkv.v1.KV.SetBarrier:output_type -> vipkv.v1.BarriersResponse
-	33, // 60: vipkv.v1.KV.ReleaseBarrier:output_type -> vipkv.v1.BarriersResponse
-	33, // 61: vipkv.v1.KV.Barriers:output_type -> vipkv.v1.BarriersResponse
-	35, // 62: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
-	40, // 63: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
-	43, // 64: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
-	46, // [46:65] is the sub-list for method output_type
-	27, // [27:46] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	47, // 5: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
+	47, // 6: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
+	47, // 7: vipkv.v1.LockRequest.owner:type_name -> vipkv.v1.RequestId
+	17, // 8: vipkv.v1.LockRequest.turn:type_name -> vipkv.v1.Turn
+	45, // 9: vipkv.v1.Turn.scans:type_name -> vipkv.v1.Turn.Span
+	47, // 10: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
+	47, // 11: vipkv.v1.AddExpiringRequest.request_id:type_name -> vipkv.v1.RequestId
+	47, // 12: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
+	23, // 13: vipkv.v1.CommitRequest.conditions:type_name -> vipkv.v1.Condition
+	25, // 14: vipkv.v1.CommitRequest.mutations:type_name -> vipkv.v1.Mutation
+	47, // 15: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
+	24, // 16: vipkv.v1.CommitRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	48, // 17: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
+	47, // 18: vipkv.v1.CommitRequest.turn_owner:type_name -> vipkv.v1.RequestId
+	49, // 19: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
+	47, // 20: vipkv.v1.ProgressRequest.request_id:type_name -> vipkv.v1.RequestId
+	30, // 21: vipkv.v1.BarriersResponse.barriers:type_name -> vipkv.v1.Barrier
+	38, // 22: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
+	37, // 23: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
+	39, // 24: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
+	39, // 25: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
+	38, // 26: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
+	46, // 27: vipkv.v1.EndpointLocality.labels:type_name -> vipkv.v1.EndpointLocality.LabelsEntry
+	50, // 28: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
+	43, // 29: vipkv.v1.LocateResponse.localities:type_name -> vipkv.v1.EndpointLocality
+	1,  // 30: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
+	3,  // 31: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
+	6,  // 32: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
+	8,  // 33: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
+	10, // 34: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
+	12, // 35: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
+	19, // 36: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
+	20, // 37: vipkv.v1.KV.AddExpiring:input_type -> vipkv.v1.AddExpiringRequest
+	21, // 38: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
+	14, // 39: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
+	16, // 40: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
+	26, // 41: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
+	28, // 42: vipkv.v1.KV.Progress:input_type -> vipkv.v1.ProgressRequest
+	31, // 43: vipkv.v1.KV.SetBarrier:input_type -> vipkv.v1.SetBarrierRequest
+	32, // 44: vipkv.v1.KV.ReleaseBarrier:input_type -> vipkv.v1.ReleaseBarrierRequest
+	33, // 45: vipkv.v1.KV.Barriers:input_type -> vipkv.v1.BarriersRequest
+	35, // 46: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
+	40, // 47: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
+	42, // 48: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
+	2,  // 49: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
+	5,  // 50: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
+	7,  // 51: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
+	9,  // 52: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
+	11, // 53: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
+	13, // 54: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
+	22, // 55: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
+	22, // 56: vipkv.v1.KV.AddExpiring:output_type -> vipkv.v1.NumberResponse
+	22, // 57: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
+	15, // 58: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
+	18, // 59: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
+	27, // 60: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
+	29, // 61: vipkv.v1.KV.Progress:output_type -> vipkv.v1.ProgressResponse
+	34, // 62: vipkv.v1.KV.SetBarrier:output_type -> vipkv.v1.BarriersResponse
+	34, // 63: vipkv.v1.KV.ReleaseBarrier:output_type -> vipkv.v1.BarriersResponse
+	34, // 64: vipkv.v1.KV.Barriers:output_type -> vipkv.v1.BarriersResponse
+	36, // 65: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
+	41, // 66: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
+	44, // 67: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
+	49, // [49:68] is the sub-list for method output_type
+	30, // [30:49] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_kv_proto_init() }
@@ -3122,7 +3277,7 @@ func file_vipkv_v1_kv_proto_init() {
 	file_vipkv_v1_errors_proto_init()
 	file_vipkv_v1_request_proto_init()
 	file_vipkv_v1_streams_proto_init()
-	file_vipkv_v1_kv_proto_msgTypes[24].OneofWrappers = []any{
+	file_vipkv_v1_kv_proto_msgTypes[25].OneofWrappers = []any{
 		(*Mutation_Add)(nil),
 		(*Mutation_SetMax)(nil),
 	}
@@ -3132,7 +3287,7 @@ func file_vipkv_v1_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_kv_proto_rawDesc), len(file_vipkv_v1_kv_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   45,
+			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -71,7 +71,7 @@ type KVClient interface {
 	// Lock lets transactions take turns on a contended key, so that their Commits do not fail. Take the locks in the
 	// order of the keys before the first read, and release them after the Commit. Such a lock is advisory: it blocks only
 	// other calls of Lock, and it ends after a second or when the range gets another leader. So the Commit still needs
-	// its conditions.
+	// its conditions. A transaction that keeps losing asks for a Turn instead of a key, which also blocks writes.
 	Lock(ctx context.Context, in *LockRequest, opts ...grpc.CallOption) (*LockResponse, error)
 	// Commit checks all conditions and, if they hold, makes all mutations and appends, atomically.
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
@@ -326,7 +326,7 @@ type KVServer interface {
 	// Lock lets transactions take turns on a contended key, so that their Commits do not fail. Take the locks in the
 	// order of the keys before the first read, and release them after the Commit. Such a lock is advisory: it blocks only
 	// other calls of Lock, and it ends after a second or when the range gets another leader. So the Commit still needs
-	// its conditions.
+	// its conditions. A transaction that keeps losing asks for a Turn instead of a key, which also blocks writes.
 	Lock(context.Context, *LockRequest) (*LockResponse, error)
 	// Commit checks all conditions and, if they hold, makes all mutations and appends, atomically.
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)

@@ -77,6 +77,61 @@ func (SettleRequest_Step) EnumDescriptor() ([]byte, []int) {
 	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{10, 0}
 }
 
+type TurnRequest_Step int32
+
+const (
+	TurnRequest_STEP_UNSPECIFIED TurnRequest_Step = 0
+	// STEP_QUEUE waits for conflicting turns. It blocks no write.
+	TurnRequest_STEP_QUEUE TurnRequest_Step = 1
+	// STEP_HOLD begins or continues to block writes. It does not wait.
+	TurnRequest_STEP_HOLD TurnRequest_Step = 2
+	// STEP_RELEASE ends the turn.
+	TurnRequest_STEP_RELEASE TurnRequest_Step = 3
+)
+
+// Enum value maps for TurnRequest_Step.
+var (
+	TurnRequest_Step_name = map[int32]string{
+		0: "STEP_UNSPECIFIED",
+		1: "STEP_QUEUE",
+		2: "STEP_HOLD",
+		3: "STEP_RELEASE",
+	}
+	TurnRequest_Step_value = map[string]int32{
+		"STEP_UNSPECIFIED": 0,
+		"STEP_QUEUE":       1,
+		"STEP_HOLD":        2,
+		"STEP_RELEASE":     3,
+	}
+)
+
+func (x TurnRequest_Step) Enum() *TurnRequest_Step {
+	p := new(TurnRequest_Step)
+	*p = x
+	return p
+}
+
+func (x TurnRequest_Step) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (TurnRequest_Step) Descriptor() protoreflect.EnumDescriptor {
+	return file_vipkv_node_v1_node_proto_enumTypes[1].Descriptor()
+}
+
+func (TurnRequest_Step) Type() protoreflect.EnumType {
+	return &file_vipkv_node_v1_node_proto_enumTypes[1]
+}
+
+func (x TurnRequest_Step) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use TurnRequest_Step.Descriptor instead.
+func (TurnRequest_Step) EnumDescriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{19, 0}
+}
+
 type Empty struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1304,6 +1359,67 @@ func (x *LockOwnerResponse) GetWait() *v1.LockWait {
 	return nil
 }
 
+// TurnRequest changes one range's part of a turn (gate version.Turns). The response is a vipkv.v1.LockResponse.
+type TurnRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Step          TurnRequest_Step       `protobuf:"varint,1,opt,name=step,proto3,enum=vipkv.node.v1.TurnRequest_Step" json:"step,omitempty"`
+	Owner         []byte                 `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`
+	Part          *v1.Turn               `protobuf:"bytes,3,opt,name=part,proto3" json:"part,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TurnRequest) Reset() {
+	*x = TurnRequest{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TurnRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TurnRequest) ProtoMessage() {}
+
+func (x *TurnRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TurnRequest.ProtoReflect.Descriptor instead.
+func (*TurnRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *TurnRequest) GetStep() TurnRequest_Step {
+	if x != nil {
+		return x.Step
+	}
+	return TurnRequest_STEP_UNSPECIFIED
+}
+
+func (x *TurnRequest) GetOwner() []byte {
+	if x != nil {
+		return x.Owner
+	}
+	return nil
+}
+
+func (x *TurnRequest) GetPart() *v1.Turn {
+	if x != nil {
+		return x.Part
+	}
+	return nil
+}
+
 // EraseTenantRequest deletes data of a deleted tenant, all versions. One command deletes some megabytes.
 type EraseTenantRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1314,7 +1430,7 @@ type EraseTenantRequest struct {
 
 func (x *EraseTenantRequest) Reset() {
 	*x = EraseTenantRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1326,7 +1442,7 @@ func (x *EraseTenantRequest) String() string {
 func (*EraseTenantRequest) ProtoMessage() {}
 
 func (x *EraseTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1339,7 +1455,7 @@ func (x *EraseTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseTenantRequest.ProtoReflect.Descriptor instead.
 func (*EraseTenantRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *EraseTenantRequest) GetFrom() []byte {
@@ -1360,7 +1476,7 @@ type EraseHistoryRequest struct {
 
 func (x *EraseHistoryRequest) Reset() {
 	*x = EraseHistoryRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1372,7 +1488,7 @@ func (x *EraseHistoryRequest) String() string {
 func (*EraseHistoryRequest) ProtoMessage() {}
 
 func (x *EraseHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1385,7 +1501,7 @@ func (x *EraseHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseHistoryRequest.ProtoReflect.Descriptor instead.
 func (*EraseHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *EraseHistoryRequest) GetKey() []byte {
@@ -1404,7 +1520,7 @@ type EraseResponse struct {
 
 func (x *EraseResponse) Reset() {
 	*x = EraseResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1416,7 +1532,7 @@ func (x *EraseResponse) String() string {
 func (*EraseResponse) ProtoMessage() {}
 
 func (x *EraseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1429,7 +1545,7 @@ func (x *EraseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseResponse.ProtoReflect.Descriptor instead.
 func (*EraseResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *EraseResponse) GetBytes() uint64 {
@@ -1452,7 +1568,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1464,7 +1580,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1477,7 +1593,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CheckRequest) GetConditions() []*v1.Condition {
@@ -1516,7 +1632,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1528,7 +1644,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1541,7 +1657,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 type AdminRangeRequest struct {
@@ -1561,7 +1677,7 @@ type AdminRangeRequest struct {
 
 func (x *AdminRangeRequest) Reset() {
 	*x = AdminRangeRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1573,7 +1689,7 @@ func (x *AdminRangeRequest) String() string {
 func (*AdminRangeRequest) ProtoMessage() {}
 
 func (x *AdminRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1586,7 +1702,7 @@ func (x *AdminRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminRangeRequest.ProtoReflect.Descriptor instead.
 func (*AdminRangeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AdminRangeRequest) GetRangeId() uint64 {
@@ -1687,7 +1803,7 @@ type ChangeReplicasStep struct {
 
 func (x *ChangeReplicasStep) Reset() {
 	*x = ChangeReplicasStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1699,7 +1815,7 @@ func (x *ChangeReplicasStep) String() string {
 func (*ChangeReplicasStep) ProtoMessage() {}
 
 func (x *ChangeReplicasStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1712,7 +1828,7 @@ func (x *ChangeReplicasStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasStep.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ChangeReplicasStep) GetAddLearnerStore() uint64 {
@@ -1754,7 +1870,7 @@ type JointStep struct {
 
 func (x *JointStep) Reset() {
 	*x = JointStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1766,7 +1882,7 @@ func (x *JointStep) String() string {
 func (*JointStep) ProtoMessage() {}
 
 func (x *JointStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1779,7 +1895,7 @@ func (x *JointStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JointStep.ProtoReflect.Descriptor instead.
 func (*JointStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *JointStep) GetPromoteReplicas() []uint64 {
@@ -1805,7 +1921,7 @@ type TransferLeaderStep struct {
 
 func (x *TransferLeaderStep) Reset() {
 	*x = TransferLeaderStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1817,7 +1933,7 @@ func (x *TransferLeaderStep) String() string {
 func (*TransferLeaderStep) ProtoMessage() {}
 
 func (x *TransferLeaderStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1830,7 +1946,7 @@ func (x *TransferLeaderStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderStep.ProtoReflect.Descriptor instead.
 func (*TransferLeaderStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TransferLeaderStep) GetToReplica() uint64 {
@@ -1851,7 +1967,7 @@ type SplitStep struct {
 
 func (x *SplitStep) Reset() {
 	*x = SplitStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1863,7 +1979,7 @@ func (x *SplitStep) String() string {
 func (*SplitStep) ProtoMessage() {}
 
 func (x *SplitStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1876,7 +1992,7 @@ func (x *SplitStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitStep.ProtoReflect.Descriptor instead.
 func (*SplitStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SplitStep) GetKey() []byte {
@@ -1910,7 +2026,7 @@ type MergeStep struct {
 
 func (x *MergeStep) Reset() {
 	*x = MergeStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1922,7 +2038,7 @@ func (x *MergeStep) String() string {
 func (*MergeStep) ProtoMessage() {}
 
 func (x *MergeStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1935,7 +2051,7 @@ func (x *MergeStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeStep.ProtoReflect.Descriptor instead.
 func (*MergeStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *MergeStep) GetRight() *Descriptor {
@@ -1954,7 +2070,7 @@ type AdminRangeResponse struct {
 
 func (x *AdminRangeResponse) Reset() {
 	*x = AdminRangeResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1966,7 +2082,7 @@ func (x *AdminRangeResponse) String() string {
 func (*AdminRangeResponse) ProtoMessage() {}
 
 func (x *AdminRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1979,7 +2095,7 @@ func (x *AdminRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminRangeResponse.ProtoReflect.Descriptor instead.
 func (*AdminRangeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AdminRangeResponse) GetDesc() *Descriptor {
@@ -2008,7 +2124,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2020,7 +2136,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2033,7 +2149,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *NodeInfo) GetNodeId() uint64 {
@@ -2123,7 +2239,7 @@ type RootKey struct {
 
 func (x *RootKey) Reset() {
 	*x = RootKey{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2135,7 +2251,7 @@ func (x *RootKey) String() string {
 func (*RootKey) ProtoMessage() {}
 
 func (x *RootKey) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2148,7 +2264,7 @@ func (x *RootKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RootKey.ProtoReflect.Descriptor instead.
 func (*RootKey) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RootKey) GetId() string {
@@ -2179,7 +2295,7 @@ type StoreInfo struct {
 
 func (x *StoreInfo) Reset() {
 	*x = StoreInfo{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2191,7 +2307,7 @@ func (x *StoreInfo) String() string {
 func (*StoreInfo) ProtoMessage() {}
 
 func (x *StoreInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2204,7 +2320,7 @@ func (x *StoreInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreInfo.ProtoReflect.Descriptor instead.
 func (*StoreInfo) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *StoreInfo) GetStoreId() uint64 {
@@ -2260,7 +2376,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2272,7 +2388,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2285,7 +2401,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *JoinRequest) GetNode() *NodeInfo {
@@ -2322,7 +2438,7 @@ type SignedRequest struct {
 
 func (x *SignedRequest) Reset() {
 	*x = SignedRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2334,7 +2450,7 @@ func (x *SignedRequest) String() string {
 func (*SignedRequest) ProtoMessage() {}
 
 func (x *SignedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2347,7 +2463,7 @@ func (x *SignedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedRequest.ProtoReflect.Descriptor instead.
 func (*SignedRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SignedRequest) GetMethod() string {
@@ -2396,7 +2512,7 @@ type SignedResponse struct {
 
 func (x *SignedResponse) Reset() {
 	*x = SignedResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2408,7 +2524,7 @@ func (x *SignedResponse) String() string {
 func (*SignedResponse) ProtoMessage() {}
 
 func (x *SignedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2421,7 +2537,7 @@ func (x *SignedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedResponse.ProtoReflect.Descriptor instead.
 func (*SignedResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SignedResponse) GetExecuted() bool {
@@ -2463,7 +2579,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2475,7 +2591,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2488,7 +2604,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *JoinResponse) GetClusterId() []byte {
@@ -2576,7 +2692,7 @@ type RangeHeartbeat struct {
 
 func (x *RangeHeartbeat) Reset() {
 	*x = RangeHeartbeat{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2588,7 +2704,7 @@ func (x *RangeHeartbeat) String() string {
 func (*RangeHeartbeat) ProtoMessage() {}
 
 func (x *RangeHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2601,7 +2717,7 @@ func (x *RangeHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeHeartbeat.ProtoReflect.Descriptor instead.
 func (*RangeHeartbeat) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RangeHeartbeat) GetDesc() *Descriptor {
@@ -2658,7 +2774,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2670,7 +2786,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2683,7 +2799,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReplicaProgress) GetReplicaId() uint64 {
@@ -2747,7 +2863,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2759,7 +2875,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2772,7 +2888,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *HeartbeatRequest) GetNode() *NodeInfo {
@@ -2942,7 +3058,7 @@ type OrphanReplica struct {
 
 func (x *OrphanReplica) Reset() {
 	*x = OrphanReplica{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2954,7 +3070,7 @@ func (x *OrphanReplica) String() string {
 func (*OrphanReplica) ProtoMessage() {}
 
 func (x *OrphanReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2967,7 +3083,7 @@ func (x *OrphanReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphanReplica.ProtoReflect.Descriptor instead.
 func (*OrphanReplica) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *OrphanReplica) GetRangeId() uint64 {
@@ -3030,7 +3146,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3042,7 +3158,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3055,7 +3171,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *HeartbeatResponse) GetNodes() []*NodeInfo {
@@ -3160,7 +3276,7 @@ type Standing struct {
 
 func (x *Standing) Reset() {
 	*x = Standing{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3172,7 +3288,7 @@ func (x *Standing) String() string {
 func (*Standing) ProtoMessage() {}
 
 func (x *Standing) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3185,7 +3301,7 @@ func (x *Standing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Standing.ProtoReflect.Descriptor instead.
 func (*Standing) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Standing) GetWhyNot() string {
@@ -3218,7 +3334,7 @@ type ClusterHealth struct {
 
 func (x *ClusterHealth) Reset() {
 	*x = ClusterHealth{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3230,7 +3346,7 @@ func (x *ClusterHealth) String() string {
 func (*ClusterHealth) ProtoMessage() {}
 
 func (x *ClusterHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3243,7 +3359,7 @@ func (x *ClusterHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealth.ProtoReflect.Descriptor instead.
 func (*ClusterHealth) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{44}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ClusterHealth) GetNodes() uint32 {
@@ -3309,7 +3425,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3321,7 +3437,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3334,7 +3450,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{45}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *MemberState) GetNodeId() uint64 {
@@ -3381,7 +3497,7 @@ type TimestampsRequest struct {
 
 func (x *TimestampsRequest) Reset() {
 	*x = TimestampsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3393,7 +3509,7 @@ func (x *TimestampsRequest) String() string {
 func (*TimestampsRequest) ProtoMessage() {}
 
 func (x *TimestampsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3406,7 +3522,7 @@ func (x *TimestampsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsRequest.ProtoReflect.Descriptor instead.
 func (*TimestampsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{46}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TimestampsRequest) GetCount() uint32 {
@@ -3425,7 +3541,7 @@ type TimestampsResponse struct {
 
 func (x *TimestampsResponse) Reset() {
 	*x = TimestampsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3437,7 +3553,7 @@ func (x *TimestampsResponse) String() string {
 func (*TimestampsResponse) ProtoMessage() {}
 
 func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3450,7 +3566,7 @@ func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsResponse.ProtoReflect.Descriptor instead.
 func (*TimestampsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{47}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *TimestampsResponse) GetFirst() uint64 {
@@ -3470,7 +3586,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3482,7 +3598,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3495,7 +3611,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{48}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LookupRequest) GetStart() []byte {
@@ -3523,7 +3639,7 @@ type RangeLocation struct {
 
 func (x *RangeLocation) Reset() {
 	*x = RangeLocation{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3535,7 +3651,7 @@ func (x *RangeLocation) String() string {
 func (*RangeLocation) ProtoMessage() {}
 
 func (x *RangeLocation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3548,7 +3664,7 @@ func (x *RangeLocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeLocation.ProtoReflect.Descriptor instead.
 func (*RangeLocation) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{49}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RangeLocation) GetDesc() *Descriptor {
@@ -3583,7 +3699,7 @@ type LookupResponse struct {
 
 func (x *LookupResponse) Reset() {
 	*x = LookupResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3595,7 +3711,7 @@ func (x *LookupResponse) String() string {
 func (*LookupResponse) ProtoMessage() {}
 
 func (x *LookupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3608,7 +3724,7 @@ func (x *LookupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupResponse.ProtoReflect.Descriptor instead.
 func (*LookupResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{50}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LookupResponse) GetRanges() []*RangeLocation {
@@ -3641,7 +3757,7 @@ type AllocateIdsRequest struct {
 
 func (x *AllocateIdsRequest) Reset() {
 	*x = AllocateIdsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3653,7 +3769,7 @@ func (x *AllocateIdsRequest) String() string {
 func (*AllocateIdsRequest) ProtoMessage() {}
 
 func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3666,7 +3782,7 @@ func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsRequest.ProtoReflect.Descriptor instead.
 func (*AllocateIdsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{51}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AllocateIdsRequest) GetCount() uint32 {
@@ -3685,7 +3801,7 @@ type AllocateIdsResponse struct {
 
 func (x *AllocateIdsResponse) Reset() {
 	*x = AllocateIdsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3697,7 +3813,7 @@ func (x *AllocateIdsResponse) String() string {
 func (*AllocateIdsResponse) ProtoMessage() {}
 
 func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3710,7 +3826,7 @@ func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsResponse.ProtoReflect.Descriptor instead.
 func (*AllocateIdsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{52}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AllocateIdsResponse) GetFirst() uint64 {
@@ -3734,7 +3850,7 @@ type ClusterViewRequest struct {
 
 func (x *ClusterViewRequest) Reset() {
 	*x = ClusterViewRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3746,7 +3862,7 @@ func (x *ClusterViewRequest) String() string {
 func (*ClusterViewRequest) ProtoMessage() {}
 
 func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3759,7 +3875,7 @@ func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterViewRequest.ProtoReflect.Descriptor instead.
 func (*ClusterViewRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{53}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ClusterViewRequest) GetWithoutRanges() bool {
@@ -3811,7 +3927,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3823,7 +3939,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3836,7 +3952,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{54}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *StoreStatus) GetStore() *StoreInfo {
@@ -3990,7 +4106,7 @@ type RangeStatus struct {
 
 func (x *RangeStatus) Reset() {
 	*x = RangeStatus{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4002,7 +4118,7 @@ func (x *RangeStatus) String() string {
 func (*RangeStatus) ProtoMessage() {}
 
 func (x *RangeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4015,7 +4131,7 @@ func (x *RangeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeStatus.ProtoReflect.Descriptor instead.
 func (*RangeStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{55}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RangeStatus) GetRange() *RangeHeartbeat {
@@ -4054,7 +4170,7 @@ type ClusterViewResponse struct {
 
 func (x *ClusterViewResponse) Reset() {
 	*x = ClusterViewResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4066,7 +4182,7 @@ func (x *ClusterViewResponse) String() string {
 func (*ClusterViewResponse) ProtoMessage() {}
 
 func (x *ClusterViewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4079,7 +4195,7 @@ func (x *ClusterViewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterViewResponse.ProtoReflect.Descriptor instead.
 func (*ClusterViewResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{56}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ClusterViewResponse) GetClusterId() []byte {
@@ -4141,7 +4257,7 @@ type ServerCertificateRequest struct {
 
 func (x *ServerCertificateRequest) Reset() {
 	*x = ServerCertificateRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[57]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4153,7 +4269,7 @@ func (x *ServerCertificateRequest) String() string {
 func (*ServerCertificateRequest) ProtoMessage() {}
 
 func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[57]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4166,7 +4282,7 @@ func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateRequest.ProtoReflect.Descriptor instead.
 func (*ServerCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{57}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ServerCertificateRequest) GetPublicKey() []byte {
@@ -4192,7 +4308,7 @@ type ServerCertificateResponse struct {
 
 func (x *ServerCertificateResponse) Reset() {
 	*x = ServerCertificateResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[58]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4204,7 +4320,7 @@ func (x *ServerCertificateResponse) String() string {
 func (*ServerCertificateResponse) ProtoMessage() {}
 
 func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[58]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4217,7 +4333,7 @@ func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateResponse.ProtoReflect.Descriptor instead.
 func (*ServerCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{58}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ServerCertificateResponse) GetChain() [][]byte {
@@ -4237,7 +4353,7 @@ type ForgetRequest_Transaction struct {
 
 func (x *ForgetRequest_Transaction) Reset() {
 	*x = ForgetRequest_Transaction{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[59]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4249,7 +4365,7 @@ func (x *ForgetRequest_Transaction) String() string {
 func (*ForgetRequest_Transaction) ProtoMessage() {}
 
 func (x *ForgetRequest_Transaction) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[59]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4383,7 +4499,17 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12&\n" +
 	"\x04note\x18\x02 \x01(\v2\x12.vipkv.v1.LockWaitR\x04note\";\n" +
 	"\x11LockOwnerResponse\x12&\n" +
-	"\x04wait\x18\x01 \x01(\v2\x12.vipkv.v1.LockWaitR\x04wait\"(\n" +
+	"\x04wait\x18\x01 \x01(\v2\x12.vipkv.v1.LockWaitR\x04wait\"\xcb\x01\n" +
+	"\vTurnRequest\x123\n" +
+	"\x04step\x18\x01 \x01(\x0e2\x1f.vipkv.node.v1.TurnRequest.StepR\x04step\x12\x14\n" +
+	"\x05owner\x18\x02 \x01(\fR\x05owner\x12\"\n" +
+	"\x04part\x18\x03 \x01(\v2\x0e.vipkv.v1.TurnR\x04part\"M\n" +
+	"\x04Step\x12\x14\n" +
+	"\x10STEP_UNSPECIFIED\x10\x00\x12\x0e\n" +
+	"\n" +
+	"STEP_QUEUE\x10\x01\x12\r\n" +
+	"\tSTEP_HOLD\x10\x02\x12\x10\n" +
+	"\fSTEP_RELEASE\x10\x03\"(\n" +
 	"\x12EraseTenantRequest\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\fR\x04from\"'\n" +
 	"\x13EraseHistoryRequest\x12\x10\n" +
@@ -4700,274 +4826,279 @@ func file_vipkv_node_v1_node_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_node_proto_rawDescData
 }
 
-var file_vipkv_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
+var file_vipkv_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
 var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(SettleRequest_Step)(0),            // 0: vipkv.node.v1.SettleRequest.Step
-	(*Empty)(nil),                      // 1: vipkv.node.v1.Empty
-	(*ExecuteRequest)(nil),             // 2: vipkv.node.v1.ExecuteRequest
-	(*ExecuteResponse)(nil),            // 3: vipkv.node.v1.ExecuteResponse
-	(*ExecuteAllRequest)(nil),          // 4: vipkv.node.v1.ExecuteAllRequest
-	(*ExecuteAllResponse)(nil),         // 5: vipkv.node.v1.ExecuteAllResponse
-	(*Locked)(nil),                     // 6: vipkv.node.v1.Locked
-	(*PrewriteRequest)(nil),            // 7: vipkv.node.v1.PrewriteRequest
-	(*PrewriteResponse)(nil),           // 8: vipkv.node.v1.PrewriteResponse
-	(*FindAppendsRequest)(nil),         // 9: vipkv.node.v1.FindAppendsRequest
-	(*FindAppendsResponse)(nil),        // 10: vipkv.node.v1.FindAppendsResponse
-	(*SettleRequest)(nil),              // 11: vipkv.node.v1.SettleRequest
-	(*SettleResponse)(nil),             // 12: vipkv.node.v1.SettleResponse
-	(*ForgetRequest)(nil),              // 13: vipkv.node.v1.ForgetRequest
-	(*KeepAliveRequest)(nil),           // 14: vipkv.node.v1.KeepAliveRequest
-	(*KeepAliveResponse)(nil),          // 15: vipkv.node.v1.KeepAliveResponse
-	(*PushRequest)(nil),                // 16: vipkv.node.v1.PushRequest
-	(*PushResponse)(nil),               // 17: vipkv.node.v1.PushResponse
-	(*LockOwnerRequest)(nil),           // 18: vipkv.node.v1.LockOwnerRequest
-	(*LockOwnerResponse)(nil),          // 19: vipkv.node.v1.LockOwnerResponse
-	(*EraseTenantRequest)(nil),         // 20: vipkv.node.v1.EraseTenantRequest
-	(*EraseHistoryRequest)(nil),        // 21: vipkv.node.v1.EraseHistoryRequest
-	(*EraseResponse)(nil),              // 22: vipkv.node.v1.EraseResponse
-	(*CheckRequest)(nil),               // 23: vipkv.node.v1.CheckRequest
-	(*CheckResponse)(nil),              // 24: vipkv.node.v1.CheckResponse
-	(*AdminRangeRequest)(nil),          // 25: vipkv.node.v1.AdminRangeRequest
-	(*ChangeReplicasStep)(nil),         // 26: vipkv.node.v1.ChangeReplicasStep
-	(*JointStep)(nil),                  // 27: vipkv.node.v1.JointStep
-	(*TransferLeaderStep)(nil),         // 28: vipkv.node.v1.TransferLeaderStep
-	(*SplitStep)(nil),                  // 29: vipkv.node.v1.SplitStep
-	(*MergeStep)(nil),                  // 30: vipkv.node.v1.MergeStep
-	(*AdminRangeResponse)(nil),         // 31: vipkv.node.v1.AdminRangeResponse
-	(*NodeInfo)(nil),                   // 32: vipkv.node.v1.NodeInfo
-	(*RootKey)(nil),                    // 33: vipkv.node.v1.RootKey
-	(*StoreInfo)(nil),                  // 34: vipkv.node.v1.StoreInfo
-	(*JoinRequest)(nil),                // 35: vipkv.node.v1.JoinRequest
-	(*SignedRequest)(nil),              // 36: vipkv.node.v1.SignedRequest
-	(*SignedResponse)(nil),             // 37: vipkv.node.v1.SignedResponse
-	(*JoinResponse)(nil),               // 38: vipkv.node.v1.JoinResponse
-	(*RangeHeartbeat)(nil),             // 39: vipkv.node.v1.RangeHeartbeat
-	(*ReplicaProgress)(nil),            // 40: vipkv.node.v1.ReplicaProgress
-	(*HeartbeatRequest)(nil),           // 41: vipkv.node.v1.HeartbeatRequest
-	(*OrphanReplica)(nil),              // 42: vipkv.node.v1.OrphanReplica
-	(*HeartbeatResponse)(nil),          // 43: vipkv.node.v1.HeartbeatResponse
-	(*Standing)(nil),                   // 44: vipkv.node.v1.Standing
-	(*ClusterHealth)(nil),              // 45: vipkv.node.v1.ClusterHealth
-	(*MemberState)(nil),                // 46: vipkv.node.v1.MemberState
-	(*TimestampsRequest)(nil),          // 47: vipkv.node.v1.TimestampsRequest
-	(*TimestampsResponse)(nil),         // 48: vipkv.node.v1.TimestampsResponse
-	(*LookupRequest)(nil),              // 49: vipkv.node.v1.LookupRequest
-	(*RangeLocation)(nil),              // 50: vipkv.node.v1.RangeLocation
-	(*LookupResponse)(nil),             // 51: vipkv.node.v1.LookupResponse
-	(*AllocateIdsRequest)(nil),         // 52: vipkv.node.v1.AllocateIdsRequest
-	(*AllocateIdsResponse)(nil),        // 53: vipkv.node.v1.AllocateIdsResponse
-	(*ClusterViewRequest)(nil),         // 54: vipkv.node.v1.ClusterViewRequest
-	(*StoreStatus)(nil),                // 55: vipkv.node.v1.StoreStatus
-	(*RangeStatus)(nil),                // 56: vipkv.node.v1.RangeStatus
-	(*ClusterViewResponse)(nil),        // 57: vipkv.node.v1.ClusterViewResponse
-	(*ServerCertificateRequest)(nil),   // 58: vipkv.node.v1.ServerCertificateRequest
-	(*ServerCertificateResponse)(nil),  // 59: vipkv.node.v1.ServerCertificateResponse
-	(*ForgetRequest_Transaction)(nil),  // 60: vipkv.node.v1.ForgetRequest.Transaction
-	nil,                                // 61: vipkv.node.v1.NodeInfo.LocalityEntry
-	nil,                                // 62: vipkv.node.v1.NodeInfo.PinsEntry
-	nil,                                // 63: vipkv.node.v1.NodeInfo.StartedWithEntry
-	(*v1.CommitRequest)(nil),           // 64: vipkv.v1.CommitRequest
-	(*v1.SetMembersRequest)(nil),       // 65: vipkv.v1.SetMembersRequest
-	(*v1.MemberCondition)(nil),         // 66: vipkv.v1.MemberCondition
-	(*v1.AppendResponse)(nil),          // 67: vipkv.v1.AppendResponse
-	(*v1.AppendRequest)(nil),           // 68: vipkv.v1.AppendRequest
-	(*v1.LockWait)(nil),                // 69: vipkv.v1.LockWait
-	(*v1.Condition)(nil),               // 70: vipkv.v1.Condition
-	(*v1.Unchanged)(nil),               // 71: vipkv.v1.Unchanged
-	(*Epoch)(nil),                      // 72: vipkv.node.v1.Epoch
-	(Border)(0),                        // 73: vipkv.node.v1.Border
-	(*Descriptor)(nil),                 // 74: vipkv.node.v1.Descriptor
-	(*VersionRecord)(nil),              // 75: vipkv.node.v1.VersionRecord
-	(*SettingsRecord)(nil),             // 76: vipkv.node.v1.SettingsRecord
-	(*LoadReport)(nil),                 // 77: vipkv.node.v1.LoadReport
-	(*v1.Overload)(nil),                // 78: vipkv.v1.Overload
-	(*VersionReport)(nil),              // 79: vipkv.node.v1.VersionReport
-	(*v1.CapacityResponse)(nil),        // 80: vipkv.v1.CapacityResponse
-	(*v1.Survival)(nil),                // 81: vipkv.v1.Survival
-	(v1.NodeState)(0),                  // 82: vipkv.v1.NodeState
-	(*v1.Problem)(nil),                 // 83: vipkv.v1.Problem
-	(*RaftBatch)(nil),                  // 84: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),              // 85: vipkv.node.v1.SnapshotChunk
-	(*PollRequest)(nil),                // 86: vipkv.node.v1.PollRequest
-	(*VacateRequest)(nil),              // 87: vipkv.node.v1.VacateRequest
-	(*v1.CorrectClockRequest)(nil),     // 88: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),       // 89: vipkv.v1.RemoveNodeRequest
-	(*v1.MergeRangeRequest)(nil),       // 90: vipkv.v1.MergeRangeRequest
-	(*v1.DrainNodeRequest)(nil),        // 91: vipkv.v1.DrainNodeRequest
-	(*v1.TopRangesRequest)(nil),        // 92: vipkv.v1.TopRangesRequest
-	(*v1.CapacityRequest)(nil),         // 93: vipkv.v1.CapacityRequest
-	(*PolicyRecord)(nil),               // 94: vipkv.node.v1.PolicyRecord
-	(*PlacementOfRequest)(nil),         // 95: vipkv.node.v1.PlacementOfRequest
-	(*v1.DecommissionNodeRequest)(nil), // 96: vipkv.v1.DecommissionNodeRequest
-	(*v1.GetDecommissionRequest)(nil),  // 97: vipkv.v1.GetDecommissionRequest
-	(*v1.MarkNodeDeadRequest)(nil),     // 98: vipkv.v1.MarkNodeDeadRequest
-	(*v1.ListOperatorsRequest)(nil),    // 99: vipkv.v1.ListOperatorsRequest
-	(*v1.CancelOperatorRequest)(nil),   // 100: vipkv.v1.CancelOperatorRequest
-	(*v1.MoveReplicaRequest)(nil),      // 101: vipkv.v1.MoveReplicaRequest
-	(*v1.UpgradeStatusRequest)(nil),    // 102: vipkv.v1.UpgradeStatusRequest
-	(*v1.FinishUpgradeRequest)(nil),    // 103: vipkv.v1.FinishUpgradeRequest
-	(*UseReport)(nil),                  // 104: vipkv.node.v1.UseReport
-	(*UseViewRequest)(nil),             // 105: vipkv.node.v1.UseViewRequest
-	(*v1.ListSettingsRequest)(nil),     // 106: vipkv.v1.ListSettingsRequest
-	(*v1.ChangeSettingsRequest)(nil),   // 107: vipkv.v1.ChangeSettingsRequest
-	(*SnapshotResponse)(nil),           // 108: vipkv.node.v1.SnapshotResponse
-	(*PollResponse)(nil),               // 109: vipkv.node.v1.PollResponse
-	(*VacateResponse)(nil),             // 110: vipkv.node.v1.VacateResponse
-	(*v1.CorrectClockResponse)(nil),    // 111: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),      // 112: vipkv.v1.RemoveNodeResponse
-	(*v1.MergeRangeResponse)(nil),      // 113: vipkv.v1.MergeRangeResponse
-	(*v1.DrainNodeResponse)(nil),       // 114: vipkv.v1.DrainNodeResponse
-	(*v1.TopRangesResponse)(nil),       // 115: vipkv.v1.TopRangesResponse
-	(*PlacementOfResponse)(nil),        // 116: vipkv.node.v1.PlacementOfResponse
-	(*v1.Decommission)(nil),            // 117: vipkv.v1.Decommission
-	(*v1.MarkNodeDeadResponse)(nil),    // 118: vipkv.v1.MarkNodeDeadResponse
-	(*v1.ListOperatorsResponse)(nil),   // 119: vipkv.v1.ListOperatorsResponse
-	(*v1.Operator)(nil),                // 120: vipkv.v1.Operator
-	(*v1.MoveReplicaResponse)(nil),     // 121: vipkv.v1.MoveReplicaResponse
-	(*v1.Upgrade)(nil),                 // 122: vipkv.v1.Upgrade
-	(*UseAnswer)(nil),                  // 123: vipkv.node.v1.UseAnswer
-	(*UseView)(nil),                    // 124: vipkv.node.v1.UseView
-	(*v1.Settings)(nil),                // 125: vipkv.v1.Settings
+	(TurnRequest_Step)(0),              // 1: vipkv.node.v1.TurnRequest.Step
+	(*Empty)(nil),                      // 2: vipkv.node.v1.Empty
+	(*ExecuteRequest)(nil),             // 3: vipkv.node.v1.ExecuteRequest
+	(*ExecuteResponse)(nil),            // 4: vipkv.node.v1.ExecuteResponse
+	(*ExecuteAllRequest)(nil),          // 5: vipkv.node.v1.ExecuteAllRequest
+	(*ExecuteAllResponse)(nil),         // 6: vipkv.node.v1.ExecuteAllResponse
+	(*Locked)(nil),                     // 7: vipkv.node.v1.Locked
+	(*PrewriteRequest)(nil),            // 8: vipkv.node.v1.PrewriteRequest
+	(*PrewriteResponse)(nil),           // 9: vipkv.node.v1.PrewriteResponse
+	(*FindAppendsRequest)(nil),         // 10: vipkv.node.v1.FindAppendsRequest
+	(*FindAppendsResponse)(nil),        // 11: vipkv.node.v1.FindAppendsResponse
+	(*SettleRequest)(nil),              // 12: vipkv.node.v1.SettleRequest
+	(*SettleResponse)(nil),             // 13: vipkv.node.v1.SettleResponse
+	(*ForgetRequest)(nil),              // 14: vipkv.node.v1.ForgetRequest
+	(*KeepAliveRequest)(nil),           // 15: vipkv.node.v1.KeepAliveRequest
+	(*KeepAliveResponse)(nil),          // 16: vipkv.node.v1.KeepAliveResponse
+	(*PushRequest)(nil),                // 17: vipkv.node.v1.PushRequest
+	(*PushResponse)(nil),               // 18: vipkv.node.v1.PushResponse
+	(*LockOwnerRequest)(nil),           // 19: vipkv.node.v1.LockOwnerRequest
+	(*LockOwnerResponse)(nil),          // 20: vipkv.node.v1.LockOwnerResponse
+	(*TurnRequest)(nil),                // 21: vipkv.node.v1.TurnRequest
+	(*EraseTenantRequest)(nil),         // 22: vipkv.node.v1.EraseTenantRequest
+	(*EraseHistoryRequest)(nil),        // 23: vipkv.node.v1.EraseHistoryRequest
+	(*EraseResponse)(nil),              // 24: vipkv.node.v1.EraseResponse
+	(*CheckRequest)(nil),               // 25: vipkv.node.v1.CheckRequest
+	(*CheckResponse)(nil),              // 26: vipkv.node.v1.CheckResponse
+	(*AdminRangeRequest)(nil),          // 27: vipkv.node.v1.AdminRangeRequest
+	(*ChangeReplicasStep)(nil),         // 28: vipkv.node.v1.ChangeReplicasStep
+	(*JointStep)(nil),                  // 29: vipkv.node.v1.JointStep
+	(*TransferLeaderStep)(nil),         // 30: vipkv.node.v1.TransferLeaderStep
+	(*SplitStep)(nil),                  // 31: vipkv.node.v1.SplitStep
+	(*MergeStep)(nil),                  // 32: vipkv.node.v1.MergeStep
+	(*AdminRangeResponse)(nil),         // 33: vipkv.node.v1.AdminRangeResponse
+	(*NodeInfo)(nil),                   // 34: vipkv.node.v1.NodeInfo
+	(*RootKey)(nil),                    // 35: vipkv.node.v1.RootKey
+	(*StoreInfo)(nil),                  // 36: vipkv.node.v1.StoreInfo
+	(*JoinRequest)(nil),                // 37: vipkv.node.v1.JoinRequest
+	(*SignedRequest)(nil),              // 38: vipkv.node.v1.SignedRequest
+	(*SignedResponse)(nil),             // 39: vipkv.node.v1.SignedResponse
+	(*JoinResponse)(nil),               // 40: vipkv.node.v1.JoinResponse
+	(*RangeHeartbeat)(nil),             // 41: vipkv.node.v1.RangeHeartbeat
+	(*ReplicaProgress)(nil),            // 42: vipkv.node.v1.ReplicaProgress
+	(*HeartbeatRequest)(nil),           // 43: vipkv.node.v1.HeartbeatRequest
+	(*OrphanReplica)(nil),              // 44: vipkv.node.v1.OrphanReplica
+	(*HeartbeatResponse)(nil),          // 45: vipkv.node.v1.HeartbeatResponse
+	(*Standing)(nil),                   // 46: vipkv.node.v1.Standing
+	(*ClusterHealth)(nil),              // 47: vipkv.node.v1.ClusterHealth
+	(*MemberState)(nil),                // 48: vipkv.node.v1.MemberState
+	(*TimestampsRequest)(nil),          // 49: vipkv.node.v1.TimestampsRequest
+	(*TimestampsResponse)(nil),         // 50: vipkv.node.v1.TimestampsResponse
+	(*LookupRequest)(nil),              // 51: vipkv.node.v1.LookupRequest
+	(*RangeLocation)(nil),              // 52: vipkv.node.v1.RangeLocation
+	(*LookupResponse)(nil),             // 53: vipkv.node.v1.LookupResponse
+	(*AllocateIdsRequest)(nil),         // 54: vipkv.node.v1.AllocateIdsRequest
+	(*AllocateIdsResponse)(nil),        // 55: vipkv.node.v1.AllocateIdsResponse
+	(*ClusterViewRequest)(nil),         // 56: vipkv.node.v1.ClusterViewRequest
+	(*StoreStatus)(nil),                // 57: vipkv.node.v1.StoreStatus
+	(*RangeStatus)(nil),                // 58: vipkv.node.v1.RangeStatus
+	(*ClusterViewResponse)(nil),        // 59: vipkv.node.v1.ClusterViewResponse
+	(*ServerCertificateRequest)(nil),   // 60: vipkv.node.v1.ServerCertificateRequest
+	(*ServerCertificateResponse)(nil),  // 61: vipkv.node.v1.ServerCertificateResponse
+	(*ForgetRequest_Transaction)(nil),  // 62: vipkv.node.v1.ForgetRequest.Transaction
+	nil,                                // 63: vipkv.node.v1.NodeInfo.LocalityEntry
+	nil,                                // 64: vipkv.node.v1.NodeInfo.PinsEntry
+	nil,                                // 65: vipkv.node.v1.NodeInfo.StartedWithEntry
+	(*v1.CommitRequest)(nil),           // 66: vipkv.v1.CommitRequest
+	(*v1.SetMembersRequest)(nil),       // 67: vipkv.v1.SetMembersRequest
+	(*v1.MemberCondition)(nil),         // 68: vipkv.v1.MemberCondition
+	(*v1.AppendResponse)(nil),          // 69: vipkv.v1.AppendResponse
+	(*v1.AppendRequest)(nil),           // 70: vipkv.v1.AppendRequest
+	(*v1.LockWait)(nil),                // 71: vipkv.v1.LockWait
+	(*v1.Turn)(nil),                    // 72: vipkv.v1.Turn
+	(*v1.Condition)(nil),               // 73: vipkv.v1.Condition
+	(*v1.Unchanged)(nil),               // 74: vipkv.v1.Unchanged
+	(*Epoch)(nil),                      // 75: vipkv.node.v1.Epoch
+	(Border)(0),                        // 76: vipkv.node.v1.Border
+	(*Descriptor)(nil),                 // 77: vipkv.node.v1.Descriptor
+	(*VersionRecord)(nil),              // 78: vipkv.node.v1.VersionRecord
+	(*SettingsRecord)(nil),             // 79: vipkv.node.v1.SettingsRecord
+	(*LoadReport)(nil),                 // 80: vipkv.node.v1.LoadReport
+	(*v1.Overload)(nil),                // 81: vipkv.v1.Overload
+	(*VersionReport)(nil),              // 82: vipkv.node.v1.VersionReport
+	(*v1.CapacityResponse)(nil),        // 83: vipkv.v1.CapacityResponse
+	(*v1.Survival)(nil),                // 84: vipkv.v1.Survival
+	(v1.NodeState)(0),                  // 85: vipkv.v1.NodeState
+	(*v1.Problem)(nil),                 // 86: vipkv.v1.Problem
+	(*RaftBatch)(nil),                  // 87: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),              // 88: vipkv.node.v1.SnapshotChunk
+	(*PollRequest)(nil),                // 89: vipkv.node.v1.PollRequest
+	(*VacateRequest)(nil),              // 90: vipkv.node.v1.VacateRequest
+	(*v1.CorrectClockRequest)(nil),     // 91: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),       // 92: vipkv.v1.RemoveNodeRequest
+	(*v1.MergeRangeRequest)(nil),       // 93: vipkv.v1.MergeRangeRequest
+	(*v1.DrainNodeRequest)(nil),        // 94: vipkv.v1.DrainNodeRequest
+	(*v1.TopRangesRequest)(nil),        // 95: vipkv.v1.TopRangesRequest
+	(*v1.CapacityRequest)(nil),         // 96: vipkv.v1.CapacityRequest
+	(*PolicyRecord)(nil),               // 97: vipkv.node.v1.PolicyRecord
+	(*PlacementOfRequest)(nil),         // 98: vipkv.node.v1.PlacementOfRequest
+	(*v1.DecommissionNodeRequest)(nil), // 99: vipkv.v1.DecommissionNodeRequest
+	(*v1.GetDecommissionRequest)(nil),  // 100: vipkv.v1.GetDecommissionRequest
+	(*v1.MarkNodeDeadRequest)(nil),     // 101: vipkv.v1.MarkNodeDeadRequest
+	(*v1.ListOperatorsRequest)(nil),    // 102: vipkv.v1.ListOperatorsRequest
+	(*v1.CancelOperatorRequest)(nil),   // 103: vipkv.v1.CancelOperatorRequest
+	(*v1.MoveReplicaRequest)(nil),      // 104: vipkv.v1.MoveReplicaRequest
+	(*v1.UpgradeStatusRequest)(nil),    // 105: vipkv.v1.UpgradeStatusRequest
+	(*v1.FinishUpgradeRequest)(nil),    // 106: vipkv.v1.FinishUpgradeRequest
+	(*UseReport)(nil),                  // 107: vipkv.node.v1.UseReport
+	(*UseViewRequest)(nil),             // 108: vipkv.node.v1.UseViewRequest
+	(*v1.ListSettingsRequest)(nil),     // 109: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),   // 110: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),           // 111: vipkv.node.v1.SnapshotResponse
+	(*PollResponse)(nil),               // 112: vipkv.node.v1.PollResponse
+	(*VacateResponse)(nil),             // 113: vipkv.node.v1.VacateResponse
+	(*v1.CorrectClockResponse)(nil),    // 114: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),      // 115: vipkv.v1.RemoveNodeResponse
+	(*v1.MergeRangeResponse)(nil),      // 116: vipkv.v1.MergeRangeResponse
+	(*v1.DrainNodeResponse)(nil),       // 117: vipkv.v1.DrainNodeResponse
+	(*v1.TopRangesResponse)(nil),       // 118: vipkv.v1.TopRangesResponse
+	(*PlacementOfResponse)(nil),        // 119: vipkv.node.v1.PlacementOfResponse
+	(*v1.Decommission)(nil),            // 120: vipkv.v1.Decommission
+	(*v1.MarkNodeDeadResponse)(nil),    // 121: vipkv.v1.MarkNodeDeadResponse
+	(*v1.ListOperatorsResponse)(nil),   // 122: vipkv.v1.ListOperatorsResponse
+	(*v1.Operator)(nil),                // 123: vipkv.v1.Operator
+	(*v1.MoveReplicaResponse)(nil),     // 124: vipkv.v1.MoveReplicaResponse
+	(*v1.Upgrade)(nil),                 // 125: vipkv.v1.Upgrade
+	(*UseAnswer)(nil),                  // 126: vipkv.node.v1.UseAnswer
+	(*UseView)(nil),                    // 127: vipkv.node.v1.UseView
+	(*v1.Settings)(nil),                // 128: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
-	2,   // 0: vipkv.node.v1.ExecuteAllRequest.commands:type_name -> vipkv.node.v1.ExecuteRequest
-	3,   // 1: vipkv.node.v1.ExecuteAllResponse.answers:type_name -> vipkv.node.v1.ExecuteResponse
-	64,  // 2: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
-	65,  // 3: vipkv.node.v1.PrewriteRequest.members:type_name -> vipkv.v1.SetMembersRequest
-	66,  // 4: vipkv.node.v1.PrewriteRequest.member_conditions:type_name -> vipkv.v1.MemberCondition
-	67,  // 5: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
-	68,  // 6: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
-	67,  // 7: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
+	3,   // 0: vipkv.node.v1.ExecuteAllRequest.commands:type_name -> vipkv.node.v1.ExecuteRequest
+	4,   // 1: vipkv.node.v1.ExecuteAllResponse.answers:type_name -> vipkv.node.v1.ExecuteResponse
+	66,  // 2: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
+	67,  // 3: vipkv.node.v1.PrewriteRequest.members:type_name -> vipkv.v1.SetMembersRequest
+	68,  // 4: vipkv.node.v1.PrewriteRequest.member_conditions:type_name -> vipkv.v1.MemberCondition
+	69,  // 5: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
+	70,  // 6: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
+	69,  // 7: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
 	0,   // 8: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
-	60,  // 9: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
-	69,  // 10: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
-	69,  // 11: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
-	70,  // 12: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
-	71,  // 13: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	72,  // 14: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
-	26,  // 15: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
-	28,  // 16: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
-	29,  // 17: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
-	30,  // 18: vipkv.node.v1.AdminRangeRequest.merge:type_name -> vipkv.node.v1.MergeStep
-	27,  // 19: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
-	73,  // 20: vipkv.node.v1.SplitStep.border:type_name -> vipkv.node.v1.Border
-	74,  // 21: vipkv.node.v1.MergeStep.right:type_name -> vipkv.node.v1.Descriptor
-	74,  // 22: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
-	61,  // 23: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
-	33,  // 24: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
-	62,  // 25: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
-	63,  // 26: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
-	32,  // 27: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	32,  // 28: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	75,  // 29: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	76,  // 30: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	74,  // 31: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
-	40,  // 32: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
-	32,  // 33: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	34,  // 34: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
-	39,  // 35: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
-	42,  // 36: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
-	77,  // 37: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
-	78,  // 38: vipkv.node.v1.HeartbeatRequest.overload:type_name -> vipkv.v1.Overload
-	79,  // 39: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
-	32,  // 40: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	42,  // 41: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
-	25,  // 42: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
-	46,  // 43: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
-	45,  // 44: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	44,  // 45: vipkv.node.v1.HeartbeatResponse.standing:type_name -> vipkv.node.v1.Standing
-	80,  // 46: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
-	75,  // 47: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	76,  // 48: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	81,  // 49: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
-	74,  // 50: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
-	50,  // 51: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
-	32,  // 52: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	34,  // 53: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
-	32,  // 54: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
-	82,  // 55: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
-	78,  // 56: vipkv.node.v1.StoreStatus.overload:type_name -> vipkv.v1.Overload
-	39,  // 57: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
-	55,  // 58: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
-	56,  // 59: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	83,  // 60: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
-	45,  // 61: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	84,  // 62: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	85,  // 63: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
-	2,   // 64: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
-	4,   // 65: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
-	86,  // 66: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
-	25,  // 67: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	87,  // 68: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
-	35,  // 69: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	41,  // 70: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	36,  // 71: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
-	47,  // 72: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	49,  // 73: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	52,  // 74: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	54,  // 75: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	58,  // 76: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	88,  // 77: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	89,  // 78: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	90,  // 79: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	91,  // 80: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	92,  // 81: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	93,  // 82: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
-	94,  // 83: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
-	95,  // 84: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
-	96,  // 85: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	97,  // 86: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	98,  // 87: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	99,  // 88: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	100, // 89: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	101, // 90: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	102, // 91: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	103, // 92: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	104, // 93: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
-	105, // 94: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
-	106, // 95: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	107, // 96: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	1,   // 97: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	108, // 98: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	3,   // 99: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	5,   // 100: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
-	109, // 101: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
-	31,  // 102: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	110, // 103: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
-	38,  // 104: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	43,  // 105: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	37,  // 106: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
-	48,  // 107: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	51,  // 108: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	53,  // 109: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	57,  // 110: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	59,  // 111: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	111, // 112: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	112, // 113: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	113, // 114: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	114, // 115: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	115, // 116: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	80,  // 117: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
-	116, // 118: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
-	116, // 119: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
-	117, // 120: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
-	117, // 121: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
-	118, // 122: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	119, // 123: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	120, // 124: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
-	121, // 125: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	122, // 126: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	122, // 127: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	123, // 128: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
-	124, // 129: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
-	125, // 130: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
-	125, // 131: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
-	97,  // [97:132] is the sub-list for method output_type
-	62,  // [62:97] is the sub-list for method input_type
-	62,  // [62:62] is the sub-list for extension type_name
-	62,  // [62:62] is the sub-list for extension extendee
-	0,   // [0:62] is the sub-list for field type_name
+	62,  // 9: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
+	71,  // 10: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
+	71,  // 11: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
+	1,   // 12: vipkv.node.v1.TurnRequest.step:type_name -> vipkv.node.v1.TurnRequest.Step
+	72,  // 13: vipkv.node.v1.TurnRequest.part:type_name -> vipkv.v1.Turn
+	73,  // 14: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
+	74,  // 15: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	75,  // 16: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
+	28,  // 17: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
+	30,  // 18: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
+	31,  // 19: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
+	32,  // 20: vipkv.node.v1.AdminRangeRequest.merge:type_name -> vipkv.node.v1.MergeStep
+	29,  // 21: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
+	76,  // 22: vipkv.node.v1.SplitStep.border:type_name -> vipkv.node.v1.Border
+	77,  // 23: vipkv.node.v1.MergeStep.right:type_name -> vipkv.node.v1.Descriptor
+	77,  // 24: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
+	63,  // 25: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
+	35,  // 26: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
+	64,  // 27: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
+	65,  // 28: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
+	34,  // 29: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	34,  // 30: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	78,  // 31: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	79,  // 32: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	77,  // 33: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
+	42,  // 34: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
+	34,  // 35: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	36,  // 36: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
+	41,  // 37: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
+	44,  // 38: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
+	80,  // 39: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
+	81,  // 40: vipkv.node.v1.HeartbeatRequest.overload:type_name -> vipkv.v1.Overload
+	82,  // 41: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
+	34,  // 42: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	44,  // 43: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
+	27,  // 44: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
+	48,  // 45: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
+	47,  // 46: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	46,  // 47: vipkv.node.v1.HeartbeatResponse.standing:type_name -> vipkv.node.v1.Standing
+	83,  // 48: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
+	78,  // 49: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	79,  // 50: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	84,  // 51: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
+	77,  // 52: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
+	52,  // 53: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
+	34,  // 54: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	36,  // 55: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
+	34,  // 56: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
+	85,  // 57: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
+	81,  // 58: vipkv.node.v1.StoreStatus.overload:type_name -> vipkv.v1.Overload
+	41,  // 59: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
+	57,  // 60: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
+	58,  // 61: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
+	86,  // 62: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
+	47,  // 63: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	87,  // 64: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	88,  // 65: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	3,   // 66: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
+	5,   // 67: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
+	89,  // 68: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
+	27,  // 69: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
+	90,  // 70: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
+	37,  // 71: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
+	43,  // 72: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	38,  // 73: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
+	49,  // 74: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	51,  // 75: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	54,  // 76: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	56,  // 77: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	60,  // 78: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	91,  // 79: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	92,  // 80: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	93,  // 81: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	94,  // 82: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	95,  // 83: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	96,  // 84: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
+	97,  // 85: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
+	98,  // 86: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
+	99,  // 87: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	100, // 88: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	101, // 89: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	102, // 90: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	103, // 91: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	104, // 92: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	105, // 93: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	106, // 94: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	107, // 95: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
+	108, // 96: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
+	109, // 97: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	110, // 98: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	2,   // 99: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	111, // 100: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	4,   // 101: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	6,   // 102: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
+	112, // 103: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
+	33,  // 104: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	113, // 105: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
+	40,  // 106: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	45,  // 107: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	39,  // 108: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
+	50,  // 109: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	53,  // 110: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	55,  // 111: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	59,  // 112: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	61,  // 113: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	114, // 114: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	115, // 115: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	116, // 116: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	117, // 117: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	118, // 118: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	83,  // 119: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
+	119, // 120: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
+	119, // 121: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
+	120, // 122: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
+	120, // 123: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
+	121, // 124: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	122, // 125: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	123, // 126: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
+	124, // 127: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	125, // 128: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	125, // 129: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	126, // 130: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
+	127, // 131: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
+	128, // 132: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	128, // 133: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	99,  // [99:134] is the sub-list for method output_type
+	64,  // [64:99] is the sub-list for method input_type
+	64,  // [64:64] is the sub-list for extension type_name
+	64,  // [64:64] is the sub-list for extension extendee
+	0,   // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_node_proto_init() }
@@ -4981,7 +5112,7 @@ func file_vipkv_node_v1_node_proto_init() {
 	file_vipkv_node_v1_raftstore_proto_init()
 	file_vipkv_node_v1_round_proto_init()
 	file_vipkv_node_v1_version_proto_init()
-	file_vipkv_node_v1_node_proto_msgTypes[24].OneofWrappers = []any{
+	file_vipkv_node_v1_node_proto_msgTypes[25].OneofWrappers = []any{
 		(*AdminRangeRequest_Change)(nil),
 		(*AdminRangeRequest_Transfer)(nil),
 		(*AdminRangeRequest_Split)(nil),
@@ -4992,8 +5123,8 @@ func file_vipkv_node_v1_node_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_node_proto_rawDesc), len(file_vipkv_node_v1_node_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   63,
+			NumEnums:      2,
+			NumMessages:   64,
 			NumExtensions: 0,
 			NumServices:   3,
 		},
