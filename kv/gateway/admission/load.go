@@ -52,7 +52,8 @@ func loadClassOfMethod(name string) loadClass {
 func loadClassOfRequest(ofMethod loadClass, request any) loadClass {
 	switch r := request.(type) {
 	case *vipkvpb.LockRequest:
-		if !r.Release && len(r.Holds) == 0 {
+		cheap := len(r.Turn.GetReads())+len(r.Turn.GetWrites())+len(r.Turn.GetScans()) <= 100
+		if !r.Release && !r.Renew && len(r.Holds) == 0 || !cheap {
 			return waits
 		}
 	case interface{ GetWaitMs() uint32 }:

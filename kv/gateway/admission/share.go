@@ -207,6 +207,13 @@ func (s *Share) WaitForLock(holdsOthers bool) error {
 	return nil
 }
 
+// WaitForTurn records that a running write is going to wait for the turn of a transaction. It is counted like a call that
+// waits for its first lock.
+func (s *Share) WaitForTurn() error {
+	s.stopRunning(false)
+	return s.WaitForLock(false)
+}
+
 // end releases everything that the call holds, except its answers: they stay charged until they are sent.
 func (s *Share) end() {
 	if s.holdsSlot {
@@ -236,7 +243,7 @@ func (s *Share) Receive(n int) error {
 func (s *Share) requestBytesMax() int {
 	if s.Principal == (authz.Principal{}) {
 		return publicBytesMax
-	} else if s.call.Method == vipkvpb.KV_Commit_FullMethodName {
+	} else if s.call.Method == vipkvpb.KV_Commit_FullMethodName || s.call.Method == vipkvpb.KV_Lock_FullMethodName {
 		return commitBytesMax
 	}
 	return RequestBytesMax
