@@ -74,13 +74,15 @@ type advisoryWaiter struct {
 }
 
 // executeInMemory carries out a command that touches only memory (mvcc.KindInMemory): an advisory lock, a deadlock
-// query or a heartbeat.
+// query, a turn or a heartbeat.
 func (c *command) executeInMemory(ctx context.Context) (*mvcc.Response, error) {
 	key := advisoryKey(sha256.Sum256(c.Spans[0].Start))
 	switch r := c.Message.(type) {
 	case *internalpb.LockOwnerRequest:
 		w := c.e.advisory.ownerWait(c.Tenant, key, r.Note)
 		return &mvcc.Response{Message: &internalpb.LockOwnerResponse{Wait: w}}, nil
+	case *internalpb.TurnRequest:
+		return c.executeTurn(ctx, r)
 	case *internalpb.KeepAliveRequest:
 		return &mvcc.Response{Message: c.e.heartbeats.keepAlive(r)}, nil
 	default:

@@ -52,6 +52,7 @@ func (e *Executor) newCaches() {
 // RunSweeps removes the plaintext of ranges and tenants that this store no longer serves from the caches, until ctx ends.
 func (e *Executor) RunSweeps(ctx context.Context) error {
 	for e.cfg.Wait.Sleep(ctx, sweepInterval) == nil {
+		e.turns.Sweep()
 		e.rows.Sweep(func(s rowcache.Stamp, t proto.TenantID) bool {
 			return e.reignsUnder(ctx, s) && (e.cfg.HasKeys == nil || e.cfg.HasKeys(t))
 		})

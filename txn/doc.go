@@ -71,8 +71,9 @@
 // push the transaction: it asks Config.Push whether the commit timestamp is certain to be above the read's timestamp.
 // If so, the read ignores the transaction's intents.
 //
-// The executor also keeps two kinds of state that are not replicated: the advisory locks of KV.Lock, which all other
-// commands ignore (advisory.go), and the heartbeats of transactions (heartbeats.go).
+// The executor also keeps three kinds of state that are not replicated: the advisory locks of KV.Lock, which all other
+// commands ignore (advisory.go), its turns, which refuse writes in step 4 (turn.go), and the heartbeats of transactions
+// (heartbeats.go).
 //
 // A follower read (command.readLocal) runs on any replica. It uses a cached closed timestamp or asks the leader for a
 // new one, waits until the replica has applied the corresponding log index, and is then evaluated locally.

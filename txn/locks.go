@@ -62,14 +62,20 @@ type waiter struct {
 }
 
 func newWaiter(c *mvcc.Command) *waiter {
-	w := &waiter{isWrite: c.Kind == mvcc.KindWrite,
+	prewrite, _ := c.Message.(*internalpb.PrewriteRequest)
+	return &waiter{issuedMs: issuedMs(c), txnStart: proto.Timestamp(prewrite.GetStart()), isWrite: c.Kind == mvcc.KindWrite,
 		wake: make(chan struct{}, 1), stopTimer: func() {}}
+}
+
+// issuedMs returns the time in the id of the command's request, or 0 if there is none.
+func issuedMs(c *mvcc.Command) int64 {
 	if r, ok := c.Message.(*internalpb.PrewriteRequest); ok {
-		w.issuedMs, w.txnStart = r.IssuedMs, proto.Timestamp(r.Start)
-	} else if c.RequestID != nil && *c.RequestID != nil {
-		w.issuedMs = reqid.ID((*c.RequestID).Id).Millis()
+		return r.IssuedMs
 	}
-	return w
+	if c.RequestID != nil && *c.RequestID != nil {
+		return reqid.ID((*c.RequestID).Id).Millis()
+	}
+	return 0
 }
 
 func (w *waiter) isPrewrite() bool { return w.txnStart != 0 }

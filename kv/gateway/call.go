@@ -31,7 +31,7 @@ func (r *Registrar) Call(ctx context.Context, call admission.Call, x Exchange) e
 		return err
 	}
 	return r.control.Do(ctx, call, func(ctx context.Context, s *admission.Share) error {
-		ctx = context.WithValue(ctx, callerKey{}, &caller{Call: call, principal: s.Principal})
+		ctx = context.WithValue(ctx, callerKey{}, &caller{Call: call, principal: s.Principal, share: s})
 		answer, err := method.Handle(method.Service, ctx, func(into any) error {
 			if err := receiveFrom(ctx, x, s, into.(gproto.Message)); err != nil {
 				return err

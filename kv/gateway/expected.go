@@ -39,8 +39,8 @@ func chargeExpected(s *admission.Share, request any) error {
 	case *vipkvpb.BatchAppendRequest: // the handler refuses more than MaxAppendRecords appends
 		return s.Expect(outcomeBytes * min(len(r.Appends), mvcc.MaxAppendRecords))
 	case *vipkvpb.LockRequest:
-		if !r.Release {
-			return s.WaitForLock(len(r.Holds) > 0)
+		if !r.Release && !r.Renew {
+			return s.WaitForLock(len(r.Holds) > 0 || r.Turn != nil)
 		}
 	case *vipkvpb.DeleteRangeRequest:
 		return s.Expect(expectedBatchBytes) // the answer is small, but the tombstones need memory

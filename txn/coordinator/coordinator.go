@@ -187,6 +187,9 @@ func (c *Coordinator) commit(
 		if !errors.As(err, &retry) {
 			return resp, err
 		}
+		if inOrder && rpcerr.IsLocked(retry.cause) {
+			return nil, retry.cause // a turn may last for seconds, so the caller waits, without intents
+		}
 		fault.Reached("transaction-again")
 		writtenBytes += t.bytes + len(t.locks)*len(t.primary)
 		if writtenBytes >= attemptsBytesMax {

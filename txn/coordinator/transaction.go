@@ -322,7 +322,7 @@ func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timesta
 // prewrites.
 func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool) error {
 	r := &internalpb.PrewriteRequest{Start: uint64(t.start), Primary: t.primary, Large: t.large(),
-		UntilMs: t.start.Physical() + t.ttlMillis, Part: &vipkvpb.CommitRequest{},
+		UntilMs: t.start.Physical() + t.ttlMillis, Part: &vipkvpb.CommitRequest{TurnOwner: t.req.TurnOwner},
 		ChecksExpiry: t.deferChecks, Index: t.members != nil}
 	r.IssuedMs, r.Heartbeats = reqid.ID(t.req.RequestId.Id).Millis(), !t.oneRound
 	if slices.Contains(part, t.primaryAt) {
@@ -457,17 +457,14 @@ func (t *transaction) checkSpan(
 	ctx context.Context, at proto.Timestamp, noWait bool, index int, u *vipkvpb.Unchanged,
 ) error {
 	for start := u.Start; ; {
-		d, err := t.c.cfg.Ranges.Range(ctx, keys.Plain(t.tenant, start))
+		end, err := t.c.plainEnd(ctx, t.tenant, start)
 		if err != nil {
 			return err
 		}
 		part := &vipkvpb.Unchanged{Start: start, End: u.End, Since: u.Since}
-		_, end, _ := keys.Clip(t.tenant, d.Start, d.End)
-		// end is in routing form. more is true if the span continues in the next range.
-		more := len(end) > 1 && end[0] == byte(keys.SpacePlain) &&
-			(len(u.End) == 0 || bytes.Compare(end[1:], u.End) < 0)
+		more := end != nil && (len(u.End) == 0 || bytes.Compare(end, u.End) < 0) // the span continues in the next range
 		if more {
-			part.End = end[1:]
+			part.End = end
 		}
 		r := &internalpb.CheckRequest{Unchanged: []*vipkvpb.Unchanged{part}}
 		err = t.checkPart(ctx, at, noWait, r)

@@ -156,7 +156,7 @@ const (
 	KindSnapshot
 	// KindWrite takes latches, then a fresh timestamp.
 	KindWrite
-	// KindInMemory reads or changes advisory locks or heartbeats, which exist only in the leader's memory. Such a
+	// KindInMemory reads or changes advisory locks, turns or heartbeats, which exist only in the leader's memory. Such a
 	// command is not passed to Evaluate.
 	KindInMemory
 	// KindJournal reads or changes the range's journal, for several tenants. It is not passed to Evaluate either.

@@ -4,7 +4,6 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto/keys"
-	"github.com/vipkv/vipkv/proto/reqid"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -120,8 +119,8 @@ func (c *Command) delete(r *vipkvpb.DeleteRequest) error {
 }
 
 func (c *Command) lock(r *vipkvpb.LockRequest) error {
-	if _, err := reqid.Parse(r.Owner.GetId()); err != nil {
-		return rpcerr.Invalid("owner", "must be a UUID of version 7, as 16 bytes")
+	if err := validOwner("owner", r.Owner.GetId()); err != nil {
+		return err
 	}
 	if len(r.Holds) > maxHeldLocks {
 		return rpcerr.TooLarge("holds", len(r.Holds), maxHeldLocks)
@@ -141,6 +140,11 @@ func (c *Command) commit(r *vipkvpb.CommitRequest) error {
 	}
 	if err := validWithoutIDs(r.Appends); err != nil {
 		return err
+	}
+	if r.TurnOwner != nil {
+		if err := validOwner("turn_owner", r.TurnOwner.Id); err != nil {
+			return err
+		}
 	}
 	c.initCommit(r)
 	c.Written, c.RequestID, c.Oversized = r, &r.RequestId, !fitsOneEntry(r)

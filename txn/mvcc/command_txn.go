@@ -34,6 +34,8 @@ func (c *Command) parseTxn() error {
 	case *internalpb.KeepAliveRequest:
 		c.initRead(KindInMemory, keys.FromRouting(c.Tenant, r.Primary))
 		return nil
+	case *internalpb.TurnRequest:
+		return c.turn(r)
 	case *internalpb.LockOwnerRequest:
 		c.initRead(KindInMemory, keys.Plain(c.Tenant, r.Key))
 		return nil

@@ -294,9 +294,9 @@ func (r *Router) handleError(
 		return true, false
 	case rpcerr.Later:
 		// Only a ThrottledError is retried here. The other errors of this class (TailFull, KeyUnavailable) last too
-		// long to wait for, so the caller gets them.
+		// long to wait for, so the caller gets them. The same holds for the turn of a transaction.
 		var throttled *rpcerr.ThrottledError
-		return errors.As(err, &throttled), false
+		return errors.As(err, &throttled) && !throttled.GetLocked(), false
 	case rpcerr.Unknown:
 		if !timedOut || !r.answeredRecently(loc, store) {
 			r.tryElsewhere(loc, store, 0)

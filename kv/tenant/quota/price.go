@@ -19,6 +19,7 @@ const (
 	seekUnits              = 10 // a Seek reads one record for each doubling of the stream
 	eraseUnits             = 10 // an EraseUser also reads the records of other users
 	watchIDBytes           = 16 // what each further watch that gets an event counts
+	turnUnitKeys           = 64 // keys and spans of a turn
 	inboxUnitConversations = 10 // an Inbox reads all of the user's conversations
 )
 
@@ -85,6 +86,8 @@ func priceOf(request any) (p price) {
 		for _, a := range r.Appends {
 			p.units += appendUnits(a)
 		}
+	case *vipkvpb.LockRequest:
+		p.units = started(len(r.Turn.GetReads())+len(r.Turn.GetScans())+len(r.Turn.GetWrites()), turnUnitKeys)
 	case *vipkvpb.AppendRequest:
 		p.units, p.addsData = appendUnits(r), true
 	case *vipkvpb.BatchAppendRequest:

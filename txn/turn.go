@@ -1,0 +1,77 @@
+package txn
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
+	"github.com/vipkv/vipkv/txn/turn"
+)
+
+func newTurns(cfg Config) *turn.Table {
+	if cfg.Clock != nil {
+		return turn.NewTable(cfg.Wait, cfg.Clock)
+	}
+	began := time.Now()
+	return turn.NewTable(cfg.Wait, func() time.Duration { return time.Since(began) })
+}
+
+// executeTurn carries out one step of a turn.
+func (c *command) executeTurn(ctx context.Context, r *internalpb.TurnRequest) (_ *mvcc.Response, err error) {
+	claim, resp := turn.Request{Tenant: c.Tenant, Owner: string(r.Owner), Spans: c.Spans}, &vipkvpb.LockResponse{}
+	switch r.Step {
+	case internalpb.TurnRequest_STEP_QUEUE:
+		resp.Held, err = c.e.turns.Queue(ctx, claim)
+	case internalpb.TurnRequest_STEP_HOLD:
+		resp.Held, err = c.e.turns.Hold(claim)
+	case internalpb.TurnRequest_STEP_RELEASE:
+		c.e.turns.Release(claim)
+	default:
+		err = rpcerr.Invalid("turn.step", "is unknown")
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &mvcc.Response{Message: resp}, nil
+}
+
+// clientWrite describes the command to the table of turns. ok is false if no turn may block it.
+func (c *command) clientWrite() (w turn.Request, ok bool) {
+	commit, _ := c.Message.(*vipkvpb.CommitRequest)
+	if r, ok := c.Message.(*internalpb.PrewriteRequest); ok {
+		commit = r.Part
+	}
+	return turn.Request{Tenant: c.Tenant, Owner: string(commit.GetTurnOwner().GetId()), Spans: c.Spans}, commit != nil || c.Written != nil
+}
+
+// checkTurns refuses a write to the keys of another transaction's turn. The write has its timestamp, now. So if it passes,
+// it precedes the snapshot of every turn that begins later.
+func (c *command) checkTurns(now proto.Timestamp) error {
+	if c.e.turns.Empty() {
+		return nil
+	}
+	age := time.Duration(math.MaxInt64) // without a request id, the write may have waited for any time
+	if issued := issuedMs(c.Command); issued != 0 {
+		age = time.Duration(now.Physical()-issued) * time.Millisecond
+	}
+	if w, ok := c.clientWrite(); ok && c.e.turns.Blocks(w, age) {
+		return rpcerr.Locked("a long transaction has locked the key; try again, or allow the call more time")
+	}
+	return nil
+}
+
+// executeBetweenTurns is executeOrWait, but also waits for a short turn. A prewrite whose transaction may have intents does
+// not wait, because the turn's reads may be waiting for those.
+func (c *command) executeBetweenTurns(ctx context.Context) (*mvcc.Response, error) {
+	resp, err := c.executeOrWait(ctx)
+	if err != nil && c.Kind == mvcc.KindWrite && !c.NoWait && !c.Continued && rpcerr.IsLocked(err) {
+		w, _ := c.clientWrite()
+		c.e.turns.Await(ctx, w, func() { resp, err = c.executeOrWait(ctx) })
+	}
+	return resp, err
+}
