@@ -27,8 +27,8 @@ If a lock still exists after the time UNTIL, the node that was committing the tr
 failed. The next read or write of the key or stream then finishes or aborts the transaction.
 PRIMARY is the key or stream that records whether the transaction has committed.
 
-The step "lock" of vipkv txn takes a different kind of lock, which blocks no read or write. The
-command does not show locks of that kind.`
+The command shows neither the locks of the step "lock" in vipkv txn, nor those that a transaction
+takes after repeated conflicts.`
 
 func newDebug(a *app) *cobra.Command {
 	return newGroup("debug", "Show versions of keys and locks of transactions, or collect a bundle for support",

@@ -19,7 +19,8 @@ import (
 const txnHelp = `Runs the steps as one transaction: all of its writes take effect, or none.
 If another client changes data that the steps have read, the steps run again. Each argument is
 a step. With the single argument "-", the steps are read from standard input, one per line, as
-in "vipkv txn - <FILE". There, lines that begin with # are comments.
+in "vipkv txn - <FILE". There, lines that begin with # are comments. After two conflicts, or
+with more than eight "lock" steps, other writers of the data wait for the transaction.
 
   get KEY              print the value of a key; if it does not exist, the transaction fails
   scan PREFIX          print all keys that begin with PREFIX

@@ -243,7 +243,11 @@ func (c *Client) updateNumber(
 //   - An earlier attempt with the same request id was executed.
 //   - t has no Mutations and no Numbers, and the records of all its appends are already stored.
 func (c *Client) Commit(ctx context.Context, t Transaction) (Written, error) {
-	req := &vipkvpb.CommitRequest{RequestId: requestID(t.RequestID), Cursor: t.Cursor}
+	return c.commit(ctx, t, nil)
+}
+
+func (c *Client) commit(ctx context.Context, t Transaction, turnOwner *vipkvpb.RequestId) (Written, error) {
+	req := &vipkvpb.CommitRequest{RequestId: requestID(t.RequestID), Cursor: t.Cursor, TurnOwner: turnOwner}
 	for _, x := range t.Conditions {
 		req.Conditions = append(req.Conditions, &vipkvpb.Condition{Key: x.Key, Version: x.Version})
 	}

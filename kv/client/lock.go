@@ -45,7 +45,7 @@ type locks struct {
 // the cycle. If the function passed to Txn returns that error, Txn runs the function again. Before each further run,
 // Txn acquires all locks that the earlier runs asked for. It takes them in key order, to avoid another deadlock.
 func (tx *Tx) Lock(ctx context.Context, key []byte) error {
-	if err := tx.locks.add(key); err != nil {
+	if err := tx.locks.add(key); err != nil || tx.turn.held { // the lock's holder may be waiting for the turn
 		return err
 	}
 	return tx.locks.acquire(ctx, bytes.Clone(key))
@@ -99,10 +99,18 @@ func (l *locks) add(keys ...[]byte) error {
 	return nil
 }
 
+// identify sets l.owner, unless it is set.
+func (l *locks) identify(ctx context.Context) (err error) {
+	if l.owner == (RequestID{}) {
+		l.owner, err = l.c.NewRequestID(ctx)
+	}
+	return err
+}
+
 // acquire waits for the locks on keys, one after the other. The caller must call release, also after an error.
 func (l *locks) acquire(ctx context.Context, keys ...[]byte) (err error) {
-	if len(keys) > 0 && l.owner == (RequestID{}) {
-		if l.owner, err = l.c.NewRequestID(ctx); err != nil {
+	if len(keys) > 0 {
+		if err = l.identify(ctx); err != nil {
 			return err
 		}
 	}
@@ -152,7 +160,7 @@ const firstLocksMax = 1024
 // lock sends one request to acquire or release a lock. After a request to acquire, the result is true if the lock was
 // granted, and false if another transaction still holds it.
 func (c *Client) lock(ctx context.Context, req *vipkvpb.LockRequest) (granted bool, err error) {
-	if !req.Release && len(req.Holds) == 0 {
+	if !req.Release && len(req.Holds) == 0 && req.Turn == nil {
 		limited, cancel := wait.WithLazyTimeout(ctx, c.opts.World.Wait, c.opts.Timeout)
 		defer cancel()
 		if err := c.pool.lockTurns.Acquire(limited, c.opts.Credential); err != nil {
@@ -160,9 +168,13 @@ func (c *Client) lock(ctx context.Context, req *vipkvpb.LockRequest) (granted bo
 		}
 		defer c.pool.lockTurns.Release(c.opts.Credential)
 	}
-	err = c.do(ctx, call{name: "lock", key: routingKey(req.Key), ungated: true,
+	key := req.Key
+	if writes := req.Turn.GetWrites(); len(writes) > 0 {
+		key = writes[0]
+	}
+	err = c.do(ctx, call{name: "lock", key: routingKey(key), ungated: true,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
-			if !req.Release {
+			if !req.Release && !req.Renew {
 				defer c.pool.waitingLocks.Add(-1)
 				if c.pool.waitingLocks.Add(1) > pipedLocksMax {
 					opts = append(opts, dial.Waits())

@@ -44,6 +44,9 @@ type Tx struct {
 	// may still be in Numbers, so call indexNumbers before using the map.
 	numberChanges map[string][]NumberChange
 	locks         *locks
+	turn          *txnTurn
+	prefetched    map[string]Item // the keys of the turn, at tx.at; a missing key has the zero Item
+	wholeScans    []Unchanged     // the requested spans of the scans that ended early
 }
 
 // Begin returns a timestamp that is later than every write acknowledged before the call. All reads at this timestamp
@@ -68,6 +71,9 @@ func (c *Client) Begin(ctx context.Context) (at uint64, err error) {
 // (see TxnOptions.Lock). Txn may also start locking before any conflict has occurred: if other transactions of this
 // client are already waiting to lock one of these keys, Txn skips the commit and runs f again with locks.
 //
+// After two conflicts, the transaction gets a turn: other writes to the keys and spans that f has read wait until it
+// ends. Each read keeps the turn for at least four more seconds, up to a minute. So f must not wait for such a write.
+//
 // If a condition that f has added to tx.Conditions or tx.Unchanged is false, Txn also calls f again, because f may have
 // derived the condition from its reads. If the next run fails on the same condition and finds the same version, Txn
 // returns the *rpcerr.ConditionFailedError.
@@ -88,6 +94,8 @@ type TxnOptions struct {
 	// first, instead of running concurrently and conflicting. The locks are advisory: they block no reads or writes,
 	// and expire after a second. They only reduce retries, and never change the result of a transaction. If the locks
 	// are not acquired within Options.Timeout, TxnWith fails with *rpcerr.ThrottledError.
+	//
+	// With more than eight keys, the transaction begins with a turn on them instead (see Txn).
 	Lock [][]byte
 }
 
@@ -97,19 +105,25 @@ func (c *Client) TxnWith(ctx context.Context, o TxnOptions, f func(tx *Tx) error
 	if err := locks.add(o.Lock...); err != nil {
 		return Written{}, err
 	}
+	turn := &txnTurn{locks: locks}
+	defer turn.release(ctx)
 	pause := txnPauseMin
 	var previous string // the result of Tx.falseCondition for the previous run
 	for run := 1; ; run++ {
-		tx := &Tx{c: c, locks: locks, read: map[string]uint64{}, writes: map[string]int{}}
+		tx := &Tx{c: c, locks: locks, turn: turn, read: map[string]uint64{}, writes: map[string]int{}}
 		written, conflict, err := tx.run(ctx, o, f)
 		failure := tx.falseCondition(err)
 		if !conflict || failure != "" && failure == previous {
 			return written, err
 		}
 		previous = failure
+		turn.extend(ctx)
 		wait := pause - time.Duration(c.opts.World.Draw(int64(pause)))
 		if run == txnRunsMax || c.opts.World.Wait.Sleep(ctx, wait) != nil {
 			err = fmt.Errorf("gave up on the transaction after %d runs: %w", run, err)
+			if turn.refusal != nil {
+				err = fmt.Errorf("%w; it got no turn: %v", err, turn.refusal)
+			}
 			return Written{}, errors.Join(err, ctx.Err())
 		}
 		pause = min(2*pause, txnPauseMax)
@@ -123,7 +137,7 @@ func (tx *Tx) run(
 ) (w Written, conflict bool, err error) {
 	l := tx.locks
 	defer l.release(ctx)
-	if err = l.acquire(ctx, l.keys...); err == nil {
+	if err = tx.lockAhead(ctx); err == nil {
 		err = f(tx)
 	}
 	if err == nil {
@@ -133,15 +147,17 @@ func (tx *Tx) run(
 		_, conflict = errors.AsType[*rpcerr.DeadlockError](err)
 		return Written{}, conflict, err
 	}
-	if len(l.keys) == 0 && tx.c.lockWaits.Any(tx.conflictKeys()) {
+	if len(l.keys) == 0 && !tx.turn.held && tx.c.lockWaits.Any(tx.conflictKeys()) {
 		// Other transactions are queued for the locks on these keys. A commit without the locks would probably either
 		// fail with a conflict, or cause a conflict for the lock's holder. So retry with locks.
 		tx.lockAfterConflict()
 		return Written{}, true, rpcerr.Throttled("other transactions wait to lock the same keys", 0)
 	}
 	w, err = tx.commit(ctx, o.Snapshot)
-	if _, conflict = errors.AsType[*rpcerr.ConditionFailedError](err); conflict {
+	_, conflict = errors.AsType[*rpcerr.ConditionFailedError](err)
+	if conflict = conflict || rpcerr.IsLocked(err); conflict {
 		tx.lockAfterConflict()
+		tx.turn.lost(tx)
 	}
 	// After an AmbiguousError, an earlier attempt of the commit may still take effect. Running f again could then apply
 	// its writes twice.
@@ -165,7 +181,8 @@ func (tx *Tx) commit(ctx context.Context, snapshot bool) (Written, error) {
 	for _, key := range slices.Sorted(maps.Keys(tx.read)) {
 		t.Conditions = append(t.Conditions, Condition{Key: []byte(key), Version: tx.read[key]})
 	}
-	return tx.c.Commit(ctx, t)
+	tx.turn.keep(ctx)
+	return tx.c.commit(ctx, t, tx.turn.owner())
 }
 
 // falseCondition describes the condition on which the commit failed with err, and the version that the commit found.
@@ -209,28 +226,39 @@ func (tx *Tx) replaceReadsByWrites(ctx context.Context) error {
 	if err := tx.fetch(ctx, unread, func(item Item) { versions[string(item.Key)] = item.Version }); err != nil {
 		return err
 	}
-	tx.read, tx.scanned = versions, nil
+	tx.read, tx.scanned, tx.wholeScans = versions, nil, nil
 	return nil
 }
 
 // fetch reads any number of keys at tx.at, and passes those that exist to found. It sets tx.at if that is still 0.
 func (tx *Tx) fetch(ctx context.Context, keys [][]byte, found func(Item)) error {
-	for n := batchGetMax; len(keys) > 0; {
-		n = min(n, len(keys))
-		items, at, err := tx.c.BatchGet(ctx, keys[:n], tx.at)
-		if _, large := errors.AsType[*rpcerr.TooLargeError](err); large && n > 1 {
-			n /= 2 // the values do not fit into one answer
-			continue
-		}
+	tx.turn.keep(ctx)
+	keys = tx.fetchKnown(keys, found)
+	for limit := batchGetMax; len(keys) > 0; {
+		items, n, err := tx.fetchPage(ctx, keys[:min(limit, len(keys))])
 		if err != nil {
 			return err
 		}
 		for _, item := range items {
 			found(item)
 		}
-		tx.at, keys = at, keys[n:]
+		limit, keys = n, keys[n:]
 	}
 	return nil
+}
+
+// fetchPage reads the first n keys, whose values fit into one answer.
+func (tx *Tx) fetchPage(ctx context.Context, keys [][]byte) (_ []Item, n int, _ error) {
+	for n = len(keys); ; n /= 2 {
+		tx.turn.keep(ctx)
+		items, at, err := tx.c.BatchGet(ctx, keys[:n], tx.at)
+		if err == nil {
+			tx.at = at
+		}
+		if _, large := errors.AsType[*rpcerr.TooLargeError](err); !large || n == 1 {
+			return items, n, err
+		}
+	}
 }
 
 // hasRead reports whether the transaction has read a key, either directly or by scanning a span that contains the key.
@@ -309,16 +337,14 @@ func (tx *Tx) get(ctx context.Context, key []byte) (Item, error) {
 		}
 		return tx.Mutations[i].item(), nil
 	}
-	found, at, err := tx.c.BatchGet(ctx, [][]byte{key}, tx.at)
-	if err != nil {
+	var found Item
+	if err := tx.fetch(ctx, [][]byte{key}, func(item Item) { found = item }); err != nil {
 		return Item{}, err
 	}
-	tx.at, tx.read[string(key)] = at, 0
-	if len(found) == 0 {
+	if tx.read[string(key)] = found.Version; found.Key == nil {
 		return Item{}, ErrNotFound
 	}
-	tx.read[string(key)] = found[0].Version
-	return found[0], nil
+	return found, nil
 }
 
 // item returns the Item that the transaction sees when it reads its own write. The item has no version yet.

@@ -44,6 +44,7 @@ func (tx *Tx) ScanWith(ctx context.Context, o TxScanOptions) iter.Seq2[Item, err
 		complete, count := false, 0
 		defer func() { tx.addScanned(o, last, complete) }()
 		for item, err := range tx.merged(ctx, o) {
+			tx.turn.keep(ctx)
 			if item.Key != nil {
 				last = append(last[:0], item.Key...)
 			}
@@ -61,6 +62,9 @@ func (tx *Tx) ScanWith(ctx context.Context, o TxScanOptions) iter.Seq2[Item, err
 // addScanned adds the part of a span that a scan has shown to tx.scanned.
 func (tx *Tx) addScanned(o TxScanOptions, last []byte, complete bool) {
 	seen := Unchanged{Start: bytes.Clone(o.Start), End: bytes.Clone(o.End), Since: tx.at}
+	if !complete && last != nil {
+		tx.wholeScans = append(tx.wholeScans, seen)
+	}
 	switch {
 	case complete:
 	case last == nil:
@@ -119,6 +123,7 @@ func (tx *Tx) merged(ctx context.Context, o TxScanOptions) iter.Seq2[Item, error
 			pages.PageItems = min(min(o.Limit, txScanPageItems)+len(own), txScanPageItems)
 		}
 		for {
+			tx.turn.keep(ctx)
 			page, err := tx.c.ScanPage(ctx, pages)
 			if err != nil {
 				yield(Item{}, err)

@@ -276,7 +276,7 @@ func TestTxnLocksOneMoreKeyAfterAConflict(t *testing.T) {
 		}
 		return nil
 	})
-	if err != nil || !slices.Equal(locks, []int{0, 4, 13}) { // 4 taken, 4 released, 5 taken
+	if err != nil || !slices.Equal(locks, []int{0, 4, 14}) { // 4 taken, 4 released, 5 taken, and the turn
 		t.Errorf("%v calls of Lock, %v", locks, err)
 	}
 }

@@ -53,6 +53,8 @@ export class ThrottledError extends VipkvError {
   declare readonly retryAfterMs: number
   /** The cause is the load on a node, and not a quota or another limit of the caller. Retries add to that load. */
   declare readonly overloaded: boolean
+  /** The cause is the turn of another transaction. */
+  declare readonly locked: boolean
 }
 /** A condition did not hold. */
 export class ConditionFailedError extends VipkvError {

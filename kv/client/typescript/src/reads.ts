@@ -73,8 +73,10 @@ export function itemOf(key: Uint8Array, { value, version, expiresMs }: Omit<Item
   return { key: Buffer.from(key), value: Buffer.from(value), version, expiresMs: expiresMs ? Number(expiresMs) : undefined }
 }
 
-/** @internal Reads any number of keys at one timestamp. 0n means now. */
-export async function fetchMany(caller: Caller, keys: Buffer[], at: bigint, signal: AbortSignal | undefined): Promise<{ found: Map<string, Item>, at: bigint }> {
+/** @internal Reads any number of keys at one timestamp. 0n means now. After each page, `more` may end the read. */
+export async function fetchMany(
+  caller: Caller, keys: Buffer[], at: bigint, signal: AbortSignal | undefined, more?: (keys: number, items: ItemMessage[]) => Promise<boolean>,
+): Promise<{ found: Map<string, Item>, at: bigint }> {
   const found = new Map<string, Item>()
   for (let from = 0, n = 1000; from < keys.length;) {
     n = Math.min(n, keys.length - from)
@@ -83,6 +85,7 @@ export async function fetchMany(caller: Caller, keys: Buffer[], at: bigint, sign
       for (const item of page.items.map((i) => itemOf(i.key, i))) found.set(idOf(item.key), item)
       at = page.at
       from += n
+      if (more && !await more(n, page.items)) break
     } catch (err) {
       if (!(err instanceof TooLargeError) || n === 1) throw err
       n >>= 1 // the values do not fit into one answer

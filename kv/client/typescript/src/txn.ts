@@ -2,13 +2,18 @@ import { create } from '@bufbuild/protobuf'
 import * as args from './args.js'
 import type { Caller } from './caller.js'
 import { type Committed, sendCommit } from './commit.js'
-import { ConditionFailedError, invalid, NotNumberError } from './errors.js'
+import { ConditionFailedError, invalid, NotNumberError, ThrottledError } from './errors.js'
 import * as pb from './gen/vipkv/v1/kv_pb.js'
 import type { Record as RecordMessage } from './gen/vipkv/v1/streams_pb.js'
 import * as reads from './reads.js'
 import { type NewRecord, newRecords } from './records.js'
+import { type TurnKeys, TxnTurn } from './txn-turn.js'
 
 const runsMax = 100
+/** After this many lost runs, a transaction asks for a turn. */
+const turnAfterRuns = 2
+/** The size of the values at which a prefetch stops. */
+const prefetchBytesMax = 16 << 20
 /** The most spans that a commit can check. */
 const spansMax = 1000
 
@@ -35,11 +40,14 @@ interface Pending {
 export class Tx {
   readonly #caller: Caller
   readonly #signal: AbortSignal | undefined
+  readonly #turn: TxnTurn
+  readonly #prefetched = new Map<string, reads.Item | undefined>()
   #at = 0n
   /** The read in flight that will set #at. */
   #firstRead: Promise<unknown> | undefined
   readonly #versions = new Map<string, { key: Buffer, version: bigint }>()
-  readonly #scanned = new Set<reads.Range>()
+  /** The part that each scan has shown, and the span that it was asked for. */
+  readonly #scanned = new Map<reads.Range, reads.Range>()
   readonly #pending = new Map<string, Pending>()
   readonly #appends = new Map<string, RecordMessage[]>()
   #ended = false
@@ -47,7 +55,8 @@ export class Tx {
   cursor: Buffer | undefined
 
   /** @internal */
-  constructor(caller: Caller, signal: AbortSignal | undefined) {
+  constructor(caller: Caller, signal: AbortSignal | undefined, turn: TxnTurn) {
+    this.#turn = turn
     this.#caller = caller
     this.#signal = signal
   }
@@ -78,9 +87,10 @@ export class Tx {
     const seen = { ...range }
     let count = 0
     for await (const [key, stored] of this.#merged(range, reverse, keysOnly, limit)) {
+      if (this.#turn.held) await this.#turn.keep()
       if (reverse) seen.start = key
       else seen.end = Buffer.concat([key, Buffer.of(0)])
-      this.#scanned.add(seen)
+      this.#scanned.set(seen, range)
       const pending = this.#pending.get(reads.idOf(key))
       // The check of a span sees writes and deletions, but not that a key has expired.
       if (stored?.expiresMs !== undefined && !pending?.write) this.#versions.set(reads.idOf(key), { key, version: stored.version })
@@ -89,7 +99,7 @@ export class Tx {
       yield { ...item, key: Buffer.from(key), value: keysOnly ? Buffer.alloc(0) : item.value }
       if (++count === limit) return
     }
-    this.#scanned.add(Object.assign(seen, range))
+    this.#scanned.set(Object.assign(seen, range), range)
   }
 
   /** Sets a key to a value. */
@@ -140,9 +150,30 @@ export class Tx {
       mutations: pending.map((p) => mutationOf(p, stored.get(reads.idOf(p.key)))),
       appends: [...this.#appends].map(([stream, records]) => ({ stream: Buffer.from(stream), records })),
       conditions: [...this.#versions.values()],
-      unchanged: cover([...this.#scanned]).map((range) => ({ ...range, since: this.#at })),
-      cursor: this.cursor, requestId: {},
+      unchanged: cover([...this.#scanned.keys()]).map((range) => ({ ...range, since: this.#at })),
+      cursor: this.cursor, requestId: {}, turnOwner: this.#turn.owner,
     }), this.#signal)
+  }
+
+  /** @internal Returns what the next run should lock. */
+  turnKeys(wholeScans: boolean): TurnKeys {
+    return {
+      reads: [...this.#versions.values()].map(({ key }) => key), writes: [...this.#pending.values()].map(({ key }) => key),
+      scans: cover([...wholeScans ? this.#scanned.values() : this.#scanned.keys()]),
+    }
+  }
+
+  /** @internal Reads the keys of a turn in batches, so that a function which reads them one by one blocks writers only briefly. */
+  async prefetch(keys: Buffer[]): Promise<void> {
+    let count = 0, bytes = 0
+    const { found, at } = await reads.fetchMany(this.#caller, keys, 0n, this.#signal, async (n, items) => {
+      await this.#turn.keep()
+      count += n
+      for (const { value } of items) bytes += value.length
+      return bytes < prefetchBytesMax
+    })
+    this.#at = at
+    for (const id of keys.slice(0, count).map(reads.idOf)) this.#prefetched.set(id, found.get(id))
   }
 
   #checkOpen(): void {
@@ -171,9 +202,15 @@ export class Tx {
   }
 
   async #fetch(keys: Buffer[]): Promise<Map<string, reads.Item>> {
+    if (this.#turn.held) await this.#turn.keep()
     if (keys.length === 0) return new Map()
-    const { found } = await this.#read((at) => reads.fetchMany(this.#caller, keys, at, this.#signal))
-    for (const key of keys) this.#versions.set(reads.idOf(key), { key, version: found.get(reads.idOf(key))?.version ?? 0n })
+    const unknown = keys.filter((key) => !this.#prefetched.has(reads.idOf(key)))
+    const { found } = await this.#read((at) => reads.fetchMany(this.#caller, unknown, at, this.#signal, () => this.#turn.keep().then(() => true)))
+    for (const key of keys) {
+      const id = reads.idOf(key), known = this.#prefetched.get(id)
+      if (known) found.set(id, { ...known, key: Buffer.from(key), value: Buffer.from(known.value) }) // the function may change them
+      this.#versions.set(id, { key, version: found.get(id)?.version ?? 0n })
+    }
     return found
   }
 
@@ -185,6 +222,7 @@ export class Tx {
     const pageLimit = Math.min(limit + own.length, 1000) // each own key may hide a stored one
     let resumeToken: Uint8Array | undefined
     while (resumeToken?.length !== 0) {
+      await this.#turn.keep()
       const request = { ...range, reverse, keysOnly, resumeToken, limit: pageLimit }
       const page = await this.#read((at) => this.#caller.call(pb.KV.method.scan, { ...request, at }, { signal: this.#signal }))
       for (const item of page.items.map((i) => reads.itemOf(i.key, i))) {
@@ -202,9 +240,19 @@ export class Tx {
 
 /** @internal */
 export async function runTxn<T>(caller: Caller, f: (tx: Tx) => T | Promise<T>, signal: AbortSignal | undefined): Promise<TxnResult<T>> {
+  const turn = new TxnTurn(caller)
+  try {
+    return await runUntilCommitted(caller, f, signal, turn)
+  } finally {
+    await turn.release()
+  }
+}
+
+async function runUntilCommitted<T>(caller: Caller, f: (tx: Tx) => T | Promise<T>, signal: AbortSignal | undefined, turn: TxnTurn): Promise<TxnResult<T>> {
   for (let run = 1; ; run++) {
     signal?.throwIfAborted()
-    const tx = new Tx(caller, signal)
+    const tx = new Tx(caller, signal, turn)
+    if (turn.held) await tx.prefetch(turn.held.reads)
     let value: T
     try {
       value = await f(tx)
@@ -215,10 +263,13 @@ export async function runTxn<T>(caller: Caller, f: (tx: Tx) => T | Promise<T>, s
       return { ...await tx.commit(), value }
     } catch (err) {
       // After a lost answer, a failed condition arrives here only if it proves that no attempt took effect.
-      if (!(err instanceof ConditionFailedError)) throw err
-      if (run === runsMax) throw Object.assign(err, { message: `gave up on the transaction after ${run} runs: ${err.message}` })
+      if (!(err instanceof ConditionFailedError || err instanceof ThrottledError && err.locked)) throw err
+      const refusal = turn.refusal ? `; it got no turn: ${turn.refusal}` : ''
+      if (run === runsMax) throw Object.assign(err, { message: `gave up on the transaction after ${run} runs: ${err.message}${refusal}` })
     }
-    await caller.pool.sleep(Math.random() * Math.min(2 ** run, 100), signal)
+    // If a turn was not enough, the part that a scan shows may be moving, like the head of a queue.
+    if (run >= turnAfterRuns) await turn.take(tx.turnKeys(run > turnAfterRuns), signal)
+    if (!turn.held) await caller.pool.sleep(Math.random() * Math.min(2 ** run, 100), signal)
   }
 }
 

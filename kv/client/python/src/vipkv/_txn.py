@@ -15,6 +15,7 @@ from vipkv._args import Data, Duration
 from vipkv._caller import Caller
 from vipkv._pool import Method
 from vipkv._status import invalid, with_fields
+from vipkv._txn_turn import TxnTurn
 from vipkv._types import Appended, Committed, Item, NewRecords, item_of, record_messages
 from vipkv.v1 import kv_pb2, streams_pb2
 
@@ -24,6 +25,8 @@ SCAN = Method("KV/Scan", kv_pb2.ScanResponse)
 _BATCH_GET = Method("KV/BatchGet", kv_pb2.BatchGetResponse)
 _COMMIT = Method("KV/Commit", kv_pb2.CommitResponse)
 _RUNS_MAX = 100
+_TURN_AFTER_RUNS = 2  # lost runs after which a transaction asks for a turn
+_PREFETCH_BYTES_MAX = 16 << 20  # the size of the values at which a prefetch stops
 _SPANS_MAX = 1000  # the most spans that a commit can check
 
 
@@ -33,22 +36,28 @@ class TxnResult(Committed, Generic[T]):
     """What the function has returned in its last run."""
 
 
-async def fetch_many(caller: Caller, keys: list[bytes], at: int) -> tuple[dict[bytes, Item], int]:
+async def fetch_many(caller: Caller, keys: list[bytes], at: int, turn: TxnTurn | None = None) -> tuple[dict[bytes, Item], int]:
     """Read any number of keys at one timestamp, where 0 means now. Return those that exist, and the timestamp."""
     found: dict[bytes, Item] = {}
     done, n = 0, 1000
     while done < len(keys):
-        n = min(n, len(keys) - done)
-        try:
-            page = await caller.read(_BATCH_GET, kv_pb2.BatchGetRequest(keys=keys[done : done + n], at=at))
-        except errors.TooLargeError:
-            if n == 1:
-                raise
-            n //= 2  # the values do not fit into one answer
-            continue
+        page, n = await _fetch_page(caller, keys[done : done + n], at, turn)
         found.update((m.key, item_of(m.key, m)) for m in page.items)
         at, done = page.at, done + n
     return found, at
+
+
+async def _fetch_page(caller: Caller, keys: list[bytes], at: int, turn: TxnTurn | None) -> tuple[kv_pb2.BatchGetResponse, int]:
+    """Read the first keys, whose values fit into one answer. Return also their number."""
+    while True:
+        if turn:
+            await turn.keep()
+        try:
+            return await caller.read(_BATCH_GET, kv_pb2.BatchGetRequest(keys=keys, at=at)), len(keys)
+        except errors.TooLargeError:
+            if len(keys) == 1:
+                raise
+            keys = keys[: len(keys) // 2]
 
 
 async def send_commit(caller: Caller, request: kv_pb2.CommitRequest, resumed: bool = False) -> Committed:
@@ -131,12 +140,15 @@ def _number_in(item: Item | None) -> int:
 class AsyncTx:
     """One run of a transaction. Its reads show one moment together with its own writes, and may run concurrently."""
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: Caller, turn: TxnTurn | None = None) -> None:
         self._caller = caller
+        self._turn = turn or TxnTurn(caller)
+        self._prefetched: dict[bytes, Item | None] = {}
         self._at = 0
         self._first_read = asyncio.Lock()  # held by the read that chooses _at
         self._versions: dict[bytes, int] = {}
         self._scanned: dict[object, tuple[bytes, bytes]] = {}  # by scan
+        self._whole_scans: set[tuple[bytes, bytes]] = set()  # the spans that they were asked for
         self._pending: dict[bytes, _Pending] = {}
         self._appends: dict[bytes, list[streams_pb2.Record]] = {}
         self._cursor = b""  # the key that holds a registered consumer's position
@@ -171,7 +183,9 @@ class AsyncTx:
         span, left, scan = args.span(prefix, start, end), args.left(limit), object()
         if span is None or not left:
             return
+        self._whole_scans.add(span)
         async for key, stored in self._merged(*span, reverse, keys_only, left):
+            await self._turn.keep()
             # The span grows before each yield, because a loop that is left does not close its generator at once.
             self._scanned[scan] = (key, span[1]) if reverse else (span[0], key + b"\0")
             pending = self._pending.get(key, _UNTOUCHED)
@@ -237,9 +251,27 @@ class AsyncTx:
         return (await read(self._at))[0]
 
     async def _fetch(self, keys: list[bytes]) -> dict[bytes, Item]:
-        found = await self._read(lambda at: fetch_many(self._caller, keys, at)) if keys else {}
+        await self._turn.keep()
+        unknown = [key for key in keys if key not in self._prefetched]
+        found = await self._read(lambda at: fetch_many(self._caller, unknown, at, self._turn)) if unknown else {}
+        found.update((key, item) for key in keys if (item := self._prefetched.get(key)))
         self._versions.update((key, found[key].version if key in found else 0) for key in keys)
         return found
+
+    async def _prefetch(self, keys: list[bytes]) -> None:
+        """Read the keys of a turn in batches, so that a function which reads them one by one blocks writers only briefly."""
+        size, n = 0, 1000
+        while keys and size < _PREFETCH_BYTES_MAX:
+            page, n = await _fetch_page(self._caller, keys[:n], self._at, self._turn)
+            self._prefetched.update(dict.fromkeys(keys[:n]))
+            self._prefetched.update((m.key, item_of(m.key, m)) for m in page.items)
+            self._at, size, keys = page.at, size + page.ByteSize(), keys[n:]
+
+    def _turn_keys(self, whole_scans: bool) -> kv_pb2.Turn:
+        """Return what the next run should lock."""
+        spans = _cover(self._whole_scans if whole_scans else self._scanned.values())
+        scans = [kv_pb2.Turn.Span(start=start, end=end) for start, end in spans]
+        return kv_pb2.Turn(reads=sorted(self._versions), scans=scans, writes=list(self._pending))
 
     async def _merged(
         self, start: bytes, end: bytes, reverse: bool, keys_only: bool, limit: int
@@ -255,6 +287,7 @@ class AsyncTx:
             return page, page.at
 
         while True:
+            await self._turn.keep()
             page = await self._read(read)
             for m in page.items:
                 while own and (own[-1] >= m.key if reverse else own[-1] <= m.key):
@@ -277,6 +310,7 @@ class AsyncTx:
             conditions=[kv_pb2.Condition(key=key, version=version) for key, version in self._versions.items()],
             unchanged=[kv_pb2.Unchanged(start=start, end=end, since=self._at) for start, end in _cover(self._scanned.values())],
             cursor=self._cursor,
+            turn_owner=self._turn.owner if self._turn.held else None,
         )
         return await send_commit(self._caller, request)
 
@@ -304,9 +338,19 @@ async def call_function(f: Callable[..., T | Awaitable[T]], *values: object) -> 
 
 
 async def run_txn(caller: Caller, f: Callable[[AsyncTx], T | Awaitable[T]]) -> TxnResult[T]:
+    turn = TxnTurn(caller)
+    try:
+        return await _run_until_committed(caller, f, turn)
+    finally:
+        await turn.release()
+
+
+async def _run_until_committed(caller: Caller, f: Callable[[AsyncTx], T | Awaitable[T]], turn: TxnTurn) -> TxnResult[T]:
     run = 0
     while True:
-        run, tx = run + 1, AsyncTx(caller)
+        run, tx = run + 1, AsyncTx(caller, turn)
+        if turn.held:
+            await tx._prefetch(list(turn.held.reads))
         try:
             value: T = await call_function(f, tx)
         finally:
@@ -314,8 +358,15 @@ async def run_txn(caller: Caller, f: Callable[[AsyncTx], T | Awaitable[T]]) -> T
         try:
             done = await tx._commit()
             return TxnResult(done.version, done.duplicate, done.appended, value)
-        except errors.ConditionFailedError as err:  # after a lost answer, only one that proves that no attempt took effect
+        except (errors.ConditionFailedError, errors.ThrottledError) as err:  # raised only if no attempt took effect
+            if isinstance(err, errors.ThrottledError) and not err.locked:
+                raise
             if run == _RUNS_MAX:
                 err.add_note(f"gave up on the transaction after {run} runs")
+                if turn.refusal:
+                    err.add_note(f"it got no turn: {turn.refusal}")
                 raise
-        await caller.pool.sleep(random.uniform(0, min(0.001 * (1 << run), 0.1)))
+        if run >= _TURN_AFTER_RUNS:  # if a turn was not enough, the part that a scan shows may move, like the head of a queue
+            await turn.take(tx._turn_keys(whole_scans=run > _TURN_AFTER_RUNS))
+        if not turn.held:
+            await caller.pool.sleep(random.uniform(0, min(0.001 * (1 << run), 0.1)))

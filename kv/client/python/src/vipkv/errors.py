@@ -92,6 +92,8 @@ class ThrottledError(VipkvError):
     retry_after_ms: int = 0
     overloaded: bool = False
     """The cause is the load on a node, and not a quota or another limit of the caller. Retries add to that load."""
+    locked: bool = False
+    """The cause is the turn of another transaction."""
 
 
 class ConditionFailedError(VipkvError):
