@@ -290,8 +290,12 @@ func (s *sequence) transact() bool {
 	}
 	var items []client.Item
 	var at uint64
+	locks := [][]byte{read}
+	for i := 0; len(writes.Mutations) > 1 && i < 8; i++ { // so many locks become a turn
+		locks = append(locks, append(slices.Clip(read), byte(i)))
+	}
 	s.write(t, writes, func() (client.Written, error) {
-		return t.client.TxnWith(s.ctx, client.TxnOptions{Lock: [][]byte{read}}, func(tx *client.Tx) (err error) {
+		return t.client.TxnWith(s.ctx, client.TxnOptions{Lock: locks}, func(tx *client.Tx) (err error) {
 			if items, err = tx.BatchGet(s.ctx, [][]byte{read}); err != nil {
 				return err
 			}
