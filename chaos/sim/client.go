@@ -176,7 +176,11 @@ func (c *cluster) startClients() {
 
 // judge gives the history of each workload to the checkers.
 func (c *cluster) judge() {
-	for _, name := range c.o.Upper.Workloads {
+	names := c.o.Upper.Workloads
+	if c.o.Upper.Script == turnsScript {
+		names = append(slices.Clip(names), turnsScript)
+	}
+	for _, name := range names {
 		other := func(op history.Op) bool { return op.Workload != name }
 		ops := slices.DeleteFunc(slices.Clone(c.history), other)
 		for _, v := range judge.All(ops, nil, judge.Options{}) {

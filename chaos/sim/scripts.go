@@ -39,11 +39,13 @@ func (c *cluster) startScript() {
 	c.clients = append(c.clients, cl)
 	s := &script{Client: cl.byTenant[""], c: c, proc: cl.proc}
 	c.crowd = newCrowd(s)
+	t := &turns{script: s, r: cl.r}
 	for _, round := range map[string][]func(context.Context, int64) error{
 		"ledger": {s.addEntry, s.addEntry, s.audit}, "resend": {s.resend}, "sweep": {s.sweep},
 		"followers": {s.writeAndReadFollower, s.writeAndReadFollower, s.readFollower},
 		"barrier":   {s.overwrite, s.holdBarrier},
 		crowdScript: {c.crowd.toggle, c.crowd.toggle},
+		turnsScript: {t.long, t.long, t.short, t.short, t.short, t.short},
 	}[c.o.Upper.Script] {
 		c.inFlight++
 		cl.proc.Go(func() {

@@ -60,6 +60,8 @@ func focused(t *testing.T, seed uint64, focus string) Options {
 			u.Workloads = append(u.Workloads, word)
 		case slices.Contains(scriptNames(), word):
 			u.Script = word
+		case word == turnsScript:
+			u.Script, o.Duration = word, 15*sec
 		case word == crowdScript:
 			u.Script, u.SplitEarly, o.Duration = word, false, 15*sec
 		case classOf(word) != nil:

@@ -262,7 +262,7 @@ var errOverdrawn = errors.New("a balance would fall below zero")
 
 func execTxn(ctx context.Context, s Store, op *history.Op) error {
 	if c, ok := s.(*client.Client); ok && op.Way != history.Batched { // Store lacks TxnWith
-		return execInteractive(ctx, c, op)
+		return ExecInteractive(ctx, c, op, limitAttempts)
 	}
 	var keys [][]byte
 	for _, m := range op.Txn {

@@ -12,17 +12,25 @@ import (
 // txnAttempts is the maximum number of attempts of an interactive transaction.
 const txnAttempts = 3
 
-// execInteractive executes the reads and appends of op one by one, in an interactive transaction. A step sees the
+func limitAttempts(attempt int) error {
+	if attempt > txnAttempts {
+		return errors.New("other clients changed the keys during each attempt")
+	}
+	return nil
+}
+
+// ExecInteractive executes the reads and appends of op one by one, in an interactive transaction. A step sees the
 // earlier writes of its transaction only through the client library, which is thus tested too. op gets the results of
-// the last attempt.
-func execInteractive(ctx context.Context, c *client.Client, op *history.Op) error {
+// the last attempt. An error of beforeStep ends the transaction.
+func ExecInteractive(ctx context.Context, c *client.Client, op *history.Op, beforeStep func(attempt int) error) error {
 	attempts, o := 0, client.TxnOptions{Snapshot: op.Way == history.Snapshot}
 	done, err := c.TxnWith(ctx, o, func(tx *client.Tx) error {
-		if attempts++; attempts > txnAttempts {
-			return errors.New("other clients changed the keys during each attempt")
-		}
+		attempts++
 		versions := map[string]uint64{}
 		for i := range op.Txn {
+			if err := beforeStep(attempts); err != nil {
+				return err
+			}
 			m := &op.Txn[i]
 			item, err := readKey(ctx, tx, op.Way, m.Key)
 			if err != nil && !errors.Is(err, client.ErrNotFound) {
