@@ -15,8 +15,8 @@ const (
 	// turnsScript names the script of this file, and its part of the history. A run has it only by its focus.
 	turnsScript = "turns"
 	turnsLists  = 24
-	// turnsRunsMax bounds the runs of a long transaction in a cluster without faults.
-	turnsRunsMax = 4
+	// turnsRunsMax bounds the runs of a long transaction in a cluster without faults. Each new leader may add one.
+	turnsRunsMax = 3
 	// turnsHealMax is the time after the last fault within which each long transaction must commit.
 	turnsHealMax = 20 * sec
 )
@@ -69,6 +69,7 @@ func (w *turns) long(ctx context.Context, _ int64) error {
 	calm, deadline := len(w.c.o.Faults)+len(w.c.o.Quirks) == 0, w.c.k.now+turnsHealMax
 	for {
 		op, runs := w.op(turnsLists, oneOf(w.r, history.ByGets, history.ByScans)), 0
+		leaders := w.c.counts[happened]["leaders"]
 		err := workload.ExecInteractive(ctx, w.Client, op, func(run int) error {
 			if runs = run; !w.c.stopped {
 				deadline = w.c.k.now + turnsHealMax
@@ -82,7 +83,8 @@ func (w *turns) long(ctx context.Context, _ int64) error {
 		})
 		op.Type, op.Err = workload.Outcome(err)
 		w.record(op)
-		w.expect(!calm || err == nil && runs <= turnsRunsMax, "without faults, a long transaction took %d runs: %v", runs, err)
+		leaders = w.c.counts[happened]["leaders"] - leaders
+		w.expect(!calm || err == nil && runs <= turnsRunsMax+leaders, "without faults, a long transaction took %d runs: %v", runs, err)
 		if err == nil {
 			w.c.count(fmt.Sprint("long transactions that commit in run ", runs))
 			return nil

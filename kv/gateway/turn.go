@@ -63,11 +63,15 @@ func (g *Gateway) lockTurn(ctx context.Context, req *vipkvpb.LockRequest) (*vipk
 
 // keepTurn renews the turn of a Commit, as a best effort, on a goroutine that stop ends and waits for.
 func (g *Gateway) keepTurn(ctx context.Context, req *vipkvpb.CommitRequest) (stop func()) {
-	running, cancel := context.WithCancel(ctx)
-	ended := make(chan struct{})
+	stopped, ended := make(chan struct{}), make(chan struct{})
+	due := func() bool {
+		pause, cancel := g.cfg.Wait.WithTimeout(ctx, turnRenewal)
+		defer cancel()
+		return g.cfg.Wait.Await(pause, stopped) != nil && ctx.Err() == nil
+	}
 	g.cfg.Wait.Go(func() {
 		defer close(ended)
-		for g.cfg.Wait.Sleep(running, turnRenewal) == nil {
+		for due() {
 			if t, err := g.turnOf(ctx, req.TurnOwner, keysOfCommit(req)); err == nil {
 				// A renewal is not cancelled by stop, or it could arrive after the caller's release.
 				limited, cancel := g.cfg.Wait.WithTimeout(ctx, turnRenewal)
@@ -77,7 +81,7 @@ func (g *Gateway) keepTurn(ctx context.Context, req *vipkvpb.CommitRequest) (sto
 		}
 	})
 	return func() {
-		cancel()
+		close(stopped)
 		_ = g.cfg.Wait.Await(context.WithoutCancel(ctx), ended) // this context never ends
 	}
 }

@@ -187,7 +187,7 @@ func (c *Coordinator) commit(
 		if !errors.As(err, &retry) {
 			return resp, err
 		}
-		if inOrder && rpcerr.IsLocked(retry.cause) {
+		if rpcerr.IsLocked(retry.cause) && (inOrder || t.awaitsLongTurn()) {
 			return nil, retry.cause // a turn may last for seconds, so the caller waits, without intents
 		}
 		fault.Reached("transaction-again")

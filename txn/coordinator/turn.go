@@ -9,6 +9,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/reqid"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -164,6 +165,12 @@ func (t Turn) cut(ctx context.Context, rest *vipkvpb.Turn) (*vipkvpb.Turn, error
 		}
 	}
 	return part, nil
+}
+
+// awaitsLongTurn reports whether a parallel attempt that a turn has refused is not worth repeating in key order. That only
+// helps if the turn is short, or has refused a lock-only intent.
+func (t *transaction) awaitsLongTurn() bool {
+	return len(t.lockOnlyConditions) == 0 && t.start.Physical()-reqid.ID(t.req.RequestId.Id).Millis() > time.Second.Milliseconds()
 }
 
 // plainEnd returns the tenant's first plain key after the range that holds key, or nil if that range has all further ones.
