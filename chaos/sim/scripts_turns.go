@@ -66,15 +66,20 @@ func (w *turns) short(ctx context.Context, _ int64) error {
 func (w *turns) long(ctx context.Context, _ int64) error {
 	w.running++
 	defer func() { w.running-- }()
-	calm, deadline := len(w.c.o.Faults)+len(w.c.o.Quirks) == 0, w.c.k.now+turnsHealMax
+	calm, limit := len(w.c.o.Faults)+len(w.c.o.Quirks) == 0, turnsHealMax
+	if w.c.o.Loss > 0 || w.c.o.DelayedProposals > 0 { // these never end, and make calls time out
+		calm, limit = false, healMax
+	}
+	deadline := w.c.k.now + limit
 	for {
 		op, runs := w.op(turnsLists, oneOf(w.r, history.ByGets, history.ByScans)), 0
 		leaders := w.c.counts[happened]["leaders"]
 		err := workload.ExecInteractive(ctx, w.Client, op, func(run int) error {
 			if runs = run; !w.c.stopped {
-				deadline = w.c.k.now + turnsHealMax
+				deadline = w.c.k.now + limit
 			}
-			w.expect(w.c.k.now < deadline, "a long transaction has not committed %d s after the last fault", turnsHealMax/sec)
+			w.expect(w.c.k.now < deadline, "a long transaction has not committed %d s after the last fault", limit/sec)
+			w.expect(!calm || run <= turnsRunsMax+w.c.counts[happened]["leaders"]-leaders, "without faults, a long transaction needs run %d", run)
 			if !calm && !w.c.stopped && run > 2 && chance(w.r, 0.002) {
 				w.c.count("stalled long transactions")
 				return w.proc.Sleep(ctx, 6*time.Second)
@@ -83,8 +88,7 @@ func (w *turns) long(ctx context.Context, _ int64) error {
 		})
 		op.Type, op.Err = workload.Outcome(err)
 		w.record(op)
-		leaders = w.c.counts[happened]["leaders"] - leaders
-		w.expect(!calm || err == nil && runs <= turnsRunsMax+leaders, "without faults, a long transaction took %d runs: %v", runs, err)
+		w.expect(!calm || err == nil, "without faults, a long transaction has failed: %v", err)
 		if err == nil {
 			w.c.count(fmt.Sprint("long transactions that commit in run ", runs))
 			return nil

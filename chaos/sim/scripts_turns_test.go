@@ -29,3 +29,14 @@ func TestLongTransactionsGetTheirTurn(t *testing.T) {
 		}
 	}
 }
+
+func TestLongTransactionsStarveWithoutTurns(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: simulates a run")
+	}
+	o := focused(t, 1, "turns fast")
+	o.Upper.FinishAfterNS = o.Duration // the gate stays closed
+	if r := runOptions(t, o, nil); r.Err == nil || !strings.Contains(r.Err.Error(), "needs run") {
+		t.Errorf("the script has not noticed: %v", r.Err)
+	}
+}
