@@ -101,11 +101,11 @@ type TxnOptions struct {
 
 // TxnWith is Txn with options.
 func (c *Client) TxnWith(ctx context.Context, o TxnOptions, f func(tx *Tx) error) (Written, error) {
-	locks := &locks{c: c}
+	turn := &txnTurn{locks: locks{c: c}}
+	locks := &turn.locks
 	if err := locks.add(o.Lock...); err != nil {
 		return Written{}, err
 	}
-	turn := &txnTurn{locks: locks}
 	defer turn.release(ctx)
 	pause := txnPauseMin
 	var previous string // the result of Tx.falseCondition for the previous run
@@ -226,7 +226,8 @@ func (tx *Tx) replaceReadsByWrites(ctx context.Context) error {
 	if err := tx.fetch(ctx, unread, func(item Item) { versions[string(item.Key)] = item.Version }); err != nil {
 		return err
 	}
-	tx.read, tx.scanned, tx.wholeScans = versions, nil, nil
+	tx.wholeScans = nil
+	tx.read, tx.scanned = versions, nil
 	return nil
 }
 

@@ -31,7 +31,7 @@ const (
 // txnTurn is the turn of one transaction (vipkvpb.Turn), across all runs of its function. A turn only saves runs. So if
 // the cluster refuses it, as before the end of an upgrade, the run goes ahead without one.
 type txnTurn struct {
-	locks  *locks // has the client and the owner
+	locks  locks // has the client and the owner
 	losses int
 	wanted *vipkvpb.Turn   // for the next run; nil: none
 	asked  []*vipkvpb.Turn // since the last release
