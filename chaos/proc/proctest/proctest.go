@@ -4,12 +4,15 @@ package proctest
 import (
 	"cmp"
 	"context"
+	"encoding/json"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/proc"
 )
 
@@ -45,6 +48,21 @@ func NewCluster(t testing.TB, o proc.Options) *proc.Cluster {
 		}
 	})
 	return c
+}
+
+// Report prints the result of a benchmark. If file is not empty, it also saves it for `bench -publish`. That fails unless the
+// benchmark was complete: with all rows, at their full size.
+func Report(t testing.TB, file string, complete bool, r measure.Report) {
+	t.Helper()
+	if t.Log("\n" + r.Text); file == "" || t.Failed() {
+		return
+	} else if !complete {
+		t.Fatalf("%s is not written: it needs all rows, at their full size", file)
+	}
+	text, err := json.Marshal(r)
+	if err := cmp.Or(err, os.WriteFile(file, text, 0o644)); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // CLI runs commands of one binary with one credential. They see nothing of the test's environment or of the user's
