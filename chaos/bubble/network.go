@@ -22,7 +22,7 @@ const (
 	// backlog is how many connections may wait for Accept. Further connections are refused.
 	backlog = 128
 	// userTimeout is how long sent bytes may stay unacknowledged before the sender drops the connection. On a real
-	// network, gRPC sets this timeout with the socket option TCP_USER_TIMEOUT. This network applies it to every
+	// network, package dial sets this timeout with the socket option TCP_USER_TIMEOUT. This network applies it to every
 	// connection.
 	userTimeout = 3 * time.Second
 	// latency is the default time that a segment takes one way. A random delay of up to latencyJitter is added.

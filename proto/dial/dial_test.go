@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -43,6 +44,7 @@ type conditions struct {
 	lookUpErr                  error
 	addrs                      []string // of every name
 	server                     string   // the only address that is not a black hole
+	frozen                     []string // addresses that accept connections, but make no handshake
 }
 
 func inWorld(t *testing.T, c conditions, test func(*world)) {
@@ -62,6 +64,10 @@ func inWorld(t *testing.T, c conditions, test func(*world)) {
 		}
 		d.connect = func(ctx context.Context, addr string) (net.Conn, error) {
 			c := w.now()
+			if slices.Contains(c.frozen, strings.TrimSuffix(addr, ":1")) {
+				conn, _ := net.Pipe()
+				return frozenConn{conn, addr}, nil
+			}
 			if addr != c.server+":1" {
 				c.connect = time.Hour
 			}
@@ -76,7 +82,7 @@ func inWorld(t *testing.T, c conditions, test func(*world)) {
 			}
 			return conn, err
 		}
-		conn, err := grpc.NewClient("passthrough:///n.test:1", d.Options(d.TCP, w)...)
+		conn, err := grpc.NewClient("passthrough:///n.test:1", d.Options(d.TCP, w, 500*time.Millisecond)...)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -86,7 +92,17 @@ func inWorld(t *testing.T, c conditions, test func(*world)) {
 	})
 }
 
+type frozenConn struct {
+	net.Conn
+	addr string
+}
+
+func (c frozenConn) RemoteAddr() net.Addr { return &net.UnixAddr{Name: c.addr} }
+
 func (w *world) ClientHandshake(ctx context.Context, name string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	if _, frozen := raw.(frozenConn); frozen {
+		<-ctx.Done()
+	}
 	if err := (wait.Real{}).Sleep(ctx, w.now().handshake); err != nil {
 		return nil, nil, err
 	}
@@ -134,7 +150,8 @@ func TestSlowConnectionsAreMade(t *testing.T) {
 	for name, c := range map[string]conditions{
 		"look-up":        {lookUp: 8 * time.Second, addrs: []string{"a"}, server: "a"},
 		"connect":        {connect: 8 * time.Second, addrs: []string{"a"}, server: "a"},
-		"handshake":      {handshake: 3 * time.Second, addrs: []string{"a"}, server: "a"},
+		"handshake":      {handshake: 8 * time.Second, addrs: []string{"a"}, server: "a"},
+		"frozen servers": {addrs: []string{"x", "y", "a"}, frozen: []string{"x", "y"}, server: "a"},
 		"dead addresses": {addrs: []string{"x", "y", "z", "a"}, server: "a"},
 	} {
 		t.Run(name, func(t *testing.T) {

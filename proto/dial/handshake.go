@@ -3,41 +3,27 @@ package dial
 import (
 	"context"
 	"net"
-	"sync/atomic"
-	"time"
 
 	"google.golang.org/grpc/credentials"
 )
 
-// doublingsMax bounds the limit for a handshake: 16 times tryTimeout.
-const doublingsMax = 4
+// handshake is the result of a handshake. As a net.Conn, it passes through gRPC from target.try to handedOver.
+type handshake struct {
+	net.Conn
+	info credentials.AuthInfo
+	err  error
+}
 
-// limitedHandshake bounds the handshakes of one gRPC connection. The limit begins at tryTimeout, so that a node that
-// accepts connections but hangs delays calls no longer than a dead one. It doubles after each timeout, so that a slow
-// link gets the time it needs. A handshake that was faster than tryTimeout resets it.
-type limitedHandshake struct {
+// handedOver gives gRPC a handshake that is complete already. If gRPC made it, calls would wait for as long as it lasts.
+type handedOver struct {
 	credentials.TransportCredentials
-	doublings *atomic.Int32
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
-func (h limitedHandshake) ClientHandshake(
-	ctx context.Context, serverName string, raw net.Conn,
-) (net.Conn, credentials.AuthInfo, error) {
-	began, doublings := time.Now(), h.doublings.Load()
-	ctx, cancel := context.WithTimeout(ctx, tryTimeout<<doublings)
-	defer cancel()
-	conn, info, err := h.TransportCredentials.ClientHandshake(ctx, serverName, raw)
-	switch {
-	case err != nil && ctx.Err() != nil:
-		h.doublings.Store(min(doublings+1, doublingsMax))
-	case err == nil && time.Since(began) < tryTimeout:
-		h.doublings.Store(0)
-	}
-	return conn, info, err
+func (handedOver) ClientHandshake(_ context.Context, _ string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	h := conn.(*handshake)
+	return h.Conn, h.info, nil
 }
 
 // Clone implements credentials.TransportCredentials.
-func (h limitedHandshake) Clone() credentials.TransportCredentials {
-	return limitedHandshake{h.TransportCredentials.Clone(), h.doublings}
-}
+func (h handedOver) Clone() credentials.TransportCredentials { return h }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"time"
 )
 
@@ -31,7 +32,7 @@ type name struct {
 }
 
 // TCP connects directly to addr, whatever the proxy variables say. If the host has several addresses, the first to
-// accept wins.
+// accept wins. Those that were passed to Avoid are tried last.
 func (d *Dialer) TCP(ctx context.Context, addr string) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -41,9 +42,25 @@ func (d *Dialer) TCP(ctx context.Context, addr string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	ips = slices.Clone(ips)
+	d.mu.Lock()
+	slices.SortStableFunc(ips, func(a, b string) int {
+		return d.mu.avoided[net.JoinHostPort(a, port)].Compare(d.mu.avoided[net.JoinHostPort(b, port)])
+	})
+	d.mu.Unlock()
 	return firstOf(ctx, len(ips), nextAddressAfter, func(ctx context.Context, i int) (net.Conn, error) {
 		return d.connect(ctx, net.JoinHostPort(ips[i], port))
 	}, func(surplus net.Conn) { _ = surplus.Close() })
+}
+
+// Avoid makes a connection's remote address the last one that TCP tries, because its server accepts but does not work.
+func (d *Dialer) Avoid(remote net.Addr) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.mu.avoided) >= namesMax {
+		clear(d.mu.avoided)
+	}
+	d.mu.avoided[fmt.Sprint(remote)] = time.Now()
 }
 
 // LookUp returns the IP addresses of a host. It asks the name service each time, because addresses change. If the name

@@ -19,7 +19,7 @@ import (
 const (
 	// laneIdleMax is how long a connection for waiting calls stays open without a call.
 	laneIdleMax = 30 * time.Second
-	// breakWithin is longer than a connection stands while its data is not acknowledged (TCP_USER_TIMEOUT).
+	// breakWithin is longer than unacknowledgedMax.
 	breakWithin = 5 * time.Second
 )
 
