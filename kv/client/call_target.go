@@ -23,6 +23,9 @@ type target struct {
 func (c *Client) chooseTarget(ctx context.Context, op call, state *callState) (to target, err error) {
 	preferred := c.endpointsFor(ctx, op, state)
 	to.addr, to.conn, to.limited, err = c.pool.pick(state.primary.after(preferred), state.nextAddr, state.failures)
+	if (state.lastErr != nil || op.waits) && c.awaitSpare(ctx, to.conn) {
+		to.addr, to.conn, to.limited, err = c.pool.pick(state.primary.after(preferred), state.nextAddr, state.failures)
+	}
 	// A single endpoint may be a balancer, unless the route has only this node, as its leader and its replica.
 	_, isLink := to.conn.(*link)
 	alone := len(preferred) == 1 || len(preferred) == 2
@@ -66,13 +69,36 @@ func (c *Client) awaitTarget(ctx context.Context, op call, state *callState) (to
 	}
 }
 
-// sendBy returns the time after which a call no longer waits for an overloaded node.
+// sendBy returns the time after which a call no longer waits for an overloaded node. A large request keeps half of its time.
 func (c *Client) sendBy(ctx context.Context, state *callState) time.Time {
 	if state.sendBy.IsZero() {
 		deadline, _ := ctx.Deadline() // Client.do has set one
-		state.sendBy = deadline.Add(-min(deadline.Sub(c.opts.World.Now())/2, sendMargin))
+		margin := deadline.Sub(c.opts.World.Now()) / 2
+		if state.requestBytes <= largeRequestBytes {
+			margin = min(margin, sendMargin)
+		}
+		state.sendBy = deadline.Add(-margin)
 	}
 	return state.sendBy
+}
+
+// noteFailure tells the link and the pool's outage of an attempt's error, and sets state.unserved.
+func (c *Client) noteFailure(op call, to target, sent bool, v verdict, state *callState) {
+	l, isLink := to.conn.(*link)
+	if state.unserved = false; !isLink || !sent && v.noAnswer && !v.timeout { // no node had any work
+		return
+	}
+	if v.shed {
+		l.answered(l.trafficOf(op))
+	}
+	if v.otherSite && !v.reroute { // no other endpoint has served the call either
+		l.suspect(nil)
+	}
+	if state.unserved = v.shed && !state.maybeDone || v.otherSite || isUnreachable(state.lastErr); state.unserved {
+		c.pool.outage.failed()
+	} else if !v.retry {
+		c.pool.outage.end()
+	}
 }
 
 // leave gives up what the attempt holds at its gate. v is the verdict on its error, if it has failed.

@@ -39,7 +39,8 @@ type Options struct {
 	// Mutations, and by one second for each 4,096 Mutations and Numbers.
 	Timeout time.Duration
 	// AttemptTimeout is how long a node may stay silent before the call tries another endpoint, or a new connection to
-	// the same one. It grows with further timeouts. A read goes on while its answer arrives. Calls that must not be sent
+	// the same one. It grows with further timeouts. A read goes on while its answer arrives, and large requests get 5 s more
+	// for each MB. Calls that must not be sent
 	// twice, such as CreateTenant, get at least half of Timeout for an attempt. Default: 1 s.
 	AttemptTimeout time.Duration
 	// Locality says where this process runs, with the labels region, zone, rack and host that the nodes have too. Reads
@@ -48,6 +49,9 @@ type Options struct {
 	// OnTrace, if set, gets the phases of each attempt at a tenant's unary call, possibly from several goroutines at
 	// once. Such calls do not use a pipe, so they cost more. Nodes of the first release report nothing.
 	OnTrace func(*vipkvpb.TimedCall)
+	// OnStall, if set, gets the error when a watch, a FollowInbox or a consumer has tried in vain to reconnect for the duration
+	// Timeout. These keep trying. It is called at most once in 10 s for all of them, for as long as that lasts.
+	OnStall func(error)
 	// Dial makes the connections, for instance through a tunnel or, in tests, over an in-memory network. It must
 	// return when its context ends. Default: TCP, through the proxy in the variable HTTPS_PROXY if that is set, and the
 	// address is neither on loopback nor excluded by NO_PROXY.

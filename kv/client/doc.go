@@ -30,7 +30,8 @@
 //     Calls to one node share a gRPC stream (package pipe), unless the node is too old to support that.
 //  6. After an error, Client.handleError decides whether to give up, try another endpoint, or wait and retry. It also
 //     corrects the route cache after NotLeader (the leader has changed) and StaleEpoch (the range has changed).
-//     The connections to a silent endpoint are replaced, because it may be a load balancer (type link).
+//     A silent endpoint may be a load balancer, so it gets a second connection (type spare). While no call is served,
+//     the retries of all calls take turns (type outage).
 //  7. Client.finalError builds the error that is returned to the caller.
 //
 // The cluster refuses a write if the time in its request id is more than ten minutes in the past or more than a second
@@ -63,7 +64,7 @@
 //     Routes do not overlap.
 //
 // Goroutines and locks. The package starts goroutines only for Transaction.Progress, for each call of
-// Watch.Subscribe, and to close a retired link. The goroutines of the connections belong to gRPC and the packages pipe and dial, and end with
+// Watch.Subscribe, and to connect or close a link. The goroutines of the connections belong to gRPC and the packages pipe and dial, and end with
 // Client.Close. routeCache.mu, pool.mu and gate.mu are never held across I/O, except that pool.mu is held while a
 // connection is closed. A Client is safe for concurrent use.
 //

@@ -25,7 +25,9 @@ const (
 	endpointsMax    = 256              // limit on open connections; evicted in LRU order
 	messageBytesMax = 32 << 20         // enough for a 16 MiB Commit with its framing
 	avoidFor        = time.Second      // how long pick avoids an endpoint that did not answer
-	keepaliveTime   = 10 * time.Second // idle time before gRPC sends a keepalive ping
+	keepaliveTime   = 10 * time.Second // idle time before gRPC sends a keepalive ping, and the time for its answer
+	redialPause     = time.Second      // the longest pause between two tries to connect
+	warmSeeds       = 3                // the seeds to which a new client connects before it needs them
 	streamsMax      = 1024             // a node's limit of calls in progress on one connection
 )
 
@@ -48,7 +50,8 @@ type pool struct {
 	lockTurns    *wait.Turns[string] // by credential; see firstLocksMax
 	readsAhead   atomic.Int32        // see readAheadMax
 	waitingLocks atomic.Int32        // calls in progress that may wait for an advisory lock
-	closing      sync.WaitGroup      // retired links that are being closed
+	outage       outage
+	background   sync.WaitGroup // spare links that are connecting, and retired ones that are being closed
 
 	mu struct { // not held across I/O, except to close a connection
 		sync.Mutex
@@ -56,6 +59,9 @@ type pool struct {
 		endpoints map[string]*endpoint
 		retired   []*link // still open; the oldest first
 		firstSeed int     // index of the seed that calls without a route try first
+		// There are two budgets, so that the refusals of a standby cannot keep the client at a silent node of the primary.
+		afterSilence, afterRefusal spareBudget
+		nextStallReport            time.Time
 	}
 }
 
@@ -63,6 +69,7 @@ type pool struct {
 type endpoint struct {
 	conn       grpc.ClientConnInterface
 	learned    bool      // it is not a seed
+	oneNode    bool      // a node advertises it, so each connection leads there
 	lastUsed   time.Time // time of the last use, for eviction
 	avoidUntil time.Time // until this time, other endpoints are preferred
 	lastAnswer time.Time // time of the last answer
@@ -102,7 +109,8 @@ func newPool(o Options) (*pool, error) {
 		}
 		p.world = &world
 	}
-	for _, s := range seeds {
+	for i := range seeds {
+		s := seeds[(p.mu.firstSeed+i)%len(seeds)]
 		if p.mu.endpoints[s] != nil {
 			continue
 		}
@@ -112,7 +120,7 @@ func newPool(o Options) (*pool, error) {
 		if err != nil {
 			return nil, errors.Join(err, p.close())
 		}
-		if c, ok := conn.(*link); ok {
+		if c, ok := conn.(*link); ok && i < warmSeeds {
 			c.Connect()
 		}
 	}
@@ -147,7 +155,7 @@ func (p *pool) connectLocked(addr string) (connection, error) {
 
 // dial returns a new connection.
 func (p *pool) dial(addr string) (*link, error) {
-	l := &link{pool: p, addr: addr, openedAt: time.Now(), gate: newGate(p.world)}
+	l := &link{pool: p, addr: addr, gate: newGate(p.world)}
 	conn, err := p.newClient(addr, &l.main)
 	if err != nil {
 		return nil, err
@@ -161,10 +169,9 @@ func (p *pool) newClient(addr string, t *traffic) (*grpc.ClientConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	options := append(p.dialer.Options(p.connect, meteredTransport{transport, t}),
+	options := append(p.dialer.Options(p.connect, meteredTransport{transport, t}, redialPause),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax), grpc.MaxCallSendMsgSize(messageBytesMax)),
-		// With keepalive enabled, gRPC also sets TCP_USER_TIMEOUT on the socket.
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: 3 * time.Second}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTime}),
 		// Fixed flow control windows stop gRPC from sending a ping after each response to estimate the bandwidth.
 		grpc.WithStaticStreamWindowSize(messageBytesMax), grpc.WithStaticConnWindowSize(messageBytesMax),
 		grpc.WithDisableServiceConfig(), grpc.WithDisableRetry(),
@@ -194,6 +201,9 @@ func (p *pool) trustError(addr string) error {
 // closeConn closes a connection. Simulated connections need no closing.
 func closeConn(conn grpc.ClientConnInterface) error {
 	if c, ok := conn.(*link); ok {
+		if s := c.spare.Load(); s != nil {
+			s.drop()
+		}
 		return c.Close()
 	}
 	return nil
@@ -319,7 +329,7 @@ func (p *pool) answeredWithin(addr string, within time.Duration) bool {
 
 func (p *pool) close() error {
 	defer p.dialer.Close()
-	defer p.closing.Wait()
+	defer p.background.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.closed = true

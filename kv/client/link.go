@@ -9,29 +9,27 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/connectivity"
 
 	"github.com/vipkv/vipkv/proto/dial"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
 const (
-	linkLifeMin   = 500 * time.Millisecond // a younger link is not retired, which limits the handshakes during an outage
-	retiredMax    = 8                      // for each seed; beyond it, the oldest link is closed with its calls
-	drainInterval = time.Second            // how often a retired link is checked for calls in progress
+	retiredMax    = 8           // for each seed; beyond it, the oldest link is closed with its calls
+	drainInterval = time.Second // how often a retired link is checked for calls in progress
 )
 
-// link has the real connections to one endpoint. A seed may be a load balancer, which keeps a connection at its node even
-// if that node is frozen or cut off. So a link that fails is retired: a new one takes its place, and it is closed when its
-// calls and watches have ended.
+// link has the real connections to one endpoint. When a spare takes its place, it is retired, and is closed when its calls
+// and watches have ended.
 type link struct {
 	*dial.Conn
-	pool     *pool
-	addr     string
-	openedAt time.Time
-	gate     *gate
+	pool *pool
+	addr string
+	gate *gate
 
-	calls atomic.Int64 // calls and streams in progress
+	spare   atomic.Pointer[spare]
+	uploads atomic.Int64 // bytes of the large requests in progress
+	calls   atomic.Int64 // calls and streams in progress
 	// Behind a balancer, the connections for waiting calls may lead to another node than the main one.
 	main, lanes traffic
 	drain       *time.Timer // set while the link is retired; guarded by pool.mu
@@ -79,30 +77,19 @@ func isUnreachable(err error) bool {
 	return isAmbiguous(err) || classify(err).noAnswer
 }
 
-// retire replaces conn if it is the current link of a seed. Without an established connection there is nothing to replace,
-// because gRPC keeps trying new ones.
-func retire(conn connection) {
-	l, ok := conn.(*link)
-	if !ok || time.Since(l.openedAt) < linkLifeMin {
-		return
-	}
-	if state := l.GetState(); state != connectivity.Ready && state != connectivity.Idle {
-		return
-	}
+// retireFor puts next in the place of l. It returns false if the pool has closed l.
+func (l *link) retireFor(next *link) bool {
 	p := l.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	e := p.mu.endpoints[l.addr]
-	if e == nil || e.learned || e.conn != conn {
-		return
-	}
-	next, err := p.dial(l.addr)
-	if err != nil { // only invalid options fail, and l was made from the same ones
-		return
+	if e == nil || e.conn != l {
+		return false
 	}
 	next.gate.inherit(l.gate)
 	e.conn, p.mu.retired = next, append(p.mu.retired, l)
 	l.drain = time.AfterFunc(drainInterval, l.closeIfDrained)
+	return true
 }
 
 // closeIfDrained closes a retired link if it has no calls, or if too many newer ones are retired too.
@@ -113,7 +100,7 @@ func (l *link) closeIfDrained() {
 	closes := i >= 0 && (l.calls.Load() == 0 || len(p.mu.retired)-i > retiredMax*len(p.seeds))
 	if closes {
 		p.mu.retired = slices.Delete(p.mu.retired, i, i+1)
-		p.closing.Go(func() { _ = l.Close() }) // fails only if it is closed already
+		p.background.Go(func() { _ = l.Close() }) // fails only if it is closed already
 	} else if i >= 0 {
 		l.drain.Reset(drainInterval)
 	}

@@ -16,8 +16,9 @@ const bulkBytes = 8 << 10
 
 // traffic follows what arrives on some connections, to tell a silent node from a busy one or a slow network.
 type traffic struct {
-	lastAnswer moment // of an attempt that has succeeded
-	lastBulk   moment // when a connection last completed bulkBytes
+	lastAnswer moment                   // of an attempt that the node has served or shed
+	remote     atomic.Pointer[net.Addr] // of the newest connection
+	lastBulk   moment                   // when a connection last completed bulkBytes
 }
 
 // moment is a time that several goroutines may set. At first it lies far in the past.
@@ -39,7 +40,7 @@ func (m *moment) age() time.Duration {
 	return time.Since(m.at)
 }
 
-// meteredTransport reports the bytes that its connections receive. A dialer could not do that, because gRPC sets its
+// meteredTransport reports the bytes that its connections receive. A dialer could not do that, because package dial sets its
 // socket options only on a plain TCP connection.
 type meteredTransport struct {
 	credentials.TransportCredentials
@@ -48,7 +49,11 @@ type meteredTransport struct {
 
 // ClientHandshake implements credentials.TransportCredentials.
 func (t meteredTransport) ClientHandshake(ctx context.Context, name string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return t.TransportCredentials.ClientHandshake(ctx, name, &meteredConn{Conn: raw, traffic: t.traffic})
+	conn, info, err := t.TransportCredentials.ClientHandshake(ctx, name, &meteredConn{Conn: raw, traffic: t.traffic})
+	if err == nil {
+		t.traffic.remote.Store(new(raw.RemoteAddr()))
+	}
+	return conn, info, err
 }
 
 // Clone implements credentials.TransportCredentials.

@@ -207,15 +207,17 @@ func changesOf(list []*vipkvpb.Change) []Change {
 // Watch yields the changes of a target as they are committed. Its first batch is empty, and says that the watch has
 // begun. While nothing changes, empty batches bring newer tokens. A caller that is slow loses nothing and delays nobody.
 //
-// Once it has begun, the watch reconnects by itself for as long as ctx lasts. A watch on several ranges may then repeat
+// Once it has begun, the watch reconnects by itself for as long as ctx lasts (see Options.OnStall). A watch on several ranges may then repeat
 // changes above the last Batch.Resolved. If its tenant is replaced, it ends with *rpcerr.GapError. The iteration ends after
 // the first error, which is that of ctx if it ends.
 func (c *Client) Watch(ctx context.Context, t Target, o WatchOptions) iter.Seq2[Batch, error] {
 	return func(yield func(Batch, error) bool) {
 		o := o
+		var restarts backoff
 		for begun := false; ; {
 			w, err := c.startWatch(ctx, t, o, nil)
-			if err == nil {
+			started := err == nil
+			if started {
 				err = w.deliver(ctx, func(b queuedBatch) bool {
 					begun, o.Token = true, b.Token
 					return yield(b.Batch, nil)
@@ -224,28 +226,13 @@ func (c *Client) Watch(ctx context.Context, t Target, o WatchOptions) iter.Seq2[
 			if err == nil {
 				return
 			}
-			if !begun || !c.pauseIfTransient(ctx, err) {
+			if !begun || !c.pauseIfTransient(ctx, err, &restarts, started) {
 				yield(Batch{}, cmp.Or(ctx.Err(), err))
 				return
 			}
 		}
 	}
 }
-
-// pauseIfTransient waits a moment and returns true if a long-running reader should try again after err.
-func (c *Client) pauseIfTransient(ctx context.Context, err error) bool {
-	if !isTransient(err) {
-		return false
-	}
-	pause := max(classify(err).wait, 5*backoffMin) + time.Duration(c.opts.World.Draw(int64(5*backoffMin)))
-	if isReplacing(err) {
-		pause += replacingPause
-	}
-	return c.opts.World.Wait.Sleep(ctx, pause) == nil
-}
-
-// replacingPause is the pause of a long-running reader while its tenant is being replaced.
-const replacingPause = 500 * time.Millisecond
 
 // isTransient reports whether a long-running reader should try again after err.
 func isTransient(err error) bool {

@@ -1,0 +1,70 @@
+package client
+
+import (
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// calmAfter is the time without a failure after which a backoff begins anew. A success does not reset it, because an
+	// overloaded cluster has some.
+	calmAfter = 30 * time.Second
+	// During an outage, the time between a client's retries is up to 1/outageDivisor of the outage so far, and up to retryGapMax.
+	outageDivisor, retryGapMax = 5, 2 * time.Second
+)
+
+// jitter returns between half of d and d.
+func jitter(d time.Duration) time.Duration { return d - rand.N(d/2+1) }
+
+// backoff counts failures that follow each other closely. The zero value has none.
+type backoff struct {
+	failures int
+	last     time.Time
+}
+
+// next counts a failure, and returns a duration that doubles from first to limit.
+func (b *backoff) next(now time.Time, first, limit time.Duration) time.Duration {
+	if now.Sub(b.last) > calmAfter {
+		b.failures = 0
+	}
+	b.failures, b.last = b.failures+1, now
+	return min(first<<min(b.failures-1, 10), limit)
+}
+
+// outage paces the retries of all calls of a pool while none is served. One of them is enough to notice that the cluster is back.
+type outage struct {
+	lasts atomic.Bool
+
+	mu           sync.Mutex
+	began, dueAt time.Time
+}
+
+// failed records that an attempt was not served.
+func (o *outage) failed() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !o.lasts.Swap(true) {
+		o.began, o.dueAt = time.Now(), time.Time{}
+	}
+}
+
+// end records that an attempt was served.
+func (o *outage) end() {
+	if o.lasts.Load() {
+		o.lasts.Store(false)
+	}
+}
+
+// allowsRetry reports whether a retry may be sent now, and counts it if so.
+func (o *outage) allowsRetry() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	now := time.Now()
+	if o.lasts.Load() && now.Before(o.dueAt) {
+		return false
+	}
+	o.dueAt = now.Add(jitter(min(now.Sub(o.began)/outageDivisor, retryGapMax)))
+	return true
+}
