@@ -94,7 +94,7 @@ func (c *Client) noteFailure(op call, to target, sent bool, v verdict, state *ca
 	if v.otherSite && !v.reroute { // no other endpoint has served the call either
 		l.suspect(nil)
 	}
-	if state.unserved = v.shed && !state.maybeDone || v.otherSite || isUnreachable(state.lastErr); state.unserved {
+	if state.unserved = v.shed || v.otherSite || isUnreachable(state.lastErr); state.unserved {
 		c.pool.outage.failed()
 	} else if !v.retry {
 		c.pool.outage.end()
