@@ -177,6 +177,7 @@ func (cs *consumer) run(ctx context.Context, r reader) error {
 	if err := cs.o.check(cs.target); err != nil {
 		return err
 	}
+	var restarts backoff
 	for begun := false; ; {
 		err := cs.load(ctx, r)
 		loaded := err == nil
@@ -191,13 +192,13 @@ func (cs *consumer) run(ctx context.Context, r reader) error {
 		own, isOwn := errors.AsType[consumerError](err)
 		switch {
 		case isOwn:
-			if !cs.isTransient(own.error) || !cs.c.pauseIfTransient(ctx, own.error) {
+			if !cs.isTransient(own.error) || !cs.c.pauseIfTransient(ctx, own.error, &restarts, true) {
 				return own.error
 			}
 		case errors.Is(err, errCursorMoved), errors.Is(err, errStartOver):
 		case isGap(err) && loaded && !cs.isAtGap():
 			cs.gapAt = cs.version
-		case !begun || !cs.c.pauseIfTransient(ctx, err):
+		case !begun || !cs.c.pauseIfTransient(ctx, err, &restarts, loaded):
 			return cmp.Or(ctx.Err(), cs.explainGap(err))
 		}
 	}

@@ -134,11 +134,13 @@ func (f *follower) run(ctx context.Context) error {
 	if f.state.Delivered == nil {
 		f.state.Delivered = map[string]*Delivered{}
 	}
+	var restarts backoff
 	for begun := false; ; {
 		clear(f.left) // a new watch begins after all that has been read
 		clear(f.sets)
 		w, err := f.start(ctx)
-		if err == nil {
+		started := err == nil
+		if started {
 			var stopped error
 			begun, err = true, w.deliver(ctx, func(b queuedBatch) bool {
 				stopped = f.handle(ctx, b)
@@ -150,7 +152,7 @@ func (f *follower) run(ctx context.Context) error {
 		if _, replaced := errors.AsType[*rpcerr.GapError](err); replaced { // the next catch-up loads everything anew
 			err = rpcerr.Throttled("the tenant was replaced", 0)
 		}
-		if !begun || errors.Is(err, errSyncStopped) || !f.c.pauseIfTransient(ctx, err) {
+		if !begun || errors.Is(err, errSyncStopped) || !f.c.pauseIfTransient(ctx, err, &restarts, started) {
 			return err
 		}
 	}

@@ -8,7 +8,8 @@ import { actionOf, BatchError, deadLetter, type FailurePolicy, pauseOf, policyOf
 import * as errors from './errors.js'
 import { type RegisterConsumerResponse, Watch, type WatchTarget } from './gen/vipkv/v1/watch_pb.js'
 import { Keys } from './keys.js'
-import { isTransient, transientPauseMs } from './retry.js'
+import { Restarts } from './restarts.js'
+import { isTransient } from './retry.js'
 import { runTxn, type Tx } from './txn.js'
 
 export interface ConsumeOptions extends args.CallOptions {
@@ -98,6 +99,7 @@ export abstract class Consumer<T> {
   protected abstract checkPosition(): Promise<void>
 
   async run(): Promise<never> {
+    const restarts = new Restarts(this.caller.pool, this.o.signal)
     for (let begun = false; ;) {
       let loaded = false
       try {
@@ -113,7 +115,7 @@ export abstract class Consumer<T> {
         this.#renewAt = 0
         if (thrown instanceof StartOver) continue
         if (isGap(thrown) && loaded && !this.#isAtGap()) this.#gapAt = this.version
-        else if (begun && isTransient(err)) await this.caller.pool.sleep(transientPauseMs(err), this.o.signal)
+        else if (begun && isTransient(err)) await restarts.pause(err, loaded)
         else throw err
       }
     }

@@ -9,7 +9,7 @@ import type { InboxPage, InboxPageOptions, Reads } from './conversation-pages.js
 import { GapError, invalid, NotMemberError } from './errors.js'
 import { type WatchEvent, WatchStartSchema } from './gen/vipkv/v1/watch_pb.js'
 import { headOf, type StreamRecord, textOf } from './records.js'
-import { transientPauseMs } from './retry.js'
+import { Restarts } from './restarts.js'
 import { type Delivered, FollowState, nowhere, type Position, positionOf, raised } from './sync-state.js'
 import { departure, type Listed, Syncer, type Update, updateOf, type Updates } from './sync.js'
 import { type Feed, mayRestart, startFeed } from './watch.js'
@@ -63,6 +63,7 @@ export async function* followInbox(caller: Caller, reads: Reads, user: string, s
   }
   const follower = new Follower({ inTurn: queued, direct: reads, shared: caller.pool }, user, state, o)
   if (since?.length && state.token.length === 0 && state.positions.size === 0) await follower.startAt(since)
+  const restarts = new Restarts(caller.pool, signal)
   for (let begun = false; ;) {
     let feed: Feed | undefined, event: WatchEvent
     try {
@@ -83,7 +84,7 @@ export async function* followInbox(caller: Caller, reads: Reads, user: string, s
       endStart()
       // After a gap the tenant has been replaced, and the next catch-up loads everything anew.
       if (!begun || !(err instanceof GapError || mayRestart(err, feed !== undefined))) throw err
-      await caller.pool.sleep(transientPauseMs(err), signal)
+      await restarts.pause(err, feed !== undefined)
     } finally {
       feed?.stop()
     }

@@ -19,7 +19,8 @@ from vipkv._changes import Batch, Change, read_changes
 from vipkv._failure import REFUSALS_OF_EVERY_BATCH, REFUSALS_OF_WRITES, BatchError, FailurePolicy, batch_error, dead_letter
 from vipkv._keys import Keys
 from vipkv._pool import Method
-from vipkv._retry import is_transient, transient_pause
+from vipkv._restarts import Restarts
+from vipkv._retry import is_transient
 from vipkv._status import invalid
 from vipkv._txn import AsyncTx, TxnResult, call_function, run_txn
 from vipkv.v1 import watch_pb2 as pb
@@ -93,7 +94,7 @@ class Consumer(ABC):
         """Fail with a gap if the consumer could not continue at its position."""
 
     async def run(self) -> NoReturn:
-        begun = False
+        begun, restarts = False, Restarts(self.caller.pool)
         while True:
             loaded = False
             try:
@@ -111,7 +112,7 @@ class Consumer(ABC):
                 if isinstance(err, GAPS) and err is not self._failure and loaded and not self._is_at_gap():
                     self._gap_at = self.version
                 elif begun and is_transient(err):
-                    await self.caller.pool.sleep(transient_pause(err))
+                    await self.caller.pool.sleep(restarts.pause_after(err, loaded))
                 else:
                     raise
             self._renew_at = -math.inf

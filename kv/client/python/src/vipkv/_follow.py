@@ -9,7 +9,7 @@ from vipkv._args import stream_name
 from vipkv._caller import Caller
 from vipkv._catch_up import Limits, Reads
 from vipkv._changes import Change
-from vipkv._retry import transient_pause
+from vipkv._restarts import Restarts
 from vipkv._state import Delivered, FollowState, Position
 from vipkv._status import invalid
 from vipkv._sync import Syncer, Update, Updates, placed
@@ -77,6 +77,7 @@ class Follower:
         if since and not self._state._token and not self._state._positions:
             await self._start_at(since)
         target, begun = pb.WatchTarget(inbox=self._user, annotations=self._limits.annotations), False
+        restarts = Restarts(caller.pool)
         while True:
             feed = None
             try:
@@ -105,7 +106,7 @@ class Follower:
                 # After a gap the tenant has been replaced, and the next catch-up loads everything anew.
                 if not begun or not (isinstance(err, GapError) or may_restart(err, feed is not None)):
                     raise
-                pause = transient_pause(err)
+                pause = restarts.pause_after(err, feed is not None)
             finally:
                 turns.end_start()
                 if feed:
