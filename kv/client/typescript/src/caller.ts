@@ -5,6 +5,7 @@
 //   I3. A credential is sent only to servers that were verified against the authority that it names.
 import { create, type DescMethod, fromBinary, type Message, type MessageInitShape, type MessageShape, toBinary } from '@bufbuild/protobuf'
 import { MethodOptions_IdempotencyLevel } from '@bufbuild/protobuf/wkt'
+import { jitter } from './backoff.js'
 import { type AnswerBounds, type Connection, pathOf } from './connection.js'
 import { Bearer, type Credential } from './credential.js'
 import * as errors from './errors.js'
@@ -18,8 +19,8 @@ import { Semaphore } from './semaphore.js'
 import { isUnknownHere, withGeneration } from './sites.js'
 import { type Bounds, share } from './wait.js'
 
-/** With one endpoint, an attempt gets the time to send its request at this rate, because gRPC reports no progress. */
-const uploadBytesPerMs = 200
+/** An attempt gets the time to send the large requests on its connection at this rate, because gRPC reports no progress. */
+const uploadBytesPerMs = 200, largeRequestBytes = 32 << 10
 /** A waiting call is shed when the time until its deadline has fallen to this, or to half if that is less. */
 const sendMarginMs = 500
 const backoffMaxMs = 500
@@ -53,8 +54,10 @@ export interface Attempt extends AnswerBounds {
   node: Node
   connection: Connection
   authorization: string
-  /** If set, a large request extends the deadline, at most to this time. */
-  uploadUntil: number | undefined
+  /** Uploads extend the deadline by at most half of the time until this, so that another node can be tried. */
+  callDeadline: number
+  /** There is no other endpoint, so the request's own upload may take all the time. */
+  alone: boolean
 }
 
 /** What stays the same in all attempts of a call. */
@@ -63,6 +66,8 @@ export interface Operation<T> extends RunOptions {
   write?: Message | undefined
   /** The request's id. If it is empty, the first attempt fills it in. */
   id?: RequestId | undefined
+  /** Returns the size of the request. */
+  bytes?: () => number
   send(attempt: Attempt): Promise<T>
 }
 
@@ -82,6 +87,8 @@ class Progress {
   atOnce = false
   /** The newest attempt may have left this process. */
   sent = false
+  /** Its error counts towards an outage. */
+  unserved = false
   /** The attempt timeout doubles each time this has grown by Pool.round. */
   timeouts = 0
   pauses = 0
@@ -98,9 +105,9 @@ class Progress {
 
   constructor(public maybeDone: boolean, readonly ownId: boolean) {}
 
-  /** Returns the time after which the call no longer waits for an overloaded node. */
-  sendBy({ deadline }: Bounds): number {
-    return this.#sendBy ??= deadline - Math.min((deadline - performance.now()) / 2, sendMarginMs)
+  /** Returns the time after which the call no longer waits for an overloaded node. A large request keeps half of its time. */
+  sendBy({ bytes }: Operation<unknown>, { deadline }: Bounds): number {
+    return this.#sendBy ??= deadline - Math.min((deadline - performance.now()) / 2, bytes && bytes() > largeRequestBytes ? Infinity : sendMarginMs)
   }
 
   /** Returns the pause before the next attempt. */
@@ -109,7 +116,8 @@ class Progress {
     const maxMs = err instanceof errors.NotPrimaryError ? standbyPauseMaxMs : backoffMaxMs
     const backoffMs = Math.min(10 * 2 ** this.pauses++, maxMs), askedMs = classify(err).pauseMs ?? 0
     const urgent = this.maybeDone && isOverloaded(err) // the outcome stays unknown until an attempt gets through
-    return Math.max(backoffMs * (1 + Math.random()) / 2, urgent ? Math.min(askedMs, backoffMaxMs) : askedMs)
+    const spread = isOverloaded(err) ? 1 + Math.random() / 4 : 1 // many calls were told the same time
+    return Math.max(jitter(backoffMs), urgent ? Math.min(askedMs, backoffMaxMs) : askedMs) * spread
   }
 
   leaveGate(outcome: Outcome): void {
@@ -160,8 +168,8 @@ export class Caller {
   async call<M extends DescMethod>(method: M, init: MessageInitShape<M['input']>, options: RunOptions): Promise<MessageShape<M['output']>> {
     const request: Message & { requestId?: RequestId, append?: { requestId?: RequestId } } = create(method.input, init)
     const reads = options.harmless ?? method.idempotency === MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS
-    const send = (attempt: Attempt) => invoke(attempt, method, request, Boolean(options.waitMs))
-    const response = await this.run({ ...options, write: reads ? undefined : request, id: (request.append ?? request).requestId, send })
+    const send = (attempt: Attempt) => invoke(attempt, method, request, Boolean(options.waitMs)), bytes = () => toBinary(method.input, request).length
+    const response = await this.run({ ...options, write: reads ? undefined : request, id: (request.append ?? request).requestId, bytes, send })
     // The version of a duplicate or of a number may be old.
     const { version, duplicate, value } = response as { version?: bigint, duplicate?: boolean, value?: unknown }
     if (duplicate === false && version && value === undefined) this.pool.clock.observe(timeOf(version))
@@ -191,13 +199,14 @@ export class Caller {
   async #pause(op: Operation<unknown>, p: Progress, bounds: Bounds, err: unknown): Promise<boolean> {
     // An attempt with little time left would add to an overload. But one that can end the doubt about a write is worth sending.
     const shed = isOverloaded(err) && !p.maybeDone
-    const until = shed || p.otherSite && !p.maybeDone ? p.sendBy(bounds) : bounds.deadline // or a timeout would hide the refusal
+    const until = shed || p.otherSite && !p.maybeDone ? p.sendBy(op, bounds) : bounds.deadline // or a timeout would hide the refusal
     const budget = shed && isGated(op) ? p.node?.retries : undefined
+    const hasTurn = () => !p.unserved || p.atOnce || p.pauses === 1 || this.pool.outage.allowsRetry() // the first retry needs none
     do {
       const pauseMs = p.nextPauseMs(err)
       if (performance.now() + pauseMs >= until) return false
       await this.pool.sleep(pauseMs, op.signal)
-    } while (budget && !budget.take())
+    } while (!hasTurn() || budget && !budget.take())
     p.token = budget
     return true
   }
@@ -209,12 +218,14 @@ export class Caller {
     const node = p.node = await this.#chooseNode(op, p, bounds), { authorization } = p
     const limitMs = this.settings.attemptTimeoutMs * 2 ** Math.min(Math.floor(p.timeouts / pool.round), 6) + extraMs
     const patience = op.write ? undefined : { until: bounds.deadline, gapMs: this.settings.attemptTimeoutMs }
-    const uploadUntil = pool.nodes.length === 1 ? bounds.deadline : undefined
+    if (p.failures || !isGated(op)) {
+      await node.awaitSpare({ ...bounds, deadline: Math.min(bounds.deadline, performance.now() + this.settings.attemptTimeoutMs / 2) })
+    }
     let attempt: Attempt | undefined
     while (!attempt) { // nothing is awaited between finding room on a connection and taking it
       p.connectedAt = performance.now()
       const connection = p.connection = node.available(), deadline = Math.min(bounds.deadline, p.connectedAt + limitMs)
-      const next = { node, authorization, deadline, signal: op.signal, patience, uploadUntil }
+      const next = { node, authorization, deadline, signal: op.signal, patience, callDeadline: bounds.deadline, alone: pool.nodes.length === 1 }
       if (!connection) await share(next, node.connect())
       else if (op.id?.id.length === 0 && !pool.clock.known && !p.askedForTime) await share(next, this.#askForTime({ ...next, connection }, p))
       else attempt = { ...next, connection }
@@ -224,8 +235,9 @@ export class Caller {
     pool.closed.throwIfAborted()
     p.sent = true
     const answer = await op.send(attempt)
-    attempt.connection.lastAnswer = performance.now()
-    attempt.connection.abortedMs = node.avoidUntil = 0
+    node.answered(attempt.connection)
+    node.avoidUntil = 0
+    pool.outage.end()
     if (p.otherSite || p.failures && pool.primaries.of(authorization)) pool.primaries.served(authorization, node, 0n)
     return answer
   }
@@ -245,7 +257,7 @@ export class Caller {
       p.leaveGate('failed')
       p.turn = node.gate.tryEnter(p.authorization)
       if (p.turn) return node
-      p.turn = await node.gate.wait(p.authorization, p.sendBy(bounds) - performance.now(), op.signal)
+      p.turn = await node.gate.wait(p.authorization, p.sendBy(op, bounds) - performance.now(), op.signal)
     }
   }
 
@@ -262,7 +274,10 @@ export class Caller {
   async #askForTime(attempt: Attempt, p: Progress): Promise<void> {
     const { clock } = this.pool
     clock.asking ??= invoke({ ...attempt, signal: undefined }, KV.method.locate, create(KV.method.locate.input, { limit: 1 }), false)
-      .then(({ nowMs }) => { clock.observe(Number(nowMs)) }, (err: unknown) => { if (classify(err).silent) throw err })
+      .then(({ nowMs, ranges }) => {
+        clock.observe(Number(nowMs))
+        this.pool.noteNodes(ranges[0]?.replicaEndpoints ?? [])
+      }, (err: unknown) => { if (classify(err).silent) throw err })
       .finally(() => { clock.asking = undefined })
     await clock.asking
     p.askedForTime = true
@@ -279,12 +294,18 @@ export class Caller {
       // A caller whose signals abort before the attempt timeout must get away from a bad node too.
       if (connection && !answers && !op.waitMs && (connection.abortedMs += performance.now() - p.connectedAt) >= this.settings.attemptTimeoutMs) {
         pool.avoid(p.node)
-        connection.retire()
+        p.node.suspect(connection, 'silent')
       }
       return false
     }
-    if (this.#triesOtherSite(p, p.node, err)) return true
-    if (isUnreachable(err) && !answers) connection?.retire()
+    const otherSite = this.#triesOtherSite(p, p.node, err)
+    p.unserved = p.sent && (otherSite || isUnreachable(err) || isOverloaded(err))
+    if (p.unserved) pool.outage.failed()
+    else if (p.sent && !v.retry) pool.outage.end()
+    if (connection && otherSite && !p.atOnce) p.node.suspect(connection, 'standby') // no other endpoint has served the call either
+    if (otherSite) return true
+    if (connection && isOverloaded(err)) p.node.answered(connection)
+    else if (connection && isUnreachable(err) && !answers) p.node.suspect(connection, 'silent')
     if (err instanceof errors.RequestOutsideWindowError) {
       pool.clock.observe(err.nowMs)
       if (op.id && p.ownId && !p.maybeDone && !err.clientId) { // I1
@@ -335,9 +356,15 @@ function isGated({ ungated, waitMs }: RunOptions): boolean {
 /** Sends a request once. */
 export async function invoke<M extends DescMethod>(a: Attempt, method: M, request: Message, waits: boolean): Promise<MessageShape<M['output']>> {
   const encoded = toBinary(method.input, request)
-  const bounds = a.uploadUntil ? { ...a, deadline: Math.min(a.uploadUntil, a.deadline + encoded.length / uploadBytesPerMs) } : a
-  const response = await a.node.call(a.connection, pathOf(method), encoded, a.authorization, bounds, waits)
-  return fromBinary<M['output']>(method.output, response)
+  const { connection } = a, upload = encoded.length > largeRequestBytes ? encoded.length : 0
+  const sharedMs = Math.min((connection.uploads += upload) / uploadBytesPerMs, (a.callDeadline - performance.now()) / 2)
+  const uploadMs = Math.max(sharedMs, a.alone ? encoded.length / uploadBytesPerMs : 0)
+  const bounds = uploadMs ? { ...a, deadline: Math.min(a.callDeadline, a.deadline + uploadMs) } : a
+  try {
+    return fromBinary<M['output']>(method.output, await a.node.call(connection, pathOf(method), encoded, a.authorization, bounds, waits))
+  } finally {
+    connection.uploads -= upload
+  }
 }
 
 /** Returns the error for the caller (I2). */

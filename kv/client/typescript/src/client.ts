@@ -7,7 +7,7 @@ import { RecordConsumer } from './consume-records.js'
 import { ChangeConsumer, type ConsumeOptions } from './consume.js'
 import { Conversations } from './conversations.js'
 import type { Credential } from './credential.js'
-import { invalid } from './errors.js'
+import { invalid, type VipkvError } from './errors.js'
 import { WatchStartSchema } from './gen/vipkv/v1/watch_pb.js'
 import { Keys } from './keys.js'
 import { Pool } from './pool.js'
@@ -29,6 +29,11 @@ export interface ConnectOptions {
   timeoutMs?: number | undefined
   /** How long a node may stay silent before the call tries another connection. It grows with further timeouts. Default: 1 s. */
   attemptTimeoutMs?: number | undefined
+  /**
+   * Gets the error when a watch, a `followInbox` or a consumer has tried in vain to reconnect for `timeoutMs`. These keep trying.
+   * It is called at most once in 10 s for all of them, for as long as that lasts. Default: process.emitWarning.
+   */
+  onStall?: ((err: VipkvError) => void) | undefined
 }
 
 /** Returns a client. It connects with its first call, so a cluster that is down fails that call and not this one. */
@@ -37,7 +42,7 @@ export function connect(options?: ConnectOptions): Client {
   const o = args.fields(options, {
     endpoints: (value, name) => typeof value === 'string' ? value.split(',') : args.list(args.text)(value, name),
     credential: (value, name) => typeof value === 'function' ? value as Credential : args.text(value, name),
-    ca: args.data, plaintext: args.flag, timeoutMs: duration, attemptTimeoutMs: duration,
+    ca: args.data, plaintext: args.flag, timeoutMs: duration, attemptTimeoutMs: duration, onStall: args.callable,
   })
   const endpoints = (o.endpoints ?? env.VIPKV_ENDPOINTS?.split(',') ?? []).map((endpoint) => endpoint.trim()).filter(Boolean)
   const plaintext = o.plaintext ?? /^(1|t|true)$/i.test(env.VIPKV_PLAINTEXT ?? '')
@@ -45,7 +50,7 @@ export function connect(options?: ConnectOptions): Client {
   if (!credential) throw invalid('credential', 'none given: pass it, or set VIPKV_CREDENTIAL')
   if (o.ca && (plaintext || !o.ca.includes('-----BEGIN CERTIFICATE-----'))) throw invalid('ca', 'must be certificates in PEM form, and needs TLS')
   const settings = { timeoutMs: o.timeoutMs ?? 10_000, attemptTimeoutMs: o.attemptTimeoutMs ?? 1000, pinned: !plaintext && !o.ca }
-  return new Client(new Caller(new Pool(endpoints, plaintext, o.ca), settings, credential), true)
+  return new Client(new Caller(new Pool(endpoints, plaintext, o.ca, o.onStall), settings, credential), true)
 }
 
 /** Reads the variable as the command line does. */

@@ -11,17 +11,12 @@ import { type Bounds, within } from './wait.js'
 const callsMax = 1000
 /** A message of this size may have held up the answers behind it. */
 const bulkBytes = 16 << 10
-/**
- * A connection is kept for this time, and for a multiple of the time that it took to open. That limits the handshakes during
- * an outage, on a slow link, and on a busy machine.
- */
-const lifeMinMs = 500, lifePerOpening = 3, keepMaxMs = 3000
 
 const channelOptions: grpc.ChannelOptions = {
   'grpc.max_receive_message_length': 32 << 20,
   'grpc.max_send_message_length': -1, // the node's TooLarge proves that a write had no effect, and gRPC's error does not
   'grpc.keepalive_time_ms': 10_000,
-  'grpc.keepalive_timeout_ms': 5000,
+  'grpc.keepalive_timeout_ms': 10_000,
   'grpc.enable_retries': 0,
   'grpc.enable_channelz': 0,
   'grpc.enable_http_proxy': 0,
@@ -60,35 +55,36 @@ export class Connection {
   lastAnswer = -Infinity
   /** How long the calls that were aborted since the last answer had waited, together. */
   abortedMs = 0
+  /** The bytes of the large requests in progress. */
+  uploads = 0
   /** Gets the generation in each answer for a paired tenant. */
   onGeneration: ((authorization: string, generation: bigint) => void) | undefined
   #lastBulk = -Infinity
   #retired = false
-  readonly #keepUntil: number
   readonly #client: grpc.Client
   /** A function for each call in progress, which ends it. */
   readonly #calls = new Set<(err: VipkvError) => void>()
 
-  private constructor(client: grpc.Client, openingMs: number) {
+  private constructor(client: grpc.Client, readonly ip: string) {
     this.#client = client
-    this.#keepUntil = performance.now() + Math.min(lifeMinMs + lifePerOpening * openingMs, keepMaxMs)
   }
 
   /** Connects with TLS, or without it if there are no roots. */
-  static async open(address: Address, roots: Buffer | undefined, bounds: Bounds): Promise<Connection> {
+  static async open(address: Address, ip: string, roots: Buffer | undefined, bounds: Bounds): Promise<Connection> {
     let refusal: Error | undefined
     const credentials = !roots ? grpc.credentials.createInsecure()
       : grpc.credentials.createSsl(roots, null, null, { checkServerIdentity: (_, c) => refusal = checkServerIdentity(address.host, c) })
     // Newer versions of Node.js refuse to send an IP address as the server's name.
-    const name = roots && isIP(address.host) ? { 'grpc.ssl_target_name_override': 'vipkv' } : {}
-    const client = new grpc.Client(`dns:${address.name}`, credentials, { ...channelOptions, ...name })
-    const channel = client.getChannel(), began = performance.now()
+    const name = roots ? { 'grpc.ssl_target_name_override': isIP(address.host) ? 'vipkv' : address.host } : {}
+    const target = `dns:${isIP(ip) === 6 ? `[${ip}]` : ip}:${address.port}`
+    const client = new grpc.Client(target, credentials, { ...channelOptions, ...name, 'grpc.default_authority': address.name })
+    const channel = client.getChannel()
     try {
       return await within(bounds, (resolve, reject) => {
         const check = () => {
           const state = channel.getConnectivityState(true)
           if (state === grpc.connectivityState.READY) {
-            resolve(new Connection(client, performance.now() - began))
+            resolve(new Connection(client, ip))
           } else if (state === grpc.connectivityState.IDLE || state === grpc.connectivityState.CONNECTING) {
             channel.watchConnectivityState(state, Infinity, check)
           } else {
@@ -118,9 +114,9 @@ export class Connection {
     return this.#calls.size === 0
   }
 
-  /** Makes further calls open a new connection, which a balancer may lead to another node. Calls in progress go on. */
+  /** Makes further calls use another connection. Calls in progress go on. */
   retire(): void {
-    this.#retired ||= performance.now() >= this.#keepUntil
+    this.#retired = true
     this.#closeIfDrained()
   }
 

@@ -1,30 +1,39 @@
 import { randomFillSync } from 'node:crypto'
 import { isIP } from 'node:net'
+import { Addresses } from './addresses.js'
+import { Backoff, jitter, Outage, SpareBudget } from './backoff.js'
 import { type AnswerBounds, Connection } from './connection.js'
-import { ClosedError, invalid, UnavailableError } from './errors.js'
+import { ClosedError, invalid, UnavailableError, UntrustedServerError, type VipkvError } from './errors.js'
 import { Gate } from './gate.js'
 import { Pipe } from './pipe.js'
 import { RetryBudget } from './retry-budget.js'
 import { Primaries } from './sites.js'
 import { type Address, fetchRoots } from './trust.js'
-import { type Bounds, onAbort, within } from './wait.js'
+import { type Bounds, onAbort, share, within } from './wait.js'
 
-const connectMs = 10_000
+const connectMs = 30_000
 /** How long a failure to connect is remembered. */
-const reconnectMs = 100
-/** After this time, another attempt to connect may begin beside those in progress. Each of those doubles it. */
-const connectAgainMs = 500
+const reconnectMinMs = 100, reconnectMaxMs = 1500
+/** Within this time, another attempt to connect may begin beside those in progress. Each of those doubles it. */
+const connectAgainMs = 2000
+/** During a switch, both sites refuse for a moment. So a client with several endpoints lets this many gaps of its budget pass first. */
+const switchGaps = 2
+const stallReportGapMs = 10_000
 /** How many connections to one endpoint may stay open only for their calls and watches in progress. */
 const spentMax = 8
 /** How long other nodes are preferred to one that has not answered. */
 const avoidMs = 1000
 
 /** Returns the roots for a connection, or undefined for plaintext. */
-type Roots = (address: Address, bounds: Bounds) => Promise<Buffer | undefined>
+type Roots = (address: Address, ip: string, bounds: Bounds) => Promise<Buffer | undefined>
+
+type Suspicion = 'silent' | 'standby'
 
 /** One endpoint. If it is a balancer, each connection may lead to another node. */
 export class Node {
   avoidUntil = 0
+  /** A node advertises this address, so each connection leads there. */
+  oneNode = false
   readonly gate = new Gate()
   readonly retries = new RetryBudget()
   #connections: Connection[] = []
@@ -33,26 +42,69 @@ export class Node {
   #connectAgainAt = 0
   /** Functions that end the waits for the attempts in progress. */
   readonly #waiting = new Set<() => void>()
+  /** Ends the attempts in progress. */
+  #wanted = new AbortController()
+  readonly #reconnects = new Backoff(reconnectMinMs, reconnectMaxMs)
+  readonly #addresses: Addresses
+  /** The connection that the attempts in progress are to replace. */
+  #suspect: { connection: Connection, reason: Suspicion } | undefined
   /** Those of the last connection, which save the next one a handshake. */
   #knownRoots: Buffer | undefined
   readonly #pipes = new WeakMap<Connection, Pipe>()
 
-  constructor(readonly address: Address, private readonly roots: Roots, private readonly closed: AbortSignal, private readonly primaries: Primaries) {}
+  constructor(readonly address: Address, private readonly roots: Roots, private readonly pool: Pool) {
+    this.#addresses = new Addresses(address)
+  }
 
   /** Returns a connection with room for a call, if there is one. */
   available(): Connection | undefined {
     return this.#connections.find((c) => !c.full && !c.spent)
   }
 
+  /**
+   * Opens a spare connection, if that can help and the budget allows it. It may lead to a better node. But the node may just be
+   * slow, and handshakes would slow it further. So calls stay on the old connection until the spare is established, and the
+   * spare is dropped if a silent connection answers first.
+   */
+  suspect(connection: Connection, reason: Suspicion): void {
+    if (connection.spent || reason === 'silent' && this.oneNode || performance.now() < this.#connectAgainAt) return
+    if (!this.pool.spares[reason].take()) return
+    if (!this.#suspect) this.#addresses.avoid(connection.ip)
+    this.#suspect = { connection, reason }
+    this.connect().catch(() => undefined) // the old connection stays
+  }
+
+  /** Records that the node behind a connection works. */
+  answered(connection: Connection): void {
+    connection.lastAnswer = performance.now()
+    connection.abortedMs = 0
+    if (this.#suspect?.connection === connection && this.#suspect.reason === 'silent') this.#stopConnecting()
+  }
+
+  /** Waits if a silent connection is about to be replaced, which may save a whole attempt. */
+  async awaitSpare(bounds: Bounds): Promise<void> {
+    if (this.#suspect?.reason === 'silent') await share(bounds, this.#connecting).catch(() => undefined)
+  }
+
+  #stopConnecting(): void {
+    this.#wanted.abort(new UnavailableError('the connection is not needed'))
+    this.#wanted = new AbortController()
+    this.#suspect = undefined
+    this.#connectAgainAt = this.#reconnects.failures = 0
+    for (const resolve of this.#waiting) resolve()
+    this.#waiting.clear()
+  }
+
   /** Adds a connection. An attempt that takes long may have met a frozen node or a slow link, so the first to succeed wins. */
   connect(): Promise<void> {
+    this.pool.closed.throwIfAborted()
     if (performance.now() < this.#connectAgainAt) return this.#connecting
-    this.#connectAgainAt = performance.now() + connectAgainMs * 2 ** this.#waiting.size
+    this.#connectAgainAt = performance.now() + jitter(connectAgainMs * 2 ** this.#waiting.size)
     const attempt: Promise<void> = new Promise<void>((resolve, reject) => {
       this.#waiting.add(resolve)
       this.#open().catch((err: unknown) => {
-        this.#waiting.delete(resolve)
-        if (this.#connecting === attempt) this.#connectAgainAt = performance.now() + reconnectMs
+        if (!this.#waiting.delete(resolve)) return
+        if (this.#connecting === attempt) this.#connectAgainAt = performance.now() + this.#reconnects.nextMs()
         reject(err)
       })
     })
@@ -66,19 +118,32 @@ export class Node {
     this.#connections = this.#connections.filter((c) => !ended.includes(c))
     for (const c of ended) c.close(new UnavailableError('the connection has ended'))
 
-    const bounds = { deadline: performance.now() + connectMs, signal: this.closed }
-    const roots = this.#knownRoots ??= await this.roots(this.address, bounds)
-    const connection = await Connection.open(this.address, roots, bounds).catch((err: unknown) => {
-      this.#knownRoots = undefined // the authority may have a successor
-      throw err
-    })
-    connection.onGeneration = (authorization, generation) => { this.primaries.served(authorization, this, generation) }
-    if (this.closed.aborted || this.available()) connection.close(new UnavailableError('the connection is not needed'))
-    else this.#connections.push(connection)
-    this.closed.throwIfAborted()
-    this.#connectAgainAt = 0
-    for (const resolve of this.#waiting) resolve()
-    this.#waiting.clear()
+    const { signal } = this.#wanted, connection = await this.#openAny({ deadline: performance.now() + connectMs, signal })
+    if (signal.aborted) connection.retire()
+    signal.throwIfAborted()
+    connection.onGeneration = (authorization, generation) => { this.pool.primaries.served(authorization, this, generation) }
+    this.#suspect?.connection.retire()
+    this.#connections.push(connection)
+    this.#stopConnecting()
+  }
+
+  /** Connects to the first of the endpoint's addresses that does not fail. */
+  async #openAny(bounds: Bounds): Promise<Connection> {
+    let failure: unknown
+    for (const ip of await share(bounds, this.#addresses.lookUp())) {
+      this.#addresses.avoid(ip) // so that an attempt beside this one takes another
+      try {
+        const roots = this.#knownRoots ??= await this.roots(this.address, ip, bounds)
+        const connection = await Connection.open(this.address, ip, roots, bounds)
+        this.#addresses.works(ip)
+        return connection
+      } catch (err) {
+        if (bounds.signal?.aborted || performance.now() >= bounds.deadline) throw err
+        this.#knownRoots = undefined // the authority may have a successor
+        if (!(failure instanceof UntrustedServerError)) failure = err
+      }
+    }
+    throw failure
   }
 
   /** Makes a call on the pipe if that accepts it. A call that waits at the node would take a place there for too long. */
@@ -94,7 +159,8 @@ export class Node {
   }
 
   close(): void {
-    for (const c of this.#connections.splice(0)) c.close(this.closed.reason as ClosedError)
+    this.#wanted.abort(this.pool.closed.reason)
+    for (const c of this.#connections.splice(0)) c.close(this.pool.closed.reason as ClosedError)
   }
 }
 
@@ -104,16 +170,21 @@ export class Pool {
   readsAhead = 0
   readonly nodes: Node[]
   readonly clock = new Clock()
-  readonly primaries = new Primaries()
+  readonly primaries = new Primaries<Node>()
+  readonly outage = new Outage()
+  /** There are two budgets, so that the refusals of a standby cannot keep the client at a silent node of the primary. */
+  readonly spares: Record<Suspicion, SpareBudget>
   /** The fingerprint of the certificate authority by which nodes are verified; empty until the first credential is known. */
   authority = ''
   #first: number
+  #nextStallReport = 0
   readonly #closing = new AbortController()
 
-  constructor(endpoints: string[], plaintext: boolean, ca: Buffer | undefined) {
+  constructor(endpoints: string[], plaintext: boolean, ca: Buffer | undefined, private readonly onStall = warnOfStall) {
     if (endpoints.length === 0) throw invalid('endpoints', 'none given: pass them, or set VIPKV_ENDPOINTS')
-    const roots: Roots = async (address, bounds) => plaintext ? undefined : ca ?? await fetchRoots(address, this.authority, bounds)
-    this.nodes = [...new Set(endpoints)].map((endpoint) => new Node(addressOf(endpoint, plaintext), roots, this.closed, this.primaries))
+    const roots: Roots = async (address, ip, bounds) => plaintext ? undefined : ca ?? await fetchRoots(address, ip, this.authority, bounds)
+    this.nodes = [...new Set(endpoints)].map((endpoint) => new Node(addressOf(endpoint, plaintext), roots, this))
+    this.spares = { silent: new SpareBudget(0), standby: new SpareBudget(this.nodes.length > 1 ? switchGaps : 0) }
     this.#first = Math.floor(Math.random() * this.nodes.length)
   }
 
@@ -154,6 +225,18 @@ export class Pool {
     })
   }
 
+  /** Marks the endpoints that are the address of one replica. If nodes advertise a balancer, their addresses are the same. */
+  noteNodes(replicas: string[]): void {
+    for (const node of this.nodes) node.oneNode = replicas.length > 1 && replicas.filter((name) => name === node.address.name).length === 1
+  }
+
+  /** Tells the application that a watch cannot reconnect, unless it has just been told. */
+  reportStall(err: VipkvError): void {
+    if (performance.now() < this.#nextStallReport) return
+    this.#nextStallReport = performance.now() + stallReportGapMs
+    this.onStall(err)
+  }
+
   /** Makes further calls begin elsewhere. */
   avoid(node: Node): void {
     node.avoidUntil = performance.now() + avoidMs
@@ -164,6 +247,10 @@ export class Pool {
     this.#closing.abort(new ClosedError('the client is closed'))
     for (const node of this.nodes) node.close()
   }
+}
+
+function warnOfStall(err: VipkvError): void {
+  process.emitWarning(`a watch or consumer of VIPKV cannot reconnect, and keeps trying: ${err.message}`)
 }
 
 function addressOf(name: string, plaintext: boolean): Address {

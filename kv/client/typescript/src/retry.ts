@@ -68,11 +68,6 @@ export function isTransient(err: unknown): boolean {
   return retry && !likelyToRecur
 }
 
-/** Returns how long a watch or a consumer pauses after a transient error. */
-export function transientPauseMs(err: unknown): number {
-  return Math.max(classify(err).pauseMs ?? 0, err instanceof errors.TenantStateError ? 550 : 50) + Math.random() * 50
-}
-
 /**
  * Reports whether the error of a write's last attempt proves that no attempt has taken effect or ever will. An earlier
  * attempt may still be on its way, so the reason must be permanent: a key never returns to an old version, but a key

@@ -1,13 +1,12 @@
 // Follows each tenant between two paired clusters. The Go package proto/site defines the protocol.
 import { UnauthenticatedError } from './errors.js'
-import type { Node } from './pool.js'
 
 export const generationHeader = 'vipkv-generation'
 const separator = ';generation='
 const credentialsMax = 1 << 16
 
 /** What the client knows of the site that serves a credential. */
-interface Primary {
+interface Primary<Node> {
   /** The highest one in any answer. */
   generation: bigint
   /** It has served the credential most recently. */
@@ -15,12 +14,12 @@ interface Primary {
 }
 
 /** Remembers the primary of each recently used credential. Without paired clusters, it stays empty. */
-export class Primaries {
+export class Primaries<Node> {
   /** When it is full, it replaces #older. */
-  #recent = new Map<string, Primary>()
-  #older = new Map<string, Primary>()
+  #recent = new Map<string, Primary<Node>>()
+  #older = new Map<string, Primary<Node>>()
 
-  of(authorization: string): Primary | undefined {
+  of(authorization: string): Primary<Node> | undefined {
     if (this.#recent.size === 0) return undefined
     const key = keyOf(authorization)
     return this.#recent.get(key) ?? this.#older.get(key)
@@ -30,7 +29,7 @@ export class Primaries {
   served(authorization: string, node: Node, generation: bigint): void {
     const highest = this.of(authorization)?.generation ?? 0n
     if (generation !== 0n && generation < highest) return
-    if (this.#recent.size >= credentialsMax) [this.#older, this.#recent] = [this.#recent, new Map<string, Primary>()]
+    if (this.#recent.size >= credentialsMax) [this.#older, this.#recent] = [this.#recent, new Map<string, Primary<Node>>()]
     this.#recent.set(keyOf(authorization), { generation: generation || highest, node })
   }
 }
@@ -42,7 +41,7 @@ function keyOf(authorization: string): string {
 }
 
 /** Returns the header "authorization" with which a former primary refuses the call. */
-export function withGeneration(header: string, primary: Primary | undefined): string {
+export function withGeneration(header: string, primary: Primary<unknown> | undefined): string {
   return primary?.generation ? header + separator + String(primary.generation) : header
 }
 

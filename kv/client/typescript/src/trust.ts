@@ -14,9 +14,9 @@ export interface Address {
 }
 
 /** Returns, in PEM form, the certificates in a server's chain that stand for the authority. */
-export function fetchRoots({ name, host, port }: Address, authority: string, bounds: Bounds): Promise<Buffer> {
+export function fetchRoots({ name, host, port }: Address, ip: string, authority: string, bounds: Bounds): Promise<Buffer> {
   return within(bounds, (resolve, reject) => {
-    const socket = connect({ host, port, ALPNProtocols: ['h2'], rejectUnauthorized: false, ...isIP(host) ? {} : { servername: host } })
+    const socket = connect({ host: ip, port, ALPNProtocols: ['h2'], rejectUnauthorized: false, ...isIP(host) ? {} : { servername: host } })
     socket.on('secureConnect', () => {
       const chain = []
       // getPeerCertificate would leave out what is not on one path to a root.

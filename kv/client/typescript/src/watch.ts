@@ -5,14 +5,15 @@ import type { Attempt, Caller } from './caller.js'
 import type { Connection, Duplex } from './connection.js'
 import { fromCode, fromDetail, NotPrimaryError, TooLargeError, UnauthenticatedError, UnavailableError, type VipkvError, withCallersStack } from './errors.js'
 import * as pb from './gen/vipkv/v1/watch_pb.js'
-import { isTransient, isUnreachable, transientPauseMs } from './retry.js'
+import { Restarts } from './restarts.js'
+import { isTransient, isUnreachable } from './retry.js'
 import { type Bounds, within } from './wait.js'
 
 /** The node's limit for one call. */
 const watchesMax = 10_000
 const windowBytes = 1 << 20
 /** A node sends a message at least every 5 s. */
-const silenceMs = 6000
+const silenceMs = 6000, silenceSpreadMs = 4000
 /** The most starts in one message, each of which may have startBytesMax. */
 const startsMax = 200
 /** A larger start would end the call for all its watches. */
@@ -90,11 +91,11 @@ class Subscription {
     this.authorization = authorization
     this.leaveNode = () => {
       if (!connection.spent) caller.pool.avoid(node)
-      connection.retire()
+      node.suspect(connection, 'silent')
     }
     const silence = setTimeout(() => {
       this.#stream.cancel(new UnavailableError(`${node.address.name} has been silent for too long`))
-    }, silenceMs)
+    }, silenceMs + Math.random() * silenceSpreadMs)
     let generation = 0n
     this.#stream = connection.duplex(pb.Watch.method.subscribe, authorization, {
       opened: (ofNode) => { generation = ofNode },
@@ -180,6 +181,7 @@ export function mayRestart(err: unknown, wasRunning: boolean): boolean {
 
 /** Yields the events of a watch, and starts it again from the latest token whenever it is interrupted. */
 export async function* follow(caller: Caller, start: pb.WatchStart, signal: AbortSignal | undefined): AsyncGenerator<pb.WatchEvent, never, undefined> {
+  const restarts = new Restarts(caller.pool, signal)
   for (let begun = false; ;) {
     let feed: Feed | undefined, event: pb.WatchEvent
     try {
@@ -191,7 +193,7 @@ export async function* follow(caller: Caller, start: pb.WatchStart, signal: Abor
       }
     } catch (err) {
       if (!begun || !mayRestart(err, feed !== undefined)) throw err
-      await caller.pool.sleep(transientPauseMs(err), signal)
+      await restarts.pause(err, feed !== undefined)
     } finally {
       feed?.stop()
     }

@@ -60,6 +60,9 @@ export async function leader() {
 export class Proxy {
   /** Refuse new connections. */
   refusing = false
+  /** Accept new connections, but pass nothing on them. */
+  hanging = false
+  accepted = 0
   /** Pass requests on, but no answers. */
   dropping = false
   /** What the client has sent on each connection. */
@@ -70,8 +73,8 @@ export class Proxy {
   #sockets = new Set()
 
   /** target is an endpoint, or a function that returns one for each connection. */
-  static async start(t, target, host = '127.0.0.1') {
-    const proxy = new Proxy(), server = net.createServer({ noDelay: true }, (client) => proxy.#serve(client, target)).listen(0, host)
+  static async start(t, target, host = '127.0.0.1', port = 0) {
+    const proxy = new Proxy(), server = net.createServer({ noDelay: true }, (client) => proxy.#serve(client, target)).listen(port, host)
     await once(server, 'listening')
     proxy.endpoint = `${host}:${server.address().port}`
     t.after(() => {
@@ -82,6 +85,8 @@ export class Proxy {
   }
 
   #serve(client, target) {
+    this.accepted++
+    if (this.hanging) return this.#sockets.add(client.on('error', () => {}))
     if (this.refusing) return client.destroy()
     const [host, port] = (typeof target === 'function' ? target() : target).split(':'), node = net.connect({ host, port, noDelay: true }), sent = []
     this.sent.push(sent)
