@@ -69,6 +69,8 @@ class Proxy:
 
     def __init__(self, target, host="127.0.0.1"):
         self.refusing = False  # refuse new connections
+        self.hanging = False  # accept new connections, but pass nothing on them
+        self.accepted = 0
         self.dropping = False  # pass requests on, but no answers
         self.sent = []  # what the client has sent on each connection
         self.bytes_per_second = 0  # limits the answers on each connection, unless it is 0
@@ -85,6 +87,10 @@ class Proxy:
                 client, _ = self._server.accept()
             except OSError:
                 return
+            self.accepted += 1
+            if self.hanging:
+                self._sockets.append(client)
+                continue
             try:
                 if self.refusing:
                     raise ConnectionRefusedError

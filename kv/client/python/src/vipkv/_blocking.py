@@ -11,6 +11,7 @@ from vipkv._args import Data, Duration
 from vipkv._changes import Change, Target
 from vipkv._failure import FailurePolicy
 from vipkv._live import LiveIterator
+from vipkv._pool import OnStall
 from vipkv._runner import BlockingIterator, HandOver, Runner
 from vipkv._state import FollowState
 from vipkv._status import invalid
@@ -276,11 +277,12 @@ def connect(
     plaintext: bool | None = None,
     timeout: Duration = 10,
     attempt_timeout: Duration = 1,
+    on_stall: OnStall | None = None,
 ) -> Client:
     """Return a blocking client. The arguments are those of `vipkv.aio.connect`.
 
     By default it reads VIPKV_ENDPOINTS and VIPKV_CREDENTIAL. It connects with its first call.
     """
     source = None if credential is None else _off_loop(credential)
-    inner = aio.connect(endpoints, source, ca=ca, plaintext=plaintext, timeout=timeout, attempt_timeout=attempt_timeout)
+    inner = aio.connect(endpoints, source, ca=ca, plaintext=plaintext, timeout=timeout, attempt_timeout=attempt_timeout, on_stall=on_stall)
     return Client(inner, Runner(inner.close))

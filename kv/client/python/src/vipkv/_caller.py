@@ -17,6 +17,7 @@ from google.protobuf.message import Message
 
 from vipkv import errors
 from vipkv._arrival import Patience
+from vipkv._backoff import jitter
 from vipkv._credential import Bearer, Credential
 from vipkv._gate import Outcome, Turn
 from vipkv._pool import Connection, M, Method, Node, Pool
@@ -31,8 +32,8 @@ T = TypeVar("T")
 
 LOCATE = Method("KV/Locate", kv_pb2.LocateResponse)
 
-# With one endpoint, an attempt gets the time to send its request at this rate, because gRPC reports no progress.
-_UPLOAD_BYTES_PER_SECOND = 200_000
+# An attempt gets the time to send the large requests on its connection at this rate, because gRPC reports no progress.
+_UPLOAD_BYTES_PER_SECOND, _LARGE_REQUEST_BYTES = 200_000, 32 << 10
 # A waiting call is shed when the time until its deadline has fallen to this, or to half if that is less.
 _SEND_MARGIN_SECONDS = 0.5
 _BACKOFF_MAX_SECONDS = 0.5
@@ -58,6 +59,7 @@ class Call(Generic[T]):
     waits: bool = False  # the node may wait for something to happen before it answers
     gated: bool = True  # it takes a place in a node's window, unlike a call that waits, starts a watch or keeps work alive
     maybe_done: bool = False
+    size: int = 0  # of the request, if it is a write
 
     own_id: bool = False  # the client has made the id
     node: Node | None = None  # of the newest attempt
@@ -67,6 +69,7 @@ class Call(Generic[T]):
     other_site: bool = False  # a node has sent the call to the other site
     at_once: bool = False  # the next attempt needs no pause
     sent: bool = False  # the newest attempt may have left this process
+    unserved: bool = False  # its error counts towards an outage
     failures: dict[Node, int] = field(default_factory=dict)
     timeouts: int = 0  # the attempt timeout doubles each time this has grown by Pool.round
     pauses: int = 0
@@ -78,9 +81,10 @@ class Call(Generic[T]):
     _send_by: float | None = None
 
     def send_by(self, deadline: float) -> float:
-        """Return the time after which the call no longer waits for an overloaded node."""
+        """Return the time after which the call no longer waits for an overloaded node. A large request keeps half of its time."""
         if self._send_by is None:
-            self._send_by = deadline - min((deadline - time.monotonic()) / 2, _SEND_MARGIN_SECONDS)
+            half = (deadline - time.monotonic()) / 2
+            self._send_by = deadline - (half if self.size > _LARGE_REQUEST_BYTES else min(half, _SEND_MARGIN_SECONDS))
         return self._send_by
 
     def next_pause(self, err: Exception) -> float:
@@ -91,7 +95,8 @@ class Call(Generic[T]):
         self.pauses += 1
         if self.maybe_done and is_overloaded(err):  # the outcome stays unknown until an attempt gets through
             asked = min(asked, _BACKOFF_MAX_SECONDS)
-        return max(random.uniform(backoff / 2, backoff), asked)
+        spread = random.uniform(1, 1.25) if is_overloaded(err) else 1  # many calls were told the same time
+        return max(jitter(backoff), asked) * spread
 
     def leave_gate(self, outcome: Outcome) -> None:
         if self.turn:
@@ -165,6 +170,7 @@ class Caller:
         """Make attempts until one succeeds, one fails for good, or the time is up."""
         self.pool.check_loop()
         deadline = time.monotonic() + self._settings.timeout + call.extra
+        call.size = 0 if call.write is None else call.write.ByteSize()
         while True:
             try:
                 return await self._attempt(call, deadline)
@@ -187,7 +193,8 @@ class Caller:
         budget = call.node.retries if shed and call.gated and call.node else None
         while time.monotonic() + (pause := call.next_pause(err)) < until:
             await self.pool.sleep(pause)
-            if budget is None or budget.take():
+            has_turn = not call.unserved or call.at_once or call.pauses == 1 or self.pool.outage.allows_retry()  # the first needs none
+            if has_turn and (budget is None or budget.take()):
                 call.token = budget
                 return True
         return False
@@ -201,6 +208,8 @@ class Caller:
             header = call.authorization
             limit = self._settings.attempt_timeout * (1 << min(call.timeouts // pool.round, 6)) + call.extra
             needs_time = call.id is not None and not call.id.id
+            if call.failures or not call.gated:
+                await node.await_spare(min(deadline, time.monotonic() + self._settings.attempt_timeout / 2))
             while True:  # nothing is awaited between finding room on a connection and taking it
                 now = time.monotonic()
                 connection = call.connection = node.available()
@@ -213,11 +222,17 @@ class Caller:
                     break
             if call.id is not None and not call.id.id:
                 call.id.id, call.own_id = pool.clock.new_id(), True
-            if call.write is not None and len(pool.nodes) == 1:
-                limit += call.write.ByteSize() / _UPLOAD_BYTES_PER_SECOND
+            connection.uploads += (upload := call.size if call.size > _LARGE_REQUEST_BYTES else 0)
+            shared = min(connection.uploads / _UPLOAD_BYTES_PER_SECOND, (deadline - now) / 2)  # the other half is for another node
+            limit += max(shared, call.size / _UPLOAD_BYTES_PER_SECOND if len(pool.nodes) == 1 else 0)
             call.sent = True
-            answer = await call.send(node, connection, header, min(deadline, now + limit))
-            connection.last_answer, connection.cancelled_seconds, node.avoid_until = time.monotonic(), 0, 0
+            try:
+                answer = await call.send(node, connection, header, min(deadline, now + limit))
+            finally:
+                connection.uploads -= upload
+            node.answered(connection)
+            node.avoid_until = 0
+            pool.outage.end()
             if call.other_site or (call.failures and pool.primaries.of(header).node):
                 pool.primaries.served(node, header, 0)
             outcome = "answered"
@@ -228,7 +243,7 @@ class Caller:
                 call.connection.cancelled_seconds += time.monotonic() - now
                 if call.connection.cancelled_seconds >= self._settings.attempt_timeout:
                     pool.avoid(node)
-                    call.connection.retire()
+                    node.suspect(call.connection, "silent")
             raise
         except errors.VipkvError as err:
             if call.sent:
@@ -280,7 +295,9 @@ class Caller:
 
         async def ask() -> None:
             try:
-                pool.clock.observe((await connection.call(LOCATE, kv_pb2.LocateRequest(limit=1), header, deadline)).now_ms)
+                located = await connection.call(LOCATE, kv_pb2.LocateRequest(limit=1), header, deadline)
+                pool.clock.observe(located.now_ms)
+                pool.note_nodes([name for route in located.ranges for name in route.replica_endpoints])
             except errors.VipkvError as err:
                 if classify(err).silent:
                     raise
@@ -298,7 +315,9 @@ class Caller:
             call.key_error = err if isinstance(err, errors.KeyUnavailableError) else None
         if node is None:
             return False
-        if self._tries_other_site(call, node, err):
+        other_site = self._tries_other_site(call, node, err)
+        self._note_failure(call, node, err, other_site)
+        if other_site:
             return True
         if isinstance(err, errors.RequestOutsideWindowError):
             pool.clock.observe(err.now_ms)
@@ -314,13 +333,25 @@ class Caller:
         if timeout:
             call.timeouts += pool.round + 1 if busy else 1
         if call.connection and is_unreachable(err) and not answers:
-            call.connection.retire()
+            node.suspect(call.connection, "silent")
         if verdict.silent and not busy:
             pool.avoid(node)
         if not busy and not verdict.pause:
             call.failures[node] = call.failures.get(node, 0) + 1
         call.recurring += verdict.likely_to_recur
         return verdict.retry and call.recurring < 3
+
+    def _note_failure(self, call: Call[T], node: Node, err: Exception, other_site: bool) -> None:
+        """Tell the node and the pool's outage of an attempt's error, and set `call.unserved`."""
+        call.unserved = call.sent and (other_site or is_unreachable(err) or is_overloaded(err))
+        if call.unserved:
+            self.pool.outage.failed()
+        elif call.sent and not classify(err).retry:
+            self.pool.outage.end()
+        if call.connection and is_overloaded(err):
+            node.answered(call.connection)
+        if call.connection and other_site and not call.at_once:  # no other endpoint has served the call either
+            node.suspect(call.connection, "standby")
 
     def _tries_other_site(self, call: Call[T], node: Node, err: Exception) -> bool:
         """Report whether the node's cluster does not serve the tenant, and another endpoint may."""

@@ -5,7 +5,8 @@ from collections.abc import AsyncGenerator, Callable
 from typing import Any, TypeVar
 
 from vipkv._pool import Pool
-from vipkv._retry import is_transient, transient_pause
+from vipkv._restarts import Restarts
+from vipkv._retry import is_transient
 from vipkv._watch import Feed
 from vipkv.errors import VipkvError
 
@@ -22,6 +23,7 @@ class LiveIterator(AsyncGenerator[T, None]):
 
     def __init__(self, pool: Pool, start: Callable[[], AsyncGenerator[T | Feed, None]]) -> None:
         self._pool = pool
+        self._restarts = Restarts(pool)
         self._start = start
         self._source = start()
         self._feed: Feed | None = None  # the source waits for it
@@ -63,7 +65,7 @@ class LiveIterator(AsyncGenerator[T, None]):
                 if not self._resuming or not is_transient(err):
                     raise
                 self._source = self._start()
-                await self._pool.sleep(transient_pause(err))
+                await self._pool.sleep(self._restarts.pause_after(err, was_running=False))
                 continue
             self._begun, self._resuming = True, False
             if not isinstance(element, Feed):

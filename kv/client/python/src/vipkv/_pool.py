@@ -4,17 +4,20 @@ import asyncio
 import contextlib
 import functools
 import ipaddress
+import logging
 import math
 import os
 import re
 import time
-from collections.abc import Coroutine
-from typing import Any, Generic, TypeVar
+from collections.abc import Callable, Coroutine
+from typing import Any, Generic, Literal, TypeVar
 
 import grpc
 from google.protobuf.message import Message
 
+from vipkv._addresses import Addresses
 from vipkv._arrival import AnswerTimer, Arrivals, Patience
+from vipkv._backoff import Backoff, Outage, SpareBudget, jitter
 from vipkv._fork import claim_process
 from vipkv._gate import Gate
 from vipkv._pipe import Pipe
@@ -22,17 +25,19 @@ from vipkv._retry_budget import RetryBudget
 from vipkv._sites import Primaries, generation_in
 from vipkv._status import from_rpc, invalid
 from vipkv._trust import Address, explain_refusal, fetch_roots
-from vipkv.errors import ClosedError, DeadlineExceededError, UnavailableError
+from vipkv.errors import ClosedError, DeadlineExceededError, UnavailableError, UntrustedServerError, VipkvError
 
 M = TypeVar("M", bound=Message)
+Suspicion = Literal["silent", "standby"]
+OnStall = Callable[[VipkvError], object]
 
 _CALLS_MAX = 1000  # a node serves 1,024 calls on a connection, and further ones would wait without an error
-_CONNECT_SECONDS = 10
-_RECONNECT_SECONDS = 0.1  # how long a failure to connect is remembered
-_CONNECT_AGAIN_SECONDS = 0.5  # after this time, another attempt to connect may begin beside those in progress; each of those doubles it
-# A connection is kept for this time, and for a multiple of the time that it took to open. That limits the handshakes during
-# an outage, on a slow link, and on a busy machine.
-_LIFE_MIN_SECONDS, _LIFE_PER_OPENING, _KEEP_MAX_SECONDS = 0.5, 3, 3
+_CONNECT_SECONDS = 30
+_RECONNECT_MIN_SECONDS, _RECONNECT_MAX_SECONDS = 0.1, 1.5  # how long a failure to connect is remembered
+_CONNECT_AGAIN_SECONDS = 2  # within this time, another attempt to connect may begin beside those in progress; each of those doubles it
+# During a switch, both sites refuse for a moment. So a client with several endpoints lets this many gaps of its budget pass first.
+_SWITCH_GAPS = 2
+_STALL_REPORT_GAP_SECONDS = 10
 _SPENT_MAX = 8  # how many connections to one endpoint may stay open only for their calls and watches in progress
 _AVOID_SECONDS = 1  # how long other nodes are preferred to one that has not answered
 _STATE = grpc.ChannelConnectivity
@@ -40,8 +45,8 @@ _CHANNEL_OPTIONS = [
     ("grpc.max_receive_message_length", 32 << 20),
     ("grpc.max_send_message_length", -1),  # the node's TooLarge proves that a write had no effect, and gRPC's error does not
     ("grpc.keepalive_time_ms", 10_000),
-    ("grpc.keepalive_timeout_ms", 5000),
-    ("grpc.http2.ping_timeout_ms", 5000),  # or gRPC would wait a minute, whatever the keepalive timeout
+    ("grpc.keepalive_timeout_ms", 10_000),
+    ("grpc.http2.ping_timeout_ms", 10_000),  # or gRPC would wait a minute, whatever the keepalive timeout
     ("grpc.http2.max_pings_without_data", 0),
     ("grpc.enable_retries", 0),
     ("grpc.enable_http_proxy", 0),
@@ -61,8 +66,10 @@ class Method(Generic[M]):
 class Connection:
     """One established connection. It is not used again after it has broken, so a request that found none was not sent."""
 
-    def __init__(self, channel: Any, pool: "Pool", node: "Node", opening: float) -> None:
+    def __init__(self, channel: Any, pool: "Pool", node: "Node", ip: str) -> None:
         self.channel = channel
+        self.ip = ip
+        self.uploads = 0  # the bytes of the large requests in progress
         self.calls = 0  # in progress; each ends with `leave`
         self.closed = False
         self.last_answer = -math.inf
@@ -70,7 +77,6 @@ class Connection:
         self._pool = pool
         self._gate = node.gate
         self._served = functools.partial(pool.primaries.served, node)
-        self._keep_until = time.monotonic() + min(_LIFE_MIN_SECONDS + _LIFE_PER_OPENING * opening, _KEEP_MAX_SECONDS)
         self._retired = False
         self._arrivals = Arrivals()
         self._stubs: dict[tuple[str, bool], Any] = {}
@@ -80,8 +86,8 @@ class Connection:
         return not self._retired and not self.closed and self.channel.get_state() is _STATE.READY
 
     def retire(self) -> None:
-        """Make further calls open a new connection, which a balancer may lead to another node. Calls in progress go on."""
-        self._retired |= time.monotonic() >= self._keep_until
+        """Make further calls use another connection. Calls in progress go on."""
+        self._retired = True
         self._close_if_drained()
 
     def leave(self) -> None:
@@ -165,6 +171,7 @@ class Node:
     def __init__(self, address: Address, pool: "Pool") -> None:
         self.address = address
         self.avoid_until = 0.0
+        self.one_node = False  # a node advertises this address, so each connection leads there
         self.gate = Gate()
         self.retries = RetryBudget()
         self.connections: list[Connection] = []
@@ -172,6 +179,9 @@ class Node:
         self._connecting: asyncio.Task[None] | None = None  # the newest attempt, which callers share until _connect_again_at
         self._connect_again_at = 0.0
         self._attempts: set[asyncio.Timeout] = set()  # the limits of the attempts in progress
+        self._suspect: tuple[Connection, Suspicion] | None = None  # the connection that these attempts are to replace
+        self._reconnects = Backoff(_RECONNECT_MIN_SECONDS, _RECONNECT_MAX_SECONDS)
+        self._addresses = Addresses(address)
         self._known_roots: bytes | None = None  # those of the last connection, which save the next one a handshake
 
     def available(self) -> Connection | None:
@@ -180,10 +190,43 @@ class Node:
                 return connection
         return None
 
+    def suspect(self, connection: Connection, reason: Suspicion) -> None:
+        """Open a spare connection, if that can help and the budget allows it.
+
+        It may lead to a better node. But the node may just be slow, and handshakes would slow it further. So calls stay on the
+        old connection until the spare is established, and the spare is dropped if a silent connection answers first.
+        """
+        if not connection.is_ready() or (reason == "silent" and self.one_node) or time.monotonic() < self._connect_again_at:
+            return
+        if self._pool.spares[reason].take():
+            if not self._suspect:
+                self._addresses.avoid(connection.ip)
+            self._suspect = connection, reason
+            self.connect()
+
+    def answered(self, connection: Connection) -> None:
+        """Record that the node behind a connection works."""
+        connection.last_answer, connection.cancelled_seconds = time.monotonic(), 0
+        if self._suspect == (connection, "silent"):
+            self._stop_connecting()
+
+    async def await_spare(self, deadline: float) -> None:
+        """Wait if a silent connection is about to be replaced, which may save a whole attempt."""
+        if self._suspect and self._suspect[1] == "silent" and self._connecting:
+            with contextlib.suppress(VipkvError):  # the old connection stays
+                await self._pool.share(self._connecting, deadline)
+            self._pool.check_open()
+
+    def _stop_connecting(self) -> None:
+        self._suspect, self._connect_again_at, self._reconnects.failures = None, 0, 0
+        for limit in self._attempts:
+            if not limit.expired():
+                limit.reschedule(0)
+
     def connect(self) -> asyncio.Task[None]:
         """Add a connection. An attempt that takes long may have met a frozen node or a slow link, so the first to succeed wins."""
         if self._connecting is None or time.monotonic() >= self._connect_again_at:
-            self._connect_again_at = time.monotonic() + _CONNECT_AGAIN_SECONDS * 2 ** len(self._attempts)
+            self._connect_again_at = time.monotonic() + jitter(_CONNECT_AGAIN_SECONDS * 2 ** len(self._attempts))
             self._connecting = self._pool.spawn(self._connect())
         return self._connecting
 
@@ -194,32 +237,51 @@ class Node:
         self.connections = [c for c in self.connections if c not in ended]
         for connection in ended:
             await connection.close()
+        if not self._suspect and self.available():  # since this task was started
+            self._stop_connecting()
+            return
         try:
             async with asyncio.timeout(_CONNECT_SECONDS) as limit:
                 self._attempts.add(limit)
-                self.connections.append(await self._open())
+                self.connections.append(await self._open_any())
         except TimeoutError:
             if not self.available():
                 raise UnavailableError(f"cannot connect to {self.address.name}: no answer") from None
+            return
         except Exception:
             if self._connecting is asyncio.current_task():
-                self._connect_again_at = time.monotonic() + _RECONNECT_SECONDS
+                self._connect_again_at = time.monotonic() + self._reconnects.next()
             raise
         finally:
             self._attempts.discard(limit)
-        self._connect_again_at = 0
-        for other in self._attempts:
-            if not other.expired():
-                other.reschedule(0)
+        if self._suspect:
+            self._suspect[0].retire()
+        self._stop_connecting()
 
-    async def _open(self) -> Connection:
-        pool, target, known = self._pool, f"dns:///{self.address.name}", self._known_roots
-        roots = self._known_roots = None if pool.plaintext else known or pool.ca or await fetch_roots(self.address, pool.authority)
+    async def _open_any(self) -> Connection:
+        """Connect to the first of the endpoint's addresses that does not fail."""
+        failure: VipkvError = UnavailableError(f"{self.address.host} has no address")
+        for ip in await self._addresses.look_up():
+            self._addresses.avoid(ip)  # so that an attempt beside this one takes another
+            try:
+                connection = await self._open(ip)
+            except VipkvError as err:
+                failure = failure if isinstance(failure, UntrustedServerError) else err
+            else:
+                self._addresses.works(ip)
+                return connection
+        raise failure
+
+    async def _open(self, ip: str) -> Connection:
+        pool, known, (name, host, port) = self._pool, self._known_roots, self.address
+        roots = self._known_roots = None if pool.plaintext else known or pool.ca or await fetch_roots(self.address, ip, pool.authority)
+        target, options = f"ipv6:[{ip}]:{port}" if ":" in ip else f"ipv4:{ip}:{port}", [*_CHANNEL_OPTIONS, ("grpc.default_authority", name)]
         if roots is None:
-            channel = grpc.aio.insecure_channel(target, _CHANNEL_OPTIONS)
+            channel = grpc.aio.insecure_channel(target, options)
         else:
-            channel = grpc.aio.secure_channel(target, grpc.ssl_channel_credentials(roots), _CHANNEL_OPTIONS)
-        state, began = None, time.monotonic()
+            options += [] if ip == host else [("grpc.ssl_target_name_override", host)]
+            channel = grpc.aio.secure_channel(target, grpc.ssl_channel_credentials(roots), options)
+        state = None
         try:
             while (state := channel.get_state(try_to_connect=True)) in (_STATE.IDLE, _STATE.CONNECTING):
                 await channel.wait_for_state_change(state)
@@ -227,10 +289,10 @@ class Node:
             if state is not _STATE.READY:
                 await channel.close()
         if state is _STATE.READY:
-            return Connection(channel, pool, self, time.monotonic() - began)
+            return Connection(channel, pool, self, ip)
         self._known_roots = None  # the authority may have a successor
         if roots is not None and not known:
-            await explain_refusal(self.address, roots)
+            await explain_refusal(self.address, ip, roots)
         raise UnavailableError(f"cannot connect to {self.address.name}")
 
 
@@ -257,20 +319,25 @@ class Clock:
 class Pool:
     """The nodes of a cluster. Any node serves any call."""
 
-    def __init__(self, endpoints: list[str], plaintext: bool, ca: bytes | None) -> None:
+    def __init__(self, endpoints: list[str], plaintext: bool, ca: bytes | None, on_stall: OnStall | None = None) -> None:
         if not endpoints:
             raise invalid("endpoints", "none given: pass them, or set VIPKV_ENDPOINTS")
         self.plaintext = plaintext
         self.ca = ca
         self.authority = ""  # the fingerprint by which nodes are verified; empty until the first credential is known
         self.clock = Clock()
-        self.primaries = Primaries()
+        self.primaries = Primaries[Node]()
+        self.outage = Outage()
         self.closed = False
         nodes = [Node(_address_of(name, plaintext), self) for name in dict.fromkeys(endpoints)]
         first = os.urandom(1)[0] % len(nodes)
         self.nodes = nodes[first:] + nodes[:first]  # in the order in which they are tried
         # The number of timeouts after which a call's attempts get twice the time. One endpoint may stand for several nodes.
         self.round = max(len(nodes), 2)
+        # There are two budgets, so that the refusals of a standby cannot keep the client at a silent node of the primary.
+        self.spares = {"silent": SpareBudget(0), "standby": SpareBudget(_SWITCH_GAPS if len(nodes) > 1 else 0)}
+        self._on_stall = on_stall or _warn_of_stall
+        self._next_stall_report = -math.inf
         self.subscriptions: dict[tuple[Connection, str], list[Any]] = {}  # see _watch.py
         self.reads_ahead: set[object] = set()  # the tasks with which syncs read ahead
         self._tasks: set[asyncio.Task[None]] = set()
@@ -289,6 +356,17 @@ class Pool:
         node.avoid_until = time.monotonic() + _AVOID_SECONDS
         if self.nodes[0] is node:
             self.nodes.append(self.nodes.pop(0))
+
+    def note_nodes(self, replicas: list[str]) -> None:
+        """Mark the endpoints that are the address of one replica. If nodes advertise a balancer, their addresses are the same."""
+        for node in self.nodes:
+            node.one_node = len(replicas) > 1 and replicas.count(node.address.name) == 1
+
+    def report_stall(self, err: VipkvError) -> None:
+        """Tell the application that a watch cannot reconnect, unless it has just been told."""
+        if time.monotonic() >= self._next_stall_report:
+            self._next_stall_report = time.monotonic() + _STALL_REPORT_GAP_SECONDS
+            self._on_stall(err)
 
     def check_open(self) -> None:
         if self.closed:
@@ -344,6 +422,10 @@ class Pool:
         for node in self.nodes[:]:
             while node.connections:
                 await node.connections.pop().close()
+
+
+def _warn_of_stall(err: VipkvError) -> None:
+    logging.getLogger("vipkv").warning("a watch or consumer cannot reconnect, and keeps trying: %s", err)
 
 
 def _address_of(name: str, plaintext: bool) -> Address:

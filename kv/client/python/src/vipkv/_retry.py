@@ -1,6 +1,5 @@
 """What an error means for a retry. kv/client/testdata/retries.json has the cases that all clients must agree on."""
 
-import random
 from dataclasses import dataclass
 
 from google.protobuf.message import Message
@@ -72,11 +71,6 @@ def is_transient(err: BaseException) -> bool:
         return err.replacing
     verdict = classify(err)
     return isinstance(err, errors.ThrottledError) or (verdict.retry and not verdict.likely_to_recur)
-
-
-def transient_pause(err: BaseException) -> float:
-    """Return how long a watch or a consumer pauses after a transient error."""
-    return max(classify(err).pause, 0.55 if isinstance(err, errors.TenantStateError) else 0.05) + random.random() / 20
 
 
 def proves_no_effect(err: BaseException, request: Message) -> bool:

@@ -1,44 +1,43 @@
 """Follows each tenant between two paired clusters. The Go package proto/site defines the protocol."""
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, NamedTuple
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from vipkv.errors import UnauthenticatedError
 
-if TYPE_CHECKING:
-    from vipkv._pool import Node
+N = TypeVar("N")  # a node
 
 _CREDENTIALS_MAX = 1 << 16
 
 
-class Primary(NamedTuple):
+class Primary(NamedTuple, Generic[N]):
     """What the client knows of the site that serves a credential."""
 
     generation: int  # the highest one in any answer
-    node: "Node | None"  # it has served the credential most recently
+    node: N | None  # it has served the credential most recently
 
     def authorize(self, header: str) -> str:
         """Return the header "authorization" with which a former primary refuses the call."""
         return f"{header};generation={self.generation}" if self.generation else header
 
 
-_UNKNOWN = Primary(0, None)
+_UNKNOWN: Primary[Any] = Primary(0, None)
 
 
-class Primaries:
+class Primaries(Generic[N]):
     """Remembers the primary of each recently used credential. Without paired clusters, it stays empty."""
 
     def __init__(self) -> None:
-        self._recent: dict[str, Primary] = {}  # when it is full, it replaces _older
-        self._older: dict[str, Primary] = {}
+        self._recent: dict[str, Primary[N]] = {}  # when it is full, it replaces _older
+        self._older: dict[str, Primary[N]] = {}
 
-    def of(self, header: str) -> Primary:
+    def of(self, header: str) -> Primary[N]:
         if not self._recent:
             return _UNKNOWN
         key = _key_of(header)
         return self._recent.get(key) or self._older.get(key, _UNKNOWN)
 
-    def served(self, node: "Node", header: str, generation: int) -> None:
+    def served(self, node: N, header: str, generation: int) -> None:
         """Record that a node has admitted a call. The generation is 0 if it is unknown."""
         highest = self.of(header).generation
         if 0 < generation < highest:

@@ -7,14 +7,12 @@ a handshake that sends nothing else, and makes it the only root of the real conn
 import asyncio
 import contextlib
 import hashlib
-import socket
 import ssl
 from typing import NamedTuple
 
 from cryptography import exceptions, x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from vipkv._threads import in_thread
 from vipkv.errors import UnavailableError, UntrustedServerError
 
 _WRONG_HOST = (62, 64)  # OpenSSL's codes for a certificate with other names or addresses
@@ -26,11 +24,11 @@ class Address(NamedTuple):
     port: int
 
 
-async def fetch_roots(address: Address, authority: str) -> bytes:
+async def fetch_roots(address: Address, ip: str, authority: str) -> bytes:
     """Return, in PEM form, the certificates in a server's chain that stand for the authority."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    chain = _authorities(await _handshake(address, context))
+    chain = _authorities(await _handshake(address, ip, context))
     own = next((c for key, c in chain if key == authority), None)
     # Only self-signed certificates are roots for OpenSSL. An authority that is being replaced endorses its successor, which
     # becomes a root too: nodes of 0.3.0 send its certificate before the endorsement, and OpenSSL then gives up.
@@ -41,18 +39,19 @@ async def fetch_roots(address: Address, authority: str) -> bytes:
     return b"".join(c.public_bytes(Encoding.PEM) for c in roots)
 
 
-async def explain_refusal(address: Address, roots: bytes) -> None:
+async def explain_refusal(address: Address, ip: str, roots: bytes) -> None:
     """Fail with the reason if the server is not trusted. gRPC does not tell why a connection has failed."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations(cadata=roots.decode("ascii", "ignore"))
-    await _handshake(address, context)
+    await _handshake(address, ip, context)
 
 
-async def _handshake(address: Address, context: ssl.SSLContext) -> list[bytes]:
+async def _handshake(address: Address, ip: str, context: ssl.SSLContext) -> list[bytes]:
     """Return the server's chain in DER form."""
     context.set_alpn_protocols(["h2"])
+    loop = asyncio.get_running_loop()
     try:
-        transport = await _connect(address, context)
+        transport, _ = await loop.create_connection(asyncio.Protocol, ip, address.port, ssl=context, server_hostname=address.host)
     except ssl.SSLCertVerificationError as err:
         remedy = f": start the node with --names {address.host}" if err.verify_code in _WRONG_HOST else ""
         raise UntrustedServerError(f"{address.name}: {err.verify_message.rstrip('.')}{remedy}") from err
@@ -68,19 +67,6 @@ async def _handshake(address: Address, context: ssl.SSLContext) -> list[bytes]:
         return [ssl.PEM_cert_to_DER_cert(c.public_bytes()) for c in tls._sslobj.get_unverified_chain()]  # before Python 3.13
     finally:
         transport.abort()
-
-
-async def _connect(address: Address, context: ssl.SSLContext) -> asyncio.Transport:
-    """Connect to the first of the host's addresses that accepts. asyncio's own look-up would need its executor."""
-    loop, failure = asyncio.get_running_loop(), OSError(f"{address.host} has no address")
-    for *_, (ip, *_) in await in_thread(lambda: socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)):
-        try:
-            return (await loop.create_connection(asyncio.Protocol, str(ip), address.port, ssl=context, server_hostname=address.host))[0]
-        except ssl.SSLError:
-            raise
-        except OSError as err:
-            failure = err
-    raise failure
 
 
 def _authorities(chain: list[bytes]) -> list[tuple[str, x509.Certificate]]:

@@ -6,6 +6,7 @@ nothing and delays no other.
 
 import asyncio
 import copy
+import random
 import time
 from collections import deque
 from collections.abc import AsyncGenerator
@@ -17,14 +18,15 @@ from vipkv import errors
 from vipkv._caller import Call, Caller
 from vipkv._changes import Batch, Change
 from vipkv._pool import Connection, Node, Pool
-from vipkv._retry import is_transient, is_unreachable, transient_pause
+from vipkv._restarts import Restarts
+from vipkv._retry import is_transient, is_unreachable
 from vipkv._sites import generation_in
 from vipkv._status import from_code, from_detail, from_rpc, with_fields
 from vipkv.v1 import watch_pb2 as pb
 
 _WATCHES_MAX = 10_000  # the node's limit for one call
 _WINDOW_BYTES = 1 << 20
-_SILENCE_SECONDS = 6  # a node sends a message at least every 5 s
+_SILENCE_SECONDS = 6, 10  # a node sends a message at least every 5 s
 _STARTS_MAX = 200  # in one message
 _START_BYTES_MAX = 20 << 10  # a larger start would end the call for all its watches
 
@@ -125,7 +127,7 @@ class _Subscription:
         """Make further watches and calls begin elsewhere."""
         if self._connection.is_ready():
             self._pool.avoid(self._node)
-        self._connection.retire()
+        self._node.suspect(self._connection, "silent")
 
     def unsent(self) -> pb.SubscribeRequest:
         """Return the message that is sent next."""
@@ -154,7 +156,7 @@ class _Subscription:
     async def _read(self) -> None:
         try:
             while True:
-                async with asyncio.timeout(_SILENCE_SECONDS):
+                async with asyncio.timeout(random.uniform(*_SILENCE_SECONDS)):
                     response = await self._call.read()
                 if response is grpc.aio.EOF:
                     break
@@ -218,7 +220,7 @@ def may_restart(err: errors.VipkvError, was_running: bool) -> bool:
 
 async def watch(caller: Caller, start: pb.WatchStart) -> AsyncGenerator[Batch | Feed, None]:
     """Yield the batches of a watch for a LiveIterator, and start it again from the latest token whenever it is interrupted."""
-    begun = False
+    begun, restarts = False, Restarts(caller.pool)
     while True:
         feed = None
         try:
@@ -233,7 +235,7 @@ async def watch(caller: Caller, start: pb.WatchStart) -> AsyncGenerator[Batch | 
         except errors.VipkvError as err:
             if not begun or not may_restart(err, feed is not None):
                 raise
-            pause = transient_pause(err)
+            pause = restarts.pause_after(err, feed is not None)
         finally:
             if feed:
                 feed.stop()

@@ -1,5 +1,6 @@
 """The client for asyncio. The types of its arguments, results and errors are in the package `vipkv`."""
 
+import inspect
 import os
 import ssl
 from collections.abc import AsyncGenerator, Callable, Iterable
@@ -18,7 +19,7 @@ from vipkv._credential import Credential
 from vipkv._failure import FailurePolicy
 from vipkv._keys import Keys
 from vipkv._live import LiveIterator
-from vipkv._pool import Pool
+from vipkv._pool import OnStall, Pool
 from vipkv._status import invalid
 from vipkv._streams import AsyncStreams
 from vipkv._txn import AsyncTx
@@ -38,6 +39,7 @@ def connect(
     plaintext: bool | None = None,
     timeout: Duration = 10,
     attempt_timeout: Duration = 1,
+    on_stall: OnStall | None = None,
 ) -> "AsyncClient":
     """Return a client. It connects with its first call, and from then on belongs to that call's event loop.
 
@@ -49,7 +51,11 @@ def connect(
     plaintext: no TLS, for nodes on this machine that were started with --plaintext. Default: VIPKV_PLAINTEXT.
     timeout: bounds a call with all its retries.
     attempt_timeout: how long a node may stay silent before the call tries another connection. It grows with further timeouts.
+    on_stall: gets the error when a watch, a `follow_inbox` or a consumer has tried in vain to reconnect for `timeout`. These keep
+        trying. It is called at most once in 10 s for all of them, and must not block. Default: a warning of the logger "vipkv".
     """
+    if on_stall is not None and (not callable(on_stall) or inspect.iscoroutinefunction(on_stall)):
+        raise invalid("on_stall", "must be a function that is not async")
     endpoints = os.environ.get("VIPKV_ENDPOINTS", "") if endpoints is None else endpoints
     names = endpoints.split(",") if isinstance(endpoints, str) else args.several(endpoints, "endpoints")
     credential = _credential_in(os.environ.get("VIPKV_CREDENTIAL", "").strip()) if credential is None else credential
@@ -58,9 +64,8 @@ def connect(
     if plaintext is None:
         plaintext = os.environ.get("VIPKV_PLAINTEXT", "").lower() in ("1", "t", "true")
     roots = None if ca is None else _checked_roots(args.data(ca, "ca"), plaintext)
-    pool = Pool(
-        [name.strip() for name in names if args.text(name, "endpoints").strip()], args.instance(plaintext, bool, "plaintext"), roots
-    )
+    given = [name.strip() for name in names if args.text(name, "endpoints").strip()]
+    pool = Pool(given, args.instance(plaintext, bool, "plaintext"), roots, on_stall)
     settings = Settings(_seconds(timeout, "timeout"), _seconds(attempt_timeout, "attempt_timeout"))
     return AsyncClient(Caller(pool, settings, credential), owns_connections=True)
 
