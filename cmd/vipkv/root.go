@@ -197,5 +197,6 @@ func (a *app) openWith(ctx context.Context, endpoints []string, credential strin
 	}
 	return client.Open(ctx, client.Options{
 		Endpoints: endpoints, Credential: credential, Plaintext: plaintext, Timeout: timeout, OnTrace: a.tracePrinter(),
+		OnStall: func(err error) { a.note("still trying to reconnect: " + err.Error()) },
 	})
 }
