@@ -27,7 +27,7 @@ const (
 	avoidFor        = time.Second      // how long pick avoids an endpoint that did not answer
 	keepaliveTime   = 10 * time.Second // idle time before gRPC sends a keepalive ping, and the time for its answer
 	redialPause     = time.Second      // the longest pause between two tries to connect
-	warmSeeds       = 3                // the seeds to which a new client connects before it needs them
+	warmSeeds       = 6                // a new client connects to so many seeds before it needs them: three at each site
 	streamsMax      = 1024             // a node's limit of calls in progress on one connection
 )
 

@@ -16,6 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
@@ -95,7 +96,9 @@ func (n *failingNode) serve(_ any, s grpc.ServerStream) error {
 	case "standby":
 		return rpcerr.Encode(rpcerr.NotPrimary(1))
 	case "slow":
-		<-time.After(3 * time.Second)
+		if err := (wait.Real{}).Sleep(s.Context(), 3*time.Second); err != nil {
+			return err
+		}
 	}
 	switch method, _ := grpc.MethodFromServerStream(s); method {
 	case vipkvpb.KV_Locate_FullMethodName:
@@ -196,6 +199,21 @@ func TestConnectionThatAnswersFirstIsKept(t *testing.T) {
 		n.heal(t, c)
 		if offerGets(t, c, 60, 1); n.connections.Load() != 0 {
 			t.Errorf("%d connections after the pause", n.connections.Load())
+		}
+	})
+}
+
+func TestBurstIsServedByANodeThatIsSlowerThanTheAttemptTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := behindBalancer()
+		c := n.connect(t, client.Options{Endpoints: []string{"n.test:2", "n.test:3"}, Timeout: 30 * time.Second})
+		n.fail("slow")
+		var calls errgroup.Group
+		for range 100 {
+			calls.Go(func() error { _, err := c.Get(t.Context(), []byte("k")); return err })
+		}
+		if err := calls.Wait(); err != nil {
+			t.Error(err)
 		}
 	})
 }

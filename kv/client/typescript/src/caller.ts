@@ -91,6 +91,8 @@ class Progress {
   unserved = false
   /** The attempt timeout doubles each time this has grown by Pool.round. */
   timeouts = 0
+  /** Is added to the attempt timeout. It makes up for the doublings that a call misses while it waits for its turn. */
+  patienceMs = 0
   pauses = 0
   recurring = 0
   renewedCredential = false
@@ -202,11 +204,13 @@ export class Caller {
     const until = shed || p.otherSite && !p.maybeDone ? p.sendBy(op, bounds) : bounds.deadline // or a timeout would hide the refusal
     const budget = shed && isGated(op) ? p.node?.retries : undefined
     const hasTurn = () => !p.unserved || p.atOnce || p.pauses === 1 || this.pool.outage.allowsRetry() // the first retry needs none
-    do {
+    for (;;) {
       const pauseMs = p.nextPauseMs(err)
       if (performance.now() + pauseMs >= until) return false
       await this.pool.sleep(pauseMs, op.signal)
-    } while (!hasTurn() || budget && !budget.take())
+      if (hasTurn() && (!budget || budget.take())) break
+      if (err instanceof errors.TimeoutError) p.patienceMs += pauseMs / 2
+    }
     p.token = budget
     return true
   }
@@ -216,7 +220,7 @@ export class Caller {
     p.sent = p.atOnce = false
     p.node = p.connection = undefined
     const node = p.node = await this.#chooseNode(op, p, bounds), { authorization } = p
-    const limitMs = this.settings.attemptTimeoutMs * 2 ** Math.min(Math.floor(p.timeouts / pool.round), 6) + extraMs
+    const limitMs = this.settings.attemptTimeoutMs * 2 ** Math.min(Math.floor(p.timeouts / pool.round), 6) + p.patienceMs + extraMs
     const patience = op.write ? undefined : { until: bounds.deadline, gapMs: this.settings.attemptTimeoutMs }
     if (p.failures || !isGated(op)) {
       await node.awaitSpare({ ...bounds, deadline: Math.min(bounds.deadline, performance.now() + this.settings.attemptTimeoutMs / 2) })

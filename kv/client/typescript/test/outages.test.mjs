@@ -54,40 +54,40 @@ describe('outages', { concurrency: true }, () => {
       assert.ok(accepted > 0 && accepted <= most.connections && attempts <= most.attempts, `${accepted} connections and ${attempts} attempts`)
     })
   }
+})
 
-  test('a client follows its only address from a standby to the primary', async (t) => {
-    const east = await failingNode(t), west = await failingNode(t)
-    const db = openScripted(t, (await Proxy.start(t, () => (east.fault ? west : east).endpoint)).endpoint)
-    await db.get('k')
-    east.fault = 'standby'
-    await db.get('k')
-    assert.ok(west.attempts > 0)
-  })
+test('a client follows its only address from a standby to the primary', async (t) => {
+  const east = await failingNode(t), west = await failingNode(t)
+  const db = openScripted(t, (await Proxy.start(t, () => (east.fault ? west : east).endpoint)).endpoint)
+  await db.get('k')
+  east.fault = 'standby'
+  await db.get('k')
+  assert.ok(west.attempts > 0)
+})
 
-  test('a long upload is sent once', async (t) => {
-    const node = Object.assign(await failingNode(t), { fault: 'slow' })
-    await openScripted(t, [node.endpoint, (await Proxy.start(t, node.endpoint)).endpoint]).put('k', Buffer.alloc(1 << 20))
-    assert.equal(node.attempts, 1)
-  })
+test('a long upload is sent once', async (t) => {
+  const node = Object.assign(await failingNode(t), { fault: 'slow' })
+  await openScripted(t, [node.endpoint, (await Proxy.start(t, node.endpoint)).endpoint]).put('k', Buffer.alloc(1 << 20))
+  assert.equal(node.attempts, 1)
+})
 
-  test('a frozen node does not block the other addresses of a name', { skip: process.platform !== 'linux' }, async (t) => {
-    const port = demo.endpoints[0].split(':')[1], frozen = await Proxy.start(t, demo.endpoints[0], '127.0.0.2', port)
-    frozen.hanging = true
-    t.mock.method(dns, 'lookup', async () => ['127.0.0.2', '127.0.0.1'].map((address) => ({ address, family: 4 })))
-    await open(t, { endpoints: `localhost:${port}` }).put(unique('name'), 'v')
-    assert.ok(frozen.accepted > 0)
-  })
+test('a frozen node does not block the other addresses of a name', { skip: process.platform !== 'linux' }, async (t) => {
+  const port = demo.endpoints[0].split(':')[1], frozen = await Proxy.start(t, demo.endpoints[0], '127.0.0.2', port)
+  frozen.hanging = true
+  t.mock.method(dns, 'lookup', async () => ['127.0.0.2', '127.0.0.1'].map((address) => ({ address, family: 4 })))
+  await open(t, { endpoints: `localhost:${port}` }).put(unique('name'), 'v')
+  assert.ok(frozen.accepted > 0)
+})
 
-  test('a watch that reaches no node says so, and goes on', async (t) => {
-    const proxy = await Proxy.start(t, demo.endpoints[0]), stalls = [], key = unique('stall')
-    const watch = open(t, { endpoints: proxy.endpoint, timeoutMs: 8000, onStall: (err) => stalls.push(err) }).watch({ prefix: key })
-    await watch.next()
-    proxy.refusing = true
-    proxy.cut()
-    const changed = (async () => { for await (const { changes } of watch) if (changes.length > 0) break })()
-    await until('the stall is reported', () => stalls[0] instanceof VipkvError)
-    await open(t).put(key, 'v')
-    proxy.refusing = false
-    await changed
-  })
+test('a watch that reaches no node says so, and goes on', async (t) => {
+  const proxy = await Proxy.start(t, demo.endpoints[0]), stalls = [], key = unique('stall')
+  const watch = open(t, { endpoints: proxy.endpoint, timeoutMs: 8000, onStall: (err) => stalls.push(err) }).watch({ prefix: key })
+  await watch.next()
+  proxy.refusing = true
+  proxy.cut()
+  const changed = (async () => { for await (const { changes } of watch) if (changes.length > 0) break })()
+  await until('the stall is reported', () => stalls[0] instanceof VipkvError)
+  await open(t).put(key, 'v')
+  proxy.refusing = false
+  await changed
 })

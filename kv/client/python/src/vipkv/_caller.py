@@ -72,6 +72,7 @@ class Call(Generic[T]):
     unserved: bool = False  # its error counts towards an outage
     failures: dict[Node, int] = field(default_factory=dict)
     timeouts: int = 0  # the attempt timeout doubles each time this has grown by Pool.round
+    patience: float = 0  # added to it, for the doublings that the call misses while it waits for its turn
     pauses: int = 0
     recurring: int = 0
     renewed_credential: bool = False
@@ -197,6 +198,8 @@ class Caller:
             if has_turn and (budget is None or budget.take()):
                 call.token = budget
                 return True
+            if isinstance(err, errors.DeadlineExceededError):
+                call.patience += pause / 2
         return False
 
     async def _attempt(self, call: Call[T], deadline: float) -> T:
@@ -206,7 +209,7 @@ class Caller:
         try:
             node = call.node = await self._choose_node(call, deadline)
             header = call.authorization
-            limit = self._settings.attempt_timeout * (1 << min(call.timeouts // pool.round, 6)) + call.extra
+            limit = self._settings.attempt_timeout * (1 << min(call.timeouts // pool.round, 6)) + call.patience + call.extra
             needs_time = call.id is not None and not call.id.id
             if call.failures or not call.gated:
                 await node.await_spare(min(deadline, time.monotonic() + self._settings.attempt_timeout / 2))
