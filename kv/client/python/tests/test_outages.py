@@ -51,13 +51,14 @@ async def failing_node() -> AsyncIterator[FailingNode]:
         await server.stop(0)
 
 
-def scripted(*endpoints: str) -> vipkv.aio.AsyncClient:
-    return vipkv.aio.connect(endpoints, "c", plaintext=True, timeout=PATIENCE)
+def scripted(*endpoints: str, attempt_timeout: float = 1) -> vipkv.aio.AsyncClient:
+    return vipkv.aio.connect(endpoints, "c", plaintext=True, timeout=PATIENCE, attempt_timeout=attempt_timeout)
 
 
 def test_outage_costs_few_connections_and_attempts(proxy: Callable[..., Proxy]) -> None:
     async def outage(fault: str, most: dict[str, int]) -> None:
-        async with failing_node() as node, scripted((between := proxy(node.endpoint)).endpoint) as db:
+        limit = PATIENCE if fault == "standby" else 1  # a slow machine must not add silence
+        async with failing_node() as node, scripted((between := proxy(node.endpoint)).endpoint, attempt_timeout=limit) as db:
             await db.get("k")
             node.fault, node.attempts = fault, 0
             between.accepted, between.hanging, between.refusing = 0, fault == "frozen", fault == "down"

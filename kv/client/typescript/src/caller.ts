@@ -66,7 +66,7 @@ export interface Operation<T> extends RunOptions {
   write?: Message | undefined
   /** The request's id. If it is empty, the first attempt fills it in. */
   id?: RequestId | undefined
-  /** Returns the size of the request. */
+  /** Returns the size of the request, if it is a write. */
   bytes?: () => number
   send(attempt: Attempt): Promise<T>
 }
@@ -170,7 +170,7 @@ export class Caller {
   async call<M extends DescMethod>(method: M, init: MessageInitShape<M['input']>, options: RunOptions): Promise<MessageShape<M['output']>> {
     const request: Message & { requestId?: RequestId, append?: { requestId?: RequestId } } = create(method.input, init)
     const reads = options.harmless ?? method.idempotency === MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS
-    const send = (attempt: Attempt) => invoke(attempt, method, request, Boolean(options.waitMs)), bytes = () => toBinary(method.input, request).length
+    const send = (attempt: Attempt) => invoke(attempt, method, request, Boolean(options.waitMs)), bytes = () => reads ? 0 : toBinary(method.input, request).length
     const response = await this.run({ ...options, write: reads ? undefined : request, id: (request.append ?? request).requestId, bytes, send })
     // The version of a duplicate or of a number may be old.
     const { version, duplicate, value } = response as { version?: bigint, duplicate?: boolean, value?: unknown }

@@ -7,7 +7,7 @@ import { describe, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { VipkvError } from 'vipkv'
-import { checkout, demo, open, Proxy, unique, until } from './cluster.mjs'
+import { checkout, demo, open, patienceMs, Proxy, unique, until } from './cluster.mjs'
 
 const require = createRequire(import.meta.url)
 const grpc = require('@grpc/grpc-js'), { create, toBinary } = require('@bufbuild/protobuf')
@@ -37,12 +37,13 @@ async function failingNode(t) {
   return node
 }
 
-const openScripted = (t, endpoints) => open(t, { endpoints, credential: 'c', plaintext: true })
+const openScripted = (t, endpoints, attemptTimeoutMs) => open(t, { endpoints, attemptTimeoutMs, credential: 'c', plaintext: true })
 
 describe('outages', { concurrency: true }, () => {
   for (const [fault, most] of Object.entries(table.cases)) {
     test(`few connections and attempts if ${most.about}`, async (t) => {
-      const node = await failingNode(t), proxy = await Proxy.start(t, node.endpoint), db = openScripted(t, proxy.endpoint), calls = []
+      const node = await failingNode(t), proxy = await Proxy.start(t, node.endpoint), calls = []
+      const db = openScripted(t, proxy.endpoint, fault === 'standby' ? patienceMs : undefined) // a slow machine must not add silence
       await db.get('k')
       Object.assign(node, { fault, attempts: 0 })
       Object.assign(proxy, { accepted: 0, hanging: fault === 'frozen', refusing: fault === 'down' })
