@@ -39,6 +39,7 @@ type Caller struct {
 	Tenant proto.TenantID
 	User   string // of the token, if any
 	Writes bool
+	Bytes  int // see Call.Grow
 	// HidesDeadline is true if the caller may give up long before the deadline of the call's context.
 	HidesDeadline bool
 	// For a call on a pipe: the window of its connection, how long it has been delayed on its way, and how many calls its
@@ -50,10 +51,18 @@ type Caller struct {
 
 // Init prepares an unused Call.
 func (c *Call) Init(by Caller) {
-	c.call = shed.Call{Tenant: by.Tenant, User: by.User, Writes: by.Writes, HidesDeadline: by.HidesDeadline, Age: seconds(by.Age), Unsent: by.Unsent}
+	c.call = shed.Call{Tenant: by.Tenant, User: by.User, Writes: by.Writes, Bytes: by.Bytes,
+		HidesDeadline: by.HidesDeadline, Age: seconds(by.Age), Unsent: by.Unsent}
 	if c.window = by.Window; by.Window != nil {
 		c.call.Window = &by.Window.state
 	}
+}
+
+// Grow raises the size of a call that neither waits nor runs to n bytes of a write, and reports whether it has become large.
+func (c *Call) Grow(n int) (becameLarge bool) {
+	old := c.call.Bytes
+	c.call.Bytes = max(old, n)
+	return old < shed.LargeBytes && n >= shed.LargeBytes
 }
 
 // Window is the advice for one connection of a client. The zero value advises nothing.
@@ -80,7 +89,7 @@ func (s *Scheduler) Screen(c *Call, deadline time.Time) error {
 	c.call.Left = s.left(deadline)
 	now := s.lockCalls()
 	defer s.calls.mu.Unlock()
-	if s.calls.node.Screen(now, &c.call) {
+	if s.calls.node.For(&c.call).Screen(now, &c.call) {
 		return s.shedLocked(now, c)
 	}
 	return nil
@@ -89,12 +98,15 @@ func (s *Scheduler) Screen(c *Call, deadline time.Time) error {
 // Start waits until a call may run. The caller then calls Finish. Start fails with the context's error, or with a
 // *rpcerr.ThrottledError as soon as it is clear that the call cannot end in time.
 func (s *Scheduler) Start(ctx context.Context, c *Call) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	deadline, _ := ctx.Deadline()
 	c.call.Left = s.left(deadline)
 	now := s.lockCalls()
 	defer s.calls.mu.Unlock()
 	var err error
-	if s.calls.node.Arrive(now, &c.call); c.call.State == shed.Waiting {
+	if s.calls.node.For(&c.call).Arrive(now, &c.call); c.call.State == shed.Waiting {
 		err = s.awaitCallLocked(ctx, c, now)
 	}
 	if err == nil && c.call.State == shed.Refused {
@@ -114,18 +126,19 @@ func (s *Scheduler) awaitCallLocked(ctx context.Context, c *Call, now float64) e
 	}
 	err := s.cfg.Wait.Await(ctx, decided)
 	if now = s.lockCalls(); err != nil {
-		s.calls.node.End(now, &c.call, false)
+		s.calls.node.For(&c.call).End(now, &c.call, false)
 		s.advanceCallsLocked(now)
 	}
 	return err
 }
 
 // Finish ends a call that Start has admitted. served is true if the call has got its result, and not an error such as a
-// timeout or a refusal.
+// timeout or a refusal. The call may then be started again.
 func (s *Scheduler) Finish(c *Call, served bool) {
 	now := s.lockCalls()
 	defer s.calls.mu.Unlock()
-	s.calls.node.End(now, &c.call, served)
+	s.calls.node.For(&c.call).End(now, &c.call, served)
+	c.call.Age, c.call.Unsent = 0, 0
 	c.window.publishLocked()
 	s.advanceCallsLocked(now)
 }
@@ -139,11 +152,12 @@ func (s *Scheduler) left(deadline time.Time) float64 {
 }
 
 func (s *Scheduler) shedLocked(now float64, c *Call) error {
-	if !s.calls.node.IsFull(now) { // the client must not hold back other calls
+	node := s.calls.node.For(&c.call)
+	if !node.IsFull(now) { // the client must not hold back other calls
 		return rpcerr.Throttled("earlier calls are too slow for this one to end before its deadline", retryAfter)
 	}
 	c.window.publishLocked()
-	return rpcerr.Overloaded("the node is overloaded", time.Duration(math.Round(s.calls.node.Pause()*1000))*time.Millisecond)
+	return rpcerr.Overloaded("the node is overloaded", time.Duration(math.Round(node.Pause()*1000))*time.Millisecond)
 }
 
 // lockCalls takes calls.mu, makes a tick if one is due, and returns the time.
@@ -154,9 +168,9 @@ func (s *Scheduler) lockCalls() float64 {
 	if node.TickDue(now) {
 		node.Tick(now, seconds(s.runQueue.delay(clock)))
 		s.calls.load.Store(node.Load())
-		s.calls.busy.Store(node.Busy(now))
-		s.calls.overloaded.Store(node.Overloaded(now))
-		s.calls.shedding.Store(node.Busy(now) && node.Load().Shed > 0)
+		s.calls.busy.Store(node.Busy(now) || node.Large().Busy(now))
+		s.calls.overloaded.Store(node.Overloaded(now) || node.Large().Overloaded(now))
+		s.calls.shedding.Store(s.calls.busy.Load() && node.Load().Shed > 0)
 		s.advanceCallsLocked(now)
 	}
 	return now

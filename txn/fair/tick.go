@@ -16,8 +16,6 @@ const (
 	accountLife = 5 * time.Minute
 	// yieldTime is the pause of one step of background work.
 	yieldTime = 100 * time.Millisecond
-	// shedDemand is the Scheduler.Demand from which a tenant counts as shed.
-	shedDemand = 1.02
 )
 
 // verdict is the result of a tick. It is immutable.
@@ -50,7 +48,7 @@ func (s *Scheduler) tickLocked() {
 		a.used = false
 		a.mu.Unlock()
 		if u.Tenant = a.tenant; u.Busy || u.Held {
-			u.Weight, u.Shed = s.cfg.Weight(a.tenant), s.Demand(a.tenant) > shedDemand
+			u.Weight, u.Shed = s.cfg.Weight(a.tenant), s.calls.load.Load().Loses(a.tenant)
 		}
 		usages = append(usages, u)
 	}

@@ -11,6 +11,8 @@ const (
 	// Loud tenants are a crowd if there are at least crowdMin on a node, and all others have at most restShare of the presence.
 	// Tenants of all sizes are none, because their callers would all wait for the sake of the smallest.
 	crowdMin, restShare = 2, 0.05
+	// Nor are they a crowd if one has over loudestShare of their presence. Package policy holds that one back.
+	loudestShare = 0.75
 	// The crowd's limit falls until its calls take crowdFactor times those of a calm node, or its rate has fallen to keptMax of
 	// what it was. Below keptMin, the limit rises again.
 	crowdFactor, keptMin, keptMax = 3, 0.74, 0.8
@@ -21,6 +23,9 @@ const (
 	// The limit is lifted for liftTime if the crowd's calls wait for crowdWaitMax in two sweeps, or for grownWaitMax after its presence
 	// has grown by growthMax. Callers that wait add to the presence too, as they gather here from their clients and from other nodes.
 	growthMax, grownWaitMax, crowdWaitMax, liftTime = 4, 0.1, 0.3, 30.0
+	// Shed calls lift it for briefLift, because one stall sheds some too. If more are shed after that and within liftTime, they
+	// lift it for liftTime.
+	briefLift = 2.0
 	// heardLife is how long another node's word of its quiet tenants counts.
 	heardLife = 1.0
 )
@@ -29,7 +34,7 @@ const (
 type census struct {
 	loud                       int
 	loudPresence, restPresence float64
-	quietActivity              float64
+	loudest, quietActivity     float64
 	// The loud tenants' calls: how many end in a second, and how many wait and run on average.
 	rate, waiting, running float64
 }
@@ -39,6 +44,7 @@ func (c *census) add(d *demand, span float64) {
 	switch presence := (d.waited + d.took) / span; {
 	case presence >= loudPresence:
 		c.loud, c.loudPresence, c.rate = c.loud+1, c.loudPresence+presence, c.rate+d.served/span
+		c.loudest = max(c.loudest, presence)
 		c.waiting, c.running = c.waiting+d.waited/span, c.running+d.took/span
 	case presence < quietPresence:
 		c.quietActivity += presence + callCredit*d.served/span
@@ -65,6 +71,7 @@ type crowd struct {
 	quietHere   bool    // this node has active quiet tenants
 	heardUntil  float64 // until when another node has
 	liftedUntil float64
+	warnedUntil float64 // liftTime after the last brief lift has begun
 	last        census
 }
 
@@ -72,10 +79,15 @@ type crowd struct {
 func (g *crowd) sweep(now float64, c census, base float64, shedding bool) {
 	last := g.last
 	g.last, g.quietHere = c, c.quietActivity >= activeMin || g.quietHere && c.quietActivity >= activeMin/3
-	isCrowd := func(c *census) bool { return c.loud >= crowdMin && c.restPresence <= restShare*c.loudPresence }
+	isCrowd := func(c *census) bool {
+		return c.loud >= crowdMin && c.restPresence <= restShare*c.loudPresence && c.loudest <= loudestShare*c.loudPresence
+	}
 	guards := g.quietHere || last.quietActivity >= activeMin || now < g.heardUntil
 	pilesUp := c.loudPresence > growthMax*g.presence && c.waits(grownWaitMax) || c.waits(crowdWaitMax) && last.waits(crowdWaitMax)
 	switch {
+	case shedding && now >= max(g.warnedUntil, g.liftedUntil):
+		g.limit, g.liftedUntil, g.warnedUntil = 0, now+briefLift, now+liftTime
+	case now < g.warnedUntil-liftTime+briefLift:
 	case shedding || g.limit > 0 && pilesUp:
 		g.limit, g.liftedUntil = 0, now+liftTime
 	case !guards || g.off || now < g.liftedUntil || !isCrowd(&c) && !isCrowd(&last):

@@ -6,7 +6,8 @@
 //
 // # Terms
 //
-//   - The limit is the number of calls that may run at a time. It follows their latency (limit.go).
+//   - The limit is the number of places for running calls. It follows their latency (limit.go). A small call takes one
+//     place. Large calls have a limit of their own, and take places by their bytes (large.go).
 //   - A lane is the queue of one user, of one connection with pipes, or of all other calls of a tenant.
 //   - A tenant's share is its part of the limit, by weight, among the tenants that have calls.
 //   - A node is overloaded while its queue stands: from the first call that has waited too long until a second after the
@@ -31,6 +32,7 @@
 //     a call stops counting after limit.stallTime.
 //   - I5. Latency that a calm node has too, as from distance, does not lower the limit.
 //   - I6. The lower limit for a crowd of loud tenants (crowd.go) delays calls, but is lifted before it sheds any.
+//   - I7. A small call never waits for the place of a large one.
 //
 // # Ownership and tests
 //

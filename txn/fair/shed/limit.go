@@ -24,7 +24,7 @@ const (
 
 // latency has the recent times of the served calls of one kind, reads or writes.
 type latency struct {
-	// The sums fade by half with each tick. crowd sums up how many calls were running when each one started.
+	// The sums fade (limit.memory). crowd sums up how many places were taken when each one started.
 	calls, took, crowd float64
 	// base is the time of the fastest call lately, or 0 before the first. fastest is that of the current span of baseTime,
 	// and wasCalm is true if a call of that span has started among few others.
@@ -52,9 +52,13 @@ type limit struct {
 	runQueueDelay float64
 	// stallTime is the time after which a running call stops counting (I4). It is far more than calls take.
 	stallTime float64
+	memory    float64 // the ticks in which the sums of a latency fade by half
+	bases     float64 // how many times latency.base is added to shortTime
 }
 
-func newLimit() limit { return limit{value: limitFirst, stallTime: stallMin} }
+func newLimit() limit {
+	return limit{value: limitFirst, stallTime: stallMin, memory: 1, bases: 2}
+}
 
 // observe adds a call that has ended.
 func (l *limit) observe(c *Call, took float64) {
@@ -62,7 +66,7 @@ func (l *limit) observe(c *Call, took float64) {
 	took = min(max(took, 1e-6), 2*l.stallTime)
 	k.calls, k.took, k.crowd = k.calls+1, k.took+took, k.crowd+float64(c.crowd)
 	k.base, k.fastest = min(cmp.Or(k.base, took), took), min(cmp.Or(k.fastest, took), took)
-	k.wasCalm = k.wasCalm || c.crowd <= overdraft*limitMin
+	k.wasCalm = k.wasCalm || c.crowd-c.places() < overdraft*limitMin
 }
 
 // base returns the time of a call on a calm node, for the kind that occupies the node most.
@@ -86,7 +90,7 @@ func (l *limit) tick(now, ticks, runQueueDelay float64) {
 		crowd := k.crowd / k.calls
 		fits := crowd * (longTime + k.base) / took // I5
 		if l.runQueueDelay >= shortOfCPU {
-			fits = min(fits, max(batchMin, crowd*(shortTime+2*k.base)/took))
+			fits = min(fits, max(batchMin, crowd*(shortTime+l.bases*k.base)/took))
 		}
 		wanted, crowded = min(wanted, fits), crowded || crowd > max(fits, limitMin)
 	}
@@ -99,7 +103,7 @@ func (l *limit) tick(now, ticks, runQueueDelay float64) {
 	case !math.IsInf(wanted, 1):
 		l.approach(wanted)
 	}
-	fade, learns := math.Exp2(-ticks), now >= l.learnedAt+baseTime
+	fade, learns := math.Exp2(-ticks/l.memory), now >= l.learnedAt+baseTime
 	for i := range l.kinds {
 		k := &l.kinds[i]
 		if k.calls, k.took, k.crowd = k.calls*fade, k.took*fade, k.crowd*fade; learns {

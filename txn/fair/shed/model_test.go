@@ -35,6 +35,7 @@ type source struct {
 	rate     float64 // of calls that do not wait for each other
 	callers  int     // that wait for their answers
 	deadline float64
+	bytes    int
 	stalled  bool      // its calls never end
 	clients  []*client // none: its calls come without a window
 
@@ -152,7 +153,7 @@ func (w *model) add(s source) *source {
 }
 
 func (w *model) call(s *source, isWaiting bool) {
-	r := &request{Call: Call{Tenant: s.tenant, User: s.user, Writes: true}, source: s, due: w.now, isWaiting: isWaiting}
+	r := &request{Call: Call{Tenant: s.tenant, User: s.user, Writes: true, Bytes: s.bytes}, source: s, due: w.now, isWaiting: isWaiting}
 	if len(s.clients) == 0 {
 		w.arrive(r)
 		return
@@ -177,7 +178,7 @@ func (w *model) send(c *client) {
 
 func (w *model) arrive(r *request) {
 	r.Left = r.due + r.source.deadline - w.now
-	if w.node.Arrive(w.now, &r.Call); r.State == Waiting {
+	if w.node.For(&r.Call).Arrive(w.now, &r.Call); r.State == Waiting {
 		w.requests[&r.Call] = r
 		w.advance()
 	} else {
@@ -216,7 +217,7 @@ func (w *model) decided(r *request) {
 }
 
 func (w *model) end(r *request, served bool) {
-	if w.node.End(w.now, &r.Call, served); served {
+	if w.node.For(&r.Call).End(w.now, &r.Call, served); served {
 		r.source.served, r.source.took = r.source.served+1, append(r.source.took, w.now-r.due)
 	} else {
 		r.source.late++

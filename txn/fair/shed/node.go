@@ -45,6 +45,8 @@ type Call struct {
 	Tenant proto.TenantID
 	Writes bool
 	State  State
+	// Bytes is the size of the call, in bytes of a write. It must not change while the call waits or runs.
+	Bytes int
 	// HidesDeadline is true if the caller may give up long before Left has passed.
 	HidesDeadline bool
 	// User is the user of the caller's token, if any.
@@ -61,7 +63,7 @@ type Call struct {
 	tenant     *tenant
 	at         float64 // when it arrived, or started
 	until      float64 // when its wait ends
-	crowd      int     // how many calls were running when it started, with itself
+	crowd      int     // how many places were taken when it started, with its own
 	prev, next *Call   // in Node.running; nil if it does not count
 }
 
@@ -83,6 +85,9 @@ type Node struct {
 	turns   turns
 	crowd   crowd
 	running Call // the head of a ring of the calls that count, in the order in which they started
+	counted int  // their number
+	// The Node from NewNode has large, and is the whole of both.
+	large, whole *Node
 
 	tickedAt, overloadedUntil float64
 	// progressAt is when a call was last served, or started on an idle node. stalledAt is when isStalled was last true.
@@ -100,6 +105,13 @@ type Node struct {
 
 // NewNode returns an idle node. weight returns a tenant's weight, which must be positive.
 func NewNode(weight func(proto.TenantID) float64) *Node {
+	n, large := newNode(weight), newNode(weight)
+	n.large, n.whole, large.whole, large.crowd.off = large, n, n, true
+	large.limit.memory, large.limit.bases = largeMemory, 1
+	return n
+}
+
+func newNode(weight func(proto.TenantID) float64) *Node {
 	n := &Node{weight: weight, limit: newLimit(), tenants: map[proto.TenantID]*tenant{}, load: &Load{Limit: limitFirst}}
 	n.running.prev, n.running.next = &n.running, &n.running
 	return n
@@ -107,7 +119,7 @@ func NewNode(weight func(proto.TenantID) float64) *Node {
 
 // Screen refuses a call that Arrive would refuse now, and reports whether it has.
 func (n *Node) Screen(now float64, c *Call) (refused bool) {
-	n.attach(c)
+	c.tenant = n.tenant(c.Tenant)
 	if refused = n.decide(now, c) == Refused; refused {
 		n.countUnsent(now, c)
 		n.refuse(now, c)
@@ -117,7 +129,7 @@ func (n *Node) Screen(now float64, c *Call) (refused bool) {
 
 // Arrive sets the call's state to Running, Waiting or Refused.
 func (n *Node) Arrive(now float64, c *Call) {
-	n.attach(c)
+	c.tenant = n.tenant(c.Tenant)
 	n.countUnsent(now, c)
 	c.at = now
 	switch n.decide(now, c) {
@@ -126,7 +138,7 @@ func (n *Node) Arrive(now float64, c *Call) {
 	case Refused:
 		n.refuse(now, c)
 	default:
-		c.State, c.until = Waiting, now+min(patienceShare*c.Left, c.Left-n.needed(c, spreadFactor), waitMax)
+		c.State, c.until = Waiting, now+n.patience(c)
 		if n.turns.waiting == 0 || c.until < n.nextUntil {
 			n.nextUntil = c.until
 		}
@@ -134,24 +146,40 @@ func (n *Node) Arrive(now float64, c *Call) {
 			n.nextHidden = min(n.nextHidden, now+hiddenWaitMax)
 		}
 		n.limit.busyUntil = now + calmTime
-		n.counts.Queued++
+		n.whole.counts.Queued++
 		n.turns.push(c)
 	}
 }
 
-// attach finds the call's tenant.
-func (n *Node) attach(c *Call) {
-	if c.tenant = n.tenants[c.Tenant]; c.tenant == nil {
-		c.tenant = &tenant{id: c.Tenant, weight: n.weight(c.Tenant)}
-		n.tenants[c.Tenant] = c.tenant
+// patience returns how long a call may wait.
+func (n *Node) patience(c *Call) float64 {
+	return min(patienceShare*c.Left, c.Left-n.needed(c, spreadFactor), waitMax)
+}
+
+// tenant finds or adds a tenant.
+func (n *Node) tenant(id proto.TenantID) *tenant {
+	t := n.tenants[id]
+	if t == nil {
+		t = &tenant{id: id, weight: n.weight(id)}
+		n.tenants[id] = t
+	}
+	return t
+}
+
+// count adds to the started and shed calls of a tenant.
+func (n *Node) count(t *tenant, started, shed float64) {
+	t.started, t.shed, n.all.started, n.all.shed = t.started+started, t.shed+shed, n.all.started+started, n.all.shed+shed
+	if n.whole != n {
+		n.whole.count(n.whole.tenant(t.id), started, shed)
 	}
 }
 
 // countUnsent counts what the call's client has shed, unless the node has given it no cause for that.
 func (n *Node) countUnsent(now float64, c *Call) {
 	if unsent := min(c.Unsent, unsentMax); unsent > 0 && !n.isStalled(now) && (n.Busy(now) || c.Window != nil && c.Window.Size() > 0) {
-		c.tenant.shed, n.all.shed = c.tenant.shed+float64(unsent), n.all.shed+float64(unsent)
-		n.counts.Unsent += uint64(unsent)
+		n.count(c.tenant, 0, float64(unsent))
+		n.whole.tenant(c.Tenant).lost += float64(unsent)
+		n.whole.counts.Unsent += uint64(unsent)
 	}
 }
 
@@ -159,10 +187,10 @@ func (n *Node) decide(now float64, c *Call) State {
 	switch t := c.tenant; {
 	case n.isLate(now, c):
 		return Refused
-	case t.waiting == 0 && (n.turns.waiting == 0 && float64(n.turns.running) < n.room() || n.mayOverdraw(t, n.turns.starved == 0)):
+	case t.waiting == 0 && (n.turns.waiting == 0 && n.hasRoom(1) || n.mayOverdraw(t, n.turns.starved == 0)):
 		return Running
 	case t.running+t.waiting == 0 && !t.greedy: // a quiet tenant, even among more loud ones than the limit
-	case n.Overloaded(now) && n.turns.ahead(c, n.room()) > max(queueTime*n.rate(), limitMin): // I2, I3
+	case n.Overloaded(now) && n.turns.ahead(c, n.room()) > n.queueMax(c): // I2, I3
 		return Refused
 	}
 	return Waiting
@@ -188,7 +216,16 @@ func (n *Node) needed(c *Call, spread float64) float64 {
 // true, the tenant may have one running call however small its share is.
 func (n *Node) mayOverdraw(t *tenant, oneAnyway bool) bool {
 	owed := oneAnyway && t.running == 0 || float64(t.running+1) <= n.turns.share(t, n.room())/2
-	return owed && float64(n.turns.running) < overdraft*n.room()
+	return owed && n.hasRoom(overdraft)
+}
+
+// hasRoom reports whether the running calls take less than a multiple of the limit. Large calls overdraw only callsMin, because
+// each further one adds much to the time of all.
+func (n *Node) hasRoom(factor float64) bool {
+	if n.whole != n {
+		return float64(n.turns.running) < n.room() || float64(n.counted) < factor*callsMin
+	}
+	return float64(n.turns.running) < factor*n.room()
 }
 
 // rate returns the calls that have lately started in a second.
@@ -198,12 +235,12 @@ func (n *Node) start(now float64, c *Call) {
 	if n.turns.running == 0 && !n.Busy(now) {
 		n.progressAt = now
 	}
-	n.turns.change(c.tenant, 1, 0)
+	n.turns.change(c.tenant, c.places(), 0)
 	c.State, c.Age, c.at, c.crowd = Running, c.Age+now-c.at, now, n.turns.running
 	c.prev, c.next = n.running.prev, &n.running
 	c.prev.next, c.next.prev = c, c
-	c.tenant.started, n.all.started = c.tenant.started+1, n.all.started+1
-	n.starts++
+	n.count(c.tenant, 1, 0)
+	n.starts, n.counted = n.starts+1, n.counted+1
 }
 
 // refuse ends a call that is not in a lane.
@@ -215,8 +252,11 @@ func (n *Node) refuse(now float64, c *Call) {
 	if waited || n.Overloaded(now) && n.turns.waiting > 0 {
 		n.overloadedUntil = now + overloadLife
 	}
-	c.tenant.shed, n.all.shed, n.refusals = c.tenant.shed+1, n.all.shed+1, n.refusals+1
-	n.counts.Refused++
+	n.count(c.tenant, 0, 1)
+	if n.refusals++; !c.isLarge() {
+		c.tenant.lost += refusalLoss
+	}
+	n.whole.counts.Refused++
 	if c.Left >= neededMax { // a smaller window would not help a call that comes late
 		c.Window.observe(now, 0, 0, true)
 	}
@@ -225,12 +265,15 @@ func (n *Node) refuse(now float64, c *Call) {
 // Advance starts and refuses waiting calls, and appends them to decided. While calls wait, it must be called after each End
 // and Tick.
 func (n *Node) Advance(now float64, decided []*Call) []*Call {
+	if n.large != nil {
+		decided = n.large.Advance(now, decided)
+	}
 	if n.turns.waiting > 0 && (now >= n.nextUntil || n.Overloaded(now) && now >= n.nextHidden) {
 		decided = n.expire(now, decided)
 	}
 	for n.turns.waiting > 0 {
 		t := n.turns.tenants[0]
-		if float64(n.turns.running) >= n.room() && !n.mayOverdraw(t, false) {
+		if !n.hasRoom(1) && !n.mayOverdraw(t, false) {
 			n.limit.busyUntil = now + calmTime
 			break
 		}
@@ -281,7 +324,7 @@ func (n *Node) End(now float64, c *Call, served bool) {
 		// A call that has timed out may have met a stalled range. But if the CPU is short, it may be that all calls time out,
 		// and nothing else would lower the limit.
 		if took := now - c.at; served || took >= shortTime && n.ShortOfCPU() {
-			n.observe(now, c, took)
+			n.observe(now, c, took*c.countedPart())
 		}
 	}
 	c.State = Idle
@@ -307,7 +350,8 @@ func (n *Node) observe(now float64, c *Call, took float64) {
 func (n *Node) uncount(c *Call) {
 	if c.next != nil {
 		c.prev.next, c.next.prev, c.prev, c.next = c.next, c.prev, nil, nil
-		n.turns.change(c.tenant, -1, 0)
+		n.turns.change(c.tenant, -c.places(), 0)
+		n.counted--
 	}
 }
 
@@ -316,6 +360,9 @@ func (n *Node) TickDue(now float64) bool { return now >= n.tickedAt+Tick }
 
 // Tick adjusts the limit. runQueueDelay is the mean time for which goroutines have lately waited for a processor.
 func (n *Node) Tick(now, runQueueDelay float64) {
+	if n.large != nil {
+		n.large.Tick(now, runQueueDelay)
+	}
 	span := now - n.tickedAt
 	n.tickedAt = now
 	n.limit.tick(now, span/Tick, runQueueDelay)
@@ -356,7 +403,9 @@ func (n *Node) Overloaded(now float64) bool { return now < n.overloadedUntil }
 func (n *Node) ShortOfCPU() bool { return n.limit.runQueueDelay >= shortOfCPU }
 
 // Calls returns the number of running calls that count towards the limit, and of the waiting ones.
-func (n *Node) Calls() (running, waiting int) { return n.turns.running, n.turns.waiting }
+func (n *Node) Calls() (running, waiting int) {
+	return n.counted + n.large.counted, n.turns.waiting + n.large.turns.waiting
+}
 
 // Pause returns how long a refused caller should wait before it tries again. It changes in steps of pauseMin.
 func (n *Node) Pause() float64 {

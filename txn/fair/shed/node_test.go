@@ -256,3 +256,49 @@ func TestUnsentCallsCountWithinBounds(t *testing.T) {
 		t.Errorf("counts %+v, demand %.1f", w.node.Counts(), w.node.Load().Demand(1))
 	}
 }
+
+// A stall, as from a compaction, makes the node refuse the calls that wait.
+func TestCrowdIsLimitedAgainSoonAfterAStall(t *testing.T) {
+	w := newModel(machine{capacity: 8000, isCPU: true, distance: 0.004})
+	quiet := w.add(source{tenant: 1, callers: 1, deadline: 1})
+	w.run(2)
+	alone := quiet.p99()
+	w.addTenants(12, source{callers: 768, deadline: 1})
+	w.run(3)
+	w.freeAt += 0.5
+	if w.run(5); w.node.Counts().Refused == 0 {
+		t.Fatal("the stall has shed nothing")
+	}
+	if w.run(5); quiet.p99() > 4.5*alone {
+		t.Errorf("the quiet tenant's p99 grew %.1f times", quiet.p99()/alone)
+	}
+}
+
+// The smaller tenant may pass for a quiet one on a node that gets few of its calls.
+func TestDominantTenantAndASmallerOneAreNoCrowd(t *testing.T) {
+	w := newModel(machine{capacity: 8000, isCPU: true, distance: 0.002})
+	w.add(source{tenant: 1, callers: 112, deadline: 1})
+	w.add(source{tenant: 2, callers: 16, deadline: 1})
+	for range 10 {
+		w.node.HearQuiet(w.now)
+		w.run(0.5)
+	}
+	if queued := w.node.Counts().Queued; queued > 0 {
+		t.Errorf("%d calls have waited for one of %.0f places", queued, w.node.room())
+	}
+}
+
+// A tenant that loses calls rests less for the sake of light ones (package policy).
+func TestWaitingCallersOfLargeValuesLoseNoCalls(t *testing.T) {
+	for _, row := range []struct {
+		source
+		loses bool
+	}{{source{callers: 100, bytes: 64 << 10}, false}, {source{rate: 200}, true}} {
+		w := newModel(heavyCalls)
+		row.tenant, row.deadline = 1, 1
+		w.add(row.source)
+		if w.run(10); w.node.Load().Demand(1) < 1.5 || w.node.Load().Loses(1) != row.loses {
+			t.Errorf("%d callers: %+v", row.callers, w.node.Load())
+		}
+	}
+}

@@ -11,7 +11,7 @@ import (
 type tenant struct {
 	id      proto.TenantID
 	weight  float64
-	running int // calls that count towards the limit
+	running int // places of the calls that count towards the limit
 	waiting int
 
 	lanes  map[laneKey]*lane // those with waiting calls
@@ -116,7 +116,7 @@ func (q *turns) ahead(c *Call, limit float64) float64 {
 		own, lanes = len(l.calls), lanes-1
 	}
 	inTenant := float64(min(t.waiting, (own+1)*lanes-1))
-	if t.running == 0 && t.waiting == 0 || float64(t.running)+inTenant < q.share(t, limit) {
+	if t.running == 0 && t.waiting == 0 || float64(t.running)+inTenant*float64(c.places()) < q.share(t, limit) {
 		return float64(q.starved) + inTenant
 	}
 	return min(float64(q.waiting), (inTenant+1)*q.waitingWeight/t.weight)
