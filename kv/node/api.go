@@ -14,10 +14,10 @@ func (n *Node) serveAPI(g *errgroup.Group) (stop func() (wait func())) {
 	if n.apiPort == nil {
 		return func() func() { return func() {} }
 	}
-	s, l := httpapi.New(n.services, n.cfg.CORSOrigins, n.log), n.admission.Listen(n.apiPort)
+	s, l := httpapi.New(n.services, n.cfg.CORSOrigins, n.log), n.listenToClients(n.apiPort)
 	if !n.cfg.Plaintext {
 		config := n.certificate.tlsConfig()
-		config.NextProtos = []string{"http/1.1"}
+		config.NextProtos = []string{"h2", "http/1.1"}
 		l = tls.NewListener(l, config)
 	}
 	g.Go(func() error { return s.Serve(l) })

@@ -13,6 +13,18 @@ import (
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 )
 
+// addressConnsMax bounds the anonymous connections of one address on a port, however many files the process may open. It is as
+// many as all tenants may have, because the address may be a proxy.
+const addressConnsMax = 8192
+
+// listenToClients returns the listener for the server of a port for clients.
+func (n *Node) listenToClients(port net.Listener) net.Listener {
+	if !n.cfg.Plaintext {
+		port = n.pacer.Listen(port)
+	}
+	return n.admission.Listen(port)
+}
+
 // portListener accepts the connections on one of the node's ports, even before the port's server runs. A node listens
 // on its ports first, and may then wait a long time before it belongs to a cluster. Until open is called, connections
 // go to a greeter function, which by default closes them.
@@ -95,7 +107,7 @@ func (p *portListener) admit(c net.Conn) net.Conn {
 	conn := &portConn{Conn: c, listener: p, address: admission.AddressOf(c.RemoteAddr())}
 	p.mu.Lock()
 	var victim *portConn
-	if p.mu.count >= p.limit {
+	if p.mu.count >= p.limit || len(p.mu.anonymous[conn.address]) >= addressConnsMax {
 		if victim = p.evictionVictimLocked(); victim == nil {
 			p.mu.Unlock()
 			_ = c.Close() // nothing was sent on it
