@@ -278,12 +278,17 @@ const pipePooledBytesMax = 32 << 10
 // so a message could hold a buffer many times larger than the message's charge.
 const pooledBytesMax = 1 << 20
 
-// buffers is a buffer pool. It uses gRPC's pool for sizes up to pooledBytesMax, and allocates larger buffers afresh.
+// buffers is a buffer pool. It uses gRPC's pool for the sizes that fit its classes, and allocates other buffers afresh.
 type buffers struct{}
+
+// isPooled reports whether a size fits a class. There is none between pipePooledBytesMax and pooledBytesMax.
+func isPooled(n int) bool {
+	return n <= pipePooledBytesMax || pooledBytesMax/4 <= n && n <= pooledBytesMax
+}
 
 // Get implements mem.BufferPool.
 func (buffers) Get(n int) *[]byte {
-	if n > pooledBytesMax {
+	if !isPooled(n) {
 		b := make([]byte, n)
 		return &b
 	}
@@ -292,7 +297,7 @@ func (buffers) Get(n int) *[]byte {
 
 // Put implements mem.BufferPool.
 func (buffers) Put(b *[]byte) {
-	if cap(*b) <= pooledBytesMax {
+	if isPooled(cap(*b)) {
 		mem.DefaultBufferPool().Put(b)
 	}
 }

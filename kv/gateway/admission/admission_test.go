@@ -143,7 +143,7 @@ func (e end) RemoteAddr() net.Addr {
 	return a
 }
 
-// connect opens a connection to the control. theirs is nil if it is refused.
+// connect opens a connection to the control.
 func connect(c *Control, addr string) (ours net.Conn, theirs *Connection) {
 	ours, other := net.Pipe()
 	return ours, c.connect(end{other, addr})
@@ -209,22 +209,19 @@ func TestConnectionsOfStrangers(t *testing.T) {
 			_, n := connect(c, fmt.Sprintf("10.0.0.1:%d", 1000+i))
 			all = append(all, n)
 		}
-		if _, n := connect(c, "10.0.0.1:99"); n != nil {
-			t.Error("one too many was accepted")
+		for _, addr := range []string{"10.0.0.1:98", "10.0.0.1:99", "10.0.0.2:99"} {
+			connect(c, addr)
 		}
-		if _, n := connect(c, "10.0.0.2:99"); n == nil {
-			t.Error("another address was refused")
+		if c.trimAnonymous(time.Now()); len(c.mu.connections) != anonymousConnsMax+3 {
+			t.Error("a wave from a proxy has lost connections before they could authenticate")
 		}
 		call := Call{Method: vipkvpb.KV_Get_FullMethodName, Credential: "tenant 1", From: all[0]}
 		if err := c.Do(t.Context(), call, func(context.Context, *Share) error { return nil }); err != nil {
 			t.Fatal(err)
 		}
-		if _, n := connect(c, "10.0.0.1:100"); n == nil {
-			t.Error("a connection with a credential counts as a stranger's")
-		}
 		time.Sleep(anonymousGrace)
-		if _, n := connect(c, "10.0.0.1:101"); n == nil {
-			t.Error("idle strangers keep others out")
+		if c.trimAnonymous(time.Now()); len(c.mu.connections) != anonymousConnsMax+2 {
+			t.Errorf("%d connections are left, want all but one", len(c.mu.connections))
 		}
 		if _, err := all[1].Write([]byte("x")); err == nil {
 			t.Error("the oldest stranger did not make way")
@@ -315,7 +312,7 @@ func TestStrangersAreReadSlowly(t *testing.T) {
 	})
 }
 
-// A client that reads nothing of its answer for stallTimeout loses its connection; one that reads a little keeps it.
+// A client that reads nothing of its answer for StallTimeout loses its connection; one that reads a little keeps it.
 func TestStalledAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newControl(nil)
@@ -334,7 +331,7 @@ func TestStalledAnswers(t *testing.T) {
 			}
 		}
 		for range 8 {
-			time.Sleep(stallTimeout / 4)
+			time.Sleep(StallTimeout / 4)
 			answers["reads"].PartSent()
 		}
 		if _, held := c.Held(); held != 1<<20+answerOverheadBytes {

@@ -23,6 +23,9 @@ type Answer struct {
 // nothing from the quotas of other parties. Each pipe has at most one message in overdraft at a time (see
 // Answer.OverQuota).
 func (s *Share) Answer(n int) (*Answer, error) {
+	if s.load.ctx != nil && !s.Rule.Writes {
+		s.load.answers.observe(s.party.tenant, n)
+	}
 	if s.predicted {
 		s.pool.observeAnswer(s.party, n)
 		s.predicted = false

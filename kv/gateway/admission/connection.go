@@ -4,6 +4,7 @@ import (
 	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,15 +26,11 @@ type listener struct {
 
 // Accept implements net.Listener.
 func (l *listener) Accept() (net.Conn, error) {
-	for {
-		conn, err := l.Listener.Accept()
-		if err != nil {
-			return nil, err
-		}
-		if admitted := l.control.connect(conn); admitted != nil {
-			return admitted, nil
-		}
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
 	}
+	return l.control.connect(conn), nil
 }
 
 // Connection is a client's connection. It is anonymous until a call on it has authenticated. The number of anonymous
@@ -55,7 +52,6 @@ type Connection struct {
 	window       fair.Window // for the calls on its pipes
 
 	anonymousBytesRead int64 // bytes read before authentication; used only by Read
-	begun              bool  // Read has been called; used only by Read
 
 	mu struct {
 		sync.Mutex
@@ -105,42 +101,37 @@ func AddressOf(a net.Addr) string {
 	return network.String()
 }
 
-// connect admits a new connection. If the remote address already has anonymousConnsMax anonymous connections, connect
-// closes the oldest to make room. But if the oldest is younger than anonymousGrace, connect closes the new connection
-// instead and returns nil.
+// connect tracks a new connection.
 func (c *Control) connect(conn net.Conn) *Connection {
 	added := &Connection{Conn: conn, control: c, address: AddressOf(conn.RemoteAddr()),
 		acceptedAt: time.Now(), closed: make(chan struct{})}
 	added.mu.answers = map[*Answer]struct{}{}
 	c.mu.Lock()
-	anonymous := c.mu.anonymous[added.address]
-	var oldest *Connection
-	if len(anonymous) >= anonymousConnsMax {
-		if oldest = anonymous[0]; added.acceptedAt.Sub(oldest.acceptedAt) < anonymousGrace {
-			c.mu.Unlock()
-			c.refused.WithLabelValues(connections.String()).Inc()
-			_ = conn.Close() // nothing was sent on it
-			return nil
+	defer c.mu.Unlock()
+	c.mu.anonymous[added.address] = append(c.mu.anonymous[added.address], added)
+	c.mu.connections[added] = struct{}{}
+	return added
+}
+
+// trimAnonymous closes the oldest anonymous connections of each address that has more than anonymousConnsMax.
+func (c *Control) trimAnonymous(now time.Time) {
+	var excess []*Connection
+	c.mu.Lock()
+	for _, list := range c.mu.anonymous {
+		for ; len(list) > anonymousConnsMax && now.Sub(list[0].acceptedAt) >= anonymousGrace; list = list[1:] {
+			excess = append(excess, list[0])
 		}
 	}
-	c.mu.anonymous[added.address] = append(anonymous, added)
-	c.mu.connections[added] = struct{}{}
 	c.mu.Unlock()
-	if oldest != nil {
-		_ = oldest.Close() // best effort
+	for _, conn := range excess {
+		c.refused.WithLabelValues(connections.String()).Inc()
+		_ = conn.Close() // best effort
 	}
-	return added
 }
 
 // removeAnonymousLocked removes the connection from the list of anonymous connections of its address.
 func (c *Control) removeAnonymousLocked(conn *Connection) {
-	list := c.mu.anonymous[conn.address]
-	for i, other := range list {
-		if other == conn {
-			list = append(list[:i:i], list[i+1:]...)
-			break
-		}
-	}
+	list := slices.DeleteFunc(c.mu.anonymous[conn.address], func(other *Connection) bool { return other == conn })
 	if len(list) == 0 {
 		delete(c.mu.anonymous, conn.address)
 		return
@@ -194,12 +185,6 @@ func (c *Connection) Close() error {
 
 // Read implements net.Conn. It waits until mayRead allows it.
 func (c *Connection) Read(b []byte) (int, error) {
-	if !c.begun {
-		c.begun = true
-		if err := c.awaitHandshake(); err != nil {
-			return 0, err
-		}
-	}
 	for !c.mayRead() {
 		t := time.NewTimer(readPause)
 		select {

@@ -16,14 +16,14 @@
 //   - An object is a nested message or a list element in a request. Decoding allocates memory for each object.
 //
 // The life of a call:
-//  1. The listener from Control.Listen accepts the connection. It limits the anonymous connections from each address.
+//  1. The listener from Control.Listen accepts the connection. Run limits the anonymous connections of each address.
 //  2. Do authenticates the caller before it reads any byte of the request. Authentication blocks only if the credential
 //     is not cached.
 //  3. Package authz decides whether the caller's role may call the method.
 //  4. The call takes a slot in its party's pool, unless the node is overloaded and sheds it (load.go).
 //  5. Share.Receive charges the request before it is read. Share.ChargeDecoding then charges the memory needed to
-//     decode it. A large request first waits for a turn: only a few large requests of one party run at a time.
-//     Share.Authorize then waits until the node's limit on running calls has room.
+//     decode it. Share.Authorize waits until the node's limit on running calls has room. A large request does so before
+//     it is decoded, and then waits for a turn: only a few large requests of one party run at a time.
 //  6. After the call has executed, Share.Answer charges the answer until it is sent.
 //  7. Do releases the slot and the request's charge, logs administrative calls, and updates the metrics. It removes
 //     internal details from the error that the caller gets.

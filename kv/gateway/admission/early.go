@@ -32,7 +32,7 @@ func (c *Control) RefuseEarly(call Call, deadline time.Time) error {
 		return nil
 	}
 	var load fair.Call
-	by := fair.Caller{Tenant: p.Tenant(), User: p.User(), Writes: method.rule.Writes}
+	by := fair.Caller{Tenant: p.Tenant(), User: p.User(), Writes: method.rule.Writes, Bytes: method.answers.predict(p.Tenant())}
 	if !call.Piped.Sent.IsZero() {
 		by.Window, by.Unsent = &call.From.window, call.Piped.Unsent
 	}

@@ -27,8 +27,10 @@ const (
 	ordinary loadClass = iota
 	// An exempt call is a stream, or ends work, keeps it alive or directs it, and costs little.
 	exempt
-	// A call that waits for a lock or for changes takes its turn, but does not count while it runs.
+	// A call that waits for a lock takes its turn, but does not count while it runs.
 	waits
+	// A call that may wait for changes counts while it reads; see Pause.
+	polls
 	// Background work pauses while the node sheds load, and is then ordinary.
 	background
 )
@@ -45,20 +47,15 @@ func loadClassOfMethod(name string) loadClass {
 		return exempt
 	case vipkvpb.Conversations_Import_FullMethodName:
 		return background
+	case vipkvpb.Conversations_Inbox_FullMethodName, vipkvpb.Watch_Changes_FullMethodName:
+		return polls
 	}
 	return ordinary
 }
 
 func loadClassOfRequest(ofMethod loadClass, request any) loadClass {
-	switch r := request.(type) {
-	case *vipkvpb.LockRequest:
-		if !r.Release && len(r.Holds) == 0 {
-			return waits
-		}
-	case interface{ GetWaitMs() uint32 }:
-		if r.GetWaitMs() > 0 {
-			return waits
-		}
+	if r, ok := request.(*vipkvpb.LockRequest); ok && !r.Release && len(r.Holds) == 0 {
+		return waits
 	}
 	return ofMethod
 }
@@ -67,6 +64,7 @@ func loadClassOfRequest(ofMethod loadClass, request any) loadClass {
 type loadShare struct {
 	ctx     context.Context // nil unless the call may have to wait
 	class   loadClass
+	answers *answerSizes // of the method
 	running bool
 	call    fair.Call
 }
@@ -77,22 +75,37 @@ func (s *Share) screen(ctx context.Context, began time.Time) error {
 	if scheduler == nil || s.call.Stream {
 		return nil
 	}
-	by := fair.Caller{Tenant: s.Principal.Tenant(), User: s.Principal.User(), Writes: s.Rule.Writes, HidesDeadline: s.call.HidesDeadline}
+	by := fair.Caller{Tenant: s.Principal.Tenant(), User: s.Principal.User(), Writes: s.Rule.Writes, HidesDeadline: s.call.HidesDeadline,
+		Bytes: s.load.answers.predict(s.Principal.Tenant())}
 	if piped := s.call.Piped; !piped.Sent.IsZero() {
 		by.Window, by.Age, by.Unsent = &s.call.From.window, max(0, began.Sub(piped.Sent)), piped.Unsent
 	}
 	s.load.ctx = ctx
-	if s.load.call.Init(by); s.load.class == exempt {
-		return nil
-	}
-	deadline, _ := ctx.Deadline()
-	return scheduler.Screen(&s.load.call, deadline)
+	s.load.call.Init(by)
+	return s.screenCall()
 }
 
-// startRunning waits until the node has room for the call. It does nothing the second time.
+func (s *Share) screenCall() error {
+	if s.load.ctx == nil || s.load.class == exempt {
+		return nil
+	}
+	deadline, _ := s.load.ctx.Deadline()
+	return s.control.cfg.Scheduler.Screen(&s.load.call, deadline)
+}
+
+// weigh records that the request takes n bytes. It refuses a large one for which the node has no room, so that it need not be
+// read or decoded.
+func (s *Share) weigh(n int64) error {
+	if s.load.running || !s.load.call.Grow(int(n)) {
+		return nil
+	}
+	return s.screenCall()
+}
+
+// startRunning waits until the node has room for the call, unless it runs already. request is nil if it is not at hand.
 func (s *Share) startRunning(request any) error {
 	scheduler, ctx, class := s.control.cfg.Scheduler, s.load.ctx, loadClassOfRequest(s.load.class, request)
-	if s.load.ctx = nil; ctx == nil || class == exempt {
+	if ctx == nil || class == exempt || s.load.running {
 		return nil
 	}
 	if class == background && scheduler.Shedding() {
@@ -115,6 +128,24 @@ func (s *Share) stopRunning(served bool) {
 		s.load.running = false
 		s.control.cfg.Scheduler.Finish(&s.load.call, served)
 	}
+}
+
+// pollKey finds the *Share in the context of a call of the class polls.
+type pollKey struct{}
+
+// Pause gives up the room of a call that is about to wait for changes. Only the call's own goroutine may use it.
+func Pause(ctx context.Context) {
+	if s, ok := ctx.Value(pollKey{}).(*Share); ok {
+		s.stopRunning(true)
+	}
+}
+
+// Resume waits until a call has room to read again after Pause. It returns the errors of fair.Scheduler.Start.
+func Resume(ctx context.Context) error {
+	if s, ok := ctx.Value(pollKey{}).(*Share); ok {
+		return s.startRunning(nil)
+	}
+	return nil
 }
 
 // isResult reports whether a call that fails with the code was carried out, as one whose condition did not hold.

@@ -13,6 +13,7 @@ import (
 type method struct {
 	rule      authz.Rule
 	class     loadClass
+	answers   answerSizes
 	succeeded atomic.Pointer[prometheus.Observer] // the latency of the calls with the code OK; nil before the first
 }
 

@@ -12,6 +12,9 @@ type party struct {
 	address string
 	// readOnly marks viewers and backup jobs, so that they cannot use up the share of administrators.
 	readOnly bool
+	// looksUp marks the calls whose credentials are being looked up, so that callers without any cannot use up their share
+	// behind a proxy.
+	looksUp bool
 	// user is the user of a tenant's token. The tenant pays, and users.go decides who is refused first.
 	user string
 }
@@ -26,17 +29,18 @@ func (p party) whole() party {
 type resource int
 
 const (
-	slots        resource = iota // calls in progress
-	received                     // bytes of requests that are being received or executed
-	unsent                       // bytes of answers not yet sent
-	connections                  // connections on which a call has authenticated
-	pipes                        // streams that carry other calls
-	firstLocks                   // calls that wait for an advisory lock while they hold no locks
-	furtherLocks                 // calls that wait for an advisory lock while they hold other locks
-	watchCalls                   // calls that wait for changes
-	watchBytes                   // memory of watches
-	changeBytes                  // memory of the changes that are queued for watches
-	overdraft                    // bytes of pipes' answers beyond the quota of unsent; unlimited
+	slots          resource = iota // calls in progress
+	received                       // bytes of requests that are being received or executed
+	unsent                         // bytes of answers not yet sent
+	connections                    // connections on which a call has authenticated
+	pipes                          // streams that carry other calls
+	firstLocks                     // calls that wait for an advisory lock while they hold no locks
+	furtherLocks                   // calls that wait for an advisory lock while they hold other locks
+	watchCalls                     // calls that wait for changes
+	watchBytes                     // memory of watches
+	changeBytes                    // memory of the changes that are queued for watches
+	overdraft                      // bytes of pipes' answers beyond the quota of unsent; unlimited
+	writingStreams                 // see Connection.HoldStream
 	resourceCount
 )
 

@@ -34,7 +34,7 @@ type Share struct {
 	requestCharge int64    // bytes charged for the newest message received
 	holdsTurn     bool     // the call holds one of its party's turns (see takeTurn)
 	holdsUserTurn bool     // see takeTurn
-	holdsSoleTurn bool     // see takeSoleTurn
+	holdsSoleTurn bool     // see takeTurn
 
 	predicted    bool  // answerCharge is an estimate made by ExpectPredicted
 	answerCharge int64 // bytes charged by Expect, until the answer is ready
@@ -61,6 +61,9 @@ type Share struct {
 
 // enter authenticates the caller, checks that it may call the method, and takes a slot for the call.
 func (s *Share) enter(ctx context.Context, began time.Time) error {
+	if err := ctx.Err(); err != nil { // the caller has left
+		return err
+	}
 	c := s.control
 	if s.Rule.Public {
 		if err := s.takeSlot(c.anonymousOwner(s.call.From)); err != nil {
@@ -161,7 +164,9 @@ func (c *Control) anonymousOwner(from *Connection) owner {
 func (c *Control) lookUp(ctx context.Context, call Call) (authz.Principal, error) {
 	share := Share{control: c, call: call}
 	defer share.end()
-	if err := share.takeSlot(c.anonymousOwner(call.From)); err != nil {
+	payer := c.anonymousOwner(call.From)
+	payer.party.looksUp = true
+	if err := share.takeSlot(payer); err != nil {
 		return authz.Principal{}, err
 	}
 	if err := share.holdArrived(); err != nil {
@@ -223,6 +228,9 @@ func (s *Share) Receive(n int) error {
 	s.ReleaseRequest()
 	if limit := s.requestBytesMax(); n > limit {
 		return rpcerr.TooLarge("request", n, limit)
+	}
+	if err := s.weigh(int64(n)); err != nil {
+		return err
 	}
 	if !s.pool.take(s.party, received, int64(n)) {
 		return s.control.throttled(received)
@@ -307,6 +315,9 @@ func (s *Share) ChargeDecoding(ctx context.Context, countObjects func() (int, er
 		}
 	}
 	objects, err := countObjects()
+	if err == nil {
+		err = s.weigh(s.requestCharge + int64(objects)*ObjectBytes)
+	}
 	if err == nil && objects >= largeObjects {
 		err = s.takeTurn(ctx)
 	}

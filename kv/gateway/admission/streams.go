@@ -13,6 +13,20 @@ const ConnectionCallsMax = 1024
 // CountCall records the start (1) or the end (-1) of a gRPC call on the connection.
 func (c *Connection) CountCall(n int32) { c.calls.Add(n) }
 
+// HoldStream counts a stream of HTTP/2 on which the node is writing, until release is called. Any answer can block there, even a
+// refusal. ok is false if the connection's owner, or its address while it is anonymous, has too many such streams.
+func (c *Connection) HoldStream() (release func(), ok bool) {
+	by := c.control.anonymousOwner(c)
+	if o := c.owner.Load(); o != nil {
+		by = owner{c.control.tenants, o.party}
+	}
+	if !by.pool.take(by.party, writingStreams, 1) {
+		c.control.refused.WithLabelValues(unsent.String()).Inc()
+		return nil, false
+	}
+	return func() { by.pool.add(by.party, writingStreams, -1) }, true
+}
+
 // waitingGauges returns the metrics of the calls that wait, and of the connections that they may have filled.
 func (c *Control) waitingGauges() []prometheus.Collector {
 	return []prometheus.Collector{
@@ -48,5 +62,5 @@ func (s *Share) Decompress(n int) error {
 		}
 		s.requestCharge += more
 	}
-	return nil
+	return s.weigh(int64(n))
 }

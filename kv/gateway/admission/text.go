@@ -12,6 +12,9 @@ func (s *Share) ReceiveText(n int) error {
 	if n > limit+limit/2 {
 		return rpcerr.TooLarge("request", n, limit+limit/2)
 	}
+	if err := s.weigh(int64(n)); err != nil {
+		return err
+	}
 	more := int64(min(n, limit)) - s.requestCharge
 	if !s.pool.take(s.party, received, more) {
 		return s.control.throttled(received)

@@ -9,56 +9,54 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// soleTurnRetryAfter is the pause that is asked of a large request which has not got its tenant's sole turn in time.
-const soleTurnRetryAfter = 500 * time.Millisecond
+// turnRetryAfter is the pause that is asked of a large request which has not got its turn in time.
+const turnRetryAfter = 500 * time.Millisecond
 
 // takeTurn blocks until fewer than largeRequestsMax large messages of the party are in progress. The call then holds a
 // turn until the message's charge is released. Messages on a pipe need no turn.
+//
+// The call first passes the node's limit on running calls, which so keeps this queue short. In all, it waits for half of its time
+// at most, so that the one which gets the turn can still finish.
 func (s *Share) takeTurn(ctx context.Context) error {
 	if s.holdsTurn || s.Rule.OpensPipe {
 		return nil
 	}
-	if s.party.user != "" { // a user's further requests wait apart, and so not in front of other users
-		if err := s.control.turns.Acquire(ctx, s.party); err != nil {
-			return fmt.Errorf("wait for other large requests of the user: %w", err)
-		}
-		s.holdsUserTurn = true
-	}
-	if err := s.takeSoleTurn(ctx); err != nil {
-		s.releaseTurn()
-		return err
-	}
-	if err := s.control.turns.Acquire(ctx, s.party.whole()); err != nil {
-		s.releaseTurn()
-		return fmt.Errorf("wait for other large requests of the caller: %w", err)
-	}
-	s.holdsTurn = true
-	return nil
-}
-
-// takeSoleTurn lets a tenant that the scheduler holds back have one large request at a time. A second one would be decoded
-// while the tenant should rest, and both would take twice as long. A request waits for half of its time at most, so that
-// the one which gets the turn can still finish.
-func (s *Share) takeSoleTurn(ctx context.Context) error {
-	c := s.control
-	if c.cfg.Slices == nil || s.pool != c.tenants || !c.cfg.Slices(s.party.tenant) {
-		return nil
-	}
-	patience := ctx
-	if left, ok := wait.Left(ctx, c.cfg.Wait); ok {
+	c, patience := s.control, ctx
+	if left, ok := wait.Left(ctx, c.cfg.Wait); ok && !s.call.Stream {
 		var cancel context.CancelFunc
 		patience, cancel = c.cfg.Wait.WithTimeout(ctx, left/2)
 		defer cancel()
 	}
-	if err := c.soleTurns.Acquire(patience, s.party.whole()); err != nil {
-		if ctx.Err() != nil {
-			return fmt.Errorf("wait for other large requests of the caller: %w", err)
-		}
-		c.refused.WithLabelValues("large_requests").Inc()
-		return rpcerr.Throttled("the tenant's large requests are more than its share of a busy node", soleTurnRetryAfter)
+	if err := s.startRunning(nil); err != nil {
+		return err
 	}
-	s.holdsSoleTurn = true
-	return nil
+	if s.acquireTurns(patience) {
+		return nil
+	}
+	if s.releaseTurn(); ctx.Err() != nil {
+		return fmt.Errorf("wait for other large requests of the caller: %w", ctx.Err())
+	}
+	c.refused.WithLabelValues("large_requests").Inc()
+	return rpcerr.Throttled("the caller's other large requests leave this one too little time", turnRetryAfter)
+}
+
+// acquireTurns reports whether the call has got all its turns before ctx has ended.
+func (s *Share) acquireTurns(ctx context.Context) bool {
+	c := s.control
+	if s.party.user != "" { // a user's further requests wait apart, and so not in front of other users
+		if s.holdsUserTurn = c.turns.Acquire(ctx, s.party) == nil; !s.holdsUserTurn {
+			return false
+		}
+	}
+	// A tenant that the scheduler holds back has one large request at a time. A second one would be decoded while the tenant
+	// should rest, and both would take twice as long.
+	if c.cfg.Slices != nil && s.pool == c.tenants && c.cfg.Slices(s.party.tenant) {
+		if s.holdsSoleTurn = c.soleTurns.Acquire(ctx, s.party.whole()) == nil; !s.holdsSoleTurn {
+			return false
+		}
+	}
+	s.holdsTurn = c.turns.Acquire(ctx, s.party.whole()) == nil
+	return s.holdsTurn
 }
 
 // releaseTurn ends the turns that the call holds.

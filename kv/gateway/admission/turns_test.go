@@ -30,7 +30,7 @@ func TestHeldTenantHasOneLargeRequestAndOthersAreThrottledInTime(t *testing.T) {
 						return err
 					})
 				if took := time.Since(began); took != want || (err != nil) != throttled ||
-					throttled && rpcerr.PauseOf(rpcerr.Decode(err)) != soleTurnRetryAfter {
+					throttled && rpcerr.PauseOf(rpcerr.Decode(err)) != turnRetryAfter {
 					t.Errorf("%s: %v after %v, want an end after %v", tenant, err, took, want)
 				}
 			}()
