@@ -38,7 +38,8 @@ type Watches struct {
 func (w *Watches) Changes(ctx context.Context, req *vipkvpb.ChangesRequest) (*vipkvpb.ChangesResponse, error) {
 	from := ctx.Value(callerKey{}).(*caller)
 	replaced := false
-	resp, err := w.Hub.Changes(ctx, from.principal.Tenant(), req, func(ctx context.Context) error {
+	room := watch.Room{Pause: admission.Pause, Resume: admission.Resume}
+	resp, err := w.Hub.Changes(ctx, from.principal.Tenant(), req, room, func(ctx context.Context) error {
 		p, err := w.Control.Recheck(ctx, from.Call)
 		if err != nil {
 			return err

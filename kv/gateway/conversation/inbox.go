@@ -38,6 +38,9 @@ type Caller struct {
 	Rights func() uint64
 	// Check is called while the call waits, and before it reads again. Its error ends the call.
 	Check func(context.Context) error
+	// Pause gives up the call's room on the node before a wait. Resume gets it back, or fails if the node is overloaded.
+	Pause  func(context.Context)
+	Resume func(context.Context) error
 	// Budgets are charged with the memory of the wait.
 	Budgets online.Budgets
 }
@@ -95,6 +98,9 @@ func (in *inbox) await(ctx context.Context) (resp *vipkvpb.InboxResponse, err er
 	for changed := true; ; {
 		// Conversations that are no news have a lease. If its edit preceded the read, no change is going to end the wait.
 		if changed || in.rightsChanged() || len(resp.Conversations) > 0 {
+			if err := in.Resume(ctx); err != nil {
+				return nil, err
+			}
 			if resp, err = in.read(ctx); err != nil || in.news {
 				return resp, err
 			}
@@ -102,6 +108,7 @@ func (in *inbox) await(ctx context.Context) (resp *vipkvpb.InboxResponse, err er
 		if timer.Err() != nil {
 			return resp, ctx.Err()
 		}
+		in.Pause(ctx)
 		changed, err = in.copy.Wait(timer, proto.Timestamp(resp.At))
 		if err = cmp.Or(ctx.Err(), in.Check(ctx), err); err != nil {
 			return nil, err

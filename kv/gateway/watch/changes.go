@@ -27,7 +27,7 @@ const (
 // Changes carries out Watch.Changes. While it waits, and before it answers after a wait, it calls check, whose error
 // ends the call.
 func (h *Hub) Changes(
-	ctx context.Context, tenant proto.TenantID, req *vipkvpb.ChangesRequest, check func(context.Context) error,
+	ctx context.Context, tenant proto.TenantID, req *vipkvpb.ChangesRequest, room Room, check func(context.Context) error,
 ) (*vipkvpb.ChangesResponse, error) {
 	switch {
 	case req.WaitMs > waitMillisMax:
@@ -60,7 +60,11 @@ func (h *Hub) Changes(
 		o.seen = nil
 	}
 	if err == nil && req.WaitMs > 0 && len(resp.Changes) == 0 && o.cursor.to == 0 && !resp.More {
+		room.Pause(ctx)
 		if err = h.await(ctx, tenant, o, time.Duration(req.WaitMs)*time.Millisecond, check); err == nil {
+			err = room.Resume(ctx)
+		}
+		if err == nil {
 			resp.Changes, o.cursor, err = h.fill(ctx, q, o.cursor)
 		}
 		err = cmp.Or(err, check(ctx))
@@ -70,6 +74,13 @@ func (h *Hub) Changes(
 	}
 	resp.Token, resp.Resolved, resp.More = o.header.token(o.cursor, o.seen...), uint64(o.cursor.from), resp.More || o.cursor.to != 0
 	return resp, nil
+}
+
+// Room is a call's place among those that run on the node.
+type Room struct {
+	// Pause gives up the call's room on the node before a wait. Resume gets it back, or fails if the node is overloaded.
+	Pause  func(context.Context)
+	Resume func(context.Context) error
 }
 
 // fill reads from range after range, until the page is full or the round has ended.
