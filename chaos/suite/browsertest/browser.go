@@ -31,8 +31,9 @@ type Browser struct {
 
 	mu struct {
 		sync.Mutex
-		urls   map[network.RequestID]string
-		faults []string
+		urls       map[network.RequestID]string
+		faults     []string
+		preflights int
 	}
 }
 
@@ -90,6 +91,9 @@ func (b *Browser) observe(event any) {
 		fault("a script opened a dialog: %s", e.Message)
 	case *network.EventRequestWillBeSent:
 		b.mu.urls[e.RequestID] = e.Request.URL
+		if e.Request.Method == "OPTIONS" {
+			b.mu.preflights++
+		}
 	case *network.EventResponseReceived:
 		if e.Response.Status >= 400 {
 			fault("status %d: %s", e.Response.Status, e.Response.URL)
@@ -106,6 +110,13 @@ func (b *Browser) Faults() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Clone(b.mu.faults)
+}
+
+// Preflights returns the number of preflight requests (CORS) so far.
+func (b *Browser) Preflights() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.mu.preflights
 }
 
 // Do runs actions of chromedp, such as Click and SendKeys.

@@ -72,6 +72,20 @@ func TestIntegrationPageOnAnotherOrigin(t *testing.T) {
 	shows(b, "body", "2 ada 你好") // so the other page has sent nothing
 	cli.Expect(0, "", "conversation", "send", "chat/1", "hello", "--user", "bob")
 	shows(b, "body", "3 bob hello")
+
+	// HTTP/1.1 would have no connection left for the sends.
+	run(`Promise.all(Array.from({ length: 8 }, () => call("/v1/watch?inbox="))).then((all) => { window.watches = all; show("eight watches") })`)
+	shows(b, "body", "eight watches")
+	before := b.Preflights()
+	run(`Promise.all(Array.from({ length: 20 }, (_, i) => send("chat/1", "more" + i, "again")))`)
+	if shows(b, "body", "23 ada again"); before == 0 || b.Preflights() != before {
+		t.Errorf("%d preflights before 20 further sends, and %d afterwards", before, b.Preflights())
+	}
+	const react = `call("/v1/annotations/chat/1?seq=2", { method: "PUT", body: "+1", headers: { "If-None-Match": "*", baggage: "a=b" } })`
+	run(react + `.then(() => show("reacted")).then(() => ` + react + `)`)
+	shows(b, "body", "reacted")
+	shows(b, "body", "FailedPrecondition")
+
 	run(`send("chat/2", "3", "hello")`)
 	shows(b, "body", "not a member")
 	run(`token = "none"; send("chat/1", "4", "hello")`)

@@ -298,6 +298,7 @@ paths:
         - {name: cursors, in: query, schema: *bool, description: Also the advances of their read cursors.}
         - {name: token, in: query, schema: *text, description: The id of an earlier event.}
         - {name: Last-Event-ID, in: header, schema: *text, description: "Like token, which it overrides."}
+        - {name: lastEventId, in: query, schema: *text, description: "Like Last-Event-ID, for polyfills of EventSource."}
         - *annotations
       responses:
         "200":

@@ -70,7 +70,9 @@ func (o Origins) allow(next http.HandlerFunc) http.HandlerFunc {
 			next(w, r)
 		case allowed:
 			header.Set("Access-Control-Allow-Methods", corsMethods)
-			header.Set("Access-Control-Allow-Headers", corsRequestHeaders)
+			// Tracing libraries add headers of their own. The usual ones are always listed, so that one preflight serves for all.
+			asked := r.Header["Access-Control-Request-Headers"]
+			header.Set("Access-Control-Allow-Headers", strings.Join(append([]string{corsRequestHeaders}, asked...), ", "))
 			header.Set("Access-Control-Max-Age", corsMaxAgeSeconds)
 			w.WriteHeader(http.StatusNoContent)
 		default:

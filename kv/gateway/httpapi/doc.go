@@ -1,4 +1,4 @@
-// Package httpapi serves the API over HTTP/1.1: each unary method as JSON, plain routes for keys, streams and
+// Package httpapi serves the API over HTTP/1.1 and HTTP/2: each unary method as JSON, plain routes for keys, streams and
 // conversations, and watches as server-sent events. docs/develop/http.md describes it for users.
 //
 // It carries out nothing itself. Each request is a call of a method that is registered for gRPC, so a new method needs
@@ -21,7 +21,7 @@
 //	    would overwrite a key.
 //	I3. Stored bytes are never served under a type that a browser would render or run.
 //
-// Goroutines: net/http runs one for each connection. Serve returns after all of them.
+// Goroutines: net/http runs one for each connection, and for each request of HTTP/2. Serve returns after all of them.
 //
 // How to test it: go test ./kv/gateway/httpapi
 package httpapi

@@ -81,10 +81,20 @@ func (x *exchange) Decode(ctx context.Context, s *admission.Share, into proto.Me
 	if err := x.route.decode(ctx, x, into); err != nil {
 		return err
 	}
-	if !x.bodyRead && x.r.ContentLength != 0 {
+	if !x.bodyRead && x.hasBody() {
 		return rpcerr.Invalid("body", "this route takes none")
 	}
 	return x.options.finish(s.Rule.Writes)
+}
+
+// hasBody reports whether the request has a body, of which it may read a byte. With HTTP/2, an empty one need not have a length.
+func (x *exchange) hasBody() bool {
+	if x.r.ContentLength >= 0 {
+		return x.r.ContentLength > 0
+	}
+	_, err := io.ReadFull(x.r.Body, make([]byte, 1))
+	x.bodyRead = errors.Is(err, io.EOF)
+	return !x.bodyRead
 }
 
 // Encode implements gateway.Exchange.
@@ -207,7 +217,9 @@ func (x *exchange) sendFailure(f *failure) {
 		header.Set("WWW-Authenticate", "Bearer")
 	}
 	// net/http would read the rest of the body before it answers, and admission reads slowly from unknown callers.
-	if !x.bodyRead && (x.r.ContentLength < 0 || x.r.ContentLength > skipBytesMax) {
+	// HTTP/2 ends only the stream, and other pages may share its connection.
+	closes := x.r.ProtoMajor == 1 || status.Code(f.err) == codes.Unauthenticated
+	if closes && !x.bodyRead && (x.r.ContentLength < 0 || x.r.ContentLength > skipBytesMax) {
 		header.Set("Connection", "close")
 	}
 	x.status, x.contentType, x.version, x.body = f.status, jsonType, 0, f.body

@@ -184,6 +184,16 @@ func (o *options) token(name string) []byte {
 	return o.decodeToken(name, text)
 }
 
+// lastEventID returns the id with which a watch reconnects, or "", and the name under which it has come. Polyfills of
+// EventSource send a parameter instead of the header.
+func (o *options) lastEventID() (name, id string) {
+	id, _ = o.text("lastEventId")
+	if inHeader := o.header.Get("Last-Event-ID"); inHeader != "" {
+		return "Last-Event-ID", inHeader
+	}
+	return "lastEventId", id
+}
+
 // requestID returns the id in Idempotency-Key, or nil.
 func (o *options) requestID() *vipkvpb.RequestId {
 	text, ok := o.headerText(idempotencyKey)

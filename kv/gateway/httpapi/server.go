@@ -36,6 +36,8 @@ type Server struct {
 	paths    []path
 	http     *http.Server
 	conns    sync.WaitGroup
+	// requests is read-locked by each request, because those of HTTP/2 outlive their connection. Serve locks it for good.
+	requests sync.RWMutex
 	stopping context.Context // ends when Stop is called
 	lastShed atomic.Pointer[failure]
 }
@@ -52,7 +54,8 @@ func New(services *gateway.Registrar, origins Origins, log *slog.Logger) *Server
 	s := &Server{services: services, stopping: stopping,
 		paths: slices.Concat(keyPaths(), streamPaths(), conversationPaths(), watchPaths())}
 	s.http = &http.Server{
-		Handler: origins.allow(s.serve), MaxHeaderBytes: headerBytesMax, ReadHeaderTimeout: headerTimeout,
+		Handler: boundStreams(origins.allow(s.serve)), HTTP2: http2Config(),
+		MaxHeaderBytes: headerBytesMax, ReadHeaderTimeout: headerTimeout,
 		ReadTimeout: admission.ReceiveTimeout, IdleTimeout: idleTimeout,
 		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug), // anybody can cause a failed handshake
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
@@ -82,6 +85,7 @@ func (s *Server) Serve(l net.Listener) error {
 		return err
 	}
 	s.conns.Wait()
+	s.requests.Lock()
 	return nil
 }
 
@@ -95,6 +99,10 @@ func (s *Server) Stop(limit time.Duration) {
 }
 
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
+	if !s.requests.TryRLock() {
+		return // its connection has ended
+	}
+	defer s.requests.RUnlock()
 	header := w.Header()
 	header["X-Content-Type-Options"] = []string{"nosniff"} // I3
 	header["Cache-Control"] = []string{"no-store"}

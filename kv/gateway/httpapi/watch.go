@@ -67,8 +67,9 @@ func (x *exchange) beginEvents() {
 // refuseWatch answers a watch whose first call has failed. An EventSource gives up for good at any status but 200. So
 // if one reconnects and the error is transient, it gets the error as an event, and the pause before its next attempt.
 func (x *exchange) refuseWatch(err error) {
-	id := x.r.Header.Get("Last-Event-ID")
-	reconnects := id != "" && strings.Contains(x.r.Header.Get("Accept"), eventStreamType)
+	o := newOptions(x.r)
+	_, id := o.lastEventID()
+	reconnects := id != "" && !strings.ContainsAny(id, "\r\n") && strings.Contains(x.r.Header.Get("Accept"), eventStreamType)
 	decoded := rpcerr.Decode(err)
 	transient := mayPass(decoded) || rpcerr.HTTPStatus(err) == http.StatusTooManyRequests
 	if !reconnects || !transient {
@@ -77,7 +78,6 @@ func (x *exchange) refuseWatch(err error) {
 	}
 	pause := min(max(rpcerr.PauseOf(decoded), time.Second), watchWait)
 	// The id is repeated, because by the standard an event on a new connection replaces the client's id, also by none.
-	// net/http refuses a header with a line break.
 	x.contentType, x.body = eventStreamType, fmt.Appendf(nil, "retry: %d\nid: %s\n%s", pause.Milliseconds(), id, failureEvent(err))
 	x.send()
 }
@@ -135,8 +135,8 @@ func decodeWatch(x *exchange, r *vipkvpb.ChangesRequest) error {
 	}
 	r.Target.Members, r.Target.Cursors, r.Target.Annotations = o.flag("members"), o.flag("cursors"), o.flag("annotations")
 	r.InitialState, r.KeysOnly, r.Token, r.MaxBytes = o.flag("initialState"), o.flag("keysOnly"), o.token("token"), eventBytesMax
-	if id := x.r.Header.Get("Last-Event-ID"); id != "" { // a client that reconnects repeats its first URL
-		r.Token = o.decodeToken("Last-Event-ID", id)
+	if name, id := o.lastEventID(); id != "" { // a client that reconnects repeats its first URL
+		r.Token = o.decodeToken(name, id)
 	}
 	if x.begun {
 		r.Token, r.WaitMs = x.token, uint32(watchWait.Milliseconds())

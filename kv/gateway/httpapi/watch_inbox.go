@@ -54,6 +54,7 @@ func watchError(e *vipkvpb.WatchError) error {
 }
 
 func decodeInboxWatch(x *exchange, r *vipkvpb.SubscribeRequest) error {
+	x.options.lastEventID() // allowed, but it is no position
 	user, _ := x.options.text("inbox")
 	r.Start = []*vipkvpb.WatchStart{{Target: &vipkvpb.WatchTarget{Kind: &vipkvpb.WatchTarget_Inbox{Inbox: user},
 		Annotations: x.options.flag("annotations")}}}

@@ -18,6 +18,8 @@ func TestAWatchWithoutChangesSendsItsIDWithData(t *testing.T) {
 	}
 	n.expect(200, "", "POST", "/v1/streams/room", "meanwhile")
 	n.watch("stream=room", "Last-Event-ID", first.id).expect("append room meanwhile")
+	n.watch("stream=room&lastEventId=" + first.id).expect("append room meanwhile")
+	n.expect(400, "lastEventId", "GET", "/v1/watch?stream=room&lastEventId=!", "")
 }
 
 // An EventSource gives up at any status but 200, so a transient refusal reaches it as an event.
@@ -60,6 +62,9 @@ func TestAnInboxAsServerSentEvents(t *testing.T) {
 	ada.expect("append room hello")
 	if name, _ := n.watch("inbox=ada", "Last-Event-ID", ada.id).read(); name != "sync" {
 		t.Errorf("a reconnection begins with %q", name)
+	}
+	if name, _ := n.watch("inbox=ada&lastEventId=" + ada.id).read(); name != "sync" {
+		t.Errorf("a polyfill's reconnection begins with %q", name)
 	}
 	n.expect(400, "must not be empty", "GET", "/v1/watch?inbox=", "")
 	n.expect(400, "unknown parameter", "GET", "/v1/watch?inbox=ada&stream=room", "")
