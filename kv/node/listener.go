@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -23,6 +24,13 @@ func (n *Node) listenToClients(port net.Listener) net.Listener {
 		port = n.pacer.Listen(port)
 	}
 	return n.admission.Listen(port)
+}
+
+// cpuTime returns how much CPU the process has used.
+func cpuTime() time.Duration {
+	var used unix.Rusage
+	_ = unix.Getrusage(unix.RUSAGE_SELF, &used) // fails only for invalid arguments
+	return time.Duration(used.Utime.Nano() + used.Stime.Nano())
 }
 
 // portListener accepts the connections on one of the node's ports, even before the port's server runs. A node listens

@@ -24,8 +24,11 @@ import (
 
 const (
 	// After a turn, its processor makes no handshake for a multiple of the time that the key exchange took. That is about a
-	// third of a connection's cost. A pause that ends late earns no credit, so the share also holds under a CPU quota.
+	// third of a connection's cost. A pause that ends late earns no credit.
 	calmPauses, shortPauses, sheddingPauses = 5, 15, 40
+	// A process with a CPU quota or busy neighbours may hardly run in a pause. So while its CPU is short, the pause goes on until
+	// each processor has worked for workFactor times the key exchange, but for at most workWaitMax.
+	workFactor, workPoll, workWaitMax = 8, 10 * time.Millisecond, 500 * time.Millisecond
 	// The time of a key exchange counts within these bounds. A shorter one has put work off until the client's next message, and a
 	// longer one was interrupted.
 	costMin, costMax = 200 * time.Microsecond, 2 * time.Millisecond
@@ -44,6 +47,8 @@ type Config struct {
 	// Processors is the number of CPUs that the node can keep busy.
 	Processors int
 	Load       Load
+	// CPUTime returns how much CPU the process has used.
+	CPUTime func() time.Duration
 	// AddressOf returns the address under which a connection is counted. All addresses have the same chance of a turn.
 	AddressOf  func(net.Addr) string
 	Registerer prometheus.Registerer
@@ -88,14 +93,26 @@ func (p *Pacer) Run(ctx context.Context) error {
 	for range p.cfg.Processors {
 		all.Go(func() {
 			for (wait.Real{}).Await(ctx, p.wake) == nil {
-				if c := p.grant(); c != nil {
-					_ = wait.Real{}.Sleep(ctx, c.awaitCost()*p.pauses()) // the loop ends with ctx
-				}
+				p.turn(ctx)
 			}
 		})
 	}
 	all.Wait()
 	return nil
+}
+
+// turn lets a connection make its handshake, if any waits, and then pauses.
+func (p *Pacer) turn(ctx context.Context) {
+	used, c := p.cfg.CPUTime(), p.grant()
+	if c == nil {
+		return
+	}
+	cost := c.awaitCost()
+	err := wait.Real{}.Sleep(ctx, cost*p.pauses())
+	due, end := used+cost*workFactor*time.Duration(p.cfg.Processors), time.Now().Add(workWaitMax)
+	for err == nil && p.cfg.Load.ShortOfCPU() && p.cfg.CPUTime() < due && time.Now().Before(end) {
+		err = wait.Real{}.Sleep(ctx, workPoll)
+	}
 }
 
 func (p *Pacer) pauses() time.Duration {

@@ -59,7 +59,9 @@ func (l fixedLoad) ShortOfCPU() bool { return l.short }
 func (l fixedLoad) Shedding() bool   { return l.shedding }
 
 func newPacer(load Load) *Pacer {
-	return New(Config{Processors: 1, Load: load, AddressOf: net.Addr.String, Registerer: prometheus.NewRegistry()})
+	began := time.Now()
+	return New(Config{CPUTime: func() time.Duration { return time.Since(began) },
+		Processors: 1, Load: load, AddressOf: net.Addr.String, Registerer: prometheus.NewRegistry()})
 }
 
 // serve answers each hello after exchangeKeys, and then calls finish.
@@ -105,6 +107,21 @@ func TestAWaveIsServedWithABoundedShareOverAllAddresses(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestTheShareHoldsUnderACPUQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, port, began := newPacer(fixedLoad{short: true}), newPort(), time.Now()
+		p.cfg.CPUTime = func() time.Duration { return time.Since(began) / 10 }
+		l := p.Listen(port)
+		defer l.Close()
+		go p.Run(t.Context())
+		go serve(l, func() { time.Sleep(time.Millisecond) }, func() {})
+		err := errors.Join(answered(port.dial("a", hello)), answered(port.dial("b", hello)))
+		if used := p.cfg.CPUTime(); err != nil || used.Milliseconds() != workFactor {
+			t.Errorf("the second handshake: %v, after %v of CPU", err, used)
+		}
+	})
 }
 
 func TestOnlyCallersThatWaitGetTurns(t *testing.T) {
