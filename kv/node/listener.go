@@ -7,11 +7,31 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 )
+
+// addressConnsMax bounds the anonymous connections of one address on a port, however many files the process may open. It is as
+// many as all tenants may have, because the address may be a proxy.
+const addressConnsMax = 8192
+
+// listenToClients returns the listener for the server of a port for clients.
+func (n *Node) listenToClients(port net.Listener) net.Listener {
+	if !n.cfg.Plaintext {
+		port = n.pacer.Listen(port)
+	}
+	return n.admission.Listen(port)
+}
+
+// cpuTime returns how much CPU the process has used.
+func cpuTime() time.Duration {
+	var used unix.Rusage
+	_ = unix.Getrusage(unix.RUSAGE_SELF, &used) // fails only for invalid arguments
+	return time.Duration(used.Utime.Nano() + used.Stime.Nano())
+}
 
 // portListener accepts the connections on one of the node's ports, even before the port's server runs. A node listens
 // on its ports first, and may then wait a long time before it belongs to a cluster. Until open is called, connections
@@ -95,7 +115,7 @@ func (p *portListener) admit(c net.Conn) net.Conn {
 	conn := &portConn{Conn: c, listener: p, address: admission.AddressOf(c.RemoteAddr())}
 	p.mu.Lock()
 	var victim *portConn
-	if p.mu.count >= p.limit {
+	if p.mu.count >= p.limit || len(p.mu.anonymous[conn.address]) >= addressConnsMax {
 		if victim = p.evictionVictimLocked(); victim == nil {
 			p.mu.Unlock()
 			_ = c.Close() // nothing was sent on it
