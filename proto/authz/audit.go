@@ -42,6 +42,7 @@ func mendingMethods() []string {
 		vipkvpb.Backup_ReleaseBackup_FullMethodName,
 		vipkvpb.Standby_PromoteStandby_FullMethodName,
 		vipkvpb.Standby_RemoveStandby_FullMethodName,
+		vipkvpb.Standby_ResumeStandby_FullMethodName,
 		vipkvpb.Standby_SwitchStandby_FullMethodName,
 	}
 }

@@ -100,7 +100,7 @@ func TestRules(t *testing.T) {
 	for _, m := range strings.Fields("GetSite GetStandbyStatus") {
 		want["/vipkv.v1.Standby/"+m] = Rule{roles: RoleAdmin}
 	}
-	for _, m := range strings.Fields("Pair Unpair AddStandby VerifyStandby SwitchStandby PromoteStandby RejoinStandby RemoveStandby") {
+	for _, m := range strings.Fields("Pair Unpair AddStandby VerifyStandby SwitchStandby PromoteStandby ResumeStandby RejoinStandby RemoveStandby") {
 		want["/vipkv.v1.Standby/"+m] = Rule{Writes: true, Manages: true, roles: RoleAdmin}
 	}
 	want["/vipkv.v1.Backup/ListBackups"] = Rule{roles: RoleAdmin}

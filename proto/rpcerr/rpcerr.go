@@ -257,6 +257,19 @@ func IsOverloaded(err error) bool {
 	return ok && throttled.GetOverloaded()
 }
 
+// StandbyBehind makes the ThrottledError of a write that is refused because the tenant's standby lags by more than maxLag.
+func StandbyBehind(maxLag time.Duration) error {
+	return &ThrottledError{&vipkvpb.Throttled{StandbyBehind: true, RetryAfterMs: 1000,
+		Reason: fmt.Sprintf("writes are refused while the tenant's standby is more than %v behind (see `vipkv standby status`)", maxLag)}}
+}
+
+// IsStandbyBehind is like IsOverloaded, for an error of StandbyBehind.
+func IsStandbyBehind(err error) bool {
+	_, unknown := errors.AsType[*AmbiguousError](err)
+	throttled, ok := errors.AsType[*ThrottledError](err)
+	return !unknown && ok && throttled.GetStandbyBehind()
+}
+
 // Ambiguous makes an AmbiguousError.
 func Ambiguous(reason string) error {
 	return &AmbiguousError{&vipkvpb.Ambiguous{Reason: reason}}

@@ -1258,6 +1258,7 @@ type Authority struct {
 	Fingerprint    string                 `protobuf:"bytes,1,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	OldFingerprint string                 `protobuf:"bytes,2,opt,name=old_fingerprint,json=oldFingerprint,proto3" json:"old_fingerprint,omitempty"`  // of the authority that was replaced and has not ended yet; empty: there is none
 	OldCredentials uint32                 `protobuf:"varint,3,opt,name=old_credentials,json=oldCredentials,proto3" json:"old_credentials,omitempty"` // number of credentials with the old fingerprint
+	Replaced       bool                   `protobuf:"varint,4,opt,name=replaced,proto3" json:"replaced,omitempty"`                                   // an old authority is known to stem from ReplaceAuthority, and not from a pairing or a restore
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1311,6 +1312,13 @@ func (x *Authority) GetOldCredentials() uint32 {
 		return x.OldCredentials
 	}
 	return 0
+}
+
+func (x *Authority) GetReplaced() bool {
+	if x != nil {
+		return x.Replaced
+	}
+	return false
 }
 
 type GetAuthorityRequest struct {
@@ -1427,6 +1435,7 @@ type RootKeyInfo struct {
 	Fingerprint   string                 `protobuf:"bytes,2,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	State         RootKeyState           `protobuf:"varint,3,opt,name=state,proto3,enum=vipkv.v1.RootKeyState" json:"state,omitempty"`
 	MissingOn     []uint64               `protobuf:"varint,4,rep,packed,name=missing_on,json=missingOn,proto3" json:"missing_on,omitempty"` // ids of the nodes without the key in their keyfile
+	NeededBy      string                 `protobuf:"bytes,5,opt,name=needed_by,json=neededBy,proto3" json:"needed_by,omitempty"`            // the paired cluster, if the key is NEEDED only because that uses it or does not answer
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1487,6 +1496,13 @@ func (x *RootKeyInfo) GetMissingOn() []uint64 {
 		return x.MissingOn
 	}
 	return nil
+}
+
+func (x *RootKeyInfo) GetNeededBy() string {
+	if x != nil {
+		return x.NeededBy
+	}
+	return ""
 }
 
 type ListRootKeysRequest struct {
@@ -3392,20 +3408,22 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x13ResumeTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\")\n" +
 	"\x13DeleteTenantRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x7f\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x9b\x01\n" +
 	"\tAuthority\x12 \n" +
 	"\vfingerprint\x18\x01 \x01(\tR\vfingerprint\x12'\n" +
 	"\x0fold_fingerprint\x18\x02 \x01(\tR\x0eoldFingerprint\x12'\n" +
-	"\x0fold_credentials\x18\x03 \x01(\rR\x0eoldCredentials\"\x15\n" +
+	"\x0fold_credentials\x18\x03 \x01(\rR\x0eoldCredentials\x12\x1a\n" +
+	"\breplaced\x18\x04 \x01(\bR\breplaced\"\x15\n" +
 	"\x13GetAuthorityRequest\"\x19\n" +
 	"\x17ReplaceAuthorityRequest\"\x15\n" +
-	"\x13EndAuthorityRequest\"\x8c\x01\n" +
+	"\x13EndAuthorityRequest\"\xa9\x01\n" +
 	"\vRootKeyInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\tR\vfingerprint\x12,\n" +
 	"\x05state\x18\x03 \x01(\x0e2\x16.vipkv.v1.RootKeyStateR\x05state\x12\x1d\n" +
 	"\n" +
-	"missing_on\x18\x04 \x03(\x04R\tmissingOn\"\x15\n" +
+	"missing_on\x18\x04 \x03(\x04R\tmissingOn\x12\x1b\n" +
+	"\tneeded_by\x18\x05 \x01(\tR\bneededBy\"\x15\n" +
 	"\x13ListRootKeysRequest\"A\n" +
 	"\x14ListRootKeysResponse\x12)\n" +
 	"\x04keys\x18\x01 \x03(\v2\x15.vipkv.v1.RootKeyInfoR\x04keys\"(\n" +

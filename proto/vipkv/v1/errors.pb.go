@@ -775,7 +775,9 @@ type Throttled struct {
 	RetryAfterMs int64                  `protobuf:"varint,2,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
 	// The cause is the load on the node, and not a quota or another limit of the caller. Retries add to that load, so a
 	// client should bound their number.
-	Overloaded    bool `protobuf:"varint,3,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
+	Overloaded bool `protobuf:"varint,3,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
+	// The tenant's standby is further behind than its operator allows, so writes are refused. Reads still work.
+	StandbyBehind bool `protobuf:"varint,9,opt,name=standby_behind,json=standbyBehind,proto3" json:"standby_behind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -827,6 +829,13 @@ func (x *Throttled) GetRetryAfterMs() int64 {
 func (x *Throttled) GetOverloaded() bool {
 	if x != nil {
 		return x.Overloaded
+	}
+	return false
+}
+
+func (x *Throttled) GetStandbyBehind() bool {
+	if x != nil {
+		return x.StandbyBehind
 	}
 	return false
 }
@@ -2008,13 +2017,14 @@ const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\x05start\x18\x03 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x04 \x01(\fR\x03end\x12'\n" +
 	"\x0fleader_endpoint\x18\x05 \x01(\tR\x0eleaderEndpoint\x12+\n" +
-	"\x11replica_endpoints\x18\x06 \x03(\tR\x10replicaEndpoints\"i\n" +
+	"\x11replica_endpoints\x18\x06 \x03(\tR\x10replicaEndpoints\"\x90\x01\n" +
 	"\tThrottled\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12$\n" +
 	"\x0eretry_after_ms\x18\x02 \x01(\x03R\fretryAfterMs\x12\x1e\n" +
 	"\n" +
 	"overloaded\x18\x03 \x01(\bR\n" +
-	"overloaded\"#\n" +
+	"overloaded\x12%\n" +
+	"\x0estandby_behind\x18\t \x01(\bR\rstandbyBehind\"#\n" +
 	"\tAmbiguous\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"N\n" +
 	"\x0fConditionFailed\x12\x14\n" +

@@ -82,7 +82,7 @@ const (
 	PairState_PAIR_STATE_SWITCHING   PairState = 3 // a switch or a promotion is in progress
 	PairState_PAIR_STATE_STALE       PairState = 4 // the standby cannot follow any more, and needs RejoinStandby; it can still be promoted
 	PairState_PAIR_STATE_DIVERGED    PairState = 5 // one side was promoted, and the other needs RejoinStandby
-	PairState_PAIR_STATE_WAITING     PairState = 6 // the primary has restarted, and serves once the peer has answered, or after ResumeTenant
+	PairState_PAIR_STATE_WAITING     PairState = 6 // the primary has restarted, and serves once the peer has answered, or after ResumeStandby
 	PairState_PAIR_STATE_REMOVING    PairState = 7 // the copy is being deleted
 )
 
@@ -184,6 +184,7 @@ type Site struct {
 	RootKeys       []string               `protobuf:"bytes,6,rep,name=root_keys,json=rootKeys,proto3" json:"root_keys,omitempty"`                  // id and fingerprint of each root key that all its nodes have
 	ActiveRootKey  string                 `protobuf:"bytes,7,opt,name=active_root_key,json=activeRootKey,proto3" json:"active_root_key,omitempty"` // in the same form
 	NewestVersion  uint32                 `protobuf:"varint,8,opt,name=newest_version,json=newestVersion,proto3" json:"newest_version,omitempty"`  // the newest cluster version that all its binaries know
+	Resealing      bool                   `protobuf:"varint,40,opt,name=resealing,proto3" json:"resealing,omitempty"`                              // it still needs other root keys than the active one
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -272,6 +273,13 @@ func (x *Site) GetNewestVersion() uint32 {
 		return x.NewestVersion
 	}
 	return 0
+}
+
+func (x *Site) GetResealing() bool {
+	if x != nil {
+		return x.Resealing
+	}
+	return false
 }
 
 type PairRequest struct {
@@ -467,8 +475,11 @@ type AddStandbyRequest struct {
 	// The copies require the labels in `require`, which may be none, instead of those of the tenants' placement policies.
 	OverridePlacement bool              `protobuf:"varint,2,opt,name=override_placement,json=overridePlacement,proto3" json:"override_placement,omitempty"`
 	Require           map[string]string `protobuf:"bytes,3,rep,name=require,proto3" json:"require,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The primary refuses writes while the standby is further behind, once that has caught up for the first time. From 5 s
+	// to 24 h; 0: no bound. If present, it also applies to those of the tenants that have a standby already.
+	MaxLagMs      *int64 `protobuf:"varint,40,opt,name=max_lag_ms,json=maxLagMs,proto3,oneof" json:"max_lag_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AddStandbyRequest) Reset() {
@@ -522,9 +533,17 @@ func (x *AddStandbyRequest) GetRequire() map[string]string {
 	return nil
 }
 
+func (x *AddStandbyRequest) GetMaxLagMs() int64 {
+	if x != nil && x.MaxLagMs != nil {
+		return *x.MaxLagMs
+	}
+	return 0
+}
+
 type GetStandbyStatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"` // empty: all paired tenants
+	Check         bool                   `protobuf:"varint,40,opt,name=check,proto3" json:"check,omitempty"` // check this cluster's readiness now, instead of reporting the last periodic check
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -564,6 +583,13 @@ func (x *GetStandbyStatusRequest) GetTenant() string {
 		return x.Tenant
 	}
 	return ""
+}
+
+func (x *GetStandbyStatusRequest) GetCheck() bool {
+	if x != nil {
+		return x.Check
+	}
+	return false
 }
 
 type VerifyStandbyRequest struct {
@@ -733,8 +759,10 @@ func (x *SwitchStandbyRequest) GetTenants() *TenantChoice {
 
 type PromoteStandbyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tenants       *TenantChoice          `protobuf:"bytes,1,opt,name=tenants,proto3" json:"tenants,omitempty"`                          // all: leaves out those whose first copy is unfinished, and lists them as COPYING
-	AcceptLoss    bool                   `protobuf:"varint,2,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"` // without it, the call is refused, and says what would be lost
+	Tenants       *TenantChoice          `protobuf:"bytes,1,opt,name=tenants,proto3" json:"tenants,omitempty"`                                 // all: leaves out those whose first copy is unfinished, and lists them as COPYING
+	AcceptLoss    bool                   `protobuf:"varint,2,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`        // without it, the call is refused, and says what would be lost
+	Force         bool                   `protobuf:"varint,40,opt,name=force,proto3" json:"force,omitempty"`                                   // also promote SUPERSEDED tenants, which loses all writes since the peer's promotion
+	AdvanceClock  bool                   `protobuf:"varint,41,opt,name=advance_clock,json=advanceClock,proto3" json:"advance_clock,omitempty"` // if the primary's time was ahead, set this cluster's time forward to it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -783,19 +811,86 @@ func (x *PromoteStandbyRequest) GetAcceptLoss() bool {
 	return false
 }
 
+func (x *PromoteStandbyRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+func (x *PromoteStandbyRequest) GetAdvanceClock() bool {
+	if x != nil {
+		return x.AdvanceClock
+	}
+	return false
+}
+
+type ResumeStandbyRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenants       *TenantChoice          `protobuf:"bytes,1,opt,name=tenants,proto3" json:"tenants,omitempty"`
+	LiftMaxLag    bool                   `protobuf:"varint,2,opt,name=lift_max_lag,json=liftMaxLag,proto3" json:"lift_max_lag,omitempty"` // also accept writes beyond max_lag_ms, until the standby has caught up
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeStandbyRequest) Reset() {
+	*x = ResumeStandbyRequest{}
+	mi := &file_vipkv_v1_standby_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeStandbyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeStandbyRequest) ProtoMessage() {}
+
+func (x *ResumeStandbyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_standby_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeStandbyRequest.ProtoReflect.Descriptor instead.
+func (*ResumeStandbyRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_standby_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ResumeStandbyRequest) GetTenants() *TenantChoice {
+	if x != nil {
+		return x.Tenants
+	}
+	return nil
+}
+
+func (x *ResumeStandbyRequest) GetLiftMaxLag() bool {
+	if x != nil {
+		return x.LiftMaxLag
+	}
+	return false
+}
+
 type RejoinStandbyRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Tenants *TenantChoice          `protobuf:"bytes,1,opt,name=tenants,proto3" json:"tenants,omitempty"`
 	// A SUPERSEDED tenant may have writes that the peer lacks. Unless discard is set, the call is refused until the cluster
 	// has a clone that was made after the tenant was superseded.
 	Discard       bool `protobuf:"varint,2,opt,name=discard,proto3" json:"discard,omitempty"`
+	DeleteFirst   bool `protobuf:"varint,40,opt,name=delete_first,json=deleteFirst,proto3" json:"delete_first,omitempty"` // free the space of the old copy at once; nothing can be promoted until the new one is complete
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RejoinStandbyRequest) Reset() {
 	*x = RejoinStandbyRequest{}
-	mi := &file_vipkv_v1_standby_proto_msgTypes[12]
+	mi := &file_vipkv_v1_standby_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -807,7 +902,7 @@ func (x *RejoinStandbyRequest) String() string {
 func (*RejoinStandbyRequest) ProtoMessage() {}
 
 func (x *RejoinStandbyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_standby_proto_msgTypes[12]
+	mi := &file_vipkv_v1_standby_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -820,7 +915,7 @@ func (x *RejoinStandbyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejoinStandbyRequest.ProtoReflect.Descriptor instead.
 func (*RejoinStandbyRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_standby_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_standby_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RejoinStandbyRequest) GetTenants() *TenantChoice {
@@ -837,6 +932,13 @@ func (x *RejoinStandbyRequest) GetDiscard() bool {
 	return false
 }
 
+func (x *RejoinStandbyRequest) GetDeleteFirst() bool {
+	if x != nil {
+		return x.DeleteFirst
+	}
+	return false
+}
+
 type RemoveStandbyRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Tenants *TenantChoice          `protobuf:"bytes,1,opt,name=tenants,proto3" json:"tenants,omitempty"` // all: later tenants are not added any more either
@@ -849,7 +951,7 @@ type RemoveStandbyRequest struct {
 
 func (x *RemoveStandbyRequest) Reset() {
 	*x = RemoveStandbyRequest{}
-	mi := &file_vipkv_v1_standby_proto_msgTypes[13]
+	mi := &file_vipkv_v1_standby_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -861,7 +963,7 @@ func (x *RemoveStandbyRequest) String() string {
 func (*RemoveStandbyRequest) ProtoMessage() {}
 
 func (x *RemoveStandbyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_standby_proto_msgTypes[13]
+	mi := &file_vipkv_v1_standby_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -874,7 +976,7 @@ func (x *RemoveStandbyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveStandbyRequest.ProtoReflect.Descriptor instead.
 func (*RemoveStandbyRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_standby_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_v1_standby_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RemoveStandbyRequest) GetTenants() *TenantChoice {
@@ -901,7 +1003,7 @@ type StandbyStatus struct {
 
 func (x *StandbyStatus) Reset() {
 	*x = StandbyStatus{}
-	mi := &file_vipkv_v1_standby_proto_msgTypes[14]
+	mi := &file_vipkv_v1_standby_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -913,7 +1015,7 @@ func (x *StandbyStatus) String() string {
 func (*StandbyStatus) ProtoMessage() {}
 
 func (x *StandbyStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_standby_proto_msgTypes[14]
+	mi := &file_vipkv_v1_standby_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -926,7 +1028,7 @@ func (x *StandbyStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyStatus.ProtoReflect.Descriptor instead.
 func (*StandbyStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_standby_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_v1_standby_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StandbyStatus) GetSummary() *StandbySummary {
@@ -957,13 +1059,14 @@ type StandbySummary struct {
 	LagMs         int64                  `protobuf:"varint,10,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`           // the largest of the tenants
 	AddsAll       bool                   `protobuf:"varint,11,opt,name=adds_all,json=addsAll,proto3" json:"adds_all,omitempty"`     // new tenants of this cluster get a standby
 	AddError      string                 `protobuf:"bytes,12,opt,name=add_error,json=addError,proto3" json:"add_error,omitempty"`   // why one of them has got none
+	Readiness     *StandbyReadiness      `protobuf:"bytes,40,opt,name=readiness,proto3" json:"readiness,omitempty"`                 // absent until the cluster has checked it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StandbySummary) Reset() {
 	*x = StandbySummary{}
-	mi := &file_vipkv_v1_standby_proto_msgTypes[15]
+	mi := &file_vipkv_v1_standby_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -975,7 +1078,7 @@ func (x *StandbySummary) String() string {
 func (*StandbySummary) ProtoMessage() {}
 
 func (x *StandbySummary) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_standby_proto_msgTypes[15]
+	mi := &file_vipkv_v1_standby_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -988,7 +1091,7 @@ func (x *StandbySummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbySummary.ProtoReflect.Descriptor instead.
 func (*StandbySummary) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_standby_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_v1_standby_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StandbySummary) GetName() string {
@@ -1075,25 +1178,166 @@ func (x *StandbySummary) GetAddError() string {
 	return ""
 }
 
-type PairedTenant struct {
+func (x *StandbySummary) GetReadiness() *StandbyReadiness {
+	if x != nil {
+		return x.Readiness
+	}
+	return nil
+}
+
+// StandbyReadiness says whether the pair is prepared for the loss of either site.
+type StandbyReadiness struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Ready           bool                   `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"`                                           // the link is up, all paired tenants are FOLLOWING and promotable, and there is no problem
+	Problems        []string               `protobuf:"bytes,2,rep,name=problems,proto3" json:"problems,omitempty"`                                      // besides those of single tenants, the link_error and the add_error
+	Unpromotable    *TenantNames           `protobuf:"bytes,3,opt,name=unpromotable,proto3" json:"unpromotable,omitempty"`                              // paired tenants that are not known to be promotable
+	Unprotected     *TenantNames           `protobuf:"bytes,4,opt,name=unprotected,proto3" json:"unprotected,omitempty"`                                // tenants of this cluster without a standby
+	PeerUnprotected *TenantNames           `protobuf:"bytes,5,opt,name=peer_unprotected,json=peerUnprotected,proto3" json:"peer_unprotected,omitempty"` // those of the peer, when it last answered
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *StandbyReadiness) Reset() {
+	*x = StandbyReadiness{}
+	mi := &file_vipkv_v1_standby_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StandbyReadiness) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StandbyReadiness) ProtoMessage() {}
+
+func (x *StandbyReadiness) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_standby_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StandbyReadiness.ProtoReflect.Descriptor instead.
+func (*StandbyReadiness) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_standby_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *StandbyReadiness) GetReady() bool {
+	if x != nil {
+		return x.Ready
+	}
+	return false
+}
+
+func (x *StandbyReadiness) GetProblems() []string {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+func (x *StandbyReadiness) GetUnpromotable() *TenantNames {
+	if x != nil {
+		return x.Unpromotable
+	}
+	return nil
+}
+
+func (x *StandbyReadiness) GetUnprotected() *TenantNames {
+	if x != nil {
+		return x.Unprotected
+	}
+	return nil
+}
+
+func (x *StandbyReadiness) GetPeerUnprotected() *TenantNames {
+	if x != nil {
+		return x.PeerUnprotected
+	}
+	return nil
+}
+
+type TenantNames struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Id            uint32                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`                            // in this cluster
-	Role          PairRole               `protobuf:"varint,3,opt,name=role,proto3,enum=vipkv.v1.PairRole" json:"role,omitempty"` // of this cluster
-	State         PairState              `protobuf:"varint,4,opt,name=state,proto3,enum=vipkv.v1.PairState" json:"state,omitempty"`
-	Generation    uint64                 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`                      // raised by each switch and promotion
-	Position      uint64                 `protobuf:"varint,6,opt,name=position,proto3" json:"position,omitempty"`                          // the primary's timestamp up to which the standby has all writes; 0: unknown
-	LagMs         int64                  `protobuf:"varint,7,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`                   // the age of position
-	CopiedBytes   uint64                 `protobuf:"varint,8,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"` // progress of the first copy
-	LostAfter     uint64                 `protobuf:"varint,9,opt,name=lost_after,json=lostAfter,proto3" json:"lost_after,omitempty"`       // in the state DIVERGED: the old primary's writes after this timestamp are lost
-	Problem       string                 `protobuf:"bytes,10,opt,name=problem,proto3" json:"problem,omitempty"`                            // in words: what is wrong, and what to do; empty: nothing
+	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"` // the first 100, in order
+	Count         uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
+func (x *TenantNames) Reset() {
+	*x = TenantNames{}
+	mi := &file_vipkv_v1_standby_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantNames) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantNames) ProtoMessage() {}
+
+func (x *TenantNames) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_standby_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantNames.ProtoReflect.Descriptor instead.
+func (*TenantNames) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_standby_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *TenantNames) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *TenantNames) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+type PairedTenant struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Id             uint32                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`                            // in this cluster
+	Role           PairRole               `protobuf:"varint,3,opt,name=role,proto3,enum=vipkv.v1.PairRole" json:"role,omitempty"` // of this cluster
+	State          PairState              `protobuf:"varint,4,opt,name=state,proto3,enum=vipkv.v1.PairState" json:"state,omitempty"`
+	Generation     uint64                 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`                                  // raised by each switch and promotion
+	Position       uint64                 `protobuf:"varint,6,opt,name=position,proto3" json:"position,omitempty"`                                      // the primary's timestamp up to which the standby has all writes; 0: unknown
+	LagMs          int64                  `protobuf:"varint,7,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`                               // the age of position
+	CopiedBytes    uint64                 `protobuf:"varint,8,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"`             // progress of the first copy
+	LostAfter      uint64                 `protobuf:"varint,9,opt,name=lost_after,json=lostAfter,proto3" json:"lost_after,omitempty"`                   // in the state DIVERGED: the old primary's writes after this timestamp are lost
+	Problem        string                 `protobuf:"bytes,10,opt,name=problem,proto3" json:"problem,omitempty"`                                        // in words: what is wrong, and what to do; empty: nothing
+	Promotable     bool                   `protobuf:"varint,40,opt,name=promotable,proto3" json:"promotable,omitempty"`                                 // a promotion of the standby would work now; false on a primary that gets no answer from it
+	MaxLagMs       int64                  `protobuf:"varint,41,opt,name=max_lag_ms,json=maxLagMs,proto3" json:"max_lag_ms,omitempty"`                   // see AddStandbyRequest
+	MaxLagEnforced bool                   `protobuf:"varint,42,opt,name=max_lag_enforced,json=maxLagEnforced,proto3" json:"max_lag_enforced,omitempty"` // on the primary: the standby has caught up since the bound was set or lifted
+	WritesRefused  bool                   `protobuf:"varint,43,opt,name=writes_refused,json=writesRefused,proto3" json:"writes_refused,omitempty"`      // on the primary: the lag exceeds the enforced bound
+	KeepsOldCopy   bool                   `protobuf:"varint,44,opt,name=keeps_old_copy,json=keepsOldCopy,proto3" json:"keeps_old_copy,omitempty"`       // on the standby: the copy from before RejoinStandby still exists
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
 func (x *PairedTenant) Reset() {
 	*x = PairedTenant{}
-	mi := &file_vipkv_v1_standby_proto_msgTypes[16]
+	mi := &file_vipkv_v1_standby_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1105,7 +1349,7 @@ func (x *PairedTenant) String() string {
 func (*PairedTenant) ProtoMessage() {}
 
 func (x *PairedTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_standby_proto_msgTypes[16]
+	mi := &file_vipkv_v1_standby_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1118,7 +1362,7 @@ func (x *PairedTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PairedTenant.ProtoReflect.Descriptor instead.
 func (*PairedTenant) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_standby_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_standby_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PairedTenant) GetName() string {
@@ -1191,12 +1435,47 @@ func (x *PairedTenant) GetProblem() string {
 	return ""
 }
 
+func (x *PairedTenant) GetPromotable() bool {
+	if x != nil {
+		return x.Promotable
+	}
+	return false
+}
+
+func (x *PairedTenant) GetMaxLagMs() int64 {
+	if x != nil {
+		return x.MaxLagMs
+	}
+	return 0
+}
+
+func (x *PairedTenant) GetMaxLagEnforced() bool {
+	if x != nil {
+		return x.MaxLagEnforced
+	}
+	return false
+}
+
+func (x *PairedTenant) GetWritesRefused() bool {
+	if x != nil {
+		return x.WritesRefused
+	}
+	return false
+}
+
+func (x *PairedTenant) GetKeepsOldCopy() bool {
+	if x != nil {
+		return x.KeepsOldCopy
+	}
+	return false
+}
+
 var File_vipkv_v1_standby_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_standby_proto_rawDesc = "" +
 	"\n" +
 	"\x16vipkv/v1/standby.proto\x12\bvipkv.v1\"\x10\n" +
-	"\x0eGetSiteRequest\"\x8a\x02\n" +
+	"\x0eGetSiteRequest\"\xa8\x02\n" +
 	"\x04Site\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
@@ -1206,7 +1485,8 @@ const file_vipkv_v1_standby_proto_rawDesc = "" +
 	"\x0fcluster_version\x18\x05 \x01(\rR\x0eclusterVersion\x12\x1b\n" +
 	"\troot_keys\x18\x06 \x03(\tR\brootKeys\x12&\n" +
 	"\x0factive_root_key\x18\a \x01(\tR\ractiveRootKey\x12%\n" +
-	"\x0enewest_version\x18\b \x01(\rR\rnewestVersion\"a\n" +
+	"\x0enewest_version\x18\b \x01(\rR\rnewestVersion\x12\x1c\n" +
+	"\tresealing\x18( \x01(\bR\tresealing\"a\n" +
 	"\vPairRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\x04peer\x18\x02 \x01(\v2\x0e.vipkv.v1.SiteR\x04peer\x12\x1a\n" +
@@ -1215,16 +1495,20 @@ const file_vipkv_v1_standby_proto_rawDesc = "" +
 	"\x0eUnpairResponse\"4\n" +
 	"\fTenantChoice\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
-	"\x03all\x18\x02 \x01(\bR\x03all\"\xf4\x01\n" +
+	"\x03all\x18\x02 \x01(\bR\x03all\"\xa6\x02\n" +
 	"\x11AddStandbyRequest\x120\n" +
 	"\atenants\x18\x01 \x01(\v2\x16.vipkv.v1.TenantChoiceR\atenants\x12-\n" +
 	"\x12override_placement\x18\x02 \x01(\bR\x11overridePlacement\x12B\n" +
-	"\arequire\x18\x03 \x03(\v2(.vipkv.v1.AddStandbyRequest.RequireEntryR\arequire\x1a:\n" +
+	"\arequire\x18\x03 \x03(\v2(.vipkv.v1.AddStandbyRequest.RequireEntryR\arequire\x12!\n" +
+	"\n" +
+	"max_lag_ms\x18( \x01(\x03H\x00R\bmaxLagMs\x88\x01\x01\x1a:\n" +
 	"\fRequireEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"1\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
+	"\v_max_lag_ms\"G\n" +
 	"\x17GetStandbyStatusRequest\x12\x16\n" +
-	"\x06tenant\x18\x01 \x01(\tR\x06tenant\"F\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x14\n" +
+	"\x05check\x18( \x01(\bR\x05check\"F\n" +
 	"\x14VerifyStandbyRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
 	"\x06resume\x18\x02 \x01(\fR\x06resume\"{\n" +
@@ -1234,20 +1518,27 @@ const file_vipkv_v1_standby_proto_rawDesc = "" +
 	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12 \n" +
 	"\vdifferences\x18\x04 \x03(\tR\vdifferences\"H\n" +
 	"\x14SwitchStandbyRequest\x120\n" +
-	"\atenants\x18\x01 \x01(\v2\x16.vipkv.v1.TenantChoiceR\atenants\"j\n" +
+	"\atenants\x18\x01 \x01(\v2\x16.vipkv.v1.TenantChoiceR\atenants\"\xa5\x01\n" +
 	"\x15PromoteStandbyRequest\x120\n" +
 	"\atenants\x18\x01 \x01(\v2\x16.vipkv.v1.TenantChoiceR\atenants\x12\x1f\n" +
 	"\vaccept_loss\x18\x02 \x01(\bR\n" +
-	"acceptLoss\"b\n" +
+	"acceptLoss\x12\x14\n" +
+	"\x05force\x18( \x01(\bR\x05force\x12#\n" +
+	"\radvance_clock\x18) \x01(\bR\fadvanceClock\"j\n" +
+	"\x14ResumeStandbyRequest\x120\n" +
+	"\atenants\x18\x01 \x01(\v2\x16.vipkv.v1.TenantChoiceR\atenants\x12 \n" +
+	"\flift_max_lag\x18\x02 \x01(\bR\n" +
+	"liftMaxLag\"\x85\x01\n" +
 	"\x14RejoinStandbyRequest\x120\n" +
 	"\atenants\x18\x01 \x01(\v2\x16.vipkv.v1.TenantChoiceR\atenants\x12\x18\n" +
-	"\adiscard\x18\x02 \x01(\bR\adiscard\"^\n" +
+	"\adiscard\x18\x02 \x01(\bR\adiscard\x12!\n" +
+	"\fdelete_first\x18( \x01(\bR\vdeleteFirst\"^\n" +
 	"\x14RemoveStandbyRequest\x120\n" +
 	"\atenants\x18\x01 \x01(\v2\x16.vipkv.v1.TenantChoiceR\atenants\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\"u\n" +
 	"\rStandbyStatus\x122\n" +
 	"\asummary\x18\x01 \x01(\v2\x18.vipkv.v1.StandbySummaryR\asummary\x120\n" +
-	"\atenants\x18\x02 \x03(\v2\x16.vipkv.v1.PairedTenantR\atenants\"\xe7\x02\n" +
+	"\atenants\x18\x02 \x03(\v2\x16.vipkv.v1.PairedTenantR\atenants\"\xa1\x03\n" +
 	"\x0eStandbySummary\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04peer\x18\x02 \x01(\tR\x04peer\x12&\n" +
@@ -1262,7 +1553,17 @@ const file_vipkv_v1_standby_proto_rawDesc = "" +
 	"\x06lag_ms\x18\n" +
 	" \x01(\x03R\x05lagMs\x12\x19\n" +
 	"\badds_all\x18\v \x01(\bR\aaddsAll\x12\x1b\n" +
-	"\tadd_error\x18\f \x01(\tR\baddError\"\xb4\x02\n" +
+	"\tadd_error\x18\f \x01(\tR\baddError\x128\n" +
+	"\treadiness\x18( \x01(\v2\x1a.vipkv.v1.StandbyReadinessR\treadiness\"\xfa\x01\n" +
+	"\x10StandbyReadiness\x12\x14\n" +
+	"\x05ready\x18\x01 \x01(\bR\x05ready\x12\x1a\n" +
+	"\bproblems\x18\x02 \x03(\tR\bproblems\x129\n" +
+	"\funpromotable\x18\x03 \x01(\v2\x15.vipkv.v1.TenantNamesR\funpromotable\x127\n" +
+	"\vunprotected\x18\x04 \x01(\v2\x15.vipkv.v1.TenantNamesR\vunprotected\x12@\n" +
+	"\x10peer_unprotected\x18\x05 \x01(\v2\x15.vipkv.v1.TenantNamesR\x0fpeerUnprotected\"9\n" +
+	"\vTenantNames\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\rR\x05count\"\xe9\x03\n" +
 	"\fPairedTenant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12&\n" +
@@ -1277,7 +1578,15 @@ const file_vipkv_v1_standby_proto_rawDesc = "" +
 	"\n" +
 	"lost_after\x18\t \x01(\x04R\tlostAfter\x12\x18\n" +
 	"\aproblem\x18\n" +
-	" \x01(\tR\aproblem*m\n" +
+	" \x01(\tR\aproblem\x12\x1e\n" +
+	"\n" +
+	"promotable\x18( \x01(\bR\n" +
+	"promotable\x12\x1c\n" +
+	"\n" +
+	"max_lag_ms\x18) \x01(\x03R\bmaxLagMs\x12(\n" +
+	"\x10max_lag_enforced\x18* \x01(\bR\x0emaxLagEnforced\x12%\n" +
+	"\x0ewrites_refused\x18+ \x01(\bR\rwritesRefused\x12$\n" +
+	"\x0ekeeps_old_copy\x18, \x01(\bR\fkeepsOldCopy*m\n" +
 	"\bPairRole\x12\x19\n" +
 	"\x15PAIR_ROLE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11PAIR_ROLE_PRIMARY\x10\x01\x12\x15\n" +
@@ -1291,7 +1600,7 @@ const file_vipkv_v1_standby_proto_rawDesc = "" +
 	"\x10PAIR_STATE_STALE\x10\x04\x12\x17\n" +
 	"\x13PAIR_STATE_DIVERGED\x10\x05\x12\x16\n" +
 	"\x12PAIR_STATE_WAITING\x10\x06\x12\x17\n" +
-	"\x13PAIR_STATE_REMOVING\x10\a2\xce\x05\n" +
+	"\x13PAIR_STATE_REMOVING\x10\a2\x98\x06\n" +
 	"\aStandby\x128\n" +
 	"\aGetSite\x12\x18.vipkv.v1.GetSiteRequest\x1a\x0e.vipkv.v1.Site\"\x03\x90\x02\x01\x127\n" +
 	"\x04Pair\x12\x15.vipkv.v1.PairRequest\x1a\x18.vipkv.v1.StandbySummary\x12;\n" +
@@ -1302,6 +1611,7 @@ const file_vipkv_v1_standby_proto_rawDesc = "" +
 	"\rVerifyStandby\x12\x1e.vipkv.v1.VerifyStandbyRequest\x1a\x1f.vipkv.v1.VerifyStandbyResponse\x12H\n" +
 	"\rSwitchStandby\x12\x1e.vipkv.v1.SwitchStandbyRequest\x1a\x17.vipkv.v1.StandbyStatus\x12J\n" +
 	"\x0ePromoteStandby\x12\x1f.vipkv.v1.PromoteStandbyRequest\x1a\x17.vipkv.v1.StandbyStatus\x12H\n" +
+	"\rResumeStandby\x12\x1e.vipkv.v1.ResumeStandbyRequest\x1a\x17.vipkv.v1.StandbyStatus\x12H\n" +
 	"\rRejoinStandby\x12\x1e.vipkv.v1.RejoinStandbyRequest\x1a\x17.vipkv.v1.StandbyStatus\x12H\n" +
 	"\rRemoveStandby\x12\x1e.vipkv.v1.RemoveStandbyRequest\x1a\x17.vipkv.v1.StandbyStatusB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
@@ -1318,7 +1628,7 @@ func file_vipkv_v1_standby_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_standby_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_vipkv_v1_standby_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_vipkv_v1_standby_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_vipkv_v1_standby_proto_goTypes = []any{
 	(PairRole)(0),                   // 0: vipkv.v1.PairRole
 	(PairState)(0),                  // 1: vipkv.v1.PairState
@@ -1334,50 +1644,60 @@ var file_vipkv_v1_standby_proto_goTypes = []any{
 	(*VerifyStandbyResponse)(nil),   // 11: vipkv.v1.VerifyStandbyResponse
 	(*SwitchStandbyRequest)(nil),    // 12: vipkv.v1.SwitchStandbyRequest
 	(*PromoteStandbyRequest)(nil),   // 13: vipkv.v1.PromoteStandbyRequest
-	(*RejoinStandbyRequest)(nil),    // 14: vipkv.v1.RejoinStandbyRequest
-	(*RemoveStandbyRequest)(nil),    // 15: vipkv.v1.RemoveStandbyRequest
-	(*StandbyStatus)(nil),           // 16: vipkv.v1.StandbyStatus
-	(*StandbySummary)(nil),          // 17: vipkv.v1.StandbySummary
-	(*PairedTenant)(nil),            // 18: vipkv.v1.PairedTenant
-	nil,                             // 19: vipkv.v1.AddStandbyRequest.RequireEntry
+	(*ResumeStandbyRequest)(nil),    // 14: vipkv.v1.ResumeStandbyRequest
+	(*RejoinStandbyRequest)(nil),    // 15: vipkv.v1.RejoinStandbyRequest
+	(*RemoveStandbyRequest)(nil),    // 16: vipkv.v1.RemoveStandbyRequest
+	(*StandbyStatus)(nil),           // 17: vipkv.v1.StandbyStatus
+	(*StandbySummary)(nil),          // 18: vipkv.v1.StandbySummary
+	(*StandbyReadiness)(nil),        // 19: vipkv.v1.StandbyReadiness
+	(*TenantNames)(nil),             // 20: vipkv.v1.TenantNames
+	(*PairedTenant)(nil),            // 21: vipkv.v1.PairedTenant
+	nil,                             // 22: vipkv.v1.AddStandbyRequest.RequireEntry
 }
 var file_vipkv_v1_standby_proto_depIdxs = []int32{
 	3,  // 0: vipkv.v1.PairRequest.peer:type_name -> vipkv.v1.Site
 	7,  // 1: vipkv.v1.AddStandbyRequest.tenants:type_name -> vipkv.v1.TenantChoice
-	19, // 2: vipkv.v1.AddStandbyRequest.require:type_name -> vipkv.v1.AddStandbyRequest.RequireEntry
+	22, // 2: vipkv.v1.AddStandbyRequest.require:type_name -> vipkv.v1.AddStandbyRequest.RequireEntry
 	7,  // 3: vipkv.v1.SwitchStandbyRequest.tenants:type_name -> vipkv.v1.TenantChoice
 	7,  // 4: vipkv.v1.PromoteStandbyRequest.tenants:type_name -> vipkv.v1.TenantChoice
-	7,  // 5: vipkv.v1.RejoinStandbyRequest.tenants:type_name -> vipkv.v1.TenantChoice
-	7,  // 6: vipkv.v1.RemoveStandbyRequest.tenants:type_name -> vipkv.v1.TenantChoice
-	17, // 7: vipkv.v1.StandbyStatus.summary:type_name -> vipkv.v1.StandbySummary
-	18, // 8: vipkv.v1.StandbyStatus.tenants:type_name -> vipkv.v1.PairedTenant
-	0,  // 9: vipkv.v1.PairedTenant.role:type_name -> vipkv.v1.PairRole
-	1,  // 10: vipkv.v1.PairedTenant.state:type_name -> vipkv.v1.PairState
-	2,  // 11: vipkv.v1.Standby.GetSite:input_type -> vipkv.v1.GetSiteRequest
-	4,  // 12: vipkv.v1.Standby.Pair:input_type -> vipkv.v1.PairRequest
-	5,  // 13: vipkv.v1.Standby.Unpair:input_type -> vipkv.v1.UnpairRequest
-	8,  // 14: vipkv.v1.Standby.AddStandby:input_type -> vipkv.v1.AddStandbyRequest
-	9,  // 15: vipkv.v1.Standby.GetStandbyStatus:input_type -> vipkv.v1.GetStandbyStatusRequest
-	10, // 16: vipkv.v1.Standby.VerifyStandby:input_type -> vipkv.v1.VerifyStandbyRequest
-	12, // 17: vipkv.v1.Standby.SwitchStandby:input_type -> vipkv.v1.SwitchStandbyRequest
-	13, // 18: vipkv.v1.Standby.PromoteStandby:input_type -> vipkv.v1.PromoteStandbyRequest
-	14, // 19: vipkv.v1.Standby.RejoinStandby:input_type -> vipkv.v1.RejoinStandbyRequest
-	15, // 20: vipkv.v1.Standby.RemoveStandby:input_type -> vipkv.v1.RemoveStandbyRequest
-	3,  // 21: vipkv.v1.Standby.GetSite:output_type -> vipkv.v1.Site
-	17, // 22: vipkv.v1.Standby.Pair:output_type -> vipkv.v1.StandbySummary
-	6,  // 23: vipkv.v1.Standby.Unpair:output_type -> vipkv.v1.UnpairResponse
-	16, // 24: vipkv.v1.Standby.AddStandby:output_type -> vipkv.v1.StandbyStatus
-	16, // 25: vipkv.v1.Standby.GetStandbyStatus:output_type -> vipkv.v1.StandbyStatus
-	11, // 26: vipkv.v1.Standby.VerifyStandby:output_type -> vipkv.v1.VerifyStandbyResponse
-	16, // 27: vipkv.v1.Standby.SwitchStandby:output_type -> vipkv.v1.StandbyStatus
-	16, // 28: vipkv.v1.Standby.PromoteStandby:output_type -> vipkv.v1.StandbyStatus
-	16, // 29: vipkv.v1.Standby.RejoinStandby:output_type -> vipkv.v1.StandbyStatus
-	16, // 30: vipkv.v1.Standby.RemoveStandby:output_type -> vipkv.v1.StandbyStatus
-	21, // [21:31] is the sub-list for method output_type
-	11, // [11:21] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	7,  // 5: vipkv.v1.ResumeStandbyRequest.tenants:type_name -> vipkv.v1.TenantChoice
+	7,  // 6: vipkv.v1.RejoinStandbyRequest.tenants:type_name -> vipkv.v1.TenantChoice
+	7,  // 7: vipkv.v1.RemoveStandbyRequest.tenants:type_name -> vipkv.v1.TenantChoice
+	18, // 8: vipkv.v1.StandbyStatus.summary:type_name -> vipkv.v1.StandbySummary
+	21, // 9: vipkv.v1.StandbyStatus.tenants:type_name -> vipkv.v1.PairedTenant
+	19, // 10: vipkv.v1.StandbySummary.readiness:type_name -> vipkv.v1.StandbyReadiness
+	20, // 11: vipkv.v1.StandbyReadiness.unpromotable:type_name -> vipkv.v1.TenantNames
+	20, // 12: vipkv.v1.StandbyReadiness.unprotected:type_name -> vipkv.v1.TenantNames
+	20, // 13: vipkv.v1.StandbyReadiness.peer_unprotected:type_name -> vipkv.v1.TenantNames
+	0,  // 14: vipkv.v1.PairedTenant.role:type_name -> vipkv.v1.PairRole
+	1,  // 15: vipkv.v1.PairedTenant.state:type_name -> vipkv.v1.PairState
+	2,  // 16: vipkv.v1.Standby.GetSite:input_type -> vipkv.v1.GetSiteRequest
+	4,  // 17: vipkv.v1.Standby.Pair:input_type -> vipkv.v1.PairRequest
+	5,  // 18: vipkv.v1.Standby.Unpair:input_type -> vipkv.v1.UnpairRequest
+	8,  // 19: vipkv.v1.Standby.AddStandby:input_type -> vipkv.v1.AddStandbyRequest
+	9,  // 20: vipkv.v1.Standby.GetStandbyStatus:input_type -> vipkv.v1.GetStandbyStatusRequest
+	10, // 21: vipkv.v1.Standby.VerifyStandby:input_type -> vipkv.v1.VerifyStandbyRequest
+	12, // 22: vipkv.v1.Standby.SwitchStandby:input_type -> vipkv.v1.SwitchStandbyRequest
+	13, // 23: vipkv.v1.Standby.PromoteStandby:input_type -> vipkv.v1.PromoteStandbyRequest
+	14, // 24: vipkv.v1.Standby.ResumeStandby:input_type -> vipkv.v1.ResumeStandbyRequest
+	15, // 25: vipkv.v1.Standby.RejoinStandby:input_type -> vipkv.v1.RejoinStandbyRequest
+	16, // 26: vipkv.v1.Standby.RemoveStandby:input_type -> vipkv.v1.RemoveStandbyRequest
+	3,  // 27: vipkv.v1.Standby.GetSite:output_type -> vipkv.v1.Site
+	18, // 28: vipkv.v1.Standby.Pair:output_type -> vipkv.v1.StandbySummary
+	6,  // 29: vipkv.v1.Standby.Unpair:output_type -> vipkv.v1.UnpairResponse
+	17, // 30: vipkv.v1.Standby.AddStandby:output_type -> vipkv.v1.StandbyStatus
+	17, // 31: vipkv.v1.Standby.GetStandbyStatus:output_type -> vipkv.v1.StandbyStatus
+	11, // 32: vipkv.v1.Standby.VerifyStandby:output_type -> vipkv.v1.VerifyStandbyResponse
+	17, // 33: vipkv.v1.Standby.SwitchStandby:output_type -> vipkv.v1.StandbyStatus
+	17, // 34: vipkv.v1.Standby.PromoteStandby:output_type -> vipkv.v1.StandbyStatus
+	17, // 35: vipkv.v1.Standby.ResumeStandby:output_type -> vipkv.v1.StandbyStatus
+	17, // 36: vipkv.v1.Standby.RejoinStandby:output_type -> vipkv.v1.StandbyStatus
+	17, // 37: vipkv.v1.Standby.RemoveStandby:output_type -> vipkv.v1.StandbyStatus
+	27, // [27:38] is the sub-list for method output_type
+	16, // [16:27] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_standby_proto_init() }
@@ -1385,13 +1705,14 @@ func file_vipkv_v1_standby_proto_init() {
 	if File_vipkv_v1_standby_proto != nil {
 		return
 	}
+	file_vipkv_v1_standby_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_standby_proto_rawDesc), len(file_vipkv_v1_standby_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   18,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

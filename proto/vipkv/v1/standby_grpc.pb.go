@@ -27,6 +27,7 @@ const (
 	Standby_VerifyStandby_FullMethodName    = "/vipkv.v1.Standby/VerifyStandby"
 	Standby_SwitchStandby_FullMethodName    = "/vipkv.v1.Standby/SwitchStandby"
 	Standby_PromoteStandby_FullMethodName   = "/vipkv.v1.Standby/PromoteStandby"
+	Standby_ResumeStandby_FullMethodName    = "/vipkv.v1.Standby/ResumeStandby"
 	Standby_RejoinStandby_FullMethodName    = "/vipkv.v1.Standby/RejoinStandby"
 	Standby_RemoveStandby_FullMethodName    = "/vipkv.v1.Standby/RemoveStandby"
 )
@@ -57,7 +58,9 @@ type StandbyClient interface {
 	SwitchStandby(ctx context.Context, in *SwitchStandbyRequest, opts ...grpc.CallOption) (*StandbyStatus, error)
 	// PromoteStandby, called on the standby, makes it the primary without the peer. It is refused while the peer can switch.
 	PromoteStandby(ctx context.Context, in *PromoteStandbyRequest, opts ...grpc.CallOption) (*StandbyStatus, error)
-	// RejoinStandby, called where a tenant is SUPERSEDED or STALE, deletes it there and copies it anew from the peer.
+	// ResumeStandby, called on the primary, lets WAITING tenants serve without the peer. It lifts no suspension.
+	ResumeStandby(ctx context.Context, in *ResumeStandbyRequest, opts ...grpc.CallOption) (*StandbyStatus, error)
+	// RejoinStandby, called where a tenant is SUPERSEDED or STALE, copies it anew from the peer, and then deletes the old copy.
 	RejoinStandby(ctx context.Context, in *RejoinStandbyRequest, opts ...grpc.CallOption) (*StandbyStatus, error)
 	// RemoveStandby, called on the standby, deletes its copy. The primary serves on, unpaired.
 	RemoveStandby(ctx context.Context, in *RemoveStandbyRequest, opts ...grpc.CallOption) (*StandbyStatus, error)
@@ -151,6 +154,16 @@ func (c *standbyClient) PromoteStandby(ctx context.Context, in *PromoteStandbyRe
 	return out, nil
 }
 
+func (c *standbyClient) ResumeStandby(ctx context.Context, in *ResumeStandbyRequest, opts ...grpc.CallOption) (*StandbyStatus, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StandbyStatus)
+	err := c.cc.Invoke(ctx, Standby_ResumeStandby_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *standbyClient) RejoinStandby(ctx context.Context, in *RejoinStandbyRequest, opts ...grpc.CallOption) (*StandbyStatus, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(StandbyStatus)
@@ -197,7 +210,9 @@ type StandbyServer interface {
 	SwitchStandby(context.Context, *SwitchStandbyRequest) (*StandbyStatus, error)
 	// PromoteStandby, called on the standby, makes it the primary without the peer. It is refused while the peer can switch.
 	PromoteStandby(context.Context, *PromoteStandbyRequest) (*StandbyStatus, error)
-	// RejoinStandby, called where a tenant is SUPERSEDED or STALE, deletes it there and copies it anew from the peer.
+	// ResumeStandby, called on the primary, lets WAITING tenants serve without the peer. It lifts no suspension.
+	ResumeStandby(context.Context, *ResumeStandbyRequest) (*StandbyStatus, error)
+	// RejoinStandby, called where a tenant is SUPERSEDED or STALE, copies it anew from the peer, and then deletes the old copy.
 	RejoinStandby(context.Context, *RejoinStandbyRequest) (*StandbyStatus, error)
 	// RemoveStandby, called on the standby, deletes its copy. The primary serves on, unpaired.
 	RemoveStandby(context.Context, *RemoveStandbyRequest) (*StandbyStatus, error)
@@ -234,6 +249,9 @@ func (UnimplementedStandbyServer) SwitchStandby(context.Context, *SwitchStandbyR
 }
 func (UnimplementedStandbyServer) PromoteStandby(context.Context, *PromoteStandbyRequest) (*StandbyStatus, error) {
 	return nil, status.Error(codes.Unimplemented, "method PromoteStandby not implemented")
+}
+func (UnimplementedStandbyServer) ResumeStandby(context.Context, *ResumeStandbyRequest) (*StandbyStatus, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResumeStandby not implemented")
 }
 func (UnimplementedStandbyServer) RejoinStandby(context.Context, *RejoinStandbyRequest) (*StandbyStatus, error) {
 	return nil, status.Error(codes.Unimplemented, "method RejoinStandby not implemented")
@@ -406,6 +424,24 @@ func _Standby_PromoteStandby_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Standby_ResumeStandby_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResumeStandbyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StandbyServer).ResumeStandby(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Standby_ResumeStandby_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StandbyServer).ResumeStandby(ctx, req.(*ResumeStandbyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Standby_RejoinStandby_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RejoinStandbyRequest)
 	if err := dec(in); err != nil {
@@ -480,6 +516,10 @@ var Standby_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "PromoteStandby",
 			Handler:    _Standby_PromoteStandby_Handler,
+		},
+		{
+			MethodName: "ResumeStandby",
+			Handler:    _Standby_ResumeStandby_Handler,
 		},
 		{
 			MethodName: "RejoinStandby",

@@ -150,6 +150,7 @@ type PeerRecord struct {
 	AddAfter      uint32                `protobuf:"varint,5,opt,name=add_after,json=addAfter,proto3" json:"add_after,omitempty"`
 	PeerAdds      bool                  `protobuf:"varint,6,opt,name=peer_adds,json=peerAdds,proto3" json:"peer_adds,omitempty"`                                                          // the peer's record has add
 	Revoked       map[uint64]uint64     `protobuf:"bytes,7,rep,name=revoked,proto3" json:"revoked,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // all that the peer has reported in PairStates.revoked
+	Report        *SiteReport           `protobuf:"bytes,40,opt,name=report,proto3" json:"report,omitempty"`                                                                              // the peer's last one; behind the gate version.Readiness
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -233,29 +234,41 @@ func (x *PeerRecord) GetRevoked() map[uint64]uint64 {
 	return nil
 }
 
+func (x *PeerRecord) GetReport() *SiteReport {
+	if x != nil {
+		return x.Report
+	}
+	return nil
+}
+
 // PairRecord is a tenant's part in a pair. It outlasts the pairing, then without a role.
 type PairRecord struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tenant        uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Domain        uint64                 `protobuf:"fixed64,3,opt,name=domain,proto3" json:"domain,omitempty"`                      // TenantKeys.domain_id, by which the clusters match their tenants
-	ClusterId     string                 `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // that has written the record
-	PeerId        string                 `protobuf:"bytes,5,opt,name=peer_id,json=peerId,proto3" json:"peer_id,omitempty"`
-	PeerTenant    uint32                 `protobuf:"varint,6,opt,name=peer_tenant,json=peerTenant,proto3" json:"peer_tenant,omitempty"` // for a standby: the tenant's id in the peer
-	Role          v1.PairRole            `protobuf:"varint,7,opt,name=role,proto3,enum=vipkv.v1.PairRole" json:"role,omitempty"`
-	Step          PairRecord_Step        `protobuf:"varint,8,opt,name=step,proto3,enum=vipkv.node.v1.PairRecord_Step" json:"step,omitempty"`
-	Generation    uint64                 `protobuf:"varint,9,opt,name=generation,proto3" json:"generation,omitempty"` // from 1; a switch adds 1, and a promotion 2, so it wins against an unfinished switch
-	Journal       uint64                 `protobuf:"fixed64,10,opt,name=journal,proto3" json:"journal,omitempty"`     // drawn for each first copy; see proto.Pairing
-	At            uint64                 `protobuf:"fixed64,11,opt,name=at,proto3" json:"at,omitempty"`               // the position at the last switch or promotion
-	Since         uint64                 `protobuf:"fixed64,12,opt,name=since,proto3" json:"since,omitempty"`         // when the tenant last became the primary or superseded; 0: it has never changed sides
-	Resumed       uint64                 `protobuf:"fixed64,13,opt,name=resumed,proto3" json:"resumed,omitempty"`     // when an operator last let it serve without the peer
-	Origin        []byte                 `protobuf:"bytes,14,opt,name=origin,proto3" json:"origin,omitempty"`         // stands for the cluster's id in the tokens of watches and syncs; a promotion draws a new one
-	FormerOrigin  []byte                 `protobuf:"bytes,15,opt,name=former_origin,json=formerOrigin,proto3" json:"former_origin,omitempty"`
-	Require       map[string]string      `protobuf:"bytes,16,rep,name=require,proto3" json:"require,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // labels for the standby's placement
-	Overridden    bool                   `protobuf:"varint,17,opt,name=overridden,proto3" json:"overridden,omitempty"`                                                                    // require does not follow the primary's policy
-	Unswept       bool                   `protobuf:"varint,18,opt,name=unswept,proto3" json:"unswept,omitempty"`                                                                          // the journal has ended, and its entries may still be stored
-	Reason        string                 `protobuf:"bytes,19,opt,name=reason,proto3" json:"reason,omitempty"`                                                                             // why it is STALE
-	Whole         bool                   `protobuf:"varint,20,opt,name=whole,proto3" json:"whole,omitempty"`                                                                              // the first copy is known to be finished
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Tenant       uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Name         string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Domain       uint64                 `protobuf:"fixed64,3,opt,name=domain,proto3" json:"domain,omitempty"`                      // TenantKeys.domain_id, by which the clusters match their tenants
+	ClusterId    string                 `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // that has written the record
+	PeerId       string                 `protobuf:"bytes,5,opt,name=peer_id,json=peerId,proto3" json:"peer_id,omitempty"`
+	PeerTenant   uint32                 `protobuf:"varint,6,opt,name=peer_tenant,json=peerTenant,proto3" json:"peer_tenant,omitempty"` // for a standby: the tenant's id in the peer
+	Role         v1.PairRole            `protobuf:"varint,7,opt,name=role,proto3,enum=vipkv.v1.PairRole" json:"role,omitempty"`
+	Step         PairRecord_Step        `protobuf:"varint,8,opt,name=step,proto3,enum=vipkv.node.v1.PairRecord_Step" json:"step,omitempty"`
+	Generation   uint64                 `protobuf:"varint,9,opt,name=generation,proto3" json:"generation,omitempty"` // from 1; a switch adds 1, and a promotion 2, so it wins against an unfinished switch
+	Journal      uint64                 `protobuf:"fixed64,10,opt,name=journal,proto3" json:"journal,omitempty"`     // drawn for each first copy; see proto.Pairing
+	At           uint64                 `protobuf:"fixed64,11,opt,name=at,proto3" json:"at,omitempty"`               // the position at the last switch or promotion
+	Since        uint64                 `protobuf:"fixed64,12,opt,name=since,proto3" json:"since,omitempty"`         // when the tenant last became the primary or superseded; 0: it has never changed sides
+	Resumed      uint64                 `protobuf:"fixed64,13,opt,name=resumed,proto3" json:"resumed,omitempty"`     // when an operator last let it serve without the peer
+	Origin       []byte                 `protobuf:"bytes,14,opt,name=origin,proto3" json:"origin,omitempty"`         // stands for the cluster's id in the tokens of watches and syncs; a promotion draws a new one
+	FormerOrigin []byte                 `protobuf:"bytes,15,opt,name=former_origin,json=formerOrigin,proto3" json:"former_origin,omitempty"`
+	Require      map[string]string      `protobuf:"bytes,16,rep,name=require,proto3" json:"require,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // labels for the standby's placement
+	Overridden   bool                   `protobuf:"varint,17,opt,name=overridden,proto3" json:"overridden,omitempty"`                                                                    // require does not follow the primary's policy
+	Unswept      bool                   `protobuf:"varint,18,opt,name=unswept,proto3" json:"unswept,omitempty"`                                                                          // the journal has ended, and its entries may still be stored
+	Reason       string                 `protobuf:"bytes,19,opt,name=reason,proto3" json:"reason,omitempty"`                                                                             // why it is STALE
+	Whole        bool                   `protobuf:"varint,20,opt,name=whole,proto3" json:"whole,omitempty"`                                                                              // the first copy is known to be finished
+	// These fields are behind the gate version.Readiness.
+	MaxLagMs      int64  `protobuf:"varint,45,opt,name=max_lag_ms,json=maxLagMs,proto3" json:"max_lag_ms,omitempty"` // see AddStandbyRequest
+	Bounded       bool   `protobuf:"varint,46,opt,name=bounded,proto3" json:"bounded,omitempty"`                     // primary: max_lag_ms is enforced
+	Kept          bool   `protobuf:"varint,47,opt,name=kept,proto3" json:"kept,omitempty"`                           // a stale or superseded copy that stays until a new one is complete
+	Replaces      uint32 `protobuf:"varint,48,opt,name=replaces,proto3" json:"replaces,omitempty"`                   // for that new copy, the kept tenant; until it takes its place, it has another name and no records
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -428,6 +441,34 @@ func (x *PairRecord) GetWhole() bool {
 		return x.Whole
 	}
 	return false
+}
+
+func (x *PairRecord) GetMaxLagMs() int64 {
+	if x != nil {
+		return x.MaxLagMs
+	}
+	return 0
+}
+
+func (x *PairRecord) GetBounded() bool {
+	if x != nil {
+		return x.Bounded
+	}
+	return false
+}
+
+func (x *PairRecord) GetKept() bool {
+	if x != nil {
+		return x.Kept
+	}
+	return false
+}
+
+func (x *PairRecord) GetReplaces() uint32 {
+	if x != nil {
+		return x.Replaces
+	}
+	return 0
 }
 
 type PairList struct {
@@ -779,6 +820,9 @@ type PairStates struct {
 	ClusterId      string                 `protobuf:"bytes,6,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// By node, the number up to which its certificates are invalid. For a removed node, that is the largest number.
 	Revoked       map[uint64]uint64 `protobuf:"bytes,7,rep,name=revoked,proto3" json:"revoked,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Report        *SiteReport       `protobuf:"bytes,40,opt,name=report,proto3" json:"report,omitempty"`                        // absent until the cluster has checked its readiness
+	Asks          uint64            `protobuf:"fixed64,41,opt,name=asks,proto3" json:"asks,omitempty"`                          // not 0: its calls fail, so it asks for Link.Tell; identifies its runner
+	LinkError     string            `protobuf:"bytes,42,opt,name=link_error,json=linkError,proto3" json:"link_error,omitempty"` // why they fail, if that has lasted
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -862,6 +906,148 @@ func (x *PairStates) GetRevoked() map[uint64]uint64 {
 	return nil
 }
 
+func (x *PairStates) GetReport() *SiteReport {
+	if x != nil {
+		return x.Report
+	}
+	return nil
+}
+
+func (x *PairStates) GetAsks() uint64 {
+	if x != nil {
+		return x.Asks
+	}
+	return 0
+}
+
+func (x *PairStates) GetLinkError() string {
+	if x != nil {
+		return x.LinkError
+	}
+	return ""
+}
+
+// SiteReport is what a cluster must still know of its peer when that is lost.
+type SiteReport struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Addresses      []string               `protobuf:"bytes,1,rep,name=addresses,proto3" json:"addresses,omitempty"` // that its nodes advertise
+	Unprotected    *v1.TenantNames        `protobuf:"bytes,2,opt,name=unprotected,proto3" json:"unprotected,omitempty"`
+	MaxLagMs       int64                  `protobuf:"varint,3,opt,name=max_lag_ms,json=maxLagMs,proto3" json:"max_lag_ms,omitempty"` // of PeerRecord.add
+	ClusterVersion uint32                 `protobuf:"varint,4,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *SiteReport) Reset() {
+	*x = SiteReport{}
+	mi := &file_vipkv_node_v1_pair_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SiteReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SiteReport) ProtoMessage() {}
+
+func (x *SiteReport) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_pair_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SiteReport.ProtoReflect.Descriptor instead.
+func (*SiteReport) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_pair_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *SiteReport) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+func (x *SiteReport) GetUnprotected() *v1.TenantNames {
+	if x != nil {
+		return x.Unprotected
+	}
+	return nil
+}
+
+func (x *SiteReport) GetMaxLagMs() int64 {
+	if x != nil {
+		return x.MaxLagMs
+	}
+	return 0
+}
+
+func (x *SiteReport) GetClusterVersion() uint32 {
+	if x != nil {
+		return x.ClusterVersion
+	}
+	return 0
+}
+
+type TellRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Asked         *PairStates            `protobuf:"bytes,1,opt,name=asked,proto3" json:"asked,omitempty"`   // the called cluster's last answer of State
+	States        *PairStates            `protobuf:"bytes,2,opt,name=states,proto3" json:"states,omitempty"` // the caller's, read after that
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TellRequest) Reset() {
+	*x = TellRequest{}
+	mi := &file_vipkv_node_v1_pair_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TellRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TellRequest) ProtoMessage() {}
+
+func (x *TellRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_pair_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TellRequest.ProtoReflect.Descriptor instead.
+func (*TellRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_pair_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *TellRequest) GetAsked() *PairStates {
+	if x != nil {
+		return x.Asked
+	}
+	return nil
+}
+
+func (x *TellRequest) GetStates() *PairStates {
+	if x != nil {
+		return x.States
+	}
+	return nil
+}
+
 type LinkRound struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Round          *JournalRoundResponse  `protobuf:"bytes,1,opt,name=round,proto3" json:"round,omitempty"`
@@ -872,7 +1058,7 @@ type LinkRound struct {
 
 func (x *LinkRound) Reset() {
 	*x = LinkRound{}
-	mi := &file_vipkv_node_v1_pair_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_pair_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -884,7 +1070,7 @@ func (x *LinkRound) String() string {
 func (*LinkRound) ProtoMessage() {}
 
 func (x *LinkRound) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_pair_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_pair_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -897,7 +1083,7 @@ func (x *LinkRound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkRound.ProtoReflect.Descriptor instead.
 func (*LinkRound) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_pair_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_node_v1_pair_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LinkRound) GetRound() *JournalRoundResponse {
@@ -923,7 +1109,7 @@ type Candidates struct {
 
 func (x *Candidates) Reset() {
 	*x = Candidates{}
-	mi := &file_vipkv_node_v1_pair_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_pair_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -935,7 +1121,7 @@ func (x *Candidates) String() string {
 func (*Candidates) ProtoMessage() {}
 
 func (x *Candidates) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_pair_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_pair_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -948,7 +1134,7 @@ func (x *Candidates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Candidates.ProtoReflect.Descriptor instead.
 func (*Candidates) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_pair_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_node_v1_pair_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Candidates) GetTenants() []*Candidates_Candidate {
@@ -965,13 +1151,15 @@ type PairStates_State struct {
 	Position      uint64                 `protobuf:"fixed64,3,opt,name=position,proto3" json:"position,omitempty"` // of a standby whose first copy is finished
 	LagMs         int64                  `protobuf:"varint,4,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`
 	CopiedBytes   uint64                 `protobuf:"varint,5,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"`
+	Promotable    bool                   `protobuf:"varint,40,opt,name=promotable,proto3" json:"promotable,omitempty"`
+	BackedUp      bool                   `protobuf:"varint,41,opt,name=backed_up,json=backedUp,proto3" json:"backed_up,omitempty"` // a backup job of the cluster includes the tenant's name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PairStates_State) Reset() {
 	*x = PairStates_State{}
-	mi := &file_vipkv_node_v1_pair_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_pair_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -983,7 +1171,7 @@ func (x *PairStates_State) String() string {
 func (*PairStates_State) ProtoMessage() {}
 
 func (x *PairStates_State) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_pair_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_pair_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1034,6 +1222,20 @@ func (x *PairStates_State) GetCopiedBytes() uint64 {
 	return 0
 }
 
+func (x *PairStates_State) GetPromotable() bool {
+	if x != nil {
+		return x.Promotable
+	}
+	return false
+}
+
+func (x *PairStates_State) GetBackedUp() bool {
+	if x != nil {
+		return x.BackedUp
+	}
+	return false
+}
+
 type Candidates_Candidate struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pair          *PairRecord            `protobuf:"bytes,1,opt,name=pair,proto3" json:"pair,omitempty"`
@@ -1044,7 +1246,7 @@ type Candidates_Candidate struct {
 
 func (x *Candidates_Candidate) Reset() {
 	*x = Candidates_Candidate{}
-	mi := &file_vipkv_node_v1_pair_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_pair_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1056,7 +1258,7 @@ func (x *Candidates_Candidate) String() string {
 func (*Candidates_Candidate) ProtoMessage() {}
 
 func (x *Candidates_Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_pair_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_pair_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1069,7 +1271,7 @@ func (x *Candidates_Candidate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Candidates_Candidate.ProtoReflect.Descriptor instead.
 func (*Candidates_Candidate) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_pair_proto_rawDescGZIP(), []int{11, 0}
+	return file_vipkv_node_v1_pair_proto_rawDescGZIP(), []int{13, 0}
 }
 
 func (x *Candidates_Candidate) GetPair() *PairRecord {
@@ -1092,7 +1294,7 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\n" +
 	"\x18vipkv/node/v1/pair.proto\x12\rvipkv.node.v1\x1a\x1avipkv/node/v1/access.proto\x1a\x1bvipkv/node/v1/journal.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x18vipkv/node/v1/past.proto\x1a\x1bvipkv/node/v1/records.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x16vipkv/v1/standby.proto\" \n" +
 	"\x0eUncheckedSince\x12\x0e\n" +
-	"\x02at\x18\x01 \x01(\x06R\x02at\"\xca\x02\n" +
+	"\x02at\x18\x01 \x01(\x06R\x02at\"\xfd\x02\n" +
 	"\n" +
 	"PeerRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
@@ -1102,10 +1304,11 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\x03add\x18\x04 \x01(\v2\x1b.vipkv.v1.AddStandbyRequestR\x03add\x12\x1b\n" +
 	"\tadd_after\x18\x05 \x01(\rR\baddAfter\x12\x1b\n" +
 	"\tpeer_adds\x18\x06 \x01(\bR\bpeerAdds\x12@\n" +
-	"\arevoked\x18\a \x03(\v2&.vipkv.node.v1.PeerRecord.RevokedEntryR\arevoked\x1a:\n" +
+	"\arevoked\x18\a \x03(\v2&.vipkv.node.v1.PeerRecord.RevokedEntryR\arevoked\x121\n" +
+	"\x06report\x18( \x01(\v2\x19.vipkv.node.v1.SiteReportR\x06report\x1a:\n" +
 	"\fRevokedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xbf\x06\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xa7\a\n" +
 	"\n" +
 	"PairRecord\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
@@ -1134,7 +1337,12 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"overridden\x12\x18\n" +
 	"\aunswept\x18\x12 \x01(\bR\aunswept\x12\x16\n" +
 	"\x06reason\x18\x13 \x01(\tR\x06reason\x12\x14\n" +
-	"\x05whole\x18\x14 \x01(\bR\x05whole\x1a:\n" +
+	"\x05whole\x18\x14 \x01(\bR\x05whole\x12\x1c\n" +
+	"\n" +
+	"max_lag_ms\x18- \x01(\x03R\bmaxLagMs\x12\x18\n" +
+	"\abounded\x18. \x01(\bR\abounded\x12\x12\n" +
+	"\x04kept\x18/ \x01(\bR\x04kept\x12\x1a\n" +
+	"\breplaces\x180 \x01(\rR\breplaces\x1a:\n" +
 	"\fRequireEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9a\x01\n" +
@@ -1173,7 +1381,7 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\x05roles\x18\x05 \x03(\v2\x0e.vipkv.v1.RoleR\x05roles\x129\n" +
 	"\bbarriers\x18\x06 \x01(\v2\x1d.vipkv.node.v1.BarriersRecordR\bbarriers\"K\n" +
 	"\x11CopiedRecordsList\x126\n" +
-	"\atenants\x18\x01 \x03(\v2\x1c.vipkv.node.v1.CopiedRecordsR\atenants\"\xf5\x04\n" +
+	"\atenants\x18\x01 \x03(\v2\x1c.vipkv.node.v1.CopiedRecordsR\atenants\"\x98\x06\n" +
 	"\n" +
 	"PairStates\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x06R\x03now\x12'\n" +
@@ -1183,19 +1391,37 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\x04adds\x18\x05 \x01(\bR\x04adds\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x06 \x01(\tR\tclusterId\x12@\n" +
-	"\arevoked\x18\a \x03(\v2&.vipkv.node.v1.PairStates.RevokedEntryR\arevoked\x1a\xbf\x01\n" +
+	"\arevoked\x18\a \x03(\v2&.vipkv.node.v1.PairStates.RevokedEntryR\arevoked\x121\n" +
+	"\x06report\x18( \x01(\v2\x19.vipkv.node.v1.SiteReportR\x06report\x12\x12\n" +
+	"\x04asks\x18) \x01(\x06R\x04asks\x12\x1d\n" +
+	"\n" +
+	"link_error\x18* \x01(\tR\tlinkError\x1a\xfc\x01\n" +
 	"\x05State\x12-\n" +
 	"\x04pair\x18\x01 \x01(\v2\x19.vipkv.node.v1.PairRecordR\x04pair\x121\n" +
 	"\x05stamp\x18\x02 \x01(\v2\x1b.vipkv.node.v1.RecordsStampR\x05stamp\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x06R\bposition\x12\x15\n" +
 	"\x06lag_ms\x18\x04 \x01(\x03R\x05lagMs\x12!\n" +
-	"\fcopied_bytes\x18\x05 \x01(\x04R\vcopiedBytes\x1a;\n" +
+	"\fcopied_bytes\x18\x05 \x01(\x04R\vcopiedBytes\x12\x1e\n" +
+	"\n" +
+	"promotable\x18( \x01(\bR\n" +
+	"promotable\x12\x1b\n" +
+	"\tbacked_up\x18) \x01(\bR\bbackedUp\x1a;\n" +
 	"\rProblemsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
 	"\fRevokedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"o\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xaa\x01\n" +
+	"\n" +
+	"SiteReport\x12\x1c\n" +
+	"\taddresses\x18\x01 \x03(\tR\taddresses\x127\n" +
+	"\vunprotected\x18\x02 \x01(\v2\x15.vipkv.v1.TenantNamesR\vunprotected\x12\x1c\n" +
+	"\n" +
+	"max_lag_ms\x18\x03 \x01(\x03R\bmaxLagMs\x12'\n" +
+	"\x0fcluster_version\x18\x04 \x01(\rR\x0eclusterVersion\"q\n" +
+	"\vTellRequest\x12/\n" +
+	"\x05asked\x18\x01 \x01(\v2\x19.vipkv.node.v1.PairStatesR\x05asked\x121\n" +
+	"\x06states\x18\x02 \x01(\v2\x19.vipkv.node.v1.PairStatesR\x06states\"o\n" +
 	"\tLinkRound\x129\n" +
 	"\x05round\x18\x01 \x01(\v2#.vipkv.node.v1.JournalRoundResponseR\x05round\x12'\n" +
 	"\x0frecords_version\x18\x02 \x01(\x06R\x0erecordsVersion\"\xb6\x01\n" +
@@ -1204,13 +1430,14 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\atenants\x18\x01 \x03(\v2#.vipkv.node.v1.Candidates.CandidateR\atenants\x1ai\n" +
 	"\tCandidate\x12-\n" +
 	"\x04pair\x18\x01 \x01(\v2\x19.vipkv.node.v1.PairRecordR\x04pair\x12-\n" +
-	"\x04keys\x18\x02 \x01(\v2\x19.vipkv.node.v1.TenantKeysR\x04keys2\xb0\x06\n" +
+	"\x04keys\x18\x02 \x01(\v2\x19.vipkv.node.v1.TenantKeysR\x04keys2\xea\x06\n" +
 	"\x04Link\x12,\n" +
 	"\x04Site\x12\x14.vipkv.node.v1.Empty\x1a\x0e.vipkv.v1.Site\x123\n" +
 	"\x05Greet\x12\x14.vipkv.node.v1.Empty\x1a\x14.vipkv.node.v1.Empty\x12\\\n" +
 	"\x0eShareAuthority\x12$.vipkv.node.v1.ClientAuthorityRecord\x1a$.vipkv.node.v1.ClientAuthorityRecord\x128\n" +
 	"\x05Check\x12\x19.vipkv.node.v1.Candidates\x1a\x14.vipkv.node.v1.Empty\x128\n" +
-	"\x05State\x12\x14.vipkv.node.v1.Empty\x1a\x19.vipkv.node.v1.PairStates\x12D\n" +
+	"\x05State\x12\x14.vipkv.node.v1.Empty\x1a\x19.vipkv.node.v1.PairStates\x128\n" +
+	"\x04Tell\x12\x1a.vipkv.node.v1.TellRequest\x1a\x14.vipkv.node.v1.Empty\x12D\n" +
 	"\aRecords\x12\x17.vipkv.node.v1.PairList\x1a .vipkv.node.v1.CopiedRecordsList\x126\n" +
 	"\x05Yield\x12\x17.vipkv.node.v1.PairList\x1a\x14.vipkv.node.v1.Empty\x12>\n" +
 	"\aRelease\x12\x1d.vipkv.node.v1.ReleaseRequest\x1a\x14.vipkv.node.v1.Empty\x12P\n" +
@@ -1236,7 +1463,7 @@ func file_vipkv_node_v1_pair_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_pair_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_node_v1_pair_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_vipkv_node_v1_pair_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_vipkv_node_v1_pair_proto_goTypes = []any{
 	(PairRecord_Step)(0),          // 0: vipkv.node.v1.PairRecord.Step
 	(*UncheckedSince)(nil),        // 1: vipkv.node.v1.UncheckedSince
@@ -1249,92 +1476,102 @@ var file_vipkv_node_v1_pair_proto_goTypes = []any{
 	(*CopiedRecords)(nil),         // 8: vipkv.node.v1.CopiedRecords
 	(*CopiedRecordsList)(nil),     // 9: vipkv.node.v1.CopiedRecordsList
 	(*PairStates)(nil),            // 10: vipkv.node.v1.PairStates
-	(*LinkRound)(nil),             // 11: vipkv.node.v1.LinkRound
-	(*Candidates)(nil),            // 12: vipkv.node.v1.Candidates
-	nil,                           // 13: vipkv.node.v1.PeerRecord.RevokedEntry
-	nil,                           // 14: vipkv.node.v1.PairRecord.RequireEntry
-	(*PairStates_State)(nil),      // 15: vipkv.node.v1.PairStates.State
-	nil,                           // 16: vipkv.node.v1.PairStates.ProblemsEntry
-	nil,                           // 17: vipkv.node.v1.PairStates.RevokedEntry
-	(*Candidates_Candidate)(nil),  // 18: vipkv.node.v1.Candidates.Candidate
-	(*v1.Site)(nil),               // 19: vipkv.v1.Site
-	(*v1.AddStandbyRequest)(nil),  // 20: vipkv.v1.AddStandbyRequest
-	(v1.PairRole)(0),              // 21: vipkv.v1.PairRole
-	(*TenantRecord)(nil),          // 22: vipkv.node.v1.TenantRecord
-	(*Access)(nil),                // 23: vipkv.node.v1.Access
-	(*v1.Role)(nil),               // 24: vipkv.v1.Role
-	(*BarriersRecord)(nil),        // 25: vipkv.node.v1.BarriersRecord
-	(*JournalRoundResponse)(nil),  // 26: vipkv.node.v1.JournalRoundResponse
-	(*TenantKeys)(nil),            // 27: vipkv.node.v1.TenantKeys
-	(*Empty)(nil),                 // 28: vipkv.node.v1.Empty
-	(*ClientAuthorityRecord)(nil), // 29: vipkv.node.v1.ClientAuthorityRecord
-	(*JournalBeginRequest)(nil),   // 30: vipkv.node.v1.JournalBeginRequest
-	(*JournalRoundRequest)(nil),   // 31: vipkv.node.v1.JournalRoundRequest
-	(*JournalRowsRequest)(nil),    // 32: vipkv.node.v1.JournalRowsRequest
-	(*JournalTrimRequest)(nil),    // 33: vipkv.node.v1.JournalTrimRequest
-	(*JournalBeginResponse)(nil),  // 34: vipkv.node.v1.JournalBeginResponse
-	(*JournalRowsResponse)(nil),   // 35: vipkv.node.v1.JournalRowsResponse
-	(*JournalTrimResponse)(nil),   // 36: vipkv.node.v1.JournalTrimResponse
+	(*SiteReport)(nil),            // 11: vipkv.node.v1.SiteReport
+	(*TellRequest)(nil),           // 12: vipkv.node.v1.TellRequest
+	(*LinkRound)(nil),             // 13: vipkv.node.v1.LinkRound
+	(*Candidates)(nil),            // 14: vipkv.node.v1.Candidates
+	nil,                           // 15: vipkv.node.v1.PeerRecord.RevokedEntry
+	nil,                           // 16: vipkv.node.v1.PairRecord.RequireEntry
+	(*PairStates_State)(nil),      // 17: vipkv.node.v1.PairStates.State
+	nil,                           // 18: vipkv.node.v1.PairStates.ProblemsEntry
+	nil,                           // 19: vipkv.node.v1.PairStates.RevokedEntry
+	(*Candidates_Candidate)(nil),  // 20: vipkv.node.v1.Candidates.Candidate
+	(*v1.Site)(nil),               // 21: vipkv.v1.Site
+	(*v1.AddStandbyRequest)(nil),  // 22: vipkv.v1.AddStandbyRequest
+	(v1.PairRole)(0),              // 23: vipkv.v1.PairRole
+	(*TenantRecord)(nil),          // 24: vipkv.node.v1.TenantRecord
+	(*Access)(nil),                // 25: vipkv.node.v1.Access
+	(*v1.Role)(nil),               // 26: vipkv.v1.Role
+	(*BarriersRecord)(nil),        // 27: vipkv.node.v1.BarriersRecord
+	(*v1.TenantNames)(nil),        // 28: vipkv.v1.TenantNames
+	(*JournalRoundResponse)(nil),  // 29: vipkv.node.v1.JournalRoundResponse
+	(*TenantKeys)(nil),            // 30: vipkv.node.v1.TenantKeys
+	(*Empty)(nil),                 // 31: vipkv.node.v1.Empty
+	(*ClientAuthorityRecord)(nil), // 32: vipkv.node.v1.ClientAuthorityRecord
+	(*JournalBeginRequest)(nil),   // 33: vipkv.node.v1.JournalBeginRequest
+	(*JournalRoundRequest)(nil),   // 34: vipkv.node.v1.JournalRoundRequest
+	(*JournalRowsRequest)(nil),    // 35: vipkv.node.v1.JournalRowsRequest
+	(*JournalTrimRequest)(nil),    // 36: vipkv.node.v1.JournalTrimRequest
+	(*JournalBeginResponse)(nil),  // 37: vipkv.node.v1.JournalBeginResponse
+	(*JournalRowsResponse)(nil),   // 38: vipkv.node.v1.JournalRowsResponse
+	(*JournalTrimResponse)(nil),   // 39: vipkv.node.v1.JournalTrimResponse
 }
 var file_vipkv_node_v1_pair_proto_depIdxs = []int32{
-	19, // 0: vipkv.node.v1.PeerRecord.peer:type_name -> vipkv.v1.Site
-	20, // 1: vipkv.node.v1.PeerRecord.add:type_name -> vipkv.v1.AddStandbyRequest
-	13, // 2: vipkv.node.v1.PeerRecord.revoked:type_name -> vipkv.node.v1.PeerRecord.RevokedEntry
-	21, // 3: vipkv.node.v1.PairRecord.role:type_name -> vipkv.v1.PairRole
-	0,  // 4: vipkv.node.v1.PairRecord.step:type_name -> vipkv.node.v1.PairRecord.Step
-	14, // 5: vipkv.node.v1.PairRecord.require:type_name -> vipkv.node.v1.PairRecord.RequireEntry
-	3,  // 6: vipkv.node.v1.PairList.pairs:type_name -> vipkv.node.v1.PairRecord
-	3,  // 7: vipkv.node.v1.ReleaseRequest.pairs:type_name -> vipkv.node.v1.PairRecord
-	6,  // 8: vipkv.node.v1.CopyMark.stamp:type_name -> vipkv.node.v1.RecordsStamp
-	3,  // 9: vipkv.node.v1.CopiedRecords.pair:type_name -> vipkv.node.v1.PairRecord
-	7,  // 10: vipkv.node.v1.CopiedRecords.mark:type_name -> vipkv.node.v1.CopyMark
-	22, // 11: vipkv.node.v1.CopiedRecords.tenant:type_name -> vipkv.node.v1.TenantRecord
-	23, // 12: vipkv.node.v1.CopiedRecords.access:type_name -> vipkv.node.v1.Access
-	24, // 13: vipkv.node.v1.CopiedRecords.roles:type_name -> vipkv.v1.Role
-	25, // 14: vipkv.node.v1.CopiedRecords.barriers:type_name -> vipkv.node.v1.BarriersRecord
-	8,  // 15: vipkv.node.v1.CopiedRecordsList.tenants:type_name -> vipkv.node.v1.CopiedRecords
-	15, // 16: vipkv.node.v1.PairStates.states:type_name -> vipkv.node.v1.PairStates.State
-	16, // 17: vipkv.node.v1.PairStates.problems:type_name -> vipkv.node.v1.PairStates.ProblemsEntry
-	17, // 18: vipkv.node.v1.PairStates.revoked:type_name -> vipkv.node.v1.PairStates.RevokedEntry
-	26, // 19: vipkv.node.v1.LinkRound.round:type_name -> vipkv.node.v1.JournalRoundResponse
-	18, // 20: vipkv.node.v1.Candidates.tenants:type_name -> vipkv.node.v1.Candidates.Candidate
-	3,  // 21: vipkv.node.v1.PairStates.State.pair:type_name -> vipkv.node.v1.PairRecord
-	6,  // 22: vipkv.node.v1.PairStates.State.stamp:type_name -> vipkv.node.v1.RecordsStamp
-	3,  // 23: vipkv.node.v1.Candidates.Candidate.pair:type_name -> vipkv.node.v1.PairRecord
-	27, // 24: vipkv.node.v1.Candidates.Candidate.keys:type_name -> vipkv.node.v1.TenantKeys
-	28, // 25: vipkv.node.v1.Link.Site:input_type -> vipkv.node.v1.Empty
-	28, // 26: vipkv.node.v1.Link.Greet:input_type -> vipkv.node.v1.Empty
-	29, // 27: vipkv.node.v1.Link.ShareAuthority:input_type -> vipkv.node.v1.ClientAuthorityRecord
-	12, // 28: vipkv.node.v1.Link.Check:input_type -> vipkv.node.v1.Candidates
-	28, // 29: vipkv.node.v1.Link.State:input_type -> vipkv.node.v1.Empty
-	4,  // 30: vipkv.node.v1.Link.Records:input_type -> vipkv.node.v1.PairList
-	4,  // 31: vipkv.node.v1.Link.Yield:input_type -> vipkv.node.v1.PairList
-	5,  // 32: vipkv.node.v1.Link.Release:input_type -> vipkv.node.v1.ReleaseRequest
-	30, // 33: vipkv.node.v1.Link.Begin:input_type -> vipkv.node.v1.JournalBeginRequest
-	31, // 34: vipkv.node.v1.Link.Round:input_type -> vipkv.node.v1.JournalRoundRequest
-	32, // 35: vipkv.node.v1.Link.Rows:input_type -> vipkv.node.v1.JournalRowsRequest
-	33, // 36: vipkv.node.v1.Link.Trim:input_type -> vipkv.node.v1.JournalTrimRequest
-	28, // 37: vipkv.node.v1.PairMember.Refresh:input_type -> vipkv.node.v1.Empty
-	28, // 38: vipkv.node.v1.PairMember.Unchecked:input_type -> vipkv.node.v1.Empty
-	19, // 39: vipkv.node.v1.Link.Site:output_type -> vipkv.v1.Site
-	28, // 40: vipkv.node.v1.Link.Greet:output_type -> vipkv.node.v1.Empty
-	29, // 41: vipkv.node.v1.Link.ShareAuthority:output_type -> vipkv.node.v1.ClientAuthorityRecord
-	28, // 42: vipkv.node.v1.Link.Check:output_type -> vipkv.node.v1.Empty
-	10, // 43: vipkv.node.v1.Link.State:output_type -> vipkv.node.v1.PairStates
-	9,  // 44: vipkv.node.v1.Link.Records:output_type -> vipkv.node.v1.CopiedRecordsList
-	28, // 45: vipkv.node.v1.Link.Yield:output_type -> vipkv.node.v1.Empty
-	28, // 46: vipkv.node.v1.Link.Release:output_type -> vipkv.node.v1.Empty
-	34, // 47: vipkv.node.v1.Link.Begin:output_type -> vipkv.node.v1.JournalBeginResponse
-	11, // 48: vipkv.node.v1.Link.Round:output_type -> vipkv.node.v1.LinkRound
-	35, // 49: vipkv.node.v1.Link.Rows:output_type -> vipkv.node.v1.JournalRowsResponse
-	36, // 50: vipkv.node.v1.Link.Trim:output_type -> vipkv.node.v1.JournalTrimResponse
-	28, // 51: vipkv.node.v1.PairMember.Refresh:output_type -> vipkv.node.v1.Empty
-	1,  // 52: vipkv.node.v1.PairMember.Unchecked:output_type -> vipkv.node.v1.UncheckedSince
-	39, // [39:53] is the sub-list for method output_type
-	25, // [25:39] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	21, // 0: vipkv.node.v1.PeerRecord.peer:type_name -> vipkv.v1.Site
+	22, // 1: vipkv.node.v1.PeerRecord.add:type_name -> vipkv.v1.AddStandbyRequest
+	15, // 2: vipkv.node.v1.PeerRecord.revoked:type_name -> vipkv.node.v1.PeerRecord.RevokedEntry
+	11, // 3: vipkv.node.v1.PeerRecord.report:type_name -> vipkv.node.v1.SiteReport
+	23, // 4: vipkv.node.v1.PairRecord.role:type_name -> vipkv.v1.PairRole
+	0,  // 5: vipkv.node.v1.PairRecord.step:type_name -> vipkv.node.v1.PairRecord.Step
+	16, // 6: vipkv.node.v1.PairRecord.require:type_name -> vipkv.node.v1.PairRecord.RequireEntry
+	3,  // 7: vipkv.node.v1.PairList.pairs:type_name -> vipkv.node.v1.PairRecord
+	3,  // 8: vipkv.node.v1.ReleaseRequest.pairs:type_name -> vipkv.node.v1.PairRecord
+	6,  // 9: vipkv.node.v1.CopyMark.stamp:type_name -> vipkv.node.v1.RecordsStamp
+	3,  // 10: vipkv.node.v1.CopiedRecords.pair:type_name -> vipkv.node.v1.PairRecord
+	7,  // 11: vipkv.node.v1.CopiedRecords.mark:type_name -> vipkv.node.v1.CopyMark
+	24, // 12: vipkv.node.v1.CopiedRecords.tenant:type_name -> vipkv.node.v1.TenantRecord
+	25, // 13: vipkv.node.v1.CopiedRecords.access:type_name -> vipkv.node.v1.Access
+	26, // 14: vipkv.node.v1.CopiedRecords.roles:type_name -> vipkv.v1.Role
+	27, // 15: vipkv.node.v1.CopiedRecords.barriers:type_name -> vipkv.node.v1.BarriersRecord
+	8,  // 16: vipkv.node.v1.CopiedRecordsList.tenants:type_name -> vipkv.node.v1.CopiedRecords
+	17, // 17: vipkv.node.v1.PairStates.states:type_name -> vipkv.node.v1.PairStates.State
+	18, // 18: vipkv.node.v1.PairStates.problems:type_name -> vipkv.node.v1.PairStates.ProblemsEntry
+	19, // 19: vipkv.node.v1.PairStates.revoked:type_name -> vipkv.node.v1.PairStates.RevokedEntry
+	11, // 20: vipkv.node.v1.PairStates.report:type_name -> vipkv.node.v1.SiteReport
+	28, // 21: vipkv.node.v1.SiteReport.unprotected:type_name -> vipkv.v1.TenantNames
+	10, // 22: vipkv.node.v1.TellRequest.asked:type_name -> vipkv.node.v1.PairStates
+	10, // 23: vipkv.node.v1.TellRequest.states:type_name -> vipkv.node.v1.PairStates
+	29, // 24: vipkv.node.v1.LinkRound.round:type_name -> vipkv.node.v1.JournalRoundResponse
+	20, // 25: vipkv.node.v1.Candidates.tenants:type_name -> vipkv.node.v1.Candidates.Candidate
+	3,  // 26: vipkv.node.v1.PairStates.State.pair:type_name -> vipkv.node.v1.PairRecord
+	6,  // 27: vipkv.node.v1.PairStates.State.stamp:type_name -> vipkv.node.v1.RecordsStamp
+	3,  // 28: vipkv.node.v1.Candidates.Candidate.pair:type_name -> vipkv.node.v1.PairRecord
+	30, // 29: vipkv.node.v1.Candidates.Candidate.keys:type_name -> vipkv.node.v1.TenantKeys
+	31, // 30: vipkv.node.v1.Link.Site:input_type -> vipkv.node.v1.Empty
+	31, // 31: vipkv.node.v1.Link.Greet:input_type -> vipkv.node.v1.Empty
+	32, // 32: vipkv.node.v1.Link.ShareAuthority:input_type -> vipkv.node.v1.ClientAuthorityRecord
+	14, // 33: vipkv.node.v1.Link.Check:input_type -> vipkv.node.v1.Candidates
+	31, // 34: vipkv.node.v1.Link.State:input_type -> vipkv.node.v1.Empty
+	12, // 35: vipkv.node.v1.Link.Tell:input_type -> vipkv.node.v1.TellRequest
+	4,  // 36: vipkv.node.v1.Link.Records:input_type -> vipkv.node.v1.PairList
+	4,  // 37: vipkv.node.v1.Link.Yield:input_type -> vipkv.node.v1.PairList
+	5,  // 38: vipkv.node.v1.Link.Release:input_type -> vipkv.node.v1.ReleaseRequest
+	33, // 39: vipkv.node.v1.Link.Begin:input_type -> vipkv.node.v1.JournalBeginRequest
+	34, // 40: vipkv.node.v1.Link.Round:input_type -> vipkv.node.v1.JournalRoundRequest
+	35, // 41: vipkv.node.v1.Link.Rows:input_type -> vipkv.node.v1.JournalRowsRequest
+	36, // 42: vipkv.node.v1.Link.Trim:input_type -> vipkv.node.v1.JournalTrimRequest
+	31, // 43: vipkv.node.v1.PairMember.Refresh:input_type -> vipkv.node.v1.Empty
+	31, // 44: vipkv.node.v1.PairMember.Unchecked:input_type -> vipkv.node.v1.Empty
+	21, // 45: vipkv.node.v1.Link.Site:output_type -> vipkv.v1.Site
+	31, // 46: vipkv.node.v1.Link.Greet:output_type -> vipkv.node.v1.Empty
+	32, // 47: vipkv.node.v1.Link.ShareAuthority:output_type -> vipkv.node.v1.ClientAuthorityRecord
+	31, // 48: vipkv.node.v1.Link.Check:output_type -> vipkv.node.v1.Empty
+	10, // 49: vipkv.node.v1.Link.State:output_type -> vipkv.node.v1.PairStates
+	31, // 50: vipkv.node.v1.Link.Tell:output_type -> vipkv.node.v1.Empty
+	9,  // 51: vipkv.node.v1.Link.Records:output_type -> vipkv.node.v1.CopiedRecordsList
+	31, // 52: vipkv.node.v1.Link.Yield:output_type -> vipkv.node.v1.Empty
+	31, // 53: vipkv.node.v1.Link.Release:output_type -> vipkv.node.v1.Empty
+	37, // 54: vipkv.node.v1.Link.Begin:output_type -> vipkv.node.v1.JournalBeginResponse
+	13, // 55: vipkv.node.v1.Link.Round:output_type -> vipkv.node.v1.LinkRound
+	38, // 56: vipkv.node.v1.Link.Rows:output_type -> vipkv.node.v1.JournalRowsResponse
+	39, // 57: vipkv.node.v1.Link.Trim:output_type -> vipkv.node.v1.JournalTrimResponse
+	31, // 58: vipkv.node.v1.PairMember.Refresh:output_type -> vipkv.node.v1.Empty
+	1,  // 59: vipkv.node.v1.PairMember.Unchecked:output_type -> vipkv.node.v1.UncheckedSince
+	45, // [45:60] is the sub-list for method output_type
+	30, // [30:45] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_pair_proto_init() }
@@ -1353,7 +1590,7 @@ func file_vipkv_node_v1_pair_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_pair_proto_rawDesc), len(file_vipkv_node_v1_pair_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   18,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

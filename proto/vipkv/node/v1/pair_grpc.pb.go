@@ -25,6 +25,7 @@ const (
 	Link_ShareAuthority_FullMethodName = "/vipkv.node.v1.Link/ShareAuthority"
 	Link_Check_FullMethodName          = "/vipkv.node.v1.Link/Check"
 	Link_State_FullMethodName          = "/vipkv.node.v1.Link/State"
+	Link_Tell_FullMethodName           = "/vipkv.node.v1.Link/Tell"
 	Link_Records_FullMethodName        = "/vipkv.node.v1.Link/Records"
 	Link_Yield_FullMethodName          = "/vipkv.node.v1.Link/Yield"
 	Link_Release_FullMethodName        = "/vipkv.node.v1.Link/Release"
@@ -48,6 +49,8 @@ type LinkClient interface {
 	// Check fails unless the cluster can hold standbys of the candidates.
 	Check(ctx context.Context, in *Candidates, opts ...grpc.CallOption) (*Empty, error)
 	State(ctx context.Context, in *Empty, opts ...grpc.CallOption) (*PairStates, error)
+	// Tell gives the answer of State to a cluster that cannot ask for it.
+	Tell(ctx context.Context, in *TellRequest, opts ...grpc.CallOption) (*Empty, error)
 	// Records returns the records of the first few tenants.
 	Records(ctx context.Context, in *PairList, opts ...grpc.CallOption) (*CopiedRecordsList, error)
 	// Yield makes primaries standbys, and returns when they have stopped serving.
@@ -112,6 +115,16 @@ func (c *linkClient) State(ctx context.Context, in *Empty, opts ...grpc.CallOpti
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(PairStates)
 	err := c.cc.Invoke(ctx, Link_State_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *linkClient) Tell(ctx context.Context, in *TellRequest, opts ...grpc.CallOption) (*Empty, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Empty)
+	err := c.cc.Invoke(ctx, Link_Tell_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -202,6 +215,8 @@ type LinkServer interface {
 	// Check fails unless the cluster can hold standbys of the candidates.
 	Check(context.Context, *Candidates) (*Empty, error)
 	State(context.Context, *Empty) (*PairStates, error)
+	// Tell gives the answer of State to a cluster that cannot ask for it.
+	Tell(context.Context, *TellRequest) (*Empty, error)
 	// Records returns the records of the first few tenants.
 	Records(context.Context, *PairList) (*CopiedRecordsList, error)
 	// Yield makes primaries standbys, and returns when they have stopped serving.
@@ -236,6 +251,9 @@ func (UnimplementedLinkServer) Check(context.Context, *Candidates) (*Empty, erro
 }
 func (UnimplementedLinkServer) State(context.Context, *Empty) (*PairStates, error) {
 	return nil, status.Error(codes.Unimplemented, "method State not implemented")
+}
+func (UnimplementedLinkServer) Tell(context.Context, *TellRequest) (*Empty, error) {
+	return nil, status.Error(codes.Unimplemented, "method Tell not implemented")
 }
 func (UnimplementedLinkServer) Records(context.Context, *PairList) (*CopiedRecordsList, error) {
 	return nil, status.Error(codes.Unimplemented, "method Records not implemented")
@@ -365,6 +383,24 @@ func _Link_State_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(LinkServer).State(ctx, req.(*Empty))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Link_Tell_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TellRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LinkServer).Tell(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Link_Tell_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LinkServer).Tell(ctx, req.(*TellRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -521,6 +557,10 @@ var Link_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "State",
 			Handler:    _Link_State_Handler,
+		},
+		{
+			MethodName: "Tell",
+			Handler:    _Link_Tell_Handler,
 		},
 		{
 			MethodName: "Records",

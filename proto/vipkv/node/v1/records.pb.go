@@ -1050,6 +1050,7 @@ type ClientAuthorityRecord struct {
 	// After a restore with credentials there may be several such pairs. Empty once the previous authorities have ended.
 	Before        [][]byte `protobuf:"bytes,3,rep,name=before,proto3" json:"before,omitempty"`
 	CreatedMs     int64    `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	Replaced      bool     `protobuf:"varint,5,opt,name=replaced,proto3" json:"replaced,omitempty"` // see vipkv.v1.Authority
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1110,6 +1111,13 @@ func (x *ClientAuthorityRecord) GetCreatedMs() int64 {
 		return x.CreatedMs
 	}
 	return 0
+}
+
+func (x *ClientAuthorityRecord) GetReplaced() bool {
+	if x != nil {
+		return x.Replaced
+	}
+	return false
 }
 
 // ServerCertificateRecord has the certificate that a node presents to clients. It is in the node's own store.
@@ -1635,13 +1643,14 @@ const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\x04done\x18\x04 \x01(\bR\x04done\"E\n" +
 	"\x0fAuthorityRecord\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\"\x82\x01\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\"\x9e\x01\n" +
 	"\x15ClientAuthorityRecord\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x16\n" +
 	"\x06before\x18\x03 \x03(\fR\x06before\x12\x1d\n" +
 	"\n" +
-	"created_ms\x18\x04 \x01(\x03R\tcreatedMs\"A\n" +
+	"created_ms\x18\x04 \x01(\x03R\tcreatedMs\x12\x1a\n" +
+	"\breplaced\x18\x05 \x01(\bR\breplaced\"A\n" +
 	"\x17ServerCertificateRecord\x12\x14\n" +
 	"\x05chain\x18\x01 \x03(\fR\x05chain\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\"\xb3\x02\n" +
