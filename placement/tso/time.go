@@ -111,6 +111,20 @@ type Correction struct {
 // time, so that the correction survives a failover. The time never goes back. Correct fails with ErrNotServing,
 // ErrFewClocks or the context's error. If it returns the context's error, the time has already been changed.
 func (o *Oracle) Correct(ctx context.Context) (Correction, error) {
+	return o.jump(ctx, (*timekeeper).jumpToMedian)
+}
+
+// Advance is like Correct, but sets the time forward to toMs, whatever the clocks say.
+func (o *Oracle) Advance(ctx context.Context, toMs int64) error {
+	_, err := o.jump(ctx, func(t *timekeeper, mono int64) (int64, bool) {
+		t.clock.Forward(mono, min(toMs, timeMaxMs)*usPerMs)
+		t.steer(mono)
+		return 0, true
+	})
+	return err
+}
+
+func (o *Oracle) jump(ctx context.Context, forward func(t *timekeeper, mono int64) (ahead int64, ok bool)) (Correction, error) {
 	o.steer() // updates the members
 	o.mu.Lock()
 	_, generation, ok := o.mu.core.Serving()
@@ -120,7 +134,7 @@ func (o *Oracle) Correct(ctx context.Context) (Correction, error) {
 	}
 	mono := o.mono()
 	c := Correction{FromMs: o.nowLocked(mono)}
-	ahead, ok := o.mu.time.jumpToMedian(mono)
+	ahead, ok := forward(&o.mu.time, mono)
 	if !ok {
 		o.mu.Unlock()
 		return Correction{}, ErrFewClocks

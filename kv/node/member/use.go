@@ -24,6 +24,11 @@ func (m *Member) SetUseDriver(d UseDriver) { m.server.use = d }
 // SystemTerm returns the term in which this node leads the system range, or 0.
 func (m *Member) SystemTerm() uint64 { return m.server.leaderTerm() }
 
+// AdvanceClock sets the cluster's time forward. It fails unless this node leads the system range.
+func (m *Member) AdvanceClock(ctx context.Context, toMs int64) error {
+	return m.server.oracle.Advance(ctx, toMs)
+}
+
 // ReportUse sends a report to the UseDriver on the node that leads the system range.
 func (m *Member) ReportUse(ctx context.Context, req *internalpb.UseReport) (*internalpb.UseAnswer, error) {
 	return ask(ctx, m.client, internalpb.PlacementClient.ReportUse, internalpb.PlacementServer.ReportUse, req)
