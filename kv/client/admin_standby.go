@@ -34,6 +34,12 @@ func (a *Admin) StandbyStatus(ctx context.Context, tenant string) (*vipkvpb.Stan
 	return callStandby(ctx, a, vipkvpb.StandbyClient.GetStandbyStatus, req, call{name: "get the standby's status"})
 }
 
+// CheckStandby is StandbyStatus after a fresh check of this cluster's disks, keys, tenants and backup jobs.
+func (a *Admin) CheckStandby(ctx context.Context, tenant string) (*vipkvpb.StandbyStatus, error) {
+	req := &vipkvpb.GetStandbyStatusRequest{Tenant: tenant, Check: true}
+	return callStandby(ctx, a, vipkvpb.StandbyClient.GetStandbyStatus, req, call{name: "check the standby", extraTime: 20 * time.Second})
+}
+
 // Unpair makes this cluster forget its peer. It is refused while a tenant is paired.
 func (a *Admin) Unpair(ctx context.Context) error {
 	_, err := callStandby(ctx, a, vipkvpb.StandbyClient.Unpair, &vipkvpb.UnpairRequest{}, call{name: "unpair"})
@@ -65,7 +71,12 @@ func (a *Admin) PromoteStandby(ctx context.Context, req *vipkvpb.PromoteStandbyR
 	return callStandby(ctx, a, vipkvpb.StandbyClient.PromoteStandby, req, call{name: "promote", extraTime: time.Minute})
 }
 
-// RejoinStandby deletes superseded or stale tenants in this cluster, and copies them anew from the peer.
+// ResumeStandby lets primaries of this cluster serve without the peer. It lifts no suspension.
+func (a *Admin) ResumeStandby(ctx context.Context, req *vipkvpb.ResumeStandbyRequest) (*vipkvpb.StandbyStatus, error) {
+	return callStandby(ctx, a, vipkvpb.StandbyClient.ResumeStandby, req, call{name: "resume", extraTime: time.Minute})
+}
+
+// RejoinStandby replaces superseded or stale tenants in this cluster by new copies from the peer.
 func (a *Admin) RejoinStandby(ctx context.Context, req *vipkvpb.RejoinStandbyRequest) (*vipkvpb.StandbyStatus, error) {
 	return callStandby(ctx, a, vipkvpb.StandbyClient.RejoinStandby, req, call{name: "rejoin", extraTime: time.Minute})
 }

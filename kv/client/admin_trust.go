@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"time"
 
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -10,7 +11,7 @@ import (
 // tenants' encryption keys and the cluster's own records. Every node has a copy of the root keys in its keyfile.
 func (a *Admin) ListRootKeys(ctx context.Context) ([]*vipkvpb.RootKeyInfo, error) {
 	req := &vipkvpb.ListRootKeysRequest{}
-	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.ListRootKeys, req, call{name: "list root keys"})
+	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.ListRootKeys, req, call{name: "list root keys", extraTime: 5 * time.Second})
 	return res.GetKeys(), err
 }
 

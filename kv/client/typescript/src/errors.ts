@@ -53,6 +53,8 @@ export class ThrottledError extends VipkvError {
   declare readonly retryAfterMs: number
   /** The cause is the load on a node, and not a quota or another limit of the caller. Retries add to that load. */
   declare readonly overloaded: boolean
+  /** The tenant's standby is further behind than its operator allows, so writes are refused. Reads still work. */
+  declare readonly standbyBehind?: boolean
 }
 /** A condition did not hold. */
 export class ConditionFailedError extends VipkvError {

@@ -92,6 +92,8 @@ class ThrottledError(VipkvError):
     retry_after_ms: int = 0
     overloaded: bool = False
     """The cause is the load on a node, and not a quota or another limit of the caller. Retries add to that load."""
+    standby_behind: bool = False
+    """The tenant's standby is further behind than its operator allows, so writes are refused. Reads still work."""
 
 
 class ConditionFailedError(VipkvError):
