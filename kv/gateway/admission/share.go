@@ -110,6 +110,9 @@ func (s *Share) enter(ctx context.Context, began time.Time) error {
 		return err
 	}
 	if err = c.cfg.Active(ctx, p.Tenant()); err == nil && !s.Rule.OpensPipe {
+		if err := s.checkWritable(); err != nil {
+			return err
+		}
 		s.bill, err = c.cfg.Quotas.Begin(ctx, p.Tenant(), p.User(), s.call.Method)
 	}
 	return err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/site"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // This file has the node's side of package site.
@@ -17,6 +18,14 @@ import (
 func (s *Share) checkGeneration() error {
 	if own := s.Principal.Generation(); own != 0 && own < s.call.Generation {
 		return rpcerr.NotPrimary(own)
+	}
+	return nil
+}
+
+// checkWritable applies Config.Writable. Advisory locks store nothing, and their holders must be able to release them.
+func (s *Share) checkWritable() error {
+	if writable := s.control.cfg.Writable; writable != nil && s.Rule.Writes && s.call.Method != vipkvpb.KV_Lock_FullMethodName {
+		return writable(s.Principal.Tenant())
 	}
 	return nil
 }
