@@ -35,7 +35,7 @@ func (r *Registry) CreateStandbys(ctx context.Context, pairs []*internalpb.PairR
 	var free []*internalpb.PairRecord
 	for _, p := range pairs {
 		_, err := r.Get(ctx, p.Name)
-		if _, missing := errors.AsType[*NotFoundError](err); missing {
+		if _, missing := errors.AsType[*NotFoundError](err); missing || p.Replaces != 0 {
 			free = append(free, p)
 		} else if err != nil {
 			return nil, err
@@ -65,10 +65,11 @@ func (r *Registry) createStandbys(ctx context.Context, pairs []*internalpb.PairR
 	for _, p := range pairs {
 		p.Tenant = uint32(alloc.Next)
 		alloc.Next++
-		w.require(nameKey(p.Name), 0)
+		name := standbyName(p)
+		w.require(nameKey(name), 0)
 		w.require(numbered(idPrefix, p.Tenant), 0)
-		w.put(nameKey(p.Name), &internalpb.TenantRecord{Id: p.Tenant, Name: p.Name})
-		w.put(numbered(idPrefix, p.Tenant), &internalpb.TenantRecord{Id: p.Tenant, Name: p.Name, Phase: restoring,
+		w.put(nameKey(name), &internalpb.TenantRecord{Id: p.Tenant, Name: name})
+		w.put(numbered(idPrefix, p.Tenant), &internalpb.TenantRecord{Id: p.Tenant, Name: name, Phase: restoring,
 			PairRole: p.Role, Generation: p.Generation})
 		w.put(numbered(pairPrefix, p.Tenant), p)
 	}
@@ -78,7 +79,7 @@ func (r *Registry) createStandbys(ctx context.Context, pairs []*internalpb.PairR
 }
 
 // AdoptRecords gives a standby its primary's records in one Commit, which also makes the given mutations. It does nothing if
-// the tenant's PairRecord differs from p, or if it has newer records.
+// the tenant's PairRecord differs from p, or if it has newer records. The Commit also removes the copy that p replaces.
 func (r *Registry) AdoptRecords(ctx context.Context, p *internalpb.PairRecord, c *internalpb.CopiedRecords, also ...Mutation) error {
 	if c.Tenant.GetKeys().GetDomainId() != p.Domain || !Pairable(c.Tenant) {
 		return errors.New("the primary has sent the record of another tenant")
@@ -96,9 +97,15 @@ func (r *Registry) AdoptRecords(ctx context.Context, p *internalpb.PairRecord, c
 		if !pb.Equal(present, p) || mark.At > c.Mark.GetAt() {
 			return nil
 		}
+		if p.Replaces != 0 {
+			if ok, err := r.replaceKept(ctx, w, p, record); err != nil || !ok {
+				return err
+			}
+		}
 		t := proto.TenantID(p.Tenant)
 		w.put(numbered(markPrefix, p.Tenant), c.Mark)
 		w.err = cmp.Or(r.adoptRecord(ctx, w, record, c), r.adoptAccess(ctx, w, t, c.Access), r.adoptRoles(ctx, w, t, c.Roles), w.err)
+		w.keepLast()
 		return w.commit(ctx, r.unguarded)
 	})
 }
@@ -165,7 +172,12 @@ func (r *Registry) adoptAccess(ctx context.Context, w *writes, t proto.TenantID,
 	if err := cmp.Or(err1, err2); err != nil {
 		return err
 	}
+	freed := w.deleted() // by the copy that the tenant replaces
 	for _, e := range entries {
+		if freed[e.checked.Key] {
+			w.mutations = append(w.mutations, e.checked, e.listed)
+			continue
+		}
 		if listed[e.listed.Key] != "" {
 			delete(listed, e.listed.Key)
 			continue
