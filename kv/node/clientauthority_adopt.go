@@ -43,7 +43,7 @@ func (a *clientAuthority) merge(ctx context.Context, other *internalpb.ClientAut
 	if err != nil || own.accepts(other.Certificate) && !bytes.Equal(own.Certificate(), other.Certificate) {
 		return nil, err
 	}
-	next := activeCA{created: a.now(), version: own.version}
+	next := activeCA{replaced: own.replaced || other.Replaced, created: a.now(), version: own.version}
 	if next.Authority, err = authority.Open(other.Certificate, other.Key); err != nil {
 		return nil, err
 	}

@@ -36,6 +36,10 @@ func (n *Node) newPairs() *pair.Service {
 		Dialer:  link.Dialer{Connect: n.conns.connect, Handshake: n.conns.handshaker.CallAsGuest},
 		View:    n.member.Cluster().ViewPart, Dial: n.member.Dial, Planner: n.member.Planner(), Term: n.member.SystemTerm,
 		Now: now, NowMs: n.member.ClusterMs, Authority: n.authority.export, Adopt: n.authority.share, Refresh: n.refreshAccess,
+		AdvanceClock: n.member.AdvanceClock,
+		Backups: func(ctx context.Context) (*vipkvpb.ListBackupsResponse, error) {
+			return n.backups.ListBackups(ctx, nil)
+		},
 		Keys: n.keyServices, Codec: n.backupCodec,
 		TryKeys: func(ctx context.Context, keys *internalpb.TenantKeys) error {
 			return n.custody.TryEverywhere(ctx, keys)

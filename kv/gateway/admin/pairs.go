@@ -18,6 +18,8 @@ type Pairs interface {
 	Require(ctx context.Context, t *internalpb.TenantRecord, labels map[string]string) error
 	// CheckRootKey fails unless all nodes of the peer have a root key.
 	CheckRootKey(ctx context.Context, id, fingerprint string) error
+	// MarkNeededRootKeys changes the state of the unused keys that the peer may need, because both have one keyfile.
+	MarkNeededRootKeys(ctx context.Context, keys []*vipkvpb.RootKeyInfo) error
 	// CheckUpgrade fails unless the peer's binaries know a cluster version; 0 stands for the newest one here.
 	CheckUpgrade(ctx context.Context, to uint32) error
 	// ReplaceAuthority calls replace if the peer is ready for a new authority, and then passes that on.

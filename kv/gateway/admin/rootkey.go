@@ -64,7 +64,10 @@ func (a *Admin) ListRootKeys(
 			k.State = vipkvpb.RootKeyState_ROOT_KEY_STATE_NEEDED
 		}
 	}
-	return &vipkvpb.ListRootKeysResponse{Keys: keys}, nil
+	if a.Pairs != nil {
+		err = a.Pairs.MarkNeededRootKeys(ctx, keys)
+	}
+	return &vipkvpb.ListRootKeysResponse{Keys: keys}, err
 }
 
 // ActivateRootKey implements vipkvpb.AdminServer.

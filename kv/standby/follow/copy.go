@@ -33,7 +33,7 @@ func (j *job) firstCopy(ctx context.Context) error {
 	both.Go(func() error {
 		defer close(pages)
 		for more := true; more; more = len(from) > 0 {
-			page, err := call(ctx, j.cfg.Source.Rows, &internalpb.JournalRowsRequest{Tenant: t.at(at), From: from})
+			page, err := j.cfg.Source.Rows(ctx, &internalpb.JournalRowsRequest{Tenant: t.at(at), From: from})
 			if err != nil {
 				return err
 			}
@@ -67,7 +67,7 @@ func (j *job) beginCopy(ctx context.Context, t Tenant) error {
 	if err != nil {
 		return err
 	}
-	begun, err := call(ctx, j.cfg.Source.Begin, &internalpb.JournalBeginRequest{Tenant: t.at(0)})
+	begun, err := j.cfg.Source.Begin(ctx, &internalpb.JournalBeginRequest{Tenant: t.at(0)})
 	if err != nil {
 		return err
 	}

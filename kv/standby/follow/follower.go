@@ -25,20 +25,12 @@ var (
 )
 
 // Source is the cluster with the primaries. Its journal.Feed implements it. The caller may change the answers.
+// Calls have no deadline, because their time depends on the bandwidth. A Source must end those that make no progress.
 type Source interface {
 	Begin(context.Context, *internalpb.JournalBeginRequest) (*internalpb.JournalBeginResponse, error)
 	Round(context.Context, *internalpb.JournalRoundRequest) (*internalpb.JournalRoundResponse, error)
 	Rows(context.Context, *internalpb.JournalRowsRequest) (*internalpb.JournalRowsResponse, error)
 	Trim(context.Context, *internalpb.JournalTrimRequest) (*internalpb.JournalTrimResponse, error)
-}
-
-// sourceTimeout bounds a call of the Source.
-const sourceTimeout = 30 * time.Second
-
-func call[Request, Answer any](ctx context.Context, method func(context.Context, Request) (Answer, error), req Request) (Answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
-	defer cancel()
-	return method(ctx, req)
 }
 
 func failureError(f *internalpb.JournalFailure) error {

@@ -26,7 +26,7 @@ func (f *Follower) Check(
 	if len(req.Tenants) == 0 {
 		return nil, nil
 	}
-	round, err := call(ctx, ask, req)
+	round, err := ask(ctx, req)
 	if err != nil || len(round.Failures) == 0 {
 		return nil, err
 	}

@@ -57,7 +57,7 @@ func (j *job) pull(ctx context.Context, after func(Tenant) proto.Timestamp, limi
 	for _, t := range j.remaining(j.tenants) {
 		req.Tenants, byRemote[uint32(t.Remote)] = append(req.Tenants, t.at(after(t))), t
 	}
-	round, err := call(ctx, j.cfg.Source.Round, req)
+	round, err := j.cfg.Source.Round(ctx, req)
 	if err != nil {
 		return nil, err
 	}

@@ -167,7 +167,7 @@ func (f *Follower) trim(ctx context.Context, list func() []Tenant, side Source, 
 		if len(req.Tenants) == 0 {
 			continue
 		}
-		if _, err := call(ctx, side.Trim, req); err == nil { // otherwise rounds fail too, and report it
+		if _, err := side.Trim(ctx, req); err == nil { // otherwise rounds fail too, and report it
 			trimmed = next
 		}
 	}

@@ -15,8 +15,8 @@ import (
 
 // This file has the calls with which tenants change sides. All can be repeated.
 
-// clockWaitMax is how long Open waits for this cluster's clock to pass the primary's last timestamp.
-const clockWaitMax = 30 * time.Second
+// ClockWaitMax is how long Open waits for this cluster's clock to pass the primary's last timestamp.
+const ClockWaitMax = 30 * time.Second
 
 // locals returns tenants for a job that does not call the Source, in the order of their ids.
 func locals(ids []proto.TenantID) (tenants []Tenant) {
@@ -92,8 +92,9 @@ func (f *Follower) awaitClock(ctx context.Context, at proto.Timestamp) error {
 			return err
 		}
 		behind := time.Duration(at.Physical()-now.Physical()+1) * time.Millisecond
-		if behind > clockWaitMax {
-			return fmt.Errorf("this cluster's clock is %v behind the primary's last write; correct it, or wait for that long", behind.Round(time.Second))
+		if behind > ClockWaitMax {
+			return fmt.Errorf("this cluster's clock is %v behind the primary's last write; correct it, "+
+				"or promote with --advance-clock", behind.Round(time.Second))
 		}
 		if err := (wait.Real{}).Sleep(ctx, behind); err != nil {
 			return err

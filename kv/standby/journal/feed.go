@@ -144,6 +144,19 @@ func (f Feed) Trim(ctx context.Context, req *internalpb.JournalTrimRequest) (*in
 	return f.Journal.Trim(ctx, valid)
 }
 
+// Confirmed returns the positions that the standbys have reported in their trims.
+func (f Feed) Confirmed(ctx context.Context) (map[proto.TenantID]proto.Timestamp, error) {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	defer cancel()
+	value, _, _, err1 := f.KV.Get(ctx, trimmedKey)
+	all, err2 := decodeWindows(value)
+	positions := make(map[proto.TenantID]proto.Timestamp, len(all))
+	for t, w := range all {
+		positions[proto.TenantID(t)] = proto.Timestamp(w.trimmed)
+	}
+	return positions, errors.Join(err1, err2)
+}
+
 // change edits the stored windows. It calls edit again if another node has changed them meanwhile.
 func (f Feed) change(ctx context.Context, edit func(windows)) error {
 	select {

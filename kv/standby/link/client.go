@@ -44,6 +44,8 @@ type Client struct {
 	dialing chan struct{} // capacity 1; its holder may set current
 	current atomic.Pointer[connection]
 	closed  atomic.Bool
+
+	received atomic.Int64 // bytes, on all its connections
 }
 
 // connection is a gRPC client with exactly one network connection.
@@ -51,7 +53,8 @@ type connection struct {
 	net.Conn
 	calls       *grpc.ClientConn
 	used, ended atomic.Bool
-	holders     atomic.Int64 // its calls, and 1 while it is Client.current
+	holders     atomic.Int64  // its calls, and 1 while it is Client.current
+	received    *atomic.Int64 // Client.received
 }
 
 func (c *connection) release() {
@@ -128,7 +131,7 @@ func (c *Client) connect(ctx context.Context) (*connection, error) {
 	if err != nil {
 		return nil, err
 	}
-	conn := new(connection)
+	conn := &connection{received: &c.received}
 	if conn.Conn, err = c.dialer.dialAny(ctx, site); err != nil {
 		return nil, err
 	}

@@ -41,6 +41,10 @@ const (
 	admitTimeout = 3 * time.Second
 	// admitPause is the time between two checks during a call.
 	admitPause = time.Second
+	// handlerTimeout bounds the work on a call without a deadline, but not the transfer of its answer.
+	handlerTimeout = 30 * time.Second
+	// pingTimeout is long, because on a narrow link a ping waits behind megabytes of answers.
+	pingTimeout = 10 * time.Minute
 )
 
 // PeerFunc returns the cluster's peer, or the reason why it has none.
@@ -74,7 +78,7 @@ func (s *Server) Run(ctx context.Context, site PeerFunc, service internalpb.Link
 	server := grpc.NewServer(grpc.UnaryInterceptor(s.intercept), grpc.MaxRecvMsgSize(messageBytesMax),
 		grpc.MaxConcurrentStreams(callsMax), grpc.WaitForHandlers(true), grpc.ConnectionTimeout(dialTimeout),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: time.Minute}))
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: pingTimeout}))
 	internalpb.RegisterLinkServer(server, service)
 	l := &listener{site: site, conns: make(chan net.Conn), closed: make(chan struct{})}
 	s.running.Store(l)
@@ -85,6 +89,11 @@ func (s *Server) Run(ctx context.Context, site PeerFunc, service internalpb.Link
 // intercept admits the caller before and during a call. So a node that is cut off from its cluster soon answers Unavailable,
 // wherever the handler waits.
 func (s *Server) intercept(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	if _, limited := ctx.Deadline(); !limited {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, handlerTimeout)
+		defer cancel()
+	}
 	from, _ := peer.FromContext(ctx)
 	certificate := from.Addr.(guestAddr).certificate
 	if err := s.Admit(ctx, certificate); err != nil {

@@ -20,8 +20,10 @@ import (
 
 // Resume implements admin.Pairs.
 func (s *Service) Resume(ctx context.Context, t *internalpb.TenantRecord) error {
-	if t.PairRole != primary {
+	if t.PairRole == unpaired {
 		return nil
+	} else if t.PairRole != primary {
+		return errNotResumed(t.Name)
 	}
 	return s.resume(ctx, []*record{{Tenant: t.Id}})
 }
@@ -113,6 +115,24 @@ func (s *Service) CheckRootKey(ctx context.Context, id, fingerprint string) erro
 	}
 	return refuse("nodes of the paired cluster %s lack the root key %s: copy the keyfile there, and restart them one after the other",
 		peer.Peer.Name, id)
+}
+
+// MarkNeededRootKeys implements admin.Pairs.
+func (s *Service) MarkNeededRootKeys(ctx context.Context, keys []*vipkvpb.RootKeyInfo) error {
+	unused := func(k *vipkvpb.RootKeyInfo) bool { return k.State == vipkvpb.RootKeyState_ROOT_KEY_STATE_UNUSED }
+	if !slices.ContainsFunc(keys, unused) {
+		return nil
+	}
+	peer, site, err := s.askPeer(ctx)
+	if peer == nil {
+		return err
+	}
+	for _, k := range keys {
+		if unused(k) && (err != nil || site.Resealing || site.ActiveRootKey == rootKeyText(k.Id, k.Fingerprint)) {
+			k.State, k.NeededBy = vipkvpb.RootKeyState_ROOT_KEY_STATE_NEEDED, peer.Peer.Name
+		}
+	}
+	return nil
 }
 
 // CheckUpgrade implements admin.Pairs.

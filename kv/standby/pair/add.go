@@ -34,6 +34,9 @@ func (r *runner) add(ctx context.Context, req *vipkvpb.AddStandbyRequest) (*vipk
 	if len(req.Require) > 0 && !req.OverridePlacement {
 		return nil, rpcerr.Invalid("require", "needs override_placement")
 	}
+	if err := r.checkMaxLag(ctx, req.GetMaxLagMs()); err != nil {
+		return nil, err
+	}
 	if _, err := r.meetPeer(ctx); err != nil {
 		return nil, err
 	}
@@ -43,10 +46,18 @@ func (r *runner) add(ctx context.Context, req *vipkvpb.AddStandbyRequest) (*vipk
 		if err := cmp.Or(err1, err2, r.sweep(ctx)); err != nil {
 			return err
 		}
-		if err := r.addTenants(ctx, tenants, req); err != nil || !req.Tenants.All {
+		if err := r.addTenants(ctx, tenants, req); err != nil {
 			return err
 		}
-		return r.changePeer(ctx, func(peer *internalpb.PeerRecord) { peer.Add, peer.AddAfter = req, uint32(next-1) })
+		if err := r.setMaxLag(ctx, req); err != nil || !req.Tenants.All {
+			return err
+		}
+		return r.changePeer(ctx, func(peer *internalpb.PeerRecord) {
+			if req.MaxLagMs == nil && peer.Add != nil {
+				req.MaxLagMs = peer.Add.MaxLagMs
+			}
+			peer.Add, peer.AddAfter = req, uint32(next-1)
+		})
 	})
 	if err != nil {
 		return nil, err
@@ -86,6 +97,9 @@ func (r *runner) addTenants(ctx context.Context, tenants []*internalpb.TenantRec
 			Generation: max(old.Generation, t.Generation, 1), Origin: r.cfg.Self.Cluster[:], Require: how.Require, Overridden: how.OverridePlacement}
 		if beginJournal(p); old.ClusterId == r.cluster {
 			p.Origin, p.Since = old.Origin, old.Since
+		}
+		if p.MaxLagMs = how.GetMaxLagMs(); how.MaxLagMs == nil {
+			p.MaxLagMs = peer.Add.GetMaxLagMs()
 		}
 		if !p.Overridden {
 			placement, err := r.placementOf(ctx, t.Id)
@@ -166,6 +180,9 @@ func (r *runner) inheritAdding(ctx context.Context, c *vipkvpb.TenantChoice) err
 	return r.changePeer(ctx, func(peer *internalpb.PeerRecord) {
 		if peer.PeerAdds && peer.Add == nil {
 			peer.Add, peer.AddAfter = &vipkvpb.AddStandbyRequest{Tenants: c}, uint32(next-1)
+			if ms := peer.Report.GetMaxLagMs(); ms != 0 {
+				peer.Add.MaxLagMs = &ms
+			}
 		}
 	})
 }

@@ -51,7 +51,7 @@ func (r *runner) exchangeInTurn(ctx context.Context) error {
 	if err := r.reactAll(ctx, before, &seen); err != nil {
 		return err
 	}
-	if err := r.changePeer(ctx, func(peer *internalpb.PeerRecord) { noteAnswer(peer, seen.answer) }); err != nil {
+	if err := r.remember(ctx, seen.answer); err != nil {
 		return err
 	}
 	setbacks, err := r.copyRecords(ctx, before, &seen)
@@ -64,9 +64,7 @@ func (r *runner) exchangeInTurn(ctx context.Context) error {
 
 // look calls the peer, and updates r.seen.
 func (r *runner) look(ctx context.Context) sighting {
-	limited, cancel := context.WithTimeout(ctx, answerTimeout)
-	defer cancel()
-	answer, err := r.peer.State(limited, &internalpb.Empty{})
+	answer, err := r.patient(answerTimeout).State(ctx, &internalpb.Empty{})
 	seen := *r.seen.Load()
 	if seen.err = err; err != nil {
 		if ctx.Err() == nil {
@@ -76,10 +74,7 @@ func (r *runner) look(ctx context.Context) sighting {
 		return seen
 	}
 	seen.answer, seen.at, seen.aheadMs = answer, time.Now(), proto.Timestamp(answer.Now).Physical()-r.cfg.NowMs()
-	seen.states = make(map[uint64]*state, len(answer.States))
-	for _, st := range answer.States {
-		seen.states[st.Pair.GetDomain()] = st
-	}
+	seen.states = statesByDomain(answer)
 	r.seen.Store(&seen)
 	return seen
 }
@@ -126,8 +121,14 @@ func (r *runner) reactAll(ctx context.Context, before []*record, seen *sighting)
 func react(p *record, theirs *state, position follow.Status) {
 	q := theirs.GetPair()
 	sameJournal := q.GetJournal() == p.Journal
+	if !claims(p) && (q.GetRole() == primary || follows(p) && feeds(q, p)) {
+		p.MaxLagMs = q.MaxLagMs
+	}
 	switch {
 	case p.Role == superseded:
+		if claims(q) {
+			p.Generation = max(p.Generation, q.Generation) // so that a forced promotion outranks the peer
+		}
 		if q.GetStep() == restamping || q.GetStep() == promoted {
 			p.At = q.At
 		}
@@ -183,11 +184,19 @@ func (r *runner) states(ctx context.Context, _ *internalpb.Empty) (*internalpb.P
 	}
 	seen := r.seen.Load()
 	out := &internalpb.PairStates{Now: uint64(now), RecordsVersion: recordsVersion, Adds: peer.Add != nil, Problems: map[uint64]string{},
-		ClusterId: r.cluster, Revoked: revoked}
+		ClusterId: r.cluster, Revoked: revoked, Report: r.ownReport(peer)}
+	if seen.err != nil {
+		if out.Asks = r.id; time.Since(seen.at) > quietTime {
+			out.LinkError = textOf(seen.err)
+		}
+	}
 	for domain, p := range byDomain(pairs) {
 		st := r.progressOf(p, positions[idOf(p)], seen)
 		st.Stamp, out.States = stampOf(p), append(out.States, st)
-		if err := positions[idOf(p)].Err; err != nil && follows(p) && isLate(st) {
+		works, obstacle := r.judge(r.named(p), positions[idOf(r.named(p))])
+		if st.Promotable, st.BackedUp = works, r.inspected.Load().backsUp(p); obstacle != "" {
+			out.Problems[domain] = obstacle
+		} else if err := positions[idOf(p)].Err; err != nil && follows(p) && isLate(st) {
 			out.Problems[domain] = textOf(err)
 		} else if text := r.lostProblem(peer.Name, p, st); text != "" && st.Position != 0 {
 			out.Problems[domain] = text
@@ -202,7 +211,7 @@ func (r *runner) states(ctx context.Context, _ *internalpb.Empty) (*internalpb.P
 // progressOf says how far a standby of this cluster has come.
 func (r *runner) progressOf(p *record, position follow.Status, seen *sighting) *state {
 	st := &state{Pair: p, CopiedBytes: position.CopiedBytes}
-	if p.Role == standby && p.Step != unusable && position.Consistent {
+	if p.Role == standby && p.Step != unusable && !isNext(p) && position.Consistent {
 		st.Position, st.LagMs = uint64(position.Applied), max(0, r.cfg.NowMs()+seen.aheadMs-position.Applied.Physical())
 	}
 	return st

@@ -127,7 +127,9 @@ type source struct {
 	peer internalpb.LinkClient
 }
 
-func newSource(r *runner) source { return source{r, internalpb.NewLinkClient(r.data)} }
+func newSource(r *runner) source {
+	return source{r, internalpb.NewLinkClient(r.data.Patient(dataTimeout))}
+}
 
 func (s source) Begin(ctx context.Context, req *internalpb.JournalBeginRequest) (*internalpb.JournalBeginResponse, error) {
 	return s.peer.Begin(ctx, req)
@@ -145,6 +147,8 @@ func (s source) Round(ctx context.Context, req *internalpb.JournalRoundRequest) 
 		return seen.setbacks == nil || resp.RecordsVersion > seen.copied
 	}
 	if err == nil && behind() {
+		ctx, cancel := context.WithTimeout(ctx, taskTimeout)
+		defer cancel()
 		err = s.r.exchanging.do(ctx, func() error {
 			if !behind() {
 				return nil

@@ -3,19 +3,20 @@ package pair
 import (
 	"context"
 	"fmt"
+
+	"github.com/vipkv/vipkv/kv/tenant"
 )
 
 // This file keeps track of the clones with a former primary's lost writes, which no erasure or shred of the tenant reaches.
-
-// wasSuperseded is the reason in the record of a removed copy that had lost writes.
-const wasSuperseded = "superseded"
 
 // lostNotice begins the problem of a tenant that has such a clone.
 const lostNotice = "erasures do not reach its clone"
 
 // lostClones returns the name of such a clone for each domain that has one in this cluster.
 func (s *Service) lostClones(ctx context.Context) (map[uint64]string, error) {
-	losers, err := s.pairs(ctx, func(p *record) bool { return p.Step == removed && p.Reason == wasSuperseded })
+	losers, err := s.pairs(ctx, func(p *record) bool {
+		return p.Reason == tenant.WasSuperseded && p.Step == removed || p.Role == superseded && p.Kept
+	})
 	if err != nil || len(losers) == 0 {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/kv/standby/link"
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto/event"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -123,12 +124,10 @@ func (s *Service) GetSite(ctx context.Context, _ *vipkvpb.GetSiteRequest) (*vipk
 		return nil, err
 	}
 	site := &vipkvpb.Site{Name: peer.GetName(), ClusterId: s.cluster, Authority: s.cfg.MemberAuthority,
-		ClusterVersion: uint32(s.cfg.ClusterVersion.Current()), ActiveRootKey: rootKeyText(root.Id, root.Fingerprint)}
+		ClusterVersion: uint32(s.cfg.ClusterVersion.Current()), ActiveRootKey: rootKeyText(root.Id, root.Fingerprint),
+		Resealing: !root.Done, Addresses: addressesIn(view)}
 	holders := map[string]int{}
 	for _, n := range view.Stores {
-		if address := n.Node.GetPeerAddress(); address != "" && len(site.Addresses) < addressesMax {
-			site.Addresses = append(site.Addresses, address)
-		}
 		newest := uint32(version.Of(n.Node.GetNewestVersion()))
 		site.NewestVersion = min(cmp.Or(site.NewestVersion, newest), newest)
 		for _, k := range n.Node.GetRootKeys() {
@@ -216,6 +215,9 @@ func (r *runner) storePeer(ctx context.Context, req *vipkvpb.PairRequest) error 
 		return refuse("%s has the cluster version %d, and %s has %d; upgrade the older one, and run `vipkv upgrade finish` there",
 			req.Name, own.ClusterVersion, other.Name, other.ClusterVersion)
 	}
+	if err := r.tryAddresses(ctx, old, other); err != nil {
+		return err
+	}
 	defer r.wake()
 	defer r.resetLink()
 	return r.changePeer(ctx, func(peer *internalpb.PeerRecord) {
@@ -225,6 +227,19 @@ func (r *runner) storePeer(ctx context.Context, req *vipkvpb.PairRequest) error 
 		peer.Name, peer.ClusterId = req.Name, r.cluster
 		peer.Peer = &vipkvpb.Site{Name: other.Name, ClusterId: other.ClusterId, Authority: other.Authority, Addresses: other.Addresses}
 	})
+}
+
+// tryAddresses fails if new addresses of the peer would end a link that works.
+func (r *runner) tryAddresses(ctx context.Context, old *internalpb.PeerRecord, other *vipkvpb.Site) error {
+	if !r.seen.Load().connected() || old.GetPeer().GetClusterId() != other.ClusterId || slices.Equal(old.Peer.Addresses, other.Addresses) {
+		return nil
+	}
+	next := gproto.CloneOf(old)
+	next.Peer.Addresses = other.Addresses
+	trial := link.NewClient(r.cfg.Dialer, func(context.Context) (*internalpb.PeerRecord, error) { return next, nil })
+	defer trial.Close()
+	_, err := internalpb.NewLinkClient(trial.Patient(answerTimeout)).Site(ctx, &internalpb.Empty{})
+	return ofPeer(next, err)
 }
 
 func (s *Service) resetLink() {

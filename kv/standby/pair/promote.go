@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/kv/standby/follow"
+	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/event"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -41,16 +43,30 @@ func (r *runner) promote(ctx context.Context, req *vipkvpb.PromoteStandbyRequest
 		return nil, err
 	}
 	pairs := filter(chosen, func(p *record) bool { return promotable(p) && positions[idOf(p)].Consistent })
-	if !req.Tenants.All && len(pairs) == 0 && !claims(chosen[0]) && chosen[0].Step != opening {
+	losers := filter(chosen, func(p *record) bool { return req.Force && p.Role == superseded })
+	if !req.Tenants.All && len(pairs)+len(losers) == 0 && !claims(chosen[0]) && chosen[0].Step != opening {
 		return nil, r.whyNotPromoted(work, chosen[0])
 	}
 	if answers && r.canSwitch(work, pairs) {
 		return nil, refuse("the primary's cluster answers, so nothing has to be lost: use `vipkv standby switch`")
 	}
-	if len(pairs) > 0 && !req.AcceptLoss {
+	for _, p := range losers {
+		positions[idOf(p)] = follow.Status{Received: proto.Timestamp(p.At)}
+	}
+	if pairs = append(pairs, losers...); len(pairs) > 0 && !req.AcceptLoss {
 		return nil, errLoss(pairs, positions)
 	}
-	err := r.change(work, among(pairs, promotable), func(p *record) {
+	if err := r.prepareLosers(work, losers); err != nil {
+		return nil, err
+	}
+	if err := r.passWrites(work, slices.Concat(pairs, filter(chosen, atStep(promoting))), positions, req.AdvanceClock); err != nil {
+		return nil, err
+	}
+	isLoser := among(losers, isCopy)
+	err := r.change(work, among(pairs, func(p *record) bool { return promotable(p) || isLoser(p) }), func(p *record) {
+		if p.Kept = false; p.Role == superseded {
+			p.Role, p.Reason = standby, tenant.WasSuperseded
+		}
 		p.Step, p.Generation, p.At = promoting, p.Generation+2, uint64(positions[idOf(p)].Received)
 	})
 	if err != nil {
@@ -65,16 +81,58 @@ func (r *runner) promote(ctx context.Context, req *vipkvpb.PromoteStandbyRequest
 	return r.status(ctx, req.Tenants.Name)
 }
 
+// prepareLosers gives superseded tenants a position above all their writes, so that they can be opened like standbys.
+func (r *runner) prepareLosers(ctx context.Context, losers []*record) error {
+	if len(losers) == 0 {
+		return nil
+	}
+	if err := cmp.Or(r.cfg.ClusterVersion.Require(version.Readiness, "the promotion of a superseded tenant"), r.sweep(ctx)); err != nil {
+		return err
+	}
+	now, err := r.cfg.Now(ctx)
+	if err != nil {
+		return err
+	}
+	for _, p := range losers { // one that was superseded during a switch has the peer's timestamps
+		now = max(now, proto.Timestamp(p.At))
+	}
+	return r.follower.Follow(ctx, idsOf(losers), now)
+}
+
+// passWrites fails if standbys would have to wait for long until this cluster's time has passed their writes. If advance is
+// true, it sets the time forward instead.
+func (s *Service) passWrites(ctx context.Context, pairs []*record, positions map[proto.TenantID]follow.Status, advance bool) error {
+	var newest follow.Status
+	for _, p := range pairs {
+		newest.Received = max(newest.Received, positions[idOf(p)].Received)
+	}
+	switch behind := s.clockBehind(newest).Round(time.Second); {
+	case advance && behind > 0:
+		s.announce(event.Warning, pairs, "a promotion sets the cluster's time forward by "+behind.String())
+		err := s.cfg.AdvanceClock(ctx, newest.Received.Physical()+1)
+		for err == nil && s.clockBehind(newest) > 0 && sleep(ctx, retryPause) { // until then, this node's request ids are too old
+		}
+		return err
+	case behind >= follow.ClockWaitMax:
+		return refuse("this cluster's time is %v behind the primary's last write, so nothing was promoted; give --advance-clock "+
+			"to set it forward, which makes the keys and tokens of all its tenants expire that much earlier", behind)
+	}
+	return nil
+}
+
 func promotable(p *record) bool {
-	return follows(p) || p.Role == standby && (p.Step == stale || p.Step == yielded)
+	return isNamed(p) && p.Role == standby && (p.Step == steady || p.Step == stale || p.Step == yielded)
 }
 
 func (r *runner) whyNotPromoted(ctx context.Context, p *record) error {
 	switch peer, _, err := r.readPeer(ctx); {
 	case err != nil:
 		return err
-	case p.Role == superseded || p.Step == unusable:
-		return refuse("tenant %q: %s", p.Name, lastingProblem(peer, p))
+	case p.Role == superseded:
+		return refuse("tenant %q: %s; to serve this copy instead, give --force", p.Name, lastingProblem(peer, p))
+	case p.Step == unusable:
+		return refuse("tenant %q: %s; if the primary is lost, run `vipkv standby remove %[1]s --force`, and restore a backup",
+			p.Name, lastingProblem(peer, p))
 	case p.Step == yielding:
 		return refuse("tenant %q is still ending its service here; repeat the command when `vipkv status` shows all ranges led", p.Name)
 	}

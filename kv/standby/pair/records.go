@@ -23,9 +23,7 @@ import (
 const (
 	// An answer of Link.Records ends after recordsMax tenants, or when it has passed recordsBytes.
 	recordsMax   = 256
-	recordsBytes = 4 << 20
-	// recordsTimeout bounds that call.
-	recordsTimeout = 20 * time.Second
+	recordsBytes = 256 << 10
 	// setbackPause is the time after which records that were refused are fetched again.
 	setbackPause = 5 * time.Second
 )
@@ -107,7 +105,7 @@ func (r *runner) copyRecords(ctx context.Context, before []*record, seen *sighti
 			setbacks[p.Domain] = s
 			return false
 		}
-		return !gproto.Equal(stampOf(p), stamp)
+		return !gproto.Equal(stampOf(p), stamp) && (!isNext(p) || p.Whole)
 	})
 	for len(due) > 0 && err == nil {
 		due, err = r.fetchRecords(ctx, due, setbacks)
@@ -125,10 +123,12 @@ func feeds(theirs, own *record) bool {
 
 func (r *runner) createStandbys(ctx context.Context, own map[uint64]*record, seen *sighting, setbacks map[uint64]setback) error {
 	var missing []*record
+	kept := byDomain(filter(r.cfg.Fences.Pairs(), isKept))
 	for domain, st := range seen.states {
-		if p, q := own[domain], st.Pair; journals(q) && (p == nil || p.Step == removed && p.Journal != q.Journal) {
+		if p, q := own[domain], st.Pair; journals(q) && (p == nil || (p.Step == removed || isKept(p)) && p.Journal != q.Journal) {
 			missing = append(missing, &record{Name: q.Name, Domain: domain, ClusterId: r.cluster, PeerId: q.ClusterId, PeerTenant: q.Tenant,
-				Role: standby, Step: placing, Generation: q.Generation, Journal: q.Journal, Origin: q.Origin, Overridden: q.Overridden})
+				Role: standby, Step: placing, Generation: q.Generation, Journal: q.Journal, Origin: q.Origin, Overridden: q.Overridden,
+				Replaces: kept[domain].GetTenant()})
 		}
 	}
 	if len(missing) == 0 {
@@ -159,13 +159,11 @@ func errNameTaken(name string) error {
 
 // fetchRecords copies the records of the first few standbys, and returns the others.
 func (r *runner) fetchRecords(ctx context.Context, due []*record, setbacks map[uint64]setback) ([]*record, error) {
-	limited, cancel := context.WithTimeout(ctx, recordsTimeout)
-	defer cancel()
-	list, err := r.peer.Records(limited, &internalpb.PairList{Pairs: due[:min(len(due), recordsMax)]})
+	list, err := r.patient(dataTimeout).Records(ctx, &internalpb.PairList{Pairs: due[:min(len(due), recordsMax)]})
 	if n := len(list.GetTenants()); n == 0 || n > len(due) {
 		return nil, cmp.Or(err, errors.New("the peer has not sent the requested records"))
 	}
-	if err := r.checkPositions(limited, due[:len(list.Tenants)]); err != nil {
+	if err := r.checkPositions(ctx, due[:len(list.Tenants)]); err != nil {
 		return nil, err
 	}
 	failed := make([]setback, len(list.Tenants))

@@ -37,7 +37,7 @@ func (r *runner) rejoin(ctx context.Context, req *vipkvpb.RejoinStandbyRequest) 
 	}
 	pairs = filter(pairs, func(p *record) bool { return isCopy(p) && !follows(p) && p.Step != placing })
 	if !req.Discard {
-		if err := r.checkCloned(ctx, pairs, "--discard"); err != nil {
+		if err := r.checkCloned(ctx, filter(pairs, func(p *record) bool { return !p.Kept }), "--discard"); err != nil {
 			return nil, err
 		}
 	}
@@ -52,7 +52,7 @@ func (r *runner) rejoin(ctx context.Context, req *vipkvpb.RejoinStandbyRequest) 
 		}
 		release.Pairs = append(release.Pairs, p)
 	}
-	if err := r.releaseCopies(ctx, peer, release); err != nil {
+	if err := r.renewCopies(ctx, peer, release, req.DeleteFirst); err != nil {
 		return nil, err
 	}
 	r.runTask(ctx, taskExchange, r.exchange)
@@ -105,12 +105,7 @@ func (r *runner) releaseCopies(ctx context.Context, peer *internalpb.PeerRecord,
 }
 
 func (r *runner) deleteCopies(ctx context.Context, pairs []*record) error {
-	err := r.change(ctx, among(pairs, isCopy), func(p *record) {
-		if p.Role == superseded {
-			p.Reason = wasSuperseded
-		}
-		p.Role, p.Step, p.Unswept = unpaired, removed, true
-	})
+	err := r.change(ctx, among(pairs, isCopy), tenant.RemoveCopy)
 	if err == nil {
 		r.announce(event.Warning, pairs, "this cluster's copy is being deleted")
 	}

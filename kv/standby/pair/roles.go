@@ -83,11 +83,14 @@ func filter(pairs []*record, match func(*record) bool) (found []*record) {
 	return found
 }
 
-// byDomain returns the newest record of each domain. Older ones are of removed copies.
+// byDomain returns the newest record of each domain. Older ones are of removed or kept copies. A kept copy that was
+// promoted hides its next one.
 func byDomain(pairs []*record) map[uint64]*record {
 	newest := make(map[uint64]*record, len(pairs))
 	for _, p := range pairs {
-		newest[p.Domain] = p
+		if p.Replaces == 0 || p.Generation >= newest[p.Domain].GetGeneration() {
+			newest[p.Domain] = p
+		}
 	}
 	return newest
 }
@@ -157,7 +160,7 @@ func (s *Service) choose(ctx context.Context, c *vipkvpb.TenantChoice) ([]*recor
 	if c.GetAll() == (c.GetName() != "") {
 		return nil, rpcerr.Invalid("tenants", "needs either a name or all")
 	}
-	return s.pairs(ctx, func(p *record) bool { return isPaired(p) && (c.All || p.Name == c.Name) })
+	return s.pairs(ctx, func(p *record) bool { return isNamed(p) && (c.All || p.Name == c.Name) })
 }
 
 // choosePaired is choose, but fails for a tenant that is not paired.

@@ -23,7 +23,7 @@ func standbyIsAhead(p *record) bool {
 }
 
 func (r *runner) askRound(ctx context.Context, req *internalpb.JournalRoundRequest) (*internalpb.JournalRoundResponse, error) {
-	resp, err := r.peer.Round(ctx, req)
+	resp, err := r.patient(dataTimeout).Round(ctx, req)
 	return resp.GetRound(), err
 }
 

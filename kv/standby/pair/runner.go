@@ -2,6 +2,7 @@ package pair
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"slices"
 	"sync"
@@ -23,6 +24,8 @@ const (
 	lostPause     = 5 * time.Second
 	// answerTimeout bounds a small call to the peer.
 	answerTimeout = 4 * time.Second
+	// dataTimeout bounds the silence during a call for rows or records.
+	dataTimeout = 30 * time.Second
 	// taskTimeout bounds one run of a task. It exceeds silenceMax.
 	taskTimeout = time.Minute
 	// parallelMax bounds the tenants that a task works on at a time.
@@ -57,11 +60,20 @@ type runner struct {
 	reported atomic.Pointer[vipkvpb.StandbyStatus]              // for the metrics; nil without a peer
 	lost     atomic.Pointer[map[uint64]string]                  // the last result of lostClones
 	failures sync.Map                                           // the text of the error of each task whose last run has failed
+
+	id                 uint64                              // random; see internalpb.PairStates.Asks
+	inspecting, trying turn                                // their holders take no other turn, and set inspected and trials
+	inspected          atomic.Pointer[inspection]          // nil: none, or the last one has failed
+	trials             atomic.Pointer[map[uint32]keyTrial] // by tenant
 }
 
 // The tasks of a runner, as messages name them.
 const (
 	taskExchange = "exchange records with the peer"
+	taskTell     = "inform a peer that cannot call"
+	taskInspect  = "check the readiness"
+	taskKeys     = "try the keys"
+	taskMaxLag   = "enforce the bounds on the lag"
 	taskMove     = "change sides"
 	taskSweep    = "delete ended journals"
 	taskAdd      = "add new tenants"
@@ -74,6 +86,8 @@ func newRunner(term context.Context, s *Service) *runner {
 	r := &runner{Service: s, woken: make(chan struct{}, 1), atEnd: func(f func()) func() bool { return context.AfterFunc(term, f) },
 		moving: make(turn, 1), exchanging: make(turn, 1), pairing: make(turn, 1), sweeping: make(turn, 1)}
 	r.seen.Store(&sighting{at: time.Now()})
+	r.id, r.inspecting, r.trying = binary.BigEndian.Uint64(random(8))|1, make(turn, 1), make(turn, 1)
+	r.trials.Store(&map[uint32]keyTrial{})
 	r.follower = follow.New(follow.Config{Local: s.cfg.Journal, Source: newSource(r), KV: s.cfg.KV, SafePoints: s.cfg.SafePoints,
 		Split: s.cfg.Split, Logger: s.cfg.Logger})
 	return r
@@ -114,6 +128,10 @@ func (r *runner) runTasks(ctx context.Context) {
 		})
 	}
 	start(taskExchange, exchangePause, r.exchange)
+	start(taskTell, exchangePause, r.tell)
+	start(taskInspect, inspectPause, r.inspect)
+	start(taskKeys, inspectPause, func(ctx context.Context) error { return r.tryKeys(ctx, keyTrialAge) })
+	start(taskMaxLag, exchangePause, r.enforceMaxLag)
 	start(taskMove, exchangePause, r.move)
 	start(taskSweep, exchangePause, r.sweep)
 	start(taskAdd, time.Second, r.addNew)
@@ -130,6 +148,7 @@ func (r *runner) runTasks(ctx context.Context) {
 	tasks.Wait()
 	r.seen.Store(&sighting{at: time.Now()})
 	r.reported.Store(nil)
+	r.inspected.Store(nil)
 	r.failures.Clear()
 }
 
@@ -165,6 +184,9 @@ func forEach[T any](items []T, f func(int, T) error) error {
 func (r *runner) sweep(ctx context.Context) error {
 	unswept := (*record).GetUnswept
 	return r.sweeping.do(ctx, func() error {
+		if err := r.dropOrphans(ctx); err != nil {
+			return err
+		}
 		pairs, err := r.pairs(ctx, unswept)
 		if err != nil || len(pairs) == 0 {
 			return err

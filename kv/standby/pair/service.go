@@ -66,6 +66,10 @@ type Config struct {
 	// Now returns a fresh timestamp, and NowMs the cluster's time as this node knows it.
 	Now   func(context.Context) (proto.Timestamp, error)
 	NowMs func() int64
+	// AdvanceClock sets the cluster's time forward. This node must lead the system range.
+	AdvanceClock func(ctx context.Context, toMs int64) error
+	// Backups lists the cluster's backup jobs.
+	Backups func(context.Context) (*vipkvpb.ListBackupsResponse, error)
 	// Authority returns the authority for clients. Adopt makes the nodes acceptable to another one's clients too.
 	Authority func(context.Context) (*internalpb.ClientAuthorityRecord, error)
 	Adopt     func(context.Context, *internalpb.ClientAuthorityRecord) error
@@ -100,6 +104,8 @@ type Service struct {
 	unchecked atomic.Uint64          // see internalpb.UncheckedSince; it only falls
 	driver    atomic.Uint64          // the node that has last answered a forwarded call; 0: unknown
 	runner    atomic.Pointer[runner] // nil unless this node leads the system range
+
+	confirmed atomic.Pointer[map[proto.TenantID]proto.Timestamp] // see watchLag
 }
 
 // New returns a Service.
@@ -108,6 +114,7 @@ func New(cfg Config) *Service {
 	s.control, s.data = link.NewClient(cfg.Dialer, s.Peer), link.NewClient(cfg.Dialer, s.Peer)
 	s.peer = internalpb.NewLinkClient(s.control)
 	s.unchecked.Store(math.MaxUint64)
+	s.confirmed.Store(new(map[proto.TenantID]proto.Timestamp))
 	return s
 }
 
@@ -125,6 +132,7 @@ func (s *Service) Run(ctx context.Context) error {
 	var checking sync.WaitGroup
 	defer checking.Wait()
 	checking.Go(func() { s.awaitCheck(ctx) })
+	checking.Go(func() { s.watchLag(ctx) })
 	for sleep(ctx, termPause) {
 		if term := s.cfg.Term(); term != 0 {
 			s.lead(ctx, term)
@@ -198,6 +206,11 @@ func (s *Service) forward(ctx context.Context, node uint64, method string, req, 
 	}
 	s.driver.Store(node)
 	return err
+}
+
+// patient is s.peer for answers that grow with the tenants; see link.Client.Patient.
+func (s *Service) patient(timeout time.Duration) internalpb.LinkClient {
+	return internalpb.NewLinkClient(s.control.Patient(timeout))
 }
 
 func (s *Service) view(ctx context.Context) (*internalpb.ClusterViewResponse, error) {

@@ -37,6 +37,11 @@ func (s *Service) GetStandbyStatus(ctx context.Context, req *vipkvpb.GetStandbyS
 	}
 	return onRunner(ctx, s, vipkvpb.Standby_GetStandbyStatus_FullMethodName, req,
 		func(r *runner, ctx context.Context, _ *vipkvpb.GetStandbyStatusRequest) (*vipkvpb.StandbyStatus, error) {
+			if req.Check {
+				if err := cmp.Or(r.inspect(ctx), r.tryKeys(ctx, 0)); err != nil {
+					return nil, err
+				}
+			}
 			return r.status(ctx, req.Tenant)
 		})
 }
@@ -57,10 +62,14 @@ func (r *runner) status(ctx context.Context, name string) (*vipkvpb.StandbyStatu
 	}
 	out := &vipkvpb.StandbyStatus{Summary: sum}
 	for _, p := range byDomain(pairs) {
+		if !isPaired(p) {
+			p = r.named(p)
+		}
 		if !isPaired(p) && (p.Step != removed || !p.Unswept) {
 			continue
 		}
 		t := r.describe(peer, p, positions[idOf(p)], seen)
+		r.addVerdict(t, peer, p, positions, seen)
 		if sum.LagMs = max(sum.LagMs, t.LagMs); t.Role == primary {
 			sum.Primaries++
 		} else {
@@ -69,10 +78,10 @@ func (r *runner) status(ctx context.Context, name string) (*vipkvpb.StandbyStatu
 		if t.State == vipkvpb.PairState_PAIR_STATE_COPYING {
 			sum.Copying++
 		}
-		if name == "" || name == t.Name {
-			out.Tenants = append(out.Tenants, t)
-		}
+		out.Tenants = append(out.Tenants, t)
 	}
+	sum.Readiness = r.readiness(peer, out, seen)
+	out.Tenants = slices.DeleteFunc(out.Tenants, func(t *vipkvpb.PairedTenant) bool { return name != "" && name != t.Name })
 	slices.SortFunc(out.Tenants, func(a, b *vipkvpb.PairedTenant) int { return cmp.Compare(a.Name, b.Name) })
 	return out, nil
 }
@@ -93,13 +102,15 @@ func (r *runner) describe(peer *internalpb.PeerRecord, p *record, position follo
 	switch q := seen.pairOf(p); {
 	case p.Step == removed:
 		t.Role, t.State, t.Problem = standby, vipkvpb.PairState_PAIR_STATE_REMOVING, r.failureOf(taskSweep)
+	case isKept(p) && p.Step != unusable && seen.err != nil || isNext(p) && follows(p):
+		t.Role, t.State, t.Problem = standby, vipkvpb.PairState_PAIR_STATE_COPYING, failure
 	case p.Role == superseded && p.Unswept: // a clone could still miss writes
 		t.Role, t.State = primary, vipkvpb.PairState_PAIR_STATE_SWITCHING
 	case isMoving(p) || follows(p) && hasYielded(q) && q.Generation > p.Generation:
 		t.State, t.Problem = vipkvpb.PairState_PAIR_STATE_SWITCHING, cmp.Or(r.failureOf(taskMove), failure)
 	case waits(p, r.unchecked.Load()):
 		t.State, t.Problem = vipkvpb.PairState_PAIR_STATE_WAITING, fmt.Sprintf("it is not served, because %s has restarted and %s, which may "+
-			"have been promoted, has not answered since; if it was not, run `vipkv tenant resume %s`", peer.Name, peer.Peer.Name, p.Name)
+			"have been promoted, has not answered since; if it was not, run `vipkv standby resume %s`, or with --all", peer.Name, peer.Peer.Name, p.Name)
 	case p.Role == superseded || p.Step == promoted:
 		t.State, t.LostAfter = vipkvpb.PairState_PAIR_STATE_DIVERGED, p.At
 	case p.Step == stale || p.Step == unusable:
@@ -157,7 +168,7 @@ func (s *Service) Health(ctx context.Context) (_ *vipkvpb.StandbySummary, proble
 	if err != nil && s.HasPeer() {
 		return nil, []*vipkvpb.Problem{problem.New(problem.Unreadable, 0, "the state of the standby cannot be read")}
 	}
-	var firsts []*vipkvpb.PairedTenant
+	var firsts, refused []*vipkvpb.PairedTenant
 	counts := map[vipkvpb.PairState]int{}
 	group := func(t *vipkvpb.PairedTenant) vipkvpb.PairState {
 		if strings.HasPrefix(t.Problem, lostNotice) { // it must not hide another tenant's problem
@@ -166,12 +177,19 @@ func (s *Service) Health(ctx context.Context) (_ *vipkvpb.StandbySummary, proble
 		return t.State
 	}
 	for _, t := range st.GetTenants() {
-		if t.Problem == "" {
+		if t.WritesRefused {
+			refused = append(refused, t)
+		}
+		if t.Problem == "" || t.WritesRefused {
 			continue
 		}
 		if counts[group(t)]++; counts[group(t)] == 1 {
 			firsts = append(firsts, t)
 		}
+	}
+	if len(refused) > 0 {
+		problems = append(problems, problem.New(problem.Standby, 0, nameSome(refused[0].Name, len(refused))+": "+refused[0].Problem))
+		problems[0].Outage = true
 	}
 	for _, t := range firsts {
 		p := problem.New(problem.Standby, 0, nameSome(t.Name, counts[group(t)])+": "+t.Problem)
@@ -196,6 +214,8 @@ func (r *runner) verify(ctx context.Context, req *vipkvpb.VerifyStandbyRequest) 
 		return nil, err
 	}
 	switch p := pairs[0]; {
+	case isKept(p):
+		return nil, errCopying(p)
 	case lastingProblem(peer, p) != "":
 		return nil, refuse("tenant %q: %s", p.Name, lastingProblem(peer, p))
 	case claims(p) || isMoving(p):

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/event"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -79,6 +80,11 @@ func (r *runner) prepareSwitch(ctx context.Context, peer *internalpb.PeerRecord,
 		return refuse("the time of %s is %d s behind that of %s, and writes would pause for as long; synchronise the clocks, "+
 			"and run `vipkv cluster correct-clock` on %[1]s", peer.Name, seen.aheadMs/1000, peer.Peer.Name)
 	}
+	if view, err := r.view(ctx); err != nil {
+		return err
+	} else if obstacle := obstacleIn(view); obstacle != "" {
+		return refuse("%s cannot take over: %s", peer.Name, obstacle)
+	}
 	if err := forEach(pairs, func(_ int, p *record) error { return r.checkReady(ctx, peer, p, seen) }); err != nil {
 		return err
 	}
@@ -107,6 +113,8 @@ func errCopying(p *record) error {
 // checkReady fails unless a standby can become the primary without a loss.
 func (r *runner) checkReady(ctx context.Context, peer *internalpb.PeerRecord, p *record, seen *sighting) error {
 	switch problem := cmp.Or(lastingProblem(peer, p), seen.setbacks[p.Domain].text); {
+	case isKept(p):
+		return errCopying(p)
 	case problem != "":
 		return refuse("tenant %q: %s", p.Name, problem)
 	case hasYielded(p):
@@ -141,6 +149,7 @@ func (r *runner) beginYield(ctx context.Context, req *internalpb.PairList) (*int
 			return nil, refuse("tenant %q has changed its role meanwhile; see `vipkv standby status`", q.Name)
 		}
 	}
+	r.runTask(ctx, taskInspect, r.inspect)            // so that the peer can name the tenants that stay here
 	if err := r.refreshNodes(ctx, true); err != nil { // the wait for a silent node is spent while the tenants are still served
 		return nil, err
 	}
@@ -231,7 +240,11 @@ func (r *runner) open(ctx context.Context) error {
 		return err
 	}
 	err = r.cfg.Registry.ChangePairs(ctx, pairs, func(p *record) {
-		if p.Role, p.At, p.Since = primary, uint64(ends[idOf(p)]), uint64(now); p.Step == opening {
+		if p.Reason != tenant.WasSuperseded { // otherwise the histories have parted earlier
+			p.At = uint64(ends[idOf(p)])
+		}
+		p.Bounded = p.MaxLagMs != 0 && p.Step == opening // a promoted tenant has no standby to wait for
+		if p.Role, p.Reason, p.Since = primary, "", uint64(now); p.Step == opening {
 			p.Step, p.Generation = steady, p.Generation+1
 		} else {
 			p.Step, p.Resumed, p.FormerOrigin, p.Origin = restamping, uint64(now), p.Origin, random(len(r.cfg.Self.Cluster))
