@@ -29,8 +29,12 @@ func newRootKeyList(a *app) *cobra.Command {
 				if len(k.MissingOn) > 0 {
 					missing = fmt.Sprint("nodes ", k.MissingOn)
 				}
-				rows = append(rows, []string{k.Id, k.Fingerprint, proto.Word(k.State), missing})
-				list = append(list, object{"id": k.Id, "fingerprint": k.Fingerprint,
+				state := proto.Word(k.State)
+				if k.NeededBy != "" {
+					state += " by " + k.NeededBy
+				}
+				rows = append(rows, []string{k.Id, k.Fingerprint, state, missing})
+				list = append(list, object{"id": k.Id, "fingerprint": k.Fingerprint, "needed_by": k.NeededBy,
 					"state": proto.Word(k.State), "missing_on": append([]uint64{}, k.MissingOn...)})
 			}
 			return a.resultTable(object{"keys": list}, rows)
@@ -43,7 +47,8 @@ system's records. The keyfiles of all nodes must have this root key; otherwise t
 and names the nodes that lack it.
 
 Existing keys and records are encrypted again in the background. All nodes need both root keys
-until vipkv cluster root-key list reports the old one as unused.`
+until vipkv cluster root-key list reports the old one as unused. Paired clusters share their
+keyfile, so run the command on both.`
 
 func newRootKeyActivate(a *app) *cobra.Command {
 	return &cobra.Command{

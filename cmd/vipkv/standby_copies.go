@@ -3,11 +3,14 @@ package main
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/operate/sites"
+	gates "github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 const standbyAddHelp = `Copies a tenant to the other cluster of the pair, which then follows its writes. The tenant keeps
@@ -16,7 +19,11 @@ serving. The command waits for the first copy; until that is complete, the stand
 The copy requires the labels of the tenant's placement policy. If the other cluster's nodes have
 other labels, give those with --require, or none with --require ''.
 
---all also covers future tenants, except restores, clones and imports.`
+--all also covers future tenants, except restores, clones and imports.
+
+--max-lag bounds the loss in a promotion: the primary refuses writes while its standby is further
+behind, also if that is down. The bound applies once the standby has caught up. Repeat the command
+to change it; vipkv standby resume --lift-max-lag lifts it without the other cluster.`
 
 func newStandbyAdd(a *app) *cobra.Command {
 	s := &standbyCall{app: a}
@@ -24,9 +31,15 @@ func newStandbyAdd(a *app) *cobra.Command {
 		Example: "  vipkv standby add bank --from east --to west\n  vipkv standby add --all --from east --to west"}
 	to := c.Flags().String("to", "", "the other cluster (default: the peer)")
 	require := c.Flags().String("require", "", "the labels of the nodes for the copy, KEY=VALUE,... (default: those of the tenant's policy)")
+	maxLag := c.Flags().Duration("max-lag", 0, "refuse writes while the standby is further behind, 5s to 24h; 0: never (default: unchanged)")
 	s.waitFlags(c)
 	return s.onSite(c, "from", "the cluster that serves the tenant", "all tenants, also those that are created later", func(ctx context.Context) (err error) {
 		req := &vipkvpb.AddStandbyRequest{Tenants: s.tenants, OverridePlacement: c.Flags().Changed("require")}
+		if c.Flags().Changed("max-lag") {
+			if req.MaxLagMs, err = s.checkMaxLag(ctx, *maxLag); err != nil {
+				return err
+			}
+		}
 		if *require != "" {
 			if req.Require, err = parseLabels("require", []string{*require}); err != nil {
 				return err
@@ -45,8 +58,21 @@ func newStandbyAdd(a *app) *cobra.Command {
 		if status, err = s.await(ctx, names, sites.Following, "copying"); err != nil {
 			return err
 		}
-		return a.result(standbyJSON(status), "%s %s the standby of %s\n", status.Summary.GetPeer(), s.isOrBecomes(), tenantsText(names))
+		return a.result(standbyJSON(status), "%s %s the standby of %s\n%s", status.Summary.GetPeer(), s.isOrBecomes(), tenantsText(names),
+			s.leftOut(status))
 	})
+}
+
+// checkMaxLag returns a bound in milliseconds. It fails if an older node would ignore it.
+func (s *standbyCall) checkMaxLag(ctx context.Context, bound time.Duration) (*int64, error) {
+	if bound != 0 && (bound < 5*time.Second || bound > 24*time.Hour) {
+		return nil, usagef("", "--max-lag must be from 5s to 24h, or 0 for no bound")
+	}
+	site, err := s.admin.Site(ctx)
+	if err == nil && site.ClusterVersion < uint32(gates.Readiness) {
+		err = failf(exitConflict, "see vipkv upgrade status", "--max-lag needs the cluster version %d", gates.Readiness)
+	}
+	return new(bound.Milliseconds()), err
 }
 
 func (s *standbyCall) isOrBecomes() string {
@@ -80,13 +106,16 @@ then copies it anew. The clone has no credential, and later erasures do not reac
 when you are done.
 
 The command also renews a stale standby, which cannot follow any more. That needs no clone.
-If its primary was rolled back, the standby has the newer data, and the command needs --discard.`
+If its primary was rolled back, the standby has the newer data, and the command needs --discard.
+
+The old copy can be promoted until the new one is complete, so the cluster needs space for both.`
 
 func newStandbyRejoin(a *app) *cobra.Command {
 	s := &standbyCall{app: a}
 	c := &cobra.Command{Use: "rejoin NAME|--all", Short: "Make a former primary the standby, and keep its lost writes",
 		Long: standbyRejoinHelp, Example: "  vipkv standby rejoin bank --on east"}
 	discard := c.Flags().Bool("discard", false, "do not keep the lost writes")
+	deleteFirst := c.Flags().Bool("delete-first", false, "delete the old copy at once, although nothing can be promoted until the new one is complete")
 	s.waitFlags(c)
 	return s.onSite(c, "on", "the former primary", "all superseded and stale tenants", func(ctx context.Context) error {
 		status, err := s.admin.StandbyStatus(ctx, s.tenants.Name)
@@ -97,6 +126,9 @@ func newStandbyRejoin(a *app) *cobra.Command {
 			return t.GetState() != vipkvpb.PairState_PAIR_STATE_WAITING && t.GetState() != vipkvpb.PairState_PAIR_STATE_SWITCHING
 		}
 		if status, err = s.await(ctx, sites.Names(status), settled, "asking the peer about"); err != nil {
+			return err
+		}
+		if err := s.awaitLink(ctx); err != nil { // before any clone is made
 			return err
 		}
 		clones, notes := map[string]string{}, ""
@@ -111,7 +143,7 @@ func newStandbyRejoin(a *app) *cobra.Command {
 			notes += fmt.Sprintf("tenant %s keeps the lost writes of %s, until vipkv tenant delete %[1]s\n", clones[t.Name], t.Name)
 		}
 		names := sites.Names(status, vipkvpb.PairRole_PAIR_ROLE_SUPERSEDED, vipkvpb.PairRole_PAIR_ROLE_STANDBY)
-		if _, err = s.admin.RejoinStandby(ctx, &vipkvpb.RejoinStandbyRequest{Tenants: s.tenants, Discard: *discard}); err != nil {
+		if _, err = s.admin.RejoinStandby(ctx, &vipkvpb.RejoinStandbyRequest{Tenants: s.tenants, Discard: *discard, DeleteFirst: *deleteFirst}); err != nil {
 			return err
 		}
 		if status, err = s.await(ctx, names, sites.Following, "copying"); err != nil {
@@ -121,6 +153,20 @@ func newStandbyRejoin(a *app) *cobra.Command {
 		o["clones"] = clones
 		return a.result(o, "%s%s %s the standby of %s\n", notes, status.Summary.GetName(), s.isOrBecomes(), tenantsText(names))
 	})
+}
+
+// awaitLink fails if the cluster has a peer that does not answer within seconds.
+func (s *standbyCall) awaitLink(ctx context.Context) error {
+	for began := time.Now(); ; {
+		status, err := s.admin.StandbyStatus(ctx, s.tenants.Name)
+		if err != nil || status.Summary == nil || status.Summary.Connected {
+			return err
+		}
+		if time.Since(began) > 10*time.Second || (wait.Real{}).Sleep(ctx, 200*time.Millisecond) != nil {
+			return failf(exitConflict, "repair the link; if the other cluster is lost, see vipkv standby promote --help",
+				"%s does not reach %s: %s", status.Summary.Name, status.Summary.Peer, status.Summary.LinkError)
+		}
+	}
 }
 
 const standbyRemoveHelp = `Deletes the standby's copy of a tenant. The primary serves on, unpaired. After a switch, this
@@ -141,12 +187,15 @@ func newStandbyRemove(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		var names []string
+		var names, paired []string
 		for _, t := range status.Tenants {
 			if t.State == vipkvpb.PairState_PAIR_STATE_REMOVING {
 				names = append(names, t.Name)
+			} else {
+				paired = append(paired, t.Name)
 			}
 		}
+		left := namesLine("left out, and still paired", paired)
 		if status, err = s.await(ctx, names, sites.Removed, "deleting the copy of"); err != nil {
 			return err
 		}
@@ -158,10 +207,10 @@ func newStandbyRemove(a *app) *cobra.Command {
 		}
 		switch {
 		case len(status.Tenants) > 0:
-			return a.result(standbyJSON(status), "deleting the copy of %s\n", tenantsText(sites.Names(status)))
+			return a.result(standbyJSON(status), "deleting the copy of %s\n%s", tenantsText(sites.Names(status)), left)
 		case *force:
-			return a.result(standbyJSON(status), "the pairing of %s has ended\n", which)
+			return a.result(standbyJSON(status), "the pairing of %s has ended\n%s", which, left)
 		}
-		return a.result(standbyJSON(status), "the cluster is no longer the standby of %s\n", which)
+		return a.result(standbyJSON(status), "the cluster is no longer the standby of %s\n%s", which, left)
 	})
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"net"
 	"slices"
 	"strings"
@@ -16,7 +15,7 @@ are contexts. Both clusters need the same keyfile, key services and cluster vers
 
 The nodes connect to the other cluster's peer ports, with mutual TLS. If they cannot reach the
 advertised addresses, give others with --link; one node or a load balancer is enough. Run the
-command again to change the addresses.
+command again to change the addresses. Without --link, or if it fails, the stored ones stay.
 
 SECOND adopts the certificate authority that the clients of FIRST trust. So name the cluster
 with the existing applications first.`
@@ -77,10 +76,8 @@ func newStandbyUnpair(a *app) *cobra.Command {
 				defer cl.Close()
 				all = append(all, sites.Site{Name: name, Admin: cl.Admin()})
 			}
-			for _, site := range all {
-				if err := site.Admin.Unpair(c.Context()); err != nil {
-					return fmt.Errorf("%s: %w", site.Name, err)
-				}
+			if err := sites.Unpair(c.Context(), all...); err != nil {
+				return err
 			}
 			return a.result(object{"unpaired": args}, "unpaired %s\n", strings.Join(args, " and "))
 		},

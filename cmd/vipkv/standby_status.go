@@ -18,11 +18,14 @@ import (
 const standbyStatusHelp = `Shows the link and the paired tenants, as one cluster sees them. The lag is the age of the newest
 state that the standby has: a promotion now would lose the writes of that time.
 
-If the link is down or a tenant has a problem, the command says what to do, and the exit code is 12.`
+The command checks whether a promotion would work now: each tenant's copy and keys, the standby's
+clock and disks, both directions of the link, and the backup jobs. It names the tenants without a
+standby. If it finds a problem, it says what to do, and the exit code is 12. A first copy in
+progress is no problem, but the pair is not ready until it is complete ("ready" with --json).`
 
 func newStandbyStatus(a *app) *cobra.Command {
 	s := &standbyCall{app: a}
-	c := &cobra.Command{Use: "status [NAME]", Short: "Show the link, and each paired tenant's role and lag", Long: standbyStatusHelp,
+	c := &cobra.Command{Use: "status [NAME]", Short: "Show each tenant's lag, and whether a promotion would work", Long: standbyStatusHelp,
 		PreRun: func(_ *cobra.Command, args []string) { s.tenants.All = s.tenants.All || len(args) == 0 }}
 	return s.onSite(c, "on", "the cluster to ask", "all paired tenants, as without a name", func(ctx context.Context) error {
 		status, err := s.paired(ctx)
@@ -32,7 +35,7 @@ func newStandbyStatus(a *app) *cobra.Command {
 		problems := standbyProblems(status)
 		if a.json {
 			o := standbyJSON(status)
-			o["healthy"], o["problems"] = len(problems) == 0, problems
+			o["healthy"], o["problems"], o["ready"] = len(problems) == 0, problems, status.Summary.GetReadiness().GetReady()
 			err = a.printJSON(o)
 		} else {
 			err = a.printStandby(status, problems)
@@ -46,7 +49,7 @@ func newStandbyStatus(a *app) *cobra.Command {
 
 // paired returns the status of the chosen tenants. It fails if a named one is not paired.
 func (s *standbyCall) paired(ctx context.Context) (*vipkvpb.StandbyStatus, error) {
-	status, err := s.admin.StandbyStatus(ctx, s.tenants.Name)
+	status, err := s.admin.CheckStandby(ctx, s.tenants.Name)
 	if err == nil && !s.tenants.All && len(status.Tenants) == 0 {
 		return nil, failf(exitNotFound, "vipkv standby add gives a tenant a standby", "there is no paired tenant %q", s.tenants.Name)
 	}
@@ -66,7 +69,7 @@ func standbyProblems(s *vipkvpb.StandbyStatus) []string {
 			problems = append(problems, t.Name+": "+t.Problem)
 		}
 	}
-	return problems
+	return append(problems, s.Summary.GetReadiness().GetProblems()...)
 }
 
 func (a *app) printStandby(s *vipkvpb.StandbyStatus, problems []string) error {
@@ -77,10 +80,10 @@ func (a *app) printStandby(s *vipkvpb.StandbyStatus, problems []string) error {
 	if s.Summary.AddsAll {
 		text += "new tenants get a standby\n"
 	}
-	if err := a.printf("%s\n", text); err != nil {
+	if err := a.printf("%s%s%s\n", text, unprotectedLines(s), readyLine(s.Summary.Readiness)); err != nil {
 		return err
 	}
-	rows := [][]string{{"TENANT", "ROLE", "STATE", "GENERATION", "LAG"}}
+	rows := [][]string{{"TENANT", "ROLE", "STATE", "GENERATION", "LAG", "MAX LAG", "PROMOTABLE"}}
 	for _, t := range s.Tenants {
 		lag := "-"
 		switch {
@@ -91,7 +94,7 @@ func (a *app) printStandby(s *vipkvpb.StandbyStatus, problems []string) error {
 		case t.Position != 0:
 			lag = standbyLag(t.LagMs)
 		}
-		rows = append(rows, []string{t.Name, proto.Word(t.Role), proto.Word(t.State), u64(t.Generation), lag})
+		rows = append(rows, []string{t.Name, proto.Word(t.Role), proto.Word(t.State), u64(t.Generation), lag, maxLagText(t), promotableText(s.Summary, t)})
 	}
 	if err := a.table(rows); err != nil {
 		return err
@@ -121,14 +124,16 @@ func standbySummaryJSON(s *vipkvpb.StandbySummary) object {
 	}
 	return object{"name": s.Name, "peer": s.Peer, "peer_cluster_id": s.PeerClusterId, "peer_addresses": s.PeerAddresses,
 		"connected": s.Connected, "link_error": s.LinkError, "primaries": s.Primaries, "standbys": s.Standbys,
-		"copying": s.Copying, "lag_ms": s.LagMs, "adds_all": s.AddsAll, "add_error": s.AddError}
+		"copying": s.Copying, "lag_ms": s.LagMs, "adds_all": s.AddsAll, "add_error": s.AddError, "readiness": readinessJSON(s.Readiness)}
 }
 
 func standbyJSON(s *vipkvpb.StandbyStatus) object {
 	tenants := []object{}
 	for _, t := range s.Tenants {
 		o := object{"name": t.Name, "id": t.Id, "role": proto.Word(t.Role), "state": proto.Word(t.State), "generation": t.Generation,
-			"position": t.Position, "lag_ms": t.LagMs, "copied_bytes": t.CopiedBytes, "problem": t.Problem}.withText("position")
+			"position": t.Position, "lag_ms": t.LagMs, "copied_bytes": t.CopiedBytes, "problem": t.Problem,
+			"promotable": t.Promotable, "max_lag_ms": t.MaxLagMs, "max_lag_enforced": t.MaxLagEnforced, "writes_refused": t.WritesRefused,
+			"keeps_old_copy": t.KeepsOldCopy}.withText("position")
 		if t.LostAfter != 0 {
 			o["lost_after"], o["lost_after_ms"] = t.LostAfter, proto.Timestamp(t.LostAfter).Physical()
 			o.withText("lost_after")
@@ -160,12 +165,12 @@ func newStandbyVerify(a *app) *cobra.Command {
 			defer cl.Close()
 			peer = cl.Admin()
 		}
-		return s.verify(ctx, status.Tenants, peer)
+		return s.verify(ctx, status, peer)
 	})
 }
 
-func (s *standbyCall) verify(ctx context.Context, tenants []*vipkvpb.PairedTenant, peer *client.Admin) error {
-	results, text, differing := []object{}, "", 0
+func (s *standbyCall) verify(ctx context.Context, status *vipkvpb.StandbyStatus, peer *client.Admin) error {
+	tenants, results, text, differing := status.Tenants, []object{}, "", 0
 	for i, t := range tenants {
 		standby := s.admin
 		if t.Role == vipkvpb.PairRole_PAIR_ROLE_PRIMARY {
@@ -192,7 +197,7 @@ func (s *standbyCall) verify(ctx context.Context, tenants []*vipkvpb.PairedTenan
 	if s.showProgress(""); len(tenants) == 0 {
 		text = "no tenant is paired\n"
 	}
-	if err := s.result(object{"identical": differing == 0, "tenants": results}, "%s", text); err != nil || differing == 0 {
+	if err := s.result(object{"identical": differing == 0, "tenants": results}, "%s%s", text, s.leftOut(status)); err != nil || differing == 0 {
 		return err
 	}
 	return failf(exitProblems, "run vipkv range verify on both clusters; then copy the tenant anew with vipkv standby remove and add",

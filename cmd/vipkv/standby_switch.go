@@ -41,16 +41,24 @@ vipkv standby switch is possible.
 
 Devices get Gap and load their conversations again. Registered consumers continue. The former
 primary stops serving when it reaches this cluster. If it is only cut off, stop its nodes: it
-serves the clients that still reach it.`
+serves the clients that still reach it, unless vipkv standby add --max-lag stops its writes.
+
+--force promotes a former primary again, if its successor is lost too or was promoted by mistake.
+
+If the primary's clocks were ahead, the command is refused without --advance-clock. That sets this
+cluster's time forward for good, so the keys and tokens of all its tenants expire earlier.`
 
 func newStandbyPromote(a *app) *cobra.Command {
 	s := &standbyCall{app: a}
 	c := &cobra.Command{Use: "promote NAME|--all", Short: "Let the standby take over from a lost primary", Long: standbyPromoteHelp,
 		Example: "  vipkv standby promote --all --on west --accept-loss"}
 	accept := c.Flags().Bool("accept-loss", false, "accept that the writes which the standby has not received are lost")
+	force := c.Flags().Bool("force", false, "also promote superseded tenants, and lose all writes since the other cluster's promotion")
+	advance := c.Flags().Bool("advance-clock", false, "set the cluster's time forward to the primary's last write")
 	return s.onSite(c, "on", "the standby", "all tenants whose standby is that cluster", func(ctx context.Context) error {
 		a.showProgress("trying to reach the primary, then applying the last writes")
-		status, err := s.admin.PromoteStandby(ctx, &vipkvpb.PromoteStandbyRequest{Tenants: s.tenants, AcceptLoss: *accept})
+		status, err := s.admin.PromoteStandby(ctx,
+			&vipkvpb.PromoteStandbyRequest{Tenants: s.tenants, AcceptLoss: *accept, Force: *force, AdvanceClock: *advance})
 		if err != nil {
 			return err
 		}
@@ -80,7 +88,7 @@ func (s *standbyCall) reportTakeover(ctx context.Context, begun *vipkvpb.Standby
 			text += "some tenants have lost less: see vipkv standby status\n"
 		}
 	}
-	if err := s.result(standbyJSON(status), "%s", text); err != nil {
+	if err := s.result(standbyJSON(status), "%s%s", text, s.leftOut(status)); err != nil {
 		return err
 	}
 	if left := sites.Names(status, vipkvpb.PairRole_PAIR_ROLE_STANDBY, vipkvpb.PairRole_PAIR_ROLE_SUPERSEDED); len(left) > 0 {

@@ -18,6 +18,7 @@ func TestStandbyRefusesUnclearTargets(t *testing.T) {
 		"standby pair east east":                        "its own standby",
 		"standby pair east west --link north=node:7401": "must be east=HOST:PORT or west=HOST:PORT",
 		"standby pair east west --link east=node":       "must be east=HOST:PORT or west=HOST:PORT",
+		"standby resume --on east":                      "either a tenant's name or --all",
 		"standby unpair east":                           "east",
 	} {
 		shell.want(exitUsage, text, line)

@@ -36,7 +36,8 @@ With --watch, the status is shown every 2 s until you interrupt it, also while n
 With --json, each view is a line of its own.`
 
 func newStatus(a *app) *cobra.Command {
-	return &cobra.Command{
+	var alone bool
+	c := &cobra.Command{
 		Use:   "status",
 		Short: "Show the state of the cluster and its problems (needs the admin credential)",
 		Long:  statusHelp, Args: argsBetween(0, 0),
@@ -45,9 +46,14 @@ func newStatus(a *app) *cobra.Command {
 			if err != nil {
 				return a.diagnose(c.Context(), cl, err)
 			}
+			if alone {
+				ignoreStandby(s)
+			}
 			return a.showStatus(s, backupStatus(c.Context(), cl, s))
 		}),
 	}
+	c.Flags().BoolVar(&alone, "ignore-standby", false, "show the standby's problems as warnings, unless they stop a tenant")
+	return c
 }
 
 // showStatus prints the status. If the cluster has problems, showStatus also returns an error, so that the command

@@ -102,7 +102,9 @@ func alertInputs() map[string][]input {
 		"StandbyBehind": {{"vipkv_standby_lag_seconds{", "0+60", "2+0"}},
 		"StandbyBroken": {{`vipkv_standby_tenants{role="primary",state="stale",`, "1+0", "0+0"},
 			{`vipkv_standby_tenants{role="primary",state="following",`, "5+0", "6+0"}},
-		"QuotaNearlyUsed": {{`vipkv_quota_warnings{resource="storage",`, "2+0", "0+0"}},
+		"StandbyNotReady":    {{"vipkv_standby_ready{", "0+0", "1+0"}},
+		"StandbyStopsWrites": {{"vipkv_standby_refusing_tenants{", "1+0", "0+0"}},
+		"QuotaNearlyUsed":    {{`vipkv_quota_warnings{resource="storage",`, "2+0", "0+0"}},
 	}
 }
 

@@ -126,6 +126,8 @@ func TestIntegrationDashboardAndAlertsHaveData(t *testing.T) {
 		"vipkv_key_service_unwraps_total":          "../../../encryption/vault/metrics.go",
 		"vipkv_consumer_lag_seconds":               "../../../kv/gateway/consumer/metrics.go",
 		"vipkv_standby_lag_seconds":                "../../../kv/standby/pair/metrics.go",
+		"vipkv_standby_ready":                      "../../../kv/standby/pair/metrics.go",
+		"vipkv_standby_refusing_tenants":           "../../../kv/standby/pair/metrics.go",
 		"vipkv_standby_tenants":                    "../../../kv/standby/pair/metrics.go",
 		"vipkv_cluster_node_damaged":               "../../../kv/node/damage/damage.go",
 		"vipkv_backup_hold_used_ratio":             "../../../kv/tenant/quota/holds.go",

@@ -23,6 +23,8 @@ func standbyTiles(s *vipkvpb.StandbySummary) []tile {
 		t.Sub, t.Tone = "no link to "+s.Peer, bad
 	case s.Copying > 0:
 		t.Sub, t.Tone = fmt.Sprint("copying ", counted(int(s.Copying), "tenant")), warn
+	case s.Readiness != nil && !s.Readiness.Ready:
+		t.Sub, t.Tone = "not ready: see vipkv standby status", warn
 	case s.LagMs > standbyLagWarnMs:
 		t.Tone = warn
 	}

@@ -86,6 +86,7 @@ func (r *Report) CheckCluster(ctx context.Context, c Cluster, local Member) erro
 	}
 	r.Notes = append(r.Notes, s.Warnings...)
 	r.checkNodes(ctx, c, live)
+	r.checkStandby(s.Standby)
 	if s.PlacementLeaderNode == 0 {
 		r.Note("space, versions, settings, keys, roles and backups were not checked, because the placement driver does not answer")
 		return nil
@@ -95,7 +96,7 @@ func (r *Report) CheckCluster(ctx context.Context, c Cluster, local Member) erro
 		local = Member{}
 	}
 	for _, err := range []error{
-		r.checkVersions(ctx, c.Admin, live), r.checkSettings(ctx, c.Admin, live), r.checkKeys(ctx, c.Admin, local),
+		r.checkVersions(ctx, c.Admin, live), r.checkSettings(ctx, c.Admin, live), r.checkKeys(ctx, c.Admin, local, s.Standby != nil),
 		r.checkRoles(ctx, c.Admin), r.checkBackups(ctx, c.Admin),
 	} {
 		if err != nil {
@@ -267,7 +268,7 @@ func (r *Report) checkSpace(live []*vipkvpb.Node, setting func(*vipkvpb.Node) st
 	}
 }
 
-func (r *Report) checkKeys(ctx context.Context, admin Admin, local Member) error {
+func (r *Report) checkKeys(ctx context.Context, admin Admin, local Member, paired bool) error {
 	keys, err := admin.ListRootKeys(ctx)
 	if err != nil {
 		return err
@@ -285,7 +286,9 @@ func (r *Report) checkKeys(ctx context.Context, admin Admin, local Member) error
 		}
 	}
 	a, err := admin.Authority(ctx)
-	if err == nil && a.OldFingerprint != "" {
+	if err == nil && a.OldFingerprint != "" && paired && !a.Replaced {
+		r.Note("an older authority is still trusted, as after each pairing, and %d credentials name it", a.OldCredentials)
+	} else if err == nil && a.OldFingerprint != "" {
 		r.check("certificates")("Replace these credentials, and then end the old authority; see vipkv cluster authority --help.",
 			"the replaced authority is still trusted, and %d credentials name it", a.OldCredentials)
 	}

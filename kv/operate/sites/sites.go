@@ -23,44 +23,6 @@ const (
 	differencesMax = 100 // kept by a Verification
 )
 
-// Site is one cluster of a pair.
-type Site struct {
-	Name  string
-	Admin *client.Admin
-	// Addresses are where the other cluster reaches this one's peer ports. Default: those that its nodes advertise.
-	Addresses []string
-}
-
-func (s Site) describe(ctx context.Context) (*vipkvpb.Site, error) {
-	described, err := s.Admin.Site(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", s.Name, err)
-	}
-	if described.Name = s.Name; len(s.Addresses) > 0 {
-		described.Addresses = s.Addresses
-	}
-	return described, nil
-}
-
-// Pair makes two clusters each other's peer. The second one adopts the certificate authority of the first one's clients.
-func Pair(ctx context.Context, first, second Site) error {
-	a, err := first.describe(ctx)
-	if err != nil {
-		return err
-	}
-	b, err := second.describe(ctx)
-	if err != nil {
-		return err
-	}
-	if _, err := first.Admin.Pair(ctx, &vipkvpb.PairRequest{Name: first.Name, Peer: b}); err != nil {
-		return fmt.Errorf("%s: %w", first.Name, err)
-	}
-	if _, err := second.Admin.Pair(ctx, &vipkvpb.PairRequest{Name: second.Name, Peer: a, Complete: true}); err != nil {
-		return fmt.Errorf("%s: %w", second.Name, err)
-	}
-	return nil
-}
-
 // Goal reports whether a tenant has completed a change. The tenant is nil if it is not paired.
 type Goal func(*vipkvpb.PairedTenant) bool
 

@@ -246,3 +246,17 @@ groups:
         annotations:
           summary: "{{ $value }} paired tenants are in the state {{ $labels.state }}."
           runbook: docs/runbooks.md#vipkvstandbybroken
+      - alert: VIPKVStandbyNotReady
+        expr: min by (job) (vipkv_standby_ready) == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The pair is not ready for the loss of a site."
+          runbook: docs/runbooks.md#vipkvstandbynotready
+      - alert: VIPKVStandbyStopsWrites
+        expr: max by (job) (vipkv_standby_refusing_tenants) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The writes of {{ $value }} tenants are refused, because their standby is too far behind."
+          runbook: docs/runbooks.md#vipkvstandbystopswrites
