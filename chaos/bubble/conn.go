@@ -16,6 +16,7 @@ type conn struct {
 	peer          *conn // the other end
 	in, out       *pipe // data to this end, and data from it
 	local, remote *net.TCPAddr
+	dialed        bool // this end has opened the connection
 
 	err           error     // why this end no longer works; nil: it works
 	pendingSince  time.Time // since when sent data is unacknowledged; zero: there is none
@@ -144,7 +145,7 @@ func (c *conn) Write(b []byte) (sent int, err error) {
 		}
 		if k := min(len(b), windowBytes-c.out.size); k > 0 {
 			data := append([]byte(nil), b[:k]...)
-			c.out.addLocked(segment{data: data, at: n.arrivalLocked(c.host.addr, c.peer.host.addr)})
+			c.out.addLocked(segment{data: data, at: c.arrivalLocked(k)})
 			b, sent = b[k:], sent+k
 			continue
 		}

@@ -48,6 +48,9 @@ type Network struct {
 type link struct {
 	delay time.Duration
 	cutAt time.Time // when the link was cut; zero: it works
+
+	blocked bool // see Firewall
+	rate    int  // see Narrow
 }
 
 // NewNetwork returns a network without hosts. seed determines its delays.
@@ -217,7 +220,7 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		roundTrip := h.net.linkLocked(h.addr, name).delay + h.net.linkLocked(name, h.addr).delay
 		if !h.down && h.net.reachableLocked(h.addr, name) {
 			l := h.net.hosts[name].listeners[port]
-			if l == nil || len(l.queue) >= backlog {
+			if l == nil || len(l.queue) >= backlog || h.net.linkLocked(h.addr, name).blocked {
 				h.net.mu.Unlock()
 				return fail(syscall.ECONNREFUSED)
 			}
@@ -240,7 +243,7 @@ func (n *Network) connectLocked(from *Host, l *listener) *conn {
 	n.lastPort++
 	local := &net.TCPAddr{IP: net.ParseIP(from.addr), Port: n.lastPort}
 	forward, back := newPipe(n), newPipe(n)
-	a := &conn{host: from, in: back, out: forward, local: local, remote: l.addr}
+	a := &conn{host: from, in: back, out: forward, local: local, remote: l.addr, dialed: true}
 	b := &conn{host: l.host, in: forward, out: back, local: l.addr, remote: local}
 	a.peer, b.peer = b, a
 	n.conns[a], n.conns[b] = struct{}{}, struct{}{}

@@ -135,6 +135,9 @@ func TestPairReplacesTheAuthorityOnBothSides(t *testing.T) {
 			sure(s.admin.EndAuthority(ctx))(t)
 		}
 		sure(p.east.admin.ReplaceAuthority(ctx))(t)
+		if !sure(p.west.admin.Authority(ctx))(t).Replaced {
+			t.Error("west does not know of the replacement")
+		}
 		time.Sleep(121 * time.Second)
 		fresh := sure(p.east.admin.CreateCredential(ctx, client.Owner{Tenant: "bank"}, ""))(t).Credential
 		must(t, p.west.switchHere("bank"))
@@ -161,7 +164,7 @@ func TestPairEndsNoOldAuthority(t *testing.T) {
 			west.powerOff()
 		}
 		fails(t, east.pair(newWest()), "authority end")
-		fails(t, east.add("bank"), "repeat `vipkv standby pair`")
+		fails(t, east.add("bank"), "is not paired")
 	})
 }
 

@@ -112,6 +112,22 @@ func Lifecycle() []Mutant {
 			},
 		},
 		{
+			Name:    "ready-despite-the-clock",
+			Does:    "calls a standby promotable whose time lies far behind the primary's",
+			Breaks:  "kv/standby/pair I8: a promotion works whenever the status has said so",
+			Killers: []string{lifecycle},
+			Needs:   []string{"promote after mishaps"},
+			Edits:   []Edit{{"kv/standby/pair.runner.judge", "behind > behindMax", "behind > behindMax && !MUTANT"}},
+		},
+		{
+			Name:    "learn-only-by-asking",
+			Does:    "does not tell a former primary of the promotion if that cannot call",
+			Breaks:  "kv/standby/pair: one direction of the link is enough to supersede a primary",
+			Killers: []string{lifecycle},
+			Needs:   []string{"promote after mishaps"},
+			Edits:   []Edit{{"kv/standby/pair.runner.tell", "seen.answer.Asks == 0", "seen.answer.Asks == 0 || MUTANT"}},
+		},
+		{
 			Name:    "deliver-after-removal",
 			Does:    "tells an online user of a removal, and goes on delivering the conversation's messages",
 			Breaks:  "kv/gateway/online I1: at each change, a stream's members are those of that time",

@@ -44,6 +44,8 @@ func TestSamplesOfPairsSwitch(t *testing.T) {
 	}
 }
 
+const sampleMaxLagMs int64 = 60_000
+
 const eastPort, westPort = 100, 200
 
 type pairSample struct {
@@ -119,7 +121,7 @@ func (p pairSample) write(archive string) {
 	must(t, os.WriteFile(p.path("bank"), []byte(credential), 0o600))
 	p.append(eastPort, 1)
 	must(t, sites.Pair(ctx, sites.Site{Name: "east", Admin: east.Admin()}, sites.Site{Name: "west", Admin: west.Admin()}))
-	_, err = east.Admin().AddStandby(ctx, &vipkvpb.AddStandbyRequest{Tenants: &vipkvpb.TenantChoice{Name: "bank"}})
+	_, err = east.Admin().AddStandby(ctx, &vipkvpb.AddStandbyRequest{Tenants: &vipkvpb.TenantChoice{Name: "bank"}, MaxLagMs: new(sampleMaxLagMs)})
 	must(t, err)
 	p.switchTo(west)
 	p.append(westPort, 2)
@@ -139,6 +141,13 @@ func (p pairSample) open(archive string) {
 	defer stopWest()
 	p.switchTo(east)
 	p.append(eastPort, 4)
+	site, err := east.Admin().Site(p.t.Context())
+	must(p.t, err)
+	st, err := east.Admin().CheckStandby(p.t.Context(), "bank")
+	must(p.t, err)
+	if bank := st.Tenants[0]; site.ClusterVersion >= uint32(version.Readiness) && (bank.MaxLagMs != sampleMaxLagMs || !bank.MaxLagEnforced) {
+		p.t.Errorf("the bound on the lag is lost: %v", bank)
+	}
 	if v, err := sites.Verify(p.t.Context(), west.Admin(), "bank", nil); err != nil || v.Rows < 4 || len(v.Differences) > 0 {
 		p.t.Errorf("the comparison of the sides: %+v, %v", v, err)
 	}

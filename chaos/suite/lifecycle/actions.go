@@ -128,6 +128,8 @@ func actions() []action {
 		// standby.go
 		{"switch sites", 1, (*sequence).switchSites},
 		{"promote standby", 1, (*sequence).promoteStandby},
+		// standby_mishaps.go
+		{"promote after mishaps", 1, (*sequence).promoteAfterMishaps},
 	}
 }
 

@@ -21,11 +21,16 @@ import (
 
 // withPeer pairs the cluster with a new one while f runs.
 func (s *sequence) withPeer(f func(cluster *bubble.Cluster, west *client.Admin)) {
+	s.withPeerAt(0, f)
+}
+
+// withPeerAt is withPeer with an offset of the new cluster's clock.
+func (s *sequence) withPeerAt(ahead time.Duration, f func(cluster *bubble.Cluster, west *client.Admin)) {
 	c, err := s.cluster.NewNeighbor()
 	s.must(err)
 	defer c.Close()
-	_, err = c.Add()
-	s.must(err)
+	c.SetClock(c.AddStopped(c.EmptyDirs()), ahead)
+	s.must(c.Start(1))
 	s.must(c.WaitHealthy(s.ctx, 1))
 	root, err := s.wire.open(s.ctx, c)
 	s.must(err)
