@@ -16,6 +16,12 @@ const progressBytes = 4 << 10
 // answer gets through a narrow link. The peer bounds the time until an answer begins (handlerTimeout).
 func (c *Client) Patient(timeout time.Duration) grpc.ClientConnInterface { return patient{c, timeout} }
 
+// Progress returns a function that reports whether answers have arrived since this call.
+func (c *Client) Progress() (made func() bool) {
+	before := c.received.Load()
+	return func() bool { return c.received.Load()-before >= progressBytes }
+}
+
 type patient struct {
 	*Client
 	timeout time.Duration
@@ -25,23 +31,22 @@ type patient struct {
 func (p patient) Invoke(ctx context.Context, method string, req, resp any, options ...grpc.CallOption) error {
 	limited, cancel := context.WithCancel(ctx)
 	defer cancel()
-	ticks, before := time.NewTicker(p.timeout), p.received.Load()
+	ticks := time.NewTicker(p.timeout)
 	defer ticks.Stop()
 	done := make(chan error, 1)
 	go func() { done <- p.Client.Invoke(limited, method, req, resp, options...) }()
 	for {
+		progressed := p.Progress()
 		select {
 		case err := <-done:
 			return err
 		case <-ticks.C:
 		}
-		now := p.received.Load()
-		if now-before < progressBytes {
+		if !progressed() {
 			cancel()
 			<-done
 			return status.Errorf(codes.DeadlineExceeded, "no answer has arrived for %v", p.timeout)
 		}
-		before = now
 	}
 }
 
