@@ -24,6 +24,7 @@ import (
 )
 
 // The sample of a pair has two clusters of one node. Its tenant has switched from east to west, and its last write is only in west's journal.
+// From the gate Readiness on, it has a bound on the lag, and east is in the middle of a rejoin of the tenant mail.
 
 // TestWriteSampleOfAPair is a part of make sample. It writes with this build.
 func TestWriteSampleOfAPair(t *testing.T) {
@@ -123,9 +124,19 @@ func (p pairSample) write(archive string) {
 	must(t, sites.Pair(ctx, sites.Site{Name: "east", Admin: east.Admin()}, sites.Site{Name: "west", Admin: west.Admin()}))
 	_, err = east.Admin().AddStandby(ctx, &vipkvpb.AddStandbyRequest{Tenants: &vipkvpb.TenantChoice{Name: "bank"}, MaxLagMs: new(sampleMaxLagMs)})
 	must(t, err)
+	mail := &vipkvpb.TenantChoice{Name: "mail"}
+	_, _, err = east.Admin().CreateTenant(ctx, mail.Name)
+	must(t, err)
+	_, err = east.Admin().AddStandby(ctx, &vipkvpb.AddStandbyRequest{Tenants: mail})
+	must(t, err)
 	p.switchTo(west)
 	p.append(westPort, 2)
-	time.Sleep(time.Second)
+	stopEast()
+	_, err = west.Admin().PromoteStandby(ctx, &vipkvpb.PromoteStandbyRequest{Tenants: mail, AcceptLoss: true})
+	must(t, err)
+	east, stopEast = p.start("east", eastPort, false)
+	_, err = east.Admin().RejoinStandby(ctx, &vipkvpb.RejoinStandbyRequest{Tenants: mail, Discard: true})
+	must(t, err)
 	stopEast()
 	p.append(westPort, 3)
 	stopWest()
@@ -137,16 +148,23 @@ func (p pairSample) open(archive string) {
 	time.Sleep(time.Hour) // each bubble begins at the same time
 	east, stopEast := p.start("east", eastPort, false)
 	defer stopEast()
+	before, err := east.Admin().CheckStandby(p.t.Context(), "mail")
+	must(p.t, err)
 	west, stopWest := p.start("west", westPort, false)
 	defer stopWest()
 	p.switchTo(east)
 	p.append(eastPort, 4)
 	site, err := east.Admin().Site(p.t.Context())
 	must(p.t, err)
-	st, err := east.Admin().CheckStandby(p.t.Context(), "bank")
+	st, err := east.Admin().CheckStandby(p.t.Context(), "")
 	must(p.t, err)
-	if bank := st.Tenants[0]; site.ClusterVersion >= uint32(version.Readiness) && (bank.MaxLagMs != sampleMaxLagMs || !bank.MaxLagEnforced) {
-		p.t.Errorf("the bound on the lag is lost: %v", bank)
+	if site.ClusterVersion >= uint32(version.Readiness) {
+		if bank := st.Tenants[0]; bank.MaxLagMs != sampleMaxLagMs || !bank.MaxLagEnforced {
+			p.t.Errorf("the bound on the lag is lost: %v", bank)
+		}
+		if mail := st.Tenants[1]; !before.Tenants[0].KeepsOldCopy || mail.KeepsOldCopy || !sites.Following(mail) {
+			p.t.Errorf("the rejoin has gone from %v to %v", before.Tenants, mail)
+		}
 	}
 	if v, err := sites.Verify(p.t.Context(), west.Admin(), "bank", nil); err != nil || v.Rows < 4 || len(v.Differences) > 0 {
 		p.t.Errorf("the comparison of the sides: %+v, %v", v, err)
