@@ -115,6 +115,8 @@ func TestPairRotationWaitsForTheStandby(t *testing.T) {
 		restart(p.west)
 		for _, s := range []*pairSite{p.east, p.west} {
 			must(t, s.admin.ActivateRootKey(ctx, root.ID))
+		}
+		for _, s := range []*pairSite{p.east, p.west} {
 			s.until("UNUSED", func() string { return fmt.Sprint(sure(s.admin.ListRootKeys(ctx))(t)) })
 		}
 		must(t, encryption.RemoveRootKey(p.east.Keyfile(), "k1"))
