@@ -439,6 +439,7 @@ type FinishBackupRequest struct {
 	Tenants       uint32 `protobuf:"varint,9,opt,name=tenants,proto3" json:"tenants,omitempty"`
 	Rows          uint64 `protobuf:"varint,10,opt,name=rows,proto3" json:"rows,omitempty"`
 	Bytes         uint64 `protobuf:"varint,11,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Empty         bool   `protobuf:"varint,40,opt,name=empty,proto3" json:"empty,omitempty"` // the run has found no tenant to back up, as on a standby
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -548,6 +549,13 @@ func (x *FinishBackupRequest) GetBytes() uint64 {
 		return x.Bytes
 	}
 	return 0
+}
+
+func (x *FinishBackupRequest) GetEmpty() bool {
+	if x != nil {
+		return x.Empty
+	}
+	return false
 }
 
 // BackupFailure is a tenant that a run has left out.
@@ -854,6 +862,7 @@ type BackupJob struct {
 	LastRunMs     int64                  `protobuf:"varint,10,opt,name=last_run_ms,json=lastRunMs,proto3" json:"last_run_ms,omitempty"` // the moment of its newest stored run, which may lack some tenants; 0: none is known
 	Failed        []*BackupFailure       `protobuf:"bytes,11,rep,name=failed,proto3" json:"failed,omitempty"`                           // the first 20 tenants that this run has left out
 	FailedCount   uint32                 `protobuf:"varint,12,opt,name=failed_count,json=failedCount,proto3" json:"failed_count,omitempty"`
+	Empty         bool                   `protobuf:"varint,40,opt,name=empty,proto3" json:"empty,omitempty"` // its last run has found no tenant to back up, so restorable_ms is only the time of that run
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -970,6 +979,13 @@ func (x *BackupJob) GetFailedCount() uint32 {
 		return x.FailedCount
 	}
 	return 0
+}
+
+func (x *BackupJob) GetEmpty() bool {
+	if x != nil {
+		return x.Empty
+	}
+	return false
 }
 
 type ListBackupTenantsRequest struct {
@@ -1115,6 +1131,11 @@ type BackupTenant struct {
 	SourceName    string                 `protobuf:"bytes,23,opt,name=source_name,json=sourceName,proto3" json:"source_name,omitempty"`                   // the name of that tenant at source_at
 	Elsewhere     bool                   `protobuf:"varint,27,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"`                                      // a paired cluster serves it, and backs it up
 	PrimarySince  uint64                 `protobuf:"varint,28,opt,name=primary_since,json=primarySince,proto3" json:"primary_since,omitempty"`            // when this cluster took it over from a paired one; 0: never
+	PeerClusterId string                 `protobuf:"bytes,40,opt,name=peer_cluster_id,json=peerClusterId,proto3" json:"peer_cluster_id,omitempty"`        // of the cluster with which it is or was paired
+	// Names the history of a tenant that is or was paired. It is the id of its first primary's cluster, until a promotion.
+	Branch        string `protobuf:"bytes,41,opt,name=branch,proto3" json:"branch,omitempty"`
+	FormerBranch  string `protobuf:"bytes,42,opt,name=former_branch,json=formerBranch,proto3" json:"former_branch,omitempty"` // from which this cluster was promoted
+	BranchedAt    uint64 `protobuf:"varint,43,opt,name=branched_at,json=branchedAt,proto3" json:"branched_at,omitempty"`      // both branches have the same writes up to this timestamp
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1236,6 +1257,34 @@ func (x *BackupTenant) GetElsewhere() bool {
 func (x *BackupTenant) GetPrimarySince() uint64 {
 	if x != nil {
 		return x.PrimarySince
+	}
+	return 0
+}
+
+func (x *BackupTenant) GetPeerClusterId() string {
+	if x != nil {
+		return x.PeerClusterId
+	}
+	return ""
+}
+
+func (x *BackupTenant) GetBranch() string {
+	if x != nil {
+		return x.Branch
+	}
+	return ""
+}
+
+func (x *BackupTenant) GetFormerBranch() string {
+	if x != nil {
+		return x.FormerBranch
+	}
+	return ""
+}
+
+func (x *BackupTenant) GetBranchedAt() uint64 {
+	if x != nil {
+		return x.BranchedAt
 	}
 	return 0
 }
@@ -1595,7 +1644,7 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x12RenewBackupRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\"\x15\n" +
-	"\x13RenewBackupResponse\"\xba\x02\n" +
+	"\x13RenewBackupResponse\"\xd0\x02\n" +
 	"\x13FinishBackupRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\x12\x1e\n" +
@@ -1611,7 +1660,8 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\atenants\x18\t \x01(\rR\atenants\x12\x12\n" +
 	"\x04rows\x18\n" +
 	" \x01(\x04R\x04rows\x12\x14\n" +
-	"\x05bytes\x18\v \x01(\x04R\x05bytes\"b\n" +
+	"\x05bytes\x18\v \x01(\x04R\x05bytes\x12\x14\n" +
+	"\x05empty\x18( \x01(\bR\x05empty\"b\n" +
 	"\rBackupFailure\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -1626,7 +1676,7 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x04jobs\x18\x01 \x03(\v2\x13.vipkv.v1.BackupJobR\x04jobs\x12\x15\n" +
 	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs\x12\x1c\n" +
 	"\tuncovered\x18\x03 \x03(\tR\tuncovered\x12'\n" +
-	"\x0funcovered_count\x18\x04 \x01(\rR\x0euncoveredCount\"\x84\x03\n" +
+	"\x0funcovered_count\x18\x04 \x01(\rR\x0euncoveredCount\"\x9a\x03\n" +
 	"\tBackupJob\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vdestination\x18\x02 \x01(\tR\vdestination\x12\x18\n" +
@@ -1641,7 +1691,8 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\vlast_run_ms\x18\n" +
 	" \x01(\x03R\tlastRunMs\x12/\n" +
 	"\x06failed\x18\v \x03(\v2\x17.vipkv.v1.BackupFailureR\x06failed\x12!\n" +
-	"\ffailed_count\x18\f \x01(\rR\vfailedCount\"\x84\x01\n" +
+	"\ffailed_count\x18\f \x01(\rR\vfailedCount\x12\x14\n" +
+	"\x05empty\x18( \x01(\bR\x05empty\"\x84\x01\n" +
 	"\x18ListBackupTenantsRequest\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x19\n" +
 	"\bafter_id\x18\x02 \x01(\rR\aafterId\x12\x18\n" +
@@ -1651,7 +1702,7 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x19ListBackupTenantsResponse\x120\n" +
 	"\atenants\x18\x01 \x03(\v2\x16.vipkv.v1.BackupTenantR\atenants\x12\"\n" +
 	"\rnext_after_id\x18\x02 \x01(\rR\vnextAfterId\x12/\n" +
-	"\x06failed\x18\x03 \x03(\v2\x17.vipkv.v1.BackupFailureR\x06failed\"\xb1\x03\n" +
+	"\x06failed\x18\x03 \x03(\v2\x17.vipkv.v1.BackupFailureR\x06failed\"\xb7\x04\n" +
 	"\fBackupTenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -1667,7 +1718,12 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\vsource_name\x18\x17 \x01(\tR\n" +
 	"sourceName\x12\x1c\n" +
 	"\telsewhere\x18\x1b \x01(\bR\telsewhere\x12#\n" +
-	"\rprimary_since\x18\x1c \x01(\x04R\fprimarySince\"\xec\x01\n" +
+	"\rprimary_since\x18\x1c \x01(\x04R\fprimarySince\x12&\n" +
+	"\x0fpeer_cluster_id\x18( \x01(\tR\rpeerClusterId\x12\x16\n" +
+	"\x06branch\x18) \x01(\tR\x06branch\x12#\n" +
+	"\rformer_branch\x18* \x01(\tR\fformerBranch\x12\x1f\n" +
+	"\vbranched_at\x18+ \x01(\x04R\n" +
+	"branchedAt\"\xec\x01\n" +
 	"\x11ReadBackupRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +

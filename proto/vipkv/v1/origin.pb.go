@@ -32,7 +32,8 @@ type TenantOrigin struct {
 	// The key domain of the source, then those of the tenants from which it was copied in turn. A domain's id identifies
 	// a tenant across clusters and changes of its name.
 	DomainIds     []uint64 `protobuf:"fixed64,6,rep,packed,name=domain_ids,json=domainIds,proto3" json:"domain_ids,omitempty"`
-	Input         string   `protobuf:"bytes,7,opt,name=input,proto3" json:"input,omitempty"` // whatever else distinguishes one load from another, such as the hash of a file
+	Input         string   `protobuf:"bytes,7,opt,name=input,proto3" json:"input,omitempty"`                            // whatever else distinguishes one load from another, such as the hash of a file
+	LostAfter     uint64   `protobuf:"varint,40,opt,name=lost_after,json=lostAfter,proto3" json:"lost_after,omitempty"` // of the clone of a former primary: a promotion has lost its writes after this timestamp
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -114,6 +115,13 @@ func (x *TenantOrigin) GetInput() string {
 		return x.Input
 	}
 	return ""
+}
+
+func (x *TenantOrigin) GetLostAfter() uint64 {
+	if x != nil {
+		return x.LostAfter
+	}
+	return 0
 }
 
 // Succession is one replacement: the successor took the predecessor's name, credentials and customer.
@@ -294,7 +302,7 @@ var File_vipkv_v1_origin_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_origin_proto_rawDesc = "" +
 	"\n" +
-	"\x15vipkv/v1/origin.proto\x12\bvipkv.v1\"\xbb\x01\n" +
+	"\x15vipkv/v1/origin.proto\x12\bvipkv.v1\"\xda\x01\n" +
 	"\fTenantOrigin\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1d\n" +
 	"\n" +
@@ -304,7 +312,9 @@ const file_vipkv_v1_origin_proto_rawDesc = "" +
 	"\x02at\x18\x05 \x01(\x04R\x02at\x12\x1d\n" +
 	"\n" +
 	"domain_ids\x18\x06 \x03(\x06R\tdomainIds\x12\x14\n" +
-	"\x05input\x18\a \x01(\tR\x05input\"\xf3\x01\n" +
+	"\x05input\x18\a \x01(\tR\x05input\x12\x1d\n" +
+	"\n" +
+	"lost_after\x18( \x01(\x04R\tlostAfter\"\xf3\x01\n" +
 	"\n" +
 	"Succession\x12%\n" +
 	"\x0epredecessor_id\x18\x01 \x01(\rR\rpredecessorId\x12-\n" +

@@ -249,6 +249,7 @@ type HoldRecord struct {
 	Failed        []*v1.BackupFailure    `protobuf:"bytes,15,rep,name=failed,proto3" json:"failed,omitempty"`                   // of the last run that stored something; for them, hold_at replaces at
 	LastRun       uint64                 `protobuf:"varint,16,opt,name=last_run,json=lastRun,proto3" json:"last_run,omitempty"` // see BeginBackupResponse
 	Superseded    bool                   `protobuf:"varint,17,opt,name=superseded,proto3" json:"superseded,omitempty"`          // a job with another name continues this one; it is not listed, and goes when its hold expires
+	Empty         bool                   `protobuf:"varint,40,opt,name=empty,proto3" json:"empty,omitempty"`                    // see BackupJob
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -402,6 +403,13 @@ func (x *HoldRecord) GetSuperseded() bool {
 	return false
 }
 
+func (x *HoldRecord) GetEmpty() bool {
+	if x != nil {
+		return x.Empty
+	}
+	return false
+}
+
 var File_vipkv_node_v1_backup_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_backup_proto_rawDesc = "" +
@@ -425,7 +433,7 @@ const file_vipkv_node_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"resume_key\x18\x02 \x01(\fR\tresumeKey\x12%\n" +
 	"\x0eresume_version\x18\x03 \x01(\x04R\rresumeVersion\x12\x16\n" +
-	"\x06frames\x18\x04 \x03(\rR\x06frames\"\xf7\x03\n" +
+	"\x06frames\x18\x04 \x03(\rR\x06frames\"\x8d\x04\n" +
 	"\n" +
 	"HoldRecord\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x18\n" +
@@ -451,7 +459,8 @@ const file_vipkv_node_v1_backup_proto_rawDesc = "" +
 	"\blast_run\x18\x10 \x01(\x04R\alastRun\x12\x1e\n" +
 	"\n" +
 	"superseded\x18\x11 \x01(\bR\n" +
-	"supersededB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"superseded\x12\x14\n" +
+	"\x05empty\x18( \x01(\bR\x05emptyB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_backup_proto_rawDescOnce sync.Once

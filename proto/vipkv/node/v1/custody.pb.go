@@ -192,8 +192,11 @@ type DeletedKeysRecord struct {
 	Successions     []*v1.Succession       `protobuf:"bytes,8,rep,name=successions,proto3" json:"successions,omitempty"`                                           // TenantRecord.successions
 	Seen            []*FormerHolder        `protobuf:"bytes,9,rep,name=seen,proto3" json:"seen,omitempty"`                                                         // the keys that a shred has found before it destroyed them, with their addresses
 	WasPaired       bool                   `protobuf:"varint,13,opt,name=was_paired,json=wasPaired,proto3" json:"was_paired,omitempty"`                            // it has had a copy in a paired cluster
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The next two are behind the gate version.Readiness.
+	Generation    uint64 `protobuf:"varint,40,opt,name=generation,proto3" json:"generation,omitempty"` // with was_paired: TenantRecord.generation; 0: unknown
+	Shredded      bool   `protobuf:"varint,41,opt,name=shredded,proto3" json:"shredded,omitempty"`     // with was_paired: a shred has begun
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeletedKeysRecord) Reset() {
@@ -292,6 +295,20 @@ func (x *DeletedKeysRecord) GetSeen() []*FormerHolder {
 func (x *DeletedKeysRecord) GetWasPaired() bool {
 	if x != nil {
 		return x.WasPaired
+	}
+	return false
+}
+
+func (x *DeletedKeysRecord) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *DeletedKeysRecord) GetShredded() bool {
+	if x != nil {
+		return x.Shredded
 	}
 	return false
 }
@@ -443,7 +460,7 @@ const file_vipkv_node_v1_custody_proto_rawDesc = "" +
 	"\x0eRotationRecord\x121\n" +
 	"\bprogress\x18\x01 \x01(\v2\x15.vipkv.v1.KeyRotationR\bprogress\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\fR\x04next\x12#\n" +
-	"\rpass_resealed\x18\x03 \x01(\bR\fpassResealed\"\x85\x03\n" +
+	"\rpass_resealed\x18\x03 \x01(\bR\fpassResealed\"\xc1\x03\n" +
 	"\x11DeletedKeysRecord\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -457,7 +474,11 @@ const file_vipkv_node_v1_custody_proto_rawDesc = "" +
 	"\vsuccessions\x18\b \x03(\v2\x14.vipkv.v1.SuccessionR\vsuccessions\x12/\n" +
 	"\x04seen\x18\t \x03(\v2\x1b.vipkv.node.v1.FormerHolderR\x04seen\x12\x1d\n" +
 	"\n" +
-	"was_paired\x18\r \x01(\bR\twasPaired\"I\n" +
+	"was_paired\x18\r \x01(\bR\twasPaired\x12\x1e\n" +
+	"\n" +
+	"generation\x18( \x01(\x04R\n" +
+	"generation\x12\x1a\n" +
+	"\bshredded\x18) \x01(\bR\bshredded\"I\n" +
 	"\rResealRequest\x12\x10\n" +
 	"\x03dek\x18\x01 \x01(\rR\x03dek\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\fR\x04from\x12\x12\n" +

@@ -251,6 +251,7 @@ type PairRecord struct {
 	Resumed       uint64                 `protobuf:"fixed64,13,opt,name=resumed,proto3" json:"resumed,omitempty"`     // when an operator last let it serve without the peer
 	Origin        []byte                 `protobuf:"bytes,14,opt,name=origin,proto3" json:"origin,omitempty"`         // stands for the cluster's id in the tokens of watches and syncs; a promotion draws a new one
 	FormerOrigin  []byte                 `protobuf:"bytes,15,opt,name=former_origin,json=formerOrigin,proto3" json:"former_origin,omitempty"`
+	PromotedAt    uint64                 `protobuf:"fixed64,50,opt,name=promoted_at,json=promotedAt,proto3" json:"promoted_at,omitempty"`                                                 // the position at which origin has replaced former_origin; 0: unknown
 	Require       map[string]string      `protobuf:"bytes,16,rep,name=require,proto3" json:"require,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // labels for the standby's placement
 	Overridden    bool                   `protobuf:"varint,17,opt,name=overridden,proto3" json:"overridden,omitempty"`                                                                    // require does not follow the primary's policy
 	Unswept       bool                   `protobuf:"varint,18,opt,name=unswept,proto3" json:"unswept,omitempty"`                                                                          // the journal has ended, and its entries may still be stored
@@ -393,6 +394,13 @@ func (x *PairRecord) GetFormerOrigin() []byte {
 		return x.FormerOrigin
 	}
 	return nil
+}
+
+func (x *PairRecord) GetPromotedAt() uint64 {
+	if x != nil {
+		return x.PromotedAt
+	}
+	return 0
 }
 
 func (x *PairRecord) GetRequire() map[string]string {
@@ -1090,7 +1098,7 @@ var File_vipkv_node_v1_pair_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\n" +
-	"\x18vipkv/node/v1/pair.proto\x12\rvipkv.node.v1\x1a\x1avipkv/node/v1/access.proto\x1a\x1bvipkv/node/v1/journal.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x18vipkv/node/v1/past.proto\x1a\x1bvipkv/node/v1/records.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x16vipkv/v1/standby.proto\" \n" +
+	"\x18vipkv/node/v1/pair.proto\x12\rvipkv.node.v1\x1a\x1avipkv/node/v1/access.proto\x1a\x1avipkv/node/v1/copies.proto\x1a\x1bvipkv/node/v1/journal.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x18vipkv/node/v1/past.proto\x1a\x1bvipkv/node/v1/records.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x16vipkv/v1/standby.proto\" \n" +
 	"\x0eUncheckedSince\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\x06R\x02at\"\xca\x02\n" +
 	"\n" +
@@ -1105,7 +1113,7 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\arevoked\x18\a \x03(\v2&.vipkv.node.v1.PeerRecord.RevokedEntryR\arevoked\x1a:\n" +
 	"\fRevokedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xbf\x06\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xe0\x06\n" +
 	"\n" +
 	"PairRecord\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
@@ -1127,7 +1135,9 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\x05since\x18\f \x01(\x06R\x05since\x12\x18\n" +
 	"\aresumed\x18\r \x01(\x06R\aresumed\x12\x16\n" +
 	"\x06origin\x18\x0e \x01(\fR\x06origin\x12#\n" +
-	"\rformer_origin\x18\x0f \x01(\fR\fformerOrigin\x12@\n" +
+	"\rformer_origin\x18\x0f \x01(\fR\fformerOrigin\x12\x1f\n" +
+	"\vpromoted_at\x182 \x01(\x06R\n" +
+	"promotedAt\x12@\n" +
 	"\arequire\x18\x10 \x03(\v2&.vipkv.node.v1.PairRecord.RequireEntryR\arequire\x12\x1e\n" +
 	"\n" +
 	"overridden\x18\x11 \x01(\bR\n" +
@@ -1204,7 +1214,7 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\atenants\x18\x01 \x03(\v2#.vipkv.node.v1.Candidates.CandidateR\atenants\x1ai\n" +
 	"\tCandidate\x12-\n" +
 	"\x04pair\x18\x01 \x01(\v2\x19.vipkv.node.v1.PairRecordR\x04pair\x12-\n" +
-	"\x04keys\x18\x02 \x01(\v2\x19.vipkv.node.v1.TenantKeysR\x04keys2\xb0\x06\n" +
+	"\x04keys\x18\x02 \x01(\v2\x19.vipkv.node.v1.TenantKeysR\x04keys2\xf7\a\n" +
 	"\x04Link\x12,\n" +
 	"\x04Site\x12\x14.vipkv.node.v1.Empty\x1a\x0e.vipkv.v1.Site\x123\n" +
 	"\x05Greet\x12\x14.vipkv.node.v1.Empty\x1a\x14.vipkv.node.v1.Empty\x12\\\n" +
@@ -1213,7 +1223,10 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\x05State\x12\x14.vipkv.node.v1.Empty\x1a\x19.vipkv.node.v1.PairStates\x12D\n" +
 	"\aRecords\x12\x17.vipkv.node.v1.PairList\x1a .vipkv.node.v1.CopiedRecordsList\x126\n" +
 	"\x05Yield\x12\x17.vipkv.node.v1.PairList\x1a\x14.vipkv.node.v1.Empty\x12>\n" +
-	"\aRelease\x12\x1d.vipkv.node.v1.ReleaseRequest\x1a\x14.vipkv.node.v1.Empty\x12P\n" +
+	"\aRelease\x12\x1d.vipkv.node.v1.ReleaseRequest\x1a\x14.vipkv.node.v1.Empty\x12A\n" +
+	"\aDeleted\x12\x17.vipkv.node.v1.PairList\x1a\x1d.vipkv.node.v1.DeletedTenants\x12K\n" +
+	"\bErasures\x12\x1e.vipkv.node.v1.ErasuresRequest\x1a\x1f.vipkv.node.v1.ErasuresResponse\x125\n" +
+	"\x04Hold\x12\x17.vipkv.node.v1.PeerHold\x1a\x14.vipkv.node.v1.Empty\x12P\n" +
 	"\x05Begin\x12\".vipkv.node.v1.JournalBeginRequest\x1a#.vipkv.node.v1.JournalBeginResponse\x12E\n" +
 	"\x05Round\x12\".vipkv.node.v1.JournalRoundRequest\x1a\x18.vipkv.node.v1.LinkRound\x12M\n" +
 	"\x04Rows\x12!.vipkv.node.v1.JournalRowsRequest\x1a\".vipkv.node.v1.JournalRowsResponse\x12M\n" +
@@ -1268,13 +1281,17 @@ var file_vipkv_node_v1_pair_proto_goTypes = []any{
 	(*TenantKeys)(nil),            // 27: vipkv.node.v1.TenantKeys
 	(*Empty)(nil),                 // 28: vipkv.node.v1.Empty
 	(*ClientAuthorityRecord)(nil), // 29: vipkv.node.v1.ClientAuthorityRecord
-	(*JournalBeginRequest)(nil),   // 30: vipkv.node.v1.JournalBeginRequest
-	(*JournalRoundRequest)(nil),   // 31: vipkv.node.v1.JournalRoundRequest
-	(*JournalRowsRequest)(nil),    // 32: vipkv.node.v1.JournalRowsRequest
-	(*JournalTrimRequest)(nil),    // 33: vipkv.node.v1.JournalTrimRequest
-	(*JournalBeginResponse)(nil),  // 34: vipkv.node.v1.JournalBeginResponse
-	(*JournalRowsResponse)(nil),   // 35: vipkv.node.v1.JournalRowsResponse
-	(*JournalTrimResponse)(nil),   // 36: vipkv.node.v1.JournalTrimResponse
+	(*ErasuresRequest)(nil),       // 30: vipkv.node.v1.ErasuresRequest
+	(*PeerHold)(nil),              // 31: vipkv.node.v1.PeerHold
+	(*JournalBeginRequest)(nil),   // 32: vipkv.node.v1.JournalBeginRequest
+	(*JournalRoundRequest)(nil),   // 33: vipkv.node.v1.JournalRoundRequest
+	(*JournalRowsRequest)(nil),    // 34: vipkv.node.v1.JournalRowsRequest
+	(*JournalTrimRequest)(nil),    // 35: vipkv.node.v1.JournalTrimRequest
+	(*DeletedTenants)(nil),        // 36: vipkv.node.v1.DeletedTenants
+	(*ErasuresResponse)(nil),      // 37: vipkv.node.v1.ErasuresResponse
+	(*JournalBeginResponse)(nil),  // 38: vipkv.node.v1.JournalBeginResponse
+	(*JournalRowsResponse)(nil),   // 39: vipkv.node.v1.JournalRowsResponse
+	(*JournalTrimResponse)(nil),   // 40: vipkv.node.v1.JournalTrimResponse
 }
 var file_vipkv_node_v1_pair_proto_depIdxs = []int32{
 	19, // 0: vipkv.node.v1.PeerRecord.peer:type_name -> vipkv.v1.Site
@@ -1310,28 +1327,34 @@ var file_vipkv_node_v1_pair_proto_depIdxs = []int32{
 	4,  // 30: vipkv.node.v1.Link.Records:input_type -> vipkv.node.v1.PairList
 	4,  // 31: vipkv.node.v1.Link.Yield:input_type -> vipkv.node.v1.PairList
 	5,  // 32: vipkv.node.v1.Link.Release:input_type -> vipkv.node.v1.ReleaseRequest
-	30, // 33: vipkv.node.v1.Link.Begin:input_type -> vipkv.node.v1.JournalBeginRequest
-	31, // 34: vipkv.node.v1.Link.Round:input_type -> vipkv.node.v1.JournalRoundRequest
-	32, // 35: vipkv.node.v1.Link.Rows:input_type -> vipkv.node.v1.JournalRowsRequest
-	33, // 36: vipkv.node.v1.Link.Trim:input_type -> vipkv.node.v1.JournalTrimRequest
-	28, // 37: vipkv.node.v1.PairMember.Refresh:input_type -> vipkv.node.v1.Empty
-	28, // 38: vipkv.node.v1.PairMember.Unchecked:input_type -> vipkv.node.v1.Empty
-	19, // 39: vipkv.node.v1.Link.Site:output_type -> vipkv.v1.Site
-	28, // 40: vipkv.node.v1.Link.Greet:output_type -> vipkv.node.v1.Empty
-	29, // 41: vipkv.node.v1.Link.ShareAuthority:output_type -> vipkv.node.v1.ClientAuthorityRecord
-	28, // 42: vipkv.node.v1.Link.Check:output_type -> vipkv.node.v1.Empty
-	10, // 43: vipkv.node.v1.Link.State:output_type -> vipkv.node.v1.PairStates
-	9,  // 44: vipkv.node.v1.Link.Records:output_type -> vipkv.node.v1.CopiedRecordsList
-	28, // 45: vipkv.node.v1.Link.Yield:output_type -> vipkv.node.v1.Empty
-	28, // 46: vipkv.node.v1.Link.Release:output_type -> vipkv.node.v1.Empty
-	34, // 47: vipkv.node.v1.Link.Begin:output_type -> vipkv.node.v1.JournalBeginResponse
-	11, // 48: vipkv.node.v1.Link.Round:output_type -> vipkv.node.v1.LinkRound
-	35, // 49: vipkv.node.v1.Link.Rows:output_type -> vipkv.node.v1.JournalRowsResponse
-	36, // 50: vipkv.node.v1.Link.Trim:output_type -> vipkv.node.v1.JournalTrimResponse
-	28, // 51: vipkv.node.v1.PairMember.Refresh:output_type -> vipkv.node.v1.Empty
-	1,  // 52: vipkv.node.v1.PairMember.Unchecked:output_type -> vipkv.node.v1.UncheckedSince
-	39, // [39:53] is the sub-list for method output_type
-	25, // [25:39] is the sub-list for method input_type
+	4,  // 33: vipkv.node.v1.Link.Deleted:input_type -> vipkv.node.v1.PairList
+	30, // 34: vipkv.node.v1.Link.Erasures:input_type -> vipkv.node.v1.ErasuresRequest
+	31, // 35: vipkv.node.v1.Link.Hold:input_type -> vipkv.node.v1.PeerHold
+	32, // 36: vipkv.node.v1.Link.Begin:input_type -> vipkv.node.v1.JournalBeginRequest
+	33, // 37: vipkv.node.v1.Link.Round:input_type -> vipkv.node.v1.JournalRoundRequest
+	34, // 38: vipkv.node.v1.Link.Rows:input_type -> vipkv.node.v1.JournalRowsRequest
+	35, // 39: vipkv.node.v1.Link.Trim:input_type -> vipkv.node.v1.JournalTrimRequest
+	28, // 40: vipkv.node.v1.PairMember.Refresh:input_type -> vipkv.node.v1.Empty
+	28, // 41: vipkv.node.v1.PairMember.Unchecked:input_type -> vipkv.node.v1.Empty
+	19, // 42: vipkv.node.v1.Link.Site:output_type -> vipkv.v1.Site
+	28, // 43: vipkv.node.v1.Link.Greet:output_type -> vipkv.node.v1.Empty
+	29, // 44: vipkv.node.v1.Link.ShareAuthority:output_type -> vipkv.node.v1.ClientAuthorityRecord
+	28, // 45: vipkv.node.v1.Link.Check:output_type -> vipkv.node.v1.Empty
+	10, // 46: vipkv.node.v1.Link.State:output_type -> vipkv.node.v1.PairStates
+	9,  // 47: vipkv.node.v1.Link.Records:output_type -> vipkv.node.v1.CopiedRecordsList
+	28, // 48: vipkv.node.v1.Link.Yield:output_type -> vipkv.node.v1.Empty
+	28, // 49: vipkv.node.v1.Link.Release:output_type -> vipkv.node.v1.Empty
+	36, // 50: vipkv.node.v1.Link.Deleted:output_type -> vipkv.node.v1.DeletedTenants
+	37, // 51: vipkv.node.v1.Link.Erasures:output_type -> vipkv.node.v1.ErasuresResponse
+	28, // 52: vipkv.node.v1.Link.Hold:output_type -> vipkv.node.v1.Empty
+	38, // 53: vipkv.node.v1.Link.Begin:output_type -> vipkv.node.v1.JournalBeginResponse
+	11, // 54: vipkv.node.v1.Link.Round:output_type -> vipkv.node.v1.LinkRound
+	39, // 55: vipkv.node.v1.Link.Rows:output_type -> vipkv.node.v1.JournalRowsResponse
+	40, // 56: vipkv.node.v1.Link.Trim:output_type -> vipkv.node.v1.JournalTrimResponse
+	28, // 57: vipkv.node.v1.PairMember.Refresh:output_type -> vipkv.node.v1.Empty
+	1,  // 58: vipkv.node.v1.PairMember.Unchecked:output_type -> vipkv.node.v1.UncheckedSince
+	42, // [42:59] is the sub-list for method output_type
+	25, // [25:42] is the sub-list for method input_type
 	25, // [25:25] is the sub-list for extension type_name
 	25, // [25:25] is the sub-list for extension extendee
 	0,  // [0:25] is the sub-list for field type_name
@@ -1343,6 +1366,7 @@ func file_vipkv_node_v1_pair_proto_init() {
 		return
 	}
 	file_vipkv_node_v1_access_proto_init()
+	file_vipkv_node_v1_copies_proto_init()
 	file_vipkv_node_v1_journal_proto_init()
 	file_vipkv_node_v1_node_proto_init()
 	file_vipkv_node_v1_past_proto_init()

@@ -28,6 +28,9 @@ const (
 	Link_Records_FullMethodName        = "/vipkv.node.v1.Link/Records"
 	Link_Yield_FullMethodName          = "/vipkv.node.v1.Link/Yield"
 	Link_Release_FullMethodName        = "/vipkv.node.v1.Link/Release"
+	Link_Deleted_FullMethodName        = "/vipkv.node.v1.Link/Deleted"
+	Link_Erasures_FullMethodName       = "/vipkv.node.v1.Link/Erasures"
+	Link_Hold_FullMethodName           = "/vipkv.node.v1.Link/Hold"
 	Link_Begin_FullMethodName          = "/vipkv.node.v1.Link/Begin"
 	Link_Round_FullMethodName          = "/vipkv.node.v1.Link/Round"
 	Link_Rows_FullMethodName           = "/vipkv.node.v1.Link/Rows"
@@ -54,6 +57,12 @@ type LinkClient interface {
 	Yield(ctx context.Context, in *PairList, opts ...grpc.CallOption) (*Empty, error)
 	// Release ends the copying of tenants, and fails unless the cluster serves them.
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*Empty, error)
+	// Deleted returns those of some formerly paired tenants that the cluster has deleted.
+	Deleted(ctx context.Context, in *PairList, opts ...grpc.CallOption) (*DeletedTenants, error)
+	// Erasures continues a search for the redactions and erasures of a tenant that is or was paired with the caller.
+	Erasures(ctx context.Context, in *ErasuresRequest, opts ...grpc.CallOption) (*ErasuresResponse, error)
+	// Hold keeps the versions of primaries for some minutes, while their standbys are cloned. It replaces the last such hold.
+	Hold(ctx context.Context, in *PeerHold, opts ...grpc.CallOption) (*Empty, error)
 	Begin(ctx context.Context, in *JournalBeginRequest, opts ...grpc.CallOption) (*JournalBeginResponse, error)
 	Round(ctx context.Context, in *JournalRoundRequest, opts ...grpc.CallOption) (*LinkRound, error)
 	Rows(ctx context.Context, in *JournalRowsRequest, opts ...grpc.CallOption) (*JournalRowsResponse, error)
@@ -148,6 +157,36 @@ func (c *linkClient) Release(ctx context.Context, in *ReleaseRequest, opts ...gr
 	return out, nil
 }
 
+func (c *linkClient) Deleted(ctx context.Context, in *PairList, opts ...grpc.CallOption) (*DeletedTenants, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeletedTenants)
+	err := c.cc.Invoke(ctx, Link_Deleted_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *linkClient) Erasures(ctx context.Context, in *ErasuresRequest, opts ...grpc.CallOption) (*ErasuresResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ErasuresResponse)
+	err := c.cc.Invoke(ctx, Link_Erasures_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *linkClient) Hold(ctx context.Context, in *PeerHold, opts ...grpc.CallOption) (*Empty, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Empty)
+	err := c.cc.Invoke(ctx, Link_Hold_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *linkClient) Begin(ctx context.Context, in *JournalBeginRequest, opts ...grpc.CallOption) (*JournalBeginResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(JournalBeginResponse)
@@ -208,6 +247,12 @@ type LinkServer interface {
 	Yield(context.Context, *PairList) (*Empty, error)
 	// Release ends the copying of tenants, and fails unless the cluster serves them.
 	Release(context.Context, *ReleaseRequest) (*Empty, error)
+	// Deleted returns those of some formerly paired tenants that the cluster has deleted.
+	Deleted(context.Context, *PairList) (*DeletedTenants, error)
+	// Erasures continues a search for the redactions and erasures of a tenant that is or was paired with the caller.
+	Erasures(context.Context, *ErasuresRequest) (*ErasuresResponse, error)
+	// Hold keeps the versions of primaries for some minutes, while their standbys are cloned. It replaces the last such hold.
+	Hold(context.Context, *PeerHold) (*Empty, error)
 	Begin(context.Context, *JournalBeginRequest) (*JournalBeginResponse, error)
 	Round(context.Context, *JournalRoundRequest) (*LinkRound, error)
 	Rows(context.Context, *JournalRowsRequest) (*JournalRowsResponse, error)
@@ -245,6 +290,15 @@ func (UnimplementedLinkServer) Yield(context.Context, *PairList) (*Empty, error)
 }
 func (UnimplementedLinkServer) Release(context.Context, *ReleaseRequest) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method Release not implemented")
+}
+func (UnimplementedLinkServer) Deleted(context.Context, *PairList) (*DeletedTenants, error) {
+	return nil, status.Error(codes.Unimplemented, "method Deleted not implemented")
+}
+func (UnimplementedLinkServer) Erasures(context.Context, *ErasuresRequest) (*ErasuresResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Erasures not implemented")
+}
+func (UnimplementedLinkServer) Hold(context.Context, *PeerHold) (*Empty, error) {
+	return nil, status.Error(codes.Unimplemented, "method Hold not implemented")
 }
 func (UnimplementedLinkServer) Begin(context.Context, *JournalBeginRequest) (*JournalBeginResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Begin not implemented")
@@ -423,6 +477,60 @@ func _Link_Release_Handler(srv interface{}, ctx context.Context, dec func(interf
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Link_Deleted_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PairList)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LinkServer).Deleted(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Link_Deleted_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LinkServer).Deleted(ctx, req.(*PairList))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Link_Erasures_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ErasuresRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LinkServer).Erasures(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Link_Erasures_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LinkServer).Erasures(ctx, req.(*ErasuresRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Link_Hold_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PeerHold)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LinkServer).Hold(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Link_Hold_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LinkServer).Hold(ctx, req.(*PeerHold))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Link_Begin_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(JournalBeginRequest)
 	if err := dec(in); err != nil {
@@ -533,6 +641,18 @@ var Link_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Release",
 			Handler:    _Link_Release_Handler,
+		},
+		{
+			MethodName: "Deleted",
+			Handler:    _Link_Deleted_Handler,
+		},
+		{
+			MethodName: "Erasures",
+			Handler:    _Link_Erasures_Handler,
+		},
+		{
+			MethodName: "Hold",
+			Handler:    _Link_Hold_Handler,
 		},
 		{
 			MethodName: "Begin",

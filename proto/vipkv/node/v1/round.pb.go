@@ -54,7 +54,10 @@ type RoundRequest struct {
 	// versions, so the round lacks any removal. Such a change has erased but not removed, and the version to.
 	LaterErasures bool `protobuf:"varint,18,opt,name=later_erasures,json=laterErasures,proto3" json:"later_erasures,omitempty"`
 	// With streams: as in WatchTarget. It needs no gate, because no annotation exists while any node would ignore it.
-	Annotations   bool `protobuf:"varint,19,opt,name=annotations,proto3" json:"annotations,omitempty"`
+	Annotations bool `protobuf:"varint,19,opt,name=annotations,proto3" json:"annotations,omitempty"`
+	// With backup (gate version.Readiness): the tenant may be a standby. The sender then checks the primary's safe point, and
+	// that no patch was in progress.
+	Standby       bool `protobuf:"varint,40,opt,name=standby,proto3" json:"standby,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -218,6 +221,13 @@ func (x *RoundRequest) GetLaterErasures() bool {
 func (x *RoundRequest) GetAnnotations() bool {
 	if x != nil {
 		return x.Annotations
+	}
+	return false
+}
+
+func (x *RoundRequest) GetStandby() bool {
+	if x != nil {
+		return x.Standby
 	}
 	return false
 }
@@ -511,7 +521,7 @@ var File_vipkv_node_v1_round_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_round_proto_rawDesc = "" +
 	"\n" +
-	"\x19vipkv/node/v1/round.proto\x12\rvipkv.node.v1\x1a\x15vipkv/v1/backup.proto\x1a\x14vipkv/v1/watch.proto\"\xab\x04\n" +
+	"\x19vipkv/node/v1/round.proto\x12\rvipkv.node.v1\x1a\x15vipkv/v1/backup.proto\x1a\x14vipkv/v1/watch.proto\"\xc5\x04\n" +
 	"\fRoundRequest\x12\x18\n" +
 	"\astreams\x18\x01 \x01(\bR\astreams\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
@@ -535,7 +545,8 @@ const file_vipkv_node_v1_round_proto_rawDesc = "" +
 	"subscriber\x12\"\n" +
 	"\fsubscription\x18\x11 \x01(\x04R\fsubscription\x12%\n" +
 	"\x0elater_erasures\x18\x12 \x01(\bR\rlaterErasures\x12 \n" +
-	"\vannotations\x18\x13 \x01(\bR\vannotations\"\xa7\x02\n" +
+	"\vannotations\x18\x13 \x01(\bR\vannotations\x12\x18\n" +
+	"\astandby\x18( \x01(\bR\astandby\"\xa7\x02\n" +
 	"\rRoundResponse\x12*\n" +
 	"\achanges\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\achanges\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12\x1d\n" +
