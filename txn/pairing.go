@@ -61,7 +61,7 @@ func (c *command) learnPairing(ctx context.Context) error {
 func errNoStandby() error { return rpcerr.Invalid("tenant", "is not a standby") }
 
 // checkPairing refuses a patch of a tenant that is no standby. Of a standby, it refuses all but raw commands, the confirmation
-// of a fence, and the tenant's erasure.
+// of a fence, the rounds of a clone, and the tenant's erasure.
 func (c *command) checkPairing() error {
 	if !c.e.pairing(c.Tenant).Standby {
 		if c.patches() {
@@ -70,10 +70,16 @@ func (c *command) checkPairing() error {
 		return nil
 	}
 	closing, _ := c.Message.(*internalpb.CloseTimestampRequest)
-	if c.Raw || c.erasesTenant() || closing.GetFence() {
+	if c.Raw || c.erasesTenant() || closing.GetFence() || c.readsStandby() {
 		return nil
 	}
 	return rpcerr.NotPrimary(0)
+}
+
+// readsStandby reports whether the command reads a standby for a clone. Such a tenant has the versions that its primary keeps,
+// whatever the range's safe point says.
+func (c *command) readsStandby() bool {
+	return c.Round.GetStandby() && c.ForBackup() && c.e.pairing(c.Tenant).Standby
 }
 
 func (c *command) patches() bool { return c.Raw && c.Kind == mvcc.KindWrite }
