@@ -82,7 +82,9 @@ func backupLines(list *vipkvpb.ListBackupsResponse) (text string) {
 	}
 	for _, j := range list.GetJobs() {
 		state := "no complete run yet"
-		if j.RestorableMs != 0 {
+		if j.Empty {
+			state = "found no tenant to back up " + age(j.RestorableMs) + " ago"
+		} else if j.RestorableMs != 0 {
 			state = "newest restorable moment " + age(j.RestorableMs) + " ago"
 		}
 		if j.LastRunMs > j.RestorableMs {
@@ -103,7 +105,7 @@ func backupsJSON(list *vipkvpb.ListBackupsResponse) []object {
 	jobs := []object{}
 	for _, j := range list.GetJobs() {
 		o := object{"job": j.Name, "destination": j.Destination, "tenants": append([]string{}, j.Tenants...),
-			"hold_ms": j.HoldMs, "hold_expires_ms": j.HoldExpiresMs, "running": j.Running, "error": j.Error}
+			"hold_ms": j.HoldMs, "hold_expires_ms": j.HoldExpiresMs, "running": j.Running, "error": j.Error, "empty": j.Empty}
 		if j.RestorableMs != 0 {
 			o["restorable_ms"], o["age_ms"] = j.RestorableMs, max(list.NowMs-j.RestorableMs, 0)
 		}

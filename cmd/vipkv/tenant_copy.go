@@ -42,7 +42,10 @@ func (a *app) noteBeforeCreation(ctx context.Context, admin *client.Admin, name 
 
 const tenantCloneHelp = `Makes a new tenant with a copy of a tenant's data, and prints a credential for it. The source
 keeps serving. The clone has new keys, and the roles, quota, placement policy and key service of
-the source. It serves nobody until it is complete. If the command is interrupted, run it again.`
+the source. It serves nobody until it is complete. If the command is interrupted, run it again.
+
+On a standby, the clone has the writes that have arrived. Use that for a drill: the standby goes on
+following, and the primary serves as before.`
 
 func newTenantClone(a *app) *cobra.Command {
 	var at readTime

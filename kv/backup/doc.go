@@ -18,6 +18,7 @@
 //	I3. A round fails if versions are missing. So a lost hold costs a full run, and never leaves a gap in a chain.
 //	I4. A tenant fails alone, and keeps its F. A failure of the destination ends the run.
 //	I5. A recovered or copied cluster does not supersede the backups of its source without Config.TakeOver, nor the reverse.
+//	I6. A paired cluster continues the chains of its peer, but never from a part with writes that a promotion has lost.
 //
 // Job.Run owns its goroutines: one renews the hold, and Config.Parallel others read tenants.
 //

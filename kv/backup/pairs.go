@@ -2,6 +2,7 @@ package backup
 
 import (
 	"github.com/vipkv/vipkv/kv/backup/archive"
+	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -17,15 +18,37 @@ func (r *run) omitElsewhere(tenants []*vipkvpb.BackupTenant) (here []*vipkvpb.Ba
 	return here
 }
 
-// endChainsAtSwitch removes from tips what was backed up before this cluster became a tenant's primary. The tenant then
-// begins a new chain, and the peer's earlier backups need no take-over.
-func endChainsAtSwitch(tenants []*vipkvpb.BackupTenant, tips map[uint64]archive.Tip) {
+// branchesOf returns, by domain, the branches of the tenants that this cluster has taken over from its peer.
+func branchesOf(tenants []*vipkvpb.BackupTenant) map[uint64]archive.Branch {
+	branches := map[uint64]archive.Branch{}
 	for _, t := range tenants {
-		switch tip := tips[t.Domain]; {
-		case tip.Newest != nil && uint64(tip.Newest.To) < t.PrimarySince:
-			tips[t.Domain] = archive.Tip{}
-		case tip.Part != nil && uint64(tip.Part.To) < t.PrimarySince:
-			tips[t.Domain] = archive.Tip{Newest: tip.Newest}
+		if t.PrimarySince != 0 {
+			branches[t.Domain] = archive.Branch{Name: t.Branch, Since: proto.Timestamp(t.PrimarySince),
+				Former: t.FormerBranch, At: proto.Timestamp(t.BranchedAt)}
 		}
 	}
+	return branches
+}
+
+// ofFormerPrimary reports whether a part is from a primary that this cluster has succeeded. One that is cut off goes on with
+// its backups after a promotion. p may be nil.
+func ofFormerPrimary(p *archive.Part, t *vipkvpb.BackupTenant) bool {
+	return p != nil && (uint64(p.To) < t.PrimarySince || p.Run.Cluster == t.PeerClusterId && uint64(p.PrimarySince) < t.PrimarySince)
+}
+
+// tipForKeys returns the tip with whose keys the tenant's must agree. A promotion may have lost a former primary's newest keys.
+func (c *tenantCopy) tipForKeys() archive.Tip {
+	tip := c.tip
+	if c.crossesPromotion() {
+		return archive.Tip{}
+	} else if ofFormerPrimary(tip.Newest, c.tenant) {
+		tip.Newest = tip.Part
+	}
+	return tip
+}
+
+// crossesPromotion reports whether the tenant was promoted since the end of its chain. The chain may then have a transaction
+// that the promotion has rolled back, so later runs must not build on it.
+func (c *tenantCopy) crossesPromotion() bool {
+	return ofFormerPrimary(c.tip.Part, c.tenant) && !c.tip.Part.IsOn(c.tenant.Branch)
 }

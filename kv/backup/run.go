@@ -67,13 +67,16 @@ func (r *run) store(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	sharedWithPeer := slices.ContainsFunc(tenants, func(t *vipkvpb.BackupTenant) bool { return t.PeerClusterId == r.result.OtherCluster })
 	tenants = r.omitElsewhere(tenants)
 	tips, err := r.tips(ctx, tenants)
 	if err != nil {
 		return err
 	}
-	endChainsAtSwitch(tenants, tips)
-	if err := r.checkInherited(tips); err != nil {
+	if sharedWithPeer {
+		r.result.OtherCluster = ""
+	}
+	if err := r.checkInherited(tenants, tips); err != nil {
 		return err
 	}
 	p := &r.Progress
@@ -103,10 +106,10 @@ func (r *run) store(ctx context.Context) error {
 
 // checkInherited returns an *InheritedError if another cluster has made the newest backup of a tenant, and the job has
 // stored nothing here since (I5).
-func (r *run) checkInherited(tips map[uint64]archive.Tip) error {
+func (r *run) checkInherited(tenants []*vipkvpb.BackupTenant, tips map[uint64]archive.Tip) error {
 	var newest *archive.Run
-	for _, tip := range tips {
-		if p := tip.Newest; p != nil && p.Run.Cluster != r.cluster && (newest == nil || p.To > newest.To) {
+	for _, t := range tenants {
+		if p := tips[t.Domain].Newest; p != nil && p.Run.Cluster != r.cluster && !ofFormerPrimary(p, t) && (newest == nil || p.To > newest.To) {
 			newest = p.Run
 		}
 	}
@@ -161,7 +164,7 @@ func (r *run) tips(ctx context.Context, tenants []*vipkvpb.BackupTenant) (map[ui
 	for _, t := range tenants {
 		oldest[t.Domain] = proto.MakeTimestamp(max(oldestMs, t.CreatedMs-skewMax.Milliseconds(), 0), 0)
 	}
-	tips, err := r.cfg.Archive.Tips(ctx, r.cluster, oldest)
+	tips, err := r.cfg.Archive.Tips(ctx, r.cluster, oldest, branchesOf(tenants))
 	if err != nil {
 		return nil, err
 	}
@@ -190,7 +193,7 @@ func (r *run) backUp(ctx context.Context, t *vipkvpb.BackupTenant, tip archive.T
 		return nil
 	}
 	r.parts = append(r.parts, c.parts...)
-	if newest := tip.Newest; newest != nil && newest.Run.Cluster == r.cluster && c.parts[0].From == 0 {
+	if newest := tip.Newest; newest != nil && (newest.Run.Cluster == r.cluster || ofFormerPrimary(newest, t)) && c.parts[0].From == 0 {
 		r.result.Gaps = append(r.result.Gaps, Gap{Tenant: t.Name, After: newest.To})
 	}
 	if c.keys.Damage != nil {
@@ -224,7 +227,7 @@ func (r *run) fail(f *vipkvpb.BackupFailure, err error) {
 func (r *run) finish(ctx context.Context, failure error) error {
 	req := &vipkvpb.FinishBackupRequest{Job: r.cfg.Name, Owner: r.owner}
 	if failure == nil {
-		req.Restorable = uint64(r.result.To)
+		req.Restorable, req.Empty = uint64(r.result.To), r.result.Manifest == nil
 	} else {
 		req.Error = shorten(failure.Error(), textBytesMax)
 	}

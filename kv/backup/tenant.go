@@ -45,7 +45,7 @@ func (c *tenantCopy) copy(ctx context.Context) (err error) {
 	case c.tip.Forgotten:
 		return fmt.Errorf("it was forgotten here; to store its keys again, delete the object forgotten/%016x", t.Domain)
 	}
-	if c.keys, err = c.writer.Keys(ctx, c.tip); err != nil {
+	if c.keys, err = c.writer.Keys(ctx, c.tipForKeys()); err != nil {
 		return destinationError{err}
 	}
 	if previous := c.tip.Part; previous != nil && previous.To < c.result.To {
@@ -67,7 +67,7 @@ func (c *tenantCopy) copy(ctx context.Context) (err error) {
 // moments need no key that the cluster has retired.
 func (c *tenantCopy) endsChain(part *archive.Part) bool {
 	age := time.Duration(c.result.To.Physical()-c.tip.First.Physical()) * time.Millisecond
-	return c.full || c.keys.Damage != nil || part.OldestKey > max(c.tip.Part.OldestKey, 1) ||
+	return c.full || c.crossesPromotion() || c.keys.Damage != nil || part.OldestKey > max(c.tip.Part.OldestKey, 1) ||
 		c.tip.Incrementals >= c.cfg.FullAfter ||
 		c.cfg.FullAfterAge > 0 && age >= c.cfg.FullAfterAge ||
 		c.cfg.FullAfterBytes > 0 && c.tip.Bytes+part.Bytes() >= c.cfg.FullAfterBytes
@@ -77,7 +77,9 @@ func (c *tenantCopy) endsChain(part *archive.Part) bool {
 func (c *tenantCopy) newPart(from proto.Timestamp) *archive.Part {
 	t := c.tenant
 	part := &archive.Part{Name: t.Name, ID: t.Id, Domain: t.Domain, From: from, Since: proto.Timestamp(t.HistoryFrom)}
-	part.Switched = t.PrimarySince != 0
+	if part.Switched = t.PrimarySince != 0; part.Switched {
+		part.Branch, part.PrimarySince = t.Branch, proto.Timestamp(t.PrimarySince)
+	}
 	if from == 0 && len(t.SourceDomains) > 0 {
 		part.Sources, part.SourceAt, part.SourceName = t.SourceDomains, proto.Timestamp(t.SourceAt), t.SourceName
 	}

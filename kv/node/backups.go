@@ -8,7 +8,10 @@ import (
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/backup/clusterrecords"
+	"github.com/vipkv/vipkv/kv/backup/restore/unseal"
 	"github.com/vipkv/vipkv/kv/backup/source"
+	"github.com/vipkv/vipkv/kv/gateway/admin"
+	"github.com/vipkv/vipkv/kv/standby/follow"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/txn/mvcc"
@@ -20,18 +23,21 @@ func (n *Node) openBackups() (err error) {
 		return err
 	}
 	n.backups = source.New(source.Config{Reader: source.Reader{Send: n.member.Router().Send},
-		KV: n.member.SystemKV(), Registry: n.registry, Domain: n.backupDomain, ClusterRecords: n.clusterRecords(),
+		Standbys: follow.Reader{KV: n.member.SystemKV(), Fences: n.standby.fences},
+		KV:       n.member.SystemKV(), Registry: n.registry, Domain: n.backupDomain, ClusterRecords: n.clusterRecords(),
 		Now: n.member.Commits().Begin, NowMs: n.member.ClusterMs, Yield: n.member.Yield, Events: n.events.Record,
 		ClusterID: hex.EncodeToString(n.id.Member.Cluster[:]), ClusterVersion: n.member.Version, InUseSince: n.member.InUseSince})
 	return n.metrics.Register(n.backups)
 }
 
 // backupDomain returns a tenant's keys for a backup. The keyring refuses those of a suspended tenant, so they are
-// unwrapped for each call, and never cached.
+// unwrapped for each call, and never cached. So are those of a standby, whose nodes take no part in a rotation.
 func (n *Node) backupDomain(ctx context.Context, t proto.TenantID) (*encryption.Domain, error) {
-	d, err := n.keyring.Domain(ctx, t)
-	if _, inactive := errors.AsType[*rpcerr.TenantStateError](err); !inactive {
-		return d, err
+	if !n.standby.fences.Pairing(t).Standby {
+		d, err := n.keyring.Domain(ctx, t)
+		if _, inactive := errors.AsType[*rpcerr.TenantStateError](err); !inactive {
+			return d, err
+		}
 	}
 	record, err := n.registry.ByID(ctx, t)
 	if err != nil {
@@ -40,7 +46,7 @@ func (n *Node) backupDomain(ctx context.Context, t proto.TenantID) (*encryption.
 	if err := source.CheckPhase(record); err != nil {
 		return nil, err
 	}
-	d, err = encryption.Unlock(ctx, n.keyServices, record.Keys, encryption.Options{Codec: n.backupCodec})
+	d, err := encryption.Unlock(ctx, n.keyServices, record.Keys, encryption.Options{Codec: n.backupCodec})
 	n.recordKeyLoad(t, err)
 	return d, err
 }
@@ -59,4 +65,10 @@ func (n *Node) clusterRecords() *clusterrecords.Service {
 		Codec: n.backupCodec, Authority: n.authority.export, Adopt: n.authority.adopt, AdoptionTime: signersCheckEvery + time.Second,
 		Now: n.member.Commits().Begin, ClusterID: hex.EncodeToString(n.id.Member.Cluster[:]), ClusterVersion: n.member.Version,
 		Events: n.events.Record}
+}
+
+// restores returns the Restore service.
+func (n *Node) restores() *admin.Restores {
+	return &admin.Restores{Admin: n.admin, Gateway: n.gateway, Now: n.member.Commits().Begin, LoadRecords: n.clusterRecords().Load,
+		Frames: unseal.Opener{Keys: n.keyServices, Audit: n.recordAct}, ClusterID: hex.EncodeToString(n.id.Member.Cluster[:])}
 }

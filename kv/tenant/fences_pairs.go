@@ -30,7 +30,7 @@ func (f *Fences) IsPaired(t proto.TenantID) bool { return f.Pair(t).GetRole() !=
 
 // readPairs reads the PairRecords, and adds the tenants that the peer has taken for good to fenced.
 func (f *Fences) readPairs(ctx context.Context, fenced map[proto.TenantID]bool) (*knownPairs, error) {
-	all, err := listPairs(ctx, f.kv())
+	all, err := ListPairs(ctx, f.kv())
 	if err != nil {
 		return nil, err
 	}

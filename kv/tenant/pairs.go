@@ -43,10 +43,11 @@ func JournalOf(p *internalpb.PairRecord) uint64 {
 
 // Pairs returns the PairRecords, ordered by tenant.
 func (r *Registry) Pairs(ctx context.Context) ([]*internalpb.PairRecord, error) {
-	return listPairs(ctx, r.cfg.KV)
+	return ListPairs(ctx, r.cfg.KV)
 }
 
-func listPairs(ctx context.Context, kv SystemKV) ([]*internalpb.PairRecord, error) {
+// ListPairs is Registry.Pairs for a caller without a registry.
+func ListPairs(ctx context.Context, kv SystemKV) ([]*internalpb.PairRecord, error) {
 	items, err := kv.Scan(ctx, pairPrefix)
 	pairs := make([]*internalpb.PairRecord, len(items))
 	for i, item := range items {

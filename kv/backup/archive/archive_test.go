@@ -118,7 +118,7 @@ func (f *fixture) run(to int64, from map[string]int64) {
 }
 
 func (f *fixture) tip(cluster string, domain uint64) Tip {
-	tips, err := f.Tips(f.t.Context(), cluster, map[uint64]proto.Timestamp{domain: 0})
+	tips, err := f.Tips(f.t.Context(), cluster, map[uint64]proto.Timestamp{domain: 0}, nil)
 	must(f.t, err)
 	return tips[domain]
 }

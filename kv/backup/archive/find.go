@@ -135,5 +135,5 @@ func rank(t *Tenant, chain Chain, name string, at proto.Timestamp) []uint64 {
 	if !t.answersTo(name) && (named == 0 || at == 0) {
 		return nil
 	}
-	return []uint64{uint64(moment), named, uint64(chain.First())}
+	return []uint64{uint64(moment), named, chain.authority(moment), uint64(chain.First())}
 }

@@ -122,7 +122,7 @@ func TestEachObjectThatFormat1ReadsHasANewerFormat(t *testing.T) {
 	newer := bytes.Replace(withHeader(nil), []byte(" 2 "), []byte(" 9 "), 1)
 	must(t, f.store.Put(t.Context(), folder{to: day(3)}.manifest(), newer))
 	_, listing := f.Catalog(t.Context())
-	_, running := f.Tips(t.Context(), "cluster", nil)
+	_, running := f.Tips(t.Context(), "cluster", nil, nil)
 	if listing == nil || running == nil {
 		t.Errorf("a newer format is not refused: %v; %v", listing, running)
 	}

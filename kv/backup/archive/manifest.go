@@ -61,6 +61,9 @@ type Part struct {
 	// Switched is true if the run's cluster has got the tenant from a paired cluster. That is no TakeOver: the other tenants
 	// of that cluster have stayed there.
 	Switched bool `json:"switched,omitempty"`
+	// Branch and PrimarySince are, with Switched, the Name and Since of the tenant's Branch; zero: unknown.
+	Branch       string          `json:"branch,omitempty"`
+	PrimarySince proto.Timestamp `json:"primary_since,string,omitempty"`
 	// Successions has the replacements of the tenant and of its predecessors, the oldest first.
 	Successions []Succession `json:"successions,omitempty"`
 	// Sources has, in a full part, the domain of the tenant from which this one was restored or cloned, and then the

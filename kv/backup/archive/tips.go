@@ -42,15 +42,17 @@ type linkCache struct {
 
 // tipSearch follows chains from their ends to their starts.
 type tipSearch struct {
-	tips    map[uint64]Tip
-	waiting map[uint64]Window          // the tenants without a part so far, with the runs that may have one
-	wanted  map[uint64]proto.Timestamp // the end of the next part of each unfinished chain
+	cluster  string
+	branches map[uint64]Branch
+	tips     map[uint64]Tip
+	waiting  map[uint64]Window          // the tenants without a part so far, with the runs that may have one
+	wanted   map[uint64]proto.Timestamp // the end of the next part of each unfinished chain
 }
 
 // Tips returns the tips of tenants, by domain. oldest has the domains, each with the timestamp before which no chain of
-// it needs to be continued. Only the runs of one cluster count. Tips checks that the chains' data objects exist with their
-// sizes, but does not read them.
-func (a *Archive) Tips(ctx context.Context, cluster string, oldest map[uint64]proto.Timestamp) (map[uint64]Tip, error) {
+// it needs to be continued. Only the runs of one cluster count, and for the tenants in branches those of their former primaries.
+// Tips checks that the chains' data objects exist with their sizes, but does not read them.
+func (a *Archive) Tips(ctx context.Context, cluster string, oldest map[uint64]proto.Timestamp, branches map[uint64]Branch) (map[uint64]Tip, error) {
 	l, err := a.list(ctx)
 	if err != nil {
 		return nil, err
@@ -59,7 +61,7 @@ func (a *Archive) Tips(ctx context.Context, cluster string, oldest map[uint64]pr
 	if err != nil {
 		return nil, err
 	}
-	s := tipSearch{map[uint64]Tip{}, map[uint64]Window{}, map[uint64]proto.Timestamp{}}
+	s := tipSearch{cluster, branches, map[uint64]Tip{}, map[uint64]Window{}, map[uint64]proto.Timestamp{}}
 	for domain, from := range oldest {
 		if s.tips[domain] = (Tip{Forgotten: forgotten[domain]}); !forgotten[domain] {
 			s.waiting[domain] = Window{from, math.MaxUint64}
@@ -84,7 +86,7 @@ func (a *Archive) Tips(ctx context.Context, cluster string, oldest map[uint64]pr
 			}
 			r, parts = linksOf(m), m.Parts
 		}
-		if s.visit(r, parts, r.Cluster == cluster && l.complete(r.Run)) || len(used) == 0 {
+		if s.visit(r, parts, l.complete(r.Run)) || len(used) == 0 {
 			used[r.folder()] = r
 		}
 	}
@@ -106,7 +108,7 @@ func linksOf(m *Manifest) linkedRun {
 // waits reports whether the search needs a tenant's whole part from the next run that has one.
 func (s *tipSearch) waits(domain uint64, ownCluster bool) bool {
 	_, waiting := s.waiting[domain]
-	return waiting && (ownCluster || s.tips[domain].Newest == nil)
+	return waiting && (ownCluster || s.branches[domain].Since != 0 || s.tips[domain].Newest == nil)
 }
 
 // reach gives up the tenants that no run up to a timestamp can help, and reports whether another may need that run.
@@ -129,9 +131,9 @@ func (s *tipSearch) reach(to proto.Timestamp) (needed bool) {
 
 // visit takes each chain one step back, if the run has its part, and reports whether it has any. parts may be nil
 // if the search waits for none of them.
-func (s *tipSearch) visit(r linkedRun, parts []*Part, usable bool) (stepped bool) {
+func (s *tipSearch) visit(r linkedRun, parts []*Part, complete bool) (stepped bool) {
 	for _, o := range r.Omitted { // that run has searched the earlier ones
-		if runs, waiting := s.waiting[o.Domain]; waiting && usable {
+		if runs, waiting := s.waiting[o.Domain]; waiting && complete && r.Cluster == s.cluster && !o.Elsewhere {
 			s.waiting[o.Domain] = Window{runs.First, min(runs.Last, o.Newest)}
 		}
 	}
@@ -141,13 +143,13 @@ func (s *tipSearch) visit(r linkedRun, parts []*Part, usable bool) (stepped bool
 			if tip.Newest == nil {
 				tip.Newest = parts[i]
 			}
-			if usable {
+			if complete && s.branches[l.domain].includes(parts[i], s.cluster) {
 				tip.Part, s.wanted[l.domain] = parts[i], r.To
 				delete(s.waiting, l.domain)
 			}
 			s.tips[l.domain] = tip
 		}
-		if !usable || s.wanted[l.domain] != r.To {
+		if !complete || s.wanted[l.domain] != r.To {
 			continue
 		}
 		if s.wanted[l.domain] = l.from; l.from == 0 {

@@ -20,13 +20,45 @@ import (
 type clusterReader struct {
 	admin  *client.Admin
 	tenant uint32
+	from   proto.Timestamp // 0: the state at the timestamp at. Otherwise pages has the versions in between
 	at     proto.Timestamp
 	source *Source
 }
 
 // FromCluster returns a tenant of the running cluster at a moment within its history, or now if at is 0. A temporary
-// hold keeps that state until Close, or until ctx ends.
+// hold keeps that state until Close, or until ctx ends. The present of a standby is its position.
 func FromCluster(ctx context.Context, admin *client.Admin, name string, at uint64) (*Source, error) {
+	r, err := openCluster(ctx, admin, name, at)
+	if err != nil {
+		return nil, err
+	}
+	return r.source, nil
+}
+
+// EachChange visits the rows of a tenant of the running cluster, as a backup has them (vipkvpb.BackupSection): its versions
+// after a timestamp, or its present state if that is 0. If the history is too short, it fails with *rpcerr.BelowSafePointError.
+func EachChange(ctx context.Context, admin *client.Admin, name string, after uint64, visit func(*vipkvpb.Change) error) error {
+	r, err := openCluster(ctx, admin, name, 0)
+	if err != nil {
+		return err
+	}
+	defer r.source.Close()
+	r.from = proto.Timestamp(after)
+	for _, section := range []vipkvpb.BackupSection{frame.Keys, frame.Heads, frame.Records, frame.Members} {
+		c := cursor{next: r.pages(ctx, section)}
+		for err = c.advance(); err == nil && c.row != nil; err = c.advance() {
+			if err := visit(c.row); err != nil {
+				return err
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func openCluster(ctx context.Context, admin *client.Admin, name string, at uint64) (*clusterReader, error) {
 	t, err := admin.GetTenant(ctx, name)
 	if err != nil {
 		return nil, err
@@ -66,7 +98,7 @@ func FromCluster(ctx context.Context, admin *client.Admin, name string, at uint6
 		erased := erasures{}
 		return erased, erased.collectOvertaking(r.pages(ctx, frame.Members), held.To)
 	}
-	return s, nil
+	return r, nil
 }
 
 func (r *clusterReader) describe(ctx context.Context) (*internalpb.TenantDescription, error) {
@@ -89,7 +121,7 @@ func (r *clusterReader) pages(ctx context.Context, s vipkvpb.BackupSection) page
 			if resp != nil && len(resp.Cursor) == 0 {
 				return nil, io.EOF
 			}
-			resp, err = r.admin.ReadBackup(ctx, &vipkvpb.ReadBackupRequest{Tenant: r.tenant, To: uint64(r.at), Section: s,
+			resp, err = r.admin.ReadBackup(ctx, &vipkvpb.ReadBackupRequest{Tenant: r.tenant, From: uint64(r.from), To: uint64(r.at), Section: s,
 				Cursor: resp.GetCursor(), KnowsAnnotations: true})
 			if err != nil {
 				return nil, err
@@ -98,6 +130,6 @@ func (r *clusterReader) pages(ctx context.Context, s vipkvpb.BackupSection) page
 		f := resp.Frames[0]
 		resp.Frames = resp.Frames[1:]
 		r.source.FramesRead.Add(1)
-		return clusterOpener{r.admin, resp.Keys}.rows(ctx, frame.Position{To: r.at, Section: s, Index: f.Index}, f.Sealed)
+		return clusterOpener{r.admin, resp.Keys}.rows(ctx, frame.Position{From: r.from, To: r.at, Section: s, Index: f.Index}, f.Sealed)
 	}
 }

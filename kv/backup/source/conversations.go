@@ -57,7 +57,7 @@ func (s *Service) announceMembers(ctx context.Context, r *reading, callerKnows b
 		r.cursor.Frames = frame.Counts(r.cursor.Frames).WithConversations()
 		return nil
 	}
-	found, err := s.cfg.hasConversations(ctx, r.Query)
+	found, err := r.reader.hasConversations(ctx, r.Query)
 	if found {
 		return errOldCaller("conversations")
 	}

@@ -97,6 +97,9 @@ func (s *Service) BeginBackup(ctx context.Context, req *vipkvpb.BeginBackupReque
 	if len(failed) > 0 && len(tenants) == 0 {
 		return nil, failed[0].err
 	}
+	if req, err = s.atStandbys(ctx, req, tenants); err != nil {
+		return nil, err
+	}
 	others, err := s.dropAbandoned(ctx)
 	if err != nil {
 		return nil, err
@@ -119,7 +122,7 @@ func (s *Service) BeginBackup(ctx context.Context, req *vipkvpb.BeginBackupReque
 		case h.Owner != req.Owner && h.OwnerUntilMs > now.Physical():
 			return status.Errorf(codes.AlreadyExists, "the backup job %s is running in the process %s", h.Job, h.Owner)
 		}
-		resp.LastRun, resp.LastDestination = max(h.LastRun, h.Restorable), h.Destination
+		resp.LastRun, resp.LastDestination = s.requiredRun(h, now), h.Destination
 		placeHold(h, former, req, now)
 		if !req.Temporary && s.cfg.ClusterVersion.Open(version.Lifecycle) {
 			h.RunAt = uint64(now)
@@ -145,6 +148,17 @@ func (s *Service) BeginBackup(ctx context.Context, req *vipkvpb.BeginBackupReque
 	}
 	resp.To = cmp.Or(req.At, uint64(now))
 	return resp, nil
+}
+
+// requiredRun returns the run that a job's destination must have, or 0. h.Restorable may be a run that has stored nothing.
+func (s *Service) requiredRun(h *internalpb.HoldRecord, now proto.Timestamp) uint64 {
+	switch {
+	case h.Empty && h.LastRun < uint64(before(now.Physical(), h.KeepMs)): // the bucket may have expired a standby's last run
+		return 0
+	case !h.Empty && !s.cfg.ClusterVersion.Open(version.Lifecycle): // h.LastRun is not recorded yet
+		return h.Restorable
+	}
+	return h.LastRun
 }
 
 // placeHold decides from when a job holds versions at the beginning of a run. former may be nil.
@@ -286,6 +300,7 @@ func (s *Service) FinishBackup(ctx context.Context, req *vipkvpb.FinishBackupReq
 		}
 		h.Restorable, h.Error, h.OwnerUntilMs, h.RunAt = max(h.Restorable, req.Restorable), req.Error, 0, 0
 		h.ExpiresMs = now.Physical() + h.KeepMs
+		h.Empty = req.Empty || h.Empty && max(req.Restorable, req.Stored) == 0
 		moveHolds(h, req, now, s.cfg.ClusterVersion.Open(version.Lifecycle))
 		return checkOwner(h, req.Job, req.Owner)
 	})

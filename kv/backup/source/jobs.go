@@ -39,6 +39,9 @@ func (s *Service) listJobs(ctx context.Context) (*vipkvpb.ListBackupsResponse, e
 			RestorableMs: proto.Timestamp(h.Restorable).Physical(), HoldExpiresMs: h.ExpiresMs, Error: h.Error,
 			LastRunMs: proto.Timestamp(max(h.LastRun, h.Restorable)).Physical(),
 			Failed:    h.Failed[:min(len(h.Failed), namesListed)], FailedCount: uint32(len(h.Failed))}
+		if job.Empty = h.Empty; h.Empty {
+			job.LastRunMs = proto.Timestamp(h.LastRun).Physical()
+		}
 		if h.ExpiresMs > resp.NowMs {
 			job.HoldMs = proto.Timestamp(h.At).Physical()
 		}
@@ -86,6 +89,8 @@ func (s *Service) emitRun(req *vipkvpb.FinishBackupRequest) {
 		about.Severity, outcome = event.Warning, "is incomplete"
 	case req.Error != "":
 		about.Severity, outcome = event.Error, "has failed"
+	case req.Empty:
+		outcome = "has found no tenant to back up"
 	}
 	if req.Tenants > 0 {
 		outcome += fmt.Sprintf(" (tenants: %d, rows: %d, size: %s)", req.Tenants, req.Rows, input.RoughSize(req.Bytes))

@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"encoding/hex"
 	"slices"
 
 	"github.com/vipkv/vipkv/kv/tenant"
@@ -24,7 +25,8 @@ func (s *Service) addPairs(ctx context.Context, req *vipkvpb.ListBackupTenantsRe
 	for _, t := range resp.Tenants {
 		p := newest[t.Domain]
 		if t.Elsewhere = tenant.Elsewhere(p.GetRole()); p.GetClusterId() == s.cfg.ClusterID {
-			t.PrimarySince = p.GetSince()
+			t.PrimarySince, t.PeerClusterId, t.BranchedAt = p.GetSince(), p.GetPeerId(), p.GetPromotedAt()
+			t.Branch, t.FormerBranch = hex.EncodeToString(p.GetOrigin()), hex.EncodeToString(p.GetFormerOrigin())
 		}
 		delete(newest, t.Domain)
 	}

@@ -24,6 +24,8 @@ const (
 type Reader struct {
 	// Send executes a command on the leader of its range, as route.Router.Send does.
 	Send func(context.Context, *mvcc.Command) (*mvcc.Response, error)
+
+	standbys Standbys // nil unless the tenant is a standby
 }
 
 // Query selects the versions in (From, To] of one section, or its state at To if From is 0.
@@ -56,5 +58,8 @@ func (r Reader) Page(ctx context.Context, q Query, at Cursor) (rows []*vipkvpb.C
 }
 
 func (r Reader) round(ctx context.Context, t proto.TenantID, req *internalpb.RoundRequest) (*internalpb.RoundResponse, error) {
+	if r.standbys != nil {
+		return r.roundOfStandby(ctx, t, req)
+	}
 	return coordinator.Execute[*internalpb.RoundResponse](ctx, r.Send, t, req)
 }

@@ -42,6 +42,7 @@ const (
 // Config has the dependencies of a Service. All are required.
 type Config struct {
 	Reader
+	Standbys Standbys
 	KV       tenant.SystemKV
 	Registry *tenant.Registry
 	// ClusterRecords reads what belongs to no tenant.
@@ -162,6 +163,7 @@ func (s *Service) policies(ctx context.Context, prefix string) (map[uint32]*vipk
 // reading is the state of one call of ReadBackup.
 type reading struct {
 	Query
+	reader Reader
 	record *internalpb.TenantRecord
 	domain *encryption.Domain
 	cursor *internalpb.BackupCursor
@@ -225,9 +227,6 @@ func (s *Service) startReading(ctx context.Context, req *vipkvpb.ReadBackupReque
 			return nil, cmp.Or[error](err, &version.ClosedError{Action: "reading members", Gate: version.Members, Current: known})
 		}
 	}
-	if err := s.checkUpgraded(cmp.Or(r.From, r.To)); err != nil {
-		return nil, err
-	}
 	if r.record, err = s.cfg.Registry.ByID(ctx, r.Tenant); err != nil {
 		return nil, err
 	}
@@ -237,8 +236,12 @@ func (s *Service) startReading(ctx context.Context, req *vipkvpb.ReadBackupReque
 	if err := CheckPhase(r.record); err != nil {
 		return nil, err
 	}
-	if r.record.PairRole == vipkvpb.PairRole_PAIR_ROLE_STANDBY { // a superseded tenant can be cloned
-		return nil, tenant.CheckServedHere(r.record)
+	// A tenant that has come from the peer may have a past from before this cluster was founded.
+	if err := s.checkUpgraded(cmp.Or(r.From, r.To)); err != nil && r.record.Generation <= 1 && !isStandby(r.record) {
+		return nil, err
+	}
+	if r.reader, err = s.readerFor(ctx, r.record, req); err != nil {
+		return nil, err
 	}
 	if req.To < r.record.HistoryFrom {
 		return nil, &rpcerr.BelowSafePointError{BelowSafePoint: &vipkvpb.BelowSafePoint{At: req.To, SafePoint: r.record.HistoryFrom}}
@@ -270,7 +273,7 @@ func (s *Service) checkUpgraded(at proto.Timestamp) error {
 // addRows adds a frame with the next page, unless that is empty, and advances the cursor.
 func (s *Service) addRows(ctx context.Context, r *reading) error {
 	c := r.cursor
-	rows, next, err := s.cfg.Page(ctx, r.Query, Cursor{Key: c.ResumeKey, Version: c.ResumeVersion})
+	rows, next, err := r.reader.Page(ctx, r.Query, Cursor{Key: c.ResumeKey, Version: c.ResumeVersion})
 	if err != nil {
 		return err
 	}

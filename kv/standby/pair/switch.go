@@ -235,6 +235,7 @@ func (r *runner) open(ctx context.Context) error {
 			p.Step, p.Generation = steady, p.Generation+1
 		} else {
 			p.Step, p.Resumed, p.FormerOrigin, p.Origin = restamping, uint64(now), p.Origin, random(len(r.cfg.Self.Cluster))
+			p.PromotedAt = p.At
 		}
 	})
 	if err != nil {

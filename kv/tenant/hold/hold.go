@@ -6,6 +6,7 @@
 //   - The tenant's barriers.
 //   - The holds of the tenant's consumers. They yield if they make the tenant reach its storage quota.
 //   - The holds of backup jobs. They are the operator's, and yield for a tenant for which they keep too much.
+//     A switch or a promotion extends them (ofPairs).
 //
 // The first three are in the tenant's internalpb.BarriersRecord, and the last in each job's internalpb.HoldRecord. All
 // lie in the system range. Garbage collection removes what lies below SafePoints.All, and ranges then refuse such reads
@@ -59,7 +60,11 @@ func Read(ctx context.Context, kv tenant.SystemKV, now proto.Timestamp, history 
 			return nil, fmt.Errorf("decode %s: %w", item.Key, err)
 		}
 	}
-	return At(now, history, records, jobs), nil
+	pairs, err := tenant.ListPairs(ctx, kv)
+	if err != nil {
+		return nil, err
+	}
+	return At(now, history, records, append(jobs, ofPairs(pairs, jobs)...)), nil
 }
 
 // At computes the safe points from the records of tenants and of backup jobs.

@@ -1,0 +1,85 @@
+package source
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	gproto "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/kv/tenant"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/version"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/coordinator"
+)
+
+// This file reads a standby for a clone, while it goes on following its primary.
+
+// Standbys says when the rows of a standby are consistent. follow.Reader implements it, and describes the methods.
+type Standbys interface {
+	Position(context.Context, proto.TenantID) (proto.Timestamp, error)
+	Between(ctx context.Context, t proto.TenantID, at proto.Timestamp, read func(context.Context) error) error
+}
+
+func isStandby(t *internalpb.TenantRecord) bool {
+	return t.PairRole == vipkvpb.PairRole_PAIR_ROLE_STANDBY
+}
+
+// positionOf returns the position of a standby, and fails if that lies before at.
+func (s *Service) positionOf(ctx context.Context, t *internalpb.TenantRecord, at uint64) (proto.Timestamp, error) {
+	if err := s.cfg.ClusterVersion.Require(version.Readiness, "reading a standby"); err != nil {
+		return 0, err
+	}
+	position, err := s.cfg.Standbys.Position(ctx, proto.TenantID(t.Id))
+	if err == nil && at > uint64(position) {
+		err = status.Errorf(codes.FailedPrecondition, "the standby has the writes of tenant %q only up to %s; choose an earlier time, or none",
+			t.Name, time.UnixMilli(position.Physical()).UTC().Format(time.RFC3339Nano))
+	}
+	return position, err
+}
+
+// atStandbys returns a request whose timestamp is the position of its tenant, if it is a temporary hold of a standby without one.
+func (s *Service) atStandbys(
+	ctx context.Context, req *vipkvpb.BeginBackupRequest, tenants []*internalpb.TenantRecord,
+) (*vipkvpb.BeginBackupRequest, error) {
+	if !req.Temporary || req.At != 0 || len(tenants) != 1 || !isStandby(tenants[0]) {
+		return req, nil
+	}
+	position, err1 := s.positionOf(ctx, tenants[0], 0)
+	now, err2 := s.cfg.Now(ctx)
+	req = gproto.CloneOf(req)
+	req.At = uint64(min(position, now)) // this cluster's clock may be behind
+	return req, cmp.Or(err1, err2)
+}
+
+// readerFor returns the reader of a request's tenant. A backup job asks for all sections, and leaves a standby to the peer.
+func (s *Service) readerFor(ctx context.Context, t *internalpb.TenantRecord, req *vipkvpb.ReadBackupRequest) (Reader, error) {
+	if !isStandby(t) {
+		return s.cfg.Reader, nil
+	}
+	if req.Section == 0 {
+		return Reader{}, tenant.CheckServedHere(t)
+	}
+	_, err := s.positionOf(ctx, t, req.To)
+	return Reader{Send: s.cfg.Send, standbys: s.cfg.Standbys}, err
+}
+
+// roundOfStandby is round for a standby. After each attempt it asks for less, so that a page fits between two of the primary's rounds.
+func (r Reader) roundOfStandby(ctx context.Context, t proto.TenantID, req *internalpb.RoundRequest) (page *internalpb.RoundResponse, err error) {
+	limit, maxBytes := req.Limit, req.MaxBytes
+	err = r.standbys.Between(ctx, t, proto.Timestamp(cmp.Or(req.From, req.To)), func(ctx context.Context) (err error) {
+		attempt := gproto.CloneOf(req)
+		attempt.Standby, attempt.Limit, attempt.MaxBytes = true, limit, maxBytes
+		limit, maxBytes = (limit+1)/2, (maxBytes+1)/2
+		page, err = coordinator.Execute[*internalpb.RoundResponse](ctx, r.Send, t, attempt)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return page, nil
+}
