@@ -41,6 +41,11 @@ func (n *Node) newPairs() *pair.Service {
 			return n.custody.TryEverywhere(ctx, keys)
 		},
 		Restamp: func(ctx context.Context, p *internalpb.PairRecord) error { return n.watches.Consumers.Restamp(ctx, p) },
+		Eraser:  func() pair.Eraser { return n.restores() },
+		Shred: func(ctx context.Context, req *vipkvpb.ShredTenantRequest) error {
+			_, err := n.admin.ShredTenant(ctx, req)
+			return err
+		},
 		Split: func(ctx context.Context, key []byte) error {
 			_, err := n.admin.SplitRange(ctx, &vipkvpb.SplitRangeRequest{Key: key})
 			return err

@@ -22,9 +22,13 @@ func deletedKeysKey(name string, id uint32) string {
 
 // deletedKeysMutations returns the write of a DeletedKeysRecord for a tenant whose deletion begins. Without a shred,
 // a tenant leaves one only if a later shred needs it: to destroy its external key, or to name it as a copy or
-// a predecessor.
+// a predecessor. A formerly paired tenant leaves one for the peer, which may still have a copy.
 func (r *Registry) deletedKeysMutations(record *internalpb.TenantRecord, shred bool) ([]Mutation, error) {
-	needed := shred || encryption.EverExternal(record.Keys) || len(record.GetOrigin().GetDomainIds()) > 0 ||
+	var generation uint64
+	if r.cfg.ClusterVersion.Open(version.Readiness) {
+		generation = record.Generation
+	}
+	needed := shred || generation != 0 || encryption.EverExternal(record.Keys) || len(record.GetOrigin().GetDomainIds()) > 0 ||
 		len(record.Successions) > 0
 	if record.Phase != deleting || !needed || !r.cfg.ClusterVersion.Open(version.Custody) {
 		return nil, nil
@@ -39,7 +43,7 @@ func (r *Registry) deletedKeysMutations(record *internalpb.TenantRecord, shred b
 	m, err := putRecord(deletedKeysKey(record.Name, record.Id), &internalpb.DeletedKeysRecord{
 		Tenant: record.Id, Name: record.Name, CreatedMs: record.CreatedMs, DeletedMs: r.cfg.Now().UnixMilli(),
 		Keys: names, SourceDomainIds: record.GetOrigin().GetDomainIds(), Successions: record.Successions,
-		WasPaired: record.Generation != 0})
+		WasPaired: record.Generation != 0, Generation: generation})
 	return []Mutation{m}, err
 }
 
@@ -66,7 +70,7 @@ func (r *Registry) DeleteForShred(ctx context.Context, name string, id proto.Ten
 	}
 	for _, record := range slices.Backward(list) {
 		if id == 0 || id == proto.TenantID(record.Tenant) {
-			return record, nil
+			return record, r.noteShredded(ctx, record)
 		}
 	}
 	if live != nil && id == proto.TenantID(live.Id) {
@@ -76,6 +80,14 @@ func (r *Registry) DeleteForShred(ctx context.Context, name string, id proto.Ten
 		return nil, &NotFoundError{What: fmt.Sprintf("tenant %q with the id %d", name, id)}
 	}
 	return nil, &NotFoundError{What: fmt.Sprintf("tenant %q", name)}
+}
+
+// noteShredded records the shred of a formerly paired tenant, so that the clones with its lost writes are shredded too.
+func (r *Registry) noteShredded(ctx context.Context, deleted *internalpb.DeletedKeysRecord) error {
+	if !deleted.WasPaired || deleted.Shredded || !r.cfg.ClusterVersion.Open(version.Readiness) {
+		return nil
+	}
+	return r.changeDeleted(ctx, deleted, func() { deleted.Shredded = true })
 }
 
 func (r *Registry) tryDeleteForShred(ctx context.Context, id proto.TenantID) error {
@@ -112,13 +124,8 @@ func (r *Registry) deletedKeys(ctx context.Context, prefix string) ([]*internalp
 func (r *Registry) NoteSeen(
 	ctx context.Context, deleted *internalpb.DeletedKeysRecord, service encryption.External, keyName string, exportable bool,
 ) error {
-	key := deletedKeysKey(deleted.Name, deleted.Tenant)
 	seen := &internalpb.FormerHolder{Service: service.Name(), KeyName: keyName, Address: service.Address()}
-	return retryChange(func() error {
-		recordVersion, err := getRecord(ctx, r.cfg.KV, key, deleted)
-		if err != nil {
-			return err
-		}
+	return r.changeDeleted(ctx, deleted, func() {
 		if exportable && !slices.Contains(deleted.ExportableIn, seen.Service) {
 			deleted.ExportableIn = append(deleted.ExportableIn, seen.Service)
 		}
@@ -126,6 +133,18 @@ func (r *Registry) NoteSeen(
 		if r.cfg.ClusterVersion.Open(version.Lifecycle) && !slices.ContainsFunc(deleted.Seen, same) {
 			deleted.Seen = append(deleted.Seen, seen)
 		}
+	})
+}
+
+// changeDeleted reads deleted again, calls edit, and stores the result.
+func (r *Registry) changeDeleted(ctx context.Context, deleted *internalpb.DeletedKeysRecord, edit func()) error {
+	key := deletedKeysKey(deleted.Name, deleted.Tenant)
+	return retryChange(func() error {
+		recordVersion, err := getRecord(ctx, r.cfg.KV, key, deleted)
+		if err != nil {
+			return err
+		}
+		edit()
 		m, err := putRecord(key, deleted)
 		if err != nil {
 			return err

@@ -24,6 +24,9 @@ func KeepLost(ctx context.Context, admin *client.Admin, t *vipkvpb.PairedTenant)
 	source, err := restore.FromCluster(ctx, admin, t.Name, earlier.GetOrigin().GetAt())
 	if err == nil {
 		defer source.Close()
+		if source.Origin.LostAfter = t.LostAfter; earlier != nil {
+			source.Origin.LostAfter = earlier.Origin.LostAfter
+		}
 		_, err = source.Into(ctx, admin, restore.Target{Name: name})
 	}
 	if err != nil {

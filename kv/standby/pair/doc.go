@@ -24,7 +24,7 @@
 //	I3. A standby stores no round before the records that its primary had at the round's end, except surplus credentials.
 //	I4. After a full stop, a primary serves only once the peer has answered, or an operator has resumed it.
 //	I5. The peer reads and changes only tenants that an operator of this cluster has added, or that came from the peer.
-//	I6. A copy is deleted only after the peer has confirmed that it serves the tenant, or by force.
+//	I6. A copy is deleted only after the peer has confirmed that it serves the tenant or has deleted it, or by force.
 //
 // Service.Run owns all goroutines. A turn may be held across calls, a mutex never.
 //

@@ -54,6 +54,9 @@ func (r *runner) exchangeInTurn(ctx context.Context) error {
 	if err := r.changePeer(ctx, func(peer *internalpb.PeerRecord) { noteAnswer(peer, seen.answer) }); err != nil {
 		return err
 	}
+	if err := r.deleteOrphans(ctx, before, &seen); err != nil {
+		return err
+	}
 	setbacks, err := r.copyRecords(ctx, before, &seen)
 	if err == nil {
 		seen.copied, seen.setbacks = seen.answer.RecordsVersion, setbacks

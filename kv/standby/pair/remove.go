@@ -137,6 +137,9 @@ func (r *runner) release(ctx context.Context, req *internalpb.ReleaseRequest) (*
 	if err != nil {
 		return nil, err
 	}
+	if err := r.takeLostErasures(ctx, pairs, theirs); err != nil {
+		return nil, err
+	}
 	if req.Again {
 		err = r.beginAgain(ctx, pairs, theirs)
 	} else if err = r.checkNoLost(ctx, pairs); err == nil {

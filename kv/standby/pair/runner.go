@@ -55,7 +55,7 @@ type runner struct {
 	seen     atomic.Pointer[sighting]
 	oldest   atomic.Pointer[map[proto.TenantID]proto.Timestamp] // the first entry of each journal; nil: not measured
 	reported atomic.Pointer[vipkvpb.StandbyStatus]              // for the metrics; nil without a peer
-	lost     atomic.Pointer[map[uint64]string]                  // the last result of lostClones
+	lost     atomic.Pointer[map[uint64]string]                  // by domain, why erasures do not reach a clone
 	failures sync.Map                                           // the text of the error of each task whose last run has failed
 }
 
@@ -66,7 +66,7 @@ const (
 	taskSweep    = "delete ended journals"
 	taskAdd      = "add new tenants"
 	taskBacklog  = "measure the journals"
-	taskLost     = "look for clones with lost writes"
+	taskLost     = "repeat erasures after a promotion"
 	taskReport   = "measure the lag"
 )
 
@@ -118,7 +118,8 @@ func (r *runner) runTasks(ctx context.Context) {
 	start(taskSweep, exchangePause, r.sweep)
 	start(taskAdd, time.Second, r.addNew)
 	start(taskBacklog, backlogPause, r.dropFull)
-	start(taskLost, lostPause, r.findLost)
+	start(taskLost, lostPause, r.tendLost)
+	start(taskHold, holdPause, r.forwardHolds)
 	start(taskReport, time.Second, r.report)
 	tasks.Go(func() {
 		own := func(p *record) bool { return follows(p) && p.ClusterId == r.cluster }

@@ -43,8 +43,8 @@ func (k *Keeper) shredDeleted(ctx context.Context, deleted *internalpb.DeletedKe
 			"Exports, restores into other clusters, and whatever clients have read.",
 		}}}
 	if deleted.WasPaired {
-		s.report.NotCovered = append(s.report.NotCovered, "What a formerly paired cluster has: its backups, the clones that "+
-			"`vipkv standby rejoin` made there, and its copy if the pairing was ended with --force.")
+		s.report.NotCovered = append(s.report.NotCovered, "What a formerly paired cluster has: its backups and its clones. If it is "+
+			"still the peer, it deletes its copy and shreds the clones of `vipkv standby rejoin` when the clusters meet; its audit log shows that.")
 	}
 	for _, dek := range deleted.Keys.GetDeks() {
 		s.report.DataKeys = append(s.report.DataKeys, dek.Id)
