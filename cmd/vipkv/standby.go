@@ -25,7 +25,7 @@ To try it on this machine, run vipkv demo --standby --data ./sites.`
 func newStandby(a *app) *cobra.Command {
 	c := newGroup("standby", "Keep copies of tenants on a second cluster, and switch to it",
 		newStandbyPair(a), newStandbyUnpair(a), newStandbyAdd(a), newStandbyStatus(a), newStandbyVerify(a),
-		newStandbySwitch(a), newStandbyPromote(a), newStandbyRejoin(a), newStandbyRemove(a))
+		newStandbySwitch(a), newStandbyPromote(a), newStandbyLost(a), newStandbyRejoin(a), newStandbyRemove(a))
 	c.Long = standbyHelp
 	return c
 }

@@ -76,7 +76,7 @@ func (s *standbyCall) checkPeer(ctx context.Context, name string) error {
 
 const standbyRejoinHelp = `Makes a former primary the standby of the cluster that was promoted. The tenant may have writes
 there that the new primary lacks. So the command first clones it to NAME-lost, for inspection, and
-then copies it anew. The clone has no credential, and later erasures do not reach it: delete it
+then copies it anew. The clone has no credential, and gets the tenant's later erasures. Delete it
 when you are done.
 
 The command also renews a stale standby, which cannot follow any more. That needs no clone.
@@ -93,10 +93,7 @@ func newStandbyRejoin(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		settled := func(t *vipkvpb.PairedTenant) bool { // a cluster that has just returned may not know of the promotion yet
-			return t.GetState() != vipkvpb.PairState_PAIR_STATE_WAITING && t.GetState() != vipkvpb.PairState_PAIR_STATE_SWITCHING
-		}
-		if status, err = s.await(ctx, sites.Names(status), settled, "asking the peer about"); err != nil {
+		if status, err = s.await(ctx, sites.Names(status), knowsItsRole, "asking the peer about"); err != nil {
 			return err
 		}
 		clones, notes := map[string]string{}, ""
