@@ -194,15 +194,15 @@ func TestPairSharesABackupDestination(t *testing.T) {
 		run(p.west, "none")
 		must(t, p.west.switchHere("bank"))
 		run(p.east, "none")
-		run(p.west, "full")
+		run(p.west, "incremental")
 		run(p.west, "incremental")
 		must(t, p.east.switchHere("bank"))
-		run(p.east, "full")
+		run(p.east, "incremental")
 		must(t, p.west.switchHere("bank"))
 		must(t, p.east.remove("bank", false))
 		run(p.east, "none")
 		p.put("k", "moved")
-		run(p.west, "full")
+		run(p.west, "incremental")
 		run(p.east, "none")
 
 		b := restore.Backup{Archive: archive.New(objects), Admin: p.east.admin}

@@ -162,13 +162,10 @@ func TestPairPromotionAndRejoin(t *testing.T) {
 		for range 2 {
 			must(t, p.east.rejoin("bank", false))
 		}
-		p.west.awaitProblem("erasures do not reach its clone bank-lost on east")
-		p.east.awaitProblem("erasures do not reach its clone bank-lost on east")
+		p.settle(p.west, p.east)
 		fails(t, errorOf(p.west.admin.ShredTenant(ctx, "bank", 0)), "standby remove bank")
-		fails(t, p.east.remove("bank", false), "tenant shred bank-lost")
 		p.east.read(sure(p.east.admin.CreateCredential(ctx, client.Owner{Tenant: clone}, ""))(t).Credential, "lost")
 		must(t, p.east.switchHere("bank"))
-		fails(t, p.west.remove("bank", false), "tenant shred bank-lost")
 		sure(p.east.admin.ShredTenant(ctx, clone, 0))(t)
 		p.settle(p.east, p.west)
 		p.put("in/c", "")

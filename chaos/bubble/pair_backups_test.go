@@ -1,0 +1,134 @@
+package bubble_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/vipkv/vipkv/chaos/bubble"
+	"github.com/vipkv/vipkv/kv/backup"
+	"github.com/vipkv/vipkv/kv/backup/archive"
+	"github.com/vipkv/vipkv/kv/backup/restore"
+	"github.com/vipkv/vipkv/kv/backup/store"
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/node"
+	"github.com/vipkv/vipkv/proto"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+const pairHistory = 30 * time.Second
+
+// withShortHistory lets a test outwait the history.
+func withShortHistory(_ string, o *bubble.Options) {
+	o.Amend = func(_ int, cfg *node.Config) { cfg.History = pairHistory }
+}
+
+func newDestination(t *testing.T) *archive.Archive {
+	return archive.New(sure(store.Open(t.Context(), "dir:"+t.TempDir(), store.Options{}))(t))
+}
+
+// backUp makes a run that must need no warning.
+func (s *pairSite) backUp(to *archive.Archive) {
+	s.t.Helper()
+	time.Sleep(time.Second)
+	job := backup.NewJob(backup.Config{Admin: s.admin, Archive: to, Name: "job", FullAfter: 100, Hold: time.Hour})
+	if result := sure(job.Run(s.t.Context(), false))(s.t); len(result.Gaps) > 0 || result.OtherCluster != "" {
+		s.t.Fatalf("%s: %+v", s.name, result)
+	}
+}
+
+// contents returns a tenant's keys, records and members in a line.
+func (s *pairSite) contents(name string) (text string) {
+	s.t.Helper()
+	must(s.t, restore.EachChange(s.t.Context(), s.admin, name, 0, func(c *vipkvpb.Change) error {
+		switch {
+		case c.Kind == vipkvpb.ChangeKind_CHANGE_KIND_PUT:
+			text += fmt.Sprintf("%s=%s ", c.Key, c.Value)
+		case c.Record != nil:
+			text += fmt.Sprintf("%s:%s ", c.Record.Sender, c.Record.Body)
+		case c.Kind == vipkvpb.ChangeKind_CHANGE_KIND_MEMBER && !c.Removed:
+			text += "+" + c.Member.User + " "
+		}
+		return nil
+	}))
+	return "[" + strings.TrimSpace(text) + "]"
+}
+
+// restores requires the contents of bank, as restored to a moment.
+func (s *pairSite) restores(from *archive.Archive, at uint64, want string) {
+	s.t.Helper()
+	ctx, name := s.t.Context(), fmt.Sprint("at-", at)
+	source := sure(restore.Open(ctx, restore.Backup{Archive: from, Admin: s.admin}, sure(from.Catalog(ctx))(s.t), "bank", name,
+		restore.Options{At: proto.Timestamp(at)}))(s.t)
+	defer source.Close()
+	sure(source.Into(ctx, s.admin, restore.Target{Name: name}))(s.t)
+	if got := s.contents(name); got != want {
+		s.t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+// set writes k in this cluster, and returns its version.
+func (s *pairSite) set(credential, value string) uint64 {
+	return sure(sure(s.Open(credential))(s.t).Put(s.t.Context(), []byte("k"), []byte(value), client.PutOptions{}))(s.t).Version
+}
+
+func TestPairRestoresEachMomentAroundASwitch(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		p, ctx, shared := newPaired(t, 1, withShortHistory), t.Context(), newDestination(t)
+		// This is the empty run of a job of 0.5.0.
+		begun := sure(p.west.admin.BeginBackup(ctx, &vipkvpb.BeginBackupRequest{Job: "job", Owner: "old"}))(t)
+		must(t, p.west.admin.FinishBackup(ctx, &vipkvpb.FinishBackupRequest{Job: "job", Owner: "old", Restorable: begun.To, HoldAt: begun.To}))
+
+		sure(p.bank.Append(ctx, "s", []client.Record{{Body: []byte("card")}, {Body: []byte("other")}}, client.AppendOptions{}))(t)
+		p.east.backUp(shared)
+		before := p.east.set(p.credential, "before")
+		p.east.backUp(shared)
+		sure(p.bank.Redact(ctx, "s", 1))(t)
+		sure(p.bank.Truncate(ctx, "s", 2))(t)
+		between := p.east.set(p.credential, "between")
+		p.west.backUp(shared)
+		if job := sure(p.west.admin.ListBackups(ctx))(t).Jobs[0]; !job.Empty || job.LastRunMs != 0 {
+			t.Errorf("the standby's job is %v", job)
+		}
+		time.Sleep(2 * pairHistory)
+		must(t, p.west.switchHere("bank"))
+		after := p.west.set(p.credential, "after")
+		p.east.backUp(shared)
+		time.Sleep(3 * pairHistory)
+		p.west.backUp(shared)
+		p.west.restores(shared, before, "[k=before : :other]")
+		p.west.restores(shared, between, "[k=between :other]")
+		p.west.restores(shared, after, "[k=after :other]")
+
+		time.Sleep(2 * pairHistory)
+		if _, _, err := p.bank.BatchGet(ctx, [][]byte{[]byte("k")}, after); err == nil {
+			t.Error("the hold has outlasted the first backup after the switch")
+		}
+	})
+}
+
+// East is only cut off, and goes on with its backups. West gets its job long after the promotion.
+func TestPairRestoresBothBranchesOfAPromotion(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		p, shared := newPaired(t, 1, withShortHistory), newDestination(t)
+		p.east.backUp(shared)
+		common := p.east.set(p.credential, "common")
+		p.cut()
+		p.put("lost", "1")
+		lost := p.east.set(p.credential, "lost")
+		p.east.backUp(shared)
+		must(t, p.west.promote("bank"))
+		promoted := p.west.set(p.credential, "promoted")
+		time.Sleep(2 * pairHistory)
+		p.east.backUp(shared)
+		p.west.backUp(shared)
+		p.west.set(p.credential, "newest")
+		p.west.backUp(shared)
+		p.west.restores(shared, common, "[k=common]")
+		p.west.restores(shared, lost, "[k=lost lost=1]")
+		p.west.restores(shared, promoted, "[k=promoted]")
+		sure(shared.Prune(t.Context(), archive.PruneOptions{Now: time.Now()}))(t)
+		p.west.restores(shared, 0, "[k=newest]")
+	})
+}
