@@ -3,7 +3,7 @@ package mutants
 // Lifecycle lists the mutants that the sequences of chaos/suite/lifecycle must find. Each needs several features to
 // meet.
 func Lifecycle() []Mutant {
-	return append(disasterMutants(), []Mutant{
+	return append(append(disasterMutants(), pairedCopyMutants()...), []Mutant{
 		{
 			Name:     "retry-after-deletion",
 			Does:     "appends a retried record again if its stream was deleted meanwhile",

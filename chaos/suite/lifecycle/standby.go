@@ -91,16 +91,22 @@ func (s *sequence) switchSites() bool {
 	s.withPeer(func(_ *bubble.Cluster, west *client.Admin) {
 		east, all := s.admin, &vipkvpb.TenantChoice{All: true}
 		names := s.addStandby(all, s.drawActive())
+		s.backUpBothSites(west)
 		s.work(s.split, s.splitStream, s.rotateTenantKeys, s.grantAccess, s.revokeAccess, s.setQuota)
 		s.now()
 		home := s.wire.lastExchange().conn
 		_, err := east.DeleteTenant(s.ctx, s.drawActive().name)
 		equal(s, "the status of the deletion of a paired tenant", status.Code(err), codes.FailedPrecondition)
+		direct, err := s.cluster.Admin(s.ctx) // it reaches east while the wire is redirected
+		s.must(err)
+		standby, serving := west, direct
 		for _, to := range []struct {
 			admin    *client.Admin
 			endpoint string
 		}{{west, s.peer[0]}, {east, ""}} {
 			s.awaitRotations()
+			s.drill(standby)
+			standby, serving = serving, standby
 			s.logf("switch, and send the calls to %q", to.endpoint)
 			s.wire.redirect(to.endpoint)
 			s.awaitGoal(to.admin, names, sites.Following)
@@ -115,12 +121,11 @@ func (s *sequence) switchSites() bool {
 			}
 			s.readAll()
 			s.work(s.checkAccess)
+			s.backUpBothSites(standby)
 		}
 		s.verifyAndRemove(west, names)
 	})
-	for _, d := range s.destinations { // a switch begins a new chain
-		clear(d.held)
-	}
+	s.checkWindows(s.destinations[0])
 	return s.listTenants()
 }
 
@@ -158,7 +163,7 @@ func (s *sequence) promoteStandby() bool {
 		s.judgeTenantAt(west, t.name, backupOf(t, lostAfter))
 		s.setMembersIn(t)
 		s.cluster.Net.HealAll()
-		s.rejoin(t)
+		s.rejoin(t, west)
 		s.verifyAndRemove(s.admin, names)
 	})
 	t.phase = deleted
@@ -167,7 +172,7 @@ func (s *sequence) promoteStandby() bool {
 }
 
 // rejoin waits until a tenant has learned of a promotion, judges the clone with its lost writes, and makes it a standby.
-func (s *sequence) rejoin(t *tenant) {
+func (s *sequence) rejoin(t *tenant, west *client.Admin) {
 	var paired *vipkvpb.StandbyStatus
 	s.await(patience, "the news of the promotion", func() (err error) {
 		paired, err = s.admin.StandbyStatus(s.ctx, t.name)
@@ -180,6 +185,7 @@ func (s *sequence) rejoin(t *tenant) {
 	if _, err := t.client.Put(ctx, []byte(keyName(0)), []byte("refused"), client.PutOptions{}); !is[*rpcerr.NotPrimaryError](err) {
 		s.failf("the former primary answers a write with %v", err)
 	}
+	s.judgeLostWrites(t)
 	req := &vipkvpb.RejoinStandbyRequest{Tenants: &vipkvpb.TenantChoice{Name: t.name}}
 	_, err := s.admin.RejoinStandby(s.ctx, req)
 	equal(s, "the status of a rejoin without a clone", status.Code(err), codes.FailedPrecondition)
@@ -191,6 +197,7 @@ func (s *sequence) rejoin(t *tenant) {
 	s.judgeTenantAt(s.admin, t.name+"-lost", backupOf(t, s.now()))
 	_, err = s.admin.RejoinStandby(s.ctx, req)
 	s.must(err)
+	s.eraseAfterPromotion(t, west)
 	_, err = s.admin.DeleteTenant(s.ctx, t.name+"-lost")
 	s.must(err)
 }
