@@ -227,6 +227,9 @@ func (s *Service) startReading(ctx context.Context, req *vipkvpb.ReadBackupReque
 			return nil, cmp.Or[error](err, &version.ClosedError{Action: "reading members", Gate: version.Members, Current: known})
 		}
 	}
+	if err := s.checkUpgraded(cmp.Or(r.From, r.To)); err != nil {
+		return nil, err
+	}
 	if r.record, err = s.cfg.Registry.ByID(ctx, r.Tenant); err != nil {
 		return nil, err
 	}
@@ -234,10 +237,6 @@ func (s *Service) startReading(ctx context.Context, req *vipkvpb.ReadBackupReque
 		return nil, &tenant.NotFoundError{What: fmt.Sprintf("tenant %d", r.Tenant)}
 	}
 	if err := CheckPhase(r.record); err != nil {
-		return nil, err
-	}
-	// A tenant that has come from the peer may have a past from before this cluster was founded.
-	if err := s.checkUpgraded(cmp.Or(r.From, r.To)); err != nil && r.record.Generation <= 1 && !isStandby(r.record) {
 		return nil, err
 	}
 	if r.reader, err = s.readerFor(ctx, r.record, req); err != nil {
