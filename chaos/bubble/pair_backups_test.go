@@ -74,6 +74,9 @@ func (s *pairSite) set(credential, value string) uint64 {
 }
 
 func TestPairRestoresEachMomentAroundASwitch(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes of two clusters in virtual time")
+	}
 	inBubble(t, func(t *testing.T) {
 		p, ctx, shared := newPaired(t, 1, withShortHistory), t.Context(), newDestination(t)
 		// This is the empty run of a job of 0.5.0.
@@ -110,6 +113,9 @@ func TestPairRestoresEachMomentAroundASwitch(t *testing.T) {
 
 // East is only cut off, and goes on with its backups. West gets its job long after the promotion.
 func TestPairRestoresBothBranchesOfAPromotion(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes of two clusters in virtual time")
+	}
 	inBubble(t, func(t *testing.T) {
 		p, shared := newPaired(t, 1, withShortHistory), newDestination(t)
 		p.east.backUp(shared)

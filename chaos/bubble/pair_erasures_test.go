@@ -47,6 +47,9 @@ func (s *pairSite) listsLost(want string, wantWhole bool) {
 }
 
 func TestPairErasuresAndShredsReachBothBranches(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes of two clusters in virtual time")
+	}
 	inBubble(t, func(t *testing.T) {
 		p, ctx := newPaired(t, 1, withShortHistory), t.Context()
 		say := func(user, text string) {
@@ -101,6 +104,9 @@ func TestPairErasuresAndShredsReachBothBranches(t *testing.T) {
 }
 
 func TestPairRevivesNoDeletedTenant(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes of two clusters in virtual time")
+	}
 	inBubble(t, func(t *testing.T) {
 		p, ctx := newPaired(t, 1), t.Context()
 		for _, name := range []string{"promoted", "unpaired"} {
@@ -123,6 +129,9 @@ func TestPairRevivesNoDeletedTenant(t *testing.T) {
 
 // The clone outlasts the history, while transfers between two ranges go on.
 func TestPairClonesTheStandby(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes of two clusters in virtual time")
+	}
 	inBubble(t, func(t *testing.T) {
 		p, ctx := newPaired(t, 1, withShortHistory), t.Context()
 		sure(p.east.SplitAndWait(ctx, "bank", []byte("m")))(t)
