@@ -42,6 +42,7 @@ const (
 // Config has the dependencies of a Service. All are required.
 type Config struct {
 	Reader
+	Standbys Standbys
 	KV       tenant.SystemKV
 	Registry *tenant.Registry
 	// ClusterRecords reads what belongs to no tenant.
@@ -162,6 +163,7 @@ func (s *Service) policies(ctx context.Context, prefix string) (map[uint32]*vipk
 // reading is the state of one call of ReadBackup.
 type reading struct {
 	Query
+	reader Reader
 	record *internalpb.TenantRecord
 	domain *encryption.Domain
 	cursor *internalpb.BackupCursor
@@ -237,8 +239,8 @@ func (s *Service) startReading(ctx context.Context, req *vipkvpb.ReadBackupReque
 	if err := CheckPhase(r.record); err != nil {
 		return nil, err
 	}
-	if r.record.PairRole == vipkvpb.PairRole_PAIR_ROLE_STANDBY { // a superseded tenant can be cloned
-		return nil, tenant.CheckServedHere(r.record)
+	if r.reader, err = s.readerFor(ctx, r.record, req); err != nil {
+		return nil, err
 	}
 	if req.To < r.record.HistoryFrom {
 		return nil, &rpcerr.BelowSafePointError{BelowSafePoint: &vipkvpb.BelowSafePoint{At: req.To, SafePoint: r.record.HistoryFrom}}
@@ -270,7 +272,7 @@ func (s *Service) checkUpgraded(at proto.Timestamp) error {
 // addRows adds a frame with the next page, unless that is empty, and advances the cursor.
 func (s *Service) addRows(ctx context.Context, r *reading) error {
 	c := r.cursor
-	rows, next, err := s.cfg.Page(ctx, r.Query, Cursor{Key: c.ResumeKey, Version: c.ResumeVersion})
+	rows, next, err := r.reader.Page(ctx, r.Query, Cursor{Key: c.ResumeKey, Version: c.ResumeVersion})
 	if err != nil {
 		return err
 	}

@@ -259,6 +259,7 @@ type PairRecord struct {
 	Resumed      uint64                 `protobuf:"fixed64,13,opt,name=resumed,proto3" json:"resumed,omitempty"`     // when an operator last let it serve without the peer
 	Origin       []byte                 `protobuf:"bytes,14,opt,name=origin,proto3" json:"origin,omitempty"`         // stands for the cluster's id in the tokens of watches and syncs; a promotion draws a new one
 	FormerOrigin []byte                 `protobuf:"bytes,15,opt,name=former_origin,json=formerOrigin,proto3" json:"former_origin,omitempty"`
+	PromotedAt   uint64                 `protobuf:"fixed64,50,opt,name=promoted_at,json=promotedAt,proto3" json:"promoted_at,omitempty"`                                                 // the position at which origin has replaced former_origin; 0: unknown
 	Require      map[string]string      `protobuf:"bytes,16,rep,name=require,proto3" json:"require,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // labels for the standby's placement
 	Overridden   bool                   `protobuf:"varint,17,opt,name=overridden,proto3" json:"overridden,omitempty"`                                                                    // require does not follow the primary's policy
 	Unswept      bool                   `protobuf:"varint,18,opt,name=unswept,proto3" json:"unswept,omitempty"`                                                                          // the journal has ended, and its entries may still be stored
@@ -406,6 +407,13 @@ func (x *PairRecord) GetFormerOrigin() []byte {
 		return x.FormerOrigin
 	}
 	return nil
+}
+
+func (x *PairRecord) GetPromotedAt() uint64 {
+	if x != nil {
+		return x.PromotedAt
+	}
+	return 0
 }
 
 func (x *PairRecord) GetRequire() map[string]string {
@@ -1292,7 +1300,7 @@ var File_vipkv_node_v1_pair_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\n" +
-	"\x18vipkv/node/v1/pair.proto\x12\rvipkv.node.v1\x1a\x1avipkv/node/v1/access.proto\x1a\x1bvipkv/node/v1/journal.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x18vipkv/node/v1/past.proto\x1a\x1bvipkv/node/v1/records.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x16vipkv/v1/standby.proto\" \n" +
+	"\x18vipkv/node/v1/pair.proto\x12\rvipkv.node.v1\x1a\x1avipkv/node/v1/access.proto\x1a\x1avipkv/node/v1/copies.proto\x1a\x1bvipkv/node/v1/journal.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x18vipkv/node/v1/past.proto\x1a\x1bvipkv/node/v1/records.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x16vipkv/v1/standby.proto\" \n" +
 	"\x0eUncheckedSince\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\x06R\x02at\"\xfd\x02\n" +
 	"\n" +
@@ -1308,7 +1316,7 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\x06report\x18( \x01(\v2\x19.vipkv.node.v1.SiteReportR\x06report\x1a:\n" +
 	"\fRevokedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xa7\a\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xc8\a\n" +
 	"\n" +
 	"PairRecord\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
@@ -1330,7 +1338,9 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\x05since\x18\f \x01(\x06R\x05since\x12\x18\n" +
 	"\aresumed\x18\r \x01(\x06R\aresumed\x12\x16\n" +
 	"\x06origin\x18\x0e \x01(\fR\x06origin\x12#\n" +
-	"\rformer_origin\x18\x0f \x01(\fR\fformerOrigin\x12@\n" +
+	"\rformer_origin\x18\x0f \x01(\fR\fformerOrigin\x12\x1f\n" +
+	"\vpromoted_at\x182 \x01(\x06R\n" +
+	"promotedAt\x12@\n" +
 	"\arequire\x18\x10 \x03(\v2&.vipkv.node.v1.PairRecord.RequireEntryR\arequire\x12\x1e\n" +
 	"\n" +
 	"overridden\x18\x11 \x01(\bR\n" +
@@ -1430,7 +1440,7 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\atenants\x18\x01 \x03(\v2#.vipkv.node.v1.Candidates.CandidateR\atenants\x1ai\n" +
 	"\tCandidate\x12-\n" +
 	"\x04pair\x18\x01 \x01(\v2\x19.vipkv.node.v1.PairRecordR\x04pair\x12-\n" +
-	"\x04keys\x18\x02 \x01(\v2\x19.vipkv.node.v1.TenantKeysR\x04keys2\xea\x06\n" +
+	"\x04keys\x18\x02 \x01(\v2\x19.vipkv.node.v1.TenantKeysR\x04keys2\xb1\b\n" +
 	"\x04Link\x12,\n" +
 	"\x04Site\x12\x14.vipkv.node.v1.Empty\x1a\x0e.vipkv.v1.Site\x123\n" +
 	"\x05Greet\x12\x14.vipkv.node.v1.Empty\x1a\x14.vipkv.node.v1.Empty\x12\\\n" +
@@ -1440,7 +1450,10 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\x04Tell\x12\x1a.vipkv.node.v1.TellRequest\x1a\x14.vipkv.node.v1.Empty\x12D\n" +
 	"\aRecords\x12\x17.vipkv.node.v1.PairList\x1a .vipkv.node.v1.CopiedRecordsList\x126\n" +
 	"\x05Yield\x12\x17.vipkv.node.v1.PairList\x1a\x14.vipkv.node.v1.Empty\x12>\n" +
-	"\aRelease\x12\x1d.vipkv.node.v1.ReleaseRequest\x1a\x14.vipkv.node.v1.Empty\x12P\n" +
+	"\aRelease\x12\x1d.vipkv.node.v1.ReleaseRequest\x1a\x14.vipkv.node.v1.Empty\x12A\n" +
+	"\aDeleted\x12\x17.vipkv.node.v1.PairList\x1a\x1d.vipkv.node.v1.DeletedTenants\x12K\n" +
+	"\bErasures\x12\x1e.vipkv.node.v1.ErasuresRequest\x1a\x1f.vipkv.node.v1.ErasuresResponse\x125\n" +
+	"\x04Hold\x12\x17.vipkv.node.v1.PeerHold\x1a\x14.vipkv.node.v1.Empty\x12P\n" +
 	"\x05Begin\x12\".vipkv.node.v1.JournalBeginRequest\x1a#.vipkv.node.v1.JournalBeginResponse\x12E\n" +
 	"\x05Round\x12\".vipkv.node.v1.JournalRoundRequest\x1a\x18.vipkv.node.v1.LinkRound\x12M\n" +
 	"\x04Rows\x12!.vipkv.node.v1.JournalRowsRequest\x1a\".vipkv.node.v1.JournalRowsResponse\x12M\n" +
@@ -1498,13 +1511,17 @@ var file_vipkv_node_v1_pair_proto_goTypes = []any{
 	(*TenantKeys)(nil),            // 30: vipkv.node.v1.TenantKeys
 	(*Empty)(nil),                 // 31: vipkv.node.v1.Empty
 	(*ClientAuthorityRecord)(nil), // 32: vipkv.node.v1.ClientAuthorityRecord
-	(*JournalBeginRequest)(nil),   // 33: vipkv.node.v1.JournalBeginRequest
-	(*JournalRoundRequest)(nil),   // 34: vipkv.node.v1.JournalRoundRequest
-	(*JournalRowsRequest)(nil),    // 35: vipkv.node.v1.JournalRowsRequest
-	(*JournalTrimRequest)(nil),    // 36: vipkv.node.v1.JournalTrimRequest
-	(*JournalBeginResponse)(nil),  // 37: vipkv.node.v1.JournalBeginResponse
-	(*JournalRowsResponse)(nil),   // 38: vipkv.node.v1.JournalRowsResponse
-	(*JournalTrimResponse)(nil),   // 39: vipkv.node.v1.JournalTrimResponse
+	(*ErasuresRequest)(nil),       // 33: vipkv.node.v1.ErasuresRequest
+	(*PeerHold)(nil),              // 34: vipkv.node.v1.PeerHold
+	(*JournalBeginRequest)(nil),   // 35: vipkv.node.v1.JournalBeginRequest
+	(*JournalRoundRequest)(nil),   // 36: vipkv.node.v1.JournalRoundRequest
+	(*JournalRowsRequest)(nil),    // 37: vipkv.node.v1.JournalRowsRequest
+	(*JournalTrimRequest)(nil),    // 38: vipkv.node.v1.JournalTrimRequest
+	(*DeletedTenants)(nil),        // 39: vipkv.node.v1.DeletedTenants
+	(*ErasuresResponse)(nil),      // 40: vipkv.node.v1.ErasuresResponse
+	(*JournalBeginResponse)(nil),  // 41: vipkv.node.v1.JournalBeginResponse
+	(*JournalRowsResponse)(nil),   // 42: vipkv.node.v1.JournalRowsResponse
+	(*JournalTrimResponse)(nil),   // 43: vipkv.node.v1.JournalTrimResponse
 }
 var file_vipkv_node_v1_pair_proto_depIdxs = []int32{
 	21, // 0: vipkv.node.v1.PeerRecord.peer:type_name -> vipkv.v1.Site
@@ -1546,29 +1563,35 @@ var file_vipkv_node_v1_pair_proto_depIdxs = []int32{
 	4,  // 36: vipkv.node.v1.Link.Records:input_type -> vipkv.node.v1.PairList
 	4,  // 37: vipkv.node.v1.Link.Yield:input_type -> vipkv.node.v1.PairList
 	5,  // 38: vipkv.node.v1.Link.Release:input_type -> vipkv.node.v1.ReleaseRequest
-	33, // 39: vipkv.node.v1.Link.Begin:input_type -> vipkv.node.v1.JournalBeginRequest
-	34, // 40: vipkv.node.v1.Link.Round:input_type -> vipkv.node.v1.JournalRoundRequest
-	35, // 41: vipkv.node.v1.Link.Rows:input_type -> vipkv.node.v1.JournalRowsRequest
-	36, // 42: vipkv.node.v1.Link.Trim:input_type -> vipkv.node.v1.JournalTrimRequest
-	31, // 43: vipkv.node.v1.PairMember.Refresh:input_type -> vipkv.node.v1.Empty
-	31, // 44: vipkv.node.v1.PairMember.Unchecked:input_type -> vipkv.node.v1.Empty
-	21, // 45: vipkv.node.v1.Link.Site:output_type -> vipkv.v1.Site
-	31, // 46: vipkv.node.v1.Link.Greet:output_type -> vipkv.node.v1.Empty
-	32, // 47: vipkv.node.v1.Link.ShareAuthority:output_type -> vipkv.node.v1.ClientAuthorityRecord
-	31, // 48: vipkv.node.v1.Link.Check:output_type -> vipkv.node.v1.Empty
-	10, // 49: vipkv.node.v1.Link.State:output_type -> vipkv.node.v1.PairStates
-	31, // 50: vipkv.node.v1.Link.Tell:output_type -> vipkv.node.v1.Empty
-	9,  // 51: vipkv.node.v1.Link.Records:output_type -> vipkv.node.v1.CopiedRecordsList
-	31, // 52: vipkv.node.v1.Link.Yield:output_type -> vipkv.node.v1.Empty
-	31, // 53: vipkv.node.v1.Link.Release:output_type -> vipkv.node.v1.Empty
-	37, // 54: vipkv.node.v1.Link.Begin:output_type -> vipkv.node.v1.JournalBeginResponse
-	13, // 55: vipkv.node.v1.Link.Round:output_type -> vipkv.node.v1.LinkRound
-	38, // 56: vipkv.node.v1.Link.Rows:output_type -> vipkv.node.v1.JournalRowsResponse
-	39, // 57: vipkv.node.v1.Link.Trim:output_type -> vipkv.node.v1.JournalTrimResponse
-	31, // 58: vipkv.node.v1.PairMember.Refresh:output_type -> vipkv.node.v1.Empty
-	1,  // 59: vipkv.node.v1.PairMember.Unchecked:output_type -> vipkv.node.v1.UncheckedSince
-	45, // [45:60] is the sub-list for method output_type
-	30, // [30:45] is the sub-list for method input_type
+	4,  // 39: vipkv.node.v1.Link.Deleted:input_type -> vipkv.node.v1.PairList
+	33, // 40: vipkv.node.v1.Link.Erasures:input_type -> vipkv.node.v1.ErasuresRequest
+	34, // 41: vipkv.node.v1.Link.Hold:input_type -> vipkv.node.v1.PeerHold
+	35, // 42: vipkv.node.v1.Link.Begin:input_type -> vipkv.node.v1.JournalBeginRequest
+	36, // 43: vipkv.node.v1.Link.Round:input_type -> vipkv.node.v1.JournalRoundRequest
+	37, // 44: vipkv.node.v1.Link.Rows:input_type -> vipkv.node.v1.JournalRowsRequest
+	38, // 45: vipkv.node.v1.Link.Trim:input_type -> vipkv.node.v1.JournalTrimRequest
+	31, // 46: vipkv.node.v1.PairMember.Refresh:input_type -> vipkv.node.v1.Empty
+	31, // 47: vipkv.node.v1.PairMember.Unchecked:input_type -> vipkv.node.v1.Empty
+	21, // 48: vipkv.node.v1.Link.Site:output_type -> vipkv.v1.Site
+	31, // 49: vipkv.node.v1.Link.Greet:output_type -> vipkv.node.v1.Empty
+	32, // 50: vipkv.node.v1.Link.ShareAuthority:output_type -> vipkv.node.v1.ClientAuthorityRecord
+	31, // 51: vipkv.node.v1.Link.Check:output_type -> vipkv.node.v1.Empty
+	10, // 52: vipkv.node.v1.Link.State:output_type -> vipkv.node.v1.PairStates
+	31, // 53: vipkv.node.v1.Link.Tell:output_type -> vipkv.node.v1.Empty
+	9,  // 54: vipkv.node.v1.Link.Records:output_type -> vipkv.node.v1.CopiedRecordsList
+	31, // 55: vipkv.node.v1.Link.Yield:output_type -> vipkv.node.v1.Empty
+	31, // 56: vipkv.node.v1.Link.Release:output_type -> vipkv.node.v1.Empty
+	39, // 57: vipkv.node.v1.Link.Deleted:output_type -> vipkv.node.v1.DeletedTenants
+	40, // 58: vipkv.node.v1.Link.Erasures:output_type -> vipkv.node.v1.ErasuresResponse
+	31, // 59: vipkv.node.v1.Link.Hold:output_type -> vipkv.node.v1.Empty
+	41, // 60: vipkv.node.v1.Link.Begin:output_type -> vipkv.node.v1.JournalBeginResponse
+	13, // 61: vipkv.node.v1.Link.Round:output_type -> vipkv.node.v1.LinkRound
+	42, // 62: vipkv.node.v1.Link.Rows:output_type -> vipkv.node.v1.JournalRowsResponse
+	43, // 63: vipkv.node.v1.Link.Trim:output_type -> vipkv.node.v1.JournalTrimResponse
+	31, // 64: vipkv.node.v1.PairMember.Refresh:output_type -> vipkv.node.v1.Empty
+	1,  // 65: vipkv.node.v1.PairMember.Unchecked:output_type -> vipkv.node.v1.UncheckedSince
+	48, // [48:66] is the sub-list for method output_type
+	30, // [30:48] is the sub-list for method input_type
 	30, // [30:30] is the sub-list for extension type_name
 	30, // [30:30] is the sub-list for extension extendee
 	0,  // [0:30] is the sub-list for field type_name
@@ -1580,6 +1603,7 @@ func file_vipkv_node_v1_pair_proto_init() {
 		return
 	}
 	file_vipkv_node_v1_access_proto_init()
+	file_vipkv_node_v1_copies_proto_init()
 	file_vipkv_node_v1_journal_proto_init()
 	file_vipkv_node_v1_node_proto_init()
 	file_vipkv_node_v1_past_proto_init()
