@@ -78,7 +78,7 @@ func (f *follower) annotate(d *Delivered, c *Change) error {
 			return nil
 		}
 		u.Annotations = []Annotation{a}
-	case c.Version <= d.Annotation.Version:
+	case c.Version <= max(d.Annotation.Version, d.Head.AnnotationDeleted):
 		return nil
 	case c.Deleted:
 		d.Annotation = Annotation{}

@@ -164,13 +164,15 @@ func (e *eval) annotationValue(key []byte, f *foundVersion) ([]byte, error) {
 }
 
 // streamAnnotation returns the annotation of a stream itself, or nil. h is its head.
-func (e *eval) streamAnnotation(s streamKeys, h *headRow) (*vipkvpb.Annotation, error) {
-	if !h.annotated {
+// If it is deleted, streamAnnotation sets head.AnnotationDeleted.
+func (e *eval) streamAnnotation(s streamKeys, head *vipkvpb.HeadResponse) (*vipkvpb.Annotation, error) {
+	if !head.Annotated {
 		return nil, nil
 	}
 	key := keys.AppendAnnotation(e.rowKey(s), 0, "")
 	f, err := e.lookup(key, 0)
 	if err != nil || f.kind != kindPut {
+		head.AnnotationDeleted = uint64(f.ts)
 		return nil, err
 	}
 	value, err := e.annotationValue(key, &f)

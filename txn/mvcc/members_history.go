@@ -66,7 +66,7 @@ func (e *eval) history(r *vipkvpb.HistoryRequest) (*vipkvpb.HistoryResponse, err
 	resp, read := &vipkvpb.HistoryResponse{Head: h.response(), Member: m}, readOfHistory(r, hiddenUpTo(&h, m))
 	if r.ChangedAfter != 0 {
 		if e.withSets = r.Annotations && h.annotated; e.withSets {
-			if resp.Annotation, err = e.streamAnnotation(s, &h); err != nil {
+			if resp.Annotation, err = e.streamAnnotation(s, resp.Head); err != nil {
 				return nil, err
 			}
 		}
@@ -75,6 +75,7 @@ func (e *eval) history(r *vipkvpb.HistoryRequest) (*vipkvpb.HistoryResponse, err
 	}
 	page, resume, err := e.read(read, false)
 	resp.Records, resp.More, resp.Annotation, e.resume = page.GetRecords(), page.GetMore(), page.GetAnnotation(), resume
+	resp.Head.AnnotationDeleted = page.GetHead().GetAnnotationDeleted()
 	if records := codec.EncodedRecords(page); records != nil {
 		if codec.SetEncodedRecords(resp, records); resp.More {
 			resp.ResumeSeq = e.lastEncoded

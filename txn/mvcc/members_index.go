@@ -244,7 +244,7 @@ func (e *eval) inboxEntry(a *inboxAnswer, s streamKeys, r *internalpb.InboxPartR
 	}
 	entry := a.set(&h, m, c)
 	if r.AnnotationBytes != 0 {
-		if entry.Conversation.Annotation, err = e.streamAnnotation(s, &h); err != nil {
+		if entry.Conversation.Annotation, err = e.streamAnnotation(s, entry.Conversation.Head); err != nil {
 			return nil, err
 		}
 	}

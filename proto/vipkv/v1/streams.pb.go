@@ -1356,8 +1356,11 @@ type HeadResponse struct {
 	Members       uint32                 `protobuf:"varint,8,opt,name=members,proto3" json:"members,omitempty"`                                  // the number of its members; see Conversations
 	OriginalTimes bool                   `protobuf:"varint,9,opt,name=original_times,json=originalTimes,proto3" json:"original_times,omitempty"` // it may have records with a time_ms
 	Annotated     bool                   `protobuf:"varint,10,opt,name=annotated,proto3" json:"annotated,omitempty"`                             // it or its records may have annotations
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Set by reads with the option annotations if the stream's own annotation was deleted within the tenant's history: the
+	// version of that deletion. A watch's changes of the annotation up to this version are out of date.
+	AnnotationDeleted uint64 `protobuf:"varint,11,opt,name=annotation_deleted,json=annotationDeleted,proto3" json:"annotation_deleted,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *HeadResponse) Reset() {
@@ -1458,6 +1461,13 @@ func (x *HeadResponse) GetAnnotated() bool {
 		return x.Annotated
 	}
 	return false
+}
+
+func (x *HeadResponse) GetAnnotationDeleted() uint64 {
+	if x != nil {
+		return x.AnnotationDeleted
+	}
+	return 0
 }
 
 type BatchHeadRequest struct {
@@ -2146,7 +2156,7 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\x14DeleteStreamResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\"%\n" +
 	"\vHeadRequest\x12\x16\n" +
-	"\x06stream\x18\x01 \x01(\fR\x06stream\"\xaa\x02\n" +
+	"\x06stream\x18\x01 \x01(\fR\x06stream\"\xd9\x02\n" +
 	"\fHeadResponse\x12\x16\n" +
 	"\x06exists\x18\x01 \x01(\bR\x06exists\x12\x19\n" +
 	"\blast_seq\x18\x02 \x01(\x04R\alastSeq\x12\x1b\n" +
@@ -2158,7 +2168,8 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\amembers\x18\b \x01(\rR\amembers\x12%\n" +
 	"\x0eoriginal_times\x18\t \x01(\bR\roriginalTimes\x12\x1c\n" +
 	"\tannotated\x18\n" +
-	" \x01(\bR\tannotated\",\n" +
+	" \x01(\bR\tannotated\x12-\n" +
+	"\x12annotation_deleted\x18\v \x01(\x04R\x11annotationDeleted\",\n" +
 	"\x10BatchHeadRequest\x12\x18\n" +
 	"\astreams\x18\x01 \x03(\fR\astreams\"A\n" +
 	"\x11BatchHeadResponse\x12,\n" +

@@ -539,6 +539,11 @@ func (m *HeadResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.AnnotationDeleted != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AnnotationDeleted))
+		i--
+		dAtA[i] = 0x58
+	}
 	if m.Annotated {
 		i--
 		if m.Annotated {
@@ -800,12 +805,15 @@ func (m *HeadResponse) PlainVT() bool {
 	if m.GetKeepMs() < 0 {
 		return false
 	}
+	if m.GetAnnotationDeleted() >= 1<<63 {
+		return false
+	}
 	return len(m.unknownFields) == 0
 }
 
 // If this does not compile, run make proto.
 func _(m *HeadResponse) {
-	_ = &HeadResponse{protoimpl.MessageState{}, m.Exists, m.LastSeq, m.FloorSeq, m.Epoch, m.LastVersion, m.KeepMs, m.KeepSet, m.Members, m.OriginalTimes, m.Annotated, nil, 0}
+	_ = &HeadResponse{protoimpl.MessageState{}, m.Exists, m.LastSeq, m.FloorSeq, m.Epoch, m.LastVersion, m.KeepMs, m.KeepSet, m.Members, m.OriginalTimes, m.Annotated, m.AnnotationDeleted, nil, 0}
 }
 
 func (m *Record) SizeVT() (n int) {
@@ -1044,6 +1052,9 @@ func (m *HeadResponse) SizeVT() (n int) {
 	}
 	if m.Annotated {
 		n += 2
+	}
+	if m.AnnotationDeleted != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.AnnotationDeleted))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2575,6 +2586,25 @@ func (m *HeadResponse) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Annotated = bool(v != 0)
+		case 11:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field AnnotationDeleted", wireType)
+			}
+			m.AnnotationDeleted = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.AnnotationDeleted |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

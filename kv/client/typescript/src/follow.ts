@@ -238,7 +238,7 @@ class Follower {
   /** Yields only changes above the conversation's position, so the next catch-up replaces all that they have touched. */
   *#annotate(d: Delivered, change: Extract<AnyChange, { kind: 'annotation' }>): Generator<Update, void, undefined> {
     const { stream, version, annotation } = change, { seq } = annotation
-    const known = seq === 0 ? d.annotation?.version : this.sets.get(`${seq} ${stream}`)
+    const known = seq === 0 ? d.annotation?.version ?? d.head.annotationDeleted : this.sets.get(`${seq} ${stream}`)
     if (change.truncated || version <= greater(this.#changedAfter(stream), known ?? 0n)) return
     if (seq === 0) d.annotation = change.deleted ? undefined : annotation
     else if (seq < Math.max(d.member.firstSeq, d.head.floorSeq)) return

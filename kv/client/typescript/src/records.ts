@@ -47,6 +47,8 @@ export interface Head {
   /** How long records are kept; 0: forever; undefined: as long as the tenant's default says. */
   keepMs: number | undefined
   members: number
+  /** From reads with the option `annotations`: the version of a recent deletion of the stream's own one. */
+  annotationDeleted?: bigint | undefined
 }
 
 export interface Expectations {
@@ -124,6 +126,7 @@ export function headOf(h = create(pb.HeadResponseSchema)): Head {
   return {
     exists: h.exists, lastSeq: Number(h.lastSeq), floorSeq: Number(h.floorSeq), epoch: Buffer.from(h.epoch),
     lastVersion: h.lastVersion, keepMs: h.keepSet || h.keepMs > 0n ? Number(h.keepMs) : undefined, members: h.members,
+    ...h.annotationDeleted > 0n && { annotationDeleted: h.annotationDeleted },
   }
 }
 

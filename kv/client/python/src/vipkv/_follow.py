@@ -235,7 +235,7 @@ class Follower:
         if changed.version <= self._changed_after(stream):
             return False
         if not changed.seq:
-            return not d.annotation or changed.version > d.annotation.version
+            return changed.version > (d.annotation.version if d.annotation else d.head.annotation_deleted)
         return changed.seq >= max(d.member.first_seq, d.head.floor_seq) and changed.version > self._sets.get((stream, changed.seq), 0)
 
     async def _load(self, stream: str, version: int, joined: Member | None) -> Updates:

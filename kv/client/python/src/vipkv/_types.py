@@ -1,7 +1,7 @@
 """What callers give and get, and its conversion from and to messages."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any, Literal, Self
 
@@ -214,11 +214,13 @@ class Head:
     keep: timedelta | None = None
     """How long records are kept; 0: forever; None: as long as the tenant's default says."""
     members: int = 0
+    annotation_deleted: int = field(default=0, compare=False, repr=False)
+    """From reads with the option `annotations`: the version of a recent deletion of the stream's own one."""
 
     @classmethod
     def _of(cls, m: streams_pb2.HeadResponse) -> Self:
         keep = timedelta(milliseconds=m.keep_ms) if m.keep_set or m.keep_ms else None
-        return cls(m.exists, m.last_seq, m.floor_seq, m.epoch, m.last_version, keep, m.members)
+        return cls(m.exists, m.last_seq, m.floor_seq, m.epoch, m.last_version, keep, m.members, m.annotation_deleted)
 
 
 @dataclass(frozen=True, slots=True)
