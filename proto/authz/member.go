@@ -72,7 +72,7 @@ func (c *checker) conversationRequest(request any) {
 			c.stream(appendTo, r.Stream)
 		}
 	case *vipkvpb.AmendRequest:
-		if c.conversation(r.User, r.Stream, amend); !r.Redact { // it has a condition
+		if c.conversation(r.User, r.Stream, amend); !r.Redact || len(r.ExpectEpoch) > 0 { // it has a condition
 			c.conversation(r.User, r.Stream, read)
 		}
 	case *vipkvpb.AnnotateRequest:
@@ -104,7 +104,7 @@ func (c *checker) annotate(r *vipkvpb.AnnotateRequest) {
 	default:
 		c.conversation(r.User, r.Stream, appendTo)
 	}
-	if r.IfVersion != nil {
+	if r.IfVersion != nil || len(r.ExpectEpoch) > 0 {
 		c.conversation(r.User, r.Stream, read)
 	}
 }

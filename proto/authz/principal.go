@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/branch"
 	"github.com/vipkv/vipkv/proto/keys"
 )
 
@@ -59,6 +60,8 @@ type Principal struct {
 	historyFrom uint64
 	swapped     bool
 	generation  uint64
+	elsewhere   bool
+	branch      branch.Branch
 }
 
 // NewPrincipal returns the principal of a caller. Call it only after checking the caller's credential. RoleTenant needs
@@ -116,6 +119,19 @@ func (p Principal) WithGeneration(generation uint64) Principal {
 
 // Generation returns the number that each switch and promotion of the principal's tenant raises, or 0 if it is unpaired.
 func (p Principal) Generation() uint64 { return p.generation }
+
+// WithBranch returns p for a tenant whose history is in the given branch. elsewhere is true if another cluster serves it.
+func (p Principal) WithBranch(b branch.Branch, elsewhere bool) Principal {
+	p.branch, p.elsewhere = b, elsewhere
+	return p
+}
+
+// Branch returns the present branch of the tenant's history.
+func (p Principal) Branch() branch.Branch { return p.branch }
+
+// Elsewhere reports whether another cluster served the tenant when its record was read. Such a principal must not be served
+// after a promotion either, because it lacks the new branch.
+func (p Principal) Elsewhere() bool { return p.elsewhere }
 
 // Policy returns the policy that restricts the principal within its tenant, or nil if there is none.
 func (p Principal) Policy() *Policy { return p.policy }

@@ -117,16 +117,13 @@ func (c *checker) streamRequest(request any) {
 		c.stream(amend, r.Stream)
 		c.stream(read, r.Stream)
 	case *vipkvpb.RedactRequest:
-		c.stream(amend, r.Stream)
+		c.streamInEpoch(amend, r.Stream, r.ExpectEpoch)
 	case *vipkvpb.TruncateRequest:
-		c.stream(remove, r.Stream)
+		c.streamInEpoch(remove, r.Stream, r.ExpectEpoch)
 	case *vipkvpb.RetainRequest:
 		c.stream(remove, r.Stream)
 	case *vipkvpb.DeleteStreamRequest:
-		c.stream(remove, r.Stream)
-		if len(r.ExpectEpoch) > 0 {
-			c.stream(read, r.Stream)
-		}
+		c.streamInEpoch(remove, r.Stream, r.ExpectEpoch)
 	case *vipkvpb.ChangesRequest:
 		c.watch(r.Target)
 	case *vipkvpb.WatchStart:
@@ -139,6 +136,13 @@ func (c *checker) streamRequest(request any) {
 	case *vipkvpb.SubscribeRequest: // each WatchStart is checked apart, so that a refusal ends no other watch
 	default:
 		c.conversationRequest(request)
+	}
+}
+
+// streamInEpoch checks an action on a stream that may expect an epoch. A conflict would reveal the stream's head.
+func (c *checker) streamInEpoch(a vipkvpb.Action, name, epoch []byte) {
+	if c.stream(a, name); len(epoch) > 0 {
+		c.stream(read, name)
 	}
 }
 

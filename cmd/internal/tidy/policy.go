@@ -74,7 +74,7 @@ func importRules() []importRule {
 		{"kv/gateway/admin", []string{"proto", "txn", "encryption", "kv/tenant", "kv/gateway"}, nil,
 			"it reaches nodes and the placement driver through interfaces that it declares"},
 		{"kv/gateway", []string{"proto", "txn", "encryption", "kv/tenant", "kv/gateway/route", "kv/tenant/quota", "kv/tenant/usage", "kv/gateway/watch",
-			"kv/gateway/consumer", "kv/gateway/conversation", "kv/gateway/online"}, nil,
+			"kv/gateway/consumer", "kv/gateway/conversation", "kv/gateway/epochs", "kv/gateway/online"}, nil,
 			"it reaches ranges through interfaces that it declares"},
 	}
 }
@@ -103,7 +103,7 @@ func restrictions() []restrictedImport {
 // perform all disk and network operations for them.
 func purePackages() []string {
 	return []string{
-		"proto/authz", "proto/invariant", "proto/keys", "proto/reqid", "proto/safepoint", "proto/storage", "proto/version",
+		"proto/authz", "proto/branch", "proto/invariant", "proto/keys", "proto/reqid", "proto/safepoint", "proto/storage", "proto/version",
 		"raftstore/replica", "raftstore/support", "txn/mvcc", "txn/fair/policy", "txn/fair/shed", "txn/push",
 		"placement/schedule",
 	}

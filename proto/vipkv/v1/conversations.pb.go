@@ -677,8 +677,9 @@ type MarkReadRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
 	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
-	Seq           uint64                 `protobuf:"varint,3,opt,name=seq,proto3" json:"seq,omitempty"`    // the last record that the user has read; a number above the stream's last one stands for that
-	Epoch         []byte                 `protobuf:"bytes,4,opt,name=epoch,proto3" json:"epoch,omitempty"` // if set, the stream must have this epoch (StreamConflict)
+	Seq           uint64                 `protobuf:"varint,3,opt,name=seq,proto3" json:"seq,omitempty"`                             // the last record that the user has read; a number above the stream's last one stands for that
+	Epoch         []byte                 `protobuf:"bytes,4,opt,name=epoch,proto3" json:"epoch,omitempty"`                          // if set, the stream must have this epoch (StreamConflict)
+	RequestId     *RequestId             `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // only its time is used; see RequestId
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -737,6 +738,13 @@ func (x *MarkReadRequest) GetSeq() uint64 {
 func (x *MarkReadRequest) GetEpoch() []byte {
 	if x != nil {
 		return x.Epoch
+	}
+	return nil
+}
+
+func (x *MarkReadRequest) GetRequestId() *RequestId {
+	if x != nil {
+		return x.RequestId
 	}
 	return nil
 }
@@ -807,7 +815,8 @@ type HistoryRequest struct {
 	ChangedAfter uint64 `protobuf:"varint,8,opt,name=changed_after,json=changedAfter,proto3" json:"changed_after,omitempty"`
 	// Fill Record.annotations and HistoryResponse.annotation. changed_after then also selects the records whose annotations
 	// have changed. Each record comes with all its annotations, which replace those that the caller has.
-	Annotations   bool `protobuf:"varint,9,opt,name=annotations,proto3" json:"annotations,omitempty"`
+	Annotations   bool   `protobuf:"varint,9,opt,name=annotations,proto3" json:"annotations,omitempty"`
+	ExpectEpoch   []byte `protobuf:"bytes,10,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"` // see HeadResponse.epoch
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -903,6 +912,13 @@ func (x *HistoryRequest) GetAnnotations() bool {
 		return x.Annotations
 	}
 	return false
+}
+
+func (x *HistoryRequest) GetExpectEpoch() []byte {
+	if x != nil {
+		return x.ExpectEpoch
+	}
+	return nil
 }
 
 type HistoryResponse struct {
@@ -1007,6 +1023,7 @@ type AmendRequest struct {
 	Body          []byte                 `protobuf:"bytes,5,opt,name=body,proto3" json:"body,omitempty"`                             // otherwise: the new body
 	IfVersion     uint64                 `protobuf:"varint,6,opt,name=if_version,json=ifVersion,proto3" json:"if_version,omitempty"` // and the version of the record that was read or sent, as in ReplaceRequest; must not be 0
 	RequestId     *RequestId             `protobuf:"bytes,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	ExpectEpoch   []byte                 `protobuf:"bytes,8,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"` // see HeadResponse.epoch
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1090,6 +1107,13 @@ func (x *AmendRequest) GetRequestId() *RequestId {
 	return nil
 }
 
+func (x *AmendRequest) GetExpectEpoch() []byte {
+	if x != nil {
+		return x.ExpectEpoch
+	}
+	return nil
+}
+
 type AmendResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`     // of the record after the call
@@ -1151,7 +1175,8 @@ type AnnotateRequest struct {
 	IfVersion *uint64                `protobuf:"varint,5,opt,name=if_version,json=ifVersion,proto3,oneof" json:"if_version,omitempty"` // if set, the annotation must have this version; 0: it must not exist
 	RequestId *RequestId             `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// For history from another system: the user need not be a member. It needs the same actions as Import.
-	Imported      bool `protobuf:"varint,7,opt,name=imported,proto3" json:"imported,omitempty"`
+	Imported      bool   `protobuf:"varint,7,opt,name=imported,proto3" json:"imported,omitempty"`
+	ExpectEpoch   []byte `protobuf:"bytes,8,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"` // see HeadResponse.epoch
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1233,6 +1258,13 @@ func (x *AnnotateRequest) GetImported() bool {
 		return x.Imported
 	}
 	return false
+}
+
+func (x *AnnotateRequest) GetExpectEpoch() []byte {
+	if x != nil {
+		return x.ExpectEpoch
+	}
+	return nil
 }
 
 type AnnotateResponse struct {
@@ -1829,15 +1861,17 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\fR\x05epoch\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1c\n" +
-	"\tduplicate\x18\x04 \x01(\bR\tduplicate\"e\n" +
+	"\tduplicate\x18\x04 \x01(\bR\tduplicate\"\x99\x01\n" +
 	"\x0fMarkReadRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x10\n" +
 	"\x03seq\x18\x03 \x01(\x04R\x03seq\x12\x14\n" +
-	"\x05epoch\x18\x04 \x01(\fR\x05epoch\"E\n" +
+	"\x05epoch\x18\x04 \x01(\fR\x05epoch\x122\n" +
+	"\n" +
+	"request_id\x18\x05 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\"E\n" +
 	"\x10MarkReadResponse\x12\x19\n" +
 	"\bread_seq\x18\x01 \x01(\x04R\areadSeq\x12\x16\n" +
-	"\x06unread\x18\x02 \x01(\x04R\x06unread\"\x8c\x02\n" +
+	"\x06unread\x18\x02 \x01(\x04R\x06unread\"\xaf\x02\n" +
 	"\x0eHistoryRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1b\n" +
@@ -1848,7 +1882,9 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x05limit\x18\x06 \x01(\rR\x05limit\x12\x1b\n" +
 	"\tmax_bytes\x18\a \x01(\rR\bmaxBytes\x12#\n" +
 	"\rchanged_after\x18\b \x01(\x04R\fchangedAfter\x12 \n" +
-	"\vannotations\x18\t \x01(\bR\vannotations\"\xa7\x02\n" +
+	"\vannotations\x18\t \x01(\bR\vannotations\x12!\n" +
+	"\fexpect_epoch\x18\n" +
+	" \x01(\fR\vexpectEpoch\"\xa7\x02\n" +
 	"\x0fHistoryResponse\x12*\n" +
 	"\arecords\x18\x01 \x03(\v2\x10.vipkv.v1.RecordR\arecords\x12*\n" +
 	"\x04head\x18\x02 \x01(\v2\x16.vipkv.v1.HeadResponseR\x04head\x12(\n" +
@@ -1859,7 +1895,7 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\n" +
 	"annotation\x18\x06 \x01(\v2\x14.vipkv.v1.AnnotationR\n" +
 	"annotation\x12)\n" +
-	"\x10with_annotations\x18\a \x01(\bR\x0fwithAnnotations\"\xcb\x01\n" +
+	"\x10with_annotations\x18\a \x01(\bR\x0fwithAnnotations\"\xee\x01\n" +
 	"\fAmendRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x10\n" +
@@ -1869,10 +1905,11 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\n" +
 	"if_version\x18\x06 \x01(\x04R\tifVersion\x122\n" +
 	"\n" +
-	"request_id\x18\a \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\"G\n" +
+	"request_id\x18\a \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\x12!\n" +
+	"\fexpect_epoch\x18\b \x01(\fR\vexpectEpoch\"G\n" +
 	"\rAmendResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1c\n" +
-	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"\xe8\x01\n" +
+	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"\x8b\x02\n" +
 	"\x0fAnnotateRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x10\n" +
@@ -1882,7 +1919,8 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"if_version\x18\x05 \x01(\x04H\x00R\tifVersion\x88\x01\x01\x122\n" +
 	"\n" +
 	"request_id\x18\x06 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\x12\x1a\n" +
-	"\bimported\x18\a \x01(\bR\bimportedB\r\n" +
+	"\bimported\x18\a \x01(\bR\bimported\x12!\n" +
+	"\fexpect_epoch\x18\b \x01(\fR\vexpectEpochB\r\n" +
 	"\v_if_version\"J\n" +
 	"\x10AnnotateResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1c\n" +
@@ -1995,45 +2033,46 @@ var file_vipkv_v1_conversations_proto_depIdxs = []int32{
 	0,  // 6: vipkv.v1.MembersResponse.members:type_name -> vipkv.v1.Member
 	25, // 7: vipkv.v1.MembersResponse.head:type_name -> vipkv.v1.HeadResponse
 	24, // 8: vipkv.v1.SendRequest.request_id:type_name -> vipkv.v1.RequestId
-	23, // 9: vipkv.v1.HistoryResponse.records:type_name -> vipkv.v1.Record
-	25, // 10: vipkv.v1.HistoryResponse.head:type_name -> vipkv.v1.HeadResponse
-	0,  // 11: vipkv.v1.HistoryResponse.member:type_name -> vipkv.v1.Member
-	26, // 12: vipkv.v1.HistoryResponse.annotation:type_name -> vipkv.v1.Annotation
-	24, // 13: vipkv.v1.AmendRequest.request_id:type_name -> vipkv.v1.RequestId
-	24, // 14: vipkv.v1.AnnotateRequest.request_id:type_name -> vipkv.v1.RequestId
-	19, // 15: vipkv.v1.InboxResponse.conversations:type_name -> vipkv.v1.Conversation
-	25, // 16: vipkv.v1.Conversation.head:type_name -> vipkv.v1.HeadResponse
-	0,  // 17: vipkv.v1.Conversation.member:type_name -> vipkv.v1.Member
-	23, // 18: vipkv.v1.Conversation.last_record:type_name -> vipkv.v1.Record
-	26, // 19: vipkv.v1.Conversation.annotation:type_name -> vipkv.v1.Annotation
-	27, // 20: vipkv.v1.ImportRequest.append:type_name -> vipkv.v1.AppendRequest
-	1,  // 21: vipkv.v1.Conversations.SetMembers:input_type -> vipkv.v1.SetMembersRequest
-	2,  // 22: vipkv.v1.Conversations.SetMembersIf:input_type -> vipkv.v1.SetMembersIfRequest
-	5,  // 23: vipkv.v1.Conversations.Members:input_type -> vipkv.v1.MembersRequest
-	7,  // 24: vipkv.v1.Conversations.Send:input_type -> vipkv.v1.SendRequest
-	9,  // 25: vipkv.v1.Conversations.MarkRead:input_type -> vipkv.v1.MarkReadRequest
-	11, // 26: vipkv.v1.Conversations.History:input_type -> vipkv.v1.HistoryRequest
-	13, // 27: vipkv.v1.Conversations.Amend:input_type -> vipkv.v1.AmendRequest
-	15, // 28: vipkv.v1.Conversations.Annotate:input_type -> vipkv.v1.AnnotateRequest
-	17, // 29: vipkv.v1.Conversations.Inbox:input_type -> vipkv.v1.InboxRequest
-	20, // 30: vipkv.v1.Conversations.EraseUser:input_type -> vipkv.v1.EraseUserRequest
-	22, // 31: vipkv.v1.Conversations.Import:input_type -> vipkv.v1.ImportRequest
-	4,  // 32: vipkv.v1.Conversations.SetMembers:output_type -> vipkv.v1.SetMembersResponse
-	4,  // 33: vipkv.v1.Conversations.SetMembersIf:output_type -> vipkv.v1.SetMembersResponse
-	6,  // 34: vipkv.v1.Conversations.Members:output_type -> vipkv.v1.MembersResponse
-	8,  // 35: vipkv.v1.Conversations.Send:output_type -> vipkv.v1.SendResponse
-	10, // 36: vipkv.v1.Conversations.MarkRead:output_type -> vipkv.v1.MarkReadResponse
-	12, // 37: vipkv.v1.Conversations.History:output_type -> vipkv.v1.HistoryResponse
-	14, // 38: vipkv.v1.Conversations.Amend:output_type -> vipkv.v1.AmendResponse
-	16, // 39: vipkv.v1.Conversations.Annotate:output_type -> vipkv.v1.AnnotateResponse
-	18, // 40: vipkv.v1.Conversations.Inbox:output_type -> vipkv.v1.InboxResponse
-	21, // 41: vipkv.v1.Conversations.EraseUser:output_type -> vipkv.v1.EraseUserResponse
-	28, // 42: vipkv.v1.Conversations.Import:output_type -> vipkv.v1.AppendResponse
-	32, // [32:43] is the sub-list for method output_type
-	21, // [21:32] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	24, // 9: vipkv.v1.MarkReadRequest.request_id:type_name -> vipkv.v1.RequestId
+	23, // 10: vipkv.v1.HistoryResponse.records:type_name -> vipkv.v1.Record
+	25, // 11: vipkv.v1.HistoryResponse.head:type_name -> vipkv.v1.HeadResponse
+	0,  // 12: vipkv.v1.HistoryResponse.member:type_name -> vipkv.v1.Member
+	26, // 13: vipkv.v1.HistoryResponse.annotation:type_name -> vipkv.v1.Annotation
+	24, // 14: vipkv.v1.AmendRequest.request_id:type_name -> vipkv.v1.RequestId
+	24, // 15: vipkv.v1.AnnotateRequest.request_id:type_name -> vipkv.v1.RequestId
+	19, // 16: vipkv.v1.InboxResponse.conversations:type_name -> vipkv.v1.Conversation
+	25, // 17: vipkv.v1.Conversation.head:type_name -> vipkv.v1.HeadResponse
+	0,  // 18: vipkv.v1.Conversation.member:type_name -> vipkv.v1.Member
+	23, // 19: vipkv.v1.Conversation.last_record:type_name -> vipkv.v1.Record
+	26, // 20: vipkv.v1.Conversation.annotation:type_name -> vipkv.v1.Annotation
+	27, // 21: vipkv.v1.ImportRequest.append:type_name -> vipkv.v1.AppendRequest
+	1,  // 22: vipkv.v1.Conversations.SetMembers:input_type -> vipkv.v1.SetMembersRequest
+	2,  // 23: vipkv.v1.Conversations.SetMembersIf:input_type -> vipkv.v1.SetMembersIfRequest
+	5,  // 24: vipkv.v1.Conversations.Members:input_type -> vipkv.v1.MembersRequest
+	7,  // 25: vipkv.v1.Conversations.Send:input_type -> vipkv.v1.SendRequest
+	9,  // 26: vipkv.v1.Conversations.MarkRead:input_type -> vipkv.v1.MarkReadRequest
+	11, // 27: vipkv.v1.Conversations.History:input_type -> vipkv.v1.HistoryRequest
+	13, // 28: vipkv.v1.Conversations.Amend:input_type -> vipkv.v1.AmendRequest
+	15, // 29: vipkv.v1.Conversations.Annotate:input_type -> vipkv.v1.AnnotateRequest
+	17, // 30: vipkv.v1.Conversations.Inbox:input_type -> vipkv.v1.InboxRequest
+	20, // 31: vipkv.v1.Conversations.EraseUser:input_type -> vipkv.v1.EraseUserRequest
+	22, // 32: vipkv.v1.Conversations.Import:input_type -> vipkv.v1.ImportRequest
+	4,  // 33: vipkv.v1.Conversations.SetMembers:output_type -> vipkv.v1.SetMembersResponse
+	4,  // 34: vipkv.v1.Conversations.SetMembersIf:output_type -> vipkv.v1.SetMembersResponse
+	6,  // 35: vipkv.v1.Conversations.Members:output_type -> vipkv.v1.MembersResponse
+	8,  // 36: vipkv.v1.Conversations.Send:output_type -> vipkv.v1.SendResponse
+	10, // 37: vipkv.v1.Conversations.MarkRead:output_type -> vipkv.v1.MarkReadResponse
+	12, // 38: vipkv.v1.Conversations.History:output_type -> vipkv.v1.HistoryResponse
+	14, // 39: vipkv.v1.Conversations.Amend:output_type -> vipkv.v1.AmendResponse
+	16, // 40: vipkv.v1.Conversations.Annotate:output_type -> vipkv.v1.AnnotateResponse
+	18, // 41: vipkv.v1.Conversations.Inbox:output_type -> vipkv.v1.InboxResponse
+	21, // 42: vipkv.v1.Conversations.EraseUser:output_type -> vipkv.v1.EraseUserResponse
+	28, // 43: vipkv.v1.Conversations.Import:output_type -> vipkv.v1.AppendResponse
+	33, // [33:44] is the sub-list for method output_type
+	22, // [22:33] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_conversations_proto_init() }

@@ -262,6 +262,13 @@ func (m *HistoryRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.ExpectEpoch) > 0 {
+		i -= len(m.ExpectEpoch)
+		copy(dAtA[i:], m.ExpectEpoch)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ExpectEpoch)))
+		i--
+		dAtA[i] = 0x52
+	}
 	if m.Annotations {
 		i--
 		if m.Annotations {
@@ -453,6 +460,13 @@ func (m *AnnotateRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.ExpectEpoch) > 0 {
+		i -= len(m.ExpectEpoch)
+		copy(dAtA[i:], m.ExpectEpoch)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ExpectEpoch)))
+		i--
+		dAtA[i] = 0x42
 	}
 	if m.Imported {
 		i--
@@ -938,7 +952,7 @@ func (m *HistoryRequest) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *HistoryRequest) {
-	_ = &HistoryRequest{protoimpl.MessageState{}, m.Stream, m.User, m.AfterSeq, m.BeforeSeq, m.Reverse, m.Limit, m.MaxBytes, m.ChangedAfter, m.Annotations, nil, 0}
+	_ = &HistoryRequest{protoimpl.MessageState{}, m.Stream, m.User, m.AfterSeq, m.BeforeSeq, m.Reverse, m.Limit, m.MaxBytes, m.ChangedAfter, m.Annotations, m.ExpectEpoch, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -993,7 +1007,7 @@ func (m *AnnotateRequest) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *AnnotateRequest) {
-	_ = &AnnotateRequest{protoimpl.MessageState{}, m.Stream, m.User, m.Seq, m.Value, m.IfVersion, m.RequestId, m.Imported, nil, 0}
+	_ = &AnnotateRequest{protoimpl.MessageState{}, m.Stream, m.User, m.Seq, m.Value, m.IfVersion, m.RequestId, m.Imported, m.ExpectEpoch, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -1207,6 +1221,10 @@ func (m *HistoryRequest) SizeVT() (n int) {
 	if m.Annotations {
 		n += 2
 	}
+	l = len(m.ExpectEpoch)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -1278,6 +1296,10 @@ func (m *AnnotateRequest) SizeVT() (n int) {
 	}
 	if m.Imported {
 		n += 2
+	}
+	l = len(m.ExpectEpoch)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2241,6 +2263,40 @@ func (m *HistoryRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Annotations = bool(v != 0)
+		case 10:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ExpectEpoch", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.ExpectEpoch = append(m.ExpectEpoch[:0], dAtA[iNdEx:postIndex]...)
+			if m.ExpectEpoch == nil {
+				m.ExpectEpoch = []byte{}
+			}
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -2739,6 +2795,40 @@ func (m *AnnotateRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Imported = bool(v != 0)
+		case 8:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ExpectEpoch", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.ExpectEpoch = append(m.ExpectEpoch[:0], dAtA[iNdEx:postIndex]...)
+			if m.ExpectEpoch == nil {
+				m.ExpectEpoch = []byte{}
+			}
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

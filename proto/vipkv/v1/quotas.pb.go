@@ -619,6 +619,9 @@ type Usage struct {
 	SentBytes     uint64                 `protobuf:"varint,8,opt,name=sent_bytes,json=sentBytes,proto3" json:"sent_bytes,omitempty"`             // of their answers
 	StoredBytes   *uint64                `protobuf:"varint,9,opt,name=stored_bytes,json=storedBytes,proto3,oneof" json:"stored_bytes,omitempty"` // the hour's last measurement; it holds until the tenant's next row
 	CustomerId    uint32                 `protobuf:"varint,20,opt,name=customer_id,json=customerId,proto3" json:"customer_id,omitempty"`         // stays the same when the tenant is replaced: the id of the customer's first tenant
+	// Set if stored_bytes are those of a copy. standby: the paired cluster serves the tenant. clone: it is a clone that has
+	// replaced no tenant.
+	Copy          string `protobuf:"bytes,21,opt,name=copy,proto3" json:"copy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -723,6 +726,13 @@ func (x *Usage) GetCustomerId() uint32 {
 	return 0
 }
 
+func (x *Usage) GetCopy() string {
+	if x != nil {
+		return x.Copy
+	}
+	return ""
+}
+
 var File_vipkv_v1_quotas_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_quotas_proto_rawDesc = "" +
@@ -774,7 +784,7 @@ const file_vipkv_v1_quotas_proto_rawDesc = "" +
 	"page_token\x18\x05 \x01(\fR\tpageToken\"`\n" +
 	"\x11ListUsageResponse\x12#\n" +
 	"\x04rows\x18\x01 \x03(\v2\x0f.vipkv.v1.UsageR\x04rows\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xc3\x02\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xd7\x02\n" +
 	"\x05Usage\x12\x17\n" +
 	"\ahour_ms\x18\x01 \x01(\x03R\x06hourMs\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12\x1b\n" +
@@ -787,7 +797,8 @@ const file_vipkv_v1_quotas_proto_rawDesc = "" +
 	"sent_bytes\x18\b \x01(\x04R\tsentBytes\x12&\n" +
 	"\fstored_bytes\x18\t \x01(\x04H\x00R\vstoredBytes\x88\x01\x01\x12\x1f\n" +
 	"\vcustomer_id\x18\x14 \x01(\rR\n" +
-	"customerIdB\x0f\n" +
+	"customerId\x12\x12\n" +
+	"\x04copy\x18\x15 \x01(\tR\x04copyB\x0f\n" +
 	"\r_stored_bytesB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (

@@ -23,6 +23,9 @@ const (
 
 // RequestId makes retries of a write safe: for 10 minutes a request with the same id returns the recorded answer. The
 // id is optional. Without it, a write must not be retried after its answer was lost.
+//
+// A promotion, a recovery or a replacement may give the numbers of lost records to new ones. A write whose id is older than
+// that fails with StreamConflict if it names such a number.
 type RequestId struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A UUID of version 7 (RFC 9562), as 16 bytes in network order. Make one id for each write, with any library, and

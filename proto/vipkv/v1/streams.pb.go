@@ -623,12 +623,13 @@ func (x *AppendOutcome) GetError() *ErrorDetail {
 type ReadRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
-	AfterSeq      uint64                 `protobuf:"varint,2,opt,name=after_seq,json=afterSeq,proto3" json:"after_seq,omitempty"`    // records with seq > after_seq
-	BeforeSeq     uint64                 `protobuf:"varint,3,opt,name=before_seq,json=beforeSeq,proto3" json:"before_seq,omitempty"` // records with seq < before_seq; 0: no bound
-	Reverse       bool                   `protobuf:"varint,4,opt,name=reverse,proto3" json:"reverse,omitempty"`                      // newest first
-	Limit         uint32                 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`                          // 0: 100; at most 10,000
-	MaxBytes      uint32                 `protobuf:"varint,6,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`    // 0: 4 MiB, which is also the maximum
-	Annotations   bool                   `protobuf:"varint,7,opt,name=annotations,proto3" json:"annotations,omitempty"`              // fill Record.annotations and ReadResponse.annotation
+	AfterSeq      uint64                 `protobuf:"varint,2,opt,name=after_seq,json=afterSeq,proto3" json:"after_seq,omitempty"`         // records with seq > after_seq
+	BeforeSeq     uint64                 `protobuf:"varint,3,opt,name=before_seq,json=beforeSeq,proto3" json:"before_seq,omitempty"`      // records with seq < before_seq; 0: no bound
+	Reverse       bool                   `protobuf:"varint,4,opt,name=reverse,proto3" json:"reverse,omitempty"`                           // newest first
+	Limit         uint32                 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`                               // 0: 100; at most 10,000
+	MaxBytes      uint32                 `protobuf:"varint,6,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`         // 0: 4 MiB, which is also the maximum
+	Annotations   bool                   `protobuf:"varint,7,opt,name=annotations,proto3" json:"annotations,omitempty"`                   // fill Record.annotations and ReadResponse.annotation
+	ExpectEpoch   []byte                 `protobuf:"bytes,8,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"` // see HeadResponse.epoch
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -712,6 +713,13 @@ func (x *ReadRequest) GetAnnotations() bool {
 	return false
 }
 
+func (x *ReadRequest) GetExpectEpoch() []byte {
+	if x != nil {
+		return x.ExpectEpoch
+	}
+	return nil
+}
+
 type ReadResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Records       []*Record              `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
@@ -787,6 +795,7 @@ type ReplaceRequest struct {
 	Body          []byte                 `protobuf:"bytes,3,opt,name=body,proto3" json:"body,omitempty"`
 	IfVersion     uint64                 `protobuf:"varint,4,opt,name=if_version,json=ifVersion,proto3" json:"if_version,omitempty"` // the version of the record that was read; if the record has changed: ConditionFailed
 	RequestId     *RequestId             `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	ExpectEpoch   []byte                 `protobuf:"bytes,6,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"` // see HeadResponse.epoch
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -856,6 +865,13 @@ func (x *ReplaceRequest) GetRequestId() *RequestId {
 	return nil
 }
 
+func (x *ReplaceRequest) GetExpectEpoch() []byte {
+	if x != nil {
+		return x.ExpectEpoch
+	}
+	return nil
+}
+
 type ReplaceResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -912,6 +928,8 @@ type RedactRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
 	Seq           uint64                 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
+	ExpectEpoch   []byte                 `protobuf:"bytes,3,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"` // see HeadResponse.epoch
+	RequestId     *RequestId             `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`       // only its time is used; see RequestId
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -958,6 +976,20 @@ func (x *RedactRequest) GetSeq() uint64 {
 		return x.Seq
 	}
 	return 0
+}
+
+func (x *RedactRequest) GetExpectEpoch() []byte {
+	if x != nil {
+		return x.ExpectEpoch
+	}
+	return nil
+}
+
+func (x *RedactRequest) GetRequestId() *RequestId {
+	if x != nil {
+		return x.RequestId
+	}
+	return nil
 }
 
 type RedactResponse struct {
@@ -1007,7 +1039,9 @@ func (x *RedactResponse) GetVersion() uint64 {
 type TruncateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
-	BeforeSeq     uint64                 `protobuf:"varint,2,opt,name=before_seq,json=beforeSeq,proto3" json:"before_seq,omitempty"` // records with seq < before_seq are deleted; at most last_seq + 1
+	BeforeSeq     uint64                 `protobuf:"varint,2,opt,name=before_seq,json=beforeSeq,proto3" json:"before_seq,omitempty"`      // records with seq < before_seq are deleted; at most last_seq + 1
+	ExpectEpoch   []byte                 `protobuf:"bytes,4,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"` // see HeadResponse.epoch
+	RequestId     *RequestId             `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`       // only its time is used; see RequestId
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1054,6 +1088,20 @@ func (x *TruncateRequest) GetBeforeSeq() uint64 {
 		return x.BeforeSeq
 	}
 	return 0
+}
+
+func (x *TruncateRequest) GetExpectEpoch() []byte {
+	if x != nil {
+		return x.ExpectEpoch
+	}
+	return nil
+}
+
+func (x *TruncateRequest) GetRequestId() *RequestId {
+	if x != nil {
+		return x.RequestId
+	}
+	return nil
 }
 
 type TruncateResponse struct {
@@ -1345,17 +1393,20 @@ func (x *HeadRequest) GetStream() []byte {
 }
 
 type HeadResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Exists        bool                   `protobuf:"varint,1,opt,name=exists,proto3" json:"exists,omitempty"`
-	LastSeq       uint64                 `protobuf:"varint,2,opt,name=last_seq,json=lastSeq,proto3" json:"last_seq,omitempty"`
-	FloorSeq      uint64                 `protobuf:"varint,3,opt,name=floor_seq,json=floorSeq,proto3" json:"floor_seq,omitempty"` // the first sequence number that can be read; 1 if nothing was truncated
-	Epoch         []byte                 `protobuf:"bytes,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	LastVersion   uint64                 `protobuf:"varint,5,opt,name=last_version,json=lastVersion,proto3" json:"last_version,omitempty"`
-	KeepMs        int64                  `protobuf:"varint,6,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`                      // how long records are kept (Retain); 0: forever
-	KeepSet       bool                   `protobuf:"varint,7,opt,name=keep_set,json=keepSet,proto3" json:"keep_set,omitempty"`                   // Retain was called; otherwise the tenant's default applies in place of keep_ms
-	Members       uint32                 `protobuf:"varint,8,opt,name=members,proto3" json:"members,omitempty"`                                  // the number of its members; see Conversations
-	OriginalTimes bool                   `protobuf:"varint,9,opt,name=original_times,json=originalTimes,proto3" json:"original_times,omitempty"` // it may have records with a time_ms
-	Annotated     bool                   `protobuf:"varint,10,opt,name=annotated,proto3" json:"annotated,omitempty"`                             // it or its records may have annotations
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Exists   bool                   `protobuf:"varint,1,opt,name=exists,proto3" json:"exists,omitempty"`
+	LastSeq  uint64                 `protobuf:"varint,2,opt,name=last_seq,json=lastSeq,proto3" json:"last_seq,omitempty"`
+	FloorSeq uint64                 `protobuf:"varint,3,opt,name=floor_seq,json=floorSeq,proto3" json:"floor_seq,omitempty"` // the first sequence number that can be read; 1 if nothing was truncated
+	// 16 bytes. Within one epoch, a number names one record. A stream gets another epoch when it is made again or restored. A
+	// promotion or a recovery changes only the last 8 bytes. A call with another expect_epoch fails with StreamConflict. Nodes
+	// of release 0.5.0 and older check that only in appends, changes of members and DeleteStream.
+	Epoch         []byte `protobuf:"bytes,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	LastVersion   uint64 `protobuf:"varint,5,opt,name=last_version,json=lastVersion,proto3" json:"last_version,omitempty"`
+	KeepMs        int64  `protobuf:"varint,6,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`                      // how long records are kept (Retain); 0: forever
+	KeepSet       bool   `protobuf:"varint,7,opt,name=keep_set,json=keepSet,proto3" json:"keep_set,omitempty"`                   // Retain was called; otherwise the tenant's default applies in place of keep_ms
+	Members       uint32 `protobuf:"varint,8,opt,name=members,proto3" json:"members,omitempty"`                                  // the number of its members; see Conversations
+	OriginalTimes bool   `protobuf:"varint,9,opt,name=original_times,json=originalTimes,proto3" json:"original_times,omitempty"` // it may have records with a time_ms
+	Annotated     bool   `protobuf:"varint,10,opt,name=annotated,proto3" json:"annotated,omitempty"`                             // it or its records may have annotations
 	// Set by reads with the option annotations if the stream's own annotation was deleted within the tenant's history: the
 	// version of that deletion. A watch's changes of the annotation up to this version are out of date.
 	AnnotationDeleted uint64 `protobuf:"varint,11,opt,name=annotation_deleted,json=annotationDeleted,proto3" json:"annotation_deleted,omitempty"`
@@ -2102,7 +2153,7 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\boutcomes\x18\x01 \x03(\v2\x17.vipkv.v1.AppendOutcomeR\boutcomes\"r\n" +
 	"\rAppendOutcome\x124\n" +
 	"\bappended\x18\x01 \x01(\v2\x18.vipkv.v1.AppendResponseR\bappended\x12+\n" +
-	"\x05error\x18\x02 \x01(\v2\x15.vipkv.v1.ErrorDetailR\x05error\"\xd0\x01\n" +
+	"\x05error\x18\x02 \x01(\v2\x15.vipkv.v1.ErrorDetailR\x05error\"\xf3\x01\n" +
 	"\vReadRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x1b\n" +
 	"\tafter_seq\x18\x02 \x01(\x04R\bafterSeq\x12\x1d\n" +
@@ -2111,14 +2162,15 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\areverse\x18\x04 \x01(\bR\areverse\x12\x14\n" +
 	"\x05limit\x18\x05 \x01(\rR\x05limit\x12\x1b\n" +
 	"\tmax_bytes\x18\x06 \x01(\rR\bmaxBytes\x12 \n" +
-	"\vannotations\x18\a \x01(\bR\vannotations\"\xb0\x01\n" +
+	"\vannotations\x18\a \x01(\bR\vannotations\x12!\n" +
+	"\fexpect_epoch\x18\b \x01(\fR\vexpectEpoch\"\xb0\x01\n" +
 	"\fReadResponse\x12*\n" +
 	"\arecords\x18\x01 \x03(\v2\x10.vipkv.v1.RecordR\arecords\x12*\n" +
 	"\x04head\x18\x02 \x01(\v2\x16.vipkv.v1.HeadResponseR\x04head\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x124\n" +
 	"\n" +
 	"annotation\x18\x04 \x01(\v2\x14.vipkv.v1.AnnotationR\n" +
-	"annotation\"\xa1\x01\n" +
+	"annotation\"\xc4\x01\n" +
 	"\x0eReplaceRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x12\n" +
@@ -2126,20 +2178,26 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\n" +
 	"if_version\x18\x04 \x01(\x04R\tifVersion\x122\n" +
 	"\n" +
-	"request_id\x18\x05 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\"I\n" +
+	"request_id\x18\x05 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\x12!\n" +
+	"\fexpect_epoch\x18\x06 \x01(\fR\vexpectEpoch\"I\n" +
 	"\x0fReplaceResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1c\n" +
-	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"9\n" +
+	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"\x90\x01\n" +
 	"\rRedactRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"*\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12!\n" +
+	"\fexpect_epoch\x18\x03 \x01(\fR\vexpectEpoch\x122\n" +
+	"\n" +
+	"request_id\x18\x04 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\"*\n" +
 	"\x0eRedactResponse\x12\x18\n" +
-	"\aversion\x18\x01 \x01(\x04R\aversion\"Z\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\"\xa5\x01\n" +
 	"\x0fTruncateRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x1d\n" +
 	"\n" +
-	"before_seq\x18\x02 \x01(\x04R\tbeforeSeqJ\x04\b\x03\x10\x04R\n" +
-	"request_id\"/\n" +
+	"before_seq\x18\x02 \x01(\x04R\tbeforeSeq\x12!\n" +
+	"\fexpect_epoch\x18\x04 \x01(\fR\vexpectEpoch\x122\n" +
+	"\n" +
+	"request_id\x18\x05 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestIdJ\x04\b\x03\x10\x04\"/\n" +
 	"\x10TruncateResponse\x12\x1b\n" +
 	"\tfloor_seq\x18\x01 \x01(\x04R\bfloorSeq\"t\n" +
 	"\rRetainRequest\x12\x16\n" +
@@ -2293,49 +2351,51 @@ var file_vipkv_v1_streams_proto_depIdxs = []int32{
 	22, // 11: vipkv.v1.ReadResponse.head:type_name -> vipkv.v1.HeadResponse
 	2,  // 12: vipkv.v1.ReadResponse.annotation:type_name -> vipkv.v1.Annotation
 	34, // 13: vipkv.v1.ReplaceRequest.request_id:type_name -> vipkv.v1.RequestId
-	34, // 14: vipkv.v1.RetainRequest.request_id:type_name -> vipkv.v1.RequestId
-	34, // 15: vipkv.v1.DeleteStreamRequest.request_id:type_name -> vipkv.v1.RequestId
-	22, // 16: vipkv.v1.BatchHeadResponse.heads:type_name -> vipkv.v1.HeadResponse
-	27, // 17: vipkv.v1.ListResponse.streams:type_name -> vipkv.v1.NamedHead
-	22, // 18: vipkv.v1.NamedHead.head:type_name -> vipkv.v1.HeadResponse
-	4,  // 19: vipkv.v1.AppendRememberedRequest.append:type_name -> vipkv.v1.AppendRequest
-	22, // 20: vipkv.v1.SeekResponse.head:type_name -> vipkv.v1.HeadResponse
-	33, // 21: vipkv.v1.BatchLastResponse.streams:type_name -> vipkv.v1.LastRecord
-	22, // 22: vipkv.v1.LastRecord.head:type_name -> vipkv.v1.HeadResponse
-	1,  // 23: vipkv.v1.LastRecord.record:type_name -> vipkv.v1.Record
-	4,  // 24: vipkv.v1.Streams.Append:input_type -> vipkv.v1.AppendRequest
-	28, // 25: vipkv.v1.Streams.AppendRemembered:input_type -> vipkv.v1.AppendRememberedRequest
-	6,  // 26: vipkv.v1.Streams.BatchAppend:input_type -> vipkv.v1.BatchAppendRequest
-	9,  // 27: vipkv.v1.Streams.Read:input_type -> vipkv.v1.ReadRequest
-	29, // 28: vipkv.v1.Streams.Seek:input_type -> vipkv.v1.SeekRequest
-	31, // 29: vipkv.v1.Streams.BatchLast:input_type -> vipkv.v1.BatchLastRequest
-	11, // 30: vipkv.v1.Streams.Replace:input_type -> vipkv.v1.ReplaceRequest
-	13, // 31: vipkv.v1.Streams.Redact:input_type -> vipkv.v1.RedactRequest
-	15, // 32: vipkv.v1.Streams.Truncate:input_type -> vipkv.v1.TruncateRequest
-	17, // 33: vipkv.v1.Streams.Retain:input_type -> vipkv.v1.RetainRequest
-	19, // 34: vipkv.v1.Streams.DeleteStream:input_type -> vipkv.v1.DeleteStreamRequest
-	21, // 35: vipkv.v1.Streams.Head:input_type -> vipkv.v1.HeadRequest
-	23, // 36: vipkv.v1.Streams.BatchHead:input_type -> vipkv.v1.BatchHeadRequest
-	25, // 37: vipkv.v1.Streams.List:input_type -> vipkv.v1.ListRequest
-	5,  // 38: vipkv.v1.Streams.Append:output_type -> vipkv.v1.AppendResponse
-	5,  // 39: vipkv.v1.Streams.AppendRemembered:output_type -> vipkv.v1.AppendResponse
-	7,  // 40: vipkv.v1.Streams.BatchAppend:output_type -> vipkv.v1.BatchAppendResponse
-	10, // 41: vipkv.v1.Streams.Read:output_type -> vipkv.v1.ReadResponse
-	30, // 42: vipkv.v1.Streams.Seek:output_type -> vipkv.v1.SeekResponse
-	32, // 43: vipkv.v1.Streams.BatchLast:output_type -> vipkv.v1.BatchLastResponse
-	12, // 44: vipkv.v1.Streams.Replace:output_type -> vipkv.v1.ReplaceResponse
-	14, // 45: vipkv.v1.Streams.Redact:output_type -> vipkv.v1.RedactResponse
-	16, // 46: vipkv.v1.Streams.Truncate:output_type -> vipkv.v1.TruncateResponse
-	18, // 47: vipkv.v1.Streams.Retain:output_type -> vipkv.v1.RetainResponse
-	20, // 48: vipkv.v1.Streams.DeleteStream:output_type -> vipkv.v1.DeleteStreamResponse
-	22, // 49: vipkv.v1.Streams.Head:output_type -> vipkv.v1.HeadResponse
-	24, // 50: vipkv.v1.Streams.BatchHead:output_type -> vipkv.v1.BatchHeadResponse
-	26, // 51: vipkv.v1.Streams.List:output_type -> vipkv.v1.ListResponse
-	38, // [38:52] is the sub-list for method output_type
-	24, // [24:38] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	34, // 14: vipkv.v1.RedactRequest.request_id:type_name -> vipkv.v1.RequestId
+	34, // 15: vipkv.v1.TruncateRequest.request_id:type_name -> vipkv.v1.RequestId
+	34, // 16: vipkv.v1.RetainRequest.request_id:type_name -> vipkv.v1.RequestId
+	34, // 17: vipkv.v1.DeleteStreamRequest.request_id:type_name -> vipkv.v1.RequestId
+	22, // 18: vipkv.v1.BatchHeadResponse.heads:type_name -> vipkv.v1.HeadResponse
+	27, // 19: vipkv.v1.ListResponse.streams:type_name -> vipkv.v1.NamedHead
+	22, // 20: vipkv.v1.NamedHead.head:type_name -> vipkv.v1.HeadResponse
+	4,  // 21: vipkv.v1.AppendRememberedRequest.append:type_name -> vipkv.v1.AppendRequest
+	22, // 22: vipkv.v1.SeekResponse.head:type_name -> vipkv.v1.HeadResponse
+	33, // 23: vipkv.v1.BatchLastResponse.streams:type_name -> vipkv.v1.LastRecord
+	22, // 24: vipkv.v1.LastRecord.head:type_name -> vipkv.v1.HeadResponse
+	1,  // 25: vipkv.v1.LastRecord.record:type_name -> vipkv.v1.Record
+	4,  // 26: vipkv.v1.Streams.Append:input_type -> vipkv.v1.AppendRequest
+	28, // 27: vipkv.v1.Streams.AppendRemembered:input_type -> vipkv.v1.AppendRememberedRequest
+	6,  // 28: vipkv.v1.Streams.BatchAppend:input_type -> vipkv.v1.BatchAppendRequest
+	9,  // 29: vipkv.v1.Streams.Read:input_type -> vipkv.v1.ReadRequest
+	29, // 30: vipkv.v1.Streams.Seek:input_type -> vipkv.v1.SeekRequest
+	31, // 31: vipkv.v1.Streams.BatchLast:input_type -> vipkv.v1.BatchLastRequest
+	11, // 32: vipkv.v1.Streams.Replace:input_type -> vipkv.v1.ReplaceRequest
+	13, // 33: vipkv.v1.Streams.Redact:input_type -> vipkv.v1.RedactRequest
+	15, // 34: vipkv.v1.Streams.Truncate:input_type -> vipkv.v1.TruncateRequest
+	17, // 35: vipkv.v1.Streams.Retain:input_type -> vipkv.v1.RetainRequest
+	19, // 36: vipkv.v1.Streams.DeleteStream:input_type -> vipkv.v1.DeleteStreamRequest
+	21, // 37: vipkv.v1.Streams.Head:input_type -> vipkv.v1.HeadRequest
+	23, // 38: vipkv.v1.Streams.BatchHead:input_type -> vipkv.v1.BatchHeadRequest
+	25, // 39: vipkv.v1.Streams.List:input_type -> vipkv.v1.ListRequest
+	5,  // 40: vipkv.v1.Streams.Append:output_type -> vipkv.v1.AppendResponse
+	5,  // 41: vipkv.v1.Streams.AppendRemembered:output_type -> vipkv.v1.AppendResponse
+	7,  // 42: vipkv.v1.Streams.BatchAppend:output_type -> vipkv.v1.BatchAppendResponse
+	10, // 43: vipkv.v1.Streams.Read:output_type -> vipkv.v1.ReadResponse
+	30, // 44: vipkv.v1.Streams.Seek:output_type -> vipkv.v1.SeekResponse
+	32, // 45: vipkv.v1.Streams.BatchLast:output_type -> vipkv.v1.BatchLastResponse
+	12, // 46: vipkv.v1.Streams.Replace:output_type -> vipkv.v1.ReplaceResponse
+	14, // 47: vipkv.v1.Streams.Redact:output_type -> vipkv.v1.RedactResponse
+	16, // 48: vipkv.v1.Streams.Truncate:output_type -> vipkv.v1.TruncateResponse
+	18, // 49: vipkv.v1.Streams.Retain:output_type -> vipkv.v1.RetainResponse
+	20, // 50: vipkv.v1.Streams.DeleteStream:output_type -> vipkv.v1.DeleteStreamResponse
+	22, // 51: vipkv.v1.Streams.Head:output_type -> vipkv.v1.HeadResponse
+	24, // 52: vipkv.v1.Streams.BatchHead:output_type -> vipkv.v1.BatchHeadResponse
+	26, // 53: vipkv.v1.Streams.List:output_type -> vipkv.v1.ListResponse
+	40, // [40:54] is the sub-list for method output_type
+	26, // [26:40] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_streams_proto_init() }

@@ -384,6 +384,13 @@ func (m *ReadRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.ExpectEpoch) > 0 {
+		i -= len(m.ExpectEpoch)
+		copy(dAtA[i:], m.ExpectEpoch)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ExpectEpoch)))
+		i--
+		dAtA[i] = 0x42
+	}
 	if m.Annotations {
 		i--
 		if m.Annotations {
@@ -761,7 +768,7 @@ func (m *ReadRequest) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *ReadRequest) {
-	_ = &ReadRequest{protoimpl.MessageState{}, m.Stream, m.AfterSeq, m.BeforeSeq, m.Reverse, m.Limit, m.MaxBytes, m.Annotations, nil, 0}
+	_ = &ReadRequest{protoimpl.MessageState{}, m.Stream, m.AfterSeq, m.BeforeSeq, m.Reverse, m.Limit, m.MaxBytes, m.Annotations, m.ExpectEpoch, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -984,6 +991,10 @@ func (m *ReadRequest) SizeVT() (n int) {
 	}
 	if m.Annotations {
 		n += 2
+	}
+	l = len(m.ExpectEpoch)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2149,6 +2160,40 @@ func (m *ReadRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Annotations = bool(v != 0)
+		case 8:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ExpectEpoch", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.ExpectEpoch = append(m.ExpectEpoch[:0], dAtA[iNdEx:postIndex]...)
+			if m.ExpectEpoch == nil {
+				m.ExpectEpoch = []byte{}
+			}
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

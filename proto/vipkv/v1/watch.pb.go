@@ -714,9 +714,12 @@ type ChangesResponse struct {
 	Changes []*Change              `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
 	Token   []byte                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
 	// All changes at or below this timestamp have been returned. 0 until the initial state is complete.
-	Resolved      uint64 `protobuf:"varint,3,opt,name=resolved,proto3" json:"resolved,omitempty"`
-	More          bool   `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`        // the page ended before the present; it may be empty nevertheless
-	Resynced      *Gap   `protobuf:"bytes,5,opt,name=resynced,proto3" json:"resynced,omitempty"` // the error that ChangesRequest.resync has avoided
+	Resolved uint64 `protobuf:"varint,3,opt,name=resolved,proto3" json:"resolved,omitempty"`
+	More     bool   `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`        // the page ended before the present; it may be empty nevertheless
+	Resynced *Gap   `protobuf:"bytes,5,opt,name=resynced,proto3" json:"resynced,omitempty"` // the error that ChangesRequest.resync has avoided
+	// If not 0, the token is a consumer's from before the promotion at this timestamp. The consumer may have got changes after
+	// that token which are lost, and whose numbers other records have now.
+	BranchedAt    uint64 `protobuf:"varint,10,opt,name=branched_at,json=branchedAt,proto3" json:"branched_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -784,6 +787,13 @@ func (x *ChangesResponse) GetResynced() *Gap {
 		return x.Resynced
 	}
 	return nil
+}
+
+func (x *ChangesResponse) GetBranchedAt() uint64 {
+	if x != nil {
+		return x.BranchedAt
+	}
+	return 0
 }
 
 type SubscribeRequest struct {
@@ -1853,13 +1863,16 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\x05limit\x18\x05 \x01(\rR\x05limit\x12\x1b\n" +
 	"\tmax_bytes\x18\x06 \x01(\rR\bmaxBytes\x12\x17\n" +
 	"\await_ms\x18\a \x01(\rR\x06waitMs\x12\x16\n" +
-	"\x06resync\x18\b \x01(\bR\x06resync\"\xae\x01\n" +
+	"\x06resync\x18\b \x01(\bR\x06resync\"\xcf\x01\n" +
 	"\x0fChangesResponse\x12*\n" +
 	"\achanges\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\achanges\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\fR\x05token\x12\x1a\n" +
 	"\bresolved\x18\x03 \x01(\x04R\bresolved\x12\x12\n" +
 	"\x04more\x18\x04 \x01(\bR\x04more\x12)\n" +
-	"\bresynced\x18\x05 \x01(\v2\r.vipkv.v1.GapR\bresynced\"\x85\x01\n" +
+	"\bresynced\x18\x05 \x01(\v2\r.vipkv.v1.GapR\bresynced\x12\x1f\n" +
+	"\vbranched_at\x18\n" +
+	" \x01(\x04R\n" +
+	"branchedAt\"\x85\x01\n" +
 	"\x10SubscribeRequest\x12*\n" +
 	"\x05start\x18\x01 \x03(\v2\x14.vipkv.v1.WatchStartR\x05start\x12-\n" +
 	"\x06credit\x18\x02 \x03(\v2\x15.vipkv.v1.WatchCreditR\x06credit\x12\x16\n" +

@@ -86,6 +86,7 @@ type UsageRecord struct {
 	StoredBytes   uint64                 `protobuf:"varint,6,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
 	StoredAtMs    int64                  `protobuf:"varint,7,opt,name=stored_at_ms,json=storedAtMs,proto3" json:"stored_at_ms,omitempty"` // when stored_bytes was measured; 0: never
 	Customer      uint32                 `protobuf:"varint,20,opt,name=customer,proto3" json:"customer,omitempty"`                        // TenantRecord.customer
+	Copy          string                 `protobuf:"bytes,21,opt,name=copy,proto3" json:"copy,omitempty"`                                 // as in vipkv.v1.Usage
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -174,6 +175,13 @@ func (x *UsageRecord) GetCustomer() uint32 {
 		return x.Customer
 	}
 	return 0
+}
+
+func (x *UsageRecord) GetCopy() string {
+	if x != nil {
+		return x.Copy
+	}
+	return ""
 }
 
 // UseReport tells the placement driver what tenants ask of a node, and what they store in the ranges that it leads.
@@ -789,7 +797,7 @@ const file_vipkv_node_v1_quotas_proto_rawDesc = "" +
 	"\fQuotasRecord\x127\n" +
 	"\x0ffor_new_tenants\x18\x01 \x01(\v2\x0f.vipkv.v1.QuotaR\rforNewTenants\x12\x1f\n" +
 	"\vstorage_min\x18\x02 \x01(\x04R\n" +
-	"storageMin\"\x82\x02\n" +
+	"storageMin\"\x96\x02\n" +
 	"\vUsageRecord\x12\x14\n" +
 	"\x05units\x18\x01 \x01(\x04R\x05units\x12\x1a\n" +
 	"\brequests\x18\x02 \x01(\x04R\brequests\x12\x1a\n" +
@@ -800,7 +808,8 @@ const file_vipkv_node_v1_quotas_proto_rawDesc = "" +
 	"\fstored_bytes\x18\x06 \x01(\x04R\vstoredBytes\x12 \n" +
 	"\fstored_at_ms\x18\a \x01(\x03R\n" +
 	"storedAtMs\x12\x1a\n" +
-	"\bcustomer\x18\x14 \x01(\rR\bcustomer\"\xc1\x01\n" +
+	"\bcustomer\x18\x14 \x01(\rR\bcustomer\x12\x12\n" +
+	"\x04copy\x18\x15 \x01(\tR\x04copy\"\xc1\x01\n" +
 	"\tUseReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12/\n" +
 	"\ademands\x18\x02 \x03(\v2\x15.vipkv.node.v1.DemandR\ademands\x121\n" +

@@ -42,6 +42,7 @@ type TenantRecord struct {
 	// These fields repeat those of the tenant's PairRecord, and are behind the gate version.Standby.
 	PairRole      v1.PairRole `protobuf:"varint,29,opt,name=pair_role,json=pairRole,proto3,enum=vipkv.v1.PairRole" json:"pair_role,omitempty"`
 	Generation    uint64      `protobuf:"varint,30,opt,name=generation,proto3" json:"generation,omitempty"`
+	Branch        *Branch     `protobuf:"bytes,40,opt,name=branch,proto3" json:"branch,omitempty"` // behind the gate version.Branches; absent if the history has never branched
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -181,6 +182,74 @@ func (x *TenantRecord) GetGeneration() uint64 {
 	return 0
 }
 
+func (x *TenantRecord) GetBranch() *Branch {
+	if x != nil {
+		return x.Branch
+	}
+	return nil
+}
+
+// Branch is the stored form of a branch.Branch.
+type Branch struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
+	At            uint64                 `protobuf:"fixed64,2,opt,name=at,proto3" json:"at,omitempty"`
+	BeganMs       int64                  `protobuf:"varint,3,opt,name=began_ms,json=beganMs,proto3" json:"began_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Branch) Reset() {
+	*x = Branch{}
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Branch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Branch) ProtoMessage() {}
+
+func (x *Branch) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Branch.ProtoReflect.Descriptor instead.
+func (*Branch) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Branch) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Branch) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *Branch) GetBeganMs() int64 {
+	if x != nil {
+		return x.BeganMs
+	}
+	return 0
+}
+
 // PastSettings is what a tenant's record said until a change.
 type PastSettings struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -193,7 +262,7 @@ type PastSettings struct {
 
 func (x *PastSettings) Reset() {
 	*x = PastSettings{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[1]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -205,7 +274,7 @@ func (x *PastSettings) String() string {
 func (*PastSettings) ProtoMessage() {}
 
 func (x *PastSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[1]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -218,7 +287,7 @@ func (x *PastSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastSettings.ProtoReflect.Descriptor instead.
 func (*PastSettings) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{1}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *PastSettings) GetUntil() uint64 {
@@ -255,7 +324,7 @@ type DeletionRecord struct {
 
 func (x *DeletionRecord) Reset() {
 	*x = DeletionRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[2]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -267,7 +336,7 @@ func (x *DeletionRecord) String() string {
 func (*DeletionRecord) ProtoMessage() {}
 
 func (x *DeletionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[2]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -280,7 +349,7 @@ func (x *DeletionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletionRecord.ProtoReflect.Descriptor instead.
 func (*DeletionRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{2}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *DeletionRecord) GetName() string {
@@ -325,7 +394,7 @@ type TenantKeys struct {
 
 func (x *TenantKeys) Reset() {
 	*x = TenantKeys{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[3]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -337,7 +406,7 @@ func (x *TenantKeys) String() string {
 func (*TenantKeys) ProtoMessage() {}
 
 func (x *TenantKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[3]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -350,7 +419,7 @@ func (x *TenantKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantKeys.ProtoReflect.Descriptor instead.
 func (*TenantKeys) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TenantKeys) GetDomainId() uint64 {
@@ -402,7 +471,7 @@ type FormerHolder struct {
 
 func (x *FormerHolder) Reset() {
 	*x = FormerHolder{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[4]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -414,7 +483,7 @@ func (x *FormerHolder) String() string {
 func (*FormerHolder) ProtoMessage() {}
 
 func (x *FormerHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[4]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -427,7 +496,7 @@ func (x *FormerHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerHolder.ProtoReflect.Descriptor instead.
 func (*FormerHolder) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *FormerHolder) GetService() string {
@@ -480,7 +549,7 @@ type WrappedKek struct {
 
 func (x *WrappedKek) Reset() {
 	*x = WrappedKek{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -492,7 +561,7 @@ func (x *WrappedKek) String() string {
 func (*WrappedKek) ProtoMessage() {}
 
 func (x *WrappedKek) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -505,7 +574,7 @@ func (x *WrappedKek) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrappedKek.ProtoReflect.Descriptor instead.
 func (*WrappedKek) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *WrappedKek) GetId() uint32 {
@@ -572,7 +641,7 @@ type WrappedDek struct {
 
 func (x *WrappedDek) Reset() {
 	*x = WrappedDek{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -584,7 +653,7 @@ func (x *WrappedDek) String() string {
 func (*WrappedDek) ProtoMessage() {}
 
 func (x *WrappedDek) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -597,7 +666,7 @@ func (x *WrappedDek) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrappedDek.ProtoReflect.Descriptor instead.
 func (*WrappedDek) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *WrappedDek) GetId() uint32 {
@@ -666,7 +735,7 @@ type ApiKeyRecord struct {
 
 func (x *ApiKeyRecord) Reset() {
 	*x = ApiKeyRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -678,7 +747,7 @@ func (x *ApiKeyRecord) String() string {
 func (*ApiKeyRecord) ProtoMessage() {}
 
 func (x *ApiKeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -691,7 +760,7 @@ func (x *ApiKeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiKeyRecord.ProtoReflect.Descriptor instead.
 func (*ApiKeyRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ApiKeyRecord) GetKeyId() string {
@@ -754,7 +823,7 @@ type TokenKeyRecord struct {
 
 func (x *TokenKeyRecord) Reset() {
 	*x = TokenKeyRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -766,7 +835,7 @@ func (x *TokenKeyRecord) String() string {
 func (*TokenKeyRecord) ProtoMessage() {}
 
 func (x *TokenKeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -779,7 +848,7 @@ func (x *TokenKeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenKeyRecord.ProtoReflect.Descriptor instead.
 func (*TokenKeyRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TokenKeyRecord) GetTenant() uint32 {
@@ -806,7 +875,7 @@ type RevisionRecord struct {
 
 func (x *RevisionRecord) Reset() {
 	*x = RevisionRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -818,7 +887,7 @@ func (x *RevisionRecord) String() string {
 func (*RevisionRecord) ProtoMessage() {}
 
 func (x *RevisionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -831,7 +900,7 @@ func (x *RevisionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevisionRecord.ProtoReflect.Descriptor instead.
 func (*RevisionRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RevisionRecord) GetChanges() []*RevisionRecord_Change {
@@ -855,7 +924,7 @@ type CredentialRecord struct {
 
 func (x *CredentialRecord) Reset() {
 	*x = CredentialRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -867,7 +936,7 @@ func (x *CredentialRecord) String() string {
 func (*CredentialRecord) ProtoMessage() {}
 
 func (x *CredentialRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -880,7 +949,7 @@ func (x *CredentialRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CredentialRecord.ProtoReflect.Descriptor instead.
 func (*CredentialRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CredentialRecord) GetLabel() string {
@@ -931,7 +1000,7 @@ type RootKeyRecord struct {
 
 func (x *RootKeyRecord) Reset() {
 	*x = RootKeyRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -943,7 +1012,7 @@ func (x *RootKeyRecord) String() string {
 func (*RootKeyRecord) ProtoMessage() {}
 
 func (x *RootKeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -956,7 +1025,7 @@ func (x *RootKeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RootKeyRecord.ProtoReflect.Descriptor instead.
 func (*RootKeyRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RootKeyRecord) GetId() string {
@@ -998,7 +1067,7 @@ type AuthorityRecord struct {
 
 func (x *AuthorityRecord) Reset() {
 	*x = AuthorityRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1010,7 +1079,7 @@ func (x *AuthorityRecord) String() string {
 func (*AuthorityRecord) ProtoMessage() {}
 
 func (x *AuthorityRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1023,7 +1092,7 @@ func (x *AuthorityRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityRecord.ProtoReflect.Descriptor instead.
 func (*AuthorityRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AuthorityRecord) GetCertificate() []byte {
@@ -1056,7 +1125,7 @@ type ClientAuthorityRecord struct {
 
 func (x *ClientAuthorityRecord) Reset() {
 	*x = ClientAuthorityRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1068,7 +1137,7 @@ func (x *ClientAuthorityRecord) String() string {
 func (*ClientAuthorityRecord) ProtoMessage() {}
 
 func (x *ClientAuthorityRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1081,7 +1150,7 @@ func (x *ClientAuthorityRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientAuthorityRecord.ProtoReflect.Descriptor instead.
 func (*ClientAuthorityRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ClientAuthorityRecord) GetCertificate() []byte {
@@ -1123,7 +1192,7 @@ type ServerCertificateRecord struct {
 
 func (x *ServerCertificateRecord) Reset() {
 	*x = ServerCertificateRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1135,7 +1204,7 @@ func (x *ServerCertificateRecord) String() string {
 func (*ServerCertificateRecord) ProtoMessage() {}
 
 func (x *ServerCertificateRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1148,7 +1217,7 @@ func (x *ServerCertificateRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateRecord.ProtoReflect.Descriptor instead.
 func (*ServerCertificateRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ServerCertificateRecord) GetChain() [][]byte {
@@ -1183,7 +1252,7 @@ type NodeRecord struct {
 
 func (x *NodeRecord) Reset() {
 	*x = NodeRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1195,7 +1264,7 @@ func (x *NodeRecord) String() string {
 func (*NodeRecord) ProtoMessage() {}
 
 func (x *NodeRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1208,7 +1277,7 @@ func (x *NodeRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRecord.ProtoReflect.Descriptor instead.
 func (*NodeRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *NodeRecord) GetNode() *NodeInfo {
@@ -1290,7 +1359,7 @@ type RangeRecord struct {
 
 func (x *RangeRecord) Reset() {
 	*x = RangeRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1302,7 +1371,7 @@ func (x *RangeRecord) String() string {
 func (*RangeRecord) ProtoMessage() {}
 
 func (x *RangeRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1315,7 +1384,7 @@ func (x *RangeRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeRecord.ProtoReflect.Descriptor instead.
 func (*RangeRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RangeRecord) GetDesc() *Descriptor {
@@ -1335,7 +1404,7 @@ type OracleRecord struct {
 
 func (x *OracleRecord) Reset() {
 	*x = OracleRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1347,7 +1416,7 @@ func (x *OracleRecord) String() string {
 func (*OracleRecord) ProtoMessage() {}
 
 func (x *OracleRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1360,7 +1429,7 @@ func (x *OracleRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OracleRecord.ProtoReflect.Descriptor instead.
 func (*OracleRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *OracleRecord) GetUpperBoundMs() uint64 {
@@ -1386,7 +1455,7 @@ type AllocatorRecord struct {
 
 func (x *AllocatorRecord) Reset() {
 	*x = AllocatorRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1398,7 +1467,7 @@ func (x *AllocatorRecord) String() string {
 func (*AllocatorRecord) ProtoMessage() {}
 
 func (x *AllocatorRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1411,7 +1480,7 @@ func (x *AllocatorRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocatorRecord.ProtoReflect.Descriptor instead.
 func (*AllocatorRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AllocatorRecord) GetNext() uint64 {
@@ -1434,7 +1503,7 @@ type AddressBook struct {
 
 func (x *AddressBook) Reset() {
 	*x = AddressBook{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1446,7 +1515,7 @@ func (x *AddressBook) String() string {
 func (*AddressBook) ProtoMessage() {}
 
 func (x *AddressBook) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1459,7 +1528,7 @@ func (x *AddressBook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressBook.ProtoReflect.Descriptor instead.
 func (*AddressBook) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AddressBook) GetNodes() []*NodeInfo {
@@ -1493,7 +1562,7 @@ type RevisionRecord_Change struct {
 
 func (x *RevisionRecord_Change) Reset() {
 	*x = RevisionRecord_Change{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1505,7 +1574,7 @@ func (x *RevisionRecord_Change) String() string {
 func (*RevisionRecord_Change) ProtoMessage() {}
 
 func (x *RevisionRecord_Change) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1518,7 +1587,7 @@ func (x *RevisionRecord_Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevisionRecord_Change.ProtoReflect.Descriptor instead.
 func (*RevisionRecord_Change) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{9, 0}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{10, 0}
 }
 
 func (x *RevisionRecord_Change) GetTenant() uint32 {
@@ -1539,7 +1608,7 @@ var File_vipkv_node_v1_records_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\n" +
-	"\x1bvipkv/node/v1/records.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/origin.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x16vipkv/v1/standby.proto\"\xc4\x04\n" +
+	"\x1bvipkv/node/v1/records.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/origin.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x16vipkv/v1/standby.proto\"\xf3\x04\n" +
 	"\fTenantRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -1558,7 +1627,12 @@ const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\tpair_role\x18\x1d \x01(\x0e2\x12.vipkv.v1.PairRoleR\bpairRole\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x1e \x01(\x04R\n" +
-	"generation\"j\n" +
+	"generation\x12-\n" +
+	"\x06branch\x18( \x01(\v2\x15.vipkv.node.v1.BranchR\x06branch\"C\n" +
+	"\x06Branch\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x0e\n" +
+	"\x02at\x18\x02 \x01(\x06R\x02at\x12\x19\n" +
+	"\bbegan_ms\x18\x03 \x01(\x03R\abeganMs\"j\n" +
 	"\fPastSettings\x12\x14\n" +
 	"\x05until\x18\x01 \x01(\x04R\x05until\x12+\n" +
 	"\x05phase\x18\x02 \x01(\x0e2\x15.vipkv.v1.TenantPhaseR\x05phase\x12\x17\n" +
@@ -1682,62 +1756,64 @@ func file_vipkv_node_v1_records_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_records_proto_rawDescData
 }
 
-var file_vipkv_node_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_vipkv_node_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_vipkv_node_v1_records_proto_goTypes = []any{
 	(*TenantRecord)(nil),            // 0: vipkv.node.v1.TenantRecord
-	(*PastSettings)(nil),            // 1: vipkv.node.v1.PastSettings
-	(*DeletionRecord)(nil),          // 2: vipkv.node.v1.DeletionRecord
-	(*TenantKeys)(nil),              // 3: vipkv.node.v1.TenantKeys
-	(*FormerHolder)(nil),            // 4: vipkv.node.v1.FormerHolder
-	(*WrappedKek)(nil),              // 5: vipkv.node.v1.WrappedKek
-	(*WrappedDek)(nil),              // 6: vipkv.node.v1.WrappedDek
-	(*ApiKeyRecord)(nil),            // 7: vipkv.node.v1.ApiKeyRecord
-	(*TokenKeyRecord)(nil),          // 8: vipkv.node.v1.TokenKeyRecord
-	(*RevisionRecord)(nil),          // 9: vipkv.node.v1.RevisionRecord
-	(*CredentialRecord)(nil),        // 10: vipkv.node.v1.CredentialRecord
-	(*RootKeyRecord)(nil),           // 11: vipkv.node.v1.RootKeyRecord
-	(*AuthorityRecord)(nil),         // 12: vipkv.node.v1.AuthorityRecord
-	(*ClientAuthorityRecord)(nil),   // 13: vipkv.node.v1.ClientAuthorityRecord
-	(*ServerCertificateRecord)(nil), // 14: vipkv.node.v1.ServerCertificateRecord
-	(*NodeRecord)(nil),              // 15: vipkv.node.v1.NodeRecord
-	(*RangeRecord)(nil),             // 16: vipkv.node.v1.RangeRecord
-	(*OracleRecord)(nil),            // 17: vipkv.node.v1.OracleRecord
-	(*AllocatorRecord)(nil),         // 18: vipkv.node.v1.AllocatorRecord
-	(*AddressBook)(nil),             // 19: vipkv.node.v1.AddressBook
-	(*RevisionRecord_Change)(nil),   // 20: vipkv.node.v1.RevisionRecord.Change
-	(v1.TenantPhase)(0),             // 21: vipkv.v1.TenantPhase
-	(*v1.Quota)(nil),                // 22: vipkv.v1.Quota
-	(*v1.TenantOrigin)(nil),         // 23: vipkv.v1.TenantOrigin
-	(*v1.Succession)(nil),           // 24: vipkv.v1.Succession
-	(v1.PairRole)(0),                // 25: vipkv.v1.PairRole
-	(*v1.TokenKey)(nil),             // 26: vipkv.v1.TokenKey
-	(*NodeInfo)(nil),                // 27: vipkv.node.v1.NodeInfo
-	(*Descriptor)(nil),              // 28: vipkv.node.v1.Descriptor
-	(*MemberState)(nil),             // 29: vipkv.node.v1.MemberState
+	(*Branch)(nil),                  // 1: vipkv.node.v1.Branch
+	(*PastSettings)(nil),            // 2: vipkv.node.v1.PastSettings
+	(*DeletionRecord)(nil),          // 3: vipkv.node.v1.DeletionRecord
+	(*TenantKeys)(nil),              // 4: vipkv.node.v1.TenantKeys
+	(*FormerHolder)(nil),            // 5: vipkv.node.v1.FormerHolder
+	(*WrappedKek)(nil),              // 6: vipkv.node.v1.WrappedKek
+	(*WrappedDek)(nil),              // 7: vipkv.node.v1.WrappedDek
+	(*ApiKeyRecord)(nil),            // 8: vipkv.node.v1.ApiKeyRecord
+	(*TokenKeyRecord)(nil),          // 9: vipkv.node.v1.TokenKeyRecord
+	(*RevisionRecord)(nil),          // 10: vipkv.node.v1.RevisionRecord
+	(*CredentialRecord)(nil),        // 11: vipkv.node.v1.CredentialRecord
+	(*RootKeyRecord)(nil),           // 12: vipkv.node.v1.RootKeyRecord
+	(*AuthorityRecord)(nil),         // 13: vipkv.node.v1.AuthorityRecord
+	(*ClientAuthorityRecord)(nil),   // 14: vipkv.node.v1.ClientAuthorityRecord
+	(*ServerCertificateRecord)(nil), // 15: vipkv.node.v1.ServerCertificateRecord
+	(*NodeRecord)(nil),              // 16: vipkv.node.v1.NodeRecord
+	(*RangeRecord)(nil),             // 17: vipkv.node.v1.RangeRecord
+	(*OracleRecord)(nil),            // 18: vipkv.node.v1.OracleRecord
+	(*AllocatorRecord)(nil),         // 19: vipkv.node.v1.AllocatorRecord
+	(*AddressBook)(nil),             // 20: vipkv.node.v1.AddressBook
+	(*RevisionRecord_Change)(nil),   // 21: vipkv.node.v1.RevisionRecord.Change
+	(v1.TenantPhase)(0),             // 22: vipkv.v1.TenantPhase
+	(*v1.Quota)(nil),                // 23: vipkv.v1.Quota
+	(*v1.TenantOrigin)(nil),         // 24: vipkv.v1.TenantOrigin
+	(*v1.Succession)(nil),           // 25: vipkv.v1.Succession
+	(v1.PairRole)(0),                // 26: vipkv.v1.PairRole
+	(*v1.TokenKey)(nil),             // 27: vipkv.v1.TokenKey
+	(*NodeInfo)(nil),                // 28: vipkv.node.v1.NodeInfo
+	(*Descriptor)(nil),              // 29: vipkv.node.v1.Descriptor
+	(*MemberState)(nil),             // 30: vipkv.node.v1.MemberState
 }
 var file_vipkv_node_v1_records_proto_depIdxs = []int32{
-	21, // 0: vipkv.node.v1.TenantRecord.phase:type_name -> vipkv.v1.TenantPhase
-	3,  // 1: vipkv.node.v1.TenantRecord.keys:type_name -> vipkv.node.v1.TenantKeys
-	22, // 2: vipkv.node.v1.TenantRecord.quota:type_name -> vipkv.v1.Quota
-	23, // 3: vipkv.node.v1.TenantRecord.origin:type_name -> vipkv.v1.TenantOrigin
-	24, // 4: vipkv.node.v1.TenantRecord.successions:type_name -> vipkv.v1.Succession
-	1,  // 5: vipkv.node.v1.TenantRecord.past:type_name -> vipkv.node.v1.PastSettings
-	25, // 6: vipkv.node.v1.TenantRecord.pair_role:type_name -> vipkv.v1.PairRole
-	21, // 7: vipkv.node.v1.PastSettings.phase:type_name -> vipkv.v1.TenantPhase
-	5,  // 8: vipkv.node.v1.TenantKeys.keks:type_name -> vipkv.node.v1.WrappedKek
-	6,  // 9: vipkv.node.v1.TenantKeys.deks:type_name -> vipkv.node.v1.WrappedDek
-	4,  // 10: vipkv.node.v1.TenantKeys.former:type_name -> vipkv.node.v1.FormerHolder
-	26, // 11: vipkv.node.v1.TokenKeyRecord.key:type_name -> vipkv.v1.TokenKey
-	20, // 12: vipkv.node.v1.RevisionRecord.changes:type_name -> vipkv.node.v1.RevisionRecord.Change
-	27, // 13: vipkv.node.v1.NodeRecord.node:type_name -> vipkv.node.v1.NodeInfo
-	28, // 14: vipkv.node.v1.RangeRecord.desc:type_name -> vipkv.node.v1.Descriptor
-	27, // 15: vipkv.node.v1.AddressBook.nodes:type_name -> vipkv.node.v1.NodeInfo
-	29, // 16: vipkv.node.v1.AddressBook.members:type_name -> vipkv.node.v1.MemberState
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	22, // 0: vipkv.node.v1.TenantRecord.phase:type_name -> vipkv.v1.TenantPhase
+	4,  // 1: vipkv.node.v1.TenantRecord.keys:type_name -> vipkv.node.v1.TenantKeys
+	23, // 2: vipkv.node.v1.TenantRecord.quota:type_name -> vipkv.v1.Quota
+	24, // 3: vipkv.node.v1.TenantRecord.origin:type_name -> vipkv.v1.TenantOrigin
+	25, // 4: vipkv.node.v1.TenantRecord.successions:type_name -> vipkv.v1.Succession
+	2,  // 5: vipkv.node.v1.TenantRecord.past:type_name -> vipkv.node.v1.PastSettings
+	26, // 6: vipkv.node.v1.TenantRecord.pair_role:type_name -> vipkv.v1.PairRole
+	1,  // 7: vipkv.node.v1.TenantRecord.branch:type_name -> vipkv.node.v1.Branch
+	22, // 8: vipkv.node.v1.PastSettings.phase:type_name -> vipkv.v1.TenantPhase
+	6,  // 9: vipkv.node.v1.TenantKeys.keks:type_name -> vipkv.node.v1.WrappedKek
+	7,  // 10: vipkv.node.v1.TenantKeys.deks:type_name -> vipkv.node.v1.WrappedDek
+	5,  // 11: vipkv.node.v1.TenantKeys.former:type_name -> vipkv.node.v1.FormerHolder
+	27, // 12: vipkv.node.v1.TokenKeyRecord.key:type_name -> vipkv.v1.TokenKey
+	21, // 13: vipkv.node.v1.RevisionRecord.changes:type_name -> vipkv.node.v1.RevisionRecord.Change
+	28, // 14: vipkv.node.v1.NodeRecord.node:type_name -> vipkv.node.v1.NodeInfo
+	29, // 15: vipkv.node.v1.RangeRecord.desc:type_name -> vipkv.node.v1.Descriptor
+	28, // 16: vipkv.node.v1.AddressBook.nodes:type_name -> vipkv.node.v1.NodeInfo
+	30, // 17: vipkv.node.v1.AddressBook.members:type_name -> vipkv.node.v1.MemberState
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_records_proto_init() }
@@ -1753,7 +1829,7 @@ func file_vipkv_node_v1_records_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_records_proto_rawDesc), len(file_vipkv_node_v1_records_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,57 @@
+// Package branch tells apart the branches of a tenant's history. A promotion, a recovery or a replacement begins a branch, in
+// which new records may get the numbers of lost ones.
+//
+// Clients see each stream's stored epoch combined with the id of the branch. So one write to the tenant's record changes the
+// epochs of all its streams, and the streams still recognise the ids of the records that have survived.
+//
+// The package is PURE. The design is explained in ADR 0097.
+package branch
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	"github.com/vipkv/vipkv/proto/reqid"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+const (
+	// EpochBytes is the length of a stream's epoch.
+	EpochBytes = 16
+	// streamBytes is the length of the first part of an epoch, which is the same in all branches.
+	streamBytes = 8
+)
+
+// Lost is the reason for refusing a call from an earlier branch.
+const Lost = "the call began before a promotion, recovery or replacement, so its number may name another record now; read the stream again"
+
+// Branch is the present branch of a tenant's history. The zero value is the first one.
+type Branch struct {
+	ID uint64 // random; 0: clients see the stored epochs
+	// At is a timestamp. The records that were appended before it had the same numbers in the previous branch. It is 0 after a
+	// replacement, where that is not known of any record.
+	At      uint64
+	BeganMs int64 // by the cluster's time, which timestamps may be ahead of
+}
+
+// Epoch returns the epoch that clients see for a stored one. It does not modify stored.
+func (b Branch) Epoch(stored []byte) []byte {
+	if b.ID == 0 || len(stored) != EpochBytes {
+		return stored
+	}
+	return binary.BigEndian.AppendUint64(stored[:streamBytes:streamBytes], binary.BigEndian.Uint64(stored[streamBytes:])^b.ID)
+}
+
+// SameStream reports whether two epochs differ at most in their branch.
+func SameStream(a, b []byte) bool {
+	return len(a) == EpochBytes && len(b) == EpochBytes && bytes.Equal(a[:streamBytes], b[:streamBytes])
+}
+
+// Follows reports whether the branch began after a request id was issued. It is false for a missing or malformed id.
+func (b Branch) Follows(id *vipkvpb.RequestId) bool {
+	if b.BeganMs == 0 || id == nil {
+		return false
+	}
+	parsed, err := reqid.Parse(id.Id)
+	return err == nil && parsed.Millis() < b.BeganMs
+}
