@@ -21,7 +21,7 @@ import (
 func fieldIsCopied() map[protoreflect.Name]bool {
 	return map[protoreflect.Name]bool{
 		"phase": true, "created_ms": true, "keys": true, "quota": true, "keep_ms": true, "origin": true,
-		"history_from": true, "past": true,
+		"history_from": true, "past": true, "branch": true,
 
 		"id": false, "customer": false, "successions": false, // these have ids of their own cluster
 		"name": false, "suspended_for_swap": false, // these do not change while the tenant is paired
@@ -60,7 +60,8 @@ func (r *Registry) createStandbys(ctx context.Context, pairs []*internalpb.PairR
 	if alloc.Next+uint64(len(pairs)) > uint64(keys.InternalTenant) {
 		return errors.New("no tenant ids are left")
 	}
-	var w writes
+	customers, err := r.formerCustomers(ctx, pairs)
+	w := writes{err: err}
 	w.require(allocKey, stored)
 	for _, p := range pairs {
 		p.Tenant = uint32(alloc.Next)
@@ -69,7 +70,7 @@ func (r *Registry) createStandbys(ctx context.Context, pairs []*internalpb.PairR
 		w.require(numbered(idPrefix, p.Tenant), 0)
 		w.put(nameKey(p.Name), &internalpb.TenantRecord{Id: p.Tenant, Name: p.Name})
 		w.put(numbered(idPrefix, p.Tenant), &internalpb.TenantRecord{Id: p.Tenant, Name: p.Name, Phase: restoring,
-			PairRole: p.Role, Generation: p.Generation})
+			PairRole: p.Role, Generation: p.Generation, Customer: customers[p.Domain]})
 		w.put(numbered(pairPrefix, p.Tenant), p)
 	}
 	w.put(allocKey, alloc)
