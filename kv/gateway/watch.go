@@ -52,6 +52,9 @@ func (w *Watches) Changes(ctx context.Context, req *vipkvpb.ChangesRequest) (*vi
 	if gap, ok := errors.AsType[*rpcerr.GapError](err); ok && req.Resync && !replaced {
 		return w.Hub.Resync(ctx, from.principal.Tenant(), req, gap)
 	}
+	if err == nil {
+		resp.BranchedAt = branchedAt(from.principal.Branch(), req.Token)
+	}
 	return resp, err
 }
 

@@ -51,6 +51,7 @@ func fieldOwners() map[protoreflect.Name]owner {
 		"suspended_for_swap": ofSwap, // cleared
 		"keep_ms":            ofSwap, // if the two differ, the request chooses the successor's
 		"history_from":       ofSwap, // the successor's history begins at the swap
+		"branch":             ofSwap, // the successor begins one
 		"generation":         ofSwap, // both get the higher one, because clients refuse a primary with a lower one
 		"successions":        ofSwap, // both get the new one, and the successor also those of the predecessor
 	}
@@ -71,6 +72,7 @@ func (r *Registry) succeed(old, by *internalpb.TenantRecord, at proto.Timestamp,
 	old.SuspendedForSwap, by.Phase, by.KeepMs, by.HistoryFrom = false, phase, keepMs, uint64(at)
 	old.Generation = max(old.Generation, by.Generation)
 	by.Generation = old.Generation
+	r.branchAsSuccessor(by)
 	a, b := old.ProtoReflect(), by.ProtoReflect()
 	for name, o := range fieldOwners() {
 		if o == ofCustomer {

@@ -131,6 +131,7 @@ func (r *Registry) tryChangePairs(ctx context.Context, pairs []*internalpb.PairR
 		if w.put(key, to); to.Role == from.Role && to.Generation == from.Generation {
 			continue
 		}
+		r.branchIfPromoted(record, from, to)
 		if err := r.changeRole(ctx, &w, record, to); err != nil {
 			return err
 		}

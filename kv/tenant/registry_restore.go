@@ -99,6 +99,7 @@ func (r *Registry) FinishRestore(
 		record.Phase, record.HistoryFrom = active, uint64(now)
 		var also []Mutation
 		if access != nil {
+			r.branchAsSuccessor(record)
 			if also, err = r.keepAccess(ctx, record, access, unchanged); err != nil {
 				return err
 			}

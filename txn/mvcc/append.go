@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/branch"
 	"github.com/vipkv/vipkv/proto/fault"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/reqid"
@@ -101,8 +102,11 @@ func (a *appender) checkExpected(r *vipkvpb.AppendRequest) error {
 	if r.ExpectLastSeq != nil && *r.ExpectLastSeq != last {
 		return a.conflict("expect_last_seq is not the stream's last sequence number")
 	}
-	if len(r.ExpectEpoch) != 0 && (!a.h.exists() || string(r.ExpectEpoch) != string(a.h.epoch[:])) {
+	switch c := branch.ParseCondition(r.ExpectEpoch); {
+	case len(c.Epoch) != 0 && !a.h.exists() || !c.Accepts(a.h.epoch[:]):
 		return a.conflict("expect_epoch is not the stream's epoch")
+	case c.Before != 0 && uint64(a.h.lastVersion) >= c.Before:
+		return a.conflict(branch.Lost)
 	}
 	return nil
 }

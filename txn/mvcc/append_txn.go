@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/branch"
 	"github.com/vipkv/vipkv/proto/fault"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -271,7 +272,7 @@ func (d digester) appends(list []*vipkvpb.AppendRequest) {
 	d.number(uint64(len(list)))
 	for _, r := range list {
 		d.bytes(r.Stream)
-		d.bytes(r.ExpectEpoch)
+		d.bytes(branch.ParseCondition(r.ExpectEpoch).Epoch)
 		var expected []byte
 		if r.ExpectLastSeq != nil {
 			expected = encodeSeq(*r.ExpectLastSeq)

@@ -3,6 +3,7 @@ package mvcc
 import (
 	"cmp"
 
+	"github.com/vipkv/vipkv/proto/branch"
 	"github.com/vipkv/vipkv/proto/reqid"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -251,7 +252,7 @@ func validAppend(r *vipkvpb.AppendRequest) error {
 	if len(r.Records) > MaxAppendRecords {
 		return rpcerr.TooLarge("records", len(r.Records), MaxAppendRecords)
 	}
-	if n := len(r.ExpectEpoch); n != 0 && n != epochBytes {
+	if !branch.ParseCondition(r.ExpectEpoch).Valid() {
 		return rpcerr.Invalid("expect_epoch", "must be 16 bytes")
 	}
 	bytes := 0

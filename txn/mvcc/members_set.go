@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/branch"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -23,7 +24,7 @@ func ValidSetMembers(r *vipkvpb.SetMembersRequest) error {
 		return rpcerr.Invalid("set", "must not be empty in a SetMembers that removes nobody")
 	case n > maxMemberChanges:
 		return rpcerr.TooLarge("number of users", n, maxMemberChanges)
-	case len(r.ExpectEpoch) != 0 && len(r.ExpectEpoch) != epochBytes:
+	case !branch.ParseCondition(r.ExpectEpoch).Valid():
 		return rpcerr.Invalid("expect_epoch", "must be 16 bytes")
 	}
 	users := slices.Clone(r.Remove)

@@ -23,3 +23,9 @@ func Restamp(token []byte, domain uint64, from, to []byte) []byte {
 	copy(d.header[:tokenTarget], next[:])
 	return d.header.token(d.cursor, d.seen...)
 }
+
+// IssuedBefore reports whether a token is valid, and lies before all changes from a timestamp on.
+func IssuedBefore(token []byte, at proto.Timestamp) bool {
+	d, err := decodeToken(token)
+	return err == nil && d.cursor.horizon() < at
+}

@@ -1,0 +1,180 @@
+package gateway
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+
+	"google.golang.org/grpc"
+
+	"github.com/vipkv/vipkv/kv/gateway/epochs"
+	"github.com/vipkv/vipkv/kv/gateway/route"
+	"github.com/vipkv/vipkv/kv/gateway/watch"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/branch"
+	"github.com/vipkv/vipkv/proto/reqid"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/version"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+// This file keeps a call from taking a record for another one that had its number (package branch).
+
+const (
+	// undatedMillis is the time after a promotion or recovery in which a Redact or Truncate with neither an epoch nor a request
+	// id may be a retry from before it. The SDKs of release 0.5.0 send those. A replacement ends retries by its suspension.
+	undatedMillis = 60_000
+	// allRead is the least number by which SDKs mark all records as read.
+	allRead = 1<<53 - 1
+)
+
+// withEpochs returns a service whose handlers see only stored epochs.
+func withEpochs(service grpc.ServiceDesc) *grpc.ServiceDesc {
+	service.Methods = slices.Clone(service.Methods)
+	for i, m := range service.Methods {
+		service.Methods[i].Handler = func(server any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+			if Principal(ctx).Branch() == (branch.Branch{}) {
+				return m.Handler(server, ctx, decode, nil)
+			}
+			return m.Handler(server, ctx, decode, translateEpochs)
+		}
+	}
+	return &service
+}
+
+func translateEpochs(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	b := Principal(ctx).Branch()
+	epochs.Request(b, request)
+	answer, err := handle(ctx, request)
+	switch {
+	case b.ID == 0:
+		return answer, err
+	case err != nil:
+		return nil, epochs.Error(b, err)
+	}
+	return epochs.Answer(b, answer), nil
+}
+
+// checkEpoch fails unless expected is empty, or the epoch in a stream's head.
+func (g *Gateway) checkEpoch(stream, expected []byte, head *vipkvpb.HeadResponse) error {
+	if len(expected) == 0 {
+		return nil
+	}
+	if len(expected) != branch.EpochBytes {
+		return rpcerr.Invalid("expect_epoch", "must be 16 bytes")
+	}
+	err := g.cfg.ClusterVersion.Require(version.Branches, "an epoch in this call") // older nodes would ignore it
+	if err == nil && !bytes.Equal(expected, head.GetEpoch()) {
+		err = conflict(stream, head, "expect_epoch is not the stream's epoch")
+	}
+	return err
+}
+
+func conflict(stream []byte, head *vipkvpb.HeadResponse, reason string) error {
+	return &rpcerr.StreamConflictError{StreamConflict: &vipkvpb.StreamConflict{Stream: stream, LastSeq: head.GetLastSeq(),
+		Epoch: head.GetEpoch(), Reason: reason}}
+}
+
+// recordRef is how a write names a record.
+type recordRef struct {
+	stream []byte
+	seq    uint64 // 0: the stream itself
+	epoch  []byte
+	id     *vipkvpb.RequestId
+	member string // if not empty, a stranger gets NotMember and learns nothing of the stream
+	// undated is true for a call that SDKs may retry without a request id.
+	undated bool
+}
+
+// checkRef fails if a write may mean another record than the one that has its number. The check need not be atomic with the
+// write: a call stays in its branch, and a stream that is made again meanwhile continues the numbers.
+func (g *Gateway) checkRef(ctx context.Context, r recordRef) error {
+	if len(r.epoch) > 0 {
+		head, _, err := g.peek(ctx, r, 0)
+		return cmp.Or(err, g.checkEpoch(r.stream, r.epoch, head))
+	}
+	b, reason := Principal(ctx).Branch(), branch.Lost
+	if r.undated && r.id == nil && b.At != 0 && g.cfg.NowMs() < b.BeganMs+undatedMillis {
+		reason = "a promotion or recovery may have given the number to another record; read the stream again, and give its epoch or wait a minute"
+	} else if outdated, err := g.outdated(ctx, r.id); !outdated {
+		return err
+	}
+	if r.seq == 0 {
+		return nil
+	}
+	head, found, err := g.peek(ctx, r, r.seq)
+	appended := head.GetLastVersion() // a bound for a record that cannot be read
+	if len(found) > 0 {
+		appended = cmp.Or(found[0].AppendedVersion, found[0].Version)
+	}
+	if err == nil && (r.seq > head.LastSeq || appended >= b.At) {
+		err = conflict(r.stream, head, reason)
+	}
+	return err
+}
+
+// outdated reports whether a request id is from an earlier branch. Once all such ids have expired, it returns the error by which
+// a client corrects its clock instead.
+func (g *Gateway) outdated(ctx context.Context, id *vipkvpb.RequestId) (bool, error) {
+	b := Principal(ctx).Branch()
+	if !b.Follows(id) {
+		return false, nil
+	}
+	if now := g.cfg.NowMs(); now > b.BeganMs+reqid.WindowMillis {
+		return false, reqid.ID(id.Id).Check(now)
+	}
+	return true, nil
+}
+
+// peek reads the head of r's stream, and record seq if the caller may see it.
+func (g *Gateway) peek(ctx context.Context, r recordRef, seq uint64) (*vipkvpb.HeadResponse, []*vipkvpb.Record, error) {
+	if r.member == "" {
+		page, err := readPage(ctx, g, mvcc.NewReadPlan, &vipkvpb.ReadRequest{Stream: r.stream, BeforeSeq: seq + 1, Reverse: true, Limit: 1})
+		return page.GetHead(), page.GetRecords(), err
+	}
+	page, err := readPage(ctx, g, mvcc.NewHistoryPlan,
+		&vipkvpb.HistoryRequest{Stream: r.stream, User: r.member, BeforeSeq: seq + 1, Reverse: true, Limit: 1})
+	return page.GetHead(), page.GetRecords(), err
+}
+
+// pagePlan is a plan that reads a page.
+type pagePlan[Page any] interface {
+	route.Plan
+	Response() *Page
+}
+
+func readPage[Request, Page any, Plan pagePlan[Page]](
+	ctx context.Context, g *Gateway, plan func(proto.TenantID, Request) (Plan, error), req Request,
+) (*Page, error) {
+	p, err := plan(Principal(ctx).Tenant(), req)
+	if err == nil {
+		err = g.run(ctx, p)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return p.Response(), nil
+}
+
+// checkCursorBranch refuses a consumer's Commit from an earlier branch, which could move its cursor past new records. An
+// earlier attempt may have survived. Consumers of all releases load their cursor again after an unknown outcome.
+func (g *Gateway) checkCursorBranch(ctx context.Context, req *vipkvpb.CommitRequest) error {
+	if len(req.Cursor) == 0 {
+		return nil
+	}
+	outdated, err := g.outdated(ctx, req.RequestId)
+	if outdated {
+		err = rpcerr.Ambiguous("the batch was read before a promotion, recovery or replacement; load the cursor again")
+	}
+	return err
+}
+
+// branchedAt returns ChangesResponse.branched_at for a token that the hub has accepted.
+func branchedAt(b branch.Branch, token []byte) uint64 {
+	if b.At != 0 && watch.IssuedBefore(token, proto.Timestamp(b.At)) {
+		return b.At
+	}
+	return 0
+}
