@@ -13,9 +13,9 @@ import (
 
 // This file has the node's side of package site.
 
-// checkGeneration refuses a caller who has been served by a newer primary of its tenant.
+// checkGeneration refuses a caller who has been served by a newer primary of its tenant, or whose principal is a standby's.
 func (s *Share) checkGeneration() error {
-	if own := s.Principal.Generation(); own != 0 && own < s.call.Generation {
+	if own := s.Principal.Generation(); own != 0 && own < s.call.Generation || s.Principal.Elsewhere() {
 		return rpcerr.NotPrimary(own)
 	}
 	return nil
