@@ -81,6 +81,7 @@ paths:
         - *limit
         - *reverse
         - &annotations {name: annotations, in: query, schema: *bool, description: Include annotations.}
+        - &epoch {name: epoch, in: query, schema: *text, description: The epoch that the stream must have.}
       responses:
         "200":
           description: One page.
@@ -92,6 +93,7 @@ paths:
                   records: {type: array, items: &record {$ref: "#/components/schemas/PlainRecord"}}
                   lastSeq: *u64
                   floorSeq: *u64
+                  epoch: *text
                   more: *bool
                   annotation: &annotation {$ref: "#/components/schemas/PlainAnnotation"}
         default: *error
@@ -101,17 +103,18 @@ paths:
       parameters:
         - &clientId {name: clientId, in: query, schema: *text, description: A record with the same id is not appended again for 10 minutes.}
         - {name: expectLastSeq, in: query, schema: *u64}
+        - *epoch
         - *once
       requestBody: {content: *raw}
       responses:
         "200":
           description: Appended.
-          content: &appended {application/json: {schema: {type: object, properties: {seq: *u64, version: *u64, duplicate: *bool}}}}
+          content: &appended {application/json: {schema: {type: object, properties: {seq: *u64, version: *u64, duplicate: *bool, epoch: *text}}}}
         default: *error
     delete:
       operationId: deleteStream
       tags: [plain]
-      parameters: [*once]
+      parameters: [*epoch, *once]
       responses:
         "200":
           description: Deleted, or it did not exist.
@@ -190,6 +193,7 @@ paths:
         - *limit
         - *reverse
         - {name: changedAfter, in: query, schema: *u64, description: "Only messages sent, edited or recalled after this at of an inbox."}
+        - *epoch
         - *annotations
       responses:
         "200":
@@ -218,6 +222,7 @@ paths:
       parameters:
         - *user
         - &seq {name: seq, in: query, required: true, schema: *u64, description: The number of a message that the user has sent.}
+        - *epoch
         - {name: If-Match, in: header, required: true, schema: *text, description: The version of the message in quotes.}
         - *once
       requestBody: {content: *raw}
@@ -230,7 +235,7 @@ paths:
     delete:
       operationId: recallMessage
       tags: [plain]
-      parameters: [*user, *seq, *once]
+      parameters: [*user, *seq, *epoch, *once]
       responses: *amended
   /v1/annotations/{name}:
     parameters: *name
@@ -240,6 +245,7 @@ paths:
       parameters: &annotate
         - {name: user, in: query, schema: *text, description: "Default: the user of the token, or else the application."}
         - {name: seq, in: query, required: true, schema: *u64, description: "The number of a message, or 0 for the conversation."}
+        - *epoch
         - {name: imported, in: query, schema: *bool, description: The user need not be a member. Not with a user's token.}
         - {name: If-Match, in: header, schema: *text, description: The version of the annotation in quotes.}
         - {name: If-None-Match, in: header, schema: {type: string, enum: ["*"]}, description: The annotation must not exist.}
@@ -275,7 +281,7 @@ paths:
       parameters:
         - *user
         - {name: seq, in: query, schema: *u64, description: "The last message that the user has read. Default: the newest."}
-        - {name: epoch, in: query, schema: *text, description: The epoch that the conversation must have.}
+        - *epoch
       responses:
         "200":
           description: The read cursor is at least at seq.

@@ -15,7 +15,7 @@ func decodeAnnotationTarget(x *exchange, r *vipkvpb.AnnotateRequest) error {
 	if r.Stream, r.User, r.Seq, r.RequestId = []byte(x.name), o.unicode("user"), o.number("seq", 64), o.requestID(); o.query.Get("seq") == "" {
 		o.refuse("seq", "must be the number of a message, or 0 for the conversation itself")
 	}
-	r.Imported = o.flag("imported")
+	r.Imported, r.ExpectEpoch = o.flag("imported"), o.token("epoch")
 	if version, absent := o.ifVersion(), o.ifAbsent(); absent && version != 0 {
 		o.refuse(ifMatch, "cannot be combined with If-None-Match")
 	} else if absent || version != 0 {

@@ -75,7 +75,7 @@ func decodeSend(x *exchange, r *vipkvpb.SendRequest) (err error) {
 
 func encodeSend(x *exchange, r *vipkvpb.SendResponse) ([]byte, error) {
 	x.version = r.Version
-	return encodeAppend(x, &vipkvpb.AppendResponse{FirstSeq: r.Seq, Version: r.Version, Duplicate: r.Duplicate})
+	return encodeAppend(x, &vipkvpb.AppendResponse{FirstSeq: r.Seq, Epoch: r.Epoch, Version: r.Version, Duplicate: r.Duplicate})
 }
 
 func decodeEdit(x *exchange, r *vipkvpb.AmendRequest) (err error) {
@@ -98,6 +98,7 @@ func decodeAmend(x *exchange, r *vipkvpb.AmendRequest) {
 	if r.Stream, r.User, r.Seq, r.RequestId = []byte(x.name), o.unicode("user"), o.number("seq", 64), o.requestID(); r.Seq == 0 {
 		o.refuse("seq", "must be the number of a message")
 	}
+	r.ExpectEpoch = o.token("epoch")
 }
 
 func encodeAmend(x *exchange, r *vipkvpb.AmendResponse) ([]byte, error) {
@@ -112,7 +113,7 @@ func decodeHistory(x *exchange, r *vipkvpb.HistoryRequest) error {
 	o := &x.options
 	r.Stream, r.User, r.AfterSeq, r.BeforeSeq = []byte(x.name), o.unicode("user"), o.number("after", 64), o.number("before", 64)
 	r.Limit, r.Reverse, r.ChangedAfter = uint32(o.number("limit", 32)), o.flag("reverse"), o.number("changedAfter", 64)
-	r.Annotations = o.flag("annotations")
+	r.Annotations, r.ExpectEpoch = o.flag("annotations"), o.token("epoch")
 	return nil
 }
 

@@ -28,6 +28,7 @@ func decodeAppend(x *exchange, r *vipkvpb.AppendRequest) error {
 	if last := o.number("expectLastSeq", 64); o.query.Has("expectLastSeq") {
 		r.ExpectLastSeq = &last
 	}
+	r.ExpectEpoch = o.token("epoch")
 	body, err := x.readValue()
 	r.Stream, r.RequestId, r.Records = []byte(x.name), o.requestID(), []*vipkvpb.Record{{ClientId: clientID, Body: body}}
 	return err
@@ -38,11 +39,12 @@ func encodeAppend(_ *exchange, r *vipkvpb.AppendResponse) ([]byte, error) {
 		Seq       uint64 `json:"seq,string"`
 		Version   uint64 `json:"version,string"`
 		Duplicate bool   `json:"duplicate"`
-	}{r.FirstSeq, r.Version, r.Duplicate})
+		Epoch     string `json:"epoch,omitempty"`
+	}{r.FirstSeq, r.Version, r.Duplicate, encodeToken(r.Epoch)})
 }
 
 func decodeDeleteStream(x *exchange, r *vipkvpb.DeleteStreamRequest) error {
-	r.Stream, r.RequestId = []byte(x.name), x.options.requestID()
+	r.Stream, r.ExpectEpoch, r.RequestId = []byte(x.name), x.options.token("epoch"), x.options.requestID()
 	return nil
 }
 
@@ -57,6 +59,7 @@ func decodeRead(x *exchange, r *vipkvpb.ReadRequest) error {
 	o := &x.options
 	r.Stream, r.AfterSeq, r.BeforeSeq = []byte(x.name), o.number("after", 64), o.number("before", 64)
 	r.Limit, r.Reverse, r.Annotations = uint32(o.number("limit", 32)), o.flag("reverse"), o.flag("annotations")
+	r.ExpectEpoch = o.token("epoch")
 	o.text("since") // seekTimes has turned both into x.bounds
 	o.text("until")
 	if r.BeforeSeq != 0 {
@@ -106,7 +109,8 @@ func encodeRead(_ *exchange, r *vipkvpb.ReadResponse) ([]byte, error) {
 		FloorSeq   uint64      `json:"floorSeq,string"`
 		More       bool        `json:"more"`
 		Annotation *annotation `json:"annotation,omitempty"`
-	}{recordsOf(r.Records), r.Head.GetLastSeq(), r.Head.GetFloorSeq(), r.More, annotationOf(r.Annotation)})
+		Epoch      string      `json:"epoch,omitempty"`
+	}{recordsOf(r.Records), r.Head.GetLastSeq(), r.Head.GetFloorSeq(), r.More, annotationOf(r.Annotation), encodeToken(r.Head.GetEpoch())})
 }
 
 func decodeList(x *exchange, r *vipkvpb.ListRequest) error {
