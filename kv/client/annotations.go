@@ -41,7 +41,7 @@ type Annotated struct {
 // record. It fails with *rpcerr.TooLargeError if the record would have more than 1,000 annotations, or 256 KiB of them.
 func (c *Client) Annotate(ctx context.Context, stream, user string, seq uint64, value []byte, o AnnotateOptions) (Annotated, error) {
 	req := &vipkvpb.AnnotateRequest{Stream: []byte(stream), User: user, Seq: seq, Value: value, IfVersion: o.IfVersion,
-		Imported: o.Imported, RequestId: requestID(o.RequestID)}
+		Imported: o.Imported, ExpectEpoch: c.epoch.of(stream, nil), RequestId: requestID(o.RequestID)}
 	res, err := callConversations(ctx, c, vipkvpb.ConversationsClient.Annotate, req,
 		call{name: "annotate", key: streamRoutingKey(stream), writes: true})
 	if err != nil {

@@ -98,6 +98,8 @@ type Client struct {
 	// administers is set only in an Admin's copy of the Client. Its calls may take long, so with one endpoint their
 	// attempts have no limit.
 	administers bool
+	// epoch is set only in the result of InEpoch.
+	epoch *streamEpoch
 	// credentialErr, if set, is returned by every call. WithCredential sets it if the credential is malformed or
 	// belongs to another cluster.
 	credentialErr error

@@ -43,8 +43,8 @@ type ConsumeOptions struct {
 	// OnFailure says what to do if the consumer's function fails. nil: return its error.
 	OnFailure *FailurePolicy
 	// Warn, if not nil, is called when the consumer goes on without its promise: with an error that wraps
-	// ErrNotRegistered, or with the error that Resync has passed over. Without Warn, a consumer that has asked for a Hold
-	// fails with ErrNotRegistered.
+	// ErrNotRegistered or ErrBranched, or with the error that Resync has passed over. Without Warn, a consumer that has asked
+	// for a Hold fails with ErrNotRegistered.
 	Warn func(error)
 }
 
@@ -94,6 +94,9 @@ func (r *changeReader) step(ctx context.Context) error {
 	}
 	if b.Resynced != nil {
 		return r.resync(ctx, b.Token, b.Resynced)
+	}
+	if b.BranchedAt != 0 {
+		r.warnOfBranch(fmt.Sprint("after the promotion at ", b.BranchedAt))
 	}
 	changes := slices.DeleteFunc(b.Changes, func(ch Change) bool { return bytes.Equal(ch.Key, r.o.Cursor) })
 	switch {
@@ -158,6 +161,8 @@ type consumer struct {
 	gapAt uint64
 	// verified is true if ConsumeRecords has found the position in its stream since the cursor was loaded.
 	verified bool
+	// branch is the last argument of warnOfBranch.
+	branch string
 
 	registration
 	narrowedTo int // the limit while the consumer looks for the change that fails; 0: it does not
@@ -168,6 +173,14 @@ func (cs *consumer) now() time.Time { return cs.c.opts.World.Now() }
 func (cs *consumer) warn(err error) {
 	if cs.o.Warn != nil {
 		cs.o.Warn(err)
+	}
+}
+
+// warnOfBranch reports a branch once. It precedes the branch's first batch, so a consumer that stops in between is told again.
+func (cs *consumer) warnOfBranch(which string) {
+	if which != cs.branch {
+		cs.branch = which
+		cs.warn(fmt.Errorf("the consumer %q goes on %s: %w", cs.o.Cursor, which, ErrBranched))
 	}
 }
 

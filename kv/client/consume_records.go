@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/branch"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -20,7 +21,8 @@ const recheckAfter = 250 * time.Millisecond
 // ConsumeRecords is like Consume for the records of one stream, without their later edits. Its cursor holds a record's
 // number, so it needs no hold, and can be stopped for as long as the stream keeps its records. If records were truncated
 // before it has seen them, it fails with *rpcerr.BelowFloorError. It fails with *rpcerr.GapError if the stream was
-// deleted. After a restore or recovery it continues, if the stream still has the last record that it has processed.
+// deleted. After a restore or recovery it continues, if the stream still has the last record that it has processed. It
+// then warns with ErrBranched, as after a promotion.
 func (c *Client) ConsumeRecords(ctx context.Context, stream string, o ConsumeOptions, f func(tx *Tx, records []Record) error) error {
 	cs := &consumer{c: c, o: o, target: Stream(stream), records: true}
 	return cs.run(ctx, &recordReader{consumer: cs, stream: stream, f: f})
@@ -65,7 +67,7 @@ func (r *recordReader) step(ctx context.Context) error {
 	return r.await(ctx)
 }
 
-// read returns the records after the consumer's position. restored is true if the stream is a copy of the one that the
+// read returns the records after the consumer's position. restored is true if the stream is a copy or a branch of the one that the
 // position names.
 func (r *recordReader) read(ctx context.Context) (page ReadPage, restored bool, err error) {
 	after, epoch, start, err := parseRecordCursor(r.position)
@@ -73,16 +75,19 @@ func (r *recordReader) read(ctx context.Context) (page ReadPage, restored bool, 
 		return page, false, err
 	}
 	page, err = r.c.Read(ctx, r.stream, ReadOptions{After: after, Limit: r.limit()})
+	saved, _ := hex.DecodeString(epoch) // a damaged one is that of no stream
+	restored = epoch != "" && !bytes.Equal(saved, page.Head.Epoch)
 	switch {
 	case err != nil:
 	case start != nil && page.Head.FloorSeq > 1:
 		err = r.c.checkFirstRecord(ctx, r.stream, start, page.Head.FloorSeq)
-	case epoch != "" && epoch != hex.EncodeToString(page.Head.Epoch):
-		restored, err = true, r.checkLast(ctx, after, page.Head)
-	case epoch != "" && (after > page.Head.LastSeq || !r.verified && after >= page.Head.FloorSeq): // a recovery keeps the epoch
+	case restored && !branch.SameStream(saved, page.Head.Epoch),
+		epoch != "" && (after > page.Head.LastSeq || (restored || !r.verified) && after >= page.Head.FloorSeq): // older releases keep the epoch
 		err = r.checkLast(ctx, after, page.Head)
 	}
-	r.verified = err == nil
+	if r.verified = err == nil; r.verified && restored {
+		r.warnOfBranch(fmt.Sprintf("after record %d in the epoch %x", after, page.Head.Epoch))
+	}
 	return page, restored, err
 }
 

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"math"
@@ -59,7 +60,7 @@ func (c *Client) Recall(ctx context.Context, stream, user string, seq uint64) (v
 }
 
 func (c *Client) amend(ctx context.Context, name string, req *vipkvpb.AmendRequest) (version uint64, err error) {
-	req.RequestId = requestID(RequestID{})
+	req.RequestId, req.ExpectEpoch = requestID(RequestID{}), c.epoch.of(string(req.Stream), nil)
 	res, err := callConversations(ctx, c, vipkvpb.ConversationsClient.Amend, req,
 		call{name: name, key: streamRoutingKey(string(req.Stream)), writes: true})
 	return res.GetVersion(), err
@@ -79,7 +80,8 @@ type Marked struct {
 // MarkRead raises a member's read cursor to seq, and never lowers it. A number above the conversation's last one, such
 // as math.MaxUint64, marks everything as read.
 func (c *Client) MarkRead(ctx context.Context, stream, user string, seq uint64, o MarkReadOptions) (Marked, error) {
-	req := &vipkvpb.MarkReadRequest{Stream: []byte(stream), User: user, Seq: seq, Epoch: o.ExpectEpoch}
+	req := &vipkvpb.MarkReadRequest{Stream: []byte(stream), User: user, Seq: seq, Epoch: c.epoch.of(stream, o.ExpectEpoch),
+		RequestId: requestID(RequestID{})}
 	res, err := callConversations(ctx, c, vipkvpb.ConversationsClient.MarkRead, req,
 		call{name: "mark as read", key: streamRoutingKey(stream), writes: true})
 	return Marked{ReadSeq: res.GetReadSeq(), Unread: res.GetUnread()}, err
@@ -119,7 +121,8 @@ func (c *Client) HistoryPage(ctx context.Context, stream, user string, o History
 		return HistoryPage{}, rpcerr.Invalid("limit", "is negative")
 	}
 	req := &vipkvpb.HistoryRequest{Stream: []byte(stream), User: user, AfterSeq: o.After, BeforeSeq: o.Before, Reverse: o.Reverse,
-		Limit: clampUint32(o.Limit), MaxBytes: clampUint32(o.MaxBytes), ChangedAfter: o.ChangedAfter, Annotations: o.Annotations}
+		Limit: clampUint32(o.Limit), MaxBytes: clampUint32(o.MaxBytes), ChangedAfter: o.ChangedAfter, Annotations: o.Annotations,
+		ExpectEpoch: c.epoch.of(stream, nil)}
 	res, err := callConversations(ctx, c, vipkvpb.ConversationsClient.History, req, call{name: "read history", key: streamRoutingKey(stream)})
 	if err != nil {
 		return HistoryPage{}, err
@@ -143,10 +146,13 @@ func (c *Client) HistoryPage(ctx context.Context, stream, user string, o History
 
 // History yields the records of all pages of HistoryPage. The iteration ends after the first error.
 func (c *Client) History(ctx context.Context, stream, user string, o HistoryOptions) iter.Seq2[Record, error] {
-	return paged(o, func(o HistoryOptions) ([]Record, *HistoryOptions, error) {
-		page, err := c.HistoryPage(ctx, stream, user, o)
-		return page.Records, page.Next, err
-	})
+	return func(yield func(Record, error) bool) {
+		var epoch pagesEpoch
+		paged(o, func(o HistoryOptions) ([]Record, *HistoryOptions, error) {
+			page, err := c.HistoryPage(ctx, stream, user, o)
+			return page.Records, page.Next, cmp.Or(err, epoch.check(stream, page.Head))
+		})(yield)
+	}
 }
 
 // paged yields the items of all pages, from the one that the options first select. read returns a page's items, and the

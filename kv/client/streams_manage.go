@@ -17,7 +17,7 @@ import (
 // record, the call fails with the status code NotFound.
 func (c *Client) Replace(ctx context.Context, stream string, r Record) (version uint64, err error) {
 	req := &vipkvpb.ReplaceRequest{
-		Stream: []byte(stream), Seq: r.Seq, Body: r.Body, IfVersion: r.Version,
+		Stream: []byte(stream), Seq: r.Seq, Body: r.Body, IfVersion: r.Version, ExpectEpoch: c.epoch.of(stream, nil),
 		RequestId: requestID(RequestID{}),
 	}
 	var res *vipkvpb.ReplaceResponse
@@ -34,9 +34,9 @@ func (c *Client) Replace(ctx context.Context, stream string, r Record) (version 
 func (c *Client) Redact(
 	ctx context.Context, stream string, seq uint64,
 ) (version uint64, err error) {
-	req := &vipkvpb.RedactRequest{Stream: []byte(stream), Seq: seq}
+	req := &vipkvpb.RedactRequest{Stream: []byte(stream), Seq: seq, ExpectEpoch: c.epoch.of(stream, nil), RequestId: requestID(RequestID{})}
 	var res *vipkvpb.RedactResponse
-	err = c.do(ctx, call{name: "redact", key: streamRoutingKey(stream), writes: true,
+	err = c.do(ctx, call{name: "redact", key: streamRoutingKey(stream), writes: true, request: req,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			res, err = vipkvpb.NewStreamsClient(conn).Redact(ctx, req, opts...)
 			return err

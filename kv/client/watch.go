@@ -130,6 +130,8 @@ type Batch struct {
 	More bool
 	// Resynced is the gap that ChangesOptions.Resync has passed over, or nil.
 	Resynced *rpcerr.GapError
+	// BranchedAt is the timestamp of a promotion, if the token was a consumer's from before it. See ErrBranched.
+	BranchedAt uint64
 }
 
 // WatchOptions says where a watch begins. The zero value begins now.
@@ -176,7 +178,7 @@ func (c *Client) Changes(ctx context.Context, t Target, o ChangesOptions) (Batch
 	if err != nil {
 		return Batch{}, err
 	}
-	b := Batch{Changes: changesOf(res.Changes), Token: res.Token, Resolved: res.Resolved, More: res.More}
+	b := Batch{Changes: changesOf(res.Changes), Token: res.Token, Resolved: res.Resolved, More: res.More, BranchedAt: res.BranchedAt}
 	if res.Resynced != nil {
 		b.Resynced = &rpcerr.GapError{Gap: res.Resynced}
 	}
@@ -265,7 +267,7 @@ func isReplacing(err error) bool {
 // An append makes the stream again, with a new epoch. While the history of the deleted stream is kept, the numbers of
 // the new one continue after the old ones.
 func (c *Client) DeleteStream(ctx context.Context, stream string, expectEpoch []byte) (version uint64, err error) {
-	req := &vipkvpb.DeleteStreamRequest{Stream: []byte(stream), ExpectEpoch: expectEpoch, RequestId: requestID(RequestID{})}
+	req := &vipkvpb.DeleteStreamRequest{Stream: []byte(stream), ExpectEpoch: c.epoch.of(stream, expectEpoch), RequestId: requestID(RequestID{})}
 	err = c.do(ctx, call{name: "delete stream", key: streamRoutingKey(stream), writes: true, request: req,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
 			res, err := vipkvpb.NewStreamsClient(conn).DeleteStream(ctx, req, opts...)

@@ -71,6 +71,8 @@ export interface ChangesPage extends Batch {
   more: boolean
   /** The gap that `resync` has passed over. */
   resynced: GapError | undefined
+  /** The timestamp of a promotion, if the token was a consumer's from before it. */
+  branchedAt?: bigint | undefined
 }
 
 /** @internal */
@@ -132,5 +134,6 @@ export async function readChanges(caller: Caller, target: pb.WatchTarget, option
   return {
     changes: page.changes.map(changeOf), token: Buffer.from(page.token), resolved: page.resolved, more: page.more,
     resynced: page.resynced && new GapError(page.resynced.reason),
+    ...page.branchedAt > 0n && { branchedAt: page.branchedAt },
   }
 }

@@ -6,6 +6,8 @@ import { type RecordsPage, Streams } from './streams.js'
 
 /** From this age on, a batch may have outlasted the replacement of its tenant. */
 const recheckMs = 250
+/** The length of the first part of an epoch, which a promotion or a recovery keeps. */
+const streamBytes = 8
 
 function positionAt(seq: number, head: Head): Buffer {
   return Buffer.from(`${seq}/${head.epoch.toString('hex')}`)
@@ -65,15 +67,17 @@ export class RecordConsumer extends Consumer<StreamRecord> {
     return { seq: Number(seq), [at ? 'start' : 'epoch']: hex ? Buffer.from(hex, 'hex') : undefined }
   }
 
-  /** Returns the records after the position. `restored` means that the stream is a copy of the one that the position names. */
+  /** Returns the records after the position. `restored` means that the stream is a copy or a branch of the one that the position names. */
   async #read(): Promise<RecordsPage & { restored: boolean }> {
     const { seq, epoch, start } = this.#parse()
     const page = await this.#streams.read(this.#stream, { after: seq, limit: this.limit, ...this.#calling }), { head } = page
     const restored = epoch !== undefined && !epoch.equals(head.epoch)
+    const otherStream = restored && !epoch.subarray(0, streamBytes).equals(head.epoch.subarray(0, streamBytes))
     if (start && head.floorSeq > 1) await this.#checkFirst(start, head.floorSeq)
-    // A recovery keeps the epoch.
-    else if (restored || epoch && (seq > head.lastSeq || !this.#verified && seq >= head.floorSeq)) await this.#checkLast(seq, head)
+    // A recovery by an older release keeps the epoch.
+    else if (otherStream || epoch && (seq > head.lastSeq || (restored || !this.#verified) && seq >= head.floorSeq)) await this.#checkLast(seq, head)
     this.#verified = true
+    if (restored) this.warnOfBranch(`after record ${seq} in the epoch ${head.epoch.toString('hex')}`)
     return { ...page, restored }
   }
 

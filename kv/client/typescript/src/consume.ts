@@ -25,7 +25,8 @@ export interface ConsumeOptions extends args.CallOptions {
   /** What to do if the function throws. Default: end with its error. */
   onFailure?: FailurePolicy | undefined
   /**
-   * Called when the consumer goes on after a gap, or although the cluster has not registered it. Default:
+   * Called when the consumer goes on after a gap, or although the cluster has not registered it. After a promotion, a recovery
+   * or a restore, the `cause` has the name BranchWarning: effects outside the store may be those of lost changes. Default:
    * process.emitWarning; a consumer with `holdMs` then fails if it is not registered.
    */
   onWarning?: ((warning: Error) => void) | undefined
@@ -73,6 +74,7 @@ export abstract class Consumer<T> {
   #gapAt = 0n
   #renewAt = 0
   #warnedUnregistered = false
+  #branch = ''
   /** The limit while the consumer looks for the change that fails; 0 if it does not. */
   #narrowedTo = 0
 
@@ -261,6 +263,14 @@ export abstract class Consumer<T> {
     return this.#gapAt === this.version && this.position === this.#saved
   }
 
+  /** Reports a branch once. It precedes the branch's first batch, so a consumer that stops in between is told again. */
+  protected warnOfBranch(which: string): void {
+    if (which === this.#branch) return
+    this.#branch = which
+    const cause = new Error("the tenant's history has branched, so changes that were delivered may be lost, and new records may have their numbers")
+    this.#warn(`goes on ${which}`, Object.assign(cause, { name: 'BranchWarning' }))
+  }
+
   #warn(what: string, cause: Error): void {
     const warning = new Error(`the consumer "${this.cursor.toString()}" ${what}: ${cause.message}`, { cause })
     if (this.o.onWarning) this.o.onWarning(warning)
@@ -279,6 +289,7 @@ export class ChangeConsumer extends Consumer<AnyChange> {
     const waitMs = version !== 0n && savedAt !== undefined && !this.#midway ? Math.min(pollMs, this.saveIntervalMs()) : 0
     const page = await this.changes({ token: this.position, initialState, limit, waitMs, resync: this.mayResync() })
     if (page.resynced) return this.resync(page.token, page.resynced)
+    if (page.branchedAt) this.warnOfBranch(`after the promotion at ${page.branchedAt}`)
     const changes = page.changes.filter((change) => !('key' in change && change.key.equals(this.cursor)))
     const due = savedAt === undefined || (this.#midway && !page.more) || performance.now() - savedAt >= this.saveIntervalMs()
     if (due || changes.length > 0) this.#midway = page.more

@@ -48,7 +48,7 @@ export interface ImportedRecord {
   timeMs?: number | undefined
 }
 
-export interface AnnotateOptions extends args.WriteOptions {
+export interface AnnotateOptions extends args.WriteOptions, r.EpochOptions {
   /** Write only if the annotation has this version. `0n`: it must not exist. */
   ifVersion?: bigint | undefined
   /** For history from another system: the user need not be a member. It needs the rights of `importRecords`. */
@@ -135,16 +135,17 @@ export class Conversations {
   }
 
   /** Replaces the body of the member's own message, if that still has the given version, and returns the new version. */
-  async edit(stream: string, user: string, message: { seq: number, version: bigint }, body: args.Data, options?: args.WriteOptions): Promise<bigint> {
-    const { signal, requestId = {} } = args.fields(options, writing)
-    const request = { ...who(stream, user), ...r.recordRef(message), body: args.data(body, 'body'), requestId }
+  async edit(stream: string, user: string, message: { seq: number, version: bigint }, body: args.Data, options?: args.WriteOptions & r.EpochOptions): Promise<bigint> {
+    const { signal, requestId = {}, expectEpoch } = args.fields(options, { expectEpoch: args.opaque, ...writing })
+    const request = { ...who(stream, user), ...r.recordRef(message), body: args.data(body, 'body'), expectEpoch, requestId }
     return (await this.#caller.call(Service.method.amend, request, { signal })).version
   }
 
   /** Deletes the body of the member's own message forever, and returns the new version. */
-  async recall(stream: string, user: string, seq: number, options?: args.CallOptions): Promise<bigint> {
-    const request = { ...who(stream, user), seq: args.wide(seq, 'seq'), redact: true, requestId: {} }
-    return (await this.#caller.call(Service.method.amend, request, args.fields(options, calling))).version
+  async recall(stream: string, user: string, seq: number, options?: args.CallOptions & r.EpochOptions): Promise<bigint> {
+    const { signal, expectEpoch } = args.fields(options, { expectEpoch: args.opaque, ...calling })
+    const request = { ...who(stream, user), seq: args.wide(seq, 'seq'), redact: true, expectEpoch, requestId: {} }
+    return (await this.#caller.call(Service.method.amend, request, { signal })).version
   }
 
   /**
@@ -153,7 +154,7 @@ export class Conversations {
    * may then be 0, for the conversation itself.
    */
   async annotate(stream: string, user: string, seq: number, value: args.Data, options?: AnnotateOptions): Promise<Written> {
-    const { signal, requestId = {}, ...o } = args.fields(options, { ifVersion: args.versionOrZero, imported: args.flag, ...writing })
+    const { signal, requestId = {}, ...o } = args.fields(options, { ifVersion: args.versionOrZero, imported: args.flag, expectEpoch: args.opaque, ...writing })
     if (options && 'ifVersion' in options && options.ifVersion === undefined) {
       throw invalid('ifVersion', 'is undefined; leave it out to write in any case, or use 0n if the annotation must be missing')
     }
@@ -167,7 +168,7 @@ export class Conversations {
     stream: string, user: string, seq: number, options?: args.CallOptions & { expectEpoch?: Uint8Array | undefined },
   ): Promise<{ readSeq: number, unread: number }> {
     const { signal, expectEpoch } = args.fields(options, { expectEpoch: args.opaque, ...calling })
-    const request = { ...who(stream, user), seq: args.wide(seq === Infinity ? Number.MAX_SAFE_INTEGER : seq, 'seq'), epoch: expectEpoch }
+    const request = { ...who(stream, user), seq: args.wide(seq === Infinity ? Number.MAX_SAFE_INTEGER : seq, 'seq'), epoch: expectEpoch, requestId: {} }
     const { readSeq, unread } = await this.#caller.call(Service.method.markRead, request, { signal })
     return { readSeq: Number(readSeq), unread: Number(unread) }
   }
@@ -183,9 +184,10 @@ export class Conversations {
 
   /** Yields the records of all pages of `historyPage`. */
   async *history(stream: string, user: string, options?: HistoryOptions): AsyncGenerator<r.StreamRecord, void, undefined> {
-    const { limit = Infinity, ...first } = args.fields(options, historyChecks)
+    const { limit = Infinity, ...first } = args.fields(options, historyChecks), checkPage = r.pagesChecker(stream)
     for (let left = limit, o: HistoryOptions | undefined = first; o && left > 0;) {
       const page: HistoryPage = await this.historyPage(stream, user, { ...o, limit: Math.min(left, 1000) })
+      checkPage(page.head)
       yield* page.records
       left -= page.records.length
       o = page.next

@@ -18,7 +18,7 @@ export {
 export type { FollowOptions } from './follow.js'
 export type { AddOptions, Counted, DeleteOptions, PutOptions, ReadOptions } from './keys.js'
 export type { Item, ScanOptions, Span } from './reads.js'
-export type { Append, Appended, Expectations, Head, Member, NewRecord, StreamRecord } from './records.js'
+export type { Append, Appended, EpochOptions, Expectations, Head, Member, NewRecord, StreamRecord } from './records.js'
 export type { AppendOptions, RecordsOptions, RecordsPage, Streams } from './streams.js'
 export { FollowState, type SyncPosition, SyncState } from './sync-state.js'
 export type { SyncOptions, Update } from './sync.js'

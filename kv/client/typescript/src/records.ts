@@ -2,6 +2,7 @@
 import { create } from '@bufbuild/protobuf'
 import { type Annotation, annotationOf } from './annotations.js'
 import * as args from './args.js'
+import { StreamConflictError } from './errors.js'
 import type * as conversations from './gen/vipkv/v1/conversations_pb.js'
 import * as pb from './gen/vipkv/v1/streams_pb.js'
 import { timeOf } from './pool.js'
@@ -151,4 +152,20 @@ export function textOf(bytes: Uint8Array): string {
 /** @internal Takes the number and the version from a record that was read or sent. */
 export function recordRef(record: { seq: number, version: bigint } | undefined): { seq: bigint, ifVersion: bigint } {
   return { seq: args.wide(record?.seq, 'record.seq'), ifVersion: args.version(record?.version, 'record.version') }
+}
+
+/** The option of the calls that name records by their numbers. */
+export interface EpochOptions {
+  /** The `head.epoch` in which the numbers were read. If the stream has another one, the error is a StreamConflictError. */
+  expectEpoch?: Uint8Array | undefined
+}
+
+/** @internal Returns a function that throws if a page does not continue the earlier ones. A deletion only ends the iteration. */
+export function pagesChecker(stream: string): (head: Head) => void {
+  let first: Buffer | undefined
+  return ({ exists, epoch, lastSeq }) => {
+    if (!exists || epoch.equals(first ??= epoch)) return
+    throw Object.assign(new StreamConflictError('the stream has got another epoch between two pages; read it again'),
+      { stream: streamName(stream), lastSeq, epoch, duplicateSeq: 0 })
+  }
 }

@@ -11,7 +11,7 @@ export interface AppendOptions extends r.Expectations, args.WriteOptions {
   rememberMs?: number | undefined
 }
 
-export interface RecordsOptions extends args.CallOptions {
+export interface RecordsOptions extends args.CallOptions, r.EpochOptions {
   /** Only records with greater numbers. */
   after?: number | undefined
   /** Only records with smaller numbers. */
@@ -37,7 +37,8 @@ const calling = { signal: args.signal }
 const writing = { signal: args.signal, requestId: args.requestId }
 /** @internal The cluster takes `before: 0` for no bound, so 0 is refused. */
 export const recordsChecks = {
-  after: args.natural, before: args.between(1, Number.MAX_SAFE_INTEGER), reverse: args.flag, limit: args.natural, annotations: args.flag, ...calling,
+  after: args.natural, before: args.between(1, Number.MAX_SAFE_INTEGER), reverse: args.flag, limit: args.natural, annotations: args.flag,
+  expectEpoch: args.opaque, ...calling,
 }
 
 /** The calls on streams, which are sequences of numbered records. */
@@ -79,9 +80,10 @@ export class Streams {
 
   /** Yields the records of all pages. */
   async *records(stream: string, options?: RecordsOptions): AsyncGenerator<r.StreamRecord, void, undefined> {
-    const { limit = Infinity, ...o } = args.fields(options, recordsChecks)
+    const { limit = Infinity, ...o } = args.fields(options, recordsChecks), checkPage = r.pagesChecker(stream)
     for (let left = limit; left > 0;) {
-      const { records, more } = await this.read(stream, { ...o, limit: Math.min(left, 1000) }), last = records.at(-1)?.seq
+      const { records, head, more } = await this.read(stream, { ...o, limit: Math.min(left, 1000) }), last = records.at(-1)?.seq
+      checkPage(head)
       yield* records
       if (!more || last === undefined) return
       left -= records.length
@@ -145,22 +147,24 @@ export class Streams {
   }
 
   /** Replaces the body of a record that still has the given version, and returns the new version. */
-  async replace(stream: string, record: { seq: number, version: bigint }, body: args.Data, options?: args.WriteOptions): Promise<bigint> {
-    const { signal, requestId = {} } = args.fields(options, writing)
-    const request = { stream: r.streamName(stream), ...r.recordRef(record), body: args.data(body, 'body'), requestId }
+  async replace(stream: string, record: { seq: number, version: bigint }, body: args.Data, options?: args.WriteOptions & r.EpochOptions): Promise<bigint> {
+    const { signal, requestId = {}, expectEpoch } = args.fields(options, { expectEpoch: args.opaque, ...writing })
+    const request = { stream: r.streamName(stream), ...r.recordRef(record), body: args.data(body, 'body'), expectEpoch, requestId }
     return (await this.#caller.call(Service.method.replace, request, { signal })).version
   }
 
   /** Deletes the body of a record forever, and returns the new version. */
-  async redact(stream: string, seq: number, options?: args.CallOptions): Promise<bigint> {
-    const request = { stream: r.streamName(stream), seq: args.wide(seq, 'seq') }
-    return (await this.#caller.call(Service.method.redact, request, args.fields(options, calling))).version
+  async redact(stream: string, seq: number, options?: args.CallOptions & r.EpochOptions): Promise<bigint> {
+    const { signal, expectEpoch } = args.fields(options, { expectEpoch: args.opaque, ...calling })
+    const request = { stream: r.streamName(stream), seq: args.wide(seq, 'seq'), expectEpoch, requestId: {} }
+    return (await this.#caller.call(Service.method.redact, request, { signal })).version
   }
 
   /** Deletes the records before a number, and returns the first number that can be read. */
-  async truncate(stream: string, beforeSeq: number, options?: args.CallOptions): Promise<number> {
-    const request = { stream: r.streamName(stream), beforeSeq: args.wide(beforeSeq, 'beforeSeq') }
-    return Number((await this.#caller.call(Service.method.truncate, request, args.fields(options, calling))).floorSeq)
+  async truncate(stream: string, beforeSeq: number, options?: args.CallOptions & r.EpochOptions): Promise<number> {
+    const { signal, expectEpoch } = args.fields(options, { expectEpoch: args.opaque, ...calling })
+    const request = { stream: r.streamName(stream), beforeSeq: args.wide(beforeSeq, 'beforeSeq'), expectEpoch, requestId: {} }
+    return Number((await this.#caller.call(Service.method.truncate, request, { signal })).floorSeq)
   }
 
   /** Sets how long an existing stream keeps its records: at least a minute, or 0 for forever. */

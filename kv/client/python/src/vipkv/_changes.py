@@ -134,6 +134,8 @@ class Batch:
     """Only from `changes`: the batch ends before the present."""
     resynced: GapError | None = None
     """Only from `changes`: the gap that `resync` has passed over."""
+    branched_at: int = 0
+    """Only from `changes`: the timestamp of a promotion, if the token was a consumer's from before it."""
 
 
 async def read_changes(caller: Caller, request: pb.ChangesRequest) -> Batch:
@@ -142,4 +144,4 @@ async def read_changes(caller: Caller, request: pb.ChangesRequest) -> Batch:
         request.token = (await caller.read(_CHANGES, pb.ChangesRequest(target=request.target))).token
     page = await caller.read(_CHANGES, request, request.wait_ms)
     resynced = GapError(page.resynced.reason) if page.HasField("resynced") else None
-    return Batch([Change._of(m) for m in page.changes], page.token, page.resolved, page.more, resynced)
+    return Batch([Change._of(m) for m in page.changes], page.token, page.resolved, page.more, resynced, page.branched_at)

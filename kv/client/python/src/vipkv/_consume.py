@@ -82,6 +82,7 @@ class Consumer(ABC):
         self._gap_at = 0
         self._renew_at = -math.inf
         self._warned_unregistered = False
+        self._branch = ""
         self._narrowed_to = 0  # the limit while the consumer looks for the change that fails; 0 if it does not
 
     @abstractmethod
@@ -178,6 +179,13 @@ class Consumer(ABC):
         await self.commit(position)
         self._renew_at = -math.inf
         _log.warning("the consumer %r goes on with what exists, after a gap: %s", self.options.cursor, gap)
+
+    def warn_of_branch(self, which: str) -> None:
+        """Report a branch once. It precedes the branch's first batch, so a consumer that stops in between is told again."""
+        if which != self._branch:
+            self._branch = which
+            why = "the tenant's history has branched, so changes that were delivered may be lost, and new records may have their numbers"
+            _log.warning("the consumer %r goes on %s: %s", self.options.cursor, which, why)
 
     async def deliver(self, position: bytes, batch: Sequence[object], changes: list[Change], check: Check = None) -> None:
         """Commit the effects of a batch together with the position after it, and follow the failure policy.
@@ -284,6 +292,8 @@ class ChangeConsumer(Consumer):
             token=self.position, initial_state=o.initial_state, limit=self.limit(), wait_ms=wait_ms, resync=self.may_resync()
         )
         changes = [change for change in batch.changes if change.key != o.cursor]
+        if batch.branched_at:
+            self.warn_of_branch(f"after the promotion at {batch.branched_at}")
         if batch.resynced:
             await self.resync(batch.token, batch.resynced)
         elif changes:

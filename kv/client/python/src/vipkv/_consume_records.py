@@ -13,6 +13,7 @@ from vipkv._types import Head, time_of
 from vipkv.errors import BelowFloorError, GapError
 
 _RECHECK_SECONDS = 0.25  # from this age on, a batch may have outlasted the replacement of its tenant
+_STREAM_BYTES = 8  # the length of the first part of an epoch, which a promotion or a recovery keeps
 
 
 def _position_at(seq: int, head: Head) -> bytes:
@@ -84,16 +85,20 @@ class RecordConsumer(Consumer):
         return args.moment(time_of(self.version) + 1)
 
     async def _read(self) -> tuple[RecordsPage, bool]:
-        """Return the records after the position, and whether the stream is a copy of the one that the position names."""
+        """Return the records after the position, and whether the stream is a copy or a branch of the one that the position names."""
         seq, epoch, start = self._parse()
         page = await self._streams.read(self._stream, after=seq, limit=self.limit())
         head = page.head
         restored = bool(epoch) and epoch != head.epoch
+        other_stream = restored and epoch[:_STREAM_BYTES] != head.epoch[:_STREAM_BYTES]
+        unverified = restored or not self._verified  # a recovery by an older release keeps the epoch
         if start and head.floor_seq > 1:
             await self._check_first(start, head.floor_seq)
-        elif restored or (epoch and (seq > head.last_seq or (not self._verified and seq >= head.floor_seq))):  # a recovery keeps the epoch
+        elif other_stream or (epoch and (seq > head.last_seq or (unverified and seq >= head.floor_seq))):
             await self._check_last(seq, head)
         self._verified = True
+        if restored:
+            self.warn_of_branch(f"after record {seq} in the epoch {head.epoch.hex()}")
         return page, restored
 
     async def _check_last(self, last: int, head: Head) -> None:

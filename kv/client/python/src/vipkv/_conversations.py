@@ -174,7 +174,17 @@ class AsyncConversations:
         answer = await self._caller.write(_SEND, request)
         return Sent(answer.version, answer.duplicate, answer.seq, answer.epoch)
 
-    async def edit(self, stream: str, user: str, seq: int, body: Data, *, if_version: int, request_id: bytes | None = None) -> int:
+    async def edit(
+        self,
+        stream: str,
+        user: str,
+        seq: int,
+        body: Data,
+        *,
+        if_version: int,
+        request_id: bytes | None = None,
+        expect_epoch: bytes | None = None,
+    ) -> int:
         """Replace the body of the member's own message, if that still has the given version, and return the new version."""
         request = pb.AmendRequest(
             stream=args.stream(stream),
@@ -183,12 +193,19 @@ class AsyncConversations:
             body=args.data(body, "body"),
             if_version=args.whole(if_version, "if_version", 1),
             request_id=args.request_id(request_id),
+            expect_epoch=args.opaque(expect_epoch, "expect_epoch"),
         )
         return (await self._caller.write(_AMEND, request)).version
 
-    async def recall(self, stream: str, user: str, seq: int) -> int:
+    async def recall(self, stream: str, user: str, seq: int, *, expect_epoch: bytes | None = None) -> int:
         """Delete the body of the member's own message forever, and return the new version."""
-        request = pb.AmendRequest(stream=args.stream(stream), user=args.text(user, "user"), seq=args.whole(seq, "seq"), redact=True)
+        request = pb.AmendRequest(
+            stream=args.stream(stream),
+            user=args.text(user, "user"),
+            seq=args.whole(seq, "seq"),
+            redact=True,
+            expect_epoch=args.opaque(expect_epoch, "expect_epoch"),
+        )
         return (await self._caller.write(_AMEND, request)).version
 
     async def annotate(
@@ -201,6 +218,7 @@ class AsyncConversations:
         if_version: int | None = None,
         imported: bool = False,
         request_id: bytes | None = None,
+        expect_epoch: bytes | None = None,
     ) -> t.Written:
         """Set a member's annotation on a record, of at most 256 bytes. An empty value deletes it. No unread count changes.
 
@@ -216,6 +234,7 @@ class AsyncConversations:
             if_version=None if if_version is None else args.whole(if_version, "if_version"),
             imported=imported,
             request_id=args.request_id(request_id),
+            expect_epoch=args.opaque(expect_epoch, "expect_epoch"),
         )
         answer = await self._caller.write(_ANNOTATE, request)
         return t.Written(answer.version, answer.duplicate)
@@ -238,6 +257,7 @@ class AsyncConversations:
         limit: int = 100,
         changed_after: int = 0,
         annotations: bool = False,
+        expect_epoch: bytes | None = None,
     ) -> t.HistoryPage:
         """Return one page of the records that a member may see.
 
@@ -254,6 +274,7 @@ class AsyncConversations:
             limit=args.positive(limit, "limit", 10_000),
             changed_after=args.whole(changed_after, "changed_after"),
             annotations=annotations,
+            expect_epoch=args.opaque(expect_epoch, "expect_epoch"),
         )
         page = await self._caller.read(_HISTORY, request)
         _check_confirmed(annotations, page)
@@ -272,9 +293,10 @@ class AsyncConversations:
         limit: int | None = None,
         changed_after: int = 0,
         annotations: bool = False,
+        expect_epoch: bytes | None = None,
     ) -> AsyncGenerator[t.Record, None]:
         """Yield the records of all pages of `history_page`."""
-        left = args.left(limit)
+        left, epoch = args.left(limit), b""
         while left > 0:
             page = await self.history_page(
                 stream,
@@ -285,7 +307,9 @@ class AsyncConversations:
                 limit=min(left, 1000),
                 changed_after=changed_after,
                 annotations=annotations,
+                expect_epoch=expect_epoch,
             )
+            epoch = page.head._continuing(stream, epoch)
             for record in page.records:
                 yield record
             if page.resume_seq is None:

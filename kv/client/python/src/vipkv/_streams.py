@@ -75,7 +75,15 @@ class AsyncStreams:
         return await batch_append(self._caller, append_messages(appends), args.request_id(request_id))
 
     async def read(
-        self, stream: str, *, after: int = 0, before: int | None = None, reverse: bool = False, limit: int = 100, annotations: bool = False
+        self,
+        stream: str,
+        *,
+        after: int = 0,
+        before: int | None = None,
+        reverse: bool = False,
+        limit: int = 100,
+        annotations: bool = False,
+        expect_epoch: bytes | None = None,
     ) -> RecordsPage:
         """Return one page of the records whose numbers lie between `after` and `before`. With `reverse`, the newest come first."""
         request = pb.ReadRequest(
@@ -85,6 +93,7 @@ class AsyncStreams:
             reverse=reverse,
             limit=args.positive(limit, "limit", 10_000),
             annotations=annotations,
+            expect_epoch=args.opaque(expect_epoch, "expect_epoch"),
         )
         page = await self._caller.read(_READ, request)
         return RecordsPage([Record._of(m) for m in page.records], Head._of(page.head), page.more, own_annotation(page.annotation))
@@ -98,11 +107,21 @@ class AsyncStreams:
         reverse: bool = False,
         limit: int | None = None,
         annotations: bool = False,
+        expect_epoch: bytes | None = None,
     ) -> AsyncGenerator[Record, None]:
         """Yield the records of all pages of `read`."""
-        left = args.left(limit)
+        left, epoch = args.left(limit), b""
         while left > 0:
-            page = await self.read(stream, after=after, before=before, reverse=reverse, limit=min(left, 1000), annotations=annotations)
+            page = await self.read(
+                stream,
+                after=after,
+                before=before,
+                reverse=reverse,
+                limit=min(left, 1000),
+                annotations=annotations,
+                expect_epoch=expect_epoch,
+            )
+            epoch = page.head._continuing(stream, epoch)
             for record in page.records:
                 yield record
             if not page.more or not page.records:
@@ -142,7 +161,9 @@ class AsyncStreams:
                     found[name] = Head._of(m.head), Record._of(m.record) if m.HasField("record") else None
         return [found[name] for name in names]
 
-    async def replace(self, stream: str, seq: int, body: Data, *, if_version: int, request_id: bytes | None = None) -> int:
+    async def replace(
+        self, stream: str, seq: int, body: Data, *, if_version: int, request_id: bytes | None = None, expect_epoch: bytes | None = None
+    ) -> int:
         """Replace the body of a record that still has the given version, and return the new version."""
         request = pb.ReplaceRequest(
             stream=args.stream(stream),
@@ -150,16 +171,24 @@ class AsyncStreams:
             body=args.data(body, "body"),
             if_version=args.whole(if_version, "if_version", 1),
             request_id=args.request_id(request_id),
+            expect_epoch=args.opaque(expect_epoch, "expect_epoch"),
         )
         return (await self._caller.write(_REPLACE, request)).version
 
-    async def redact(self, stream: str, seq: int) -> int:
+    async def redact(self, stream: str, seq: int, *, expect_epoch: bytes | None = None) -> int:
         """Delete the body of a record forever, and return the new version."""
-        return (await self._caller.write(_REDACT, pb.RedactRequest(stream=args.stream(stream), seq=args.whole(seq, "seq")))).version
+        request = pb.RedactRequest(
+            stream=args.stream(stream), seq=args.whole(seq, "seq"), expect_epoch=args.opaque(expect_epoch, "expect_epoch")
+        )
+        return (await self._caller.write(_REDACT, request)).version
 
-    async def truncate(self, stream: str, before_seq: int) -> int:
+    async def truncate(self, stream: str, before_seq: int, *, expect_epoch: bytes | None = None) -> int:
         """Delete the records before a number, and return the first number that can be read."""
-        request = pb.TruncateRequest(stream=args.stream(stream), before_seq=args.whole(before_seq, "before_seq"))
+        request = pb.TruncateRequest(
+            stream=args.stream(stream),
+            before_seq=args.whole(before_seq, "before_seq"),
+            expect_epoch=args.opaque(expect_epoch, "expect_epoch"),
+        )
         return (await self._caller.write(_TRUNCATE, request)).floor_seq
 
     async def retain(self, stream: str, keep: Duration) -> None:

@@ -7,6 +7,8 @@ from typing import Any, Literal, Self
 
 from vipkv import _args as args
 from vipkv._args import Data, Duration
+from vipkv._status import with_fields
+from vipkv.errors import StreamConflictError
 from vipkv.v1 import conversations_pb2, kv_pb2, streams_pb2
 
 
@@ -209,7 +211,7 @@ class Head:
     floor_seq: int = 0
     """The first number that can be read."""
     epoch: bytes = b""
-    """Differs from that of earlier streams with this name."""
+    """Within one epoch, a number names one record. A call with another `expect_epoch` raises StreamConflictError."""
     last_version: int = 0
     keep: timedelta | None = None
     """How long records are kept; 0: forever; None: as long as the tenant's default says."""
@@ -221,6 +223,13 @@ class Head:
     def _of(cls, m: streams_pb2.HeadResponse) -> Self:
         keep = timedelta(milliseconds=m.keep_ms) if m.keep_set or m.keep_ms else None
         return cls(m.exists, m.last_seq, m.floor_seq, m.epoch, m.last_version, keep, m.members, m.annotation_deleted)
+
+    def _continuing(self, stream: str, earlier: bytes) -> bytes:
+        """Return the epoch of a page, which must be that of the earlier ones. A deletion only ends the iteration."""
+        if earlier and self.exists and self.epoch != earlier:
+            conflict = StreamConflictError("the stream has got another epoch between two pages; read it again")
+            raise with_fields(conflict, stream=args.stream(stream), last_seq=self.last_seq, epoch=self.epoch, duplicate_seq=0)
+        return self.epoch
 
 
 @dataclass(frozen=True, slots=True)
