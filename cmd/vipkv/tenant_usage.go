@@ -22,7 +22,8 @@ as 24h for that long ago. The list has the hours that overlap this period, and -
 not a part of it: --from 2026-11-01 --to 2026-12-01 is November.
 
 An hour has no row if the tenant made no call and its stored bytes did not change. After
-vipkv tenant replace, the successor's usage continues under the same name and total.`
+vipkv tenant replace, the successor's usage continues under the same name and total. The
+stored bytes of a standby or a clone are marked, so that they need not be billed twice.`
 
 // usageFlags are the flags of `tenant usage`.
 type usageFlags struct {
@@ -151,11 +152,15 @@ func (a *app) printUsage(rows iter.Seq2[*vipkvpb.Usage, error], total bool) erro
 			list = append(list, object{"hour": hour.Format(time.RFC3339), "hour_ms": u.HourMs, "tenant": u.Tenant,
 				"tenant_id": u.TenantId, "customer_id": cmp.Or(u.CustomerId, u.TenantId),
 				"units": u.Units, "requests": u.Requests, "refusals": u.Refusals,
-				"received_bytes": u.ReceivedBytes, "sent_bytes": u.SentBytes, "stored_bytes": u.StoredBytes})
+				"received_bytes": u.ReceivedBytes, "sent_bytes": u.SentBytes, "stored_bytes": u.StoredBytes, "copy": u.Copy})
 			continue
 		}
+		stored := storedText(u.StoredBytes)
+		if u.Copy != "" {
+			stored += " (" + u.Copy + ")"
+		}
 		table = append(table, []string{input.FormatTime(hour), u.Tenant, u64(u.Units), u64(u.Requests),
-			u64(u.Refusals), size(u.ReceivedBytes), size(u.SentBytes), storedText(u.StoredBytes)})
+			u64(u.Refusals), size(u.ReceivedBytes), size(u.SentBytes), stored})
 	}
 	return a.resultTable(object{"usage": list}, table)
 }

@@ -47,7 +47,7 @@ func (n *Node) openQuotas() {
 	n.member.SetUseDriver(q.driver)
 	q.recorder = usage.NewRecorder(usage.Config{Store: n.internal, Process: hex.EncodeToString(n.bootID[:8]),
 		Drain: q.limiter.Drain, Resized: q.driver.Resized, View: n.member.ViewUse, Records: n.registry,
-		NowMs: n.member.ClusterMs, Logger: n.log})
+		Pairs: n.standby.fences.Pairs, NowMs: n.member.ClusterMs, Logger: n.log})
 }
 
 func (q *quotas) loops() []func(context.Context) error {

@@ -21,13 +21,13 @@ func (s *Sums) Add(row *vipkvpb.Usage) {
 	if s.byPayer == nil {
 		s.byPayer = map[payer]*vipkvpb.Usage{}
 	}
-	p := payer{row.Tenant, cmp.Or(row.CustomerId, row.TenantId)}
+	p := payer{name: row.Tenant, customer: cmp.Or(row.CustomerId, row.TenantId)}
 	sum := s.byPayer[p]
 	if sum == nil {
 		sum = &vipkvpb.Usage{HourMs: row.HourMs, Tenant: p.name, CustomerId: p.customer}
 		s.byPayer[p] = sum
 	}
-	sum.TenantId = row.TenantId
+	sum.TenantId, sum.Copy = row.TenantId, row.Copy
 	sum.Units += row.Units
 	sum.Requests += row.Requests
 	sum.Refusals += row.Refusals
@@ -55,7 +55,7 @@ func NewCSV(w io.Writer) *CSV {
 	c := &CSV{out: csv.NewWriter(w), notText: regexp.MustCompile(
 		`(?i)^([^a-z]|(true|false)$|(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*[-. ]?\d[-.\d]*$)`)}
 	_ = c.out.Write([]string{"hour", "tenant", "tenant_id", "units", "requests", "refusals",
-		"received_bytes", "sent_bytes", "stored_bytes"}) // Flush returns the error
+		"received_bytes", "sent_bytes", "stored_bytes", "copy"}) // Flush returns the error
 	return c
 }
 
@@ -71,7 +71,7 @@ func (c *CSV) Write(row *vipkvpb.Usage) error {
 	}
 	return c.out.Write([]string{time.UnixMilli(row.HourMs).UTC().Format(time.RFC3339), name,
 		number(uint64(row.TenantId)), number(row.Units), number(row.Requests), number(row.Refusals),
-		number(row.ReceivedBytes), number(row.SentBytes), stored})
+		number(row.ReceivedBytes), number(row.SentBytes), stored, row.Copy})
 }
 
 // Flush writes what is buffered.

@@ -162,7 +162,7 @@ func (p *page) add(item *vipkvpb.Item) error {
 			return nil
 		}
 		p.out.Rows = append(rows, &vipkvpb.Usage{HourMs: id.hour * hourMs, Tenant: id.name, TenantId: uint32(id.tenant),
-			CustomerId: customer})
+			CustomerId: customer, Copy: record.Copy})
 		p.storedAtMs = 0
 	}
 	row := p.out.Rows[len(p.out.Rows)-1]
@@ -173,6 +173,7 @@ func (p *page) add(item *vipkvpb.Item) error {
 	row.SentBytes += record.SentBytes
 	if record.StoredAtMs > p.storedAtMs {
 		row.TenantId, row.StoredBytes, p.storedAtMs = uint32(id.tenant), new(record.StoredBytes), record.StoredAtMs
+		row.Copy = record.Copy
 	}
 	return nil
 }

@@ -23,6 +23,7 @@ const (
 type payer struct {
 	name     string // empty: not known
 	customer uint32 // 0: not known
+	copy     string // see Usage.copy
 }
 
 // knownPayer is what a tenant's record has said.
@@ -67,7 +68,10 @@ func (p *payers) of(ctx context.Context, tenants []proto.TenantID) map[proto.Ten
 				known.stale = !gone
 				return nil
 			}
-			known.payer, known.stale = payer{record.Name, tenant.CustomerOf(record)}, false
+			known.payer, known.stale = payer{name: record.Name, customer: tenant.CustomerOf(record)}, false
+			if record.Origin.GetKind() == copyClone && len(record.Successions) == 0 {
+				known.copy = copyClone
+			}
 			// A replaced tenant has been suspended since before the swap, so its calls are those of its former payer.
 			if found[i].name == "" || record.Phase != vipkvpb.TenantPhase_TENANT_PHASE_SUSPENDED {
 				found[i] = known.payer

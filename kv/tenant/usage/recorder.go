@@ -52,7 +52,7 @@ type Records interface {
 	ChangesSince(ctx context.Context, revision uint64) (tenant.Changes, error)
 }
 
-// Config configures a Recorder. All fields are required.
+// Config configures a Recorder. All fields but Pairs are required.
 type Config struct {
 	Store Store
 	// Process is a random name of this process, without a slash.
@@ -63,6 +63,8 @@ type Config struct {
 	// View calls quota.Driver.View on the node that leads the system range.
 	View    func(context.Context, *internalpb.UseViewRequest) (*internalpb.UseView, error)
 	Records Records
+	// Pairs is tenant.Fences.Pairs.
+	Pairs func() []*internalpb.PairRecord
 	// NowMs returns the cluster's time, in milliseconds since 1970.
 	NowMs  func() int64
 	Logger *slog.Logger
@@ -78,6 +80,7 @@ type Recorder struct {
 	unwritten map[rowID]*internalpb.UsageRecord
 	writtenAt time.Time // when unwritten was last empty
 	payers    payers
+	sides     sides
 	unnamed   []proto.TenantID // resized, but their records could not be read yet
 }
 
@@ -91,7 +94,7 @@ type rowID struct {
 func NewRecorder(cfg Config) *Recorder {
 	return &Recorder{cfg: cfg, turn: make(chan struct{}, 1), hour: cfg.NowMs() / hourMs,
 		totals: map[rowID]*internalpb.UsageRecord{}, unwritten: map[rowID]*internalpb.UsageRecord{}, writtenAt: time.Now(),
-		payers: payers{records: cfg.Records, byTenant: map[proto.TenantID]*knownPayer{}}}
+		sides: sides{}, payers: payers{records: cfg.Records, byTenant: map[proto.TenantID]*knownPayer{}}}
 }
 
 // Run collects and writes usage until ctx ends.
@@ -135,8 +138,13 @@ func (r *Recorder) step(ctx context.Context, flush bool) error {
 // collect adds the counts of the step that ends now to the totals.
 func (r *Recorder) collect(ctx context.Context) {
 	counts, names := map[proto.TenantID]quota.Counts{}, map[proto.TenantID]string{}
+	if r.cfg.Pairs != nil {
+		r.unnamed = append(r.unnamed, r.sides.update(r.cfg.Pairs())...)
+	}
 	for _, t := range append(r.unnamed, r.cfg.Resized()...) {
-		counts[t] = quota.Counts{}
+		if !r.sides.removed(t) { // its size would replace that of the next copy
+			counts[t] = quota.Counts{}
+		}
 	}
 	r.unnamed = nil
 	r.cfg.Drain(func(t proto.TenantID, name string, used quota.Counts) { counts[t], names[t] = used, name })
@@ -144,6 +152,7 @@ func (r *Recorder) collect(ctx context.Context) {
 	payers := r.payers.of(ctx, slices.Collect(maps.Keys(counts)))
 	for t, used := range counts {
 		p, found := payers[t]
+		p = r.sides.mark(t, p)
 		id := rowID{r.hour, t, cmp.Or(p.name, names[t])} // the limiter's name may be a second old
 		if id.name == "" && used == (quota.Counts{}) {
 			if !found { // else the deletion of a tenant has freed its bytes
@@ -157,7 +166,7 @@ func (r *Recorder) collect(ctx context.Context) {
 			row = &internalpb.UsageRecord{}
 		}
 		r.totals[id], r.unwritten[id] = row, row
-		row.Customer = cmp.Or(p.customer, row.Customer)
+		row.Customer, row.Copy = cmp.Or(p.customer, row.Customer), p.copy
 		row.Units += used.Units
 		row.Requests += used.Requests
 		row.Refusals += used.Refusals
