@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -29,21 +30,24 @@ func (a *clientAuthority) export(ctx context.Context) (*internalpb.ClientAuthori
 // clusters then accept the nodes. The other's authority becomes the signer, so its clients outlast End and the next
 // restore. Member certificates are not affected. ended has the fingerprints of old authorities that did not fit.
 func (a *clientAuthority) adopt(ctx context.Context, other *internalpb.ClientAuthorityRecord) (ended []string, err error) {
-	return a.merge(ctx, other, true)
+	return a.merge(ctx, other, a.now(), true)
 }
 
 // share is adopt for a paired cluster. It fails rather than end an old authority, which credentials may still name.
+// The caller makes the nodes renew their certificates at once, so new credentials name the authority as soon as the peer's do.
 func (a *clientAuthority) share(ctx context.Context, other *internalpb.ClientAuthorityRecord) error {
-	_, err := a.merge(ctx, other, false)
+	_, err := a.merge(ctx, other, time.UnixMilli(other.CreatedMs), false)
 	return err
 }
 
-func (a *clientAuthority) merge(ctx context.Context, other *internalpb.ClientAuthorityRecord, mayEnd bool) (ended []string, err error) {
+func (a *clientAuthority) merge(
+	ctx context.Context, other *internalpb.ClientAuthorityRecord, created time.Time, mayEnd bool,
+) (ended []string, err error) {
 	own, err := a.load(ctx)
 	if err != nil || own.accepts(other.Certificate) && !bytes.Equal(own.Certificate(), other.Certificate) {
 		return nil, err
 	}
-	next := activeCA{created: a.now(), version: own.version}
+	next := activeCA{created: created, version: own.version}
 	if next.Authority, err = authority.Open(other.Certificate, other.Key); err != nil {
 		return nil, err
 	}
