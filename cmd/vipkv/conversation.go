@@ -14,8 +14,8 @@ import (
 
 func newConversation(a *app) *cobra.Command {
 	c := newGroup("conversation", "Send messages in streams that have members, and read users' inboxes",
-		newMembersAdd(a), newMembersRemove(a), newMembersList(a), newSend(a), newHistory(a), newMarkRead(a), newEdit(a),
-		newRecall(a), newAnnotate(a), newInbox(a), newEraseUser(a))
+		newMembersAdd(a), newMembersRemove(a), newMembersList(a), newSend(a), withEpoch(newHistory(a)), withEpoch(newMarkRead(a)),
+		withEpoch(newEdit(a)), withEpoch(newRecall(a)), withEpoch(newAnnotate(a)), newInbox(a), newEraseUser(a))
 	c.SuggestFor = []string{"send", "inbox", "chat", "members"}
 	c.Long = "A conversation is a stream with members. Each member has a read cursor, and each user has an\n" +
 		"inbox. With a tenant's credential, --user names the user to act for. With a user's token\n" +
@@ -63,7 +63,7 @@ func conversationError(name string, err error) error {
 // withHint gives an error of type E a hint that fits the command better than the usual one.
 func withHint[E error](err error, hint string) error {
 	_, ambiguous := errors.AsType[*rpcerr.AmbiguousError](err)
-	if _, matches := errors.AsType[E](err); !matches || ambiguous {
+	if _, matches := errors.AsType[E](err); !matches || ambiguous || isOtherEpoch(err) {
 		return err
 	}
 	code, _ := explain(err)

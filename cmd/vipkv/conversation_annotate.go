@@ -59,7 +59,7 @@ func newAnnotate(a *app) *cobra.Command {
 			if c.Flags().Changed("if-version") {
 				o.IfVersion = &ifVersion
 			}
-			done, err := cl.Annotate(c.Context(), args[0], user, seq, value, o)
+			done, err := inEpoch(c, cl, args).Annotate(c.Context(), args[0], user, seq, value, o)
 			if len(value) == 0 && user != "" {
 				err = withHint[*rpcerr.NotMemberError](err, "with a tenant's credential, --imported deletes the annotation of a removed member")
 			}

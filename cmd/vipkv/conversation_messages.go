@@ -86,7 +86,7 @@ func newHistory(a *app) *cobra.Command {
 			var page client.HistoryPage
 			var more bool
 			for next := &o; next != nil && !more; next = page.Next {
-				if page, err = cl.HistoryPage(c.Context(), args[0], user.name, *next); err != nil {
+				if page, err = inEpoch(c, cl, args).HistoryPage(c.Context(), args[0], user.name, *next); err != nil {
 					return conversationError(args[0], err)
 				}
 				if records = append(records, page.Records...); limit > 0 && len(records) > limit {
@@ -169,7 +169,7 @@ func newMarkRead(a *app) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			m, err := cl.MarkRead(c.Context(), args[0], user.name, seq, client.MarkReadOptions{})
+			m, err := inEpoch(c, cl, args).MarkRead(c.Context(), args[0], user.name, seq, client.MarkReadOptions{})
 			if err != nil {
 				return conversationError(args[0], err)
 			}
@@ -203,7 +203,7 @@ func newEdit(a *app) *cobra.Command {
 				return err
 			}
 			if r.Version == 0 { // Edit needs a version, so read the current one
-				page, err := cl.HistoryPage(c.Context(), args[0], user.name, client.HistoryOptions{After: r.Seq - 1, Limit: 1})
+				page, err := inEpoch(c, cl, args).HistoryPage(c.Context(), args[0], user.name, client.HistoryOptions{After: r.Seq - 1, Limit: 1})
 				if err != nil {
 					return conversationError(args[0], err)
 				}
@@ -212,7 +212,7 @@ func newEdit(a *app) *cobra.Command {
 				}
 				r.Version = page.Records[0].Version
 			}
-			version, err := cl.Edit(c.Context(), args[0], user.name, r)
+			version, err := inEpoch(c, cl, args).Edit(c.Context(), args[0], user.name, r)
 			err = withHint[*rpcerr.ConditionFailedError](err, "the message has changed; vipkv conversation history --json shows its version_text")
 			err = withHint[*rpcerr.StreamConflictError](err, "a recalled message cannot be edited")
 			return a.printChangedMessage(args[0], "edited", r.Seq, version, writeError(err, c.Flags().Changed("if-version")))
@@ -238,7 +238,7 @@ func newRecall(a *app) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			version, err := cl.Recall(c.Context(), args[0], user.name, seq)
+			version, err := inEpoch(c, cl, args).Recall(c.Context(), args[0], user.name, seq)
 			return a.printChangedMessage(args[0], "recalled", seq, version, err)
 		},
 	}

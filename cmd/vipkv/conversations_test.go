@@ -11,6 +11,7 @@ import (
 func TestConversationCommands(t *testing.T) {
 	cluster := clienttest.Start(t, 1)
 	tenant := cluster.Tenant("t")
+	const otherEpoch, conflict = " --expect-epoch 00000000000000000000000000000000", `(?s)not the stream's epoch.*stream head`
 	for _, c := range []struct {
 		command string
 		code    int
@@ -28,6 +29,19 @@ func TestConversationCommands(t *testing.T) {
 		{"stream read s --since 2026-01-01", exitUsage, `time zone`},
 		{"stream last s none", exitOK, `\ns +1 +20.* hi\nnone .*no records`},
 		{"stream last none --json", exitOK, `"record":null,"stream":"none"`},
+		{"conversation add s ada", exitOK, `ok`},
+		{"stream redact s 1 --expect-epoch 00", exitUsage, `32 hexadecimal`},
+		{"stream append s x" + otherEpoch, exitConflict, conflict},
+		{"stream read s" + otherEpoch, exitConflict, conflict},
+		{"stream replace s 1 x" + otherEpoch, exitConflict, conflict},
+		{"stream redact s 1" + otherEpoch, exitConflict, conflict},
+		{"stream truncate s --before 2" + otherEpoch, exitConflict, conflict},
+		{"stream delete s" + otherEpoch, exitConflict, conflict},
+		{"conversation history s -u ada" + otherEpoch, exitConflict, conflict},
+		{"conversation read s 1 -u ada" + otherEpoch, exitConflict, conflict},
+		{"conversation edit s 1 x -u ada" + otherEpoch, exitConflict, conflict},
+		{"conversation recall s 1 -u ada" + otherEpoch, exitConflict, conflict},
+		{"conversation annotate s 1 x" + otherEpoch, exitConflict, conflict},
 		{"kv add n 2 --ttl 1m --renew", exitOK, `^2\n$`},
 		{"kv add n 2 --renew", exitUsage, `--ttl`},
 		{"kv add n 2 --max --ttl 1m", exitUsage, `--max`},

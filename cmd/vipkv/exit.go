@@ -185,7 +185,7 @@ func explainTyped(err error) (code int, hint string, ok bool) {
 	case *rpcerr.ConditionFailedError:
 		return exitConflict, "vipkv kv get --json shows the key's version; use version_text, because jq and JavaScript round the number", true
 	case *rpcerr.StreamConflictError:
-		return exitConflict, "vipkv stream head shows the stream's last record", true
+		return exitConflict, "vipkv stream head shows the stream's last record and its epoch", true
 	case *rpcerr.RequestReusedError, *rpcerr.QuotaFullError:
 		return exitConflict, "", true
 	case *rpcerr.InvalidArgumentError:

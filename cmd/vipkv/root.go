@@ -165,7 +165,7 @@ func (a *app) withClient(
 			return err
 		}
 		defer cl.Close()
-		return run(c, cl, args)
+		return run(c, inEpoch(c, cl, args), args)
 	}
 }
 

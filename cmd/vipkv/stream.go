@@ -12,8 +12,8 @@ import (
 
 func newStream(a *app) *cobra.Command {
 	return newGroup("stream", "Read and write streams of numbered records",
-		newAppend(a), newRead(a), newHead(a), newStreamLast(a), newStreamList(a), newReplace(a), newRedact(a),
-		newTruncate(a), newRetain(a), newStreamDelete(a), newFanOut(a))
+		withEpoch(newAppend(a)), withEpoch(newRead(a)), newHead(a), newStreamLast(a), newStreamList(a), withEpoch(newReplace(a)),
+		withEpoch(newRedact(a)), withEpoch(newTruncate(a)), newRetain(a), withEpoch(newStreamDelete(a)), newFanOut(a))
 }
 
 func newHead(a *app) *cobra.Command {
@@ -63,7 +63,7 @@ func newTruncate(a *app) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			floor, err := cl.Truncate(c.Context(), args[0], before)
+			floor, err := inEpoch(c, cl, args).Truncate(c.Context(), args[0], before)
 			if err != nil {
 				return streamError(args[0], err)
 			}

@@ -35,7 +35,7 @@ func newReplace(a *app) *cobra.Command {
 			}
 			defer cl.Close()
 			if version == 0 { // Replace needs a version, so read the current one
-				page, err := cl.Read(c.Context(), args[0], client.ReadOptions{After: seq - 1, Limit: 1})
+				page, err := inEpoch(c, cl, args).Read(c.Context(), args[0], client.ReadOptions{After: seq - 1, Limit: 1})
 				if err != nil {
 					return streamError(args[0], err)
 				}
@@ -44,7 +44,7 @@ func newReplace(a *app) *cobra.Command {
 				}
 				version = page.Records[0].Version
 			}
-			version, err = cl.Replace(c.Context(), args[0],
+			version, err = inEpoch(c, cl, args).Replace(c.Context(), args[0],
 				client.Record{Seq: seq, Body: body, Version: version})
 			return a.printAmended(args[0], "replaced", seq, version, writeError(err, c.Flags().Changed("if-version")))
 		},
@@ -68,7 +68,7 @@ func newRedact(a *app) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			version, err := cl.Redact(c.Context(), args[0], seq)
+			version, err := inEpoch(c, cl, args).Redact(c.Context(), args[0], seq)
 			return a.printAmended(args[0], "redacted", seq, version, err)
 		},
 	}

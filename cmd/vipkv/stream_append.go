@@ -61,7 +61,7 @@ func newAppend(a *app) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			res, err := cl.Append(c.Context(), args[0], records, o)
+			res, err := inEpoch(c, cl, args).Append(c.Context(), args[0], records, o)
 			if err != nil {
 				return streamError(args[0], writeError(err, o.ExpectLastSeq != nil))
 			}

@@ -39,6 +39,7 @@ func newRead(a *app) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
+			cl = inEpoch(c, cl, args)
 			if follow {
 				return a.follow(c.Context(), cl, args[0], o, last)
 			}
