@@ -5,6 +5,26 @@ package mutants
 func Lifecycle() []Mutant {
 	return append(disasterMutants(), []Mutant{
 		{
+			Name:    "promotion-keeps-epochs",
+			Does:    "keeps the epochs of streams in a promotion",
+			Breaks:  "a device without a token learns that its messages are lost",
+			Killers: []string{lifecycle},
+			Needs:   []string{"promote standby"},
+			Edits: []Edit{
+				{"kv/tenant.Registry.branchIfPromoted", "if promoted &&", "if promoted && !MUTANT &&"},
+			},
+		},
+		{
+			Name:    "retry-crosses-branch",
+			Does:    "lets a call from before a promotion or a replacement change the record that has its number now",
+			Breaks:  "a number never names two messages unnoticed",
+			Killers: []string{lifecycle},
+			Needs:   []string{"replace"},
+			Edits: []Edit{
+				{"kv/gateway.Gateway.outdated", "if !b.Follows(id) {", "if !b.Follows(id) || MUTANT {"},
+			},
+		},
+		{
 			Name:     "retry-after-deletion",
 			Does:     "appends a retried record again if its stream was deleted meanwhile",
 			Breaks:   "a retry gets its recorded answer, whatever has happened to the stream",

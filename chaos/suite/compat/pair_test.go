@@ -24,6 +24,7 @@ import (
 )
 
 // The sample of a pair has two clusters of one node. Its tenant has switched from east to west, and its last write is only in west's journal.
+// From the gate Branches on, it has a second tenant, which west has promoted.
 
 // TestWriteSampleOfAPair is a part of make sample. It writes with this build.
 func TestWriteSampleOfAPair(t *testing.T) {
@@ -109,6 +110,15 @@ func (p pairSample) append(port int, want uint64) {
 	}
 }
 
+// appendToPromoted returns the epoch of the stream.
+func (p pairSample) appendToPromoted(expectEpoch []byte) []byte {
+	c := p.client(westPort, "promoted")
+	defer c.Close()
+	got, err := c.Append(p.t.Context(), "log", []client.Record{{}}, client.AppendOptions{ExpectEpoch: expectEpoch})
+	must(p.t, err)
+	return got.Epoch
+}
+
 func (p pairSample) write(archive string) {
 	t, ctx := p.t, p.t.Context()
 	must(t, encryption.CreateKeyfile(p.path("keyfile")))
@@ -121,11 +131,20 @@ func (p pairSample) write(archive string) {
 	must(t, sites.Pair(ctx, sites.Site{Name: "east", Admin: east.Admin()}, sites.Site{Name: "west", Admin: west.Admin()}))
 	_, err = east.Admin().AddStandby(ctx, &vipkvpb.AddStandbyRequest{Tenants: &vipkvpb.TenantChoice{Name: "bank"}})
 	must(t, err)
+	_, credential, err = east.Admin().CreateTenant(ctx, "promoted")
+	must(t, err)
+	must(t, os.WriteFile(p.path("promoted"), []byte(credential), 0o600))
+	promoted := &vipkvpb.TenantChoice{Name: "promoted"}
+	_, err = east.Admin().AddStandby(ctx, &vipkvpb.AddStandbyRequest{Tenants: promoted})
+	must(t, err)
 	p.switchTo(west)
 	p.append(westPort, 2)
 	time.Sleep(time.Second)
 	stopEast()
 	p.append(westPort, 3)
+	_, err = west.Admin().PromoteStandby(ctx, &vipkvpb.PromoteStandbyRequest{Tenants: promoted, AcceptLoss: true})
+	must(t, err)
+	must(t, os.WriteFile(p.path("epoch"), p.appendToPromoted(nil), 0o600))
 	stopWest()
 	packDir(t, p.dir, archive)
 }
@@ -139,6 +158,10 @@ func (p pairSample) open(archive string) {
 	defer stopWest()
 	p.switchTo(east)
 	p.append(eastPort, 4)
+	if epoch, err := os.ReadFile(p.path("epoch")); !os.IsNotExist(err) {
+		must(p.t, err)
+		p.appendToPromoted(epoch)
+	}
 	if v, err := sites.Verify(p.t.Context(), west.Admin(), "bank", nil); err != nil || v.Rows < 4 || len(v.Differences) > 0 {
 		p.t.Errorf("the comparison of the sides: %+v, %v", v, err)
 	}

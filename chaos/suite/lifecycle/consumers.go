@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/branch"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -181,11 +182,12 @@ func (s *sequence) consumeRecords() bool {
 	})
 	known := pick(s, filter(st.records, func(r record) bool { return r.id(name) == last.id(name) })...)
 	allowed := []refusal{accepted}
+	same := branch.SameStream([]byte(epoch), []byte(st.epoch))
 	switch overtaken := last.seq+1 < st.floor; {
 	case last.seq == 0:
-	case epoch == st.epoch && overtaken:
+	case same && overtaken:
 		allowed = []refusal{belowFloor}
-	case epoch == st.epoch || known.seq >= st.floor:
+	case same || known.seq >= st.floor:
 	case !exists || overtaken:
 		allowed = []refusal{gap, belowFloor}
 	case known.seq != 0 || last.seq+1 == st.floor && t.since != 0: // a copy that lacks its last record

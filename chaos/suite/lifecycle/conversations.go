@@ -108,13 +108,7 @@ func (s *sequence) send() bool {
 	}
 	s.remember(t)
 	equal(s, "whether it is a duplicate", got.Duplicate, false)
-	s.appended(t, client.Append{Stream: name, Records: []client.Record{r}},
-		client.Appended{FirstSeq: got.Seq, LastSeq: got.Seq, Epoch: got.Epoch, Version: got.Version})
-	s.sent[recordID{name, got.Seq, millis(got.Version)}] = got.Version
-	m := st.members[user]
-	m.readSeq = got.Seq
-	t.setMember(name, user, m)
-	s.settle(t, got.Version)
+	s.sentBy(t, name, r, got)
 	if r.ClientID != "" && s.oneIn(4) {
 		again, err := t.client.Send(s.ctx, name, user, r, o)
 		s.must(err)
@@ -243,4 +237,15 @@ func (s *sequence) eraseWith(t *tenant, user string, began uint64, call func() (
 	s.compare(t)
 	s.judgeInbox(t, user, client.InboxOptions{})
 	return done.Records > 0
+}
+
+// sentBy adds a message of r.Sender to the model.
+func (s *sequence) sentBy(t *tenant, name string, r client.Record, got client.Sent) {
+	s.appended(t, client.Append{Stream: name, Records: []client.Record{r}},
+		client.Appended{FirstSeq: got.Seq, LastSeq: got.Seq, Epoch: got.Epoch, Version: got.Version})
+	s.sent[recordID{name, got.Seq, millis(got.Version)}] = got.Version
+	m := t.streams[name].members[r.Sender]
+	m.readSeq = got.Seq
+	t.setMember(name, r.Sender, m)
+	s.settle(t, got.Version)
 }

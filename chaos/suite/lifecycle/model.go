@@ -41,6 +41,7 @@ type tenant struct {
 	taken       []string // the names that it has taken by replacing another
 	predecessor *tenant  // the one that it has replaced last
 
+	recovered  bool                // its streams have epochs that learnEpochs has yet to read
 	rotated    bool                // its keys have been rotated
 	redactions map[recordID]uint64 // with the timestamp of each
 	erasures   []erasure

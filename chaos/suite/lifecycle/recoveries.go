@@ -69,15 +69,18 @@ func (s *sequence) superseded(n int) bool {
 }
 
 // loseMajority follows the manual after the loss of two nodes, and the sequence continues in the recovered cluster. The
-// survivor lacks only changes to one tenant's index, so nothing that a client can read may differ.
+// survivor lacks only changes to one tenant's index, and one message that the model lacks too.
 func (s *sequence) loseMajority() bool {
 	if s.cluster.Len() == 1 {
 		return false
 	}
 	t, old := s.drawActive(), s.status(s.cluster).ClusterId
 	s.awaitRotations()
+	s.say(t)
 	s.leaveIndexBehind(t)
-	s.cluster.PowerLoss(1, 2, 3)
+	s.cluster.PowerLoss(1)
+	crossing := s.beforeBranch(t, s.sayUnmodelled)
+	s.cluster.PowerLoss(2, 3)
 	s.cluster.Net.HealAll()
 	dirs, result, err := s.cluster.Recover(s.ctx, false, s.cluster.Dirs(1))
 	s.must(err)
@@ -102,6 +105,10 @@ func (s *sequence) loseMajority() bool {
 		done, err := s.admin.EraseUser(s.ctx, t.name, user, client.EraseOptions{})
 		s.expectRefused(t)
 		s.confirm(len(s.inPhase(active)))
+		for _, t := range s.inPhase(active, suspended) {
+			t.recovered = true
+			s.learnEpochs(t)
+		}
 		return done, err
 	})
 	for _, w := range s.watches {
@@ -111,6 +118,7 @@ func (s *sequence) loseMajority() bool {
 		}
 	}
 	s.watches = nil
+	s.afterBranch(crossing, t, s.say)
 	s.continueInSuccessor()
 	return true
 }

@@ -139,6 +139,7 @@ func (s *sequence) loseCluster() bool {
 	careful := s.drawActive()
 	leaked := s.drawPass(careful)
 	s.revoke(careful, leaked)
+	crossing := s.beforeBranch(careful, s.say)
 	lostAt := s.now()
 	s.cluster.PowerLoss(nodes...)
 	time.Sleep(time.Until(time.UnixMilli(millis(lostAt) + 1))) // timestamps run ahead after a restart
@@ -162,6 +163,7 @@ func (s *sequence) loseCluster() bool {
 		s.adoptMoved(t, at, lostAt)
 	}
 	s.continueInSuccessor()
+	s.afterBranch(crossing, careful.successors[len(careful.successors)-1].by, s.say)
 	return true
 }
 

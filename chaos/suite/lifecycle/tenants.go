@@ -169,6 +169,7 @@ func (s *sequence) resumeTenant(t *tenant) {
 	t.phase = active
 	t.settle(s.now())
 	time.Sleep(spread)
+	s.learnEpochs(t)
 	s.compare(t)
 }
 
@@ -234,7 +235,12 @@ func (s *sequence) replace() bool {
 	if t == nil {
 		return false
 	}
+	var x *crossing
+	if t.phase == active {
+		x = s.beforeBranch(t, s.say)
+	}
 	s.replaceTenant(t, by)
+	s.afterBranch(x, by, s.say)
 	return true
 }
 

@@ -118,6 +118,14 @@ func (w *wire) lastExchange() exchange {
 	return w.last
 }
 
+type withheldKey struct{}
+
+// withhold returns the calls that f makes with its context. They get empty answers, and reach no node.
+func (*wire) withhold(ctx context.Context, f func(context.Context)) (held []exchange) {
+	f(context.WithValue(ctx, withheldKey{}, &held))
+	return held
+}
+
 // count counts a method such as /vipkv.v1.KV/Get.
 func (w *wire) count(method string) {
 	w.mu.Lock()
@@ -132,6 +140,10 @@ type tappedConn struct {
 }
 
 func (c tappedConn) Invoke(ctx context.Context, method string, request, response any, opts ...grpc.CallOption) error {
+	if held, ok := ctx.Value(withheldKey{}).(*[]exchange); ok && !strings.HasSuffix(method, "/Locate") {
+		*held = append(*held, exchange{method: method, request: request.(pb.Message), response: response.(pb.Message)})
+		return nil
+	}
 	if err := c.wire.route(c.Conn).Invoke(ctx, method, request, response, opts...); err != nil {
 		return err
 	}
