@@ -135,6 +135,7 @@ func (s *sequence) promoteStandby() bool {
 	from, _ := s.fromCluster(original, 0)
 	t := s.fill(from)
 	from.Close()
+	s.say(t)
 	s.withPeer(func(cluster *bubble.Cluster, west *client.Admin) {
 		one := &vipkvpb.TenantChoice{Name: t.name}
 		names, copied := s.addStandby(one, t), s.now()
@@ -150,6 +151,7 @@ func (s *sequence) promoteStandby() bool {
 			}
 			time.Sleep(time.Second)
 		})
+		crossing := s.beforeBranch(t, s.say)
 		promoted, err := west.PromoteStandby(s.ctx, promote)
 		s.must(err)
 		lostAfter := promoted.Tenants[0].LostAfter
@@ -159,6 +161,7 @@ func (s *sequence) promoteStandby() bool {
 		s.setMembersIn(t)
 		s.cluster.Net.HealAll()
 		s.rejoin(t)
+		s.afterPromotion(crossing, t)
 		s.verifyAndRemove(s.admin, names)
 	})
 	t.phase = deleted
