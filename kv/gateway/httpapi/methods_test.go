@@ -301,7 +301,7 @@ func TestIdempotencyKey(t *testing.T) {
 	n.expect(200, `"duplicate":true`, "PUT", "/v1/keys/k", "a", put...)
 	n.expect(422, "requestReused", "PUT", "/v1/keys/k", "b", put...)
 	n.expect(400, "version 7", "PUT", "/v1/keys/k", "b", "Idempotency-Key", "f47ac10b-58cc-4372-a567-0e02b2c3d479")
-	n.expect(400, "does not support", "POST", "/vipkv.v1.Streams/Truncate", `{"stream":"cw=="}`, key()...)
+	n.expect(400, "does not support", "POST", "/vipkv.v1.Conversations/EraseUser", `{"user":"ada"}`, key()...)
 }
 
 func uuid(id client.RequestID) string {

@@ -199,7 +199,7 @@ func TestNamesStayTextInCSV(t *testing.T) {
 		var out strings.Builder
 		c := usage.NewCSV(&out)
 		err := errors.Join(c.Write(&vipkvpb.Usage{Tenant: name, TenantId: 3, Units: 5}), c.Flush())
-		if want := "\n1970-01-01T00:00:00Z," + cell + ",3,5,0,0,0,0,\n"; err != nil || !strings.HasSuffix(out.String(), want) {
+		if want := "\n1970-01-01T00:00:00Z," + cell + ",3,5,0,0,0,0,,\n"; err != nil || !strings.HasSuffix(out.String(), want) {
 			t.Errorf("%q: %q, %v", name, out.String(), err)
 		}
 	}
