@@ -25,6 +25,7 @@ import (
 
 // The sample of a pair has two clusters of one node. Its tenant has switched from east to west, and its last write is only in west's journal.
 // From the gate Readiness on, it has a bound on the lag, and east is in the middle of a rejoin of the tenant mail.
+// From the gate Branches on, it has another tenant, which west has promoted.
 
 // TestWriteSampleOfAPair is a part of make sample. It writes with this build.
 func TestWriteSampleOfAPair(t *testing.T) {
@@ -112,6 +113,15 @@ func (p pairSample) append(port int, want uint64) {
 	}
 }
 
+// appendToPromoted returns the epoch of the stream.
+func (p pairSample) appendToPromoted(expectEpoch []byte) []byte {
+	c := p.client(westPort, "promoted")
+	defer c.Close()
+	got, err := c.Append(p.t.Context(), "log", []client.Record{{}}, client.AppendOptions{ExpectEpoch: expectEpoch})
+	must(p.t, err)
+	return got.Epoch
+}
+
 func (p pairSample) write(archive string) {
 	t, ctx := p.t, p.t.Context()
 	must(t, encryption.CreateKeyfile(p.path("keyfile")))
@@ -129,6 +139,12 @@ func (p pairSample) write(archive string) {
 	must(t, err)
 	_, err = east.Admin().AddStandby(ctx, &vipkvpb.AddStandbyRequest{Tenants: mail})
 	must(t, err)
+	_, credential, err = east.Admin().CreateTenant(ctx, "promoted")
+	must(t, err)
+	must(t, os.WriteFile(p.path("promoted"), []byte(credential), 0o600))
+	promoted := &vipkvpb.TenantChoice{Name: "promoted"}
+	_, err = east.Admin().AddStandby(ctx, &vipkvpb.AddStandbyRequest{Tenants: promoted})
+	must(t, err)
 	p.switchTo(west)
 	p.append(westPort, 2)
 	stopEast()
@@ -139,6 +155,9 @@ func (p pairSample) write(archive string) {
 	must(t, err)
 	stopEast()
 	p.append(westPort, 3)
+	_, err = west.Admin().PromoteStandby(ctx, &vipkvpb.PromoteStandbyRequest{Tenants: promoted, AcceptLoss: true})
+	must(t, err)
+	must(t, os.WriteFile(p.path("epoch"), p.appendToPromoted(nil), 0o600))
 	stopWest()
 	packDir(t, p.dir, archive)
 }
@@ -165,6 +184,10 @@ func (p pairSample) open(archive string) {
 		if mail := st.Tenants[1]; !before.Tenants[0].KeepsOldCopy || mail.KeepsOldCopy || !sites.Following(mail) {
 			p.t.Errorf("the rejoin has gone from %v to %v", before.Tenants, mail)
 		}
+	}
+	if epoch, err := os.ReadFile(p.path("epoch")); !os.IsNotExist(err) {
+		must(p.t, err)
+		p.appendToPromoted(epoch)
 	}
 	if v, err := sites.Verify(p.t.Context(), west.Admin(), "bank", nil); err != nil || v.Rows < 4 || len(v.Differences) > 0 {
 		p.t.Errorf("the comparison of the sides: %+v, %v", v, err)

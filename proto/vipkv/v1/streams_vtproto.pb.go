@@ -384,6 +384,13 @@ func (m *ReadRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.ExpectEpoch) > 0 {
+		i -= len(m.ExpectEpoch)
+		copy(dAtA[i:], m.ExpectEpoch)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ExpectEpoch)))
+		i--
+		dAtA[i] = 0x42
+	}
 	if m.Annotations {
 		i--
 		if m.Annotations {
@@ -538,6 +545,11 @@ func (m *HeadResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.AnnotationDeleted != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AnnotationDeleted))
+		i--
+		dAtA[i] = 0x58
 	}
 	if m.Annotated {
 		i--
@@ -756,7 +768,7 @@ func (m *ReadRequest) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *ReadRequest) {
-	_ = &ReadRequest{protoimpl.MessageState{}, m.Stream, m.AfterSeq, m.BeforeSeq, m.Reverse, m.Limit, m.MaxBytes, m.Annotations, nil, 0}
+	_ = &ReadRequest{protoimpl.MessageState{}, m.Stream, m.AfterSeq, m.BeforeSeq, m.Reverse, m.Limit, m.MaxBytes, m.Annotations, m.ExpectEpoch, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -800,12 +812,15 @@ func (m *HeadResponse) PlainVT() bool {
 	if m.GetKeepMs() < 0 {
 		return false
 	}
+	if m.GetAnnotationDeleted() >= 1<<63 {
+		return false
+	}
 	return len(m.unknownFields) == 0
 }
 
 // If this does not compile, run make proto.
 func _(m *HeadResponse) {
-	_ = &HeadResponse{protoimpl.MessageState{}, m.Exists, m.LastSeq, m.FloorSeq, m.Epoch, m.LastVersion, m.KeepMs, m.KeepSet, m.Members, m.OriginalTimes, m.Annotated, nil, 0}
+	_ = &HeadResponse{protoimpl.MessageState{}, m.Exists, m.LastSeq, m.FloorSeq, m.Epoch, m.LastVersion, m.KeepMs, m.KeepSet, m.Members, m.OriginalTimes, m.Annotated, m.AnnotationDeleted, nil, 0}
 }
 
 func (m *Record) SizeVT() (n int) {
@@ -977,6 +992,10 @@ func (m *ReadRequest) SizeVT() (n int) {
 	if m.Annotations {
 		n += 2
 	}
+	l = len(m.ExpectEpoch)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -1044,6 +1063,9 @@ func (m *HeadResponse) SizeVT() (n int) {
 	}
 	if m.Annotated {
 		n += 2
+	}
+	if m.AnnotationDeleted != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.AnnotationDeleted))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2138,6 +2160,40 @@ func (m *ReadRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Annotations = bool(v != 0)
+		case 8:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ExpectEpoch", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.ExpectEpoch = append(m.ExpectEpoch[:0], dAtA[iNdEx:postIndex]...)
+			if m.ExpectEpoch == nil {
+				m.ExpectEpoch = []byte{}
+			}
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -2575,6 +2631,25 @@ func (m *HeadResponse) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Annotated = bool(v != 0)
+		case 11:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field AnnotationDeleted", wireType)
+			}
+			m.AnnotationDeleted = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.AnnotationDeleted |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
