@@ -115,6 +115,8 @@ func TestPairRotationWaitsForTheStandby(t *testing.T) {
 		restart(p.west)
 		for _, s := range []*pairSite{p.east, p.west} {
 			must(t, s.admin.ActivateRootKey(ctx, root.ID))
+		}
+		for _, s := range []*pairSite{p.east, p.west} {
 			s.until("UNUSED", func() string { return fmt.Sprint(sure(s.admin.ListRootKeys(ctx))(t)) })
 		}
 		must(t, encryption.RemoveRootKey(p.east.Keyfile(), "k1"))
@@ -135,6 +137,9 @@ func TestPairReplacesTheAuthorityOnBothSides(t *testing.T) {
 			sure(s.admin.EndAuthority(ctx))(t)
 		}
 		sure(p.east.admin.ReplaceAuthority(ctx))(t)
+		if !sure(p.west.admin.Authority(ctx))(t).Replaced {
+			t.Error("west does not know of the replacement")
+		}
 		time.Sleep(121 * time.Second)
 		fresh := sure(p.east.admin.CreateCredential(ctx, client.Owner{Tenant: "bank"}, ""))(t).Credential
 		must(t, p.west.switchHere("bank"))
@@ -161,7 +166,7 @@ func TestPairEndsNoOldAuthority(t *testing.T) {
 			west.powerOff()
 		}
 		fails(t, east.pair(newWest()), "authority end")
-		fails(t, east.add("bank"), "repeat `vipkv standby pair`")
+		fails(t, east.add("bank"), "is not paired")
 	})
 }
 
@@ -194,15 +199,15 @@ func TestPairSharesABackupDestination(t *testing.T) {
 		run(p.west, "none")
 		must(t, p.west.switchHere("bank"))
 		run(p.east, "none")
-		run(p.west, "full")
+		run(p.west, "incremental")
 		run(p.west, "incremental")
 		must(t, p.east.switchHere("bank"))
-		run(p.east, "full")
+		run(p.east, "incremental")
 		must(t, p.west.switchHere("bank"))
 		must(t, p.east.remove("bank", false))
 		run(p.east, "none")
 		p.put("k", "moved")
-		run(p.west, "full")
+		run(p.west, "incremental")
 		run(p.east, "none")
 
 		b := restore.Backup{Archive: archive.New(objects), Admin: p.east.admin}

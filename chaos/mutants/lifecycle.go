@@ -3,7 +3,27 @@ package mutants
 // Lifecycle lists the mutants that the sequences of chaos/suite/lifecycle must find. Each needs several features to
 // meet.
 func Lifecycle() []Mutant {
-	return append(disasterMutants(), []Mutant{
+	return append(append(disasterMutants(), pairedCopyMutants()...), []Mutant{
+		{
+			Name:    "promotion-keeps-epochs",
+			Does:    "keeps the epochs of streams in a promotion",
+			Breaks:  "a device without a token learns that its messages are lost",
+			Killers: []string{lifecycle},
+			Needs:   []string{"promote standby"},
+			Edits: []Edit{
+				{"kv/tenant.Registry.branchIfPromoted", "if promoted &&", "if promoted && !MUTANT &&"},
+			},
+		},
+		{
+			Name:    "retry-crosses-branch",
+			Does:    "lets a call from before a promotion or a replacement change the record that has its number now",
+			Breaks:  "a number never names two messages unnoticed",
+			Killers: []string{lifecycle},
+			Needs:   []string{"replace"},
+			Edits: []Edit{
+				{"kv/gateway.Gateway.outdated", "if !b.Follows(id) {", "if !b.Follows(id) || MUTANT {"},
+			},
+		},
 		{
 			Name:     "retry-after-deletion",
 			Does:     "appends a retried record again if its stream was deleted meanwhile",
@@ -110,6 +130,22 @@ func Lifecycle() []Mutant {
 				{"kv/tenant/quota/census.count.report", "; held != nil {",
 					"; MUTANT { report.Tenants[uint32(t)] = uint64(max(r.sizes[t], 0)) } else if held != nil {"},
 			},
+		},
+		{
+			Name:    "ready-despite-the-clock",
+			Does:    "calls a standby promotable whose time lies far behind the primary's",
+			Breaks:  "kv/standby/pair I8: a promotion works whenever the status has said so",
+			Killers: []string{lifecycle},
+			Needs:   []string{"promote after mishaps"},
+			Edits:   []Edit{{"kv/standby/pair.runner.judge", "behind > behindMax", "behind > behindMax && !MUTANT"}},
+		},
+		{
+			Name:    "learn-only-by-asking",
+			Does:    "does not tell a former primary of the promotion if that cannot call",
+			Breaks:  "kv/standby/pair: one direction of the link is enough to supersede a primary",
+			Killers: []string{lifecycle},
+			Needs:   []string{"promote after mishaps"},
+			Edits:   []Edit{{"kv/standby/pair.runner.tell", "seen.answer.Asks == 0", "seen.answer.Asks == 0 || MUTANT"}},
 		},
 		{
 			Name:    "deliver-after-removal",

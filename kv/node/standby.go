@@ -36,11 +36,20 @@ func (n *Node) newPairs() *pair.Service {
 		Dialer:  link.Dialer{Connect: n.conns.connect, Handshake: n.conns.handshaker.CallAsGuest},
 		View:    n.member.Cluster().ViewPart, Dial: n.member.Dial, Planner: n.member.Planner(), Term: n.member.SystemTerm,
 		Now: now, NowMs: n.member.ClusterMs, Authority: n.authority.export, Adopt: n.authority.share, Refresh: n.refreshAccess,
+		AdvanceClock: n.member.AdvanceClock,
+		Backups: func(ctx context.Context) (*vipkvpb.ListBackupsResponse, error) {
+			return n.backups.ListBackups(ctx, nil)
+		},
 		Keys: n.keyServices, Codec: n.backupCodec,
 		TryKeys: func(ctx context.Context, keys *internalpb.TenantKeys) error {
 			return n.custody.TryEverywhere(ctx, keys)
 		},
 		Restamp: func(ctx context.Context, p *internalpb.PairRecord) error { return n.watches.Consumers.Restamp(ctx, p) },
+		Eraser:  func() pair.Eraser { return n.restores() },
+		Shred: func(ctx context.Context, req *vipkvpb.ShredTenantRequest) error {
+			_, err := n.admin.ShredTenant(ctx, req)
+			return err
+		},
 		Split: func(ctx context.Context, key []byte) error {
 			_, err := n.admin.SplitRange(ctx, &vipkvpb.SplitRangeRequest{Key: key})
 			return err

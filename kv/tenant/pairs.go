@@ -43,10 +43,11 @@ func JournalOf(p *internalpb.PairRecord) uint64 {
 
 // Pairs returns the PairRecords, ordered by tenant.
 func (r *Registry) Pairs(ctx context.Context) ([]*internalpb.PairRecord, error) {
-	return listPairs(ctx, r.cfg.KV)
+	return ListPairs(ctx, r.cfg.KV)
 }
 
-func listPairs(ctx context.Context, kv SystemKV) ([]*internalpb.PairRecord, error) {
+// ListPairs is Registry.Pairs for a caller without a registry.
+func ListPairs(ctx context.Context, kv SystemKV) ([]*internalpb.PairRecord, error) {
 	items, err := kv.Scan(ctx, pairPrefix)
 	pairs := make([]*internalpb.PairRecord, len(items))
 	for i, item := range items {
@@ -131,6 +132,7 @@ func (r *Registry) tryChangePairs(ctx context.Context, pairs []*internalpb.PairR
 		if w.put(key, to); to.Role == from.Role && to.Generation == from.Generation {
 			continue
 		}
+		r.branchIfPromoted(record, from, to)
 		if err := r.changeRole(ctx, &w, record, to); err != nil {
 			return err
 		}

@@ -55,6 +55,8 @@ export class ThrottledError extends VipkvError {
   declare readonly overloaded: boolean
   /** The cause is the turn of another transaction. */
   declare readonly locked: boolean
+  /** The tenant's standby is further behind than its operator allows, so writes are refused. Reads still work. */
+  declare readonly standbyBehind?: boolean
 }
 /** A condition did not hold. */
 export class ConditionFailedError extends VipkvError {

@@ -25,9 +25,13 @@ const (
 	Link_ShareAuthority_FullMethodName = "/vipkv.node.v1.Link/ShareAuthority"
 	Link_Check_FullMethodName          = "/vipkv.node.v1.Link/Check"
 	Link_State_FullMethodName          = "/vipkv.node.v1.Link/State"
+	Link_Tell_FullMethodName           = "/vipkv.node.v1.Link/Tell"
 	Link_Records_FullMethodName        = "/vipkv.node.v1.Link/Records"
 	Link_Yield_FullMethodName          = "/vipkv.node.v1.Link/Yield"
 	Link_Release_FullMethodName        = "/vipkv.node.v1.Link/Release"
+	Link_Deleted_FullMethodName        = "/vipkv.node.v1.Link/Deleted"
+	Link_Erasures_FullMethodName       = "/vipkv.node.v1.Link/Erasures"
+	Link_Hold_FullMethodName           = "/vipkv.node.v1.Link/Hold"
 	Link_Begin_FullMethodName          = "/vipkv.node.v1.Link/Begin"
 	Link_Round_FullMethodName          = "/vipkv.node.v1.Link/Round"
 	Link_Rows_FullMethodName           = "/vipkv.node.v1.Link/Rows"
@@ -48,12 +52,20 @@ type LinkClient interface {
 	// Check fails unless the cluster can hold standbys of the candidates.
 	Check(ctx context.Context, in *Candidates, opts ...grpc.CallOption) (*Empty, error)
 	State(ctx context.Context, in *Empty, opts ...grpc.CallOption) (*PairStates, error)
+	// Tell gives the answer of State to a cluster that cannot ask for it.
+	Tell(ctx context.Context, in *TellRequest, opts ...grpc.CallOption) (*Empty, error)
 	// Records returns the records of the first few tenants.
 	Records(ctx context.Context, in *PairList, opts ...grpc.CallOption) (*CopiedRecordsList, error)
 	// Yield makes primaries standbys, and returns when they have stopped serving.
 	Yield(ctx context.Context, in *PairList, opts ...grpc.CallOption) (*Empty, error)
 	// Release ends the copying of tenants, and fails unless the cluster serves them.
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*Empty, error)
+	// Deleted returns those of some formerly paired tenants that the cluster has deleted.
+	Deleted(ctx context.Context, in *PairList, opts ...grpc.CallOption) (*DeletedTenants, error)
+	// Erasures continues a search for the redactions and erasures of a tenant that is or was paired with the caller.
+	Erasures(ctx context.Context, in *ErasuresRequest, opts ...grpc.CallOption) (*ErasuresResponse, error)
+	// Hold keeps the versions of primaries for some minutes, while their standbys are cloned. It replaces the last such hold.
+	Hold(ctx context.Context, in *PeerHold, opts ...grpc.CallOption) (*Empty, error)
 	Begin(ctx context.Context, in *JournalBeginRequest, opts ...grpc.CallOption) (*JournalBeginResponse, error)
 	Round(ctx context.Context, in *JournalRoundRequest, opts ...grpc.CallOption) (*LinkRound, error)
 	Rows(ctx context.Context, in *JournalRowsRequest, opts ...grpc.CallOption) (*JournalRowsResponse, error)
@@ -118,6 +130,16 @@ func (c *linkClient) State(ctx context.Context, in *Empty, opts ...grpc.CallOpti
 	return out, nil
 }
 
+func (c *linkClient) Tell(ctx context.Context, in *TellRequest, opts ...grpc.CallOption) (*Empty, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Empty)
+	err := c.cc.Invoke(ctx, Link_Tell_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *linkClient) Records(ctx context.Context, in *PairList, opts ...grpc.CallOption) (*CopiedRecordsList, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CopiedRecordsList)
@@ -142,6 +164,36 @@ func (c *linkClient) Release(ctx context.Context, in *ReleaseRequest, opts ...gr
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Empty)
 	err := c.cc.Invoke(ctx, Link_Release_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *linkClient) Deleted(ctx context.Context, in *PairList, opts ...grpc.CallOption) (*DeletedTenants, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeletedTenants)
+	err := c.cc.Invoke(ctx, Link_Deleted_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *linkClient) Erasures(ctx context.Context, in *ErasuresRequest, opts ...grpc.CallOption) (*ErasuresResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ErasuresResponse)
+	err := c.cc.Invoke(ctx, Link_Erasures_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *linkClient) Hold(ctx context.Context, in *PeerHold, opts ...grpc.CallOption) (*Empty, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Empty)
+	err := c.cc.Invoke(ctx, Link_Hold_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -202,12 +254,20 @@ type LinkServer interface {
 	// Check fails unless the cluster can hold standbys of the candidates.
 	Check(context.Context, *Candidates) (*Empty, error)
 	State(context.Context, *Empty) (*PairStates, error)
+	// Tell gives the answer of State to a cluster that cannot ask for it.
+	Tell(context.Context, *TellRequest) (*Empty, error)
 	// Records returns the records of the first few tenants.
 	Records(context.Context, *PairList) (*CopiedRecordsList, error)
 	// Yield makes primaries standbys, and returns when they have stopped serving.
 	Yield(context.Context, *PairList) (*Empty, error)
 	// Release ends the copying of tenants, and fails unless the cluster serves them.
 	Release(context.Context, *ReleaseRequest) (*Empty, error)
+	// Deleted returns those of some formerly paired tenants that the cluster has deleted.
+	Deleted(context.Context, *PairList) (*DeletedTenants, error)
+	// Erasures continues a search for the redactions and erasures of a tenant that is or was paired with the caller.
+	Erasures(context.Context, *ErasuresRequest) (*ErasuresResponse, error)
+	// Hold keeps the versions of primaries for some minutes, while their standbys are cloned. It replaces the last such hold.
+	Hold(context.Context, *PeerHold) (*Empty, error)
 	Begin(context.Context, *JournalBeginRequest) (*JournalBeginResponse, error)
 	Round(context.Context, *JournalRoundRequest) (*LinkRound, error)
 	Rows(context.Context, *JournalRowsRequest) (*JournalRowsResponse, error)
@@ -237,6 +297,9 @@ func (UnimplementedLinkServer) Check(context.Context, *Candidates) (*Empty, erro
 func (UnimplementedLinkServer) State(context.Context, *Empty) (*PairStates, error) {
 	return nil, status.Error(codes.Unimplemented, "method State not implemented")
 }
+func (UnimplementedLinkServer) Tell(context.Context, *TellRequest) (*Empty, error) {
+	return nil, status.Error(codes.Unimplemented, "method Tell not implemented")
+}
 func (UnimplementedLinkServer) Records(context.Context, *PairList) (*CopiedRecordsList, error) {
 	return nil, status.Error(codes.Unimplemented, "method Records not implemented")
 }
@@ -245,6 +308,15 @@ func (UnimplementedLinkServer) Yield(context.Context, *PairList) (*Empty, error)
 }
 func (UnimplementedLinkServer) Release(context.Context, *ReleaseRequest) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method Release not implemented")
+}
+func (UnimplementedLinkServer) Deleted(context.Context, *PairList) (*DeletedTenants, error) {
+	return nil, status.Error(codes.Unimplemented, "method Deleted not implemented")
+}
+func (UnimplementedLinkServer) Erasures(context.Context, *ErasuresRequest) (*ErasuresResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Erasures not implemented")
+}
+func (UnimplementedLinkServer) Hold(context.Context, *PeerHold) (*Empty, error) {
+	return nil, status.Error(codes.Unimplemented, "method Hold not implemented")
 }
 func (UnimplementedLinkServer) Begin(context.Context, *JournalBeginRequest) (*JournalBeginResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Begin not implemented")
@@ -369,6 +441,24 @@ func _Link_State_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Link_Tell_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TellRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LinkServer).Tell(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Link_Tell_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LinkServer).Tell(ctx, req.(*TellRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Link_Records_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(PairList)
 	if err := dec(in); err != nil {
@@ -419,6 +509,60 @@ func _Link_Release_Handler(srv interface{}, ctx context.Context, dec func(interf
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(LinkServer).Release(ctx, req.(*ReleaseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Link_Deleted_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PairList)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LinkServer).Deleted(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Link_Deleted_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LinkServer).Deleted(ctx, req.(*PairList))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Link_Erasures_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ErasuresRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LinkServer).Erasures(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Link_Erasures_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LinkServer).Erasures(ctx, req.(*ErasuresRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Link_Hold_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PeerHold)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LinkServer).Hold(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Link_Hold_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LinkServer).Hold(ctx, req.(*PeerHold))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -523,6 +667,10 @@ var Link_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Link_State_Handler,
 		},
 		{
+			MethodName: "Tell",
+			Handler:    _Link_Tell_Handler,
+		},
+		{
 			MethodName: "Records",
 			Handler:    _Link_Records_Handler,
 		},
@@ -533,6 +681,18 @@ var Link_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Release",
 			Handler:    _Link_Release_Handler,
+		},
+		{
+			MethodName: "Deleted",
+			Handler:    _Link_Deleted_Handler,
+		},
+		{
+			MethodName: "Erasures",
+			Handler:    _Link_Erasures_Handler,
+		},
+		{
+			MethodName: "Hold",
+			Handler:    _Link_Hold_Handler,
 		},
 		{
 			MethodName: "Begin",

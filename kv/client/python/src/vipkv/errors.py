@@ -94,6 +94,8 @@ class ThrottledError(VipkvError):
     """The cause is the load on a node, and not a quota or another limit of the caller. Retries add to that load."""
     locked: bool = False
     """The cause is the turn of another transaction."""
+    standby_behind: bool = False
+    """The tenant's standby is further behind than its operator allows, so writes are refused. Reads still work."""
 
 
 class ConditionFailedError(VipkvError):
