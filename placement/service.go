@@ -54,7 +54,7 @@ func (d *Driver) Heartbeat(
 		a.needsPlan = true
 	}
 	if bootEpoch != m.bootEpoch {
-		m.standing = nil
+		m.standing, m.untilMs, m.holdMs = nil, 0, 0 // a slow node may have got more CPUs
 	}
 	if m.pace = req.GetPace(); !m.heard && m.pace.GetSlow() {
 		m.slow = true

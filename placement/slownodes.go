@@ -35,19 +35,14 @@ func (s *slowness) hold(now int64) {
 	s.untilMs = now + s.holdMs
 }
 
-// findSlowNodes compares each running member with the median one. Fewer than half of them count as slow, and none does if
+// slowAmong compares each member of a pool with the median one. Fewer than half of them count as slow, and none does if
 // the median member is about as slow. A member that uses half of the median member's CPUs is busy rather than starved:
 // its leaders would make the next node just as slow.
-func (d *Driver) findSlowNodes(a *activation, now int64) {
-	var measured []*member
+func slowAmong(measured []*member, now int64) []*member {
 	var delays []int64
 	var cpus []float64
-	for _, m := range a.members {
-		if m.runs() && m.pace != nil {
-			measured, delays, cpus = append(measured, m), append(delays, m.pace.DelayUs), append(cpus, m.pace.Cpus)
-		} else if m.awaited {
-			return // a new driver keeps the verdicts of its predecessor until it can compare
-		}
+	for _, m := range measured {
+		delays, cpus = append(delays, m.pace.DelayUs), append(cpus, m.pace.Cpus)
 	}
 	slices.Sort(delays)
 	slices.Sort(cpus)
@@ -63,6 +58,24 @@ func (d *Driver) findSlowNodes(a *activation, now int64) {
 	}
 	if 2*(len(slow)+len(held)) < len(measured) {
 		slow = append(slow, held...)
+	}
+	return slow
+}
+
+// findSlowNodes renews the members' verdicts. Pools may have machines of different sizes, so it compares within each.
+func (d *Driver) findSlowNodes(a *activation, now int64) {
+	pools := map[string][]*member{}
+	for _, m := range a.members {
+		if m.runs() && m.pace != nil {
+			pool := a.policies.poolOf(m.rec.GetNode().GetLocality())
+			pools[pool] = append(pools[pool], m)
+		} else if m.awaited {
+			return // a new driver keeps the verdicts of its predecessor until it can compare
+		}
+	}
+	var slow []*member
+	for _, pool := range pools {
+		slow = append(slow, slowAmong(pool, now)...)
 	}
 	for _, m := range a.members {
 		if m.slow == slices.Contains(slow, m) {

@@ -82,6 +82,14 @@ func TestRecoveredNodeLeadsWhenAnotherIsSlow(t *testing.T) {
 	c.expectSlow(2)
 }
 
+func TestRestartedNodeIsJudgedAfresh(t *testing.T) {
+	c := pacedCluster(t)
+	c.runAt(5, 0.1, 80, 0, 0)
+	c.driver.mu.act.member(1).bootEpoch--
+	c.runAt(5, 0.1, 0, 0, 0)
+	c.expectSlow()
+}
+
 func TestRepairUsesASlowNodeIfThereIsNoOther(t *testing.T) {
 	c := pacedCluster(t)
 	c.join(4)

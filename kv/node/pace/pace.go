@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// samples covers about ten seconds. A single pause of any length is one sample.
-	samples = 48
+	// samples covers about ten seconds. A pause also counts for the samples that it has prevented, up to weightMax in all.
+	samples, weightMax = 48, 5
 	// The sleeps vary, so that they do not keep step with the period of a CPU quota.
 	sleepMin, sleepMax = 100 * time.Millisecond, 300 * time.Millisecond
 )
@@ -61,9 +61,11 @@ func (m *Meter) Run(ctx context.Context) error {
 func (m *Meter) add(s sample) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.recent[m.taken%samples] = s
-	if m.taken++; m.taken%samples == 0 {
-		m.cpus = m.CPUs() // a container can be resized while it runs
+	for range min(1+2*s.late/(sleepMin+sleepMax), weightMax) {
+		m.recent[m.taken%samples] = s
+		if m.taken++; m.taken%samples == 0 {
+			m.cpus = m.CPUs() // a container can be resized while it runs
+		}
 	}
 }
 

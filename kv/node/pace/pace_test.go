@@ -20,7 +20,14 @@ func TestOnlyALastingDelayIsReported(t *testing.T) {
 	if p := m.Report(); p.DelayUs != 1000 || p.Cpus != 2 || p.CpusUsed != 0.25 {
 		t.Errorf("after three pauses: %v", p)
 	}
-	if wake(samples/2, 80*time.Millisecond); m.Report().DelayUs != 80_000 {
+	for range 10 {
+		wake(2, time.Millisecond)
+		wake(1, 500*time.Millisecond)
+	}
+	if p := m.Report(); p.DelayUs != 500_000 {
+		t.Errorf("with a pause in each second: %v", p)
+	}
+	if wake(samples, 80*time.Millisecond); m.Report().DelayUs != 80_000 {
 		t.Errorf("while starved: %v", m.Report())
 	}
 }
