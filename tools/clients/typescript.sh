@@ -43,13 +43,14 @@ typescript_install() {
 	cp -R "$work/bare/node_modules/vipkv" "$work/app/node_modules"
 	cp kv/client/typescript/test/*.{mjs,cjs,mts} "$work/app"
 	[ "$action" != test ] || newest_node >/dev/null
-	[ "$action" != test ] || install_released "$work/app/node_modules/vipkv-released"
+	[ "$action" != test ] || install_released "$work/app/node_modules/vipkv-released" ""
+	[ "$action" != test ] || install_released "$work/app/node_modules/vipkv-0.4.0" f0692d4c
 }
 
-# install_released FOLDER builds the latest release's package there, so that the tests can run its adapters beside the new ones.
+# install_released FOLDER COMMIT builds a release's package there (the latest for ""), so that the tests can run its adapters beside the new ones.
 install_released() {
-	tools/checkout.sh "$work/released"
-	cp -R "$work/released/kv/client/typescript" "$1"
+	tools/checkout.sh "$work/released$2" "$2"
+	cp -R "$work/released$2/kv/client/typescript" "$1"
 	cp -R "$ts/src/gen" "$1/src"
 	cp "$1/src/langgraph.ts" "$1/src/langgraph.mts"
 	"$ts/node_modules/.bin/tsc" --project "$1" --noCheck --noResolve --declaration false --typeRoots "$ts/node_modules/@types"

@@ -42,6 +42,14 @@ chaos-hour: ## kills, pauses, network cuts and moves of leaders for an hour, on 
 chaos-standby: build ## switch between two sites under load and kills, then lose one, on real processes (SWITCHES=20)
 	go test ./chaos/suite/twosites -run TestSwitches -count=1 -v -timeout=60m -vipkv=$(CURDIR)/bin/vipkv -switches=$(or $(SWITCHES),20)
 
+standby-manual: build ## follow the manual on two sites, from the latest release to a rejoin (needs the git history)
+	rm -rf bin/.release && ./tools/checkout.sh bin/.release && go build -C bin/.release -buildvcs=false -o ../vipkv-release ./cmd/vipkv
+	rm -rf bin/.release
+	go test ./chaos/suite/twosites -run TestManual -count=1 -v -timeout=20m -vipkv=$(CURDIR)/bin/vipkv -former=$(CURDIR)/bin/vipkv-release
+
+herd: build ## disturb a thousand clients on nodes with a quarter of a core, as root (20 min; ROWS=REGEXP)
+	go test ./chaos/suite/herd -count=1 -v -timeout=90m -binary=$(CURDIR)/bin/vipkv -clients=1000 -rows='$(value ROWS)'
+
 bubble: ## real nodes in virtual time, with the race detector: power losses, network cuts, wrong clocks, copied directories
 	$(RACED) ./chaos/bubble -count=1 -timeout=60m
 
@@ -77,4 +85,4 @@ sales-day: ## play a sales day on real processes; the report is in bin/sales-day
 	go test ./chaos/suite/salesday -count=1 -v -timeout=30m -out=$(CURDIR)/bin/sales-day $(DAY)
 
 .PHONY: sim sim-short pairs contention mutants mutants-full processes machines chaos-smoke chaos-short chaos chaos-hour bubble bubble-day soak-short \
-	chaos-standby lifecycle lifecycle-mutants soak accept failover sales-day
+	chaos-standby standby-manual herd lifecycle lifecycle-mutants soak accept failover sales-day

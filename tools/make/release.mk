@@ -24,6 +24,9 @@ reference-check: ## check that those pages match the code
 upgrade: ## upgrade three nodes of the latest release to this build, under load (needs the git history)
 	go test ./chaos/suite/upgrade -count=1 -v -timeout=20m
 
+upgrade-older: ## the same from 0.4.0, whose programs know no annotations
+	go test ./chaos/suite/upgrade -run TestRollingUpgrade -count=1 -v -timeout=20m -release=f0692d4c
+
 upgrade-oldest: ## the same from 0.2.0, the oldest release that can be upgraded
 	go test ./chaos/suite/upgrade -run TestRollingUpgrade -count=1 -v -timeout=20m -release=837f4fab
 
@@ -39,4 +42,4 @@ sample: ## save a small cluster in this build's format, which make test opens fr
 govulncheck: ## look for known vulnerabilities in dependencies (needs vuln.go.dev)
 	go run golang.org/x/vuln/cmd/govulncheck@latest ./...
 
-.PHONY: version chart-alerts image openapi reference reference-check upgrade upgrade-oldest migration api-check sample govulncheck
+.PHONY: version chart-alerts image openapi reference reference-check upgrade upgrade-older upgrade-oldest migration api-check sample govulncheck

@@ -12,7 +12,7 @@ RACE = $(filter-out ./kv/node,$(filter ./kv/%,$(TESTED))) ./raftstore/transport 
 	./placement ./placement/tso ./encryption ./proto/authz ./proto/dial ./proto/pipe ./chaos/workload/load
 # These have a target of their own.
 APART := ./cmd/internal/tidy ./cmd/internal/gate ./proto/fault $(addprefix ./chaos/,proc bubble live mutants host/% \
-	$(addprefix suite/,upgrade balancer chat console curl custody monitoring overload scrub soak twosites))
+	$(addprefix suite/,upgrade balancer chat console curl custody monitoring overload scrub twosites))
 # With -short, these skip all their tests.
 ONLY_LONG := ./chaos/suite/backups ./chaos/suite/streams
 HARNESS = $(filter-out $(APART) $(ONLY_LONG) ./chaos/sim ./chaos/suite/compat,$(filter ./chaos/%,$(TESTED)))

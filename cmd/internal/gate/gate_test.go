@@ -49,7 +49,7 @@ func TestEachTestHasAStage(t *testing.T) {
 	}
 }
 
-// project is a repository whose stage b fails while $BROKEN is set.
+// project is a repository whose stage b fails while $GO_BROKEN is set.
 type project struct {
 	t         *testing.T
 	dir, logs string
@@ -57,7 +57,9 @@ type project struct {
 
 func newProject(t *testing.T) project {
 	p := project{t, t.TempDir(), t.TempDir()}
-	p.commit("Makefile", ".PHONY: a b\na:\n\t: go test ./a/...\nb:\n\ttest -z \"$$BROKEN\" && : go test -tags x ./b\n")
+	t.Setenv("TMPDIR", t.TempDir())
+	t.Setenv("ONLY", "must not reach a stage")
+	p.commit("Makefile", ".PHONY: a b\na:\n\t: go test ./a/...\nb:\n\ttest -z \"$$GO_BROKEN$$ONLY\" && : go test -tags x ./b\n")
 	return p
 }
 
@@ -95,9 +97,9 @@ func TestAResultLastsUntilItsCodeChanges(t *testing.T) {
 
 func TestAStageThatPassesOnlyWhenRepeatedIsFlaky(t *testing.T) {
 	p := newProject(t)
-	t.Setenv("BROKEN", "yes")
+	t.Setenv("GO_BROKEN", "yes")
 	p.expect(t.Context(), "", "ba", "1 passed, 1 failed")
-	t.Setenv("BROKEN", "")
+	t.Setenv("GO_BROKEN", "")
 	p.expect(t.Context(), "", "b", "1 flaky")
 	p.expect(t.Context(), "", "", "1 flaky")
 }

@@ -29,7 +29,6 @@ func (r *runner) record(ctx context.Context, all []stage) error {
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(clone)
 	if _, err := outputOf(r.dir, "git", "clone", "--quiet", ".", clone); err != nil {
 		return err
 	}
@@ -45,7 +44,10 @@ func (r *runner) record(ctx context.Context, all []stage) error {
 		}
 		inClone.hashes[s.name()] = s.hash(tree, runs)
 	}
-	return inClone.runAll(ctx, all)
+	if err := inClone.runAll(ctx, all); err != nil {
+		return fmt.Errorf("%w; what the tests have written is kept in %s", err, clone)
+	}
+	return os.RemoveAll(clone)
 }
 
 // hash sums up the stage's command, the product's code, and the stage's tests. tree is the output of git ls-tree.
@@ -91,7 +93,7 @@ func (r *runner) save(s stage, res result) error {
 
 func outputOf(dir, program string, args ...string) (string, error) {
 	cmd := exec.Command(program, args...)
-	cmd.Dir, cmd.Stderr, cmd.Env = dir, os.Stderr, append(os.Environ(), "MAKEFLAGS=")
+	cmd.Dir, cmd.Stderr, cmd.Env = dir, os.Stderr, environment()
 	out, err := cmd.Output()
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", cmd, err)

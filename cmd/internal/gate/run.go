@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -25,6 +26,14 @@ func (s stage) missing() []string {
 		_, err := exec.LookPath(program)
 		return err == nil
 	})
+}
+
+// machineVariables matches the variables that describe the machine. Others, such as ONLY or SEEDS, would change a stage.
+var machineVariables = regexp.MustCompile(`(?i)^((PATH|HOME|USER|LOGNAME|SHELL|TERM|TMPDIR|TZ|LANG|CI|CC|CNI_PATH)=|` +
+	`GO|CGO_|GIT_|LC_|LD_|XDG_|SSL_|NPM_|NODE_|PIP_|PY|CONDA|MAMBA|\w+_(PROXY|CA_BUNDLE)=)`)
+
+func environment() []string {
+	return slices.DeleteFunc(os.Environ(), func(v string) bool { return !machineVariables.MatchString(v) })
 }
 
 // result is the outcome of one stage.
@@ -87,6 +96,9 @@ func (r *runner) settle(ctx context.Context, s stage) (result, error) {
 		}
 		return result{Verdict: "failed", Detail: "install " + strings.Join(missing, ", ")}, nil
 	}
+	if s.root && os.Geteuid() != 0 {
+		return result{Verdict: "failed", Detail: "run it as root"}, nil
+	}
 	res, err := r.run(ctx, s)
 	if err != nil || ctx.Err() != nil {
 		return earlier, err
@@ -110,7 +122,7 @@ func (r *runner) run(ctx context.Context, s stage) (result, error) {
 	}
 	fmt.Fprintf(out, "\n=== make %s\n", s.command)
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Dir, cmd.Env = r.dir, append(os.Environ(), "MAKEFLAGS=") // the caller's flags must not change a stage
+	cmd.Dir, cmd.Env = r.dir, environment()
 	if s.tier != change {
 		cmd.Env = append(cmd.Env, "CHAOS_REQUIRE=1") // a test fails if the machine cannot make its fault
 	}

@@ -18,6 +18,7 @@ type stage struct {
 	reads string
 	// beside marks a stage that only computes. It runs at the lowest priority, while the other stages wait.
 	beside bool
+	root   bool // it makes namespaces, disks or control groups
 }
 
 const (
@@ -40,7 +41,7 @@ func stages() []stage {
 		{tier: ci, command: "reference-check", needs: "protoc", reads: documents},
 		{tier: ci, command: "proto-check", needs: "protoc"},
 		{tier: ci, command: "guides", needs: "jq curl", reads: documents},
-		{tier: ci, command: "test-clients", needs: sdkTools + " haproxy ip", reads: documents + "|" + sdkTests},
+		{tier: ci, command: "test-clients", root: true, needs: sdkTools + " haproxy ip", reads: documents + "|" + sdkTests},
 		{tier: ci, command: "test-integration", needs: "minio vault chromium prometheus promtool jq curl npm", reads: documents},
 		{tier: ci, command: "upgrade"},
 		{tier: ci, command: "api-check", needs: sdkTools + " jq"},
@@ -62,18 +63,21 @@ func stages() []stage {
 		{tier: release, command: "lifecycle-mutants"},
 		{tier: release, command: "fuzz-short"},
 		{tier: release, command: "processes", needs: "jq", reads: documents},
-		{tier: release, command: "machines", needs: hosts},
+		{tier: release, command: "machines", root: true, needs: hosts},
+		{tier: release, command: "upgrade-older"},
 		{tier: release, command: "upgrade-oldest"},
 		{tier: release, command: "migration"},
-		{tier: release, command: "chaos-short", needs: hosts},
+		{tier: release, command: "chaos-short", root: true, needs: hosts},
 		{tier: release, command: "chaos-standby SWITCHES=3"},
+		{tier: release, command: "standby-manual"},
+		{tier: release, command: "herd", root: true},
 		{tier: release, command: "soak-short"},
-		{tier: release, command: "failover TRIALS=1", needs: hosts},
-		{tier: release, command: "sales-day"},
-		{tier: release, command: "bench/crowd BENCH=-runs=1"},
+		{tier: release, command: "failover TRIALS=1", root: true, needs: hosts},
+		{tier: release, command: "sales-day", root: true},
+		{tier: release, command: "bench/crowd BENCH=-runs=1", root: true},
 		{tier: release, command: "bench/scrub BENCH=-rounds=1"},
 		{tier: release, command: "dist", reads: documents},
-		{tier: release, command: "test-deploy", reads: documents + "|" + sdkTests, needs: "dockerd podman containerd crun iptables nft ip " +
+		{tier: release, command: "test-deploy", root: true, reads: documents + "|" + sdkTests, needs: "dockerd podman containerd crun iptables nft ip " +
 			"openssl curl systemd-analyze npm protoc kube-apiserver kubelet kubectl helm etcd coredns docker-compose"},
 	}
 }

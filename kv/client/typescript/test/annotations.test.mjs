@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import * as v from 'vipkv'
-import * as released from 'vipkv-released'
+import * as released from 'vipkv-0.4.0'
 import { all, demo, open, patienceMs, unique } from './cluster.mjs'
 
 test('annotations are written, read and watched', { timeout: patienceMs }, async (t) => {
@@ -50,7 +50,7 @@ test('a device that syncs has the annotations of a live one', { timeout: patienc
   assert.deepEqual(v.FollowState.parse(JSON.stringify(following)), following)
 })
 
-test('a device with the released package follows an annotated conversation', { timeout: patienceMs }, async (t) => {
+test('a device with the package of 0.4.0 follows an annotated conversation', { timeout: patienceMs }, async (t) => {
   const { conversations: c } = open(t), room = unique('room'), [ada, bob] = ['ada', 'bob'].map(unique), seen = []
   const old = released.connect({ endpoints: demo.endpoints, credential: demo.credential, timeoutMs: patienceMs })
   t.after(() => old.close())
