@@ -191,6 +191,7 @@ func inNeighbourhood(t *testing.T, table *measure.Table, name string, prepare fu
 			must(t, err)
 			h := neighbourhood{c, newProber(t, c, quiet), newAttacker(t, c, greedy)}
 			must(t, h.greedy.commit(t.Context(), 20_000))
+			smallPuts(4).during(t, h.greedy, *neighbourPause, func() {}) // a cold first window would lower the baseline
 			trials = append(trials, prepare(h, t))
 			defer func() {
 				t.Logf("%s: commands by node: %v have waited, %v were refused", binary,
