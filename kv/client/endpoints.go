@@ -26,7 +26,6 @@ const (
 	messageBytesMax = 32 << 20         // enough for a 16 MiB Commit with its framing
 	avoidFor        = time.Second      // how long pick avoids an endpoint that did not answer
 	keepaliveTime   = 10 * time.Second // idle time before gRPC sends a keepalive ping, and the time for its answer
-	redialPause     = time.Second      // the longest pause between two tries to connect
 	warmSeeds       = 6                // a new client connects to so many seeds before it needs them: three at each site
 	streamsMax      = 1024             // a node's limit of calls in progress on one connection
 )
@@ -169,7 +168,7 @@ func (p *pool) newClient(addr string, t *traffic) (*grpc.ClientConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	options := append(p.dialer.Options(p.connect, meteredTransport{transport, t}, redialPause),
+	options := append(p.dialer.Options(p.connect, meteredTransport{transport, t}, dial.ClientPace()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax), grpc.MaxCallSendMsgSize(messageBytesMax)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTime}),
 		// Fixed flow control windows stop gRPC from sending a ping after each response to estimate the bandwidth.

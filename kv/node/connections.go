@@ -77,7 +77,7 @@ func (c *connections) dial(to member.Target) (grpc.ClientConnInterface, error) {
 
 // newClient returns a new gRPC connection to another node.
 func (c *connections) newClient(to member.Target) (*grpc.ClientConn, error) {
-	options := append(c.dialer.Options(c.connect, c.handshaker.Client(to.Node), 500*time.Millisecond),
+	options := append(c.dialer.Options(c.connect, c.handshaker.Client(to.Node), dial.PeerPace()),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}),
 		grpc.WithDefaultCallOptions(
 			grpc.MaxCallRecvMsgSize(peerMessageBytesMax), grpc.MaxCallSendMsgSize(peerMessageBytesMax)),

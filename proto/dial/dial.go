@@ -82,11 +82,22 @@ func (d *Dialer) startLocked(f func()) bool {
 	return true
 }
 
+// Pace says how often a connection is tried while that fails.
+type Pace struct {
+	pauseMax time.Duration // between two tries; well below keepFor
+	gapMax   time.Duration // between two handshakes in progress
+}
+
+// PeerPace is for nodes. They are few, and a range may have no majority until they connect.
+func PeerPace() Pace { return Pace{pauseMax: 500 * time.Millisecond, gapMax: 4 * time.Second} }
+
+// ClientPace is for clients, of which thousands may try at once.
+func ClientPace() Pace { return Pace{pauseMax: time.Second, gapMax: 16 * time.Second} }
+
 // Options returns the options for one gRPC connection, which connect makes and creds secures. gRPC itself then neither
-// looks up names nor uses a proxy, provided that the target's scheme is passthrough. The pause between two tries grows to about
-// pauseMax, which must not exceed 1.5 s.
-func (d *Dialer) Options(connect Func, creds credentials.TransportCredentials, pauseMax time.Duration) []grpc.DialOption {
-	t := &target{dialer: d, connect: connect, creds: creds, made: make(chan *handshake)}
+// looks up names nor uses a proxy, provided that the target's scheme is passthrough.
+func (d *Dialer) Options(connect Func, creds credentials.TransportCredentials, pace Pace) []grpc.DialOption {
+	t := &target{dialer: d, connect: connect, creds: creds, pace: pace, made: make(chan *handshake)}
 	limit := patience
 	if creds.Info().SecurityProtocol == "insecure" {
 		limit = tryTimeout // without a handshake, only gRPC's own limit notices a server that hangs
@@ -96,6 +107,6 @@ func (d *Dialer) Options(connect Func, creds credentials.TransportCredentials, p
 		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(codec.GRPC{})),
 		grpc.WithTransportCredentials(handedOver{creds}),
 		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: limit, Backoff: backoff.Config{
-			BaseDelay: 50 * time.Millisecond, Multiplier: 1.5, Jitter: 0.2, MaxDelay: pauseMax}}),
+			BaseDelay: 50 * time.Millisecond, Multiplier: 1.5, Jitter: 0.2, MaxDelay: pace.pauseMax}}),
 	}
 }

@@ -82,7 +82,7 @@ func inWorld(t *testing.T, c conditions, test func(*world)) {
 			}
 			return conn, err
 		}
-		conn, err := grpc.NewClient("passthrough:///n.test:1", d.Options(d.TCP, w, 500*time.Millisecond)...)
+		conn, err := grpc.NewClient("passthrough:///n.test:1", d.Options(d.TCP, w, PeerPace())...)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -180,6 +180,19 @@ func TestDeadAddressFailsSoonAndIsFoundAgainSoon(t *testing.T) {
 		w.change(fast())
 		w.connectsWithin(1700 * time.Millisecond)
 	})
+}
+
+// A tunnel accepts connections during a partition, and so does a frozen machine until it is replaced.
+func TestHangingHandshakesDoNotDelayAPeerThatIsBack(t *testing.T) {
+	for outage := time.Second; outage < time.Minute; outage += 3 * time.Second {
+		inWorld(t, conditions{addrs: []string{"a"}, frozen: []string{"a"}}, func(w *world) {
+			if w.call(outage, grpc.WaitForReady(true)) == nil {
+				w.t.Fatal("a frozen server answers")
+			}
+			w.change(fast())
+			w.connectsWithin(5 * time.Second)
+		})
+	}
 }
 
 func TestNameThatChangesItsAddress(t *testing.T) {

@@ -18,6 +18,7 @@ type target struct {
 	dialer  *Dialer
 	connect Func
 	creds   credentials.TransportCredentials
+	pace    Pace
 	patient atomic.Bool     // a patient attempt is connecting
 	made    chan *handshake // unbuffered; passes the result of any attempt to the current try
 
@@ -124,10 +125,10 @@ func (t *target) attempt(wanted context.Context, addr string, connected chan<- e
 	_ = h.Close() // no call was sent on it
 }
 
-// secure makes the handshake. Each one in progress doubles the time until another attempt may begin.
+// secure makes the handshake. Each one in progress doubles the time until another attempt may begin, up to Pace.gapMax.
 func (t *target) secure(wanted context.Context, addr string, raw net.Conn) *handshake {
 	t.mu.Lock()
-	gap := tryTimeout << min(t.mu.handshakes, 4)
+	gap := min(tryTimeout<<min(t.mu.handshakes, 4), t.pace.gapMax/2)
 	t.mu.handshakes, t.mu.notBefore = t.mu.handshakes+1, time.Now().Add(gap+rand.N(gap))
 	t.mu.Unlock()
 	ctx, cancel := context.WithTimeout(wanted, patience)
