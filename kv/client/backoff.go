@@ -37,17 +37,19 @@ func (b *backoff) next(now time.Time, first, limit time.Duration) time.Duration 
 type outage struct {
 	lasts atomic.Bool
 
-	mu           sync.Mutex
-	began, dueAt time.Time
+	mu                        sync.Mutex
+	began, lastFailure, dueAt time.Time
 }
 
-// failed records that an attempt was not served.
+// failed records that an attempt was not served. After a calm time it begins a new outage,
+// because an idle client has not seen the last one end.
 func (o *outage) failed() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !o.lasts.Swap(true) {
+	if !o.lasts.Swap(true) || time.Since(o.lastFailure) > calmAfter {
 		o.began, o.dueAt = time.Now(), time.Time{}
 	}
+	o.lastFailure = time.Now()
 }
 
 // end records that an attempt was served.

@@ -177,6 +177,21 @@ func TestOutageCostsFewConnectionsAndAttempts(t *testing.T) {
 	}
 }
 
+func TestOldOutageDoesNotSlowTheRetriesOfAnIdleClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := behindBalancer()
+		c := n.connect(t, client.Options{})
+		n.fail("unavailable")
+		offerGets(t, c, 1, 1)
+		<-time.After(time.Minute)
+		began := time.Now()
+		time.AfterFunc(100*time.Millisecond, func() { n.fault.Store("") })
+		if _, err := c.Get(t.Context(), []byte("k")); err != nil || time.Since(began) > time.Second/2 {
+			t.Errorf("after %v: %v", time.Since(began), err)
+		}
+	})
+}
+
 func TestSilentNodeGetsNoConnectionAtItsOwnAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &failingNode{advertised: []string{"n.test:1", "n.test:2", "n.test:3"}}

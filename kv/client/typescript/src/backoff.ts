@@ -45,10 +45,13 @@ export class SpareBudget {
 /** Paces the retries of all calls of a client while none is served. One of them is enough to notice that the cluster is back. */
 export class Outage {
   #began: number | undefined
+  #lastFailure = 0
   #dueAt = 0
 
   failed(): void {
-    this.#began ??= performance.now()
+    if (performance.now() - this.#lastFailure > calmMs) this.end() // an idle client has not seen the last outage end
+    this.#lastFailure = performance.now()
+    this.#began ??= this.#lastFailure
   }
 
   end(): void {

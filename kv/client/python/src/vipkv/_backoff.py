@@ -51,11 +51,13 @@ class Outage:
 
     def __init__(self) -> None:
         self._began: float | None = None
-        self._due_at = -math.inf
+        self._due_at = self._last_failure = -math.inf
 
     def failed(self) -> None:
-        if self._began is None:
-            self._began = self._due_at = time.monotonic()
+        now = time.monotonic()
+        if self._began is None or now - self._last_failure > _CALM_SECONDS:  # an idle client has not seen the last outage end
+            self._began = self._due_at = now
+        self._last_failure = now
 
     def end(self) -> None:
         self._began = None
