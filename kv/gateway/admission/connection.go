@@ -139,6 +139,9 @@ func (c *Control) removeAnonymousLocked(conn *Connection) {
 	c.mu.anonymous[conn.address] = list
 }
 
+// Anonymous reports whether the connection is open, and no call on it has authenticated.
+func (c *Connection) Anonymous() bool { return c.owner.Load() == nil }
+
 // setOwner sets the owner of the connection, after its first call with a valid credential. It returns false if payer's
 // party has too many connections.
 func (c *Connection) setOwner(payer owner) bool {

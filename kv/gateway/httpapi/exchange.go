@@ -218,7 +218,7 @@ func (x *exchange) sendFailure(f *failure) {
 	}
 	// net/http would read the rest of the body before it answers, and admission reads slowly from unknown callers.
 	// HTTP/2 ends only the stream, and other pages may share its connection.
-	closes := x.r.ProtoMajor == 1 || status.Code(f.err) == codes.Unauthenticated
+	closes := x.r.ProtoMajor == 1 || x.r.Context().Value(connectionKey{}).(*admission.Connection).Anonymous()
 	if closes && !x.bodyRead && (x.r.ContentLength < 0 || x.r.ContentLength > skipBytesMax) {
 		header.Set("Connection", "close")
 	}

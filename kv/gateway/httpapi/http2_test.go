@@ -49,6 +49,16 @@ func TestWatchesAndCallsShareAConnection(t *testing.T) {
 	}
 }
 
+// Behind a proxy, one page's expired token must not cost all others their connection.
+func TestARefusedUploadKeepsAnAuthenticatedConnection(t *testing.T) {
+	n := startHTTP2(t)
+	n.expect(200, "", "PUT", "/v1/keys/k", "v")
+	for range 10 {
+		n.expect(401, "Unauthenticated", "PUT", "/v1/keys/k", strings.Repeat("x", 512<<10), "Authorization", "")
+		n.expect(200, "", "PUT", "/v1/keys/k", "v")
+	}
+}
+
 func TestAnUnreadAnswerEndsOnlyItsStream(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs time: the limits for reading and writing must pass")
