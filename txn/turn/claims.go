@@ -65,6 +65,16 @@ func (cs *claims) blockerLocked(c *claim, queues bool) *claim {
 	return nil
 }
 
+// heldSinceLocked returns when an owner began to block writes, or else now. So a turn gains no time by growing or splitting.
+func (cs *claims) heldSinceLocked(owner string, now time.Duration) time.Duration {
+	for _, c := range cs.all {
+		if c.owner == owner && c.state == holding {
+			return c.heldSince
+		}
+	}
+	return now
+}
+
 // endLocked ends a claim as of the given time.
 func (c *claim) endLocked(at time.Duration) {
 	close(c.unblocked)

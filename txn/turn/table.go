@@ -113,10 +113,11 @@ func (t *Table) advance(r Request, to state) (blocker *claim, left time.Duration
 		switch {
 		case blocker != nil:
 			c.until, left = now+Lease, blocker.until-now
-		case c.state != holding:
-			c.state, c.heldSince, c.until = to, now, now+Lease
 		case to == holding:
-			c.until = min(now+Lease, c.heldSince+holdMax)
+			c.heldSince = cs.heldSinceLocked(c.owner, now)
+			c.state, c.until = holding, min(now+Lease, c.heldSince+holdMax)
+		case c.state != holding:
+			c.state, c.until = granted, now+Lease
 		}
 	})
 	return blocker, left, err

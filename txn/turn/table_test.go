@@ -135,3 +135,18 @@ func TestOverlapAgainstSets(t *testing.T) {
 		}
 	})
 }
+
+func TestTurnThatGrowsEndsInTime(t *testing.T) {
+	withTable(t, func(t *testing.T, table *Table, take func(Request)) {
+		r := request("1", "a", "")
+		for take(r); table.Blocks(request("", "", "a"), 0); time.Sleep(time.Second) {
+			if table.clock() == holdMax/2 {
+				r = request("1", "ab", "")
+			}
+			_, _ = table.Hold(r)
+		}
+		if table.clock() != holdMax {
+			t.Errorf("the key was locked for %s", table.clock())
+		}
+	})
+}
