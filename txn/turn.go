@@ -59,19 +59,27 @@ func (c *command) checkTurns(now proto.Timestamp) error {
 	if issued := issuedMs(c.Command); issued != 0 {
 		age = time.Duration(now.Physical()-issued) * time.Millisecond
 	}
+	if c.awaitsTurns() { // the age counts only if that wait is in vain
+		c.age, age = age, 0
+	}
 	if w, ok := c.clientWrite(); ok && c.e.turns.Blocks(w, age) {
 		return rpcerr.Locked("a long transaction has locked the key; try again, or allow the call more time")
 	}
 	return nil
 }
 
-// executeBetweenTurns is executeOrWait, but also waits for a short turn. A prewrite whose transaction may have intents does
-// not wait, because the turn's reads may be waiting for those.
+// awaitsTurns is false for a prewrite whose transaction may have intents, because the turn's reads may be waiting for those.
+func (c *command) awaitsTurns() bool { return c.Kind == mvcc.KindWrite && !c.NoWait && !c.Continued }
+
+// executeBetweenTurns is executeOrWait, but also waits for a short turn.
 func (c *command) executeBetweenTurns(ctx context.Context) (*mvcc.Response, error) {
 	resp, err := c.executeOrWait(ctx)
-	if err != nil && c.Kind == mvcc.KindWrite && !c.NoWait && !c.Continued && rpcerr.IsLocked(err) {
+	if err != nil && c.awaitsTurns() && rpcerr.IsLocked(err) {
 		w, _ := c.clientWrite()
 		c.e.turns.Await(ctx, w, func() { resp, err = c.executeOrWait(ctx) })
+		if rpcerr.IsLocked(err) {
+			c.e.turns.Blocks(w, c.age) // notes an overdue write
+		}
 	}
 	return resp, err
 }

@@ -128,3 +128,18 @@ func TestBadTurnsAreRefused(t *testing.T) {
 		}
 	})
 }
+
+// The write's request id is old, as from a client whose clock is late.
+func TestWriteThatGetsThroughDelaysNoFurtherTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, release := newOneStore(t), turnRequest()
+		s.takeTurn(s.ctx)
+		release.Release = true
+		time.AfterFunc(time.Millisecond, func() { _, _ = s.Lock(s.ctx, release) }) // a failure shows in the Put
+		id := reqid.New(time.Now().UnixMilli()-2000, [reqid.Length]byte{})
+		if _, err := s.Put(s.ctx, &vipkvpb.PutRequest{Key: []byte("a"), RequestId: &vipkvpb.RequestId{Id: id[:]}}); err != nil {
+			t.Fatal(err)
+		}
+		s.takeTurn(s.ctx)
+	})
+}
