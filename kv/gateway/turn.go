@@ -109,8 +109,13 @@ func (g *Gateway) awaitTurns(ctx context.Context, err error, pauses int) bool {
 	if left, _ := wait.Left(ctx, g.cfg.Wait); left < lockedLeftMin {
 		return false
 	}
-	if c, _ := ctx.Value(callerKey{}).(*caller); pauses == 0 && c != nil && c.share != nil && c.share.WaitForTurn() != nil {
+	if c, _ := ctx.Value(callerKey{}).(*caller); pauses == 0 && c != nil && !c.waitForTurn() {
 		return false
 	}
 	return g.cfg.Wait.Sleep(ctx, min(lockedPauseMin<<min(pauses, 10), lockedPauseMax)) == nil
+}
+
+// waitForTurn is Share.WaitForTurn. A call on a pipe never waits: it would keep its place in the pipe, and its SDK retries.
+func (c *caller) waitForTurn() bool {
+	return !c.Stream && !c.piped && (c.share == nil || c.share.WaitForTurn())
 }

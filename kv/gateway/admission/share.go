@@ -204,14 +204,10 @@ func (s *Share) WaitForLock(holdsOthers bool) error {
 	}
 	s.pool.add(s.party, s.slot, -1)
 	s.slot = r
+	if s.holdsTurn && s.leavesRoom() { // the lock's holder may have large requests too
+		s.releaseTurn()
+	}
 	return nil
-}
-
-// WaitForTurn records that a running write is going to wait for the turn of a transaction. It is counted like a call that
-// waits for its first lock.
-func (s *Share) WaitForTurn() error {
-	s.stopRunning(false)
-	return s.WaitForLock(false)
 }
 
 // end releases everything that the call holds, except its answers: they stay charged until they are sent.
