@@ -20,7 +20,9 @@ func (s *Service) addPairs(ctx context.Context, req *vipkvpb.ListBackupTenantsRe
 	pairs, err := s.cfg.Registry.Pairs(ctx)
 	newest := map[uint64]*internalpb.PairRecord{}
 	for _, p := range pairs {
-		newest[p.Domain] = p
+		if p.Replaces == 0 { // otherwise it is an unfinished copy, and an older record has the tenant
+			newest[p.Domain] = p
+		}
 	}
 	for _, t := range resp.Tenants {
 		p := newest[t.Domain]
