@@ -36,11 +36,6 @@ func (s *pairSite) restart() {
 	s.powerOn()
 }
 
-func (s *pairSite) awaitTenants(n int) {
-	s.t.Helper()
-	s.until(fmt.Sprint(n, " tenants"), func() string { return fmt.Sprint(len(sure(s.admin.ListTenants(s.t.Context()))(s.t)), " tenants") })
-}
-
 func (p *paired) putLarge(count int) {
 	value := make([]byte, 500_000)
 	for i := range count {
@@ -196,6 +191,36 @@ func TestPairKeepsACopyDuringARejoin(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestPairBacksUpAndErasesAfterThePromotionOfAKeptCopy(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		p, ctx := newPaired(t, 1), t.Context()
+		sure(p.bank.Append(ctx, "log", []client.Record{{Body: []byte("secret")}}, client.AppendOptions{}))(t)
+		p.cut()
+		must(t, p.west.promote("bank"))
+		p.heal()
+		loser := p.east.await("bank", "superseded")
+		sure(sites.KeepLost(ctx, p.east.admin, loser))(t)
+		must(t, p.east.rejoin("bank", false))
+		p.west.powerOff()
+		sure(p.east.admin.PromoteStandby(ctx, &vipkvpb.PromoteStandbyRequest{Tenants: choice("bank"), AcceptLoss: true, Force: true}))(t)
+		listed := sure(p.east.admin.ListBackupTenants(ctx, &vipkvpb.ListBackupTenantsRequest{Names: []string{"bank"}}))(t).Tenants[0]
+		if listed.Id != loser.Id || listed.Elsewhere || listed.PrimarySince == 0 || listed.BranchedAt != loser.LostAfter {
+			t.Errorf("a backup job does not see the promotion: %v", listed)
+		}
+		p.east.awaitContents("bank-lost", "secret")
+		sure(p.bank.Redact(ctx, "log", 1))(t)
+		time.Sleep(15 * time.Second)
+		if got := p.east.contents("bank-lost"); strings.Contains(got, "secret") {
+			t.Errorf("the redaction has not reached the clone: %s", got)
+		}
+		p.west.powerOn()
+		p.west.await("bank", "superseded")
+		must(t, p.west.rejoin("bank", true))
+		p.settle(p.east, p.west)
+		fails(t, p.west.remove("bank", false), "tenant shred bank-lost")
+	})
 }
 
 func TestPairCatchesUpOnANarrowLink(t *testing.T) {

@@ -27,15 +27,27 @@ type lostClone struct {
 }
 
 // followsShred reports whether rejoin has made the clone. One that an operator has named may serve applications.
+// If the loser was promoted after all, a shred deletes its record, and nothing leads to the clone any more.
 func (c lostClone) followsShred() bool {
-	return c.Origin.LostAfter != 0 || c.Name == c.loser.Name+"-lost"
+	return isGivenUp(c.loser) && (c.Origin.LostAfter != 0 || c.Name == c.loser.Name+"-lost")
+}
+
+// isGivenUp reports whether a superseded copy was removed, or is being replaced.
+func isGivenUp(p *record) bool {
+	return p.Step == removed && p.Reason == tenant.WasSuperseded || p.Role == superseded && p.Kept
+}
+
+// hasLostWrites reports whether a clone was made while a copy was superseded. That may be before its promotion by force.
+func hasLostWrites(t *internalpb.TenantRecord, p *record) bool {
+	if t.Origin.At < p.Since {
+		return t.Origin.LostAfter != 0
+	}
+	return isGivenUp(p)
 }
 
 // lostClones returns this cluster's clones, except those that have since replaced a tenant or got a standby.
 func (s *Service) lostClones(ctx context.Context) (clones []lostClone, _ error) {
-	losers, err := s.pairs(ctx, func(p *record) bool {
-		return p.Step == removed && p.Reason == tenant.WasSuperseded || p.Role == superseded && p.Kept
-	})
+	losers, err := s.pairs(ctx, func(p *record) bool { return isGivenUp(p) || p.PromotedAt != 0 })
 	if err != nil || len(losers) == 0 {
 		return nil, err
 	}
@@ -46,7 +58,7 @@ func (s *Service) lostClones(ctx context.Context) (clones []lostClone, _ error) 
 	tenants, err := s.cfg.Registry.List(ctx)
 	for _, t := range tenants {
 		p := byID[t.Origin.GetTenantId()]
-		if p != nil && t.Keys != nil && t.Origin.ClusterId == p.ClusterId && t.Origin.At >= p.Since && len(t.Successions) == 0 && t.Generation == 0 {
+		if p != nil && t.Keys != nil && t.Origin.ClusterId == p.ClusterId && hasLostWrites(t, p) && len(t.Successions) == 0 && t.Generation == 0 {
 			clones = append(clones, lostClone{t, p})
 		}
 	}
@@ -88,7 +100,7 @@ func (r *runner) branches(clones []lostClone) (due map[uint32]branch, searches m
 	serves := func(p *record) bool { return claims(p) && !isMoving(p) }
 	served := byDomain(filter(pairs, serves))
 	for _, c := range clones {
-		b := branch{tenant: c.Id, name: c.Name, domain: c.loser.Domain, local: served[c.loser.Domain], from: c.loser.At}
+		b := branch{tenant: c.Id, name: c.Name, domain: c.loser.Domain, local: served[c.loser.Domain], from: cmp.Or(c.Origin.LostAfter, c.loser.At)}
 		if searches[b.key()] = true; b.local != nil || seen.connected() && serves(seen.pairOf(c.loser)) {
 			due[b.tenant] = b
 		}
