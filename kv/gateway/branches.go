@@ -173,8 +173,9 @@ func (g *Gateway) checkCursorBranch(ctx context.Context, req *vipkvpb.CommitRequ
 
 // branchedAt returns ChangesResponse.branched_at for a token that the hub has accepted.
 func branchedAt(b branch.Branch, token []byte) uint64 {
-	if b.At != 0 && watch.IssuedBefore(token, proto.Timestamp(b.At)) {
-		return b.At
+	began := max(proto.Timestamp(b.At), proto.MakeTimestamp(b.BeganMs, 0)) // the histories may have parted long before
+	if b.At != 0 && watch.IssuedBefore(token, began) {
+		return uint64(began)
 	}
 	return 0
 }

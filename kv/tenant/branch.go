@@ -31,7 +31,7 @@ func (r *Registry) branchIfPromoted(record *internalpb.TenantRecord, from, to *i
 	promoted := Elsewhere(from.Role) && to.Role == primary && !bytes.Equal(from.Origin, to.Origin)
 	// The peer can have begun a branch only after all nodes of this cluster knew the gate.
 	if promoted && (record.Branch != nil || r.cfg.ClusterVersion.Open(version.Branches)) {
-		record.Branch = newBranch(to.Since, r.cfg.ClusterTime().UnixMilli())
+		record.Branch = newBranch(to.At+1, r.cfg.ClusterTime().UnixMilli()) // a superseded copy has later records of its own
 	}
 }
 

@@ -2,6 +2,7 @@ package tenant_test
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
 
@@ -38,6 +39,18 @@ func TestRevocationDoesNotSlipPastASwitch(t *testing.T) {
 	}
 	if err := f.registry.RevokeCredential(t.Context(), id, c.KeyID(), admin.KeyID()); err == nil || !strings.Contains(err.Error(), "not the primary") {
 		t.Errorf("got %v", err)
+	}
+}
+
+// A superseded copy has records of its own from after the histories have parted, whose numbers the peer has used too.
+func TestBranchBeginsWhereTheHistoriesPart(t *testing.T) {
+	f, ctx := newFixture(t, nil), t.Context()
+	id, _, yield := f.newPrimary(t)
+	err := errors.Join(yield(), f.registry.ChangePairs(ctx, must(f.registry.Pairs(ctx)), func(p *internalpb.PairRecord) {
+		p.Role, p.Origin, p.At, p.Since = vipkvpb.PairRole_PAIR_ROLE_PRIMARY, []byte("new"), 100, 900
+	}))
+	if b := must(f.registry.ByID(ctx, id)).Branch; err != nil || b.GetAt() != 101 {
+		t.Errorf("got %v, %v", b, err)
 	}
 }
 
