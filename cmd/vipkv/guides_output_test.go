@@ -42,6 +42,7 @@ func (e example) stable(output string) string {
 	for _, part := range []struct{ name, pattern string }{
 		{"<credential>", `vipkv1_\S+`},
 		{"<token>", `(?m)^token \S+$`},
+		{"<epoch>", `"epoch":"[\w-]{22}"`},
 		{"<time>", `\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)`},
 		{"<address>", `127\.0\.0\.1:\d+`},
 		{"<build>", `\b(devel|v?\d+\.\d+\.\d+)[\w.+-]*`},
