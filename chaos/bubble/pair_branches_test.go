@@ -123,7 +123,7 @@ func TestPairPromotionWarnsConsumers(t *testing.T) {
 	})
 }
 
-// The SDKs of release 0.5.0 send a Redact without a request id.
+// The SDKs of release 0.5.0 send a Redact without a request id. The id of a newer one has the lost primary's time, which may be ahead.
 func TestPairPromotionDistrustsUndatedRedactions(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		p, roots := newPaired(t, 1), x509.NewCertPool()
@@ -137,13 +137,23 @@ func TestPairPromotionDistrustsUndatedRedactions(t *testing.T) {
 		conn := sure(grpc.NewClient("passthrough:///"+o.Endpoints[0], grpc.WithContextDialer(o.Dial),
 			grpc.WithTransportCredentials(credentials.NewClientTLSFromCert(roots, ""))))(t)
 		defer conn.Close()
+		var id *vipkvpb.RequestId
 		redact := func(seq uint64) error {
 			ctx := metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer "+p.credential)
-			return errorOf(vipkvpb.NewStreamsClient(conn).Redact(ctx, &vipkvpb.RedactRequest{Stream: []byte("log"), Seq: seq}))
+			return errorOf(vipkvpb.NewStreamsClient(conn).Redact(ctx, &vipkvpb.RedactRequest{Stream: []byte("log"), Seq: seq, RequestId: id}))
 		}
 		must(t, redact(1))
 		fails(t, redact(2), "wait a minute")
+		ahead := reqid.New(time.Now().Add(time.Hour).UnixMilli(), [16]byte{})
+		id = &vipkvpb.RequestId{Id: ahead[:]}
+		must(t, redact(1))
+		err := redact(2)
+		if fails(t, err, "wait a minute"); strings.Contains(err.Error(), "last sequence number") {
+			t.Errorf("a call that needs no right to read has learned the head: %v", err)
+		}
 		time.Sleep(time.Minute)
+		must(t, redact(2))
+		id = nil
 		must(t, redact(2))
 	})
 }

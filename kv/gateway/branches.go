@@ -23,9 +23,11 @@ import (
 // This file keeps a call from taking a record for another one that had its number (package branch).
 
 const (
-	// undatedMillis is the time after a promotion or recovery in which a Redact or Truncate with neither an epoch nor a request
-	// id may be a retry from before it. The SDKs of release 0.5.0 send those. A replacement ends retries by its suspension.
+	// undatedMillis is the time after a promotion or recovery in which a call of unknown age and without an epoch may be a
+	// retry from before it. A replacement ends retries by its suspension.
 	undatedMillis = 60_000
+	// leadMillis is how far a request id that has this cluster's time may be ahead. Timestamps lead by 3 s after a failover.
+	leadMillis = 3000 + reqid.AheadMillis
 	// allRead is the least number by which SDKs mark all records as read.
 	allRead = 1<<53 - 1
 )
@@ -84,8 +86,17 @@ type recordRef struct {
 	epoch  []byte
 	id     *vipkvpb.RequestId
 	member string // if not empty, a stranger gets NotMember and learns nothing of the stream
-	// undated is true for a call that SDKs may retry without a request id.
+	// undated is true for a call that the SDKs of release 0.5.0 retry without a request id.
 	undated bool
+}
+
+// ageUnknown is also true for an id from the future, which may have the time of a lost primary whose clock was ahead.
+func (r recordRef) ageUnknown(nowMs int64) bool {
+	if r.id == nil {
+		return r.undated
+	}
+	id, err := reqid.Parse(r.id.Id)
+	return err == nil && id.Millis() > nowMs+leadMillis
 }
 
 // checkRef fails if a write may mean another record than the one that has its number. The check need not be atomic with the
@@ -96,7 +107,7 @@ func (g *Gateway) checkRef(ctx context.Context, r recordRef) error {
 		return cmp.Or(err, g.checkEpoch(r.stream, r.epoch, head))
 	}
 	b, reason := Principal(ctx).Branch(), branch.Lost
-	if r.undated && r.id == nil && b.At != 0 && g.cfg.NowMs() < b.BeganMs+undatedMillis {
+	if b.At != 0 && g.cfg.NowMs() < b.BeganMs+undatedMillis && r.ageUnknown(g.cfg.NowMs()) {
 		reason = "a promotion or recovery may have given the number to another record; read the stream again, and give its epoch or wait a minute"
 	} else if outdated, err := g.outdated(ctx, r.id); !outdated {
 		return err
@@ -110,7 +121,7 @@ func (g *Gateway) checkRef(ctx context.Context, r recordRef) error {
 		appended = cmp.Or(found[0].AppendedVersion, found[0].Version)
 	}
 	if err == nil && (r.seq > head.LastSeq || appended >= b.At) {
-		err = conflict(r.stream, head, reason)
+		err = conflict(r.stream, nil, reason) // the caller may lack the right to read the head
 	}
 	return err
 }
