@@ -1,12 +1,12 @@
 package pair
 
 import (
-	"cmp"
 	"context"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
@@ -21,7 +21,11 @@ func lacks(p *record) bool { return p == nil || p.Step == removed }
 func (r *runner) deleteOrphans(ctx context.Context, before []*record, seen *sighting) error {
 	orphans := filter(before, func(p *record) bool { return isCopy(p) && lacks(seen.pairOf(p)) })
 	deleted, err := r.deletedByPeer(ctx, orphans)
-	if orphans = filter(orphans, func(p *record) bool { _, found := deleted[p.Domain]; return found }); len(orphans) == 0 {
+	orphans = filter(orphans, func(p *record) bool {
+		shredded, found := deleted[p.Domain]
+		return shredded || found && !mayHaveMore(p, seen.answer.ClusterId)
+	})
+	if len(orphans) == 0 {
 		return err
 	}
 	if err := r.deleteCopies(ctx, orphans); err != nil {
@@ -29,6 +33,12 @@ func (r *runner) deleteOrphans(ctx context.Context, before []*record, seen *sigh
 	}
 	r.audit("DeleteStandby", orphans)
 	return nil
+}
+
+// mayHaveMore reports whether a copy may have writes that the peer has lost in a promotion, a rollback or a recovery. An operator
+// may delete the peer's tenant in order to go on with this one, so only a shred deletes it.
+func mayHaveMore(p *record, peerID string) bool {
+	return p.Role == superseded || standbyIsAhead(p) || p.PeerId != peerID
 }
 
 // deletedByPeer returns DeletedTenants.shredded for some tenants.
@@ -50,15 +60,22 @@ func (l linkServer) Deleted(ctx context.Context, req *internalpb.PairList) (*int
 	return &internalpb.DeletedTenants{Shredded: shredded}, err
 }
 
-// deletedHere is deletedByPeer for this cluster. A deletion in an earlier generation does not count: it was that of a former
-// primary's own copy.
+// deletedHere is deletedByPeer for this cluster.
 func (s *Service) deletedHere(ctx context.Context, pairs []*record) (map[uint64]bool, error) {
 	all, err := s.cfg.Registry.DeletedKeys(ctx)
 	asked, shredded := byDomain(pairs), map[uint64]bool{}
 	for _, d := range all {
-		if p := asked[d.Keys.GetDomainId()]; p != nil && d.WasPaired && cmp.Or(d.Generation, p.Generation) >= p.Generation {
+		if p := asked[d.Keys.GetDomainId()]; p != nil && d.WasPaired && !predates(d, p) {
 			shredded[p.Domain] = shredded[p.Domain] || d.Shredded
 		}
 	}
 	return shredded, err
+}
+
+// predates reports whether a deletion came before a copy's last change of sides. It was then that of a former primary's own copy.
+func predates(d *internalpb.DeletedKeysRecord, p *record) bool {
+	if d.Generation == 0 || p.Generation == 0 {
+		return d.DeletedMs < proto.Timestamp(p.At).Physical()
+	}
+	return d.Generation < p.Generation
 }
