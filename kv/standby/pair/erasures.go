@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -44,13 +45,20 @@ type branch struct {
 	local  *record // of the other copy; nil if the peer has it
 	from   uint64  // the timestamp up to which both have the same writes
 	until  uint64  // the other copy has no later writes; 0: it serves
+	apart  bool    // they share no record that was appended after from
 }
 
 func (b branch) key() string { return fmt.Sprintf("%s%010d/%d", searchPrefix, b.tenant, b.from) }
 
+// neverHad reports whether a row is of a record that only the other copy has. While both sites served, the tenant may have given
+// its number to another record in the same millisecond, which the Eraser would take for it.
+func (b branch) neverHad(row *vipkvpb.Change) bool {
+	return b.apart && b.from != 0 && cmp.Or(row.Record.GetAppendedVersion(), row.Record.GetVersion()) > b.from
+}
+
 // promotedBranch returns the branch of a promoted tenant. ok is true once the peer's record says that its writes have ended.
 func promotedBranch(p, theirs *record) (b branch, ok bool) {
-	return branch{tenant: p.Tenant, name: p.Name, domain: p.Domain, from: p.At, until: theirs.GetSince()},
+	return branch{tenant: p.Tenant, name: p.Name, domain: p.Domain, from: p.At, until: theirs.GetSince(), apart: true},
 		p.Step == promoted && theirs.GetRole() == superseded && !theirs.Unswept
 }
 
@@ -96,7 +104,7 @@ func (r *runner) carryPage(ctx context.Context, b branch, search *vipkvpb.Redact
 	if err != nil || page.Search == nil {
 		return search, cmp.Or(err, errors.New("the peer has not sent the position of its search"))
 	}
-	records, err := r.cfg.Eraser().RepeatErasures(ctx, proto.TenantID(b.tenant), page.Rows)
+	records, err := r.cfg.Eraser().RepeatErasures(ctx, proto.TenantID(b.tenant), slices.DeleteFunc(page.Rows, b.neverHad))
 	if err != nil {
 		return search, err
 	}

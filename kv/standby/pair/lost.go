@@ -8,6 +8,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/vipkv/vipkv/kv/tenant"
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/event"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -25,7 +27,7 @@ const lostNotice = "erasures do not reach its clone"
 // lostClone is such a clone, with the record of the copy from which it was made.
 type lostClone struct {
 	*internalpb.TenantRecord
-	loser *record
+	loser *record // without a generation if that copy may have served again
 }
 
 // followsShred reports whether rejoin has made the clone. One that an operator has named may serve applications.
@@ -35,19 +37,20 @@ func (c lostClone) followsShred() bool {
 
 // lostClones returns this cluster's clones, except those that have since replaced a tenant or got a standby.
 func (s *Service) lostClones(ctx context.Context) (clones []lostClone, _ error) {
-	losers, err := s.pairs(ctx, func(p *record) bool { return p.Step == removed && p.Reason == wasSuperseded })
-	if err != nil || len(losers) == 0 {
+	if err := s.cfg.Fences.Learn(ctx); err != nil {
 		return nil, err
-	}
-	byID := map[uint32]*record{}
-	for _, p := range losers {
-		byID[p.Tenant] = p
 	}
 	tenants, err := s.cfg.Registry.List(ctx)
 	for _, t := range tenants {
-		p := byID[t.Origin.GetTenantId()]
-		if p != nil && t.Keys != nil && t.Origin.ClusterId == p.ClusterId && t.Origin.At >= p.Since && len(t.Successions) == 0 && t.Generation == 0 {
+		o := t.Origin
+		p := s.cfg.Fences.Pair(proto.TenantID(o.GetTenantId()))
+		switch {
+		case !tenant.Pairable(t) || len(t.Successions) > 0 || t.Generation != 0:
+		case (p.GetStep() == removed && p.Reason == wasSuperseded || p.GetRole() == superseded && o.LostAfter != 0) &&
+			o.ClusterId == p.ClusterId && o.At >= p.Since:
 			clones = append(clones, lostClone{t, p})
+		case o.GetLostAfter() != 0 && len(o.DomainIds) > 0:
+			clones = append(clones, lostClone{t, &record{Name: o.Tenant, Domain: o.DomainIds[0], At: o.LostAfter}})
 		}
 	}
 	return clones, err
@@ -88,7 +91,8 @@ func (r *runner) branches(clones []lostClone) (due map[uint32]branch, searches m
 	serves := func(p *record) bool { return claims(p) && !isMoving(p) }
 	served := byDomain(filter(pairs, serves))
 	for _, c := range clones {
-		b := branch{tenant: c.Id, name: c.Name, domain: c.loser.Domain, local: served[c.loser.Domain], from: c.loser.At}
+		b := branch{tenant: c.Id, name: c.Name, domain: c.loser.Domain, local: served[c.loser.Domain], from: c.loser.At,
+			apart: c.loser.Generation != 0}
 		if searches[b.key()] = true; b.local != nil || seen.connected() && serves(seen.pairOf(c.loser)) {
 			due[b.tenant] = b
 		}
