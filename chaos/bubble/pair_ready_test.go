@@ -219,7 +219,9 @@ func TestPairBacksUpAndErasesAfterThePromotionOfAKeptCopy(t *testing.T) {
 		p.west.await("bank", "superseded")
 		must(t, p.west.rejoin("bank", true))
 		p.settle(p.east, p.west)
-		fails(t, p.west.remove("bank", false), "tenant shred bank-lost")
+		must(t, p.west.remove("bank", false))
+		sure(p.east.admin.ShredTenant(ctx, "bank", 0))(t)
+		p.east.awaitTenants(0)
 	})
 }
 
