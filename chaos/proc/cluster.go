@@ -402,7 +402,7 @@ func (c *Cluster) WipeData(n int) error {
 }
 
 // Build builds vipkv and writes the binary to path. args are further arguments for go build. Without them, the result
-// is the release build, which has no fault points.
+// has no fault points. It is the release build, unless GOFLAGS turns the assertions on, as in make test.
 func Build(path string, args ...string) error {
 	args = append(append([]string{"build", "-o", path}, args...), "github.com/vipkv/vipkv/cmd/vipkv")
 	if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
