@@ -75,7 +75,8 @@ func newBenchOp(a *app, name, short string, setup benchSetup) *cobra.Command {
 			"Several concurrent callers repeat the operation for the given time. Each caller waits for\n" +
 			"an answer before it starts its next operation. With --rate, operations start at a fixed\n" +
 			"rate instead, and latency is measured from the planned start. The first tenth of the time\n" +
-			"is a warm-up, which does not count towards the rate or the latencies.\n\n" +
+			"is a warm-up, which does not count towards the rate or the latencies. But if a caller still\n" +
+			"waits at its end, that latency counts.\n\n" +
 			"SLOWEST is the slowest caller's time per operation, divided by the median caller's.\n" +
 			"REFUSED counts the operations that the cluster refused in order to slow its clients down.\n\n" +
 			"With --rate, SERVED counts the operations that succeeded, SHED those that were throttled and\n" +

@@ -82,15 +82,18 @@ type benchCaller struct {
 
 // measureCallers repeats op with the given number of callers, for the duration d.
 func measureCallers(ctx context.Context, op benchOp, callers int, d time.Duration) (benchResult, error) {
-	all, began := make([]benchCaller, callers), time.Now()
+	all, warmUpEnd := make([]benchCaller, callers), time.Now().Add(d/10)
+	var operations atomic.Int64 // without those that began during the warm-up, because a part of their time is not measured
 	r, err := measureLoad(ctx, measure.Load{Callers: callers}, d, func(ctx context.Context, c measure.Call) error {
 		err := op(ctx)
 		if all[c.Caller].busy += time.Since(c.Due); err == nil {
-			all[c.Caller].served++
+			if all[c.Caller].served++; !c.Due.Before(warmUpEnd) {
+				operations.Add(1)
+			}
 		}
 		return err
 	})
-	r.Seconds = (time.Since(began) - d/10).Seconds() // until the last answer
+	r.Operations, r.Seconds = operations.Load(), time.Since(warmUpEnd).Seconds() // until the last answer
 	r.Rate = float64(r.Operations) / r.Seconds
 	r.Callers, r.Slowest, r.Goodput = callers, slowestCallerRatio(all), r.Rate
 	return r, err

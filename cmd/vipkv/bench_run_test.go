@@ -1,9 +1,14 @@
 package main
 
 import (
+	"context"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/klauspost/compress/zstd"
+
+	waiting "github.com/vipkv/vipkv/proto/wait"
 )
 
 // Large values repeated the same 4 KiB of random bytes, so nodes compressed them and wrote far less than was measured.
@@ -17,4 +22,14 @@ func TestLargeBenchValuesDoNotCompress(t *testing.T) {
 			t.Errorf("a value of %d bytes was compressed to %d", size, n)
 		}
 	}
+}
+
+// Four callers of an operation that takes two seconds cannot exceed two a second.
+func TestBenchRateLeavesOutWorkOfTheWarmUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		op := func(ctx context.Context) error { return waiting.Real{}.Sleep(ctx, 2*time.Second) }
+		if r, err := measureCallers(t.Context(), op, 4, 10*time.Second); err != nil || r.Rate > 2 || r.Operations != 16 || r.Served != 20 {
+			t.Errorf("%+v, %v", r, err)
+		}
+	})
 }
