@@ -47,6 +47,13 @@ func (c *clusterClock) newID() (id reqid.ID, known bool) {
 	return reqid.New(c.mu.reportedMs+now.Sub(c.mu.reportedAt).Milliseconds(), id), true
 }
 
+// idSince makes a request id with the time at which its call began, by which a node notices a call from before a promotion.
+// The id uses up at most half of ageMaxMs.
+func (c *clusterClock) idSince(began time.Time, ageMaxMs int64) reqid.ID {
+	id, _ := c.newID()
+	return reqid.New(id.Millis()-max(0, min(c.localNow().Sub(began).Milliseconds(), ageMaxMs/2)), id)
+}
+
 // writeAnswer is the answer to a write. Its version is a commit timestamp.
 type writeAnswer interface {
 	GetVersion() uint64

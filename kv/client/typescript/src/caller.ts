@@ -103,6 +103,7 @@ class Progress {
   turn: Turn | undefined
   /** The budget of which the attempt in progress holds a token. */
   token: RetryBudget | undefined
+  readonly began = performance.now()
   #sendBy: number | undefined
 
   constructor(public maybeDone: boolean, readonly ownId: boolean) {}
@@ -234,7 +235,7 @@ export class Caller {
       else if (op.id?.id.length === 0 && !pool.clock.known && !p.askedForTime) await share(next, this.#askForTime({ ...next, connection }, p))
       else attempt = { ...next, connection }
     }
-    if (op.id?.id.length === 0) op.id.id = pool.clock.newId()
+    if (op.id?.id.length === 0) op.id.id = pool.clock.newId(performance.now() - p.began)
     op.signal?.throwIfAborted()
     pool.closed.throwIfAborted()
     p.sent = true
@@ -313,7 +314,7 @@ export class Caller {
     if (err instanceof errors.RequestOutsideWindowError) {
       pool.clock.observe(err.nowMs)
       if (op.id && p.ownId && !p.maybeDone && !err.clientId) { // I1
-        op.id.id = pool.clock.newId()
+        op.id.id = pool.clock.newId(err.issuedMs > err.nowMs ? performance.now() - p.began : 0)
         v.retry = true
       } else if (p.maybeDone && !err.clientId && err.issuedMs > err.nowMs && err.issuedMs - err.nowMs <= 5000) {
         v.retry = true // after a failover, timestamps can stand still for seconds

@@ -262,6 +262,9 @@ function addressOf(name: string, plaintext: boolean): Address {
   return { name, host, port }
 }
 
+/** Half of the age up to which the cluster accepts a request id. */
+const idAgeMaxMs = 300_000
+
 /** Estimates the cluster's time for request ids, because the cluster refuses an id that is over a second ahead. */
 export class Clock {
   /** The cluster's time minus performance.now(). */
@@ -277,10 +280,11 @@ export class Clock {
     if (nowMs > 0) this.#offset = nowMs - performance.now()
   }
 
-  /** Returns a UUID of version 7. */
-  newId(): Buffer {
+  /** Returns a UUID of version 7. It has the time at which its call began, so that a node notices a call from before a promotion. */
+  newId(ageMs = 0): Buffer {
     const id = randomFillSync(Buffer.allocUnsafe(16))
-    id.writeUIntBE(Math.floor(this.#offset === undefined ? Date.now() : this.#offset + performance.now()), 0, 6)
+    const now = this.#offset === undefined ? Date.now() : this.#offset + performance.now()
+    id.writeUIntBE(Math.floor(now - Math.min(ageMs, idAgeMaxMs)), 0, 6)
     id.writeUInt8(0x70 | id.readUInt8(6) & 0x0f, 6)
     id.writeUInt8(0x80 | id.readUInt8(8) & 0x3f, 8)
     return id

@@ -61,6 +61,7 @@ class Call(Generic[T]):
     maybe_done: bool = False
     size: int = 0  # of the request, if it is a write
 
+    began: float = field(default_factory=time.monotonic)
     own_id: bool = False  # the client has made the id
     node: Node | None = None  # of the newest attempt
     connection: Connection | None = None
@@ -224,7 +225,7 @@ class Caller:
                 else:
                     break
             if call.id is not None and not call.id.id:
-                call.id.id, call.own_id = pool.clock.new_id(), True
+                call.id.id, call.own_id = pool.clock.new_id(time.monotonic() - call.began), True
             connection.uploads += (upload := call.size if call.size > _LARGE_REQUEST_BYTES else 0)
             shared = min(connection.uploads / _UPLOAD_BYTES_PER_SECOND, (deadline - now) / 2)  # the other half is for another node
             limit += max(shared, call.size / _UPLOAD_BYTES_PER_SECOND if len(pool.nodes) == 1 else 0)
@@ -325,7 +326,8 @@ class Caller:
         if isinstance(err, errors.RequestOutsideWindowError):
             pool.clock.observe(err.now_ms)
             if call.id is not None and call.own_id and not call.maybe_done and not err.client_id:  # I1
-                call.id.id, verdict.retry = pool.clock.new_id(), True
+                age = time.monotonic() - call.began if err.issued_ms > err.now_ms else 0
+                call.id.id, verdict.retry = pool.clock.new_id(age), True
             elif call.maybe_done and not err.client_id and 0 < err.issued_ms - err.now_ms <= 5000:
                 verdict.retry = True  # after a failover, timestamps can stand still for seconds
         if isinstance(err, errors.UnauthenticatedError) and not call.renewed_credential:

@@ -307,9 +307,10 @@ class Clock:
         if now_ms > 0:
             self.offset = now_ms / 1000 - time.monotonic()
 
-    def new_id(self) -> bytes:
-        """Return a UUID of version 7."""
+    def new_id(self, age: float = 0) -> bytes:
+        """Return a UUID of version 7, dated at the start of its call, so that a node notices a call from before a promotion."""
         now = time.time() if self.offset is None else self.offset + time.monotonic()
+        now -= min(age, 300)  # half of the age that the cluster accepts
         uuid = bytearray(int(now * 1000).to_bytes(6) + os.urandom(10))
         uuid[6] = 0x70 | uuid[6] & 0x0F
         uuid[8] = 0x80 | uuid[8] & 0x3F
