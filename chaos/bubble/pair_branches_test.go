@@ -67,7 +67,8 @@ func TestPairPromotionRefusesOnlyLostNumbers(t *testing.T) {
 		fails(t, annotate(3), branch.Lost)
 		fails(t, annotate(4), branch.Lost)
 		fails(t, errorOf(p.bank.Append(ctx, "log", []client.Record{{}}, client.AppendOptions{ExpectLastSeq: new(uint64(3)), RequestID: pending})), branch.Lost)
-		fails(t, errorOf(p.bank.Commit(ctx, client.Transaction{RequestID: pending, Cursor: []byte("k"), Mutations: survivor.Mutations})), "the batch was read before")
+		west := sure(p.west.Open(p.credential))(t) // the call ends with the error of its last attempt
+		fails(t, errorOf(west.Commit(ctx, client.Transaction{RequestID: pending, Cursor: []byte("k"), Mutations: survivor.Mutations})), "the batch was read before")
 		sure(p.bank.Redact(ctx, "log", 3))(t)
 
 		p.heal()

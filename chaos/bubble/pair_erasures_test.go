@@ -103,7 +103,7 @@ func TestPairErasuresAndShredsReachBothBranches(t *testing.T) {
 	})
 }
 
-func TestPairRevivesNoDeletedTenant(t *testing.T) {
+func TestPairRevivesNoShreddedTenant(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs time: minutes of two clusters in virtual time")
 	}
@@ -117,7 +117,7 @@ func TestPairRevivesNoDeletedTenant(t *testing.T) {
 		p.cut()
 		must(t, p.west.promote("promoted"))
 		must(t, p.east.remove("", true))
-		sure(p.east.admin.DeleteTenant(ctx, "bank"))(t)
+		sure(p.east.admin.ShredTenant(ctx, "bank", 0))(t)
 		sure(p.east.admin.ShredTenant(ctx, "promoted", 0))(t)
 		p.heal()
 		p.west.await("bank", "unpaired")

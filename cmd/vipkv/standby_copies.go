@@ -22,8 +22,8 @@ other labels, give those with --require, or none with --require ''.
 --all also covers future tenants, except restores, clones and imports.
 
 --max-lag bounds the loss in a promotion: the primary refuses writes while its standby is further
-behind, also if that is down. The bound applies once the standby has caught up. Repeat the command
-to change it; vipkv standby resume --lift-max-lag lifts it without the other cluster.`
+behind, also if that is down. The command waits until the standby is within the bound. Repeat it
+for another bound; vipkv standby resume --lift-max-lag lifts it without the other cluster.`
 
 func newStandbyAdd(a *app) *cobra.Command {
 	s := &standbyCall{app: a}
@@ -55,7 +55,7 @@ func newStandbyAdd(a *app) *cobra.Command {
 			return err
 		}
 		names := sites.Names(status, vipkvpb.PairRole_PAIR_ROLE_PRIMARY)
-		if status, err = s.await(ctx, names, sites.Following, "copying"); err != nil {
+		if status, err = s.await(ctx, names, sites.Protected, "copying"); err != nil {
 			return err
 		}
 		return a.result(standbyJSON(status), "%s %s the standby of %s\n%s", status.Summary.GetPeer(), s.isOrBecomes(), tenantsText(names),

@@ -44,6 +44,7 @@ primary stops serving when it reaches this cluster. If it is only cut off, stop 
 serves the clients that still reach it, unless vipkv standby add --max-lag stops its writes.
 
 --force promotes a former primary again, if its successor is lost too or was promoted by mistake.
+It is refused while the successor answers.
 
 If the primary's clocks were ahead, the command is refused without --advance-clock. That sets this
 cluster's time forward for good, so the keys and tokens of all its tenants expire earlier.`

@@ -111,6 +111,8 @@ func (g *Gateway) checkRef(ctx context.Context, r recordRef) error {
 		reason = "a promotion or recovery may have given the number to another record; read the stream again, and give its epoch or wait a minute"
 	} else if outdated, err := g.outdated(ctx, r.id); !outdated {
 		return err
+	} else if r.undated && reqid.ID(r.id.Id).Millis() < b.BeganMs-reqid.WindowMillis {
+		b.At = 0 // no range checks the age of this id, and it may be from before a branch that At does not cover
 	}
 	if r.seq == 0 {
 		return nil

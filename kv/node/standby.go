@@ -2,11 +2,14 @@ package node
 
 import (
 	"context"
+	"fmt"
+	"strings"
 
 	"github.com/vipkv/vipkv/kv/standby/journal"
 	"github.com/vipkv/vipkv/kv/standby/link"
 	"github.com/vipkv/vipkv/kv/standby/pair"
 	"github.com/vipkv/vipkv/kv/tenant"
+	"github.com/vipkv/vipkv/kv/tenant/custody/shredreport"
 	"github.com/vipkv/vipkv/kv/tenant/hold"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/safepoint"
@@ -46,10 +49,7 @@ func (n *Node) newPairs() *pair.Service {
 		},
 		Restamp: func(ctx context.Context, p *internalpb.PairRecord) error { return n.watches.Consumers.Restamp(ctx, p) },
 		Eraser:  func() pair.Eraser { return n.restores() },
-		Shred: func(ctx context.Context, req *vipkvpb.ShredTenantRequest) error {
-			_, err := n.admin.ShredTenant(ctx, req)
-			return err
-		},
+		Shred:   n.shredCompletely,
 		Split: func(ctx context.Context, key []byte) error {
 			_, err := n.admin.SplitRange(ctx, &vipkvpb.SplitRangeRequest{Key: key})
 			return err
@@ -57,6 +57,18 @@ func (n *Node) newPairs() *pair.Service {
 		SafePoints: n.freshSafePoints, ClusterVersion: n.member.Version, Events: n.events.Record, Audit: n.recordAct, Logger: n.log})
 	n.metrics.MustRegister(s)
 	return s
+}
+
+func (n *Node) shredCompletely(ctx context.Context, req *vipkvpb.ShredTenantRequest) error {
+	resp, err := n.admin.ShredTenant(ctx, req)
+	if err != nil {
+		return err
+	}
+	report, _, err := shredreport.Open(resp.Report)
+	if err == nil && !report.Complete {
+		err = fmt.Errorf("this can still be read: %s", strings.Join(report.Remaining, " "))
+	}
+	return err
 }
 
 func (n *Node) freshSafePoints(ctx context.Context) (none safepoint.Points, _ error) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/branch"
+	"github.com/vipkv/vipkv/proto/reqid"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
@@ -20,7 +21,12 @@ func branchOf(record *internalpb.TenantRecord) branch.Branch {
 	return branch.Branch{ID: b.GetId(), At: b.GetAt(), BeganMs: b.GetBeganMs()}
 }
 
-func newBranch(at uint64, nowMs int64) *internalpb.Branch {
+// newBranch returns the branch after previous, which may be nil. While calls from before that one may be pending, its records
+// do not count as survivors.
+func newBranch(previous *internalpb.Branch, at uint64, nowMs int64) *internalpb.Branch {
+	if previous != nil && nowMs <= previous.BeganMs+reqid.WindowMillis {
+		at = min(at, max(previous.At, 1))
+	}
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
 	return &internalpb.Branch{Id: binary.BigEndian.Uint64(id[:]), At: at, BeganMs: nowMs}
@@ -31,7 +37,7 @@ func (r *Registry) branchIfPromoted(record *internalpb.TenantRecord, from, to *i
 	promoted := Elsewhere(from.Role) && to.Role == primary && !bytes.Equal(from.Origin, to.Origin)
 	// The peer can have begun a branch only after all nodes of this cluster knew the gate.
 	if promoted && (record.Branch != nil || r.cfg.ClusterVersion.Open(version.Branches)) {
-		record.Branch = newBranch(to.At+1, r.cfg.ClusterTime().UnixMilli()) // a superseded copy has later records of its own
+		record.Branch = newBranch(record.Branch, to.At+1, r.cfg.ClusterTime().UnixMilli()) // a superseded copy has later records of its own
 	}
 }
 
@@ -54,7 +60,7 @@ func BranchAll(ctx context.Context, kv SystemKV, at proto.Timestamp, nowMs int64
 		if err := unmarshal(item, record); err != nil {
 			return err
 		}
-		record.Branch = newBranch(uint64(at), nowMs)
+		record.Branch = newBranch(record.Branch, uint64(at), nowMs)
 		held := heldKey(proto.TenantID(record.Id))
 		mark, marked, _, err := kv.Get(ctx, held)
 		w := writes{err: err}

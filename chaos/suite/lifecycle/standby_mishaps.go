@@ -157,11 +157,13 @@ func (m mishaps) exceedMaxLag() {
 func (m mishaps) returnEast(lostAfter uint64) {
 	m.block(true, false)
 	m.awaitTenant(m.admin, "the news of the promotion on a one-way link", isSuperseded)
-	if m.block(false, false); m.oneIn(2) {
+	if m.oneIn(2) {
 		equal(m.sequence, "the end of the common history", m.promote(m.admin, &vipkvpb.PromoteStandbyRequest{Force: true}), lostAfter)
+		m.block(false, false)
 		m.judgeTenantAt(m.admin, m.t.name, backupOf(m.t, m.now()))
 		return
 	}
+	m.block(false, false)
 	_, err := m.admin.RejoinStandby(m.ctx, &vipkvpb.RejoinStandbyRequest{Tenants: m.one, Discard: true})
 	m.must(err)
 	m.awaitGoal(m.admin, m.names, sites.Following)

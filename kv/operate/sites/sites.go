@@ -31,6 +31,11 @@ func Following(t *vipkvpb.PairedTenant) bool {
 	return t.GetState() == vipkvpb.PairState_PAIR_STATE_FOLLOWING
 }
 
+// Protected is Following, and also requires that a primary enforces its bound on the lag, if it has one.
+func Protected(t *vipkvpb.PairedTenant) bool {
+	return Following(t) && (t.MaxLagMs == 0 || t.MaxLagEnforced)
+}
+
 // Serving is the Goal of a switch and a promotion.
 func Serving(t *vipkvpb.PairedTenant) bool {
 	return t.GetRole() == vipkvpb.PairRole_PAIR_ROLE_PRIMARY && t.State != vipkvpb.PairState_PAIR_STATE_SWITCHING

@@ -11,20 +11,18 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// This file carries the deletion of a tenant to a copy that was unreachable when its pairing ended.
+// This file carries the shred of a tenant to a copy that was unreachable when its pairing ended.
 
 // lacks reports whether a cluster with this record of a tenant, or with none, does not have the tenant.
 func lacks(p *record) bool { return p == nil || p.Step == removed }
 
-// deleteOrphans deletes the copies whose tenants the peer has deleted. The lack of a tenant is no proof, because the peer may
-// have been rolled back. before has this cluster's records from before the sighting (I2).
+// deleteOrphans deletes the copies whose tenants the peer has shredded. A plain deletion is not enough: the peer may have been
+// rolled back unnoticed, and an operator may delete its tenant in order to go on with this copy. before has this cluster's
+// records from before the sighting (I2).
 func (r *runner) deleteOrphans(ctx context.Context, before []*record, seen *sighting) error {
 	orphans := filter(before, func(p *record) bool { return isCopy(p) && lacks(seen.pairOf(p)) })
-	deleted, err := r.deletedByPeer(ctx, orphans)
-	orphans = filter(orphans, func(p *record) bool {
-		shredded, found := deleted[p.Domain]
-		return shredded || found && !mayHaveMore(p, seen.answer.ClusterId)
-	})
+	shredded, err := r.deletedByPeer(ctx, orphans)
+	orphans = filter(orphans, func(p *record) bool { return shredded[p.Domain] })
 	if len(orphans) == 0 {
 		return err
 	}
@@ -33,12 +31,6 @@ func (r *runner) deleteOrphans(ctx context.Context, before []*record, seen *sigh
 	}
 	r.audit("DeleteStandby", orphans)
 	return nil
-}
-
-// mayHaveMore reports whether a copy may have writes that the peer has lost in a promotion, a rollback or a recovery. An operator
-// may delete the peer's tenant in order to go on with this one, so only a shred deletes it.
-func mayHaveMore(p *record, peerID string) bool {
-	return p.Role == superseded || standbyIsAhead(p) || p.PeerId != peerID
 }
 
 // deletedByPeer returns DeletedTenants.shredded for some tenants.

@@ -3,7 +3,6 @@ package pair
 import (
 	"testing"
 
-	"github.com/vipkv/vipkv/kv/standby/follow"
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
@@ -14,15 +13,5 @@ func TestADeletionWithoutAGenerationCountsByItsTime(t *testing.T) {
 		if got := predates(&internalpb.DeletedKeysRecord{DeletedMs: ms}, p); got != want {
 			t.Errorf("a deletion at %d predates the switch: got %t", ms, got)
 		}
-	}
-}
-
-func TestAStandbyMayHaveMoreAfterARecoveryOrRollback(t *testing.T) {
-	p := &record{Role: standby, Step: stale, Whole: true, PeerId: "east"}
-	if mayHaveMore(p, "east") || !mayHaveMore(p, "recovered") {
-		t.Error("the peer's id does not decide")
-	}
-	if p.Reason = follow.ErrPrimaryRolledBack.Error(); !mayHaveMore(p, "east") {
-		t.Error("a rollback is ignored")
 	}
 }

@@ -24,7 +24,7 @@
 //	I3. A standby stores no round before the records that its primary had at the round's end, except surplus credentials.
 //	I4. After a full stop, a primary serves only once the peer has answered, or an operator has resumed it.
 //	I5. The peer reads and changes only tenants that an operator of this cluster has added, or that came from the peer.
-//	I6. A copy is deleted only after the peer has confirmed that it serves the tenant or has deleted it, or by force.
+//	I6. A copy is deleted only after the peer has confirmed that it serves the tenant or has shredded it, or by force.
 //	I7. While a tenant's bound on the lag is enforced, no node admits a write later than that after the standby's position.
 //	I8. The status calls a tenant promotable only if a promotion would let it serve within seconds.
 //

@@ -45,7 +45,8 @@ type branch struct {
 	local  *record // of the other copy; nil if the peer has it
 	from   uint64  // the timestamp up to which both have the same writes
 	until  uint64  // the other copy has no later writes; 0: it serves
-	apart  bool    // they share no record that was appended after from
+	shared uint64  // they share no record that was appended after this; 0: unknown
+	opened uint64  // of a promoted tenant: when it began to serve
 }
 
 func (b branch) key() string { return fmt.Sprintf("%s%010d/%d", searchPrefix, b.tenant, b.from) }
@@ -53,12 +54,19 @@ func (b branch) key() string { return fmt.Sprintf("%s%010d/%d", searchPrefix, b.
 // neverHad reports whether a row is of a record that only the other copy has. While both sites served, the tenant may have given
 // its number to another record in the same millisecond, which the Eraser would take for it.
 func (b branch) neverHad(row *vipkvpb.Change) bool {
-	return b.apart && b.from != 0 && cmp.Or(row.Record.GetAppendedVersion(), row.Record.GetVersion()) > b.from
+	return tenant.AppendedAfter(row, b.shared)
+}
+
+// ownTime converts the time of an erasure by a copy whose clock is aheadMs ahead. The result covers the common history. It
+// covers nothing that was written after a promotion, because no clock can prove that the user has not signed up again.
+func (b branch) ownTime(at uint64, aheadMs int64) uint64 {
+	lead := min(at, uint64(proto.MakeTimestamp(max(aheadMs, 0), 0)))
+	return min(at, max(at-lead, b.from+1), cmp.Or(b.opened, at))
 }
 
 // promotedBranch returns the branch of a promoted tenant. ok is true once the peer's record says that its writes have ended.
 func promotedBranch(p, theirs *record) (b branch, ok bool) {
-	return branch{tenant: p.Tenant, name: p.Name, domain: p.Domain, from: p.At, until: theirs.GetSince(), apart: true},
+	return branch{tenant: p.Tenant, name: p.Name, domain: p.Domain, from: p.At, until: theirs.GetSince(), shared: p.At, opened: p.Since},
 		p.Step == promoted && theirs.GetRole() == superseded && !theirs.Unswept
 }
 
@@ -96,13 +104,22 @@ func (r *runner) carry(ctx context.Context, b branch) (done bool, err error) {
 // carryPage repeats the erasures of one page, and returns the search from which to continue.
 func (r *runner) carryPage(ctx context.Context, b branch, search *vipkvpb.RedactionSearch) (_ *vipkvpb.RedactionSearch, err error) {
 	var page *internalpb.ErasuresResponse
+	var aheadMs int64
 	if b.local != nil {
 		page, err = r.cfg.Eraser().FindErasures(ctx, idOf(b.local), search)
 	} else {
+		aheadMs = r.seen.Load().aheadMs
 		page, err = internalpb.NewLinkClient(r.data).Erasures(ctx, &internalpb.ErasuresRequest{Domain: b.domain, Search: search})
 	}
 	if err != nil || page.Search == nil {
 		return search, cmp.Or(err, errors.New("the peer has not sent the position of its search"))
+	}
+	for _, row := range page.Rows {
+		if rec := row.Record; rec != nil {
+			rec.AppendedVersion, rec.Version = cmp.Or(rec.AppendedVersion, rec.Version), b.ownTime(rec.Version, aheadMs)
+		} else if row.Member != nil {
+			row.Member.Version = b.ownTime(row.Member.Version, aheadMs)
+		}
 	}
 	records, err := r.cfg.Eraser().RepeatErasures(ctx, proto.TenantID(b.tenant), slices.DeleteFunc(page.Rows, b.neverHad))
 	if err != nil {

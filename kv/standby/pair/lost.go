@@ -63,7 +63,7 @@ func (r *runner) tendLost(ctx context.Context) error {
 	closed := r.cfg.ClusterVersion.Require(version.Readiness, "that")
 	if closed == nil {
 		branches, searches := r.branches(clones)
-		err = errors.Join(r.shredClones(ctx, clones), r.dropSearches(ctx, searches))
+		err = errors.Join(r.shredClones(ctx, clones), r.finishShreds(ctx), r.dropSearches(ctx, searches))
 		failed = r.carryAll(ctx, branches)
 	}
 	for _, c := range clones {
@@ -89,7 +89,7 @@ func (r *runner) branches(clones []lostClone) (due map[uint32]branch, searches m
 	served := byDomain(filter(pairs, serves))
 	for _, c := range clones {
 		b := branch{tenant: c.Id, name: c.Name, domain: c.loser.Domain, local: served[c.loser.Domain], from: c.loser.At,
-			apart: c.loser.Generation != 0}
+			shared: tenant.SharedUntil(c.Origin, r.cfg.Fences.Pair(proto.TenantID(c.Origin.TenantId)))}
 		if searches[b.key()] = true; b.local != nil || seen.connected() && serves(seen.pairOf(c.loser)) {
 			due[b.tenant] = b
 		}
@@ -97,7 +97,7 @@ func (r *runner) branches(clones []lostClone) (due map[uint32]branch, searches m
 	return due, searches
 }
 
-// shredClones shreds the clones whose tenants neither cluster has any more, if one of them has shredded it.
+// shredClones orders the shred of the clones whose tenants neither cluster has any more, if one of them has shredded it.
 func (r *runner) shredClones(ctx context.Context, clones []lostClone) error {
 	var gone []*record
 	seen, own := r.seen.Load(), byDomain(r.cfg.Fences.Pairs())
@@ -120,7 +120,7 @@ func (r *runner) shredClones(ctx context.Context, clones []lostClone) error {
 		}
 		r.announce(event.Warning, []*record{{Name: c.Name}}, fmt.Sprintf("it is being shredded, because %s was; "+
 			"`vipkv tenant shred %s --id %d` writes the report", c.loser.Name, c.Name, c.Id))
-		err = errors.Join(err, r.cfg.Shred(ctx, &vipkvpb.ShredTenantRequest{Tenant: c.Name, TenantId: c.Id}))
+		err = errors.Join(err, r.orderShred(ctx, &vipkvpb.ShredTenantRequest{Tenant: c.Name, TenantId: c.Id}))
 	}
 	return err
 }

@@ -51,6 +51,10 @@ func (r *runner) promote(ctx context.Context, req *vipkvpb.PromoteStandbyRequest
 		return nil, refuse("the primary's cluster answers, so nothing has to be lost: use `vipkv standby switch`")
 	}
 	for _, p := range losers {
+		if answers && claims(r.seen.Load().pairOf(p)) {
+			return nil, refuse("the other cluster answers, and serves tenant %q; keep its writes with `vipkv standby rejoin` and `switch`, "+
+				"or stop its nodes and repeat the command", p.Name)
+		}
 		positions[idOf(p)] = follow.Status{Received: proto.Timestamp(p.At)}
 	}
 	if pairs = append(pairs, losers...); len(pairs) > 0 && !req.AcceptLoss {
@@ -59,7 +63,7 @@ func (r *runner) promote(ctx context.Context, req *vipkvpb.PromoteStandbyRequest
 	if err := r.prepareLosers(work, losers); err != nil {
 		return nil, err
 	}
-	if err := r.passWrites(work, slices.Concat(pairs, filter(chosen, atStep(promoting))), positions, req.AdvanceClock); err != nil {
+	if err := r.passWrites(work, slices.Concat(pairs, filter(chosen, atStep(promoting))), positions, began, req.AdvanceClock); err != nil {
 		return nil, err
 	}
 	isLoser := among(losers, isCopy)
@@ -77,6 +81,12 @@ func (r *runner) promote(ctx context.Context, req *vipkvpb.PromoteStandbyRequest
 		if err := cmp.Or(r.resume(ctx, chosen), r.inheritAdding(ctx, req.Tenants)); err != nil {
 			return nil, err
 		}
+	}
+	if gone, err := r.pairs(ctx, among(chosen, atStep(removed))); err != nil {
+		return nil, err
+	} else if len(gone) > 0 {
+		return nil, refuse("%s: not promoted, because the copy was replaced by a rejoin or removed meanwhile; "+
+			"see `vipkv standby status`, and repeat the command", nameSome(gone[0].Name, len(gone)))
 	}
 	return r.status(ctx, req.Tenants.Name)
 }
@@ -101,23 +111,34 @@ func (r *runner) prepareLosers(ctx context.Context, losers []*record) error {
 
 // passWrites fails if standbys would have to wait for long until this cluster's time has passed their writes. If advance is
 // true, it sets the time forward instead.
-func (s *Service) passWrites(ctx context.Context, pairs []*record, positions map[proto.TenantID]follow.Status, advance bool) error {
+//
+// It also passes the time that the peer had when the command began, so that the request ids of pending calls are older than
+// the new branch. It waits at most behindMax for that.
+func (r *runner) passWrites(ctx context.Context, pairs []*record, positions map[proto.TenantID]follow.Status, began time.Time, advance bool) error {
 	var newest follow.Status
 	for _, p := range pairs {
 		newest.Received = max(newest.Received, positions[idOf(p)].Received)
 	}
-	switch behind := s.clockBehind(newest).Round(time.Second); {
+	var peerMs int64
+	if seen := r.seen.Load(); seen.answer != nil && len(pairs) > 0 {
+		peerMs = proto.Timestamp(seen.answer.Now).Physical() + began.Sub(seen.at).Milliseconds()
+	}
+	switch behind := r.clockBehind(newest).Round(time.Second); {
 	case advance && behind > 0:
-		s.announce(event.Warning, pairs, "a promotion sets the cluster's time forward by "+behind.String())
-		err := s.cfg.AdvanceClock(ctx, newest.Received.Physical()+1)
-		for err == nil && s.clockBehind(newest) > 0 && sleep(ctx, retryPause) { // until then, this node's request ids are too old
+		newest.Received = max(newest.Received, proto.MakeTimestamp(peerMs, 0))
+		r.announce(event.Warning, pairs, "a promotion sets the cluster's time forward by "+r.clockBehind(newest).Round(time.Second).String())
+		err := r.cfg.AdvanceClock(ctx, newest.Received.Physical()+1)
+		for err == nil && r.clockBehind(newest) > 0 && sleep(ctx, retryPause) { // until then, this node's request ids are too old
 		}
 		return err
 	case behind >= follow.ClockWaitMax:
 		return refuse("this cluster's time is %v behind the primary's last write, so nothing was promoted; give --advance-clock "+
 			"to set it forward, which makes the keys and tokens of all its tenants expire that much earlier", behind)
 	}
-	return nil
+	if lead := time.Duration(peerMs-r.cfg.NowMs()) * time.Millisecond; lead > 0 {
+		sleep(ctx, min(lead, behindMax))
+	}
+	return ctx.Err()
 }
 
 func promotable(p *record) bool {

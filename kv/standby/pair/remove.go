@@ -37,7 +37,8 @@ func (r *runner) rejoin(ctx context.Context, req *vipkvpb.RejoinStandbyRequest) 
 	}
 	pairs = filter(pairs, func(p *record) bool { return isCopy(p) && !follows(p) && p.Step != placing })
 	if !req.Discard {
-		if err := r.checkCloned(ctx, filter(pairs, func(p *record) bool { return !p.Kept }), "--discard"); err != nil {
+		// An earlier rejoin has settled the lost writes of a kept former primary. But a rollback may have followed it.
+		if err := r.checkCloned(ctx, filter(pairs, func(p *record) bool { return !p.Kept || p.Role != superseded }), "--discard"); err != nil {
 			return nil, err
 		}
 	}

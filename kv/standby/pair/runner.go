@@ -65,6 +65,8 @@ type runner struct {
 	inspecting, trying turn                                // their holders take no other turn, and set inspected and trials
 	inspected          atomic.Pointer[inspection]          // nil: none, or the last one has failed
 	trials             atomic.Pointer[map[uint32]keyTrial] // by tenant
+
+	shreds map[string]failedShred // by key; only taskLost uses it
 }
 
 // The tasks of a runner, as messages name them.

@@ -81,7 +81,7 @@ type Config struct {
 	TryKeys func(context.Context, *internalpb.TenantKeys) error
 	// Restamp gives the cursors of a promoted tenant's consumers its new origin.
 	Restamp func(context.Context, *internalpb.PairRecord) error
-	// Eraser and Shred act on the copies that no journal reaches.
+	// Eraser and Shred act on the copies that no journal reaches. Shred fails unless it is complete.
 	Eraser func() Eraser
 	Shred  func(context.Context, *vipkvpb.ShredTenantRequest) error
 	// Split and SafePoints are those of follow.Config.
