@@ -18,12 +18,12 @@ func TestLoadCountsTheShedCallsOfItsTenant(t *testing.T) {
 		var now atomic.Int64
 		clock := func() time.Duration { return time.Duration(now.Load()) }
 		scheduler, meter := fair.New(fair.Config{Clock: clock}), traffic.New(clock)
-		ended, end := context.WithCancel(t.Context())
-		end()
-		for err := error(nil); err == nil; { // only a full node believes such a report
+		for scheduler.CallCounts().Queued == 0 { // only a full node believes such a report
 			filler := new(fair.Call)
 			filler.Init(fair.Caller{Tenant: tenant + 2})
-			err = scheduler.Start(ended, filler)
+			ctx, giveUp := context.WithCancel(t.Context())
+			time.AfterFunc(10*time.Millisecond, giveUp)
+			_ = scheduler.Start(ctx, filler) // the last one waits in vain
 		}
 		var call fair.Call
 		call.Init(fair.Caller{Tenant: of, Unsent: unsent})
