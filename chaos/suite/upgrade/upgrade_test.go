@@ -119,7 +119,7 @@ func start(t *testing.T, bin binaries) *scenario {
 		Name: "load", Tenant: c.Tenant, Timeout: patience, Audit: true, Load: load.Config{Pace: pace},
 		Options: workload.Options{Prefix: "load/", Tenants: []string{"a", "b"}},
 		// Every operation must be answered, and conversations of an older release are refused until the upgrade is finished.
-		Workloads: slices.DeleteFunc(workload.Names(), func(name string) bool { return name == "conversations" && *release != "" }),
+		Workloads: slices.DeleteFunc(workload.Names(), func(name string) bool { return name == "conversations" && s.clusterVersion() < version.Members }),
 	})
 	must(t, err)
 	t.Cleanup(s.run.Stop)
