@@ -43,7 +43,7 @@ chat: build ## start a cluster and a chat application on it (ASSISTANT='COMMAND'
 	go build -o bin/chat ./cmd/chat
 	@./tools/chat.sh $(DATA)/chat
 
-test: ## unit tests, a few simulated seeds, and a cluster of processes whose nodes are killed
+test: ## unit tests, and a cluster of processes whose nodes are killed
 	@$(GATE) run change
 
 test-ci: ## the stages that CI runs after make test (some need root; STAGES='A B': these stages instead)

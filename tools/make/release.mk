@@ -36,7 +36,7 @@ migration: ## migrate three nodes of 0.1.0 to this build (needs the git history)
 api-check: ## check that the packages and chart values of the latest release still work (needs the git history; PARTS='go typescript python chart')
 	./tools/api-check.sh
 
-sample: ## save a small cluster in this build's format, which make test opens from then on (COMMIT=C: in that commit's)
+sample: ## save a small cluster in this build's format, which make harness opens from then on (COMMIT=C: in that commit's)
 	./tools/sample.sh $(COMMIT)
 
 govulncheck: ## look for known vulnerabilities in dependencies (needs vuln.go.dev)

@@ -15,7 +15,8 @@ APART := ./cmd/internal/tidy ./cmd/internal/gate ./proto/fault $(addprefix ./cha
 	$(addprefix suite/,upgrade balancer chat console curl custody monitoring overload scrub twosites))
 # With -short, these skip all their tests.
 ONLY_LONG := ./chaos/suite/backups ./chaos/suite/streams
-HARNESS = $(filter-out $(APART) $(ONLY_LONG) ./chaos/sim ./chaos/suite/compat,$(filter ./chaos/%,$(TESTED)))
+# make test leaves these to CI, for their CPU time.
+HARNESS = $(filter-out $(APART) $(ONLY_LONG),$(filter ./chaos/% ./placement/schedule ./txn/fair/% ./kv/operate/% ./cmd/internal/% ./cmd/chat,$(TESTED)))
 # These tests of kv/node and kv/gateway move much data, which is slow with the race detector. make race-heavy runs them.
 LARGE := TestLargestTransaction|TestFanOut|TestUnreadPipesDoNotLock|TestTinyFrames|TestIdlePipesHoldNo|TestUnreadAnswersHoldNo
 INTEGRATION = $(call packages,^//go:build.*integration)
@@ -24,11 +25,11 @@ FUZZ_TIME ?= 10s
 test-integration: ## tests with real MinIO, Vault, Chromium and Prometheus, which must be on PATH (docs/internals/testing.md)
 	$(TEST) -tags integration -run '^TestIntegration' -count=1 -p 1 -timeout=15m $(INTEGRATION)
 
-unit: ## the short tests of the product's packages, the simulator, and the samples of earlier releases
+unit: ## the short tests of the product's packages
 	$(ASSERTED) -short -skip '$(LARGE)' -p 3 -parallel 8 -timeout $(TEST_TIMEOUT) $(HEAVY) \
 		$(filter-out $(APART) $(ONLY_LONG) $(HARNESS),$(TESTED))
 
-harness: ## the short tests of the checkers, workloads and suites in chaos, with a few sequences of the lifecycle test
+harness: ## the short tests of chaos (simulator, lifecycle, samples of releases), of the schedulers' models, and of the operators' tools
 	$(ASSERTED) -short -p 3 -parallel 8 -timeout $(TEST_TIMEOUT) $(HARNESS)
 
 long: ## the packages whose tests -short skips or shortens, in full
