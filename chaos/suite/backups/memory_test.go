@@ -70,7 +70,7 @@ func (c *cluster) generateRuns(destination string, runs int) {
 	for _, tenant := range catalog.Tenants {
 		oldest[tenant.Domain] = last.To
 	}
-	tips, err := a.Tips(ctx, last.Cluster, oldest)
+	tips, err := a.Tips(ctx, last.Cluster, oldest, nil)
 	must(t, err)
 	d, acme, _ := c.newestRows(destination)
 	for from := last.To; from < last.To+proto.Timestamp(runs); from++ {
