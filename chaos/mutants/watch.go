@@ -26,7 +26,7 @@ func watchMutants() []Mutant {
 			Breaks:  resolved,
 			Killers: []string{feeds},
 			Focus:   "feeds bank",
-			Edits:   []Edit{{"kv/gateway/watch.watcher.position", "at = cursor{", "if MUTANT { break }; at = cursor{"}},
+			Edits:   []Edit{{"kv/gateway/watch.watcher.position", "len(w.parts) == 1", "MUTANT || len(w.parts) == 1"}},
 		},
 		{
 			Name:    "lose-round-at-split",
