@@ -25,6 +25,15 @@ const channelOptions: grpc.ChannelOptions = {
   'grpc-node.flow_control_window': 4 << 20,
 }
 
+/** After a failure, grpc-js dials once more even if the channel is closed, and leaves that connection open. It asks the credentials first. */
+function forOneDial(credentials: grpc.ChannelCredentials): grpc.ChannelCredentials {
+  const connector = credentials._createSecureConnector.bind(credentials)
+  let dials = 0
+  const waitForReady = () => dials++ === 0 ? Promise.resolve() : Promise.reject(new Error('the connection has ended'))
+  credentials._createSecureConnector = (...args) => Object.assign(connector(...args), { waitForReady })
+  return credentials
+}
+
 /** When to stop waiting for the answer to a request. */
 export interface AnswerBounds extends Bounds {
   /** If set, the wait goes on past the deadline while answers arrive, with no gap longer than `gapMs`. */
@@ -77,7 +86,7 @@ export class Connection {
     // Newer versions of Node.js refuse to send an IP address as the server's name.
     const name = roots ? { 'grpc.ssl_target_name_override': isIP(address.host) ? 'vipkv' : address.host } : {}
     const target = `dns:${isIP(ip) === 6 ? `[${ip}]` : ip}:${address.port}`
-    const client = new grpc.Client(target, credentials, { ...channelOptions, ...name, 'grpc.default_authority': address.name })
+    const client = new grpc.Client(target, forOneDial(credentials), { ...channelOptions, ...name, 'grpc.default_authority': address.name })
     const channel = client.getChannel()
     try {
       return await within(bounds, (resolve, reject) => {

@@ -66,6 +66,17 @@ test('a client follows its only address from a standby to the primary', async (t
   assert.ok(west.attempts > 0)
 })
 
+test('a closed client does not dial again', async (t) => {
+  const proxy = Object.assign(await Proxy.start(t, demo.endpoints[0]), { refusing: true }), db = openScripted(t, proxy.endpoint)
+  const failed = assert.rejects(db.get('k'))
+  await until('it has failed to connect', () => proxy.accepted > 1)
+  db.close()
+  await Promise.all([failed, sleep(200)])
+  const { accepted } = proxy
+  await sleep(1500)
+  assert.equal(proxy.accepted, accepted)
+})
+
 test('a long upload is sent once', async (t) => {
   const node = Object.assign(await failingNode(t), { fault: 'slow' })
   await openScripted(t, [node.endpoint, (await Proxy.start(t, node.endpoint)).endpoint]).put('k', Buffer.alloc(1 << 20))
