@@ -56,6 +56,31 @@ func (r *Registry) PartedAt(ctx context.Context, a, b *internalpb.TenantRecord) 
 	return at, cmp.Or(err1, err2)
 }
 
+// InDoubt returns the records of the former primaries of which PartedAt cannot tell whether one of two tenants has the lost
+// writes, because it descends from a copy that is deleted.
+func (r *Registry) InDoubt(ctx context.Context, a, b *internalpb.TenantRecord) (losers []*internalpb.PairRecord, _ error) {
+	tenants, err1 := r.List(ctx)
+	pairs, err2 := r.Pairs(ctx)
+	exists := map[uint64]bool{0: true}
+	for _, t := range tenants {
+		exists[t.Keys.GetDomainId()] = true
+	}
+	// via returns the direct copy of a domain from which t descends, or 0 if t has that domain.
+	via := func(t *internalpb.TenantRecord, domain uint64) (_ uint64, descends bool) {
+		line := append([]uint64{0, t.Keys.GetDomainId()}, t.Origin.GetDomainIds()...)
+		i := slices.Index(line[1:], domain)
+		return line[max(i, 0)], i >= 0
+	}
+	for _, p := range pairs {
+		viaA, okA := via(a, p.Domain)
+		viaB, okB := via(b, p.Domain)
+		if p.Reason == WasSuperseded && okA && okB && viaA != viaB && (!exists[viaA] || !exists[viaB]) {
+			losers = append(losers, p)
+		}
+	}
+	return losers, cmp.Or(err1, err2)
+}
+
 // AppendedAfter reports whether a row is of a record that was appended after a timestamp. It is false for the timestamp 0.
 func AppendedAfter(row *vipkvpb.Change, at uint64) bool {
 	return at != 0 && cmp.Or(row.Record.GetAppendedVersion(), row.Record.GetVersion()) > at

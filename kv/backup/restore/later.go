@@ -163,8 +163,8 @@ func (f *future) startOfChain(t *archive.Tenant) []*archive.Part {
 }
 
 // search fills in st.redacted and st.erased from the parts. A successor that was restored or cloned has the same records,
-// with their numbers and times. conversations is true if the state may have members or senders.
-func (f *future) search(ctx context.Context, parts []laterPart, last *archive.Part, st *state, conversations bool) error {
+// with their numbers and times. conversations is true if the state may have members or senders. own is the record in last.
+func (f *future) search(ctx context.Context, parts []laterPart, last *archive.Part, own *internalpb.TenantRecord, st *state, conversations bool) error {
 	st.redacted, st.erased = redactions{}, erasures{}
 	for _, p := range parts {
 		after := st.at // the state has the tenant's own earlier erasures
@@ -173,10 +173,11 @@ func (f *future) search(ctx context.Context, parts []laterPart, last *archive.Pa
 		}
 		d, err := p.reader.describe(ctx, p.Part)
 		if err == nil {
-			err = st.redacted.collect(p.reader.pages(ctx, p.Part, frame.Records), st.at, tenant.SameSource(d.Record, p.reader.source.then.Record))
+			records := acrossBranches(p.reader.pages(ctx, p.Part, frame.Records), own, d.Record)
+			err = st.redacted.collect(records, st.at, tenant.SameSource(d.Record, p.reader.source.then.Record))
 		}
 		if err == nil {
-			err = st.erased.collect(p.reader.pages(ctx, p.Part, frame.Members), after)
+			err = st.erased.collect(acrossBranches(p.reader.pages(ctx, p.Part, frame.Members), own, d.Record), after)
 		}
 		if err != nil && p.Part != last {
 			err = f.wrap(p.reader, err)

@@ -134,7 +134,7 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 			}
 			return runs
 		}}
-		err := future.search(ctx, later, last, &st, s.conversations)
+		err := future.search(ctx, later, last, after.Record, &st, s.conversations)
 		if err == nil && searchLast {
 			err = st.erased.collectOvertaking(r.pages(ctx, last, frame.Members), st.at)
 		}

@@ -5,12 +5,15 @@ import (
 	"crypto/rand"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/vipkv/vipkv/kv/backup"
 	"github.com/vipkv/vipkv/kv/backup/frame"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -31,6 +34,15 @@ func FromCluster(ctx context.Context, admin *client.Admin, name string, at uint6
 	r, err := openCluster(ctx, admin, name, at)
 	if err != nil {
 		return nil, err
+	}
+	if tenant.Elsewhere(r.source.newest.Record.GetPairRole()) {
+		st, _ := admin.StandbyStatus(ctx, name) // without it, the warning is given
+		if !st.GetSummary().GetConnected() || !slices.ContainsFunc(st.Tenants, func(t *vipkvpb.PairedTenant) bool {
+			return t.State == vipkvpb.PairState_PAIR_STATE_FOLLOWING && t.LagMs < time.Minute.Milliseconds()
+		}) {
+			r.source.warnf("this copy of tenant %s is behind its primary, so it may have records and users that are erased there; "+
+				"see `vipkv standby status`, and repeat the erasures", name)
+		}
 	}
 	return r.source, nil
 }

@@ -134,6 +134,10 @@ func (r *runner) createStandbys(ctx context.Context, own map[uint64]*record, see
 	if len(missing) == 0 {
 		return nil
 	}
+	missing, err := r.spareKept(ctx, missing)
+	if err != nil {
+		return err
+	}
 	slices.SortFunc(missing, func(a, b *record) int { return cmp.Compare(a.PeerTenant, b.PeerTenant) })
 	return r.pairing.do(ctx, func() error {
 		if _, err := r.requirePeer(ctx); err != nil {

@@ -53,7 +53,7 @@ func (r *runner) rejoin(ctx context.Context, req *vipkvpb.RejoinStandbyRequest) 
 		}
 		release.Pairs = append(release.Pairs, p)
 	}
-	if err := r.renewCopies(ctx, peer, release, req.DeleteFirst); err != nil {
+	if err := r.renewCopies(ctx, peer, release, req); err != nil {
 		return nil, err
 	}
 	r.runTask(ctx, taskExchange, r.exchange)
