@@ -170,8 +170,11 @@ func (s *sequence) promoteStandby() bool {
 		s.judgeTenantAt(west, t.name, backupOf(t, lostAfter))
 		s.setMembersIn(t)
 		s.cluster.Net.HealAll()
-		s.rejoin(t, west)
+		s.rejoin(t)
 		s.afterPromotion(crossing, t)
+		s.eraseAfterPromotion(t, west)
+		_, err = s.admin.DeleteTenant(s.ctx, t.name+"-lost")
+		s.must(err)
 		s.verifyAndRemove(s.admin, names)
 	})
 	t.phase = deleted
@@ -180,7 +183,7 @@ func (s *sequence) promoteStandby() bool {
 }
 
 // rejoin waits until a tenant has learned of a promotion, judges the clone with its lost writes, and makes it a standby.
-func (s *sequence) rejoin(t *tenant, west *client.Admin) {
+func (s *sequence) rejoin(t *tenant) {
 	var paired *vipkvpb.StandbyStatus
 	s.await(patience, "the news of the promotion", func() (err error) {
 		paired, err = s.admin.StandbyStatus(s.ctx, t.name)
@@ -204,9 +207,6 @@ func (s *sequence) rejoin(t *tenant, west *client.Admin) {
 	}
 	s.judgeTenantAt(s.admin, t.name+"-lost", backupOf(t, s.now()))
 	_, err = s.admin.RejoinStandby(s.ctx, req)
-	s.must(err)
-	s.eraseAfterPromotion(t, west)
-	_, err = s.admin.DeleteTenant(s.ctx, t.name+"-lost")
 	s.must(err)
 }
 
