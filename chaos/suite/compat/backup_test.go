@@ -10,7 +10,7 @@ import (
 func addBackupJob(t *testing.T, admin *client.Admin) {
 	begun, err := admin.BeginBackup(t.Context(), &vipkvpb.BeginBackupRequest{Job: "nightly", Owner: "sample", Destination: "dir:/backups"})
 	must(t, err)
-	must(t, admin.FinishBackup(t.Context(), &vipkvpb.FinishBackupRequest{Job: "nightly", Owner: "sample", Restorable: begun.To}))
+	must(t, admin.FinishBackup(t.Context(), &vipkvpb.FinishBackupRequest{Job: "nightly", Owner: "sample", Restorable: begun.To, Stored: begun.To}))
 }
 
 func checkBackupJob(t *testing.T, admin *client.Admin) {
