@@ -8,7 +8,7 @@ TESTED = $(call packages,^func (Test|Fuzz|Example))
 HEAVY := ./kv/node ./raftstore ./raftstore/engine/...
 RACE_SAMPLE := ^Test(ThreeNodes|SnapshotIsolation|WatchKeysThroughSplitsAndRestarts|OneClientForManyTenants|SplitUnderFire|LossyNetwork)$$
 # The other packages in which goroutines meet. The PURE packages have none: the race detector would only make them slow.
-RACE = $(filter-out ./kv/node,$(filter ./kv/%,$(TESTED))) ./raftstore/transport ./txn ./txn/coordinator ./txn/fair ./txn/traffic \
+RACE = $(filter-out ./kv/node ./kv/backup/% ./kv/operate/%,$(filter ./kv/%,$(TESTED))) ./raftstore/transport ./txn ./txn/turn ./txn/fair ./txn/traffic \
 	./placement ./placement/tso ./encryption ./proto/authz ./proto/dial ./proto/pipe ./chaos/workload/load
 # These have a target of their own.
 APART := ./cmd/internal/tidy ./cmd/internal/gate ./proto/fault $(addprefix ./chaos/,proc bubble live mutants host/% \
@@ -49,8 +49,8 @@ race: ## the tests of packages with goroutines, with the race detector
 	$(RACED) -short -skip '$(LARGE)' -p 3 -timeout $(TEST_TIMEOUT) $(RACE)
 	$(RACED) -short -run '$(RACE_SAMPLE)' -timeout $(TEST_TIMEOUT) ./kv/node ./raftstore
 
-race-heavy: ## all tests of nodes, the raftstore and the engine, with the race detector
-	$(RACED) -short -skip '$(LARGE)' -p 3 -timeout $(TEST_TIMEOUT) $(HEAVY)
+race-heavy: ## all tests of nodes, stores, the coordinator, backups and operators' tools, with the race detector
+	$(RACED) -short -skip '$(LARGE)' -p 3 -timeout $(TEST_TIMEOUT) $(HEAVY) ./txn/coordinator ./kv/backup/... ./kv/operate/...
 	$(RACED) -short -run '$(LARGE)' -timeout $(TEST_TIMEOUT) ./kv/node ./kv/gateway
 
 nullcipher: ## check that the search for plaintext finds it in a build that does not encrypt
