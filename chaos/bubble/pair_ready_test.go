@@ -99,6 +99,7 @@ func TestPairPromotesPastAWrongClock(t *testing.T) {
 		p := newPaired(t, 1)
 		p.east.SetClock(1, time.Hour)
 		p.east.restart()
+		sure(p.bank.Get(t.Context(), []byte("k")))(t) // a write on the broken connection, with an id of the old time, would stay in doubt
 		p.put("k", "second")
 		p.east.await("bank", "cannot take over: its time is")
 		p.cut()
