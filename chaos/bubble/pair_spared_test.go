@@ -112,6 +112,7 @@ func (p *paired) staleWest() {
 func (p *paired) leadEast(d time.Duration) {
 	p.east.SetClock(1, d)
 	p.east.restart()
+	sure(p.bank.Get(p.t.Context(), []byte("k")))(p.t) // a write on the broken connection, with an id of the old time, would stay in doubt
 	p.put("k", "ahead")
 	time.Sleep(5 * time.Second)
 }
