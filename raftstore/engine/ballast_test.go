@@ -158,14 +158,14 @@ func TestCompactionWithoutSpaceIsNoFailure(t *testing.T) {
 
 // A store that takes no new data does not fill its memtable. Deletions must free disk space nevertheless.
 func TestDeletionsGiveSpaceBack(t *testing.T) {
-	fs := engine.NewSmallFS(engine.MemFS(), 16<<20) // the ballast is 2 MiB
+	fs := engine.NewSmallFS(engine.MemFS(), 64<<20) // the ballast is 8 MiB, which holds all memtables
 	e, err := engine.OpenPebble(storeDir, engine.Options{
 		FS: fs, MemTableBytes: 2 << 20, CacheBytes: 1 << 20, SpaceInterval: 10 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
 	acked, err := writeChunks(e, 0, 100)
-	if err != nil {
+	if err := errors.Join(err, engine.RestoreBallast(e)); err != nil {
 		t.Fatal(err)
 	}
 	before := e.Metrics().TableBytes

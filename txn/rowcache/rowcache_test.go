@@ -259,7 +259,7 @@ func (m *model) readAll(t *rapid.T) {
 // A view shows one state of the store, whatever is written meanwhile and however small the cache is (I1 to I3).
 func TestViewsAgainstTheStore(t *testing.T) {
 	hits := uint64(0)
-	rapid.Check(t, func(t *rapid.T) {
+	property := func(t *rapid.T) {
 		m := &model{bench: newBench(rapid.SampledFrom([]int64{1 << 20, 1 << 20, 2000, 0}).Draw(t, "size")), keys: allKeys()}
 		if rapid.Bool().Draw(t, "only the list") {
 			m.keys = m.keys[:2]
@@ -277,7 +277,10 @@ func TestViewsAgainstTheStore(t *testing.T) {
 			})
 		}
 		hits += m.cache.Stats(mvcc.CacheStreams).Hits
-	})
+	}
+	for round := 0; hits < 50 && round < 5; round++ { // with -short, a round has a fifth of the cases
+		rapid.Check(t, property)
+	}
 	if hits < 50 {
 		t.Errorf("the cache had only %d hits", hits)
 	}
