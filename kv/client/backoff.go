@@ -59,6 +59,23 @@ func (o *outage) end() {
 	}
 }
 
+// isRecent reports whether an attempt has failed within calmAfter.
+func (o *outage) isRecent() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return time.Since(o.lastFailure) <= calmAfter
+}
+
+// duration returns the time from the first failure of the outage to its latest one, or 0 if there is none.
+func (o *outage) duration() time.Duration {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !o.lasts.Load() {
+		return 0
+	}
+	return o.lastFailure.Sub(o.began)
+}
+
 // allowsRetry reports whether a retry may be sent now, and counts it if so.
 func (o *outage) allowsRetry() bool {
 	o.mu.Lock()

@@ -28,6 +28,7 @@ const (
 	keepaliveTime   = 10 * time.Second // idle time before gRPC sends a keepalive ping, and the time for its answer
 	warmSeeds       = 6                // a new client connects to so many seeds before it needs them: three at each site
 	streamsMax      = 1024             // a node's limit of calls in progress on one connection
+	waitsOnMain     = 4                // so many waiting calls fit beside a full window and all pipes
 )
 
 var errClosed = errors.New("the client is closed")
@@ -60,6 +61,7 @@ type pool struct {
 		firstSeed int     // index of the seed that calls without a route try first
 		// There are two budgets, so that the refusals of a standby cannot keep the client at a silent node of the primary.
 		afterSilence, afterRefusal spareBudget
+		seedsAreNodes              bool // see nodeSeedsMin
 		nextStallReport            time.Time
 	}
 }
@@ -84,6 +86,7 @@ func newPool(o Options) (*pool, error) {
 		followTurns:  wait.NewTurns[string](followCallsMax, o.World.Wait)}
 	p.watches.primaries = &p.primaries
 	p.mu.endpoints = make(map[string]*endpoint, len(seeds))
+	p.mu.seedsAreNodes = len(seeds) >= nodeSeedsMin
 	p.mu.firstSeed = int(p.world.Draw(int64(len(seeds))))
 	for _, s := range seeds {
 		if _, _, err := net.SplitHostPort(s); err != nil {
@@ -160,6 +163,7 @@ func (p *pool) dial(addr string) (*link, error) {
 		return nil, err
 	}
 	l.Conn = dial.NewConn(pipe.New(conn), streamsMax, func() (*grpc.ClientConn, error) { return p.newClient(addr, &l.lanes) })
+	l.ShareMain(waitsOnMain)
 	return l, nil
 }
 
@@ -168,7 +172,7 @@ func (p *pool) newClient(addr string, t *traffic) (*grpc.ClientConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	options := append(p.dialer.Options(p.connect, meteredTransport{transport, t}, dial.ClientPace()),
+	options := append(p.dialer.Options(p.connect, meteredTransport{transport, t}, dial.ClientPace(len(p.seeds) >= nodeSeedsMin)),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax), grpc.MaxCallSendMsgSize(messageBytesMax)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTime}),
 		// Fixed flow control windows stop gRPC from sending a ping after each response to estimate the bandwidth.

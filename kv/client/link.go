@@ -57,7 +57,7 @@ func (l *link) NewStream(
 
 // trafficOf returns the traffic of the connections that carry op.
 func (l *link) trafficOf(op call) *traffic {
-	if op.waits {
+	if op.waits && l.HasLanes() {
 		return &l.lanes
 	}
 	return &l.main

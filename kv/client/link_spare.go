@@ -16,6 +16,9 @@ const (
 	spareLifeMax             = 30 * time.Second // for connecting
 	// During a switch, both sites refuse for a moment. So a pool with several seeds lets this many gaps pass first.
 	switchGaps = 2
+	// So many seeds are taken for the addresses of nodes, unless routes show otherwise. A spare then leads to the same node, and only
+	// slows it. But some seeds may be balancers after all, or names that have moved, so spares begin after an outage of nodeSparesAfter.
+	nodeSeedsMin, nodeSparesAfter = 3, 30 * time.Second
 )
 
 // spare is a link that is connecting beside one that has failed. A seed may be a load balancer or a name, so a new connection
@@ -62,6 +65,8 @@ func (l *link) suspect(silent *traffic) {
 	defer p.mu.Unlock()
 	switch e := p.mu.endpoints[l.addr]; {
 	case e == nil || e.learned || e.conn != l || l.spare.Load() != nil:
+		return
+	case p.mu.seedsAreNodes && p.outage.duration() < nodeSparesAfter:
 		return
 	case silent == nil:
 		if b := &p.mu.afterRefusal; !b.take() || len(p.seeds) > 1 && b.failures <= switchGaps {
@@ -129,4 +134,8 @@ func (p *pool) noteNodes(ranges []*vipkvpb.RangeRoute) {
 			}
 		}
 	}
+	p.mu.seedsAreNodes = len(p.seeds) >= nodeSeedsMin && slices.ContainsFunc(p.seeds, func(seed string) bool {
+		e := p.mu.endpoints[seed]
+		return e != nil && e.oneNode
+	})
 }

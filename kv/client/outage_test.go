@@ -204,6 +204,45 @@ func TestSilentNodeGetsNoConnectionAtItsOwnAddress(t *testing.T) {
 	})
 }
 
+// The client has no route to the nodes of the other site, which are slow because all clients arrive there at once.
+func TestSwitchNeedsNoNewConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &failingNode{advertised: []string{"n.test:1", "n.test:2", "n.test:3"}}
+		c := n.connect(t, client.Options{Endpoints: []string{"n.test:2", "n.test:3", "n.test:4", "n.test:5", "n.test:6"}})
+		for _, fault := range []string{"standby", "silent"} {
+			n.fail(fault)
+			go func() {
+				for range c.Watch(t.Context(), client.Stream("s"), client.WatchOptions{}) {
+				}
+			}()
+			if offerGets(t, c, 12, 1); n.connections.Load() != 0 {
+				t.Errorf("%s: %d new connections", fault, n.connections.Load())
+			}
+		}
+		if offerGets(t, c, 30, 1); n.connections.Load() == 0 {
+			t.Error("after a long outage, the client has not tried whether an unknown endpoint is a balancer")
+		}
+	})
+}
+
+func TestRareCallsNeedNoLookUpsWhileTheClusterRecovers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := behindBalancer()
+		c := n.connect(t, client.Options{})
+		n.fail("unavailable")
+		offerGets(t, c, 1, 1)
+		n.heal(t, c)
+		n.heal(t, c) // learns the route again
+		for i, want := range []int32{1, 1, 2} {
+			<-time.After(12 * time.Second)
+			n.fail("")
+			if n.heal(t, c); n.attempts.Load() != want {
+				t.Errorf("get %d took %d calls, want %d", i, n.attempts.Load(), want)
+			}
+		}
+	})
+}
+
 func TestConnectionThatAnswersFirstIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := behindBalancer()

@@ -19,6 +19,8 @@ import (
 const (
 	// standbyPauseMax bounds the pause after a standby's refusal, so that a switch is noticed soon.
 	standbyPauseMax = 100 * time.Millisecond
+	// After a switch, all clients arrive at the new primary at once. So their attempts get switchPatience more attempt timeouts.
+	switchPatience = 2
 	// unknownFailures is added to the failures of an endpoint that does not know the credential, so it is tried last.
 	unknownFailures = 1 << 20
 	// recheckRefusals is the number of a standby's refusals after which such endpoints are tried again. The primary may have
@@ -131,7 +133,7 @@ func (c *Client) noteServed(by primary, state *callState) {
 
 // judgeSite returns the verdict on an error that sends a tenant's call to the other site. ok is false for other errors.
 func (c *Client) judgeSite(addr string, err error, state *callState) (v verdict, ok bool) {
-	_, standby := errors.AsType[*rpcerr.NotPrimaryError](err)
+	refusal, standby := errors.AsType[*rpcerr.NotPrimaryError](err)
 	if !standby && !site.IsUnknownHere(err) {
 		return verdict{}, false
 	}
@@ -139,8 +141,15 @@ func (c *Client) judgeSite(addr string, err error, state *callState) (v verdict,
 		return verdict{}, true
 	}
 	c.pool.primaries.failed(c.opts.Credential, addr)
-	c.routes.dropSiteOf(addr)
 	v = verdict{retry: true, otherSite: true, maybeDone: classify(err).maybeDone, reroute: state.failures[addr] == 0}
+	for _, sameSite := range c.routes.dropSiteOf(addr) {
+		if standby && sameSite != addr {
+			state.failures[sameSite]++
+		}
+	}
+	if known := state.primary.generation; standby && known != 0 && refusal.GetGeneration() > known {
+		state.patience = max(state.patience, switchPatience*c.opts.AttemptTimeout)
+	}
 	state.otherSite = true
 	if state.failures[addr]++; !standby {
 		state.failures[addr] += unknownFailures
@@ -151,13 +160,14 @@ func (c *Client) judgeSite(addr string, err error, state *callState) (v verdict,
 	return v, true
 }
 
-// dropSiteOf empties the cache if its routes belong to the cluster of an endpoint.
-func (c *routeCache) dropSiteOf(endpoint string) {
+// dropSiteOf empties the cache if its routes belong to the cluster of an endpoint. It then returns some endpoints of that cluster.
+func (c *routeCache) dropSiteOf(endpoint string) (sameSite []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if slices.ContainsFunc(c.mu.routes, func(r *route) bool { return r.has(endpoint) }) {
-		c.mu.routes = nil
+	if i := slices.IndexFunc(c.mu.routes, func(r *route) bool { return r.has(endpoint) }); i >= 0 {
+		sameSite, c.mu.routes = c.mu.routes[i].replicas, nil
 	}
+	return sameSite
 }
 
 // keepTo empties the cache if its routes are from an earlier generation. The ranges of two clusters have nothing in

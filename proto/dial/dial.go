@@ -84,15 +84,23 @@ func (d *Dialer) startLocked(f func()) bool {
 
 // Pace says how often a connection is tried while that fails.
 type Pace struct {
-	pauseMax time.Duration // between two tries; well below keepFor
-	gapMax   time.Duration // between two handshakes in progress
+	pauseMax       time.Duration // between two tries; well below keepFor
+	gapMin, gapMax time.Duration // between two handshakes in progress
 }
 
 // PeerPace is for nodes. They are few, and a range may have no majority until they connect.
-func PeerPace() Pace { return Pace{pauseMax: 500 * time.Millisecond, gapMax: 4 * time.Second} }
+func PeerPace() Pace {
+	return Pace{pauseMax: 500 * time.Millisecond, gapMin: tryTimeout, gapMax: 4 * time.Second}
+}
 
-// ClientPace is for clients, of which thousands may try at once.
-func ClientPace() Pace { return Pace{pauseMax: time.Second, gapMax: 16 * time.Second} }
+// ClientPace is for clients, of which thousands may try at once. One that has other servers to turn to waits longer for a handshake.
+func ClientPace(hasOthers bool) Pace {
+	pace := Pace{pauseMax: time.Second, gapMin: tryTimeout, gapMax: 16 * time.Second}
+	if hasOthers {
+		pace.gapMin = pace.gapMax / 2
+	}
+	return pace
+}
 
 // Options returns the options for one gRPC connection, which connect makes and creds secures. gRPC itself then neither
 // looks up names nor uses a proxy, provided that the target's scheme is passthrough.

@@ -128,7 +128,7 @@ func (t *target) attempt(wanted context.Context, addr string, connected chan<- e
 // secure makes the handshake. Each one in progress doubles the time until another attempt may begin, up to Pace.gapMax.
 func (t *target) secure(wanted context.Context, addr string, raw net.Conn) *handshake {
 	t.mu.Lock()
-	gap := min(tryTimeout<<min(t.mu.handshakes, 4), t.pace.gapMax/2)
+	gap := min(t.pace.gapMin<<min(t.mu.handshakes, 4), t.pace.gapMax/2)
 	t.mu.handshakes, t.mu.notBefore = t.mu.handshakes+1, time.Now().Add(gap+rand.N(gap))
 	t.mu.Unlock()
 	ctx, cancel := context.WithTimeout(wanted, patience)

@@ -39,7 +39,7 @@ func IsWaiting(opts []grpc.CallOption) bool {
 // Conn is the connection to one server, with further ones for the calls that have the option Waits.
 //
 // A server limits the calls in progress on a connection, and gRPC holds back further ones without an error. So waiting
-// calls use lanes: connections that are opened as needed, and never get more calls than that limit.
+// calls use lanes: connections that are opened as needed, and never get more calls than that limit. See ShareMain for an exception.
 //
 // A lane sends little, so it is slow to notice a dead network. Therefore the lanes end when the main connection breaks
 // soon after a call on it has timed out.
@@ -51,6 +51,8 @@ type Conn struct {
 	mu struct { // not held across I/O, except to close an idle lane
 		sync.Mutex
 		lanes   []*lane
+		main    lane // the waiting calls on the main connection
+		mainMax int
 		closed  bool
 		watched bool // watchMain is running
 	}
@@ -84,6 +86,20 @@ func (s laneStream) RecvMsg(m any) error { return s.lane.explain(s.ClientStream.
 // callsMax must not exceed the server's limit of concurrent streams.
 func NewConn(main *pipe.Conn, callsMax int, openLane func() (*grpc.ClientConn, error)) *Conn {
 	return &Conn{Conn: main, openLane: openLane, callsMax: callsMax}
+}
+
+// ShareMain lets the main connection carry so many waiting calls. A caller with few of them then needs no further handshake.
+func (c *Conn) ShareMain(calls int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.main.conn, c.mu.mainMax = c.ClientConn, calls
+}
+
+// HasLanes reports whether there is any connection besides the main one.
+func (c *Conn) HasLanes() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.mu.lanes) > 0
 }
 
 // Invoke implements grpc.ClientConnInterface.
@@ -168,6 +184,10 @@ func (c *Conn) enter() (*lane, error) {
 	defer c.mu.Unlock()
 	if c.mu.closed {
 		return nil, status.Error(codes.Canceled, "the connection is closed")
+	}
+	if len(c.mu.lanes) == 0 && c.mu.main.calls < c.mu.mainMax {
+		c.mu.main.calls++
+		return &c.mu.main, nil
 	}
 	i := slices.IndexFunc(c.mu.lanes, func(l *lane) bool { return l.calls < c.callsMax })
 	if i < 0 {

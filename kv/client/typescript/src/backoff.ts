@@ -59,6 +59,11 @@ export class Outage {
     this.#dueAt = 0
   }
 
+  /** The time from the first failure to the latest one; 0 if there is no outage. */
+  get durationMs(): number {
+    return this.#lastFailure - (this.#began ?? this.#lastFailure)
+  }
+
   /** Reports whether a retry may be sent now, and counts it if so. */
   allowsRetry(): boolean {
     const now = performance.now()

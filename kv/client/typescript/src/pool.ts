@@ -18,6 +18,11 @@ const reconnectMinMs = 100, reconnectMaxMs = 1500
 const connectAgainMs = 2000
 /** During a switch, both sites refuse for a moment. So a client with several endpoints lets this many gaps of its budget pass first. */
 const switchGaps = 2
+/**
+ * So many endpoints are taken for the addresses of nodes, unless a route shows otherwise. A spare then leads to the same node, and only
+ * slows it. But some may be balancers after all, or names that have moved, so spares begin after an outage of `nodeSparesAfterMs`.
+ */
+const nodeEndpointsMin = 3, nodeSparesAfterMs = 30_000
 const stallReportGapMs = 10_000
 /** How many connections to one endpoint may stay open only for their calls and watches in progress. */
 const spentMax = 8
@@ -68,6 +73,7 @@ export class Node {
    */
   suspect(connection: Connection, reason: Suspicion): void {
     if (connection.spent || reason === 'silent' && this.oneNode || performance.now() < this.#connectAgainAt) return
+    if (!this.pool.sparesCanHelp) return
     if (!this.pool.spares[reason].take()) return
     if (!this.#suspect) this.#addresses.avoid(connection.ip)
     this.#suspect = { connection, reason }
@@ -178,6 +184,7 @@ export class Pool {
   authority = ''
   #first: number
   #nextStallReport = 0
+  #behindBalancers = false
   readonly #closing = new AbortController()
 
   constructor(endpoints: string[], plaintext: boolean, ca: Buffer | undefined, private readonly onStall = warnOfStall) {
@@ -190,7 +197,11 @@ export class Pool {
 
   /** The number of timeouts after which a call's attempts get twice the time. One endpoint may stand for several nodes. */
   get round(): number {
-    return Math.max(this.nodes.length, 2)
+    return Math.min(Math.max(this.nodes.length, 2), 3)
+  }
+
+  get sparesCanHelp(): boolean {
+    return this.nodes.length < nodeEndpointsMin || this.#behindBalancers || this.outage.durationMs >= nodeSparesAfterMs
   }
 
   /** Aborts with a ClosedError. */
@@ -228,6 +239,7 @@ export class Pool {
   /** Marks the endpoints that are the address of one replica. If nodes advertise a balancer, their addresses are the same. */
   noteNodes(replicas: string[]): void {
     for (const node of this.nodes) node.oneNode = replicas.length > 1 && replicas.filter((name) => name === node.address.name).length === 1
+    this.#behindBalancers = !this.nodes.some((node) => node.oneNode)
   }
 
   /** Tells the application that a watch cannot reconnect, unless it has just been told. */

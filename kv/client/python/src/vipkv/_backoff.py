@@ -62,6 +62,10 @@ class Outage:
     def end(self) -> None:
         self._began = None
 
+    def duration(self) -> float:
+        """Return the time from the first failure to the latest one, or 0 if there is no outage."""
+        return 0 if self._began is None else self._last_failure - self._began
+
     def allows_retry(self) -> bool:
         """Report whether a retry may be sent now, and count it if so."""
         if self._began is None:

@@ -37,6 +37,9 @@ _RECONNECT_MIN_SECONDS, _RECONNECT_MAX_SECONDS = 0.1, 1.5  # how long a failure 
 _CONNECT_AGAIN_SECONDS = 2  # within this time, another attempt to connect may begin beside those in progress; each of those doubles it
 # During a switch, both sites refuse for a moment. So a client with several endpoints lets this many gaps of its budget pass first.
 _SWITCH_GAPS = 2
+# So many endpoints are taken for the addresses of nodes, unless a route shows otherwise. A spare then leads to the same node, and only
+# slows it. But some may be balancers after all, or names that have moved, so spares begin after a long outage.
+_NODE_ENDPOINTS_MIN, _NODE_SPARES_AFTER_SECONDS = 3, 30
 _STALL_REPORT_GAP_SECONDS = 10
 _SPENT_MAX = 8  # how many connections to one endpoint may stay open only for their calls and watches in progress
 _AVOID_SECONDS = 1  # how long other nodes are preferred to one that has not answered
@@ -198,7 +201,7 @@ class Node:
         """
         if not connection.is_ready() or (reason == "silent" and self.one_node) or time.monotonic() < self._connect_again_at:
             return
-        if self._pool.spares[reason].take():
+        if self._pool.spares_can_help() and self._pool.spares[reason].take():
             if not self._suspect:
                 self._addresses.avoid(connection.ip)
             self._suspect = connection, reason
@@ -334,7 +337,8 @@ class Pool:
         first = os.urandom(1)[0] % len(nodes)
         self.nodes = nodes[first:] + nodes[:first]  # in the order in which they are tried
         # The number of timeouts after which a call's attempts get twice the time. One endpoint may stand for several nodes.
-        self.round = max(len(nodes), 2)
+        self.round = min(max(len(nodes), 2), 3)
+        self._behind_balancers = False
         # There are two budgets, so that the refusals of a standby cannot keep the client at a silent node of the primary.
         self.spares = {"silent": SpareBudget(0), "standby": SpareBudget(_SWITCH_GAPS if len(nodes) > 1 else 0)}
         self._on_stall = on_stall or _warn_of_stall
@@ -362,6 +366,10 @@ class Pool:
         """Mark the endpoints that are the address of one replica. If nodes advertise a balancer, their addresses are the same."""
         for node in self.nodes:
             node.one_node = len(replicas) > 1 and replicas.count(node.address.name) == 1
+        self._behind_balancers = not any(node.one_node for node in self.nodes)
+
+    def spares_can_help(self) -> bool:
+        return len(self.nodes) < _NODE_ENDPOINTS_MIN or self._behind_balancers or self.outage.duration() >= _NODE_SPARES_AFTER_SECONDS
 
     def report_stall(self, err: VipkvError) -> None:
         """Tell the application that a watch cannot reconnect, unless it has just been told."""
