@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/vipkv/vipkv/proto/porttest"
 )
 
 // loneNode is a cluster of one node that runs in a child process.
@@ -38,12 +39,7 @@ func (n *loneNode) must(err error) {
 // newLoneNode chooses the addresses and creates a keyfile.
 func newLoneNode(t *testing.T) *loneNode {
 	n := &loneNode{t: t, dir: t.TempDir(), keyfile: filepath.Join(t.TempDir(), "keyfile")}
-	for _, address := range []*string{&n.client, &n.peer} {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		n.must(err)
-		*address = l.Addr().String()
-		defer l.Close()
-	}
+	n.client, n.peer = porttest.Reserve(t), porttest.Reserve(t)
 	if code, _, errs := vipkv(t, "", "keyfile", "create", n.keyfile); code != exitOK {
 		t.Fatal(errs)
 	}
