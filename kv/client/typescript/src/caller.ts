@@ -17,7 +17,7 @@ import type { RetryBudget } from './retry-budget.js'
 import { ambiguous, classify, isOverloaded, isUnreachable, provesNoEffect } from './retry.js'
 import { Semaphore } from './semaphore.js'
 import { isUnknownHere, withGeneration } from './sites.js'
-import { type Bounds, share } from './wait.js'
+import { type Bounds, share, slowLoopMs, wasBlockedSince } from './wait.js'
 
 /** An attempt gets the time to send the large requests on its connection at this rate, because gRPC reports no progress. */
 const uploadBytesPerMs = 200, largeRequestBytes = 32 << 10
@@ -28,6 +28,8 @@ const backoffMaxMs = 500
 const standbyPauseMaxMs = 100
 /** After this many refusals by a standby, the nodes that did not know the credential are tried again. */
 const recheckRefusals = 8
+/** So many timeouts of a call may be put down to a blocked event loop. A process that is always late must leave a bad node too. */
+const excusesMax = 2
 
 export interface Settings {
   timeoutMs: number
@@ -95,6 +97,7 @@ class Progress {
   patienceMs = 0
   pauses = 0
   recurring = 0
+  excuses = 0
   renewedCredential = false
   askedForTime = false
   /** Set if only timeouts have followed it. */
@@ -221,7 +224,8 @@ export class Caller {
     p.sent = p.atOnce = false
     p.node = p.connection = undefined
     const node = p.node = await this.#chooseNode(op, p, bounds), { authorization } = p
-    const limitMs = this.settings.attemptTimeoutMs * 2 ** Math.min(Math.floor(p.timeouts / pool.round), 6) + p.patienceMs + extraMs
+    const slowMs = Math.min(slowLoopMs(), (bounds.deadline - performance.now()) / 4) // or a starved process would only make timeouts
+    const limitMs = this.settings.attemptTimeoutMs * 2 ** Math.min(Math.floor(p.timeouts / pool.round), 6) + p.patienceMs + slowMs + extraMs
     const patience = op.write ? undefined : { until: bounds.deadline, gapMs: this.settings.attemptTimeoutMs }
     if (p.failures || !isGated(op)) {
       await node.awaitSpare({ ...bounds, deadline: Math.min(bounds.deadline, performance.now() + this.settings.attemptTimeoutMs / 2) })
@@ -324,7 +328,8 @@ export class Caller {
       v.retry = p.renewedCredential = this.#bearer.refused(p.header)
     }
     // A node that answers other calls is busy rather than down, so it gets the call again, with twice the time.
-    const busy = timeout && answers
+    // The same holds if this process was blocked: moving a long queue to another node's gate would block it again.
+    const busy = timeout && (answers || wasBlockedSince(p.connectedAt) && p.excuses++ < excusesMax)
     if (timeout) p.timeouts += busy ? pool.round + 1 : 1
     if (v.silent && !busy) pool.avoid(p.node)
     if (!busy && !v.pauseMs) (p.failures ??= new Map<Node, number>()).set(p.node, (p.failures.get(p.node) ?? 0) + 1)

@@ -9,6 +9,28 @@ export interface Bounds {
   extended?: (() => number) | undefined
 }
 
+/** A deadline that is noticed this late shows that the event loop was blocked. */
+const lateMs = 100
+/** The loop is then expected to stay slow for a multiple of the delay. */
+const slowFactor = 4, slowMaxMs = 30_000
+let lastBlocked = -Infinity, slowUntil = 0
+
+function noteDelay(ms: number): void {
+  if (ms <= lateMs) return
+  lastBlocked = performance.now()
+  slowUntil = Math.max(slowUntil, lastBlocked + Math.min(slowFactor * ms, slowMaxMs))
+}
+
+/** Returns for how much longer the event loop is expected to be slow. */
+export function slowLoopMs(): number {
+  return Math.max(0, slowUntil - performance.now())
+}
+
+/** Reports whether the event loop was found blocked after a time. Timers then fire before requests are sent and answers are read. */
+export function wasBlockedSince(time: number): boolean {
+  return lastBlocked > time
+}
+
 const listeners = new WeakMap<AbortSignal, Set<() => void>>()
 
 /**
@@ -49,11 +71,12 @@ export function within<T>(
       cancel?.()
     }
     const expireAt = (time: number): NodeJS.Timeout => setTimeout(() => {
+      noteDelay(performance.now() - time)
       const next = extended?.() ?? 0
       if (next > performance.now()) timer = expireAt(next)
       else giveUp(new TimeoutError('no answer in time'))
     }, Math.max(1, Math.ceil(time - performance.now())))
-    let timer = deadline === Infinity ? undefined : expireAt(deadline)
+    let timer = deadline === Infinity ? undefined : expireAt(Math.max(deadline, performance.now()))
     const forget = signal && onAbort(signal, () => { giveUp(signal.reason) })
     let cancel: (() => void) | undefined
     try {

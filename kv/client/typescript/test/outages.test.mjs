@@ -50,9 +50,10 @@ describe('outages', { concurrency: true }, () => {
       if (fault === 'down') proxy.cut()
       for (const end = performance.now() + 1000 * table.seconds; performance.now() < end; await sleep(1000 / table.callsPerSecond)) calls.push(db.get('k'))
       const { accepted } = proxy, { attempts } = node
+      await until('it tries another connection', () => proxy.accepted > 0)
       node.fault = proxy.hanging = proxy.refusing = false
       await Promise.all(calls)
-      assert.ok(accepted > 0 && accepted <= most.connections && attempts <= most.attempts, `${accepted} connections and ${attempts} attempts`)
+      assert.ok(accepted <= most.connections && attempts <= most.attempts, `${accepted} connections and ${attempts} attempts`)
     })
   }
 })
@@ -64,6 +65,17 @@ test('a client follows its only address from a standby to the primary', async (t
   east.fault = 'standby'
   await db.get('k')
   assert.ok(west.attempts > 0)
+})
+
+test('a blocked event loop is not held against the node, unless it keeps happening', async (t) => {
+  const { caller } = openScripted(t, [(await failingNode(t)).endpoint, (await failingNode(t)).endpoint], 10), tried = []
+  await Promise.all(caller.pool.nodes.map((node) => node.connect()))
+  const { within } = require('./node_modules/vipkv/dist/wait.js'), block = () => { Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200) }
+  const send = async ({ node, deadline }) => tried.push({ node, deadline, at: performance.now() }) < 4 && await within({ deadline: 0 }, block)
+  await caller.run({ send })
+  assert.deepEqual(tried.map(({ node }) => node === tried[0].node), [true, true, true, false])
+  await caller.run({ send })
+  assert.ok(tried[4].deadline > tried[2].at + 800, 'a new call gets more time too')
 })
 
 test('a closed client does not dial again', async (t) => {
