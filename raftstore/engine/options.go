@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -110,11 +109,12 @@ func tableOptions(fs FS) *pebble.Options {
 		Comparer:                newComparer(),
 		FormatMajorVersion:      pebbleFormat,
 		BlockPropertyCollectors: []func() pebble.BlockPropertyCollector{newTimeCollector},
+		Filters:                 map[string]pebble.FilterPolicy{fullFilter.Name(): fullFilter}, // Pebble adds that of the levels
 	}
 	for i := range o.Levels {
-		o.Levels[i].BlockSize = 8 << 10 // a point read that misses the cache loads a whole block
-		o.Levels[i].IndexBlockSize = 256 << 10
-		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10) // bits per key prefix: 1 % false positives
+		o.Levels[i].BlockSize = 8 << 10      // a point read that misses the cache loads a whole block
+		o.Levels[i].IndexBlockSize = 8 << 10 // and a block of the index; Pebble adds a top level
+		o.Levels[i].FilterPolicy = sparseFilter{}
 	}
 	return o
 }
