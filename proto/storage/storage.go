@@ -30,6 +30,23 @@ type View interface {
 	Close() error
 }
 
+// DiskView is a View whose reads may wait for a disk.
+type DiskView interface {
+	View
+	// Watch has the view report its waits to w, until a read fails. So at each Pause, all earlier reads were right. Watch may
+	// be called once. From then on, only the calling goroutine may use the view, and it must not use a view that it has
+	// watched earlier before it has closed this one.
+	Watch(w DiskWaiter)
+}
+
+// DiskWaiter learns when a read of a DiskView waits for the disk. Its methods run inside the read, and must not use the view.
+type DiskWaiter interface {
+	// Pause is called before the read first waits. It must not block.
+	Pause()
+	// Resume follows before the read returns. It may block.
+	Resume()
+}
+
 // IterOptions bound an iterator. A nil bound means no limit on that side. The caller must not change the bytes of a
 // bound before it has closed the iterator.
 type IterOptions struct {

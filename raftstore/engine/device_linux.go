@@ -22,3 +22,10 @@ func setDirect(fd uintptr, direct bool) error {
 func evictPages(fd uintptr, offset, length int64) {
 	_ = unix.Fadvise(int(fd), offset, length, unix.FADV_DONTNEED)
 }
+
+// readCached reads as much of p as it can without waiting for the disk. That is nothing on a file system that cannot
+// tell. It leaves errors to the ordinary read of the rest.
+func readCached(fd uintptr, p []byte, offset int64) int {
+	n, _ := unix.Preadv2(int(fd), [][]byte{p}, offset, unix.RWF_NOWAIT)
+	return max(n, 0)
+}

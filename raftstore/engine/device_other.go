@@ -14,3 +14,6 @@ const errStructure = syscall.EIO
 func setDirect(uintptr, bool) error { return errors.ErrUnsupported }
 
 func evictPages(uintptr, int64, int64) {}
+
+// readCached reads nothing, so each read of a file counts as a wait for the disk.
+func readCached(uintptr, []byte, int64) int { return 0 }

@@ -6,7 +6,8 @@
 // InjectFS and NewCrashableMemFS export the parts that other packages need.
 //
 // An engine key consists of a prefix and an optional timestamp suffix (package keys). The engine knows only this
-// structure and the sort order; packages replica and mvcc give the keys their meaning. Values arrive already encrypted.
+// structure, the sort order, and which keys stay out of Bloom filters (filter.go);
+// packages replica and mvcc give the keys their meaning. Values arrive already encrypted.
 //
 // As in Pebble, a table is an SSTable, to ingest is to add finished tables to the store, and to excise is to remove all
 // keys in a span. A view is a point-in-time reader. A range is a span of keys that Raft replicates as a unit. Its local
@@ -21,7 +22,8 @@
 //  2. Commit checks the keys and passes a Pebble batch to DB.Apply. Concurrent calls share a sync of the write-ahead
 //     log.
 //  3. Reads go through Get, NewIter or NewView. NextPrefix skips a key's other versions. IterOptions.MinTS and MaxTS
-//     skip the blocks of a table whose timestamps are all outside that interval (props.go).
+//     skip the blocks of a table whose timestamps are all outside that interval (props.go). A view on Pebble reports
+//     its waits for the disk (diskwait.go).
 //  4. A range snapshot arrives as tables that a TableWriter on another store has written. The caller writes them to
 //     files, syncs them, and passes them to IngestAndExcise with the range's local records.
 //

@@ -13,17 +13,18 @@ import (
 // pebbleIter is a storage.Iter. Each move reads the value at once, because Item cannot return an error. So an
 // unreadable value ends the iteration, instead of looking like an empty value.
 type pebbleIter struct {
-	e       *pebbleEngine // nil if the store is open for reading only
-	it      *pebble.Iterator
-	seeks   uint64      // Close adds them to those of the engine
-	rows    uint64      // likewise
-	lender  *pebbleView // the view from which Pebble's iterator is borrowed, or nil
-	valid   bool        // the iterator is at an item
-	value   []byte      // the value of that item
-	err     error       // the first error, after which no move succeeds; Close returns it
-	lower   []byte      // the lower bound
-	upper   []byte      // the upper bound
-	seekBuf []byte      // memory for the key that NextPrefix seeks
+	e        *pebbleEngine // nil if the store is open for reading only
+	it       *pebble.Iterator
+	seeks    uint64      // Close adds them to those of the engine
+	rows     uint64      // likewise
+	view     *pebbleView // nil for an iterator of the engine
+	borrowed bool        // Pebble's iterator is view.base
+	valid    bool        // the iterator is at an item
+	value    []byte      // the value of that item
+	err      error       // the first error, after which no move succeeds; Close returns it
+	lower    []byte      // the lower bound
+	upper    []byte      // the upper bound
+	seekBuf  []byte      // memory for the key that NextPrefix seeks
 }
 
 // finishMove completes a move: it reads the value of the item to which Pebble's iterator has moved. ok is the result of
@@ -43,6 +44,9 @@ func (i *pebbleIter) finishMove(ok bool) bool {
 			i.err, i.valid = err, false
 		}
 		i.value = v
+	}
+	if i.view != nil {
+		i.view.watch.endRead(i.err)
 	}
 	return i.valid
 }
@@ -82,7 +86,7 @@ func (i *pebbleIter) Close() error {
 		i.e.rowsRead.Add(i.rows)
 	}
 	var err error
-	if v := i.lender; v != nil && v.base != nil {
+	if v := i.view; i.borrowed && v.base != nil {
 		v.lent, err = false, i.it.Error()
 	} else {
 		err = i.it.Close()
@@ -104,7 +108,8 @@ type pebbleView struct {
 	e    *pebbleEngine
 	base *pebble.Iterator // nil after Close, or if the engine was closed or had failed at NewView
 	// lent is true while a pebbleIter uses base. If the view is closed meanwhile, that pebbleIter closes base.
-	lent bool
+	lent  bool
+	watch watch
 }
 
 func (e *pebbleEngine) NewView() storage.View {
@@ -113,7 +118,7 @@ func (e *pebbleEngine) NewView() storage.View {
 		return v
 	}
 	defer e.leaveRead()
-	base, err := e.db.NewIter(&pebble.IterOptions{UseL6Filters: e.filtersFit.Load()})
+	base, err := e.db.NewIterWithContext(&e.watchContext, &pebble.IterOptions{UseL6Filters: e.filtersFit.Load()})
 	if err != nil {
 		e.fail.set(fmt.Errorf("new view: %w", err)) // cannot happen with the current Pebble
 		return v
@@ -126,6 +131,7 @@ func (e *pebbleEngine) NewView() storage.View {
 // the engine stays open until the caller calls pebbleEngine.leave.
 func (v *pebbleView) enter() error {
 	if err := v.e.enter(); err != nil {
+		v.watch.endRead(err)
 		return err
 	}
 	if v.base == nil {
@@ -177,14 +183,16 @@ func (v *pebbleView) open(o storage.IterOptions) (pebbleIter, error) {
 	if !v.lent && o.MaxTS == 0 && v.base.Error() == nil {
 		v.lent = true
 		v.base.SetBounds(o.Lower, o.Upper)
-		return pebbleIter{e: v.e, it: v.base, lender: v, lower: o.Lower, upper: o.Upper}, nil
+		return pebbleIter{e: v.e, it: v.base, view: v, borrowed: true, lower: o.Lower, upper: o.Upper}, nil
 	}
-	it, err := v.base.Clone(pebble.CloneOptions{IterOptions: v.e.iterOptions(o)})
-	return pebbleIter{e: v.e, it: it, lower: o.Lower, upper: o.Upper}, classify(err)
+	it, err := v.base.CloneWithContext(&v.e.watchContext, pebble.CloneOptions{IterOptions: v.e.iterOptions(o)})
+	v.watch.endRead(err)
+	return pebbleIter{e: v.e, it: it, view: v, lower: o.Lower, upper: o.Upper}, classify(err)
 }
 
 // Close implements storage.View. It also works on a failed engine. A second call does nothing.
 func (v *pebbleView) Close() error {
+	v.unwatch()
 	v.e.closeMu.RLock()
 	defer v.e.closeMu.RUnlock()
 	base := v.base

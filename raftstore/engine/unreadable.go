@@ -132,9 +132,10 @@ func (f *rereadFile) Read(p []byte) (int, error) {
 }
 
 // failingFS makes an unreadable file fail the engine, whoever reads it. Pebble itself would return the error to one
-// caller, and keep serving. It also sets e.failedRead.
+// caller, and keep serving. It also sets e.failedRead, and reports waits to e.watches.
 func (e *pebbleEngine) failingFS() FS {
 	fs := e.opts.FS.(rereadFS)
+	fs.FS = pausingFS{fs.FS, &e.watches}
 	fs.onUnreadable = func(err *UnreadableError) { e.fail.set(err) }
 	fs.onFailedRead = func(path string, err error) {
 		if strings.HasSuffix(path, tableKind().suffix) {
