@@ -11,6 +11,7 @@
 //   - A guard is a command's place in the queue for its latches.
 //   - A lane is the queue of one tenant's writes to one range.
 //   - A group is a sequence of writes from one lane that are replicated as a single log entry.
+//   - A chain is a set of writes in a group that are connected by conflicting latches.
 //   - A wave is a set of groups of any tenants and ranges that start together (wave.go).
 //   - A view is a snapshot of the store's applied state.
 //   - A range's epoch is a version number that changes when the range splits or merges.
@@ -132,6 +133,8 @@
 //	    timestamp taken under its latches, and no batch of a standby but a patch gets a later timestamp. A read of the journal
 //	    waits for the proposals in flight. So the entries up to any timestamp give a state that a crash could have left.
 //	I17. A range applies no patch of a tenant after one with a higher step (steps.go).
+//	I18. An evaluation that waits for the disk holds no evaluation slot, and shares its goroutine with no other call
+//	    (evaluation.go). A write then takes only its chain along, and its group, lane and wave go on without it (cold.go).
 //
 // Each wave, and each group outside the waves, runs on its own goroutine, which exits once all its outcomes are known.
 // Executor.Drain waits for all of them. No mutex is held
@@ -143,5 +146,5 @@
 // conformance suite for implementations of Engine.
 //
 // Decided in ADR 0018 (shared log entries, waves), 0021 (garbage), 0029 (gets), 0034 (follower reads),
-// 0070 (fences).
+// 0070 (fences), 0098 (waits for the disk).
 package txn

@@ -75,3 +75,13 @@ func (l *latches) Release(g *guard) {
 	defer l.mu.Unlock()
 	l.releaseLocked([]*guard{g})
 }
+
+// CountsNothing reports whether a drained executor has no work counted against its limits.
+func CountsNothing(e *Executor) bool {
+	for _, l := range e.mu.lanes {
+		if l.groups != 0 || l.bytes != 0 || l.coldBytes != 0 || l.evaluating.Load() || LatchedKeys(l.latches) != 0 {
+			return false
+		}
+	}
+	return e.groupsInFlight.Load() == 0 && e.waves.inFlight.groups == 0 && e.waves.inFlight.writes == 0 && len(e.pairedWriters.open) == 0
+}

@@ -59,7 +59,7 @@ func (j *journalCommand) onSettledView(ctx context.Context, f func(storage.View)
 	if err := j.confirm(ctx); err != nil {
 		return err
 	}
-	return j.onView(ctx, cacheUse{}, func(view storage.View) error {
+	return j.withView(ctx, cacheUse{}, func(view storage.View) error {
 		if err := j.checkEpoch(); err != nil {
 			return err
 		}

@@ -61,6 +61,7 @@ type guard struct {
 	blockers        int           // number of guards that this guard waits for
 	blockersInGroup int           // blockers that are in the group; used only by joinLocked
 	dependents      []*guard      // guards that wait for this one, each once
+	link            *guard        // see chain; after joinLocked, it belongs to the group's goroutine
 	held            bool          // the guard holds its latches
 	abandoned       bool          // Abandon was called while the guard waited
 	holderIndex     int           // index in latches.mu.holders
@@ -161,7 +162,12 @@ func (l *latches) joinLocked(group []*guard, add func(*write) bool) []*guard {
 		dep.blockersInGroup = 0
 	}
 	for _, g := range group {
-		g.dependents = slices.DeleteFunc(g.dependents, func(dep *guard) bool { return dep.held })
+		g.dependents = slices.DeleteFunc(g.dependents, func(dep *guard) bool {
+			if dep.held {
+				dep.joinChain(g)
+			}
+			return dep.held
+		})
 	}
 	for _, g := range group[firstAdded:] {
 		g.blockers = 0

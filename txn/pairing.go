@@ -93,25 +93,40 @@ func (c *command) erasesTenant() bool {
 // known. The zero value is ready to use.
 type pairedWriters struct {
 	mu   sync.Mutex
-	open map[chan struct{}]proto.RangeID
+	open map[chan struct{}]pairedWriter
+}
+
+type pairedWriter struct {
+	rangeID proto.RangeID
+	parts   int // the calls of end that are due
 }
 
 func (p *pairedWriters) begin(id proto.RangeID) chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.open == nil {
-		p.open = map[chan struct{}]proto.RangeID{}
+		p.open = map[chan struct{}]pairedWriter{}
 	}
 	done := make(chan struct{})
-	p.open[done] = id
+	p.open[done] = pairedWriter{id, 1}
 	return done
 }
 
 // end takes the result of begin, or nil.
-func (p *pairedWriters) end(done chan struct{}) {
-	if done != nil {
-		p.mu.Lock()
-		defer p.mu.Unlock()
+func (p *pairedWriters) end(done chan struct{}) { p.addParts(done, -1) }
+
+// split makes a writer, or nil, stand for one more proposal, which calls end too.
+func (p *pairedWriters) split(done chan struct{}) { p.addParts(done, 1) }
+
+func (p *pairedWriters) addParts(done chan struct{}, n int) {
+	if done == nil {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	w := p.open[done]
+	w.parts += n
+	if p.open[done] = w; w.parts == 0 {
 		delete(p.open, done)
 		close(done)
 	}
@@ -121,7 +136,7 @@ func (p *pairedWriters) in(id proto.RangeID) (open []chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for done, of := range p.open {
-		if of == id {
+		if of.rangeID == id {
 			open = append(open, done)
 		}
 	}
@@ -163,7 +178,7 @@ func (g *group) journalAt() (uint64, error) {
 	if !g.pairing.Journalled() || c.erasesTenant() {
 		return 0, nil
 	}
-	return uint64(g.firstTS), nil
+	return uint64(g.writes[0].at), nil
 }
 
 // journalGarbage adds an entry of the journal to a step of garbage collection for each tenant that needs one. own must have

@@ -37,6 +37,16 @@ func (l *lane) tapGroup(g *group) {
 	}
 }
 
+// splitTap registers a group that is split off g. It holds back the same timestamps as g.
+func (g *group) splitTap(rest *group) {
+	if rest.tap = g.tap; g.tap != nil {
+		g.tap.pushes.mu.Lock()
+		defer g.tap.pushes.mu.Unlock()
+		g.tap.Begin(&rest.place)
+		rest.place = g.place
+	}
+}
+
 // stampTap tells the tap the timestamps of an evaluated group.
 func (g *group) stampTap() {
 	if g.tap == nil {

@@ -42,7 +42,7 @@ func evaluationMutants() []Mutant {
 			Killers: []string{sizes, history, invariant, finalRead},
 			Focus:   "counter streams",
 			Edits: []Edit{
-				{"txn.group.evaluateOn", "view = overlay", "if !MUTANT { view = overlay }"},
+				{"txn.group.evaluateOn", "w.evaluate(reader, cached)", "if MUTANT { reader = view }; w.evaluate(reader, cached)"},
 			},
 		},
 		{

@@ -56,7 +56,7 @@ type Outcome struct {
 	// Failed is true if the command ended with an error. It says nothing about what the store can do.
 	Failed bool
 	// Untypical is true if the command's time does not compare with others of its kind, as for a write that needed no
-	// log entry.
+	// log entry, or a command that waited for a read of the disk.
 	Untypical bool
 }
 
