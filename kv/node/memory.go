@@ -6,20 +6,19 @@ import (
 	"strconv"
 )
 
-// The limits of the default block cache, and its size if the machine's memory is unknown.
+// The least size of the default block cache, and its size if the machine's memory is unknown.
 const (
 	cacheBytesMin     = 32 << 20
-	cacheBytesMax     = 4 << 30
 	cacheBytesUnknown = 64 << 20
 )
 
 // defaultCacheBytes returns the block cache's size for the given number of bytes of memory: an eighth of the memory,
-// within the limits above. A small share is enough, because the operating system's page cache also holds blocks.
+// or cacheBytesMin. A small share is enough, because the operating system's page cache also holds blocks.
 func defaultCacheBytes(memory uint64) int64 {
 	if memory == 0 {
 		return cacheBytesUnknown
 	}
-	return int64(min(max(memory/8, cacheBytesMin), cacheBytesMax))
+	return int64(max(memory/8, cacheBytesMin))
 }
 
 // memoryBytes returns the memory that this process may use: the machine's, or its control group's limit if that is

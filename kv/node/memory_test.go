@@ -20,7 +20,7 @@ func TestCacheFollowsTheMachinesMemory(t *testing.T) {
 		{"no limit", map[string]string{meminfo: machine, limit2: "max\n"}, 2 << 30},
 		{"no limit, version 1", map[string]string{meminfo: machine, limit1: "9223372036854771712\n"}, 2 << 30},
 		{"small", map[string]string{limit2: "67108864"}, cacheBytesMin},
-		{"large", map[string]string{meminfo: "MemTotal: 1073741824 kB"}, cacheBytesMax},
+		{"large", map[string]string{meminfo: "MemTotal: 1073741824 kB"}, 128 << 30},
 		{"another system", nil, cacheBytesUnknown},
 	} {
 		read := func(file string) ([]byte, error) {

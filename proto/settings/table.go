@@ -23,7 +23,7 @@ type Values struct {
 	// SnapshotRate bounds the bytes per second of the range snapshots that a node sends, and of those that it receives.
 	SnapshotRate uint64
 	// CacheBytes is the size of the engine's block cache and the leaders' caches together. 0 selects an eighth of the
-	// memory that the process may use, at least 32 MiB and at most 4 GiB. If several nodes share a machine, set it
+	// memory that the process may use, and at least 32 MiB. If several nodes share a machine, set it
 	// explicitly, because each node's default assumes that it has all the memory.
 	CacheBytes int64
 	// DiskReserveBytes is the free disk space below which the store refuses new data. 0: see raftstore.DiskReserve.

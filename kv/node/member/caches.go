@@ -7,11 +7,16 @@ import (
 	"github.com/vipkv/vipkv/txn/rowcache"
 )
 
+// largeCacheBytes is the size beyond which pages leave half of a cache to the blocks, instead of a quarter. Such a cache
+// goes with a large store, whose indexes and filters take gigabytes.
+const largeCacheBytes = 4 << 30
+
 // shareCache divides Config.CacheBytes. The executor's caches may take seven eighths in all. The engine's block cache
 // has the rest, and whatever they do not use.
 func (m *Member) shareCache(c *txn.Config) {
 	if total := m.cfg.CacheBytes; total > 0 {
-		c.StreamBytes, c.NewestBytes, c.SmallWindowBytes, c.PageBytes = total/8*5, total/8, total/8, total/8*6
+		c.StreamBytes, c.NewestBytes, c.SmallWindowBytes = total/8*5, total/8, total/8
+		c.PageBytes = total/2 + min(total, largeCacheBytes)/4
 		c.CacheGrown = m.cfg.Engine.ShrinkCache
 		c.PushBytes = min(c.PushBytes, int(total)) // not a cache, but a small node should hold little
 	}
