@@ -38,7 +38,7 @@ func memoryBytes(read func(file string) ([]byte, error)) uint64 {
 			continue
 		}
 		n, err := strconv.ParseUint(string(bytes.TrimSpace(text)), 10, 64)
-		if err == nil && n > 0 && (memory == 0 || n < memory) { // "max" means no limit
+		if err == nil && n > 0 && n < 1<<62 && (memory == 0 || n < memory) { // no limit is "max", or nearly 1<<63 in version 1
 			memory = n
 		}
 	}

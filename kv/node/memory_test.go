@@ -19,6 +19,7 @@ func TestCacheFollowsTheMachinesMemory(t *testing.T) {
 		{"container, version 1", map[string]string{meminfo: machine, limit1: "1073741824\n"}, 128 << 20},
 		{"no limit", map[string]string{meminfo: machine, limit2: "max\n"}, 2 << 30},
 		{"no limit, version 1", map[string]string{meminfo: machine, limit1: "9223372036854771712\n"}, 2 << 30},
+		{"no limit, version 1, without meminfo", map[string]string{limit1: "9223372036854771712\n"}, cacheBytesUnknown},
 		{"small", map[string]string{limit2: "67108864"}, cacheBytesMin},
 		{"large", map[string]string{meminfo: "MemTotal: 1073741824 kB"}, 128 << 30},
 		{"another system", nil, cacheBytesUnknown},
