@@ -6,20 +6,19 @@ import (
 	"strconv"
 )
 
-// The limits of the default block cache, and its size if the machine's memory is unknown.
+// The least size of the default block cache, and its size if the machine's memory is unknown.
 const (
 	cacheBytesMin     = 32 << 20
-	cacheBytesMax     = 4 << 30
 	cacheBytesUnknown = 64 << 20
 )
 
 // defaultCacheBytes returns the block cache's size for the given number of bytes of memory: an eighth of the memory,
-// within the limits above. A small share is enough, because the operating system's page cache also holds blocks.
+// or cacheBytesMin. A small share is enough, because the operating system's page cache also holds blocks.
 func defaultCacheBytes(memory uint64) int64 {
 	if memory == 0 {
 		return cacheBytesUnknown
 	}
-	return int64(min(max(memory/8, cacheBytesMin), cacheBytesMax))
+	return int64(max(memory/8, cacheBytesMin))
 }
 
 // memoryBytes returns the memory that this process may use: the machine's, or its control group's limit if that is
@@ -39,7 +38,7 @@ func memoryBytes(read func(file string) ([]byte, error)) uint64 {
 			continue
 		}
 		n, err := strconv.ParseUint(string(bytes.TrimSpace(text)), 10, 64)
-		if err == nil && n > 0 && (memory == 0 || n < memory) { // "max" means no limit
+		if err == nil && n > 0 && n < 1<<62 && (memory == 0 || n < memory) { // no limit is "max", or nearly 1<<63 in version 1
 			memory = n
 		}
 	}
