@@ -4,7 +4,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -97,21 +96,4 @@ func (o *options) checkChat(given []string, only *regexp.Regexp) error {
 		return errors.New("-only matches none of the cells latest, history, unread, mix, deliver, send and restart")
 	}
 	return c.size.Validate()
-}
-
-// texts returns the texts of the messages.
-func (c *chatOptions) texts() ([][]byte, error) {
-	if c.messages == "" {
-		return chat.GenerateTexts(), nil
-	}
-	f, err := os.Open(c.messages)
-	if err != nil {
-		return nil, fmt.Errorf("-messages: %w", err)
-	}
-	defer f.Close()
-	texts, err := chat.ReadTexts(f)
-	if err != nil {
-		return nil, fmt.Errorf(`-messages: %s: %w; each line must look like {"text":"hello"}`, c.messages, err)
-	}
-	return texts, nil
 }

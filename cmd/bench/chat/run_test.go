@@ -5,11 +5,12 @@ import (
 	"context"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/vipkv/vipkv/chaos/workload/corpus"
 )
 
 // memory is a Store for one caller. It has the defect that its field names, if any.
@@ -89,7 +90,7 @@ func (s *memory) Follow(_ context.Context, _ *errgroup.Group, deliver func(Messa
 }
 
 func TestDefectsOfAStoreAreFound(t *testing.T) {
-	d := NewData(Size{Tenants: 3, Conversations: 40, History: 20}, GenerateTexts())
+	d := NewData(Size{Tenants: 3, Conversations: 40, History: 20}, corpus.Generate())
 	defects := []string{"", "lost message", "lost cursor", "other cursor", "no delivery", "short page", "changed text", "missing conversation",
 		"open to strangers"}
 	for i, defect := range slices.Concat(defects, defects) {
@@ -110,7 +111,7 @@ func TestDefectsOfAStoreAreFound(t *testing.T) {
 }
 
 func TestFullSize(t *testing.T) {
-	d := NewData(Size{Tenants: 200, Conversations: 100_000, History: 20}, GenerateTexts())
+	d := NewData(Size{Tenants: 200, Conversations: 100_000, History: 20}, corpus.Generate())
 	largest, textBytes := 100*d.Tenants[0].Messages/d.Messages, d.Bytes/int64(d.Messages)-headerBytes
 	if len(d.Conversations) != 100_000 || d.Messages != 2_000_000 || largest < 16 || largest > 17 || textBytes/10 != 13 {
 		t.Errorf("%d conversations, %d messages of %d bytes, %d %% in one tenant", len(d.Conversations), d.Messages, textBytes, largest)
@@ -126,16 +127,4 @@ func TestNATSPageBeginsAfterTheOldestMark(t *testing.T) {
 			t.Fatalf("the page up to %d has %d messages", h.number, n)
 		}
 	}
-}
-
-func FuzzReadTexts(f *testing.F) {
-	for _, seed := range []string{"", `{"text":"a"}` + "\n" + `{"text":""}`, `{}`, "\x1f\x8b", `{"text":"` + strings.Repeat("x", 9000) + `"}`} {
-		f.Add([]byte(seed))
-	}
-	f.Fuzz(func(t *testing.T, file []byte) {
-		texts, err := ReadTexts(bytes.NewReader(file))
-		if (err == nil) != (len(texts) > 0) || slices.ContainsFunc(texts, func(b []byte) bool { return len(b) > textBytesMax }) {
-			t.Errorf("%d texts, %v", len(texts), err)
-		}
-	})
 }

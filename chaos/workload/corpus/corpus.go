@@ -1,4 +1,5 @@
-package chat
+// Package corpus supplies the texts of the benchmarks' messages.
+package corpus
 
 import (
 	"bufio"
@@ -9,13 +10,31 @@ import (
 	"io"
 	"math"
 	"math/rand/v2"
+	"os"
 )
 
 // textBytesMax is the length at which a text is cut, so that a batch of the history fits into one request of etcd.
 const textBytesMax = 8 << 10
 
-// ReadTexts returns the field "text" of each line of JSON in r, which may be compressed with gzip.
-func ReadTexts(r io.Reader) (texts [][]byte, err error) {
+// Load returns the texts in the file of the flag -messages, or generated ones if file is empty.
+func Load(file string) ([][]byte, error) {
+	if file == "" {
+		return Generate(), nil
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, fmt.Errorf("-messages: %w", err)
+	}
+	defer f.Close()
+	texts, err := read(f)
+	if err != nil {
+		return nil, fmt.Errorf(`-messages: %s: %w; each line must look like {"text":"hello"}`, file, err)
+	}
+	return texts, nil
+}
+
+// read returns the field "text" of each line of JSON in r, which may be compressed with gzip.
+func read(r io.Reader) (texts [][]byte, err error) {
 	buffered := bufio.NewReader(r)
 	r = buffered
 	if magic, _ := buffered.Peek(2); string(magic) == "\x1f\x8b" { // the decoder reports a failed read
@@ -39,9 +58,9 @@ func ReadTexts(r io.Reader) (texts [][]byte, err error) {
 	}
 }
 
-// GenerateTexts returns texts of invented words, of which a few are frequent. The lengths are log-normal, with a mean
+// Generate returns texts of invented words, of which a few are frequent. The lengths are log-normal, with a mean
 // of about 130 bytes. Each call returns the same texts.
-func GenerateTexts() [][]byte {
+func Generate() [][]byte {
 	const consonants, vowels = "bcdfghklmnprstvw", "aeiou"
 	r := rand.New(rand.NewPCG(1, 1))
 	words := make([][]byte, 20_000)
