@@ -1,6 +1,17 @@
 package main
 
-import "testing"
+import (
+	"math"
+	"testing"
+)
+
+func TestSoftLimitLiesBelowTheMemory(t *testing.T) {
+	for memory, want := range map[uint64]int64{0: math.MaxInt64, 1 << 30: 896 << 20} {
+		if got := softMemoryLimit(memory); got != want {
+			t.Errorf("%d bytes of memory give a limit of %d", memory, got)
+		}
+	}
+}
 
 func TestCachesDoNotDoubleTheHeap(t *testing.T) {
 	for _, c := range []struct {

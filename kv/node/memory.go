@@ -46,6 +46,9 @@ func memoryBytes(read func(file string) ([]byte, error)) uint64 {
 	return memory
 }
 
+// MemoryBytes returns the memory that a node on this machine may use, or 0 if that is unknown.
+func MemoryBytes() uint64 { return memoryBytes(os.ReadFile) }
+
 // DefaultCacheBytes returns the size of the block cache of a node on this machine that does not set cache-bytes.
 func DefaultCacheBytes() int64 { return new(Tunables).cacheBytes() }
 
