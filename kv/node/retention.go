@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -18,7 +19,7 @@ const retentionEvery = 30 * time.Minute
 // enforceRetention periodically deletes the expired records of all streams that have a retention time, until ctx ends.
 func (n *Node) enforceRetention(ctx context.Context) error {
 	r := gateway.Retention{Router: n.member.Router(), NowMs: n.member.ClusterMs, DefaultKeepMs: n.registry.Retention}
-	for (wait.Real{}).Sleep(ctx, retentionEvery) == nil {
+	for (wait.Real{}).Sleep(ctx, cmp.Or(n.cfg.RetentionEvery, retentionEvery)) == nil {
 		tenants, err := n.tenantsToSweep(ctx)
 		if err != nil {
 			n.log.Warn("expired stream records were not truncated", "error", err)
