@@ -51,6 +51,8 @@ type Options struct {
 	Env func(node int) []string
 	// Args, when set, returns additional arguments of vipkv start for a node.
 	Args func(node int) []string
+	// Wrapper, when set, returns a command that gets a node's command line as further arguments, and replaces itself by it.
+	Wrapper func(node int) []string
 	// Clocks enables SetClock. Binary must be built with the tag chaos.
 	Clocks bool
 	// Site, when set, is called for each new node, and returns the network and the disk on which that node runs.
@@ -266,8 +268,11 @@ func (c *Cluster) launch(n int, extraArgs []string) (*Process, error) {
 	if c.opts.Clocks {
 		env = append(env, "VIPKV_FAULT_CLOCK="+c.clockFile(n))
 	}
-	return Spec{Binary: cmp.Or(at.binary, c.opts.Binary), Args: append(args, extraArgs...), Env: env,
-		Log: c.Log(n), Enter: at.site.Enter}.Start()
+	line := slices.Concat([]string{cmp.Or(at.binary, c.opts.Binary)}, args, extraArgs)
+	if c.opts.Wrapper != nil {
+		line = slices.Concat(c.opts.Wrapper(n), line)
+	}
+	return Spec{Binary: line[0], Args: line[1:], Env: env, Log: c.Log(n), Enter: at.site.Enter}.Start()
 }
 
 // AddNode starts one more node, waits until the cluster reports it as live, and returns its number. It assumes that the

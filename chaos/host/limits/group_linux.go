@@ -40,7 +40,7 @@ func New(name string) (*Group, error) {
 		if err != nil {
 			return nil, errors.Join(err, g.Close())
 		}
-		dir := filepath.Join(parent, fmt.Sprintf("%s%d-%s", prefix, os.Getpid(), name))
+		dir := filepath.Join(parent, groupName(name))
 		if err := os.Mkdir(dir, 0o755); err != nil {
 			return nil, errors.Join(fmt.Errorf("make a control group: %w", err), g.Close())
 		}
@@ -48,6 +48,8 @@ func New(name string) (*Group, error) {
 	}
 	return g, nil
 }
+
+func groupName(name string) string { return fmt.Sprintf("%s%d-%s", prefix, os.Getpid(), name) }
 
 // ownGroupDir returns the directory of the control group that this program is in.
 func ownGroupDir(controller string) (string, error) {
@@ -103,6 +105,9 @@ func Sweep() error {
 	var errs []error
 	for _, c := range controllers() {
 		parent, err := ownGroupDir(c)
+		if c == "memory" {
+			parent, _, err = memoryParent()
+		}
 		if err != nil {
 			continue // the controller is not available, so there is nothing to remove
 		}

@@ -93,3 +93,18 @@ func TestSlowWrites(t *testing.T) {
 	}
 	must(t, g.LimitWrites(device, 0))
 }
+
+func TestMemoryCountsKills(t *testing.T) {
+	sandboxtest.Need(t, "control groups", limits.Probe)
+	m, err := limits.NewMemory("kills", 16<<20)
+	must(t, err)
+	defer func() { must(t, m.Close()) }()
+	for want, buffer := range []string{"bs=1M", "bs=64M"} {
+		line := append(m.Wrapper(), "dd", "if=/dev/zero", "of=/dev/null", "count=1", buffer)
+		ended := exec.Command(line[0], line[1:]...).Run()
+		kills, err := m.Kills()
+		if must(t, err); (kills > 0) != (want > 0) || (ended != nil) != (want > 0) {
+			t.Errorf("dd with %s ends with %v, and %d kills are counted", buffer, ended, kills)
+		}
+	}
+}
