@@ -6,7 +6,7 @@ BENCH ?=
 BASE ?= HEAD~1
 LOAD ?= bin/vipkv bench put --callers 1,64,256
 
-PUBLISHED := scale ranges conversations plain chat overload crowd neighbour standby
+PUBLISHED := scale ranges conversations plain chat overload crowd neighbour standby history operations
 RESULTS := $(CURDIR)/bin/results
 # save is the flag $(1) with the file for a case's report. A run with flags of its own saves none.
 save = $(if $(BENCH),,$(shell mkdir -p $(RESULTS))$(1)=$(RESULTS)/$(@F).json)
@@ -60,6 +60,11 @@ bench/neighbour: build ## a quiet tenant beside a busy one (40 minutes; BENCH="-
 	$(call bench-test,./chaos/proc,TestNeighbour) -vipkv=$(CURDIR)/bin/vipkv -windows=5 $(call save,-report) $(BENCH)
 bench/standby: build ## a standby's lag, catch-up, switch, promotion, processor time and memory (five minutes; BENCH=-rows=REGEXP)
 	$(call bench-test,./chaos/suite/twosites,TestBench) -vipkv=$(CURDIR)/bin/vipkv $(call save,-report) $(BENCH)
+SIZE = -vipkv=$(CURDIR)/bin/vipkv -messages='$(abspath $(MESSAGES))' -keep='$(abspath $(KEEP))' $(call save,-report) $(BENCH)
+bench/history: build ## one node with 1 and 10 million messages and a small cache (MESSAGES, KEEP; BENCH="-rows=REGEXP -sizes=N,N")
+	$(call bench-test,./chaos/suite/size,TestHistory) $(SIZE)
+bench/operations: build ## backup, repair and restore of three nodes with 10 GiB in 1 GiB of memory, as root (45 GiB of disk; MESSAGES, KEEP; BENCH=-node-mib=N)
+	$(call bench-test,./chaos/suite/size,TestOperations) $(SIZE)
 bench/density: ## 100,000 idle tenants, and 200 and 20,000 active ones against one (three minutes)
 	$(call bench-test,./chaos/proc,TestDensity) -tenants=100000 $(BENCH)
 bench/planner: ## the planner with 1,000 simulated stores and 1,000,000 ranges (five minutes, 2 GiB of memory)
