@@ -63,7 +63,7 @@ bench/standby: build ## a standby's lag, catch-up, switch, promotion, processor 
 SIZE = -vipkv=$(CURDIR)/bin/vipkv -messages='$(abspath $(MESSAGES))' -keep='$(abspath $(KEEP))' $(call save,-report) $(BENCH)
 bench/history: build ## one node with 1 and 10 million messages and a small cache (MESSAGES, KEEP; BENCH="-rows=REGEXP -sizes=N,N")
 	$(call bench-test,./chaos/suite/size,TestHistory) $(SIZE)
-bench/operations: build ## backup, repair and restore of three nodes with 10 GiB in 1 GiB of memory, as root (45 GiB of disk; MESSAGES, KEEP; BENCH=-node-mib=N)
+bench/operations: build ## backup, repair and restore of three nodes with 10 GiB in 1 GiB of memory, as root (40 GiB and a tenth of the disk free; MESSAGES, KEEP; BENCH=-node-mib=N)
 	$(call bench-test,./chaos/suite/size,TestOperations) $(SIZE)
 bench/density: ## 100,000 idle tenants, and 200 and 20,000 active ones against one (three minutes)
 	$(call bench-test,./chaos/proc,TestDensity) -tenants=100000 $(BENCH)

@@ -13,9 +13,11 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/host/limits"
 	"github.com/vipkv/vipkv/chaos/measure"
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/proc/proctest"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/placement/schedule"
 )
 
 const nodes = 3
@@ -104,11 +106,41 @@ func (c *limitedCluster) connect(chats []*chat, attempt time.Duration) {
 	}
 }
 
-// needSpace fails unless dir can grow to the given size, and the nodes' default reserve stays free.
-func needSpace(t *testing.T, dir string, bytes int64) {
+// awaitReplicas waits until each range has three voters, and none on the store lost. Each minute it logs what is missing.
+func (c *limitedCluster) awaitReplicas(lost int) {
+	must(c.t, observe.WaitFor(c.ctx, patience, "copy the ranges", func() (string, error) {
+		if err := c.WaitReplaced(c.ctx, lost, time.Minute); err != nil {
+			c.t.Log("still waiting: ", err)
+			return err.Error(), nil
+		}
+		return "", nil
+	}))
+}
+
+// spaceFor returns the space that a run needs on a disk of the given size, if each node stores data bytes.
+func spaceFor(data, disk int64) int64 {
+	const logs = 512 << 20 // and a node's ballast
+	stores, tenant := nodes*(data+logs), data/tenants
+	// A node gets replicas only while a tenth of its disk is free. One backup exists then.
+	repair := stores + tenant + disk/10
+	// Writes need only the default reserve. Each node gets the restored tenant, and up to two backups exist.
+	return max(repair, stores+(nodes+2)*tenant+min(disk/20, 8<<30))
+}
+
+func TestSpaceLetsTheLastReplicaBePlaced(t *testing.T) {
+	const data = 10 << 30
+	for _, disk := range []int64{64 << 30, 256 << 30, 4 << 40} {
+		if free := spaceFor(data, disk) - nodes*data; free < disk/100*int64(schedule.DefaultConfig().LowSpacePercent) {
+			t.Errorf("only %d of %d bytes stay free", free, disk)
+		}
+	}
+}
+
+// needSpace fails unless dir can grow to the result of spaceFor.
+func needSpace(t *testing.T, dir string, data int64) {
 	var disk unix.Statfs_t
 	must(t, unix.Statfs(dir, &disk))
-	bytes += min(int64(disk.Blocks)*disk.Bsize/20, 8<<30)
+	bytes := spaceFor(data, int64(disk.Blocks)*disk.Bsize)
 	eachFile(t, dir, func(_ string, size int64) { bytes -= size })
 	if free := int64(disk.Bavail) * disk.Bsize; free < bytes {
 		t.Fatalf("%s has %d MiB free, and needs %d: choose another disk with KEEP=DIR, or lower -node-mib", dir, free>>20, bytes>>20)

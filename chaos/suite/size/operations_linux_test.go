@@ -58,8 +58,7 @@ func TestOperations(t *testing.T) {
 	o := &operations{ledger: ledger{sent: map[[2]string][]client.Record{}}, backups: filepath.Join(dir, "backups"),
 		restored: fmt.Sprint(restoredPrefix, time.Now().Unix())}
 	must(t, os.RemoveAll(o.backups))
-	// Each node has all tenants and the restored one. Two backups of a tenant come on top.
-	needSpace(t, dir, int64(*nodeMiB<<20+*smallCount*300)/tenants*(nodes*(tenants+1)+2))
+	needSpace(t, dir, int64(*nodeMiB<<20+*smallCount*300))
 	largeLength := 1 + (*nodeMiB<<20-1)/(tenants*largeRooms*largeBytes)
 	for i := range tenants {
 		name := fmt.Sprint("tenant-", i)
@@ -109,7 +108,7 @@ func (o *operations) load(dir string) {
 	for o.Len() < nodes {
 		sure(o.AddNode(o.ctx))(o.t)
 	}
-	must(o.t, o.WaitReplaced(o.ctx, 0, patience))
+	o.awaitReplicas(0)
 	o.t.Logf("three replicas: %v", time.Since(began).Round(time.Second))
 	o.connect(o.chats(), 0)
 }
@@ -187,7 +186,7 @@ func (o *operations) replaceNode() (bytes int64) {
 	must(o.t, o.WipeData(nodes))
 	must(o.t, o.Start(nodes))
 	o.insist("declare the node dead", func() error { return admin.MarkNodeDead(o.ctx, lost.Id) })
-	must(o.t, o.WaitReplaced(o.ctx, int(lost.StoreId), patience))
+	o.awaitReplicas(int(lost.StoreId))
 	o.insist("remove the node", func() error { return failure(admin.RemoveNode(o.ctx, lost.Id)) })
 	return bytes
 }
