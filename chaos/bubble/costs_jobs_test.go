@@ -40,7 +40,8 @@ type sizedStore struct {
 
 type jobCount struct {
 	countedCall
-	work map[string]float64
+	work   map[string]float64
+	rounds float64 // how often the job runs in one count
 }
 
 func newSizedStore(t *testing.T, size int) *sizedStore {
@@ -92,7 +93,13 @@ func (s *sizedStore) restart(history, retentionEvery time.Duration) {
 // count adds the work of w to the results. linear is true if the job must read all of acme's data.
 func (s *sizedStore) count(w *world, name string, linear bool, do func(run int) error) {
 	call := countedCall{name, linear, do}
-	s.counts = append(s.counts, jobCount{call, w.countWork(call)})
+	s.counts = append(s.counts, jobCount{call, w.countWork(call), 1})
+}
+
+// countRounds is count for a job that runs each second of a jobPeriod.
+func (s *sizedStore) countRounds(name string, do func(run int) error) {
+	call := countedCall{name, false, do}
+	s.counts = append(s.counts, jobCount{call, s.countWork(call), jobPeriod.Seconds()})
 }
 
 func (s *sizedStore) idle(int) error { time.Sleep(jobPeriod); return nil }
@@ -144,7 +151,7 @@ func (s *sizedStore) countCollection() {
 	})
 	s.ageTrickle()
 	removed := func() float64 { return sure(s.Metric(ctx, 1, "vipkv_gc_removed_bytes_total"))(s.t) }
-	s.count(s.world, "walks: a few writes", false, moves(removed, s.trickle))
+	s.countRounds("walks: a few writes", moves(removed, s.trickle))
 }
 
 func (s *sizedStore) countRetention() {
@@ -180,7 +187,7 @@ func (s *sizedStore) countBackups() {
 	s.restart(jobHistory, 0)
 	s.ageTrickle()
 	held := func() float64 { return sure(s.Metrics(ctx))(s.t)[`vipkv_hold_bytes{holder="backup"}`] }
-	s.count(s.world, "census: a backup's hold", false, moves(held, s.trickle))
+	s.countRounds("census: a backup's hold", moves(held, s.trickle))
 	must(s.t, s.site.admin.ReleaseBackup(ctx, &vipkvpb.ReleaseBackupRequest{Job: job.Name()}))
 }
 
@@ -230,13 +237,13 @@ func TestCostsOfBackgroundJobs(t *testing.T) {
 			must(t, s.Stop(1))
 			return s.counts
 		}
-		const slack = smallStore * (storeGrowth - 1) / 2 // a job that reads one row of each stream exceeds it
+		const slack = smallStore * (storeGrowth - 1) / 2 // a job that reads one row of each stream in a round exceeds it
 		small := countAll(smallStore)
 		for i, job := range countAll(smallStore * storeGrowth) {
 			line := ""
 			for _, name := range growthFigures() {
 				few, many := small[i].work[name], job.work[name]
-				allowed := 1.1*few + slack
+				allowed := 1.1*few + slack*job.rounds
 				if job.linear {
 					allowed = 1.5*storeGrowth*few + slack
 				}
