@@ -8,6 +8,8 @@ type Pairing struct {
 	// Journal, if not 0, names the unbroken sequence of write batches that both copies share. Unless the tenant is a
 	// standby, each of its batches is also stored in the journal. A name is never used again after it was withdrawn.
 	Journal uint64
+	// Erasing is true for a copy that gets no more patches. It is fenced, but accepts the commands of erasures.
+	Erasing bool
 }
 
 // Journalled reports whether the tenant's write batches are stored in the journal.

@@ -174,6 +174,7 @@ func (x *NameSpan) GetEnd() []byte {
 
 type GetOwnQuotaRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Eras          bool                   `protobuf:"varint,60,opt,name=eras,proto3" json:"eras,omitempty"` // also return the eras, for an export
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -206,6 +207,13 @@ func (x *GetOwnQuotaRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use GetOwnQuotaRequest.ProtoReflect.Descriptor instead.
 func (*GetOwnQuotaRequest) Descriptor() ([]byte, []int) {
 	return file_vipkv_v1_account_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *GetOwnQuotaRequest) GetEras() bool {
+	if x != nil {
+		return x.Eras
+	}
+	return false
 }
 
 type ListOwnUsageRequest struct {
@@ -280,8 +288,9 @@ const file_vipkv_v1_account_proto_rawDesc = "" +
 	"\breadable\x18\x03 \x03(\v2\x12.vipkv.v1.NameSpanR\breadable\"2\n" +
 	"\bNameSpan\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
-	"\x03end\x18\x02 \x01(\fR\x03end\"\x14\n" +
-	"\x12GetOwnQuotaRequest\"b\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\"(\n" +
+	"\x12GetOwnQuotaRequest\x12\x12\n" +
+	"\x04eras\x18< \x01(\bR\x04eras\"b\n" +
 	"\x13ListOwnUsageRequest\x12\x17\n" +
 	"\afrom_ms\x18\x01 \x01(\x03R\x06fromMs\x12\x13\n" +
 	"\x05to_ms\x18\x02 \x01(\x03R\x04toMs\x12\x1d\n" +

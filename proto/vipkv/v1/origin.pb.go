@@ -34,6 +34,7 @@ type TenantOrigin struct {
 	DomainIds     []uint64 `protobuf:"fixed64,6,rep,packed,name=domain_ids,json=domainIds,proto3" json:"domain_ids,omitempty"`
 	Input         string   `protobuf:"bytes,7,opt,name=input,proto3" json:"input,omitempty"`                            // whatever else distinguishes one load from another, such as the hash of a file
 	LostAfter     uint64   `protobuf:"varint,40,opt,name=lost_after,json=lostAfter,proto3" json:"lost_after,omitempty"` // of the clone of a former primary: a promotion has lost its writes after this timestamp
+	LostUntil     uint64   `protobuf:"varint,60,opt,name=lost_until,json=lostUntil,proto3" json:"lost_until,omitempty"` // its later changes only repeat erasures; 0: unknown
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -124,6 +125,74 @@ func (x *TenantOrigin) GetLostAfter() uint64 {
 	return 0
 }
 
+func (x *TenantOrigin) GetLostUntil() uint64 {
+	if x != nil {
+		return x.LostUntil
+	}
+	return 0
+}
+
+// Era is a time in which one copy of a tenant has appended its records. A clone, restore, import, promotion or recovery begins one.
+type Era struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Domain        uint64                 `protobuf:"fixed64,1,opt,name=domain,proto3" json:"domain,omitempty"` // of that copy's keys
+	Branch        uint64                 `protobuf:"fixed64,2,opt,name=branch,proto3" json:"branch,omitempty"` // random for a promotion or a recovery; otherwise 0
+	After         uint64                 `protobuf:"fixed64,3,opt,name=after,proto3" json:"after,omitempty"`   // its appends are later than this timestamp, and those of earlier eras are not
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Era) Reset() {
+	*x = Era{}
+	mi := &file_vipkv_v1_origin_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Era) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Era) ProtoMessage() {}
+
+func (x *Era) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_origin_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Era.ProtoReflect.Descriptor instead.
+func (*Era) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_origin_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Era) GetDomain() uint64 {
+	if x != nil {
+		return x.Domain
+	}
+	return 0
+}
+
+func (x *Era) GetBranch() uint64 {
+	if x != nil {
+		return x.Branch
+	}
+	return 0
+}
+
+func (x *Era) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
 // Succession is one replacement: the successor took the predecessor's name, credentials and customer.
 type Succession struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
@@ -140,7 +209,7 @@ type Succession struct {
 
 func (x *Succession) Reset() {
 	*x = Succession{}
-	mi := &file_vipkv_v1_origin_proto_msgTypes[1]
+	mi := &file_vipkv_v1_origin_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -152,7 +221,7 @@ func (x *Succession) String() string {
 func (*Succession) ProtoMessage() {}
 
 func (x *Succession) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_origin_proto_msgTypes[1]
+	mi := &file_vipkv_v1_origin_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -165,7 +234,7 @@ func (x *Succession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Succession.ProtoReflect.Descriptor instead.
 func (*Succession) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_origin_proto_rawDescGZIP(), []int{1}
+	return file_vipkv_v1_origin_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Succession) GetPredecessorId() uint32 {
@@ -235,7 +304,7 @@ type ClusterAncestor struct {
 
 func (x *ClusterAncestor) Reset() {
 	*x = ClusterAncestor{}
-	mi := &file_vipkv_v1_origin_proto_msgTypes[2]
+	mi := &file_vipkv_v1_origin_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -247,7 +316,7 @@ func (x *ClusterAncestor) String() string {
 func (*ClusterAncestor) ProtoMessage() {}
 
 func (x *ClusterAncestor) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_origin_proto_msgTypes[2]
+	mi := &file_vipkv_v1_origin_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -260,7 +329,7 @@ func (x *ClusterAncestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterAncestor.ProtoReflect.Descriptor instead.
 func (*ClusterAncestor) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_origin_proto_rawDescGZIP(), []int{2}
+	return file_vipkv_v1_origin_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ClusterAncestor) GetClusterId() string {
@@ -302,7 +371,7 @@ var File_vipkv_v1_origin_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_origin_proto_rawDesc = "" +
 	"\n" +
-	"\x15vipkv/v1/origin.proto\x12\bvipkv.v1\"\xda\x01\n" +
+	"\x15vipkv/v1/origin.proto\x12\bvipkv.v1\"\xf9\x01\n" +
 	"\fTenantOrigin\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1d\n" +
 	"\n" +
@@ -314,7 +383,13 @@ const file_vipkv_v1_origin_proto_rawDesc = "" +
 	"domain_ids\x18\x06 \x03(\x06R\tdomainIds\x12\x14\n" +
 	"\x05input\x18\a \x01(\tR\x05input\x12\x1d\n" +
 	"\n" +
-	"lost_after\x18( \x01(\x04R\tlostAfter\"\xf3\x01\n" +
+	"lost_after\x18( \x01(\x04R\tlostAfter\x12\x1d\n" +
+	"\n" +
+	"lost_until\x18< \x01(\x04R\tlostUntil\"K\n" +
+	"\x03Era\x12\x16\n" +
+	"\x06domain\x18\x01 \x01(\x06R\x06domain\x12\x16\n" +
+	"\x06branch\x18\x02 \x01(\x06R\x06branch\x12\x14\n" +
+	"\x05after\x18\x03 \x01(\x06R\x05after\"\xf3\x01\n" +
 	"\n" +
 	"Succession\x12%\n" +
 	"\x0epredecessor_id\x18\x01 \x01(\rR\rpredecessorId\x12-\n" +
@@ -345,11 +420,12 @@ func file_vipkv_v1_origin_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_origin_proto_rawDescData
 }
 
-var file_vipkv_v1_origin_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_vipkv_v1_origin_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_vipkv_v1_origin_proto_goTypes = []any{
 	(*TenantOrigin)(nil),    // 0: vipkv.v1.TenantOrigin
-	(*Succession)(nil),      // 1: vipkv.v1.Succession
-	(*ClusterAncestor)(nil), // 2: vipkv.v1.ClusterAncestor
+	(*Era)(nil),             // 1: vipkv.v1.Era
+	(*Succession)(nil),      // 2: vipkv.v1.Succession
+	(*ClusterAncestor)(nil), // 3: vipkv.v1.ClusterAncestor
 }
 var file_vipkv_v1_origin_proto_depIdxs = []int32{
 	0, // [0:0] is the sub-list for method output_type
@@ -370,7 +446,7 @@ func file_vipkv_v1_origin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_origin_proto_rawDesc), len(file_vipkv_v1_origin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

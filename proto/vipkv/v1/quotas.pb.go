@@ -217,6 +217,7 @@ type TenantUse struct {
 	BackupHeldBytes   uint64     `protobuf:"varint,8,opt,name=backup_held_bytes,json=backupHeldBytes,proto3" json:"backup_held_bytes,omitempty"`
 	ConsumerHeldBytes uint64     `protobuf:"varint,9,opt,name=consumer_held_bytes,json=consumerHeldBytes,proto3" json:"consumer_held_bytes,omitempty"` // the part of stored_bytes that only the holds of the tenant's consumers keep
 	Users             []*UserUse `protobuf:"bytes,10,rep,name=users,proto3" json:"users,omitempty"`                                                    // the five busiest, of those with at least one unit or refusal a second
+	Eras              []*Era     `protobuf:"bytes,60,rep,name=eras,proto3" json:"eras,omitempty"`                                                      // only on request; the oldest first
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -317,6 +318,13 @@ func (x *TenantUse) GetConsumerHeldBytes() uint64 {
 func (x *TenantUse) GetUsers() []*UserUse {
 	if x != nil {
 		return x.Users
+	}
+	return nil
+}
+
+func (x *TenantUse) GetEras() []*Era {
+	if x != nil {
+		return x.Eras
 	}
 	return nil
 }
@@ -737,7 +745,7 @@ var File_vipkv_v1_quotas_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_quotas_proto_rawDesc = "" +
 	"\n" +
-	"\x15vipkv/v1/quotas.proto\x12\bvipkv.v1\"n\n" +
+	"\x15vipkv/v1/quotas.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/origin.proto\"n\n" +
 	"\x05Quota\x12(\n" +
 	"\x10units_per_second\x18\x01 \x01(\x04R\x0eunitsPerSecond\x12#\n" +
 	"\rstorage_bytes\x18\x02 \x01(\x04R\fstorageBytes\x12\x16\n" +
@@ -752,7 +760,7 @@ const file_vipkv_v1_quotas_proto_rawDesc = "" +
 	"\x0e_storage_bytesB\t\n" +
 	"\a_weight\")\n" +
 	"\x0fGetQuotaRequest\x12\x16\n" +
-	"\x06tenant\x18\x01 \x01(\tR\x06tenant\"\xaf\x03\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\"\xd2\x03\n" +
 	"\tTenantUse\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1b\n" +
 	"\ttenant_id\x18\x02 \x01(\rR\btenantId\x12%\n" +
@@ -764,7 +772,8 @@ const file_vipkv_v1_quotas_proto_rawDesc = "" +
 	"\x11backup_held_bytes\x18\b \x01(\x04R\x0fbackupHeldBytes\x12.\n" +
 	"\x13consumer_held_bytes\x18\t \x01(\x04R\x11consumerHeldBytes\x12'\n" +
 	"\x05users\x18\n" +
-	" \x03(\v2\x11.vipkv.v1.UserUseR\x05usersB\x0f\n" +
+	" \x03(\v2\x11.vipkv.v1.UserUseR\x05users\x12!\n" +
+	"\x04eras\x18< \x03(\v2\r.vipkv.v1.EraR\x04erasB\x0f\n" +
 	"\r_stored_bytes\"\x95\x01\n" +
 	"\aUserUse\x12\x1c\n" +
 	"\tpseudonym\x18\x01 \x01(\tR\tpseudonym\x12\x12\n" +
@@ -825,17 +834,19 @@ var file_vipkv_v1_quotas_proto_goTypes = []any{
 	(*ListUsageRequest)(nil),   // 7: vipkv.v1.ListUsageRequest
 	(*ListUsageResponse)(nil),  // 8: vipkv.v1.ListUsageResponse
 	(*Usage)(nil),              // 9: vipkv.v1.Usage
+	(*Era)(nil),                // 10: vipkv.v1.Era
 }
 var file_vipkv_v1_quotas_proto_depIdxs = []int32{
-	0, // 0: vipkv.v1.TenantUse.quota:type_name -> vipkv.v1.Quota
-	4, // 1: vipkv.v1.TenantUse.users:type_name -> vipkv.v1.UserUse
-	3, // 2: vipkv.v1.TopTenantsResponse.tenants:type_name -> vipkv.v1.TenantUse
-	9, // 3: vipkv.v1.ListUsageResponse.rows:type_name -> vipkv.v1.Usage
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	0,  // 0: vipkv.v1.TenantUse.quota:type_name -> vipkv.v1.Quota
+	4,  // 1: vipkv.v1.TenantUse.users:type_name -> vipkv.v1.UserUse
+	10, // 2: vipkv.v1.TenantUse.eras:type_name -> vipkv.v1.Era
+	3,  // 3: vipkv.v1.TopTenantsResponse.tenants:type_name -> vipkv.v1.TenantUse
+	9,  // 4: vipkv.v1.ListUsageResponse.rows:type_name -> vipkv.v1.Usage
+	5,  // [5:5] is the sub-list for method output_type
+	5,  // [5:5] is the sub-list for method input_type
+	5,  // [5:5] is the sub-list for extension type_name
+	5,  // [5:5] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_quotas_proto_init() }
@@ -843,6 +854,7 @@ func file_vipkv_v1_quotas_proto_init() {
 	if File_vipkv_v1_quotas_proto != nil {
 		return
 	}
+	file_vipkv_v1_origin_proto_init()
 	file_vipkv_v1_quotas_proto_msgTypes[1].OneofWrappers = []any{}
 	file_vipkv_v1_quotas_proto_msgTypes[3].OneofWrappers = []any{}
 	file_vipkv_v1_quotas_proto_msgTypes[9].OneofWrappers = []any{}

@@ -76,6 +76,7 @@ type BeginRestoreRequest struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Origin        *TenantOrigin          `protobuf:"bytes,2,opt,name=origin,proto3" json:"origin,omitempty"`
 	KeyService    string                 `protobuf:"bytes,3,opt,name=key_service,json=keyService,proto3" json:"key_service,omitempty"` // wraps the new keys; empty: the keyfile
+	Eras          []*Era                 `protobuf:"bytes,60,rep,name=eras,proto3" json:"eras,omitempty"`                              // of the source, the oldest first; without them, erasures match its records only by number and time
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -129,6 +130,13 @@ func (x *BeginRestoreRequest) GetKeyService() string {
 		return x.KeyService
 	}
 	return ""
+}
+
+func (x *BeginRestoreRequest) GetEras() []*Era {
+	if x != nil {
+		return x.Eras
+	}
+	return nil
 }
 
 type EraseTenantUserRequest struct {
@@ -964,12 +972,13 @@ var File_vipkv_v1_restore_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\n" +
-	"\x16vipkv/v1/restore.proto\x12\bvipkv.v1\x1a\x14vipkv/v1/admin.proto\x1a\x15vipkv/v1/backup.proto\x1a\x1cvipkv/v1/conversations.proto\x1a\x11vipkv/v1/kv.proto\x1a\x15vipkv/v1/origin.proto\x1a\x16vipkv/v1/streams.proto\x1a\x14vipkv/v1/watch.proto\"z\n" +
+	"\x16vipkv/v1/restore.proto\x12\bvipkv.v1\x1a\x14vipkv/v1/admin.proto\x1a\x15vipkv/v1/backup.proto\x1a\x1cvipkv/v1/conversations.proto\x1a\x11vipkv/v1/kv.proto\x1a\x15vipkv/v1/origin.proto\x1a\x16vipkv/v1/streams.proto\x1a\x14vipkv/v1/watch.proto\"\x9d\x01\n" +
 	"\x13BeginRestoreRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\x06origin\x18\x02 \x01(\v2\x16.vipkv.v1.TenantOriginR\x06origin\x12\x1f\n" +
 	"\vkey_service\x18\x03 \x01(\tR\n" +
-	"keyService\"g\n" +
+	"keyService\x12!\n" +
+	"\x04eras\x18< \x03(\v2\r.vipkv.v1.EraR\x04eras\"g\n" +
 	"\x16EraseTenantUserRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12!\n" +
@@ -1080,50 +1089,52 @@ var file_vipkv_v1_restore_proto_goTypes = []any{
 	(*LoadClusterRecordsRequest)(nil),  // 12: vipkv.v1.LoadClusterRecordsRequest
 	(*LoadClusterRecordsResponse)(nil), // 13: vipkv.v1.LoadClusterRecordsResponse
 	(*TenantOrigin)(nil),               // 14: vipkv.v1.TenantOrigin
-	(*Item)(nil),                       // 15: vipkv.v1.Item
-	(*Record)(nil),                     // 16: vipkv.v1.Record
-	(*HeadResponse)(nil),               // 17: vipkv.v1.HeadResponse
-	(*Member)(nil),                     // 18: vipkv.v1.Member
-	(*Annotation)(nil),                 // 19: vipkv.v1.Annotation
-	(*Tenant)(nil),                     // 20: vipkv.v1.Tenant
-	(*BackupFrame)(nil),                // 21: vipkv.v1.BackupFrame
-	(*Change)(nil),                     // 22: vipkv.v1.Change
-	(*EraseUserResponse)(nil),          // 23: vipkv.v1.EraseUserResponse
+	(*Era)(nil),                        // 15: vipkv.v1.Era
+	(*Item)(nil),                       // 16: vipkv.v1.Item
+	(*Record)(nil),                     // 17: vipkv.v1.Record
+	(*HeadResponse)(nil),               // 18: vipkv.v1.HeadResponse
+	(*Member)(nil),                     // 19: vipkv.v1.Member
+	(*Annotation)(nil),                 // 20: vipkv.v1.Annotation
+	(*Tenant)(nil),                     // 21: vipkv.v1.Tenant
+	(*BackupFrame)(nil),                // 22: vipkv.v1.BackupFrame
+	(*Change)(nil),                     // 23: vipkv.v1.Change
+	(*EraseUserResponse)(nil),          // 24: vipkv.v1.EraseUserResponse
 }
 var file_vipkv_v1_restore_proto_depIdxs = []int32{
 	14, // 0: vipkv.v1.BeginRestoreRequest.origin:type_name -> vipkv.v1.TenantOrigin
-	15, // 1: vipkv.v1.LoadRequest.items:type_name -> vipkv.v1.Item
-	4,  // 2: vipkv.v1.LoadRequest.streams:type_name -> vipkv.v1.LoadedStream
-	16, // 3: vipkv.v1.LoadedStream.records:type_name -> vipkv.v1.Record
-	17, // 4: vipkv.v1.LoadedStream.head:type_name -> vipkv.v1.HeadResponse
-	18, // 5: vipkv.v1.LoadedStream.members:type_name -> vipkv.v1.Member
-	19, // 6: vipkv.v1.LoadedStream.annotation:type_name -> vipkv.v1.Annotation
-	0,  // 7: vipkv.v1.ReplaceTenantRequest.retention:type_name -> vipkv.v1.ReplaceRetention
-	8,  // 8: vipkv.v1.ReplaceTenantRequest.search:type_name -> vipkv.v1.RedactionSearch
-	20, // 9: vipkv.v1.ReplaceTenantResponse.current:type_name -> vipkv.v1.Tenant
-	20, // 10: vipkv.v1.ReplaceTenantResponse.replaced:type_name -> vipkv.v1.Tenant
-	8,  // 11: vipkv.v1.ReplaceTenantResponse.search:type_name -> vipkv.v1.RedactionSearch
-	21, // 12: vipkv.v1.OpenFrameRequest.frame:type_name -> vipkv.v1.BackupFrame
-	22, // 13: vipkv.v1.OpenFrameResponse.rows:type_name -> vipkv.v1.Change
-	1,  // 14: vipkv.v1.Restore.BeginRestore:input_type -> vipkv.v1.BeginRestoreRequest
-	3,  // 15: vipkv.v1.Restore.Load:input_type -> vipkv.v1.LoadRequest
-	6,  // 16: vipkv.v1.Restore.FinishRestore:input_type -> vipkv.v1.FinishRestoreRequest
-	7,  // 17: vipkv.v1.Restore.ReplaceTenant:input_type -> vipkv.v1.ReplaceTenantRequest
-	2,  // 18: vipkv.v1.Restore.EraseTenantUser:input_type -> vipkv.v1.EraseTenantUserRequest
-	10, // 19: vipkv.v1.Restore.OpenFrame:input_type -> vipkv.v1.OpenFrameRequest
-	12, // 20: vipkv.v1.Restore.LoadClusterRecords:input_type -> vipkv.v1.LoadClusterRecordsRequest
-	20, // 21: vipkv.v1.Restore.BeginRestore:output_type -> vipkv.v1.Tenant
-	5,  // 22: vipkv.v1.Restore.Load:output_type -> vipkv.v1.LoadResponse
-	20, // 23: vipkv.v1.Restore.FinishRestore:output_type -> vipkv.v1.Tenant
-	9,  // 24: vipkv.v1.Restore.ReplaceTenant:output_type -> vipkv.v1.ReplaceTenantResponse
-	23, // 25: vipkv.v1.Restore.EraseTenantUser:output_type -> vipkv.v1.EraseUserResponse
-	11, // 26: vipkv.v1.Restore.OpenFrame:output_type -> vipkv.v1.OpenFrameResponse
-	13, // 27: vipkv.v1.Restore.LoadClusterRecords:output_type -> vipkv.v1.LoadClusterRecordsResponse
-	21, // [21:28] is the sub-list for method output_type
-	14, // [14:21] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	15, // 1: vipkv.v1.BeginRestoreRequest.eras:type_name -> vipkv.v1.Era
+	16, // 2: vipkv.v1.LoadRequest.items:type_name -> vipkv.v1.Item
+	4,  // 3: vipkv.v1.LoadRequest.streams:type_name -> vipkv.v1.LoadedStream
+	17, // 4: vipkv.v1.LoadedStream.records:type_name -> vipkv.v1.Record
+	18, // 5: vipkv.v1.LoadedStream.head:type_name -> vipkv.v1.HeadResponse
+	19, // 6: vipkv.v1.LoadedStream.members:type_name -> vipkv.v1.Member
+	20, // 7: vipkv.v1.LoadedStream.annotation:type_name -> vipkv.v1.Annotation
+	0,  // 8: vipkv.v1.ReplaceTenantRequest.retention:type_name -> vipkv.v1.ReplaceRetention
+	8,  // 9: vipkv.v1.ReplaceTenantRequest.search:type_name -> vipkv.v1.RedactionSearch
+	21, // 10: vipkv.v1.ReplaceTenantResponse.current:type_name -> vipkv.v1.Tenant
+	21, // 11: vipkv.v1.ReplaceTenantResponse.replaced:type_name -> vipkv.v1.Tenant
+	8,  // 12: vipkv.v1.ReplaceTenantResponse.search:type_name -> vipkv.v1.RedactionSearch
+	22, // 13: vipkv.v1.OpenFrameRequest.frame:type_name -> vipkv.v1.BackupFrame
+	23, // 14: vipkv.v1.OpenFrameResponse.rows:type_name -> vipkv.v1.Change
+	1,  // 15: vipkv.v1.Restore.BeginRestore:input_type -> vipkv.v1.BeginRestoreRequest
+	3,  // 16: vipkv.v1.Restore.Load:input_type -> vipkv.v1.LoadRequest
+	6,  // 17: vipkv.v1.Restore.FinishRestore:input_type -> vipkv.v1.FinishRestoreRequest
+	7,  // 18: vipkv.v1.Restore.ReplaceTenant:input_type -> vipkv.v1.ReplaceTenantRequest
+	2,  // 19: vipkv.v1.Restore.EraseTenantUser:input_type -> vipkv.v1.EraseTenantUserRequest
+	10, // 20: vipkv.v1.Restore.OpenFrame:input_type -> vipkv.v1.OpenFrameRequest
+	12, // 21: vipkv.v1.Restore.LoadClusterRecords:input_type -> vipkv.v1.LoadClusterRecordsRequest
+	21, // 22: vipkv.v1.Restore.BeginRestore:output_type -> vipkv.v1.Tenant
+	5,  // 23: vipkv.v1.Restore.Load:output_type -> vipkv.v1.LoadResponse
+	21, // 24: vipkv.v1.Restore.FinishRestore:output_type -> vipkv.v1.Tenant
+	9,  // 25: vipkv.v1.Restore.ReplaceTenant:output_type -> vipkv.v1.ReplaceTenantResponse
+	24, // 26: vipkv.v1.Restore.EraseTenantUser:output_type -> vipkv.v1.EraseUserResponse
+	11, // 27: vipkv.v1.Restore.OpenFrame:output_type -> vipkv.v1.OpenFrameResponse
+	13, // 28: vipkv.v1.Restore.LoadClusterRecords:output_type -> vipkv.v1.LoadClusterRecordsResponse
+	22, // [22:29] is the sub-list for method output_type
+	15, // [15:22] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_restore_proto_init() }

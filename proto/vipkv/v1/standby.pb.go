@@ -761,7 +761,7 @@ type PromoteStandbyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tenants       *TenantChoice          `protobuf:"bytes,1,opt,name=tenants,proto3" json:"tenants,omitempty"`                                 // all: leaves out those whose first copy is unfinished, and lists them as COPYING
 	AcceptLoss    bool                   `protobuf:"varint,2,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`        // without it, the call is refused, and says what would be lost
-	Force         bool                   `protobuf:"varint,40,opt,name=force,proto3" json:"force,omitempty"`                                   // also promote SUPERSEDED tenants, which loses all writes since the peer's promotion
+	Force         bool                   `protobuf:"varint,40,opt,name=force,proto3" json:"force,omitempty"`                                   // also promote recovered standbys, and SUPERSEDED tenants, which lack all writes since the peer's promotion
 	AdvanceClock  bool                   `protobuf:"varint,41,opt,name=advance_clock,json=advanceClock,proto3" json:"advance_clock,omitempty"` // if the primary's time was ahead, set this cluster's time forward to it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1331,6 +1331,7 @@ type PairedTenant struct {
 	MaxLagEnforced bool                   `protobuf:"varint,42,opt,name=max_lag_enforced,json=maxLagEnforced,proto3" json:"max_lag_enforced,omitempty"` // on the primary: the standby has caught up since the bound was set or lifted
 	WritesRefused  bool                   `protobuf:"varint,43,opt,name=writes_refused,json=writesRefused,proto3" json:"writes_refused,omitempty"`      // on the primary: the lag exceeds the enforced bound
 	KeepsOldCopy   bool                   `protobuf:"varint,44,opt,name=keeps_old_copy,json=keepsOldCopy,proto3" json:"keeps_old_copy,omitempty"`       // on the standby: the copy from before RejoinStandby still exists
+	LostUntil      uint64                 `protobuf:"varint,60,opt,name=lost_until,json=lostUntil,proto3" json:"lost_until,omitempty"`                  // of a SUPERSEDED copy: its later changes only repeat the erasures of its successor
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1470,6 +1471,13 @@ func (x *PairedTenant) GetKeepsOldCopy() bool {
 	return false
 }
 
+func (x *PairedTenant) GetLostUntil() uint64 {
+	if x != nil {
+		return x.LostUntil
+	}
+	return 0
+}
+
 var File_vipkv_v1_standby_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_standby_proto_rawDesc = "" +
@@ -1563,7 +1571,7 @@ const file_vipkv_v1_standby_proto_rawDesc = "" +
 	"\x10peer_unprotected\x18\x05 \x01(\v2\x15.vipkv.v1.TenantNamesR\x0fpeerUnprotected\"9\n" +
 	"\vTenantNames\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x14\n" +
-	"\x05count\x18\x02 \x01(\rR\x05count\"\xe9\x03\n" +
+	"\x05count\x18\x02 \x01(\rR\x05count\"\x88\x04\n" +
 	"\fPairedTenant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12&\n" +
@@ -1586,7 +1594,9 @@ const file_vipkv_v1_standby_proto_rawDesc = "" +
 	"max_lag_ms\x18) \x01(\x03R\bmaxLagMs\x12(\n" +
 	"\x10max_lag_enforced\x18* \x01(\bR\x0emaxLagEnforced\x12%\n" +
 	"\x0ewrites_refused\x18+ \x01(\bR\rwritesRefused\x12$\n" +
-	"\x0ekeeps_old_copy\x18, \x01(\bR\fkeepsOldCopy*m\n" +
+	"\x0ekeeps_old_copy\x18, \x01(\bR\fkeepsOldCopy\x12\x1d\n" +
+	"\n" +
+	"lost_until\x18< \x01(\x04R\tlostUntil*m\n" +
 	"\bPairRole\x12\x19\n" +
 	"\x15PAIR_ROLE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11PAIR_ROLE_PRIMARY\x10\x01\x12\x15\n" +

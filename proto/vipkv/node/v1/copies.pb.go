@@ -122,6 +122,7 @@ type ErasuresResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Rows          []*v1.Change           `protobuf:"bytes,1,rep,name=rows,proto3" json:"rows,omitempty"`     // redacted records and erased members, without any value
 	Search        *v1.RedactionSearch    `protobuf:"bytes,2,opt,name=search,proto3" json:"search,omitempty"` // after these rows
+	Eras          []*v1.Era              `protobuf:"bytes,3,rep,name=eras,proto3" json:"eras,omitempty"`     // of the searched tenant
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -166,6 +167,13 @@ func (x *ErasuresResponse) GetRows() []*v1.Change {
 func (x *ErasuresResponse) GetSearch() *v1.RedactionSearch {
 	if x != nil {
 		return x.Search
+	}
+	return nil
+}
+
+func (x *ErasuresResponse) GetEras() []*v1.Era {
+	if x != nil {
+		return x.Eras
 	}
 	return nil
 }
@@ -226,7 +234,7 @@ var File_vipkv_node_v1_copies_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_copies_proto_rawDesc = "" +
 	"\n" +
-	"\x1avipkv/node/v1/copies.proto\x12\rvipkv.node.v1\x1a\x16vipkv/v1/restore.proto\x1a\x14vipkv/v1/watch.proto\"\x96\x01\n" +
+	"\x1avipkv/node/v1/copies.proto\x12\rvipkv.node.v1\x1a\x15vipkv/v1/origin.proto\x1a\x16vipkv/v1/restore.proto\x1a\x14vipkv/v1/watch.proto\"\x96\x01\n" +
 	"\x0eDeletedTenants\x12G\n" +
 	"\bshredded\x18\x01 \x03(\v2+.vipkv.node.v1.DeletedTenants.ShreddedEntryR\bshredded\x1a;\n" +
 	"\rShreddedEntry\x12\x10\n" +
@@ -234,10 +242,11 @@ const file_vipkv_node_v1_copies_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\bR\x05value:\x028\x01\"\\\n" +
 	"\x0fErasuresRequest\x12\x16\n" +
 	"\x06domain\x18\x01 \x01(\x06R\x06domain\x121\n" +
-	"\x06search\x18\x02 \x01(\v2\x19.vipkv.v1.RedactionSearchR\x06search\"k\n" +
+	"\x06search\x18\x02 \x01(\v2\x19.vipkv.v1.RedactionSearchR\x06search\"\x8e\x01\n" +
 	"\x10ErasuresResponse\x12$\n" +
 	"\x04rows\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\x04rows\x121\n" +
-	"\x06search\x18\x02 \x01(\v2\x19.vipkv.v1.RedactionSearchR\x06search\"4\n" +
+	"\x06search\x18\x02 \x01(\v2\x19.vipkv.v1.RedactionSearchR\x06search\x12!\n" +
+	"\x04eras\x18\x03 \x03(\v2\r.vipkv.v1.EraR\x04eras\"4\n" +
 	"\bPeerHold\x12\x18\n" +
 	"\adomains\x18\x01 \x03(\x06R\adomains\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x06R\x02atB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
@@ -263,17 +272,19 @@ var file_vipkv_node_v1_copies_proto_goTypes = []any{
 	nil,                        // 4: vipkv.node.v1.DeletedTenants.ShreddedEntry
 	(*v1.RedactionSearch)(nil), // 5: vipkv.v1.RedactionSearch
 	(*v1.Change)(nil),          // 6: vipkv.v1.Change
+	(*v1.Era)(nil),             // 7: vipkv.v1.Era
 }
 var file_vipkv_node_v1_copies_proto_depIdxs = []int32{
 	4, // 0: vipkv.node.v1.DeletedTenants.shredded:type_name -> vipkv.node.v1.DeletedTenants.ShreddedEntry
 	5, // 1: vipkv.node.v1.ErasuresRequest.search:type_name -> vipkv.v1.RedactionSearch
 	6, // 2: vipkv.node.v1.ErasuresResponse.rows:type_name -> vipkv.v1.Change
 	5, // 3: vipkv.node.v1.ErasuresResponse.search:type_name -> vipkv.v1.RedactionSearch
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	7, // 4: vipkv.node.v1.ErasuresResponse.eras:type_name -> vipkv.v1.Era
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_copies_proto_init() }

@@ -270,6 +270,7 @@ type PairRecord struct {
 	Bounded       bool   `protobuf:"varint,46,opt,name=bounded,proto3" json:"bounded,omitempty"`                     // primary: max_lag_ms is enforced
 	Kept          bool   `protobuf:"varint,47,opt,name=kept,proto3" json:"kept,omitempty"`                           // a stale or superseded copy that stays until a new one is complete
 	Replaces      uint32 `protobuf:"varint,48,opt,name=replaces,proto3" json:"replaces,omitempty"`                   // for that new copy, the kept tenant; until it takes its place, it has another name and no records
+	Erasing       bool   `protobuf:"varint,60,opt,name=erasing,proto3" json:"erasing,omitempty"`                     // a stale or superseded copy whose ranges accept erasures
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -477,6 +478,13 @@ func (x *PairRecord) GetReplaces() uint32 {
 		return x.Replaces
 	}
 	return 0
+}
+
+func (x *PairRecord) GetErasing() bool {
+	if x != nil {
+		return x.Erasing
+	}
+	return false
 }
 
 type PairList struct {
@@ -1316,7 +1324,7 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\x06report\x18( \x01(\v2\x19.vipkv.node.v1.SiteReportR\x06report\x1a:\n" +
 	"\fRevokedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xc8\a\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xe2\a\n" +
 	"\n" +
 	"PairRecord\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
@@ -1352,7 +1360,8 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"max_lag_ms\x18- \x01(\x03R\bmaxLagMs\x12\x18\n" +
 	"\abounded\x18. \x01(\bR\abounded\x12\x12\n" +
 	"\x04kept\x18/ \x01(\bR\x04kept\x12\x1a\n" +
-	"\breplaces\x180 \x01(\rR\breplaces\x1a:\n" +
+	"\breplaces\x180 \x01(\rR\breplaces\x12\x18\n" +
+	"\aerasing\x18< \x01(\bR\aerasing\x1a:\n" +
 	"\fRequireEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9a\x01\n" +

@@ -43,6 +43,7 @@ type TenantRecord struct {
 	PairRole      v1.PairRole `protobuf:"varint,29,opt,name=pair_role,json=pairRole,proto3,enum=vipkv.v1.PairRole" json:"pair_role,omitempty"`
 	Generation    uint64      `protobuf:"varint,30,opt,name=generation,proto3" json:"generation,omitempty"`
 	Branch        *Branch     `protobuf:"bytes,40,opt,name=branch,proto3" json:"branch,omitempty"` // behind the gate version.Branches; absent if the history has never branched
+	Eras          []*v1.Era   `protobuf:"bytes,60,rep,name=eras,proto3" json:"eras,omitempty"`     // behind the same gate; see tenant.ErasOf
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -185,6 +186,13 @@ func (x *TenantRecord) GetGeneration() uint64 {
 func (x *TenantRecord) GetBranch() *Branch {
 	if x != nil {
 		return x.Branch
+	}
+	return nil
+}
+
+func (x *TenantRecord) GetEras() []*v1.Era {
+	if x != nil {
+		return x.Eras
 	}
 	return nil
 }
@@ -1616,7 +1624,7 @@ var File_vipkv_node_v1_records_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\n" +
-	"\x1bvipkv/node/v1/records.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/origin.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x16vipkv/v1/standby.proto\"\xf3\x04\n" +
+	"\x1bvipkv/node/v1/records.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/origin.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x16vipkv/v1/standby.proto\"\x96\x05\n" +
 	"\fTenantRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -1636,7 +1644,8 @@ const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x1e \x01(\x04R\n" +
 	"generation\x12-\n" +
-	"\x06branch\x18( \x01(\v2\x15.vipkv.node.v1.BranchR\x06branch\"C\n" +
+	"\x06branch\x18( \x01(\v2\x15.vipkv.node.v1.BranchR\x06branch\x12!\n" +
+	"\x04eras\x18< \x03(\v2\r.vipkv.v1.EraR\x04eras\"C\n" +
 	"\x06Branch\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x06R\x02at\x12\x19\n" +
@@ -1794,10 +1803,11 @@ var file_vipkv_node_v1_records_proto_goTypes = []any{
 	(*v1.TenantOrigin)(nil),         // 24: vipkv.v1.TenantOrigin
 	(*v1.Succession)(nil),           // 25: vipkv.v1.Succession
 	(v1.PairRole)(0),                // 26: vipkv.v1.PairRole
-	(*v1.TokenKey)(nil),             // 27: vipkv.v1.TokenKey
-	(*NodeInfo)(nil),                // 28: vipkv.node.v1.NodeInfo
-	(*Descriptor)(nil),              // 29: vipkv.node.v1.Descriptor
-	(*MemberState)(nil),             // 30: vipkv.node.v1.MemberState
+	(*v1.Era)(nil),                  // 27: vipkv.v1.Era
+	(*v1.TokenKey)(nil),             // 28: vipkv.v1.TokenKey
+	(*NodeInfo)(nil),                // 29: vipkv.node.v1.NodeInfo
+	(*Descriptor)(nil),              // 30: vipkv.node.v1.Descriptor
+	(*MemberState)(nil),             // 31: vipkv.node.v1.MemberState
 }
 var file_vipkv_node_v1_records_proto_depIdxs = []int32{
 	22, // 0: vipkv.node.v1.TenantRecord.phase:type_name -> vipkv.v1.TenantPhase
@@ -1808,21 +1818,22 @@ var file_vipkv_node_v1_records_proto_depIdxs = []int32{
 	2,  // 5: vipkv.node.v1.TenantRecord.past:type_name -> vipkv.node.v1.PastSettings
 	26, // 6: vipkv.node.v1.TenantRecord.pair_role:type_name -> vipkv.v1.PairRole
 	1,  // 7: vipkv.node.v1.TenantRecord.branch:type_name -> vipkv.node.v1.Branch
-	22, // 8: vipkv.node.v1.PastSettings.phase:type_name -> vipkv.v1.TenantPhase
-	6,  // 9: vipkv.node.v1.TenantKeys.keks:type_name -> vipkv.node.v1.WrappedKek
-	7,  // 10: vipkv.node.v1.TenantKeys.deks:type_name -> vipkv.node.v1.WrappedDek
-	5,  // 11: vipkv.node.v1.TenantKeys.former:type_name -> vipkv.node.v1.FormerHolder
-	27, // 12: vipkv.node.v1.TokenKeyRecord.key:type_name -> vipkv.v1.TokenKey
-	21, // 13: vipkv.node.v1.RevisionRecord.changes:type_name -> vipkv.node.v1.RevisionRecord.Change
-	28, // 14: vipkv.node.v1.NodeRecord.node:type_name -> vipkv.node.v1.NodeInfo
-	29, // 15: vipkv.node.v1.RangeRecord.desc:type_name -> vipkv.node.v1.Descriptor
-	28, // 16: vipkv.node.v1.AddressBook.nodes:type_name -> vipkv.node.v1.NodeInfo
-	30, // 17: vipkv.node.v1.AddressBook.members:type_name -> vipkv.node.v1.MemberState
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	27, // 8: vipkv.node.v1.TenantRecord.eras:type_name -> vipkv.v1.Era
+	22, // 9: vipkv.node.v1.PastSettings.phase:type_name -> vipkv.v1.TenantPhase
+	6,  // 10: vipkv.node.v1.TenantKeys.keks:type_name -> vipkv.node.v1.WrappedKek
+	7,  // 11: vipkv.node.v1.TenantKeys.deks:type_name -> vipkv.node.v1.WrappedDek
+	5,  // 12: vipkv.node.v1.TenantKeys.former:type_name -> vipkv.node.v1.FormerHolder
+	28, // 13: vipkv.node.v1.TokenKeyRecord.key:type_name -> vipkv.v1.TokenKey
+	21, // 14: vipkv.node.v1.RevisionRecord.changes:type_name -> vipkv.node.v1.RevisionRecord.Change
+	29, // 15: vipkv.node.v1.NodeRecord.node:type_name -> vipkv.node.v1.NodeInfo
+	30, // 16: vipkv.node.v1.RangeRecord.desc:type_name -> vipkv.node.v1.Descriptor
+	29, // 17: vipkv.node.v1.AddressBook.nodes:type_name -> vipkv.node.v1.NodeInfo
+	31, // 18: vipkv.node.v1.AddressBook.members:type_name -> vipkv.node.v1.MemberState
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_records_proto_init() }
