@@ -87,7 +87,7 @@ func (c *command) learnFences(ctx context.Context) error {
 
 // checkFence refuses a write of a fenced tenant's client.
 func (c *command) checkFence() error {
-	if !c.fenceApplies() || !c.e.cfg.Fences.Fenced(c.Tenant) {
+	if !c.fenceApplies() || !c.e.cfg.Fences.Fenced(c.Tenant) || c.erasesInCopy() {
 		return nil
 	}
 	return &rpcerr.TenantStateError{TenantState: &vipkvpb.TenantState{Phase: vipkvpb.TenantPhase_TENANT_PHASE_SUSPENDED}}

@@ -98,3 +98,24 @@ func TestLeaderLearnsOfAFence(t *testing.T) {
 		})
 	}
 }
+
+func TestIdleCopyAcceptsOnlyErasures(t *testing.T) {
+	f := &fences{}
+	b := newBench(nil, func(c *txn.Config) {
+		c.Fences, c.JournalShare = f, func() float64 { return 0 }
+		c.Pairing = func(proto.TenantID) proto.Pairing { return proto.Pairing{Standby: f.known, Erasing: f.known} }
+	})
+	add, redact := request(1), request(1)
+	add.Message = &vipkvpb.AppendRequest{Stream: []byte("s"), Records: []*vipkvpb.Record{{Body: []byte("x")}}}
+	redact.Message = &vipkvpb.RedactRequest{Stream: []byte("s"), Seq: 1}
+	if _, err := execute(t.Context(), b.exec, add); err != nil {
+		t.Fatal(err)
+	}
+	f.stored, f.known = true, true
+	if _, err := execute(t.Context(), b.exec, add); !errors.As(err, new(*rpcerr.TenantStateError)) {
+		t.Errorf("an append: %v", err)
+	}
+	if _, err := execute(t.Context(), b.exec, redact); err != nil {
+		t.Errorf("a redaction: %v", err)
+	}
+}

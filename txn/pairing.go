@@ -12,6 +12,7 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
@@ -61,7 +62,7 @@ func (c *command) learnPairing(ctx context.Context) error {
 func errNoStandby() error { return rpcerr.Invalid("tenant", "is not a standby") }
 
 // checkPairing refuses a patch of a tenant that is no standby. Of a standby, it refuses all but raw commands, the confirmation
-// of a fence, the rounds of a clone, and the tenant's erasure.
+// of a fence, the rounds of a clone, and the tenant's erasure. A copy that gets its users' erasures is left to checkFence.
 func (c *command) checkPairing() error {
 	if !c.e.pairing(c.Tenant).Standby {
 		if c.patches() {
@@ -70,7 +71,7 @@ func (c *command) checkPairing() error {
 		return nil
 	}
 	closing, _ := c.Message.(*internalpb.CloseTimestampRequest)
-	if c.Raw || c.erasesTenant() || closing.GetFence() || c.readsStandby() {
+	if c.Raw || c.erasesTenant() || closing.GetFence() || c.readsStandby() || c.e.pairing(c.Tenant).Erasing {
 		return nil
 	}
 	return rpcerr.NotPrimary(0)
@@ -80,6 +81,20 @@ func (c *command) checkPairing() error {
 // whatever the range's safe point says.
 func (c *command) readsStandby() bool {
 	return c.Round.GetStandby() && c.ForBackup() && c.e.pairing(c.Tenant).Standby
+}
+
+// erasesInCopy reports whether the command may be a part of an erasure, in a copy that accepts those despite its fence.
+func (c *command) erasesInCopy() bool {
+	if !c.e.pairing(c.Tenant).Erasing {
+		return false
+	}
+	switch r := c.Message.(type) {
+	case *vipkvpb.RedactRequest, *internalpb.EraseSenderRequest, *internalpb.DropIndexRequest:
+		return true
+	case *internalpb.PrewriteRequest:
+		return r.Index && len(r.Members.GetSet()) == 0 && r.Members.GetRecord() == nil
+	}
+	return false
 }
 
 func (c *command) patches() bool { return c.Raw && c.Kind == mvcc.KindWrite }
