@@ -29,6 +29,17 @@ func (c *Client) Quota(ctx context.Context) (use *vipkvpb.TenantUse, err error) 
 	return use, err
 }
 
+// Eras says which copies of the client's tenant have appended its records. An export keeps that for its import. Older clusters
+// return none. A role needs the same as for Quota.
+func (c *Client) Eras(ctx context.Context) (eras []*vipkvpb.Era, err error) {
+	err = c.do(ctx, call{name: "get eras", invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
+		use, err := vipkvpb.NewAccountClient(conn).GetOwnQuota(ctx, &vipkvpb.GetOwnQuotaRequest{Eras: true}, opts...)
+		eras = use.GetEras()
+		return err
+	}})
+	return eras, err
+}
+
 // Usage is like Admin.Usage for the client's own tenant. A role needs the action read on everything.
 func (c *Client) Usage(ctx context.Context, from, to time.Time) iter.Seq2[*vipkvpb.Usage, error] {
 	return usageRows(from, to, func(r *vipkvpb.ListUsageRequest) (page *vipkvpb.ListUsageResponse, err error) {

@@ -44,8 +44,8 @@ func (r *Registry) fenceMutations(ctx context.Context, record *internalpb.Tenant
 // Fences is what one node knows of the fenced tenants. It implements txn.Fences, which says when it is read again. It is
 // safe for concurrent use.
 type Fences struct {
-	// ForgetKeys, if set, is called before Pair shows that a tenant has become the primary, because the peer may have rotated
-	// its keys. Set it before the first Learn.
+	// ForgetKeys, if set, is called before Pair shows that a tenant has become the primary or accepts erasures, because the peer
+	// may have rotated its keys. Set it before the first Learn.
 	ForgetKeys func(proto.TenantID)
 
 	kv     func() SystemKV

@@ -22,7 +22,7 @@ func (f *Fences) Pairs() []*internalpb.PairRecord { return f.pairs.Load().all }
 // Pairing returns what leaders need of Pair. It does not block.
 func (f *Fences) Pairing(t proto.TenantID) proto.Pairing {
 	p := f.Pair(t)
-	return proto.Pairing{Standby: p.GetRole() == standby, Journal: JournalOf(p)}
+	return proto.Pairing{Standby: p.GetRole() == standby, Journal: JournalOf(p), Erasing: p.GetErasing()}
 }
 
 // IsPaired reports whether a tenant has a role in a pairing, with or without a journal. It does not block.
@@ -37,10 +37,10 @@ func (f *Fences) readPairs(ctx context.Context, fenced map[proto.TenantID]bool) 
 	known := &knownPairs{all, make(map[proto.TenantID]*internalpb.PairRecord, len(all))}
 	for _, p := range all {
 		t := proto.TenantID(p.Tenant)
-		if known.byTenant[t] = p; p.Role == superseded || p.Step == internalpb.PairRecord_REMOVED {
+		if known.byTenant[t] = p; p.Role == superseded || p.Erasing || p.Step == internalpb.PairRecord_REMOVED {
 			fenced[t] = true
 		}
-		if p.Since != f.Pair(t).GetSince() && f.ForgetKeys != nil {
+		if old := f.Pair(t); (p.Since != old.GetSince() || p.Erasing != old.GetErasing()) && f.ForgetKeys != nil {
 			f.ForgetKeys(t)
 		}
 	}

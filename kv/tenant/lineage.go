@@ -40,6 +40,7 @@ func fieldOwners() map[protoreflect.Name]owner {
 		"created_ms": ofData,
 		"keys":       ofData,
 		"origin":     ofData,
+		"eras":       ofData,
 		"past":       ofData,
 		"pair_role":  ofData,
 

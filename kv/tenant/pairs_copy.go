@@ -21,7 +21,7 @@ import (
 func fieldIsCopied() map[protoreflect.Name]bool {
 	return map[protoreflect.Name]bool{
 		"phase": true, "created_ms": true, "keys": true, "quota": true, "keep_ms": true, "origin": true,
-		"history_from": true, "past": true, "branch": true,
+		"history_from": true, "past": true, "branch": true, "eras": true,
 
 		"id": false, "customer": false, "successions": false, // these have ids of their own cluster
 		"name": false, "suspended_for_swap": false, // these do not change while the tenant is paired

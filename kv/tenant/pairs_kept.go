@@ -19,7 +19,7 @@ func RemoveCopy(p *internalpb.PairRecord) {
 	if p.Role == superseded {
 		p.Reason = WasSuperseded
 	}
-	p.Role, p.Step, p.Unswept = unpaired, internalpb.PairRecord_REMOVED, true
+	p.Role, p.Step, p.Unswept, p.Erasing = unpaired, internalpb.PairRecord_REMOVED, true, false
 }
 
 // standbyName returns the name of a new standby. A copy that it will replace still has the primary's.

@@ -36,6 +36,7 @@ type creation struct {
 	name       string
 	keys       *internalpb.TenantKeys // from externalKeys; nil: the keyfile wraps new keys
 	origin     *vipkvpb.TenantOrigin  // if set, the tenant is restoring, and gets no credential
+	eras       Eras                   // of the origin
 	record     *internalpb.TenantRecord
 	credential Credential
 	err        error
@@ -52,12 +53,12 @@ func (r *Registry) Create(ctx context.Context, name string) (*internalpb.TenantR
 
 // CreateUnder is Create for a tenant whose keys the named key service wraps.
 func (r *Registry) CreateUnder(ctx context.Context, name, service string) (*internalpb.TenantRecord, Credential, error) {
-	return r.create(ctx, name, service, nil)
+	return r.create(ctx, name, service, nil, nil)
 }
 
 // create queues a creation, and waits for its results. For origin, see creation.
 func (r *Registry) create(
-	ctx context.Context, name, service string, origin *vipkvpb.TenantOrigin,
+	ctx context.Context, name, service string, origin *vipkvpb.TenantOrigin, eras Eras,
 ) (*internalpb.TenantRecord, Credential, error) {
 	if err := CheckName(name); err != nil {
 		return nil, Credential{}, err
@@ -72,7 +73,7 @@ func (r *Registry) create(
 	if err != nil {
 		return nil, Credential{}, err
 	}
-	c := &creation{name: name, keys: wrapped, origin: origin, done: make(chan struct{})}
+	c := &creation{name: name, keys: wrapped, origin: origin, eras: eras, done: make(chan struct{})}
 	if start := r.creations.add(c); start {
 		go r.createWaiting()
 	}
@@ -229,7 +230,7 @@ func (r *Registry) prepare(
 	c.credential, info = r.issueUnder(authority, "")
 	mutations, err1 := r.credentialMutations(c.credential, id, info)
 	if c.origin != nil {
-		c.record.Phase, c.record.Origin, mutations = restoring, c.origin, nil
+		c.record.Phase, c.record.Origin, c.record.Eras, mutations = restoring, c.origin, c.eras, nil
 	}
 	underID, err2 := putRecord(idKey(id), c.record)
 	underName, err3 := putRecord(nameKey(c.name), &internalpb.TenantRecord{Id: uint32(id), Name: c.name})

@@ -33,7 +33,13 @@ func (r *Registry) BeginRestore(ctx context.Context, req *vipkvpb.BeginRestoreRe
 	if err := r.cfg.ClusterVersion.Require(version.Restores, "loading data into a new tenant"); err != nil {
 		return nil, err
 	}
-	record, _, err := r.create(ctx, req.Name, req.KeyService, req.Origin)
+	eras := Eras(req.Eras)
+	if err := eras.validate(); err != nil {
+		return nil, err
+	} else if !r.cfg.ClusterVersion.Open(version.Branches) {
+		eras = nil
+	}
+	record, _, err := r.create(ctx, req.Name, req.KeyService, req.Origin, eras)
 	if _, taken := errors.AsType[*AlreadyExistsError](err); !taken {
 		return record, err
 	}
@@ -97,6 +103,9 @@ func (r *Registry) FinishRestore(
 			return nil
 		}
 		record.Phase, record.HistoryFrom = active, uint64(now)
+		if len(record.Eras) > 0 { // before a replacement moves HistoryFrom
+			record.Eras = ErasOf(record)
+		}
 		var also []Mutation
 		if access != nil {
 			r.branchAsSuccessor(record)

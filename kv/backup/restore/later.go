@@ -12,6 +12,7 @@ import (
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // LaterRunError means that a run after the moment cannot be read. Backup.SkipLaterRuns avoids it.
@@ -173,11 +174,11 @@ func (f *future) search(ctx context.Context, parts []laterPart, last *archive.Pa
 		}
 		d, err := p.reader.describe(ctx, p.Part)
 		if err == nil {
-			records := acrossBranches(p.reader.pages(ctx, p.Part, frame.Records), own, d.Record)
+			records := translated(p.reader.pages(ctx, p.Part, frame.Records), own, d.Record)
 			err = st.redacted.collect(records, st.at, tenant.SameSource(d.Record, p.reader.source.then.Record))
 		}
 		if err == nil {
-			err = st.erased.collect(acrossBranches(p.reader.pages(ctx, p.Part, frame.Members), own, d.Record), after)
+			err = st.erased.collect(translated(p.reader.pages(ctx, p.Part, frame.Members), own, d.Record), after)
 		}
 		if err != nil && p.Part != last {
 			err = f.wrap(p.reader, err)
@@ -190,6 +191,15 @@ func (f *future) search(ctx context.Context, parts []laterPart, last *archive.Pa
 		return st.inferErasures()
 	}
 	return nil
+}
+
+// translated limits the rows of a later run, whose tenant had the record other, to what they prove about the restored tenant.
+func translated(later pages, restored, other *internalpb.TenantRecord) pages {
+	own, theirs := tenant.ErasOf(restored), tenant.ErasOf(other)
+	return func() ([]*vipkvpb.Change, error) {
+		rows, err := later()
+		return own.Translate(rows, theirs), err
+	}
 }
 
 // haveGap reports whether one of the parts begins a chain, and no other has the changes up to it.

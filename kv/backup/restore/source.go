@@ -14,6 +14,7 @@ import (
 	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/backup/restore/load"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -139,7 +140,7 @@ func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Resu
 		inputs = append(inputs, fmt.Sprintf("without %d erased users", len(erased)))
 	}
 	s.Origin.Input = strings.Join(inputs, ", ")
-	l, err := load.Begin(ctx, admin, &vipkvpb.BeginRestoreRequest{Name: to.Name, Origin: s.Origin,
+	l, err := load.Begin(ctx, admin, &vipkvpb.BeginRestoreRequest{Name: to.Name, Origin: s.Origin, Eras: tenant.ErasOf(s.then.Record),
 		KeyService: encryption.ServiceOf(s.newest.Record.GetKeys())}, settings)
 	if len(erased) > 0 && status.Code(err) == codes.AlreadyExists {
 		if t, _ := admin.GetTenant(ctx, to.Name); t.GetOrigin().GetAt() == s.Origin.At { // otherwise err says enough

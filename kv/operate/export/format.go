@@ -55,6 +55,14 @@ type Header struct {
 	At      uint64 `json:"at,string"` // the timestamp of the keys
 	// Tenant is the name of the exported tenant. It is empty if the cluster or the program was release 0.3.0 or older.
 	Tenant string `json:"tenant,omitempty"`
+	Eras   []Era  `json:"eras,omitempty"`
+}
+
+// Era is a vipkvpb.Era of the exported tenant.
+type Era struct {
+	Domain uint64 `json:"domain,string"`
+	Branch uint64 `json:"branch,omitempty,string"`
+	After  uint64 `json:"after,omitempty,string"`
 }
 
 // row is a line after the header. Timestamps are strings, because jq and JavaScript round large numbers.
@@ -117,11 +125,11 @@ type Writer struct {
 }
 
 // NewWriter begins a file of a tenant whose keys were read at the timestamp at.
-func NewWriter(w io.Writer, version int, tenant string, at uint64) (*Writer, error) {
+func NewWriter(w io.Writer, version int, tenant string, at uint64, eras ...Era) (*Writer, error) {
 	out := bufio.NewWriterSize(w, 256<<10)
 	encoder := json.NewEncoder(out)
 	encoder.SetEscapeHTML(false)
-	return &Writer{out: out, encoder: encoder}, encoder.Encode(Header{formatName, version, rand.Text(), at, tenant})
+	return &Writer{out: out, encoder: encoder}, encoder.Encode(Header{formatName, version, rand.Text(), at, tenant, eras})
 }
 
 // Key implements Sink.

@@ -15,7 +15,11 @@ func (r *Reader) Import(ctx context.Context, admin *client.Admin, tenant, keySer
 	if keyService != "" { // a tenant that was begun under another service must not be continued
 		origin.Input += " in " + keyService
 	}
-	l, err := load.Begin(ctx, admin, &vipkvpb.BeginRestoreRequest{Name: tenant, Origin: origin, KeyService: keyService}, load.Settings{})
+	req := &vipkvpb.BeginRestoreRequest{Name: tenant, Origin: origin, KeyService: keyService}
+	for _, e := range r.Header.Eras {
+		req.Eras = append(req.Eras, &vipkvpb.Era{Domain: e.Domain, Branch: e.Branch, After: e.After})
+	}
+	l, err := load.Begin(ctx, admin, req, load.Settings{})
 	if err != nil {
 		return Counts{}, false, err
 	}

@@ -43,11 +43,15 @@ func Tenant(ctx context.Context, cl *client.Client, out io.Writer) (Result, erro
 	if err != nil {
 		return Result{}, err
 	}
+	eras, err := erasOf(ctx, cl)
+	if err != nil {
+		return Result{}, err
+	}
 	at, err := cl.Begin(ctx)
 	if err != nil {
 		return Result{}, err
 	}
-	w, err := NewWriter(out, version, name, at)
+	w, err := NewWriter(out, version, name, at, eras...)
 	if err != nil {
 		return Result{}, err
 	}
@@ -57,8 +61,24 @@ func Tenant(ctx context.Context, cl *client.Client, out io.Writer) (Result, erro
 	if err := copyStreams(ctx, cl, w); err != nil {
 		return Result{}, err
 	}
+	if now, err := erasOf(ctx, cl); err != nil {
+		return Result{}, err
+	} else if len(now) > 0 && len(eras) > 0 && now[len(now)-1] != eras[len(eras)-1] {
+		return Result{}, errors.New("the tenant was promoted or replaced during the export; repeat it")
+	}
 	counts, err := w.End()
 	return Result{name, counts}, err
+}
+
+func erasOf(ctx context.Context, cl *client.Client) (eras []Era, _ error) {
+	all, err := cl.Eras(ctx)
+	if err != nil && status.Code(err) != codes.Unimplemented {
+		return nil, fmt.Errorf("ask for the tenant's eras: %w", err)
+	}
+	for _, e := range all {
+		eras = append(eras, Era{e.Domain, e.Branch, e.After})
+	}
+	return eras, nil
 }
 
 // withBarrier runs f, and renews a barrier meanwhile. A read-only role may set no barrier. f then runs without one, and

@@ -1,0 +1,99 @@
+package tenant
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// This file identifies a record among the copies of a tenant. Its stream, number and time are not enough, because two copies may
+// serve at once. Each clone, restore, import, promotion and recovery therefore begins an era, which has only one writer. Two
+// copies have the same append if they also had the same era at its time.
+
+// erasMax bounds Eras. The oldest ones are forgotten.
+const erasMax = 256
+
+// Eras are the eras of a tenant, ordered by their start. It is unknown who wrote before the first one.
+type Eras []*vipkvpb.Era
+
+// ErasOf returns a tenant's eras. The first one of its own domain follows from its origin, and need not be stored.
+func ErasOf(record *internalpb.TenantRecord) Eras {
+	stored, o := Eras(record.GetEras()), record.GetOrigin()
+	own := &vipkvpb.Era{Domain: record.GetKeys().GetDomainId(), After: o.GetAt()}
+	if len(stored) > 0 && stored[len(stored)-1].Domain == own.Domain {
+		return stored
+	}
+	if o != nil && len(o.DomainIds) == 0 { // the streams of an export are newer than its timestamp
+		own.After = max(own.After, record.HistoryFrom)
+	}
+	return stored.with(own)
+}
+
+// beginEra begins the era of a record's new branch. after must separate the stored appends from all later ones.
+func beginEra(record *internalpb.TenantRecord, after uint64) {
+	record.Eras = ErasOf(record).with(&vipkvpb.Era{Domain: record.Keys.GetDomainId(), Branch: record.Branch.Id, After: after})
+}
+
+// with returns the eras that began before next, followed by next.
+func (e Eras) with(next *vipkvpb.Era) Eras {
+	all := append(slices.Clone(e.before(next.After)), next)
+	return all[max(0, len(all)-erasMax):]
+}
+
+func (e Eras) before(ts uint64) Eras {
+	n, _ := slices.BinarySearchFunc(e, ts, func(era *vipkvpb.Era, ts uint64) int { return cmp.Compare(era.After, ts) })
+	return e[:n]
+}
+
+// at returns the era of a timestamp, or nil if that is unknown.
+func (e Eras) at(ts uint64) *vipkvpb.Era {
+	if e = e.before(ts); len(e) > 0 {
+		return e[len(e)-1]
+	}
+	return nil
+}
+
+func (e Eras) validate() error {
+	if len(e) > erasMax || !slices.IsSortedFunc(e, func(a, b *vipkvpb.Era) int { return cmp.Compare(a.After, b.After) }) {
+		return rpcerr.Invalid("eras", fmt.Sprintf("must be at most %d, the oldest first", erasMax))
+	}
+	return nil
+}
+
+// Translate limits the records and members of another copy, which has the eras source, to what they prove about the tenant with
+// the eras e. It changes rows in place.
+//
+// It drops the records that only the other copy has. It also dates a former primary's erasures back to the promotion, because no
+// clock can prove that the user has not signed up again since.
+func (e Eras) Translate(rows []*vipkvpb.Change, source Eras) []*vipkvpb.Change {
+	Redate(rows, func(ts uint64) uint64 {
+		if theirs := source.at(ts); theirs != nil {
+			for _, own := range e {
+				if own.Domain == theirs.Domain && own.Branch != 0 && own.After > theirs.After {
+					return min(ts, own.After+1)
+				}
+			}
+		}
+		return ts
+	})
+	return slices.DeleteFunc(rows, func(row *vipkvpb.Change) bool {
+		appended := row.Record.GetAppendedVersion()
+		own, theirs := e.at(appended), source.at(appended)
+		return own != nil && theirs != nil && (own.Domain != theirs.Domain || own.Branch != theirs.Branch)
+	})
+}
+
+// Redate converts the times at which records and members were changed. Those of the appends stay.
+func Redate(rows []*vipkvpb.Change, convert func(uint64) uint64) {
+	for _, row := range rows {
+		if rec := row.Record; rec != nil {
+			rec.AppendedVersion, rec.Version = cmp.Or(rec.AppendedVersion, rec.Version), convert(rec.Version)
+		} else if row.Member != nil {
+			row.Member.Version = convert(row.Member.Version)
+		}
+	}
+}

@@ -1,0 +1,42 @@
+package tenant_test
+
+import (
+	"testing"
+
+	"github.com/vipkv/vipkv/kv/tenant"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+func TestErasTranslate(t *testing.T) {
+	cloneOf := func(source tenant.Eras, domain, at uint64) tenant.Eras {
+		return tenant.ErasOf(&internalpb.TenantRecord{Keys: &internalpb.TenantKeys{DomainId: domain}, Eras: source,
+			Origin: &vipkvpb.TenantOrigin{At: at, DomainIds: []uint64{1}}})
+	}
+	twice := tenant.Eras{{Domain: 1}, {Domain: 1, Branch: 7, After: 100}, {Domain: 1, Branch: 8, After: 300}}
+	east, west := twice[:1], twice[:2]
+	lost := cloneOf(east, 2, 200)
+	for name, c := range map[string]struct {
+		from, to               tenant.Eras
+		appended, erased, want uint64 // want is 0 if the record is not shared
+	}{
+		"the last common record":      {west, east, 100, 500, 500},
+		"the first one of the other":  {west, east, 101, 500, 0},
+		"after a second promotion":    {twice, cloneOf(lost, 3, 400), 150, 500, 0},
+		"between two promotions":      {twice, west, 150, 500, 500},
+		"a former primary's erasure":  {lost, twice, 50, 150, 101},
+		"an erasure in its clone":     {lost, twice, 50, 500, 500},
+		"a clone from before an era":  {cloneOf(twice, 3, 50), twice, 50, 500, 500},
+		"that clone's own record":     {cloneOf(twice, 3, 50), twice, 350, 500, 0},
+		"a clone without eras":        {twice, cloneOf(nil, 3, 200), 150, 500, 500},
+		"a record after such a clone": {twice, cloneOf(nil, 3, 200), 201, 500, 0},
+	} {
+		var got uint64
+		for _, row := range c.to.Translate([]*vipkvpb.Change{{Record: &vipkvpb.Record{AppendedVersion: c.appended, Version: c.erased}}}, c.from) {
+			got = row.Record.Version
+		}
+		if got != c.want {
+			t.Errorf("%s: got %d, want %d", name, got, c.want)
+		}
+	}
+}
