@@ -38,6 +38,8 @@ func (r *Registry) branchIfPromoted(record *internalpb.TenantRecord, from, to *i
 	// The peer can have begun a branch only after all nodes of this cluster knew the gate.
 	if promoted && (record.Branch != nil || r.cfg.ClusterVersion.Open(version.Branches)) {
 		record.Branch = newBranch(record.Branch, to.At+1, r.cfg.ClusterTime().UnixMilli()) // a superseded copy has later records of its own
+		// Appends are compared by their milliseconds (proto.AppendIdentity), so the era begins with a whole one.
+		beginEra(record, max(to.At+1, uint64(proto.MakeTimestamp(proto.Timestamp(to.Since).Physical(), 0)))-1)
 	}
 }
 
@@ -61,6 +63,7 @@ func BranchAll(ctx context.Context, kv SystemKV, at proto.Timestamp, nowMs int64
 			return err
 		}
 		record.Branch = newBranch(record.Branch, uint64(at), nowMs)
+		beginEra(record, uint64(at))
 		held := heldKey(proto.TenantID(record.Id))
 		mark, marked, _, err := kv.Get(ctx, held)
 		w := writes{err: err}
