@@ -64,9 +64,9 @@ func (s *site) rebuild(ctx context.Context, copies []node.Copy, result *Result) 
 		var b storage.Batch
 		b.DeleteRange(keys.AllLocal())
 		for i, p := range pieces {
+			b.DeleteRange(keys.JournalSpan(p.Start, p.End)) // what a standby has staged does not fit the mended rows
 			if p.store != st {
 				b.DeleteRange(keys.DataSpan(p.Start, p.End))
-				b.DeleteRange(keys.JournalSpan(p.Start, p.End))
 			} else if err := replica.Refound(&b, descs[i], p.Bytes, p.state.GetPast()); err != nil {
 				return err
 			}
