@@ -44,7 +44,8 @@ primary stops serving when it reaches this cluster. If it is only cut off, stop 
 serves the clients that still reach it, unless vipkv standby add --max-lag stops its writes.
 
 --force promotes a former primary again, if its successor is lost too or was promoted by mistake.
-It is refused while the successor answers.
+It also promotes a standby after vipkv cluster recover or restore, without what the recovery has
+lost. It is refused while the other cluster answers and serves the tenant.
 
 If the primary's clocks were ahead, the command is refused without --advance-clock. That sets this
 cluster's time forward for good, so the keys and tokens of all its tenants expire earlier.`
@@ -54,7 +55,7 @@ func newStandbyPromote(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "promote NAME|--all", Short: "Let the standby take over from a lost primary", Long: standbyPromoteHelp,
 		Example: "  vipkv standby promote --all --on west --accept-loss"}
 	accept := c.Flags().Bool("accept-loss", false, "accept that the writes which the standby has not received are lost")
-	force := c.Flags().Bool("force", false, "also promote superseded tenants, and lose all writes since the other cluster's promotion")
+	force := c.Flags().Bool("force", false, "also promote recovered standbys, and superseded tenants, which lack all writes since the other cluster's promotion")
 	advance := c.Flags().Bool("advance-clock", false, "set the cluster's time forward to the primary's last write")
 	return s.onSite(c, "on", "the standby", "all tenants whose standby is that cluster", func(ctx context.Context) error {
 		a.showProgress("trying to reach the primary, then applying the last writes")

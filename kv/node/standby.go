@@ -60,6 +60,7 @@ func (n *Node) newPairs() *pair.Service {
 }
 
 func (n *Node) shredCompletely(ctx context.Context, req *vipkvpb.ShredTenantRequest) error {
+	n.log.Info("shredding the clone of a shredded tenant", "tenant", req.Tenant)
 	resp, err := n.admin.ShredTenant(ctx, req)
 	if err != nil {
 		return err

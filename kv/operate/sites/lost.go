@@ -24,8 +24,8 @@ func KeepLost(ctx context.Context, admin *client.Admin, t *vipkvpb.PairedTenant)
 	source, err := restore.FromCluster(ctx, admin, t.Name, earlier.GetOrigin().GetAt())
 	if err == nil {
 		defer source.Close()
-		if source.Origin.LostAfter = t.LostAfter; earlier != nil {
-			source.Origin.LostAfter = earlier.Origin.LostAfter
+		if source.Origin.LostAfter, source.Origin.LostUntil = t.LostAfter, t.LostUntil; earlier != nil {
+			source.Origin.LostAfter, source.Origin.LostUntil = earlier.Origin.LostAfter, earlier.Origin.LostUntil
 		}
 		_, err = source.Into(ctx, admin, restore.Target{Name: name})
 	}

@@ -17,7 +17,8 @@ type Loss struct {
 	Tenant string
 	KeptIn string // the superseded tenant itself, or its clone
 	After  uint64 // the writes after this timestamp are lost
-	until  uint64 // a clone's later versions are its own; 0: it is no clone
+	until  uint64 // later versions are repeated erasures, or a clone's own; 0: there are none
+	cloned bool
 }
 
 // Losses returns the losses of a tenant, or of all if name is empty, the oldest first.
@@ -26,15 +27,15 @@ func Losses(ctx context.Context, admin *client.Admin, name string) (losses []Los
 	tenants, err2 := admin.ListTenants(ctx)
 	for _, t := range paired.GetTenants() {
 		if t.Role == vipkvpb.PairRole_PAIR_ROLE_SUPERSEDED && t.LostAfter != 0 {
-			losses = append(losses, Loss{Tenant: t.Name, KeptIn: t.Name, After: t.LostAfter})
+			losses = append(losses, Loss{Tenant: t.Name, KeptIn: t.Name, After: t.LostAfter, until: t.LostUntil})
 		}
 	}
 	for _, t := range tenants {
 		o := t.Origin
 		readable := t.Phase == vipkvpb.TenantPhase_TENANT_PHASE_ACTIVE || t.Phase == vipkvpb.TenantPhase_TENANT_PHASE_SUSPENDED
 		if readable && o.GetLostAfter() != 0 && (name == "" || name == o.Tenant || name == t.Name) &&
-			!slices.Contains(losses, Loss{Tenant: o.Tenant, KeptIn: o.Tenant, After: o.LostAfter}) {
-			losses = append(losses, Loss{o.Tenant, t.Name, o.LostAfter, o.At})
+			!slices.ContainsFunc(losses, func(l Loss) bool { return !l.cloned && l.Tenant == o.Tenant && l.After == o.LostAfter }) {
+			losses = append(losses, Loss{o.Tenant, t.Name, o.LostAfter, cmp.Or(o.LostUntil, o.At), true})
 		}
 	}
 	slices.SortStableFunc(losses, func(a, b Loss) int { return cmp.Compare(a.After, b.After) })
@@ -45,7 +46,7 @@ func Losses(ctx context.Context, admin *client.Admin, name string) (losses []Los
 // visited only what still exists: no deletions, no overwritten versions, and of a clone no keys that expire.
 func (l Loss) Each(ctx context.Context, admin *client.Admin, visit func(*vipkvpb.Change) error) (whole bool, err error) {
 	var from uint64
-	if l.until == 0 { // any range may lack the history, so nothing is visited before all have answered
+	if !l.cloned { // any range may lack the history, so nothing is visited before all have answered
 		err := restore.EachChange(ctx, admin, l.KeptIn, l.After, func(*vipkvpb.Change) error { return nil })
 		if _, gone := errors.AsType[*rpcerr.BelowSafePointError](err); err == nil {
 			from, whole = l.After, true
@@ -54,25 +55,26 @@ func (l Loss) Each(ctx context.Context, admin *client.Admin, visit func(*vipkvpb
 		}
 	}
 	return whole, restore.EachChange(ctx, admin, l.KeptIn, from, func(c *vipkvpb.Change) error {
-		if c.Kind == vipkvpb.ChangeKind_CHANGE_KIND_CURSOR || !whole && !l.fromState(c) {
+		if c.Kind == vipkvpb.ChangeKind_CHANGE_KIND_CURSOR || whole && !l.covers(c.Version) || !whole && !l.fromState(c) {
 			return nil
 		}
 		return visit(c)
 	})
 }
 
+func (l Loss) covers(at uint64) bool { return at > l.After && (l.until == 0 || at <= l.until) }
+
 // fromState reports whether a row of the present state comes from a lost write, and gives it the kind and time of that write.
 func (l Loss) fromState(c *vipkvpb.Change) bool {
-	lost := func(at uint64) bool { return at > l.After && (l.until == 0 || at <= l.until) }
 	switch rec := c.Record; {
 	case rec == nil && c.Member == nil && c.Annotation == nil && c.Kind != vipkvpb.ChangeKind_CHANGE_KIND_PUT:
 		return false // the state of a head has no time
-	case lost(rec.GetAppendedVersion()):
+	case l.covers(rec.GetAppendedVersion()):
 		c.Version = rec.AppendedVersion
 	case rec.GetState() == vipkvpb.RecordState_RECORD_REPLACED:
 		c.Kind = vipkvpb.ChangeKind_CHANGE_KIND_REPLACE
 	case rec.GetState() == vipkvpb.RecordState_RECORD_REDACTED:
 		c.Kind = vipkvpb.ChangeKind_CHANGE_KIND_REDACT
 	}
-	return lost(c.Version)
+	return l.covers(c.Version)
 }

@@ -135,9 +135,16 @@ func (s *Service) MarkNeededRootKeys(ctx context.Context, keys []*vipkvpb.RootKe
 	return nil
 }
 
-// CheckUpgrade implements admin.Pairs.
+// CheckUpgrade implements admin.Pairs. A superseded tenant can be promoted only after the upgrade. So a cluster with one does
+// without a silent peer, unless it has a journal for it.
 func (s *Service) CheckUpgrade(ctx context.Context, to uint32) error {
 	peer, site, err := s.askPeer(ctx)
+	if err != nil && peer != nil && !s.cfg.ClusterVersion.Open(version.Readiness) {
+		pairs, _ := s.pairs(ctx, nil) // without them, the upgrade is refused
+		if slices.ContainsFunc(pairs, func(p *record) bool { return p.Role == superseded }) && !slices.ContainsFunc(pairs, isSource) {
+			return nil
+		}
+	}
 	if err != nil || peer == nil {
 		return err
 	}

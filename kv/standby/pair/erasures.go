@@ -20,8 +20,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// This file repeats redactions and erasures between the two branches that a promotion leaves: those of the former primary in
-// the promoted tenant, and those of the tenant in the clones with its lost writes.
+// This file repeats redactions and erasures where no journal does: those of a former primary in the promoted tenant, and those of
+// a tenant in its idle copy and in the clones with its lost writes.
 
 const (
 	// searchPrefix begins the keys of the vipkvpb.RedactionSearches, so that a search continues after an outage.
@@ -47,12 +47,12 @@ type branch struct {
 	until  uint64  // the other copy has no later writes; 0: it serves
 	shared uint64  // they share no record that was appended after this; 0: unknown
 	opened uint64  // of a promoted tenant: when it began to serve
+	idle   bool    // see isIdle
 }
 
 func (b branch) key() string { return fmt.Sprintf("%s%010d/%d", searchPrefix, b.tenant, b.from) }
 
-// neverHad reports whether a row is of a record that only the other copy has. While both sites served, the tenant may have given
-// its number to another record in the same millisecond, which the Eraser would take for it.
+// neverHad reports whether a row is of a record that only the other copy has, also if their promotion has begun no era.
 func (b branch) neverHad(row *vipkvpb.Change) bool {
 	return tenant.AppendedAfter(row, b.shared)
 }
@@ -64,10 +64,15 @@ func (b branch) ownTime(at uint64, aheadMs int64) uint64 {
 	return min(at, max(at-lead, b.from+1), cmp.Or(b.opened, at))
 }
 
+// wasPromoted reports whether a tenant's former primary may still exist, also after a forced end of the pairing.
+func wasPromoted(p *record) bool {
+	return p.Step == promoted || !isPaired(p) && claims(p) && p.PromotedAt != 0 && p.PromotedAt == p.At
+}
+
 // promotedBranch returns the branch of a promoted tenant. ok is true once the peer's record says that its writes have ended.
 func promotedBranch(p, theirs *record) (b branch, ok bool) {
 	return branch{tenant: p.Tenant, name: p.Name, domain: p.Domain, from: p.At, until: theirs.GetSince(), shared: p.At, opened: p.Since},
-		p.Step == promoted && theirs.GetRole() == superseded && !theirs.Unswept
+		wasPromoted(p) && theirs.GetRole() == superseded && !theirs.Unswept
 }
 
 // carry continues a branch's search until a pass has ended or its time is over. done is true if no further pass is needed.
@@ -96,7 +101,7 @@ func (r *runner) carry(ctx context.Context, b branch) (done bool, err error) {
 	}
 	if search.CompleteFrom > before.Since && before.CompleteFrom <= before.Since {
 		r.announce(event.Warning, about, fmt.Sprintf("the other copy's history lacks the time from %s to %s, so only the erasures "+
-			"that its records show are repeated here; erase the users of that time again", timeOf(before.Since), timeOf(search.CompleteFrom)))
+			"that its records show are repeated here; erase the users of that time again when it serves", timeOf(before.Since), timeOf(search.CompleteFrom)))
 	}
 	return finished(), cmp.Or(err, r.putRecord(ctx, b.key(), search))
 }
@@ -114,14 +119,19 @@ func (r *runner) carryPage(ctx context.Context, b branch, search *vipkvpb.Redact
 	if err != nil || page.Search == nil {
 		return search, cmp.Or(err, errors.New("the peer has not sent the position of its search"))
 	}
-	for _, row := range page.Rows {
-		if rec := row.Record; rec != nil {
-			rec.AppendedVersion, rec.Version = cmp.Or(rec.AppendedVersion, rec.Version), b.ownTime(rec.Version, aheadMs)
-		} else if row.Member != nil {
-			row.Member.Version = b.ownTime(row.Member.Version, aheadMs)
-		}
+	if len(page.Rows) == 0 {
+		return page.Search, nil
 	}
-	records, err := r.cfg.Eraser().RepeatErasures(ctx, proto.TenantID(b.tenant), slices.DeleteFunc(page.Rows, b.neverHad))
+	own, err := r.cfg.Registry.ByID(ctx, proto.TenantID(b.tenant))
+	if err == nil && b.idle {
+		err = r.admitErasures(ctx, b)
+	}
+	if err != nil {
+		return search, err
+	}
+	rows := tenant.ErasOf(own).Translate(slices.DeleteFunc(page.Rows, b.neverHad), page.Eras)
+	tenant.Redate(rows, func(at uint64) uint64 { return b.ownTime(at, aheadMs) })
+	records, err := r.cfg.Eraser().RepeatErasures(ctx, proto.TenantID(b.tenant), rows)
 	if err != nil {
 		return search, err
 	}

@@ -166,7 +166,7 @@ func react(p *record, theirs *state, position follow.Status) {
 		} else if journals(q) && q.Generation > p.Generation || q.Generation > p.Generation+1 { // it has forgotten a switch
 			endJournal(follow.ErrRolledBack.Error())(p)
 		}
-	case p.Step == stale && claims(q):
+	case (p.Step == stale || p.Step == unusable) && claims(q):
 		p.Generation = max(p.Generation, q.Generation) // so that a promotion outranks the peer
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/vipkv/vipkv/kv/standby/follow"
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/event"
@@ -53,16 +54,20 @@ func (s *Service) lostClones(ctx context.Context) (clones []lostClone, _ error) 
 	return clones, err
 }
 
-// tendLost repeats erasures in promoted tenants and in the clones, shreds the clones of shredded tenants, and updates r.lost.
+// tendLost repeats erasures in promoted tenants, idle copies and the clones, shreds the clones of shredded tenants, and updates r.lost.
 func (r *runner) tendLost(ctx context.Context) error {
 	clones, err := r.lostClones(ctx)
+	if err != nil {
+		return err
+	}
+	positions, err := r.follower.Status(ctx)
 	if err != nil {
 		return err
 	}
 	failed, problems := map[uint32]error{}, map[uint64]string{}
 	closed := r.cfg.ClusterVersion.Require(version.Readiness, "that")
 	if closed == nil {
-		branches, searches := r.branches(clones)
+		branches, searches := r.branches(clones, positions)
 		err = errors.Join(r.shredClones(ctx, clones), r.finishShreds(ctx), r.dropSearches(ctx, searches))
 		failed = r.carryAll(ctx, branches)
 	}
@@ -72,20 +77,27 @@ func (r *runner) tendLost(ctx context.Context) error {
 		}
 	}
 	r.lost.Store(&problems)
+	r.unerased.Store(&failed)
 	return cmp.Or(err, cmp.Or(slices.Collect(maps.Values(failed))...))
 }
 
 // branches returns, by tenant, the branches whose other copies can be read now. searches has the keys of all branches.
-func (r *runner) branches(clones []lostClone) (due map[uint32]branch, searches map[string]bool) {
+func (r *runner) branches(clones []lostClone, positions map[proto.TenantID]follow.Status) (due map[uint32]branch, searches map[string]bool) {
 	due, searches = map[uint32]branch{}, map[string]bool{}
 	seen, pairs := r.seen.Load(), r.cfg.Fences.Pairs()
-	for _, p := range filter(pairs, atStep(promoted)) {
+	for _, p := range filter(pairs, wasPromoted) {
 		b, ok := promotedBranch(p, seen.pairOf(p))
 		if searches[b.key()] = true; ok && seen.connected() {
 			due[b.tenant] = b
 		}
 	}
 	serves := func(p *record) bool { return claims(p) && !isMoving(p) }
+	for _, p := range filter(pairs, isIdle) {
+		b, ok := idleBranch(p, positions[idOf(p)])
+		if searches[b.key()] = true; ok && seen.connected() && serves(seen.pairOf(p)) {
+			due[b.tenant] = b
+		}
+	}
 	served := byDomain(filter(pairs, serves))
 	for _, c := range clones {
 		b := branch{tenant: c.Id, name: c.Name, domain: c.loser.Domain, local: served[c.loser.Domain], from: c.loser.At,

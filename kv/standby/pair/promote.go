@@ -43,31 +43,37 @@ func (r *runner) promote(ctx context.Context, req *vipkvpb.PromoteStandbyRequest
 		return nil, err
 	}
 	pairs := filter(chosen, func(p *record) bool { return promotable(p) && positions[idOf(p)].Consistent })
-	losers := filter(chosen, func(p *record) bool { return req.Force && p.Role == superseded })
-	if !req.Tenants.All && len(pairs)+len(losers) == 0 && !claims(chosen[0]) && chosen[0].Step != opening {
-		return nil, r.whyNotPromoted(work, chosen[0])
+	forced := filter(chosen, func(p *record) bool {
+		return req.Force && (p.Role == superseded || p.Step == unusable && positions[idOf(p)].Consistent)
+	})
+	losers := filter(forced, func(p *record) bool { return p.Role == superseded })
+	if !req.Tenants.All && len(pairs)+len(forced) == 0 && !claims(chosen[0]) && chosen[0].Step != opening {
+		return nil, r.whyNotPromoted(work, chosen[0], positions[idOf(chosen[0])])
 	}
 	if answers && r.canSwitch(work, pairs) {
 		return nil, refuse("the primary's cluster answers, so nothing has to be lost: use `vipkv standby switch`")
 	}
-	for _, p := range losers {
+	for _, p := range forced {
 		if answers && claims(r.seen.Load().pairOf(p)) {
 			return nil, refuse("the other cluster answers, and serves tenant %q; keep its writes with `vipkv standby rejoin` and `switch`, "+
 				"or stop its nodes and repeat the command", p.Name)
 		}
+	}
+	for _, p := range losers {
 		positions[idOf(p)] = follow.Status{Received: proto.Timestamp(p.At)}
 	}
-	if pairs = append(pairs, losers...); len(pairs) > 0 && !req.AcceptLoss {
+	if pairs = append(pairs, forced...); len(pairs) > 0 && !req.AcceptLoss {
 		return nil, errLoss(pairs, positions)
 	}
 	if err := r.prepareLosers(work, losers); err != nil {
 		return nil, err
 	}
-	if err := r.passWrites(work, slices.Concat(pairs, filter(chosen, atStep(promoting))), positions, began, req.AdvanceClock); err != nil {
+	begun := filter(chosen, func(p *record) bool { return p.Step == promoting || p.Step == opening })
+	if err := r.passWrites(work, slices.Concat(pairs, begun), positions, began, req.AdvanceClock); err != nil {
 		return nil, err
 	}
-	isLoser := among(losers, isCopy)
-	err := r.change(work, among(pairs, func(p *record) bool { return promotable(p) || isLoser(p) }), func(p *record) {
+	isForced := among(forced, isCopy)
+	err := r.change(work, among(pairs, func(p *record) bool { return promotable(p) || isForced(p) }), func(p *record) {
 		if p.Kept = false; p.Role == superseded {
 			p.Role, p.Reason = standby, tenant.WasSuperseded
 		}
@@ -91,7 +97,7 @@ func (r *runner) promote(ctx context.Context, req *vipkvpb.PromoteStandbyRequest
 	return r.status(ctx, req.Tenants.Name)
 }
 
-// prepareLosers gives superseded tenants a position above all their writes, so that they can be opened like standbys.
+// prepareLosers lets superseded tenants be opened like standbys.
 func (r *runner) prepareLosers(ctx context.Context, losers []*record) error {
 	if len(losers) == 0 {
 		return nil
@@ -99,14 +105,22 @@ func (r *runner) prepareLosers(ctx context.Context, losers []*record) error {
 	if err := cmp.Or(r.cfg.ClusterVersion.Require(version.Readiness, "the promotion of a superseded tenant"), r.sweep(ctx)); err != nil {
 		return err
 	}
+	return r.positionAtEnd(ctx, losers)
+}
+
+// positionAtEnd gives former primaries a position above all their writes.
+func (r *runner) positionAtEnd(ctx context.Context, pairs []*record) error {
+	if len(pairs) == 0 {
+		return nil
+	}
 	now, err := r.cfg.Now(ctx)
 	if err != nil {
 		return err
 	}
-	for _, p := range losers { // one that was superseded during a switch has the peer's timestamps
+	for _, p := range pairs { // one that was superseded during a switch has the peer's timestamps
 		now = max(now, proto.Timestamp(p.At))
 	}
-	return r.follower.Follow(ctx, idsOf(losers), now)
+	return r.follower.Follow(ctx, idsOf(pairs), now)
 }
 
 // passWrites fails if standbys would have to wait for long until this cluster's time has passed their writes. If advance is
@@ -145,12 +159,15 @@ func promotable(p *record) bool {
 	return isNamed(p) && p.Role == standby && (p.Step == steady || p.Step == stale || p.Step == yielded)
 }
 
-func (r *runner) whyNotPromoted(ctx context.Context, p *record) error {
+func (r *runner) whyNotPromoted(ctx context.Context, p *record, position follow.Status) error {
 	switch peer, _, err := r.readPeer(ctx); {
 	case err != nil:
 		return err
 	case p.Role == superseded:
 		return refuse("tenant %q: %s; to serve this copy instead, give --force", p.Name, lastingProblem(peer, p))
+	case p.Step == unusable && position.Consistent:
+		return refuse("tenant %q: %s; if the primary is lost, give --force to serve this copy, which lacks whatever the recovery has lost",
+			p.Name, lastingProblem(peer, p))
 	case p.Step == unusable:
 		return refuse("tenant %q: %s; if the primary is lost, run `vipkv standby remove %[1]s --force`, and restore a backup",
 			p.Name, lastingProblem(peer, p))

@@ -56,6 +56,9 @@ func (r *runner) addVerdict(
 	if isKept(p) && p.Role == superseded {
 		t.LostAfter = p.At
 	}
+	if obstacle = cmp.Or(obstacle, r.idleProblem(p)); p.Role == superseded && !p.Unswept {
+		t.LostUntil = p.Since
+	}
 	if t.WritesRefused = r.AdmitWrite(idOf(p)) != nil; t.WritesRefused {
 		obstacle = fmt.Sprintf("writes are refused, because the standby is more than %v behind; unless that was promoted, "+
 			"`vipkv standby resume %s --lift-max-lag --on %s` accepts them", maxLagOf(p), p.Name, peer.Name)

@@ -59,6 +59,7 @@ type runner struct {
 	oldest   atomic.Pointer[map[proto.TenantID]proto.Timestamp] // the first entry of each journal; nil: not measured
 	reported atomic.Pointer[vipkvpb.StandbyStatus]              // for the metrics; nil without a peer
 	lost     atomic.Pointer[map[uint64]string]                  // by domain, why erasures do not reach a clone
+	unerased atomic.Pointer[map[uint32]error]                   // by tenant, why erasures do not reach it
 	failures sync.Map                                           // the text of the error of each task whose last run has failed
 
 	id                 uint64                              // random; see internalpb.PairStates.Asks
@@ -80,7 +81,7 @@ const (
 	taskSweep    = "delete ended journals"
 	taskAdd      = "add new tenants"
 	taskBacklog  = "measure the journals"
-	taskLost     = "repeat erasures after a promotion"
+	taskLost     = "repeat erasures in other copies"
 	taskReport   = "measure the lag"
 )
 
@@ -239,7 +240,15 @@ func (r *runner) dropFull(ctx context.Context) error {
 
 // disown ends the journals that a recovered or copied cluster has inherited. It may have lost any part of them.
 func (r *runner) disown(ctx context.Context) error {
-	return r.change(ctx, func(p *record) bool { return isPaired(p) && p.ClusterId != r.cluster }, func(p *record) {
+	inherited := func(p *record) bool { return isPaired(p) && p.ClusterId != r.cluster }
+	pairs, err := r.pairs(ctx, inherited)
+	if err != nil || len(pairs) == 0 {
+		return err
+	}
+	if err := r.positionAtEnd(ctx, filter(pairs, atStep(yielding))); err != nil { // or they could not be promoted
+		return err
+	}
+	return r.change(ctx, inherited, func(p *record) {
 		p.ClusterId, p.Origin = r.cluster, r.cfg.Self.Cluster[:]
 		switch p.Role {
 		case primary:

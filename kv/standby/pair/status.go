@@ -156,7 +156,7 @@ func lastingProblem(peer *internalpb.PeerRecord, p *record) string {
 		return fmt.Sprintf("%s, and may lack writes, erasures and revocations that the standby has; keep them with "+
 			"`vipkv standby promote %s --on %s`, or drop them with `vipkv standby rejoin %[2]s --on %[3]s --discard`", p.Reason, p.Name, other)
 	case p.Step == stale || p.Step == unusable:
-		return fmt.Sprintf("%s, so the standby gets no more writes, erasures and revocations; "+
+		return fmt.Sprintf("%s, so the standby gets no more writes and revocations; "+
 			"copy it anew with `vipkv standby rejoin %s --on %s`", p.Reason, p.Name, other)
 	}
 	return ""

@@ -243,6 +243,7 @@ func (r *runner) open(ctx context.Context) error {
 		if p.Reason != tenant.WasSuperseded { // otherwise the histories have parted earlier
 			p.At = uint64(ends[idOf(p)])
 		}
+		p.Erasing = false
 		p.Bounded = p.MaxLagMs != 0 && p.Step == opening // a promoted tenant has no standby to wait for
 		if p.Role, p.Reason, p.Since = primary, "", uint64(now); p.Step == opening {
 			p.Step, p.Generation = steady, p.Generation+1

@@ -1,0 +1,61 @@
+package pair
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/vipkv/vipkv/kv/standby/follow"
+	"github.com/vipkv/vipkv/proto"
+)
+
+// This file lets erasures reach the idle copies: those that neither serve nor follow, but can still be promoted or cloned.
+
+func isIdle(p *record) bool {
+	return isNamed(p) && (p.Role == superseded && !p.Unswept || p.Role == standby && (p.Step == stale || p.Step == unusable))
+}
+
+// idleBranch returns the branch of an idle copy. ok is false if the copy is incomplete, so that nobody can read it.
+func idleBranch(p *record, position follow.Status) (b branch, ok bool) {
+	b = branch{tenant: p.Tenant, name: p.Name, domain: p.Domain, from: uint64(position.Received), idle: true}
+	if p.Role == superseded {
+		b.from, b.shared = p.At, p.At
+	}
+	return b, p.Role == superseded || position.Consistent
+}
+
+// admitErasures makes the ranges of an idle copy accept erasures. They go on refusing all other writes.
+func (r *runner) admitErasures(ctx context.Context, b branch) error {
+	if r.cfg.Fences.Pair(proto.TenantID(b.tenant)).GetErasing() {
+		return nil
+	}
+	if err := r.refreshNodes(ctx, true); err != nil { // so that no node admits a client of the copy
+		return err
+	}
+	due := func(p *record) bool { return p.Tenant == b.tenant && isIdle(p) && !p.Erasing }
+	return r.moving.do(ctx, func() error { // Open would cancel that of a promotion
+		pairs, err := r.pairs(ctx, due)
+		if err != nil || len(pairs) == 0 {
+			return err
+		}
+		if pairs[0].Role == standby {
+			if behind := r.clockBehind(follow.Status{Received: proto.Timestamp(b.from)}); behind > time.Second {
+				return fmt.Errorf("this cluster's time is %v behind the copy's last write", behind.Round(time.Second))
+			}
+			limited, cancel := context.WithTimeout(ctx, answerTimeout) // other tenants may wait for the turn
+			defer cancel()
+			if _, err := r.follower.Open(limited, idsOf(pairs)); err != nil {
+				return err
+			}
+		}
+		return r.change(ctx, due, func(p *record) { p.Erasing = true })
+	})
+}
+
+// idleProblem says why erasures do not reach an idle copy, or returns "".
+func (r *runner) idleProblem(p *record) string {
+	if failed := r.unerased.Load(); failed != nil && isIdle(p) && (*failed)[p.Tenant] != nil {
+		return "erasures do not reach this copy: " + textOf((*failed)[p.Tenant])
+	}
+	return ""
+}
