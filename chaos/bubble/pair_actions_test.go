@@ -295,15 +295,8 @@ func TestPairDropsAFullJournal(t *testing.T) {
 
 func TestPairStopsAfterARecovery(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		p, ctx := newPaired(t, 3), t.Context()
-		recovered := func(s *pairSite) *pairSite {
-			s.powerOff()
-			s = asPairSite(t, s.name, sure(s.RecoverBeside(ctx, false, s.Dirs(1)))(t))
-			time.Sleep(10 * time.Second) // for the certificate of its new address
-			sure(s.admin.ConfirmRecovery(ctx))(t)
-			return s
-		}
-		p.west = recovered(p.west)
+		p := newPaired(t, 3)
+		p.west = p.west.recovered()
 		p.west.await("bank", "standby stale: the standby's cluster was recovered")
 		fails(t, p.west.promote("bank"), "was recovered")
 		fails(t, p.west.rejoin("bank", false), "repeat `vipkv standby pair`")
@@ -311,7 +304,7 @@ func TestPairStopsAfterARecovery(t *testing.T) {
 		must(t, p.west.rejoin("bank", false))
 		p.settle(p.east, p.west)
 
-		p.east = recovered(p.east)
+		p.east = p.east.recovered()
 		p.east.read(p.credential, notPrimary)
 		must(t, p.east.pair(p.west))
 		p.west.await("bank", "standby stale: the primary's cluster was recovered")

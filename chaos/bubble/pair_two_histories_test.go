@@ -1,6 +1,7 @@
 package bubble_test
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 	"sync"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/backup/restore"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/operate/export"
 	"github.com/vipkv/vipkv/kv/operate/sites"
 	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -62,21 +64,7 @@ func TestPairRestoresAndReplacesWithoutTheOtherBranch(t *testing.T) {
 		p.cut()
 		must(t, p.west.promote("bank"))
 		east, west := sure(p.east.Open(p.credential))(t), sure(p.west.Open(p.credential))(t)
-		sendMs := func(c *client.Client, user string) int64 {
-			return proto.Timestamp(sure(c.Send(ctx, "room", user, client.Record{Body: []byte("hi")}, client.SendOptions{}))(t).Version).Physical()
-		}
-		sent := 0
-		for _, user := range []string{"ada", "cy"} {
-			for inEast, inWest := int64(0), int64(1); inEast != inWest; sent++ {
-				if time.Sleep(time.Second + 137*time.Microsecond); sent == 100 {
-					t.Fatal("no two messages have got the same millisecond")
-				}
-				var both sync.WaitGroup
-				both.Go(func() { inEast = sendMs(east, user) })
-				both.Go(func() { inWest = sendMs(west, "bob") })
-				both.Wait()
-			}
-		}
+		sent := collide(t, east, west, "ada") + collide(t, east, west, "cy")
 		p.west.signUp(west, "ada", "new")
 		at := p.west.set(p.credential, "west")
 		p.east.erase("ada") // its timestamp is later than "new", as with a clock that is ahead
@@ -97,15 +85,75 @@ func TestPairRestoresAndReplacesWithoutTheOtherBranch(t *testing.T) {
 		must(t, p.east.rejoin("bank", false))
 		p.settle(p.west, p.east)
 		warns(false)
-		source := sure(restore.FromCluster(ctx, p.east.admin, "bank-lost", 0))(t)
-		sure(source.Into(ctx, p.east.admin, restore.Target{Name: "second"}))(t)
-		source.Close()
+		p.east.clone("bank-lost", "second")
 		sure(p.east.admin.DeleteTenant(ctx, "bank-lost"))(t)
 		p.east.awaitTenants(2)
 		p.west.erase("bob")
 		must(t, p.east.switchHere("bank"))
 		must(t, p.west.remove("bank", false))
-		fails(t, errorOf(p.east.admin.ReplaceTenant(ctx, "bank", "second")), "both sites may have served")
-		p.east.awaitContents("second", "cy:hi +cy]")
+		sure(p.east.admin.ReplaceTenant(ctx, "bank", "second"))(t)
+		p.east.awaitContents("bank", "cy:hi +cy]")
+	})
+}
+
+// collide lets a user write in one copy and Bob in another, until two messages have the same number and millisecond.
+func collide(t *testing.T, own, bobs *client.Client, user string) (sent int) {
+	sendMs := func(c *client.Client, user string) int64 {
+		return proto.Timestamp(sure(c.Send(t.Context(), "room", user, client.Record{Body: []byte("hi")}, client.SendOptions{}))(t).Version).Physical()
+	}
+	for a, b := int64(0), int64(1); a != b; sent++ {
+		if time.Sleep(time.Second + 137*time.Microsecond); sent == 100 {
+			t.Fatal("no two messages have got the same millisecond")
+		}
+		var both sync.WaitGroup
+		both.Go(func() { a = sendMs(own, user) })
+		both.Go(func() { b = sendMs(bobs, "bob") })
+		both.Wait()
+	}
+	return sent
+}
+
+// East's lost writes reach west by a clone and an export, and its erasure by a backup after a second promotion.
+func TestPairTellsRecordsApartInAllCopies(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes of two clusters in virtual time")
+	}
+	inBubble(t, func(t *testing.T) {
+		p, ctx, shared := newPaired(t, 1), t.Context(), newDestination(t)
+		p.east.signUp(p.bank, "bob", "old")
+		p.east.signUp(p.bank, "cy", "old")
+		p.east.backUp(shared)
+		p.cut()
+		must(t, p.west.promote("bank"))
+		east, west := sure(p.east.Open(p.credential))(t), sure(p.west.Open(p.credential))(t)
+		sent := collide(t, east, west, "cy")
+		var file bytes.Buffer
+		sure(export.Tenant(ctx, east, &file))(t)
+		_, _, err := sure(export.NewReader(&file))(t).Import(ctx, p.west.admin, "imported", "")
+		must(t, err)
+		source := sure(restore.FromCluster(ctx, p.east.admin, "bank", 0))(t)
+		sure(source.Into(ctx, p.west.admin, restore.Target{Name: "cloned"}))(t)
+		source.Close()
+		at := p.west.set(p.credential, "first")
+		p.west.backUp(shared)
+
+		p.heal()
+		p.east.await("bank", "superseded")
+		p.cut()
+		must(t, p.east.force())
+		p.east.erase("cy")
+		p.east.backUp(shared)
+		p.east.powerOff()
+		bobs, cys := strings.Repeat("bob:hi ", sent), strings.Repeat("cy:hi ", sent)
+		p.west.restores(shared, at, "[k=first :in bob:old :in : "+bobs+"+bob]")
+
+		must(t, p.west.remove("bank", true))
+		p.west.erase("bob")
+		for _, other := range []string{"imported", "cloned"} {
+			sure(p.west.admin.ReplaceTenant(ctx, "bank", other))(t)
+			p.west.has("bank", "[k=first :in : :in cy:old "+cys+"+cy]")
+			sure(p.west.admin.ResumeTenant(ctx, other))(t)
+			sure(p.west.admin.ReplaceTenant(ctx, "bank", other))(t)
+		}
 	})
 }

@@ -54,13 +54,14 @@ type pairSample struct {
 	t    *testing.T
 	dir  string
 	host *bubble.Host
+	log  slog.Handler
 }
 
 func inPair(t *testing.T, f func(pairSample)) {
 	runtime.GC() // as in TestSamplesOpenWhole
 	runtime.GC()
 	synctest.Test(t, func(t *testing.T) {
-		f(pairSample{t, t.TempDir(), bubble.NewNetwork(1).AddHost("127.0.0.1")})
+		f(pairSample{t, t.TempDir(), bubble.NewNetwork(1).AddHost("127.0.0.1"), slog.DiscardHandler})
 		time.Sleep(time.Minute)
 	})
 }
@@ -81,7 +82,7 @@ func (p pairSample) start(name string, port int, found bool) (_ *client.Client, 
 	addr := func(n int) string { return fmt.Sprint("127.0.0.1:", port+n) }
 	result := make(chan error, 2)
 	cfg := node.Config{DataDir: p.path(name), Keyfile: p.path("keyfile"), Listen: addr(0), ListenPeer: addr(1), ListenHTTP: addr(2),
-		Net: p.host, Tunables: node.DefaultTunables(), Logger: slog.New(slog.DiscardHandler), Ready: func(node.Addresses) { result <- nil }}
+		Net: p.host, Tunables: node.DefaultTunables(), Logger: slog.New(p.log), Ready: func(node.Addresses) { result <- nil }}
 	if cfg.Init = found; found {
 		cfg.AdminCredentialOut = p.path(name + ".admin")
 	}

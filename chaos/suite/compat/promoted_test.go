@@ -2,9 +2,12 @@ package compat_test
 
 import (
 	"fmt"
+	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -24,7 +27,8 @@ import (
 )
 
 // The sample of a promotion has the clusters of pairSample. West was promoted, east has the clone bank-lost, and both have made
-// a backup. West has shredded the tenant gone while east, which has its standby, was stopped.
+// a backup. West has shredded the tenant gone while east, which has its standby, was stopped. East's superseded copy of idle
+// has got a redaction, and its shred of doomed-lost is unfinished.
 
 // TestWriteSampleOfAPromotion is a part of make sample. It writes with this build.
 func TestWriteSampleOfAPromotion(t *testing.T) {
@@ -69,25 +73,40 @@ func (p pairSample) writePromoted(file string) {
 	east, stopEast := p.start("east", eastPort, true)
 	west, stopWest := p.start("west", westPort, true)
 	must(t, sites.Pair(ctx, sites.Site{Name: "east", Admin: east.Admin()}, sites.Site{Name: "west", Admin: west.Admin()}))
-	for site, choice := range map[*client.Client]*vipkvpb.TenantChoice{east: bank, west: gone} {
+	idle, doomed := &vipkvpb.TenantChoice{Name: "idle"}, &vipkvpb.TenantChoice{Name: "doomed"}
+	for choice, site := range map[*vipkvpb.TenantChoice]*client.Client{bank: east, idle: east, doomed: east, gone: west} {
 		_, credential, err := site.Admin().CreateTenant(ctx, choice.Name)
 		must(t, err)
 		must(t, os.WriteFile(p.path(choice.Name), []byte(credential), 0o600))
 		p.succeeds(site.Admin().AddStandby(ctx, &vipkvpb.AddStandbyRequest{Tenants: choice}))
 	}
 	p.append(eastPort, 1)
+	c := p.client(eastPort, "idle")
+	p.succeeds(c.Append(ctx, "log", []client.Record{{Body: []byte("x")}, {Body: []byte("y")}}, client.AppendOptions{}))
+	must(t, c.Close())
 	p.backUp(east)
 	time.Sleep(5 * time.Second)
 	stopEast()
-	p.succeeds(west.Admin().PromoteStandby(ctx, &vipkvpb.PromoteStandbyRequest{Tenants: bank, AcceptLoss: true}))
+	p.succeeds(west.Admin().PromoteStandby(ctx, &vipkvpb.PromoteStandbyRequest{Tenants: &vipkvpb.TenantChoice{All: true}, AcceptLoss: true}))
+	p.redact("idle", 1)
+	shredding := p.stallAt("shredding the clone")
 	p.backUp(west)
 	east, stopEast = p.start("east", eastPort, false)
-	paired, err := east.Admin().StandbyStatus(ctx, "bank")
-	must(t, err)
-	p.succeeds(sites.KeepLost(ctx, east.Admin(), paired.Tenants[0]))
+	for _, name := range []string{"bank", "doomed"} {
+		paired, err := east.Admin().StandbyStatus(ctx, name)
+		must(t, err)
+		p.succeeds(sites.KeepLost(ctx, east.Admin(), paired.Tenants[0]))
+	}
 	p.succeeds(east.Admin().RejoinStandby(ctx, &vipkvpb.RejoinStandbyRequest{Tenants: bank}))
 	time.Sleep(10 * time.Second)
 	p.backUp(east)
+	p.succeeds(west.Admin().RemoveStandby(ctx, &vipkvpb.RemoveStandbyRequest{Tenants: doomed, Force: true}))
+	p.succeeds(west.Admin().ShredTenant(ctx, "doomed", 0))
+	select {
+	case <-shredding:
+	case <-time.After(time.Minute):
+		t.Error("east has not begun to shred its clone")
+	}
 	stopEast()
 	p.succeeds(west.Admin().RemoveStandby(ctx, &vipkvpb.RemoveStandbyRequest{Tenants: gone, Force: true}))
 	p.succeeds(west.Admin().ShredTenant(ctx, "gone", 0))
@@ -101,25 +120,84 @@ func (p pairSample) openPromoted(file string) {
 	time.Sleep(time.Hour) // each bubble begins at the same time
 	east, stopEast := p.start("east", eastPort, false)
 	defer stopEast()
+	_, older := os.Stat(p.path("doomed")) // such a sample lacks idle too
+	time.Sleep(10 * time.Second)          // without west, only the stored order leads to the shred
+	if clone, err := east.Admin().GetTenant(ctx, "doomed-lost"); older == nil && clone.GetPhase() != vipkvpb.TenantPhase_TENANT_PHASE_DELETING {
+		t.Errorf("the clone of the shredded tenant: %v, %v", clone, err)
+	}
 	_, stopWest := p.start("west", westPort, false)
 	defer stopWest()
-	c := p.client(westPort, "bank")
-	defer c.Close()
-	p.succeeds(c.Redact(ctx, "log", 1))
+	p.redact("bank", 1)
 	p.switchTo(east)
 	p.backUp(east)
-	var states []vipkvpb.RecordState
-	must(t, restore.EachChange(ctx, east.Admin(), "bank-lost", 0, func(c *vipkvpb.Change) error {
-		states = append(states, c.Record.GetState())
-		return nil
-	}))
-	if !slices.Equal(states, []vipkvpb.RecordState{vipkvpb.RecordState_RECORD_REDACTED}) {
-		t.Errorf("the records of the clone are %v", states)
-	}
-	if losses, err := sites.Losses(ctx, east.Admin(), ""); err != nil || len(losses) != 1 {
+	p.checkRedacted(east, "bank-lost", 1)
+	if losses, err := sites.Losses(ctx, east.Admin(), "bank"); err != nil || len(losses) != 1 {
 		t.Errorf("the losses are %v, %v", losses, err)
 	}
 	if _, err := east.Admin().GetTenant(ctx, "gone"); status.Code(err) != codes.NotFound {
 		t.Errorf("the copy of the shredded tenant: %v", err)
 	}
+	if older != nil {
+		return
+	}
+	p.redact("idle", 2)
+	time.Sleep(10 * time.Second)
+	p.checkRedacted(east, "idle", 2)
+	c := p.client(eastPort, "bank")
+	defer c.Close()
+	if eras, err := c.Eras(ctx); err != nil || len(eras) != 2 {
+		t.Errorf("the eras are %v, %v", eras, err)
+	}
+}
+
+// stallAt makes the sites that start later stall the task that logs a text, until its deadline has passed.
+func (p *pairSample) stallAt(text string) <-chan struct{} {
+	reached := make(chan struct{}, 8)
+	p.log = slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+		if strings.Contains(a.Value.String(), text) {
+			reached <- struct{}{}
+			time.Sleep(time.Minute + time.Second)
+		}
+		return a
+	}})
+	return reached
+}
+
+func (p pairSample) redact(tenant string, seq uint64) {
+	c := p.client(westPort, tenant)
+	defer c.Close()
+	p.succeeds(c.Redact(p.t.Context(), "log", seq))
+}
+
+// checkRedacted requires that a tenant has n records, which are all redacted.
+func (p pairSample) checkRedacted(site *client.Client, tenant string, n int) {
+	var states []vipkvpb.RecordState
+	must(p.t, restore.EachChange(p.t.Context(), site.Admin(), tenant, 0, func(c *vipkvpb.Change) error {
+		states = append(states, c.Record.GetState())
+		return nil
+	}))
+	if !slices.Equal(states, slices.Repeat([]vipkvpb.RecordState{vipkvpb.RecordState_RECORD_REDACTED}, n)) {
+		p.t.Errorf("the records of %s are %v", tenant, states)
+	}
+}
+
+// The promoted site is lost before the upgrade is finished.
+func TestSupersededCopyOfAnOlderPairServesAgain(t *testing.T) {
+	inPair(t, func(p pairSample) {
+		ctx, promote := p.t.Context(), &vipkvpb.PromoteStandbyRequest{Tenants: &vipkvpb.TenantChoice{Name: "bank"}, AcceptLoss: true, Force: true}
+		must(p.t, compat.Unpack(fmt.Sprintf("testdata/pair-%d.tar.gz", version.Standby), p.dir))
+		time.Sleep(time.Hour)
+		east, stopEast := p.start("east", eastPort, false)
+		p.succeeds(east.Admin().PromoteStandby(ctx, promote))
+		west, stopWest := p.start("west", westPort, false)
+		defer stopWest()
+		stopEast()
+		if _, err := west.Admin().PromoteStandby(ctx, promote); !strings.Contains(fmt.Sprint(err), "upgrade") {
+			p.t.Errorf("before the upgrade: %v", err)
+		}
+		p.succeeds(west.Admin().FinishUpgrade(ctx, 0))
+		time.Sleep(5 * time.Second)
+		p.succeeds(west.Admin().PromoteStandby(ctx, promote))
+		p.append(westPort, 4)
+	})
 }

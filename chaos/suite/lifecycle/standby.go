@@ -135,7 +135,7 @@ func (s *sequence) switchSites() bool {
 }
 
 // promoteStandby promotes the standby of a new clone while the link is cut, and east still writes. East rejoins, and the
-// tenant stays at west.
+// tenant stays at west, or is shredded there.
 func (s *sequence) promoteStandby() bool {
 	if !s.addOldCA() {
 		return false
@@ -149,16 +149,14 @@ func (s *sequence) promoteStandby() bool {
 	s.withPeer(func(cluster *bubble.Cluster, west *client.Admin) {
 		one := &vipkvpb.TenantChoice{Name: t.name}
 		names, copied := s.addStandby(one, t), s.now()
+		restores := s.backUpAcrossPromotion(t, west)
 		promote := &vipkvpb.PromoteStandbyRequest{Tenants: one, AcceptLoss: true}
 		_, err := west.PromoteStandby(s.ctx, promote)
 		equal(s, "the status of a promotion while a switch is possible", status.Code(err), codes.FailedPrecondition)
 		time.Sleep(reporting)
 		s.whileWriting(t, 100*time.Millisecond, func() {
 			time.Sleep(s.between(0, time.Second))
-			for n := range s.cluster.Len() {
-				s.cluster.Net.Cut(s.cluster.Addr(n+1), cluster.Addr(1))
-				s.cluster.Net.Cut(cluster.Addr(1), s.cluster.Addr(n+1))
-			}
+			s.cutFrom(cluster)
 			time.Sleep(time.Second)
 		})
 		crossing := s.beforeBranch(t, s.say)
@@ -168,11 +166,16 @@ func (s *sequence) promoteStandby() bool {
 		s.logf("%v has lost the writes after %d", t, lostAfter)
 		equal(s, fmt.Sprint("whether that is after ", copied), lostAfter >= copied, true)
 		s.judgeTenantAt(west, t.name, backupOf(t, lostAfter))
+		restores(lostAfter)
 		s.setMembersIn(t)
 		s.cluster.Net.HealAll()
 		s.rejoin(t)
 		s.afterPromotion(crossing, t)
 		s.eraseAfterPromotion(t, west)
+		if s.cfg.Seed%2 == 0 {
+			s.shredOverCutLink(t, cluster, west)
+			return
+		}
 		_, err = s.admin.DeleteTenant(s.ctx, t.name+"-lost")
 		s.must(err)
 		s.verifyAndRemove(s.admin, names)
@@ -180,6 +183,13 @@ func (s *sequence) promoteStandby() bool {
 	t.phase = deleted
 	t.settle(s.now())
 	return s.listTenants()
+}
+
+func (s *sequence) cutFrom(west *bubble.Cluster) {
+	for n := range s.cluster.Len() {
+		s.cluster.Net.Cut(s.cluster.Addr(n+1), west.Addr(1))
+		s.cluster.Net.Cut(west.Addr(1), s.cluster.Addr(n+1))
+	}
 }
 
 // rejoin waits until a tenant has learned of a promotion, judges the clone with its lost writes, and makes it a standby.

@@ -3,12 +3,18 @@ package lifecycle
 import (
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/bubble"
+	"github.com/vipkv/vipkv/kv/backup"
+	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/backup/restore"
+	"github.com/vipkv/vipkv/kv/backup/store"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/operate/sites"
+	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -110,5 +116,54 @@ func (s *sequence) eraseAfterPromotion(t *tenant, primary *client.Admin) {
 		time.Sleep(time.Second)
 		_, left := traces(s.admin, t.name+"-lost")
 		return unless(!slices.ContainsFunc(erased, func(user string) bool { return left[user] }), left)
+	})
+}
+
+// backUpAcrossPromotion backs a tenant up at east. The result backs it up at the promoted west, and judges the restores to the
+// last common moment and to the present.
+func (s *sequence) backUpAcrossPromotion(t *tenant, west *client.Admin) func(lostAfter uint64) {
+	name := "promoted-" + t.name
+	objects, err := store.Open(s.ctx, "dir:"+filepath.Join(s.cfg.Dir, name), store.Options{})
+	s.must(err)
+	d := &destination{name: name, archive: archive.New(objects)}
+	run := func(site *client.Admin) {
+		result, err := backup.NewJob(backup.Config{Admin: site, Archive: d.archive, Name: name, Tenants: []string{t.name},
+			FullAfter: 4, Hold: time.Hour}).Run(s.ctx, false)
+		s.must(err)
+		equal(s, "the number of gaps", len(result.Gaps), 0)
+		s.must(site.ReleaseBackup(s.ctx, &vipkvpb.ReleaseBackupRequest{Job: name}))
+	}
+	run(s.admin)
+	return func(lostAfter uint64) {
+		s.logf("back the promoted %v up", t)
+		run(west)
+		for _, at := range []proto.Timestamp{proto.Timestamp(lostAfter), 0} {
+			from, err := restore.Open(s.ctx, restore.Backup{Archive: d.archive, Admin: west}, s.catalog(d), t.name, name, restore.Options{At: at})
+			s.must(err)
+			got := sink{newState()}
+			s.must(from.Copy(s.ctx, got))
+			from.Close()
+			s.judgeCopy(got.state, from.Origin.At, backupOf(t, lostAfter))
+		}
+	}
+}
+
+// shredOverCutLink shreds a tenant that west serves, and waits until east has lost its standby and its clone.
+func (s *sequence) shredOverCutLink(t *tenant, cluster *bubble.Cluster, west *client.Admin) {
+	s.logf("shred %v while the link is cut", t)
+	s.awaitGoal(s.admin, []string{t.name}, sites.Following)
+	s.cutFrom(cluster)
+	_, err := west.RemoveStandby(s.ctx, &vipkvpb.RemoveStandbyRequest{Tenants: &vipkvpb.TenantChoice{Name: t.name}, Force: true})
+	s.must(err)
+	_, err = west.ShredTenant(s.ctx, t.name, 0)
+	s.must(err)
+	s.cluster.Net.HealAll()
+	s.await(patience, "the end of the copies", func() error {
+		tenants, err := s.admin.ListTenants(s.ctx)
+		s.must(err)
+		left := filter(tenants, func(c *vipkvpb.Tenant) bool {
+			return (c.Name == t.name || c.Name == t.name+"-lost") && c.Phase != vipkvpb.TenantPhase_TENANT_PHASE_DELETING
+		})
+		return unless(len(left) == 0, left)
 	})
 }
