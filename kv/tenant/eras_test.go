@@ -40,3 +40,16 @@ func TestErasTranslate(t *testing.T) {
 		}
 	}
 }
+
+func TestCloneOfLostWritesPartsWithoutEras(t *testing.T) {
+	f, ctx := newFixture(t, nil), t.Context()
+	id, _, _ := f.newPrimary(t)
+	bank := must(f.registry.ByID(ctx, id))
+	lost := must(f.registry.BeginRestore(ctx, &vipkvpb.BeginRestoreRequest{Name: "bank-lost",
+		Origin: &vipkvpb.TenantOrigin{Kind: "clone", At: 200, LostAfter: 100, DomainIds: []uint64{bank.Keys.DomainId}}}))
+	second := &internalpb.TenantRecord{
+		Origin: &vipkvpb.TenantOrigin{Kind: "clone", At: 300, DomainIds: []uint64{lost.Keys.DomainId, bank.Keys.DomainId}}}
+	if at, err := f.registry.PartedAt(ctx, bank, second); err != nil || at != 100 {
+		t.Errorf("got %d, %v", at, err)
+	}
+}
