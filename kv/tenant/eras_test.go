@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/vipkv/vipkv/kv/tenant"
+	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -51,5 +52,15 @@ func TestCloneOfLostWritesPartsWithoutEras(t *testing.T) {
 		Origin: &vipkvpb.TenantOrigin{Kind: "clone", At: 300, DomainIds: []uint64{lost.Keys.DomainId, bank.Keys.DomainId}}}
 	if at, err := f.registry.PartedAt(ctx, bank, second); err != nil || at != 100 {
 		t.Errorf("got %d, %v", at, err)
+	}
+}
+
+func TestEraOfAnImportKeepsItsStart(t *testing.T) {
+	f, ctx := newFixture(t, nil), t.Context()
+	begun := must(f.registry.BeginRestore(ctx, &vipkvpb.BeginRestoreRequest{Name: "bank", Origin: &vipkvpb.TenantOrigin{Kind: "import", At: 100}}))
+	record := must(f.registry.FinishRestore(ctx, "bank", proto.TenantID(begun.Id), 200, nil))
+	record.HistoryFrom = 900 // as in a replacement
+	if eras := tenant.ErasOf(record); len(eras) != 1 || eras[0].After != 200 {
+		t.Errorf("got %v", eras)
 	}
 }

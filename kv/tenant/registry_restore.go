@@ -103,7 +103,7 @@ func (r *Registry) FinishRestore(
 			return nil
 		}
 		record.Phase, record.HistoryFrom = active, uint64(now)
-		if len(record.Eras) > 0 { // before a replacement moves HistoryFrom
+		if len(record.Eras) > 0 || r.cfg.ClusterVersion.Open(version.Branches) { // before a replacement moves HistoryFrom
 			record.Eras = ErasOf(record)
 		}
 		var also []Mutation
