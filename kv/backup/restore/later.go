@@ -175,6 +175,7 @@ func (f *future) search(ctx context.Context, parts []laterPart, last *archive.Pa
 		d, err := p.reader.describe(ctx, p.Part)
 		if err == nil {
 			records := translated(p.reader.pages(ctx, p.Part, frame.Records), own, d.Record)
+			records = appendedUntil(records, servedApart(last, p.Part, own, d.Record))
 			err = st.redacted.collect(records, st.at, tenant.SameSource(d.Record, p.reader.source.then.Record))
 		}
 		if err == nil {
