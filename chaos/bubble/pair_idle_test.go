@@ -124,3 +124,23 @@ func TestPairPromotesARecoveredStandby(t *testing.T) {
 		p.settle(p.west, p.east)
 	})
 }
+
+func TestPairPromotesAStaleStandbyWithTheLastErasures(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: two clusters in virtual time")
+	}
+	inBubble(t, func(t *testing.T) {
+		p := newPaired(t, 1)
+		p.east.signUp(p.bank, "ada", "old")
+		p.east.signUp(p.bank, "bob", "old")
+		p.cut()
+		must(t, p.east.remove("bank", true))
+		p.heal()
+		p.west.await("bank", "standby stale")
+		time.Sleep(20 * time.Second) // for all connections of the link
+		p.east.erase("ada")
+		must(t, p.west.promote("bank"))
+		p.east.powerOff()
+		p.west.has("bank", "[k=first :in : :in bob:old +bob]")
+	})
+}

@@ -5,11 +5,18 @@ import (
 	"fmt"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/vipkv/vipkv/kv/standby/follow"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/event"
+	"github.com/vipkv/vipkv/proto/version"
 )
 
 // This file lets erasures reach the idle copies: those that neither serve nor follow, but can still be promoted or cloned.
+
+// lastErasuresTime bounds how long a promotion waits for the erasures of a primary that answers.
+const lastErasuresTime = 10 * time.Second
 
 func isIdle(p *record) bool {
 	return isNamed(p) && (p.Role == superseded && !p.Unswept || p.Role == standby && (p.Step == stale || p.Step == unusable))
@@ -50,6 +57,38 @@ func (r *runner) admitErasures(ctx context.Context, b branch) error {
 		}
 		return r.change(ctx, due, func(p *record) { p.Erasing = true })
 	})
+}
+
+// takeLastErasures gives idle copies their primaries' erasures before a promotion. A failure only causes a warning: the operator has
+// accepted the loss, and the search is repeated once the primary is superseded.
+func (r *runner) takeLastErasures(ctx context.Context, pairs []*record, positions map[proto.TenantID]follow.Status) {
+	seen := r.seen.Load()
+	if !seen.connected() || !r.cfg.ClusterVersion.Open(version.Readiness) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, lastErasuresTime)
+	defer cancel()
+	behind := filter(pairs, func(p *record) bool { return isIdle(p) && claims(seen.pairOf(p)) })
+	var g errgroup.Group
+	g.SetLimit(searchesMax)
+	for i, p := range behind {
+		g.Go(func() error {
+			b, _ := idleBranch(p, positions[idOf(p)])
+			b.until = seen.answer.Now
+			done, err := r.carry(ctx, b)
+			for !done && err == nil && sleep(ctx, retryPause) {
+				done, err = r.carry(ctx, b)
+			}
+			if done {
+				behind[i] = nil
+			}
+			return nil
+		})
+	}
+	_ = g.Wait() // the failed ones stay in behind
+	if behind = filter(behind, isPaired); len(behind) > 0 {
+		r.announce(event.Warning, behind, "it is promoted before all erasures of its primary have arrived; they follow while the clusters are connected")
+	}
 }
 
 // idleProblem says why erasures do not reach an idle copy, or returns "".

@@ -72,6 +72,9 @@ func (r *runner) promote(ctx context.Context, req *vipkvpb.PromoteStandbyRequest
 	if err := r.passWrites(work, slices.Concat(pairs, begun), positions, began, req.AdvanceClock); err != nil {
 		return nil, err
 	}
+	if answers {
+		r.takeLastErasures(work, pairs, positions)
+	}
 	isForced := among(forced, isCopy)
 	err := r.change(work, among(pairs, func(p *record) bool { return promotable(p) || isForced(p) }), func(p *record) {
 		if p.Kept = false; p.Role == superseded {
