@@ -41,7 +41,7 @@ func FromCluster(ctx context.Context, admin *client.Admin, name string, at uint6
 			return t.State == vipkvpb.PairState_PAIR_STATE_FOLLOWING && t.LagMs < time.Minute.Milliseconds()
 		}) {
 			r.source.warnf("this copy of tenant %s is behind its primary, so it may have records and users that are erased there; "+
-				"repeat the erasures if `vipkv standby status` shows that they do not reach it, or that the link is down", name)
+				"see `vipkv standby status`, and repeat the erasures", name)
 		}
 	}
 	return r.source, nil
