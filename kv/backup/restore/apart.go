@@ -18,7 +18,7 @@ func servedApart(a, b *archive.Part, ofA, ofB *internalpb.TenantRecord) uint64 {
 		a, b, ofA, ofB = b, a, ofB, ofA
 	}
 	if a.Domain != b.Domain || a.Run.Cluster == b.Run.Cluster || a.PrimarySince == b.PrimarySince || a.Switched && a.PrimarySince == 0 ||
-		ofA.GetGeneration() == 0 || ofA.GetGeneration() >= ofB.GetGeneration() {
+		ofA.GetGeneration() == 0 || ofA.GetGeneration() >= ofB.GetGeneration() || ofA.GetBranch().GetId() != ofB.GetBranch().GetId() {
 		return 0
 	}
 	return uint64(b.PrimarySince)
