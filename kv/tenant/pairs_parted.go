@@ -10,7 +10,8 @@ import (
 )
 
 // This file says which records a former primary's clone has in common with the tenant. While both sites served, they may have
-// given one number to different records at the same timestamp.
+// given one number to different records at the same timestamp. Eras do not tell these apart if the promotion or one of the
+// clones was made before the gate version.Branches.
 
 // SharedUntil returns the timestamp up to which a clone has the same appends as the copy that serves, or 0 if that is unknown.
 // source is the record of the copy from which it was made, or nil.
