@@ -198,7 +198,7 @@ func fillRange(e engine.Engine) error {
 		}
 	}
 	var b storage.Batch
-	if err := replica.Bootstrap(&b, d, size); err != nil {
+	if err := replica.Bootstrap(&b, d, size, 0); err != nil {
 		return err
 	}
 	return e.Commit(&b, true)

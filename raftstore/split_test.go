@@ -197,7 +197,7 @@ func TestIdleRangesCostNoGoroutines(t *testing.T) {
 			d := &internalpb.Descriptor{RangeId: uint64(i + 2), Start: start, End: end,
 				Epoch: &internalpb.Epoch{Version: 1, Conf: 1}, NextReplicaId: 2,
 				Replicas: []*internalpb.Replica{{StoreId: 1, ReplicaId: 1}}}
-			if err := replica.Bootstrap(&b, d, 0); err != nil {
+			if err := replica.Bootstrap(&b, d, 0, 0); err != nil {
 				t.Fatal(err)
 			}
 			start = end

@@ -20,7 +20,7 @@ func TestNotAtRestBeforeAReplicaHasStarted(t *testing.T) {
 	c.awaitConvergence()
 	var b storage.Batch
 	right := &internalpb.Descriptor{RangeId: 99, Replicas: []*internalpb.Replica{{ReplicaId: 1}}}
-	err := errors.Join(c.k.failure, replica.Bootstrap(&b, right, 0), c.stores[0].engine.Commit(&b, false))
+	err := errors.Join(c.k.failure, replica.Bootstrap(&b, right, 0, 0), c.stores[0].engine.Commit(&b, false))
 	if ok := c.replicaChecker.whyNotConverged() == ""; ok || err != nil {
 		t.Errorf("at rest: %v, error: %v", ok, err)
 	}

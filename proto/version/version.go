@@ -43,7 +43,7 @@ const (
 	Branches                          // epochs that change when a tenant's history branches, and calls that carry one
 	Readiness                         // a standby's readiness, its bound on the lag, and erasures that reach each copy
 	Turns                             // locks that give a long transaction its turn
-	Expiry                            // retention by range, which truncates many streams in one command
+	Expiry                            // retention by range alone, and ranges that record whether a stream has its own
 	Resumption                        // full backups, key rotations and first copies that continue after an interruption
 	end
 )

@@ -133,7 +133,7 @@ func (c *Cluster) bootstrap() {
 	}
 	var b storage.Batch
 	for _, d := range Descriptors() {
-		if err := replica.Bootstrap(&b, d, 0); err != nil {
+		if err := replica.Bootstrap(&b, d, 0, 0); err != nil {
 			c.T.Fatal(err)
 		}
 	}

@@ -212,6 +212,7 @@ func (r *replica) applyCommit(m *internalpb.MergeCommand, ack *applyAck) bool {
 	r.state.Desc, r.state.MergedVersion = d, d.Epoch.Version
 	r.state.Bytes += m.RightBytes
 	r.state.Past = past
+	r.state.OwnRetention = min(r.state.OwnRetention, m.RightOwnRetention)
 	r.state.LastSplit = nil // the leader has found the right-hand side established (I19)
 	r.enterPhase(merged)
 	return true

@@ -75,6 +75,7 @@ func (r *replica) advanceMerge(ask bool) {
 	case all(r.stored.Desc) && all(m.Right): // in this order, so that nothing freezes while a store is down
 		next.Step = internalpb.MergeCommand_COMMIT
 		next.RightBytes, next.RightPast = p.frozen.Bytes, p.frozen.Past
+		next.RightOwnRetention = p.frozen.OwnRetention
 	default:
 		return
 	}
@@ -156,6 +157,7 @@ func (r *replica) answerAsRight(answer *internalpb.RaftMessage) {
 		r.c.signal(answer)
 	case frozen && s.Merge.Phase == preparing:
 		s.Bytes, s.Past = r.stored.Bytes, r.stored.Past
+		s.OwnRetention = r.stored.OwnRetention
 		r.c.confirm(answer)
 	case !r.leads():
 	case s.Merge.Phase == aborted:

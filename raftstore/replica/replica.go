@@ -210,7 +210,7 @@ func cloneState(s *internalpb.RangeState) *internalpb.RangeState {
 		Quarantined: s.Quarantined,
 		Bytes:       s.Bytes, ApplyVersion: s.ApplyVersion, ReplicaId: s.ReplicaId,
 		Past: s.Past, LastSplit: s.LastSplit, HeldEnd: s.HeldEnd, Origin: s.Origin, // replaced, never changed
-		Merge: s.Merge, Freeze: s.Freeze, MergedVersion: s.MergedVersion, OpenedAt: s.OpenedAt,
+		Merge: s.Merge, Freeze: s.Freeze, MergedVersion: s.MergedVersion, OpenedAt: s.OpenedAt, OwnRetention: s.OwnRetention,
 	}
 }
 

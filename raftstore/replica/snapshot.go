@@ -348,8 +348,8 @@ func writeInitial(b *storage.Batch, s *internalpb.RangeState) error {
 
 // Bootstrap adds the initial state of a single-replica range to b, the first batch of an empty store. size is the
 // range's initial data size in bytes.
-func Bootstrap(b *storage.Batch, d *internalpb.Descriptor, size uint64) error {
+func Bootstrap(b *storage.Batch, d *internalpb.Descriptor, size uint64, own internalpb.OwnRetention) error {
 	return writeInitial(b, &internalpb.RangeState{
 		Desc: d, ReplicaId: d.Replicas[0].ReplicaId, Bytes: int64(size),
-		ApplyVersion: ApplyVersion})
+		ApplyVersion: ApplyVersion, OwnRetention: own})
 }

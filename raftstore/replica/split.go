@@ -131,6 +131,7 @@ func (r *replica) createRight(e *raftpb.Entry, s *internalpb.SplitCommand) *spli
 		Quarantined:   r.state.Quarantined,
 		MergedVersion: r.state.MergedVersion,
 		OpenedAt:      r.state.OpenedAt,
+		OwnRetention:  r.state.OwnRetention,
 		Origin: &internalpb.Origin{LeftRangeId: uint64(r.id), Split: &internalpb.LastApplied{
 			Term: e.GetTerm(), Index: e.GetIndex(), SenderTerm: r.currentTerm()}},
 	}

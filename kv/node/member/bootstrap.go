@@ -12,6 +12,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/raftstore/engine"
@@ -45,6 +46,10 @@ func Bootstrap(
 	for _, kv := range append(records, record) {
 		commit.Mutations = append(commit.Mutations, &vipkvpb.Mutation{Key: kv.Key, Value: kv.Value})
 	}
+	own := internalpb.OwnRetention_OWN_RETENTION_POSSIBLE
+	if version.Of(self.GetNewestVersion()) >= version.Expiry {
+		own = internalpb.OwnRetention_OWN_RETENTION_NONE
+	}
 	var b storage.Batch
 	for _, d := range placement.BootstrapDescriptors(1) {
 		size := uint64(0)
@@ -56,7 +61,7 @@ func Bootstrap(
 			b.Append(res.Batch)
 			size = uint64(res.DeltaBytes)
 		}
-		if err := replica.Bootstrap(&b, d, size); err != nil {
+		if err := replica.Bootstrap(&b, d, size, own); err != nil {
 			return first, nil, err
 		}
 	}

@@ -123,6 +123,57 @@ func (Border) EnumDescriptor() ([]byte, []int) {
 	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{1}
 }
 
+// OwnRetention says whether a stream whose head lies in a range has a retention of its own, other than forever. The streams
+// of the internal tenant do not count. All values but the first lie behind the gate version.Expiry.
+type OwnRetention int32
+
+const (
+	OwnRetention_OWN_RETENTION_POSSIBLE  OwnRetention = 0
+	OwnRetention_OWN_RETENTION_SEARCHING OwnRetention = 1 // a leader has begun to search, and no write has set a retention since
+	OwnRetention_OWN_RETENTION_NONE      OwnRetention = 2
+)
+
+// Enum value maps for OwnRetention.
+var (
+	OwnRetention_name = map[int32]string{
+		0: "OWN_RETENTION_POSSIBLE",
+		1: "OWN_RETENTION_SEARCHING",
+		2: "OWN_RETENTION_NONE",
+	}
+	OwnRetention_value = map[string]int32{
+		"OWN_RETENTION_POSSIBLE":  0,
+		"OWN_RETENTION_SEARCHING": 1,
+		"OWN_RETENTION_NONE":      2,
+	}
+)
+
+func (x OwnRetention) Enum() *OwnRetention {
+	p := new(OwnRetention)
+	*p = x
+	return p
+}
+
+func (x OwnRetention) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (OwnRetention) Descriptor() protoreflect.EnumDescriptor {
+	return file_vipkv_node_v1_raftstore_proto_enumTypes[2].Descriptor()
+}
+
+func (OwnRetention) Type() protoreflect.EnumType {
+	return &file_vipkv_node_v1_raftstore_proto_enumTypes[2]
+}
+
+func (x OwnRetention) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use OwnRetention.Descriptor instead.
+func (OwnRetention) EnumDescriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{2}
+}
+
 type Merge_Phase int32
 
 const (
@@ -159,11 +210,11 @@ func (x Merge_Phase) String() string {
 }
 
 func (Merge_Phase) Descriptor() protoreflect.EnumDescriptor {
-	return file_vipkv_node_v1_raftstore_proto_enumTypes[2].Descriptor()
+	return file_vipkv_node_v1_raftstore_proto_enumTypes[3].Descriptor()
 }
 
 func (Merge_Phase) Type() protoreflect.EnumType {
-	return &file_vipkv_node_v1_raftstore_proto_enumTypes[2]
+	return &file_vipkv_node_v1_raftstore_proto_enumTypes[3]
 }
 
 func (x Merge_Phase) Number() protoreflect.EnumNumber {
@@ -223,11 +274,11 @@ func (x MergeCommand_Step) String() string {
 }
 
 func (MergeCommand_Step) Descriptor() protoreflect.EnumDescriptor {
-	return file_vipkv_node_v1_raftstore_proto_enumTypes[3].Descriptor()
+	return file_vipkv_node_v1_raftstore_proto_enumTypes[4].Descriptor()
 }
 
 func (MergeCommand_Step) Type() protoreflect.EnumType {
-	return &file_vipkv_node_v1_raftstore_proto_enumTypes[3]
+	return &file_vipkv_node_v1_raftstore_proto_enumTypes[4]
 }
 
 func (x MergeCommand_Step) Number() protoreflect.EnumNumber {
@@ -540,8 +591,9 @@ type RangeState struct {
 	Merge   *Merge  `protobuf:"bytes,20,opt,name=merge,proto3" json:"merge,omitempty"`   // set while the range is the left-hand side of an attempt to merge
 	Freeze  *Freeze `protobuf:"bytes,21,opt,name=freeze,proto3" json:"freeze,omitempty"` // set while the range is the right-hand side of one, and serves nothing
 	// The version that the last merge gave to this range, or to the range from which it has split. 0: there was none.
-	MergedVersion uint64 `protobuf:"varint,22,opt,name=merged_version,json=mergedVersion,proto3" json:"merged_version,omitempty"`
-	OpenedAt      uint64 `protobuf:"fixed64,26,opt,name=opened_at,json=openedAt,proto3" json:"opened_at,omitempty"` // of the last CollectCommand that had one
+	MergedVersion uint64       `protobuf:"varint,22,opt,name=merged_version,json=mergedVersion,proto3" json:"merged_version,omitempty"`
+	OpenedAt      uint64       `protobuf:"fixed64,26,opt,name=opened_at,json=openedAt,proto3" json:"opened_at,omitempty"`                                            // of the last CollectCommand that had one
+	OwnRetention  OwnRetention `protobuf:"varint,27,opt,name=own_retention,json=ownRetention,proto3,enum=vipkv.node.v1.OwnRetention" json:"own_retention,omitempty"` // a split copies it, and a merge takes the lower value
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -679,6 +731,13 @@ func (x *RangeState) GetOpenedAt() uint64 {
 		return x.OpenedAt
 	}
 	return 0
+}
+
+func (x *RangeState) GetOwnRetention() OwnRetention {
+	if x != nil {
+		return x.OwnRetention
+	}
+	return OwnRetention_OWN_RETENTION_POSSIBLE
 }
 
 // Merge is an attempt to merge a range with its right-hand neighbour.
@@ -1258,6 +1317,7 @@ type Command struct {
 	//	*Command_Writes
 	//	*Command_Merge
 	//	*Command_Journal
+	//	*Command_OwnRetention
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1409,6 +1469,15 @@ func (x *Command) GetJournal() []byte {
 	return nil
 }
 
+func (x *Command) GetOwnRetention() OwnRetention {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_OwnRetention); ok {
+			return x.OwnRetention
+		}
+	}
+	return OwnRetention_OWN_RETENTION_POSSIBLE
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -1450,6 +1519,10 @@ type Command_Journal struct {
 	Journal []byte `protobuf:"bytes,24,opt,name=journal,proto3,oneof"` // storage.Batch over the range's journal; behind the gate version.Standby
 }
 
+type Command_OwnRetention struct {
+	OwnRetention OwnRetention `protobuf:"varint,27,opt,name=own_retention,json=ownRetention,proto3,enum=vipkv.node.v1.OwnRetention,oneof"` // takes effect if the range has the preceding value; behind the gate version.Expiry
+}
+
 func (*Command_Write) isCommand_Kind() {}
 
 func (*Command_Split) isCommand_Kind() {}
@@ -1468,6 +1541,8 @@ func (*Command_Merge) isCommand_Kind() {}
 
 func (*Command_Journal) isCommand_Kind() {}
 
+func (*Command_OwnRetention) isCommand_Kind() {}
+
 type WriteCommand struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Tenant     uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"` // all keys of the batch have its prefix
@@ -1476,6 +1551,7 @@ type WriteCommand struct {
 	Removal    uint64                 `protobuf:"varint,4,opt,name=removal,proto3" json:"removal,omitempty"` // if the batch deletes versions of plain keys: the new value of Past.removals; else 0
 	// If not 0, the batch is also stored in the journal, at this timestamp. Behind the gate version.Standby.
 	JournalAt     uint64 `protobuf:"fixed64,8,opt,name=journal_at,json=journalAt,proto3" json:"journal_at,omitempty"`
+	Retains       bool   `protobuf:"varint,9,opt,name=retains,proto3" json:"retains,omitempty"` // the batch may give a stream a retention, so RangeState.own_retention becomes POSSIBLE
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1543,6 +1619,13 @@ func (x *WriteCommand) GetJournalAt() uint64 {
 		return x.JournalAt
 	}
 	return 0
+}
+
+func (x *WriteCommand) GetRetains() bool {
+	if x != nil {
+		return x.Retains
+	}
+	return false
 }
 
 // WritesCommand has writes of any tenants to different keys. All of them take effect, or none. None has a removal.
@@ -1738,16 +1821,17 @@ func (x *SplitCommand) GetCampaigner() uint64 {
 
 // MergeCommand is one step of a merge. Only BEGIN and BORDER depend on the epoch and term in their Command.
 type MergeCommand struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Step          MergeCommand_Step      `protobuf:"varint,1,opt,name=step,proto3,enum=vipkv.node.v1.MergeCommand_Step" json:"step,omitempty"`
-	Merge         *Merge                 `protobuf:"bytes,2,opt,name=merge,proto3" json:"merge,omitempty"`                                   // the attempt, as the proposer knows it
-	LeftRangeId   uint64                 `protobuf:"varint,3,opt,name=left_range_id,json=leftRangeId,proto3" json:"left_range_id,omitempty"` // FREEZE, THAW
-	RightBytes    int64                  `protobuf:"varint,4,opt,name=right_bytes,json=rightBytes,proto3" json:"right_bytes,omitempty"`      // COMMIT: from the state of the frozen range
-	RightPast     *Past                  `protobuf:"bytes,5,opt,name=right_past,json=rightPast,proto3" json:"right_past,omitempty"`          // COMMIT: likewise
-	ExpectConf    uint64                 `protobuf:"varint,6,opt,name=expect_conf,json=expectConf,proto3" json:"expect_conf,omitempty"`      // BEGIN, BORDER
-	Border        Border                 `protobuf:"varint,7,opt,name=border,proto3,enum=vipkv.node.v1.Border" json:"border,omitempty"`      // BORDER
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Step              MergeCommand_Step      `protobuf:"varint,1,opt,name=step,proto3,enum=vipkv.node.v1.MergeCommand_Step" json:"step,omitempty"`
+	Merge             *Merge                 `protobuf:"bytes,2,opt,name=merge,proto3" json:"merge,omitempty"`                                                                                     // the attempt, as the proposer knows it
+	LeftRangeId       uint64                 `protobuf:"varint,3,opt,name=left_range_id,json=leftRangeId,proto3" json:"left_range_id,omitempty"`                                                   // FREEZE, THAW
+	RightBytes        int64                  `protobuf:"varint,4,opt,name=right_bytes,json=rightBytes,proto3" json:"right_bytes,omitempty"`                                                        // COMMIT: from the state of the frozen range
+	RightPast         *Past                  `protobuf:"bytes,5,opt,name=right_past,json=rightPast,proto3" json:"right_past,omitempty"`                                                            // COMMIT: likewise
+	ExpectConf        uint64                 `protobuf:"varint,6,opt,name=expect_conf,json=expectConf,proto3" json:"expect_conf,omitempty"`                                                        // BEGIN, BORDER
+	Border            Border                 `protobuf:"varint,7,opt,name=border,proto3,enum=vipkv.node.v1.Border" json:"border,omitempty"`                                                        // BORDER
+	RightOwnRetention OwnRetention           `protobuf:"varint,8,opt,name=right_own_retention,json=rightOwnRetention,proto3,enum=vipkv.node.v1.OwnRetention" json:"right_own_retention,omitempty"` // COMMIT: from the state of the frozen range
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *MergeCommand) Reset() {
@@ -1829,16 +1913,24 @@ func (x *MergeCommand) GetBorder() Border {
 	return Border_BORDER_AUTOMATIC
 }
 
+func (x *MergeCommand) GetRightOwnRetention() OwnRetention {
+	if x != nil {
+		return x.RightOwnRetention
+	}
+	return OwnRetention_OWN_RETENTION_POSSIBLE
+}
+
 // MergeSignal is a question from the left-hand leader of a merge to a replica of either range, or the answer. An answer
 // without released confirms that the replica has the phase, or the freeze, on its disk.
 type MergeSignal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	LeftRangeId   uint64                 `protobuf:"varint,1,opt,name=left_range_id,json=leftRangeId,proto3" json:"left_range_id,omitempty"`
 	Merge         *Merge                 `protobuf:"bytes,2,opt,name=merge,proto3" json:"merge,omitempty"`
-	FromRangeId   uint64                 `protobuf:"varint,3,opt,name=from_range_id,json=fromRangeId,proto3" json:"from_range_id,omitempty"` // the range that answers; 0 in a question
-	Released      bool                   `protobuf:"varint,4,opt,name=released,proto3" json:"released,omitempty"`                            // the right-hand range is not frozen for this attempt, and never will be
-	Bytes         int64                  `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`                                  // from the state of a frozen range
-	Past          *Past                  `protobuf:"bytes,6,opt,name=past,proto3" json:"past,omitempty"`                                     // likewise
+	FromRangeId   uint64                 `protobuf:"varint,3,opt,name=from_range_id,json=fromRangeId,proto3" json:"from_range_id,omitempty"`                                  // the range that answers; 0 in a question
+	Released      bool                   `protobuf:"varint,4,opt,name=released,proto3" json:"released,omitempty"`                                                             // the right-hand range is not frozen for this attempt, and never will be
+	Bytes         int64                  `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`                                                                   // from the state of a frozen range
+	Past          *Past                  `protobuf:"bytes,6,opt,name=past,proto3" json:"past,omitempty"`                                                                      // likewise
+	OwnRetention  OwnRetention           `protobuf:"varint,7,opt,name=own_retention,json=ownRetention,proto3,enum=vipkv.node.v1.OwnRetention" json:"own_retention,omitempty"` // likewise
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1913,6 +2005,13 @@ func (x *MergeSignal) GetPast() *Past {
 		return x.Past
 	}
 	return nil
+}
+
+func (x *MergeSignal) GetOwnRetention() OwnRetention {
+	if x != nil {
+		return x.OwnRetention
+	}
+	return OwnRetention_OWN_RETENTION_POSSIBLE
 }
 
 type TruncateCommand struct {
@@ -3298,7 +3397,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x04vote\x18\x02 \x01(\x04R\x04vote\x12\x16\n" +
 	"\x06commit\x18\x03 \x01(\x04R\x06commit\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x04 \x01(\x04R\treplicaId\"\xca\x04\n" +
+	"replica_id\x18\x04 \x01(\x04R\treplicaId\"\x8c\x05\n" +
 	"\n" +
 	"RangeState\x12-\n" +
 	"\x04desc\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04desc\x12#\n" +
@@ -3318,7 +3417,8 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x05merge\x18\x14 \x01(\v2\x14.vipkv.node.v1.MergeR\x05merge\x12-\n" +
 	"\x06freeze\x18\x15 \x01(\v2\x15.vipkv.node.v1.FreezeR\x06freeze\x12%\n" +
 	"\x0emerged_version\x18\x16 \x01(\x04R\rmergedVersion\x12\x1b\n" +
-	"\topened_at\x18\x1a \x01(\x06R\bopenedAt\"\x8f\x02\n" +
+	"\topened_at\x18\x1a \x01(\x06R\bopenedAt\x12@\n" +
+	"\rown_retention\x18\x1b \x01(\x0e2\x1b.vipkv.node.v1.OwnRetentionR\fownRetention\"\x8f\x02\n" +
 	"\x05Merge\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\x04R\aattempt\x120\n" +
 	"\x05phase\x18\x02 \x01(\x0e2\x1a.vipkv.node.v1.Merge.PhaseR\x05phase\x12/\n" +
@@ -3363,7 +3463,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\tTombstone\x12&\n" +
 	"\x0fnext_replica_id\x18\x01 \x01(\x04R\rnextReplicaId\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x04R\aversion\"\xfa\x04\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"\xbe\x05\n" +
 	"\aCommand\x12\x1f\n" +
 	"\vproposal_id\x18\x01 \x01(\x04R\n" +
 	"proposalId\x12%\n" +
@@ -3381,8 +3481,9 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\acollect\x18\x0e \x01(\v2\x1d.vipkv.node.v1.CollectCommandH\x00R\acollect\x126\n" +
 	"\x06writes\x18\x0f \x01(\v2\x1c.vipkv.node.v1.WritesCommandH\x00R\x06writes\x123\n" +
 	"\x05merge\x18\x14 \x01(\v2\x1b.vipkv.node.v1.MergeCommandH\x00R\x05merge\x12\x1a\n" +
-	"\ajournal\x18\x18 \x01(\fH\x00R\ajournalB\x06\n" +
-	"\x04kind\"\x96\x01\n" +
+	"\ajournal\x18\x18 \x01(\fH\x00R\ajournal\x12B\n" +
+	"\rown_retention\x18\x1b \x01(\x0e2\x1b.vipkv.node.v1.OwnRetentionH\x00R\fownRetentionB\x06\n" +
+	"\x04kind\"\xb0\x01\n" +
 	"\fWriteCommand\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x14\n" +
 	"\x05batch\x18\x02 \x01(\fR\x05batch\x12\x1f\n" +
@@ -3390,7 +3491,8 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"deltaBytes\x12\x18\n" +
 	"\aremoval\x18\x04 \x01(\x04R\aremoval\x12\x1d\n" +
 	"\n" +
-	"journal_at\x18\b \x01(\x06R\tjournalAt\"D\n" +
+	"journal_at\x18\b \x01(\x06R\tjournalAt\x12\x18\n" +
+	"\aretains\x18\t \x01(\bR\aretains\"D\n" +
 	"\rWritesCommand\x123\n" +
 	"\x06writes\x18\x01 \x03(\v2\x1b.vipkv.node.v1.WriteCommandR\x06writes\"\xa7\x01\n" +
 	"\x0eCollectCommand\x12\x14\n" +
@@ -3407,7 +3509,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"left_bytes\x18\x03 \x01(\x04R\tleftBytes\x12\x1e\n" +
 	"\n" +
 	"campaigner\x18\x04 \x01(\x04R\n" +
-	"campaigner\"\xa4\x03\n" +
+	"campaigner\"\xf1\x03\n" +
 	"\fMergeCommand\x124\n" +
 	"\x04step\x18\x01 \x01(\x0e2 .vipkv.node.v1.MergeCommand.StepR\x04step\x12*\n" +
 	"\x05merge\x18\x02 \x01(\v2\x14.vipkv.node.v1.MergeR\x05merge\x12\"\n" +
@@ -3418,7 +3520,8 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"right_past\x18\x05 \x01(\v2\x13.vipkv.node.v1.PastR\trightPast\x12\x1f\n" +
 	"\vexpect_conf\x18\x06 \x01(\x04R\n" +
 	"expectConf\x12-\n" +
-	"\x06border\x18\a \x01(\x0e2\x15.vipkv.node.v1.BorderR\x06border\"i\n" +
+	"\x06border\x18\a \x01(\x0e2\x15.vipkv.node.v1.BorderR\x06border\x12K\n" +
+	"\x13right_own_retention\x18\b \x01(\x0e2\x1b.vipkv.node.v1.OwnRetentionR\x11rightOwnRetention\"i\n" +
 	"\x04Step\x12\x14\n" +
 	"\x10STEP_UNSPECIFIED\x10\x00\x12\t\n" +
 	"\x05BEGIN\x10\x01\x12\n" +
@@ -3430,14 +3533,15 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x04THAW\x10\x05\x12\a\n" +
 	"\x03END\x10\x06\x12\n" +
 	"\n" +
-	"\x06BORDER\x10\a\"\xdc\x01\n" +
+	"\x06BORDER\x10\a\"\x9e\x02\n" +
 	"\vMergeSignal\x12\"\n" +
 	"\rleft_range_id\x18\x01 \x01(\x04R\vleftRangeId\x12*\n" +
 	"\x05merge\x18\x02 \x01(\v2\x14.vipkv.node.v1.MergeR\x05merge\x12\"\n" +
 	"\rfrom_range_id\x18\x03 \x01(\x04R\vfromRangeId\x12\x1a\n" +
 	"\breleased\x18\x04 \x01(\bR\breleased\x12\x14\n" +
 	"\x05bytes\x18\x05 \x01(\x03R\x05bytes\x12'\n" +
-	"\x04past\x18\x06 \x01(\v2\x13.vipkv.node.v1.PastR\x04past\"'\n" +
+	"\x04past\x18\x06 \x01(\v2\x13.vipkv.node.v1.PastR\x04past\x12@\n" +
+	"\rown_retention\x18\a \x01(\x0e2\x1b.vipkv.node.v1.OwnRetentionR\fownRetention\"'\n" +
 	"\x0fTruncateCommand\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"i\n" +
 	"\x15ChangeReplicasCommand\x12/\n" +
@@ -3554,7 +3658,11 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x06Border\x12\x14\n" +
 	"\x10BORDER_AUTOMATIC\x10\x00\x12\x16\n" +
 	"\x12BORDER_BUSY_TENANT\x10\x01\x12\x11\n" +
-	"\rBORDER_MANUAL\x10\x02B7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\rBORDER_MANUAL\x10\x02*_\n" +
+	"\fOwnRetention\x12\x1a\n" +
+	"\x16OWN_RETENTION_POSSIBLE\x10\x00\x12\x1b\n" +
+	"\x17OWN_RETENTION_SEARCHING\x10\x01\x12\x16\n" +
+	"\x12OWN_RETENTION_NONE\x10\x02B7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_raftstore_proto_rawDescOnce sync.Once
@@ -3568,111 +3676,116 @@ func file_vipkv_node_v1_raftstore_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_raftstore_proto_rawDescData
 }
 
-var file_vipkv_node_v1_raftstore_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_vipkv_node_v1_raftstore_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
 var file_vipkv_node_v1_raftstore_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_vipkv_node_v1_raftstore_proto_goTypes = []any{
 	(ReplicaRole)(0),              // 0: vipkv.node.v1.ReplicaRole
 	(Border)(0),                   // 1: vipkv.node.v1.Border
-	(Merge_Phase)(0),              // 2: vipkv.node.v1.Merge.Phase
-	(MergeCommand_Step)(0),        // 3: vipkv.node.v1.MergeCommand.Step
-	(*Replica)(nil),               // 4: vipkv.node.v1.Replica
-	(*Epoch)(nil),                 // 5: vipkv.node.v1.Epoch
-	(*Descriptor)(nil),            // 6: vipkv.node.v1.Descriptor
-	(*HardState)(nil),             // 7: vipkv.node.v1.HardState
-	(*RangeState)(nil),            // 8: vipkv.node.v1.RangeState
-	(*Merge)(nil),                 // 9: vipkv.node.v1.Merge
-	(*Freeze)(nil),                // 10: vipkv.node.v1.Freeze
-	(*Origin)(nil),                // 11: vipkv.node.v1.Origin
-	(*LastSplit)(nil),             // 12: vipkv.node.v1.LastSplit
-	(*Past)(nil),                  // 13: vipkv.node.v1.Past
-	(*TenantsPast)(nil),           // 14: vipkv.node.v1.TenantsPast
-	(*Expiring)(nil),              // 15: vipkv.node.v1.Expiring
-	(*TruncatedState)(nil),        // 16: vipkv.node.v1.TruncatedState
-	(*Tombstone)(nil),             // 17: vipkv.node.v1.Tombstone
-	(*Command)(nil),               // 18: vipkv.node.v1.Command
-	(*WriteCommand)(nil),          // 19: vipkv.node.v1.WriteCommand
-	(*WritesCommand)(nil),         // 20: vipkv.node.v1.WritesCommand
-	(*CollectCommand)(nil),        // 21: vipkv.node.v1.CollectCommand
-	(*SplitCommand)(nil),          // 22: vipkv.node.v1.SplitCommand
-	(*MergeCommand)(nil),          // 23: vipkv.node.v1.MergeCommand
-	(*MergeSignal)(nil),           // 24: vipkv.node.v1.MergeSignal
-	(*TruncateCommand)(nil),       // 25: vipkv.node.v1.TruncateCommand
-	(*ChangeReplicasCommand)(nil), // 26: vipkv.node.v1.ChangeReplicasCommand
-	(*RaftMessage)(nil),           // 27: vipkv.node.v1.RaftMessage
-	(*DemandReport)(nil),          // 28: vipkv.node.v1.DemandReport
-	(*TenantDemand)(nil),          // 29: vipkv.node.v1.TenantDemand
-	(*Strain)(nil),                // 30: vipkv.node.v1.Strain
-	(*Support)(nil),               // 31: vipkv.node.v1.Support
-	(*SupportAnswer)(nil),         // 32: vipkv.node.v1.SupportAnswer
-	(*LastApplied)(nil),           // 33: vipkv.node.v1.LastApplied
-	(*Rest)(nil),                  // 34: vipkv.node.v1.Rest
-	(*Promise)(nil),               // 35: vipkv.node.v1.Promise
-	(*Gone)(nil),                  // 36: vipkv.node.v1.Gone
-	(*RaftBatch)(nil),             // 37: vipkv.node.v1.RaftBatch
-	(*SnapshotHeader)(nil),        // 38: vipkv.node.v1.SnapshotHeader
-	(*SnapshotChunk)(nil),         // 39: vipkv.node.v1.SnapshotChunk
-	(*TableEnd)(nil),              // 40: vipkv.node.v1.TableEnd
-	(*SnapshotEnd)(nil),           // 41: vipkv.node.v1.SnapshotEnd
-	(*SnapshotResponse)(nil),      // 42: vipkv.node.v1.SnapshotResponse
+	(OwnRetention)(0),             // 2: vipkv.node.v1.OwnRetention
+	(Merge_Phase)(0),              // 3: vipkv.node.v1.Merge.Phase
+	(MergeCommand_Step)(0),        // 4: vipkv.node.v1.MergeCommand.Step
+	(*Replica)(nil),               // 5: vipkv.node.v1.Replica
+	(*Epoch)(nil),                 // 6: vipkv.node.v1.Epoch
+	(*Descriptor)(nil),            // 7: vipkv.node.v1.Descriptor
+	(*HardState)(nil),             // 8: vipkv.node.v1.HardState
+	(*RangeState)(nil),            // 9: vipkv.node.v1.RangeState
+	(*Merge)(nil),                 // 10: vipkv.node.v1.Merge
+	(*Freeze)(nil),                // 11: vipkv.node.v1.Freeze
+	(*Origin)(nil),                // 12: vipkv.node.v1.Origin
+	(*LastSplit)(nil),             // 13: vipkv.node.v1.LastSplit
+	(*Past)(nil),                  // 14: vipkv.node.v1.Past
+	(*TenantsPast)(nil),           // 15: vipkv.node.v1.TenantsPast
+	(*Expiring)(nil),              // 16: vipkv.node.v1.Expiring
+	(*TruncatedState)(nil),        // 17: vipkv.node.v1.TruncatedState
+	(*Tombstone)(nil),             // 18: vipkv.node.v1.Tombstone
+	(*Command)(nil),               // 19: vipkv.node.v1.Command
+	(*WriteCommand)(nil),          // 20: vipkv.node.v1.WriteCommand
+	(*WritesCommand)(nil),         // 21: vipkv.node.v1.WritesCommand
+	(*CollectCommand)(nil),        // 22: vipkv.node.v1.CollectCommand
+	(*SplitCommand)(nil),          // 23: vipkv.node.v1.SplitCommand
+	(*MergeCommand)(nil),          // 24: vipkv.node.v1.MergeCommand
+	(*MergeSignal)(nil),           // 25: vipkv.node.v1.MergeSignal
+	(*TruncateCommand)(nil),       // 26: vipkv.node.v1.TruncateCommand
+	(*ChangeReplicasCommand)(nil), // 27: vipkv.node.v1.ChangeReplicasCommand
+	(*RaftMessage)(nil),           // 28: vipkv.node.v1.RaftMessage
+	(*DemandReport)(nil),          // 29: vipkv.node.v1.DemandReport
+	(*TenantDemand)(nil),          // 30: vipkv.node.v1.TenantDemand
+	(*Strain)(nil),                // 31: vipkv.node.v1.Strain
+	(*Support)(nil),               // 32: vipkv.node.v1.Support
+	(*SupportAnswer)(nil),         // 33: vipkv.node.v1.SupportAnswer
+	(*LastApplied)(nil),           // 34: vipkv.node.v1.LastApplied
+	(*Rest)(nil),                  // 35: vipkv.node.v1.Rest
+	(*Promise)(nil),               // 36: vipkv.node.v1.Promise
+	(*Gone)(nil),                  // 37: vipkv.node.v1.Gone
+	(*RaftBatch)(nil),             // 38: vipkv.node.v1.RaftBatch
+	(*SnapshotHeader)(nil),        // 39: vipkv.node.v1.SnapshotHeader
+	(*SnapshotChunk)(nil),         // 40: vipkv.node.v1.SnapshotChunk
+	(*TableEnd)(nil),              // 41: vipkv.node.v1.TableEnd
+	(*SnapshotEnd)(nil),           // 42: vipkv.node.v1.SnapshotEnd
+	(*SnapshotResponse)(nil),      // 43: vipkv.node.v1.SnapshotResponse
 }
 var file_vipkv_node_v1_raftstore_proto_depIdxs = []int32{
 	0,  // 0: vipkv.node.v1.Replica.role:type_name -> vipkv.node.v1.ReplicaRole
-	5,  // 1: vipkv.node.v1.Descriptor.epoch:type_name -> vipkv.node.v1.Epoch
-	4,  // 2: vipkv.node.v1.Descriptor.replicas:type_name -> vipkv.node.v1.Replica
+	6,  // 1: vipkv.node.v1.Descriptor.epoch:type_name -> vipkv.node.v1.Epoch
+	5,  // 2: vipkv.node.v1.Descriptor.replicas:type_name -> vipkv.node.v1.Replica
 	1,  // 3: vipkv.node.v1.Descriptor.border:type_name -> vipkv.node.v1.Border
-	6,  // 4: vipkv.node.v1.RangeState.desc:type_name -> vipkv.node.v1.Descriptor
-	13, // 5: vipkv.node.v1.RangeState.past:type_name -> vipkv.node.v1.Past
-	12, // 6: vipkv.node.v1.RangeState.last_split:type_name -> vipkv.node.v1.LastSplit
-	11, // 7: vipkv.node.v1.RangeState.origin:type_name -> vipkv.node.v1.Origin
-	9,  // 8: vipkv.node.v1.RangeState.merge:type_name -> vipkv.node.v1.Merge
-	10, // 9: vipkv.node.v1.RangeState.freeze:type_name -> vipkv.node.v1.Freeze
-	2,  // 10: vipkv.node.v1.Merge.phase:type_name -> vipkv.node.v1.Merge.Phase
-	6,  // 11: vipkv.node.v1.Merge.right:type_name -> vipkv.node.v1.Descriptor
-	33, // 12: vipkv.node.v1.Origin.split:type_name -> vipkv.node.v1.LastApplied
-	15, // 13: vipkv.node.v1.Past.expiring:type_name -> vipkv.node.v1.Expiring
-	14, // 14: vipkv.node.v1.Past.tenants:type_name -> vipkv.node.v1.TenantsPast
-	15, // 15: vipkv.node.v1.TenantsPast.expiring:type_name -> vipkv.node.v1.Expiring
-	19, // 16: vipkv.node.v1.Command.write:type_name -> vipkv.node.v1.WriteCommand
-	22, // 17: vipkv.node.v1.Command.split:type_name -> vipkv.node.v1.SplitCommand
-	25, // 18: vipkv.node.v1.Command.truncate:type_name -> vipkv.node.v1.TruncateCommand
-	26, // 19: vipkv.node.v1.Command.change_replicas:type_name -> vipkv.node.v1.ChangeReplicasCommand
-	21, // 20: vipkv.node.v1.Command.collect:type_name -> vipkv.node.v1.CollectCommand
-	20, // 21: vipkv.node.v1.Command.writes:type_name -> vipkv.node.v1.WritesCommand
-	23, // 22: vipkv.node.v1.Command.merge:type_name -> vipkv.node.v1.MergeCommand
-	19, // 23: vipkv.node.v1.WritesCommand.writes:type_name -> vipkv.node.v1.WriteCommand
-	13, // 24: vipkv.node.v1.CollectCommand.past:type_name -> vipkv.node.v1.Past
-	6,  // 25: vipkv.node.v1.SplitCommand.left:type_name -> vipkv.node.v1.Descriptor
-	6,  // 26: vipkv.node.v1.SplitCommand.right:type_name -> vipkv.node.v1.Descriptor
-	3,  // 27: vipkv.node.v1.MergeCommand.step:type_name -> vipkv.node.v1.MergeCommand.Step
-	9,  // 28: vipkv.node.v1.MergeCommand.merge:type_name -> vipkv.node.v1.Merge
-	13, // 29: vipkv.node.v1.MergeCommand.right_past:type_name -> vipkv.node.v1.Past
-	1,  // 30: vipkv.node.v1.MergeCommand.border:type_name -> vipkv.node.v1.Border
-	9,  // 31: vipkv.node.v1.MergeSignal.merge:type_name -> vipkv.node.v1.Merge
-	13, // 32: vipkv.node.v1.MergeSignal.past:type_name -> vipkv.node.v1.Past
-	6,  // 33: vipkv.node.v1.ChangeReplicasCommand.after:type_name -> vipkv.node.v1.Descriptor
-	36, // 34: vipkv.node.v1.RaftMessage.gone:type_name -> vipkv.node.v1.Gone
-	33, // 35: vipkv.node.v1.RaftMessage.last_applied:type_name -> vipkv.node.v1.LastApplied
-	30, // 36: vipkv.node.v1.RaftMessage.strain:type_name -> vipkv.node.v1.Strain
-	28, // 37: vipkv.node.v1.RaftMessage.demand:type_name -> vipkv.node.v1.DemandReport
-	31, // 38: vipkv.node.v1.RaftMessage.support:type_name -> vipkv.node.v1.Support
-	34, // 39: vipkv.node.v1.RaftMessage.rest:type_name -> vipkv.node.v1.Rest
-	35, // 40: vipkv.node.v1.RaftMessage.inquiry:type_name -> vipkv.node.v1.Promise
-	35, // 41: vipkv.node.v1.RaftMessage.release:type_name -> vipkv.node.v1.Promise
-	24, // 42: vipkv.node.v1.RaftMessage.merge:type_name -> vipkv.node.v1.MergeSignal
-	29, // 43: vipkv.node.v1.DemandReport.tenants:type_name -> vipkv.node.v1.TenantDemand
-	32, // 44: vipkv.node.v1.Support.answer:type_name -> vipkv.node.v1.SupportAnswer
-	27, // 45: vipkv.node.v1.RaftBatch.messages:type_name -> vipkv.node.v1.RaftMessage
-	27, // 46: vipkv.node.v1.SnapshotHeader.message:type_name -> vipkv.node.v1.RaftMessage
-	8,  // 47: vipkv.node.v1.SnapshotHeader.state:type_name -> vipkv.node.v1.RangeState
-	16, // 48: vipkv.node.v1.SnapshotHeader.truncated:type_name -> vipkv.node.v1.TruncatedState
-	38, // 49: vipkv.node.v1.SnapshotChunk.header:type_name -> vipkv.node.v1.SnapshotHeader
-	40, // 50: vipkv.node.v1.SnapshotChunk.table_end:type_name -> vipkv.node.v1.TableEnd
-	41, // 51: vipkv.node.v1.SnapshotChunk.end:type_name -> vipkv.node.v1.SnapshotEnd
-	52, // [52:52] is the sub-list for method output_type
-	52, // [52:52] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	7,  // 4: vipkv.node.v1.RangeState.desc:type_name -> vipkv.node.v1.Descriptor
+	14, // 5: vipkv.node.v1.RangeState.past:type_name -> vipkv.node.v1.Past
+	13, // 6: vipkv.node.v1.RangeState.last_split:type_name -> vipkv.node.v1.LastSplit
+	12, // 7: vipkv.node.v1.RangeState.origin:type_name -> vipkv.node.v1.Origin
+	10, // 8: vipkv.node.v1.RangeState.merge:type_name -> vipkv.node.v1.Merge
+	11, // 9: vipkv.node.v1.RangeState.freeze:type_name -> vipkv.node.v1.Freeze
+	2,  // 10: vipkv.node.v1.RangeState.own_retention:type_name -> vipkv.node.v1.OwnRetention
+	3,  // 11: vipkv.node.v1.Merge.phase:type_name -> vipkv.node.v1.Merge.Phase
+	7,  // 12: vipkv.node.v1.Merge.right:type_name -> vipkv.node.v1.Descriptor
+	34, // 13: vipkv.node.v1.Origin.split:type_name -> vipkv.node.v1.LastApplied
+	16, // 14: vipkv.node.v1.Past.expiring:type_name -> vipkv.node.v1.Expiring
+	15, // 15: vipkv.node.v1.Past.tenants:type_name -> vipkv.node.v1.TenantsPast
+	16, // 16: vipkv.node.v1.TenantsPast.expiring:type_name -> vipkv.node.v1.Expiring
+	20, // 17: vipkv.node.v1.Command.write:type_name -> vipkv.node.v1.WriteCommand
+	23, // 18: vipkv.node.v1.Command.split:type_name -> vipkv.node.v1.SplitCommand
+	26, // 19: vipkv.node.v1.Command.truncate:type_name -> vipkv.node.v1.TruncateCommand
+	27, // 20: vipkv.node.v1.Command.change_replicas:type_name -> vipkv.node.v1.ChangeReplicasCommand
+	22, // 21: vipkv.node.v1.Command.collect:type_name -> vipkv.node.v1.CollectCommand
+	21, // 22: vipkv.node.v1.Command.writes:type_name -> vipkv.node.v1.WritesCommand
+	24, // 23: vipkv.node.v1.Command.merge:type_name -> vipkv.node.v1.MergeCommand
+	2,  // 24: vipkv.node.v1.Command.own_retention:type_name -> vipkv.node.v1.OwnRetention
+	20, // 25: vipkv.node.v1.WritesCommand.writes:type_name -> vipkv.node.v1.WriteCommand
+	14, // 26: vipkv.node.v1.CollectCommand.past:type_name -> vipkv.node.v1.Past
+	7,  // 27: vipkv.node.v1.SplitCommand.left:type_name -> vipkv.node.v1.Descriptor
+	7,  // 28: vipkv.node.v1.SplitCommand.right:type_name -> vipkv.node.v1.Descriptor
+	4,  // 29: vipkv.node.v1.MergeCommand.step:type_name -> vipkv.node.v1.MergeCommand.Step
+	10, // 30: vipkv.node.v1.MergeCommand.merge:type_name -> vipkv.node.v1.Merge
+	14, // 31: vipkv.node.v1.MergeCommand.right_past:type_name -> vipkv.node.v1.Past
+	1,  // 32: vipkv.node.v1.MergeCommand.border:type_name -> vipkv.node.v1.Border
+	2,  // 33: vipkv.node.v1.MergeCommand.right_own_retention:type_name -> vipkv.node.v1.OwnRetention
+	10, // 34: vipkv.node.v1.MergeSignal.merge:type_name -> vipkv.node.v1.Merge
+	14, // 35: vipkv.node.v1.MergeSignal.past:type_name -> vipkv.node.v1.Past
+	2,  // 36: vipkv.node.v1.MergeSignal.own_retention:type_name -> vipkv.node.v1.OwnRetention
+	7,  // 37: vipkv.node.v1.ChangeReplicasCommand.after:type_name -> vipkv.node.v1.Descriptor
+	37, // 38: vipkv.node.v1.RaftMessage.gone:type_name -> vipkv.node.v1.Gone
+	34, // 39: vipkv.node.v1.RaftMessage.last_applied:type_name -> vipkv.node.v1.LastApplied
+	31, // 40: vipkv.node.v1.RaftMessage.strain:type_name -> vipkv.node.v1.Strain
+	29, // 41: vipkv.node.v1.RaftMessage.demand:type_name -> vipkv.node.v1.DemandReport
+	32, // 42: vipkv.node.v1.RaftMessage.support:type_name -> vipkv.node.v1.Support
+	35, // 43: vipkv.node.v1.RaftMessage.rest:type_name -> vipkv.node.v1.Rest
+	36, // 44: vipkv.node.v1.RaftMessage.inquiry:type_name -> vipkv.node.v1.Promise
+	36, // 45: vipkv.node.v1.RaftMessage.release:type_name -> vipkv.node.v1.Promise
+	25, // 46: vipkv.node.v1.RaftMessage.merge:type_name -> vipkv.node.v1.MergeSignal
+	30, // 47: vipkv.node.v1.DemandReport.tenants:type_name -> vipkv.node.v1.TenantDemand
+	33, // 48: vipkv.node.v1.Support.answer:type_name -> vipkv.node.v1.SupportAnswer
+	28, // 49: vipkv.node.v1.RaftBatch.messages:type_name -> vipkv.node.v1.RaftMessage
+	28, // 50: vipkv.node.v1.SnapshotHeader.message:type_name -> vipkv.node.v1.RaftMessage
+	9,  // 51: vipkv.node.v1.SnapshotHeader.state:type_name -> vipkv.node.v1.RangeState
+	17, // 52: vipkv.node.v1.SnapshotHeader.truncated:type_name -> vipkv.node.v1.TruncatedState
+	39, // 53: vipkv.node.v1.SnapshotChunk.header:type_name -> vipkv.node.v1.SnapshotHeader
+	41, // 54: vipkv.node.v1.SnapshotChunk.table_end:type_name -> vipkv.node.v1.TableEnd
+	42, // 55: vipkv.node.v1.SnapshotChunk.end:type_name -> vipkv.node.v1.SnapshotEnd
+	56, // [56:56] is the sub-list for method output_type
+	56, // [56:56] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_raftstore_proto_init() }
@@ -3690,6 +3803,7 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 		(*Command_Writes)(nil),
 		(*Command_Merge)(nil),
 		(*Command_Journal)(nil),
+		(*Command_OwnRetention)(nil),
 	}
 	file_vipkv_node_v1_raftstore_proto_msgTypes[35].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
@@ -3702,7 +3816,7 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_raftstore_proto_rawDesc), len(file_vipkv_node_v1_raftstore_proto_rawDesc)),
-			NumEnums:      4,
+			NumEnums:      5,
 			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   0,

@@ -143,6 +143,20 @@ func (m *Command_Journal) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	dAtA[i] = 0xc2
 	return len(dAtA) - i, nil
 }
+func (m *Command_OwnRetention) MarshalToVT(dAtA []byte) (int, error) {
+	size := m.SizeVT()
+	return m.MarshalToSizedBufferVT(dAtA[:size])
+}
+
+func (m *Command_OwnRetention) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+	i := len(dAtA)
+	i = protohelpers.EncodeVarint(dAtA, i, uint64(m.OwnRetention))
+	i--
+	dAtA[i] = 0x1
+	i--
+	dAtA[i] = 0xd8
+	return len(dAtA) - i, nil
+}
 func (m *Command_Checkpoint) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -187,6 +201,16 @@ func (m *WriteCommand) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.Retains {
+		i--
+		if m.Retains {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x48
 	}
 	if m.JournalAt != 0 {
 		i -= 8
@@ -511,6 +535,9 @@ func (m *Command) PlainVT() bool {
 	if _, ok := m.Kind.(*Command_Merge); ok {
 		return false
 	}
+	if m.GetOwnRetention() < 0 {
+		return false
+	}
 	return len(m.unknownFields) == 0
 }
 
@@ -535,7 +562,7 @@ func (m *WriteCommand) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *WriteCommand) {
-	_ = &WriteCommand{protoimpl.MessageState{}, m.Tenant, m.Batch, m.DeltaBytes, m.Removal, m.JournalAt, nil, 0}
+	_ = &WriteCommand{protoimpl.MessageState{}, m.Tenant, m.Batch, m.DeltaBytes, m.Removal, m.JournalAt, m.Retains, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -707,6 +734,15 @@ func (m *Command_Journal) SizeVT() (n int) {
 	n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	return n
 }
+func (m *Command_OwnRetention) SizeVT() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	n += 2 + protohelpers.SizeOfVarint(uint64(m.OwnRetention))
+	return n
+}
 func (m *Command_Checkpoint) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -737,6 +773,9 @@ func (m *WriteCommand) SizeVT() (n int) {
 	}
 	if m.JournalAt != 0 {
 		n += 9
+	}
+	if m.Retains {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1061,6 +1100,26 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			copy(v, dAtA[iNdEx:postIndex])
 			m.Kind = &Command_Journal{Journal: v}
 			iNdEx = postIndex
+		case 27:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field OwnRetention", wireType)
+			}
+			var v OwnRetention
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= OwnRetention(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Kind = &Command_OwnRetention{OwnRetention: v}
 		case 40:
 			if wireType != 1 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Checkpoint", wireType)
@@ -1226,6 +1285,26 @@ func (m *WriteCommand) UnmarshalVT(dAtA []byte) error {
 			}
 			m.JournalAt = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
 			iNdEx += 8
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Retains", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Retains = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
