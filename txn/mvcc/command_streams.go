@@ -4,10 +4,11 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto/keys"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// parseStreams parses a request of the Streams service. It passes other requests to parseMembers.
+// parseStreams parses a request of the Streams service, or a batch of truncations. It passes others to parseMembers.
 func (c *Command) parseStreams() error {
 	switch r := c.Message.(type) {
 	case *vipkvpb.AppendRequest:
@@ -36,6 +37,10 @@ func (c *Command) parseStreams() error {
 		return c.redact(r)
 	case *vipkvpb.DeleteStreamRequest:
 		return c.deleteStream(r)
+	case *internalpb.ExpiryRequest:
+		return c.expiry(r)
+	case *internalpb.PurgeRequest:
+		return c.purge(r)
 	}
 	return c.parseMembers()
 }

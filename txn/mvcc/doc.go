@@ -38,6 +38,7 @@
 //
 // A Walk (gc.go) removes old versions. Clients do not start it: package txn runs it in the background and proposes the
 // commands that it returns. A Count (gc_count.go) measures what a Walk would remove, so the two must change together.
+// Retention (expiry.go) and the purges of a Walk (gc_purge.go) truncate many streams in one command.
 //
 // # Replicated keys
 //

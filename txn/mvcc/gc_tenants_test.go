@@ -148,6 +148,7 @@ func (r *tenantsRun) walk(t *rapid.T, n int, wanted safepoint.Points, steps int)
 		var err error
 		done, err = r.c.collect(n, w, 1)
 		fatalIf(t, err)
+		fatalIf(t, r.c.run(w.Purges(), nil))
 		for _, plan := range w.Truncations() {
 			fatalIf(t, r.c.run(plan, nil))
 		}

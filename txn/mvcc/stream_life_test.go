@@ -196,6 +196,7 @@ func (c *cluster) collectAt(t rapid.TB, safe proto.Timestamp, between func()) {
 			var err error
 			done, err = c.collect(n, w, 1)
 			check(t, err)
+			check(t, c.run(w.Purges(), nil))
 			for _, p := range w.Truncations() {
 				check(t, c.run(p, nil))
 			}

@@ -164,6 +164,7 @@ func (s *site) collect(t proto.TenantID) {
 	ctx, now := context.Background(), s.now()
 	for done, walk := false, mvcc.NewWalk(now).WithPairings(s.Pairing, now); !done; {
 		done = get(s.exec.Collect(ctx, s.rangeOf(keys.TenantPrefix(t)), walk))
+		must(s.router.Run(ctx, walk.Purges(), route.AllowAll))
 		for _, plan := range walk.Truncations() {
 			must(s.router.Run(ctx, plan, route.AllowAll))
 		}
