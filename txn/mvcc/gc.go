@@ -23,9 +23,9 @@ const (
 	stepReadBytes  = 4 << 20
 	stepWriteBytes = 512 << 10
 	// progressVersionsMin applies to walks that find no garbage. Such a walk records its progress in the range's state
-	// only if it has visited at least this many versions. With fewer versions, scanning them again is cheaper than a
-	// log entry.
-	progressVersionsMin = 1000
+	// only if it has passed at least this many versions of a part that are new since the last record. With fewer,
+	// scanning them again is cheaper than a log entry.
+	progressVersionsMin = 8
 )
 
 // checkReadTS refuses a read below the safe point, where versions may have been removed, or below the caller's minimum.
@@ -61,21 +61,24 @@ type Walk struct {
 	version   uint64           // see ForVersion; 0: the version at the first step
 	stepLimit int              // limit of keys and versions in one step
 	pairedWalk
+	previous, walked Walked // see After
 
-	parts        []safepoint.Part // with their new safe points; nil before the first step
-	part         int              // index of the current part; -1 before the first
-	inPart       bool             // the current part has keys left
-	versionsSeen int              // versions visited, in all steps
-	removed      int64            // bytes removed, in all steps
-	mustRecord   bool             // the final step must update RangeState.Past even without garbage
-	unsettled    []*LockedError   // see UnsettledTxns
-	streams      []*TruncatePlan  // see Truncations
+	parts      []safepoint.Part // with their new safe points; nil before the first step
+	part       int              // index of the current part; -1 before the first
+	inPart     bool             // the current part has keys left
+	removed    int64            // bytes removed, in all steps
+	mustRecord bool             // the final step must update RangeState.Past even without garbage
+	unsettled  []*LockedError   // see UnsettledTxns
+	streams    []*TruncatePlan  // see Truncations
 
 	// The remaining fields describe the current part.
 	safe     proto.Timestamp // its new safe point
 	since    proto.Timestamp // the previous walk left no garbage up to this timestamp
 	next     []byte          // replicated key where the next step begins
 	expiring expiring        // see Past.expiring
+	expired  bool            // so much has expired that all keys are visited
+	// versionsSeen counts the visited versions that a walk from cleanUpTo on would not visit.
+	versionsSeen int
 	// cleanUpTo is the timestamp up to which the walk leaves no garbage: the safe point, or less if the walk has met an
 	// unfinished transaction, which may still write versions below the safe point.
 	cleanUpTo proto.Timestamp
@@ -121,6 +124,7 @@ func (w *Walk) Step(
 		return nil, false, errStale()
 	}
 	if w.parts == nil {
+		w.recall(state)
 		recorded := safepoint.Parts(state.Past, state.Desc)
 		w.parts = safepoint.Advance(recorded, w.wanted)
 		w.mustRecord = len(w.parts) < len(state.Past.GetTenants())
@@ -157,17 +161,21 @@ func (w *Walk) enter(part int, state *internalpb.RangeState) {
 	for _, e := range p.Expiring {
 		w.expiring = append(w.expiring, &internalpb.Expiring{UntilMs: e.UntilMs, Bytes: e.Bytes})
 	}
-	if w.expiring.needsFullScan(w.safe.Physical(), uint64(max(0, state.Bytes))) {
+	w.versionsSeen, w.expired = 0, w.expiring.needsFullScan(w.safe.Physical(), uint64(max(0, state.Bytes)))
+	if w.expired {
 		w.since, w.expiring, w.mustRecord = 0, nil, true
 	}
 }
 
 // scan continues in the current part. At its end, scan notes the progress in the part, and leaves it.
 func (s *sweep) scan(r storage.Reader, d *internalpb.Descriptor) (err error) {
-	part := &s.parts[s.part]
-	start, end, ok := part.Span(d)
+	start, end, ok := s.parts[s.part].Span(d)
 	if !ok { // a split has taken the part away
 		s.inPart = false
+		return nil
+	}
+	if s.seenBefore(start, end) {
+		s.leave()
 		return nil
 	}
 	lower, upper := keys.DataSpan(start, end)
@@ -183,18 +191,19 @@ func (s *sweep) scan(r storage.Reader, d *internalpb.Descriptor) (err error) {
 		err = errors.Join(err, s.fresh.Close())
 	}
 	if done && len(s.streams) == 0 { // the caller must run the Truncations before the part's final step
-		s.inPart, part.Collected, part.Expiring = false, s.cleanUpTo, s.expiring
+		s.leave()
 	}
 	return errors.Join(err, s.all.Close())
 }
 
 // command returns the step's deletions and the new Past as a command, or nil if there is nothing to record.
 func (s *sweep) command(state *internalpb.RangeState, done bool) *internalpb.CollectCommand {
-	recordProgress := done && (s.mustRecord || s.versionsSeen >= progressVersionsMin)
+	recordProgress := done && s.mustRecord
 	if s.batch.SizeBytes() == 0 && !recordProgress && !s.removesStream {
 		return nil
 	}
 	s.mustRecord = true
+	s.walked.applied++
 	after := safepoint.Join(s.parts, state.Desc, state.Past.GetRemovals()+1)
 	return &internalpb.CollectCommand{Batch: s.batch.Bytes(), DeltaBytes: s.delta, Past: after}
 }

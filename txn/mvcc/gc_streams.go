@@ -9,8 +9,8 @@ import (
 )
 
 // Truncations returns a plan for each stream in which the most recent step has found garbage. The plans only delete
-// garbage and leave the floor unchanged. The caller runs them before the next step, and calls DiscardProgress if one
-// fails.
+// garbage and leave the floor unchanged. The caller runs them after Purges and before the next step, and calls
+// DiscardProgress if one fails.
 func (w *Walk) Truncations() []*TruncatePlan { return w.streams }
 
 // DiscardProgress discards this walk's progress, so that the range's next walk revisits the same keys.
@@ -117,7 +117,7 @@ func (s *sweep) streamCandidate(k streamKeys) []byte {
 	events, head := k.row(rowEvents), k.row(rowHead)
 	for passed := 1; ; passed++ {
 		item, v := s.fresh.Item()
-		key, _, _ := keys.ParseData(item)
+		key, ts, _ := keys.ParseData(item)
 		if bytes.Compare(key, events) > 0 {
 			return head
 		}
@@ -126,6 +126,9 @@ func (s *sweep) streamCandidate(k streamKeys) []byte {
 		}
 		if !isPlainRecord(v) || s.limitReached() {
 			return bytes.Clone(key)
+		}
+		if s.since < ts && ts <= s.safe {
+			s.versionsSeen++
 		}
 		if !s.fresh.Next() {
 			return head
