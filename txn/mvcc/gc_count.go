@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
@@ -23,6 +24,8 @@ type Count struct {
 	After safepoint.Points
 	// Floor is the floor at its tenant's safe point of the stream that OpenStream names. The range does not know it.
 	Floor uint64
+	// Before, if not nil, is the previous result for the range with the same span. The count may add to it (gc_recount.go).
+	Before *Garbage
 	// Visited is called with the size of each row that is read. It may pause. An error ends the count.
 	Visited func(bytes int) error
 }
@@ -32,6 +35,10 @@ type Garbage struct {
 	ByTenant map[proto.TenantID]GarbageBytes // without the tenants that have none
 	// Due is the lowest safe point at which the unchanged range may have more garbage. 0: it never will.
 	Due proto.Timestamp
+	// Rows is the number of rows that the count has read. Continued is true if it has added to Count.Before.
+	Rows      int
+	Continued bool
+	series
 }
 
 // GarbageBytes is a total length of engine keys and values.
@@ -67,22 +74,23 @@ func FloorIn(resp *Response) (floor uint64) {
 
 // Run counts the garbage of a range. state must be the range's state in r.
 func (c Count) Run(r storage.Reader, state *internalpb.RangeState) (*Garbage, error) {
-	g := &Garbage{ByTenant: map[proto.TenantID]GarbageBytes{}}
-	for _, p := range safepoint.Divide(safepoint.Parts(state.Past, state.Desc), c.At) {
-		t := &tally{Count: c, Garbage: g, safe: c.At.Of(p.First), since: p.Collected, start: state.Desc.Start}
+	parts := safepoint.Divide(safepoint.Parts(state.Past, state.Desc), c.At)
+	g, from := c.begin(parts, state)
+	for _, p := range safepoint.Divide(parts, from.at) {
+		t := &tally{Count: c, Garbage: g, safe: c.At.Of(p.First), start: state.Desc.Start,
+			counted: from.at.Of(p.First), countedFloor: from.floor}
 		if t.safe == 0 {
 			continue
 		}
-		if expiring(p.Expiring).needsFullScan(t.safe.Physical(), uint64(max(0, state.Bytes))) {
-			t.since = 0
-		}
-		for _, e := range p.Expiring {
+		t.since = max(c.collectedUpTo(p, state), t.counted)
+		for _, e := range slices.Concat(expiring(p.Expiring), from.expiring) {
 			t.later(proto.MakeTimestamp(int64(e.UntilMs), 0))
 		}
 		if err := t.run(r, p, state.Desc); err != nil {
 			return nil, fmt.Errorf("count garbage: %w", err)
 		}
 	}
+	g.end()
 	return g, nil
 }
 
@@ -94,6 +102,15 @@ type tally struct {
 	start       []byte       // of the range
 	open        []byte       // the prefix of the stream that OpenStream names, or nil
 	all, fresh  storage.Iter // as in sweep, but fresh also shows the versions above the safe point
+	// The result already has the garbage at the safe point counted, at which Count.Floor was countedFloor. Both may be 0.
+	counted      proto.Timestamp
+	countedFloor uint64
+}
+
+// visit notes that a row of n bytes was read.
+func (t *tally) visit(n int) error {
+	t.Rows++
+	return t.Visited(n)
 }
 
 func (t *tally) run(r storage.Reader, p safepoint.Part, d *internalpb.Descriptor) (err error) {
@@ -111,7 +128,7 @@ func (t *tally) run(r storage.Reader, p safepoint.Part, d *internalpb.Descriptor
 	defer func() { err = errors.Join(err, t.fresh.Close()) }()
 	if tenant, name, ok := OpenStream(d); ok && tenant <= p.Last {
 		t.open = keys.StreamPrefix(tenant, name)
-		if err := t.records(streamKeys{t.open}, t.Floor); err != nil {
+		if err := t.records(streamKeys{t.open}, t.countedFloor, t.Floor); err != nil {
 			return err
 		}
 	}
@@ -123,9 +140,13 @@ func (t *tally) visitFresh(lower []byte) error {
 	var stream, live []byte // the current stream's prefix, and the key of its first record that is not garbage
 	for ok := t.fresh.SeekGE(lower); ok; {
 		k, v := t.fresh.Item()
-		key, _, err := keys.ParseData(k)
-		if err = cmp.Or(err, t.Visited(len(k)+len(v))); err != nil {
+		key, ts, err := keys.ParseData(k)
+		if err = cmp.Or(err, t.visit(len(k)+len(v))); err != nil {
 			return err
+		}
+		if ts != 0 && ts <= t.counted { // not a mark, and neither it nor an older version is new
+			ok = t.fresh.NextPrefix()
+			continue
 		}
 		prefix, row, inStream := splitStreamKey(key)
 		if inStream && !bytes.Equal(prefix, stream) {
@@ -171,33 +192,46 @@ func (t *tally) stream(k streamKeys) (floor uint64, err error) {
 		return 0, err
 	}
 	floor, changed, err := floorAt(t.all, k, &h, t.safe)
+	countedFloor := uint64(0)
+	if err == nil && t.counted != 0 {
+		countedFloor, _, err = floorAt(t.all, k, &h, t.counted)
+	}
 	switch {
 	case err != nil:
 		return 0, err
 	// A walk passes over a head that it has seen before, also if a merge has since made its stream removable.
 	case h.deleted && !changed && f.ts > t.since && bytes.Compare(k.record(1), t.start) >= 0:
 		t.add(key, f.ts, headBytes+h.blockBytes)
+	case t.counted != 0 && h.idsExpired(t.counted):
 	case h.idsExpired(t.safe):
 		t.add(key, h.lastVersion, h.blockBytes)
 	case h.blockBytes > 0:
 		t.later(proto.MakeTimestamp(h.lastVersion.Physical()+rememberMillis+1, 0))
 	}
-	return floor, t.records(k, floor)
+	return floor, t.records(k, countedFloor, floor)
 }
 
-// records counts all versions of the records below a floor.
-func (t *tally) records(k streamKeys, floor uint64) error {
+// records counts the versions of the records from one floor up to another, unless they were garbage at t.counted.
+func (t *tally) records(k streamKeys, from, floor uint64) error {
 	end := keys.Data(k.record(floor))
-	for ok := floor > 1 && t.all.SeekGE(keys.Data(k.record(1))); ok; ok = t.all.Next() {
+	from = max(from, 1)
+	for ok := floor > from && t.all.SeekGE(keys.Data(k.record(from))); ok; {
 		item, value := t.all.Item()
 		if keys.Compare(item, end) >= 0 {
 			break
 		}
 		_, ts, err := keys.ParseData(item)
-		if err = cmp.Or(err, t.Visited(len(item)+len(value))); err != nil {
+		if err = cmp.Or(err, t.visit(len(item)+len(value))); err != nil {
 			return err
 		}
-		t.add(k.prefix, ts, int64(len(item)+len(value)))
+		if ts > t.counted || len(value) == 0 || valueKind(value[0]) != kindTombstone {
+			t.add(k.prefix, ts, int64(len(item)+len(value)))
+		}
+		if ts > t.counted {
+			ok = t.all.Next()
+		} else {
+			ok = t.all.NextPrefix()
+		}
 	}
 	return nil
 }
@@ -212,7 +246,7 @@ func (t *tally) versions(key []byte, all bool) error {
 			continue
 		}
 		f, err := parseItem(k, v)
-		if err = cmp.Or(err, t.Visited(len(k)+len(v))); err != nil {
+		if err = cmp.Or(err, t.visit(len(k)+len(v))); err != nil {
 			return err
 		}
 		ts := keys.TimeOf(f.ts)
@@ -226,11 +260,17 @@ func (t *tally) versions(key []byte, all bool) error {
 			expired := max(proto.MakeTimestamp(f.expiry, 0), ts)
 			dies = min(cmp.Or(newer, expired), expired)
 		}
-		if dies != 0 && dies <= t.safe {
+		if t.counted < dies && dies <= t.safe {
 			t.add(key, ts, int64(len(k)+len(v)))
+		} else if f.expiry > t.safe.Physical() && newer == 0 && t.counted < ts && ts <= t.safe {
+			t.expiring = t.expiring.add(f.expiry, t.safe.Physical(), uint64(len(k)+len(v)))
 		}
 		if t.later(dies); f.kind != kindMark {
-			newer = ts
+			if newer = ts; ts <= t.counted {
+				break
+			}
+		} else if ts <= t.counted { // so are the remaining marks
+			t.all.SeekLT(keys.Version(key, keys.NewestVersion))
 		}
 	}
 	return nil

@@ -90,6 +90,7 @@ type count struct {
 	heldKnown bool             // held has been determined at least once
 	heldDue   bool             // held may be out of date
 	checked   *hold.SafePoints // the safe points for which heldDue was last decided
+	rested    int              // the rounds that held has sat out
 
 	queued    bool  // from the decision to walk until the walk's end
 	sinceWalk sizes // the changes since the view of the walk in progress, or nil
@@ -211,6 +212,8 @@ func (r *count) checkHeld(s *hold.SafePoints) {
 	case r.checked == s:
 	case h == nil:
 		r.checked, r.heldDue = s, needsCount(s, r.Descriptor)
+	case r.rested < h.restRounds(s, r.Descriptor):
+		r.checked, r.rested = s, r.rested+1
 	default:
 		_, _, open := mvcc.OpenStream(r.Descriptor)
 		r.checked, r.heldDue = s, h.points != s && (open || h.outdated(s, r.Descriptor, r.Applied))
@@ -310,7 +313,7 @@ func (c *Census) recount(ctx context.Context, r *count) {
 	if err != nil || !w.valid {
 		return
 	}
-	r.held, r.heldKnown, r.heldDue, r.checked = w.held, true, false, job.points
+	r.held, r.heldKnown, r.heldDue, r.checked, r.rested = w.held, true, false, job.points, 0
 	for _, t := range w.heldChanged {
 		r.touch(t)
 	}

@@ -27,8 +27,8 @@ type level struct {
 	// until has the safe points of the latest count at which a hold was in force. When the hold has gone, its bytes are
 	// counted until the range has been collected up to there. Otherwise the tenant would pay for them in between.
 	until safepoint.Points
-	due   proto.Timestamp // see mvcc.Garbage.Due
-	floor uint64          // see mvcc.Count.Floor
+	found *mvcc.Garbage // the result of the count
+	floor uint64        // see mvcc.Count.Floor
 }
 
 // held is the count of one range. It is replaced, never changed.
@@ -86,10 +86,32 @@ func (h *held) outdated(s *hold.SafePoints, d *internalpb.Descriptor, applied ui
 }
 
 func (l level) outdated(h horizons) bool {
-	return !slices.Equal(l.from, h.from()) || l.due != 0 && h.without.Max() >= l.due
+	return !slices.Equal(l.from, h.from()) || l.found.Due != 0 && h.without.Max() >= l.found.Due
 }
 
-// next returns the level for a new count, without its due and with the floor as it was.
+// A range sits out one round for each restRows rows that its last count has read, and at most restRoundsMax. That is at most
+// 4/15 of the history, so it adds little to the old versions for which a tenant pays anyway.
+const (
+	restRows      = 2000
+	restRoundsMax = 4
+)
+
+// restRounds returns how many rounds may pass without a count. It is 0 if a hold has moved or ended.
+func (h *held) restRounds(s *hold.SafePoints, d *internalpb.Descriptor) int {
+	consumers, backups := horizonsIn(s, d)
+	if !slices.Equal(h.consumers.from, consumers.from()) || !slices.Equal(h.backups.from, backups.from()) {
+		return 0
+	}
+	rows := 0
+	for _, g := range []*mvcc.Garbage{h.consumers.found, h.backups.found} {
+		if g.Continued { // a count that has started afresh does not tell the cost of the next
+			rows += g.Rows
+		}
+	}
+	return min(rows/restRows, restRoundsMax)
+}
+
+// next returns the level for a new count, with the result and the floor as they were.
 func (l level) next(h horizons, state *internalpb.RangeState) level {
 	var collected safepoint.Points
 	for _, p := range safepoint.Parts(state.Past, state.Desc) {
@@ -102,7 +124,7 @@ func (l level) next(h horizons, state *internalpb.RangeState) level {
 		return until
 	})
 	from := h.from()
-	return level{from: from, until: safepoint.Zip(waiting, where(h.without, from), later), floor: l.floor}
+	return level{from: from, until: safepoint.Zip(waiting, where(h.without, from), later), floor: l.floor, found: l.found}
 }
 
 // countHeld counts a range in a view. before is the previous count, or nil. It returns nil if there is nothing to count.
@@ -124,19 +146,20 @@ func (c *Census) countHeld(
 	moved = c.readFloor(ctx, state.Desc, backupsAt, &h.backups.floor) || moved
 	p.began = time.Now() // waiting for another range is no work
 	if before.points != nil && !moved && !before.outdated(s, state.Desc, state.AppliedIndex) {
-		h.bytes, h.consumers.due, h.backups.due = before.bytes, before.consumers.due, before.backups.due
+		h.bytes = before.bytes
 		return h, nil
 	}
 	visited := func(n int) error { return p.visited(ctx, n) }
-	ofBackups, err := mvcc.Count{At: backupsAt, After: h.backups.from, Floor: h.backups.floor, Visited: visited}.Run(view, state)
+	ofBackups, err := mvcc.Count{At: backupsAt, After: h.backups.from, Floor: h.backups.floor, Before: h.backups.found,
+		Visited: visited}.Run(view, state)
 	if err != nil {
 		return nil, err
 	}
-	ofBoth, err := mvcc.Count{At: consumersAt, Floor: h.consumers.floor, Visited: visited}.Run(view, state)
+	ofBoth, err := mvcc.Count{At: consumersAt, Floor: h.consumers.floor, Before: h.consumers.found, Visited: visited}.Run(view, state)
 	if err != nil {
 		return nil, err
 	}
-	h.backups.due, h.consumers.due = ofBackups.Due, ofBoth.Due
+	h.backups.found, h.consumers.found = ofBackups, ofBoth
 	h.enter(ofBackups, ofBoth)
 	if len(h.bytes) == 0 && !needsCount(s, state.Desc) {
 		return nil, nil
