@@ -69,6 +69,8 @@ type Config struct {
 	// ResealAfter is the time between a change of the root key and the start of re-encrypting the system's records.
 	// Default: 30 seconds. Tests shorten it.
 	ResealAfter time.Duration
+	// RetentionEvery, if set, is the time until the first pass of retention, and between two passes. Tests shorten it.
+	RetentionEvery time.Duration
 	// LeaderCacheBytes, if set, replaces cache-bytes as the size of which the leaders' caches get their shares. Tests make
 	// it so small that these caches evict all the time.
 	LeaderCacheBytes int64
