@@ -10,7 +10,7 @@
 // between stores.
 //
 // Gateway serves the KV and Streams services. Watches and Conversations serve theirs, and package admin serves
-// administrators. Retention truncates expired records in the background, on behalf of the cluster rather than a client.
+// administrators.
 //
 // The word stream has two meanings. In the code that handles calls and pipes, it is a gRPC stream. In the Streams
 // service, it is a tenant's append-only sequence of records.

@@ -11,7 +11,7 @@ import (
 
 // BenchmarkPut shows what one Put costs from its handler to a range in memory.
 func BenchmarkPut(b *testing.B) {
-	router, _, _ := hookedRouter()
+	router, _ := oneRangeRouter()
 	g := New(Config{Router: router, NowMs: func() int64 { return 1_800_000_000_000 }})
 	p, err := authz.NewPrincipal(7, authz.RoleTenant)
 	if err != nil {

@@ -31,31 +31,15 @@ func (o *oneRange) Execute(
 	return o.exec.Execute(ctx, cmd)
 }
 
-// hooked lets a test intercept the commands between the router and the range.
-type hooked struct {
-	*oneRange
-	hook func(cmd *mvcc.Command, run func() (*mvcc.Response, error)) (*mvcc.Response, error)
-}
-
-func (h *hooked) Execute(
-	ctx context.Context, s proto.StoreID, cmd *mvcc.Command,
-) (*mvcc.Response, error) {
-	run := func() (*mvcc.Response, error) { return h.oneRange.Execute(ctx, s, cmd) }
-	if h.hook == nil {
-		return run()
-	}
-	return h.hook(cmd, run)
-}
-
-func hookedRouter() (*route.Router, *hooked, *txntest.Oracle) {
+func oneRangeRouter() (*route.Router, *txntest.Oracle) {
 	oracle := txntest.NewOracle(1_800_000_000_000)
 	cfg := txn.DefaultConfig()
 	cfg.Engine, cfg.Oracle, cfg.Recover = txntest.NewEngine(nil), oracle, txntest.NoTransactions
 	cfg.SealerFor = func(context.Context, proto.TenantID) (mvcc.Sealer, error) { return txntest.Sealer{}, nil }
 	cfg.Draw = func(p []byte) { binary.BigEndian.PutUint64(p, 1) }
-	h := &hooked{oneRange: &oneRange{exec: txn.NewExecutor(cfg)}}
+	h := &oneRange{exec: txn.NewExecutor(cfg)}
 	h.Locations = []*internalpb.RangeLocation{routetest.Range(uint64(proto.FirstUserRange), "", "", 1, 1)}
-	return testRouter(h), h, oracle
+	return testRouter(h), oracle
 }
 
 func sendTo(t *testing.T, r *route.Router, req *mvcc.Request) (*mvcc.Response, error) {
@@ -85,34 +69,9 @@ func floorOf(t *testing.T, r *route.Router, stream string) *vipkvpb.HeadResponse
 	return mvcc.AnswerOf[*vipkvpb.HeadResponse](resp)
 }
 
-// A stream is set to keep its records for ever after a sweep has listed it: the sweep must not delete any.
-func TestRecordsStayThatAreKeptForEverMeanwhile(t *testing.T) {
-	r, _, oracle := hookedRouter()
-	must := func(req *mvcc.Request) *mvcc.Response {
-		t.Helper()
-		resp, err := sendTo(t, r, req)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return resp
-	}
-	must(appendTo("s", "while it is kept for a minute"))
-	must(retain("s", 60_000))
-	sweep := Retention{Router: r, NowMs: func() int64 {
-		must(retain("s", 0))
-		resp := mvcc.AnswerOf[*vipkvpb.AppendResponse](must(appendTo("s", "for ever")))
-		at := proto.Timestamp(resp.Version).Physical()
-		oracle.Advance(61_000)
-		return at + 61_000
-	}}
-	if n, err := sweep.Sweep(t.Context(), 7); n != 0 || err != nil || floorOf(t, r, "s").FloorSeq != 1 {
-		t.Errorf("%d streams were truncated, %v", n, err)
-	}
-}
-
 // An attempt at a Retain that the network delayed does not undo a later Retain.
 func TestLateRetainIsWithoutEffect(t *testing.T) {
-	r, _, oracle := hookedRouter()
+	r, oracle := oneRangeRouter()
 	if _, err := sendTo(t, r, appendTo("s", "x")); err != nil {
 		t.Fatal(err)
 	}
@@ -133,36 +92,9 @@ func TestLateRetainIsWithoutEffect(t *testing.T) {
 	}
 }
 
-// An unreadable record prevents the truncation of its own stream only.
-func TestBadRecordStopsItsOwnStreamOnly(t *testing.T) {
-	r, h, oracle := hookedRouter()
-	at := int64(0)
-	for _, s := range []string{"a", "b"} {
-		resp, err := sendTo(t, r, appendTo(s, "x"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		at = proto.Timestamp(mvcc.AnswerOf[*vipkvpb.AppendResponse](resp).Version).Physical()
-		if _, err := sendTo(t, r, retain(s, 60_000)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	h.hook = func(cmd *mvcc.Command, run func() (*mvcc.Response, error)) (*mvcc.Response, error) {
-		if read, ok := cmd.Message.(*vipkvpb.ReadRequest); ok && string(read.Stream) == "a" {
-			return nil, rpcerr.Integrity("a sealed value was changed on the disk")
-		}
-		return run()
-	}
-	oracle.Advance(3_600_000)
-	sweep := Retention{Router: r, NowMs: func() int64 { return at + 3_600_000 }}
-	if n, err := sweep.Sweep(t.Context(), 7); n != 1 || err == nil || floorOf(t, r, "b").FloorSeq != 2 {
-		t.Errorf("%d truncated, %v", n, err)
-	}
-}
-
 // A renewed id must be newer than the id that it lost to, not equally new.
 func TestLateRetainDoesNotUndoARenewedOne(t *testing.T) {
-	r, _, _ := hookedRouter()
+	r, _ := oneRangeRouter()
 	if _, err := sendTo(t, r, appendTo("s", "x")); err != nil {
 		t.Fatal(err)
 	}

@@ -63,20 +63,6 @@ func (r *Registry) CheckRestoring(ctx context.Context, id proto.TenantID) error 
 		record.Name, proto.Word(record.Phase))
 }
 
-// IsRestoring reports whether the tenant is in the phase restoring, waits for ConfirmRecovery or is served by the peer, or
-// that cannot be ruled out now.
-func (r *Registry) IsRestoring(ctx context.Context, id proto.TenantID) bool {
-	if !r.cfg.ClusterVersion.Open(version.Restores) {
-		return false
-	}
-	record, err := r.ByID(ctx, id)
-	if err != nil || record.Phase == restoring || Elsewhere(record.PairRole) {
-		return true
-	}
-	held, err := r.isHeld(ctx, record)
-	return err != nil || held
-}
-
 // FinishRestore makes a restoring tenant active. Its history begins at now, which must be a timestamp from after the
 // last load. For a tenant whose restore has ended, FinishRestore changes nothing.
 //

@@ -2,6 +2,7 @@ package tenant
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/vipkv/vipkv/proto"
@@ -9,13 +10,17 @@ import (
 	"github.com/vipkv/vipkv/proto/version"
 )
 
-// Retention returns the default retention of a tenant's streams in milliseconds; 0: forever.
-func (r *Registry) Retention(ctx context.Context, id proto.TenantID) (keepMs int64, err error) {
-	if !r.cfg.ClusterVersion.Open(version.Conversations) {
-		return 0, nil
-	}
+// Retention returns the default retention of a tenant's streams in milliseconds; 0: forever. enforced is false unless the
+// tenant is active and served here. A restore may still lack a change of a retention, and a standby gets the truncations of
+// its primary.
+func (r *Registry) Retention(ctx context.Context, id proto.TenantID) (keepMs int64, enforced bool, err error) {
 	record, err := r.ByID(ctx, id)
-	return record.GetKeepMs(), err
+	if _, gone := errors.AsType[*NotFoundError](err); gone {
+		return 0, false, nil
+	} else if err != nil {
+		return 0, false, err
+	}
+	return record.KeepMs, record.Phase == active && !Elsewhere(record.PairRole), nil
 }
 
 // SetRetention sets the default retention of a tenant's streams. Errors: *NotFoundError, *DeletingError,

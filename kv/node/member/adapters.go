@@ -12,6 +12,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/txn"
+	"github.com/vipkv/vipkv/txn/fair"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
@@ -27,6 +28,11 @@ func (r replication) Begin(_ context.Context, id proto.RangeID) (txn.LeaderState
 	}
 	return txn.LeaderState{Descriptor: st.Descriptor, Term: st.Term, FullDisks: st.FullDisks,
 		Past: st.Past, Applied: st.Applied}, nil
+}
+
+// Local returns what a background job needs to work on the ranges that this node leads.
+func (m *Member) Local() (txn.Engine, txn.Oracle, *txn.Executor, *fair.Scheduler) {
+	return replication{m.ranges.store}, &m.stamps, m.executor, m.scheduler
 }
 
 // timestamps implements txn.Oracle. It asks this node's own oracle first. If that fails, it uses the batcher, which

@@ -4,12 +4,8 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	gproto "google.golang.org/protobuf/proto"
-
-	"github.com/vipkv/vipkv/kv/gateway"
 	"github.com/vipkv/vipkv/kv/gateway/route"
 	"github.com/vipkv/vipkv/kv/gateway/systemkv"
 	"github.com/vipkv/vipkv/kv/tenant"
@@ -17,7 +13,6 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
-	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/raftstore/raftstoretest"
 	"github.com/vipkv/vipkv/txn"
@@ -101,7 +96,7 @@ func (o *oneStore) Execute(
 func (o *oneStore) Endpoint(s proto.StoreID) string { return fmt.Sprintf("store %d", s) }
 
 // oneStoreRouter returns a router to a cluster of one store.
-func oneStoreRouter(t *testing.T) (*route.Router, clock) {
+func oneStoreRouter(t *testing.T) *route.Router {
 	c := raftstoretest.New(t, raftstoretest.Options{Stores: 1, Mem: true})
 	store, _ := c.WaitLeader(proto.SystemRange)
 	cfg := txn.DefaultConfig()
@@ -112,56 +107,13 @@ func oneStoreRouter(t *testing.T) (*route.Router, clock) {
 	cfg.SealerFor = func(context.Context, proto.TenantID) (mvcc.Sealer, error) { return nullSealer{}, nil }
 	rc := route.DefaultConfig()
 	rc.Ranges = &oneStore{c, map[proto.StoreID]*txn.Executor{1: txn.NewExecutor(cfg)}}
-	return route.New(rc), clock{last}
+	return route.New(rc)
 }
 
 // SystemKV passes the conformance tests for the system tenant's keys.
 func TestSystemKV(t *testing.T) {
 	tenanttest.RunSystemKV(t, func(t *testing.T) tenant.SystemKV {
-		router, _ := oneStoreRouter(t)
+		router := oneStoreRouter(t)
 		return systemkv.KV{Router: router, NowMs: func() int64 { return time.Now().UnixMilli() }}
-	})
-}
-
-// A stream with a retention of a minute loses older records. A stream without retention keeps all.
-func TestRetentionTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		router, oracle := oneStoreRouter(t)
-		send := func(req gproto.Message) *mvcc.Response {
-			t.Helper()
-			cmd, err := mvcc.Parse(mvcc.Request{Tenant: 7, Message: req})
-			if err != nil {
-				t.Fatal(err)
-			}
-			resp, err := router.Send(t.Context(), cmd)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return resp
-		}
-		minute, ever := []byte("minute"), []byte("for ever")
-		var versions []proto.Timestamp
-		for range 6 {
-			for _, name := range [][]byte{ever, minute} {
-				resp := send(&vipkvpb.AppendRequest{Stream: name, Records: []*vipkvpb.Record{{Body: []byte("x")}}})
-				versions = append(versions, proto.Timestamp(mvcc.AnswerOf[*vipkvpb.AppendResponse](resp).Version))
-			}
-			oracle.last <- proto.MakeTimestamp((<-oracle.last).Physical()+1, 0) // so that each record has a time of its own
-		}
-		send(&vipkvpb.RetainRequest{Stream: minute, KeepMs: 60_000})
-		r := gateway.Retention{Router: router, NowMs: func() int64 { return versions[0].Physical() }}
-		if n, err := r.Sweep(t.Context(), 7); n != 0 || err != nil {
-			t.Fatalf("all records are young: %d truncated, %v", n, err)
-		}
-		r.NowMs = func() int64 { return versions[2*4+1].Physical() + 60_000 } // the fifth record is a minute old
-		if n, err := r.Sweep(t.Context(), 7); n != 1 || err != nil {
-			t.Fatalf("%d truncated, %v", n, err)
-		}
-		for name, floor := range map[string]uint64{"minute": 5, "for ever": 1} {
-			h := mvcc.AnswerOf[*vipkvpb.HeadResponse](send(&vipkvpb.HeadRequest{Stream: []byte(name)}))
-			if h.FloorSeq != floor || h.LastSeq != 6 {
-				t.Errorf("%s: %v", name, h)
-			}
-		}
 	})
 }
