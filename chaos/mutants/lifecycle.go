@@ -47,6 +47,26 @@ func Lifecycle() []Mutant {
 			},
 		},
 		{
+			Name:    "range-forgets-retention",
+			Does:    "does not record in a range that one of its streams has got a retention",
+			Breaks:  "expired records are truncated within an hour",
+			Killers: []string{lifecycle},
+			Needs:   []string{"sweep"},
+			Edits: []Edit{
+				{"raftstore/replica.replica.noteRetention", "if w.Retains {", "if w.Retains && !MUTANT {"},
+			},
+		},
+		{
+			Name:    "agenda-misses-changes",
+			Does:    "keeps the time at which a stream is due although its retention was shortened",
+			Breaks:  "expired records are truncated within an hour",
+			Killers: []string{lifecycle},
+			Needs:   []string{"sweep"},
+			Edits: []Edit{
+				{"kv/node/retention.visit.enforce", "a.applied == v.state.AppliedIndex", "(MUTANT || a.applied == v.state.AppliedIndex)"},
+			},
+		},
+		{
 			Name:    "reseal-purge-mark",
 			Does:    "takes the mark of a purged stream for an envelope",
 			Breaks:  "no state of a stream holds up the rotation of its tenant's keys",

@@ -65,7 +65,8 @@ func checkNeeds(t *testing.T, m mutants.Mutant) {
 func seedsFor(m mutants.Mutant) (seeds []uint64) {
 	scores := map[uint64]float64{}
 	for seed := uint64(1); len(seeds) < huntMax; seed++ {
-		if shape := shapeOf(seed); (shape.nodes > 1) == m.ThreeNodes && !shape.sweeps { // the others cost more, or cannot find it
+		// Other shapes cost more, or cannot find it.
+		if shape := shapeOf(seed); (shape.nodes > 1) == m.ThreeNodes && shape.sweeps == slices.Contains(m.Needs, "sweep") {
 			seeds, scores[seed] = append(seeds, seed), score(deal(randOf(seed, 0), shape.wholeDeck), m)
 		}
 	}

@@ -1,13 +1,13 @@
 package lifecycle
 
-import "time"
+import (
+	"time"
 
-const (
-	// shortKeep is the shortest retention. A sweep truncates all records that have it.
-	shortKeep = time.Minute
-	// sweepInterval is how long after its start, and after each sweep, a node truncates expired records.
-	sweepInterval = 30 * time.Minute
+	"github.com/vipkv/vipkv/kv/node/retention"
 )
+
+// shortKeep is the shortest retention. A sweep truncates all records that have it.
+const shortKeep = time.Minute
 
 func (s *sequence) drawKeep() time.Duration { return pick(s, 0, shortKeep, shortKeep, 24*time.Hour) }
 
@@ -39,35 +39,50 @@ func (s *sequence) retainTenant() bool {
 	return true
 }
 
-// sweep lets the time pass in which each node enforces retention once. No sweep happens in any other step, because the
-// rest of a sequence is shorter than sweepInterval.
-func (s *sequence) sweep() (truncated bool) {
+// sweep lets the node make two passes of retention. The first has only what the ranges have stored. The second follows the
+// agendas, and must notice what has changed in between. No pass happens in any other step, because the node restarts, and the
+// rest of a sequence is shorter than retention.FirstPass.
+func (s *sequence) sweep() bool {
 	if !shapeOf(s.cfg.Seed).sweeps || s.swept > 0 {
 		return false
 	}
 	for _, t := range s.inPhase(suspended) {
 		s.resumeTenant(t)
 	}
-	t, name := s.drawActive(), s.drawStream() // so that the sweep has work
-	s.appendTo(t, name, 1)
-	s.retain(t, name, shortKeep)
-	s.logf("wait %v", sweepInterval)
-	time.Sleep(sweepInterval)
-	s.swept = sweepInterval
+	keepNew := func(t *tenant, name string, keep time.Duration) {
+		s.appendTo(t, name, 1)
+		s.retain(t, name, keep)
+	}
+	t, began := s.drawActive(), time.Now()
+	keepNew(t, streamName(0), shortKeep)
+	keepNew(t, streamName(1), 24*time.Hour)
+	// This record expires between the passes. Its stream is new, so it has none that expires just during one.
+	keepNew(t, streamName(streamCount), retention.FirstPass+retention.PassEvery/2)
+	s.restartNode(1)
+	first := time.Now().Add(retention.FirstPass)
+	s.awaitPass(first)
+	s.retain(t, streamName(1), shortKeep)
+	s.retainTenant()
+	s.awaitPass(first.Add(retention.PassEvery))
+	s.restartNode(1)
+	s.swept = time.Since(began)
+	return true
+}
+
+// awaitPass waits for the pass that begins at about the given time, and checks that it has truncated just what had expired.
+func (s *sequence) awaitPass(at time.Time) {
+	s.logf("wait %v", time.Until(at))
+	time.Sleep(time.Until(at) + spread)
 	after := s.now()
 	for _, t := range s.inPhase(active) {
 		for _, name := range t.streamNames() {
 			st, keep := t.streams[name], t.retention(name)
-			expired := filter(st.readable(), func(r record) bool {
-				return keep == shortKeep || keep != 0 && r.timeMs() < millis(after)-keep.Milliseconds()
-			})
+			expired := filter(st.readable(), func(r record) bool { return keep != 0 && r.timeMs() < millis(after)-keep.Milliseconds() })
 			if len(expired) > 0 {
 				t.truncate(name, st.floor+uint64(len(expired)), after)
-				truncated = true
 			}
 		}
 		t.settle(after)
 		s.compare(t)
 	}
-	return truncated
 }

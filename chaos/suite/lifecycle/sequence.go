@@ -23,7 +23,7 @@ const (
 	patience = 2 * time.Minute
 	// spread is the time in which all nodes learn of a change to a tenant.
 	spread = 5 * time.Second
-	// lengthMax ends a sequence early, in virtual time. It is below sweepInterval (see sweep).
+	// lengthMax ends a sequence early, in virtual time. It is below retention.FirstPass (see sweep).
 	lengthMax = 20 * time.Minute
 )
 
@@ -88,7 +88,7 @@ type sequence struct {
 // sweep, each make a sequence about three times as costly; none has both.
 type shape struct {
 	nodes     int  // only three nodes merge ranges and fail over
-	sweeps    bool // the action sweep lets half an hour pass
+	sweeps    bool // the action sweep lets 40 minutes pass
 	wholeDeck bool // see deal
 }
 
