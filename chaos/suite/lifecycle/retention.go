@@ -31,7 +31,10 @@ func (s *sequence) retain(t *tenant, name string, keep time.Duration) bool {
 }
 
 func (s *sequence) retainTenant() bool {
-	t, keep := pick(s, s.inPhase(active, suspended)...), s.drawKeep()
+	return s.setDefaultKeep(pick(s, s.inPhase(active, suspended)...), s.drawKeep())
+}
+
+func (s *sequence) setDefaultKeep(t *tenant, keep time.Duration) bool {
 	s.logf("%v for %v", t, keep)
 	s.must(s.admin.SetTenantRetention(s.ctx, t.name, keep))
 	t.keep = keep
@@ -62,7 +65,9 @@ func (s *sequence) sweep() bool {
 	first := time.Now().Add(retention.FirstPass)
 	s.awaitPass(first)
 	s.retain(t, streamName(1), shortKeep)
-	s.retainTenant()
+	if other := s.drawActive(); other != t { // a new default would replace the agendas of t
+		s.setDefaultKeep(other, s.drawKeep())
+	}
 	s.awaitPass(first.Add(retention.PassEvery))
 	s.restartNode(1)
 	s.swept = time.Since(began)
