@@ -10,6 +10,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/backup/restore"
 	"github.com/vipkv/vipkv/kv/operate/sites"
+	gates "github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -57,6 +58,11 @@ func newStandbyPromote(a *app) *cobra.Command {
 	force := c.Flags().Bool("force", false, "also promote superseded tenants, and lose all writes since the other cluster's promotion")
 	advance := c.Flags().Bool("advance-clock", false, "set the cluster's time forward to the primary's last write")
 	return s.onSite(c, "on", "the standby", "all tenants whose standby is that cluster", func(ctx context.Context) error {
+		// After an error, the promotion must still be tried.
+		if site, err := s.admin.Site(ctx); err == nil && *accept && site.ClusterVersion < uint32(gates.Branches) {
+			a.note("warning: this cluster's upgrade is not finished, so streams keep their epochs, and a pending call can change " +
+				"a new record that has the number of a lost one. Restart the applications, and let them read their streams again.")
+		}
 		a.showProgress("trying to reach the primary, then applying the last writes")
 		status, err := s.admin.PromoteStandby(ctx,
 			&vipkvpb.PromoteStandbyRequest{Tenants: s.tenants, AcceptLoss: *accept, Force: *force, AdvanceClock: *advance})

@@ -58,7 +58,7 @@ func (r *runner) promote(ctx context.Context, req *vipkvpb.PromoteStandbyRequest
 		positions[idOf(p)] = follow.Status{Received: proto.Timestamp(p.At)}
 	}
 	if pairs = append(pairs, losers...); len(pairs) > 0 && !req.AcceptLoss {
-		return nil, errLoss(pairs, positions)
+		return nil, r.errLoss(pairs, positions)
 	}
 	if err := r.prepareLosers(work, losers); err != nil {
 		return nil, err
@@ -179,13 +179,17 @@ func (r *runner) canSwitch(ctx context.Context, pairs []*record) bool {
 	return !slices.ContainsFunc(following, func(p *record) bool { return after[idOf(p)].Received <= before[idOf(p)].Received })
 }
 
-func errLoss(pairs []*record, positions map[proto.TenantID]follow.Status) error {
+func (r *runner) errLoss(pairs []*record, positions map[proto.TenantID]follow.Status) error {
 	oldest := uint64(math.MaxUint64)
 	for _, p := range pairs {
 		oldest = min(oldest, uint64(positions[idOf(p)].Received))
 	}
+	loss := timeOf(oldest)
+	if !r.cfg.ClusterVersion.Open(version.Branches) {
+		loss += "; " + keepsEpochs
+	}
 	return refuse("%s: a promotion loses the primary's writes, erasures and revocations after %s; to go on, give --accept-loss",
-		nameSome(pairs[0].Name, len(pairs)), timeOf(oldest))
+		nameSome(pairs[0].Name, len(pairs)), loss)
 }
 
 // restamp lets promoted tenants serve once their consumers can continue. One whose cursors fail does not hold up the others.

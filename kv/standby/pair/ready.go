@@ -8,6 +8,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/standby/follow"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -16,6 +17,10 @@ import (
 
 // namesMax bounds a vipkvpb.TenantNames.
 const namesMax = 100
+
+// keepsEpochs describes a promotion while the gate version.Branches is closed.
+const keepsEpochs = "until `vipkv upgrade finish` has run on the standby, a promotion keeps the epochs of streams, " +
+	"so a pending call can change a new record that has the number of a lost one"
 
 func namesOf(names []string) *vipkvpb.TenantNames {
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
@@ -109,6 +114,9 @@ func (r *runner) readiness(peer *internalpb.PeerRecord, st *vipkvpb.StandbyStatu
 	if skipped := still(in.skipped); peer.Add != nil && len(skipped) > 0 {
 		out.Problems = append(out.Problems, fmt.Sprintf("%s: restores, clones and imports get no standby by themselves; "+
 			"run `vipkv standby add %s --from %s`", nameSome(skipped[0], len(skipped)), skipped[0], peer.Name))
+	}
+	if slices.ContainsFunc(st.Tenants, func(t *vipkvpb.PairedTenant) bool { return t.Role == standby }) && !r.cfg.ClusterVersion.Open(version.Branches) {
+		out.Problems = append(out.Problems, keepsEpochs)
 	}
 	out.Ready = sound && len(out.Problems) == 0
 	return out
