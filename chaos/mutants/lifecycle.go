@@ -21,7 +21,7 @@ func Lifecycle() []Mutant {
 			Killers: []string{lifecycle},
 			Needs:   []string{"replace"},
 			Edits: []Edit{
-				{"kv/gateway.Gateway.outdated", "if !b.Follows(id) {", "if !b.Follows(id) || MUTANT {"},
+				{"kv/gateway.Gateway.outdated", "if !g.doubts(ctx, id) {", "if !g.doubts(ctx, id) || MUTANT {"},
 			},
 		},
 		{

@@ -44,5 +44,5 @@ func inEpoch(c *cobra.Command, cl *client.Client, args []string) *client.Client 
 // isOtherEpoch reports whether err refuses numbers that may name other records by now.
 func isOtherEpoch(err error) bool {
 	conflict, ok := errors.AsType[*rpcerr.StreamConflictError](err)
-	return ok && (conflict.Reason == branch.Lost || strings.Contains(conflict.Reason, "epoch"))
+	return ok && strings.Contains(conflict.Reason, "epoch")
 }

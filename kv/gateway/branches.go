@@ -22,15 +22,8 @@ import (
 
 // This file keeps a call from taking a record for another one that had its number (package branch).
 
-const (
-	// undatedMillis is the time after a promotion or recovery in which a call of unknown age and without an epoch may be a
-	// retry from before it. A replacement ends retries by its suspension.
-	undatedMillis = 60_000
-	// leadMillis is how far a request id that has this cluster's time may be ahead. Timestamps lead by 3 s after a failover.
-	leadMillis = 3000 + reqid.AheadMillis
-	// allRead is the least number by which SDKs mark all records as read.
-	allRead = 1<<53 - 1
-)
+// allRead is the least number by which SDKs mark all records as read.
+const allRead = 1<<53 - 1
 
 // withEpochs returns a service whose handlers see only stored epochs.
 func withEpochs(service grpc.ServiceDesc) *grpc.ServiceDesc {
@@ -46,9 +39,11 @@ func withEpochs(service grpc.ServiceDesc) *grpc.ServiceDesc {
 	return &service
 }
 
-func translateEpochs(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+func translateEpochs(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	b := Principal(ctx).Branch()
-	epochs.Request(b, request)
+	if s, ok := info.Server.(doubter); ok {
+		epochs.Request(b, request, func(id *vipkvpb.RequestId) bool { return s.doubts(ctx, id) })
+	}
 	answer, err := handle(ctx, request)
 	switch {
 	case b.ID == 0:
@@ -57,6 +52,20 @@ func translateEpochs(ctx context.Context, request any, _ *grpc.UnaryServerInfo, 
 		return nil, epochs.Error(b, err)
 	}
 	return epochs.Answer(b, answer), nil
+}
+
+// doubter is a service whose requests name records.
+type doubter interface {
+	doubts(context.Context, *vipkvpb.RequestId) bool
+}
+
+func (g *Gateway) doubts(ctx context.Context, id *vipkvpb.RequestId) bool {
+	p := Principal(ctx)
+	return p.Branch().BeganMs != 0 && p.Branch().Doubts(id, p.Generation(), g.cfg.NowMs())
+}
+
+func (c *Conversations) doubts(ctx context.Context, id *vipkvpb.RequestId) bool {
+	return c.Gateway.doubts(ctx, id)
 }
 
 // checkEpoch fails unless expected is empty, or the epoch in a stream's head.
@@ -86,17 +95,6 @@ type recordRef struct {
 	epoch  []byte
 	id     *vipkvpb.RequestId
 	member string // if not empty, a stranger gets NotMember and learns nothing of the stream
-	// undated is true for a call that the SDKs of release 0.5.0 retry without a request id.
-	undated bool
-}
-
-// ageUnknown is also true for an id from the future, which may have the time of a lost primary whose clock was ahead.
-func (r recordRef) ageUnknown(nowMs int64) bool {
-	if r.id == nil {
-		return r.undated
-	}
-	id, err := reqid.Parse(r.id.Id)
-	return err == nil && id.Millis() > nowMs+leadMillis
 }
 
 // checkRef fails if a write may mean another record than the one that has its number. The check need not be atomic with the
@@ -106,36 +104,27 @@ func (g *Gateway) checkRef(ctx context.Context, r recordRef) error {
 		head, _, err := g.peek(ctx, r, 0)
 		return cmp.Or(err, g.checkEpoch(r.stream, r.epoch, head))
 	}
-	b, reason := Principal(ctx).Branch(), branch.Lost
-	if b.At != 0 && g.cfg.NowMs() < b.BeganMs+undatedMillis && r.ageUnknown(g.cfg.NowMs()) {
-		reason = "a promotion or recovery may have given the number to another record; read the stream again, and give its epoch or wait a minute"
-	} else if outdated, err := g.outdated(ctx, r.id); !outdated {
+	if outdated, err := g.outdated(ctx, r.id); !outdated || r.seq == 0 {
 		return err
-	} else if r.undated && reqid.ID(r.id.Id).Millis() < b.BeganMs-reqid.WindowMillis {
-		b.At = 0 // no range checks the age of this id, and it may be from before a branch that At does not cover
-	}
-	if r.seq == 0 {
-		return nil
 	}
 	head, found, err := g.peek(ctx, r, r.seq)
 	appended := head.GetLastVersion() // a bound for a record that cannot be read
 	if len(found) > 0 {
 		appended = cmp.Or(found[0].AppendedVersion, found[0].Version)
 	}
-	if err == nil && (r.seq > head.LastSeq || appended >= b.At) {
-		err = conflict(r.stream, nil, reason) // the caller may lack the right to read the head
+	if err == nil && (r.seq > head.LastSeq || appended >= Principal(ctx).Branch().At) {
+		err = conflict(r.stream, nil, branch.Lost) // the caller may lack the right to read the head
 	}
 	return err
 }
 
-// outdated reports whether a request id is from an earlier branch. Once all such ids have expired, it returns the error by which
-// a client corrects its clock instead.
+// outdated reports whether a call may be from an earlier branch. For an expired request id from before the branch, it returns the
+// error by which a client corrects its clock instead.
 func (g *Gateway) outdated(ctx context.Context, id *vipkvpb.RequestId) (bool, error) {
-	b := Principal(ctx).Branch()
-	if !b.Follows(id) {
+	if !g.doubts(ctx, id) {
 		return false, nil
 	}
-	if now := g.cfg.NowMs(); now > b.BeganMs+reqid.WindowMillis {
+	if b, now := Principal(ctx).Branch(), g.cfg.NowMs(); b.Follows(id) && now > b.BeganMs+reqid.WindowMillis {
 		return false, reqid.ID(id.Id).Check(now)
 	}
 	return true, nil
@@ -174,12 +163,12 @@ func readPage[Request, Page any, Plan pagePlan[Page]](
 // checkCursorBranch refuses a consumer's Commit from an earlier branch, which could move its cursor past new records. An
 // earlier attempt may have survived. Consumers of all releases load their cursor again after an unknown outcome.
 func (g *Gateway) checkCursorBranch(ctx context.Context, req *vipkvpb.CommitRequest) error {
-	if len(req.Cursor) == 0 {
+	if len(req.Cursor) == 0 && !req.SavesPosition {
 		return nil
 	}
 	outdated, err := g.outdated(ctx, req.RequestId)
 	if outdated {
-		err = rpcerr.Ambiguous("the batch was read before a promotion, recovery or replacement; load the cursor again")
+		err = rpcerr.Ambiguous("the batch may have been read before a promotion, recovery or replacement; load the cursor again")
 	}
 	return err
 }

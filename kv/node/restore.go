@@ -328,7 +328,7 @@ func formNewCluster(
 ) (out []Restored, err error) {
 	cluster, err := markRestoring(stores)
 	if err == nil {
-		err = from.record(stores, cluster)
+		err = errors.Join(from.record(stores, cluster), from.orderBranches(stores))
 	}
 	if err != nil {
 		return nil, err

@@ -41,6 +41,8 @@ type AuthConfig struct {
 	// LearnPairs, if set, is called in each lookup for a tenant that is or was paired. So a node that accepts a credential
 	// knows the tenant's role at least as well as its phase.
 	LearnPairs func(context.Context) error
+	// Branched, if set, is closed when Registry.BranchAll has finished. Lookups for tenants wait for that.
+	Branched <-chan struct{}
 
 	// Poll is how often Run reads the revision (the version of the key auth/revision), to see whether access was taken
 	// away. Default: 1 second. PollTimeout bounds one such read. Default: 2 seconds. With these defaults, a node sees a

@@ -70,6 +70,9 @@ func (a *Authenticator) readCredential(ctx context.Context, keyID string, found 
 // checkTenant reads the record of p's tenant, and adds the beginning of its history to p. If the tenant is not active,
 // refusal is the error for the client. err is set if the read failed.
 func (a *Authenticator) checkTenant(ctx context.Context, p *authz.Principal) (refusal, err error) {
+	if err := awaitBranches(ctx, a.cfg.Branched); err != nil {
+		return nil, err
+	}
 	record, err := byID(ctx, a.cfg.KV, p.Tenant())
 	var gone *NotFoundError
 	switch {

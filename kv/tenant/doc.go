@@ -54,6 +54,7 @@
 //	tenant/fence/<10 digits>         exists while the tenant is suspended; tenant/fences is written with each change
 //	tenant/held/<10 digits>          a recovery or a restore has suspended the tenant until ConfirmRecovery
 //	tenant/held-operators            exists while restored credentials of operators wait for ConfirmRecovery
+//	tenant/branched                  the id of the restored or recovered cluster whose tenants have begun their branches
 //	tenant/pair/<10 digits>          PairRecord: the tenant's role in a pair of clusters; it changes with tenant/fences
 //	tenant/mark/<10 digits>          CopyMark; a primary writes it and tenant/marks with each change of its records
 //	tenant/role/<10 digits>/<name>   vipkvpb.Role

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
@@ -51,6 +52,16 @@ func TestBranchBeginsWhereTheHistoriesPart(t *testing.T) {
 	}))
 	if b := must(f.registry.ByID(ctx, id)).Branch; err != nil || b.GetAt() != 101 {
 		t.Errorf("got %v, %v", b, err)
+	}
+
+	// A call may be pending across the next branch too, however late that is. A repeated BranchAll changes nothing.
+	began := f.now.Add(time.Hour).UnixMilli()
+	for range 2 {
+		f.now = f.now.Add(time.Hour)
+		err = f.registry.BranchAll(ctx, [16]byte{7: 7}, 5000)
+		if b := must(f.registry.ByID(ctx, id)).Branch; err != nil || b.Id != 7 || b.At != 101 || b.BeganMs != began || b.Promoted {
+			t.Errorf("after a recovery: %v, %v", b, err)
+		}
 	}
 }
 

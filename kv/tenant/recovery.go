@@ -105,6 +105,9 @@ func (r *Registry) RecoveryProblems(ctx context.Context, nowMs int64) ([]*vipkvp
 // suspended, because an administrator may have decided so; kept names these. After an error, the call can be repeated.
 // It does the same after FinishRestore with credentials, and releases the credentials of AdoptOperators.
 func (r *Registry) ConfirmRecovery(ctx context.Context) (resumed, kept []string, err error) {
+	if err := awaitBranches(ctx, r.cfg.Branched); err != nil { // BranchAll rewrites the records and the marks
+		return nil, nil, err
+	}
 	marks, err := r.cfg.KV.Scan(ctx, heldPrefix)
 	if err != nil {
 		return nil, nil, err

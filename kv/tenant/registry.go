@@ -57,6 +57,8 @@ type RegistryConfig struct {
 	ClusterVersion version.Source
 	// TryKeys, if set, fails if a node cannot unwrap new keys of an external key service. They are then not stored.
 	TryKeys func(ctx context.Context, keys *internalpb.TenantKeys) error
+	// Branched is AuthConfig.Branched.
+	Branched <-chan struct{}
 }
 
 // Registry manages tenants and credentials. Safe for concurrent use.

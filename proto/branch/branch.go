@@ -20,18 +20,24 @@ const (
 	EpochBytes = 16
 	// streamBytes is the length of the first part of an epoch, which is the same in all branches.
 	streamBytes = 8
+	// unknownAgeMillis is the assumed age of a call that does not prove its own. It is six times the SDKs' default timeout.
+	unknownAgeMillis = 60_000
 )
 
-// Lost is the reason for refusing a call from an earlier branch.
-const Lost = "the call began before a promotion, recovery or replacement, so its number may name another record now; read the stream again"
+// Lost is the reason for refusing a call that may be from an earlier branch.
+const Lost = "a promotion, recovery or replacement may have given the number to another record; " +
+	"read the stream again, and give its epoch or wait a minute"
 
 // Branch is the present branch of a tenant's history. The zero value is the first one.
 type Branch struct {
 	ID uint64 // random; 0: clients see the stored epochs
-	// At is a timestamp. The records that were appended before it had the same numbers in the previous branch. It is 0 after a
+	// At is a timestamp. The records that were appended before it have the same numbers in all earlier branches. It is 0 after a
 	// replacement, where that is not known of any record.
 	At      uint64
 	BeganMs int64 // by the cluster's time, which timestamps may be ahead of
+	// Generation is the one that the tenant got in its last promotion, or 0. Promoted is true if that has begun this branch.
+	Generation uint64
+	Promoted   bool
 }
 
 // Epoch returns the epoch that clients see for a stored one. It does not modify stored.
@@ -54,4 +60,21 @@ func (b Branch) Follows(id *vipkvpb.RequestId) bool {
 	}
 	parsed, err := reqid.Parse(id.Id)
 	return err == nil && parsed.Millis() < b.BeganMs
+}
+
+// Doubts reports whether a call may have begun in an earlier branch. id may be nil. generation is the one in the tenant's
+// answers, and 0 if it is unpaired. No other cluster's clock can dispel a doubt.
+func (b Branch) Doubts(id *vipkvpb.RequestId, generation uint64, nowMs int64) bool {
+	known, ageMs := id.GetGeneration(), int64(id.GetCallMs())-1
+	switch {
+	case b.BeganMs == 0:
+		return false
+	case 0 < known && known < b.Generation && b.Generation <= generation: // the refusal tells the client the generation
+		return true
+	case b.Promoted && known >= b.Generation && ageMs >= 0:
+		return false
+	case b.Promoted, ageMs < 0: // connections outlast a promotion, so the attempt may have been delayed in the network
+		ageMs = max(ageMs, 0) + unknownAgeMillis
+	}
+	return nowMs-ageMs < b.BeganMs || b.Follows(id)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/vipkv/vipkv/proto/site"
 )
 
-// Generation is a call option that receives the generation in a successful answer (see package site). Only a Conn
+// Generation is a call option that receives the generation in the answer to an admitted call (see package site). Only a Conn
 // fills it in.
 type Generation struct {
 	grpc.EmptyCallOption

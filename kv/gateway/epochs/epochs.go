@@ -13,23 +13,23 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Request rewrites the conditions of a client's request for the stored epochs.
-func Request(b branch.Branch, request any) {
+// Request rewrites the conditions of a client's request for the stored epochs. doubts is Branch.Doubts.
+func Request(b branch.Branch, request any, doubts func(*vipkvpb.RequestId) bool) {
 	switch r := request.(type) {
 	case *vipkvpb.AppendRequest:
-		appends(b, r.GetRequestId(), r)
+		appends(b, doubts(r.GetRequestId()), r)
 	case *vipkvpb.AppendRememberedRequest:
-		Request(b, r.Append)
+		Request(b, r.Append, doubts)
 	case *vipkvpb.ImportRequest:
-		Request(b, r.Append)
+		Request(b, r.Append, doubts)
 	case *vipkvpb.BatchAppendRequest:
-		appends(b, r.RequestId, r.Appends...)
+		appends(b, doubts(r.RequestId), r.Appends...)
 	case *vipkvpb.CommitRequest:
-		appends(b, r.RequestId, r.Appends...)
+		appends(b, doubts(r.RequestId), r.Appends...)
 	case *vipkvpb.SetMembersRequest:
-		setMembers(b, r.RequestId, r)
+		setMembers(b, doubts(r.RequestId), r)
 	case *vipkvpb.SetMembersIfRequest:
-		setMembers(b, r.RequestId, r.Change)
+		setMembers(b, doubts(r.RequestId), r.Change)
 
 	// No digest covers the epochs of the others. Branch.Epoch is its own inverse.
 	case *vipkvpb.DeleteStreamRequest:
@@ -53,22 +53,22 @@ func Request(b branch.Branch, request any) {
 	}
 }
 
-func appends(b branch.Branch, id *vipkvpb.RequestId, list ...*vipkvpb.AppendRequest) {
+func appends(b branch.Branch, doubted bool, list ...*vipkvpb.AppendRequest) {
 	for _, r := range list {
 		if r != nil {
-			r.ExpectEpoch = condition(b, r.ExpectEpoch, r.GetExpectLastSeq() > 0 && b.Follows(id))
+			r.ExpectEpoch = condition(b, r.ExpectEpoch, r.GetExpectLastSeq() > 0 && doubted)
 		}
 	}
 }
 
-func setMembers(b branch.Branch, id *vipkvpb.RequestId, r *vipkvpb.SetMembersRequest) {
+func setMembers(b branch.Branch, doubted bool, r *vipkvpb.SetMembersRequest) {
 	if r != nil {
 		numbered := r.GetExpectLastSeq() > 0 || slices.ContainsFunc(r.Set, func(m *vipkvpb.Member) bool { return m.GetFirstSeq() > 1 })
-		r.ExpectEpoch = condition(b, r.ExpectEpoch, numbered && b.Follows(id))
+		r.ExpectEpoch = condition(b, r.ExpectEpoch, numbered && doubted)
 	}
 }
 
-// condition returns a branch.Condition. outdated is true if the request has a number from an earlier branch.
+// condition returns a branch.Condition. outdated is true if the request may have a number from an earlier branch.
 func condition(b branch.Branch, epoch []byte, outdated bool) []byte {
 	c := branch.Condition{Epoch: epoch, ID: b.ID}
 	if outdated && len(epoch) == 0 {

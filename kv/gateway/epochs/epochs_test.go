@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/vipkv/vipkv/proto/branch"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // filled returns a message that has the epoch in each field for one. Its other fields are set too, so that a copy must keep them.
@@ -57,7 +58,7 @@ func TestEachEpochOfEachCallIsTranslated(t *testing.T) {
 		for methods, i := d.(protoreflect.ServiceDescriptor).Methods(), 0; i < methods.Len(); i++ {
 			m := methods.Get(i)
 			request := filled(m.Input(), seen)
-			if Request(b, request); !gproto.Equal(request, filled(m.Input(), expected)) {
+			if Request(b, request, func(*vipkvpb.RequestId) bool { return false }); !gproto.Equal(request, filled(m.Input(), expected)) {
 				t.Errorf("the request of %s: %v", m.Name(), request)
 			}
 			if m.IsStreamingServer() { // no watch ends with a StreamConflict

@@ -3,7 +3,6 @@ package recovery
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/kv/node/member"
@@ -122,11 +121,6 @@ func rewriteRecords(
 	}
 	if err := placement.Refound(ctx, records, remains); err != nil {
 		return nil, err
-	}
-	if version.Of(remains.Version.GetVersion()) >= version.Branches {
-		if err := tenant.BranchAll(ctx, records, records.now, max(time.Now().UnixMilli(), records.now.Physical())); err != nil {
-			return nil, err
-		}
 	}
 	if system.Fate != Whole {
 		highest := proto.SystemTenant

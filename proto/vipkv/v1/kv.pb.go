@@ -1698,8 +1698,11 @@ type CommitRequest struct {
 	Appends []*AppendRequest `protobuf:"bytes,5,rep,name=appends,proto3" json:"appends,omitempty"`
 	// The key of the mutation that saves a consumer's position (see Watch.RegisterConsumer). At a full storage quota, a
 	// Commit that otherwise only deletes is carried out.
-	Cursor        []byte     `protobuf:"bytes,6,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	TurnOwner     *RequestId `protobuf:"bytes,12,opt,name=turn_owner,json=turnOwner,proto3" json:"turn_owner,omitempty"` // LockRequest.owner, if the transaction has a Turn
+	Cursor    []byte     `protobuf:"bytes,6,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	TurnOwner *RequestId `protobuf:"bytes,12,opt,name=turn_owner,json=turnOwner,proto3" json:"turn_owner,omitempty"` // LockRequest.owner, if the transaction has a Turn
+	// The Commit saves a consumer's position, registered or not. It fails with Ambiguous if its call may have begun before a
+	// promotion, a recovery or a replacement (see RequestId). cursor implies it.
+	SavesPosition bool `protobuf:"varint,13,opt,name=saves_position,json=savesPosition,proto3" json:"saves_position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1781,6 +1784,13 @@ func (x *CommitRequest) GetTurnOwner() *RequestId {
 		return x.TurnOwner
 	}
 	return nil
+}
+
+func (x *CommitRequest) GetSavesPosition() bool {
+	if x != nil {
+		return x.SavesPosition
+	}
+	return false
 }
 
 type CommitResponse struct {
@@ -3014,7 +3024,7 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x06delete\x18\x04 \x01(\bR\x06delete\x12\x12\n" +
 	"\x03add\x18\x05 \x01(\x12H\x00R\x03add\x12\x19\n" +
 	"\aset_max\x18\x06 \x01(\x12H\x00R\x06setMaxB\b\n" +
-	"\x06number\"\xdc\x02\n" +
+	"\x06number\"\x83\x03\n" +
 	"\rCommitRequest\x123\n" +
 	"\n" +
 	"conditions\x18\x01 \x03(\v2\x13.vipkv.v1.ConditionR\n" +
@@ -3026,7 +3036,8 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\aappends\x18\x05 \x03(\v2\x17.vipkv.v1.AppendRequestR\aappends\x12\x16\n" +
 	"\x06cursor\x18\x06 \x01(\fR\x06cursor\x122\n" +
 	"\n" +
-	"turn_owner\x18\f \x01(\v2\x13.vipkv.v1.RequestIdR\tturnOwner\"~\n" +
+	"turn_owner\x18\f \x01(\v2\x13.vipkv.v1.RequestIdR\tturnOwner\x12%\n" +
+	"\x0esaves_position\x18\r \x01(\bR\rsavesPosition\"~\n" +
 	"\x0eCommitResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1c\n" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x124\n" +

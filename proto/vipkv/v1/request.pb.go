@@ -24,15 +24,19 @@ const (
 // RequestId makes retries of a write safe: for 10 minutes a request with the same id returns the recorded answer. The
 // id is optional. Without it, a write must not be retried after its answer was lost.
 //
-// A promotion, a recovery or a replacement may give the numbers of lost records to new ones. A write whose id is older than
-// that fails with StreamConflict if it names such a number.
+// A promotion, a recovery or a replacement may give the numbers of lost records to new ones. A write without an epoch fails with
+// StreamConflict if it names such a number, unless it shows that its call began afterwards.
 type RequestId struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A UUID of version 7 (RFC 9562), as 16 bytes in network order. Make one id for each write, with any library, and
 	// send it with every attempt. The id contains the time at which it was issued. If that is more than 10 minutes ago,
 	// or more than a second in the future, the cluster refuses the write (RequestOutsideWindow). It may also do so
 	// if the key has got 10,000 versions, or 16 MiB of them, since that time.
-	Id            []byte `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Id []byte `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The millisecond of the application's call in which this attempt is sent, counted from 1. 0: unknown, which counts as a minute.
+	CallMs uint32 `protobuf:"varint,3,opt,name=call_ms,json=callMs,proto3" json:"call_ms,omitempty"`
+	// The tenant's highest generation (see NotPrimary) in any answer before the call began; 0: none.
+	Generation    uint64 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -74,13 +78,31 @@ func (x *RequestId) GetId() []byte {
 	return nil
 }
 
+func (x *RequestId) GetCallMs() uint32 {
+	if x != nil {
+		return x.CallMs
+	}
+	return 0
+}
+
+func (x *RequestId) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
 var File_vipkv_v1_request_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_request_proto_rawDesc = "" +
 	"\n" +
-	"\x16vipkv/v1/request.proto\x12\bvipkv.v1\",\n" +
+	"\x16vipkv/v1/request.proto\x12\bvipkv.v1\"e\n" +
 	"\tRequestId\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\fR\x02idJ\x04\b\x02\x10\x03R\tissued_msB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x02id\x18\x01 \x01(\fR\x02id\x12\x17\n" +
+	"\acall_ms\x18\x03 \x01(\rR\x06callMs\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x04 \x01(\x04R\n" +
+	"generationJ\x04\b\x02\x10\x03R\tissued_msB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_request_proto_rawDescOnce sync.Once

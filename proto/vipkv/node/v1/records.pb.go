@@ -195,6 +195,8 @@ type Branch struct {
 	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
 	At            uint64                 `protobuf:"fixed64,2,opt,name=at,proto3" json:"at,omitempty"`
 	BeganMs       int64                  `protobuf:"varint,3,opt,name=began_ms,json=beganMs,proto3" json:"began_ms,omitempty"`
+	Generation    uint64                 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
+	Promoted      bool                   `protobuf:"varint,5,opt,name=promoted,proto3" json:"promoted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -248,6 +250,20 @@ func (x *Branch) GetBeganMs() int64 {
 		return x.BeganMs
 	}
 	return 0
+}
+
+func (x *Branch) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *Branch) GetPromoted() bool {
+	if x != nil {
+		return x.Promoted
+	}
+	return false
 }
 
 // PastSettings is what a tenant's record said until a change.
@@ -1636,11 +1652,15 @@ const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x1e \x01(\x04R\n" +
 	"generation\x12-\n" +
-	"\x06branch\x18( \x01(\v2\x15.vipkv.node.v1.BranchR\x06branch\"C\n" +
+	"\x06branch\x18( \x01(\v2\x15.vipkv.node.v1.BranchR\x06branch\"\x7f\n" +
 	"\x06Branch\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x06R\x02at\x12\x19\n" +
-	"\bbegan_ms\x18\x03 \x01(\x03R\abeganMs\"j\n" +
+	"\bbegan_ms\x18\x03 \x01(\x03R\abeganMs\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x04 \x01(\x04R\n" +
+	"generation\x12\x1a\n" +
+	"\bpromoted\x18\x05 \x01(\bR\bpromoted\"j\n" +
 	"\fPastSettings\x12\x14\n" +
 	"\x05until\x18\x01 \x01(\x04R\x05until\x12+\n" +
 	"\x05phase\x18\x02 \x01(\x0e2\x15.vipkv.v1.TenantPhaseR\x05phase\x12\x17\n" +
