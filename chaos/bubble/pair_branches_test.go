@@ -68,7 +68,7 @@ func TestPairPromotionRefusesOnlyLostNumbers(t *testing.T) {
 		fails(t, annotate(4), branch.Lost)
 		fails(t, errorOf(p.bank.Append(ctx, "log", []client.Record{{}}, client.AppendOptions{ExpectLastSeq: new(uint64(3)), RequestID: pending})), branch.Lost)
 		west := sure(p.west.Open(p.credential))(t) // the call ends with the error of its last attempt
-		fails(t, errorOf(west.Commit(ctx, client.Transaction{RequestID: pending, Cursor: []byte("k"), Mutations: survivor.Mutations})), "the batch was read before")
+		fails(t, errorOf(west.Commit(ctx, client.Transaction{RequestID: pending, Cursor: []byte("k"), Mutations: survivor.Mutations})), "may have been read before")
 		sure(p.bank.Redact(ctx, "log", 3))(t)
 
 		p.heal()
@@ -145,6 +145,10 @@ func TestPairPromotionDistrustsUndatedRedactions(t *testing.T) {
 		}
 		must(t, redact(1))
 		fails(t, redact(2), "wait a minute")
+		signed := metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer "+p.credential)
+		fresh := idOfNow(1) // as from an SDK that has waited for a node, or has the lost primary's time
+		fails(t, errorOf(vipkvpb.NewStreamsClient(conn).Append(signed, &vipkvpb.AppendRequest{Stream: []byte("log"),
+			Records: []*vipkvpb.Record{{}}, ExpectLastSeq: new(uint64(2)), RequestId: &vipkvpb.RequestId{Id: fresh[:]}})), branch.Lost)
 		ahead := reqid.New(time.Now().Add(time.Hour).UnixMilli(), [16]byte{})
 		id = &vipkvpb.RequestId{Id: ahead[:]}
 		must(t, redact(1))

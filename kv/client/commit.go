@@ -35,8 +35,9 @@ func (e *UnresolvedError) Resolve(ctx context.Context) (Written, error) {
 type commitCall struct {
 	c          *Client
 	req        *vipkvpb.CommitRequest
-	routingKey []byte         // see call.key
-	extraTime  time.Duration  // see call.extraTime
+	routingKey []byte        // see call.key
+	extraTime  time.Duration // see call.extraTime
+	start      callStart
 	report     func(Progress) // Transaction.Progress; may be nil
 }
 
@@ -45,7 +46,7 @@ func (cc *commitCall) send(ctx context.Context, resumed bool) (Written, error) {
 	var res *vipkvpb.CommitResponse
 	err := cc.c.do(ctx, call{
 		name: "commit", key: cc.routingKey, writes: true, request: cc.req,
-		extraTime: cc.extraTime, resumed: resumed,
+		extraTime: cc.extraTime, resumed: resumed, start: cc.start,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			if cc.report != nil {
 				defer cc.pollProgress(ctx, conn)()

@@ -163,6 +163,8 @@ type consumer struct {
 	verified bool
 	// branch is the last argument of warnOfBranch.
 	branch string
+	// generation is the tenant's when the cursor was loaded. No batch is from an earlier one.
+	generation uint64
 
 	registration
 	narrowedTo int // the limit while the consumer looks for the change that fails; 0: it does not
@@ -241,7 +243,7 @@ func (cs *consumer) load(ctx context.Context, r reader) error {
 		return rpcerr.Invalid("cursor", "holds an empty value")
 	}
 	cs.version, cs.saved, cs.position, cs.savedAt = item.Version, item.Value, item.Value, time.Time{}
-	cs.verified = false
+	cs.verified, cs.generation = false, cs.c.generation()
 	return nil
 }
 
@@ -287,6 +289,10 @@ func (cs *consumer) commit(ctx context.Context, position []byte, f func(*Tx) err
 		if item.Version != cs.version {
 			return errCursorMoved
 		}
+		if cs.c.generation() != cs.generation {
+			return errStartOver
+		}
+		tx.savesPosition = true
 		if f != nil {
 			if err := f(tx); err != nil {
 				return err

@@ -113,8 +113,10 @@ func (cs *consumer) limit() int { return cmp.Or(cs.narrowedTo, cs.o.Limit, consu
 // deliver commits the writes of f for a batch together with the position after it, and follows the failure policy. If it
 // splits the batch, it returns nil and leaves the cursor. The checks run last in each transaction.
 func (cs *consumer) deliver(ctx context.Context, batch []Change, position []byte, f func(*Tx) error, checks ...func() error) error {
+	start := cs.c.startCall() // of all attempts
 	commit := func(f func(*Tx) error) error {
 		return cs.commit(ctx, position, func(tx *Tx) error {
+			tx.start = start
 			if err := f(tx); err != nil {
 				return consumerError{err}
 			}

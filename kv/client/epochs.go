@@ -3,6 +3,8 @@ package client
 import (
 	"bytes"
 	"errors"
+	"math"
+	"time"
 
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -38,6 +40,30 @@ func (e *streamEpoch) of(stream string, given []byte) []byte {
 		return given
 	}
 	return e.epoch
+}
+
+// callStart is what the client knew when the application made a call. By it, a node tells whether the call's numbers may be from
+// before a promotion, a recovery or a replacement.
+type callStart struct {
+	at         time.Time // on the machine's clock
+	generation uint64
+}
+
+func (c *Client) generation() uint64 { return c.pool.primaries.of(c.opts.Credential).generation }
+
+func (c *Client) startCall() callStart { return callStart{c.clock.localNow(), c.generation()} }
+
+// stamp adds the start of a call to its request id, before each attempt. An id that the call has not made may be that of an earlier
+// call, whose age is unknown.
+func (c *Client) stamp(op call, state *callState) {
+	id := op.request.GetRequestId()
+	if id == nil {
+		return
+	}
+	if id.CallMs = 0; state.generatedID {
+		id.CallMs = uint32(1 + min(max(c.clock.localNow().Sub(op.start.at).Milliseconds(), 0), math.MaxInt32))
+	}
+	id.Generation = op.start.generation
 }
 
 // pagesEpoch is the epoch of the pages that an iteration has read.

@@ -243,11 +243,12 @@ func (c *Client) updateNumber(
 //   - An earlier attempt with the same request id was executed.
 //   - t has no Mutations and no Numbers, and the records of all its appends are already stored.
 func (c *Client) Commit(ctx context.Context, t Transaction) (Written, error) {
-	return c.commit(ctx, t, nil)
+	return c.commit(ctx, t, &vipkvpb.CommitRequest{}, c.startCall())
 }
 
-func (c *Client) commit(ctx context.Context, t Transaction, turnOwner *vipkvpb.RequestId) (Written, error) {
-	req := &vipkvpb.CommitRequest{RequestId: requestID(t.RequestID), Cursor: t.Cursor, TurnOwner: turnOwner}
+// commit adds t to req, and sends that.
+func (c *Client) commit(ctx context.Context, t Transaction, req *vipkvpb.CommitRequest, start callStart) (Written, error) {
+	req.RequestId, req.Cursor = requestID(t.RequestID), t.Cursor
 	for _, x := range t.Conditions {
 		req.Conditions = append(req.Conditions, &vipkvpb.Condition{Key: x.Key, Version: x.Version})
 	}
@@ -285,7 +286,7 @@ func (c *Client) commit(ctx context.Context, t Transaction, turnOwner *vipkvpb.R
 		key = routingKey(t.Unchanged[0].Start)
 	}
 	cc := &commitCall{
-		c: c, req: req, routingKey: key, extraTime: t.extraTime(), report: t.Progress}
+		c: c, req: req, routingKey: key, extraTime: t.extraTime(), report: t.Progress, start: start}
 	return cc.send(ctx, false)
 }
 

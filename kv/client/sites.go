@@ -12,8 +12,10 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"github.com/vipkv/vipkv/proto/pipe"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/site"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 const (
@@ -24,6 +26,8 @@ const (
 	// recheckRefusals is the number of a standby's refusals after which such endpoints are tried again. The primary may have
 	// learned the credential meanwhile.
 	recheckRefusals = 8
+	// seekGap is the least time between two questions of seekPromotion.
+	seekGap = 500 * time.Millisecond
 )
 
 // primary is what a client knows of the site that serves a credential.
@@ -149,6 +153,35 @@ func (c *Client) judgeSite(addr string, err error, state *callState) (v verdict,
 		maps.DeleteFunc(state.failures, func(_ string, n int) bool { return n >= unknownFailures })
 	}
 	return v, true
+}
+
+// seekPromotion asks the next endpoint for the tenant's generation, because the primary at addr has lost its standby, which may
+// have been promoted. It sends a read, so that a silent site leaves no write in doubt. Its goroutine ends within AttemptTimeout.
+func (c *Client) seekPromotion(ctx context.Context, addr string) {
+	others := slices.DeleteFunc(slices.Clone(c.pool.seeds), func(seed string) bool { return seed == addr })
+	world, state := c.opts.World, &c.routes.mu
+	state.Lock()
+	defer state.Unlock()
+	if len(others) == 0 || world.Now().Before(state.nextSeek) {
+		return
+	}
+	if state.sought == 0 {
+		state.sought = int(world.Draw(int64(len(others))))
+	}
+	state.sought, state.nextSeek = state.sought+1, world.Now().Add(seekGap)
+	next := others[state.sought%len(others)]
+	world.Wait.Go(func() {
+		ctx, cancel := world.Wait.WithTimeout(context.WithoutCancel(ctx), c.opts.AttemptTimeout)
+		defer cancel()
+		asked, conn, _, err := c.pool.pick([]string{next}, next, nil)
+		var generation pipe.Generation
+		if err == nil {
+			_, err = vipkvpb.NewKVClient(conn).Locate(ctx, &vipkvpb.LocateRequest{Limit: 1}, &generation)
+		}
+		if err == nil {
+			c.pool.primaries.served(c.opts.Credential, primary{generation.Value, asked})
+		}
+	})
 }
 
 // dropSiteOf empties the cache if its routes belong to the cluster of an endpoint.

@@ -47,6 +47,8 @@ type Tx struct {
 	turn          *txnTurn
 	prefetched    map[string]Item // the keys of the turn, at tx.at; a missing key has the zero Item
 	wholeScans    []Unchanged     // the requested spans of the scans that ended early
+	start         callStart
+	savesPosition bool // of a consumer
 }
 
 // Begin returns a timestamp that is later than every write acknowledged before the call. All reads at this timestamp
@@ -107,10 +109,10 @@ func (c *Client) TxnWith(ctx context.Context, o TxnOptions, f func(tx *Tx) error
 		return Written{}, err
 	}
 	defer turn.release(ctx)
-	pause := txnPauseMin
+	pause, start := txnPauseMin, c.startCall()
 	var previous string // the result of Tx.falseCondition for the previous run
 	for run := 1; ; run++ {
-		tx := &Tx{c: c, locks: locks, turn: turn, read: map[string]uint64{}, writes: map[string]int{}}
+		tx := &Tx{c: c, locks: locks, turn: turn, start: start, read: map[string]uint64{}, writes: map[string]int{}}
 		written, conflict, err := tx.run(ctx, o, f)
 		failure := tx.falseCondition(err)
 		if !conflict || failure != "" && failure == previous {
@@ -182,7 +184,7 @@ func (tx *Tx) commit(ctx context.Context, snapshot bool) (Written, error) {
 		t.Conditions = append(t.Conditions, Condition{Key: []byte(key), Version: tx.read[key]})
 	}
 	tx.turn.keep(ctx)
-	return tx.c.commit(ctx, t, tx.turn.owner())
+	return tx.c.commit(ctx, t, &vipkvpb.CommitRequest{TurnOwner: tx.turn.owner(), SavesPosition: tx.savesPosition}, tx.start)
 }
 
 // falseCondition describes the condition on which the commit failed with err, and the version that the commit found.

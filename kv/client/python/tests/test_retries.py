@@ -11,7 +11,7 @@ from google.protobuf import descriptor_pool, json_format, message_factory
 
 import vipkv
 from vipkv import Append, Condition, ImportedRecord, NewRecord, Put, Unchanged
-from vipkv.v1 import errors_pb2, status_pb2
+from vipkv.v1 import errors_pb2, status_pb2, streams_pb2
 
 TABLE = json.loads((CHECKOUT / "kv/client/testdata/retries.json").read_text())
 CODES = {code.value[0]: code for code in grpc.StatusCode}
@@ -50,6 +50,15 @@ CALLS = {
 }
 
 
+def abort(context, name, error):
+    if "detail" in error:
+        detail = json_format.ParseDict(error["detail"], errors_pb2.ErrorDetail()).SerializeToString()
+        status = status_pb2.Status(code=error["code"], message=name)
+        status.details.add(type_url="type.googleapis.com/vipkv.v1.ErrorDetail", value=detail)
+        context.set_trailing_metadata([("grpc-status-details-bin", status.SerializeToString())])
+    context.abort(CODES[error["code"]], name)
+
+
 class ScriptedServer(grpc.GenericRpcHandler):
     """The credential of a call is the index of its case."""
 
@@ -70,13 +79,7 @@ class ScriptedServer(grpc.GenericRpcHandler):
         request_id = message.get("append", message).pop("requestId", {}).get("id")
         self.attempts[index].append(({"method": path, "message": message}, request_id))
         for name in TABLE["cases"][index]["errors"][len(self.attempts[index]) - 1 :]:
-            error = TABLE["errors"][name]
-            if "detail" in error:
-                detail = json_format.ParseDict(error["detail"], errors_pb2.ErrorDetail()).SerializeToString()
-                status = status_pb2.Status(code=error["code"], message=name)
-                status.details.add(type_url="type.googleapis.com/vipkv.v1.ErrorDetail", value=detail)
-                context.set_trailing_metadata([("grpc-status-details-bin", status.SerializeToString())])
-            context.abort(CODES[error["code"]], name)
+            abort(context, name, TABLE["errors"][name])
         return b""
 
 
@@ -110,3 +113,34 @@ def test_shared_retry_case(outcomes, index):
         assert err.code == CODES[last["code"]].name
         for kind in last.get("detail", {}):
             assert type(err) is getattr(vipkv, f"{kind[0].upper()}{kind[1:]}Error")
+
+
+def test_a_call_leaves_a_cut_off_primary_with_what_it_knew_at_its_start():
+    ids = []
+
+    class Site(ScriptedServer):
+        def __init__(self, generation):
+            self.generation, self.server = generation, grpc.server(ThreadPoolExecutor(2), [self])
+            self.endpoint = f"127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"
+            self.server.start()
+
+        def answer(self, path, request, context):
+            if self.generation == 0:
+                abort(context, "standby", {"code": 9, "detail": {"notPrimary": {"generation": 1}}})
+            if path.endswith("/Redact"):
+                if self.generation == 1:
+                    abort(context, "behind", {"code": 8, "detail": {"throttled": {"standbyBehind": True, "retryAfterMs": 50}}})
+                ids.append(streams_pb2.RedactRequest.FromString(request).request_id)
+            context.send_initial_metadata([("vipkv-generation", str(self.generation))])
+            return b""
+
+    east, west = Site(1), Site(0)
+    with vipkv.connect([east.endpoint, west.endpoint], "root", plaintext=True, timeout=PATIENCE, attempt_timeout=PATIENCE) as db:
+        db.get("k")
+        west.generation = 3
+        for _ in range(2):
+            db.streams.redact("s", 1)
+    for site in east, west:
+        site.server.stop(0).wait()
+    assert [i.generation for i in ids] == [1, 3]
+    assert ids[0].call_ms > 40

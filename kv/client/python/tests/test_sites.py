@@ -64,7 +64,7 @@ def test_everything_follows_switches_and_a_promotion(sites):
         return vipkv.aio.connect(endpoints, sites["credential"], timeout=seconds)
 
     async def main():
-        async with asyncio.timeout(2 * PATIENCE), connect() as db:
+        async with asyncio.timeout(2 * PATIENCE), connect() as db, connect() as idle:
             unpaired = db.with_credential((await run("tenant create local --context east"))["credential"])
             await db.conversations.set_members("room", ["ada"], record="created")
             room = Room(db)
@@ -79,7 +79,7 @@ def test_everything_follows_switches_and_a_promotion(sites):
                 with pytest.raises(vipkv.NotPrimaryError):
                     await standby.put("k", "v")
 
-            written = await db.put("k", "v")
+            written = await idle.put("k", "v")
             while (await run("standby status --on west"))["tenants"][0]["position"] < written.version:
                 pass
             await run("demo stop 1 --context east")
@@ -89,6 +89,12 @@ def test_everything_follows_switches_and_a_promotion(sites):
                 await room.watch
             assert room.device.cancel()
             assert room.consumer.cancel()
+            for client in db, idle:
+                sent = await db.conversations.send("room", "ada", "new")
+                if client is idle:  # it knows only east, until the refusal
+                    with pytest.raises(vipkv.VipkvError, match="given the number to another record"):
+                        await idle.streams.redact("room", sent.seq)
+                await client.streams.redact("room", sent.seq)
 
             # East returns while west is away, and an operator lets it serve. Only new clients are deceived.
             for line in "demo stop 1 --context west", "demo start 1 --context east", "tenant resume demo --context east":

@@ -28,6 +28,17 @@ const backoffMaxMs = 500
 const standbyPauseMaxMs = 100
 /** After this many refusals by a standby, the nodes that did not know the credential are tried again. */
 const recheckRefusals = 8
+/** The least time between two questions of #seekPromotion. */
+const seekGapMs = 500
+
+/**
+ * What the client knew when the application made a call. By it, a node tells whether the call's numbers may be from before a
+ * promotion, a recovery or a replacement.
+ */
+export interface CallStart {
+  at: number
+  generation: bigint
+}
 
 export interface Settings {
   timeoutMs: number
@@ -44,6 +55,8 @@ export interface RunOptions {
   waitMs?: number | undefined
   /** An earlier call has sent the same request, with an unknown outcome. */
   resumed?: boolean
+  /** Default: now. */
+  start?: CallStart | undefined
   /** The call can be repeated at will, so it does not count as a write. */
   harmless?: boolean
   /** The call takes no place in a node's window, because it starts a watch or keeps work alive. Calls with waitMs take none either. */
@@ -147,6 +160,8 @@ export class Caller {
    */
   readonly followStarts = new Semaphore(32)
   readonly #followTurns = new Semaphore(32)
+  #seekAt = 0
+  #sought = Math.floor(Math.random() * 1024)
 
   constructor(readonly pool: Pool, private readonly settings: Settings, credential: Credential, root?: Bearer) {
     this.#bearer = new Bearer(credential, settings.pinned)
@@ -155,6 +170,10 @@ export class Caller {
 
   withCredential(credential: Credential): Caller {
     return new Caller(this.pool, this.settings, credential, this.#root)
+  }
+
+  startCall(): CallStart {
+    return { at: performance.now(), generation: this.pool.primaries.of(this.#bearer.lastHeader)?.generation ?? 0n }
   }
 
   /** Makes a call for `followInbox` when it has its turn. The wait does not count towards the timeout. */
@@ -184,6 +203,7 @@ export class Caller {
     const extraMs = (op.extraMs ?? 0) + Math.min(op.waitMs ?? 0, 60_000)
     const bounds = { deadline: performance.now() + this.settings.timeoutMs + extraMs, signal: op.signal }
     const p = new Progress(op.resumed ?? false, op.id?.id.length === 0)
+    if (op.id && !op.resumed) op.id.generation = (op.start ?? this.startCall()).generation
     for (;;) {
       try {
         const answer = await this.#attempt(op, p, bounds, extraMs)
@@ -236,6 +256,8 @@ export class Caller {
       else attempt = { ...next, connection }
     }
     if (op.id?.id.length === 0) op.id.id = pool.clock.newId(performance.now() - p.began)
+    // An id that the call has not made may be that of an earlier call, whose age is unknown.
+    if (op.id) op.id.callMs = p.ownId ? 1 + Math.min(Math.floor(performance.now() - (op.start?.at ?? p.began)), 2 ** 31) : 0
     op.signal?.throwIfAborted()
     pool.closed.throwIfAborted()
     p.sent = true
@@ -309,6 +331,7 @@ export class Caller {
     else if (p.sent && !v.retry) pool.outage.end()
     if (connection && otherSite && !p.atOnce) p.node.suspect(connection, 'standby') // no other endpoint has served the call either
     if (otherSite) return true
+    if (err instanceof errors.ThrottledError && err.standbyBehind) this.#seekPromotion(p).catch(() => undefined)
     if (connection && isOverloaded(err)) p.node.answered(connection)
     else if (connection && isUnreachable(err) && !answers) p.node.suspect(connection, 'silent')
     if (err instanceof errors.RequestOutsideWindowError) {
@@ -329,6 +352,23 @@ export class Caller {
     if (v.silent && !busy) pool.avoid(p.node)
     if (!busy && !v.pauseMs) (p.failures ??= new Map<Node, number>()).set(p.node, (p.failures.get(p.node) ?? 0) + 1)
     return Boolean(v.retry) && !(v.likelyToRecur && ++p.recurring >= 3)
+  }
+
+  /**
+   * Asks the next endpoint for the tenant's generation, because the primary has lost its standby, which may have been promoted.
+   * It sends a read, so that a silent site leaves no write in doubt.
+   */
+  async #seekPromotion({ node: primary, authorization }: Progress): Promise<void> {
+    const { nodes } = this.pool, now = performance.now(), deadline = now + this.settings.attemptTimeoutMs
+    if (now < this.#seekAt) return
+    this.#seekAt = now + seekGapMs
+    if (nodes[++this.#sought % nodes.length] === primary) this.#sought++
+    const node = nodes[this.#sought % nodes.length]
+    if (!node || node === primary) return
+    const attempt = { node, authorization, deadline, signal: undefined, callDeadline: deadline, alone: false }
+    if (!node.available()) await share(attempt, node.connect())
+    const connection = node.available()
+    if (connection) await invoke({ ...attempt, connection }, KV.method.locate, create(KV.method.locate.input, { limit: 1 }), false)
   }
 
   /** Reports whether the node's cluster does not serve the tenant, and another endpoint may. */

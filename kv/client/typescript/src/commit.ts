@@ -1,6 +1,6 @@
 import { create } from '@bufbuild/protobuf'
 import * as args from './args.js'
-import type { Caller } from './caller.js'
+import type { Caller, CallStart } from './caller.js'
 import { AmbiguousError, invalid } from './errors.js'
 import * as pb from './gen/vipkv/v1/kv_pb.js'
 import { rangeOf, type Span, spanChecks } from './reads.js'
@@ -58,12 +58,14 @@ export class UnresolvedError extends AmbiguousError {
 }
 
 /** @internal */
-export async function sendCommit(caller: Caller, request: pb.CommitRequest, signal: AbortSignal | undefined, resumed = false): Promise<Committed> {
+export async function sendCommit(
+  caller: Caller, request: pb.CommitRequest, signal: AbortSignal | undefined, resumed = false, start?: CallStart,
+): Promise<Committed> {
   // An attempt that times out is aborted, so without more time a large commit might never finish.
   const bytes = request.mutations.reduce((sum, m) => sum + m.key.length + m.value.length, 0)
   const extraMs = 1000 * ((bytes >> 20) + (request.mutations.length >> 12))
   try {
-    const { version, duplicate, appended } = await caller.call(pb.KV.method.commit, request, { signal, extraMs, resumed })
+    const { version, duplicate, appended } = await caller.call(pb.KV.method.commit, request, { signal, extraMs, resumed, start })
     return { version, duplicate, appended: appended.map(appendedOf) }
   } catch (err) {
     throw err instanceof AmbiguousError ? new UnresolvedError(err, (next) => sendCommit(caller, request, next, true)) : err

@@ -2,7 +2,7 @@
 // cursor only one can take effect, so it is safe to load the cursor and go on after any unknown outcome. The cursor has
 // the same format in all SDKs.
 import * as args from './args.js'
-import type { Caller } from './caller.js'
+import type { Caller, CallStart } from './caller.js'
 import { type AnyChange, type ChangesOptions, type ChangesPage, readChanges, type WithAnnotations } from './changes.js'
 import { actionOf, BatchError, deadLetter, type FailurePolicy, pauseOf, policyOf, refusesEveryBatch, refusesWrites } from './consume-failure.js'
 import * as errors from './errors.js'
@@ -76,6 +76,8 @@ export abstract class Consumer<T> {
   #renewAt = 0
   #warnedUnregistered = false
   #branch = ''
+  /** The tenant's when the cursor was loaded. No batch is from an earlier one. */
+  #generation = 0n
   /** The limit while the consumer looks for the change that fails; 0 if it does not. */
   #narrowedTo = 0
 
@@ -134,6 +136,7 @@ export abstract class Consumer<T> {
     this.version = item?.version ?? 0n
     this.position = this.#saved = item?.value
     this.savedAt = undefined
+    this.#generation = this.caller.startCall().generation
   }
 
   protected changes(options: ChangesOptions): Promise<WithAnnotations<ChangesPage>> {
@@ -189,7 +192,7 @@ export abstract class Consumer<T> {
    * batch, it leaves the cursor. `check` runs last in each transaction.
    */
   protected async deliver(position: Buffer, batch: T[], changes: AnyChange[], check?: () => Promise<void>): Promise<void> {
-    const policy = this.o.onFailure
+    const policy = this.o.onFailure, start = this.caller.startCall()
     for (let attempts = 1; ; attempts++) {
       let failure: BatchError
       try {
@@ -200,7 +203,7 @@ export abstract class Consumer<T> {
             throw new HandlerFailure('', { cause })
           }
           await check?.()
-        })
+        }, start)
         this.#widen()
         return
       } catch (thrown) {
@@ -210,7 +213,7 @@ export abstract class Consumer<T> {
         if (own ? isTransient(cause) || refusesEveryBatch(cause) : !refusesWrites(cause)) throw thrown
         failure = new BatchError(changes, attempts, actionOf(policy, attempts, changes.length, this.#narrowedTo > 0), cause)
       }
-      if (failure.action !== 'retry') return this.#giveUp(failure, position, check)
+      if (failure.action !== 'retry') return this.#giveUp(failure, position, start, check)
       this.#report(failure)
       await this.caller.pool.sleep(pauseOf(policy, attempts), this.o.signal)
       if (performance.now() >= this.#renewAt) await this.register()
@@ -218,7 +221,7 @@ export abstract class Consumer<T> {
   }
 
   /** Carries out an action other than 'retry'. */
-  async #giveUp(failure: BatchError, position: Buffer, check: (() => Promise<void>) | undefined): Promise<void> {
+  async #giveUp(failure: BatchError, position: Buffer, start: CallStart, check: (() => Promise<void>) | undefined): Promise<void> {
     const { action, allChanges: changes } = failure, stream = this.o.onFailure?.deadLetter
     if (action === 'stop') throw failure
     if (action === 'split') {
@@ -227,7 +230,7 @@ export abstract class Consumer<T> {
       await this.commit(position, async (tx) => {
         if (stream) tx.append(stream, changes.flatMap((change) => deadLetter(this.cursor, change, failure)))
         await check?.()
-      })
+      }, start)
       this.#widen()
     }
     this.#report(failure)
@@ -244,9 +247,11 @@ export abstract class Consumer<T> {
   }
 
   /** Saves a position together with the writes of `effects`, if the cursor is unchanged. */
-  protected async commit(position: Buffer, effects?: (tx: Tx) => Promise<void>): Promise<void> {
+  protected async commit(position: Buffer, effects?: (tx: Tx) => Promise<void>, start = this.caller.startCall()): Promise<void> {
     const { version } = await runTxn(this.caller, async (tx) => {
       if (((await tx.get(this.cursor))?.version ?? 0n) !== this.version) throw new CursorMoved()
+      if (this.caller.startCall().generation !== this.#generation) throw new StartOver()
+      tx.positionFrom = start
       await effects?.(tx)
       tx.put(this.cursor, position)
       if (this.registered) tx.cursor = this.cursor

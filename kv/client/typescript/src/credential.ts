@@ -35,6 +35,11 @@ export class Bearer {
     return this.#authority
   }
 
+  /** The header of the newest credential, valid or not; empty before the first one. */
+  get lastHeader(): string {
+    return this.#header
+  }
+
   /** Returns the header "authorization", at once unless there is no valid credential. */
   header(): string | Promise<string> {
     const source = this.#source

@@ -1,6 +1,6 @@
 import { create } from '@bufbuild/protobuf'
 import * as args from './args.js'
-import type { Caller } from './caller.js'
+import type { Caller, CallStart } from './caller.js'
 import { type Committed, sendCommit } from './commit.js'
 import { ConditionFailedError, invalid, NotNumberError, ThrottledError } from './errors.js'
 import * as pb from './gen/vipkv/v1/kv_pb.js'
@@ -53,6 +53,8 @@ export class Tx {
   #ended = false
   /** @internal The key that holds a registered consumer's position. */
   cursor: Buffer | undefined
+  /** @internal When a consumer got the position that it saves. */
+  positionFrom: CallStart | undefined
 
   /** @internal */
   constructor(caller: Caller, signal: AbortSignal | undefined, turn: TxnTurn) {
@@ -151,8 +153,8 @@ export class Tx {
       appends: [...this.#appends].map(([stream, records]) => ({ stream: Buffer.from(stream), records })),
       conditions: [...this.#versions.values()],
       unchanged: cover([...this.#scanned.keys()]).map((range) => ({ ...range, since: this.#at })),
-      cursor: this.cursor, requestId: {}, turnOwner: this.#turn.owner,
-    }), this.#signal)
+      cursor: this.cursor, requestId: {}, turnOwner: this.#turn.owner, savesPosition: Boolean(this.positionFrom),
+    }), this.#signal, false, this.positionFrom)
   }
 
   /** @internal Returns what the next run should lock. */

@@ -45,8 +45,8 @@ const calls = {
   mark_read: (db) => db.conversations.markRead('s', 'u', 1),
 }
 
-function statusOf(name) {
-  const { code, detail } = table.errors[name], metadata = new grpc.Metadata()
+function statusOf(name, { code, detail } = table.errors[name]) {
+  const metadata = new grpc.Metadata()
   if (detail) {
     const { ErrorDetailSchema } = stubs('errors'), { StatusSchema } = stubs('status')
     const details = [{ typeUrl: 'type.googleapis.com/vipkv.v1.ErrorDetail', value: toBinary(ErrorDetailSchema, fromJson(ErrorDetailSchema, detail)) }]
@@ -90,4 +90,30 @@ test(`the ${table.cases.length} shared retry cases`, async (t) => {
     assert.equal(err.code, grpc.status[code])
     for (const kind of Object.keys(detail)) assert.equal(err.constructor, vipkv[`${kind[0].toUpperCase()}${kind.slice(1)}Error`])
   }))
+})
+
+test('a call leaves a cut-off primary, with what it knew at its start', async (t) => {
+  const generations = [1, 0], ids = [], same = (bytes) => bytes
+  const endpoints = await Promise.all(generations.map(async (_, site) => {
+    const server = new grpc.Server()
+    for (const name of ['KV/Get', 'KV/Locate', 'Streams/Redact']) {
+      server.register(`/vipkv.v1.${name}`, (call, answer) => {
+        if (generations[site] === 0) return answer(statusOf('standby', { code: 9, detail: { notPrimary: { generation: 1 } } }))
+        if (name === 'Streams/Redact') {
+          if (site === 0) return answer(statusOf('behind', { code: 8, detail: { throttled: { standbyBehind: true, retryAfterMs: 50 } } }))
+          ids.push(fromBinary(stubs('streams').RedactRequestSchema, call.request).requestId)
+        }
+        call.sendMetadata(grpc.Metadata.fromHttp2Headers({ 'vipkv-generation': String(generations[site]) }))
+        answer(null, Buffer.alloc(0))
+      }, same, same, 'unary')
+    }
+    t.after(() => server.forceShutdown())
+    return `127.0.0.1:${await promisify(server.bindAsync).call(server, '127.0.0.1:0', grpc.ServerCredentials.createInsecure())}`
+  }))
+  const db = open(t, { endpoints, credential: 'root', plaintext: true, attemptTimeoutMs: patienceMs })
+  await db.get('k')
+  generations[1] = 3
+  for (const seq of [1, 2]) await db.streams.redact('s', seq)
+  assert.deepEqual(ids.map((id) => id.generation), [1n, 3n])
+  assert.ok(ids[0].callMs > 1)
 })

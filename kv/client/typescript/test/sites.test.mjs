@@ -48,13 +48,16 @@ test('calls, transactions, watches, devices and consumers follow switches and a 
   await run(`tenant credential revoke local ${local.credential.split('_')[1]} --context east`)
   await until('no site knows the revoked credential', () => unpaired.get('k').then(() => false, (err) => err instanceof UnauthenticatedError))
 
-  const { version } = await db.put('k', 'v')
+  const idle = open(t, { endpoints, credential }), { version } = await idle.put('k', 'v')
   await until('west has caught up', async () => BigInt((await run('standby status --on west')).tenants[0].position_text) >= version)
   await run('demo stop 1 --context east')
   await Promise.all([run('standby promote demo --on west --accept-loss'), send()])
   await converge()
   await until('the watch has ended', () => ended.length > 0)
   assert.deepEqual(ended, ['watch: GapError'])
+  const { lastSeq } = await db.streams.append('log', 'new')
+  await assert.rejects(idle.streams.redact('log', lastSeq), /given the number to another record/) // it knew only east
+  for (const client of [idle, db]) await client.streams.redact('log', lastSeq)
 
   // East returns while west is away, and an operator lets it serve. Only new clients are deceived.
   await run('demo stop 1 --context west')

@@ -11,7 +11,7 @@ import random
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
+from typing import Generic, NamedTuple, TypeVar
 
 from google.protobuf.message import Message
 
@@ -40,6 +40,17 @@ _BACKOFF_MAX_SECONDS = 0.5
 _STANDBY_PAUSE_MAX_SECONDS = 0.1  # after a standby's refusal, so that a switch is noticed soon
 _UNKNOWN_FAILURES = 1 << 20  # counted for a node that does not know the credential, so it is tried last
 _RECHECK_REFUSALS = 8  # refusals by a standby after which such nodes are tried again
+_SEEK_GAP_SECONDS = 0.5  # the least time between two questions of _seek_promotion
+
+
+class CallStart(NamedTuple):
+    """What the client knew when the application made a call.
+
+    By it, a node tells whether the call's numbers may be from before a promotion, a recovery or a replacement.
+    """
+
+    at: float
+    generation: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +70,7 @@ class Call(Generic[T]):
     waits: bool = False  # the node may wait for something to happen before it answers
     gated: bool = True  # it takes a place in a node's window, unlike a call that waits, starts a watch or keeps work alive
     maybe_done: bool = False
+    start: CallStart | None = None  # default: now
     size: int = 0  # of the request, if it is a write
 
     began: float = field(default_factory=time.monotonic)
@@ -88,6 +100,16 @@ class Call(Generic[T]):
             half = (deadline - time.monotonic()) / 2
             self._send_by = deadline - (half if self.size > _LARGE_REQUEST_BYTES else min(half, _SEND_MARGIN_SECONDS))
         return self._send_by
+
+    def stamp(self, pool: Pool) -> None:
+        """Complete the request id for an attempt. One that the call has not made may be that of an earlier call, of unknown age."""
+        if self.id is None:
+            return
+        now = time.monotonic()
+        if not self.id.id:
+            self.id.id, self.own_id = pool.clock.new_id(now - self.began), True
+        age = now - (self.start.at if self.start else self.began)
+        self.id.call_ms = 1 + min(int(age * 1000), 1 << 31) if self.own_id else 0
 
     def next_pause(self, err: Exception) -> float:
         if self.at_once:
@@ -136,11 +158,15 @@ class Caller:
         self.follow_starts = asyncio.Semaphore(32)
         self.follow_turns = asyncio.Semaphore(32)
         self._settings = settings
+        self._seek_at, self._sought = 0.0, random.randrange(1024)
         self._bearer = Bearer(credential, pinned=not pool.plaintext and not pool.ca)
         self._root = root or self._bearer  # the credential given to `connect`, which decides what cluster the pool trusts
 
     def with_credential(self, credential: Credential) -> "Caller":
         return Caller(self.pool, self._settings, credential, self._root)
+
+    def start_call(self) -> CallStart:
+        return CallStart(time.monotonic(), self.pool.primaries.of(self._bearer.header).generation)
 
     async def read(self, method: Method[M], request: Message, wait_ms: int = 0, *, gated: bool = True) -> M:
         """Make a call that can be repeated at will."""
@@ -152,7 +178,9 @@ class Caller:
         patience = Patience(time.monotonic() + self._settings.timeout + extra, self._settings.attempt_timeout)
         return await self.run(Call(send, extra=extra, waits=wait_ms > 0, gated=gated and wait_ms <= 0))
 
-    async def write(self, method: Method[M], request: Message, *, extra: float = 0, resumed: bool = False) -> M:
+    async def write(
+        self, method: Method[M], request: Message, *, extra: float = 0, resumed: bool = False, start: CallStart | None = None
+    ) -> M:
         """Make a call that changes data. `resumed` means that an earlier call has sent the request, with an unknown outcome."""
         request_id = getattr(getattr(request, "append", request), "request_id", None)
         response = await self.run(
@@ -162,6 +190,7 @@ class Caller:
                 id=request_id,
                 extra=extra,
                 maybe_done=resumed,
+                start=start,
             )
         )
         if not getattr(response, "duplicate", True) and not isinstance(response, kv_pb2.NumberResponse):  # those may be old
@@ -172,6 +201,8 @@ class Caller:
         """Make attempts until one succeeds, one fails for good, or the time is up."""
         self.pool.check_loop()
         deadline = time.monotonic() + self._settings.timeout + call.extra
+        if call.id is not None and not call.maybe_done:
+            call.id.generation = (call.start or self.start_call()).generation
         call.size = 0 if call.write is None else call.write.ByteSize()
         while True:
             try:
@@ -224,8 +255,7 @@ class Caller:
                     needs_time = False
                 else:
                     break
-            if call.id is not None and not call.id.id:
-                call.id.id, call.own_id = pool.clock.new_id(time.monotonic() - call.began), True
+            call.stamp(pool)
             connection.uploads += (upload := call.size if call.size > _LARGE_REQUEST_BYTES else 0)
             shared = min(connection.uploads / _UPLOAD_BYTES_PER_SECOND, (deadline - now) / 2)  # the other half is for another node
             limit += max(shared, call.size / _UPLOAD_BYTES_PER_SECOND if len(pool.nodes) == 1 else 0)
@@ -357,6 +387,23 @@ class Caller:
             node.answered(call.connection)
         if call.connection and other_site and not call.at_once:  # no other endpoint has served the call either
             node.suspect(call.connection, "standby")
+        if isinstance(err, errors.ThrottledError) and err.standby_behind and time.monotonic() >= self._seek_at:
+            self._seek_at = time.monotonic() + _SEEK_GAP_SECONDS
+            self.pool.spawn(self._seek_promotion(node, call.authorization))
+
+    async def _seek_promotion(self, primary: Node, header: str) -> None:
+        """Ask the next endpoint for the tenant's generation, because the primary has lost its standby, which may have been promoted.
+
+        It sends a read, so that a silent site leaves no write in doubt.
+        """
+        nodes, deadline = self.pool.nodes, time.monotonic() + self._settings.attempt_timeout
+        self._sought += 2 if nodes[(self._sought + 1) % len(nodes)] is primary else 1
+        if (node := nodes[self._sought % len(nodes)]) is primary:
+            return
+        if not node.available():
+            await self.pool.share(node.connect(), deadline)
+        if connection := node.available():
+            await connection.call(LOCATE, kv_pb2.LocateRequest(limit=1), header, deadline)
 
     def _tries_other_site(self, call: Call[T], node: Node, err: Exception) -> bool:
         """Report whether the node's cluster does not serve the tenant, and another endpoint may."""

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import Any, NoReturn
 
 from vipkv import errors
-from vipkv._caller import Caller
+from vipkv._caller import Caller, CallStart
 from vipkv._changes import Batch, Change, read_changes
 from vipkv._failure import REFUSALS_OF_EVERY_BATCH, REFUSALS_OF_WRITES, BatchError, FailurePolicy, batch_error, dead_letter
 from vipkv._keys import Keys
@@ -84,6 +84,7 @@ class Consumer(ABC):
         self._renew_at = -math.inf
         self._warned_unregistered = False
         self._branch = ""
+        self._generation = 0  # the tenant's when the cursor was loaded; no batch is from an earlier one
         self._narrowed_to = 0  # the limit while the consumer looks for the change that fails; 0 if it does not
 
     @abstractmethod
@@ -128,6 +129,7 @@ class Consumer(ABC):
             raise invalid("cursor", "holds an empty value")
         self.version, self._saved = (item.version, item.value) if item else (0, b"")
         self.position, self.saved_at = self._saved, -math.inf
+        self._generation = self.caller.start_call().generation
 
     async def changes(self, **fields: Any) -> Batch:
         try:
@@ -201,10 +203,10 @@ class Consumer(ABC):
                 self._failure = err
                 raise
 
-        policy = self.options.on_failure
+        policy, start = self.options.on_failure, self.caller.start_call()
         for attempts in itertools.count(1):
             try:
-                await self.commit(position, handle, check)
+                await self.commit(position, handle, check, start)
                 self._widen()
                 return
             except Exception as err:
@@ -218,14 +220,14 @@ class Consumer(ABC):
                     raise
                 failure = batch_error(changes, attempts, policy._action(attempts, len(changes), self._narrowed_to > 0), err)
             if failure.action != "retry":
-                await self._give_up(policy, failure, position, check)
+                await self._give_up(policy, failure, position, check, start)
                 return
             await self._report(policy, failure)
             await self.caller.pool.sleep(policy._pause_seconds(attempts))
             if time.monotonic() >= self._renew_at:
                 await self.register()
 
-    async def _give_up(self, policy: FailurePolicy, failure: BatchError, position: bytes, check: Check) -> None:
+    async def _give_up(self, policy: FailurePolicy, failure: BatchError, position: bytes, check: Check, start: CallStart) -> None:
         """Carry out an action other than "retry"."""
 
         async def pass_over(tx: AsyncTx) -> None:
@@ -237,7 +239,7 @@ class Consumer(ABC):
         if failure.action == "split":
             self._narrowed_to = len(failure.changes) // 2
         else:
-            await self.commit(position, pass_over, check)
+            await self.commit(position, pass_over, check, start)
             self._widen()
         await self._report(policy, failure)
 
@@ -251,14 +253,23 @@ class Consumer(ABC):
         else:
             _log.warning("the consumer %r: %s", self.options.cursor, failure, exc_info=failure.__cause__)
 
-    async def commit(self, position: bytes, effects: Callable[[AsyncTx], Awaitable[None]] | None = None, check: Check = None) -> None:
+    async def commit(
+        self,
+        position: bytes,
+        effects: Callable[[AsyncTx], Awaitable[None]] | None = None,
+        check: Check = None,
+        start: CallStart | None = None,
+    ) -> None:
         """Save a position together with the writes of `effects`, if the cursor is unchanged. `check` runs last."""
-        cursor = self.options.cursor
+        cursor, start = self.options.cursor, start or self.caller.start_call()
 
         async def transaction(tx: AsyncTx) -> None:
             item = await tx.get(cursor)
             if (item.version if item else 0) != self.version:
                 raise _CursorMovedError
+            if self.caller.start_call().generation != self._generation:
+                raise StartOverError
+            tx._position_from = start
             if effects:
                 await effects(tx)
             if check:

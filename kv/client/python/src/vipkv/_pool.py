@@ -128,6 +128,8 @@ class Connection:
             if generation := generation_in(await call.initial_metadata()):
                 self._served(header, generation)
         except grpc.aio.AioRpcError as err:
+            if generation := generation_in(err.initial_metadata()):
+                self._served(header, generation)
             raise from_rpc(err) from None
         except (asyncio.CancelledError, grpc.aio.UsageError):
             task = asyncio.current_task()

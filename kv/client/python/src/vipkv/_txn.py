@@ -12,7 +12,7 @@ from typing import Generic, NamedTuple, TypeVar
 from vipkv import _args as args
 from vipkv import errors
 from vipkv._args import Data, Duration
-from vipkv._caller import Caller
+from vipkv._caller import Caller, CallStart
 from vipkv._pool import Method
 from vipkv._status import invalid, with_fields
 from vipkv._txn_turn import TxnTurn
@@ -60,11 +60,11 @@ async def _fetch_page(caller: Caller, keys: list[bytes], at: int, turn: TxnTurn 
             keys = keys[: len(keys) // 2]
 
 
-async def send_commit(caller: Caller, request: kv_pb2.CommitRequest, resumed: bool = False) -> Committed:
+async def send_commit(caller: Caller, request: kv_pb2.CommitRequest, resumed: bool = False, start: CallStart | None = None) -> Committed:
     # An attempt that times out is aborted, so without more time a large commit might never finish.
     extra = (request.ByteSize() >> 20) + (len(request.mutations) >> 12)
     try:
-        answer = await caller.write(_COMMIT, request, extra=extra, resumed=resumed)
+        answer = await caller.write(_COMMIT, request, extra=extra, resumed=resumed, start=start)
     except errors.AmbiguousError as err:
         raise with_fields(errors.UnresolvedError(*err.args), _again=lambda: send_commit(caller, request, True)) from err.__cause__
     return Committed(answer.version, answer.duplicate, [Appended._of(a) for a in answer.appended])
@@ -152,6 +152,7 @@ class AsyncTx:
         self._pending: dict[bytes, _Pending] = {}
         self._appends: dict[bytes, list[streams_pb2.Record]] = {}
         self._cursor = b""  # the key that holds a registered consumer's position
+        self._position_from: CallStart | None = None  # when a consumer got the position that it saves
         self._ended = False
 
     async def get(self, key: Data) -> Item | None:
@@ -310,9 +311,10 @@ class AsyncTx:
             conditions=[kv_pb2.Condition(key=key, version=version) for key, version in self._versions.items()],
             unchanged=[kv_pb2.Unchanged(start=start, end=end, since=self._at) for start, end in _cover(self._scanned.values())],
             cursor=self._cursor,
+            saves_position=self._position_from is not None,
             turn_owner=self._turn.owner if self._turn.held else None,
         )
-        return await send_commit(self._caller, request)
+        return await send_commit(self._caller, request, start=self._position_from)
 
 
 def _cover(spans: Iterable[tuple[bytes, bytes]]) -> list[tuple[bytes, bytes]]:
