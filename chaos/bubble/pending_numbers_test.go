@@ -32,6 +32,7 @@ func openBarred(t *testing.T, o client.Options, credential string, barred []stri
 }
 
 func sendFirst(t *testing.T, c *client.Client) client.Sent {
+	sure(c.Append(t.Context(), "room", []client.Record{{}}, client.AppendOptions{}))(t)
 	sure(c.SetMembers(t.Context(), "room", client.MemberChanges{Set: []client.Member{{User: "ada"}}}))(t)
 	return sure(c.Send(t.Context(), "room", "ada", client.Record{Body: []byte("text")}, client.SendOptions{}))(t)
 }
@@ -141,7 +142,7 @@ func TestRestoredCopiesBeginOneBranch(t *testing.T) {
 		r := sure(w.RestoreStopped([]bubble.Dirs{w.copyOf(1), w.copyOf(2), w.copyOf(3)}))(t)
 		defer func() { must(t, errors.Join(r.Close(), w.Close())) }()
 		c, lift := openBarred(t, w.ClientOptions(), credential, r.ClientOptions().Endpoints)
-		expectRefusals := beginCallsOn(t, c, client.Sent{Seq: 1, Version: kept.Version})
+		expectRefusals := beginCallsOn(t, c, client.Sent{Seq: 2, Version: kept.Version})
 		must(t, errors.Join(r.Start(1), r.Start(2)))
 		time.Sleep(3 * time.Second) // until the certificates have the new addresses
 		fresh := sure(r.Open(credential))(t)
