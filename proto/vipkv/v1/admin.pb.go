@@ -1691,6 +1691,7 @@ type Node struct {
 	DiskFreeBytes      uint64                 `protobuf:"varint,51,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
 	DiskBytes          uint64                 `protobuf:"varint,52,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"` // 0: unknown
 	Overload           *Overload              `protobuf:"bytes,53,opt,name=overload,proto3" json:"overload,omitempty"`                     // set while it is live and sheds load
+	Scrub              *WorkProgress          `protobuf:"bytes,60,opt,name=scrub,proto3" json:"scrub,omitempty"`                           // set while it is live and verifies the checksums of its tables
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1889,6 +1890,13 @@ func (x *Node) GetDiskBytes() uint64 {
 func (x *Node) GetOverload() *Overload {
 	if x != nil {
 		return x.Overload
+	}
+	return nil
+}
+
+func (x *Node) GetScrub() *WorkProgress {
+	if x != nil {
+		return x.Scrub
 	}
 	return nil
 }
@@ -3331,7 +3339,7 @@ var File_vipkv_v1_admin_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x16vipkv/v1/custody.proto\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/overview.proto\x1a\x15vipkv/v1/origin.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/standby.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\x1a\x14vipkv/v1/watch.proto\"\xea\x03\n" +
+	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x16vipkv/v1/custody.proto\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/overview.proto\x1a\x15vipkv/v1/origin.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/progress.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/standby.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\x1a\x14vipkv/v1/watch.proto\"\xea\x03\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -3429,7 +3437,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x04keys\x18\x01 \x03(\v2\x15.vipkv.v1.RootKeyInfoR\x04keys\"(\n" +
 	"\x16ActivateRootKeyRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x19\n" +
-	"\x17ActivateRootKeyResponse\"\xc5\a\n" +
+	"\x17ActivateRootKeyResponse\"\xf3\a\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x0eclient_address\x18\x02 \x01(\tR\rclientAddress\x12!\n" +
@@ -3457,7 +3465,8 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x0fdisk_free_bytes\x183 \x01(\x04R\rdiskFreeBytes\x12\x1d\n" +
 	"\n" +
 	"disk_bytes\x184 \x01(\x04R\tdiskBytes\x12.\n" +
-	"\boverload\x185 \x01(\v2\x12.vipkv.v1.OverloadR\boverload\x1a;\n" +
+	"\boverload\x185 \x01(\v2\x12.vipkv.v1.OverloadR\boverload\x12,\n" +
+	"\x05scrub\x18< \x01(\v2\x16.vipkv.v1.WorkProgressR\x05scrub\x1a;\n" +
 	"\rLocalityEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a7\n" +
@@ -3735,80 +3744,81 @@ var file_vipkv_v1_admin_proto_goTypes = []any{
 	(*Succession)(nil),                     // 61: vipkv.v1.Succession
 	(PairRole)(0),                          // 62: vipkv.v1.PairRole
 	(*Overload)(nil),                       // 63: vipkv.v1.Overload
-	(*Problem)(nil),                        // 64: vipkv.v1.Problem
-	(*Survival)(nil),                       // 65: vipkv.v1.Survival
-	(*ClusterAncestor)(nil),                // 66: vipkv.v1.ClusterAncestor
-	(*StandbySummary)(nil),                 // 67: vipkv.v1.StandbySummary
-	(*CreateTenantUnderRequest)(nil),       // 68: vipkv.v1.CreateTenantUnderRequest
-	(*GetTenantKeysRequest)(nil),           // 69: vipkv.v1.GetTenantKeysRequest
-	(*RotateTenantKeysRequest)(nil),        // 70: vipkv.v1.RotateTenantKeysRequest
-	(*ShredTenantRequest)(nil),             // 71: vipkv.v1.ShredTenantRequest
-	(*CreateLimitedCredentialRequest)(nil), // 72: vipkv.v1.CreateLimitedCredentialRequest
-	(*SetRoleRequest)(nil),                 // 73: vipkv.v1.SetRoleRequest
-	(*GetRoleRequest)(nil),                 // 74: vipkv.v1.GetRoleRequest
-	(*ListRolesRequest)(nil),               // 75: vipkv.v1.ListRolesRequest
-	(*DeleteRoleRequest)(nil),              // 76: vipkv.v1.DeleteRoleRequest
-	(*AddTokenKeyRequest)(nil),             // 77: vipkv.v1.AddTokenKeyRequest
-	(*ListTokenKeysRequest)(nil),           // 78: vipkv.v1.ListTokenKeysRequest
-	(*RevokeTokenKeyRequest)(nil),          // 79: vipkv.v1.RevokeTokenKeyRequest
-	(*SetQuotaRequest)(nil),                // 80: vipkv.v1.SetQuotaRequest
-	(*GetQuotaRequest)(nil),                // 81: vipkv.v1.GetQuotaRequest
-	(*TopTenantsRequest)(nil),              // 82: vipkv.v1.TopTenantsRequest
-	(*ListTenantUseRequest)(nil),           // 83: vipkv.v1.ListTenantUseRequest
-	(*ListUsageRequest)(nil),               // 84: vipkv.v1.ListUsageRequest
-	(*TenantHistory)(nil),                  // 85: vipkv.v1.TenantHistory
-	(*GetTenantHistoryRequest)(nil),        // 86: vipkv.v1.GetTenantHistoryRequest
-	(*ListTenantConsumersRequest)(nil),     // 87: vipkv.v1.ListTenantConsumersRequest
-	(*ReleaseConsumerRequest)(nil),         // 88: vipkv.v1.ReleaseConsumerRequest
-	(*TopRangesRequest)(nil),               // 89: vipkv.v1.TopRangesRequest
-	(*KeyMapRequest)(nil),                  // 90: vipkv.v1.KeyMapRequest
-	(*CapacityRequest)(nil),                // 91: vipkv.v1.CapacityRequest
-	(*VerifyRangeRequest)(nil),             // 92: vipkv.v1.VerifyRangeRequest
-	(*ListEventsRequest)(nil),              // 93: vipkv.v1.ListEventsRequest
-	(*ConfirmRecoveryRequest)(nil),         // 94: vipkv.v1.ConfirmRecoveryRequest
-	(*DecommissionNodeRequest)(nil),        // 95: vipkv.v1.DecommissionNodeRequest
-	(*GetDecommissionRequest)(nil),         // 96: vipkv.v1.GetDecommissionRequest
-	(*MarkNodeDeadRequest)(nil),            // 97: vipkv.v1.MarkNodeDeadRequest
-	(*PlaceTenantRequest)(nil),             // 98: vipkv.v1.PlaceTenantRequest
-	(*TenantPlacementRequest)(nil),         // 99: vipkv.v1.TenantPlacementRequest
-	(*PlaceSystemRangeRequest)(nil),        // 100: vipkv.v1.PlaceSystemRangeRequest
-	(*GetSystemRangePlacementRequest)(nil), // 101: vipkv.v1.GetSystemRangePlacementRequest
-	(*MoveReplicaRequest)(nil),             // 102: vipkv.v1.MoveReplicaRequest
-	(*ListOperatorsRequest)(nil),           // 103: vipkv.v1.ListOperatorsRequest
-	(*CancelOperatorRequest)(nil),          // 104: vipkv.v1.CancelOperatorRequest
-	(*UpgradeStatusRequest)(nil),           // 105: vipkv.v1.UpgradeStatusRequest
-	(*FinishUpgradeRequest)(nil),           // 106: vipkv.v1.FinishUpgradeRequest
-	(*ListSettingsRequest)(nil),            // 107: vipkv.v1.ListSettingsRequest
-	(*ChangeSettingsRequest)(nil),          // 108: vipkv.v1.ChangeSettingsRequest
-	(*TenantKeysInfo)(nil),                 // 109: vipkv.v1.TenantKeysInfo
-	(*ShredTenantResponse)(nil),            // 110: vipkv.v1.ShredTenantResponse
-	(*Role)(nil),                           // 111: vipkv.v1.Role
-	(*ListRolesResponse)(nil),              // 112: vipkv.v1.ListRolesResponse
-	(*DeleteRoleResponse)(nil),             // 113: vipkv.v1.DeleteRoleResponse
-	(*AddTokenKeyResponse)(nil),            // 114: vipkv.v1.AddTokenKeyResponse
-	(*ListTokenKeysResponse)(nil),          // 115: vipkv.v1.ListTokenKeysResponse
-	(*RevokeTokenKeyResponse)(nil),         // 116: vipkv.v1.RevokeTokenKeyResponse
-	(*Quota)(nil),                          // 117: vipkv.v1.Quota
-	(*TenantUse)(nil),                      // 118: vipkv.v1.TenantUse
-	(*TopTenantsResponse)(nil),             // 119: vipkv.v1.TopTenantsResponse
-	(*ListTenantUseResponse)(nil),          // 120: vipkv.v1.ListTenantUseResponse
-	(*ListUsageResponse)(nil),              // 121: vipkv.v1.ListUsageResponse
-	(*ListConsumersResponse)(nil),          // 122: vipkv.v1.ListConsumersResponse
-	(*ReleaseConsumerResponse)(nil),        // 123: vipkv.v1.ReleaseConsumerResponse
-	(*TopRangesResponse)(nil),              // 124: vipkv.v1.TopRangesResponse
-	(*KeyMapResponse)(nil),                 // 125: vipkv.v1.KeyMapResponse
-	(*CapacityResponse)(nil),               // 126: vipkv.v1.CapacityResponse
-	(*Verification)(nil),                   // 127: vipkv.v1.Verification
-	(*ListEventsResponse)(nil),             // 128: vipkv.v1.ListEventsResponse
-	(*ConfirmRecoveryResponse)(nil),        // 129: vipkv.v1.ConfirmRecoveryResponse
-	(*Decommission)(nil),                   // 130: vipkv.v1.Decommission
-	(*MarkNodeDeadResponse)(nil),           // 131: vipkv.v1.MarkNodeDeadResponse
-	(*TenantPlacement)(nil),                // 132: vipkv.v1.TenantPlacement
-	(*MoveReplicaResponse)(nil),            // 133: vipkv.v1.MoveReplicaResponse
-	(*ListOperatorsResponse)(nil),          // 134: vipkv.v1.ListOperatorsResponse
-	(*Operator)(nil),                       // 135: vipkv.v1.Operator
-	(*Upgrade)(nil),                        // 136: vipkv.v1.Upgrade
-	(*Settings)(nil),                       // 137: vipkv.v1.Settings
+	(*WorkProgress)(nil),                   // 64: vipkv.v1.WorkProgress
+	(*Problem)(nil),                        // 65: vipkv.v1.Problem
+	(*Survival)(nil),                       // 66: vipkv.v1.Survival
+	(*ClusterAncestor)(nil),                // 67: vipkv.v1.ClusterAncestor
+	(*StandbySummary)(nil),                 // 68: vipkv.v1.StandbySummary
+	(*CreateTenantUnderRequest)(nil),       // 69: vipkv.v1.CreateTenantUnderRequest
+	(*GetTenantKeysRequest)(nil),           // 70: vipkv.v1.GetTenantKeysRequest
+	(*RotateTenantKeysRequest)(nil),        // 71: vipkv.v1.RotateTenantKeysRequest
+	(*ShredTenantRequest)(nil),             // 72: vipkv.v1.ShredTenantRequest
+	(*CreateLimitedCredentialRequest)(nil), // 73: vipkv.v1.CreateLimitedCredentialRequest
+	(*SetRoleRequest)(nil),                 // 74: vipkv.v1.SetRoleRequest
+	(*GetRoleRequest)(nil),                 // 75: vipkv.v1.GetRoleRequest
+	(*ListRolesRequest)(nil),               // 76: vipkv.v1.ListRolesRequest
+	(*DeleteRoleRequest)(nil),              // 77: vipkv.v1.DeleteRoleRequest
+	(*AddTokenKeyRequest)(nil),             // 78: vipkv.v1.AddTokenKeyRequest
+	(*ListTokenKeysRequest)(nil),           // 79: vipkv.v1.ListTokenKeysRequest
+	(*RevokeTokenKeyRequest)(nil),          // 80: vipkv.v1.RevokeTokenKeyRequest
+	(*SetQuotaRequest)(nil),                // 81: vipkv.v1.SetQuotaRequest
+	(*GetQuotaRequest)(nil),                // 82: vipkv.v1.GetQuotaRequest
+	(*TopTenantsRequest)(nil),              // 83: vipkv.v1.TopTenantsRequest
+	(*ListTenantUseRequest)(nil),           // 84: vipkv.v1.ListTenantUseRequest
+	(*ListUsageRequest)(nil),               // 85: vipkv.v1.ListUsageRequest
+	(*TenantHistory)(nil),                  // 86: vipkv.v1.TenantHistory
+	(*GetTenantHistoryRequest)(nil),        // 87: vipkv.v1.GetTenantHistoryRequest
+	(*ListTenantConsumersRequest)(nil),     // 88: vipkv.v1.ListTenantConsumersRequest
+	(*ReleaseConsumerRequest)(nil),         // 89: vipkv.v1.ReleaseConsumerRequest
+	(*TopRangesRequest)(nil),               // 90: vipkv.v1.TopRangesRequest
+	(*KeyMapRequest)(nil),                  // 91: vipkv.v1.KeyMapRequest
+	(*CapacityRequest)(nil),                // 92: vipkv.v1.CapacityRequest
+	(*VerifyRangeRequest)(nil),             // 93: vipkv.v1.VerifyRangeRequest
+	(*ListEventsRequest)(nil),              // 94: vipkv.v1.ListEventsRequest
+	(*ConfirmRecoveryRequest)(nil),         // 95: vipkv.v1.ConfirmRecoveryRequest
+	(*DecommissionNodeRequest)(nil),        // 96: vipkv.v1.DecommissionNodeRequest
+	(*GetDecommissionRequest)(nil),         // 97: vipkv.v1.GetDecommissionRequest
+	(*MarkNodeDeadRequest)(nil),            // 98: vipkv.v1.MarkNodeDeadRequest
+	(*PlaceTenantRequest)(nil),             // 99: vipkv.v1.PlaceTenantRequest
+	(*TenantPlacementRequest)(nil),         // 100: vipkv.v1.TenantPlacementRequest
+	(*PlaceSystemRangeRequest)(nil),        // 101: vipkv.v1.PlaceSystemRangeRequest
+	(*GetSystemRangePlacementRequest)(nil), // 102: vipkv.v1.GetSystemRangePlacementRequest
+	(*MoveReplicaRequest)(nil),             // 103: vipkv.v1.MoveReplicaRequest
+	(*ListOperatorsRequest)(nil),           // 104: vipkv.v1.ListOperatorsRequest
+	(*CancelOperatorRequest)(nil),          // 105: vipkv.v1.CancelOperatorRequest
+	(*UpgradeStatusRequest)(nil),           // 106: vipkv.v1.UpgradeStatusRequest
+	(*FinishUpgradeRequest)(nil),           // 107: vipkv.v1.FinishUpgradeRequest
+	(*ListSettingsRequest)(nil),            // 108: vipkv.v1.ListSettingsRequest
+	(*ChangeSettingsRequest)(nil),          // 109: vipkv.v1.ChangeSettingsRequest
+	(*TenantKeysInfo)(nil),                 // 110: vipkv.v1.TenantKeysInfo
+	(*ShredTenantResponse)(nil),            // 111: vipkv.v1.ShredTenantResponse
+	(*Role)(nil),                           // 112: vipkv.v1.Role
+	(*ListRolesResponse)(nil),              // 113: vipkv.v1.ListRolesResponse
+	(*DeleteRoleResponse)(nil),             // 114: vipkv.v1.DeleteRoleResponse
+	(*AddTokenKeyResponse)(nil),            // 115: vipkv.v1.AddTokenKeyResponse
+	(*ListTokenKeysResponse)(nil),          // 116: vipkv.v1.ListTokenKeysResponse
+	(*RevokeTokenKeyResponse)(nil),         // 117: vipkv.v1.RevokeTokenKeyResponse
+	(*Quota)(nil),                          // 118: vipkv.v1.Quota
+	(*TenantUse)(nil),                      // 119: vipkv.v1.TenantUse
+	(*TopTenantsResponse)(nil),             // 120: vipkv.v1.TopTenantsResponse
+	(*ListTenantUseResponse)(nil),          // 121: vipkv.v1.ListTenantUseResponse
+	(*ListUsageResponse)(nil),              // 122: vipkv.v1.ListUsageResponse
+	(*ListConsumersResponse)(nil),          // 123: vipkv.v1.ListConsumersResponse
+	(*ReleaseConsumerResponse)(nil),        // 124: vipkv.v1.ReleaseConsumerResponse
+	(*TopRangesResponse)(nil),              // 125: vipkv.v1.TopRangesResponse
+	(*KeyMapResponse)(nil),                 // 126: vipkv.v1.KeyMapResponse
+	(*CapacityResponse)(nil),               // 127: vipkv.v1.CapacityResponse
+	(*Verification)(nil),                   // 128: vipkv.v1.Verification
+	(*ListEventsResponse)(nil),             // 129: vipkv.v1.ListEventsResponse
+	(*ConfirmRecoveryResponse)(nil),        // 130: vipkv.v1.ConfirmRecoveryResponse
+	(*Decommission)(nil),                   // 131: vipkv.v1.Decommission
+	(*MarkNodeDeadResponse)(nil),           // 132: vipkv.v1.MarkNodeDeadResponse
+	(*TenantPlacement)(nil),                // 133: vipkv.v1.TenantPlacement
+	(*MoveReplicaResponse)(nil),            // 134: vipkv.v1.MoveReplicaResponse
+	(*ListOperatorsResponse)(nil),          // 135: vipkv.v1.ListOperatorsResponse
+	(*Operator)(nil),                       // 136: vipkv.v1.Operator
+	(*Upgrade)(nil),                        // 137: vipkv.v1.Upgrade
+	(*Settings)(nil),                       // 138: vipkv.v1.Settings
 }
 var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	59,  // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
@@ -3826,158 +3836,159 @@ var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	1,   // 12: vipkv.v1.Node.state:type_name -> vipkv.v1.NodeState
 	58,  // 13: vipkv.v1.Node.pins:type_name -> vipkv.v1.Node.PinsEntry
 	63,  // 14: vipkv.v1.Node.overload:type_name -> vipkv.v1.Overload
-	31,  // 15: vipkv.v1.ListNodesResponse.nodes:type_name -> vipkv.v1.Node
-	2,   // 16: vipkv.v1.ReplicaInfo.role:type_name -> vipkv.v1.ReplicaRole
-	34,  // 17: vipkv.v1.RangeInfo.replicas:type_name -> vipkv.v1.ReplicaInfo
-	35,  // 18: vipkv.v1.ListRangesResponse.ranges:type_name -> vipkv.v1.RangeInfo
-	31,  // 19: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
-	64,  // 20: vipkv.v1.StatusResponse.problem_details:type_name -> vipkv.v1.Problem
-	65,  // 21: vipkv.v1.StatusResponse.survival:type_name -> vipkv.v1.Survival
-	66,  // 22: vipkv.v1.StatusResponse.ancestors:type_name -> vipkv.v1.ClusterAncestor
-	67,  // 23: vipkv.v1.StatusResponse.standby:type_name -> vipkv.v1.StandbySummary
-	7,   // 24: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
-	68,  // 25: vipkv.v1.Admin.CreateTenantUnder:input_type -> vipkv.v1.CreateTenantUnderRequest
-	69,  // 26: vipkv.v1.Admin.GetTenantKeys:input_type -> vipkv.v1.GetTenantKeysRequest
-	70,  // 27: vipkv.v1.Admin.RotateTenantKeys:input_type -> vipkv.v1.RotateTenantKeysRequest
-	71,  // 28: vipkv.v1.Admin.ShredTenant:input_type -> vipkv.v1.ShredTenantRequest
-	9,   // 29: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
-	10,  // 30: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
-	13,  // 31: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
-	15,  // 32: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
-	17,  // 33: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
-	72,  // 34: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
-	73,  // 35: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
-	74,  // 36: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
-	75,  // 37: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
-	76,  // 38: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
-	77,  // 39: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
-	78,  // 40: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
-	79,  // 41: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
-	4,   // 42: vipkv.v1.Admin.SetTenantRetention:input_type -> vipkv.v1.SetTenantRetentionRequest
-	80,  // 43: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
-	81,  // 44: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
-	82,  // 45: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
-	83,  // 46: vipkv.v1.Admin.ListTenantUse:input_type -> vipkv.v1.ListTenantUseRequest
-	84,  // 47: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
-	19,  // 48: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
-	20,  // 49: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
-	21,  // 50: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
-	85,  // 51: vipkv.v1.Admin.SetTenantHistory:input_type -> vipkv.v1.TenantHistory
-	86,  // 52: vipkv.v1.Admin.GetTenantHistory:input_type -> vipkv.v1.GetTenantHistoryRequest
-	87,  // 53: vipkv.v1.Admin.ListTenantConsumers:input_type -> vipkv.v1.ListTenantConsumersRequest
-	88,  // 54: vipkv.v1.Admin.ReleaseConsumer:input_type -> vipkv.v1.ReleaseConsumerRequest
-	27,  // 55: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
-	29,  // 56: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
-	23,  // 57: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
-	24,  // 58: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
-	25,  // 59: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
-	32,  // 60: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
-	37,  // 61: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
-	89,  // 62: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	90,  // 63: vipkv.v1.Admin.KeyMap:input_type -> vipkv.v1.KeyMapRequest
-	91,  // 64: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
-	39,  // 65: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
-	41,  // 66: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
-	43,  // 67: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
-	45,  // 68: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	92,  // 69: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
-	93,  // 70: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
-	94,  // 71: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
-	47,  // 72: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
-	49,  // 73: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	51,  // 74: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	53,  // 75: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	95,  // 76: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	96,  // 77: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	97,  // 78: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	98,  // 79: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
-	99,  // 80: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	99,  // 81: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	100, // 82: vipkv.v1.Admin.PlaceSystemRange:input_type -> vipkv.v1.PlaceSystemRangeRequest
-	101, // 83: vipkv.v1.Admin.GetSystemRangePlacement:input_type -> vipkv.v1.GetSystemRangePlacementRequest
-	36,  // 84: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
-	102, // 85: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	103, // 86: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	104, // 87: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	105, // 88: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	106, // 89: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	107, // 90: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	108, // 91: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	55,  // 92: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
-	8,   // 93: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
-	8,   // 94: vipkv.v1.Admin.CreateTenantUnder:output_type -> vipkv.v1.CreateTenantResponse
-	109, // 95: vipkv.v1.Admin.GetTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
-	109, // 96: vipkv.v1.Admin.RotateTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
-	110, // 97: vipkv.v1.Admin.ShredTenant:output_type -> vipkv.v1.ShredTenantResponse
-	3,   // 98: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
-	11,  // 99: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
-	14,  // 100: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	16,  // 101: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
-	18,  // 102: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
-	14,  // 103: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	111, // 104: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
-	111, // 105: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
-	112, // 106: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
-	113, // 107: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
-	114, // 108: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
-	115, // 109: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
-	116, // 110: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
-	5,   // 111: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
-	117, // 112: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
-	118, // 113: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
-	119, // 114: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
-	120, // 115: vipkv.v1.Admin.ListTenantUse:output_type -> vipkv.v1.ListTenantUseResponse
-	121, // 116: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
-	3,   // 117: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
-	3,   // 118: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
-	3,   // 119: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
-	85,  // 120: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
-	85,  // 121: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
-	122, // 122: vipkv.v1.Admin.ListTenantConsumers:output_type -> vipkv.v1.ListConsumersResponse
-	123, // 123: vipkv.v1.Admin.ReleaseConsumer:output_type -> vipkv.v1.ReleaseConsumerResponse
-	28,  // 124: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
-	30,  // 125: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
-	22,  // 126: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
-	22,  // 127: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
-	22,  // 128: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
-	33,  // 129: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
-	38,  // 130: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
-	124, // 131: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	125, // 132: vipkv.v1.Admin.KeyMap:output_type -> vipkv.v1.KeyMapResponse
-	126, // 133: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
-	40,  // 134: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
-	42,  // 135: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
-	44,  // 136: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
-	46,  // 137: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	127, // 138: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
-	128, // 139: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
-	129, // 140: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
-	48,  // 141: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
-	50,  // 142: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	52,  // 143: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	54,  // 144: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	130, // 145: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
-	130, // 146: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
-	131, // 147: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	132, // 148: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
-	132, // 149: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	132, // 150: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	132, // 151: vipkv.v1.Admin.PlaceSystemRange:output_type -> vipkv.v1.TenantPlacement
-	132, // 152: vipkv.v1.Admin.GetSystemRangePlacement:output_type -> vipkv.v1.TenantPlacement
-	35,  // 153: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
-	133, // 154: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	134, // 155: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	135, // 156: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
-	136, // 157: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	136, // 158: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	137, // 159: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
-	137, // 160: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
-	56,  // 161: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
-	93,  // [93:162] is the sub-list for method output_type
-	24,  // [24:93] is the sub-list for method input_type
-	24,  // [24:24] is the sub-list for extension type_name
-	24,  // [24:24] is the sub-list for extension extendee
-	0,   // [0:24] is the sub-list for field type_name
+	64,  // 15: vipkv.v1.Node.scrub:type_name -> vipkv.v1.WorkProgress
+	31,  // 16: vipkv.v1.ListNodesResponse.nodes:type_name -> vipkv.v1.Node
+	2,   // 17: vipkv.v1.ReplicaInfo.role:type_name -> vipkv.v1.ReplicaRole
+	34,  // 18: vipkv.v1.RangeInfo.replicas:type_name -> vipkv.v1.ReplicaInfo
+	35,  // 19: vipkv.v1.ListRangesResponse.ranges:type_name -> vipkv.v1.RangeInfo
+	31,  // 20: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
+	65,  // 21: vipkv.v1.StatusResponse.problem_details:type_name -> vipkv.v1.Problem
+	66,  // 22: vipkv.v1.StatusResponse.survival:type_name -> vipkv.v1.Survival
+	67,  // 23: vipkv.v1.StatusResponse.ancestors:type_name -> vipkv.v1.ClusterAncestor
+	68,  // 24: vipkv.v1.StatusResponse.standby:type_name -> vipkv.v1.StandbySummary
+	7,   // 25: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
+	69,  // 26: vipkv.v1.Admin.CreateTenantUnder:input_type -> vipkv.v1.CreateTenantUnderRequest
+	70,  // 27: vipkv.v1.Admin.GetTenantKeys:input_type -> vipkv.v1.GetTenantKeysRequest
+	71,  // 28: vipkv.v1.Admin.RotateTenantKeys:input_type -> vipkv.v1.RotateTenantKeysRequest
+	72,  // 29: vipkv.v1.Admin.ShredTenant:input_type -> vipkv.v1.ShredTenantRequest
+	9,   // 30: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
+	10,  // 31: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
+	13,  // 32: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
+	15,  // 33: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
+	17,  // 34: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
+	73,  // 35: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
+	74,  // 36: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
+	75,  // 37: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
+	76,  // 38: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
+	77,  // 39: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
+	78,  // 40: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
+	79,  // 41: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
+	80,  // 42: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
+	4,   // 43: vipkv.v1.Admin.SetTenantRetention:input_type -> vipkv.v1.SetTenantRetentionRequest
+	81,  // 44: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
+	82,  // 45: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
+	83,  // 46: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
+	84,  // 47: vipkv.v1.Admin.ListTenantUse:input_type -> vipkv.v1.ListTenantUseRequest
+	85,  // 48: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
+	19,  // 49: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
+	20,  // 50: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
+	21,  // 51: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
+	86,  // 52: vipkv.v1.Admin.SetTenantHistory:input_type -> vipkv.v1.TenantHistory
+	87,  // 53: vipkv.v1.Admin.GetTenantHistory:input_type -> vipkv.v1.GetTenantHistoryRequest
+	88,  // 54: vipkv.v1.Admin.ListTenantConsumers:input_type -> vipkv.v1.ListTenantConsumersRequest
+	89,  // 55: vipkv.v1.Admin.ReleaseConsumer:input_type -> vipkv.v1.ReleaseConsumerRequest
+	27,  // 56: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
+	29,  // 57: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
+	23,  // 58: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
+	24,  // 59: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
+	25,  // 60: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
+	32,  // 61: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
+	37,  // 62: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
+	90,  // 63: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	91,  // 64: vipkv.v1.Admin.KeyMap:input_type -> vipkv.v1.KeyMapRequest
+	92,  // 65: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
+	39,  // 66: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
+	41,  // 67: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
+	43,  // 68: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
+	45,  // 69: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	93,  // 70: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
+	94,  // 71: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
+	95,  // 72: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
+	47,  // 73: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
+	49,  // 74: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	51,  // 75: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	53,  // 76: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	96,  // 77: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	97,  // 78: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	98,  // 79: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	99,  // 80: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
+	100, // 81: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	100, // 82: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	101, // 83: vipkv.v1.Admin.PlaceSystemRange:input_type -> vipkv.v1.PlaceSystemRangeRequest
+	102, // 84: vipkv.v1.Admin.GetSystemRangePlacement:input_type -> vipkv.v1.GetSystemRangePlacementRequest
+	36,  // 85: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
+	103, // 86: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	104, // 87: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	105, // 88: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	106, // 89: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	107, // 90: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	108, // 91: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	109, // 92: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	55,  // 93: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
+	8,   // 94: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
+	8,   // 95: vipkv.v1.Admin.CreateTenantUnder:output_type -> vipkv.v1.CreateTenantResponse
+	110, // 96: vipkv.v1.Admin.GetTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
+	110, // 97: vipkv.v1.Admin.RotateTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
+	111, // 98: vipkv.v1.Admin.ShredTenant:output_type -> vipkv.v1.ShredTenantResponse
+	3,   // 99: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
+	11,  // 100: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
+	14,  // 101: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	16,  // 102: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
+	18,  // 103: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
+	14,  // 104: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	112, // 105: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
+	112, // 106: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
+	113, // 107: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
+	114, // 108: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
+	115, // 109: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
+	116, // 110: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
+	117, // 111: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
+	5,   // 112: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
+	118, // 113: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
+	119, // 114: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
+	120, // 115: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
+	121, // 116: vipkv.v1.Admin.ListTenantUse:output_type -> vipkv.v1.ListTenantUseResponse
+	122, // 117: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
+	3,   // 118: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
+	3,   // 119: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
+	3,   // 120: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
+	86,  // 121: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	86,  // 122: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	123, // 123: vipkv.v1.Admin.ListTenantConsumers:output_type -> vipkv.v1.ListConsumersResponse
+	124, // 124: vipkv.v1.Admin.ReleaseConsumer:output_type -> vipkv.v1.ReleaseConsumerResponse
+	28,  // 125: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
+	30,  // 126: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
+	22,  // 127: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
+	22,  // 128: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
+	22,  // 129: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
+	33,  // 130: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
+	38,  // 131: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
+	125, // 132: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	126, // 133: vipkv.v1.Admin.KeyMap:output_type -> vipkv.v1.KeyMapResponse
+	127, // 134: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
+	40,  // 135: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
+	42,  // 136: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
+	44,  // 137: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
+	46,  // 138: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	128, // 139: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
+	129, // 140: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
+	130, // 141: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
+	48,  // 142: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
+	50,  // 143: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	52,  // 144: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	54,  // 145: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	131, // 146: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
+	131, // 147: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
+	132, // 148: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	133, // 149: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
+	133, // 150: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	133, // 151: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	133, // 152: vipkv.v1.Admin.PlaceSystemRange:output_type -> vipkv.v1.TenantPlacement
+	133, // 153: vipkv.v1.Admin.GetSystemRangePlacement:output_type -> vipkv.v1.TenantPlacement
+	35,  // 154: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
+	134, // 155: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	135, // 156: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	136, // 157: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
+	137, // 158: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	137, // 159: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	138, // 160: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
+	138, // 161: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
+	56,  // 162: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
+	94,  // [94:163] is the sub-list for method output_type
+	25,  // [25:94] is the sub-list for method input_type
+	25,  // [25:25] is the sub-list for extension type_name
+	25,  // [25:25] is the sub-list for extension extendee
+	0,   // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_admin_proto_init() }
@@ -3994,6 +4005,7 @@ func file_vipkv_v1_admin_proto_init() {
 	file_vipkv_v1_permissions_proto_init()
 	file_vipkv_v1_quotas_proto_init()
 	file_vipkv_v1_placement_proto_init()
+	file_vipkv_v1_progress_proto_init()
 	file_vipkv_v1_settings_proto_init()
 	file_vipkv_v1_standby_proto_init()
 	file_vipkv_v1_upgrade_proto_init()

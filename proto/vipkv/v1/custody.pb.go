@@ -403,6 +403,7 @@ type KeyRotation struct {
 	Resealed      uint64                 `protobuf:"varint,4,opt,name=resealed,proto3" json:"resealed,omitempty"`                    // values, in all passes
 	PassBytes     uint64                 `protobuf:"varint,5,opt,name=pass_bytes,json=passBytes,proto3" json:"pass_bytes,omitempty"` // stored bytes that the present pass has covered
 	Problem       string                 `protobuf:"bytes,6,opt,name=problem,proto3" json:"problem,omitempty"`                       // why the last step failed; it is tried again
+	Pass          *WorkProgress          `protobuf:"bytes,60,opt,name=pass,proto3" json:"pass,omitempty"`                            // set during a pass over the data
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -477,6 +478,13 @@ func (x *KeyRotation) GetProblem() string {
 		return x.Problem
 	}
 	return ""
+}
+
+func (x *KeyRotation) GetPass() *WorkProgress {
+	if x != nil {
+		return x.Pass
+	}
+	return nil
 }
 
 type ShredTenantRequest struct {
@@ -589,7 +597,7 @@ var File_vipkv_v1_custody_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_custody_proto_rawDesc = "" +
 	"\n" +
-	"\x16vipkv/v1/custody.proto\x12\bvipkv.v1\"O\n" +
+	"\x16vipkv/v1/custody.proto\x12\bvipkv.v1\x1a\x17vipkv/v1/progress.proto\"O\n" +
 	"\x18CreateTenantUnderRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\vkey_service\x18\x02 \x01(\tR\n" +
@@ -617,7 +625,7 @@ const file_vipkv_v1_custody_proto_rawDesc = "" +
 	"\bkey_name\x18\x05 \x01(\tR\akeyName\x12\x1f\n" +
 	"\vkey_version\x18\x06 \x01(\tR\n" +
 	"keyVersion\x12%\n" +
-	"\x0einherited_from\x18\a \x01(\tR\rinheritedFrom\"\xce\x01\n" +
+	"\x0einherited_from\x18\a \x01(\tR\rinheritedFrom\"\xfa\x01\n" +
 	"\vKeyRotation\x12\x19\n" +
 	"\bdata_key\x18\x01 \x01(\rR\adataKey\x120\n" +
 	"\x05phase\x18\x02 \x01(\x0e2\x1a.vipkv.v1.KeyRotationPhaseR\x05phase\x12\x1d\n" +
@@ -626,7 +634,8 @@ const file_vipkv_v1_custody_proto_rawDesc = "" +
 	"\bresealed\x18\x04 \x01(\x04R\bresealed\x12\x1d\n" +
 	"\n" +
 	"pass_bytes\x18\x05 \x01(\x04R\tpassBytes\x12\x18\n" +
-	"\aproblem\x18\x06 \x01(\tR\aproblem\"q\n" +
+	"\aproblem\x18\x06 \x01(\tR\aproblem\x12*\n" +
+	"\x04pass\x18< \x01(\v2\x16.vipkv.v1.WorkProgressR\x04pass\"q\n" +
 	"\x12ShredTenantRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1b\n" +
 	"\ttenant_id\x18\x02 \x01(\rR\btenantId\x12&\n" +
@@ -665,16 +674,18 @@ var file_vipkv_v1_custody_proto_goTypes = []any{
 	(*KeyRotation)(nil),              // 6: vipkv.v1.KeyRotation
 	(*ShredTenantRequest)(nil),       // 7: vipkv.v1.ShredTenantRequest
 	(*ShredTenantResponse)(nil),      // 8: vipkv.v1.ShredTenantResponse
+	(*WorkProgress)(nil),             // 9: vipkv.v1.WorkProgress
 }
 var file_vipkv_v1_custody_proto_depIdxs = []int32{
 	5, // 0: vipkv.v1.TenantKeysInfo.data_keys:type_name -> vipkv.v1.DataKeyInfo
 	6, // 1: vipkv.v1.TenantKeysInfo.rotation:type_name -> vipkv.v1.KeyRotation
 	0, // 2: vipkv.v1.KeyRotation.phase:type_name -> vipkv.v1.KeyRotationPhase
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	9, // 3: vipkv.v1.KeyRotation.pass:type_name -> vipkv.v1.WorkProgress
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_custody_proto_init() }
@@ -682,6 +693,7 @@ func file_vipkv_v1_custody_proto_init() {
 	if File_vipkv_v1_custody_proto != nil {
 		return
 	}
+	file_vipkv_v1_progress_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

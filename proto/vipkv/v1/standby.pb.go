@@ -1324,6 +1324,7 @@ type PairedTenant struct {
 	Position       uint64                 `protobuf:"varint,6,opt,name=position,proto3" json:"position,omitempty"`                                      // the primary's timestamp up to which the standby has all writes; 0: unknown
 	LagMs          int64                  `protobuf:"varint,7,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`                               // the age of position
 	CopiedBytes    uint64                 `protobuf:"varint,8,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"`             // progress of the first copy
+	Copy           *WorkProgress          `protobuf:"bytes,60,opt,name=copy,proto3" json:"copy,omitempty"`                                              // set while the first copy has rows left, if their size is known
 	LostAfter      uint64                 `protobuf:"varint,9,opt,name=lost_after,json=lostAfter,proto3" json:"lost_after,omitempty"`                   // in the state DIVERGED: the old primary's writes after this timestamp are lost
 	Problem        string                 `protobuf:"bytes,10,opt,name=problem,proto3" json:"problem,omitempty"`                                        // in words: what is wrong, and what to do; empty: nothing
 	Promotable     bool                   `protobuf:"varint,40,opt,name=promotable,proto3" json:"promotable,omitempty"`                                 // a promotion of the standby would work now; false on a primary that gets no answer from it
@@ -1421,6 +1422,13 @@ func (x *PairedTenant) GetCopiedBytes() uint64 {
 	return 0
 }
 
+func (x *PairedTenant) GetCopy() *WorkProgress {
+	if x != nil {
+		return x.Copy
+	}
+	return nil
+}
+
 func (x *PairedTenant) GetLostAfter() uint64 {
 	if x != nil {
 		return x.LostAfter
@@ -1474,7 +1482,7 @@ var File_vipkv_v1_standby_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_standby_proto_rawDesc = "" +
 	"\n" +
-	"\x16vipkv/v1/standby.proto\x12\bvipkv.v1\"\x10\n" +
+	"\x16vipkv/v1/standby.proto\x12\bvipkv.v1\x1a\x17vipkv/v1/progress.proto\"\x10\n" +
 	"\x0eGetSiteRequest\"\xa8\x02\n" +
 	"\x04Site\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
@@ -1563,7 +1571,7 @@ const file_vipkv_v1_standby_proto_rawDesc = "" +
 	"\x10peer_unprotected\x18\x05 \x01(\v2\x15.vipkv.v1.TenantNamesR\x0fpeerUnprotected\"9\n" +
 	"\vTenantNames\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x14\n" +
-	"\x05count\x18\x02 \x01(\rR\x05count\"\xe9\x03\n" +
+	"\x05count\x18\x02 \x01(\rR\x05count\"\x95\x04\n" +
 	"\fPairedTenant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12&\n" +
@@ -1574,7 +1582,8 @@ const file_vipkv_v1_standby_proto_rawDesc = "" +
 	"generation\x12\x1a\n" +
 	"\bposition\x18\x06 \x01(\x04R\bposition\x12\x15\n" +
 	"\x06lag_ms\x18\a \x01(\x03R\x05lagMs\x12!\n" +
-	"\fcopied_bytes\x18\b \x01(\x04R\vcopiedBytes\x12\x1d\n" +
+	"\fcopied_bytes\x18\b \x01(\x04R\vcopiedBytes\x12*\n" +
+	"\x04copy\x18< \x01(\v2\x16.vipkv.v1.WorkProgressR\x04copy\x12\x1d\n" +
 	"\n" +
 	"lost_after\x18\t \x01(\x04R\tlostAfter\x12\x18\n" +
 	"\aproblem\x18\n" +
@@ -1653,6 +1662,7 @@ var file_vipkv_v1_standby_proto_goTypes = []any{
 	(*TenantNames)(nil),             // 20: vipkv.v1.TenantNames
 	(*PairedTenant)(nil),            // 21: vipkv.v1.PairedTenant
 	nil,                             // 22: vipkv.v1.AddStandbyRequest.RequireEntry
+	(*WorkProgress)(nil),            // 23: vipkv.v1.WorkProgress
 }
 var file_vipkv_v1_standby_proto_depIdxs = []int32{
 	3,  // 0: vipkv.v1.PairRequest.peer:type_name -> vipkv.v1.Site
@@ -1671,33 +1681,34 @@ var file_vipkv_v1_standby_proto_depIdxs = []int32{
 	20, // 13: vipkv.v1.StandbyReadiness.peer_unprotected:type_name -> vipkv.v1.TenantNames
 	0,  // 14: vipkv.v1.PairedTenant.role:type_name -> vipkv.v1.PairRole
 	1,  // 15: vipkv.v1.PairedTenant.state:type_name -> vipkv.v1.PairState
-	2,  // 16: vipkv.v1.Standby.GetSite:input_type -> vipkv.v1.GetSiteRequest
-	4,  // 17: vipkv.v1.Standby.Pair:input_type -> vipkv.v1.PairRequest
-	5,  // 18: vipkv.v1.Standby.Unpair:input_type -> vipkv.v1.UnpairRequest
-	8,  // 19: vipkv.v1.Standby.AddStandby:input_type -> vipkv.v1.AddStandbyRequest
-	9,  // 20: vipkv.v1.Standby.GetStandbyStatus:input_type -> vipkv.v1.GetStandbyStatusRequest
-	10, // 21: vipkv.v1.Standby.VerifyStandby:input_type -> vipkv.v1.VerifyStandbyRequest
-	12, // 22: vipkv.v1.Standby.SwitchStandby:input_type -> vipkv.v1.SwitchStandbyRequest
-	13, // 23: vipkv.v1.Standby.PromoteStandby:input_type -> vipkv.v1.PromoteStandbyRequest
-	14, // 24: vipkv.v1.Standby.ResumeStandby:input_type -> vipkv.v1.ResumeStandbyRequest
-	15, // 25: vipkv.v1.Standby.RejoinStandby:input_type -> vipkv.v1.RejoinStandbyRequest
-	16, // 26: vipkv.v1.Standby.RemoveStandby:input_type -> vipkv.v1.RemoveStandbyRequest
-	3,  // 27: vipkv.v1.Standby.GetSite:output_type -> vipkv.v1.Site
-	18, // 28: vipkv.v1.Standby.Pair:output_type -> vipkv.v1.StandbySummary
-	6,  // 29: vipkv.v1.Standby.Unpair:output_type -> vipkv.v1.UnpairResponse
-	17, // 30: vipkv.v1.Standby.AddStandby:output_type -> vipkv.v1.StandbyStatus
-	17, // 31: vipkv.v1.Standby.GetStandbyStatus:output_type -> vipkv.v1.StandbyStatus
-	11, // 32: vipkv.v1.Standby.VerifyStandby:output_type -> vipkv.v1.VerifyStandbyResponse
-	17, // 33: vipkv.v1.Standby.SwitchStandby:output_type -> vipkv.v1.StandbyStatus
-	17, // 34: vipkv.v1.Standby.PromoteStandby:output_type -> vipkv.v1.StandbyStatus
-	17, // 35: vipkv.v1.Standby.ResumeStandby:output_type -> vipkv.v1.StandbyStatus
-	17, // 36: vipkv.v1.Standby.RejoinStandby:output_type -> vipkv.v1.StandbyStatus
-	17, // 37: vipkv.v1.Standby.RemoveStandby:output_type -> vipkv.v1.StandbyStatus
-	27, // [27:38] is the sub-list for method output_type
-	16, // [16:27] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	23, // 16: vipkv.v1.PairedTenant.copy:type_name -> vipkv.v1.WorkProgress
+	2,  // 17: vipkv.v1.Standby.GetSite:input_type -> vipkv.v1.GetSiteRequest
+	4,  // 18: vipkv.v1.Standby.Pair:input_type -> vipkv.v1.PairRequest
+	5,  // 19: vipkv.v1.Standby.Unpair:input_type -> vipkv.v1.UnpairRequest
+	8,  // 20: vipkv.v1.Standby.AddStandby:input_type -> vipkv.v1.AddStandbyRequest
+	9,  // 21: vipkv.v1.Standby.GetStandbyStatus:input_type -> vipkv.v1.GetStandbyStatusRequest
+	10, // 22: vipkv.v1.Standby.VerifyStandby:input_type -> vipkv.v1.VerifyStandbyRequest
+	12, // 23: vipkv.v1.Standby.SwitchStandby:input_type -> vipkv.v1.SwitchStandbyRequest
+	13, // 24: vipkv.v1.Standby.PromoteStandby:input_type -> vipkv.v1.PromoteStandbyRequest
+	14, // 25: vipkv.v1.Standby.ResumeStandby:input_type -> vipkv.v1.ResumeStandbyRequest
+	15, // 26: vipkv.v1.Standby.RejoinStandby:input_type -> vipkv.v1.RejoinStandbyRequest
+	16, // 27: vipkv.v1.Standby.RemoveStandby:input_type -> vipkv.v1.RemoveStandbyRequest
+	3,  // 28: vipkv.v1.Standby.GetSite:output_type -> vipkv.v1.Site
+	18, // 29: vipkv.v1.Standby.Pair:output_type -> vipkv.v1.StandbySummary
+	6,  // 30: vipkv.v1.Standby.Unpair:output_type -> vipkv.v1.UnpairResponse
+	17, // 31: vipkv.v1.Standby.AddStandby:output_type -> vipkv.v1.StandbyStatus
+	17, // 32: vipkv.v1.Standby.GetStandbyStatus:output_type -> vipkv.v1.StandbyStatus
+	11, // 33: vipkv.v1.Standby.VerifyStandby:output_type -> vipkv.v1.VerifyStandbyResponse
+	17, // 34: vipkv.v1.Standby.SwitchStandby:output_type -> vipkv.v1.StandbyStatus
+	17, // 35: vipkv.v1.Standby.PromoteStandby:output_type -> vipkv.v1.StandbyStatus
+	17, // 36: vipkv.v1.Standby.ResumeStandby:output_type -> vipkv.v1.StandbyStatus
+	17, // 37: vipkv.v1.Standby.RejoinStandby:output_type -> vipkv.v1.StandbyStatus
+	17, // 38: vipkv.v1.Standby.RemoveStandby:output_type -> vipkv.v1.StandbyStatus
+	28, // [28:39] is the sub-list for method output_type
+	17, // [17:28] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_standby_proto_init() }
@@ -1705,6 +1716,7 @@ func file_vipkv_v1_standby_proto_init() {
 	if File_vipkv_v1_standby_proto != nil {
 		return
 	}
+	file_vipkv_v1_progress_proto_init()
 	file_vipkv_v1_standby_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -124,6 +124,7 @@ type RotationRecord struct {
 	Progress      *v1.KeyRotation        `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"`
 	Next          []byte                 `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`                                      // the engine key at which the pass continues; empty: at the beginning
 	PassResealed  bool                   `protobuf:"varint,3,opt,name=pass_resealed,json=passResealed,proto3" json:"pass_resealed,omitempty"` // the present pass has found a value under an old key
+	Pending       []*RowSpan             `protobuf:"bytes,60,rep,name=pending,proto3" json:"pending,omitempty"`                               // what the pass has left; empty: all from next on. Behind the gate version.Resumption
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -177,6 +178,13 @@ func (x *RotationRecord) GetPassResealed() bool {
 		return x.PassResealed
 	}
 	return false
+}
+
+func (x *RotationRecord) GetPending() []*RowSpan {
+	if x != nil {
+		return x.Pending
+	}
+	return nil
 }
 
 // DeletedKeysRecord says what held the keys of a deleted tenant. It is kept for good, and contains no key.
@@ -446,7 +454,7 @@ var File_vipkv_node_v1_custody_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_custody_proto_rawDesc = "" +
 	"\n" +
-	"\x1bvipkv/node/v1/custody.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/node.proto\x1a\x1bvipkv/node/v1/records.proto\x1a\x16vipkv/v1/custody.proto\x1a\x15vipkv/v1/origin.proto\"\x96\x01\n" +
+	"\x1bvipkv/node/v1/custody.proto\x12\rvipkv.node.v1\x1a\x1bvipkv/node/v1/journal.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x1bvipkv/node/v1/records.proto\x1a\x16vipkv/v1/custody.proto\x1a\x15vipkv/v1/origin.proto\"\x96\x01\n" +
 	"\x10KeyServiceFaults\x12F\n" +
 	"\areasons\x18\x01 \x03(\v2,.vipkv.node.v1.KeyServiceFaults.ReasonsEntryR\areasons\x1a:\n" +
 	"\fReasonsEntry\x12\x10\n" +
@@ -456,11 +464,12 @@ const file_vipkv_node_v1_custody_proto_rawDesc = "" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x02 \x01(\x04R\n" +
-	"generation\"|\n" +
+	"generation\"\xae\x01\n" +
 	"\x0eRotationRecord\x121\n" +
 	"\bprogress\x18\x01 \x01(\v2\x15.vipkv.v1.KeyRotationR\bprogress\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\fR\x04next\x12#\n" +
-	"\rpass_resealed\x18\x03 \x01(\bR\fpassResealed\"\xc1\x03\n" +
+	"\rpass_resealed\x18\x03 \x01(\bR\fpassResealed\x120\n" +
+	"\apending\x18< \x03(\v2\x16.vipkv.node.v1.RowSpanR\apending\"\xc1\x03\n" +
 	"\x11DeletedKeysRecord\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -517,30 +526,32 @@ var file_vipkv_node_v1_custody_proto_goTypes = []any{
 	(*ResealResponse)(nil),    // 5: vipkv.node.v1.ResealResponse
 	nil,                       // 6: vipkv.node.v1.KeyServiceFaults.ReasonsEntry
 	(*v1.KeyRotation)(nil),    // 7: vipkv.v1.KeyRotation
-	(*TenantKeys)(nil),        // 8: vipkv.node.v1.TenantKeys
-	(*v1.Succession)(nil),     // 9: vipkv.v1.Succession
-	(*FormerHolder)(nil),      // 10: vipkv.node.v1.FormerHolder
-	(*Empty)(nil),             // 11: vipkv.node.v1.Empty
+	(*RowSpan)(nil),           // 8: vipkv.node.v1.RowSpan
+	(*TenantKeys)(nil),        // 9: vipkv.node.v1.TenantKeys
+	(*v1.Succession)(nil),     // 10: vipkv.v1.Succession
+	(*FormerHolder)(nil),      // 11: vipkv.node.v1.FormerHolder
+	(*Empty)(nil),             // 12: vipkv.node.v1.Empty
 }
 var file_vipkv_node_v1_custody_proto_depIdxs = []int32{
 	6,  // 0: vipkv.node.v1.KeyServiceFaults.reasons:type_name -> vipkv.node.v1.KeyServiceFaults.ReasonsEntry
 	7,  // 1: vipkv.node.v1.RotationRecord.progress:type_name -> vipkv.v1.KeyRotation
-	8,  // 2: vipkv.node.v1.DeletedKeysRecord.keys:type_name -> vipkv.node.v1.TenantKeys
-	9,  // 3: vipkv.node.v1.DeletedKeysRecord.successions:type_name -> vipkv.v1.Succession
-	10, // 4: vipkv.node.v1.DeletedKeysRecord.seen:type_name -> vipkv.node.v1.FormerHolder
-	8,  // 5: vipkv.node.v1.Keyholder.Try:input_type -> vipkv.node.v1.TenantKeys
-	1,  // 6: vipkv.node.v1.Keyholder.Sync:input_type -> vipkv.node.v1.HeldKeys
-	1,  // 7: vipkv.node.v1.Keyholder.Drop:input_type -> vipkv.node.v1.HeldKeys
-	11, // 8: vipkv.node.v1.Keyholder.ListFaults:input_type -> vipkv.node.v1.Empty
-	11, // 9: vipkv.node.v1.Keyholder.Try:output_type -> vipkv.node.v1.Empty
-	11, // 10: vipkv.node.v1.Keyholder.Sync:output_type -> vipkv.node.v1.Empty
-	11, // 11: vipkv.node.v1.Keyholder.Drop:output_type -> vipkv.node.v1.Empty
-	0,  // 12: vipkv.node.v1.Keyholder.ListFaults:output_type -> vipkv.node.v1.KeyServiceFaults
-	9,  // [9:13] is the sub-list for method output_type
-	5,  // [5:9] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	8,  // 2: vipkv.node.v1.RotationRecord.pending:type_name -> vipkv.node.v1.RowSpan
+	9,  // 3: vipkv.node.v1.DeletedKeysRecord.keys:type_name -> vipkv.node.v1.TenantKeys
+	10, // 4: vipkv.node.v1.DeletedKeysRecord.successions:type_name -> vipkv.v1.Succession
+	11, // 5: vipkv.node.v1.DeletedKeysRecord.seen:type_name -> vipkv.node.v1.FormerHolder
+	9,  // 6: vipkv.node.v1.Keyholder.Try:input_type -> vipkv.node.v1.TenantKeys
+	1,  // 7: vipkv.node.v1.Keyholder.Sync:input_type -> vipkv.node.v1.HeldKeys
+	1,  // 8: vipkv.node.v1.Keyholder.Drop:input_type -> vipkv.node.v1.HeldKeys
+	12, // 9: vipkv.node.v1.Keyholder.ListFaults:input_type -> vipkv.node.v1.Empty
+	12, // 10: vipkv.node.v1.Keyholder.Try:output_type -> vipkv.node.v1.Empty
+	12, // 11: vipkv.node.v1.Keyholder.Sync:output_type -> vipkv.node.v1.Empty
+	12, // 12: vipkv.node.v1.Keyholder.Drop:output_type -> vipkv.node.v1.Empty
+	0,  // 13: vipkv.node.v1.Keyholder.ListFaults:output_type -> vipkv.node.v1.KeyServiceFaults
+	10, // [10:14] is the sub-list for method output_type
+	6,  // [6:10] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_custody_proto_init() }
@@ -548,6 +559,7 @@ func file_vipkv_node_v1_custody_proto_init() {
 	if File_vipkv_node_v1_custody_proto != nil {
 		return
 	}
+	file_vipkv_node_v1_journal_proto_init()
 	file_vipkv_node_v1_node_proto_init()
 	file_vipkv_node_v1_records_proto_init()
 	type x struct{}

@@ -82,7 +82,7 @@ func (x RangeJournalRequest_Op) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RangeJournalRequest_Op.Descriptor instead.
 func (RangeJournalRequest_Op) EnumDescriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{12, 0}
+	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{13, 0}
 }
 
 // JournalTenant is a position in the journal of a tenant.
@@ -371,6 +371,8 @@ type JournalBeginResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	At            uint64                 `protobuf:"fixed64,1,opt,name=at,proto3" json:"at,omitempty"`
 	Failure       *JournalFailure        `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"`
+	Borders       [][]byte               `protobuf:"bytes,60,rep,name=borders,proto3" json:"borders,omitempty"`                          // replicated keys that divide the rows into spans of similar size
+	TotalBytes    uint64                 `protobuf:"varint,61,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"` // an estimate of the rows' size
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -417,6 +419,20 @@ func (x *JournalBeginResponse) GetFailure() *JournalFailure {
 		return x.Failure
 	}
 	return nil
+}
+
+func (x *JournalBeginResponse) GetBorders() [][]byte {
+	if x != nil {
+		return x.Borders
+	}
+	return nil
+}
+
+func (x *JournalBeginResponse) GetTotalBytes() uint64 {
+	if x != nil {
+		return x.TotalBytes
+	}
+	return 0
 }
 
 // JournalRoundRequest asks for the entries after each tenant's position.
@@ -548,6 +564,59 @@ func (x *JournalRoundResponse) GetFailures() []*JournalFailure {
 	return nil
 }
 
+// RowSpan is an interval of a tenant's engine keys.
+type RowSpan struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	From          []byte                 `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`   // empty: the tenant's first
+	Until         []byte                 `protobuf:"bytes,2,opt,name=until,proto3" json:"until,omitempty"` // exclusive; empty: its end
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RowSpan) Reset() {
+	*x = RowSpan{}
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RowSpan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RowSpan) ProtoMessage() {}
+
+func (x *RowSpan) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RowSpan.ProtoReflect.Descriptor instead.
+func (*RowSpan) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *RowSpan) GetFrom() []byte {
+	if x != nil {
+		return x.From
+	}
+	return nil
+}
+
+func (x *RowSpan) GetUntil() []byte {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
 // JournalRowsRequest asks for a page of stored rows as they are now, with all versions, intents and marks.
 type JournalRowsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -555,13 +624,14 @@ type JournalRowsRequest struct {
 	From          []byte                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`      // an engine key of the tenant; empty: its first
 	Until         []byte                 `protobuf:"bytes,3,opt,name=until,proto3" json:"until,omitempty"`    // an engine key of the tenant, exclusive; empty: its end
 	Digest        bool                   `protobuf:"varint,4,opt,name=digest,proto3" json:"digest,omitempty"` // answer with a digest in place of the rows
+	More          []*RowSpan             `protobuf:"bytes,60,rep,name=more,proto3" json:"more,omitempty"`     // asks for a page of each of these too
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JournalRowsRequest) Reset() {
 	*x = JournalRowsRequest{}
-	mi := &file_vipkv_node_v1_journal_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -573,7 +643,7 @@ func (x *JournalRowsRequest) String() string {
 func (*JournalRowsRequest) ProtoMessage() {}
 
 func (x *JournalRowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_journal_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -586,7 +656,7 @@ func (x *JournalRowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalRowsRequest.ProtoReflect.Descriptor instead.
 func (*JournalRowsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *JournalRowsRequest) GetTenant() *JournalTenant {
@@ -617,19 +687,27 @@ func (x *JournalRowsRequest) GetDigest() bool {
 	return false
 }
 
+func (x *JournalRowsRequest) GetMore() []*RowSpan {
+	if x != nil {
+		return x.More
+	}
+	return nil
+}
+
 type JournalRowsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Rows          []byte                 `protobuf:"bytes,1,opt,name=rows,proto3" json:"rows,omitempty"`     // storage.Batch that sets them, in order
 	Digest        []byte                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"` // SHA-256 of rows with the tenant id 0
 	Next          []byte                 `protobuf:"bytes,3,opt,name=next,proto3" json:"next,omitempty"`     // from of the next page; empty after the last
 	At            uint64                 `protobuf:"fixed64,4,opt,name=at,proto3" json:"at,omitempty"`       // in the last page: a timestamp above all batches whose effects any page has
+	More          []*JournalRowsResponse `protobuf:"bytes,60,rep,name=more,proto3" json:"more,omitempty"`    // for the first spans in the request's more; an older node sends none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JournalRowsResponse) Reset() {
 	*x = JournalRowsResponse{}
-	mi := &file_vipkv_node_v1_journal_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -641,7 +719,7 @@ func (x *JournalRowsResponse) String() string {
 func (*JournalRowsResponse) ProtoMessage() {}
 
 func (x *JournalRowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_journal_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -654,7 +732,7 @@ func (x *JournalRowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalRowsResponse.ProtoReflect.Descriptor instead.
 func (*JournalRowsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *JournalRowsResponse) GetRows() []byte {
@@ -685,6 +763,13 @@ func (x *JournalRowsResponse) GetAt() uint64 {
 	return 0
 }
 
+func (x *JournalRowsResponse) GetMore() []*JournalRowsResponse {
+	if x != nil {
+		return x.More
+	}
+	return nil
+}
+
 // JournalTrimRequest deletes the entries up to each tenant's position.
 type JournalTrimRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -696,7 +781,7 @@ type JournalTrimRequest struct {
 
 func (x *JournalTrimRequest) Reset() {
 	*x = JournalTrimRequest{}
-	mi := &file_vipkv_node_v1_journal_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -708,7 +793,7 @@ func (x *JournalTrimRequest) String() string {
 func (*JournalTrimRequest) ProtoMessage() {}
 
 func (x *JournalTrimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_journal_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -721,7 +806,7 @@ func (x *JournalTrimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalTrimRequest.ProtoReflect.Descriptor instead.
 func (*JournalTrimRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *JournalTrimRequest) GetTenants() []*JournalTenant {
@@ -746,7 +831,7 @@ type JournalTrimResponse struct {
 
 func (x *JournalTrimResponse) Reset() {
 	*x = JournalTrimResponse{}
-	mi := &file_vipkv_node_v1_journal_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -758,7 +843,7 @@ func (x *JournalTrimResponse) String() string {
 func (*JournalTrimResponse) ProtoMessage() {}
 
 func (x *JournalTrimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_journal_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -771,7 +856,7 @@ func (x *JournalTrimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalTrimResponse.ProtoReflect.Descriptor instead.
 func (*JournalTrimResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{12}
 }
 
 // RangeJournalRequest is a command for some tenants of one range. Their ids ascend.
@@ -792,7 +877,7 @@ type RangeJournalRequest struct {
 
 func (x *RangeJournalRequest) Reset() {
 	*x = RangeJournalRequest{}
-	mi := &file_vipkv_node_v1_journal_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -804,7 +889,7 @@ func (x *RangeJournalRequest) String() string {
 func (*RangeJournalRequest) ProtoMessage() {}
 
 func (x *RangeJournalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_journal_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -817,7 +902,7 @@ func (x *RangeJournalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeJournalRequest.ProtoReflect.Descriptor instead.
 func (*RangeJournalRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RangeJournalRequest) GetOp() RangeJournalRequest_Op {
@@ -895,7 +980,7 @@ type RangeJournalResponse struct {
 
 func (x *RangeJournalResponse) Reset() {
 	*x = RangeJournalResponse{}
-	mi := &file_vipkv_node_v1_journal_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -907,7 +992,7 @@ func (x *RangeJournalResponse) String() string {
 func (*RangeJournalResponse) ProtoMessage() {}
 
 func (x *RangeJournalResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_journal_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -920,7 +1005,7 @@ func (x *RangeJournalResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeJournalResponse.ProtoReflect.Descriptor instead.
 func (*RangeJournalResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RangeJournalResponse) GetRound() *JournalRoundResponse {
@@ -963,7 +1048,7 @@ type PatchRequest struct {
 
 func (x *PatchRequest) Reset() {
 	*x = PatchRequest{}
-	mi := &file_vipkv_node_v1_journal_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -975,7 +1060,7 @@ func (x *PatchRequest) String() string {
 func (*PatchRequest) ProtoMessage() {}
 
 func (x *PatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_journal_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -988,7 +1073,7 @@ func (x *PatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PatchRequest.ProtoReflect.Descriptor instead.
 func (*PatchRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PatchRequest) GetBatch() []byte {
@@ -1014,7 +1099,7 @@ type PatchResponse struct {
 
 func (x *PatchResponse) Reset() {
 	*x = PatchResponse{}
-	mi := &file_vipkv_node_v1_journal_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1026,7 +1111,7 @@ func (x *PatchResponse) String() string {
 func (*PatchResponse) ProtoMessage() {}
 
 func (x *PatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_journal_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1039,7 +1124,7 @@ func (x *PatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PatchResponse.ProtoReflect.Descriptor instead.
 func (*PatchResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PatchResponse) GetLate() bool {
@@ -1060,7 +1145,7 @@ type StandbyPositions struct {
 
 func (x *StandbyPositions) Reset() {
 	*x = StandbyPositions{}
-	mi := &file_vipkv_node_v1_journal_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1072,7 +1157,7 @@ func (x *StandbyPositions) String() string {
 func (*StandbyPositions) ProtoMessage() {}
 
 func (x *StandbyPositions) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_journal_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1085,7 +1170,7 @@ func (x *StandbyPositions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyPositions.ProtoReflect.Descriptor instead.
 func (*StandbyPositions) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StandbyPositions) GetStep() uint64 {
@@ -1104,23 +1189,26 @@ func (x *StandbyPositions) GetPositions() []*StandbyPosition {
 
 // StandbyPosition is the position of one or more standbys. Its timestamps are the primary's.
 type StandbyPosition struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tenants       []uint32               `protobuf:"varint,1,rep,packed,name=tenants,proto3" json:"tenants,omitempty"`
-	Received      uint64                 `protobuf:"fixed64,2,opt,name=received,proto3" json:"received,omitempty"` // all entries up to here are applied or staged
-	Applied       uint64                 `protobuf:"fixed64,3,opt,name=applied,proto3" json:"applied,omitempty"`
-	SafePoint     uint64                 `protobuf:"fixed64,4,opt,name=safe_point,json=safePoint,proto3" json:"safe_point,omitempty"` // at least the primary's, as of received
-	Scanning      bool                   `protobuf:"varint,5,opt,name=scanning,proto3" json:"scanning,omitempty"`                     // the first copy has pages left
-	NextRow       []byte                 `protobuf:"bytes,6,opt,name=next_row,json=nextRow,proto3" json:"next_row,omitempty"`         // JournalRowsRequest.from
-	CopiedBytes   uint64                 `protobuf:"varint,7,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"`
-	WholeAt       uint64                 `protobuf:"fixed64,8,opt,name=whole_at,json=wholeAt,proto3" json:"whole_at,omitempty"` // if not 0, the rows are not consistent until applied has reached it
-	Opened        bool                   `protobuf:"varint,9,opt,name=opened,proto3" json:"opened,omitempty"`                   // the tenant follows no more
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Tenants     []uint32               `protobuf:"varint,1,rep,packed,name=tenants,proto3" json:"tenants,omitempty"`
+	Received    uint64                 `protobuf:"fixed64,2,opt,name=received,proto3" json:"received,omitempty"` // all entries up to here are applied or staged
+	Applied     uint64                 `protobuf:"fixed64,3,opt,name=applied,proto3" json:"applied,omitempty"`
+	SafePoint   uint64                 `protobuf:"fixed64,4,opt,name=safe_point,json=safePoint,proto3" json:"safe_point,omitempty"` // at least the primary's, as of received
+	Scanning    bool                   `protobuf:"varint,5,opt,name=scanning,proto3" json:"scanning,omitempty"`                     // the first copy has pages left
+	NextRow     []byte                 `protobuf:"bytes,6,opt,name=next_row,json=nextRow,proto3" json:"next_row,omitempty"`         // JournalRowsRequest.from
+	CopiedBytes uint64                 `protobuf:"varint,7,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"`
+	WholeAt     uint64                 `protobuf:"fixed64,8,opt,name=whole_at,json=wholeAt,proto3" json:"whole_at,omitempty"` // if not 0, the rows are not consistent until applied has reached it
+	Opened      bool                   `protobuf:"varint,9,opt,name=opened,proto3" json:"opened,omitempty"`                   // the tenant follows no more
+	// The next two are behind the gate version.Resumption.
+	Pending       []*RowSpan `protobuf:"bytes,60,rep,name=pending,proto3" json:"pending,omitempty"`                          // what the first copy has left; empty: all from next_row on
+	TotalBytes    uint64     `protobuf:"varint,61,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"` // JournalBeginResponse.total_bytes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StandbyPosition) Reset() {
 	*x = StandbyPosition{}
-	mi := &file_vipkv_node_v1_journal_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1132,7 +1220,7 @@ func (x *StandbyPosition) String() string {
 func (*StandbyPosition) ProtoMessage() {}
 
 func (x *StandbyPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_journal_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_journal_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1145,7 +1233,7 @@ func (x *StandbyPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyPosition.ProtoReflect.Descriptor instead.
 func (*StandbyPosition) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_node_v1_journal_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StandbyPosition) GetTenants() []uint32 {
@@ -1211,6 +1299,20 @@ func (x *StandbyPosition) GetOpened() bool {
 	return false
 }
 
+func (x *StandbyPosition) GetPending() []*RowSpan {
+	if x != nil {
+		return x.Pending
+	}
+	return nil
+}
+
+func (x *StandbyPosition) GetTotalBytes() uint64 {
+	if x != nil {
+		return x.TotalBytes
+	}
+	return 0
+}
+
 var File_vipkv_node_v1_journal_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_journal_proto_rawDesc = "" +
@@ -1232,10 +1334,13 @@ const file_vipkv_node_v1_journal_proto_rawDesc = "" +
 	"\x04gone\x18\x02 \x01(\bR\x04gone\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\"K\n" +
 	"\x13JournalBeginRequest\x124\n" +
-	"\x06tenant\x18\x01 \x01(\v2\x1c.vipkv.node.v1.JournalTenantR\x06tenant\"_\n" +
+	"\x06tenant\x18\x01 \x01(\v2\x1c.vipkv.node.v1.JournalTenantR\x06tenant\"\x9a\x01\n" +
 	"\x14JournalBeginResponse\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\x06R\x02at\x127\n" +
-	"\afailure\x18\x02 \x01(\v2\x1d.vipkv.node.v1.JournalFailureR\afailure\"]\n" +
+	"\afailure\x18\x02 \x01(\v2\x1d.vipkv.node.v1.JournalFailureR\afailure\x12\x18\n" +
+	"\aborders\x18< \x03(\fR\aborders\x12\x1f\n" +
+	"\vtotal_bytes\x18= \x01(\x04R\n" +
+	"totalBytes\"]\n" +
 	"\x13JournalRoundRequest\x126\n" +
 	"\atenants\x18\x01 \x03(\v2\x1c.vipkv.node.v1.JournalTenantR\atenants\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x06R\x02to\"\xee\x01\n" +
@@ -1245,17 +1350,22 @@ const file_vipkv_node_v1_journal_proto_rawDesc = "" +
 	"\aentries\x18\x03 \x03(\v2\x1b.vipkv.node.v1.JournalEntryR\aentries\x12@\n" +
 	"\vsafe_points\x18\x04 \x03(\v2\x1f.vipkv.node.v1.TenantsSafePointR\n" +
 	"safePoints\x129\n" +
-	"\bfailures\x18\x05 \x03(\v2\x1d.vipkv.node.v1.JournalFailureR\bfailures\"\x8c\x01\n" +
+	"\bfailures\x18\x05 \x03(\v2\x1d.vipkv.node.v1.JournalFailureR\bfailures\"3\n" +
+	"\aRowSpan\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\fR\x04from\x12\x14\n" +
+	"\x05until\x18\x02 \x01(\fR\x05until\"\xb8\x01\n" +
 	"\x12JournalRowsRequest\x124\n" +
 	"\x06tenant\x18\x01 \x01(\v2\x1c.vipkv.node.v1.JournalTenantR\x06tenant\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\fR\x04from\x12\x14\n" +
 	"\x05until\x18\x03 \x01(\fR\x05until\x12\x16\n" +
-	"\x06digest\x18\x04 \x01(\bR\x06digest\"e\n" +
+	"\x06digest\x18\x04 \x01(\bR\x06digest\x12*\n" +
+	"\x04more\x18< \x03(\v2\x16.vipkv.node.v1.RowSpanR\x04more\"\x9d\x01\n" +
 	"\x13JournalRowsResponse\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\fR\x04rows\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12\x12\n" +
 	"\x04next\x18\x03 \x01(\fR\x04next\x12\x0e\n" +
-	"\x02at\x18\x04 \x01(\x06R\x02at\"b\n" +
+	"\x02at\x18\x04 \x01(\x06R\x02at\x126\n" +
+	"\x04more\x18< \x03(\v2\".vipkv.node.v1.JournalRowsResponseR\x04more\"b\n" +
 	"\x12JournalTrimRequest\x126\n" +
 	"\atenants\x18\x01 \x03(\v2\x1c.vipkv.node.v1.JournalTenantR\atenants\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x06R\x05after\"\x15\n" +
@@ -1295,7 +1405,7 @@ const file_vipkv_node_v1_journal_proto_rawDesc = "" +
 	"\x04late\x18\x01 \x01(\bR\x04late\"d\n" +
 	"\x10StandbyPositions\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\x06R\x04step\x12<\n" +
-	"\tpositions\x18\x02 \x03(\v2\x1e.vipkv.node.v1.StandbyPositionR\tpositions\"\x8d\x02\n" +
+	"\tpositions\x18\x02 \x03(\v2\x1e.vipkv.node.v1.StandbyPositionR\tpositions\"\xe0\x02\n" +
 	"\x0fStandbyPosition\x12\x18\n" +
 	"\atenants\x18\x01 \x03(\rR\atenants\x12\x1a\n" +
 	"\breceived\x18\x02 \x01(\x06R\breceived\x12\x18\n" +
@@ -1306,7 +1416,10 @@ const file_vipkv_node_v1_journal_proto_rawDesc = "" +
 	"\bnext_row\x18\x06 \x01(\fR\anextRow\x12!\n" +
 	"\fcopied_bytes\x18\a \x01(\x04R\vcopiedBytes\x12\x19\n" +
 	"\bwhole_at\x18\b \x01(\x06R\awholeAt\x12\x16\n" +
-	"\x06opened\x18\t \x01(\bR\x06openedB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\x06opened\x18\t \x01(\bR\x06opened\x120\n" +
+	"\apending\x18< \x03(\v2\x16.vipkv.node.v1.RowSpanR\apending\x12\x1f\n" +
+	"\vtotal_bytes\x18= \x01(\x04R\n" +
+	"totalBytesB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_journal_proto_rawDescOnce sync.Once
@@ -1321,7 +1434,7 @@ func file_vipkv_node_v1_journal_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_journal_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_node_v1_journal_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_vipkv_node_v1_journal_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_vipkv_node_v1_journal_proto_goTypes = []any{
 	(RangeJournalRequest_Op)(0),  // 0: vipkv.node.v1.RangeJournalRequest.Op
 	(*JournalTenant)(nil),        // 1: vipkv.node.v1.JournalTenant
@@ -1332,16 +1445,17 @@ var file_vipkv_node_v1_journal_proto_goTypes = []any{
 	(*JournalBeginResponse)(nil), // 6: vipkv.node.v1.JournalBeginResponse
 	(*JournalRoundRequest)(nil),  // 7: vipkv.node.v1.JournalRoundRequest
 	(*JournalRoundResponse)(nil), // 8: vipkv.node.v1.JournalRoundResponse
-	(*JournalRowsRequest)(nil),   // 9: vipkv.node.v1.JournalRowsRequest
-	(*JournalRowsResponse)(nil),  // 10: vipkv.node.v1.JournalRowsResponse
-	(*JournalTrimRequest)(nil),   // 11: vipkv.node.v1.JournalTrimRequest
-	(*JournalTrimResponse)(nil),  // 12: vipkv.node.v1.JournalTrimResponse
-	(*RangeJournalRequest)(nil),  // 13: vipkv.node.v1.RangeJournalRequest
-	(*RangeJournalResponse)(nil), // 14: vipkv.node.v1.RangeJournalResponse
-	(*PatchRequest)(nil),         // 15: vipkv.node.v1.PatchRequest
-	(*PatchResponse)(nil),        // 16: vipkv.node.v1.PatchResponse
-	(*StandbyPositions)(nil),     // 17: vipkv.node.v1.StandbyPositions
-	(*StandbyPosition)(nil),      // 18: vipkv.node.v1.StandbyPosition
+	(*RowSpan)(nil),              // 9: vipkv.node.v1.RowSpan
+	(*JournalRowsRequest)(nil),   // 10: vipkv.node.v1.JournalRowsRequest
+	(*JournalRowsResponse)(nil),  // 11: vipkv.node.v1.JournalRowsResponse
+	(*JournalTrimRequest)(nil),   // 12: vipkv.node.v1.JournalTrimRequest
+	(*JournalTrimResponse)(nil),  // 13: vipkv.node.v1.JournalTrimResponse
+	(*RangeJournalRequest)(nil),  // 14: vipkv.node.v1.RangeJournalRequest
+	(*RangeJournalResponse)(nil), // 15: vipkv.node.v1.RangeJournalResponse
+	(*PatchRequest)(nil),         // 16: vipkv.node.v1.PatchRequest
+	(*PatchResponse)(nil),        // 17: vipkv.node.v1.PatchResponse
+	(*StandbyPositions)(nil),     // 18: vipkv.node.v1.StandbyPositions
+	(*StandbyPosition)(nil),      // 19: vipkv.node.v1.StandbyPosition
 }
 var file_vipkv_node_v1_journal_proto_depIdxs = []int32{
 	1,  // 0: vipkv.node.v1.JournalBeginRequest.tenant:type_name -> vipkv.node.v1.JournalTenant
@@ -1351,18 +1465,21 @@ var file_vipkv_node_v1_journal_proto_depIdxs = []int32{
 	3,  // 4: vipkv.node.v1.JournalRoundResponse.safe_points:type_name -> vipkv.node.v1.TenantsSafePoint
 	4,  // 5: vipkv.node.v1.JournalRoundResponse.failures:type_name -> vipkv.node.v1.JournalFailure
 	1,  // 6: vipkv.node.v1.JournalRowsRequest.tenant:type_name -> vipkv.node.v1.JournalTenant
-	1,  // 7: vipkv.node.v1.JournalTrimRequest.tenants:type_name -> vipkv.node.v1.JournalTenant
-	0,  // 8: vipkv.node.v1.RangeJournalRequest.op:type_name -> vipkv.node.v1.RangeJournalRequest.Op
-	1,  // 9: vipkv.node.v1.RangeJournalRequest.tenants:type_name -> vipkv.node.v1.JournalTenant
-	2,  // 10: vipkv.node.v1.RangeJournalRequest.entries:type_name -> vipkv.node.v1.JournalEntry
-	3,  // 11: vipkv.node.v1.RangeJournalRequest.safe_points:type_name -> vipkv.node.v1.TenantsSafePoint
-	8,  // 12: vipkv.node.v1.RangeJournalResponse.round:type_name -> vipkv.node.v1.JournalRoundResponse
-	18, // 13: vipkv.node.v1.StandbyPositions.positions:type_name -> vipkv.node.v1.StandbyPosition
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	9,  // 7: vipkv.node.v1.JournalRowsRequest.more:type_name -> vipkv.node.v1.RowSpan
+	11, // 8: vipkv.node.v1.JournalRowsResponse.more:type_name -> vipkv.node.v1.JournalRowsResponse
+	1,  // 9: vipkv.node.v1.JournalTrimRequest.tenants:type_name -> vipkv.node.v1.JournalTenant
+	0,  // 10: vipkv.node.v1.RangeJournalRequest.op:type_name -> vipkv.node.v1.RangeJournalRequest.Op
+	1,  // 11: vipkv.node.v1.RangeJournalRequest.tenants:type_name -> vipkv.node.v1.JournalTenant
+	2,  // 12: vipkv.node.v1.RangeJournalRequest.entries:type_name -> vipkv.node.v1.JournalEntry
+	3,  // 13: vipkv.node.v1.RangeJournalRequest.safe_points:type_name -> vipkv.node.v1.TenantsSafePoint
+	8,  // 14: vipkv.node.v1.RangeJournalResponse.round:type_name -> vipkv.node.v1.JournalRoundResponse
+	19, // 15: vipkv.node.v1.StandbyPositions.positions:type_name -> vipkv.node.v1.StandbyPosition
+	9,  // 16: vipkv.node.v1.StandbyPosition.pending:type_name -> vipkv.node.v1.RowSpan
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_journal_proto_init() }
@@ -1376,7 +1493,7 @@ func file_vipkv_node_v1_journal_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_journal_proto_rawDesc), len(file_vipkv_node_v1_journal_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2853,11 +2853,12 @@ type HeartbeatRequest struct {
 	LowDisk      bool     `protobuf:"varint,15,opt,name=low_disk,json=lowDisk,proto3" json:"low_disk,omitempty"`                // available_bytes is below the reserve: the store leads nothing and takes no new data
 	Unreached    []uint64 `protobuf:"varint,20,rep,packed,name=unreached,proto3" json:"unreached,omitempty"`                    // ids of the nodes that did not answer this node's last two pings
 	// unconfirmed has the ids of the nodes that this process has never both pinged successfully and been pinged by.
-	Unconfirmed   []uint64       `protobuf:"varint,21,rep,packed,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
-	Load          *LoadReport    `protobuf:"bytes,25,opt,name=load,proto3" json:"load,omitempty"`         // once in each load-interval, and again if changes_only is false
-	Overload      *v1.Overload   `protobuf:"bytes,26,opt,name=overload,proto3" json:"overload,omitempty"` // set while the node sheds load
-	Pace          *Pace          `protobuf:"bytes,27,opt,name=pace,proto3" json:"pace,omitempty"`         // absent while the node starts
-	Saved         *VersionReport `protobuf:"bytes,30,opt,name=saved,proto3" json:"saved,omitempty"`       // absent if the binary knows only version 1
+	Unconfirmed   []uint64         `protobuf:"varint,21,rep,packed,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
+	Load          *LoadReport      `protobuf:"bytes,25,opt,name=load,proto3" json:"load,omitempty"`         // once in each load-interval, and again if changes_only is false
+	Overload      *v1.Overload     `protobuf:"bytes,26,opt,name=overload,proto3" json:"overload,omitempty"` // set while the node sheds load
+	Pace          *Pace            `protobuf:"bytes,27,opt,name=pace,proto3" json:"pace,omitempty"`         // absent while the node starts
+	Scrub         *v1.WorkProgress `protobuf:"bytes,60,opt,name=scrub,proto3" json:"scrub,omitempty"`       // set during a scrub
+	Saved         *VersionReport   `protobuf:"bytes,30,opt,name=saved,proto3" json:"saved,omitempty"`       // absent if the binary knows only version 1
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3042,6 +3043,13 @@ func (x *HeartbeatRequest) GetOverload() *v1.Overload {
 func (x *HeartbeatRequest) GetPace() *Pace {
 	if x != nil {
 		return x.Pace
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetScrub() *v1.WorkProgress {
+	if x != nil {
+		return x.Scrub
 	}
 	return nil
 }
@@ -4006,6 +4014,7 @@ type StoreStatus struct {
 	Unconfirmed        []uint64               `protobuf:"varint,25,rep,packed,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`                // as in the store's last heartbeat
 	Stopping           bool                   `protobuf:"varint,26,opt,name=stopping,proto3" json:"stopping,omitempty"`                             // see HeartbeatRequest.draining
 	Overload           *v1.Overload           `protobuf:"bytes,27,opt,name=overload,proto3" json:"overload,omitempty"`                              // as in the last heartbeat of a live store
+	Scrub              *v1.WorkProgress       `protobuf:"bytes,60,opt,name=scrub,proto3" json:"scrub,omitempty"`                                    // likewise
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -4176,6 +4185,13 @@ func (x *StoreStatus) GetStopping() bool {
 func (x *StoreStatus) GetOverload() *v1.Overload {
 	if x != nil {
 		return x.Overload
+	}
+	return nil
+}
+
+func (x *StoreStatus) GetScrub() *v1.WorkProgress {
+	if x != nil {
+		return x.Scrub
 	}
 	return nil
 }
@@ -4484,7 +4500,7 @@ var File_vipkv_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/load.proto\x1a\x1avipkv/node/v1/quotas.proto\x1a\x1dvipkv/node/v1/placement.proto\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x19vipkv/node/v1/round.proto\x1a\x1bvipkv/node/v1/version.proto\x1a\x14vipkv/v1/admin.proto\x1a\x1cvipkv/v1/conversations.proto\x1a\x15vipkv/v1/errors.proto\x1a\x11vipkv/v1/kv.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/overview.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/streams.proto\x1a\x16vipkv/v1/upgrade.proto\"\a\n" +
+	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/load.proto\x1a\x1avipkv/node/v1/quotas.proto\x1a\x1dvipkv/node/v1/placement.proto\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x19vipkv/node/v1/round.proto\x1a\x1bvipkv/node/v1/version.proto\x1a\x14vipkv/v1/admin.proto\x1a\x1cvipkv/v1/conversations.proto\x1a\x15vipkv/v1/errors.proto\x1a\x11vipkv/v1/kv.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/overview.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/progress.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/streams.proto\x1a\x16vipkv/v1/upgrade.proto\"\a\n" +
 	"\x05Empty\"\x97\x02\n" +
 	"\x0eExecuteRequest\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
@@ -4718,7 +4734,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x05match\x18\x02 \x01(\x04R\x05match\x12'\n" +
 	"\x0frecently_active\x18\x03 \x01(\bR\x0erecentlyActive\x12\x1f\n" +
 	"\vin_snapshot\x18\x04 \x01(\bR\n" +
-	"inSnapshot\"\xea\x06\n" +
+	"inSnapshot\"\x98\a\n" +
 	"\x10HeartbeatRequest\x12+\n" +
 	"\x04node\x18\x01 \x01(\v2\x17.vipkv.node.v1.NodeInfoR\x04node\x12.\n" +
 	"\x05store\x18\x02 \x01(\v2\x18.vipkv.node.v1.StoreInfoR\x05store\x12\x1d\n" +
@@ -4744,7 +4760,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\vunconfirmed\x18\x15 \x03(\x04R\vunconfirmed\x12-\n" +
 	"\x04load\x18\x19 \x01(\v2\x19.vipkv.node.v1.LoadReportR\x04load\x12.\n" +
 	"\boverload\x18\x1a \x01(\v2\x12.vipkv.v1.OverloadR\boverload\x12'\n" +
-	"\x04pace\x18\x1b \x01(\v2\x13.vipkv.node.v1.PaceR\x04pace\x122\n" +
+	"\x04pace\x18\x1b \x01(\v2\x13.vipkv.node.v1.PaceR\x04pace\x12,\n" +
+	"\x05scrub\x18< \x01(\v2\x16.vipkv.v1.WorkProgressR\x05scrub\x122\n" +
 	"\x05saved\x18\x1e \x01(\v2\x1c.vipkv.node.v1.VersionReportR\x05saved\"f\n" +
 	"\x04Pace\x12\x19\n" +
 	"\bdelay_us\x18\x01 \x01(\x03R\adelayUs\x12\x12\n" +
@@ -4818,7 +4835,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x0ewithout_ranges\x18\x01 \x01(\bR\rwithoutRanges\x12!\n" +
 	"\franges_limit\x18\x02 \x01(\rR\vrangesLimit\x12\x1f\n" +
 	"\vranges_from\x18\x03 \x01(\fR\n" +
-	"rangesFrom\"\xcd\x05\n" +
+	"rangesFrom\"\xfb\x05\n" +
 	"\vStoreStatus\x12.\n" +
 	"\x05store\x18\x01 \x01(\v2\x18.vipkv.node.v1.StoreInfoR\x05store\x12+\n" +
 	"\x04node\x18\x02 \x01(\v2\x17.vipkv.node.v1.NodeInfoR\x04node\x12)\n" +
@@ -4841,7 +4858,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\aleaving\x18\x18 \x01(\bR\aleaving\x12 \n" +
 	"\vunconfirmed\x18\x19 \x03(\x04R\vunconfirmed\x12\x1a\n" +
 	"\bstopping\x18\x1a \x01(\bR\bstopping\x12.\n" +
-	"\boverload\x18\x1b \x01(\v2\x12.vipkv.v1.OverloadR\boverload\"y\n" +
+	"\boverload\x18\x1b \x01(\v2\x12.vipkv.v1.OverloadR\boverload\x12,\n" +
+	"\x05scrub\x18< \x01(\v2\x16.vipkv.v1.WorkProgressR\x05scrub\"y\n" +
 	"\vRangeStatus\x123\n" +
 	"\x05range\x18\x01 \x01(\v2\x1d.vipkv.node.v1.RangeHeartbeatR\x05range\x12!\n" +
 	"\fleader_store\x18\x02 \x01(\x04R\vleaderStore\x12\x12\n" +
@@ -5004,53 +5022,54 @@ var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(*SettingsRecord)(nil),             // 80: vipkv.node.v1.SettingsRecord
 	(*LoadReport)(nil),                 // 81: vipkv.node.v1.LoadReport
 	(*v1.Overload)(nil),                // 82: vipkv.v1.Overload
-	(*VersionReport)(nil),              // 83: vipkv.node.v1.VersionReport
-	(*v1.CapacityResponse)(nil),        // 84: vipkv.v1.CapacityResponse
-	(*v1.Survival)(nil),                // 85: vipkv.v1.Survival
-	(v1.NodeState)(0),                  // 86: vipkv.v1.NodeState
-	(*v1.Problem)(nil),                 // 87: vipkv.v1.Problem
-	(*RaftBatch)(nil),                  // 88: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),              // 89: vipkv.node.v1.SnapshotChunk
-	(*PollRequest)(nil),                // 90: vipkv.node.v1.PollRequest
-	(*VacateRequest)(nil),              // 91: vipkv.node.v1.VacateRequest
-	(*v1.CorrectClockRequest)(nil),     // 92: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),       // 93: vipkv.v1.RemoveNodeRequest
-	(*v1.MergeRangeRequest)(nil),       // 94: vipkv.v1.MergeRangeRequest
-	(*v1.DrainNodeRequest)(nil),        // 95: vipkv.v1.DrainNodeRequest
-	(*v1.TopRangesRequest)(nil),        // 96: vipkv.v1.TopRangesRequest
-	(*v1.CapacityRequest)(nil),         // 97: vipkv.v1.CapacityRequest
-	(*PolicyRecord)(nil),               // 98: vipkv.node.v1.PolicyRecord
-	(*PlacementOfRequest)(nil),         // 99: vipkv.node.v1.PlacementOfRequest
-	(*v1.DecommissionNodeRequest)(nil), // 100: vipkv.v1.DecommissionNodeRequest
-	(*v1.GetDecommissionRequest)(nil),  // 101: vipkv.v1.GetDecommissionRequest
-	(*v1.MarkNodeDeadRequest)(nil),     // 102: vipkv.v1.MarkNodeDeadRequest
-	(*v1.ListOperatorsRequest)(nil),    // 103: vipkv.v1.ListOperatorsRequest
-	(*v1.CancelOperatorRequest)(nil),   // 104: vipkv.v1.CancelOperatorRequest
-	(*v1.MoveReplicaRequest)(nil),      // 105: vipkv.v1.MoveReplicaRequest
-	(*v1.UpgradeStatusRequest)(nil),    // 106: vipkv.v1.UpgradeStatusRequest
-	(*v1.FinishUpgradeRequest)(nil),    // 107: vipkv.v1.FinishUpgradeRequest
-	(*UseReport)(nil),                  // 108: vipkv.node.v1.UseReport
-	(*UseViewRequest)(nil),             // 109: vipkv.node.v1.UseViewRequest
-	(*v1.ListSettingsRequest)(nil),     // 110: vipkv.v1.ListSettingsRequest
-	(*v1.ChangeSettingsRequest)(nil),   // 111: vipkv.v1.ChangeSettingsRequest
-	(*SnapshotResponse)(nil),           // 112: vipkv.node.v1.SnapshotResponse
-	(*PollResponse)(nil),               // 113: vipkv.node.v1.PollResponse
-	(*VacateResponse)(nil),             // 114: vipkv.node.v1.VacateResponse
-	(*v1.CorrectClockResponse)(nil),    // 115: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),      // 116: vipkv.v1.RemoveNodeResponse
-	(*v1.MergeRangeResponse)(nil),      // 117: vipkv.v1.MergeRangeResponse
-	(*v1.DrainNodeResponse)(nil),       // 118: vipkv.v1.DrainNodeResponse
-	(*v1.TopRangesResponse)(nil),       // 119: vipkv.v1.TopRangesResponse
-	(*PlacementOfResponse)(nil),        // 120: vipkv.node.v1.PlacementOfResponse
-	(*v1.Decommission)(nil),            // 121: vipkv.v1.Decommission
-	(*v1.MarkNodeDeadResponse)(nil),    // 122: vipkv.v1.MarkNodeDeadResponse
-	(*v1.ListOperatorsResponse)(nil),   // 123: vipkv.v1.ListOperatorsResponse
-	(*v1.Operator)(nil),                // 124: vipkv.v1.Operator
-	(*v1.MoveReplicaResponse)(nil),     // 125: vipkv.v1.MoveReplicaResponse
-	(*v1.Upgrade)(nil),                 // 126: vipkv.v1.Upgrade
-	(*UseAnswer)(nil),                  // 127: vipkv.node.v1.UseAnswer
-	(*UseView)(nil),                    // 128: vipkv.node.v1.UseView
-	(*v1.Settings)(nil),                // 129: vipkv.v1.Settings
+	(*v1.WorkProgress)(nil),            // 83: vipkv.v1.WorkProgress
+	(*VersionReport)(nil),              // 84: vipkv.node.v1.VersionReport
+	(*v1.CapacityResponse)(nil),        // 85: vipkv.v1.CapacityResponse
+	(*v1.Survival)(nil),                // 86: vipkv.v1.Survival
+	(v1.NodeState)(0),                  // 87: vipkv.v1.NodeState
+	(*v1.Problem)(nil),                 // 88: vipkv.v1.Problem
+	(*RaftBatch)(nil),                  // 89: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),              // 90: vipkv.node.v1.SnapshotChunk
+	(*PollRequest)(nil),                // 91: vipkv.node.v1.PollRequest
+	(*VacateRequest)(nil),              // 92: vipkv.node.v1.VacateRequest
+	(*v1.CorrectClockRequest)(nil),     // 93: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),       // 94: vipkv.v1.RemoveNodeRequest
+	(*v1.MergeRangeRequest)(nil),       // 95: vipkv.v1.MergeRangeRequest
+	(*v1.DrainNodeRequest)(nil),        // 96: vipkv.v1.DrainNodeRequest
+	(*v1.TopRangesRequest)(nil),        // 97: vipkv.v1.TopRangesRequest
+	(*v1.CapacityRequest)(nil),         // 98: vipkv.v1.CapacityRequest
+	(*PolicyRecord)(nil),               // 99: vipkv.node.v1.PolicyRecord
+	(*PlacementOfRequest)(nil),         // 100: vipkv.node.v1.PlacementOfRequest
+	(*v1.DecommissionNodeRequest)(nil), // 101: vipkv.v1.DecommissionNodeRequest
+	(*v1.GetDecommissionRequest)(nil),  // 102: vipkv.v1.GetDecommissionRequest
+	(*v1.MarkNodeDeadRequest)(nil),     // 103: vipkv.v1.MarkNodeDeadRequest
+	(*v1.ListOperatorsRequest)(nil),    // 104: vipkv.v1.ListOperatorsRequest
+	(*v1.CancelOperatorRequest)(nil),   // 105: vipkv.v1.CancelOperatorRequest
+	(*v1.MoveReplicaRequest)(nil),      // 106: vipkv.v1.MoveReplicaRequest
+	(*v1.UpgradeStatusRequest)(nil),    // 107: vipkv.v1.UpgradeStatusRequest
+	(*v1.FinishUpgradeRequest)(nil),    // 108: vipkv.v1.FinishUpgradeRequest
+	(*UseReport)(nil),                  // 109: vipkv.node.v1.UseReport
+	(*UseViewRequest)(nil),             // 110: vipkv.node.v1.UseViewRequest
+	(*v1.ListSettingsRequest)(nil),     // 111: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),   // 112: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),           // 113: vipkv.node.v1.SnapshotResponse
+	(*PollResponse)(nil),               // 114: vipkv.node.v1.PollResponse
+	(*VacateResponse)(nil),             // 115: vipkv.node.v1.VacateResponse
+	(*v1.CorrectClockResponse)(nil),    // 116: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),      // 117: vipkv.v1.RemoveNodeResponse
+	(*v1.MergeRangeResponse)(nil),      // 118: vipkv.v1.MergeRangeResponse
+	(*v1.DrainNodeResponse)(nil),       // 119: vipkv.v1.DrainNodeResponse
+	(*v1.TopRangesResponse)(nil),       // 120: vipkv.v1.TopRangesResponse
+	(*PlacementOfResponse)(nil),        // 121: vipkv.node.v1.PlacementOfResponse
+	(*v1.Decommission)(nil),            // 122: vipkv.v1.Decommission
+	(*v1.MarkNodeDeadResponse)(nil),    // 123: vipkv.v1.MarkNodeDeadResponse
+	(*v1.ListOperatorsResponse)(nil),   // 124: vipkv.v1.ListOperatorsResponse
+	(*v1.Operator)(nil),                // 125: vipkv.v1.Operator
+	(*v1.MoveReplicaResponse)(nil),     // 126: vipkv.v1.MoveReplicaResponse
+	(*v1.Upgrade)(nil),                 // 127: vipkv.v1.Upgrade
+	(*UseAnswer)(nil),                  // 128: vipkv.node.v1.UseAnswer
+	(*UseView)(nil),                    // 129: vipkv.node.v1.UseView
+	(*v1.Settings)(nil),                // 130: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	3,   // 0: vipkv.node.v1.ExecuteAllRequest.commands:type_name -> vipkv.node.v1.ExecuteRequest
@@ -5095,104 +5114,106 @@ var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	81,  // 39: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
 	82,  // 40: vipkv.node.v1.HeartbeatRequest.overload:type_name -> vipkv.v1.Overload
 	44,  // 41: vipkv.node.v1.HeartbeatRequest.pace:type_name -> vipkv.node.v1.Pace
-	83,  // 42: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
-	34,  // 43: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	45,  // 44: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
-	27,  // 45: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
-	49,  // 46: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
-	48,  // 47: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	47,  // 48: vipkv.node.v1.HeartbeatResponse.standing:type_name -> vipkv.node.v1.Standing
-	84,  // 49: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
-	79,  // 50: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	80,  // 51: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	85,  // 52: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
-	78,  // 53: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
-	53,  // 54: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
-	34,  // 55: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	36,  // 56: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
-	34,  // 57: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
-	86,  // 58: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
-	82,  // 59: vipkv.node.v1.StoreStatus.overload:type_name -> vipkv.v1.Overload
-	41,  // 60: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
-	58,  // 61: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
-	59,  // 62: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	87,  // 63: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
-	48,  // 64: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	88,  // 65: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	89,  // 66: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
-	3,   // 67: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
-	5,   // 68: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
-	90,  // 69: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
-	27,  // 70: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	91,  // 71: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
-	37,  // 72: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	43,  // 73: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	38,  // 74: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
-	50,  // 75: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	52,  // 76: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	55,  // 77: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	57,  // 78: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	61,  // 79: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	92,  // 80: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	93,  // 81: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	94,  // 82: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	95,  // 83: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	96,  // 84: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	97,  // 85: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
-	98,  // 86: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
-	99,  // 87: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
-	100, // 88: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	101, // 89: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	102, // 90: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	103, // 91: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	104, // 92: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	105, // 93: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	106, // 94: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	107, // 95: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	108, // 96: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
-	109, // 97: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
-	110, // 98: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	111, // 99: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	2,   // 100: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	112, // 101: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	4,   // 102: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	6,   // 103: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
-	113, // 104: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
-	33,  // 105: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	114, // 106: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
-	40,  // 107: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	46,  // 108: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	39,  // 109: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
-	51,  // 110: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	54,  // 111: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	56,  // 112: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	60,  // 113: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	62,  // 114: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	115, // 115: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	116, // 116: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	117, // 117: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	118, // 118: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	119, // 119: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	84,  // 120: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
-	120, // 121: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
-	120, // 122: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
-	121, // 123: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
-	121, // 124: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
-	122, // 125: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	123, // 126: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	124, // 127: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
-	125, // 128: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	126, // 129: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	126, // 130: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	127, // 131: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
-	128, // 132: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
-	129, // 133: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
-	129, // 134: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
-	100, // [100:135] is the sub-list for method output_type
-	65,  // [65:100] is the sub-list for method input_type
-	65,  // [65:65] is the sub-list for extension type_name
-	65,  // [65:65] is the sub-list for extension extendee
-	0,   // [0:65] is the sub-list for field type_name
+	83,  // 42: vipkv.node.v1.HeartbeatRequest.scrub:type_name -> vipkv.v1.WorkProgress
+	84,  // 43: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
+	34,  // 44: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	45,  // 45: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
+	27,  // 46: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
+	49,  // 47: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
+	48,  // 48: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	47,  // 49: vipkv.node.v1.HeartbeatResponse.standing:type_name -> vipkv.node.v1.Standing
+	85,  // 50: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
+	79,  // 51: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	80,  // 52: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	86,  // 53: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
+	78,  // 54: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
+	53,  // 55: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
+	34,  // 56: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	36,  // 57: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
+	34,  // 58: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
+	87,  // 59: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
+	82,  // 60: vipkv.node.v1.StoreStatus.overload:type_name -> vipkv.v1.Overload
+	83,  // 61: vipkv.node.v1.StoreStatus.scrub:type_name -> vipkv.v1.WorkProgress
+	41,  // 62: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
+	58,  // 63: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
+	59,  // 64: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
+	88,  // 65: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
+	48,  // 66: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	89,  // 67: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	90,  // 68: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	3,   // 69: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
+	5,   // 70: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
+	91,  // 71: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
+	27,  // 72: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
+	92,  // 73: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
+	37,  // 74: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
+	43,  // 75: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	38,  // 76: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
+	50,  // 77: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	52,  // 78: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	55,  // 79: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	57,  // 80: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	61,  // 81: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	93,  // 82: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	94,  // 83: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	95,  // 84: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	96,  // 85: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	97,  // 86: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	98,  // 87: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
+	99,  // 88: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
+	100, // 89: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
+	101, // 90: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	102, // 91: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	103, // 92: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	104, // 93: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	105, // 94: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	106, // 95: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	107, // 96: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	108, // 97: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	109, // 98: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
+	110, // 99: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
+	111, // 100: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	112, // 101: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	2,   // 102: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	113, // 103: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	4,   // 104: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	6,   // 105: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
+	114, // 106: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
+	33,  // 107: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	115, // 108: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
+	40,  // 109: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	46,  // 110: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	39,  // 111: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
+	51,  // 112: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	54,  // 113: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	56,  // 114: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	60,  // 115: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	62,  // 116: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	116, // 117: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	117, // 118: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	118, // 119: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	119, // 120: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	120, // 121: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	85,  // 122: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
+	121, // 123: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
+	121, // 124: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
+	122, // 125: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
+	122, // 126: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
+	123, // 127: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	124, // 128: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	125, // 129: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
+	126, // 130: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	127, // 131: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	127, // 132: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	128, // 133: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
+	129, // 134: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
+	130, // 135: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	130, // 136: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	102, // [102:137] is the sub-list for method output_type
+	67,  // [67:102] is the sub-list for method input_type
+	67,  // [67:67] is the sub-list for extension type_name
+	67,  // [67:67] is the sub-list for extension extendee
+	0,   // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_node_proto_init() }

@@ -1159,6 +1159,7 @@ type PairStates_State struct {
 	Position      uint64                 `protobuf:"fixed64,3,opt,name=position,proto3" json:"position,omitempty"` // of a standby whose first copy is finished
 	LagMs         int64                  `protobuf:"varint,4,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`
 	CopiedBytes   uint64                 `protobuf:"varint,5,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"`
+	Copy          *v1.WorkProgress       `protobuf:"bytes,60,opt,name=copy,proto3" json:"copy,omitempty"`
 	Promotable    bool                   `protobuf:"varint,40,opt,name=promotable,proto3" json:"promotable,omitempty"`
 	BackedUp      bool                   `protobuf:"varint,41,opt,name=backed_up,json=backedUp,proto3" json:"backed_up,omitempty"` // a backup job of the cluster includes the tenant's name
 	unknownFields protoimpl.UnknownFields
@@ -1228,6 +1229,13 @@ func (x *PairStates_State) GetCopiedBytes() uint64 {
 		return x.CopiedBytes
 	}
 	return 0
+}
+
+func (x *PairStates_State) GetCopy() *v1.WorkProgress {
+	if x != nil {
+		return x.Copy
+	}
+	return nil
 }
 
 func (x *PairStates_State) GetPromotable() bool {
@@ -1300,7 +1308,7 @@ var File_vipkv_node_v1_pair_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\n" +
-	"\x18vipkv/node/v1/pair.proto\x12\rvipkv.node.v1\x1a\x1avipkv/node/v1/access.proto\x1a\x1avipkv/node/v1/copies.proto\x1a\x1bvipkv/node/v1/journal.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x18vipkv/node/v1/past.proto\x1a\x1bvipkv/node/v1/records.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x16vipkv/v1/standby.proto\" \n" +
+	"\x18vipkv/node/v1/pair.proto\x12\rvipkv.node.v1\x1a\x1avipkv/node/v1/access.proto\x1a\x1avipkv/node/v1/copies.proto\x1a\x1bvipkv/node/v1/journal.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x18vipkv/node/v1/past.proto\x1a\x1bvipkv/node/v1/records.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x17vipkv/v1/progress.proto\x1a\x16vipkv/v1/standby.proto\" \n" +
 	"\x0eUncheckedSince\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\x06R\x02at\"\xfd\x02\n" +
 	"\n" +
@@ -1391,7 +1399,7 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\x05roles\x18\x05 \x03(\v2\x0e.vipkv.v1.RoleR\x05roles\x129\n" +
 	"\bbarriers\x18\x06 \x01(\v2\x1d.vipkv.node.v1.BarriersRecordR\bbarriers\"K\n" +
 	"\x11CopiedRecordsList\x126\n" +
-	"\atenants\x18\x01 \x03(\v2\x1c.vipkv.node.v1.CopiedRecordsR\atenants\"\x98\x06\n" +
+	"\atenants\x18\x01 \x03(\v2\x1c.vipkv.node.v1.CopiedRecordsR\atenants\"\xc4\x06\n" +
 	"\n" +
 	"PairStates\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x06R\x03now\x12'\n" +
@@ -1405,13 +1413,14 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\x06report\x18( \x01(\v2\x19.vipkv.node.v1.SiteReportR\x06report\x12\x12\n" +
 	"\x04asks\x18) \x01(\x06R\x04asks\x12\x1d\n" +
 	"\n" +
-	"link_error\x18* \x01(\tR\tlinkError\x1a\xfc\x01\n" +
+	"link_error\x18* \x01(\tR\tlinkError\x1a\xa8\x02\n" +
 	"\x05State\x12-\n" +
 	"\x04pair\x18\x01 \x01(\v2\x19.vipkv.node.v1.PairRecordR\x04pair\x121\n" +
 	"\x05stamp\x18\x02 \x01(\v2\x1b.vipkv.node.v1.RecordsStampR\x05stamp\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\x06R\bposition\x12\x15\n" +
 	"\x06lag_ms\x18\x04 \x01(\x03R\x05lagMs\x12!\n" +
-	"\fcopied_bytes\x18\x05 \x01(\x04R\vcopiedBytes\x12\x1e\n" +
+	"\fcopied_bytes\x18\x05 \x01(\x04R\vcopiedBytes\x12*\n" +
+	"\x04copy\x18< \x01(\v2\x16.vipkv.v1.WorkProgressR\x04copy\x12\x1e\n" +
 	"\n" +
 	"promotable\x18( \x01(\bR\n" +
 	"promotable\x12\x1b\n" +
@@ -1508,20 +1517,21 @@ var file_vipkv_node_v1_pair_proto_goTypes = []any{
 	(*BarriersRecord)(nil),        // 27: vipkv.node.v1.BarriersRecord
 	(*v1.TenantNames)(nil),        // 28: vipkv.v1.TenantNames
 	(*JournalRoundResponse)(nil),  // 29: vipkv.node.v1.JournalRoundResponse
-	(*TenantKeys)(nil),            // 30: vipkv.node.v1.TenantKeys
-	(*Empty)(nil),                 // 31: vipkv.node.v1.Empty
-	(*ClientAuthorityRecord)(nil), // 32: vipkv.node.v1.ClientAuthorityRecord
-	(*ErasuresRequest)(nil),       // 33: vipkv.node.v1.ErasuresRequest
-	(*PeerHold)(nil),              // 34: vipkv.node.v1.PeerHold
-	(*JournalBeginRequest)(nil),   // 35: vipkv.node.v1.JournalBeginRequest
-	(*JournalRoundRequest)(nil),   // 36: vipkv.node.v1.JournalRoundRequest
-	(*JournalRowsRequest)(nil),    // 37: vipkv.node.v1.JournalRowsRequest
-	(*JournalTrimRequest)(nil),    // 38: vipkv.node.v1.JournalTrimRequest
-	(*DeletedTenants)(nil),        // 39: vipkv.node.v1.DeletedTenants
-	(*ErasuresResponse)(nil),      // 40: vipkv.node.v1.ErasuresResponse
-	(*JournalBeginResponse)(nil),  // 41: vipkv.node.v1.JournalBeginResponse
-	(*JournalRowsResponse)(nil),   // 42: vipkv.node.v1.JournalRowsResponse
-	(*JournalTrimResponse)(nil),   // 43: vipkv.node.v1.JournalTrimResponse
+	(*v1.WorkProgress)(nil),       // 30: vipkv.v1.WorkProgress
+	(*TenantKeys)(nil),            // 31: vipkv.node.v1.TenantKeys
+	(*Empty)(nil),                 // 32: vipkv.node.v1.Empty
+	(*ClientAuthorityRecord)(nil), // 33: vipkv.node.v1.ClientAuthorityRecord
+	(*ErasuresRequest)(nil),       // 34: vipkv.node.v1.ErasuresRequest
+	(*PeerHold)(nil),              // 35: vipkv.node.v1.PeerHold
+	(*JournalBeginRequest)(nil),   // 36: vipkv.node.v1.JournalBeginRequest
+	(*JournalRoundRequest)(nil),   // 37: vipkv.node.v1.JournalRoundRequest
+	(*JournalRowsRequest)(nil),    // 38: vipkv.node.v1.JournalRowsRequest
+	(*JournalTrimRequest)(nil),    // 39: vipkv.node.v1.JournalTrimRequest
+	(*DeletedTenants)(nil),        // 40: vipkv.node.v1.DeletedTenants
+	(*ErasuresResponse)(nil),      // 41: vipkv.node.v1.ErasuresResponse
+	(*JournalBeginResponse)(nil),  // 42: vipkv.node.v1.JournalBeginResponse
+	(*JournalRowsResponse)(nil),   // 43: vipkv.node.v1.JournalRowsResponse
+	(*JournalTrimResponse)(nil),   // 44: vipkv.node.v1.JournalTrimResponse
 }
 var file_vipkv_node_v1_pair_proto_depIdxs = []int32{
 	21, // 0: vipkv.node.v1.PeerRecord.peer:type_name -> vipkv.v1.Site
@@ -1552,49 +1562,50 @@ var file_vipkv_node_v1_pair_proto_depIdxs = []int32{
 	20, // 25: vipkv.node.v1.Candidates.tenants:type_name -> vipkv.node.v1.Candidates.Candidate
 	3,  // 26: vipkv.node.v1.PairStates.State.pair:type_name -> vipkv.node.v1.PairRecord
 	6,  // 27: vipkv.node.v1.PairStates.State.stamp:type_name -> vipkv.node.v1.RecordsStamp
-	3,  // 28: vipkv.node.v1.Candidates.Candidate.pair:type_name -> vipkv.node.v1.PairRecord
-	30, // 29: vipkv.node.v1.Candidates.Candidate.keys:type_name -> vipkv.node.v1.TenantKeys
-	31, // 30: vipkv.node.v1.Link.Site:input_type -> vipkv.node.v1.Empty
-	31, // 31: vipkv.node.v1.Link.Greet:input_type -> vipkv.node.v1.Empty
-	32, // 32: vipkv.node.v1.Link.ShareAuthority:input_type -> vipkv.node.v1.ClientAuthorityRecord
-	14, // 33: vipkv.node.v1.Link.Check:input_type -> vipkv.node.v1.Candidates
-	31, // 34: vipkv.node.v1.Link.State:input_type -> vipkv.node.v1.Empty
-	12, // 35: vipkv.node.v1.Link.Tell:input_type -> vipkv.node.v1.TellRequest
-	4,  // 36: vipkv.node.v1.Link.Records:input_type -> vipkv.node.v1.PairList
-	4,  // 37: vipkv.node.v1.Link.Yield:input_type -> vipkv.node.v1.PairList
-	5,  // 38: vipkv.node.v1.Link.Release:input_type -> vipkv.node.v1.ReleaseRequest
-	4,  // 39: vipkv.node.v1.Link.Deleted:input_type -> vipkv.node.v1.PairList
-	33, // 40: vipkv.node.v1.Link.Erasures:input_type -> vipkv.node.v1.ErasuresRequest
-	34, // 41: vipkv.node.v1.Link.Hold:input_type -> vipkv.node.v1.PeerHold
-	35, // 42: vipkv.node.v1.Link.Begin:input_type -> vipkv.node.v1.JournalBeginRequest
-	36, // 43: vipkv.node.v1.Link.Round:input_type -> vipkv.node.v1.JournalRoundRequest
-	37, // 44: vipkv.node.v1.Link.Rows:input_type -> vipkv.node.v1.JournalRowsRequest
-	38, // 45: vipkv.node.v1.Link.Trim:input_type -> vipkv.node.v1.JournalTrimRequest
-	31, // 46: vipkv.node.v1.PairMember.Refresh:input_type -> vipkv.node.v1.Empty
-	31, // 47: vipkv.node.v1.PairMember.Unchecked:input_type -> vipkv.node.v1.Empty
-	21, // 48: vipkv.node.v1.Link.Site:output_type -> vipkv.v1.Site
-	31, // 49: vipkv.node.v1.Link.Greet:output_type -> vipkv.node.v1.Empty
-	32, // 50: vipkv.node.v1.Link.ShareAuthority:output_type -> vipkv.node.v1.ClientAuthorityRecord
-	31, // 51: vipkv.node.v1.Link.Check:output_type -> vipkv.node.v1.Empty
-	10, // 52: vipkv.node.v1.Link.State:output_type -> vipkv.node.v1.PairStates
-	31, // 53: vipkv.node.v1.Link.Tell:output_type -> vipkv.node.v1.Empty
-	9,  // 54: vipkv.node.v1.Link.Records:output_type -> vipkv.node.v1.CopiedRecordsList
-	31, // 55: vipkv.node.v1.Link.Yield:output_type -> vipkv.node.v1.Empty
-	31, // 56: vipkv.node.v1.Link.Release:output_type -> vipkv.node.v1.Empty
-	39, // 57: vipkv.node.v1.Link.Deleted:output_type -> vipkv.node.v1.DeletedTenants
-	40, // 58: vipkv.node.v1.Link.Erasures:output_type -> vipkv.node.v1.ErasuresResponse
-	31, // 59: vipkv.node.v1.Link.Hold:output_type -> vipkv.node.v1.Empty
-	41, // 60: vipkv.node.v1.Link.Begin:output_type -> vipkv.node.v1.JournalBeginResponse
-	13, // 61: vipkv.node.v1.Link.Round:output_type -> vipkv.node.v1.LinkRound
-	42, // 62: vipkv.node.v1.Link.Rows:output_type -> vipkv.node.v1.JournalRowsResponse
-	43, // 63: vipkv.node.v1.Link.Trim:output_type -> vipkv.node.v1.JournalTrimResponse
-	31, // 64: vipkv.node.v1.PairMember.Refresh:output_type -> vipkv.node.v1.Empty
-	1,  // 65: vipkv.node.v1.PairMember.Unchecked:output_type -> vipkv.node.v1.UncheckedSince
-	48, // [48:66] is the sub-list for method output_type
-	30, // [30:48] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	30, // 28: vipkv.node.v1.PairStates.State.copy:type_name -> vipkv.v1.WorkProgress
+	3,  // 29: vipkv.node.v1.Candidates.Candidate.pair:type_name -> vipkv.node.v1.PairRecord
+	31, // 30: vipkv.node.v1.Candidates.Candidate.keys:type_name -> vipkv.node.v1.TenantKeys
+	32, // 31: vipkv.node.v1.Link.Site:input_type -> vipkv.node.v1.Empty
+	32, // 32: vipkv.node.v1.Link.Greet:input_type -> vipkv.node.v1.Empty
+	33, // 33: vipkv.node.v1.Link.ShareAuthority:input_type -> vipkv.node.v1.ClientAuthorityRecord
+	14, // 34: vipkv.node.v1.Link.Check:input_type -> vipkv.node.v1.Candidates
+	32, // 35: vipkv.node.v1.Link.State:input_type -> vipkv.node.v1.Empty
+	12, // 36: vipkv.node.v1.Link.Tell:input_type -> vipkv.node.v1.TellRequest
+	4,  // 37: vipkv.node.v1.Link.Records:input_type -> vipkv.node.v1.PairList
+	4,  // 38: vipkv.node.v1.Link.Yield:input_type -> vipkv.node.v1.PairList
+	5,  // 39: vipkv.node.v1.Link.Release:input_type -> vipkv.node.v1.ReleaseRequest
+	4,  // 40: vipkv.node.v1.Link.Deleted:input_type -> vipkv.node.v1.PairList
+	34, // 41: vipkv.node.v1.Link.Erasures:input_type -> vipkv.node.v1.ErasuresRequest
+	35, // 42: vipkv.node.v1.Link.Hold:input_type -> vipkv.node.v1.PeerHold
+	36, // 43: vipkv.node.v1.Link.Begin:input_type -> vipkv.node.v1.JournalBeginRequest
+	37, // 44: vipkv.node.v1.Link.Round:input_type -> vipkv.node.v1.JournalRoundRequest
+	38, // 45: vipkv.node.v1.Link.Rows:input_type -> vipkv.node.v1.JournalRowsRequest
+	39, // 46: vipkv.node.v1.Link.Trim:input_type -> vipkv.node.v1.JournalTrimRequest
+	32, // 47: vipkv.node.v1.PairMember.Refresh:input_type -> vipkv.node.v1.Empty
+	32, // 48: vipkv.node.v1.PairMember.Unchecked:input_type -> vipkv.node.v1.Empty
+	21, // 49: vipkv.node.v1.Link.Site:output_type -> vipkv.v1.Site
+	32, // 50: vipkv.node.v1.Link.Greet:output_type -> vipkv.node.v1.Empty
+	33, // 51: vipkv.node.v1.Link.ShareAuthority:output_type -> vipkv.node.v1.ClientAuthorityRecord
+	32, // 52: vipkv.node.v1.Link.Check:output_type -> vipkv.node.v1.Empty
+	10, // 53: vipkv.node.v1.Link.State:output_type -> vipkv.node.v1.PairStates
+	32, // 54: vipkv.node.v1.Link.Tell:output_type -> vipkv.node.v1.Empty
+	9,  // 55: vipkv.node.v1.Link.Records:output_type -> vipkv.node.v1.CopiedRecordsList
+	32, // 56: vipkv.node.v1.Link.Yield:output_type -> vipkv.node.v1.Empty
+	32, // 57: vipkv.node.v1.Link.Release:output_type -> vipkv.node.v1.Empty
+	40, // 58: vipkv.node.v1.Link.Deleted:output_type -> vipkv.node.v1.DeletedTenants
+	41, // 59: vipkv.node.v1.Link.Erasures:output_type -> vipkv.node.v1.ErasuresResponse
+	32, // 60: vipkv.node.v1.Link.Hold:output_type -> vipkv.node.v1.Empty
+	42, // 61: vipkv.node.v1.Link.Begin:output_type -> vipkv.node.v1.JournalBeginResponse
+	13, // 62: vipkv.node.v1.Link.Round:output_type -> vipkv.node.v1.LinkRound
+	43, // 63: vipkv.node.v1.Link.Rows:output_type -> vipkv.node.v1.JournalRowsResponse
+	44, // 64: vipkv.node.v1.Link.Trim:output_type -> vipkv.node.v1.JournalTrimResponse
+	32, // 65: vipkv.node.v1.PairMember.Refresh:output_type -> vipkv.node.v1.Empty
+	1,  // 66: vipkv.node.v1.PairMember.Unchecked:output_type -> vipkv.node.v1.UncheckedSince
+	49, // [49:67] is the sub-list for method output_type
+	31, // [31:49] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_pair_proto_init() }
