@@ -204,3 +204,46 @@ func TestKeyRotationChangesNoData(t *testing.T) {
 		w.finish(10)
 	})
 }
+
+// After a power cut in the middle of a pass, the cluster continues with the spans that were pending.
+func TestKeyRotationContinuesItsPass(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: a pass must last for several turns")
+	}
+	inBubble(t, func(t *testing.T) {
+		w, ctx := newWorld(t, 3, options(t)), t.Context()
+		admin, acme := sure(w.Admin(ctx))(t), sure(w.Tenant(ctx, "acme"))(t)
+		for _, prefix := range []string{"a", "b", "c"} {
+			w.fill(acme, prefix, 3<<20)
+			sure(w.SplitAndWait(ctx, "acme", []byte(prefix)))(t)
+		}
+		for link := range 9 {
+			w.Net.Delay(w.Addr(1+link/3), w.Addr(1+link%3), 50*time.Millisecond)
+		}
+		sure(admin.RotateTenantKeys(ctx, "acme", ""))(t)
+		var before *vipkvpb.KeyRotation
+		w.awaitKeys("acme", func(k *vipkvpb.TenantKeysInfo) bool {
+			before = k.Rotation
+			return before.GetPass().GetLeftMs() > 0 && sumMetric(t, w.Cluster, "vipkv_key_rotation_left_bytes") > 0
+		})
+		t.Log(before)
+		w.PowerLoss(1, 2, 3)
+		w.mend()
+		w.awaitKeys("acme", func(k *vipkvpb.TenantKeysInfo) bool {
+			if k.Rotation.GetPhase() == before.Phase && k.Rotation.PassBytes < before.PassBytes {
+				t.Fatalf("the pass has gone back to %v", k.Rotation)
+			}
+			return onlyKey(2)(k)
+		})
+		w.restartAll()
+		size := 0
+		for item, err := range acme.Scan(ctx, client.ScanOptions{}) {
+			must(t, err)
+			size += len(item.Value)
+		}
+		if size != 9<<20 {
+			t.Errorf("the tenant has %d bytes", size)
+		}
+		w.finish(10)
+	})
+}

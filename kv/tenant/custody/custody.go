@@ -7,6 +7,7 @@
 //  2. When every node has confirmed that it can open values of the new DEK, and every replica of the system range has
 //     it, that DEK becomes active.
 //  3. When every node has confirmed that it seals with it, passes over the tenant's data reseal older values in place.
+//     All leaders of its ranges work at once. A pass ends when no span of keys is pending, whatever the ranges have done.
 //  4. When a pass other than the first has found nothing to reseal, and every replica has the resealed values, the old
 //     keys and the record's past are erased.
 //
@@ -20,14 +21,18 @@ package custody
 import (
 	"context"
 	"log/slog"
+	"sync"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/encryption/authority"
 	"github.com/vipkv/vipkv/kv/tenant"
+	"github.com/vipkv/vipkv/kv/tenant/spans"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/act"
+	"github.com/vipkv/vipkv/proto/byterate"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -40,6 +45,7 @@ type Config struct {
 	Self     proto.NodeID
 	Registry *tenant.Registry
 	Keyring  *encryption.Keyring
+	Ranges   spans.Lister
 	Services *encryption.Services
 	// View lists the members and ranges, and Dial connects to one.
 	View func(context.Context) (*internalpb.ClusterViewResponse, error)
@@ -57,16 +63,21 @@ type Config struct {
 	ClusterVersion version.Source
 	Audit          act.Sink
 	Logger         *slog.Logger
+	Registerer     prometheus.Registerer
 }
 
 // Keeper is one node's part in the custody of keys. It implements internalpb.KeyholderServer.
 type Keeper struct {
 	internalpb.UnimplementedKeyholderServer
-	cfg Config
+	cfg     Config
+	metrics metrics
+
+	meters map[proto.TenantID]*byterate.Meter // Run replaces the map between turns
+	busy   sync.Map                           // by store, a channel of capacity 1; see paced
 }
 
 // New returns a Keeper.
-func New(cfg Config) *Keeper { return &Keeper{cfg: cfg} }
+func New(cfg Config) *Keeper { return &Keeper{cfg: cfg, metrics: newMetrics(cfg.Registerer)} }
 
 // Describe returns the names and states of a tenant's keys.
 func (k *Keeper) Describe(ctx context.Context, name string) (*vipkvpb.TenantKeysInfo, error) {

@@ -5,7 +5,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
@@ -18,6 +21,8 @@ const (
 	// catchUpTimeout is how long a turn waits for the heartbeats that report the replicas' progress.
 	catchUpTimeout = 5 * time.Second
 	catchUpPoll    = 500 * time.Millisecond
+	// indexAsksMax bounds the ranges that are asked at a time. Tens of thousands must answer within stepTimeout.
+	indexAsksMax = 32
 )
 
 // awaitReplicas returns nil once every replica of a tenant's ranges has logged all writes that were acknowledged before
@@ -44,21 +49,39 @@ func (k *Keeper) awaitReplicas(ctx context.Context, t proto.TenantID) error {
 
 // appliedIndexes returns, by range, a log index that covers the tenant's acknowledged writes.
 func (k *Keeper) appliedIndexes(ctx context.Context, t proto.TenantID) (map[uint64]uint64, error) {
-	indexes := map[uint64]uint64{}
-	for next, end := keys.TenantSpan(t); len(next) > 0 && (len(end) == 0 || bytes.Compare(next, end) < 0); {
-		cmd, err := mvcc.Parse(mvcc.Request{Tenant: t, Message: &internalpb.CloseTimestampRequest{}})
-		if err != nil {
-			return nil, err
-		}
-		cmd.Route = mvcc.Route{Key: next}
-		resp, err := k.cfg.Send(ctx, cmd)
-		if err != nil {
-			return nil, fmt.Errorf("ask a range for its log index: %w", err)
-		}
-		closed := mvcc.AnswerOf[*internalpb.ClosedTimestamp](resp)
-		indexes[closed.GetRangeId()], next = closed.GetIndex(), closed.GetEnd()
+	ranges, err := k.cfg.Ranges(ctx, t)
+	if err != nil {
+		return nil, err
 	}
-	return indexes, nil
+	start, end := keys.TenantSpan(t)
+	borders, indexes := slices.Concat([][]byte{start}, ranges.Borders(indexAsksMax), [][]byte{end}), map[uint64]uint64{}
+	var mu sync.Mutex
+	var parts errgroup.Group
+	for i, end := range borders[1:] {
+		parts.Go(func() error {
+			for next := borders[i]; len(next) > 0 && (len(end) == 0 || bytes.Compare(next, end) < 0); {
+				closed, err := k.askIndex(ctx, t, next)
+				if err != nil {
+					return fmt.Errorf("ask a range for its log index: %w", err)
+				}
+				mu.Lock()
+				indexes[closed.GetRangeId()], next = max(indexes[closed.GetRangeId()], closed.GetIndex()), closed.GetEnd()
+				mu.Unlock()
+			}
+			return nil
+		})
+	}
+	return indexes, parts.Wait()
+}
+
+func (k *Keeper) askIndex(ctx context.Context, t proto.TenantID, key []byte) (*internalpb.ClosedTimestamp, error) {
+	cmd, err := mvcc.Parse(mvcc.Request{Tenant: t, Message: &internalpb.CloseTimestampRequest{}})
+	if err != nil {
+		return nil, err
+	}
+	cmd.Route = mvcc.Route{Key: key}
+	resp, err := k.cfg.Send(ctx, cmd)
+	return mvcc.AnswerOf[*internalpb.ClosedTimestamp](resp), err
 }
 
 // dropCaughtUp deletes the ranges whose replicas have all logged their index. If a range is left, it returns the reason.

@@ -1,21 +1,25 @@
 package custody
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
+	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/byterate"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
-	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
 const (
@@ -29,47 +33,60 @@ const (
 const (
 	// idlePause is the time between two looks for work, and before a failed step is repeated.
 	idlePause = 2 * time.Second
-	// turnTime is how long one tenant is resealed before its progress is saved and the next tenant has its turn.
-	turnTime = time.Second
 	// stepTimeout bounds a turn that hangs.
 	stepTimeout = 30 * time.Second
-	// restFactor is how many times as long as a command took the next one waits, to leave the range to clients.
-	restFactor = 2
+	// turnsMax bounds the tenants that have a turn at the same time.
+	turnsMax = 8
 )
 
 // Run carries out rotations while this node leads the system range. It returns nil when ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
 	for pause := idlePause; (wait.Real{}).Sleep(ctx, pause) == nil; {
-		pause = idlePause
-		if !k.cfg.IsLeader() || !k.cfg.ClusterVersion.Open(version.Custody) {
-			continue
+		var list []*tenant.Rotation
+		if k.cfg.IsLeader() && k.cfg.ClusterVersion.Open(version.Custody) {
+			list, _ = k.cfg.Registry.Rotations(ctx) // after an error, the next look follows
 		}
-		list, _ := k.cfg.Registry.Rotations(ctx) // after an error, the next look follows
-		for _, rot := range list {
-			if k.takeTurn(ctx, rot) {
-				pause = time.Millisecond
-			}
+		k.metrics.set(list)
+		if pause = idlePause; k.takeTurns(ctx, list) {
+			pause = time.Millisecond
 		}
 	}
 	return nil
 }
 
+// takeTurns gives each rotation a turn, and reports whether any has succeeded.
+func (k *Keeper) takeTurns(ctx context.Context, list []*tenant.Rotation) bool {
+	meters := map[proto.TenantID]*byterate.Meter{}
+	for _, rot := range list {
+		meters[rot.Tenant] = cmp.Or(k.meters[rot.Tenant], new(byterate.Meter))
+	}
+	k.meters = meters
+	var succeeded atomic.Bool
+	var turns errgroup.Group
+	turns.SetLimit(turnsMax)
+	for _, rot := range list {
+		turns.Go(func() error { succeeded.CompareAndSwap(false, k.takeTurn(ctx, rot)); return nil })
+	}
+	_ = turns.Wait() // no function fails
+	return succeeded.Load()
+}
+
 // takeTurn advances a rotation, and reports whether that succeeded. If not, it stores the reason for operators.
 func (k *Keeper) takeTurn(ctx context.Context, rot *tenant.Rotation) bool {
-	turn, cancel := context.WithTimeout(ctx, stepTimeout)
+	limited, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	phase, known, next := rot.Progress.Phase, rot.Progress.Problem, rot.Next
+	before := gproto.CloneOf(rot.RotationRecord)
 	rot.Progress.Problem = ""
-	err := k.advance(turn, rot)
+	err := k.advance(limited, rot)
 	if err == nil || ctx.Err() != nil {
 		return err == nil
 	}
-	if err.Error() != known {
+	if err.Error() != before.Progress.Problem {
 		k.cfg.Logger.Warn("rotating a tenant's keys is held up, trying again", "tenant", rot.Tenant, "error", err)
 	}
 	// Within a phase, rot has only progress that was made. A new phase must not be stored without its change of keys.
-	if rot.Progress.Phase == phase && (err.Error() != known || !bytes.Equal(rot.Next, next)) {
-		rot.Progress.Problem = err.Error()
+	rot.Progress.Problem = err.Error()
+	if rot.Progress.Phase == before.Progress.Phase && !gproto.Equal(rot.RotationRecord, before) {
 		_ = k.cfg.Registry.SaveRotation(ctx, rot, nil) // if it fails, the next turn repeats the work
 	}
 	return false
@@ -136,22 +153,28 @@ func (k *Keeper) continuePass(ctx context.Context, rot *tenant.Rotation) error {
 		}
 		rot.Next, rot.PassResealed, progress.PassBytes = keys.Data(keys.TenantPrefix(rot.Tenant)), false, 0
 	}
-	req := &internalpb.ResealRequest{Dek: progress.DataKey, From: rot.Next}
-	for began := time.Now(); time.Since(began) < turnTime || len(req.Last) > 0; {
-		sent := time.Now()
-		resp, err := k.reseal(ctx, rot.Tenant, req)
-		if err != nil {
-			return err
+	ranges, err := k.cfg.Ranges(ctx, rot.Tenant)
+	if err != nil {
+		return err
+	}
+	before, meter := gproto.CloneOf(rot.RotationRecord), k.meters[rot.Tenant]
+	meter.Observe(progress.PassBytes, 0)
+	err = k.resealForATurn(ctx, rot, ranges)
+	if len(rot.Next) == 0 {
+		progress.Pass = nil
+		if err = k.endPass(ctx, rot); err != nil {
+			rot.RotationRecord = before // repeat this turn, and not the whole pass
 		}
-		rot.Next, rot.PassResealed = resp.Next, rot.PassResealed || len(resp.Last) > 0
-		progress.PassBytes, progress.Resealed = progress.PassBytes+resp.Bytes, progress.Resealed+resp.Resealed
-		if len(rot.Next) == 0 {
-			return k.endPass(ctx, rot)
+		return err
+	}
+	if k.cfg.ClusterVersion.Open(version.Resumption) {
+		progress.Pass = meter.Observe(progress.PassBytes, ranges.Bytes())
+	}
+	if err != nil {
+		if progress.Pass != nil { // nobody knows when the obstacle ends
+			progress.Pass.LeftMs = 0
 		}
-		req = &internalpb.ResealRequest{Dek: req.Dek, From: resp.Next, Last: resp.Last}
-		if err := (wait.Real{}).Sleep(ctx, min(restFactor*time.Since(sent), turnTime)); err != nil {
-			return err
-		}
+		return err
 	}
 	return k.cfg.Registry.SaveRotation(ctx, rot, nil)
 }
@@ -163,7 +186,7 @@ func (k *Keeper) endPass(ctx context.Context, rot *tenant.Rotation) error {
 		rot.Progress.Phase, rot.Progress.PassBytes = checking, 0
 		return k.cfg.Registry.SaveRotation(ctx, rot, nil)
 	}
-	// A turn of this pass may have resealed values, and then failed before it saved that.
+	// An earlier leader of the system range may have resealed values during this pass.
 	if err := k.awaitReplicas(ctx, rot.Tenant); err != nil {
 		return err
 	}
@@ -174,19 +197,4 @@ func (k *Keeper) endPass(ctx context.Context, rot *tenant.Rotation) error {
 	return k.cfg.Registry.SaveRotation(ctx, rot, func(tk *internalpb.TenantKeys) *internalpb.TenantKeys {
 		return encryption.RetireOlder(tk, time.Now())
 	})
-}
-
-func (k *Keeper) reseal(ctx context.Context, t proto.TenantID, req *internalpb.ResealRequest) (*internalpb.ResealResponse, error) {
-	cmd, err := mvcc.Parse(mvcc.Request{Tenant: t, Message: req, NoWait: true})
-	if err != nil {
-		return nil, err
-	}
-	resp, err := k.cfg.Send(ctx, cmd)
-	if err != nil {
-		return nil, fmt.Errorf("reseal: %w", err)
-	}
-	if done := mvcc.AnswerOf[*internalpb.ResealResponse](resp); done != nil {
-		return done, nil
-	}
-	return nil, errors.New("a transaction that was written under an old key has not ended yet")
 }
