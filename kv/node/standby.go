@@ -35,7 +35,7 @@ func (n *Node) newPairs() *pair.Service {
 	now, kv := n.member.Commits().Begin, n.member.SystemKV()
 	s := pair.New(pair.Config{Self: n.id.Member, MemberAuthority: n.id.Authority.Raw,
 		KV: kv, EraseHistory: kv.EraseHistory, Registry: n.registry, Fences: n.standby.fences,
-		Journal: journal.New(journal.Config{Router: n.member.Router(), Now: now, Fences: n.standby.fences}),
+		Journal: journal.New(journal.Config{Router: n.member.Router(), Now: now, Fences: n.standby.fences, Ranges: n.tenantRanges()}),
 		Dialer:  link.Dialer{Connect: n.conns.connect, Handshake: n.conns.handshaker.CallAsGuest},
 		View:    n.member.Cluster().ViewPart, Dial: n.member.Dial, Planner: n.member.Planner(), Term: n.member.SystemTerm,
 		Now: now, NowMs: n.member.ClusterMs, Authority: n.authority.export, Adopt: n.authority.share, Refresh: n.refreshAccess,

@@ -3,8 +3,8 @@
 // It decides no roles, copies no records of tenants, and does not know how the other cluster is reached.
 //
 // The life of a standby:
-//  1. job.firstCopy stores the position at which the primary's journal begins, and copies the stored rows page by page. Each page
-//     is from another moment. They are consistent once the rounds have passed the moment of the last page.
+//  1. job.firstCopy stores the position at which the primary's journal begins, and copies the stored rows in several spans at
+//     once, with rounds in between. Each page is from another moment. They are consistent once the rounds have passed the last.
 //  2. job.round pulls the entries after the position, stages them, and records them as received. Then it applies their net
 //     effect, and records them as applied. Tenants with nearly the same position share a round.
 //  3. Follower.trim deletes the applied entries on both sides.

@@ -6,13 +6,17 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/standby/journal"
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/byterate"
 	"github.com/vipkv/vipkv/proto/safepoint"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // The errors on which a caller must act.
@@ -67,12 +71,15 @@ type Config struct {
 	// Split splits a range at a replicated key.
 	Split  func(ctx context.Context, key []byte) error
 	Logger *slog.Logger
+
+	ClusterVersion version.Source
 }
 
 // Follower is safe for concurrent use. Several may work on one cluster, but they then make each other's calls fail.
 type Follower struct {
 	cfg    Config
 	ledger ledger
+	copies atomic.Int32 // calls of firstCopy in progress
 
 	mu     sync.Mutex
 	states map[proto.TenantID]*state
@@ -87,6 +94,7 @@ type state struct {
 	// followed is the applied position after the last round. The stored position is no reason to trim: after a switch, the old
 	// primary has the position up to which the new one has yet to read its journal.
 	followed proto.Timestamp
+	meter    byterate.Meter // of the first copy
 }
 
 // New returns a Follower.
@@ -109,6 +117,8 @@ type Status struct {
 	// Consistent is true once the first copy is finished. Until then, CopiedBytes is its progress.
 	Consistent  bool
 	CopiedBytes uint64
+	// Copy is set while the first copy has rows left, if their size is known.
+	Copy *vipkvpb.WorkProgress
 	// Err says why this Follower's last attempt to advance has failed.
 	Err error
 }
@@ -120,11 +130,15 @@ func (f *Follower) Status(ctx context.Context) (map[proto.TenantID]Status, error
 		return nil, err
 	}
 	all := map[proto.TenantID]Status{}
-	for t, p := range s.positions() {
-		all[t] = Status{Received: p.received, Applied: p.applied, Consistent: p.consistent(), CopiedBytes: p.copiedBytes}
-	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	for t, p := range s.positions() {
+		status := Status{Received: p.received, Applied: p.applied, Consistent: p.consistent(), CopiedBytes: p.copiedBytes}
+		if p.needsRows() && p.totalBytes > 0 {
+			status.Copy = f.stateLocked(t).meter.Observe(p.copiedBytes, p.totalBytes)
+		}
+		all[t] = status
+	}
 	for t, st := range f.states {
 		if status := all[t]; st.err != nil {
 			status.Err = st.err

@@ -14,6 +14,7 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/kv/tenant"
+	"github.com/vipkv/vipkv/kv/tenant/spans"
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
@@ -29,12 +30,12 @@ var errOvertaken = errors.New("another node has changed the positions of the sta
 // position is an internalpb.StandbyPosition. The zero value is that of a tenant whose first copy has not begun.
 type position struct {
 	received, applied, safePoint, wholeAt proto.Timestamp
-	scanning, opened                      bool
-	nextRow                               string
-	copiedBytes                           uint64
+	opened                                bool
+	pending                               *spans.Pending // the rows that the first copy has left; immutable; nil: none
+	copiedBytes, totalBytes               uint64
 }
 
-func (p position) needsRows() bool { return p.received == 0 || p.scanning }
+func (p position) needsRows() bool { return p.received == 0 || p.pending != nil }
 
 func (p position) consistent() bool { return !p.needsRows() && p.wholeAt == 0 }
 
@@ -43,8 +44,8 @@ func (p position) newest() proto.Timestamp { return max(p.received, p.wholeAt) }
 
 // appliedTo returns the position after the entries up to a timestamp have been applied.
 func (p position) appliedTo(at proto.Timestamp) position {
-	if p.applied = max(p.applied, at); p.applied >= p.wholeAt {
-		p.wholeAt, p.copiedBytes = 0, 0
+	if p.applied = max(p.applied, at); p.applied >= p.wholeAt && p.pending == nil {
+		p.wholeAt, p.copiedBytes, p.totalBytes = 0, 0, 0
 	}
 	return p
 }
@@ -60,7 +61,10 @@ func (all positions) encode(step proto.Timestamp) ([]byte, error) {
 		s := shared[p]
 		if s == nil {
 			s = &internalpb.StandbyPosition{Received: uint64(p.received), Applied: uint64(p.applied), SafePoint: uint64(p.safePoint),
-				WholeAt: uint64(p.wholeAt), Scanning: p.scanning, Opened: p.opened, NextRow: []byte(p.nextRow), CopiedBytes: p.copiedBytes}
+				WholeAt: uint64(p.wholeAt), Scanning: p.pending != nil, Opened: p.opened, CopiedBytes: p.copiedBytes, TotalBytes: p.totalBytes}
+			if s.Scanning {
+				s.NextRow, s.Pending = p.pending.Encode()
+			}
 			shared[p], record.Positions = s, append(record.Positions, s)
 		}
 		s.Tenants = append(s.Tenants, uint32(t))
@@ -75,10 +79,14 @@ func decodePositions(value []byte) (positions, error) {
 	}
 	all := positions{}
 	for _, s := range record.Positions {
+		var pending *spans.Pending
+		if s.Scanning {
+			pending = new(spans.Decode(s.NextRow, s.Pending))
+		}
 		for _, t := range s.Tenants {
 			all[proto.TenantID(t)] = position{received: proto.Timestamp(s.Received), applied: proto.Timestamp(s.Applied),
 				safePoint: proto.Timestamp(s.SafePoint), wholeAt: proto.Timestamp(s.WholeAt),
-				scanning: s.Scanning, opened: s.Opened, nextRow: string(s.NextRow), copiedBytes: s.CopiedBytes}
+				pending: pending, opened: s.Opened, copiedBytes: s.CopiedBytes, totalBytes: s.TotalBytes}
 		}
 	}
 	return all, nil

@@ -17,6 +17,8 @@ import (
 const (
 	roundInterval = 500 * time.Millisecond
 	trimInterval  = 2 * time.Second
+	// tickSlack is how early a job may start, because two readings of one tick differ slightly.
+	tickSlack = time.Millisecond
 	// nearMillis is how far apart the positions of tenants in one round may be. A bounded round of a tenant that is further behind
 	// would bring the others nothing.
 	nearMillis = 3000
@@ -56,16 +58,16 @@ func (f *Follower) Run(ctx context.Context, list func() []Tenant) error {
 				r.startDue(ctx, s, list())
 			}
 		}
-		tick, cancel := context.WithDeadline(ctx, nextTick())
+		tick, cancel := context.WithDeadline(ctx, nextTick(0))
 		_ = wait.Real{}.Await(tick, r.wake)
 		cancel()
 	}
 	return nil
 }
 
-// nextTick returns the next multiple of roundInterval. Tenants that are due at the same tick can share a round.
-func nextTick() time.Time {
-	now := time.Now()
+// nextTick returns the next multiple of roundInterval after a delay. Tenants that are due at the same tick can share a round.
+func nextTick(delay time.Duration) time.Time {
+	now := time.Now().Add(delay)
 	return now.Add(roundInterval - time.Duration(now.UnixNano())%roundInterval)
 }
 
@@ -74,7 +76,7 @@ func (r *runner) startDue(ctx context.Context, s *session, tenants []Tenant) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var due [classes][]Tenant
-	all, now := s.positions(), time.Now().Add(time.Millisecond) // two readings of one tick differ slightly
+	all, now := s.positions(), time.Now().Add(tickSlack)
 	for _, t := range tenants {
 		c := following
 		switch st, p := r.stateLocked(t.Local), all[t.Local]; {
@@ -115,7 +117,7 @@ func (r *runner) startLocked(ctx context.Context, s *session, c class, tenants [
 		defer j.end()
 		var more bool
 		var err error
-		due := nextTick()
+		due := nextTick(tickSlack)
 		if c == copying {
 			err = j.firstCopy(ctx)
 		} else if more, err = j.round(ctx, 0); more {
@@ -128,7 +130,7 @@ func (r *runner) startLocked(ctx context.Context, s *session, c class, tenants [
 // finish records the outcome of a job.
 func (r *runner) finish(j *job, c class, due time.Time, jobErr error, cancelled bool) {
 	var newErr error
-	stopped, retryAt := 0, nextTick()
+	stopped, retryAt := 0, nextTick(tickSlack)
 	r.mu.Lock()
 	r.running[c]--
 	for _, t := range j.tenants {

@@ -17,6 +17,7 @@ import (
 	"github.com/vipkv/vipkv/kv/gateway/route"
 	"github.com/vipkv/vipkv/kv/standby/follow"
 	"github.com/vipkv/vipkv/kv/standby/journal"
+	"github.com/vipkv/vipkv/kv/tenant/spans"
 	"github.com/vipkv/vipkv/kv/tenant/tenanttest"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
@@ -50,6 +51,7 @@ type site struct {
 	kv     *tenanttest.KV
 
 	// These change only while no command runs.
+	version    version.Version
 	ahead      time.Duration
 	wanted     safepoint.Points
 	onCommand  func(*mvcc.Command) error
@@ -62,7 +64,7 @@ type site struct {
 }
 
 func newSite() *site {
-	s := &site{kv: tenanttest.New(), stored: map[proto.TenantID]proto.Pairing{}}
+	s := &site{version: version.Newest, kv: tenanttest.New(), stored: map[proto.TenantID]proto.Pairing{}}
 	s.engine = txntest.NewEngine(func(proto.RangeID, *internalpb.Command) txntest.Fault {
 		if s.onProposal != nil {
 			s.onProposal()
@@ -78,7 +80,8 @@ func newSite() *site {
 	tc.Draw = func(b []byte) { get(rand.Read(b)) }
 	tc.SealerFor = func(context.Context, proto.TenantID) (mvcc.Sealer, error) { return txntest.Sealer{}, nil }
 	s.exec = txn.NewExecutor(tc)
-	s.Journal = journal.New(journal.Config{Router: s.router, Fences: s, Now: func(context.Context) (proto.Timestamp, error) { return s.now(), nil }})
+	s.Journal = journal.New(journal.Config{Router: s.router, Fences: s, Ranges: spans.NewLister(s.router.Range, s.view),
+		Now: func(context.Context) (proto.Timestamp, error) { return s.now(), nil }})
 	return s
 }
 
@@ -121,6 +124,16 @@ func (s *site) Lookup(_ context.Context, key []byte, _ int) ([]*internalpb.Range
 	d := gproto.CloneOf(s.engine.RangeOf(key))
 	d.Replicas = []*internalpb.Replica{{StoreId: 1, ReplicaId: 1}}
 	return []*internalpb.RangeLocation{{Desc: d, LeaderStore: 1}}, nil
+}
+
+func (s *site) view(_ context.Context, req *internalpb.ClusterViewRequest) (*internalpb.ClusterViewResponse, error) {
+	view := &internalpb.ClusterViewResponse{}
+	for d := s.engine.RangeOf(req.RangesFrom); ; d = s.engine.RangeOf(d.End) {
+		r := &internalpb.RangeHeartbeat{Desc: d, Bytes: uint64(s.engine.Bytes(proto.RangeID(d.RangeId)))}
+		if view.Ranges = append(view.Ranges, &internalpb.RangeStatus{Range: r}); len(d.End) == 0 || len(view.Ranges) == int(req.RangesLimit) {
+			return view, nil
+		}
+	}
 }
 
 func (s *site) Execute(ctx context.Context, _ proto.StoreID, cmd *mvcc.Command) (*mvcc.Response, error) {
@@ -191,7 +204,7 @@ func (s *site) journalBytes() int { return len(s.dump(keys.JournalSpan(nil, nil)
 func (s *site) feed() journal.Feed { return journal.Feed{Journal: s.Journal, KV: s.kv} }
 
 func (s *site) follower(source follow.Source) *follow.Follower {
-	return follow.New(follow.Config{Local: s.Journal, Source: source, KV: s.kv, Logger: slog.New(slog.DiscardHandler),
+	return follow.New(follow.Config{Local: s.Journal, Source: source, KV: s.kv, Logger: slog.New(slog.DiscardHandler), ClusterVersion: version.Fixed(s.version),
 		SafePoints: func(context.Context) (safepoint.Points, error) { return s.wanted, nil },
 		Split:      func(_ context.Context, key []byte) error { s.split(key); return nil }})
 }

@@ -23,6 +23,7 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/kv/gateway/route"
+	"github.com/vipkv/vipkv/kv/tenant/spans"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -52,6 +53,7 @@ type Config struct {
 	// Now takes a fresh timestamp from the oracle.
 	Now    func(context.Context) (proto.Timestamp, error)
 	Fences Fences
+	Ranges spans.Lister
 }
 
 // Journal is safe for concurrent use. Every call can be repeated after an error.

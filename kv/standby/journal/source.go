@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/safepoint"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -37,8 +39,12 @@ func (j *Journal) Begin(ctx context.Context, req *internalpb.JournalBeginRequest
 	if err := j.Confirm(ctx, []proto.TenantID{proto.TenantID(req.Tenant.Id)}); err != nil {
 		return nil, err
 	}
+	ranges, err := j.cfg.Ranges(ctx, proto.TenantID(req.Tenant.Id))
+	if err != nil {
+		return nil, err
+	}
 	now, err := j.Now(ctx)
-	return &internalpb.JournalBeginResponse{At: uint64(now)}, err
+	return &internalpb.JournalBeginResponse{At: uint64(now), Borders: ranges.Borders(PagesMax), TotalBytes: ranges.Bytes()}, err
 }
 
 // Round returns the next entries of tenants, at most mvcc.JournalRoundBytes.
@@ -111,8 +117,29 @@ func (j *Journal) read(
 	return round, failed
 }
 
-// Rows returns a page of a tenant's stored rows, from one range.
+// PagesMax bounds the pages in one answer of Rows, and the spans of a first copy.
+const PagesMax = 8
+
+// Rows returns a page of a tenant's stored rows for each span in the request. It reads them concurrently.
 func (j *Journal) Rows(ctx context.Context, req *internalpb.JournalRowsRequest) (*internalpb.JournalRowsResponse, error) {
+	asked := append([]*internalpb.RowSpan{{From: req.From, Until: req.Until}}, req.More...)
+	pages := make([]*internalpb.JournalRowsResponse, min(len(asked), PagesMax))
+	var reads errgroup.Group
+	for i, s := range asked[:len(pages)] {
+		reads.Go(func() (err error) {
+			pages[i], err = j.page(ctx, &internalpb.JournalRowsRequest{Tenant: req.Tenant, From: s.From, Until: s.Until, Digest: req.Digest})
+			return err
+		})
+	}
+	if err := reads.Wait(); err != nil {
+		return nil, err
+	}
+	pages[0].More = pages[1:]
+	return pages[0], nil
+}
+
+// page reads stored rows from one range.
+func (j *Journal) page(ctx context.Context, req *internalpb.JournalRowsRequest) (*internalpb.JournalRowsResponse, error) {
 	resp, err := j.send(ctx, proto.TenantID(req.Tenant.GetId()), req)
 	if err != nil {
 		return nil, err
