@@ -217,7 +217,7 @@ func (r *runner) states(ctx context.Context, _ *internalpb.Empty) (*internalpb.P
 
 // progressOf says how far a standby of this cluster has come.
 func (r *runner) progressOf(p *record, position follow.Status, seen *sighting) *state {
-	st := &state{Pair: p, CopiedBytes: position.CopiedBytes}
+	st := &state{Pair: p, CopiedBytes: position.CopiedBytes, Copy: position.Copy}
 	if p.Role == standby && p.Step != unusable && !isNext(p) && position.Consistent {
 		st.Position, st.LagMs = uint64(position.Applied), max(0, r.cfg.NowMs()+seen.aheadMs-position.Applied.Physical())
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // metrics describes the pair. Only the runner's node has samples.
-type metrics struct{ lag, linkUp, tenants, ready, unprotected, refusing *prometheus.Desc }
+type metrics struct{ lag, linkUp, tenants, ready, unprotected, refusing, copyBytes, copyTime *prometheus.Desc }
 
 func newMetrics() metrics {
 	return metrics{
@@ -20,6 +20,8 @@ func newMetrics() metrics {
 		ready:       prometheus.NewDesc("vipkv_standby_ready", "1 if vipkv standby status finds the pair ready for the loss of a site, otherwise 0.", nil, nil),
 		unprotected: prometheus.NewDesc("vipkv_standby_unprotected_tenants", "Tenants of a paired cluster that have no standby.", nil, nil),
 		refusing:    prometheus.NewDesc("vipkv_standby_refusing_tenants", "Tenants whose writes are refused because of their bound on the lag.", nil, nil),
+		copyBytes:   prometheus.NewDesc("vipkv_standby_copy_left_bytes", "Estimate of what the first copies in progress have left.", nil, nil),
+		copyTime:    prometheus.NewDesc("vipkv_standby_copy_left_seconds", "Estimate of the time that the longest first copy has left; 0 if unknown.", nil, nil),
 	}
 }
 
@@ -38,6 +40,8 @@ func (s *Service) Describe(out chan<- *prometheus.Desc) {
 	out <- s.metrics.ready
 	out <- s.metrics.unprotected
 	out <- s.metrics.refusing
+	out <- s.metrics.copyBytes
+	out <- s.metrics.copyTime
 }
 
 // Collect implements prometheus.Collector.
@@ -59,8 +63,11 @@ func (s *Service) Collect(out chan<- prometheus.Metric) {
 	out <- prometheus.MustNewConstMetric(s.metrics.lag, prometheus.GaugeValue, float64(st.Summary.LagMs)/1000)
 	out <- prometheus.MustNewConstMetric(s.metrics.linkUp, prometheus.GaugeValue, up)
 	counts := map[[2]string]float64{}
+	var copyBytes, copyTime float64
 	for _, t := range st.Tenants {
 		counts[[2]string{proto.Word(t.Role), proto.Word(t.State)}]++
+		copyBytes += float64(t.Copy.GetTotalBytes() - t.Copy.GetDoneBytes())
+		copyTime = max(copyTime, float64(t.Copy.GetLeftMs())/1000)
 		if t.WritesRefused {
 			refusing++
 		}
@@ -68,6 +75,8 @@ func (s *Service) Collect(out chan<- prometheus.Metric) {
 	out <- prometheus.MustNewConstMetric(s.metrics.ready, prometheus.GaugeValue, ready)
 	out <- prometheus.MustNewConstMetric(s.metrics.unprotected, prometheus.GaugeValue, float64(st.Summary.Readiness.GetUnprotected().GetCount()))
 	out <- prometheus.MustNewConstMetric(s.metrics.refusing, prometheus.GaugeValue, refusing)
+	out <- prometheus.MustNewConstMetric(s.metrics.copyBytes, prometheus.GaugeValue, copyBytes)
+	out <- prometheus.MustNewConstMetric(s.metrics.copyTime, prometheus.GaugeValue, copyTime)
 	for labels, n := range counts {
 		out <- prometheus.MustNewConstMetric(s.metrics.tenants, prometheus.GaugeValue, n, labels[:]...)
 	}

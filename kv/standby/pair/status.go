@@ -98,7 +98,7 @@ func (r *runner) describe(peer *internalpb.PeerRecord, p *record, position follo
 			"between the peer ports; if the primary is lost, see `vipkv standby promote --help`", peer.Peer.Name, down.Round(time.Second), textOf(seen.err))
 	}
 	t := &vipkvpb.PairedTenant{Name: p.Name, Id: p.Tenant, Role: p.Role, Generation: p.Generation, Position: progress.Position,
-		LagMs: progress.LagMs, CopiedBytes: progress.CopiedBytes, Problem: cmp.Or(lastingProblem(peer, p), failure)}
+		LagMs: progress.LagMs, CopiedBytes: progress.CopiedBytes, Copy: progress.Copy, Problem: cmp.Or(lastingProblem(peer, p), failure)}
 	switch q := seen.pairOf(p); {
 	case p.Step == removed:
 		t.Role, t.State, t.Problem = standby, vipkvpb.PairState_PAIR_STATE_REMOVING, r.failureOf(taskSweep)
@@ -130,7 +130,7 @@ func (r *runner) describe(peer *internalpb.PeerRecord, p *record, position follo
 func (r *runner) peersProgress(p *record, seen *sighting) *state {
 	st, theirs := new(state), seen.states[p.Domain]
 	if theirs.GetPair().GetJournal() == p.Journal && p.Step != promoted {
-		st.Position, st.LagMs, st.CopiedBytes = theirs.Position, theirs.LagMs, theirs.CopiedBytes
+		st.Position, st.LagMs, st.CopiedBytes, st.Copy = theirs.Position, theirs.LagMs, theirs.CopiedBytes, theirs.Copy
 	}
 	from := proto.Timestamp(st.Position)
 	if oldest := r.oldest.Load(); from == 0 && oldest != nil && p.Whole && journals(p) {
