@@ -6,6 +6,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // Engine holds one store's ordered keys and values. It is safe for concurrent use. Iterators and views are not: each
@@ -72,6 +73,8 @@ type Metrics struct {
 	TableBytes     uint64 // the tables of the current state, without obsolete ones
 	JournalBytes   uint64 // an estimate of their part in keys.JournalSpan
 	Ingests        uint64 // the number of ingests
+
+	Scrub *vipkvpb.WorkProgress // immutable; nil between two scrubs
 
 	CompactionDebtBytes    uint64 // an estimate of what compactions have yet to write
 	CompactedBytes         uint64 // written by compactions since the engine was opened

@@ -31,7 +31,7 @@ func PebbleMetrics(e Engine) *pebble.Metrics { return e.(*pebbleEngine).db.Metri
 func RecordSynced(e Engine) { e.(*pebbleEngine).synced.record() }
 
 // Scrub verifies the tables now.
-func Scrub(e Engine) { e.(*pebbleEngine).scrub() }
+func Scrub(e Engine) { e.(*pebbleEngine).scrub(scrubState{}) }
 
 // NewComparer exports newComparer.
 var NewComparer = newComparer

@@ -40,6 +40,9 @@ type Options struct {
 	// ScrubDelay is the time from OpenPebble to the first scrub (see scrubLoop). It leaves the disk to recovery. Default
 	// 5 s.
 	ScrubDelay time.Duration
+	// ScrubAtStartBytes is the size up to which a store is scrubbed after each start. A larger one continues its scrub, or
+	// its rest. Default 512 MiB, which take about a minute.
+	ScrubAtStartBytes int64
 	// Logger receives Pebble's messages. Default: they are discarded.
 	Logger *slog.Logger
 	// OnFatal is called once, with the first fatal error (I5): a failed write, sync, flush or compaction, or
@@ -56,6 +59,7 @@ const (
 	defaultSpaceInterval   = 10 * time.Second
 	defaultRecordInterval  = time.Second
 	defaultScrubDelay      = 5 * time.Second
+	defaultScrubAtStart    = 512 << 20
 	memTablesMax           = 4
 )
 
@@ -89,6 +93,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.ScrubDelay == 0 {
 		o.ScrubDelay = defaultScrubDelay
+	}
+	if o.ScrubAtStartBytes == 0 {
+		o.ScrubAtStartBytes = defaultScrubAtStart
 	}
 	if o.CompactionsMax == 0 {
 		o.CompactionsMax = min(4, max(2, runtime.NumCPU()))

@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/sstable/block"
+
+	"github.com/vipkv/vipkv/proto/byterate"
 )
 
 const (
@@ -19,67 +22,82 @@ const (
 	scrubRetry = time.Hour
 	// A scrub pauses for scrubPause after every deviceReadBytes, so it reads at most 8 MiB a second.
 	scrubPause = time.Second / 32
+	// scrubSaveBytes is how much a scrub verifies between two saves of its progress, in whole tables.
+	scrubSaveBytes = 64 << 20
 )
 
-// scrubLoop verifies the checksums of all tables, soon after the start and then at every scrubInterval, until the
-// engine closes. Damage fails the engine. Otherwise damage in data that nobody reads would stay hidden, perhaps until
-// the other replicas are gone.
+// scrubLoop verifies the checksums of all tables at every scrubInterval, until the engine closes. Damage fails the engine.
+// Otherwise damage in data that nobody reads would stay hidden, perhaps until the other replicas are gone.
 func (e *pebbleEngine) scrubLoop() {
-	for pause := e.opts.ScrubDelay; ; {
+	sleepUnlessClosing(e.opts.ScrubDelay, e.closing)
+	s := e.loadScrub()
+	for pause := s.dueIn(); ; pause = s.rest() {
 		sleepUnlessClosing(pause, e.closing)
 		if e.closed.Load() || e.fail.get() != nil {
 			return
 		}
-		if pause = scrubInterval; !e.scrub() {
-			pause = scrubRetry
-		}
+		s = e.scrub(s)
 	}
 }
 
-// scrub verifies the tables that the store has now. It returns false if it has left one out.
-func (e *pebbleEngine) scrub() (complete bool) {
-	levels, err := e.db.SSTables()
-	if err != nil {
-		e.opts.Logger.Warn("cannot list the tables to verify them", "error", err)
-		return false
+// scrub continues the scrub in s, or else verifies the tables that the store has now. It returns the new state.
+func (e *pebbleEngine) scrub(s scrubState) scrubState {
+	sizes := e.tableFiles()
+	files := slices.Sorted(maps.Keys(sizes))
+	if s.Last == 0 {
+		s = scrubState{Last: slices.Max(append(files, 0))}
 	}
-	seen := map[string]bool{} // after an excise, several tables share one file
-	complete = true
-	for _, level := range levels {
-		for _, table := range level {
-			name := tableKind().name(uint64(table.BackingSSTNum))
-			if seen[name] {
-				continue
-			}
-			seen[name] = true
-			err := asDamage(e.verifyTable(name))
-			switch {
-			case e.closed.Load():
-				return false
-			case err == nil || !e.isLive(name): // a compaction may have removed or truncated it meanwhile
-			case errors.Is(err, ErrCorrupt):
-				e.fail.set(fmt.Errorf("verify file %s: %w", name, err))
-				return false
-			default:
-				e.opts.Logger.Warn("cannot read a table to verify it", "file", name, "error", err)
-				complete = false
-			}
+	var done, total uint64
+	for file, size := range sizes {
+		if file <= s.Last {
+			total += size
+		}
+		if file <= s.After {
+			done += size
 		}
 	}
-	return complete
+	var meter byterate.Meter
+	defer e.scrubbing.Store(nil)
+	saved := done
+	for _, file := range slices.DeleteFunc(files, func(file uint64) bool { return file <= s.After || file > s.Last }) {
+		e.scrubbing.Store(meter.Observe(done, total))
+		name := tableKind().name(file)
+		switch err := asDamage(e.verifyTable(name)); {
+		case e.closed.Load():
+			e.saveScrub(s)
+			return s
+		case err == nil || !e.isLive(file): // a compaction may have removed or truncated it meanwhile
+		case errors.Is(err, ErrCorrupt):
+			e.fail.set(fmt.Errorf("verify file %s: %w", name, err))
+			return s
+		default:
+			e.opts.Logger.Warn("cannot read a table to verify it", "file", name, "error", err)
+			s.LeftOut = true
+		}
+		if s.After, done = file, done+sizes[file]; done-saved >= scrubSaveBytes {
+			e.saveScrub(s)
+			saved = done
+		}
+	}
+	s = scrubState{LeftOut: s.LeftOut, EndedMs: time.Now().UnixMilli()}
+	e.saveScrub(s)
+	return s
 }
 
-// isLive reports whether the store's current state needs the named table.
-func (e *pebbleEngine) isLive(name string) bool {
+// tableFiles returns the bytes of the current tables by the numbers of their files. After an excise, several share one.
+func (e *pebbleEngine) tableFiles() map[uint64]uint64 {
+	sizes := map[uint64]uint64{}
 	levels, _ := e.db.SSTables() // fails only if it has to read properties
-	for _, level := range levels {
-		for _, table := range level {
-			if tableKind().name(uint64(table.BackingSSTNum)) == name {
-				return true
-			}
-		}
+	for _, table := range slices.Concat(levels...) {
+		sizes[uint64(table.BackingSSTNum)] += table.Size
 	}
-	return false
+	return sizes
+}
+
+// isLive reports whether the store's current state needs a table's file.
+func (e *pebbleEngine) isLive(file uint64) bool {
+	_, live := e.tableFiles()[file]
+	return live
 }
 
 // verifyTable reads all blocks of a table from the disk. It bypasses both the block cache and the page cache.
