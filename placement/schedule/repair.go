@@ -218,6 +218,22 @@ func (p *Planner) grow(r *Range, groups *replicaGroups, need int) (o *operator, 
 	return newOperator(r, kind, reason, steps...), note
 }
 
+// needlessRepair returns a reason to cancel the replacement of a voter that has returned and caught up, or "". A voter that
+// stays behind is still replaced, so a store that keeps crashing cannot hold up the repair.
+func (v *view) needlessRepair(o *operator, r *Range) string {
+	if o.kind != ReplaceReplica {
+		return ""
+	}
+	for _, s := range o.steps[o.current:] {
+		for _, id := range s.remove {
+			if rep := r.replica(id); rep != nil && v.stateOf(rep) == Live && r.caughtUp(id, v.cfg.LagEntriesMax) {
+				return fmt.Sprintf("store %d has returned", rep.GetStoreId())
+			}
+		}
+	}
+	return ""
+}
+
 // liveStoresText describes the live stores that a range's policy admits, such as "2 live stores, 1 of them draining".
 func (p *Planner) liveStoresText(r *Range) string {
 	live, draining := 0, 0
