@@ -44,7 +44,8 @@ type member struct {
 	lowDisk                   bool   // its disk has less free space than the reserve
 
 	slowness
-	overload *vipkvpb.Overload // nil unless the node sheds load; immutable
+	overload *vipkvpb.Overload     // nil unless the node sheds load; immutable
+	scrub    *vipkvpb.WorkProgress // nil between two scrubs; immutable
 
 	ledRanges map[proto.RangeID]struct{} // the ranges that it leads
 	saved     *internalpb.VersionReport  // its versions; nil if its binary knows only version 1

@@ -42,7 +42,7 @@ func (d *Driver) ClusterView(
 		if m.state != schedule.Live { // its last heartbeat is out of date, or there was none
 			s.Replicas = a.replicasOn(m.store())
 		} else {
-			s.Overload = m.overload
+			s.Overload, s.Scrub = m.overload, m.scrub
 		}
 		if m.state == schedule.Lost {
 			s.Leaders = 0

@@ -27,7 +27,7 @@ func newNode(a *app) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.resultTable(object{"nodes": nodesJSON(nodes)}, nodeRows(nodes))
+				return a.resultTable(object{"nodes": nodesJSON(nodes)}, withScrubs(nodeRows(nodes), nodes))
 			}),
 		})
 }
@@ -48,7 +48,7 @@ func nodesJSON(nodes []*vipkvpb.Node) []object {
 			"last_heartbeat_ms_ago": n.LastHeartbeatMsAgo, "replicas": n.Replicas, "leaders": n.Leaders,
 			"version": n.Version, "clock_offset_ms": n.ClockOffsetMs, "drained": n.Drained,
 			"down_for_ms": n.DownForMs, "needed": n.Needed, "decommissioning": n.Decommissioning,
-		}
+		}.withWork("scrub", n.Scrub)
 		if n.Overload != nil {
 			out[i]["overload"] = overloadJSON(n.Overload)
 		}
@@ -89,6 +89,22 @@ func nodeRows(nodes []*vipkvpb.Node) [][]string {
 			strconv.Itoa(int(n.Leaders)), fmt.Sprintf("%v ago", ago),
 			fmt.Sprintf("%+.1fs", float64(n.ClockOffsetMs)/1000), strings.Join(locality, ","),
 		})
+	}
+	return rows
+}
+
+// withScrubs adds a column to nodeRows while a scrub lasts long enough to have an estimate.
+func withScrubs(rows [][]string, nodes []*vipkvpb.Node) [][]string {
+	if !slices.ContainsFunc(nodes, func(n *vipkvpb.Node) bool { return n.Scrub.GetLeftMs() > 0 }) {
+		return rows
+	}
+	rows[0] = append(rows[0], "SCRUB")
+	for i, n := range nodes {
+		text := "-"
+		if n.Scrub != nil {
+			text = workText(n.Scrub)
+		}
+		rows[i+1] = append(rows[i+1], text)
 	}
 	return rows
 }

@@ -112,11 +112,12 @@ func (s *standbyCall) await(ctx context.Context, names []string, goal sites.Goal
 			now.text += "; " + p.Problem
 		}
 		var copied uint64
+		var leftMs int64
 		for _, t := range last.Tenants {
-			copied += t.CopiedBytes
+			copied, leftMs = copied+t.CopiedBytes, max(leftMs, t.Copy.GetLeftMs())
 		}
 		if copied > 0 {
-			now.detail = size(copied) + " copied"
+			now.detail = size(copied) + " copied" + workLeftText(leftMs)
 		}
 		return now, nil
 	})

@@ -88,7 +88,9 @@ func (a *app) printStandby(s *vipkvpb.StandbyStatus, problems []string) error {
 		lag := "-"
 		switch {
 		case t.State == vipkvpb.PairState_PAIR_STATE_COPYING:
-			lag = size(t.CopiedBytes) + " copied"
+			if lag = size(t.CopiedBytes) + " copied"; t.Copy != nil {
+				lag += " (" + workText(t.Copy) + ")"
+			}
 		case t.LostAfter != 0:
 			lag = "lost after " + restore.TimeText(t.LostAfter)
 		case t.Position != 0:
@@ -133,7 +135,7 @@ func standbyJSON(s *vipkvpb.StandbyStatus) object {
 		o := object{"name": t.Name, "id": t.Id, "role": proto.Word(t.Role), "state": proto.Word(t.State), "generation": t.Generation,
 			"position": t.Position, "lag_ms": t.LagMs, "copied_bytes": t.CopiedBytes, "problem": t.Problem,
 			"promotable": t.Promotable, "max_lag_ms": t.MaxLagMs, "max_lag_enforced": t.MaxLagEnforced, "writes_refused": t.WritesRefused,
-			"keeps_old_copy": t.KeepsOldCopy}.withText("position")
+			"keeps_old_copy": t.KeepsOldCopy}.withText("position").withWork("copy", t.Copy)
 		if t.LostAfter != 0 {
 			o["lost_after"], o["lost_after_ms"] = t.LostAfter, proto.Timestamp(t.LostAfter).Physical()
 			o.withText("lost_after")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -94,8 +95,9 @@ func (a *app) followRotation(ctx context.Context, admin *client.Admin, info *vip
 			a.note("waiting: " + r.Problem)
 			problem = r.Problem
 		}
-		total := max(t.GetStoredBytes(), r.PassBytes, 1)
-		a.showProgress(fmt.Sprintf("%s%s, %d values", progressBar(r.PassBytes, total), proto.Word(r.Phase), r.Resealed))
+		total := max(cmp.Or(r.Pass.GetTotalBytes(), t.GetStoredBytes()), r.PassBytes, 1)
+		a.showProgress(fmt.Sprintf("%s%s, %d values", progressBar(r.PassBytes, total), proto.Word(r.Phase), r.Resealed) +
+			workLeftText(r.Pass.GetLeftMs()))
 		if err := (wait.Real{}).Sleep(ctx, 300*time.Millisecond); err != nil {
 			return nil, fmt.Errorf("the rotation continues in the cluster: %w", err)
 		}
@@ -129,15 +131,19 @@ func (a *app) printTenantKeys(info *vipkvpb.TenantKeysInfo) error {
 			"key_service": info.KeyService, "data_keys": list}
 		if r != nil {
 			o["rotation"] = object{"data_key": r.DataKey, "phase": proto.Word(r.Phase), "started_ms": r.StartedMs,
-				"resealed": r.Resealed, "pass_bytes": r.PassBytes, "problem": r.Problem}
+				"resealed": r.Resealed, "pass_bytes": r.PassBytes, "problem": r.Problem}.withWork("pass", r.Pass)
 		}
 		return a.printJSON(o)
 	}
 	if err := a.table(rows); err != nil || r == nil {
 		return err
 	}
-	if err := a.printf("rotation to data key %d: %s; %d values encrypted again, %s covered in this pass\n",
-		r.DataKey, proto.Word(r.Phase), r.Resealed, size(r.PassBytes)); err != nil || r.Problem == "" {
+	pass := ""
+	if r.Pass != nil {
+		pass = " (" + workText(r.Pass) + ")"
+	}
+	if err := a.printf("rotation to data key %d: %s; %d values encrypted again, %s covered in this pass%s\n",
+		r.DataKey, proto.Word(r.Phase), r.Resealed, size(r.PassBytes), pass); err != nil || r.Problem == "" {
 		return err
 	}
 	return a.printf("waiting: %s\n", r.Problem)

@@ -126,9 +126,9 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 		return err
 	}
 	slow := r.checkSlowDisk(ctx)
-	disk := r.store.Space()
+	disk, stats := r.store.Space(), r.engine.Metrics()
 	req.Node, req.Store, req.Sequence = r.self, r.info.report(), sequence
-	req.UsedBytes, req.CapacityBytes = r.engine.Metrics().DiskBytes, disk.TotalBytes
+	req.UsedBytes, req.CapacityBytes, req.Scrub = stats.DiskBytes, disk.TotalBytes, stats.Scrub
 	req.AvailableBytes, req.ReserveBytes, req.LowDisk = disk.FreeBytes, disk.ReserveBytes, disk.Low
 	req.Draining, req.SlowDisk, req.Unreached = r.stopping.Load(), slow, r.links.unreached()
 	req.Unconfirmed = r.links.unconfirmed()

@@ -124,6 +124,10 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 				func(e engine.Metrics) uint64 { return e.ReadAmplification }),
 			size("cache_bytes", "Memory used by the cache of blocks.",
 				func(e engine.Metrics) uint64 { return e.CacheBytes }),
+			size("scrub_left_bytes", "Size of the tables that the scrub has yet to verify; 0 between two scrubs.",
+				func(e engine.Metrics) uint64 { return e.Scrub.GetTotalBytes() - e.Scrub.GetDoneBytes() }),
+			size("scrub_left_seconds", "Estimate of the time that the scrub has left; 0 if unknown.",
+				func(e engine.Metrics) uint64 { return uint64(e.Scrub.GetLeftMs() / 1000) }),
 		},
 		counters: []gauge[engine.Metrics]{
 			size("compacted_bytes_total", "Bytes written by compactions.",
