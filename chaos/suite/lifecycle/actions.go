@@ -103,6 +103,9 @@ func actions() []action {
 		// rotation.go
 		{"rotate tenant keys", 3, (*sequence).rotateTenantKeys},
 		{"rotate root key", 1, (*sequence).rotateRootKey},
+		// interruptions.go
+		{"interrupt rotation", 2, (*sequence).interruptRotation},
+		{"interrupt first copy", 1, (*sequence).interruptFirstCopy},
 		// backups.go, restores.go
 		{"back up", 14, (*sequence).backUp},
 		{"interrupt backup", 1, (*sequence).interruptBackup},

@@ -73,8 +73,9 @@ func (s *sequence) releaseBarrier() bool {
 }
 
 // split splits at a key or before a stream.
-func (s *sequence) split() bool {
-	t := pick(s, s.inPhase(active, suspended)...)
+func (s *sequence) split() bool { return s.splitTenant(pick(s, s.inPhase(active, suspended)...)) }
+
+func (s *sequence) splitTenant(t *tenant) bool {
 	id := proto.TenantID(t.id)
 	return s.splitAt(t, pick(s, keys.Plain(id, []byte(s.drawKey())), keys.StreamPrefix(id, []byte(s.drawStream()))))
 }
