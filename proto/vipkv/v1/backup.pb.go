@@ -263,6 +263,7 @@ type BeginBackupResponse struct {
 	To              uint64                 `protobuf:"varint,1,opt,name=to,proto3" json:"to,omitempty"`
 	ClusterId       string                 `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	ClusterRecords  bool                   `protobuf:"varint,30,opt,name=cluster_records,json=clusterRecords,proto3" json:"cluster_records,omitempty"`  // all nodes know ReadClusterRecords
+	Resumption      bool                   `protobuf:"varint,50,opt,name=resumption,proto3" json:"resumption,omitempty"`                                // all nodes keep the versions for FinishBackupRequest.unfinished
 	LastRun         uint64                 `protobuf:"varint,3,opt,name=last_run,json=lastRun,proto3" json:"last_run,omitempty"`                        // the timestamp of the job's newest stored run; 0: none is known
 	LastDestination string                 `protobuf:"bytes,4,opt,name=last_destination,json=lastDestination,proto3" json:"last_destination,omitempty"` // the destination of the job before this call
 	unknownFields   protoimpl.UnknownFields
@@ -320,6 +321,13 @@ func (x *BeginBackupResponse) GetClusterRecords() bool {
 	return false
 }
 
+func (x *BeginBackupResponse) GetResumption() bool {
+	if x != nil {
+		return x.Resumption
+	}
+	return false
+}
+
 func (x *BeginBackupResponse) GetLastRun() uint64 {
 	if x != nil {
 		return x.LastRun
@@ -338,6 +346,7 @@ type RenewBackupRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
 	Owner         string                 `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`
+	Progress      *UnfinishedBackup      `protobuf:"bytes,50,opt,name=progress,proto3" json:"progress,omitempty"` // of the full backup on which the owner of a temporary hold works
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -384,6 +393,13 @@ func (x *RenewBackupRequest) GetOwner() string {
 		return x.Owner
 	}
 	return ""
+}
+
+func (x *RenewBackupRequest) GetProgress() *UnfinishedBackup {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
 }
 
 type RenewBackupResponse struct {
@@ -436,12 +452,16 @@ type FinishBackupRequest struct {
 	Failed     []*BackupFailure `protobuf:"bytes,7,rep,name=failed,proto3" json:"failed,omitempty"`
 	MoreFailed bool             `protobuf:"varint,8,opt,name=more_failed,json=moreFailed,proto3" json:"more_failed,omitempty"` // failed is not complete
 	// With stored: the size of the run, for the event log.
-	Tenants       uint32 `protobuf:"varint,9,opt,name=tenants,proto3" json:"tenants,omitempty"`
-	Rows          uint64 `protobuf:"varint,10,opt,name=rows,proto3" json:"rows,omitempty"`
-	Bytes         uint64 `protobuf:"varint,11,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	Empty         bool   `protobuf:"varint,40,opt,name=empty,proto3" json:"empty,omitempty"` // the run has found no tenant to back up, as on a standby
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Tenants uint32 `protobuf:"varint,9,opt,name=tenants,proto3" json:"tenants,omitempty"`
+	Rows    uint64 `protobuf:"varint,10,opt,name=rows,proto3" json:"rows,omitempty"`
+	Bytes   uint64 `protobuf:"varint,11,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Empty   bool   `protobuf:"varint,40,opt,name=empty,proto3" json:"empty,omitempty"` // the run has found no tenant to back up, as on a standby
+	// With stored: the job's unfinished full backups, the oldest first; at most 100. Each holds its tenant's versions. If there
+	// are more, the last one in the list holds those of all the job's tenants.
+	Unfinished      []*UnfinishedBackup `protobuf:"bytes,50,rep,name=unfinished,proto3" json:"unfinished,omitempty"`
+	UnfinishedCount uint32              `protobuf:"varint,51,opt,name=unfinished_count,json=unfinishedCount,proto3" json:"unfinished_count,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *FinishBackupRequest) Reset() {
@@ -558,6 +578,137 @@ func (x *FinishBackupRequest) GetEmpty() bool {
 	return false
 }
 
+func (x *FinishBackupRequest) GetUnfinished() []*UnfinishedBackup {
+	if x != nil {
+		return x.Unfinished
+	}
+	return nil
+}
+
+func (x *FinishBackupRequest) GetUnfinishedCount() uint32 {
+	if x != nil {
+		return x.UnfinishedCount
+	}
+	return 0
+}
+
+// UnfinishedBackup is a tenant's full backup that goes on beside the later runs of its job.
+type UnfinishedBackup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	At            uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`                                            // the timestamp whose state it stores
+	ReadBytes     uint64                 `protobuf:"varint,4,opt,name=read_bytes,json=readBytes,proto3" json:"read_bytes,omitempty"`             // of rows, before compression
+	ExpectedBytes uint64                 `protobuf:"varint,5,opt,name=expected_bytes,json=expectedBytes,proto3" json:"expected_bytes,omitempty"` // an estimate of read_bytes at its end; 0: unknown
+	LeftMs        int64                  `protobuf:"varint,6,opt,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`                      // an estimate of the time that it still needs; 0: unknown
+	Running       bool                   `protobuf:"varint,7,opt,name=running,proto3" json:"running,omitempty"`                                  // a process works on it now
+	Awaited       bool                   `protobuf:"varint,8,opt,name=awaited,proto3" json:"awaited,omitempty"`                                  // the tenant has no older chain that goes on, so its newest moments cannot be restored yet
+	Error         string                 `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`                                       // of the last attempt; the cluster keeps the first 256 bytes
+	DueSince      uint64                 `protobuf:"varint,10,opt,name=due_since,json=dueSince,proto3" json:"due_since,omitempty"`               // at, or that of the first of the abandoned full backups that it replaces
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnfinishedBackup) Reset() {
+	*x = UnfinishedBackup{}
+	mi := &file_vipkv_v1_backup_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnfinishedBackup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnfinishedBackup) ProtoMessage() {}
+
+func (x *UnfinishedBackup) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_backup_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnfinishedBackup.ProtoReflect.Descriptor instead.
+func (*UnfinishedBackup) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *UnfinishedBackup) GetId() uint32 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *UnfinishedBackup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *UnfinishedBackup) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *UnfinishedBackup) GetReadBytes() uint64 {
+	if x != nil {
+		return x.ReadBytes
+	}
+	return 0
+}
+
+func (x *UnfinishedBackup) GetExpectedBytes() uint64 {
+	if x != nil {
+		return x.ExpectedBytes
+	}
+	return 0
+}
+
+func (x *UnfinishedBackup) GetLeftMs() int64 {
+	if x != nil {
+		return x.LeftMs
+	}
+	return 0
+}
+
+func (x *UnfinishedBackup) GetRunning() bool {
+	if x != nil {
+		return x.Running
+	}
+	return false
+}
+
+func (x *UnfinishedBackup) GetAwaited() bool {
+	if x != nil {
+		return x.Awaited
+	}
+	return false
+}
+
+func (x *UnfinishedBackup) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *UnfinishedBackup) GetDueSince() uint64 {
+	if x != nil {
+		return x.DueSince
+	}
+	return 0
+}
+
 // BackupFailure is a tenant that a run has left out.
 type BackupFailure struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -571,7 +722,7 @@ type BackupFailure struct {
 
 func (x *BackupFailure) Reset() {
 	*x = BackupFailure{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[6]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -583,7 +734,7 @@ func (x *BackupFailure) String() string {
 func (*BackupFailure) ProtoMessage() {}
 
 func (x *BackupFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[6]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -596,7 +747,7 @@ func (x *BackupFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupFailure.ProtoReflect.Descriptor instead.
 func (*BackupFailure) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *BackupFailure) GetId() uint32 {
@@ -635,7 +786,7 @@ type FinishBackupResponse struct {
 
 func (x *FinishBackupResponse) Reset() {
 	*x = FinishBackupResponse{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[7]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -647,7 +798,7 @@ func (x *FinishBackupResponse) String() string {
 func (*FinishBackupResponse) ProtoMessage() {}
 
 func (x *FinishBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[7]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -660,7 +811,7 @@ func (x *FinishBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishBackupResponse.ProtoReflect.Descriptor instead.
 func (*FinishBackupResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{8}
 }
 
 type ReleaseBackupRequest struct {
@@ -672,7 +823,7 @@ type ReleaseBackupRequest struct {
 
 func (x *ReleaseBackupRequest) Reset() {
 	*x = ReleaseBackupRequest{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[8]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -684,7 +835,7 @@ func (x *ReleaseBackupRequest) String() string {
 func (*ReleaseBackupRequest) ProtoMessage() {}
 
 func (x *ReleaseBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[8]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -697,7 +848,7 @@ func (x *ReleaseBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseBackupRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseBackupRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReleaseBackupRequest) GetJob() string {
@@ -715,7 +866,7 @@ type ReleaseBackupResponse struct {
 
 func (x *ReleaseBackupResponse) Reset() {
 	*x = ReleaseBackupResponse{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[9]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -727,7 +878,7 @@ func (x *ReleaseBackupResponse) String() string {
 func (*ReleaseBackupResponse) ProtoMessage() {}
 
 func (x *ReleaseBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[9]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -740,7 +891,7 @@ func (x *ReleaseBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseBackupResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseBackupResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{10}
 }
 
 type ListBackupsRequest struct {
@@ -751,7 +902,7 @@ type ListBackupsRequest struct {
 
 func (x *ListBackupsRequest) Reset() {
 	*x = ListBackupsRequest{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[10]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -763,7 +914,7 @@ func (x *ListBackupsRequest) String() string {
 func (*ListBackupsRequest) ProtoMessage() {}
 
 func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[10]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -776,7 +927,7 @@ func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupsRequest.ProtoReflect.Descriptor instead.
 func (*ListBackupsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{11}
 }
 
 type ListBackupsResponse struct {
@@ -791,7 +942,7 @@ type ListBackupsResponse struct {
 
 func (x *ListBackupsResponse) Reset() {
 	*x = ListBackupsResponse{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[11]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -803,7 +954,7 @@ func (x *ListBackupsResponse) String() string {
 func (*ListBackupsResponse) ProtoMessage() {}
 
 func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[11]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -816,7 +967,7 @@ func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupsResponse.ProtoReflect.Descriptor instead.
 func (*ListBackupsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListBackupsResponse) GetJobs() []*BackupJob {
@@ -849,27 +1000,29 @@ func (x *ListBackupsResponse) GetUncoveredCount() uint32 {
 
 // BackupJob is what the cluster knows of the runs to one destination.
 type BackupJob struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Destination   string                 `protobuf:"bytes,2,opt,name=destination,proto3" json:"destination,omitempty"`
-	Tenants       []string               `protobuf:"bytes,3,rep,name=tenants,proto3" json:"tenants,omitempty"` // empty: all
-	CreatedMs     int64                  `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	RestorableMs  int64                  `protobuf:"varint,5,opt,name=restorable_ms,json=restorableMs,proto3" json:"restorable_ms,omitempty"` // the newest moment to which all its tenants can be restored; 0: none yet
-	HoldMs        int64                  `protobuf:"varint,6,opt,name=hold_ms,json=holdMs,proto3" json:"hold_ms,omitempty"`                   // the cluster keeps all versions since this moment; 0: the hold has expired
-	HoldExpiresMs int64                  `protobuf:"varint,7,opt,name=hold_expires_ms,json=holdExpiresMs,proto3" json:"hold_expires_ms,omitempty"`
-	Running       string                 `protobuf:"bytes,8,opt,name=running,proto3" json:"running,omitempty"`                          // the process that runs the job now; empty: none
-	Error         string                 `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`                              // of the last run
-	LastRunMs     int64                  `protobuf:"varint,10,opt,name=last_run_ms,json=lastRunMs,proto3" json:"last_run_ms,omitempty"` // the moment of its newest stored run, which may lack some tenants; 0: none is known
-	Failed        []*BackupFailure       `protobuf:"bytes,11,rep,name=failed,proto3" json:"failed,omitempty"`                           // the first 20 tenants that this run has left out
-	FailedCount   uint32                 `protobuf:"varint,12,opt,name=failed_count,json=failedCount,proto3" json:"failed_count,omitempty"`
-	Empty         bool                   `protobuf:"varint,40,opt,name=empty,proto3" json:"empty,omitempty"` // its last run has found no tenant to back up, so restorable_ms is only the time of that run
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Name            string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Destination     string                 `protobuf:"bytes,2,opt,name=destination,proto3" json:"destination,omitempty"`
+	Tenants         []string               `protobuf:"bytes,3,rep,name=tenants,proto3" json:"tenants,omitempty"` // empty: all
+	CreatedMs       int64                  `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	RestorableMs    int64                  `protobuf:"varint,5,opt,name=restorable_ms,json=restorableMs,proto3" json:"restorable_ms,omitempty"` // the newest moment to which all its tenants can be restored; 0: none yet
+	HoldMs          int64                  `protobuf:"varint,6,opt,name=hold_ms,json=holdMs,proto3" json:"hold_ms,omitempty"`                   // the cluster keeps all versions since this moment; 0: the hold has expired
+	HoldExpiresMs   int64                  `protobuf:"varint,7,opt,name=hold_expires_ms,json=holdExpiresMs,proto3" json:"hold_expires_ms,omitempty"`
+	Running         string                 `protobuf:"bytes,8,opt,name=running,proto3" json:"running,omitempty"`                          // the process that runs the job now; empty: none
+	Error           string                 `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`                              // of the last run
+	LastRunMs       int64                  `protobuf:"varint,10,opt,name=last_run_ms,json=lastRunMs,proto3" json:"last_run_ms,omitempty"` // the moment of its newest stored run, which may lack some tenants; 0: none is known
+	Failed          []*BackupFailure       `protobuf:"bytes,11,rep,name=failed,proto3" json:"failed,omitempty"`                           // the first 20 tenants that this run has left out
+	FailedCount     uint32                 `protobuf:"varint,12,opt,name=failed_count,json=failedCount,proto3" json:"failed_count,omitempty"`
+	Empty           bool                   `protobuf:"varint,40,opt,name=empty,proto3" json:"empty,omitempty"`          // its last run has found no tenant to back up, so restorable_ms is only the time of that run
+	Unfinished      []*UnfinishedBackup    `protobuf:"bytes,50,rep,name=unfinished,proto3" json:"unfinished,omitempty"` // the oldest 100
+	UnfinishedCount uint32                 `protobuf:"varint,51,opt,name=unfinished_count,json=unfinishedCount,proto3" json:"unfinished_count,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *BackupJob) Reset() {
 	*x = BackupJob{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[12]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -881,7 +1034,7 @@ func (x *BackupJob) String() string {
 func (*BackupJob) ProtoMessage() {}
 
 func (x *BackupJob) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[12]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -894,7 +1047,7 @@ func (x *BackupJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupJob.ProtoReflect.Descriptor instead.
 func (*BackupJob) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *BackupJob) GetName() string {
@@ -988,19 +1141,34 @@ func (x *BackupJob) GetEmpty() bool {
 	return false
 }
 
+func (x *BackupJob) GetUnfinished() []*UnfinishedBackup {
+	if x != nil {
+		return x.Unfinished
+	}
+	return nil
+}
+
+func (x *BackupJob) GetUnfinishedCount() uint32 {
+	if x != nil {
+		return x.UnfinishedCount
+	}
+	return 0
+}
+
 type ListBackupTenantsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"` // at most 1,000; empty: all tenants, a page at a time
 	AfterId       uint32                 `protobuf:"varint,2,opt,name=after_id,json=afterId,proto3" json:"after_id,omitempty"`
-	Partial       bool                   `protobuf:"varint,3,opt,name=partial,proto3" json:"partial,omitempty"`                      // names that cannot be backed up are returned in failed, and do not fail the call
-	WithMoved     bool                   `protobuf:"varint,7,opt,name=with_moved,json=withMoved,proto3" json:"with_moved,omitempty"` // also list the tenants that have moved to a paired cluster, with elsewhere
+	Partial       bool                   `protobuf:"varint,3,opt,name=partial,proto3" json:"partial,omitempty"`                       // names that cannot be backed up are returned in failed, and do not fail the call
+	WithMoved     bool                   `protobuf:"varint,7,opt,name=with_moved,json=withMoved,proto3" json:"with_moved,omitempty"`  // also list the tenants that have moved to a paired cluster, with elsewhere
+	WithSizes     bool                   `protobuf:"varint,50,opt,name=with_sizes,json=withSizes,proto3" json:"with_sizes,omitempty"` // set stored_bytes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListBackupTenantsRequest) Reset() {
 	*x = ListBackupTenantsRequest{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[13]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1012,7 +1180,7 @@ func (x *ListBackupTenantsRequest) String() string {
 func (*ListBackupTenantsRequest) ProtoMessage() {}
 
 func (x *ListBackupTenantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[13]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1025,7 +1193,7 @@ func (x *ListBackupTenantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupTenantsRequest.ProtoReflect.Descriptor instead.
 func (*ListBackupTenantsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListBackupTenantsRequest) GetNames() []string {
@@ -1056,6 +1224,13 @@ func (x *ListBackupTenantsRequest) GetWithMoved() bool {
 	return false
 }
 
+func (x *ListBackupTenantsRequest) GetWithSizes() bool {
+	if x != nil {
+		return x.WithSizes
+	}
+	return false
+}
+
 type ListBackupTenantsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tenants       []*BackupTenant        `protobuf:"bytes,1,rep,name=tenants,proto3" json:"tenants,omitempty"`
@@ -1067,7 +1242,7 @@ type ListBackupTenantsResponse struct {
 
 func (x *ListBackupTenantsResponse) Reset() {
 	*x = ListBackupTenantsResponse{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[14]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1079,7 +1254,7 @@ func (x *ListBackupTenantsResponse) String() string {
 func (*ListBackupTenantsResponse) ProtoMessage() {}
 
 func (x *ListBackupTenantsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[14]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1092,7 +1267,7 @@ func (x *ListBackupTenantsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupTenantsResponse.ProtoReflect.Descriptor instead.
 func (*ListBackupTenantsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListBackupTenantsResponse) GetTenants() []*BackupTenant {
@@ -1136,13 +1311,14 @@ type BackupTenant struct {
 	Branch        string `protobuf:"bytes,41,opt,name=branch,proto3" json:"branch,omitempty"`
 	FormerBranch  string `protobuf:"bytes,42,opt,name=former_branch,json=formerBranch,proto3" json:"former_branch,omitempty"` // from which this cluster was promoted
 	BranchedAt    uint64 `protobuf:"varint,43,opt,name=branched_at,json=branchedAt,proto3" json:"branched_at,omitempty"`      // both branches have the same writes up to this timestamp
+	StoredBytes   uint64 `protobuf:"varint,50,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`   // as for its quota; 0: unknown
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupTenant) Reset() {
 	*x = BackupTenant{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[15]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1154,7 +1330,7 @@ func (x *BackupTenant) String() string {
 func (*BackupTenant) ProtoMessage() {}
 
 func (x *BackupTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[15]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1167,7 +1343,7 @@ func (x *BackupTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupTenant.ProtoReflect.Descriptor instead.
 func (*BackupTenant) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *BackupTenant) GetId() uint32 {
@@ -1289,6 +1465,13 @@ func (x *BackupTenant) GetBranchedAt() uint64 {
 	return 0
 }
 
+func (x *BackupTenant) GetStoredBytes() uint64 {
+	if x != nil {
+		return x.StoredBytes
+	}
+	return 0
+}
+
 type ReadBackupRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Tenant  uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
@@ -1307,7 +1490,7 @@ type ReadBackupRequest struct {
 
 func (x *ReadBackupRequest) Reset() {
 	*x = ReadBackupRequest{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[16]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1319,7 +1502,7 @@ func (x *ReadBackupRequest) String() string {
 func (*ReadBackupRequest) ProtoMessage() {}
 
 func (x *ReadBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[16]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1332,7 +1515,7 @@ func (x *ReadBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadBackupRequest.ProtoReflect.Descriptor instead.
 func (*ReadBackupRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReadBackupRequest) GetTenant() uint32 {
@@ -1400,7 +1583,7 @@ type ReadBackupResponse struct {
 
 func (x *ReadBackupResponse) Reset() {
 	*x = ReadBackupResponse{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[17]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1412,7 +1595,7 @@ func (x *ReadBackupResponse) String() string {
 func (*ReadBackupResponse) ProtoMessage() {}
 
 func (x *ReadBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[17]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1425,7 +1608,7 @@ func (x *ReadBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadBackupResponse.ProtoReflect.Descriptor instead.
 func (*ReadBackupResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReadBackupResponse) GetFrames() []*BackupFrame {
@@ -1495,7 +1678,7 @@ type ReadClusterRecordsRequest struct {
 
 func (x *ReadClusterRecordsRequest) Reset() {
 	*x = ReadClusterRecordsRequest{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[18]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1507,7 +1690,7 @@ func (x *ReadClusterRecordsRequest) String() string {
 func (*ReadClusterRecordsRequest) ProtoMessage() {}
 
 func (x *ReadClusterRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[18]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1520,7 +1703,7 @@ func (x *ReadClusterRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadClusterRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ReadClusterRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReadClusterRecordsRequest) GetUsageDay() uint32 {
@@ -1558,7 +1741,7 @@ type ReadClusterRecordsResponse struct {
 
 func (x *ReadClusterRecordsResponse) Reset() {
 	*x = ReadClusterRecordsResponse{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[19]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1570,7 +1753,7 @@ func (x *ReadClusterRecordsResponse) String() string {
 func (*ReadClusterRecordsResponse) ProtoMessage() {}
 
 func (x *ReadClusterRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[19]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1583,7 +1766,7 @@ func (x *ReadClusterRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadClusterRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ReadClusterRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReadClusterRecordsResponse) GetSealed() []byte {
@@ -1633,18 +1816,22 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x02at\x18\a \x01(\x04R\x02at\x12\x1d\n" +
 	"\n" +
 	"former_job\x18\b \x01(\tR\tformerJob\x12\x18\n" +
-	"\apartial\x18\t \x01(\bR\apartial\"\xb3\x01\n" +
+	"\apartial\x18\t \x01(\bR\apartial\"\xd3\x01\n" +
 	"\x13BeginBackupResponse\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\x04R\x02to\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12'\n" +
-	"\x0fcluster_records\x18\x1e \x01(\bR\x0eclusterRecords\x12\x19\n" +
+	"\x0fcluster_records\x18\x1e \x01(\bR\x0eclusterRecords\x12\x1e\n" +
+	"\n" +
+	"resumption\x182 \x01(\bR\n" +
+	"resumption\x12\x19\n" +
 	"\blast_run\x18\x03 \x01(\x04R\alastRun\x12)\n" +
-	"\x10last_destination\x18\x04 \x01(\tR\x0flastDestination\"<\n" +
+	"\x10last_destination\x18\x04 \x01(\tR\x0flastDestination\"t\n" +
 	"\x12RenewBackupRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
-	"\x05owner\x18\x02 \x01(\tR\x05owner\"\x15\n" +
-	"\x13RenewBackupResponse\"\xd0\x02\n" +
+	"\x05owner\x18\x02 \x01(\tR\x05owner\x126\n" +
+	"\bprogress\x182 \x01(\v2\x1a.vipkv.v1.UnfinishedBackupR\bprogress\"\x15\n" +
+	"\x13RenewBackupResponse\"\xb7\x03\n" +
 	"\x13FinishBackupRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\x12\x1e\n" +
@@ -1661,7 +1848,24 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x04rows\x18\n" +
 	" \x01(\x04R\x04rows\x12\x14\n" +
 	"\x05bytes\x18\v \x01(\x04R\x05bytes\x12\x14\n" +
-	"\x05empty\x18( \x01(\bR\x05empty\"b\n" +
+	"\x05empty\x18( \x01(\bR\x05empty\x12:\n" +
+	"\n" +
+	"unfinished\x182 \x03(\v2\x1a.vipkv.v1.UnfinishedBackupR\n" +
+	"unfinished\x12)\n" +
+	"\x10unfinished_count\x183 \x01(\rR\x0funfinishedCount\"\x8c\x02\n" +
+	"\x10UnfinishedBackup\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x0e\n" +
+	"\x02at\x18\x03 \x01(\x04R\x02at\x12\x1d\n" +
+	"\n" +
+	"read_bytes\x18\x04 \x01(\x04R\treadBytes\x12%\n" +
+	"\x0eexpected_bytes\x18\x05 \x01(\x04R\rexpectedBytes\x12\x17\n" +
+	"\aleft_ms\x18\x06 \x01(\x03R\x06leftMs\x12\x18\n" +
+	"\arunning\x18\a \x01(\bR\arunning\x12\x18\n" +
+	"\aawaited\x18\b \x01(\bR\aawaited\x12\x14\n" +
+	"\x05error\x18\t \x01(\tR\x05error\x12\x1b\n" +
+	"\tdue_since\x18\n" +
+	" \x01(\x04R\bdueSince\"b\n" +
 	"\rBackupFailure\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -1676,7 +1880,7 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x04jobs\x18\x01 \x03(\v2\x13.vipkv.v1.BackupJobR\x04jobs\x12\x15\n" +
 	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs\x12\x1c\n" +
 	"\tuncovered\x18\x03 \x03(\tR\tuncovered\x12'\n" +
-	"\x0funcovered_count\x18\x04 \x01(\rR\x0euncoveredCount\"\x9a\x03\n" +
+	"\x0funcovered_count\x18\x04 \x01(\rR\x0euncoveredCount\"\x81\x04\n" +
 	"\tBackupJob\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vdestination\x18\x02 \x01(\tR\vdestination\x12\x18\n" +
@@ -1692,17 +1896,23 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	" \x01(\x03R\tlastRunMs\x12/\n" +
 	"\x06failed\x18\v \x03(\v2\x17.vipkv.v1.BackupFailureR\x06failed\x12!\n" +
 	"\ffailed_count\x18\f \x01(\rR\vfailedCount\x12\x14\n" +
-	"\x05empty\x18( \x01(\bR\x05empty\"\x84\x01\n" +
+	"\x05empty\x18( \x01(\bR\x05empty\x12:\n" +
+	"\n" +
+	"unfinished\x182 \x03(\v2\x1a.vipkv.v1.UnfinishedBackupR\n" +
+	"unfinished\x12)\n" +
+	"\x10unfinished_count\x183 \x01(\rR\x0funfinishedCount\"\xa3\x01\n" +
 	"\x18ListBackupTenantsRequest\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x19\n" +
 	"\bafter_id\x18\x02 \x01(\rR\aafterId\x12\x18\n" +
 	"\apartial\x18\x03 \x01(\bR\apartial\x12\x1d\n" +
 	"\n" +
-	"with_moved\x18\a \x01(\bR\twithMoved\"\xa2\x01\n" +
+	"with_moved\x18\a \x01(\bR\twithMoved\x12\x1d\n" +
+	"\n" +
+	"with_sizes\x182 \x01(\bR\twithSizes\"\xa2\x01\n" +
 	"\x19ListBackupTenantsResponse\x120\n" +
 	"\atenants\x18\x01 \x03(\v2\x16.vipkv.v1.BackupTenantR\atenants\x12\"\n" +
 	"\rnext_after_id\x18\x02 \x01(\rR\vnextAfterId\x12/\n" +
-	"\x06failed\x18\x03 \x03(\v2\x17.vipkv.v1.BackupFailureR\x06failed\"\xb7\x04\n" +
+	"\x06failed\x18\x03 \x03(\v2\x17.vipkv.v1.BackupFailureR\x06failed\"\xda\x04\n" +
 	"\fBackupTenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -1723,7 +1933,8 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x06branch\x18) \x01(\tR\x06branch\x12#\n" +
 	"\rformer_branch\x18* \x01(\tR\fformerBranch\x12\x1f\n" +
 	"\vbranched_at\x18+ \x01(\x04R\n" +
-	"branchedAt\"\xec\x01\n" +
+	"branchedAt\x12!\n" +
+	"\fstored_bytes\x182 \x01(\x04R\vstoredBytes\"\xec\x01\n" +
 	"\x11ReadBackupRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -1783,7 +1994,7 @@ func file_vipkv_v1_backup_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_vipkv_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_vipkv_v1_backup_proto_goTypes = []any{
 	(BackupSection)(0),                 // 0: vipkv.v1.BackupSection
 	(*BackupFrame)(nil),                // 1: vipkv.v1.BackupFrame
@@ -1792,55 +2003,59 @@ var file_vipkv_v1_backup_proto_goTypes = []any{
 	(*RenewBackupRequest)(nil),         // 4: vipkv.v1.RenewBackupRequest
 	(*RenewBackupResponse)(nil),        // 5: vipkv.v1.RenewBackupResponse
 	(*FinishBackupRequest)(nil),        // 6: vipkv.v1.FinishBackupRequest
-	(*BackupFailure)(nil),              // 7: vipkv.v1.BackupFailure
-	(*FinishBackupResponse)(nil),       // 8: vipkv.v1.FinishBackupResponse
-	(*ReleaseBackupRequest)(nil),       // 9: vipkv.v1.ReleaseBackupRequest
-	(*ReleaseBackupResponse)(nil),      // 10: vipkv.v1.ReleaseBackupResponse
-	(*ListBackupsRequest)(nil),         // 11: vipkv.v1.ListBackupsRequest
-	(*ListBackupsResponse)(nil),        // 12: vipkv.v1.ListBackupsResponse
-	(*BackupJob)(nil),                  // 13: vipkv.v1.BackupJob
-	(*ListBackupTenantsRequest)(nil),   // 14: vipkv.v1.ListBackupTenantsRequest
-	(*ListBackupTenantsResponse)(nil),  // 15: vipkv.v1.ListBackupTenantsResponse
-	(*BackupTenant)(nil),               // 16: vipkv.v1.BackupTenant
-	(*ReadBackupRequest)(nil),          // 17: vipkv.v1.ReadBackupRequest
-	(*ReadBackupResponse)(nil),         // 18: vipkv.v1.ReadBackupResponse
-	(*ReadClusterRecordsRequest)(nil),  // 19: vipkv.v1.ReadClusterRecordsRequest
-	(*ReadClusterRecordsResponse)(nil), // 20: vipkv.v1.ReadClusterRecordsResponse
-	(TenantPhase)(0),                   // 21: vipkv.v1.TenantPhase
-	(*Succession)(nil),                 // 22: vipkv.v1.Succession
+	(*UnfinishedBackup)(nil),           // 7: vipkv.v1.UnfinishedBackup
+	(*BackupFailure)(nil),              // 8: vipkv.v1.BackupFailure
+	(*FinishBackupResponse)(nil),       // 9: vipkv.v1.FinishBackupResponse
+	(*ReleaseBackupRequest)(nil),       // 10: vipkv.v1.ReleaseBackupRequest
+	(*ReleaseBackupResponse)(nil),      // 11: vipkv.v1.ReleaseBackupResponse
+	(*ListBackupsRequest)(nil),         // 12: vipkv.v1.ListBackupsRequest
+	(*ListBackupsResponse)(nil),        // 13: vipkv.v1.ListBackupsResponse
+	(*BackupJob)(nil),                  // 14: vipkv.v1.BackupJob
+	(*ListBackupTenantsRequest)(nil),   // 15: vipkv.v1.ListBackupTenantsRequest
+	(*ListBackupTenantsResponse)(nil),  // 16: vipkv.v1.ListBackupTenantsResponse
+	(*BackupTenant)(nil),               // 17: vipkv.v1.BackupTenant
+	(*ReadBackupRequest)(nil),          // 18: vipkv.v1.ReadBackupRequest
+	(*ReadBackupResponse)(nil),         // 19: vipkv.v1.ReadBackupResponse
+	(*ReadClusterRecordsRequest)(nil),  // 20: vipkv.v1.ReadClusterRecordsRequest
+	(*ReadClusterRecordsResponse)(nil), // 21: vipkv.v1.ReadClusterRecordsResponse
+	(TenantPhase)(0),                   // 22: vipkv.v1.TenantPhase
+	(*Succession)(nil),                 // 23: vipkv.v1.Succession
 }
 var file_vipkv_v1_backup_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.BackupFrame.section:type_name -> vipkv.v1.BackupSection
-	7,  // 1: vipkv.v1.FinishBackupRequest.failed:type_name -> vipkv.v1.BackupFailure
-	13, // 2: vipkv.v1.ListBackupsResponse.jobs:type_name -> vipkv.v1.BackupJob
-	7,  // 3: vipkv.v1.BackupJob.failed:type_name -> vipkv.v1.BackupFailure
-	16, // 4: vipkv.v1.ListBackupTenantsResponse.tenants:type_name -> vipkv.v1.BackupTenant
-	7,  // 5: vipkv.v1.ListBackupTenantsResponse.failed:type_name -> vipkv.v1.BackupFailure
-	21, // 6: vipkv.v1.BackupTenant.phase:type_name -> vipkv.v1.TenantPhase
-	22, // 7: vipkv.v1.BackupTenant.successions:type_name -> vipkv.v1.Succession
-	0,  // 8: vipkv.v1.ReadBackupRequest.section:type_name -> vipkv.v1.BackupSection
-	1,  // 9: vipkv.v1.ReadBackupResponse.frames:type_name -> vipkv.v1.BackupFrame
-	2,  // 10: vipkv.v1.Backup.BeginBackup:input_type -> vipkv.v1.BeginBackupRequest
-	4,  // 11: vipkv.v1.Backup.RenewBackup:input_type -> vipkv.v1.RenewBackupRequest
-	6,  // 12: vipkv.v1.Backup.FinishBackup:input_type -> vipkv.v1.FinishBackupRequest
-	9,  // 13: vipkv.v1.Backup.ReleaseBackup:input_type -> vipkv.v1.ReleaseBackupRequest
-	11, // 14: vipkv.v1.Backup.ListBackups:input_type -> vipkv.v1.ListBackupsRequest
-	14, // 15: vipkv.v1.Backup.ListBackupTenants:input_type -> vipkv.v1.ListBackupTenantsRequest
-	17, // 16: vipkv.v1.Backup.ReadBackup:input_type -> vipkv.v1.ReadBackupRequest
-	19, // 17: vipkv.v1.Backup.ReadClusterRecords:input_type -> vipkv.v1.ReadClusterRecordsRequest
-	3,  // 18: vipkv.v1.Backup.BeginBackup:output_type -> vipkv.v1.BeginBackupResponse
-	5,  // 19: vipkv.v1.Backup.RenewBackup:output_type -> vipkv.v1.RenewBackupResponse
-	8,  // 20: vipkv.v1.Backup.FinishBackup:output_type -> vipkv.v1.FinishBackupResponse
-	10, // 21: vipkv.v1.Backup.ReleaseBackup:output_type -> vipkv.v1.ReleaseBackupResponse
-	12, // 22: vipkv.v1.Backup.ListBackups:output_type -> vipkv.v1.ListBackupsResponse
-	15, // 23: vipkv.v1.Backup.ListBackupTenants:output_type -> vipkv.v1.ListBackupTenantsResponse
-	18, // 24: vipkv.v1.Backup.ReadBackup:output_type -> vipkv.v1.ReadBackupResponse
-	20, // 25: vipkv.v1.Backup.ReadClusterRecords:output_type -> vipkv.v1.ReadClusterRecordsResponse
-	18, // [18:26] is the sub-list for method output_type
-	10, // [10:18] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	7,  // 1: vipkv.v1.RenewBackupRequest.progress:type_name -> vipkv.v1.UnfinishedBackup
+	8,  // 2: vipkv.v1.FinishBackupRequest.failed:type_name -> vipkv.v1.BackupFailure
+	7,  // 3: vipkv.v1.FinishBackupRequest.unfinished:type_name -> vipkv.v1.UnfinishedBackup
+	14, // 4: vipkv.v1.ListBackupsResponse.jobs:type_name -> vipkv.v1.BackupJob
+	8,  // 5: vipkv.v1.BackupJob.failed:type_name -> vipkv.v1.BackupFailure
+	7,  // 6: vipkv.v1.BackupJob.unfinished:type_name -> vipkv.v1.UnfinishedBackup
+	17, // 7: vipkv.v1.ListBackupTenantsResponse.tenants:type_name -> vipkv.v1.BackupTenant
+	8,  // 8: vipkv.v1.ListBackupTenantsResponse.failed:type_name -> vipkv.v1.BackupFailure
+	22, // 9: vipkv.v1.BackupTenant.phase:type_name -> vipkv.v1.TenantPhase
+	23, // 10: vipkv.v1.BackupTenant.successions:type_name -> vipkv.v1.Succession
+	0,  // 11: vipkv.v1.ReadBackupRequest.section:type_name -> vipkv.v1.BackupSection
+	1,  // 12: vipkv.v1.ReadBackupResponse.frames:type_name -> vipkv.v1.BackupFrame
+	2,  // 13: vipkv.v1.Backup.BeginBackup:input_type -> vipkv.v1.BeginBackupRequest
+	4,  // 14: vipkv.v1.Backup.RenewBackup:input_type -> vipkv.v1.RenewBackupRequest
+	6,  // 15: vipkv.v1.Backup.FinishBackup:input_type -> vipkv.v1.FinishBackupRequest
+	10, // 16: vipkv.v1.Backup.ReleaseBackup:input_type -> vipkv.v1.ReleaseBackupRequest
+	12, // 17: vipkv.v1.Backup.ListBackups:input_type -> vipkv.v1.ListBackupsRequest
+	15, // 18: vipkv.v1.Backup.ListBackupTenants:input_type -> vipkv.v1.ListBackupTenantsRequest
+	18, // 19: vipkv.v1.Backup.ReadBackup:input_type -> vipkv.v1.ReadBackupRequest
+	20, // 20: vipkv.v1.Backup.ReadClusterRecords:input_type -> vipkv.v1.ReadClusterRecordsRequest
+	3,  // 21: vipkv.v1.Backup.BeginBackup:output_type -> vipkv.v1.BeginBackupResponse
+	5,  // 22: vipkv.v1.Backup.RenewBackup:output_type -> vipkv.v1.RenewBackupResponse
+	9,  // 23: vipkv.v1.Backup.FinishBackup:output_type -> vipkv.v1.FinishBackupResponse
+	11, // 24: vipkv.v1.Backup.ReleaseBackup:output_type -> vipkv.v1.ReleaseBackupResponse
+	13, // 25: vipkv.v1.Backup.ListBackups:output_type -> vipkv.v1.ListBackupsResponse
+	16, // 26: vipkv.v1.Backup.ListBackupTenants:output_type -> vipkv.v1.ListBackupTenantsResponse
+	19, // 27: vipkv.v1.Backup.ReadBackup:output_type -> vipkv.v1.ReadBackupResponse
+	21, // 28: vipkv.v1.Backup.ReadClusterRecords:output_type -> vipkv.v1.ReadClusterRecordsResponse
+	21, // [21:29] is the sub-list for method output_type
+	13, // [13:21] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_backup_proto_init() }
@@ -1856,7 +2071,7 @@ func file_vipkv_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_backup_proto_rawDesc), len(file_vipkv_v1_backup_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -231,27 +231,30 @@ func (x *BackupCursor) GetFrames() []uint32 {
 
 // HoldRecord is a backup job with its hold, which keeps garbage collection below a timestamp.
 type HoldRecord struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	Tenants       []uint32               `protobuf:"varint,2,rep,packed,name=tenants,proto3" json:"tenants,omitempty"` // empty: all
-	TenantNames   []string               `protobuf:"bytes,3,rep,name=tenant_names,json=tenantNames,proto3" json:"tenant_names,omitempty"`
-	At            uint64                 `protobuf:"varint,4,opt,name=at,proto3" json:"at,omitempty"`
-	ExpiresMs     int64                  `protobuf:"varint,5,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
-	KeepMs        int64                  `protobuf:"varint,6,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"` // BeginBackupRequest.hold_ms
-	Temporary     bool                   `protobuf:"varint,7,opt,name=temporary,proto3" json:"temporary,omitempty"`
-	Owner         string                 `protobuf:"bytes,8,opt,name=owner,proto3" json:"owner,omitempty"`                                      // the process of the latest run
-	OwnerUntilMs  int64                  `protobuf:"varint,9,opt,name=owner_until_ms,json=ownerUntilMs,proto3" json:"owner_until_ms,omitempty"` // until then, no other process may begin a run
-	Destination   string                 `protobuf:"bytes,10,opt,name=destination,proto3" json:"destination,omitempty"`
-	CreatedMs     int64                  `protobuf:"varint,11,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	Restorable    uint64                 `protobuf:"varint,12,opt,name=restorable,proto3" json:"restorable,omitempty"`
-	Error         string                 `protobuf:"bytes,13,opt,name=error,proto3" json:"error,omitempty"`
-	RunAt         uint64                 `protobuf:"varint,14,opt,name=run_at,json=runAt,proto3" json:"run_at,omitempty"`       // while a run has not finished: a timestamp at or below its own, from which all tenants are held
-	Failed        []*v1.BackupFailure    `protobuf:"bytes,15,rep,name=failed,proto3" json:"failed,omitempty"`                   // of the last run that stored something; for them, hold_at replaces at
-	LastRun       uint64                 `protobuf:"varint,16,opt,name=last_run,json=lastRun,proto3" json:"last_run,omitempty"` // see BeginBackupResponse
-	Superseded    bool                   `protobuf:"varint,17,opt,name=superseded,proto3" json:"superseded,omitempty"`          // a job with another name continues this one; it is not listed, and goes when its hold expires
-	Empty         bool                   `protobuf:"varint,40,opt,name=empty,proto3" json:"empty,omitempty"`                    // see BackupJob
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Job          string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	Tenants      []uint32               `protobuf:"varint,2,rep,packed,name=tenants,proto3" json:"tenants,omitempty"` // empty: all
+	TenantNames  []string               `protobuf:"bytes,3,rep,name=tenant_names,json=tenantNames,proto3" json:"tenant_names,omitempty"`
+	At           uint64                 `protobuf:"varint,4,opt,name=at,proto3" json:"at,omitempty"`
+	ExpiresMs    int64                  `protobuf:"varint,5,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
+	KeepMs       int64                  `protobuf:"varint,6,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"` // BeginBackupRequest.hold_ms
+	Temporary    bool                   `protobuf:"varint,7,opt,name=temporary,proto3" json:"temporary,omitempty"`
+	Owner        string                 `protobuf:"bytes,8,opt,name=owner,proto3" json:"owner,omitempty"`                                      // the process of the latest run
+	OwnerUntilMs int64                  `protobuf:"varint,9,opt,name=owner_until_ms,json=ownerUntilMs,proto3" json:"owner_until_ms,omitempty"` // until then, no other process may begin a run
+	Destination  string                 `protobuf:"bytes,10,opt,name=destination,proto3" json:"destination,omitempty"`
+	CreatedMs    int64                  `protobuf:"varint,11,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	Restorable   uint64                 `protobuf:"varint,12,opt,name=restorable,proto3" json:"restorable,omitempty"`
+	Error        string                 `protobuf:"bytes,13,opt,name=error,proto3" json:"error,omitempty"`
+	RunAt        uint64                 `protobuf:"varint,14,opt,name=run_at,json=runAt,proto3" json:"run_at,omitempty"`       // while a run has not finished: a timestamp at or below its own, from which all tenants are held
+	Failed       []*v1.BackupFailure    `protobuf:"bytes,15,rep,name=failed,proto3" json:"failed,omitempty"`                   // of the last run that stored something; for them, hold_at replaces at
+	LastRun      uint64                 `protobuf:"varint,16,opt,name=last_run,json=lastRun,proto3" json:"last_run,omitempty"` // see BeginBackupResponse
+	Superseded   bool                   `protobuf:"varint,17,opt,name=superseded,proto3" json:"superseded,omitempty"`          // a job with another name continues this one; it is not listed, and goes when its hold expires
+	Empty        bool                   `protobuf:"varint,40,opt,name=empty,proto3" json:"empty,omitempty"`                    // see BackupJob
+	// See FinishBackupRequest; in a temporary hold, RenewBackupRequest.progress. Behind the gate version.Resumption.
+	Unfinished      []*v1.UnfinishedBackup `protobuf:"bytes,50,rep,name=unfinished,proto3" json:"unfinished,omitempty"`
+	UnfinishedCount uint32                 `protobuf:"varint,51,opt,name=unfinished_count,json=unfinishedCount,proto3" json:"unfinished_count,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *HoldRecord) Reset() {
@@ -410,6 +413,20 @@ func (x *HoldRecord) GetEmpty() bool {
 	return false
 }
 
+func (x *HoldRecord) GetUnfinished() []*v1.UnfinishedBackup {
+	if x != nil {
+		return x.Unfinished
+	}
+	return nil
+}
+
+func (x *HoldRecord) GetUnfinishedCount() uint32 {
+	if x != nil {
+		return x.UnfinishedCount
+	}
+	return 0
+}
+
 var File_vipkv_node_v1_backup_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_backup_proto_rawDesc = "" +
@@ -433,7 +450,7 @@ const file_vipkv_node_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"resume_key\x18\x02 \x01(\fR\tresumeKey\x12%\n" +
 	"\x0eresume_version\x18\x03 \x01(\x04R\rresumeVersion\x12\x16\n" +
-	"\x06frames\x18\x04 \x03(\rR\x06frames\"\x8d\x04\n" +
+	"\x06frames\x18\x04 \x03(\rR\x06frames\"\xf4\x04\n" +
 	"\n" +
 	"HoldRecord\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x18\n" +
@@ -460,7 +477,11 @@ const file_vipkv_node_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"superseded\x18\x11 \x01(\bR\n" +
 	"superseded\x12\x14\n" +
-	"\x05empty\x18( \x01(\bR\x05emptyB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\x05empty\x18( \x01(\bR\x05empty\x12:\n" +
+	"\n" +
+	"unfinished\x182 \x03(\v2\x1a.vipkv.v1.UnfinishedBackupR\n" +
+	"unfinished\x12)\n" +
+	"\x10unfinished_count\x183 \x01(\rR\x0funfinishedCountB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_backup_proto_rawDescOnce sync.Once
@@ -476,18 +497,19 @@ func file_vipkv_node_v1_backup_proto_rawDescGZIP() []byte {
 
 var file_vipkv_node_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_vipkv_node_v1_backup_proto_goTypes = []any{
-	(*BackupRows)(nil),         // 0: vipkv.node.v1.BackupRows
-	(*TenantDescription)(nil),  // 1: vipkv.node.v1.TenantDescription
-	(*BackupCursor)(nil),       // 2: vipkv.node.v1.BackupCursor
-	(*HoldRecord)(nil),         // 3: vipkv.node.v1.HoldRecord
-	(*v1.Change)(nil),          // 4: vipkv.v1.Change
-	(*TenantRecord)(nil),       // 5: vipkv.node.v1.TenantRecord
-	(*v1.Role)(nil),            // 6: vipkv.v1.Role
-	(*v1.TokenKey)(nil),        // 7: vipkv.v1.TokenKey
-	(*v1.PlacementPolicy)(nil), // 8: vipkv.v1.PlacementPolicy
-	(*Access)(nil),             // 9: vipkv.node.v1.Access
-	(v1.BackupSection)(0),      // 10: vipkv.v1.BackupSection
-	(*v1.BackupFailure)(nil),   // 11: vipkv.v1.BackupFailure
+	(*BackupRows)(nil),          // 0: vipkv.node.v1.BackupRows
+	(*TenantDescription)(nil),   // 1: vipkv.node.v1.TenantDescription
+	(*BackupCursor)(nil),        // 2: vipkv.node.v1.BackupCursor
+	(*HoldRecord)(nil),          // 3: vipkv.node.v1.HoldRecord
+	(*v1.Change)(nil),           // 4: vipkv.v1.Change
+	(*TenantRecord)(nil),        // 5: vipkv.node.v1.TenantRecord
+	(*v1.Role)(nil),             // 6: vipkv.v1.Role
+	(*v1.TokenKey)(nil),         // 7: vipkv.v1.TokenKey
+	(*v1.PlacementPolicy)(nil),  // 8: vipkv.v1.PlacementPolicy
+	(*Access)(nil),              // 9: vipkv.node.v1.Access
+	(v1.BackupSection)(0),       // 10: vipkv.v1.BackupSection
+	(*v1.BackupFailure)(nil),    // 11: vipkv.v1.BackupFailure
+	(*v1.UnfinishedBackup)(nil), // 12: vipkv.v1.UnfinishedBackup
 }
 var file_vipkv_node_v1_backup_proto_depIdxs = []int32{
 	4,  // 0: vipkv.node.v1.BackupRows.rows:type_name -> vipkv.v1.Change
@@ -498,11 +520,12 @@ var file_vipkv_node_v1_backup_proto_depIdxs = []int32{
 	9,  // 5: vipkv.node.v1.TenantDescription.access:type_name -> vipkv.node.v1.Access
 	10, // 6: vipkv.node.v1.BackupCursor.section:type_name -> vipkv.v1.BackupSection
 	11, // 7: vipkv.node.v1.HoldRecord.failed:type_name -> vipkv.v1.BackupFailure
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	12, // 8: vipkv.node.v1.HoldRecord.unfinished:type_name -> vipkv.v1.UnfinishedBackup
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_backup_proto_init() }
