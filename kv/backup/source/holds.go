@@ -109,6 +109,7 @@ func (s *Service) BeginBackup(ctx context.Context, req *vipkvpb.BeginBackupReque
 		former = others[i].HoldRecord
 	}
 	resp, createdMs := &vipkvpb.BeginBackupResponse{ClusterId: s.cfg.ClusterID, ClusterRecords: s.cfg.ClusterVersion.Open(version.Succession)}, int64(0)
+	resp.Resumption = s.cfg.ClusterVersion.Open(version.Resumption)
 	err = s.change(ctx, req.Job, func(h *internalpb.HoldRecord, now proto.Timestamp) error {
 		switch {
 		case req.At > uint64(now):
@@ -184,7 +185,9 @@ func before(ms, ageMs int64) proto.Timestamp { return proto.MakeTimestamp(max(ms
 // limitHolds makes a job keep nothing that is older than a timestamp, so that runs that keep failing do not hold garbage
 // for ever.
 func limitHolds(h *internalpb.HoldRecord, oldest proto.Timestamp) {
-	h.At = max(h.At, uint64(oldest))
+	if h.At < uint64(oldest) {
+		h.At, h.Unfinished, h.UnfinishedCount = uint64(oldest), nil, 0
+	}
 	limitFailed(h, oldest)
 }
 
@@ -270,12 +273,19 @@ func checkOwner(h *internalpb.HoldRecord, job, owner string) error {
 
 // RenewBackup implements vipkvpb.BackupServer.
 func (s *Service) RenewBackup(ctx context.Context, req *vipkvpb.RenewBackupRequest) (*vipkvpb.RenewBackupResponse, error) {
-	if err := checkJob(req.Job); err != nil {
+	var progress []*vipkvpb.UnfinishedBackup
+	if req.Progress != nil {
+		progress = append(progress, req.Progress)
+	}
+	if err := cmp.Or(checkJob(req.Job), s.checkUnfinished(progress)); err != nil {
 		return nil, err
 	}
 	return &vipkvpb.RenewBackupResponse{}, s.change(ctx, req.Job, func(h *internalpb.HoldRecord, now proto.Timestamp) error {
 		if h.OwnerUntilMs != 0 { // otherwise the call is late, and its run has finished
 			renew(h, now)
+		}
+		if h.Temporary {
+			setUnfinished(h, progress, 0)
 		}
 		return checkOwner(h, req.Job, req.Owner)
 	})
@@ -289,7 +299,7 @@ func (s *Service) FinishBackup(ctx context.Context, req *vipkvpb.FinishBackupReq
 	if len(req.Failed) > tenantsMax {
 		return nil, rpcerr.TooLarge("list of failed tenants", len(req.Failed), tenantsMax)
 	}
-	if err := checkJob(req.Job); err != nil {
+	if err := cmp.Or(checkJob(req.Job), s.checkUnfinished(req.Unfinished)); err != nil {
 		return nil, err
 	}
 	var silent bool // the job is no backup, or the call is a repetition
@@ -302,6 +312,9 @@ func (s *Service) FinishBackup(ctx context.Context, req *vipkvpb.FinishBackupReq
 		h.ExpiresMs = now.Physical() + h.KeepMs
 		h.Empty = req.Empty || h.Empty && max(req.Restorable, req.Stored) == 0
 		moveHolds(h, req, now, s.cfg.ClusterVersion.Open(version.Lifecycle))
+		if req.Stored != 0 || req.Error == "" {
+			setUnfinished(h, req.Unfinished, req.UnfinishedCount)
+		}
 		return checkOwner(h, req.Job, req.Owner)
 	})
 	if err == nil {

@@ -38,7 +38,8 @@ func (s *Service) listJobs(ctx context.Context) (*vipkvpb.ListBackupsResponse, e
 		job := &vipkvpb.BackupJob{Name: h.Job, Destination: h.Destination, Tenants: h.TenantNames, CreatedMs: h.CreatedMs,
 			RestorableMs: proto.Timestamp(h.Restorable).Physical(), HoldExpiresMs: h.ExpiresMs, Error: h.Error,
 			LastRunMs: proto.Timestamp(max(h.LastRun, h.Restorable)).Physical(),
-			Failed:    h.Failed[:min(len(h.Failed), namesListed)], FailedCount: uint32(len(h.Failed))}
+			Failed:    h.Failed[:min(len(h.Failed), namesListed)], FailedCount: uint32(len(h.Failed)),
+			Unfinished: h.Unfinished, UnfinishedCount: h.UnfinishedCount}
 		if job.Empty = h.Empty; h.Empty {
 			job.LastRunMs = proto.Timestamp(h.LastRun).Physical()
 		}
@@ -50,6 +51,7 @@ func (s *Service) listJobs(ctx context.Context) (*vipkvpb.ListBackupsResponse, e
 		}
 		resp.Jobs = append(resp.Jobs, job)
 	}
+	addProgress(resp, holds)
 	s.seen.Store(&resp.Jobs)
 	return resp, nil
 }
@@ -89,6 +91,8 @@ func (s *Service) emitRun(req *vipkvpb.FinishBackupRequest) {
 		about.Severity, outcome = event.Warning, "is incomplete"
 	case req.Error != "":
 		about.Severity, outcome = event.Error, "has failed"
+	case req.UnfinishedCount > 0:
+		outcome = "is stored, and full backups go on"
 	case req.Empty:
 		outcome = "has found no tenant to back up"
 	}

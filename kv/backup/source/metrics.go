@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/version"
 	"github.com/vipkv/vipkv/proto/wait"
 )
@@ -42,10 +43,17 @@ func holdLeftDesc() *prometheus.Desc {
 		[]string{"job_name"}, nil)
 }
 
+func fullAgeDesc() *prometheus.Desc {
+	return prometheus.NewDesc("vipkv_backup_unfinished_seconds",
+		"Time since the oldest unfinished full backup of a backup job was first begun; 0 if there is none.",
+		[]string{"job_name"}, nil)
+}
+
 // Describe implements prometheus.Collector.
 func (s *Service) Describe(out chan<- *prometheus.Desc) {
 	out <- ageDesc()
 	out <- holdLeftDesc()
+	out <- fullAgeDesc()
 }
 
 // Collect implements prometheus.Collector.
@@ -59,5 +67,10 @@ func (s *Service) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(ageDesc(), prometheus.GaugeValue, float64(ageMs)/1000, job.Name)
 		leftMs := max(job.HoldExpiresMs-s.cfg.NowMs(), 0)
 		out <- prometheus.MustNewConstMetric(holdLeftDesc(), prometheus.GaugeValue, float64(leftMs)/1000, job.Name)
+		var dueMs int64
+		for _, u := range job.Unfinished {
+			dueMs = max(dueMs, s.cfg.NowMs()-proto.Timestamp(u.DueSince).Physical())
+		}
+		out <- prometheus.MustNewConstMetric(fullAgeDesc(), prometheus.GaugeValue, float64(dueMs)/1000, job.Name)
 	}
 }

@@ -52,6 +52,8 @@ type Config struct {
 	// Now returns a fresh timestamp, and NowMs the cluster's time as the node knows it.
 	Now   func(context.Context) (proto.Timestamp, error)
 	NowMs func() int64
+	// Use returns what tenants use, which includes their sizes.
+	Use func(context.Context, *internalpb.UseViewRequest) (*internalpb.UseView, error)
 	// Yield waits while the node's clients need its time.
 	Yield          func(context.Context) error
 	ClusterID      string
@@ -139,6 +141,9 @@ func (s *Service) ListBackupTenants(
 				Phase: t.Phase, CreatedMs: t.CreatedMs, Region: policies[t.Id].GetRequire()["region"], HistoryFrom: t.HistoryFrom,
 				Successions: t.Successions, SourceDomains: t.Origin.GetDomainIds(), SourceAt: t.Origin.GetAt(), SourceName: t.Origin.GetTenant()})
 		}
+	}
+	if req.WithSizes {
+		s.addSizes(ctx, resp.Tenants)
 	}
 	return resp, s.addPairs(ctx, req, resp)
 }

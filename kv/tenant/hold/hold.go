@@ -64,7 +64,21 @@ func Read(ctx context.Context, kv tenant.SystemKV, now proto.Timestamp, history 
 	if err != nil {
 		return nil, err
 	}
-	return At(now, history, records, append(jobs, ofPairs(pairs, jobs)...)), nil
+	return At(now, history, records, slices.Concat(jobs, ofPairs(pairs, jobs), ofUnfinished(jobs))), nil
+}
+
+// ofUnfinished returns the holds of the jobs' unfinished full backups.
+func ofUnfinished(jobs []*internalpb.HoldRecord) (holds []*internalpb.HoldRecord) {
+	for _, j := range jobs {
+		for i, u := range j.Unfinished {
+			h := &internalpb.HoldRecord{Tenants: []uint32{u.Id}, At: u.At, ExpiresMs: j.ExpiresMs}
+			if i == len(j.Unfinished)-1 && int(j.UnfinishedCount) > len(j.Unfinished) {
+				h.Tenants = j.Tenants // it stands for the newer ones, which are not listed
+			}
+			holds = append(holds, h)
+		}
+	}
+	return holds
 }
 
 // At computes the safe points from the records of tenants and of backup jobs.
