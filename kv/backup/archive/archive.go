@@ -10,6 +10,7 @@
 //	I2. A chain needs no object that is older than its full part, so that locks and expiry by age cover it whole.
 //	I3. A chain whose objects exist can be restored. The marks of Prune and Forget only explain what is missing.
 //	I4. A Catalog takes a few bytes for each part. Load reads the parts of one tenant when they are needed.
+//	I5. A detached full part counts only once it is finished, and so do the parts that await it. Prune keeps them meanwhile.
 package archive
 
 import (
@@ -87,7 +88,7 @@ func (a *Archive) wrap(name string, err error) error {
 	return fmt.Errorf("read %s/%s: %w", a, name, err)
 }
 
-// Frame returns a sealed frame, after it has checked its sum. Errors name the object.
+// Frame returns a sealed frame of a part that is not detached, after it has checked its sum. Errors name the object.
 func (a *Archive) Frame(ctx context.Context, p *Part, ref FrameRef) ([]byte, error) {
 	name := p.Run.folder().object(ref.Object)
 	sealed, err := a.store.GetRange(ctx, name, ref.Offset, ref.Length)

@@ -30,6 +30,10 @@ type Catalog struct {
 	takenOver map[clusterPair]bool
 	switched  map[clusterPair]bool // a tenant has changed sides between these paired clusters
 
+	done    map[FullID]*checkpoint       // of the detached parts that count
+	begun   map[uint64]*Part             // by domain, the newest part that is or awaits an unfinished one
+	awaited map[proto.Timestamp][]FullID // by run, the detached parts for which some of its parts do not count
+
 	successions []Succession // of all tenants, also of those that are in no run; the oldest first
 }
 
@@ -118,6 +122,7 @@ func (a *Archive) Catalog(ctx context.Context) (*Catalog, error) {
 
 func newCatalog(a *Archive, l *listing, within scope) *Catalog {
 	return &Catalog{archive: a, listing: l, scope: within, byDomain: map[uint64]*Summary{}, lastRun: map[uint64]*Run{},
+		done: map[FullID]*checkpoint{}, begun: map[uint64]*Part{}, awaited: map[proto.Timestamp][]FullID{},
 		takeOvers: map[uint64]TakeOver{}, takenOver: map[clusterPair]bool{}, switched: map[clusterPair]bool{}}
 }
 
@@ -129,6 +134,9 @@ func (a *Archive) catalog(ctx context.Context, l *listing, within scope) (_ *Cat
 	}
 	for r := range a.manifests(ctx, l, runs) {
 		if r.err == nil {
+			if err := c.resolve(ctx, r.m); err != nil {
+				return nil, err
+			}
 			c.add(r.m)
 		} else if unusable(r.err) {
 			c.Damaged = append(c.Damaged, &DamagedRunError{r.to, r.err})

@@ -203,7 +203,7 @@ func TestARunWithoutItsFramesNamesTheLastCompleteOne(t *testing.T) {
 		must(t, f.store.Delete(t.Context(), folder{to: day(3)}.object(0)))
 		tenant, chain, err := f.catalogSince(0).Find(t.Context(), "a", 0)
 		must(t, err)
-		if e, ok := errors.AsType[*IncompleteError](tenant.CheckObjects(chain)); !ok || e.Usable != day(2) {
+		if e, ok := errors.AsType[*IncompleteError](tenant.CheckObjects(t.Context(), chain)); !ok || e.Usable != day(2) {
 			t.Errorf("after the run %v: %v", newest, e)
 		}
 	}

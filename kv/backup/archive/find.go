@@ -43,6 +43,9 @@ func (c *Catalog) Named(name string) ([]*Summary, error) {
 	if found := c.byName[name]; len(found) > 0 {
 		return slices.Clone(found), nil
 	}
+	if slices.ContainsFunc(c.Unfinished(), func(p *Part) bool { return p.Name == name }) {
+		return nil, c.notFound("the first backup of tenant %q in %s is not finished; `vipkv backup status` shows its progress", name, c.archive)
+	}
 	return nil, cmp.Or(c.CheckNotEmpty(), c.notFound("%s has no tenant %q; `vipkv backup list` shows its tenants", c.archive, name))
 }
 

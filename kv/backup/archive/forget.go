@@ -19,6 +19,11 @@ func (e *UnsafeNameError) Error() string { return e.Text }
 // Errors are *UnsafeNameError or *NotFoundError.
 func (c *Catalog) ToForget(name string) (*Summary, error) {
 	candidates, err := c.Named(name)
+	for _, p := range c.begun { // a tenant whose first backup is unfinished has keys here too
+		if c.byDomain[p.Domain] == nil && (name == DomainText(p.Domain) || name == p.Name && !c.forgotten[p.Domain]) {
+			candidates, err = append(candidates, &Summary{Domain: p.Domain, Name: p.Name, newest: p.Run, names: []naming{{p.To, p.Name}}}), nil
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -20,8 +20,11 @@ import (
 
 // One archive may have objects of several formats.
 const (
-	// Format is the newest version that this binary reads. It writes that only for a manifest with a paired cluster's tenants.
-	Format = 6
+	// Format is the newest version that this binary reads. It writes that only for detached parts, and for the manifests
+	// that announce or await one.
+	Format = 7
+	// pairsFormat is the version of any other manifest with a paired cluster's tenants.
+	pairsFormat = 6
 	// annotationsFormat is the version of any other manifest with annotations.
 	annotationsFormat = 5
 	// timesFormat is the version of any other manifest with original times.
@@ -120,6 +123,8 @@ func parseFolder(name string) (f folder, ok bool) {
 type listing struct {
 	folders map[folder][]store.Object // also those without a manifest; each is ordered by name
 	runs    [][]folder                // for each run, the oldest first: its editions with a manifest, the oldest first
+
+	done, abandoned map[FullID]bool // the marks of detached parts
 }
 
 func (a *Archive) list(ctx context.Context) (*listing, error) {
@@ -147,7 +152,7 @@ func (a *Archive) list(ctx context.Context) (*listing, error) {
 			l.runs = append(l.runs, []folder{f})
 		}
 	}
-	return l, nil
+	return l, a.listMarks(ctx, l)
 }
 
 func (l *listing) find(f folder, name string) (store.Object, bool) {

@@ -80,9 +80,16 @@ type Part struct {
 	OriginalTimes bool `json:"original_times,omitempty"`
 	// Annotations is true if the rows have annotations. The manifest then has format 5.
 	Annotations bool `json:"annotations,omitempty"`
+	// Detached is true for a full part whose frames are stored after the run, by a FullWriter. Frames is then empty.
+	Detached bool `json:"detached,omitempty"`
+	// Awaits is the timestamp of an unfinished detached part, if this part continues that one and no other chain.
+	Awaits   proto.Timestamp `json:"awaits,string,omitempty"`
+	Shortcut *Shortcut       `json:"shortcut,omitempty"`
 	// Keys names the wrapped keys that open the frames, the newest last. It is empty in format 1.
 	Keys   []KeysRef  `json:"keys,omitempty"`
 	Frames []FrameRef `json:"frames"` // ordered by section, as in frame.Sections, and by index
+
+	done *checkpoint // of a detached part from a Catalog
 }
 
 // Succession is one replacement: two tenants swapped their names, and the successor took the predecessor's customer.
@@ -103,7 +110,7 @@ type FrameRef struct {
 	Sum     []byte                `json:"sha256"`
 }
 
-// Section returns the frames of a section. A frame's index is its place in the result.
+// Section returns the frames of a section, unless the part is detached. A frame's index is its place in the result.
 func (p *Part) Section(s vipkvpb.BackupSection) (refs []FrameRef) {
 	for _, ref := range p.Frames {
 		if ref.Section == s {
@@ -119,7 +126,7 @@ func (p *Part) CheckCounts(written frame.Counts) error {
 		return fmt.Errorf("the description counts the frames of %d sections; use a newer vipkv", len(written))
 	}
 	for _, s := range frame.Sections() {
-		if got, want := len(p.Section(s)), written.Of(s); got != int(want) {
+		if got, want := p.FrameCount(s), written.Of(s); got != int(want) {
 			return fmt.Errorf("the manifest lists %d frames of %s, but there were %d", got, proto.Word(s), want)
 		}
 	}
@@ -133,10 +140,22 @@ func (p *Part) before(first proto.Timestamp) bool {
 
 // Bytes returns the size of the part's frames.
 func (p *Part) Bytes() (n int64) {
+	if p.done != nil {
+		return p.done.Bytes
+	}
 	for _, ref := range p.Frames {
 		n += ref.Length
 	}
 	return n
+}
+
+// ReadUntil returns a timestamp such that the job's later runs began after the part was read. A part may show the redactions
+// and erasures up to its last read.
+func (p *Part) ReadUntil() proto.Timestamp {
+	if p.done != nil {
+		return p.done.Finished
+	}
+	return p.To
 }
 
 // ID returns the name of the run.
@@ -188,7 +207,10 @@ func (r *Run) parsePart(text []byte) (*Part, error) {
 	if err := json.Unmarshal(text, p); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	if p.From >= r.To || len(p.Section(frame.Description)) != 1 {
+	if p.Detached && (p.From != 0 || len(p.Frames) > 0) || p.Awaits > p.From || p.Shortcut != nil && p.Shortcut.First >= p.From {
+		return nil, fmt.Errorf("%w: the part of %q contradicts its interval", ErrDamaged, p.Name)
+	}
+	if p.From >= r.To || !p.Detached && len(p.Section(frame.Description)) != 1 {
 		return nil, fmt.Errorf("%w: a tenant has no interval or no description", ErrDamaged)
 	}
 	for _, f := range p.Frames {

@@ -44,6 +44,7 @@ type pruning struct {
 	PruneOptions
 	cutoff proto.Timestamp
 	floors map[uint64]proto.Timestamp // by domain: it needs no run before this timestamp
+	fulls  map[FullID]time.Time       // when each detached part got its newest object
 	marked bool                       // the floors are stored
 	result Pruned
 }
@@ -65,6 +66,9 @@ func (a *Archive) Prune(ctx context.Context, o PruneOptions) (Pruned, error) {
 		floors: map[uint64]proto.Timestamp{}}
 	p.result.Problems = slices.Clone(c.Damaged)
 	if err := p.findFloors(ctx); err != nil {
+		return p.result, err
+	}
+	if err := p.listFulls(ctx); err != nil {
 		return p.result, err
 	}
 	if err := p.sweepUsage(ctx); err != nil {
@@ -152,7 +156,8 @@ func (p *pruning) floorOf(ctx context.Context, s *Summary) (floor proto.Timestam
 func (p *pruning) pruneRun(ctx context.Context, i int) (err error) {
 	r := p.Runs[i]
 	needs := func(s *Summary) bool { return r.To >= p.floors[s.Domain] }
-	var needed, unneeded, active bool
+	needed, active := false, slices.ContainsFunc(p.awaited[r.To], p.mayCount)
+	unneeded := len(p.awaited[r.To]) > 0 && r.To < p.cutoff && i < len(p.Runs)-1 // a job misses its last run
 	for _, s := range p.Tenants {
 		if s.present.Bit(i) == 1 {
 			needed, unneeded, active = needed || needs(s), unneeded || !needs(s), active || needs(s) && !p.ended(s)
@@ -179,6 +184,7 @@ func (p *pruning) pruneRun(ctx context.Context, i int) (err error) {
 			return err
 		}
 	}
+	delete(p.awaited, r.To)
 	for _, s := range p.Tenants {
 		if !needs(s) { // so that sweep sees which parts are left
 			s.present.SetBit(&s.present, i, 0)

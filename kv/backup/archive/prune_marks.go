@@ -133,7 +133,11 @@ func (a *Archive) Superseded(ctx context.Context, tips map[uint64]Tip) (map[uint
 	marks, _, err := a.readPruneMarks(ctx) // verify reports damaged marks
 	domains := map[uint64]bool{}
 	for domain, tip := range tips {
-		if tip.Part != nil && tip.First < marks.floors[domain] {
+		first := tip.First
+		if tip.Unfinished != nil && (first == 0 || tip.Unfinished.To == marks.floors[domain]) { // it may be finished by now
+			first = tip.Unfinished.To
+		}
+		if tip.Part != nil && first < marks.floors[domain] {
 			domains[domain] = true
 		}
 	}

@@ -14,7 +14,7 @@ func (p *pruning) repack(ctx context.Context, r *Run, editions []folder) (replac
 	if err != nil {
 		return nil, err
 	}
-	parts := slices.DeleteFunc(m.Parts, func(part *Part) bool { return r.To < p.floors[part.Domain] })
+	parts := slices.DeleteFunc(m.Parts, func(part *Part) bool { return r.To < p.floors[part.Domain] || !p.attach(new(*part)) })
 	if last := editions[len(editions)-1]; last != r.folder() {
 		if reusable, err := p.hasAll(ctx, last, parts); reusable || err != nil {
 			return editions[:len(editions)-1], err
@@ -48,10 +48,10 @@ func (p *pruning) hasAll(ctx context.Context, f folder, parts []*Part) (bool, er
 		return false, err
 	}
 	has := map[link]bool{}
-	for _, l := range linksOf(m).links {
-		has[l] = true
+	for _, part := range m.Parts {
+		has[linkOf(part)] = true
 	}
-	lacks := func(part *Part) bool { return !has[link{part.Domain, part.From, part.Bytes()}] }
+	lacks := func(part *Part) bool { return !has[linkOf(part)] }
 	return p.listing.complete(m.Run) && !slices.ContainsFunc(parts, lacks), nil
 }
 

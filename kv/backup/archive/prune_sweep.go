@@ -19,11 +19,18 @@ import (
 const abandonedAfter = 24 * time.Hour
 
 // temporaryPattern matches what a killed process leaves outside the runs.
-var temporaryPattern = regexp.MustCompile(`^((keys|forgotten)/\.[0-9a-f]{16}|\.` + prunedName + `(\.deleted|\.successors)?)[-.0-9a-f]*-\d+$`)
+var temporaryPattern = regexp.MustCompile(`^((keys|forgotten)/\.[0-9a-f]{16}|fulls/\.[-0-9a-f]{33}\.(done|abandoned)|\.` +
+	prunedName + `(\.deleted|\.successors)?)[-.0-9a-f]*-\d+$`)
 
 // sweep deletes what killed processes have left, and the keys to which no part refers any more.
 func (p *pruning) sweep(ctx context.Context) error {
+	if err := p.sweepFulls(ctx); err != nil {
+		return err
+	}
 	inProgress := map[proto.Timestamp]bool{}
+	for run := range p.awaited {
+		inProgress[run] = true
+	}
 	for _, f := range slices.SortedFunc(maps.Keys(p.listing.folders), folder.compare) {
 		if _, committed := p.listing.find(f, f.manifest()); committed {
 			continue
@@ -39,7 +46,7 @@ func (p *pruning) sweep(ctx context.Context) error {
 		}
 	}
 	var garbage []store.Object
-	for _, prefix := range []string{keysFolder, forgottenFolder, "." + prunedName} {
+	for _, prefix := range []string{keysFolder, forgottenFolder, fullsFolder, "." + prunedName} {
 		for o, err := range p.archive.store.List(ctx, prefix, nil) {
 			if err != nil {
 				return err

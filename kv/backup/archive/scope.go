@@ -134,7 +134,7 @@ func (s *survey) findStarts(ctx context.Context) error {
 				continue
 			}
 			for _, p := range r.m.Parts {
-				if p.From == 0 && s.starts[p.Domain] == p.To {
+				if p.From == 0 && s.starts[p.Domain] == p.To && !s.listing.unfinished(p) {
 					delete(open, p.Domain)
 					for _, source := range p.Sources {
 						s.copied[source] = max(s.copied[source], p.Since)

@@ -61,7 +61,7 @@ func (c *Catalog) load(ctx context.Context, s *Summary, within Window) (*Tenant,
 	}
 	t := &Tenant{Summary: s, Catalog: c}
 	for _, p := range slices.Concat(byRun...) {
-		if !t.add(p) && !c.pruned.cover(p) && !c.scope.lacks(p) {
+		if c.attach(p) && !t.add(p) && !c.pruned.cover(p) && !c.scope.lacks(p) {
 			t.Orphans = append(t.Orphans, p)
 		}
 	}
@@ -93,7 +93,7 @@ func (t *Tenant) add(p *Part) bool {
 
 // IncompleteError means that a run lacks a data object, as in a bucket whose replication lags.
 type IncompleteError struct {
-	Err    error           // names the object, and wraps store.ErrMissing
+	Err    error           // names the object
 	Usable proto.Timestamp // the tenant's newest earlier moment whose objects exist; 0: none
 }
 
@@ -106,33 +106,38 @@ func (e *IncompleteError) Error() string {
 
 func (e *IncompleteError) Unwrap() error { return e.Err }
 
-// CheckObjects returns an *IncompleteError if a data object that the parts need did not exist when the catalog was read.
-func (t *Tenant) CheckObjects(needed Chain) error {
-	_, missing := t.Catalog.wholeUpTo(needed)
-	if missing == "" {
-		return nil
+// CheckObjects returns an *IncompleteError if a data object that the parts need is missing.
+func (t *Tenant) CheckObjects(ctx context.Context, needed Chain) error {
+	_, err := t.Catalog.wholeUpTo(ctx, needed)
+	if !unusable(err) {
+		return err
 	}
-	e := &IncompleteError{Err: t.Catalog.archive.wrap(missing, store.ErrMissing)}
+	e := &IncompleteError{Err: err}
 	for _, chain := range t.Chains {
-		if last, _ := t.Catalog.wholeUpTo(chain.UpTo(needed.Last())); last < needed.Last() {
+		if last, _ := t.Catalog.wholeUpTo(ctx, chain.UpTo(needed.Last())); last < needed.Last() {
 			e.Usable = max(e.Usable, last)
 		}
 	}
 	return e
 }
 
-// wholeUpTo returns the first missing object of a chain, or "", and the last moment before it, or 0.
-func (c *Catalog) wholeUpTo(chain Chain) (last proto.Timestamp, missing string) {
+// wholeUpTo returns an error for the first missing object of a chain, and the last moment before it, or 0.
+func (c *Catalog) wholeUpTo(ctx context.Context, chain Chain) (last proto.Timestamp, err error) {
+	if chain[0].Detached {
+		if err := c.archive.checkPieces(ctx, chain[0].done); err != nil {
+			return 0, err
+		}
+	}
 	for _, p := range chain {
 		for _, ref := range p.Frames {
 			name := p.Run.folder().object(ref.Object)
 			if _, ok := c.listing.find(p.Run.folder(), name); !ok {
-				return last, name
+				return last, c.archive.wrap(name, store.ErrMissing)
 			}
 		}
 		last = p.To
 	}
-	return last, ""
+	return last, nil
 }
 
 // PrunedAfter reports whether Prune has deleted changes of the tenant after a moment. That can happen if an older chain

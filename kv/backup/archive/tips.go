@@ -15,10 +15,26 @@ type Tip struct {
 	// Newest is the tenant's newest part, also if its chain is broken or comes from another cluster; nil if none was found.
 	Newest *Part
 
-	First        proto.Timestamp // of the chain
+	First        proto.Timestamp // of the chain; 0 if it has no other start than Unfinished
 	Incrementals int             // the number of its incremental parts
 	Bytes        int64           // their size
+	FullBytes    int64           // the size of its full part
+	OldestKey    uint32          // of its full part
+	Shortcut     *Shortcut       // for the next part; may be nil
 	Forgotten    bool
+
+	// Unfinished is the newest unfinished detached part that the chain passes, or nil.
+	Unfinished *Part
+	Abandoned  bool            // Unfinished cannot be finished
+	DueSince   proto.Timestamp // the timestamp of the oldest unfinished part that the chain passes
+}
+
+// withoutChain returns the tip for a chain that has lost its start. An unfinished part can still become its start.
+func (t Tip) withoutChain() Tip {
+	if t.Unfinished == nil || t.Abandoned {
+		return Tip{Newest: t.Newest}
+	}
+	return Tip{Part: t.Part, Newest: t.Newest, Unfinished: t.Unfinished, DueSince: t.DueSince}
 }
 
 // link is what Tips needs to know of a part that is not a tenant's newest.
@@ -26,7 +42,10 @@ type link struct {
 	domain uint64
 	from   proto.Timestamp
 	bytes  int64
+	part   *Part // without its frames; only of a full part, and of one with a shortcut
 }
+
+func linkOf(p *Part) link { return link{domain: p.Domain, from: p.From, bytes: p.Bytes()} }
 
 // linkedRun is a run with the links of its parts.
 type linkedRun struct {
@@ -37,7 +56,8 @@ type linkedRun struct {
 // linkCache has the runs that the latest call of Tips has used, so that a repeating job reads each manifest only once.
 type linkCache struct {
 	sync.Mutex
-	runs map[folder]linkedRun
+	runs  map[folder]linkedRun
+	fulls map[FullID]wholeFull
 }
 
 // tipSearch follows chains from their ends to their starts.
@@ -47,6 +67,8 @@ type tipSearch struct {
 	tips     map[uint64]Tip
 	waiting  map[uint64]Window          // the tenants without a part so far, with the runs that may have one
 	wanted   map[uint64]proto.Timestamp // the end of the next part of each unfinished chain
+	listing  *listing
+	detached []FullID // the finished detached parts with which chains begin
 }
 
 // Tips returns the tips of tenants, by domain. oldest has the domains, each with the timestamp before which no chain of
@@ -61,7 +83,7 @@ func (a *Archive) Tips(ctx context.Context, cluster string, oldest map[uint64]pr
 	if err != nil {
 		return nil, err
 	}
-	s := tipSearch{cluster, branches, map[uint64]Tip{}, map[uint64]Window{}, map[uint64]proto.Timestamp{}}
+	s := tipSearch{cluster, branches, map[uint64]Tip{}, map[uint64]Window{}, map[uint64]proto.Timestamp{}, l, nil}
 	for domain, from := range oldest {
 		if s.tips[domain] = (Tip{Forgotten: forgotten[domain]}); !forgotten[domain] {
 			s.waiting[domain] = Window{from, math.MaxUint64}
@@ -91,16 +113,23 @@ func (a *Archive) Tips(ctx context.Context, cluster string, oldest map[uint64]pr
 		}
 	}
 	for domain := range s.wanted {
-		s.tips[domain] = Tip{Newest: s.tips[domain].Newest}
+		s.tips[domain] = s.tips[domain].withoutChain()
 	}
 	a.links.runs = used
+	if err := a.checkDetached(ctx, &s); err != nil {
+		return nil, err
+	}
+	s.addShortcuts()
 	return s.tips, nil
 }
 
 func linksOf(m *Manifest) linkedRun {
 	r := linkedRun{m.Run, make([]link, len(m.Parts))}
 	for i, p := range m.Parts {
-		r.links[i] = link{p.Domain, p.From, p.Bytes()}
+		if r.links[i] = linkOf(p); p.From == 0 || p.Shortcut != nil {
+			r.links[i].part = new(*p)
+			r.links[i].part.Frames = nil
+		}
 	}
 	return r
 }
@@ -123,7 +152,7 @@ func (s *tipSearch) reach(to proto.Timestamp) (needed bool) {
 	for domain, next := range s.wanted {
 		if needed = needed || to == next; to < next {
 			delete(s.wanted, domain)
-			s.tips[domain] = Tip{Newest: s.tips[domain].Newest}
+			s.tips[domain] = s.tips[domain].withoutChain()
 		}
 	}
 	return needed
@@ -152,13 +181,32 @@ func (s *tipSearch) visit(r linkedRun, parts []*Part, complete bool) (stepped bo
 		if !complete || s.wanted[l.domain] != r.To {
 			continue
 		}
-		if s.wanted[l.domain] = l.from; l.from == 0 {
-			tip.First = r.To
-			delete(s.wanted, l.domain)
-		} else {
-			tip.Incrementals, tip.Bytes = tip.Incrementals+1, tip.Bytes+l.bytes
-		}
-		s.tips[l.domain], stepped = tip, true
+		s.tips[l.domain], stepped = s.step(tip, l), true
 	}
 	return stepped
+}
+
+// step adds the part that a chain wants to its tip.
+func (s *tipSearch) step(tip Tip, l link) Tip {
+	switch p := l.part; {
+	case l.from != 0:
+		s.wanted[l.domain], tip.Incrementals, tip.Bytes = l.from, tip.Incrementals+1, tip.Bytes+l.bytes
+		if p != nil && p.Shortcut.Stored == s.listing.storedIn(p.Shortcut.First, p.From) {
+			s.wanted[l.domain], tip.Incrementals, tip.Bytes = p.Shortcut.First, tip.Incrementals+p.Shortcut.Incrementals, tip.Bytes+p.Shortcut.Bytes
+		}
+	case !s.listing.unfinished(p):
+		if tip.First, tip.FullBytes, tip.OldestKey = p.To, l.bytes, p.OldestKey; p.Detached {
+			s.detached = append(s.detached, p.FullID())
+		}
+		delete(s.wanted, l.domain)
+	default: // the chain goes on with the same run's incremental part, unless its later parts count only with this one
+		if tip.DueSince = p.To; tip.Unfinished == nil {
+			tip.Unfinished, tip.Abandoned = p, s.listing.abandoned[p.FullID()]
+		}
+		if tip.Part.Awaits == p.To {
+			delete(s.wanted, l.domain)
+			return tip.withoutChain()
+		}
+	}
+	return tip
 }

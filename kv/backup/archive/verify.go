@@ -124,8 +124,9 @@ func (v *Verifier) part(ctx context.Context, p *Part, deks map[KeysRef][]uint32,
 	refs := p.keysRefs()
 	var locked error // the sums of the remaining frames are still checked
 	for _, section := range frame.Sections() {
-		for i, ref := range p.Section(section) {
-			sealed, err := v.Archive.Frame(ctx, p, ref)
+		frames := v.Archive.Frames(p, section)
+		for i := range p.FrameCount(section) {
+			sealed, err := frames.Next(ctx)
 			if err != nil {
 				return err
 			}
@@ -139,11 +140,11 @@ func (v *Verifier) part(ctx context.Context, p *Part, deks map[KeysRef][]uint32,
 				if errors.Is(err, ErrLocked) || unusable(err) {
 					locked = err
 				} else if err != nil {
-					return v.Archive.wrap(p.Run.folder().object(ref.Object), fmt.Errorf("%w: %w", ErrDamaged, err))
+					return v.Archive.wrap(frames.object, fmt.Errorf("%w: %w", ErrDamaged, err))
 				}
 			}
 			if v.Progress != nil {
-				v.Progress(ref.Length)
+				v.Progress(int64(len(sealed)))
 			}
 		}
 	}

@@ -74,6 +74,8 @@ func (w *Writer) Commit(ctx context.Context, parts []*Part, only []string, omitt
 	format := plainFormat
 	for _, p := range parts {
 		switch p.Run, p.To = m.Run, m.To; {
+		case p.FullID().To != 0:
+			format = Format
 		case p.Annotations:
 			format = max(format, annotationsFormat)
 		case p.OriginalTimes:
@@ -83,7 +85,7 @@ func (w *Writer) Commit(ctx context.Context, parts []*Part, only []string, omitt
 		}
 	}
 	if m.spansPair() {
-		format = Format
+		format = max(format, pairsFormat)
 	}
 	body, err := json.Marshal(m)
 	if err != nil {

@@ -98,9 +98,5 @@ func (k *KeysWriter) put(ctx context.Context, keys *internalpb.TenantKeys, ref K
 // guard stores an empty object where format 1 has a tenant's keys, unless there is one. No chain needs it. A job that
 // knows only format 1 reads no manifest without that object, and so would not notice that it must refuse the archive.
 func (a *Archive) guard(ctx context.Context, domain uint64) error {
-	name := KeysRef{}.name(domain)
-	if exists, err := a.store.Has(ctx, name); exists || err != nil {
-		return err
-	}
-	return a.store.Put(ctx, name, withHeader(nil))
+	return a.putOnce(ctx, KeysRef{}.name(domain), withHeader(nil))
 }

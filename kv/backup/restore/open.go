@@ -73,7 +73,7 @@ func open(ctx context.Context, b Backup, catalog *archive.Catalog, name string, 
 	if at == 0 && attempt != nil && t.Domain != existing.DomainId && proto.Timestamp(attempt.At) < chain.Last() {
 		return nil, &EarlierAttemptError{existing.Name, proto.Timestamp(attempt.At), chain.Last()}
 	}
-	if err := t.CheckObjects(chain.UpTo(cmp.Or(at, chain.Last()))); err != nil {
+	if err := t.CheckObjects(ctx, chain.UpTo(cmp.Or(at, chain.Last()))); err != nil {
 		return nil, err
 	}
 	b.target, b.cluster = existing.GetDomainId(), o.Cluster
