@@ -289,6 +289,10 @@ func (a *app) showFrames(source *restore.Source, label string) (stop func()) {
 	began := time.Now()
 	return a.showEvery(func() string {
 		read := source.FramesRead.Load()
-		return fmt.Sprintf("%s%s: %d frames, %v", progressBar(read, source.Frames), label, read, time.Since(began).Round(time.Second))
+		text := fmt.Sprintf("%s%s: %d frames, %v", progressBar(read, source.Frames), label, read, time.Since(began).Round(time.Second))
+		if 0 < read && read < source.Frames {
+			text += fmt.Sprintf(", %v left", (time.Since(began) / time.Duration(read) * time.Duration(source.Frames-read)).Round(time.Second))
+		}
+		return text
 	})
 }

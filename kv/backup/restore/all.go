@@ -18,6 +18,8 @@ const (
 	DefaultParallel = 32
 	// loadingBytesMax bounds the estimated memory of the tenants that are loaded at a time. A larger one is loaded alone.
 	loadingBytesMax = 64 << 20
+	// piecesBytesMax is the usual size of the pieces of a detached part that a load holds. Those of the records dominate.
+	piecesBytesMax = 16 << 20
 )
 
 // Progress counts the work of Plan.Run. It may be read meanwhile.
@@ -89,13 +91,16 @@ func (p *Plan) restore(ctx context.Context, o *Outcome, memory *semaphore.Weight
 // These count several times, so that the requests of all tenants fit into a node's room for administrators.
 func loadingBytes(chain archive.Chain) int64 {
 	const inflation, rowBytes, partBytesMax, inFlightMax, inFlightWeight = 8, 256, 4 << 20, 2 << 20, 12
-	var frames int64
+	var frames, pieces int64
+	if chain[0].Detached {
+		pieces = min(chain[0].Bytes(), piecesBytesMax)
+	}
 	for _, p := range chain {
 		if p.Rows > 0 {
 			frames += min(inflation*p.Bytes()+rowBytes*int64(min(p.Rows, partBytesMax)), partBytesMax)
 		}
 	}
-	return frames + inFlightWeight*min(frames, inFlightMax)
+	return pieces + frames + inFlightWeight*min(frames, inFlightMax)
 }
 
 // Keeper stores one credential for each tenant. Calls are concurrent.

@@ -4,8 +4,8 @@
 // Open chooses the moment for one tenant. PlanAll chooses the tenants of a whole archive, and Plan.Run restores them side by
 // side.
 //
-// Source.Copy merges the runs of a backup in key order, and passes each key, record and member on once. It holds one frame of
-// each run at a time. Into passes the rows to package load, and Digest hashes them.
+// Source.Copy merges the runs of a backup in key order, and passes each key, record and member on once. It holds at most one frame
+// of each incremental run at a time (chainPages). Into passes the rows to package load, and Digest hashes them.
 //
 // Invariants:
 //   - I1. The new tenant serves only after all frames were opened, and all rows stored.

@@ -143,12 +143,27 @@ func (f *future) toSearch(last *archive.Part, onlyLast bool) (parts []laterPart)
 			found = append(f.startOfChain(r.tenant), found...)
 		}
 		for _, p := range found {
-			if p == last || !onlyLast {
+			if p == last || !onlyLast && (r != f.line[0] || !repeats(p, found, r.tenant)) {
 				parts = append(parts, laterPart{p, r})
 			}
 		}
 	}
 	return parts
+}
+
+// repeats reports whether p is a full part whose new redactions and erasures are all in incremental parts: one of parts leads
+// to it on the same history, and its chain goes on past its last read.
+func repeats(p *archive.Part, parts []*archive.Part, t *archive.Tenant) bool {
+	leads := func(o *archive.Part) bool { return o.To == p.To && o.From > max(p.Since, p.PrimarySince) }
+	return p.From == 0 && slices.ContainsFunc(parts, leads) && followed(p, t)
+}
+
+// followed reports whether the chain of a full part has a run from after the part's last read, on the same branch.
+func followed(full *archive.Part, t *archive.Tenant) bool {
+	return slices.ContainsFunc(t.Chains, func(c archive.Chain) bool {
+		i := slices.IndexFunc(c, func(p *archive.Part) bool { return p.To > full.ReadUntil() })
+		return c[0] == full && i >= 0 && c[i].PrimarySince == full.PrimarySince
+	})
 }
 
 // startOfChain returns a successor's parts up to the moment, of the chain that leads past it. They have the redactions

@@ -47,6 +47,7 @@ type Source struct {
 	then, newest *internalpb.TenantDescription
 	state        func(context.Context) (state, error)
 	releases     []func()
+	reading      sync.WaitGroup // see readAhead
 	// erasedSince, if set, returns the erasures after the moment, which have removed their users from the state's rows.
 	erasedSince func(context.Context) (erasures, error)
 	// conversations is false if the state has neither members nor senders.
@@ -84,6 +85,7 @@ func (s *Source) copyState(st state, sink Sink) (err error) {
 
 // Close frees the keys or the hold of the source.
 func (s *Source) Close() {
+	s.reading.Wait()
 	for _, release := range s.releases {
 		release()
 	}

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/backup/archive"
@@ -40,6 +40,7 @@ type backupReader struct {
 	tenant  *archive.Tenant
 	opener  opener
 	source  *Source
+	began   time.Time
 }
 
 // FromBackup returns a tenant at a moment of one of its chains, as archive.Catalog.Find selects them. at may be 0 for
@@ -65,7 +66,7 @@ func openReader(ctx context.Context, b Backup, t *archive.Tenant, s *Source) (*b
 		return nil, err
 	}
 	cluster := archiveOpener{b.Admin, keys}
-	r := &backupReader{archive: b.Archive, tenant: t, opener: cluster, source: s}
+	r := &backupReader{archive: b.Archive, tenant: t, opener: cluster, source: s, began: time.Now()}
 	if b.Keys == nil {
 		return r, nil
 	}
@@ -95,7 +96,7 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 		}
 		for i, part := range parts {
 			before, after = after, descriptions[i]
-			s.Frames += uint64(len(part.Frames) - 1)
+			s.Frames += uint64(part.FrameCount(frame.Sections()...) - 1)
 			s.conversations = s.conversations || frame.Counts(after.Frames).HasConversations()
 			annotated = annotated || frame.Counts(after.Frames).HasAnnotations()
 		}
@@ -121,22 +122,26 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 	}
 	later := future.toSearch(last, b.SkipLaterRuns)
 	for _, part := range later {
-		s.Frames += uint64(len(part.Section(frame.Records)) + len(part.Section(frame.Members)))
+		s.Frames += uint64(part.FrameCount(frame.Records, frame.Members))
 	}
 	searchLast := annotated && last.To == at // otherwise last is among the later parts
 	if searchLast {
-		s.Frames += uint64(len(last.Section(frame.Members)))
+		s.Frames += uint64(last.FrameCount(frame.Members))
+	}
+	// A detached part may have been read after the newest run, and then has erasures that no run has.
+	first := needed[0]
+	searchFirst := annotated && first.Detached && first != last && !followed(first, r.tenant)
+	if searchFirst {
+		s.Frames += uint64(first.FrameCount(frame.Members))
 	}
 	s.state = func(ctx context.Context) (state, error) {
-		st := state{at: uint64(at), runs: func(s vipkvpb.BackupSection) (runs []pages) {
-			for _, part := range needed {
-				runs = append(runs, r.pages(ctx, part, s))
-			}
-			return runs
-		}}
+		st := state{at: uint64(at), runs: func(s vipkvpb.BackupSection) []pages { return r.chainPages(ctx, needed, s) }}
 		err := future.search(ctx, later, last, after.Record, &st, s.conversations)
 		if err == nil && searchLast {
 			err = st.erased.collectOvertaking(r.pages(ctx, last, frame.Members), st.at)
+		}
+		if err == nil && searchFirst {
+			err = st.erased.collectOvertaking(r.pages(ctx, first, frame.Members), uint64(first.To))
 		}
 		return st, err
 	}
@@ -157,11 +162,7 @@ func (r *backupReader) describeAll(ctx context.Context, parts archive.Chain) ([]
 // describe opens the description of a part. It is encrypted, unlike the manifest, so it proves that no frame is missing.
 func (r *backupReader) describe(ctx context.Context, part *archive.Part) (*internalpb.TenantDescription, error) {
 	const section = vipkvpb.BackupSection_BACKUP_SECTION_DESCRIPTION
-	refs := part.Section(section)
-	if len(refs) != 1 {
-		return nil, partError(part, fmt.Errorf("the manifest lists %d descriptions of the tenant", len(refs)))
-	}
-	sealed, err := r.archive.Frame(ctx, part, refs[0])
+	sealed, err := r.archive.Frames(part, section).Next(ctx)
 	if err != nil {
 		return nil, partError(part, err)
 	}
@@ -177,25 +178,4 @@ func (r *backupReader) describe(ctx context.Context, part *archive.Part) (*inter
 
 func partError(part *archive.Part, err error) error {
 	return fmt.Errorf("read the run of %s: %w", TimeText(uint64(part.To)), err)
-}
-
-func (r *backupReader) pages(ctx context.Context, part *archive.Part, s vipkvpb.BackupSection) pages {
-	refs, p := part.Section(s), frame.Position{From: part.From, To: part.To, Section: s}
-	return func() (rows []*vipkvpb.Change, err error) {
-		if int(p.Index) == len(refs) {
-			return nil, io.EOF
-		}
-		sealed, err := r.archive.Frame(ctx, part, refs[p.Index])
-		if err == nil {
-			rows, err = r.opener.rows(ctx, p, sealed)
-		}
-		if err != nil {
-			return nil, partError(part, err)
-		}
-		p.Index++
-		if r.source.FramesRead.Add(1); r.source.progress != nil {
-			r.source.progress.FramesRead.Add(1)
-		}
-		return rows, nil
-	}
 }

@@ -11,6 +11,7 @@ import (
 	"context"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -77,12 +78,13 @@ func Begin(ctx context.Context, admin *client.Admin, req *vipkvpb.BeginRestoreRe
 	l.requireConversations = gateCheck(ctx, admin, version.Members, "a conversation")
 	l.requireOriginalTimes = gateCheck(ctx, admin, version.Push, "records with original times")
 	l.requireAnnotations = gateCheck(ctx, admin, version.Annotations, "annotations")
+	began := time.Now()
 	l.send = func(req *vipkvpb.LoadRequest) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		l.calls.Go(func() error {
-			n, err := admin.Load(ctx, req)
+			n, err := Patiently(ctx, began, func() (int, error) { return admin.Load(ctx, req) })
 			l.written.Add(uint64(n))
 			return err
 		})
