@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"github.com/vipkv/vipkv/kv/backup/restore"
 	"github.com/vipkv/vipkv/kv/backup/store"
 	"github.com/vipkv/vipkv/proto/input"
-	"github.com/vipkv/vipkv/proto/wait"
 )
 
 const backupRunHelp = `Backs up a running cluster (needs a credential with the role backup, or the admin credential).
@@ -21,6 +19,9 @@ const backupRunHelp = `Backs up a running cluster (needs a credential with the r
 A tenant's first backup is a full one. Later ones store only the changes, and each point in time
 between them can be restored. All data stays encrypted with the tenants' keys: keep a copy of
 the keyfile apart from the backups.
+
+A large full backup continues after an interruption. Until it ends, the command also makes
+incremental backups, at least every five minutes. "vipkv backup status" shows the time left.
 
 Between backups, the cluster keeps old versions for --hold. If none follows, free them with
 "vipkv backup release".
@@ -30,7 +31,7 @@ destination. Otherwise its backups would become the newest ones of the former cl
 
 func newBackup(a *app) *cobra.Command {
 	return newGroup("backup", "Back up a running cluster, and manage the backups",
-		newBackupRun(a), newBackupList(a), newBackupVerify(a), newBackupPrune(a), newBackupForget(a), newBackupRelease(a))
+		newBackupRun(a), newBackupStatus(a), newBackupList(a), newBackupVerify(a), newBackupPrune(a), newBackupForget(a), newBackupRelease(a))
 }
 
 func newBackupRun(a *app) *cobra.Command {
@@ -63,7 +64,8 @@ func newBackupRun(a *app) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			cfg.Admin = cl.Admin()
+			cfg.Admin, cfg.InlineBytes = cl.Admin(), backup.InlineBytesAt(cfg.BytesPerSecond)
+			cfg.FullBySize = !c.Flags().Changed("full-after") && !c.Flags().Changed("full-after-size")
 			cfg.OnWait = func(error) { a.note("another process has this job; waiting up to 20 s for it to end") }
 			return a.runBackups(c.Context(), backup.NewJob(cfg), full, every)
 		},
@@ -73,10 +75,11 @@ func newBackupRun(a *app) *cobra.Command {
 	f.StringSliceVar(&cfg.Tenants, "tenant", nil, "back up only these tenants (default: all)")
 	f.DurationVar(&every, "every", 0, "repeat at this interval until interrupted, such as 1m")
 	f.BoolVar(&full, "full", false, "store each tenant's whole state, which begins a new chain")
-	f.IntVar(&cfg.FullAfter, "full-after", 100, "the number of incremental backups after which a full one follows")
-	f.DurationVar(&cfg.FullAfterAge, "full-after-age", 0, "also begin a new chain when the last full backup is this old, such as 1d")
+	f.IntVar(&cfg.FullAfter, "full-after", 2500, "the number of incremental backups after which a full one follows")
+	f.DurationVar(&cfg.FullAfterAge, "full-after-age", 7*24*time.Hour, "also begin a new chain when the last full backup is this old; 0: never")
 	f.Var(input.SizeFlag(&cfg.FullAfterBytes), "full-after-size",
-		"also begin a new chain when a tenant's incremental backups have stored this much, such as 10GiB")
+		"also begin a new chain when a tenant's incremental backups have stored this much, such as 10GiB "+
+			"(default, without --full-after: about half of its full backup)")
 	f.BoolVar(&cfg.NewDestination, "new-destination", false, "go ahead although the destination lacks the job's last backup")
 	f.BoolVar(&cfg.TakeOver, "take-over", false, "continue the backups of the cluster from which this one was recovered or copied")
 	f.DurationVar(&cfg.Hold, "hold", 25*time.Hour, "how long the cluster keeps old versions for the next backup")
@@ -87,81 +90,15 @@ func newBackupRun(a *app) *cobra.Command {
 	return c
 }
 
-// runBackups makes one run, or one at each interval. A repeating job outlasts failures, except those that no later run
-// can mend.
-func (a *app) runBackups(ctx context.Context, job *backup.Job, full bool, every time.Duration) error {
-	for {
-		began := time.Now()
-		err := explainBackup(a.runBackup(ctx, job, full))
-		if every == 0 {
-			return err
-		}
-		if ctx.Err() != nil {
-			return nil
-		}
-		if err == nil {
-			full = false
-		} else if code, _ := explain(err); code == exitUsage || code == exitDenied {
-			return err
-		} else {
-			report(a.err, err, a.json)
-		}
-		if (wait.Real{}).Sleep(ctx, max(every-time.Since(began), 0)) != nil {
-			return nil
-		}
-	}
-}
-
-func (a *app) runBackup(ctx context.Context, job *backup.Job, full bool) error {
-	began, p := time.Now(), &job.Progress
-	stop := a.showEvery(func() string {
-		return fmt.Sprintf("%s%d of %d tenants  %s  %s", progressBar(uint64(p.TenantsDone.Load()), uint64(p.Tenants.Load())),
-			p.TenantsDone.Load(), p.Tenants.Load(), plural(uint64(p.Rows.Load()), "row"), size(uint64(p.Bytes.Load())))
-	})
-	result, err := job.Run(ctx, full)
-	stop()
-	failed := []string{}
-	for i, failure := range result.Failed {
-		if failed = append(failed, messageOf(failure)); i > 0 && !a.json { // err has the first
-			a.note(messageOf(failure))
-		}
-	}
-	if result.Manifest == nil {
-		if err != nil {
-			return err
-		}
-		return a.result(object{"job": job.Name(), "full": 0, "incremental": 0}, "there is no tenant to back up\n")
-	}
-	gaps := a.reportGaps(result)
-	if result.OtherCluster != "" {
-		a.note("warning: the destination also has backups of the cluster " + result.OtherCluster + ", and a restore by name may " +
-			"need --cluster; if that cluster still serves, give this one a destination of its own")
-	}
-	var fulls, rows, bytes uint64
-	tenants := map[uint64]bool{}
-	for _, part := range result.Manifest.Parts {
-		tenants[part.Domain] = true
-		if rows, bytes = rows+part.Rows, bytes+uint64(part.Bytes()); part.From == 0 {
-			fulls++
-		}
-	}
-	incrementals, took := uint64(len(tenants))-fulls, time.Since(began)
-	return errors.Join(err, a.result(object{"job": job.Name(), "run": result.Manifest.ID(), "to": uint64(result.To),
-		"time": archive.Clock(result.To), "full": fulls, "incremental": incrementals, "rows": rows, "bytes": bytes,
-		"took_ms": took.Milliseconds(), "failed": failed, "gaps": gaps, "damage": errorTexts(result.Damage)}.withText("to"),
-		"backed up to %s: tenants %d full, %d incremental; %s, %s, %s\n",
-		archive.Clock(result.To), fulls, incrementals, plural(rows, "row"), size(bytes), took.Round(time.Millisecond)))
-}
-
 // reportGaps warns of the chains that a run has not continued, and returns the gaps for --json.
-func (a *app) reportGaps(result backup.Result) []object {
+func (a *app) reportGaps(found []backup.Gap, damaged []error) []object {
 	gaps, warnings := []object{}, []string{}
-	for _, gap := range result.Gaps {
+	for _, gap := range found {
 		gaps = append(gaps, object{"tenant": gap.Tenant, "after": uint64(gap.After), "after_time": archive.Clock(gap.After)}.withText("after"))
 		warnings = append(warnings, fmt.Sprintf("tenant %q cannot be restored to the moments between %s and this run: "+
 			"the cluster no longer held them, or its chain is damaged", gap.Tenant, archive.Clock(gap.After)))
 	}
-	for _, damage := range result.Damage {
+	for _, damage := range damaged {
 		warnings = append(warnings, damage.Error()+"; this run has stored its keys anew, and begun a new chain")
 	}
 	for _, warning := range firstLines(warnings) {

@@ -104,7 +104,14 @@ func newBackupList(a *app) *cobra.Command {
 		for _, damage := range cat.Damaged {
 			a.note(damage.Error())
 		}
-		return a.resultTable(object{"tenants": list, "damaged": errorTexts(cat.Damaged)}, rows)
+		unfinished := []object{}
+		for _, p := range cat.Unfinished() {
+			if domain, began := archive.DomainText(p.Domain), archive.Clock(p.FullID().To); name == "" || name == p.Name || name == domain {
+				rows = append(rows, []string{quote([]byte(p.Name)), domain, "-", "-", "not yet: an unfinished full backup of " + began})
+				unfinished = append(unfinished, object{"name": p.Name, "domain": domain, "time": began})
+			}
+		}
+		return a.resultTable(object{"tenants": list, "unfinished": unfinished, "damaged": errorTexts(cat.Damaged)}, rows)
 	})
 }
 
@@ -160,8 +167,12 @@ func (a *app) verifyBackups(ctx context.Context, v *archive.Verifier, name strin
 	if len(problems) == 0 {
 		text = fmt.Sprintf("ok: tenants %d, runs %d, %s", len(tenants), len(cat.Runs), size(uint64(read.Load())))
 	}
+	unfinished := len(cat.Unfinished())
+	if unfinished > 0 {
+		text += "\nnot checked: " + plural(unfinished, "unfinished full backup")
+	}
 	err = a.result(object{"ok": len(problems) == 0, "problems": problems, "tenants": len(tenants), "runs": len(cat.Runs),
-		"bytes": read.Load(), "decrypted": v.Keys != nil}, "%s\n", text)
+		"bytes": read.Load(), "decrypted": v.Keys != nil, "unfinished": unfinished}, "%s\n", text)
 	if err != nil || len(problems) == 0 {
 		return err
 	}

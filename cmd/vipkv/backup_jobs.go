@@ -49,19 +49,28 @@ func backupStatus(ctx context.Context, cl *client.Client, s *vipkvpb.StatusRespo
 	if err != nil && status.Code(err) != codes.Unimplemented { // an older node has no backups
 		s.Warnings = append(s.Warnings, "the backup jobs are not known: "+err.Error())
 	}
+	s.Warnings = append(s.Warnings, backupWarnings(list)...)
+	return list
+}
+
+func backupWarnings(list *vipkvpb.ListBackupsResponse) (warnings []string) {
 	for _, j := range list.GetJobs() {
 		for _, f := range j.Failed {
-			s.Warnings = append(s.Warnings, fmt.Sprintf("backup %s has left out tenant %s: %s",
+			warnings = append(warnings, fmt.Sprintf("backup %s has left out tenant %s: %s",
 				j.Name, quote([]byte(f.Name)), quote([]byte(f.Error))))
 		}
 		if more := int(j.FailedCount) - len(j.Failed); more > 0 {
-			s.Warnings = append(s.Warnings, fmt.Sprintf("backup %s has left out %d more tenants", j.Name, more))
+			warnings = append(warnings, fmt.Sprintf("backup %s has left out %d more tenants", j.Name, more))
+		}
+		if i := slices.IndexFunc(j.Unfinished, func(u *vipkvpb.UnfinishedBackup) bool { return u.Error != "" }); i >= 0 {
+			warnings = append(warnings, fmt.Sprintf("backup %s has failed to continue the full backup of tenant %s: %s",
+				j.Name, quote([]byte(j.Unfinished[i].Name)), quote([]byte(j.Unfinished[i].Error))))
 		}
 		if j.Error != "" {
-			s.Warnings = append(s.Warnings, fmt.Sprintf("the last run of backup %s failed: %s", j.Name, quote([]byte(j.Error))))
+			warnings = append(warnings, fmt.Sprintf("the last run of backup %s failed: %s", j.Name, quote([]byte(j.Error))))
 		}
 		if j.HoldMs == 0 {
-			s.Warnings = append(s.Warnings, fmt.Sprintf("backup %s has not run within its --hold, so its next run is a full one; "+
+			warnings = append(warnings, fmt.Sprintf("backup %s has not run within its --hold, so its next run is a full one; "+
 				"if it has ended: vipkv backup release %[1]s", j.Name))
 		}
 	}
@@ -70,12 +79,12 @@ func backupStatus(ctx context.Context, cl *client.Client, s *vipkvpb.StatusRespo
 		if more := int(list.UncoveredCount) - len(names); more > 0 {
 			text += fmt.Sprintf(" and %d more", more)
 		}
-		s.Warnings = append(s.Warnings, "no backup job covers these tenants: "+text+"; add them to a job's --tenant")
+		warnings = append(warnings, "no backup job covers these tenants: "+text+"; add them to a job's --tenant")
 	}
-	return list
+	return warnings
 }
 
-// backupLines describes each job in a line.
+// backupLines describes each job and each unfinished full backup in a line.
 func backupLines(list *vipkvpb.ListBackupsResponse) (text string) {
 	age := func(ms int64) string {
 		return input.FormatDuration((time.Duration(max(list.NowMs-ms, 0)) * time.Millisecond).Round(time.Second))
@@ -97,6 +106,9 @@ func backupLines(list *vipkvpb.ListBackupsResponse) (text string) {
 			state += ", running"
 		}
 		text += fmt.Sprintf("backup %s to %s: %s\n", j.Name, quote([]byte(j.Destination)), state)
+		for _, line := range unfinishedLines(j.Unfinished) {
+			text += "  " + line + "\n"
+		}
 	}
 	return text
 }
@@ -114,6 +126,7 @@ func backupsJSON(list *vipkvpb.ListBackupsResponse) []object {
 			failed = append(failed, object{"tenant": f.Name, "error": f.Error})
 		}
 		o["last_run_ms"], o["failed"], o["failed_count"] = j.LastRunMs, failed, j.FailedCount
+		o["unfinished"], o["unfinished_count"] = unfinishedJSON(j.Unfinished), j.UnfinishedCount
 		jobs = append(jobs, o)
 	}
 	return jobs

@@ -6,6 +6,7 @@ metadata:
   labels: {app.kubernetes.io/name: vipkv-backup}
 spec:
   schedule: "*/5 * * * *"
+  # During a long full backup, the running pod makes the incremental backups itself.
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
@@ -26,7 +27,7 @@ spec:
             - name: backup
               image: vipkv:latest
               imagePullPolicy: IfNotPresent
-              args: [backup, run, "--to=$(DESTINATION)", "--endpoints=vipkv:7400", "--full-after=300", "--full-after-age=1d"]
+              args: [backup, run, "--to=$(DESTINATION)", "--endpoints=vipkv:7400"]
               # DESTINATION, VIPKV_CREDENTIAL, and the variables of S3.
               envFrom:
                 - secretRef: {name: vipkv-backup}

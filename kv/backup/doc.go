@@ -11,6 +11,9 @@
 //  4. Writer.Commit stores the manifest.
 //  5. FinishBackup moves the hold to T.
 //
+// Step 3 only announces a large full part, which is then detached: Job.Serve reads it beside the later runs (finishFull). Each
+// run finds the unfinished parts in the archive, and has the cluster hold their versions.
+//
 // Invariants:
 //
 //	I1. A run exists only once its manifest is stored, and all its objects and keys were stored before.
@@ -19,8 +22,11 @@
 //	I4. A tenant fails alone, and keeps its F. A failure of the destination ends the run.
 //	I5. A recovered or copied cluster does not supersede the backups of its source without Config.TakeOver, nor the reverse.
 //	I6. A paired cluster continues the chains of its peer, but never from a part with writes that a promotion has lost.
+//	I7. A tenant has one full backup in progress at most. If that cannot be finished, its next run begins another.
+//	I8. The lease on a detached part only saves work. Two processes that write the same part do not damage it.
 //
-// Job.Run owns its goroutines: one renews the hold, and Config.Parallel others read tenants.
+// Job.Run owns its goroutines: one renews the hold, and Config.Parallel others read tenants. Job.Serve has as many
+// again for the detached parts.
 //
 // To test: go test ./kv/backup/... and go test ./chaos/bubble -run BackupJob; with MinIO, make test-integration.
 package backup

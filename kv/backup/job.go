@@ -19,6 +19,7 @@ import (
 	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/byterate"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 )
@@ -46,6 +47,11 @@ type Config struct {
 	// reached FullAfterBytes. 0: no limit.
 	FullAfterAge   time.Duration
 	FullAfterBytes int64
+	// FullBySize also ends a chain when its incremental parts cost a restore half as much as its full one.
+	FullBySize bool
+	// InlineBytes is how much of its full backups a run reads itself, apart from those of small tenants. It leaves the others to
+	// Serve or FinishFulls. 0: all. See InlineBytesAt.
+	InlineBytes int64
 	// NewDestination lets the first run that stores something go ahead although the archive lacks the job's last run.
 	NewDestination bool
 	// TakeOver lets the first run that stores something go ahead despite an InheritedError.
@@ -69,6 +75,9 @@ type Job struct {
 	cfg      Config
 	owner    string
 	former   string // the name that the job had while names did not depend on the S3 server; empty: the same
+
+	fulls    atomic.Pointer[[]*full] // those that the last run has left unfinished, the oldest first
+	fullRate byterate.Limiter        // for these; the runs use it up without waiting for it
 }
 
 // NewJob returns a job.
@@ -83,7 +92,10 @@ func NewJob(cfg Config) *Job {
 		former = ""
 	}
 	host, _ := os.Hostname() // only for people to read
-	return &Job{cfg: cfg, former: former, owner: fmt.Sprintf("%d@%.64s/%.6s", os.Getpid(), host, rand.Text())}
+	j := &Job{cfg: cfg, former: former, owner: fmt.Sprintf("%d@%.64s/%.6s", os.Getpid(), host, rand.Text())}
+	j.fulls.Store(new([]*full))
+	j.fullRate.Set(uint64(cfg.BytesPerSecond))
+	return j
 }
 
 // Name returns the job's name in the cluster.
@@ -99,6 +111,10 @@ type Result struct {
 	Damage []error
 	// OtherCluster is set by a job's first run, if the newest run before it is from the cluster with this id.
 	OtherCluster string
+	// Unfinished has the full backups that go on after the run, the oldest first.
+	Unfinished []*vipkvpb.UnfinishedBackup
+	Finished   []Finished // set by Serve
+	Took       time.Duration
 }
 
 // Gap is a tenant whose chain could not be continued. The moments between After and the run cannot be restored.
@@ -130,16 +146,39 @@ func (e *InheritedError) Error() string {
 		"is by the cluster %s, of which this one is a recovery or a copy, or the reverse", e.Destination, archive.Clock(e.Run), e.Cluster)
 }
 
+// mode says which tenants of a run begin a new chain, besides those that must.
+type mode int
+
+const (
+	byLimits mode = iota
+	beginChains
+	keepChains
+)
+
+func modeOf(full bool) mode {
+	if full {
+		return beginChains
+	}
+	return byLimits
+}
+
 // Run makes one run. With full, it begins new chains. If only some tenants fail, it stores the others, and returns both
 // a manifest and an error.
 func (j *Job) Run(ctx context.Context, full bool) (Result, error) {
-	begun, err := j.begin(ctx)
+	return j.run(ctx, modeOf(full))
+}
+
+func (j *Job) run(ctx context.Context, mode mode) (Result, error) {
+	began := time.Now()
+	begun, err := j.begin(ctx, &vipkvpb.BeginBackupRequest{Job: j.cfg.Name, Owner: j.owner, Tenants: j.cfg.Tenants, Partial: true,
+		FormerJob: j.former, Destination: shorten(j.cfg.Archive.Place(), textBytesMax), HoldMs: j.cfg.Hold.Milliseconds()}, j.cfg.OnWait)
 	if err != nil {
 		return Result{}, err
 	}
-	r := &run{Job: j, cluster: begun.ClusterId, full: full, last: proto.Timestamp(begun.LastRun),
+	r := &run{Job: j, cluster: begun.ClusterId, mode: mode, last: proto.Timestamp(begun.LastRun),
 		result: Result{To: proto.Timestamp(begun.To)}}
-	r.clusterRecords = begun.ClusterRecords
+	r.clusterRecords, r.resumption = begun.ClusterRecords, begun.Resumption
+	r.inlineLeft.Store(j.cfg.InlineBytes)
 	r.rate.Set(uint64(j.cfg.BytesPerSecond))
 	r.writer = j.cfg.Archive.NewWriter(r.cluster, r.result.To)
 	g, working := errgroup.WithContext(ctx)
@@ -156,20 +195,23 @@ func (j *Job) Run(ctx context.Context, full bool) (Result, error) {
 	if r.result.Manifest != nil {
 		j.cfg.NewDestination, j.cfg.TakeOver = false, false
 	}
+	if r.result.Manifest != nil || err == nil {
+		r.adoptFulls()
+	}
 	reported := r.finish(context.WithoutCancel(ctx), err)
+	r.result.Took = time.Since(began)
 	return r.result, cmp.Or(err, reported)
 }
 
-func (j *Job) begin(ctx context.Context) (*vipkvpb.BeginBackupResponse, error) {
-	req := &vipkvpb.BeginBackupRequest{Job: j.cfg.Name, Owner: j.owner, Tenants: j.cfg.Tenants, Partial: true,
-		FormerJob: j.former, Destination: shorten(j.cfg.Archive.Place(), textBytesMax), HoldMs: j.cfg.Hold.Milliseconds()}
+// begin calls BeginBackup, and waits a while if another process has the hold. onWait may be nil.
+func (j *Job) begin(ctx context.Context, req *vipkvpb.BeginBackupRequest, onWait func(error)) (*vipkvpb.BeginBackupResponse, error) {
 	for began, first := time.Now(), true; ; first = false {
 		resp, err := j.cfg.Admin.BeginBackup(ctx, req)
 		if status.Code(err) != codes.AlreadyExists || time.Since(began) > takeOverWait {
 			return resp, err
 		}
-		if first && j.cfg.OnWait != nil {
-			j.cfg.OnWait(err)
+		if first && onWait != nil {
+			onWait(err)
 		}
 		if err := (wait.Real{}).Sleep(ctx, time.Second); err != nil {
 			return nil, err

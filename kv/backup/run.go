@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -25,13 +26,15 @@ const (
 	// The limits of FinishBackupRequest.failed.
 	failuresMax     = 1000
 	failureBytesMax = 256
+	// unfinishedMax is the limit of FinishBackupRequest.unfinished.
+	unfinishedMax = 100
 )
 
 // run is the state of one call of Job.Run.
 type run struct {
 	*Job
 	cluster    string
-	full       bool
+	mode       mode
 	last       proto.Timestamp // the job's newest stored run, as the cluster knows it; 0: none
 	writer     *archive.Writer
 	rate       byterate.Limiter
@@ -40,11 +43,16 @@ type run struct {
 	clusterRecords bool  // the cluster gives them
 	recordsErr     error // why the run lacks some of them
 
-	mu       sync.Mutex
-	parts    []*archive.Part
-	omitted  []archive.Omission
-	failures []*vipkvpb.BackupFailure
-	result   Result
+	resumption bool                     // the cluster holds the versions of unfinished full backups
+	inlineLeft atomic.Int64             // of Config.InlineBytes
+	sizes      func() map[uint32]uint64 // the tenants' stored bytes by id, as far as they are known
+
+	mu         sync.Mutex
+	unfinished []*full
+	parts      []*archive.Part
+	omitted    []archive.Omission
+	failures   []*vipkvpb.BackupFailure
+	result     Result
 }
 
 // store reads all tenants, and commits the run.
@@ -63,10 +71,14 @@ func (r *run) store(ctx context.Context) error {
 			r.result.OtherCluster = newest
 		}
 	}
-	tenants, err := r.tenants(ctx)
+	tenants, failed, err := r.tenants(ctx, false)
 	if err != nil {
 		return err
 	}
+	for _, f := range failed {
+		r.fail(f, errors.New(f.Error))
+	}
+	r.sizes = sync.OnceValue(func() map[uint32]uint64 { return r.readSizes(ctx) })
 	sharedWithPeer := slices.ContainsFunc(tenants, func(t *vipkvpb.BackupTenant) bool { return t.PeerClusterId == r.result.OtherCluster })
 	tenants = r.omitElsewhere(tenants)
 	tips, err := r.tips(ctx, tenants)
@@ -137,20 +149,26 @@ func (r *run) failSuperseded(ctx context.Context, tips map[uint64]archive.Tip) e
 }
 
 // tenants lists the job's tenants. A name that cannot be backed up, as after a deletion, fails alone (I4).
-func (r *run) tenants(ctx context.Context) (all []*vipkvpb.BackupTenant, err error) {
-	for req := (&vipkvpb.ListBackupTenantsRequest{Names: r.cfg.Tenants, Partial: true, WithMoved: true}); ; {
+func (r *run) tenants(ctx context.Context, withSizes bool) (all []*vipkvpb.BackupTenant, failed []*vipkvpb.BackupFailure, err error) {
+	for req := (&vipkvpb.ListBackupTenantsRequest{Names: r.cfg.Tenants, Partial: true, WithMoved: true, WithSizes: withSizes}); ; {
 		page, err := r.cfg.Admin.ListBackupTenants(ctx, req)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		for _, f := range page.Failed {
-			r.fail(f, errors.New(f.Error))
-		}
-		all = append(all, page.Tenants...)
+		all, failed = append(all, page.Tenants...), append(failed, page.Failed...)
 		if req.AfterId = page.NextAfterId; req.AfterId == 0 {
-			return all, nil
+			return all, failed, nil
 		}
 	}
+}
+
+func (r *run) readSizes(ctx context.Context) map[uint32]uint64 {
+	sizes := map[uint32]uint64{}
+	tenants, _, _ := r.tenants(ctx, true) // without them, a run finds out by reading, and shows no time left
+	for _, t := range tenants {
+		sizes[t.Id] = t.StoredBytes
+	}
+	return sizes
 }
 
 // tips finds the ends of the tenants' chains. It looks as far back as the job's last run, even if that is too old to be
@@ -186,15 +204,21 @@ func (r *run) backUp(ctx context.Context, t *vipkvpb.BackupTenant, tip archive.T
 		return cmp.Or(err, ctx.Err())
 	}
 	r.Progress.TenantsDone.Add(1)
+	if c.pending != nil {
+		c.pending.state.ExpectedBytes = r.sizes()[t.Id]
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if c.pending != nil {
+		r.unfinished = append(r.unfinished, c.pending)
+	}
 	if err != nil || len(c.parts) == 0 {
 		r.omit(t, tip, err)
 		return nil
 	}
 	r.parts = append(r.parts, c.parts...)
 	if newest := tip.Newest; newest != nil && (newest.Run.Cluster == r.cluster || ofFormerPrimary(newest, t)) && c.parts[0].From == 0 {
-		r.result.Gaps = append(r.result.Gaps, Gap{Tenant: t.Name, After: newest.To})
+		r.result.Gaps = append(r.result.Gaps, Gap{Tenant: t.Name, After: cmp.Or(newest.Awaits, newest.To)})
 	}
 	if c.keys.Damage != nil {
 		r.result.Damage = append(r.result.Damage, fmt.Errorf("tenant %q: %w", t.Name, c.keys.Damage))
@@ -230,6 +254,11 @@ func (r *run) finish(ctx context.Context, failure error) error {
 		req.Restorable, req.Empty = uint64(r.result.To), r.result.Manifest == nil
 	} else {
 		req.Error = shorten(failure.Error(), textBytesMax)
+	}
+	unfinished := r.result.Unfinished
+	req.Unfinished, req.UnfinishedCount = unfinished[:min(len(unfinished), unfinishedMax)], uint32(len(unfinished))
+	if slices.ContainsFunc(unfinished, (*vipkvpb.UnfinishedBackup).GetAwaited) {
+		req.Restorable = 0
 	}
 	if r.result.Manifest != nil {
 		req.Stored = uint64(r.result.To)

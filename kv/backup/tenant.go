@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -30,10 +29,11 @@ func (e destinationError) Unwrap() error { return e.error }
 // tenantCopy is the state of one tenant in a run.
 type tenantCopy struct {
 	*run
-	tenant *vipkvpb.BackupTenant
-	tip    archive.Tip
-	keys   *archive.KeysWriter
-	parts  []*archive.Part
+	tenant  *vipkvpb.BackupTenant
+	tip     archive.Tip
+	keys    *archive.KeysWriter
+	parts   []*archive.Part
+	pending *full // nil if no full backup goes on after the run
 }
 
 // copy stores the tenant's frames and keys. It continues the tenant's chain if it can. It does so also before it begins a
@@ -48,9 +48,16 @@ func (c *tenantCopy) copy(ctx context.Context) (err error) {
 	if c.keys, err = c.writer.Keys(ctx, c.tipForKeys()); err != nil {
 		return destinationError{err}
 	}
-	if previous := c.tip.Part; previous != nil && previous.To < c.result.To {
+	if c.continuable() {
+		c.setPending(c.tip.Unfinished, c.tip.Unfinished.To, c.tip.First == 0)
+	}
+	// Without a finished start, a chain is worth continuing only while its full backup goes on.
+	if previous := c.tip.Part; previous != nil && previous.To < c.result.To && (c.tip.First != 0 || c.pending != nil && c.keys.Damage == nil) {
 		part, err := c.copyPart(ctx, previous.To)
 		if err == nil {
+			if part.Shortcut = c.tip.Shortcut; c.tip.First == 0 {
+				part.Awaits = c.tip.Unfinished.To
+			}
 			if c.parts = append(c.parts, part); !c.endsChain(part) {
 				return nil
 			}
@@ -58,19 +65,18 @@ func (c *tenantCopy) copy(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	part, err := c.copyPart(ctx, 0)
+	part, err := c.beginChain(ctx)
+	if c.pending = nil; err == nil && part.Detached {
+		c.setPending(part, c.result.To, len(c.parts) == 0)
+	}
 	c.parts = append(c.parts, part)
 	return err
 }
 
-// endsChain reports whether a new chain begins after an incremental part. One begins after a rotation, so that the newest
-// moments need no key that the cluster has retired.
-func (c *tenantCopy) endsChain(part *archive.Part) bool {
-	age := time.Duration(c.result.To.Physical()-c.tip.First.Physical()) * time.Millisecond
-	return c.full || c.crossesPromotion() || c.keys.Damage != nil || part.OldestKey > max(c.tip.Part.OldestKey, 1) ||
-		c.tip.Incrementals >= c.cfg.FullAfter ||
-		c.cfg.FullAfterAge > 0 && age >= c.cfg.FullAfterAge ||
-		c.cfg.FullAfterBytes > 0 && c.tip.Bytes+part.Bytes() >= c.cfg.FullAfterBytes
+// setPending records the full backup of a timestamp that goes on after the run. See vipkvpb.UnfinishedBackup for awaited.
+func (c *tenantCopy) setPending(part *archive.Part, at proto.Timestamp, awaited bool) {
+	c.pending = &full{part: part, state: &vipkvpb.UnfinishedBackup{Id: c.tenant.Id, Name: c.tenant.Name, At: uint64(at),
+		Awaited: awaited, DueSince: uint64(cmp.Or(c.tip.DueSince, at))}}
 }
 
 // newPart returns a part without frames. The tenant was listed after the run's timestamp, so later replacements are undone.
@@ -105,21 +111,15 @@ func (c *tenantCopy) copyPart(ctx context.Context, from proto.Timestamp) (*archi
 		if err := c.storeAnswer(ctx, part, resp); err != nil {
 			return nil, err
 		}
-		part.Rows, part.Conversations = part.Rows+resp.Rows, part.Conversations || resp.Conversations
-		part.OriginalTimes, part.Annotations = part.OriginalTimes || resp.OriginalTimes, part.Annotations || resp.Annotations
-		r.Progress.Rows.Add(int64(resp.Rows))
-		if err := r.rate.Wait(ctx, uint64(resp.RowBytes)); err != nil {
-			return nil, err
-		}
 		if req.Cursor = resp.Cursor; len(req.Cursor) == 0 {
 			return part, nil
 		}
 	}
 }
 
-func (r *run) read(ctx context.Context, req *vipkvpb.ReadBackupRequest) (*vipkvpb.ReadBackupResponse, error) {
+func (j *Job) read(ctx context.Context, req *vipkvpb.ReadBackupRequest) (*vipkvpb.ReadBackupResponse, error) {
 	for attempt := 1; ; attempt++ {
-		resp, err := r.cfg.Admin.ReadBackup(ctx, req)
+		resp, err := j.cfg.Admin.ReadBackup(ctx, req)
 		code := status.Code(err)
 		transient := code == codes.Unavailable || code == codes.DeadlineExceeded || code == codes.ResourceExhausted ||
 			errors.Is(err, context.DeadlineExceeded)
@@ -129,9 +129,27 @@ func (r *run) read(ctx context.Context, req *vipkvpb.ReadBackupRequest) (*vipkvp
 	}
 }
 
-// storeAnswer stores the keys of an answer, and then its frames.
+// storeAnswer stores the keys of an answer, and then its frames. It waits as the rate requires.
 func (c *tenantCopy) storeAnswer(ctx context.Context, part *archive.Part, resp *vipkvpb.ReadBackupResponse) error {
-	keys, err := c.keys.Store(ctx, part, resp.Keys)
+	if err := storeKeys(ctx, c.keys, part, resp); err != nil {
+		return err
+	}
+	for _, f := range resp.Frames {
+		if err := c.writer.Add(ctx, part, f); err != nil {
+			return destinationError{err}
+		}
+		c.Progress.Bytes.Add(int64(len(f.Sealed)))
+	}
+	part.Rows, part.Conversations = part.Rows+resp.Rows, part.Conversations || resp.Conversations
+	part.OriginalTimes, part.Annotations = part.OriginalTimes || resp.OriginalTimes, part.Annotations || resp.Annotations
+	c.Progress.Rows.Add(int64(resp.Rows))
+	c.fullRate.Charge(resp.RowBytes)
+	return c.rate.Wait(ctx, resp.RowBytes)
+}
+
+// storeKeys stores the keys of an answer, which must open its frames.
+func storeKeys(ctx context.Context, w *archive.KeysWriter, part *archive.Part, resp *vipkvpb.ReadBackupResponse) error {
+	keys, err := w.Store(ctx, part, resp.Keys)
 	if errors.Is(err, archive.ErrKeysRefused) {
 		return err
 	} else if err != nil {
@@ -145,10 +163,6 @@ func (c *tenantCopy) storeAnswer(ctx context.Context, part *archive.Part, resp *
 		if !slices.ContainsFunc(keys.Deks, func(w *internalpb.WrappedDek) bool { return w.Id == dek }) {
 			return fmt.Errorf("its data key %d was rotated during a read; the next run continues", dek)
 		}
-		if err := c.writer.Add(ctx, part, f); err != nil {
-			return destinationError{err}
-		}
-		c.Progress.Bytes.Add(int64(len(f.Sealed)))
 	}
 	return nil
 }

@@ -131,6 +131,7 @@ func TestIntegrationDashboardAndAlertsHaveData(t *testing.T) {
 		"vipkv_standby_tenants":                    "../../../kv/standby/pair/metrics.go",
 		"vipkv_cluster_node_damaged":               "../../../kv/node/damage/damage.go",
 		"vipkv_backup_hold_used_ratio":             "../../../kv/tenant/quota/holds.go",
+		"vipkv_backup_unfinished_seconds":          "../../../kv/backup/source/metrics.go",
 		"vipkv_backup_hold_left_seconds":           "../../../kv/backup/source/metrics.go",
 		"vipkv_cluster_ranges_at_risk":             "../../../kv/node/member/survival.go",
 		"vipkv_cluster_failure_domains":            "../../../kv/node/member/survival.go",

@@ -80,7 +80,8 @@ backup:
   secret: ""
   # An existing volume claim, which is mounted at /backups.
   volumeClaim: ""
-  args: [--full-after=300, --full-after-age=1d]
+  # Further flags of `vipkv backup run`, such as --full-after-age=1d.
+  args: []
   resources:
     requests: {cpu: 250m, memory: 512Mi}
     limits: {memory: 512Mi}

@@ -239,6 +239,13 @@ groups:
         annotations:
           summary: "The newest complete backup of {{ $labels.job_name }} is {{ $value | humanizeDuration }} old."
           runbook: docs/runbooks.md#vipkvbackupold
+      - alert: VIPKVFullBackupUnfinished
+        expr: min by (job, job_name) (vipkv_backup_unfinished_seconds) > 3 * 86400
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A full backup of {{ $labels.job_name }} has not ended within {{ $value | humanizeDuration }}."
+          runbook: docs/runbooks.md#vipkvfullbackupunfinished
       - alert: VIPKVStandbyBehind
         expr: max by (job) (vipkv_standby_lag_seconds) > 30
         for: 1m
