@@ -89,7 +89,7 @@ func (c *tenantCopy) beginChain(ctx context.Context) (*archive.Part, error) {
 // readIfSmall returns all answers of the tenant's full part, or nil if they exceed what is left of Config.InlineBytes.
 func (c *tenantCopy) readIfSmall(ctx context.Context) (answers []*vipkvpb.ReadBackupResponse, err error) {
 	free := c.cfg.InlineBytes / smallShare
-	if expected := max(c.tip.FullBytes, int64(c.sizes()[c.tenant.Id])); expected > max(c.inlineLeft.Load(), 0)+free {
+	if expected := max(c.tip.FullBytes, int64(c.sizeOf(ctx, c.tenant.Id))); expected > max(c.inlineLeft.Load(), 0)+free {
 		return nil, nil
 	}
 	for req := (&vipkvpb.ReadBackupRequest{Tenant: c.tenant.Id, To: uint64(c.result.To)}); ; {

@@ -43,9 +43,10 @@ type run struct {
 	clusterRecords bool  // the cluster gives them
 	recordsErr     error // why the run lacks some of them
 
-	resumption bool                     // the cluster holds the versions of unfinished full backups
-	inlineLeft atomic.Int64             // of Config.InlineBytes
-	sizes      func() map[uint32]uint64 // the tenants' stored bytes by id, as far as they are known
+	resumption bool         // the cluster holds the versions of unfinished full backups
+	inlineLeft atomic.Int64 // of Config.InlineBytes
+	// sizes holds one map, which sizeOf takes in turns: the tenants' stored bytes by id, or nil before they are read.
+	sizes chan map[uint32]uint64
 
 	mu         sync.Mutex
 	unfinished []*full
@@ -78,7 +79,8 @@ func (r *run) store(ctx context.Context) error {
 	for _, f := range failed {
 		r.fail(f, errors.New(f.Error))
 	}
-	r.sizes = sync.OnceValue(func() map[uint32]uint64 { return r.readSizes(ctx) })
+	r.sizes = make(chan map[uint32]uint64, 1)
+	r.sizes <- nil
 	sharedWithPeer := slices.ContainsFunc(tenants, func(t *vipkvpb.BackupTenant) bool { return t.PeerClusterId == r.result.OtherCluster })
 	tenants = r.omitElsewhere(tenants)
 	tips, err := r.tips(ctx, tenants)
@@ -162,13 +164,18 @@ func (r *run) tenants(ctx context.Context, withSizes bool) (all []*vipkvpb.Backu
 	}
 }
 
-func (r *run) readSizes(ctx context.Context) map[uint32]uint64 {
-	sizes := map[uint32]uint64{}
-	tenants, _, _ := r.tenants(ctx, true) // without them, a run finds out by reading, and shows no time left
-	for _, t := range tenants {
-		sizes[t.Id] = t.StoredBytes
+// sizeOf returns a tenant's stored bytes, or 0 if they are unknown. The first call reads those of all tenants.
+func (r *run) sizeOf(ctx context.Context, id uint32) uint64 {
+	sizes := <-r.sizes
+	if sizes == nil {
+		sizes = map[uint32]uint64{}
+		tenants, _, _ := r.tenants(ctx, true) // without them, a run finds out by reading, and shows no time left
+		for _, t := range tenants {
+			sizes[t.Id] = t.StoredBytes
+		}
 	}
-	return sizes
+	r.sizes <- sizes
+	return sizes[id]
 }
 
 // tips finds the ends of the tenants' chains. It looks as far back as the job's last run, even if that is too old to be
@@ -205,7 +212,7 @@ func (r *run) backUp(ctx context.Context, t *vipkvpb.BackupTenant, tip archive.T
 	}
 	r.Progress.TenantsDone.Add(1)
 	if c.pending != nil {
-		c.pending.state.ExpectedBytes = r.sizes()[t.Id]
+		c.pending.state.ExpectedBytes = r.sizeOf(ctx, t.Id)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

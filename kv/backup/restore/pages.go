@@ -4,7 +4,6 @@ import (
 	"context"
 	"io"
 	"slices"
-	"sync"
 
 	pb "google.golang.org/protobuf/proto"
 
@@ -105,17 +104,27 @@ func (r *backupReader) countFrame() {
 
 // readAhead reads each page while the caller works on the previous one. Close waits for that read.
 func (s *Source) readAhead(next pages) pages {
-	var ahead pages
+	ahead := next
 	return func() ([]*vipkvpb.Change, error) {
-		if ahead == nil {
-			ahead = sync.OnceValues(next)
-		}
 		rows, err := ahead()
 		if err == nil {
-			following := sync.OnceValues(next)
-			ahead = following
-			s.reading.Go(func() { _, _ = following() }) // the next call gets the result
+			ahead = s.startReading(next)
 		}
+		return rows, err
+	}
+}
+
+// startReading begins to read one page, and returns a function that waits for it.
+func (s *Source) startReading(next pages) pages {
+	var rows []*vipkvpb.Change
+	var err error
+	done := make(chan struct{})
+	s.reading.Go(func() {
+		defer close(done)
+		rows, err = next()
+	})
+	return func() ([]*vipkvpb.Change, error) {
+		<-done
 		return rows, err
 	}
 }
