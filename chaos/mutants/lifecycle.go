@@ -77,6 +77,16 @@ func Lifecycle() []Mutant {
 			},
 		},
 		{
+			Name:    "full-backup-unheld",
+			Does:    "moves a job's hold past its unfinished full backups",
+			Breaks:  "a full backup continues after an interruption",
+			Killers: []string{lifecycle},
+			Needs:   []string{"long full backup"},
+			Edits: []Edit{
+				{"kv/tenant/hold.ofUnfinished", "holds = append(", "if MUTANT { break }; holds = append("},
+			},
+		},
+		{
 			Name:    "forget-serving-tenant",
 			Does:    "forgets the only tenant that has ever had a name in a destination",
 			Breaks:  "backup forget never hits a tenant that has taken another name and serves",

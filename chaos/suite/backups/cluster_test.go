@@ -86,7 +86,7 @@ type summary struct {
 func (c *cluster) backUp(to string, args ...string) (s summary) {
 	c.t.Helper()
 	out, state := c.expect(0, "{", append([]string{"backup", "run", "--json", "--to", to}, args...)...)
-	must(c.t, json.Unmarshal([]byte(out[strings.Index(out, "{"):]), &s))
+	must(c.t, json.Unmarshal([]byte(out[strings.LastIndex(out, "\n{")+1:]), &s))
 	s.state = state
 	return s
 }

@@ -100,13 +100,15 @@ func TestIntegrationBackupsToS3(t *testing.T) {
 	c.fill(0, 80, 1, 256<<10)
 	const rows = 82
 
-	// interrupt starts a slow full run, and calls disturb once the run has stored its tenant's keys.
+	// interrupt starts a slow full run, and calls disturb once the run has announced its full backup.
 	interrupt := func(to string, disturb func(*exec.Cmd)) (string, error) {
 		cmd, out := c.command("backup", "run", "--json", "--to", to, "--rate", "8MiB")
 		must(t, cmd.Start())
-		await(t, "first object", func() bool {
-			for _, err := range s.open(to).List(ctx, "keys/", nil) {
-				return err == nil
+		await(t, "manifest", func() bool {
+			for o := range s.open(to).List(ctx, "runs/", func(string) bool { return true }) {
+				if strings.HasSuffix(o.Name, "MANIFEST") {
+					return true
+				}
 			}
 			return false
 		})
@@ -122,7 +124,7 @@ func TestIntegrationBackupsToS3(t *testing.T) {
 	if _, err := interrupt(to, func(cmd *exec.Cmd) { must(t, cmd.Process.Kill()) }); err == nil {
 		t.Fatal("the command ended before it was killed")
 	}
-	c.expect(3, "no backup", "backup", "list", "--from", to)
+	c.expect(0, "not yet", "backup", "list", "--from", to)
 
 	leader, err := c.LeaderOf(ctx, "acme", []byte("fill/"))
 	must(t, err)
@@ -142,7 +144,7 @@ func TestIntegrationBackupsToS3(t *testing.T) {
 
 	s.setQuota("small", 1<<20)
 	c.expect(10, "the destination is full", "backup", "run", "--to", "s3://small", "--rate", "0")
-	c.expect(3, "no backup", "backup", "list", "--from", "s3://small")
+	c.expect(0, "not yet", "backup", "list", "--from", "s3://small")
 
 	// More than one page of a list lies before the runs.
 	var g errgroup.Group
@@ -173,7 +175,7 @@ func TestIntegrationBackupsToS3(t *testing.T) {
 	c.expect(0, "deleting", "tenant", "delete", admin, "restored", "--yes")
 
 	c.backUp(to, "--full", "--rate", "0")
-	c.expect(0, "deleted 2 runs", "backup", "prune", "--from", to, "--keep", "0")
+	c.expect(0, "deleted 4 runs", "backup", "prune", "--from", to, "--keep", "0")
 	c.expect(0, "ok", "backup", "verify", "--from", to)
 	list, _ := c.expect(0, "acme", "backup", "list", "--from", to)
 	c.expect(0, "are deleted", "backup", "forget", regexp.MustCompile(`[0-9a-f]{16}`).FindString(list), "--from", to, "--yes")

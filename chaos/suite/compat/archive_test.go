@@ -15,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/kv/backup/store"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/version"
 )
 
 // The backups of each release go on in place: a run continues their chain, and prune and forget delete them.
@@ -26,6 +27,9 @@ func TestSampleBackupsContinuePruneAndForget(t *testing.T) {
 		keyfile, err := encryption.LoadKeyfile(filepath.Join(c.dir, "keyfile"))
 		must(t, err)
 		a := archive.New(objects)
+		if marks, err := filepath.Glob(filepath.Join(dir, "fulls", "*.done")); c.Format >= version.Resumption && len(marks) != 1 {
+			t.Errorf("the sample has the detached full backups %v: %v", marks, err)
+		}
 		// check verifies the archive, and returns why a moment cannot be restored.
 		check := func(m moment) error {
 			catalog, err := a.Catalog(ctx)

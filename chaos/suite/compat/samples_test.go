@@ -94,6 +94,9 @@ func openSample(t *testing.T, archive string) {
 		if c.Format >= version.Lifecycle {
 			checkFailedBackup(t, admin, c.Tenants[0].Name)
 		}
+		if c.Format >= version.Resumption {
+			checkUnfinishedBackup(t, admin, c.Tenants[0].Name)
+		}
 		if c.Metered {
 			checkQuotas(t, admin)
 		}

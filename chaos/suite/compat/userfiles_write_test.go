@@ -77,7 +77,8 @@ func TestWriteUserFiles(t *testing.T) {
 	mark("kv put colour red")
 	run(admin, "tenant key rotate "+filesTenant)
 	mark("stream append chat five")
-	backUp() // ends the first chain, and begins the second
+	// This ends the first chain, and begins the second. At this rate, its full part is detached.
+	run(admin, "backup run --rate 256 --to dir:"+backupsDir)
 
 	consumeOnce(t, c, user)
 	mark("stream append chat " + afterCursor)

@@ -103,9 +103,10 @@ func actions() []action {
 		// rotation.go
 		{"rotate tenant keys", 3, (*sequence).rotateTenantKeys},
 		{"rotate root key", 1, (*sequence).rotateRootKey},
-		// backups.go, restores.go
+		// backups.go, backups_full.go, restores.go
 		{"back up", 14, (*sequence).backUp},
 		{"interrupt backup", 1, (*sequence).interruptBackup},
+		{"long full backup", 1, (*sequence).longFullBackup},
 		{"release hold", 1, (*sequence).releaseHold},
 		{"verify backups", 2, (*sequence).verifyBackups},
 		{"prune", 2, (*sequence).prune},

@@ -23,6 +23,8 @@ type destination struct {
 	archive *archive.Archive
 	// takesOver is true from a disaster until the job's next run.
 	takesOver bool
+	// detaches is true if the full backups of backUpTo outlast their run.
+	detaches bool
 }
 
 // includes reports whether the job's next run stores a tenant.
@@ -52,9 +54,11 @@ func (s *sequence) drawFilled() *destination {
 }
 
 // job returns a new process of a destination's job.
-func (s *sequence) job(d *destination) *backup.Job {
-	return backup.NewJob(backup.Config{Admin: s.admin, Archive: d.archive, Name: d.name, Tenants: d.tenants,
-		FullAfter: 4, Hold: 25 * time.Hour, Parallel: 2, TakeOver: d.takesOver})
+func (s *sequence) job(d *destination) *backup.Job { return backup.NewJob(s.jobConfig(d)) }
+
+func (s *sequence) jobConfig(d *destination) backup.Config {
+	return backup.Config{Admin: s.admin, Archive: d.archive, Name: d.name, Tenants: d.tenants,
+		FullAfter: 4, Hold: 25 * time.Hour, Parallel: 2, TakeOver: d.takesOver}
 }
 
 func (s *sequence) backUp() bool { return s.backUpTo(s.drawDestination()) }
@@ -68,9 +72,13 @@ func (s *sequence) backUpTo(d *destination) bool {
 	}
 	full := s.oneIn(6)
 	s.logf("%v to %s, full %t", tenants, d.name, full)
+	job := s.job(d)
+	if d.detaches {
+		job = s.detachingJob(d)
+	}
 	var result backup.Result
 	var err error
-	if run := func() { result, err = s.job(d).Run(s.ctx, full) }; s.oneIn(3) {
+	if run := func() { result, err = job.Run(s.ctx, full) }; s.oneIn(3) {
 		s.whileWriting(s.drawActive(), time.Millisecond, run)
 	} else {
 		run()
@@ -83,6 +91,7 @@ func (s *sequence) backUpTo(d *destination) bool {
 	s.logf("up to %d", result.To)
 	d.takesOver = false
 	d.backedUp(tenants, uint64(result.To))
+	s.continueFulls(d, job)
 	return true
 }
 

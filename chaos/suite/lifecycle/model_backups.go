@@ -11,6 +11,7 @@ import (
 type promises struct {
 	windows   map[*tenant][]window // the oldest first
 	held      map[*tenant]bool     // the tenant's next run continues its last window
+	heldSince map[*tenant]uint64   // the run that began that window
 	forgotten map[*tenant]bool
 }
 
@@ -20,7 +21,7 @@ type window struct{ first, last uint64 }
 func (w window) has(ts uint64) bool { return w.first <= ts && ts <= w.last }
 
 func newPromises() promises {
-	return promises{map[*tenant][]window{}, map[*tenant]bool{}, map[*tenant]bool{}}
+	return promises{map[*tenant][]window{}, map[*tenant]bool{}, map[*tenant]uint64{}, map[*tenant]bool{}}
 }
 
 // backedUp records a run. A tenant's window grows from run to run, unless its job has released the hold or has left
@@ -40,7 +41,7 @@ func (p promises) stored(t *tenant, to uint64) {
 	if w := p.windows[t]; p.held[t] && t.since <= w[len(w)-1].last {
 		w[len(w)-1].last = to
 	} else {
-		p.windows[t] = append(w, window{to, to})
+		p.windows[t], p.heldSince[t] = append(w, window{to, to}), to
 	}
 }
 
