@@ -5,6 +5,8 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -86,6 +88,9 @@ func (w *jobWorld) restoresPresent(at proto.Timestamp) archive.Chain {
 }
 
 func TestBackupsGoOnBesideAFullOne(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: several backups of 4 MiB")
+	}
 	inBubble(t, func(t *testing.T) {
 		w, _ := newSlowJob(t)
 		defer func() { must(t, w.Close()) }()
@@ -134,7 +139,7 @@ func TestFirstBackupContinuesAfterInterruptions(t *testing.T) {
 			if err := w.serve(false, 10*time.Second); !errors.Is(err, context.DeadlineExceeded) {
 				t.Fatal(err)
 			}
-			sure(w.acme.Replace(ctx, "s", client.Record{Seq: 64, Body: []byte(time.Now().String())}))(t)
+			sure(w.acme.Put(ctx, []byte("k"), []byte(time.Now().String()), client.PutOptions{}))(t)
 			time.Sleep(20 * time.Second)
 			sure(w.cfg.Archive.Prune(ctx, archive.PruneOptions{Now: time.Now()}))(t)
 		}
@@ -148,9 +153,13 @@ func TestFirstBackupContinuesAfterInterruptions(t *testing.T) {
 	})
 }
 
-func TestFullBackupBeginsAgainIfItCannotContinue(t *testing.T) {
+func TestAnotherFullBackupFollowsAMishap(t *testing.T) {
 	for name, mishap := range map[string]func(*jobWorld){
 		"rotation": func(w *jobWorld) { sure(w.cfg.Admin.RotateTenantKeys(w.t.Context(), "acme", ""))(w.t) },
+		"damage": func(w *jobWorld) {
+			pieces := sure(filepath.Glob(filepath.Join(w.dir, "fulls", "*", "*")))(w.t)
+			must(w.t, os.Truncate(pieces[len(pieces)-1], 100))
+		},
 		"release": func(w *jobWorld) {
 			must(w.t, w.cfg.Admin.ReleaseBackup(w.t.Context(), &vipkvpb.ReleaseBackupRequest{Job: backup.NewJob(w.cfg).Name()}))
 			for range 2 {
@@ -172,7 +181,7 @@ func TestFullBackupBeginsAgainIfItCannotContinue(t *testing.T) {
 				mishap(w)
 				time.Sleep(3 * time.Minute)
 				after := time.Now().Add(-time.Minute)
-				if err := w.serve(false, time.Hour); name == "rotation" != strings.Contains(fmt.Sprint(err), "the next run begins another") {
+				if err := w.serve(false, time.Hour); (err != nil) != (name == "damage") {
 					t.Error(err)
 				}
 				must(t, w.serve(false, time.Hour))
@@ -196,6 +205,9 @@ func (b *bodyCount) Record(_ []byte, rec *vipkvpb.Record) error {
 }
 
 func TestRestoreSkipsLaterFullBackups(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: several backups of 4 MiB")
+	}
 	inBubble(t, func(t *testing.T) {
 		w, objects := newSlowJob(t)
 		defer func() { must(t, w.Close()) }()
