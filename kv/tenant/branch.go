@@ -71,7 +71,11 @@ func (r *Registry) BranchAll(ctx context.Context, cluster [16]byte, at proto.Tim
 	for _, mark := range marks {
 		held[mark.Key] = mark
 	}
-	for chunk := range slices.Chunk(records, pairsPerCommit) {
+	perCommit := pairsPerCommit
+	for _, item := range records { // a Commit of the system range must fit one log entry
+		perCommit = min(perCommit, 1+(1<<20)/(1+len(item.Value)))
+	}
+	for chunk := range slices.Chunk(records, perCommit) {
 		w := writes{conditions: slices.Clone(unfinished)}
 		for _, item := range chunk {
 			record := new(internalpb.TenantRecord)
