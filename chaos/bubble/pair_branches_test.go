@@ -158,6 +158,8 @@ func TestPairPromotionDistrustsUndatedRedactions(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		must(t, redact(2))
+		id = &vipkvpb.RequestId{Id: fresh[:]}
+		fails(t, redact(2), branch.Lost)
 		id = nil
 		must(t, redact(2))
 	})

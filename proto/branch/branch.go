@@ -26,7 +26,7 @@ const (
 
 // Lost is the reason for refusing a call that may be from an earlier branch.
 const Lost = "a promotion, recovery or replacement may have given the number to another record; " +
-	"read the stream again, and give its epoch or wait a minute"
+	"read the stream again, and give its epoch or wait a minute and make a new call"
 
 // Branch is the present branch of a tenant's history. The zero value is the first one.
 type Branch struct {
@@ -55,11 +55,15 @@ func SameStream(a, b []byte) bool {
 
 // Follows reports whether the branch began after a request id was issued. It is false for a missing or malformed id.
 func (b Branch) Follows(id *vipkvpb.RequestId) bool {
-	if b.BeganMs == 0 || id == nil {
+	return b.BeganMs != 0 && issuedBefore(id, b.BeganMs)
+}
+
+func issuedBefore(id *vipkvpb.RequestId, ms int64) bool {
+	if id == nil {
 		return false
 	}
 	parsed, err := reqid.Parse(id.Id)
-	return err == nil && parsed.Millis() < b.BeganMs
+	return err == nil && parsed.Millis() < ms
 }
 
 // Doubts reports whether a call may have begun in an earlier branch. id may be nil. generation is the one in the tenant's
@@ -73,8 +77,10 @@ func (b Branch) Doubts(id *vipkvpb.RequestId, generation uint64, nowMs int64) bo
 		return true
 	case b.Promoted && known >= b.Generation && ageMs >= 0:
 		return false
-	case b.Promoted, ageMs < 0: // connections outlast a promotion, so the attempt may have been delayed in the network
-		ageMs = max(ageMs, 0) + unknownAgeMillis
+	case ageMs < 0: // its minute counts back from its first attempt, so that no retry outlasts the doubt
+		return nowMs < b.BeganMs+unknownAgeMillis || issuedBefore(id, b.BeganMs+unknownAgeMillis)
+	case b.Promoted: // connections outlast a promotion, so the attempt may have been delayed in the network
+		ageMs += unknownAgeMillis
 	}
 	return nowMs-ageMs < b.BeganMs || b.Follows(id)
 }

@@ -54,6 +54,8 @@ func TestDoubts(t *testing.T) {
 		{"began with a recovery", false, 3, 3, 11, 0, 10, false},
 		{"was delayed across a replacement", false, 0, 0, 1, -1, 10, true},
 		{"has no age", false, 0, 0, 0, 59_999, 59_999, true},
+		{"has no age, and is retried for minutes", false, 0, 0, 0, 59_999, 300_000, true},
+		{"has no age and a fast primary's time, and is retried for minutes", true, 0, 3, 0, 40_000, 300_000, true},
 		{"has no age, a minute later", false, 0, 0, 0, 60_000, 60_000, false},
 	} {
 		b, id := Branch{BeganMs: began, Generation: 3, Promoted: c.promoted}, reqid.New(began+c.issuedMs, [16]byte{})
