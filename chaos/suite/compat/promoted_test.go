@@ -106,6 +106,7 @@ func (p pairSample) openPromoted(file string) {
 	c := p.client(westPort, "bank")
 	defer c.Close()
 	p.succeeds(c.Redact(ctx, "log", 1))
+	p.checkPromotedBranch(c)
 	p.switchTo(east)
 	p.backUp(east)
 	var states []vipkvpb.RecordState
