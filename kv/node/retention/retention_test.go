@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -57,6 +58,21 @@ func TestRestoredRetentionWaitsForItsTenant(t *testing.T) {
 		s.pass(dayMs, work{})
 		s.paused = false
 		s.pass(0, work{1, 1})
+	})
+}
+
+// A tenant may be switched away and back between two passes. Its patches have the peer's timestamps, which may be older.
+func TestOpeningAStandbyVoidsTheAgenda(t *testing.T) {
+	onSite(t, func(s *site) {
+		s.keepMs = dayMs
+		s.append("a")
+		s.pass(0, work{read: 1})
+		s.pass(0, work{})
+		state := s.state()
+		opening := &internalpb.CollectCommand{OpenedAt: 1, Past: &internalpb.Past{Removals: state.Past.GetRemovals() + 1}}
+		s.must(s.Propose(s.t.Context(), proto.FirstUserRange, &internalpb.Command{EpochVersion: state.Desc.Epoch.Version,
+			EvalTerm: state.AppliedTerm, Kind: &internalpb.Command_Collect{Collect: opening}}))
+		s.pass(0, work{read: 1})
 	})
 }
 
