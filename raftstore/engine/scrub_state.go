@@ -26,6 +26,15 @@ type scrubState struct {
 	EndedMs int64 `json:"ended_ms"` // by the wall clock; 0 during a scrub
 }
 
+// decodeScrub refuses a state that no scrub saves, because that would make it skip tables.
+func decodeScrub(r io.Reader) (s scrubState, err error) {
+	err = json.NewDecoder(io.LimitReader(r, scrubFileBytesMax)).Decode(&s)
+	if err == nil && (s.After > s.Last || s.Last != 0 && s.EndedMs != 0) {
+		err = errors.New("its fields contradict each other")
+	}
+	return s, err
+}
+
 // rest returns the time from the end of the scrub to the next one.
 func (s scrubState) rest() time.Duration {
 	if s.LeftOut {
@@ -62,7 +71,8 @@ func (e *pebbleEngine) loadScrub() (s scrubState) {
 	}
 	f, err := e.opts.FS.Open(e.opts.FS.PathJoin(e.dir, scrubFile))
 	if err == nil {
-		err = errors.Join(json.NewDecoder(io.LimitReader(f, scrubFileBytesMax)).Decode(&s), f.Close())
+		s, err = decodeScrub(f)
+		err = errors.Join(err, f.Close())
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		e.opts.Logger.Warn("cannot read the progress of the scrub, which begins again", "error", err)
