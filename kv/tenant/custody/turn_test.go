@@ -130,3 +130,22 @@ func TestCheckingPassRecordsAnOldValueBeforeItWrites(t *testing.T) {
 		}
 	})
 }
+
+// The record is one of the gate Resumption. A sample cannot have it, because its spans arise only from the timing of several leaders.
+func TestPassContinuesWithStoredSpans(t *testing.T) {
+	const row10, row20, row1024 = "\x03\x00\x00\x00\x07k\x00\x0a\x00", "\x03\x00\x00\x00\x07k\x00\x14\x00", "\x03\x00\x00\x00\x07k\x04\x00\x00"
+	const stored = "\x0a\x04\x08\x02\x10\x03" + "\x12\x09" + row10 + "\x18\x01" +
+		"\xe2\x03\x16\x0a\x09" + row10 + "\x12\x09" + row20 + "\xe2\x03\x0b\x0a\x09" + row1024
+	synctest.Test(t, func(t *testing.T) {
+		r, rot := new(rows), newPass(resealing)
+		err := gproto.Unmarshal([]byte(stored), rot.RotationRecord)
+		for err == nil && len(rot.Next) > 0 {
+			err = r.keeper(version.Newest).resealForATurn(t.Context(), rot, evenRanges(50, 3))
+		}
+		for i, resealed := range r.resealed {
+			if pending := i >= 10 && i < 20 || i >= 1024; err != nil || resealed != pending {
+				t.Fatalf("row %d is resealed: %t; %v", i, resealed, err)
+			}
+		}
+	})
+}
