@@ -120,17 +120,16 @@ func (p pairSample) openPromoted(file string) {
 	time.Sleep(time.Hour) // each bubble begins at the same time
 	east, stopEast := p.start("east", eastPort, false)
 	defer stopEast()
-	_, older := os.Stat(p.path("doomed")) // such a sample lacks idle too
-	time.Sleep(10 * time.Second)          // without west, only the stored order leads to the shred
-	if clone, err := east.Admin().GetTenant(ctx, "doomed-lost"); older == nil && clone.GetPhase() != vipkvpb.TenantPhase_TENANT_PHASE_DELETING {
+	time.Sleep(10 * time.Second) // without west, only the stored order leads to the shred
+	if clone, err := east.Admin().GetTenant(ctx, "doomed-lost"); clone.GetPhase() != vipkvpb.TenantPhase_TENANT_PHASE_DELETING {
 		t.Errorf("the clone of the shredded tenant: %v, %v", clone, err)
 	}
 	_, stopWest := p.start("west", westPort, false)
 	defer stopWest()
 	p.redact("bank", 1)
-	c := p.client(westPort, "bank")
-	defer c.Close()
-	p.checkPromotedBranch(c)
+	promoted := p.client(westPort, "bank")
+	defer promoted.Close()
+	p.checkPromotedBranch(promoted)
 	p.switchTo(east)
 	p.backUp(east)
 	p.checkRedacted(east, "bank-lost", 1)
@@ -139,9 +138,6 @@ func (p pairSample) openPromoted(file string) {
 	}
 	if _, err := east.Admin().GetTenant(ctx, "gone"); status.Code(err) != codes.NotFound {
 		t.Errorf("the copy of the shredded tenant: %v", err)
-	}
-	if older != nil {
-		return
 	}
 	p.redact("idle", 2)
 	time.Sleep(10 * time.Second)
