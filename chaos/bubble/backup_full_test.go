@@ -130,6 +130,48 @@ func TestBackupsGoOnBesideAFullOne(t *testing.T) {
 	})
 }
 
+func TestOnlyScheduledRunsBeginFullBackups(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes in virtual time")
+	}
+	inBubble(t, func(t *testing.T) {
+		w, _ := newSlowJob(t)
+		defer func() { must(t, w.Close()) }()
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+		defer cancel()
+		w.cfg.FullAfter = 0
+		fulls := 0
+		must(t, backup.NewJob(w.cfg).Serve(ctx, backup.Schedule{Every: 2 * time.Minute, OnRun: func(r backup.Result, err error) error {
+			fulls += len(r.Finished)
+			return err
+		}}))
+		if fulls != 2 {
+			t.Errorf("%d full backups, want 2", fulls)
+		}
+	})
+}
+
+func TestRequestedFullBackupFailsIfItMissesATenant(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: a backup of 4 MiB")
+	}
+	inBubble(t, func(t *testing.T) {
+		w, _ := newSlowJob(t)
+		defer func() { must(t, w.Close()) }()
+		w.cfg.Tenants = []string{"acme", "late"}
+		var errs []error
+		err := backup.NewJob(w.cfg).Serve(t.Context(), backup.Schedule{Full: true, OnRun: func(_ backup.Result, err error) error {
+			if errs = append(errs, err); len(errs) == 1 {
+				sure(w.Tenant(t.Context(), "late"))(t)
+			}
+			return nil
+		}})
+		if err == nil || errs[len(errs)-1] != nil {
+			t.Errorf("got %v after the runs %v", err, errs)
+		}
+	})
+}
+
 func TestFirstBackupContinuesAfterInterruptions(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		w, objects := newSlowJob(t)

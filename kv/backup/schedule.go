@@ -29,20 +29,28 @@ type Schedule struct {
 }
 
 // Serve makes runs, and finishes their detached full backups beside them. A run follows the end of the last of these. Without
-// s.Every, it returns the error of its last run. With s.Every, it returns nil when ctx ends.
+// s.Every, it returns the error of its last run, or else that of the run for s.Full. With s.Every, it returns nil when ctx ends.
 func (j *Job) Serve(ctx context.Context, s Schedule) error {
 	w := j.newWorkers()
 	defer w.stop()
-	for mode := modeOf(s.Full); ; {
-		began := time.Now()
+	var due time.Time // of the next scheduled run; only those begin chains by the limits, or full backups might never pause
+	var missed error  // why s.Full has not reached all tenants
+	for scheduled := modeOf(s.Full); ; {
+		began, mode := time.Now(), keepChains
+		if due.IsZero() || s.Every != 0 && !began.Before(due) {
+			due, mode = began.Add(s.Every), scheduled
+		}
 		finished, failures, idle := w.take()
 		result, err := j.run(ctx, mode)
-		if s.Every == 0 {
-			mode = keepChains
-		} else if ctx.Err() != nil {
-			return nil
-		} else if failures = slices.DeleteFunc(failures, leasedElsewhere); err == nil {
-			mode = byLimits
+		if mode == beginChains {
+			if missed = err; err == nil {
+				scheduled = byLimits
+			}
+		}
+		if s.Every != 0 {
+			if failures = slices.DeleteFunc(failures, leasedElsewhere); ctx.Err() != nil {
+				return nil
+			}
 		}
 		if result.Finished = finished; len(failures) > 0 {
 			result.Failed, err = append(result.Failed, failures...), cmp.Or(err, failures[0])
@@ -52,11 +60,14 @@ func (j *Job) Serve(ctx context.Context, s Schedule) error {
 		}
 		unfinished := len(j.Unfinished()) > 0
 		if s.Every == 0 && idle && (!unfinished || len(failures) > 0) {
-			return err
+			return cmp.Or(err, missed)
 		}
-		interval := s.Every
+		interval := due.Sub(began) // positive with s.Every
+		if s.Every == 0 {
+			interval = besideEvery
+		}
 		if w.start(ctx); unfinished || s.Every == 0 {
-			interval = min(cmp.Or(s.Every, besideEvery), besideEvery, max(j.cfg.Hold, holdMin)/2)
+			interval = min(interval, besideEvery, max(j.cfg.Hold, holdMin)/2)
 		}
 		pause, cancel := context.WithDeadline(ctx, began.Add(interval))
 		if progressed := w.await(pause); !progressed && s.Every != 0 {
