@@ -287,6 +287,39 @@ func TestRestoreSkipsLaterFullBackups(t *testing.T) {
 	})
 }
 
+// restoreWarns reports whether the restore of a tenant's newest backup warns with a text.
+func restoreWarns(t *testing.T, from *archive.Archive, admin *client.Admin, name, text string) bool {
+	b := restore.Backup{Archive: from, Admin: admin}
+	source := sure(restore.Open(t.Context(), b, sure(from.Catalog(t.Context()))(t), name, "copy", restore.Options{}))(t)
+	defer source.Close()
+	return strings.Contains(fmt.Sprint(source.Warnings), text)
+}
+
+func TestRestoreWarnsOfBackupsThatAwaitAFullOne(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes in virtual time")
+	}
+	inBubble(t, func(t *testing.T) {
+		w, _ := newSlowJob(t)
+		defer func() { must(t, w.Close()) }()
+		must(t, w.serve(false, time.Hour))
+		must(t, w.cfg.Admin.ReleaseBackup(t.Context(), &vipkvpb.ReleaseBackupRequest{Job: backup.NewJob(w.cfg).Name()}))
+		for range 2 {
+			sure(w.acme.Put(t.Context(), []byte("k"), nil, client.PutOptions{}))(t)
+		}
+		time.Sleep(3 * time.Minute)
+		sure(w.run())(t)
+		sure(w.acme.Redact(t.Context(), "s", 1))(t)
+		sure(w.run())(t)
+		for _, want := range []bool{true, false} {
+			if restoreWarns(t, w.cfg.Archive, w.cfg.Admin, "acme", "are not applied") != want {
+				t.Errorf("a warning is wanted: %t", want)
+			}
+			must(t, w.serve(false, time.Hour))
+		}
+	})
+}
+
 // The new primary continues the chain, and makes a full backup of its own in place of the former one's.
 func TestPairChangesSidesDuringAFullBackup(t *testing.T) {
 	for _, promote := range []bool{false, true} {
@@ -322,7 +355,11 @@ func TestPairChangesSidesDuringAFullBackup(t *testing.T) {
 				}
 				p.west.restores(shared, before, "[k=before]")
 				p.west.restores(shared, beside, "[k=beside]")
+				warned := restoreWarns(t, shared, p.west.admin, "bank", "rolled back")
 				must(t, west.FinishFulls(ctx))
+				if warns := restoreWarns(t, shared, p.west.admin, "bank", "rolled back"); warned != promote || warns {
+					t.Errorf("a restore warns during the full backup: %t, and after it: %t", warned, warns)
+				}
 				sure(shared.Prune(ctx, archive.PruneOptions{Now: time.Now().Add(time.Minute)}))(t)
 				p.west.restores(shared, 0, "[k=beside]")
 			})

@@ -26,6 +26,17 @@ func (b Branch) includes(p *Part, cluster string) bool {
 	return p.IsOn(b.Name) || p.IsOn(b.Former) && p.To <= b.At
 }
 
+// CrossesPromotion reports whether the tenant was promoted between the chain's full part and a moment. The earlier parts may
+// then have a transaction that the promotion has rolled back.
+func (c Chain) CrossesPromotion(at proto.Timestamp) bool {
+	for i, p := range c[1:] {
+		if before := c[i]; before.PrimarySince < p.PrimarySince && p.PrimarySince <= at && !before.IsOn(p.Branch) {
+			return true
+		}
+	}
+	return false
+}
+
 // authority ranks the chains that cover a moment around a promotion. That of the moment's newest primary gets the highest rank.
 func (c Chain) authority(at proto.Timestamp) uint64 {
 	if since := c[len(c.UpTo(at))-1].PrimarySince; since <= at {

@@ -84,6 +84,12 @@ func (c *Catalog) Unfinished() (parts []*Part) {
 	return parts
 }
 
+// Awaiting reports whether the tenant's newest run does not count, because it needs an unfinished detached part.
+func (t *Tenant) Awaiting() bool {
+	p := t.Catalog.begun[t.Domain]
+	return p != nil && p.To > t.Newest()
+}
+
 // continuable reports whether a detached part is unfinished, not abandoned, and the newest full part of its tenant.
 func (c *Catalog) continuable(id FullID) bool {
 	p, s := c.begun[id.Domain], c.byDomain[id.Domain]

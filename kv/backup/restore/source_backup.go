@@ -120,6 +120,7 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 		s.warnf("tenant %s was replaced later, and runs of its successor were pruned. Records that were redacted in those runs, "+
 			"and then truncated or deleted, are readable again.", s.Origin.Tenant)
 	}
+	r.warnOfMissingFull(needed, at)
 	later := future.toSearch(last, b.SkipLaterRuns)
 	for _, part := range later {
 		s.Frames += uint64(part.FrameCount(frame.Records, frame.Members))
@@ -146,6 +147,19 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 		return st, err
 	}
 	return nil
+}
+
+// warnOfMissingFull says how the state may be wrong for lack of a full part after a promotion or a gap.
+func (r *backupReader) warnOfMissingFull(needed archive.Chain, at proto.Timestamp) {
+	s := r.source
+	if needed.CrossesPromotion(at) {
+		s.warnf("tenant %s has no finished full backup between its promotion and this time, so it may have writes of a transaction "+
+			"that the promotion has rolled back", s.Origin.Tenant)
+	}
+	if r.tenant.Awaiting() {
+		s.warnf("the newest backups of tenant %s wait for an unfinished full one, so their redactions and erasures are not applied; "+
+			"repeat those since the restored time", s.Origin.Tenant)
+	}
 }
 
 // describeAll calls describe for some parts at once.
