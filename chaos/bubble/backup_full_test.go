@@ -197,6 +197,7 @@ func TestFirstBackupContinuesAfterInterruptions(t *testing.T) {
 
 func TestAnotherFullBackupFollowsAMishap(t *testing.T) {
 	for name, mishap := range map[string]func(*jobWorld){
+		// A running node still opens the cursor with the retired key. So the backup ends, with frames under both keys.
 		"rotation": func(w *jobWorld) { sure(w.cfg.Admin.RotateTenantKeys(w.t.Context(), "acme", ""))(w.t) },
 		"damage": func(w *jobWorld) {
 			pieces := sure(filepath.Glob(filepath.Join(w.dir, "fulls", "*", "*")))(w.t)
@@ -226,6 +227,7 @@ func TestAnotherFullBackupFollowsAMishap(t *testing.T) {
 				if err := w.serve(false, time.Hour); (err != nil) != (name == "damage") {
 					t.Error(err)
 				}
+				w.restoresPresent(0)
 				must(t, w.serve(false, time.Hour))
 				if chain := w.restoresPresent(0); chain.First().Physical() < after.UnixMilli() {
 					t.Errorf("the chain is of %s", archive.Clock(chain.First()))
