@@ -130,6 +130,48 @@ func TestBackupsGoOnBesideAFullOne(t *testing.T) {
 	})
 }
 
+func TestOnlyScheduledRunsBeginFullBackups(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes in virtual time")
+	}
+	inBubble(t, func(t *testing.T) {
+		w, _ := newSlowJob(t)
+		defer func() { must(t, w.Close()) }()
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+		defer cancel()
+		w.cfg.FullAfter = 0
+		fulls := 0
+		must(t, backup.NewJob(w.cfg).Serve(ctx, backup.Schedule{Every: 2 * time.Minute, OnRun: func(r backup.Result, err error) error {
+			fulls += len(r.Finished)
+			return err
+		}}))
+		if fulls != 2 {
+			t.Errorf("%d full backups, want 2", fulls)
+		}
+	})
+}
+
+func TestRequestedFullBackupFailsIfItMissesATenant(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: a backup of 4 MiB")
+	}
+	inBubble(t, func(t *testing.T) {
+		w, _ := newSlowJob(t)
+		defer func() { must(t, w.Close()) }()
+		w.cfg.Tenants = []string{"acme", "late"}
+		var errs []error
+		err := backup.NewJob(w.cfg).Serve(t.Context(), backup.Schedule{Full: true, OnRun: func(_ backup.Result, err error) error {
+			if errs = append(errs, err); len(errs) == 1 {
+				sure(w.Tenant(t.Context(), "late"))(t)
+			}
+			return nil
+		}})
+		if err == nil || errs[len(errs)-1] != nil {
+			t.Errorf("got %v after the runs %v", err, errs)
+		}
+	})
+}
+
 func TestFirstBackupContinuesAfterInterruptions(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		w, objects := newSlowJob(t)
@@ -155,6 +197,7 @@ func TestFirstBackupContinuesAfterInterruptions(t *testing.T) {
 
 func TestAnotherFullBackupFollowsAMishap(t *testing.T) {
 	for name, mishap := range map[string]func(*jobWorld){
+		// A running node still opens the cursor with the retired key. So the backup ends, with frames under both keys.
 		"rotation": func(w *jobWorld) { sure(w.cfg.Admin.RotateTenantKeys(w.t.Context(), "acme", ""))(w.t) },
 		"damage": func(w *jobWorld) {
 			pieces := sure(filepath.Glob(filepath.Join(w.dir, "fulls", "*", "*")))(w.t)
@@ -184,6 +227,7 @@ func TestAnotherFullBackupFollowsAMishap(t *testing.T) {
 				if err := w.serve(false, time.Hour); (err != nil) != (name == "damage") {
 					t.Error(err)
 				}
+				w.restoresPresent(0)
 				must(t, w.serve(false, time.Hour))
 				if chain := w.restoresPresent(0); chain.First().Physical() < after.UnixMilli() {
 					t.Errorf("the chain is of %s", archive.Clock(chain.First()))
@@ -245,6 +289,39 @@ func TestRestoreSkipsLaterFullBackups(t *testing.T) {
 	})
 }
 
+// restoreWarns reports whether the restore of a tenant's newest backup warns with a text.
+func restoreWarns(t *testing.T, from *archive.Archive, admin *client.Admin, name, text string) bool {
+	b := restore.Backup{Archive: from, Admin: admin}
+	source := sure(restore.Open(t.Context(), b, sure(from.Catalog(t.Context()))(t), name, "copy", restore.Options{}))(t)
+	defer source.Close()
+	return strings.Contains(fmt.Sprint(source.Warnings), text)
+}
+
+func TestRestoreWarnsOfBackupsThatAwaitAFullOne(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes in virtual time")
+	}
+	inBubble(t, func(t *testing.T) {
+		w, _ := newSlowJob(t)
+		defer func() { must(t, w.Close()) }()
+		must(t, w.serve(false, time.Hour))
+		must(t, w.cfg.Admin.ReleaseBackup(t.Context(), &vipkvpb.ReleaseBackupRequest{Job: backup.NewJob(w.cfg).Name()}))
+		for range 2 {
+			sure(w.acme.Put(t.Context(), []byte("k"), nil, client.PutOptions{}))(t)
+		}
+		time.Sleep(3 * time.Minute)
+		sure(w.run())(t)
+		sure(w.acme.Redact(t.Context(), "s", 1))(t)
+		sure(w.run())(t)
+		for _, want := range []bool{true, false} {
+			if restoreWarns(t, w.cfg.Archive, w.cfg.Admin, "acme", "are not applied") != want {
+				t.Errorf("a warning is wanted: %t", want)
+			}
+			must(t, w.serve(false, time.Hour))
+		}
+	})
+}
+
 // The new primary continues the chain, and makes a full backup of its own in place of the former one's.
 func TestPairChangesSidesDuringAFullBackup(t *testing.T) {
 	for _, promote := range []bool{false, true} {
@@ -280,7 +357,11 @@ func TestPairChangesSidesDuringAFullBackup(t *testing.T) {
 				}
 				p.west.restores(shared, before, "[k=before]")
 				p.west.restores(shared, beside, "[k=beside]")
+				warned := restoreWarns(t, shared, p.west.admin, "bank", "rolled back")
 				must(t, west.FinishFulls(ctx))
+				if warns := restoreWarns(t, shared, p.west.admin, "bank", "rolled back"); warned != promote || warns {
+					t.Errorf("a restore warns during the full backup: %t, and after it: %t", warned, warns)
+				}
 				sure(shared.Prune(ctx, archive.PruneOptions{Now: time.Now().Add(time.Minute)}))(t)
 				p.west.restores(shared, 0, "[k=beside]")
 			})
