@@ -263,7 +263,7 @@ func (s *distantStore) List(ctx context.Context, prefix string, enter func(strin
 }
 
 func TestRestoreAllReadsOnlyTheNeededChainsOnce(t *testing.T) {
-	const tenants, chain, lists = 20, 3, 4
+	const tenants, chain, lists = 20, 3, 5
 	withConsumers(t, func(t *testing.T, c *consumers) {
 		dir, err := store.Open(t.Context(), "dir:"+t.TempDir(), store.Options{})
 		must(t, err)
