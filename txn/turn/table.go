@@ -222,6 +222,7 @@ func (t *Table) Await(ctx context.Context, w Request, retry func()) {
 		}
 	})
 	if t.await(ctx, c.unblocked, left) {
+		t.change(w.Tenant, func(*claims, time.Duration) {}) // waits until the holds are published without c
 		retry()
 	}
 }

@@ -2,6 +2,7 @@ package turn
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -147,6 +148,24 @@ func TestTurnThatGrowsEndsInTime(t *testing.T) {
 		}
 		if table.clock() != holdMax {
 			t.Errorf("the key was locked for %s", table.clock())
+		}
+	})
+}
+
+func TestWokenWriteFindsTheClaimEnded(t *testing.T) {
+	withTable(t, func(t *testing.T, table *Table, take func(Request)) {
+		take(request("5", "a", ""))
+		time.AfterFunc(time.Millisecond, func() {
+			table.change(7, func(cs *claims, now time.Duration) { // a Release that is slow to publish the holds
+				cs.all[0].endLocked(now)
+				for range 1000 {
+					runtime.Gosched()
+				}
+			})
+		})
+		write, blocked := request("", "", "a"), true
+		if table.Await(t.Context(), write, func() { blocked = table.Blocks(write, 0) }); blocked {
+			t.Error("the write is still blocked")
 		}
 	})
 }
