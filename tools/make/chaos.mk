@@ -50,6 +50,10 @@ standby-manual: build ## follow the manual on two sites, from the latest release
 herd: build ## disturb a thousand clients on nodes with a quarter of a core, as root (20 min; ROWS=REGEXP)
 	go test ./chaos/suite/herd -count=1 -v -timeout=90m -binary=$(CURDIR)/bin/vipkv -clients=1000 -rows='$(value ROWS)'
 
+size-small: build ## the benchmarks history and operations with little data, for their checks, as root
+	go test ./chaos/suite/size -count=1 -v -timeout=20m -vipkv=$(CURDIR)/bin/vipkv -window=2s \
+		-sizes=30000 -conversations=500 -sample=5000 -cache=1MiB -node-mib=20 -memory-mib=512 -small=10000 -rate=5
+
 bubble: ## real nodes in virtual time, with the race detector: power losses, network cuts, wrong clocks, copied directories
 	$(RACED) ./chaos/bubble -count=1 -timeout=60m
 
@@ -85,4 +89,4 @@ sales-day: ## play a sales day on real processes; the report is in bin/sales-day
 	go test ./chaos/suite/salesday -count=1 -v -timeout=30m -out=$(CURDIR)/bin/sales-day $(DAY)
 
 .PHONY: sim sim-short pairs contention mutants mutants-full processes machines chaos-smoke chaos-short chaos chaos-hour bubble bubble-day soak-short \
-	chaos-standby standby-manual herd lifecycle lifecycle-mutants soak accept failover sales-day
+	chaos-standby standby-manual herd size-small lifecycle lifecycle-mutants soak accept failover sales-day

@@ -71,6 +71,7 @@ func stages() []stage {
 		{tier: release, command: "chaos-standby SWITCHES=3"},
 		{tier: release, command: "standby-manual"},
 		{tier: release, command: "herd", root: true},
+		{tier: release, command: "size-small", root: true},
 		{tier: release, command: "soak-short"},
 		{tier: release, command: "failover TRIALS=1", root: true, needs: hosts},
 		{tier: release, command: "sales-day", root: true},
