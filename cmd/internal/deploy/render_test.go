@@ -178,8 +178,10 @@ func TestRenderWithTheFirstChartsDefaults(t *testing.T) {
 	text, err := os.ReadFile(chart + "/values.yaml")
 	must(t, errors.Join(err, yaml.Unmarshal(text, &defaults)))
 	allOn := append(switchesOf("", defaults), "--set=backup.destination=s3://b/p,backup.prune.keep=30d,pools.vip.replicas=3")
+	kept := t.TempDir() + "/kept.yaml" // the defaults that have changed since, which such an upgrade must keep
+	must(t, os.WriteFile(kept, []byte("backup: {args: [--full-after=300, --full-after-age=1d]}"), 0o600))
 	for _, args := range [][]string{nil, allOn, {"-f", "testdata/everything.yaml"}} {
-		want, got := render(t, args...), renderChart(t, reused, args...)
+		want, got := render(t, append([]string{"-f", kept}, args...)...), renderChart(t, reused, args...)
 		if !maps.Equal(got, want) {
 			maps.DeleteFunc(got, func(name, text string) bool { return text == want[name] })
 			t.Errorf("with %q, objects are missing, or differ from those of a new install: %v", args, got)
