@@ -184,7 +184,7 @@ func (c *cluster) refusesCopy(cfg node.Config) {
 	if ended {
 		return
 	}
-	if err := <-done; err != nil {
+	if err := <-done; err != nil && !errors.Is(err, replica.ErrLogLost) { // one peer may refuse it while another reaches its store
 		c.t.Error(err)
 	}
 }
