@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/vipkv/vipkv/proto/codec"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn/mvcc"
 	"github.com/vipkv/vipkv/txn/traffic"
@@ -20,7 +21,7 @@ const wideReadWork = 0.5
 // is not decoded, so its range is unknown, and the served ones are taken as a sample.
 func (c *command) measure(resp *mvcc.Response) {
 	meter := c.e.cfg.Meter
-	if meter == nil || !c.Local && !c.ledHere {
+	if meter == nil || !c.Local && !c.ledHere || c.sweeps() {
 		return
 	}
 	counted := traffic.Command{Range: c.Range, Epoch: c.Epoch, Key: c.Route.Key, Work: pointReadWork}
@@ -46,6 +47,18 @@ func (c *command) measure(resp *mvcc.Response) {
 	} else {
 		meter.Count(&counted)
 	}
+}
+
+// sweeps reports whether the command is a step of work that passes over each of a tenant's ranges once. Such work is no load:
+// it has left a range by the time that the placement driver could split or move it.
+func (c *command) sweeps() bool {
+	switch m := c.Message.(type) {
+	case *internalpb.RoundRequest:
+		return m.Backup != 0 && m.From == 0
+	case *internalpb.JournalRowsRequest, *internalpb.ResealRequest:
+		return true
+	}
+	return false
 }
 
 // answerBytes returns the size of the command's answer, which may be nil. It computes that only once.

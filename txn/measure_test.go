@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/proto"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn"
 	"github.com/vipkv/vipkv/txn/fair"
 	"github.com/vipkv/vipkv/txn/traffic"
@@ -70,5 +72,32 @@ func TestCachedInboxCountsAsOneRead(t *testing.T) {
 	loadOf(w.exec.Drain)
 	if share := loadOf(func() { w.hasInbox() }) / loadOf(func() { w.shows("u1") }); !(share > 0.5 && share < 1.5) {
 		t.Errorf("an inbox with one conversation counts as %.2f pages", share)
+	}
+}
+
+func TestFullBackupsAreNoLoad(t *testing.T) {
+	var now atomic.Int64
+	clock := func() time.Duration { return time.Duration(now.Load()) }
+	meter := traffic.New(clock)
+	b := newBench(nil, func(c *txn.Config) { c.Meter, c.Clock = meter, clock })
+	put, err := b.call(t.Context(), putRequest("k", "v"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	loadOfBackup := func(from uint64) float64 {
+		req := putRequest("k", "v")
+		req.Message = &internalpb.RoundRequest{Backup: vipkvpb.BackupSection_BACKUP_SECTION_KEYS, From: from,
+			To: put.Message.(*vipkvpb.PutResponse).Version}
+		if _, err := b.call(t.Context(), req); err != nil {
+			t.Fatal(err)
+		}
+		b.exec.Drain()
+		now.Add(int64(10 * time.Second))
+		_, load := meter.Collect(func(proto.RangeID, uint64) bool { return true })
+		return load
+	}
+	loadOfBackup(1) // has the put's load too
+	if full, incremental := loadOfBackup(0), loadOfBackup(1); full != 0 || incremental == 0 {
+		t.Errorf("a full backup has a load of %v, and an incremental one of %v", full, incremental)
 	}
 }
