@@ -150,12 +150,12 @@ func slackExport(t *testing.T) string {
 	dir, day := t.TempDir(), ""
 	for i, text := range []string{"Good morning! The release notes are ready for a last look.", "Thanks. Is the export of old channels in them?",
 		"Yes, under Import. It keeps the original times.", "I tried it on our archive: 40,000 messages, and the threads are all there.",
-		"Two things are left:\\nthe screenshots and the announcement", "I will take the screenshots.", "Gern, I can translate the announcement.",
+		"Two things are left:\\nthe screenshots and the announcement", "I will take the screenshots.", "And I can translate the announcement.",
 		"Perfect. We ship at noon."} {
 		day += fmt.Sprintf(`,{"type":"message","user":"U0%d","text":"%s","ts":"%d.000100"}`, 1+i*i%3+i%2, text, 1700038800+i*97)
 	}
 	for name, content := range map[string]string{
-		"users.json": `[{"id":"U01","name":"ada","real_name":"Ada Lovelace"},{"id":"U02","name":"grace","real_name":"Grace Hopper"},` +
+		"users.json": `[{"id":"U01","name":"ada","real_name":"Ada Lindgren"},{"id":"U02","name":"grace","real_name":"Grace Okafor"},` +
 			`{"id":"U03","name":"wei","real_name":"Li Wei"}]`,
 		"channels.json": `[{"id":"C01","name":"general","members":["U01","U02","U03"]}]`, "general/2023-11-15.json": "[" + day[1:] + "]",
 	} {
@@ -173,16 +173,23 @@ func TestIntegrationFirstLookAtImportedData(t *testing.T) {
 	cli.Expect(0, "", "import", "--file", slackExport(t), "--tenant", "demo")
 
 	b := newTab(t)
+	b.Do(chromedp.EmulateViewport(1440, 1060)) // the picture has room for all messages
 	b.Open(demo.Console)
 	b.says(".verdict", "All is well")
 	b.follow("nav a", "Streams")
 	b.follow("td a", "general")
-	b.says(".message:first-child", "Ada Lovelace")
+	b.says(".message:first-child", "Ada Lindgren")
 	b.says(".message:first-child", "2023")
 	b.says(".message:last-child", "We ship at noon")
 	cli.Expect(0, "", "conversation", "send", "general", "It is live. Thank you all!", "--user", "U02")
 	b.says(".message:last-child", "It is live")
-	b.says(".message:last-child", "Grace Hopper")
+	b.says(".message:last-child", "Grace Okafor")
+	for _, user := range []string{"U01", "U03"} {
+		cli.Expect(0, "", "conversation", "annotate", "general", "9", "🎉", "--user", user)
+	}
+	cli.Expect(0, "", "conversation", "annotate", "general", "8", "👍", "--user", "U01")
+	b.says(".message:last-child .parts", "🎉")
+	b.says(".message .parts", "👍")
 	b.Picture("stream")
 	b.show("streams")
 	b.Do(chromedp.EmulateViewport(1440, 600))
