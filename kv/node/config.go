@@ -71,6 +71,8 @@ type Config struct {
 	ResealAfter time.Duration
 	// RetentionEvery, if set, is the time until the first pass of retention, and between two passes. Tests shorten it.
 	RetentionEvery time.Duration
+	// CollectUnpaced lets garbage collection work without rests. Benchmarks set it while they prepare their data.
+	CollectUnpaced bool
 	// LeaderCacheBytes, if set, replaces cache-bytes as the size of which the leaders' caches get their shares. Tests make
 	// it so small that these caches evict all the time.
 	LeaderCacheBytes int64

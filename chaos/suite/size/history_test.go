@@ -158,7 +158,9 @@ func (h *history) load(t *testing.T, dir string) {
 		})
 	})
 	once(t, dir, "settle", func() {
-		h.with(t, dir, tuning{cache: roomy, behind: settledAgo, history: shortHistory}, func() { h.awaitQuiet(shortHistory + 5*time.Second) })
+		h.with(t, dir, tuning{cache: roomy, behind: settledAgo, history: shortHistory, unpaced: true}, func() {
+			h.awaitQuiet(shortHistory + 5*time.Second)
+		})
 	})
 }
 

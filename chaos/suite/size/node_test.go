@@ -38,6 +38,7 @@ type tuning struct {
 	cache                   string        // replaces -cache
 	behind                  time.Duration // of its clock
 	history, retentionEvery time.Duration
+	unpaced                 bool // garbage collection does not rest
 }
 
 // withNode runs the node in dir while use runs.
@@ -49,7 +50,7 @@ func withNode(t *testing.T, dir string, tune tuning, use func(*meteredNode)) {
 		AdminCredentialOut: filepath.Join(dir, "admin.credential"), Listen: anyPort, ListenPeer: anyPort, ListenHTTP: anyPort,
 		Logger:   slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
 		Tunables: node.DefaultTunables(), RunQueueDelay: fair.RunQueue(), Ready: func(a node.Addresses) { ready <- a },
-		WallMs: func() int64 { return time.Now().Add(-tune.behind).UnixMilli() }}
+		WallMs: func() int64 { return time.Now().Add(-tune.behind).UnixMilli() }, CollectUnpaced: tune.unpaced}
 	cfg.History, cfg.RetentionEvery = cmp.Or(tune.history, cfg.History), tune.retentionEvery
 	must(t, cfg.Set("cache-bytes", cmp.Or(tune.cache, *cache)))
 	ctx, stop := context.WithCancel(t.Context())
