@@ -54,6 +54,7 @@ func (c *Client) awaitTarget(ctx context.Context, op call, state *callState) (to
 			to.leave(verdict{retry: true})
 			return to, nil, gateErr
 		}
+		to.turn.large = state.requestBytes > largeRequestBytes
 		if !waited || c.follower != nil { // any replica serves a follower read
 			return to, nil, nil
 		}

@@ -18,6 +18,9 @@ const (
 	windowFirst, windowMax = 128, 1000
 	// Each attempt that the node sheds takes shedPlaces off the window, down to windowMin. Attempts outside pipes get no advice.
 	shedPlaces, windowMin = 2, 4
+	// Large requests need largeAnswers answers for one more place. Each place too many ends in a refusal, and the node receives up
+	// to 64 KiB of a request before it can refuse it.
+	largeAnswers = 16
 	// refusalHold is how long an attempt that the node has shed keeps its place. Otherwise refusals, which are quick, would
 	// pass the whole queue to the node.
 	refusalHold = 100 * time.Millisecond
@@ -49,6 +52,7 @@ type gate struct {
 	window           int
 	advised          bool // the node has advised a window, or has shed the last attempt
 	running, waiting int
+	largeAnswered    int                 // since large requests last got a place
 	parties          map[partyKey]*party // those with running or waiting calls
 	spare            *party              // unused ones, linked by party.nextSpare
 	// Each party with waiting calls is in one of these lists. A quiet one whose queue was empty is fresh until its next
@@ -84,6 +88,7 @@ type turn struct {
 	party  *party
 	began  time.Time
 	unsent uint32 // for the attempt to report
+	large  bool   // set by the caller; see largeRequestBytes
 }
 
 func newGate(w *World) *gate {
@@ -234,7 +239,11 @@ func (t turn) leave(advice int, v verdict) {
 		g.window = max(g.window-shedPlaces, windowMin)
 	} else if !v.retry && !v.maybeDone {
 		g.attemptTime += (g.world.Now().Sub(t.began) - g.attemptTime) / 16
-		g.window++
+		if !t.large {
+			g.window++
+		} else if g.largeAnswered++; g.largeAnswered == largeAnswers {
+			g.window, g.largeAnswered = g.window+1, 0
+		}
 	}
 	if g.window = min(g.window, 2*g.running+windowFirst, cmp.Or(advice, windowMax), windowMax); advice == 0 && g.waiting == 0 {
 		clear(g.unsent) // the overload is over

@@ -34,8 +34,9 @@ import (
 type failingNode struct {
 	advertised            []string
 	listener              *bufconn.Listener
-	fault                 atomic.Value // a case of testdata/outages.json, "slow", or "" for none
+	fault                 atomic.Value // a case of testdata/outages.json, "slow", "full", or "" for none
 	connections, attempts atomic.Int32 // since the fault began
+	running               atomic.Int32 // while it is full
 	conns                 sync.Map
 }
 
@@ -95,6 +96,12 @@ func (n *failingNode) serve(_ any, s grpc.ServerStream) error {
 		return status.Error(codes.Unavailable, "cut off")
 	case "standby":
 		return rpcerr.Encode(rpcerr.NotPrimary(1))
+	case "full":
+		defer n.running.Add(-1)
+		if n.running.Add(1) > 8 {
+			return rpcerr.Encode(rpcerr.Overloaded("full", 100*time.Millisecond))
+		}
+		fallthrough
 	case "slow":
 		if err := (wait.Real{}).Sleep(s.Context(), 3*time.Second); err != nil {
 			return err
