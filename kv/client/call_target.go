@@ -91,6 +91,7 @@ func (c *Client) noteFailure(op call, to target, sent bool, v verdict, state *ca
 	}
 	if v.shed {
 		l.answered(l.trafficOf(op))
+		l.trafficOf(op).lastShed.setNow()
 	}
 	if v.otherSite && !v.reroute { // no other endpoint has served the call either
 		l.suspect(nil)

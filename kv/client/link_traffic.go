@@ -17,6 +17,7 @@ const bulkBytes = 8 << 10
 // traffic follows what arrives on some connections, to tell a silent node from a busy one or a slow network.
 type traffic struct {
 	lastAnswer moment                   // of an attempt that the node has served or shed
+	lastShed   moment                   // of one that it has shed
 	remote     atomic.Pointer[net.Addr] // of the newest connection
 	lastBulk   moment                   // when a connection last completed bulkBytes
 }
@@ -77,7 +78,7 @@ func (c *meteredConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// patientContext is the context of an attempt at a read. The node learns its deadline, and stops working then. But the
+// patientContext is the context of an attempt that may outlast its timeout. The node learns its deadline, and stops working then. But the
 // context ends only when data has stopped arriving, because the answer may be on its way.
 type patientContext struct {
 	context.Context                 // the parent, for the values
@@ -85,14 +86,14 @@ type patientContext struct {
 	deadline        time.Time
 }
 
-// withPatience returns a context whose deadline is after limit. It ends at the first time from then on at which nothing has
-// arrived for the duration gap, and at the latest after limitMax.
-func (t *traffic) withPatience(parent context.Context, limit, gap, limitMax time.Duration) (context.Context, context.CancelFunc) {
+// withPatience returns a context whose deadline is after limit. It ends at the first time from then on at which m is
+// older than gap, and at the latest after limitMax.
+func (m *moment) withPatience(parent context.Context, limit, gap, limitMax time.Duration) (*patientContext, context.CancelFunc) {
 	inner, cancel := context.WithCancelCause(parent)
 	began := time.Now()
 	timer := time.AfterFunc(limit, func() {
 		for inner.Err() == nil {
-			left := min(gap-t.lastBulk.age(), limitMax-time.Since(began))
+			left := min(gap-m.age(), limitMax-time.Since(began))
 			if left <= 0 {
 				cancel(context.DeadlineExceeded)
 			}

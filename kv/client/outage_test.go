@@ -92,6 +92,8 @@ func (n *failingNode) serve(_ any, s grpc.ServerStream) error {
 				return err
 			}
 		}
+	case "overloaded":
+		return rpcerr.Encode(rpcerr.Overloaded("overloaded", 0))
 	case "unavailable":
 		return status.Error(codes.Unavailable, "cut off")
 	case "standby":
