@@ -47,7 +47,8 @@
 //     timeout has passed before the call begins, the call is not executed and gets the code DeadlineExceeded. The
 //     clocks of client and server need not agree: the client reports the interval between its messages, and from these
 //     intervals the server estimates when a message was sent (sendTime). The estimate errs on the late side, so a call
-//     does not expire before its caller's deadline. Time in the network is not counted.
+//     does not expire before its caller's deadline. Time in the network is not counted, but a pause of the server's
+//     process is (pauses). A call may expire early only if the client's clock has stopped too.
 //
 // Goroutines and locks. Each pipe has two goroutines on each side. The client's goroutines exit by the time Conn.Close
 // returns, and the server's goroutines exit when the stream ends. Handlers run on reused worker goroutines; the idle
