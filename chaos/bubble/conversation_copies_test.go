@@ -82,11 +82,13 @@ func (r rooms) backUp() proto.Timestamp {
 }
 
 // restore makes a tenant from the one that had the name acme at a moment.
-func (r rooms) restore(at proto.Timestamp, as string) error {
+func (r rooms) restore(at proto.Timestamp, as string) error { return r.restoreOf("acme", at, as) }
+
+func (r rooms) restoreOf(name string, at proto.Timestamp, as string) error {
 	r.t.Helper()
 	catalog, err := r.archive.Catalog(r.t.Context())
 	must(r.t, err)
-	stored, chain, err := catalog.Find(r.t.Context(), "acme", at)
+	stored, chain, err := catalog.Find(r.t.Context(), name, at)
 	must(r.t, err)
 	source, err := restore.FromBackup(r.t.Context(), restore.Backup{Archive: r.archive, Admin: r.admin}, stored, chain, at)
 	must(r.t, err)
@@ -219,6 +221,31 @@ func TestReplaceRepeatsAnErasureOlderThanTheHistory(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		r.replaceByCopy(&vipkvpb.ReplaceTenantRequest{})
 		r.expect("acme", withoutAda, "kept", "deleted")
+	})
+}
+
+// Ada comes back in the copy before the replacement repeats her erasure. Later, only her first message shows that erasure.
+func TestRepeatedErasureSparesNewerMessagesInFurtherCopies(t *testing.T) {
+	withRooms(t, func(t *testing.T, r rooms) {
+		const back = "ada bob | :made : bob:hello ada:again"
+		ctx := t.Context()
+		r.clone("copy")
+		r.eraseAda()
+		inCopy := r.open("copy")
+		sure(inCopy.SetMembers(ctx, "kept", client.MemberChanges{Remove: []string{"ada"}}))(t)
+		sure(inCopy.SetMembers(ctx, "kept", client.MemberChanges{Set: []client.Member{{User: "ada"}}}))(t)
+		sure(inCopy.Send(ctx, "kept", "ada", client.Record{Body: []byte("again")}, client.SendOptions{}))(t)
+		moment := r.backUp()
+		must(t, r.restoreOf("copy", moment, "second"))
+		r.replace("copy")
+		r.expect("acme", back, "kept")
+		time.Sleep(10 * time.Minute)
+
+		r.backUp()
+		must(t, r.restoreOf("copy", moment, "restored"))
+		r.expect("restored", back, "kept")
+		r.replace("second")
+		r.expect("acme", back, "kept")
 	})
 }
 

@@ -3,6 +3,7 @@ package tenant
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -85,6 +86,41 @@ func (e Eras) Translate(rows []*vipkvpb.Change, source Eras) []*vipkvpb.Change {
 		own, theirs := e.at(appended), source.at(appended)
 		return own != nil && theirs != nil && (own.Domain != theirs.Domain || own.Branch != theirs.Branch)
 	})
+}
+
+// Backdate corrects the records that another copy has changed before it replaced a tenant. The replacement may have repeated an
+// erasure then, whose user had come back long before. Such a record gets the latest time that certainly precedes the erasure,
+// provided that the tenant with the eras e still has its sender. source and successions are those of the other copy.
+func (e Eras) Backdate(rows []*vipkvpb.Change, source Eras, successions []*vipkvpb.Succession) {
+	for _, row := range rows {
+		rec := row.Record
+		writer := source.at(rec.GetVersion())
+		if writer == nil || rec.GetState() != vipkvpb.RecordState_RECORD_REDACTED {
+			continue
+		}
+		next := slices.IndexFunc(successions, func(s *vipkvpb.Succession) bool {
+			return s.At >= rec.Version && (s.SuccessorDomain == writer.Domain || s.PredecessorDomain == writer.Domain)
+		})
+		if next >= 0 && successions[next].SuccessorDomain == writer.Domain {
+			rec.AppendedVersion = cmp.Or(rec.AppendedVersion, rec.Version)
+			rec.Version = min(rec.Version, max(rec.AppendedVersion, e.inheritedUntil(successions[:next+1])))
+		}
+	}
+}
+
+// inheritedUntil returns the time up to which the tenant has the writes that predecessors made while they served. The unknown
+// writer before the first era counts as one of them.
+func (e Eras) inheritedUntil(successions []*vipkvpb.Succession) uint64 {
+	until, end := e[0].After, uint64(math.MaxUint64)
+	for _, era := range slices.Backward(e) {
+		for _, s := range successions {
+			if s.PredecessorDomain == era.Domain {
+				until = max(until, min(s.At, end))
+			}
+		}
+		end = era.After
+	}
+	return until
 }
 
 // Redate converts the times at which records and members were changed. Those of the appends stay.

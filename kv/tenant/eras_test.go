@@ -64,3 +64,28 @@ func TestEraOfAnImportKeepsItsStart(t *testing.T) {
 		t.Errorf("got %v", eras)
 	}
 }
+
+// Tenant 2 is a clone of tenant 1, and takes its place from 400 to 600.
+func TestErasBackdate(t *testing.T) {
+	swaps := []*vipkvpb.Succession{{At: 400, PredecessorDomain: 1, SuccessorDomain: 2}, {At: 600, PredecessorDomain: 2, SuccessorDomain: 1}}
+	third := tenant.Eras{{Domain: 1}, {Domain: 2, After: 100}, {Domain: 3, After: 300}}
+	first, second := third[:1], third[:2]
+	for name, c := range map[string]struct {
+		from, to               tenant.Eras
+		appended, erased, want uint64
+	}{
+		"repeated by the replacement":   {second, third, 50, 390, 100},
+		"a record of the clone":         {second, third, 150, 390, 150},
+		"a later clone of the original": {second, tenant.Eras{{Domain: 1}, {Domain: 4, After: 200}}, 50, 390, 200},
+		"such a clone without eras":     {second, tenant.Eras{{Domain: 4, After: 200}}, 50, 390, 200},
+		"the original never erased it":  {second, first, 50, 390, 390},
+		"while the original served":     {first, third, 50, 350, 350},
+		"while the clone served":        {second, third, 50, 500, 500},
+		"repeated by the way back":      {first, first, 50, 590, 400},
+	} {
+		rec := &vipkvpb.Record{State: vipkvpb.RecordState_RECORD_REDACTED, AppendedVersion: c.appended, Version: c.erased}
+		if c.to.Backdate([]*vipkvpb.Change{{}, {Record: rec}}, c.from, swaps); rec.Version != c.want {
+			t.Errorf("%s: got %d, want %d", name, rec.Version, c.want)
+		}
+	}
+}

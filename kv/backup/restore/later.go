@@ -189,12 +189,12 @@ func (f *future) search(ctx context.Context, parts []laterPart, last *archive.Pa
 		}
 		d, err := p.reader.describe(ctx, p.Part)
 		if err == nil {
-			records := translated(p.reader.pages(ctx, p.Part, frame.Records), own, d.Record)
+			records := f.translated(p.reader.pages(ctx, p.Part, frame.Records), own, d.Record)
 			records = appendedUntil(records, servedApart(last, p.Part, own, d.Record))
 			err = st.redacted.collect(records, st.at, tenant.SameSource(d.Record, p.reader.source.then.Record))
 		}
 		if err == nil {
-			err = st.erased.collect(translated(p.reader.pages(ctx, p.Part, frame.Members), own, d.Record), after)
+			err = st.erased.collect(f.translated(p.reader.pages(ctx, p.Part, frame.Members), own, d.Record), after)
 		}
 		if err != nil && p.Part != last {
 			err = f.wrap(p.reader, err)
@@ -210,10 +210,11 @@ func (f *future) search(ctx context.Context, parts []laterPart, last *archive.Pa
 }
 
 // translated limits the rows of a later run, whose tenant had the record other, to what they prove about the restored tenant.
-func translated(later pages, restored, other *internalpb.TenantRecord) pages {
+func (f *future) translated(later pages, restored, other *internalpb.TenantRecord) pages {
 	own, theirs := tenant.ErasOf(restored), tenant.ErasOf(other)
 	return func() ([]*vipkvpb.Change, error) {
 		rows, err := later()
+		own.Backdate(rows, theirs, f.line[0].source.newest.Record.GetSuccessions()) // the run may precede the swap
 		return own.Translate(rows, theirs), err
 	}
 }
