@@ -83,7 +83,9 @@ func (r *runner) carry(ctx context.Context, b branch) (done bool, err error) {
 	if err := cmp.Or(err, gproto.Unmarshal(value, search)); err != nil {
 		return false, err
 	}
-	search.Since = max(search.Since, b.from, 1)
+	if search.Since == 0 || search.Passes > 0 { // the first pass may begin earlier; see searchFromApplied
+		search.Since = max(search.Since, b.from, 1)
+	}
 	finished := func() bool { return b.until != 0 && search.Passes > 0 && search.Since >= b.until }
 	if finished() {
 		return true, nil

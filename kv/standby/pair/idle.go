@@ -11,6 +11,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/event"
 	"github.com/vipkv/vipkv/proto/version"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // This file lets erasures reach the idle copies: those that neither serve nor follow, but can still be promoted or cloned.
@@ -29,6 +30,25 @@ func idleBranch(p *record, position follow.Status) (b branch, ok bool) {
 		b.from, b.shared = p.At, p.At
 	}
 	return b, p.Role == superseded || position.Consistent
+}
+
+// searchFromApplied makes the searches of recovered standbys include the entries that they had only staged, which a recovery drops.
+// That is stored now, because Follower.Open will count those entries as applied. A promotion continues the same search.
+func (r *runner) searchFromApplied(ctx context.Context, pairs []*record) error {
+	if len(pairs) == 0 || !r.cfg.ClusterVersion.Open(version.Readiness) {
+		return nil
+	}
+	positions, err := r.follower.Status(ctx)
+	if err != nil {
+		return err
+	}
+	return forEach(pairs, func(_ int, p *record) error {
+		at := positions[idOf(p)]
+		if b, ok := idleBranch(p, at); ok && at.Applied < at.Received {
+			return r.putRecord(ctx, b.key(), &vipkvpb.RedactionSearch{Since: uint64(at.Applied)})
+		}
+		return nil
+	})
 }
 
 // admitErasures makes the ranges of an idle copy accept erasures. They go on refusing all other writes.

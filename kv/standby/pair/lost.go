@@ -85,6 +85,9 @@ func (r *runner) tendLost(ctx context.Context) error {
 func (r *runner) branches(clones []lostClone, positions map[proto.TenantID]follow.Status) (due map[uint32]branch, searches map[string]bool) {
 	due, searches = map[uint32]branch{}, map[string]bool{}
 	seen, pairs := r.seen.Load(), r.cfg.Fences.Pairs()
+	for t, position := range positions { // also just before a copy is idle, and during its promotion
+		searches[branch{tenant: uint32(t), from: uint64(position.Received)}.key()] = true
+	}
 	for _, p := range filter(pairs, wasPromoted) {
 		b, ok := promotedBranch(p, seen.pairOf(p))
 		if searches[b.key()] = true; ok && seen.connected() {

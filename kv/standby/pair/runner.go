@@ -248,6 +248,9 @@ func (r *runner) disown(ctx context.Context) error {
 	if err := r.positionAtEnd(ctx, filter(pairs, atStep(yielding))); err != nil { // or they could not be promoted
 		return err
 	}
+	if err := r.searchFromApplied(ctx, filter(pairs, func(p *record) bool { return p.Role == standby })); err != nil {
+		return err
+	}
 	return r.change(ctx, inherited, func(p *record) {
 		p.ClusterId, p.Origin = r.cluster, r.cfg.Self.Cluster[:]
 		switch p.Role {
