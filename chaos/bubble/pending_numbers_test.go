@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -107,26 +108,38 @@ func TestPairLeavesAPrimaryThatIsCutOff(t *testing.T) {
 	})
 }
 
+// The cursor is the same on both sites, so nothing but the batch's generation keeps a lost record from having an effect.
 func TestPairRefusesABatchThatIsProcessedAcrossAPromotion(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		p := newPaired(t, 1)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
-		p.cut()
-		p.appendLog("lost")
-		o := client.ConsumeOptions{Cursor: []byte("cursor"), InitialState: true}
-		found := errors.New("found")
-		err := p.bank.ConsumeRecords(ctx, "log", o, func(_ *client.Tx, r []client.Record) error {
-			if string(r[0].Body) == "new" {
-				return found
-			}
+		p.appendLog("kept")
+		promote := sync.OnceFunc(func() {
 			p.east.powerOff()
 			must(t, p.west.promote("bank"))
 			p.appendLog("new")
+		})
+		o := client.ConsumeOptions{Cursor: []byte("cursor"), InitialState: true}
+		found := errors.New("found")
+		err := p.bank.Consume(ctx, client.Stream("log"), o, func(tx *client.Tx, changes []client.Change) error {
+			body := changes[len(changes)-1].Record.Body
+			switch tx.Put([]byte("processed"), body); string(body) {
+			case "kept":
+				go func() { p.cut(); p.appendLog("lost") }()
+			case "lost":
+				time.Sleep(time.Second) // until its append has returned
+				promote()
+			case "new":
+				return found
+			}
 			return nil
 		})
 		if !errors.Is(err, found) {
-			t.Errorf("the consumer has skipped the new record: %v", err)
+			t.Fatalf("the consumer has skipped the new record: %v", err)
+		}
+		if got := sure(p.bank.Get(ctx, []byte("processed")))(t).Value; string(got) != "kept" {
+			t.Errorf("the last batch with an effect is %q", got)
 		}
 	})
 }
