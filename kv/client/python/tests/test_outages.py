@@ -8,7 +8,9 @@ import sys
 import time
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 from typing import Any
+from unittest import mock
 
 import grpc
 import pytest
@@ -75,6 +77,42 @@ def test_outage_costs_few_connections_and_attempts(proxy: Callable[..., Proxy]) 
 
     async def main() -> None:
         await asyncio.gather(*(outage(*case) for case in TABLE["cases"].items()))
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize(("endpoints", "balancers", "delayed"), [(2, False, False), (3, False, True), (3, True, False)])
+def test_spares_wait_for_a_long_outage_if_the_endpoints_are_nodes(
+    proxy: Callable[..., Proxy], monkeypatch: pytest.MonkeyPatch, endpoints: int, balancers: bool, delayed: bool
+) -> None:
+    clock = mock.Mock(return_value=0)
+    monkeypatch.setattr("vipkv._backoff.time", SimpleNamespace(monotonic=clock))
+
+    async def main() -> None:
+        async with (
+            asyncio.timeout(PATIENCE),
+            failing_node() as node,
+            scripted(*(proxy(node.endpoint).endpoint for _ in range(endpoints)), attempt_timeout=PATIENCE) as db,
+        ):
+            pool, spare = db._caller.pool, mock.Mock()
+            if balancers:
+                pool.note_nodes(["a:1", "b:1", "c:1"])
+            for each in pool.nodes:
+                await each.connect()
+                monkeypatch.setattr(each, "connect", spare)
+            node.fault = "unavailable"
+            call = asyncio.create_task(db.get("k"))
+
+            async def fail_at(*seconds: int) -> None:
+                for second in seconds:
+                    clock.return_value = second
+                    await asyncio.to_thread(until, "it fails", lambda: node.attempts > 1 and pool.outage.duration() == clock())
+
+            await fail_at(0, 14, 28)
+            assert spare.called != delayed
+            await fail_at(31, 34)
+            assert spare.called
+            call.cancel()
 
     asyncio.run(main())
 
