@@ -29,7 +29,7 @@ func TestOnlySilenceEndsALargeWriteAtAnOverloadedNode(t *testing.T) {
 			if took := time.Since(began); err != nil || (took == 3*time.Second) != answers {
 				t.Errorf("other calls are answered: %v; the put took %v: %v", answers, took, err)
 			}
-			<-time.After(time.Second)
+			<-time.After(3 * time.Second) // the gets end
 		})
 	}
 }
