@@ -226,6 +226,9 @@ func TestReplaceRepeatsAnErasureOlderThanTheHistory(t *testing.T) {
 
 // Ada comes back in the copy before the replacement repeats her erasure. Later, only her first message shows that erasure.
 func TestRepeatedErasureSparesNewerMessagesInFurtherCopies(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: ten minutes in virtual time")
+	}
 	withRooms(t, func(t *testing.T, r rooms) {
 		const back = "ada bob | :made : bob:hello ada:again"
 		ctx := t.Context()
