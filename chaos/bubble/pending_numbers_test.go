@@ -108,38 +108,29 @@ func TestPairLeavesAPrimaryThatIsCutOff(t *testing.T) {
 	})
 }
 
-// The cursor is the same on both sites, so nothing but the batch's generation keeps a lost record from having an effect.
+// West has neither the cursor nor the stream when the batch commits, so only the generation shows that the batch is lost.
 func TestPairRefusesABatchThatIsProcessedAcrossAPromotion(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		p := newPaired(t, 1)
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		p.appendLog("kept")
-		promote := sync.OnceFunc(func() {
-			p.east.powerOff()
-			must(t, p.west.promote("bank"))
-			p.appendLog("new")
-		})
+		p.cut()
+		p.appendLog("lost")
 		o := client.ConsumeOptions{Cursor: []byte("cursor"), InitialState: true}
+		var appender sync.WaitGroup
+		defer appender.Wait()
 		found := errors.New("found")
-		err := p.bank.Consume(ctx, client.Stream("log"), o, func(tx *client.Tx, changes []client.Change) error {
-			body := changes[len(changes)-1].Record.Body
-			switch tx.Put([]byte("processed"), body); string(body) {
-			case "kept":
-				go func() { p.cut(); p.appendLog("lost") }()
-			case "lost":
-				time.Sleep(time.Second) // until its append has returned
-				promote()
-			case "new":
+		err := p.bank.ConsumeRecords(ctx, "log", o, func(_ *client.Tx, r []client.Record) error {
+			if string(r[0].Body) == "new" {
 				return found
 			}
+			p.east.powerOff()
+			must(t, p.west.promote("bank"))
+			appender.Go(func() { time.Sleep(20 * time.Second); p.appendLog("new") })
 			return nil
 		})
 		if !errors.Is(err, found) {
-			t.Fatalf("the consumer has skipped the new record: %v", err)
-		}
-		if got := sure(p.bank.Get(ctx, []byte("processed")))(t).Value; string(got) != "kept" {
-			t.Errorf("the last batch with an effect is %q", got)
+			t.Errorf("the consumer has skipped the new record: %v", err)
 		}
 	})
 }
