@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -107,6 +108,7 @@ func TestPairLeavesAPrimaryThatIsCutOff(t *testing.T) {
 	})
 }
 
+// West has neither the cursor nor the stream when the batch commits, so only the generation shows that the batch is lost.
 func TestPairRefusesABatchThatIsProcessedAcrossAPromotion(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		p := newPaired(t, 1)
@@ -115,6 +117,8 @@ func TestPairRefusesABatchThatIsProcessedAcrossAPromotion(t *testing.T) {
 		p.cut()
 		p.appendLog("lost")
 		o := client.ConsumeOptions{Cursor: []byte("cursor"), InitialState: true}
+		var appender sync.WaitGroup
+		defer appender.Wait()
 		found := errors.New("found")
 		err := p.bank.ConsumeRecords(ctx, "log", o, func(_ *client.Tx, r []client.Record) error {
 			if string(r[0].Body) == "new" {
@@ -122,7 +126,7 @@ func TestPairRefusesABatchThatIsProcessedAcrossAPromotion(t *testing.T) {
 			}
 			p.east.powerOff()
 			must(t, p.west.promote("bank"))
-			p.appendLog("new")
+			appender.Go(func() { time.Sleep(20 * time.Second); p.appendLog("new") })
 			return nil
 		})
 		if !errors.Is(err, found) {

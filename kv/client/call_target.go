@@ -54,6 +54,7 @@ func (c *Client) awaitTarget(ctx context.Context, op call, state *callState) (to
 			to.leave(verdict{retry: true})
 			return to, nil, gateErr
 		}
+		to.turn.large = state.requestBytes > largeRequestBytes
 		if !waited || c.follower != nil { // any replica serves a follower read
 			return to, nil, nil
 		}
@@ -90,6 +91,7 @@ func (c *Client) noteFailure(op call, to target, sent bool, v verdict, state *ca
 	}
 	if v.shed {
 		l.answered(l.trafficOf(op))
+		l.trafficOf(op).lastShed.setNow()
 	}
 	if v.otherSite && !v.reroute { // no other endpoint has served the call either
 		l.suspect(nil)
