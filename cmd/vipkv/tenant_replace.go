@@ -114,7 +114,8 @@ func (a *app) warnOfRedactions(req *vipkvpb.ReplaceTenantRequest, search *vipkvp
 			"are readable again.", req.Name, req.By))
 	} else if search.CompleteFrom != 0 {
 		a.note(fmt.Sprintf("warning: the history of %s began at %s. A record that was redacted before that, but after %s was "+
-			"copied, is readable again if it has also been truncated or its stream deleted.",
+			"copied, is readable again if it has also been truncated or its stream deleted. Users who were erased then may "+
+			"keep their newer data; erase them again, unless they have signed up again.",
 			req.Name, restore.TimeText(search.CompleteFrom), req.By))
 	}
 }

@@ -91,6 +91,9 @@ func (e Eras) Translate(rows []*vipkvpb.Change, source Eras) []*vipkvpb.Change {
 // Backdate corrects the records that another copy has changed before it replaced a tenant. The replacement may have repeated an
 // erasure then, whose user had come back long before. Such a record gets the latest time that certainly precedes the erasure,
 // provided that the tenant with the eras e still has its sender. source and successions are those of the other copy.
+//
+// A promoted tenant repeats its former primary's erasures at any later time. So a record from before a branch proves no erasure
+// after that branch.
 func (e Eras) Backdate(rows []*vipkvpb.Change, source Eras, successions []*vipkvpb.Succession) {
 	for _, row := range rows {
 		rec := row.Record
@@ -98,15 +101,29 @@ func (e Eras) Backdate(rows []*vipkvpb.Change, source Eras, successions []*vipkv
 		if writer == nil || rec.GetState() != vipkvpb.RecordState_RECORD_REDACTED {
 			continue
 		}
+		rec.AppendedVersion = cmp.Or(rec.AppendedVersion, rec.Version)
 		next := slices.IndexFunc(successions, func(s *vipkvpb.Succession) bool {
 			return s.At >= rec.Version && (s.SuccessorDomain == writer.Domain || s.PredecessorDomain == writer.Domain)
 		})
 		if next >= 0 && successions[next].SuccessorDomain == writer.Domain {
-			rec.AppendedVersion = cmp.Or(rec.AppendedVersion, rec.Version)
 			rec.Version = min(rec.Version, max(rec.AppendedVersion, e.inheritedUntil(successions[:next+1])))
 		}
+		rec.Version = min(rec.Version, e.nextBranch(rec.AppendedVersion), source.nextBranch(rec.AppendedVersion))
 	}
 }
+
+// nextBranch returns the time of the first promotion or recovery after an append, or math.MaxUint64.
+func (e Eras) nextBranch(appended uint64) uint64 {
+	for _, era := range e {
+		if era.Branch != 0 && era.After >= appended {
+			return era.After
+		}
+	}
+	return math.MaxUint64
+}
+
+// BranchedBefore reports whether a promotion or a recovery precedes a timestamp.
+func (e Eras) BranchedBefore(ts uint64) bool { return e.nextBranch(0) < ts }
 
 // inheritedUntil returns the time up to which the tenant has the writes that predecessors made while they served. The unknown
 // writer before the first era counts as one of them.

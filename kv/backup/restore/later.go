@@ -219,6 +219,14 @@ func (f *future) translated(later pages, restored, other *internalpb.TenantRecor
 	}
 }
 
+// warnOfSparedUsers says what tenant.Eras.Backdate may leave of a user whose erasure only records show.
+func (s *Source) warnOfSparedUsers(later []laterPart, own *internalpb.TenantRecord) {
+	if haveGap(later) && tenant.ErasOf(own).BranchedBefore(s.Origin.At) {
+		s.warnf("the later backups of tenant %s have a gap. Users who were erased in it may keep what they have written since "+
+			"the tenant's promotion or recovery; erase them again, unless they have signed up again", s.Origin.Tenant)
+	}
+}
+
 // haveGap reports whether one of the parts begins a chain, and no other has the changes up to it.
 func haveGap(parts []laterPart) bool {
 	return slices.ContainsFunc(parts, func(full laterPart) bool {

@@ -122,6 +122,9 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 	}
 	r.warnOfMissingFull(needed, at)
 	later := future.toSearch(last, b.SkipLaterRuns)
+	if s.conversations {
+		s.warnOfSparedUsers(later, after.Record)
+	}
 	for _, part := range later {
 		s.Frames += uint64(part.FrameCount(frame.Records, frame.Members))
 	}
