@@ -307,6 +307,8 @@ type noFences struct{}
 func (noFences) Learn(context.Context) error { return nil }
 func (noFences) Fenced(proto.TenantID) bool  { return false }
 
+func (noFences) PrimarySince(proto.TenantID) proto.Timestamp { return 0 }
+
 func TestJournalWaitsForAllPartsOfAGroup(t *testing.T) {
 	withColdKeys(t, func(t *testing.T, b *coldBench) {
 		b.inOneGroup("a", "cold", "cold-late", "b")

@@ -29,6 +29,9 @@ type Fences interface {
 	Learn(ctx context.Context) error
 	// Fenced does not block.
 	Fenced(proto.TenantID) bool
+	// PrimarySince returns when the tenant last became the primary here, or 0. That lies above all timestamps in the rows
+	// that came from the other cluster. It is as current as Config.Pairing, and does not block.
+	PrimarySince(proto.TenantID) proto.Timestamp
 }
 
 // reignsMax bounds learnedReigns. When it is full, it is emptied, and each range calls Fences.Learn once more.

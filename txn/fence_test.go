@@ -29,6 +29,8 @@ func (f *fences) Learn(context.Context) error {
 
 func (f *fences) Fenced(t proto.TenantID) bool { return f.known && t == tenant }
 
+func (f *fences) PrimarySince(proto.TenantID) proto.Timestamp { return 0 }
+
 // hookedOracle calls before ahead of each timestamp.
 type hookedOracle struct {
 	txn.Oracle

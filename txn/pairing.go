@@ -68,6 +68,9 @@ func (c *command) checkPairing() error {
 		if c.patches() {
 			return errNoStandby()
 		}
+		if c.beganBeforeSwitch() {
+			return rpcerr.NotPrimary(0)
+		}
 		return nil
 	}
 	closing, _ := c.Message.(*internalpb.CloseTimestampRequest)
@@ -75,6 +78,22 @@ func (c *command) checkPairing() error {
 		return nil
 	}
 	return rpcerr.NotPrimary(0)
+}
+
+// beganBeforeSwitch reports whether the command comes from the coordinator of a transaction whose id is from before the tenant
+// became the primary. The other cluster's oracle may have given out the same id. The coordinator would then take the copied
+// intents and mark for its own, even in an abort. Recovery may settle such a transaction, because it has the id from an intent.
+func (c *command) beganBeforeSwitch() bool {
+	var start uint64
+	switch r := c.Message.(type) {
+	case *internalpb.PrewriteRequest:
+		start = r.Start
+	case *internalpb.SettleRequest:
+		if r.Bytes != 0 { // recovery does not know the size
+			start = r.Start
+		}
+	}
+	return start != 0 && c.e.mayBePaired(c.Tenant) && proto.Timestamp(start) < c.e.cfg.Fences.PrimarySince(c.Tenant)
 }
 
 // readsStandby reports whether the command reads a standby for a clone. Such a tenant has the versions that its primary keeps,

@@ -25,6 +25,14 @@ func (f *Fences) Pairing(t proto.TenantID) proto.Pairing {
 	return proto.Pairing{Standby: p.GetRole() == standby, Journal: JournalOf(p), Erasing: p.GetErasing()}
 }
 
+// PrimarySince implements txn.Fences. It outlasts the pairing, as the copied rows do.
+func (f *Fences) PrimarySince(t proto.TenantID) proto.Timestamp {
+	if p := f.Pair(t); p.GetRole() != superseded {
+		return proto.Timestamp(p.GetSince())
+	}
+	return 0
+}
+
 // IsPaired reports whether a tenant has a role in a pairing, with or without a journal. It does not block.
 func (f *Fences) IsPaired(t proto.TenantID) bool { return f.Pair(t).GetRole() != unpaired }
 

@@ -63,7 +63,7 @@ type world struct {
 
 func newWorld(t *testing.T) *world { return newWorldAt(t, version.First) }
 
-func newWorldAt(t *testing.T, v version.Version) *world {
+func newWorldAt(t *testing.T, v version.Version, adjust ...func(*txn.Config)) *world {
 	w := &world{t: t, engine: txntest.NewEngine(nil)}
 	w.split("b")
 	w.split("c")
@@ -79,6 +79,9 @@ func newWorldAt(t *testing.T, v version.Version) *world {
 	cfg.Push = func(ctx context.Context, id proto.TenantID, met *mvcc.LockedError, at proto.Timestamp) bool {
 		time.Sleep(w.pushDelay)
 		return w.whole.Push(ctx, id, met, at)
+	}
+	for _, f := range adjust {
+		f(&cfg)
 	}
 	w.exec = txn.NewExecutor(cfg)
 	return w

@@ -86,6 +86,7 @@
 //	C8. An intent on a head holds back the watches of its whole range, so that of a SetMembers depends on no other range.
 //	    It is the primary key, it is written last, and the transaction takes two rounds unless it lies in one range. For
 //	    C7, the first mutation has its intent when the head checks the conditions, or else the head has an abort mark.
+//	C9. A start timestamp from before the tenant became the primary may equal a copied one, so ranges accept it only from recovery.
 //
 // Step 4, heartbeats and Recover run on background goroutines, which Drain waits for. Coordinator.mu guards the set of
 // running recoveries, the finished transactions and the counts of background work. Each transaction has a mutex for its

@@ -21,7 +21,7 @@ type settler struct {
 	tenant   proto.TenantID
 	start    proto.Timestamp // start timestamp, which identifies the transaction
 	primary  []byte          // primary key, without the tenant prefix (keys.Routing)
-	bytes    int             // approximate size of all keys and values; 0: unknown
+	bytes    int             // approximate size of all keys and values; 0 exactly in recovery, which ranges rely on (C9)
 	progress *progress       // nil, except in the coordinator of a large transaction
 }
 

@@ -226,7 +226,7 @@ func (t *transaction) abort(ctx context.Context, err error) (*vipkvpb.CommitResp
 		}
 	})
 	if refusal, switched := errors.AsType[*rpcerr.NotPrimaryError](abortErr); switched {
-		return nil, refusal // the other cluster recovers the attempt, and answers the retry
+		return nil, refusal // the primary recovers the attempt, and answers the retry
 	}
 	if abortErr != nil {
 		return nil, rpcerr.Ambiguous("a part of the transaction got no answer")

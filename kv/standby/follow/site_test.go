@@ -97,6 +97,8 @@ func (s *site) now() proto.Timestamp { return get(s.Timestamps(context.Backgroun
 
 func (s *site) Fenced(proto.TenantID) bool { return false }
 
+func (s *site) PrimarySince(proto.TenantID) proto.Timestamp { return 0 }
+
 func (s *site) Learn(context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
