@@ -60,8 +60,8 @@ bubble: ## real nodes in virtual time, with the race detector: power losses, net
 pairs: ## its tests of paired clusters, without the race detector
 	$(TEST) ./chaos/bubble -short -run '^TestPair' -count=1 -timeout=60m
 
-contention: ## its test of contended keys, which is too slow for the race detector
-	$(TEST) ./chaos/bubble -run '^TestContended' -count=1 -timeout=3h
+contention: ## its tests of contended keys and of batch jobs, which are too slow for the race detector
+	$(TEST) ./chaos/bubble -run '^Test(Contended|BatchJobs)' -count=1 -timeout=3h
 
 bubble-day: ## an idle cluster for a day of virtual time
 	VIPKV_BUBBLE_IDLE=24h go test ./chaos/bubble -run TestIdle -count=1 -v -timeout=30m
