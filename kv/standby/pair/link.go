@@ -2,7 +2,6 @@ package pair
 
 import (
 	"context"
-	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -59,7 +58,7 @@ func (l linkServer) Records(ctx context.Context, req *internalpb.PairList) (*int
 	for _, theirs := range req.Pairs {
 		tenants = append(tenants, &internalpb.JournalTenant{Id: theirs.PeerTenant})
 	}
-	pairs, err := l.permit(ctx, tenants...)
+	pairs, err := l.permit(ctx, isCopied, tenants...)
 	if err != nil {
 		return nil, err
 	}
@@ -69,14 +68,17 @@ func (l linkServer) Records(ctx context.Context, req *internalpb.PairList) (*int
 	return l.s.readRecords(ctx, pairs)
 }
 
-// permit returns the records of some tenants, and fails unless the peer may read all of them (I5).
-func (l linkServer) permit(ctx context.Context, tenants ...*internalpb.JournalTenant) (pairs []*record, _ error) {
+// isCopied reports whether the peer may read a tenant. The last trim of a switch finds a standby.
+func isCopied(p *record) bool { return isSource(p) || follows(p) }
+
+// permit returns the stored records of some tenants, and fails unless all of them are allowed (I5).
+func (l linkServer) permit(ctx context.Context, allowed func(*record) bool, tenants ...*internalpb.JournalTenant) (pairs []*record, _ error) {
 	if err := l.s.cfg.Fences.Learn(ctx); err != nil {
 		return nil, err
 	}
 	for _, t := range tenants {
 		p := l.s.cfg.Fences.Pair(proto.TenantID(t.GetId()))
-		if pairs = append(pairs, p); !isSource(p) && !follows(p) { // the last trim of a switch finds a standby
+		if pairs = append(pairs, p); !allowed(p) {
 			return nil, status.Errorf(codes.PermissionDenied, "tenant %d is not being copied between the clusters", t.GetId())
 		}
 	}
@@ -86,17 +88,18 @@ func (l linkServer) permit(ctx context.Context, tenants ...*internalpb.JournalTe
 func (s *Service) feed() journal.Feed { return journal.Feed{Journal: s.cfg.Journal, KV: s.cfg.KV} }
 
 func (l linkServer) Begin(ctx context.Context, req *internalpb.JournalBeginRequest) (*internalpb.JournalBeginResponse, error) {
-	if _, err := l.permit(ctx, req.Tenant); err != nil {
+	if _, err := l.permit(ctx, isCopied, req.Tenant); err != nil {
 		return nil, err
 	}
 	return l.s.feed().Begin(ctx, req)
 }
 
 func (l linkServer) Round(ctx context.Context, req *internalpb.JournalRoundRequest) (*internalpb.LinkRound, error) {
-	read := slices.DeleteFunc(slices.Clone(req.Tenants), func(t *internalpb.JournalTenant) bool {
-		return req.To == journal.CheckOnly && l.s.cfg.Fences.IsPaired(proto.TenantID(t.GetId())) // a stale standby may check its position
-	})
-	if _, err := l.permit(ctx, read...); err != nil {
+	allowed := isCopied
+	if req.To == journal.CheckOnly {
+		allowed = isPaired // a stale standby may check its position
+	}
+	if _, err := l.permit(ctx, allowed, req.Tenants...); err != nil {
 		return nil, err
 	}
 	round, err := l.s.feed().Round(ctx, req)
@@ -108,14 +111,14 @@ func (l linkServer) Round(ctx context.Context, req *internalpb.JournalRoundReque
 }
 
 func (l linkServer) Rows(ctx context.Context, req *internalpb.JournalRowsRequest) (*internalpb.JournalRowsResponse, error) {
-	if _, err := l.permit(ctx, req.Tenant); err != nil {
+	if _, err := l.permit(ctx, isCopied, req.Tenant); err != nil {
 		return nil, err
 	}
 	return l.s.feed().Rows(ctx, req)
 }
 
 func (l linkServer) Trim(ctx context.Context, req *internalpb.JournalTrimRequest) (*internalpb.JournalTrimResponse, error) {
-	if _, err := l.permit(ctx, req.Tenants...); err != nil {
+	if _, err := l.permit(ctx, isCopied, req.Tenants...); err != nil {
 		return nil, err
 	}
 	return l.s.feed().Trim(ctx, req)

@@ -8,8 +8,11 @@ import (
 	"google.golang.org/grpc"
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/kv/standby/journal"
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/kv/tenant/tenanttest"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
@@ -44,5 +47,20 @@ func TestRowsWaitForRefusedRecords(t *testing.T) {
 		if len(round.Failures) != step.held || len(round.Entries) != 2-step.held || round.Entries[0].Tenant != 8 {
 			t.Errorf("round %d is %v", i, round)
 		}
+	}
+}
+
+// A node that has neither led nor served a tenant has not yet read its record.
+func TestAnyNodeChecksThePositionOfAStaleStandby(t *testing.T) {
+	ctx, kv, keyfile := t.Context(), tenanttest.New(), must(encryption.NewKeyfile())
+	registry := must(tenant.NewRegistry(tenant.RegistryConfig{KV: kv, Service: keyfile, RootKey: keyfile.Active(), Pepper: keyfile.Pepper(),
+		ClusterVersion: version.Fixed(version.Newest), Fingerprint: func(context.Context) (string, error) { return "", nil }}))
+	bank := must(gproto.Marshal(&record{Tenant: 1, Domain: 5, Role: primary, Step: stale, Generation: 1, Journal: 3}))
+	err := kv.Commit(ctx, nil, []tenant.Mutation{{Key: "tenant/pair/0000000001", Value: bank}, {Key: "tenant/fences", Value: []byte{1}}})
+	fences := tenant.NewFences(func() tenant.SystemKV { return kv })
+	l := New(Config{KV: must(kv, err), Registry: registry, Fences: fences, Journal: journal.New(journal.Config{Fences: fences})}).Link()
+	got, err := l.Round(ctx, &internalpb.JournalRoundRequest{To: journal.CheckOnly, Tenants: []*internalpb.JournalTenant{{Id: 1, Journal: 3}}})
+	if failures := got.GetRound().GetFailures(); len(failures) != 1 || !failures[0].Gone {
+		t.Errorf("the answer is %v, %v, but the journal is gone", got, err)
 	}
 }
