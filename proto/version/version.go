@@ -45,6 +45,7 @@ const (
 	Turns                             // locks that give a long transaction its turn
 	Expiry                            // retention by range alone, and ranges that record whether a stream has its own
 	Resumption                        // full backups, key rotations and first copies that continue after an interruption
+	Scale                             // changes that go only to the nodes with members, and a Rest that carries the commit index
 	end
 )
 
