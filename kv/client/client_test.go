@@ -366,6 +366,33 @@ func TestRoutesAreLearnedAgain(t *testing.T) {
 	}
 }
 
+// The client's first endpoint has lost its leaders because it is slow, and answers no Locate within the time of a refresh.
+func TestClientLeavesASlowFormerLeader(t *testing.T) {
+	var passed atomic.Int64
+	world := &client.World{
+		Wait: wait.Real{}, Clock: time.Now, Draw: func(int64) int64 { return 0 },
+		Now: func() time.Time { return time.Now().Add(time.Duration(passed.Load())) },
+	}
+	cluster := clienttest.Start(t, 2)
+	cl := open(t, cluster, client.Options{World: world, AttemptTimeout: 2 * time.Minute})
+	cluster.Before(func(ctx context.Context, c clienttest.Call) error {
+		if deadline, _ := ctx.Deadline(); c.Method == "Locate" && c.Node == 0 && time.Until(deadline) < time.Minute {
+			return status.Error(codes.DeadlineExceeded, "too slow")
+		}
+		return nil
+	})
+	for _, leader := range []int{0, 1, 1} {
+		cluster.Lead(leader, true)
+		passed.Add(int64(time.Minute))
+		if _, err := cl.Put(t.Context(), []byte("k"), nil, client.PutOptions{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if calls := cluster.Calls("Put"); calls[len(calls)-1].Node != 1 {
+		t.Errorf("the puts still go to the former leader: %v", calls)
+	}
+}
+
 func TestStaleEpochBringsTheNewRoutes(t *testing.T) {
 	cluster := clienttest.Start(t, 2)
 	cl := open(t, cluster, client.Options{})
