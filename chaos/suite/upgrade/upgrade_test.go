@@ -41,7 +41,8 @@ type scenario struct {
 	run *live.Session
 
 	operator, oldOperator, oldUser cli
-	visits                         int // calls of useOldCommands
+	visits                         int   // calls of useOldCommands
+	annotationsFrom                int64 // the time of the load from which reactions must be served
 }
 
 // Three nodes of a release become this build, one at a time. Node 2 goes back once. The placement driver runs
@@ -81,6 +82,9 @@ func TestRollingUpgrade(t *testing.T) {
 		s.refuseAnnotations(released)
 	}
 	s.operator.expect(0, "", "upgrade", "finish", "--yes")
+	if released < version.Annotations {
+		s.annotationsFrom = s.run.Now()
+	}
 	s.operator.expect(0, "", "config", "set", "lost-after", "2m")
 	s.operator.expect(0, `"step":"none"`, "--json", "upgrade", "status")
 	s.work()
@@ -224,7 +228,7 @@ func (s *scenario) refuseOldBinary(n int) {
 }
 
 // judge runs all checkers, and requires that the cluster has answered every operation. An operation may be refused only
-// because of what other clients have written.
+// because of what other clients have written. Reactions wait for the end of an upgrade from a release that lacks them.
 //
 // If the SDK had to repeat a write whose key must not exist, and the key exists, it reports an unknown outcome (see
 // rpcerr.ProvesNoEffect). That is such a refusal too; the audit finds out whether the write took effect. The same holds for a repeated
@@ -236,8 +240,10 @@ func (s *scenario) judge() {
 	conflict := regexp.MustCompile(`condition \d+ failed|other clients changed|a balance would fall below zero`)
 	recordGone := regexp.MustCompile(`^(edit|recall|annotate): .*(the records were truncated|the record was redacted)`)
 	repeatedByStranger := regexp.MustCompile(`an attempt got no answer.*: the user is not a member of the conversation$`)
+	tooEarly := regexp.MustCompile(`^annotate: .*(code = Unimplemented|vipkv upgrade finish)`) // an old node, or the closed gate
 	for _, op := range ops {
-		if recordGone.MatchString(op.Err) || repeatedByStranger.MatchString(op.Err) {
+		if recordGone.MatchString(op.Err) || repeatedByStranger.MatchString(op.Err) ||
+			op.Invoke < s.annotationsFrom && tooEarly.MatchString(op.Err) {
 			continue
 		}
 		if op.Type != history.OK && !conflict.MatchString(op.Err) {
