@@ -45,6 +45,8 @@ type Options struct {
 	UntrackedDisks bool
 	// TinyCaches gives the leaders room for only a few heads, members and keys.
 	TinyCaches bool
+	// Workers is the number of workers of each node's store. By default, it follows from this machine's CPUs.
+	Workers int
 	// WrapFS, when set, wraps a node's file system at each start of the node.
 	WrapFS func(n int, fs engine.FS) engine.FS
 	// Log receives the nodes' logs. Default: none.
@@ -205,7 +207,7 @@ func (c *Cluster) config(n int) node.Config {
 		Tunables:   node.DefaultTunables(), Identity: string(m.dirs.Identity),
 		WallMs: func() int64 { return time.Now().UnixMilli() + m.skewMs.Load() },
 	}
-	cfg.CacheBytes = 8 << 20
+	cfg.CacheBytes, cfg.Workers = 8<<20, c.opts.Workers
 	if c.opts.TinyCaches {
 		cfg.LeaderCacheBytes = 8 << 10
 	}

@@ -76,6 +76,9 @@ type Config struct {
 	// LeaderCacheBytes, if set, replaces cache-bytes as the size of which the leaders' caches get their shares. Tests make
 	// it so small that these caches evict all the time.
 	LeaderCacheBytes int64
+	// Workers, if set, replaces the number of the store's workers, which otherwise follows from the CPUs. Tests set it to
+	// run the store of a larger or a smaller machine.
+	Workers int
 	// Ready, if set, is called when the node begins to serve.
 	Ready func(Addresses)
 	Tunables
