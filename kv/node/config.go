@@ -60,6 +60,9 @@ type Config struct {
 	Logger *slog.Logger
 	// FS is the store's file system. Default: the operating system's.
 	FS engine.FS
+	// WrapEngine, if set, wraps the engine that the store's replicas use. Benchmarks in virtual time delay the log's syncs
+	// with it: a delay in FS would never end while a goroutine waits for one of Pebble's mutexes.
+	WrapEngine func(engine.Engine) engine.Engine
 	// Net is the network for connections between nodes and for all listeners. Default: the operating system's TCP.
 	Net Network
 	// WallMs is the wall clock in milliseconds since 1970. Default: the operating system's.
