@@ -146,6 +146,7 @@ func (c *conn) Write(b []byte) (sent int, err error) {
 		if k := min(len(b), windowBytes-c.out.size); k > 0 {
 			data := append([]byte(nil), b[:k]...)
 			c.out.addLocked(segment{data: data, at: c.arrivalLocked(k)})
+			c.countLocked(k)
 			b, sent = b[k:], sent+k
 			continue
 		}

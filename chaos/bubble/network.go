@@ -51,6 +51,8 @@ type link struct {
 
 	blocked bool // see Firewall
 	rate    int  // see Narrow
+
+	sent Traffic
 }
 
 // NewNetwork returns a network without hosts. seed determines its delays.

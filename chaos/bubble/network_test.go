@@ -45,6 +45,19 @@ func hear(c net.Conn) (string, error) {
 	return string(buf[:n]), err
 }
 
+func TestNetworkCountsEachDirection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, a, b := pair(t)
+		say(t, a, "one")
+		say(t, a, "three")
+		say(t, b, "no")
+		there, back := n.Sent("127.0.0.1", "127.0.0.2", "127.0.0.3"), n.Sent("127.0.0.2", "127.0.0.1")
+		if there != (Traffic{Packets: 2, Bytes: 8}) || back != (Traffic{Packets: 1, Bytes: 2}) {
+			t.Errorf("counted %+v, and %+v back", there, back)
+		}
+	})
+}
+
 func TestNetworkDelivers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, a, b := pair(t)
