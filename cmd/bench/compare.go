@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,9 +14,6 @@ import (
 // compare measures a cell on both systems, in alternating windows.
 func (b *bench) compare(ctx context.Context, c cell) (result, error) {
 	r := result{Cell: c.String(), cell: c}
-	if b.vipkv.callers != 0 {
-		r.Cell = c.name
-	}
 	if c.name == spread && !b.isSpread {
 		// split passes positions from 0 to defaultKeys. Scale them to account numbers.
 		account := func(i int) string { return accountName(i * accounts / defaultKeys) }
@@ -34,7 +30,7 @@ func (b *bench) compare(ctx context.Context, c cell) (result, error) {
 	b.baseline.nextSeed = b.vipkv.nextSeed
 	for _, s := range measure.Alternate(b.windows, b.vipkv, b.baseline) {
 		m := meter{servers: s.pids, all: slices.Concat(b.vipkv.pids, b.baseline.pids), dir: filepath.Dir(s.data[0])}
-		f, err := cell{c.workload, cmp.Or(s.callers, c.callers)}.measure(ctx, s, m, b.window)
+		f, err := c.measure(ctx, s, m, b.window)
 		if err != nil {
 			return r, err
 		}

@@ -32,7 +32,7 @@ const (
 // readReport reads the report of a block of the performance page. headline is the block of the same name in the README.
 func readReport(file, name string) (block measure.Report, headline string, _ error) {
 	sides, isPair := map[string][2]string{
-		"plain": {"VIPKV", "etcd"}, "ranges": {"64 ranges", "one range"}, "scale": {"six nodes", "three nodes"}, "conversations": {},
+		"plain": {"VIPKV", "etcd"}, "ranges": {"64 ranges", "one range"}, "conversations": {},
 	}[name]
 	var chat chatReport
 	var pairs report

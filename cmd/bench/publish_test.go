@@ -11,9 +11,9 @@ import (
 )
 
 type results struct {
-	chat                                chatReport
-	plain, ranges, scale, conversations report
-	suite                               measure.Report
+	chat                         chatReport
+	plain, ranges, conversations report
+	suite                        measure.Report
 }
 
 // writeResults writes the reports of a run, after change has edited them.
@@ -23,7 +23,7 @@ func writeResults(t *testing.T, change func(*results)) (dir string) {
 			VIPKV: []figures{{completed: 1, rate: 12345, p99: 7}}, Peer: []figures{{completed: 1, rate: 4115, p99: 21}}}}}
 	}
 	r := &results{chat: chatReport{Commit: "0123abcd", WindowSeconds: 20}, suite: measure.Report{Commit: "0123abcd", Text: "figures\n"},
-		plain: pair("put, 64"), ranges: pair("put, 64"), scale: pair("put"), conversations: pair("send against append")}
+		plain: pair("put, 64"), ranges: pair("put, 64"), conversations: pair("send against append")}
 	for i, name := range []string{chatSubject, chatFewRanges, chatBase, chatPostgresLive, chatPostgresClustered} {
 		s := &chatResult{System: name, Cells: map[string][]figures{}}
 		for _, c := range chatCells() {
@@ -35,8 +35,8 @@ func writeResults(t *testing.T, change func(*results)) (dir string) {
 	}
 	change(r)
 	dir = t.TempDir()
-	for name, report := range map[string]any{"chat": r.chat, "plain": r.plain, "ranges": r.ranges, "scale": r.scale, "conversations": r.conversations,
-		"overload": r.suite, "crowd": r.suite, "neighbour": r.suite, "standby": r.suite, "history": r.suite, "operations": r.suite} {
+	for name, report := range map[string]any{"chat": r.chat, "plain": r.plain, "ranges": r.ranges, "conversations": r.conversations,
+		"scale": r.suite, "overload": r.suite, "crowd": r.suite, "neighbour": r.suite, "standby": r.suite, "history": r.suite, "operations": r.suite} {
 		if err := writeJSON(filepath.Join(dir, name+".json"), report); err != nil {
 			t.Fatal(err)
 		}
@@ -102,7 +102,7 @@ func TestPublishRefusesDoubtfulResults(t *testing.T) {
 	for want, change := range map[string]func(*results){
 		"names no commit":       func(r *results) { r.chat.Commit = "" },
 		"is of the commit":      func(r *results) { r.suite.Commit = "89abcdef" },
-		"scale.json: its rates": func(r *results) { r.scale.Seconds = 45 },
+		"plain.json: its rates": func(r *results) { r.plain.Seconds = 45 },
 		"chat.json: its rates":  func(r *results) { r.chat.WindowSeconds = 3 },
 		"lacks results of":      func(r *results) { delete(r.chat.Systems[1].Cells, "send") },
 		"failed operations":     func(r *results) { r.plain.Cells[0].Peer[0][failures] = 1 },

@@ -37,8 +37,6 @@ func (o *options) checkSingle(given []string) error {
 		if workloads = append(workloads, "get"); !slices.Contains(given, "keys") {
 			o.keys = manyKeys
 		}
-	case "scale":
-		workloads = append(workloads, "get")
 	case "idle":
 		window = idleFor
 	case "conversations":
@@ -48,7 +46,7 @@ func (o *options) checkSingle(given []string) error {
 			return fmt.Errorf("-users must be a positive multiple of %d", usersPerBlock)
 		}
 	default:
-		return errors.New("-single must be ranges, keys, scale, idle, conversations or online")
+		return errors.New("-single must be ranges, keys, idle, conversations or online")
 	}
 	if !slices.Contains(given, "window") {
 		o.window = window
@@ -67,8 +65,6 @@ func (b *bench) measureSingle(ctx context.Context, dir string, r *report) error 
 	switch b.single {
 	case "idle":
 		return b.measureIdle(ctx, dir, r)
-	case "scale":
-		return b.measureScale(ctx, dir, r)
 	case "conversations":
 		return b.measureConversations(ctx, dir, r)
 	case "online":

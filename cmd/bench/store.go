@@ -53,7 +53,6 @@ type cluster struct {
 	pids       []int
 	forks      bool // the nodes do their work in child processes
 	keys       int  // the number of keys that fill has written
-	callers    int  // if not 0, each cell has this number of callers on this cluster
 	// open returns a new client with credentials, if the system uses any.
 	open func(context.Context) (store, error)
 	// openAt returns a client that sends all calls to the node at addr. Only VIPKV and etcd have it.

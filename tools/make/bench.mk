@@ -37,11 +37,10 @@ bench/http: build build-bench ## gets and puts over HTTP against etcd's JSON gat
 
 bench/ranges: ## 64 ranges against one
 bench/keys: ## 2,000,000 keys against 20,000
-bench/scale: ## six nodes against three, as root
 bench/idle: ## the processor time and memory of idle nodes
 bench/conversations: ## sends against appends and annotations; pages and inboxes (three minutes)
 bench/online: ## delivery, sends, memory and a node's kill with 50,000 users online (six minutes)
-$(addprefix bench/,ranges keys scale idle conversations online): build bench-program
+$(addprefix bench/,ranges keys idle conversations online): build bench-program
 	bin/bench -single $(@F) $(call save,-json) $(BENCH)
 bench/growth: build bench-program ## 10,000 ranges against one, and 20,000 idle ranges (ten minutes)
 	bin/bench -ranges 10000 -only '^(put|get), 64$$' $(BENCH)
@@ -60,6 +59,8 @@ bench/neighbour: build ## a quiet tenant beside a busy one (40 minutes; BENCH="-
 	$(call bench-test,./chaos/proc,TestNeighbour) -vipkv=$(CURDIR)/bin/vipkv -windows=5 $(call save,-report) $(BENCH)
 bench/standby: build ## a standby's lag, catch-up, switch, promotion, processor time and memory (five minutes; BENCH=-rows=REGEXP)
 	$(call bench-test,./chaos/suite/twosites,TestBench) -vipkv=$(CURDIR)/bin/vipkv $(call save,-report) $(BENCH)
+bench/scale: $(if $(BENCH),,build) ## what calls cost on 3, 12 and 24 nodes, over 1,000 ranges, on 32 CPUs and between regions, in virtual time (six minutes; BENCH=-rows=REGEXP)
+	$(call bench-test,./chaos/suite/scale,TestScale) -rows=. -vipkv=$(CURDIR)/bin/vipkv $(call save,-report) $(BENCH)
 SIZE = -vipkv=$(CURDIR)/bin/vipkv -messages='$(abspath $(MESSAGES))' -keep='$(abspath $(KEEP))' $(call save,-report) $(BENCH)
 bench/history: build ## one node with 1 and 10 million messages and a small cache (six minutes, and twelve to load; MESSAGES, KEEP; BENCH="-rows=REGEXP -sizes=N,N")
 	$(call bench-test,./chaos/suite/size,TestHistory) $(SIZE)

@@ -12,7 +12,7 @@ RACE = $(filter-out ./kv/node ./kv/backup/% ./kv/operate/%,$(filter ./kv/%,$(TES
 	./placement ./placement/tso ./encryption ./proto/authz ./proto/dial ./proto/pipe ./chaos/workload/load
 # These have a target of their own.
 APART := ./cmd/internal/tidy ./cmd/internal/gate ./proto/fault $(addprefix ./chaos/,proc bubble live mutants host/% \
-	$(addprefix suite/,upgrade balancer chat console curl custody monitoring overload scrub size twosites))
+	$(addprefix suite/,upgrade balancer chat console curl custody monitoring overload scale scrub size twosites))
 # With -short, these skip all their tests.
 ONLY_LONG := ./chaos/suite/backups ./chaos/suite/streams
 # make test leaves these to CI, for their CPU time.
@@ -66,6 +66,9 @@ no-faults: build ## check that the release binary has no code that injects fault
 costs: ## compare what each operation costs (round trips, log entries, syncs, messages, rows, seeks, allocations) with the allowed figures (WRITE=1 sets them)
 	$(if $(WRITE),VIPKV_WRITE_COSTS=1) go test ./chaos/bubble -run TestCosts -count=1 -v -timeout=60m
 
+scale-small: ## the benchmark scale with few nodes and little load, for its checks
+	$(TEST) ./chaos/suite/scale -count=1 -v -timeout=20m -rows=. -small
+
 way: ## print the files and functions that a Put executes
 	./tools/way.sh
 
@@ -88,5 +91,5 @@ test-deploy: ## run the image, Compose, the chart and the manifests in real cont
 lint-chart: ## lint and render the Helm chart (needs helm)
 	go test -tags deploy ./cmd/internal/deploy -run '^TestRender' -count=1
 
-.PHONY: harness guides test-bench random-steps test-integration unit long race race-heavy nullcipher no-faults costs way fuzz-short lint-web \
+.PHONY: harness guides test-bench random-steps test-integration unit long race race-heavy nullcipher no-faults costs scale-small way fuzz-short lint-web \
 	proto-check test-deploy lint-chart

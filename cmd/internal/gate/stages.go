@@ -55,6 +55,7 @@ func stages() []stage {
 		{tier: release, command: "sim", beside: true},
 		{tier: release, command: "random-steps", beside: true},
 		{tier: release, command: "contention", beside: true},
+		{tier: release, command: "scale-small", beside: true},
 		{tier: release, command: "long", needs: "jq curl openssl", reads: documents},
 		{tier: release, command: "race-heavy", needs: "gcc openssl"},
 		{tier: release, command: "bubble", needs: "gcc"},

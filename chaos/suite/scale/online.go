@@ -1,0 +1,80 @@
+package scale
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/vipkv/vipkv/chaos/observe"
+	"github.com/vipkv/vipkv/kv/client"
+)
+
+// online is the users who follow their inboxes.
+type online struct {
+	ledger
+	gateways []*client.Client // one for each node
+	users    errgroup.Group   // their goroutines, which cancel ends
+	cancel   context.CancelFunc
+}
+
+// GoOnline gives each node a gateway, and lets each user follow the inbox through one of them. From then on, Measure
+// checks the delivery of each Send.
+func (c *Cluster) GoOnline(ctx context.Context) error {
+	o := &online{}
+	ctx, o.cancel = context.WithCancel(ctx)
+	c.online = o
+	options := c.nodes.ClientOptions()
+	options.Credential = c.secret
+	for _, endpoint := range options.Endpoints {
+		options.Endpoints = []string{endpoint}
+		gateway, err := client.Open(ctx, options)
+		if err != nil {
+			return err
+		}
+		o.gateways = append(o.gateways, gateway)
+	}
+	var live atomic.Int64
+	for i := range c.users() {
+		gateway := o.gateways[i/roomMembers%len(o.gateways)]
+		o.users.Go(func() error { return o.follow(ctx, gateway, user(i), sync.OnceFunc(func() { live.Add(1) })) })
+	}
+	if !observe.Poll(ctx, patience, func() bool { return live.Load() == int64(c.users()) }) {
+		return fmt.Errorf("only %d of %d users have come online", live.Load(), c.users())
+	}
+	time.Sleep(3*time.Second + time.Duration(c.cfg.Ranges)*5*time.Millisecond) // the nodes subscribe to the ranges
+	return nil
+}
+
+// follow notes what a user receives, until ctx ends.
+func (o *online) follow(ctx context.Context, gateway *client.Client, user string, onLive func()) error {
+	for u, err := range gateway.FollowInbox(ctx, user, &client.FollowState{}, client.FollowOptions{FromNow: true, OnLive: onLive}) {
+		if err != nil && ctx.Err() == nil {
+			return fmt.Errorf("follow the inbox of %s: %w", user, err)
+		}
+		for _, r := range u.Records {
+			o.receive(copyOf{user, u.Stream}, messageOf(r.Seq, r.Body), time.Now())
+		}
+	}
+	return nil
+}
+
+// await waits for the messages in flight, and then does what check does.
+func (o *online) await(ctx context.Context, from time.Time) (time.Duration, error) {
+	observe.Poll(ctx, 10*time.Second, o.complete) // check names what is missing
+	time.Sleep(100 * time.Millisecond)            // duplicates arrive
+	return o.check(from)
+}
+
+func (o *online) close() error {
+	o.cancel()
+	err := o.users.Wait()
+	for _, gateway := range o.gateways {
+		err = errors.Join(err, gateway.Close())
+	}
+	return err
+}

@@ -1,0 +1,151 @@
+package scale_test
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/vipkv/vipkv/chaos/measure"
+	"github.com/vipkv/vipkv/chaos/suite/scale"
+)
+
+// The data and the load of each node. Rates are calls a second.
+const (
+	nodeRanges, nodeKeys, nodeRooms = 8, 2000, 400
+	writeRate, getRate, inboxRate   = 2000, 10_000, 500
+	largeWriteRate                  = 20_000 // of a node with largeCPUs
+)
+
+const (
+	largeCPUs  = 32
+	regionTrip = 40 * time.Millisecond
+	// cycle is how long a busy leader gathers the entries for its slower follower. Windows of writes are multiples of it.
+	cycle = 300 * time.Millisecond
+)
+
+// row is a cluster, and what is measured on it.
+type row struct {
+	name string
+	scale.Config
+	measure func(*bench, *scale.Cluster, scale.Config)
+}
+
+// sizes returns the numbers of nodes.
+func sizes() []int {
+	if *small {
+		return []int{3, 6}
+	}
+	return []int{3, 12, 24}
+}
+
+func rows() (all []row) {
+	for _, n := range sizes() {
+		all = append(all, row{fmt.Sprint("delivery-", n), scale.Config{Nodes: n, Ranges: n * nodeRanges, Rooms: n * nodeRooms}, (*bench).delivery})
+	}
+	for _, n := range sizes() {
+		all = append(all, row{fmt.Sprint("keys-", n), scale.Config{Nodes: n, Ranges: n * nodeRanges, Keys: n * nodeKeys}, (*bench).keys})
+	}
+	ranges, workers := 1000, 2
+	if *small {
+		ranges = 100
+	}
+	return append(all,
+		row{"ranges", scale.Config{Nodes: 3, Ranges: ranges, Rooms: 4 * ranges}, (*bench).ranges},
+		row{"cores-puts", scale.Config{Nodes: 3, Ranges: 3 * nodeRanges, Keys: 30 * nodeKeys, Workers: workers}, (*bench).cores},
+		row{"cores-sends", scale.Config{Nodes: 3, Ranges: 3 * nodeRanges, Rooms: 30 * nodeRooms, Workers: workers}, (*bench).cores},
+		row{"regions-sends", scale.Config{Nodes: 3, Ranges: 1, Rooms: 4000, RoundTrip: regionTrip}, (*bench).regions},
+		row{"regions-commits", scale.Config{Nodes: 3, Ranges: 2, Keys: 20_000, RoundTrip: regionTrip}, (*bench).regions})
+}
+
+// steady returns a window in which calls begin at random times, at a rate for each node. It follows a warm-up of one unit.
+// Small clusters get more units, so that their windows have as many calls as one unit on 12 nodes.
+func steady(op measure.Op, nodes, rate int, unit time.Duration) scale.Window {
+	return scale.Window{Op: op, Length: unit * time.Duration(max(1, 12/nodes)),
+		Load: measure.Load{Rate: float64(nodes * rate), Random: true, WarmUp: unit}}
+}
+
+func (b *bench) delivery(c *scale.Cluster, cfg scale.Config) {
+	n := cfg.Nodes
+	inbox := b.measure(c, "inbox", steady(c.Inbox, n, inboxRate, 200*time.Millisecond))
+	must(b.t, c.GoOnline(b.t.Context()))
+	send := b.measure(c, "delivered send", steady(c.Send, n, writeRate, cycle))
+	if n == sizes()[0] {
+		b.sendBytes = send.Bytes
+	}
+	b.set("delivered send: bytes", n, "%.0f", send.Bytes)
+	if b.sendBytes > 0 {
+		b.set("the same against three nodes", n, "%.2f", send.Bytes/b.sendBytes)
+	}
+	b.set("its packets; pushed changes", n, "%.2f; %.1f", send.Packets, send.Pushed)
+	b.set("its time to deliver, ms", n, "%.1f", send.Delivery.Seconds()*1000)
+	b.set("its CPU time, µs", n, "%d", send.CPU.Microseconds())
+	b.set("inbox of ten conversations: packets; µs of CPU time", n, "%.1f; %d", inbox.Packets, inbox.CPU.Microseconds())
+}
+
+func (b *bench) keys(c *scale.Cluster, cfg scale.Config) {
+	n := cfg.Nodes
+	time.Sleep(time.Second) // the ranges fall asleep
+	idle := b.measure(c, "idle", scale.Window{Length: 3 * time.Second})
+	get := b.measure(c, "get", steady(c.Get, n, getRate, 40*time.Millisecond))
+	put := b.measure(c, "put", steady(c.Put, n, writeRate, cycle))
+	b.set("put: bytes; packets; µs of CPU time", n, "%.0f; %.2f; %d", put.Bytes, put.Packets, put.CPU.Microseconds())
+	b.set("the busiest node's packets against the mean, during puts", n, "%.1f", put.Busiest)
+	b.set("get: packets; µs of CPU time", n, "%.2f; %d", get.Packets, get.CPU.Microseconds())
+	b.set("an idle node's second: bytes; packets", n, "%.0f; %.0f", idle.Bytes, idle.Packets)
+}
+
+func (b *bench) ranges(c *scale.Cluster, cfg scale.Config) {
+	must(b.t, c.GoOnline(b.t.Context()))
+	w := steady(c.Send, cfg.Nodes, writeRate, cycle)
+	w.WarmUp, w.Length = 3*cycle, 6*cycle // a range sleeps again after some ticks
+	send, cpu := b.profile(c, "delivered send", w)
+	feeds := cpu.sum(func(s sample) bool { return s.runs("kv/gateway/watch.", "kv/gateway/online.", "txn/push.") })
+	if feeds == 0 {
+		b.t.Fatal("the profile has no function of the feeds")
+	}
+	b.t.Logf("samples: %.0f of the feeds, %.0f of the nodes, %.0f in all", feeds, cpu.sum(sample.ofNode), cpu.sum(func(sample) bool { return true }))
+	b.single.Addf("%d ranges: the feeds' share of the CPU time of delivered sends | %.0f %%", cfg.Ranges, 100*feeds/cpu.sum(func(sample) bool { return true }))
+	b.single.Addf("%d ranges: Raft messages for a send | %.1f", cfg.Ranges, send.RaftMessages)
+}
+
+// cores divides the nodes' CPU time by that of the raftstore's busiest job. Goroutines that the profile cannot tell apart count
+// with their mean.
+func (b *bench) cores(c *scale.Cluster, cfg scale.Config) {
+	name, op := "puts", c.Put
+	if cfg.Rooms > 0 {
+		name, op = "sends", c.Send
+	}
+	w := steady(op, cfg.Nodes, largeWriteRate, cycle)
+	w.Length = 3 * cycle
+	_, cpu := b.profile(c, name, w)
+	running, ticks := goroutines(b.t), map[string]float64{}
+	for _, s := range cpu {
+		if job := s.storeJob(); job != "" {
+			ticks[job] += s.count
+		}
+	}
+	all, busiest := cpu.sum(sample.ofNode), 0.0
+	b.t.Logf("samples: %.0f of the nodes, %.0f in all", all, cpu.sum(func(sample) bool { return true }))
+	for job, sum := range ticks {
+		each := max(1, running.sum(func(s sample) bool { return s.storeJob() == job })/float64(cfg.Nodes))
+		b.t.Logf("%s: %.0f of %.0f samples, in %.0f goroutines on each node", job, sum, all, each)
+		busiest = max(busiest, sum/each)
+	}
+	if busiest == 0 {
+		b.t.Fatal("the profile has no function of the raftstore")
+	}
+	b.single.Addf("CPUs of %d that %s can keep busy | %.0f", largeCPUs, name, min(largeCPUs, all/busiest))
+}
+
+func (b *bench) regions(c *scale.Cluster, cfg scale.Config) {
+	name, op := "commit in two ranges", c.Commit
+	if cfg.Rooms > 0 {
+		name, op = "send", c.Send
+	}
+	must(b.t, c.LeadApart(b.t.Context()))
+	var trips []any
+	for _, callers := range []int{1, 32} {
+		w := scale.Window{Op: op, Length: 5 * time.Second, Load: measure.Load{Callers: callers, WarmUp: 2 * time.Second}}
+		trips = append(trips, b.measure(c, fmt.Sprint(name, ", ", callers), w).RoundTrips)
+	}
+	b.single.Addf("round trips of %d ms for a %s: one caller; 32 callers | %.2f; %.2f", regionTrip.Milliseconds(), name, trips[0], trips[1])
+}
