@@ -315,18 +315,23 @@ func TestCosts(t *testing.T) {
 // above reports whether a figure exceeds its limit by more than the usual difference between two runs.
 func above(figure, allowed float64) bool { return figure > allowed*1.1+0.2 }
 
-func compare(t *testing.T, got map[string]cost) {
+// allowedCosts returns the figures in a file. With costsEnv, it first writes got to the file.
+func allowedCosts[T any](t *testing.T, file string, got map[string]T) (allowed map[string]T) {
 	t.Helper()
 	if os.Getenv(costsEnv) != "" {
 		text, err := json.MarshalIndent(got, "", "  ")
 		must(t, err)
-		must(t, os.WriteFile(costsFile, append(text, '\n'), 0o600))
-		return
+		must(t, os.WriteFile(file, append(text, '\n'), 0o600))
 	}
-	text, err := os.ReadFile(costsFile)
+	text, err := os.ReadFile(file)
 	must(t, err)
-	var allowed map[string]cost
 	must(t, json.Unmarshal(text, &allowed))
+	return allowed
+}
+
+func compare(t *testing.T, got map[string]cost) {
+	t.Helper()
+	allowed := allowedCosts(t, costsFile, got)
 	for name, c := range got {
 		a, ok := allowed[name]
 		if !ok || c.RoundTrips > a.RoundTrips || above(c.Entries, a.Entries) || above(c.Syncs, a.Syncs) ||

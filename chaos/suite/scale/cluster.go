@@ -242,8 +242,8 @@ func (c *Cluster) learnRoutes(ctx context.Context) (err error) {
 	})
 }
 
-// LeadApart lets three nodes lead one range each: the system range with the oracle, and one or two ranges of the tenant.
-// The placement driver has no reason to change that.
+// LeadApart gives each range a leader of its own, so that each write needs the oracle of another node. There must be fewer
+// ranges than three. The placement driver has no reason to move the leaders again.
 func (c *Cluster) LeadApart(ctx context.Context) error {
 	err := c.nodes.WaitRanges(ctx, patience, "give each range a leader of its own", func(ranges observe.Ranges) (reason string) {
 		for i, r := range ranges {

@@ -10,14 +10,14 @@ import (
 
 // The data and the load of each node. Rates are calls a second.
 const (
-	nodeRanges, nodeKeys, nodeRooms = 8, 2000, 400
+	nodeRanges, nodeKeys, nodeRooms = 8, 2000, 200
 	writeRate, getRate, inboxRate   = 2000, 10_000, 500
-	largeWriteRate                  = 20_000 // of a node with largeCPUs
 )
 
 const (
-	largeCPUs  = 32
-	regionTrip = 40 * time.Millisecond
+	// largeWorkers is the number of workers and appliers that a node with largeCPUs gets.
+	largeCPUs, largeWorkers = 32, 2
+	regionTrip              = 40 * time.Millisecond
 	// cycle is how long a busy leader gathers the entries for its slower follower. Windows of writes are multiples of it.
 	cycle = 300 * time.Millisecond
 )
@@ -44,28 +44,28 @@ func rows() (all []row) {
 	for _, n := range sizes() {
 		all = append(all, row{fmt.Sprint("keys-", n), scale.Config{Nodes: n, Ranges: n * nodeRanges, Keys: n * nodeKeys}, (*bench).keys})
 	}
-	ranges, workers := 1000, 2
+	ranges := 1000
 	if *small {
 		ranges = 100
 	}
 	return append(all,
-		row{"ranges", scale.Config{Nodes: 3, Ranges: ranges, Rooms: 4 * ranges}, (*bench).ranges},
-		row{"cores-puts", scale.Config{Nodes: 3, Ranges: 3 * nodeRanges, Keys: 30 * nodeKeys, Workers: workers}, (*bench).cores},
-		row{"cores-sends", scale.Config{Nodes: 3, Ranges: 3 * nodeRanges, Rooms: 30 * nodeRooms, Workers: workers}, (*bench).cores},
-		row{"regions-sends", scale.Config{Nodes: 3, Ranges: 1, Rooms: 4000, RoundTrip: regionTrip}, (*bench).regions},
-		row{"regions-commits", scale.Config{Nodes: 3, Ranges: 2, Keys: 20_000, RoundTrip: regionTrip}, (*bench).regions})
+		row{"ranges", scale.Config{Nodes: 3, Ranges: ranges, Rooms: 2 * ranges}, (*bench).ranges},
+		row{"cores-puts", scale.Config{Nodes: 3, Ranges: 3 * nodeRanges, Keys: 3 * nodeKeys, Workers: largeWorkers}, (*bench).cores},
+		row{"cores-sends", scale.Config{Nodes: 3, Ranges: 3 * nodeRanges, Rooms: 3 * nodeRooms, Workers: largeWorkers}, (*bench).cores},
+		row{"regions-sends", scale.Config{Nodes: 3, Ranges: 1, Rooms: 2000, RoundTrip: regionTrip}, (*bench).regions},
+		row{"regions-commits", scale.Config{Nodes: 3, Ranges: 3 * nodeRanges, Keys: 20_000, RoundTrip: regionTrip}, (*bench).regions})
 }
 
-// steady returns a window in which calls begin at random times, at a rate for each node. It follows a warm-up of one unit.
+// steady returns a window in which calls begin at random times, at a rate for each node. Its warm-up is a third of a unit.
 // Small clusters get more units, so that their windows have as many calls as one unit on 12 nodes.
 func steady(op measure.Op, nodes, rate int, unit time.Duration) scale.Window {
 	return scale.Window{Op: op, Length: unit * time.Duration(max(1, 12/nodes)),
-		Load: measure.Load{Rate: float64(nodes * rate), Random: true, WarmUp: unit}}
+		Load: measure.Load{Rate: float64(nodes * rate), Random: true, WarmUp: unit / 3}}
 }
 
 func (b *bench) delivery(c *scale.Cluster, cfg scale.Config) {
 	n := cfg.Nodes
-	inbox := b.measure(c, "inbox", steady(c.Inbox, n, inboxRate, 200*time.Millisecond))
+	inbox := b.measure(c, "inbox", steady(c.Inbox, n, inboxRate, 150*time.Millisecond))
 	must(b.t, c.GoOnline(b.t.Context()))
 	send := b.measure(c, "delivered send", steady(c.Send, n, writeRate, cycle))
 	if n == sizes()[0] {
@@ -84,8 +84,8 @@ func (b *bench) delivery(c *scale.Cluster, cfg scale.Config) {
 func (b *bench) keys(c *scale.Cluster, cfg scale.Config) {
 	n := cfg.Nodes
 	time.Sleep(time.Second) // the ranges fall asleep
-	idle := b.measure(c, "idle", scale.Window{Length: 3 * time.Second})
-	get := b.measure(c, "get", steady(c.Get, n, getRate, 40*time.Millisecond))
+	idle := b.measure(c, "idle", scale.Window{Length: 1500 * time.Millisecond})
+	get := b.measure(c, "get", steady(c.Get, n, getRate, 30*time.Millisecond))
 	put := b.measure(c, "put", steady(c.Put, n, writeRate, cycle))
 	b.set("put: bytes; packets; µs of CPU time", n, "%.0f; %.2f; %d", put.Bytes, put.Packets, put.CPU.Microseconds())
 	b.set("the busiest node's packets against the mean, during puts", n, "%.1f", put.Busiest)
@@ -96,7 +96,7 @@ func (b *bench) keys(c *scale.Cluster, cfg scale.Config) {
 func (b *bench) ranges(c *scale.Cluster, cfg scale.Config) {
 	must(b.t, c.GoOnline(b.t.Context()))
 	w := steady(c.Send, cfg.Nodes, writeRate, cycle)
-	w.WarmUp, w.Length = 3*cycle, 6*cycle // a range sleeps again after some ticks
+	w.WarmUp, w.Length = 3*cycle, 4*cycle // a range sleeps again after some ticks
 	send, cpu := b.profile(c, "delivered send", w)
 	feeds := cpu.sum(func(s sample) bool { return s.runs("kv/gateway/watch.", "kv/gateway/online.", "txn/push.") })
 	if feeds == 0 {
@@ -114,8 +114,8 @@ func (b *bench) cores(c *scale.Cluster, cfg scale.Config) {
 	if cfg.Rooms > 0 {
 		name, op = "sends", c.Send
 	}
-	w := steady(op, cfg.Nodes, largeWriteRate, cycle)
-	w.Length = 3 * cycle
+	w := steady(op, cfg.Nodes, writeRate, cycle)
+	w.Length = 12 * cycle // for enough samples
 	_, cpu := b.profile(c, name, w)
 	running, ticks := goroutines(b.t), map[string]float64{}
 	for _, s := range cpu {
@@ -140,8 +140,8 @@ func (b *bench) regions(c *scale.Cluster, cfg scale.Config) {
 	name, op := "commit in two ranges", c.Commit
 	if cfg.Rooms > 0 {
 		name, op = "send", c.Send
+		must(b.t, c.LeadApart(b.t.Context()))
 	}
-	must(b.t, c.LeadApart(b.t.Context()))
 	var trips []any
 	for _, callers := range []int{1, 32} {
 		w := scale.Window{Op: op, Length: 5 * time.Second, Load: measure.Load{Callers: callers, WarmUp: 2 * time.Second}}
