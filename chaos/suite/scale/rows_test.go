@@ -12,6 +12,7 @@ import (
 const (
 	nodeRanges, nodeKeys, nodeRooms = 8, 2000, 200
 	writeRate, getRate, inboxRate   = 2000, 10_000, 500
+	spreadRate                      = 500 // of sends over many ranges, so that many sends find their range asleep
 )
 
 const (
@@ -95,16 +96,17 @@ func (b *bench) keys(c *scale.Cluster, cfg scale.Config) {
 
 func (b *bench) ranges(c *scale.Cluster, cfg scale.Config) {
 	must(b.t, c.GoOnline(b.t.Context()))
-	w := steady(c.Send, cfg.Nodes, writeRate, cycle)
-	w.WarmUp, w.Length = 3*cycle, 4*cycle // a range sleeps again after some ticks
+	w := steady(c.Send, cfg.Nodes, spreadRate, cycle)
+	w.WarmUp, w.Length = 4*cycle, 8*cycle // a range sleeps again after some ticks
 	send, cpu := b.profile(c, "delivered send", w)
 	feeds := cpu.sum(func(s sample) bool { return s.runs("kv/gateway/watch.", "kv/gateway/online.", "txn/push.") })
 	if feeds == 0 {
 		b.t.Fatal("the profile has no function of the feeds")
 	}
-	b.t.Logf("samples: %.0f of the feeds, %.0f of the nodes, %.0f in all", feeds, cpu.sum(sample.ofNode), cpu.sum(func(sample) bool { return true }))
-	b.single.Addf("%d ranges: the feeds' share of the CPU time of delivered sends | %.0f %%", cfg.Ranges, 100*feeds/cpu.sum(func(sample) bool { return true }))
-	b.single.Addf("%d ranges: Raft messages for a send | %.1f", cfg.Ranges, send.RaftMessages)
+	all := cpu.sum(func(sample) bool { return true })
+	b.t.Logf("the feeds: %.0f of %.0f samples", feeds, all)
+	b.single.Addf("%d ranges, %d delivered sends a second: the feeds' share of the CPU time | %.0f %%", cfg.Ranges, cfg.Nodes*spreadRate, 100*feeds/all)
+	b.single.Addf("the Raft messages of such a send | %.1f", send.RaftMessages)
 }
 
 // cores divides the nodes' CPU time by that of the raftstore's busiest job. Goroutines that the profile cannot tell apart count
@@ -124,7 +126,6 @@ func (b *bench) cores(c *scale.Cluster, cfg scale.Config) {
 		}
 	}
 	all, busiest := cpu.sum(sample.ofNode), 0.0
-	b.t.Logf("samples: %.0f of the nodes, %.0f in all", all, cpu.sum(func(sample) bool { return true }))
 	for job, sum := range ticks {
 		each := max(1, running.sum(func(s sample) bool { return s.storeJob() == job })/float64(cfg.Nodes))
 		b.t.Logf("%s: %.0f of %.0f samples, in %.0f goroutines on each node", job, sum, all, each)
