@@ -17,7 +17,7 @@ const (
 
 const (
 	// largeWorkers is the number of workers and appliers that a node with largeCPUs gets.
-	largeCPUs, largeWorkers = 32, 2
+	largeCPUs, largeWorkers = 32, 8
 	regionTrip              = 40 * time.Millisecond
 	// cycle is how long a busy leader gathers the entries for its slower follower. Windows of writes are multiples of it.
 	cycle = 300 * time.Millisecond
