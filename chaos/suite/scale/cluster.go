@@ -107,7 +107,14 @@ func (c *Cluster) Close() (err error) {
 	if c.online != nil {
 		err = c.online.close()
 	}
-	return errors.Join(err, c.nodes.Close())
+	err = errors.Join(err, c.nodes.CloseClients())
+	// The nodes stop at the same time, because those that remain would repair the cluster. Stop touches only its own node.
+	return errors.Join(err, each(c.nodes.Len(), c.cfg.Nodes, func(i int) error {
+		if !c.nodes.Running(i + 1) {
+			return nil
+		}
+		return c.nodes.Stop(i + 1)
+	}))
 }
 
 func (c *Cluster) createTenant(ctx context.Context) (err error) {

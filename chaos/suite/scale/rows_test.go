@@ -99,11 +99,11 @@ func (b *bench) ranges(c *scale.Cluster, cfg scale.Config) {
 	w := steady(c.Send, cfg.Nodes, spreadRate, cycle)
 	w.WarmUp, w.Length = 4*cycle, 8*cycle // a range sleeps again after some ticks
 	send, cpu := b.profile(c, "delivered send", w)
-	feeds := cpu.sum(func(s sample) bool { return s.runs("kv/gateway/watch.", "kv/gateway/online.", "txn/push.") })
-	if feeds == 0 {
-		b.t.Fatal("the profile has no function of the feeds")
+	ofFeeds := func(s sample) bool { return s.runs("kv/gateway/watch.", "kv/gateway/online.", "txn/push.") }
+	if goroutines(b.t).sum(ofFeeds) == 0 {
+		b.t.Fatal("no goroutine runs in the packages of the feeds: have they moved?")
 	}
-	all := cpu.sum(func(sample) bool { return true })
+	feeds, all := cpu.sum(ofFeeds), cpu.sum(func(sample) bool { return true })
 	b.t.Logf("the feeds: %.0f of %.0f samples", feeds, all)
 	b.single.Addf("%d ranges, %d delivered sends a second: the feeds' share of the CPU time | %.0f %%", cfg.Ranges, cfg.Nodes*spreadRate, 100*feeds/all)
 	b.single.Addf("the Raft messages of such a send | %.1f", send.RaftMessages)

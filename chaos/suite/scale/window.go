@@ -122,7 +122,9 @@ func (c *Cluster) Measure(ctx context.Context, w Window) (cost Cost, err error) 
 		cost.Packets, cost.Busiest = cost.Packets+packets, max(cost.Busiest, packets)
 		cost.Bytes += float64(sent.Bytes-first.sent[i].Bytes) / n
 	}
-	cost.Busiest /= cost.Packets / float64(c.cfg.Nodes)
+	if cost.Packets > 0 {
+		cost.Busiest /= cost.Packets / float64(c.cfg.Nodes)
+	}
 	cost.RaftMessages, cost.Pushed = metrics[raftMetric]/n, metrics[pushedMetric]/n
 	cost.CPU = time.Duration(float64(last.cpu-first.cpu) / n)
 	if c.online != nil {
