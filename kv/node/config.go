@@ -60,6 +60,9 @@ type Config struct {
 	Logger *slog.Logger
 	// FS is the store's file system. Default: the operating system's.
 	FS engine.FS
+	// WrapEngine, if set, wraps the engine that the store's replicas use. Benchmarks in virtual time delay the log's syncs
+	// with it: a delay in FS would never end while a goroutine waits for one of Pebble's mutexes.
+	WrapEngine func(engine.Engine) engine.Engine
 	// Net is the network for connections between nodes and for all listeners. Default: the operating system's TCP.
 	Net Network
 	// WallMs is the wall clock in milliseconds since 1970. Default: the operating system's.
@@ -76,6 +79,9 @@ type Config struct {
 	// LeaderCacheBytes, if set, replaces cache-bytes as the size of which the leaders' caches get their shares. Tests make
 	// it so small that these caches evict all the time.
 	LeaderCacheBytes int64
+	// Workers, if set, replaces the number of the store's workers, which otherwise follows from the CPUs. Tests set it to
+	// run the store of a larger or a smaller machine.
+	Workers int
 	// Ready, if set, is called when the node begins to serve.
 	Ready func(Addresses)
 	Tunables
