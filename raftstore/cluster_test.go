@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/raftstore/raftstoretest"
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
@@ -46,6 +47,16 @@ func waitWrites(c *raftstoretest.Cluster, n uint64, ws ...*raftstoretest.Writer)
 func engines(t *testing.T, f func(*testing.T, raftstoretest.Options)) {
 	run(t, "pebble", func(t *testing.T) { f(t, raftstoretest.Options{}) })
 	run(t, "memory", func(t *testing.T) { f(t, raftstoretest.Options{Mem: true}) })
+}
+
+// changingWorkers returns a value for Options.Config with which store 1 starts with eight workers, store 2 with one, and
+// so on. Each store changes to the other number whenever it starts again.
+func changingWorkers() func(*raftstore.Config) {
+	starts := map[proto.StoreID]int{}
+	return func(cfg *raftstore.Config) {
+		cfg.Workers = []int{1, 8}[(int(cfg.Store)+starts[cfg.Store])%2]
+		starts[cfg.Store]++
+	}
 }
 
 // rounds returns how often a test repeats its fault: n times, or a third of that with -short, which is for the race

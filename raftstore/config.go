@@ -46,9 +46,10 @@ type Config struct {
 	// OnFatal is called once, when the store fails. It must not block.
 	OnFatal func(error)
 
-	// Core configures the replicas. Open sets its fields Store, Reader, Spans and Logger.
+	// Core configures the replicas. Open sets its fields Store, Reader, Spans, Appends, QueueBytes and Logger.
 	Core replica.Config
-	// Workers is the number of goroutines that run replicas, each with its own Core. Default 2.
+	// Workers is the number of goroutines that run replicas, each with its own Core and its own applier. Nothing on the
+	// disk or in a message depends on it. Default 2; see ConfigFor and WorkersFor.
 	Workers int
 	// TickInterval is the length of a tick. Default 100 ms: with 10 election ticks, a failed leader is replaced within
 	// a second.
@@ -85,15 +86,46 @@ type Config struct {
 	SnapshotTimeout time.Duration
 }
 
-// DefaultConfig returns the defaults.
-func DefaultConfig() Config {
+// WorkersFor returns the number of workers for a node that can keep the given number of CPUs busy. Under writes, the rest
+// of a node needs about four CPUs for each busy worker. Beyond eight workers, the log writer is the limit.
+//
+// The result is a power of two. A range's id selects its worker, and also its first leader among three or five replicas.
+// So with three or six workers, a store's leaders would share a third of them.
+func WorkersFor(cpus int) int {
+	switch {
+	case cpus <= 2: // a second would rarely find a free CPU, and would halve the batches
+		return 1
+	case cpus <= 8:
+		return 2
+	case cpus <= 16:
+		return 4
+	}
+	return 8
+}
+
+// ConfigFor returns the defaults for a store with the given number of workers. The defaults of a worker's limits hold for
+// one or two. More workers divide the limits of two among them, so that they need no more memory, and send other stores
+// no larger bursts.
+func ConfigFor(workers int) Config {
+	c, shares := defaultsOfWorker(), min(workers, 2)
+	c.Workers = workers
+	c.Core.StoreQueueBytesMax *= shares // not divided, because a single proposal may be large
+	for _, limit := range []*int{&c.InboxMax, &c.Core.CacheBytesMax, &c.Core.CampaignsMax} {
+		*limit = *limit * shares / workers
+	}
+	return c
+}
+
+// DefaultConfig returns the defaults for two workers.
+func DefaultConfig() Config { return ConfigFor(2) }
+
+func defaultsOfWorker() Config {
 	return Config{
 		Logger:                 slog.New(slog.DiscardHandler),
 		Registerer:             prometheus.NewRegistry(),
 		OnFatal:                func(error) {},
 		SplitPoint:             func(_ storage.Reader, k []byte) ([]byte, error) { return k, nil },
 		Core:                   replica.DefaultConfig(),
-		Workers:                2,
 		TickInterval:           100 * time.Millisecond,
 		InboxMax:               16384,
 		UnsyncedBytesMax:       32 << 20,

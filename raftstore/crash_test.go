@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -23,12 +24,20 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// One or all stores lose power at arbitrary moments under load. Afterwards every acknowledged write is present, every
-// disk holds the state after a prefix of the log, and the replicas become equal.
+// One or all stores lose power at arbitrary moments under load, and come back with another number of workers. Afterwards
+// every acknowledged write is present, every disk holds the state after a prefix of each log, and the replicas become equal.
 func TestCrashUnderLoad(t *testing.T) {
 	engines(t, func(t *testing.T, o raftstoretest.Options) {
+		o.Config = changingWorkers()
 		c := three(t, o)
 		ws := writers(4, 512)
+		for _, w := range slices.Backward(ws[1:]) { // a range for each writer
+			c.WaitNil("split", func() error {
+				s, _ := c.WaitLeader(userRange)
+				_, _, err := s.Split(t.Context(), userRange, w.Key(0))
+				return err
+			})
+		}
 		rng := rand.New(rand.NewPCG(1, 2))
 		ledger := &raftstoretest.Ledger{}
 		for round := range rounds(12) {
@@ -163,14 +172,15 @@ func (r *recorder) boot(t *testing.T) {
 // Power fails at every operation on a file, while a range with one replica writes, truncates its log and splits.
 func TestCrashAtEveryOperation(t *testing.T) {
 	for _, story := range []struct {
-		name  string
-		every int
-		run   func(*raftstoretest.Cluster, *raftstoretest.Writer) error
+		name    string
+		workers int
+		every   int
+		run     func(*raftstoretest.Cluster, *raftstoretest.Writer) error
 	}{
-		{"write and truncate", 2, func(c *raftstoretest.Cluster, w *raftstoretest.Writer) error {
+		{"write and truncate", 1, 2, func(c *raftstoretest.Cluster, w *raftstoretest.Writer) error {
 			return writeSome(c, w, 40)
 		}},
-		{"split", 1, func(c *raftstoretest.Cluster, w *raftstoretest.Writer) error {
+		{"split", 8, 1, func(c *raftstoretest.Cluster, w *raftstoretest.Writer) error {
 			s, _ := c.WaitLeader(userRange)
 			for _, at := range []uint64{4, 8, 12} {
 				_, right, err := s.Split(context.Background(), userRange, w.Key(w.Keys-at))
@@ -189,7 +199,10 @@ func TestCrashAtEveryOperation(t *testing.T) {
 			w := &raftstoretest.Writer{Name: "w", Keys: 16, Size: 3000}
 			r := &recorder{store: 1, writer: w, every: story.every}
 			run(t, "story", func(t *testing.T) {
-				c := raftstoretest.New(t, raftstoretest.Options{Stores: 1, WrapFS: r.wrap, Config: shortLog})
+				c := raftstoretest.New(t, raftstoretest.Options{Stores: 1, WrapFS: r.wrap, Config: func(cfg *raftstore.Config) {
+					shortLog(cfg)
+					cfg.Workers = story.workers
+				}})
 				c.WaitLeader(userRange)
 				if err := writeSome(c, w, 20); err != nil {
 					t.Fatal(err)
@@ -228,8 +241,10 @@ func TestCrashDuringSnapshotAndDestroy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &raftstoretest.Writer{Name: "w", Keys: 16, Size: 20_000}
 		r := &recorder{store: 3, writer: w, every: 1}
+		workers := changingWorkers()
 		c := three(t, raftstoretest.Options{WrapFS: r.wrap, Config: func(cfg *raftstore.Config) {
 			shortLog(cfg)
+			workers(cfg)
 			cfg.TickInterval = 20 * time.Millisecond
 		}})
 		stop := c.StartLoad(w)

@@ -8,8 +8,8 @@
 //   - A worker is a goroutine that owns one Core, and with it a fixed share of the store's replicas.
 //   - An event is a function that a worker calls with its Core. Other goroutines post events to the worker's inbox.
 //   - Effects are the writes, messages and results that a Core returns to this package. A log step is an effect that
-//     writes to the Raft logs. The log writer is the goroutine that carries out log steps; the applier is the one that
-//     writes the effects of committed entries.
+//     writes to the Raft logs. The log writer is the goroutine that carries out the log steps of all workers. Each worker has
+//     an applier, the goroutine that writes the effects of its committed entries.
 //   - A view is a point-in-time reader of the engine. A range snapshot is a Raft snapshot, sent as SSTables.
 //   - A lease lets a leader serve reads without contacting a quorum. Leases are based on support: an assurance, renewed
 //     by heartbeats, that one store considers another store alive (see package support).
@@ -33,7 +33,7 @@
 //  4. The log writer (runWrites) gathers the log steps of all ranges into one batch with one sync (replica.Gather).
 //     Then it sends the messages that depend on the sync, such as a follower's acknowledgements, and calls Core.Done
 //     (Write.Run).
-//  5. When a quorum has the entry, the next Ready holds the apply batch. The applier commits the batch and calls
+//  5. When a quorum has the entry, the next Ready holds the apply batch. The worker's applier commits it and calls
 //     Core.Done. The batch needs no sync, because the entry can be applied again from the log.
 //  6. The Core returns an Outcome, Calls.Dispatch passes it to the waiter, and Propose returns.
 //
@@ -62,7 +62,8 @@
 //     LogStep.After are sent, only after the step is written and, if LogStep.Sync is set, synced. If the installation
 //     of a range snapshot fails, no later step is written. This order is implemented by replica.Write, which the
 //     simulator also uses.
-//   - S2. Apply batches are committed in the order of Ready.
+//   - S2. The apply batches of one worker are committed in the order of Ready. Core.Done is called only after the
+//     commit. The batches of different workers have no order (see below).
 //   - S3. After the first error the store acknowledges nothing. Store.fail stops the store, waiters get an
 //     AmbiguousError or a NotLeaderError, and Run returns the error. OnFatal is called once.
 //   - S4. A replica's Status is published before the answers and messages of the same Ready, and never reports an entry
@@ -74,11 +75,26 @@
 //   - S7. When free disk space falls below the reserve (see Space), only writes that add data are refused. The Cores
 //     decide this separately for each range. Data that was already accepted is never dropped for lack of space.
 //
+// # Why appliers need no common order
+//
+// The log writer and all appliers commit to one engine, with one write-ahead log. A crash keeps a prefix of the batches
+// in the order of their commits (engine I1). That order is not the one in which the workers made the batches. But if a
+// batch was committed before another was made, no crash keeps the second without the first. That is enough:
+//
+//  1. A range stays with one worker until the store stops. So S2 orders its applies, including the truncations of its log.
+//  2. Two replicas never have writes to the same key in flight. A split, a merge, a removal or a range snapshot passes
+//     keys from one replica to another only after Core.Done for the last write of the former (replica I23).
+//  3. Whatever else depends on an apply learns of it from the engine, or from an Outcome or a Status, which follow
+//     Core.Done (S4). That holds for other cores, and for the caches, watches and journals of the layers above.
+//  4. A sync makes all committed batches durable, whichever goroutine has committed them. So a core that has seen Done
+//     can make that apply durable with a log step, as the confirmation of a merge does.
+//
 // # Goroutines, locks, queues
 //
-// Run starts all goroutines and waits for them to exit. They are the workers (Config.Workers), the snapshot senders
-// (Config.SendSlots), the log writer, the applier, and one goroutine each for heartbeats, disk space and splits. No
-// range has a goroutine of its own. ReceiveSnapshot runs on its caller's goroutine.
+// Run starts all goroutines and waits for them to exit. They are the workers and their appliers (Config.Workers), the
+// snapshot senders (Config.SendSlots), the log writer, and one goroutine each for heartbeats, disk space and splits. No
+// range has a goroutine of its own. ReceiveSnapshot runs on its caller's goroutine. In a CPU profile, the label
+// "raftstore" names the workers, the appliers and the log writer: go tool pprof -tags FILE.
 //
 // inbox.mu, waiters.mu, incoming.mu and lockedSpans.mu are never held across I/O or while acquiring another lock.
 // liveness.mu is held while acquiring the locks of the inboxes and of the Transport.

@@ -55,7 +55,8 @@ func TestCampaignersAreSpread(t *testing.T) {
 // Ranges split as they grow under load. No write is lost, and the spans have no gaps.
 func TestSplitBySize(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t, raftstoretest.Options{Config: func(cfg *raftstore.Config) { cfg.SplitBytes = 64 << 10 }})
+		workers := changingWorkers()
+		c := three(t, raftstoretest.Options{Config: func(cfg *raftstore.Config) { workers(cfg); cfg.SplitBytes = 64 << 10 }})
 		var ws []*raftstoretest.Writer
 		for i := range 3 {
 			ws = append(ws, &raftstoretest.Writer{Name: fmt.Sprintf("w%d", i), Keys: 1 << 14, Size: 1000})
@@ -148,7 +149,7 @@ func TestSplitWithoutKey(t *testing.T) {
 // Splits, writes, transfers and restarts at the same time.
 func TestSplitUnderFire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t, raftstoretest.Options{})
+		c := three(t, raftstoretest.Options{Config: changingWorkers()})
 		ws := writers(4, 200)
 		stop := c.StartLoad(ws...)
 		defer stop()

@@ -139,6 +139,31 @@ func replicaMutants() []Mutant {
 			},
 		},
 		{
+			Name:    "split-overtakes-applies",
+			Does:    "writes a split through another queue than the range's earlier applies, so that it can overtake them",
+			Breaks:  "I23: keys pass to another replica only after the last write of the former",
+			Killers: []string{logPlace, equality, sizes, history, boot, fatal},
+			Focus:   "set split split-behind apply-stall",
+			Edits: []Edit{
+				{"raftstore/replica.Core.Ready", "c.eff.Apply.Token = c.token", `
+			c.eff.Apply.Token = c.token
+			if MUTANT && slices.ContainsFunc(c.nextApplyAcks, func(a applyAck) bool { return a.split != nil }) {
+				c.eff.Log = append(c.eff.Log, LogStep{Token: c.token, Batch: c.eff.Apply.Batch})
+				c.eff.Apply = ApplyStep{}
+			}`},
+			},
+		},
+		{
+			Name:    "merge-overtakes-applies",
+			Does:    "applies a merge while another applier still has a batch of the right-hand range",
+			Breaks:  "I23: keys pass to another replica only after the last write of the former",
+			Killers: []string{ownTest},
+			Edits: []Edit{
+				{"raftstore/replica.replica.maybeDestroy", "r.applyInFlight > 0",
+					"r.applyInFlight > 0 && !(MUTANT && r.absorber != 0)"},
+			},
+		},
+		{
 			Name:    "snapshot-skips-split",
 			Does:    "installs a range snapshot instead of applying a split that is in the log",
 			Breaks:  "I19: a quorum keeps the data of a split's right-hand side",

@@ -7,12 +7,29 @@ import (
 	"github.com/vipkv/vipkv/proto/storage"
 )
 
-// Config configures a Core. DefaultConfig fills all fields except Store, Reader, Spans, Logger and MayGather.
+// Counter is a sum to which all cores of a store add. *atomic.Int64 implements it.
+type Counter interface {
+	// Add adds delta and returns the new sum.
+	Add(delta int64) int64
+}
+
+// ownCounter is the Counter of a store with a single core.
+type ownCounter int64
+
+func (c *ownCounter) Add(delta int64) int64 {
+	*c += ownCounter(delta)
+	return int64(*c)
+}
+
+// Config configures a Core. DefaultConfig fills the fields that have a default.
 type Config struct {
 	Store  proto.StoreID
 	Reader storage.Reader // reads the engine's latest state, not a view
 	Spans  Spans
 	Logger raft.Logger
+	// Appends counts the messages with entries that the store's leaders send in a tick, and QueueBytes the bytes of their
+	// unapplied proposals. All cores of a store share them. They may be nil if the store has no other core.
+	Appends, QueueBytes Counter
 	// MayGather, if set, reports whether leaders may hold back the entries for a spare follower (gather.go). It must not
 	// block. An election is slower after that unless all stores know takeTurn.
 	MayGather func() bool
@@ -27,6 +44,9 @@ type Config struct {
 	// After that time the entry is overdue. A leader with an overdue entry transfers leadership to a follower that has
 	// stored the entry. 0: no limit. Default 7.
 	OverdueTicks int
+	// CampaignsMax bounds the elections that the core starts in one tick. When a store with thousands of leaders fails,
+	// their elections would otherwise overflow the queues and time out together. Default 256.
+	CampaignsMax int
 	// StuckTicks is how long a replica that has missed a split may block the new range without applying an entry. After
 	// that it makes way (I20). Catching up is cheaper, so the time should allow for an election. 0: it does not wait.
 	// Default 50.
@@ -43,8 +63,8 @@ type Config struct {
 	// answered with QueueFull. Default 32 MiB and 8,192.
 	QueueBytesMax int
 	QueueCountMax int
-	// StoreQueueBytesMax bounds the bytes of unapplied proposals over all ranges of the core. Each core of a store has
-	// this limit separately. Default 64 MiB.
+	// StoreQueueBytesMax bounds the bytes of unapplied proposals over all ranges of the store. Each further core may
+	// exceed it by one proposal. Default 64 MiB.
 	StoreQueueBytesMax int
 	// CacheBytesMax bounds the log entries of all ranges of the core that stay in memory: see logCache. A larger cache
 	// saves reads from disk for followers that are behind. Default 8 MiB.
@@ -65,6 +85,7 @@ func DefaultConfig() Config {
 		ElectionTicks:      10,
 		HeartbeatTicks:     2,
 		OverdueTicks:       7,
+		CampaignsMax:       256,
 		StuckTicks:         50,
 		MessageBytesMax:    1 << 20,
 		InflightMessages:   256,

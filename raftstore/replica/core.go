@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -56,8 +57,8 @@ type Core struct {
 	// campaigns counts the elections started during the current tick.
 	campaigns int
 	// appendsSent counts the messages with entries that leaders have sent during the current tick, and appendsBefore those
-	// of the tick before.
-	appendsSent, appendsBefore int
+	// of the tick before. appendsElsewhere is the sum of appendsBefore over the store's other cores, as of the last Tick.
+	appendsSent, appendsBefore, appendsElsewhere int
 	// gatherers lists the leaders that CheckGathered has to look at, and races the choices of their spare followers.
 	gatherers []*replica
 	races     map[storePair]*race
@@ -81,8 +82,8 @@ type Core struct {
 	// applyAcks maps the token of each ApplyStep in flight to the replicas' parts of that step. Done deletes the token.
 	applyAcks map[uint64][]applyAck
 
-	// queueBytes is the sum of replica.queueBytes. replica.admit keeps it at or below Config.StoreQueueBytesMax, except
-	// for changes of descriptors, which are always admitted.
+	// queueBytes is the sum of replica.queueBytes, and this core's part of Config.QueueBytes. replica.admit keeps the
+	// latter within Config.StoreQueueBytesMax, except for changes of descriptors, which are always admitted.
 	queueBytes int
 	// cache limits the log entries of all replicas that stay in memory.
 	cache logCache
@@ -129,6 +130,8 @@ type splitAck struct {
 
 // NewCore returns a core without replicas. Load adds the replicas that the engine holds.
 func NewCore(cfg Config) *Core {
+	cfg.Appends = cmp.Or[Counter](cfg.Appends, new(ownCounter))
+	cfg.QueueBytes = cmp.Or[Counter](cfg.QueueBytes, new(ownCounter))
 	return &Core{
 		cfg:       cfg,
 		replicas:  map[proto.RangeID]*replica{},

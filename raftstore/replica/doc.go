@@ -172,12 +172,17 @@
 //     (replica.removeMerged). One write widens that replica and leaves a permanent tombstone for the frozen one, whether
 //     it applies the merge or installs a later range snapshot. A merged range may change its members, but it neither
 //     splits nor merges until all its replicas have the merge on their disks. See absorb.go.
+//   - I23. The ApplySteps of different cores may reach the engine in any order. Each key of the engine is written for one
+//     replica at a time, and passes to another only after Core.Done for the last write of the former: at HandoffInit
+//     after a split, at HandoffPrepared and HandoffRetired for the records of the right-hand side of a split or a merge,
+//     and through Config.Spans after a removal or a yield. Whatever else a core learns about another core's ranges, it
+//     reads from the engine.
 //
 // # Ownership
 //
 // A Core and everything in it belong to the goroutine that calls it. The Core reads the engine synchronously, through
-// Config.Reader; a failed read stops the Core (Effects.Fatal). The cores of a store share Config.Spans, so the driver
-// must guard it with a lock. The Core does not touch Effects after it has returned them, until Write.Run hands back a
+// Config.Reader; a failed read stops the Core (Effects.Fatal). The cores of a store share Config.Spans and two counters,
+// so the driver must make them safe for concurrent use. The Core does not touch Effects after it has returned them, until Write.Run hands back a
 // step's batch. Descriptors are shared and
 // never modified.
 //

@@ -17,7 +17,7 @@ type Effects struct {
 	// Log steps are carried out in their order, as Write describes.
 	Log []LogStep
 	// Apply holds the effects of committed entries, and is empty if its token is 0. The driver commits the Apply steps
-	// in the order of Ready, as Write describes.
+	// of this core in the order of Ready, as Write describes. They have no order with those of other cores (I23).
 	Apply ApplyStep
 	// Snapshots are range snapshots to create and send. The driver reports the end of each with SnapshotSent.
 	Snapshots []SendSnapshot

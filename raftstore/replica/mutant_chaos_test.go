@@ -68,6 +68,7 @@ func TestMutants(t *testing.T) {
 		"merge-passes-barrier":     "TestStories/merge_refused",
 		"drop-frozen-replica":      "TestStories/merge_missed",
 		"split-before-all-merged":  "TestStories/merge_missed",
+		"merge-overtakes-applies":  "TestStories/merge_waits_for_applier",
 		"snapshot-keeps-frozen":    "TestStories/merge_snapshot",
 		"shorten-merged-snapshot":  "TestStories/merge_stale_replica",
 	} {

@@ -156,7 +156,7 @@ func (r *replica) yieldTurn(request *raftpb.Message) {
 // win, so this one campaigns without waiting for its turn.
 func (r *replica) takeTurn() {
 	if len(r.state.Desc.GetReplicas()) == 3 && r.mayLead(uint64(r.replicaID)) && !r.promise.yielded && r.mayCampaign() &&
-		r.leaderlessTicks >= r.c.cfg.ElectionTicks-1 && r.c.campaigns < campaignsMax &&
+		r.leaderlessTicks >= r.c.cfg.ElectionTicks-1 && r.c.campaigns < r.c.cfg.CampaignsMax &&
 		r.raftStatus.RaftState == raft.StateFollower && r.currentTerm() == r.promise.term {
 		fault.Reached("turn-taken")
 		r.c.campaigns++

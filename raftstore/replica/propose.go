@@ -92,7 +92,7 @@ func (r *replica) admit(proposal uint64, cmd *internalpb.Command) ([]byte, bool)
 	case len(r.proposals) >= cfg.QueueCountMax, r.queueBytes+len(data) > cfg.QueueBytesMax:
 		r.refuse(proposal, QueueFull, fmt.Sprintf("range %d has too many writes waiting", r.id))
 		return nil, false
-	case r.c.queueBytes+len(data) > cfg.StoreQueueBytesMax:
+	case int(cfg.QueueBytes.Add(0))+len(data) > cfg.StoreQueueBytesMax:
 		r.refuse(proposal, QueueFull, fmt.Sprintf("store %d has too many writes waiting", cfg.Store))
 		return nil, false
 	}
@@ -113,16 +113,21 @@ func (r *replica) trackProposal(proposal uint64, size int, err error) {
 		r.refuse(proposal, NotLeader, "")
 	case proposal != 0:
 		r.proposals[proposal] = size
-		r.queueBytes += size
-		r.c.queueBytes += size
+		r.addQueueBytes(size)
 	}
+}
+
+// addQueueBytes changes the size of the unapplied proposals of the replica, its core and its store.
+func (r *replica) addQueueBytes(delta int) {
+	r.queueBytes += delta
+	r.c.queueBytes += delta
+	r.c.cfg.QueueBytes.Add(int64(delta))
 }
 
 // forgetProposal removes a proposal that has its outcome.
 func (r *replica) forgetProposal(proposal uint64, size int) {
 	delete(r.proposals, proposal)
-	r.queueBytes -= size
-	r.c.queueBytes -= size
+	r.addQueueBytes(-size)
 	if r.changeID == proposal {
 		r.changeID = 0
 	}

@@ -112,7 +112,10 @@ func (tr *trial) cutLink() {
 	}
 }
 
-func (tr *trial) holdWork() { tr.hold(tr.anyStore(), pick(tr, "log", "apply", "handoff")) }
+func (tr *trial) holdWork() { tr.hold(tr.anyStore(), pick(tr, "log", tr.anyApplies(), "handoff")) }
+
+// anyApplies names the applies of both cores, or those of one, which the other core's then overtake.
+func (tr *trial) anyApplies() string { return pick(tr, "apply", applierOf(0), applierOf(1)) }
 
 func (tr *trial) hold(s *testStore, kind string) {
 	s.held[kind] = true
@@ -358,7 +361,7 @@ func (tr *trial) triggerAmbushes() {
 		if r.raftStatus.HardState.GetCommit() >= a.index {
 			// It is too late to hide the commit, but the apply can still be delayed.
 			if tr.chance(20) {
-				tr.hold(a.store, pick(tr, "apply", "handoff"))
+				tr.hold(a.store, pick(tr, tr.anyApplies(), "handoff"))
 			}
 			return true
 		}

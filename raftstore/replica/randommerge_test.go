@@ -90,7 +90,7 @@ func (tr *trial) disturbMerge(left, right proto.RangeID) {
 	tr.rounds(tr.between(0, 3))
 	victim := tr.stores[proto.StoreID(pick(tr, tr.ranges[left].Replicas...).StoreId)]
 	pick(tr, func() { tr.failStore(victim) }, func() { tr.failStore(victim) }, func() { tr.crash(victim) },
-		func() { tr.hold(victim, pick(tr, "log", "apply", "handoff")) },
+		func() { tr.hold(victim, pick(tr, "log", tr.anyApplies(), "handoff")) },
 		func() { tr.silence(pick(tr, left, right)) }, tr.changeLeader, tr.crashAll, func() {})()
 	for range pick(tr, 0, 2, 5) {
 		tr.settleFor(pick(tr, 1, 12, 35))

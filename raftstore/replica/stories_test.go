@@ -113,6 +113,7 @@ func (c story) stores() {
 	cfg.TruncateEntries = c.num("truncate", cfg.TruncateEntries)
 	cfg.LogEntriesMax = c.num("log-entries", cfg.LogEntriesMax)
 	cfg.QueueCountMax = int(c.num("queue", uint64(cfg.QueueCountMax)))
+	cfg.StoreQueueBytesMax = int(c.num("store-queue", uint64(cfg.StoreQueueBytesMax)))
 	cfg.StuckTicks = int(c.num("stuck", uint64(cfg.StuckTicks)))
 	cfg.CacheBytesMax = int(c.num("cache", uint64(cfg.CacheBytesMax)))
 	if c.d.HasArg("upgrading") {
@@ -327,11 +328,19 @@ func (c story) traffic() {
 	c.w.sent = 0
 }
 
-// hold what=log|apply|handoff|snapshot: a store stops doing this kind of work.
-func (c story) hold() { c.store().held[c.text("what")] = true }
+// hold what=log|apply|handoff|snapshot: a store stops doing this kind of work. With what=applier, it stops only the applies
+// of the range's core.
+func (c story) hold() { c.store().held[c.kindOfWork()] = true }
+
+func (c story) kindOfWork() string {
+	if c.text("what") == "applier" {
+		return applierOf(c.rangeID())
+	}
+	return c.text("what")
+}
 
 func (c story) release() {
-	delete(c.store().held, c.text("what"))
+	delete(c.store().held, c.kindOfWork())
 	if !c.d.HasArg("only") {
 		c.w.stabilize()
 	}
@@ -344,8 +353,8 @@ func (c story) step() {
 		switch what := c.text("what"); {
 		case what == "log" && len(s.logs) > 0:
 			s.write(&s.logs)
-		case what == "apply" && len(s.applys) > 0:
-			s.write(&s.applys)
+		case what == "apply" && len(s.applys[c.rangeID()%2]) > 0:
+			s.write(&s.applys[c.rangeID()%2])
 		default:
 			c.w.printf("no %s waits", what)
 		}

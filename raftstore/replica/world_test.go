@@ -54,10 +54,10 @@ type testStore struct {
 	now     int64 // its clock in nanoseconds, which only its own ticks advance
 	support *support.Table
 	logs    []Job
-	applys  []Job
+	applys  [2][]Job // for each core
 	// handoffs are between the cores of the store.
 	handoffs []Handoff
-	held     map[string]bool // "log", "apply", "handoff", "snapshot"
+	held     map[string]bool // "log", "apply", "handoff", "snapshot", and the results of applierOf
 	snaps    []SendSnapshot
 	tables   map[uint64][]string
 	offers   map[uint64]*offered
@@ -112,11 +112,12 @@ func (s *testStore) boot() error {
 		return err
 	}
 	s.spans, s.cores = NewSpanTable(), nil
-	s.logs, s.applys, s.handoffs, s.snaps = nil, nil, nil, nil
+	s.logs, s.applys, s.handoffs, s.snaps = nil, [2][]Job{}, nil, nil
 	s.tables, s.offers, s.status = map[uint64][]string{}, map[uint64]*offered{}, map[proto.RangeID]Status{}
+	cfg := s.w.cfg
+	cfg.Store, cfg.Reader, cfg.Spans = s.id, s.engine, s.spans
+	cfg.Appends, cfg.QueueBytes = new(ownCounter), new(ownCounter)
 	for range 2 {
-		cfg := s.w.cfg
-		cfg.Store, cfg.Reader, cfg.Spans = s.id, s.engine, s.spans
 		s.cores = append(s.cores, NewCore(cfg))
 	}
 	s.w.boots++
@@ -131,6 +132,9 @@ func (s *testStore) boot() error {
 }
 
 func (s *testStore) core(id proto.RangeID) *Core { return s.cores[uint64(id)%2] }
+
+// applierOf names the kind of work that consists of the applies of a range's core.
+func applierOf(id proto.RangeID) string { return [2]string{"even apply", "odd apply"}[id%2] }
 
 // supportChanged sends the messages of the store's support table, and tells the cores.
 func (s *testStore) supportChanged(messages []*internalpb.RaftMessage) {
@@ -181,7 +185,8 @@ func (s *testStore) take(c *Core, e *Effects) {
 		s.logs = append(s.logs, Job{e.Log[i], post})
 	}
 	if e.Apply.Token != 0 {
-		s.applys = append(s.applys, Job{LogStep{Token: e.Apply.Token, Batch: e.Apply.Batch}, post})
+		i := slices.Index(s.cores, c)
+		s.applys[i] = append(s.applys[i], Job{LogStep{Token: e.Apply.Token, Batch: e.Apply.Batch}, post})
 	}
 	s.handoffs = append(s.handoffs, e.Handoffs...)
 	s.snaps = append(s.snaps, e.Snapshots...)
@@ -315,9 +320,11 @@ func (s *testStore) work() (did bool) {
 		s.write(&s.logs)
 		did = true
 	}
-	if len(s.applys) > 0 && !s.held["apply"] {
-		s.write(&s.applys)
-		did = true
+	for i := range s.applys {
+		if len(s.applys[i]) > 0 && !s.held["apply"] && !s.held[applierOf(proto.RangeID(i))] {
+			s.write(&s.applys[i])
+			did = true
+		}
 	}
 	if len(s.snaps) > 0 && !s.held["snapshot"] {
 		snap := s.snaps[0]

@@ -8,7 +8,7 @@ import (
 )
 
 // Job is a step that waits in a driver's queue. A driver has one queue for the Log steps of all its cores, and one for
-// the Apply steps. For an ApplyStep, only Token and Batch of the LogStep are set.
+// the Apply steps of each core. For an ApplyStep, only Token and Batch of the LogStep are set.
 type Job struct {
 	LogStep
 	// Post passes an event to the core that returned the step.
