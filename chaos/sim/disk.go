@@ -17,7 +17,7 @@ import (
 type writeQueue struct {
 	kind     string // label of its kernel events
 	meanJobs int    // mean number of jobs per write, if enough are queued
-	stallEnd *int64 // points to store.logStallEnd or store.applyStallEnd
+	stallEnd *int64 // points to store.logStallEnd or into store.applyStallEnds
 	jobs     []replica.Job
 	busy     bool // a write is in flight
 }

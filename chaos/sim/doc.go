@@ -27,8 +27,8 @@
 //
 // # The life of a run
 //
-//  1. DrawOptions draws everything that is fixed for a run: stores, latencies, limits (often extreme ones), fault
-//     classes and workloads.
+//  1. DrawOptions draws everything that is fixed for a run: stores, workers, latencies, limits (often extreme ones),
+//     fault classes and workloads.
 //  2. cluster.bootstrap creates a cluster on the first store, as a real node does. The other stores join (front.join),
 //     and the placement driver brings the ranges to three replicas.
 //  3. kernel.runUntil executes events. store.scheduleReady collects a core's effects (writes, messages and answers),

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/raftstore"
 )
 
@@ -28,9 +29,27 @@ func (n *injection) logStall() {
 func (n *injection) applyStall() {
 	s := n.pickStore()
 	d := between(n.r, 50*ms, 3*sec)
-	s.applyStallEnd = n.c.k.now + d
+	n.stallAppliers(s, d)
 	if n.r.IntN(2) == 0 {
 		n.after(between(n.r, d/2, d+10*ms), "crash", func() { n.crash(s) })
+	}
+}
+
+// stallAppliers stalls all appliers of a store for d ns, or half of the time only some, which the others then overtake.
+func (n *injection) stallAppliers(s *store, d int64) {
+	all := n.r.IntN(2) == 0 || len(s.cores) == 1
+	for i := range s.applyStallEnds {
+		if all || n.r.IntN(2) == 0 {
+			s.applyStallEnds[i] = n.c.k.now + d
+		}
+	}
+}
+
+// stallApplierOf stalls the applier of a range for d ns, along with all or some of the others.
+func (n *injection) stallApplierOf(s *store, id proto.RangeID, d int64) {
+	n.stallAppliers(s, d)
+	if len(s.cores) > 0 { // the store has booted
+		*s.coreOf(id).applies.stallEnd = n.c.k.now + d
 	}
 }
 

@@ -27,7 +27,7 @@ func (n *injection) lag(l leaderStatus) {
 	s := n.c.store(n.pickFollower(l))
 	d := between(n.r, 300*ms, 2*sec)
 	n.c.k.after(between(n.r, 0, 200*ms), 0, "lag", func() {
-		s.applyStallEnd = n.c.k.now + d + between(n.r, 0, 3*sec)
+		n.stallApplierOf(s, l.Range, d+between(n.r, 0, 3*sec))
 	})
 	n.blockFor(d, [][2]int{{int(l.store.id), int(s.id)}})
 }
@@ -79,7 +79,7 @@ func (n *injection) move(l leaderStatus) {
 func (n *injection) splitBehind(l leaderStatus) {
 	s := n.c.store(n.pickFollower(l))
 	stall := between(n.r, 4*sec, 12*sec)
-	s.applyStallEnd = n.c.k.now + stall
+	n.stallApplierOf(s, l.Range, stall)
 	end := l.Descriptor.End
 	if !n.require(n.c.operator.split(l), "the range can't be split") {
 		return

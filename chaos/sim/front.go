@@ -58,7 +58,7 @@ func newFront(s *store) *front {
 		Support: support.Config{
 			Store: s.id, Boot: s.r.Uint64(), Promise: int64(config.ElectionTicks) * s.c.o.TickNS * 4 / 5},
 		Send: s.send, Broadcast: s.broadcast, Clock: s.leaseClock(),
-		Store: s.id, Workers: coresPerStore, Engine: s.engine, Offer: f.offer,
+		Store: s.id, Workers: len(s.cores), Engine: s.engine, Offer: f.offer,
 		AllocateRange: func(ctx context.Context) (proto.RangeID, error) {
 			return f.member.AllocateRange(ctx)
 		},

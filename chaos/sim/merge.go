@@ -110,7 +110,7 @@ func (n *injection) disturbMerge(victim *store) {
 	case 0:
 		n.crash(victim)
 	case 1:
-		victim.applyStallEnd = n.c.k.now + between(n.r, sec, 6*sec)
+		n.stallAppliers(victim, between(n.r, sec, 6*sec))
 	default:
 		var links [][2]int
 		for _, s := range n.c.stores {

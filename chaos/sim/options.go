@@ -16,6 +16,8 @@ type Options struct {
 	Zones     int   // the first stores are dealt out to this many zones; 0: they name none
 	TickNS    int64 // tick interval of the replica cores
 	SlowDisks bool  // the upper bound of the disks' latency is ten times as high
+	// Workers lists the numbers of replica cores, each with an applier, from which a store draws one at each boot.
+	Workers []int
 	// PromptHandoffs turns off the fault that delays one handoff between cores in twenty by up to 2 s.
 	PromptHandoffs bool
 	// ClockSpread is the largest error of a store's clock at the start, in ns, in either direction.
@@ -88,6 +90,7 @@ func DrawOptions(seed uint64) Options {
 		}
 	}
 	o.ProbeReads = chance(r, 0.1)
+	o.Workers = oneOf(r, []int{1}, []int{2}, []int{workersMax}, []int{1, 2, 4, workersMax})
 	if seed%5 == 0 { // instead of a draw, so that the other options of a seed do not depend on it
 		o.Zones = 2 + int(seed/5%2)
 		for _, f := range zoneFaults() {

@@ -2,10 +2,12 @@ package sim
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 
 	"go.etcd.io/raft/v3"
 	gproto "google.golang.org/protobuf/proto"
@@ -18,9 +20,8 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// coresPerStore is the number of replica cores of a store. Two are enough to exercise the messages between cores
-// (replica.Handoff).
-const coresPerStore = 2
+// workersMax is the greatest number of replica cores of a store.
+const workersMax = 8
 
 // store is one process and its disk. Only the data on the disk survives a restart of the process.
 type store struct {
@@ -42,15 +43,15 @@ type store struct {
 	// onlyVoterAt has the last value of silentTicks at which the store led a range as its only voter.
 	onlyVoterAt map[proto.RangeID]int
 
-	// Log writes do not complete before logStallEnd, and applies do not complete before applyStallEnd.
-	logStallEnd, applyStallEnd int64
-	proposalStallEnd           int64 // most proposals are delayed until after this time
+	// Log writes do not complete before logStallEnd, and the applies of core i do not complete before applyStallEnds[i].
+	logStallEnd      int64
+	applyStallEnds   [workersMax]int64
+	proposalStallEnd int64 // most proposals are delayed until after this time
 
 	engine    engine.Engine
 	fs        engine.FS
-	cores     [coresPerStore]*core
+	cores     []*core // their number is drawn at each boot
 	logs      *writeQueue
-	applies   *writeQueue
 	front     *front
 	inbound   map[uint64]*inbound               // range snapshots, by the number of their offer
 	lastOffer uint64                            // number of the newest offer
@@ -62,6 +63,7 @@ type store struct {
 // core is a replica.Core. readyPending is true while a call of its Ready is scheduled.
 type core struct {
 	*replica.Core
+	applies      *writeQueue
 	readyPending bool
 	post         func(func(*replica.Core)) // calls a function with the core, and collects its effects
 }
@@ -108,13 +110,16 @@ func (s *store) boot() {
 	s.engine, s.failing = &exitingEngine{opened, s}, false
 	s.status = map[proto.RangeID]*replica.Status{}
 	s.logs = &writeQueue{kind: "log", meanJobs: 4, stallEnd: &s.logStallEnd}
-	s.applies = &writeQueue{kind: "apply", meanJobs: 3, stallEnd: &s.applyStallEnd}
+	s.cores = make([]*core, oneOf(s.r, s.c.o.Workers...))
+	s.c.count(fmt.Sprintf("boots with %d workers", len(s.cores)))
 	s.inbound, s.front = map[uint64]*inbound{}, newFront(s)
 	cfg := s.c.o.Core
 	cfg.Store, cfg.Reader, cfg.Spans = s.id, s.engine, newCheckedSpans(s)
+	cfg.Appends, cfg.QueueBytes = new(atomic.Int64), new(atomic.Int64)
 	cfg.Logger = &raft.DefaultLogger{Logger: slog.NewLogLogger(s.front.log.Handler(), slog.LevelInfo)}
 	for i := range s.cores {
-		c := &core{Core: replica.NewCore(cfg)}
+		c := &core{Core: replica.NewCore(cfg),
+			applies: &writeQueue{kind: "apply", meanJobs: 3, stallEnd: &s.applyStallEnds[i]}}
 		c.post = func(f func(*replica.Core)) {
 			f(c.Core)
 			s.scheduleReady(c)
@@ -225,7 +230,7 @@ func (s *store) broadcast(f func(*replica.Core)) {
 	}
 }
 
-func (s *store) coreOf(id proto.RangeID) *core { return s.cores[uint64(id)%coresPerStore] }
+func (s *store) coreOf(id proto.RangeID) *core { return s.cores[uint64(id)%uint64(len(s.cores))] }
 
 // withCore calls f with the core that owns the range, and collects its effects.
 func (s *store) withCore(id proto.RangeID, f func(*replica.Core)) {
@@ -265,8 +270,8 @@ func (s *store) dispatch(c *core, e *replica.Effects) {
 		}
 		s.write(s.logs)
 		if apply.Token != 0 {
-			s.applies.jobs = append(s.applies.jobs, replica.Job{LogStep: apply, Post: c.post})
-			s.write(s.applies)
+			c.applies.jobs = append(c.applies.jobs, replica.Job{LogStep: apply, Post: c.post})
+			s.write(c.applies)
 		}
 		return s.up // false if a write failed
 	}
