@@ -28,7 +28,8 @@
 // Goroutines and locks. Network.mu guards the whole network and is never held during a wait. Cluster belongs to the
 // test's goroutine.
 //
-// How to test it: make bubble, or go test -race ./chaos/bubble -run NAME -v for one scenario.
+// How to test it: make bubble, or go test -race ./chaos/bubble -run NAME -v for one scenario. Its log names the number of
+// the stores' workers, one or eight; VIPKV_BUBBLE_WORKERS sets it.
 //
 // Decided in ADR 0010 (ways of running).
 package bubble

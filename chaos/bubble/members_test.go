@@ -47,6 +47,22 @@ func (w *world) split(n int) {
 	}
 }
 
+// mergeLast merges the last two ranges.
+func (w *world) mergeLast() {
+	w.t.Helper()
+	ctx := w.t.Context()
+	admin, ranges := sure(w.Admin(ctx))(w.t), sure(w.Ranges(ctx))(w.t)
+	for deadline, right := time.Now().Add(time.Minute), uint64(0); ; w.sleep(50 * time.Millisecond) {
+		progress := sure(admin.MergeRange(ctx, ranges[len(ranges)-2].Id, right))(w.t)
+		if progress.Merged {
+			return
+		}
+		if right = progress.RightRangeId; time.Now().After(deadline) {
+			w.t.Fatalf("the ranges do not merge: %s", progress.Note)
+		}
+	}
+}
+
 // placed waits until every range has exactly one replica on each of the given stores.
 func (w *world) placed(stores ...uint64) {
 	w.t.Helper()
@@ -72,7 +88,7 @@ func (w *world) placed(stores ...uint64) {
 // Ranges split while they take writes and while their leaders lose power.
 func TestSplitUnderLoad(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		o := options(t)
+		o := changingWorkers(t)
 		o.Tune = func(n *node.Tunables) { n.SplitBytes = 64 << 10 }
 		w := newWorld(t, 3, o)
 		fill := w.filler()
@@ -101,7 +117,7 @@ func TestSplitUnderLoad(t *testing.T) {
 // Two nodes join one that holds data, and receive all of it by range snapshots, while clients write.
 func TestLateJoin(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		o := options(t)
+		o := changingWorkers(t)
 		o.Tune = func(n *node.Tunables) { n.SplitBytes = 256 << 10 }
 		o.EndpointCount = 3
 		w := &world{t: t, live: 3}

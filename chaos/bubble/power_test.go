@@ -23,12 +23,13 @@ func TestPowerLossOfLeader(t *testing.T) {
 	})
 }
 
-// All nodes lose power at the same moment, while writes are in flight.
+// All nodes lose power at the same moment, while writes are in flight, and right after splits or a merge.
 func TestPowerLossOfAll(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		w := newWorld(t, 3, options(t))
-		for range 4 {
+		w := newWorld(t, 3, changingWorkers(t))
+		for _, change := range []func(){func() {}, func() { w.split(4) }, w.mergeLast, w.mergeLast} {
 			w.sleep(5 * time.Second)
+			change()
 			w.PowerLoss(1, 2, 3)
 			w.sleep(time.Second)
 			w.mend()

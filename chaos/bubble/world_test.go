@@ -4,6 +4,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/live"
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/chaos/workload/load"
+	"github.com/vipkv/vipkv/kv/node"
 )
 
 // world is a cluster under load.
@@ -26,14 +28,31 @@ type world struct {
 	outage struct{ from, to int64 }
 }
 
-// options returns the options of a test cluster. Set VIPKV_BUBBLE_LOG to print the nodes' logs.
+// options returns the options of a test cluster. Set VIPKV_BUBBLE_LOG to print the nodes' logs. The seed gives the stores
+// one worker or eight, unless VIPKV_BUBBLE_WORKERS has a number. A test that counts costs must set Workers itself.
 func options(t *testing.T) bubble.Options {
 	t.Helper()
 	o := bubble.Options{Dir: t.TempDir(), Seed: uint64(os.Getpid())}
 	if os.Getenv("VIPKV_BUBBLE_LOG") != "" {
 		o.Log = os.Stdout
 	}
-	t.Logf("seed of the network %d", o.Seed)
+	o.Workers = []int{1, 8}[o.Seed%2]
+	if text := os.Getenv("VIPKV_BUBBLE_WORKERS"); text != "" {
+		o.Workers = sure(strconv.Atoi(text))(t)
+	}
+	t.Logf("seed of the network %d, %d workers", o.Seed, o.Workers)
+	return o
+}
+
+// changingWorkers returns options with which node 1 starts with eight workers, node 2 with one, and so on. Each node
+// changes to the other number whenever it starts again.
+func changingWorkers(t *testing.T) bubble.Options {
+	t.Helper()
+	o, starts := options(t), map[int]int{}
+	o.Amend = func(n int, cfg *node.Config) {
+		cfg.Workers = []int{1, 8}[(n+starts[n])%2]
+		starts[n]++
+	}
 	return o
 }
 

@@ -165,7 +165,7 @@ func (s *sequence) step(a action) {
 func (s *sequence) start() {
 	var err error
 	s.cluster, err = bubble.New(s.ctx, s.result.Nodes, bubble.Options{Dir: s.cfg.Dir, Seed: s.cfg.Seed, Log: s.cfg.NodeLog,
-		TinyCaches: s.cfg.Seed%3 == 0,
+		TinyCaches: s.cfg.Seed%3 == 0, Workers: []int{1, 8}[s.cfg.Seed/3%2],
 		Tune: func(t *node.Tunables) {
 			t.History = history
 			t.TickInterval, t.HeartbeatInterval = 250*time.Millisecond, time.Second // idle time costs less
