@@ -53,11 +53,20 @@ func replicaMutants() []Mutant {
 		{
 			Name:    "drop-delayed-commit",
 			Does:    "delays sending a commit index to followers, and then never sends it",
-			Breaks:  "followers of a busy range learn the commit index within three ticks",
+			Breaks:  "followers of a busy range learn the commit index within six ticks",
 			Killers: []string{ownTest},
 			Edits: []Edit{
 				{"raftstore/replica.replica.sendHeldSince", "r.send(d.message)",
 					"if !MUTANT { r.send(d.message) }"},
+			},
+		},
+		{
+			Name:    "rest-commits-other-log",
+			Does:    "lets a Rest message commit a follower's entry that has the leader's index, but another term",
+			Breaks:  "I16: a follower commits only what it has in common with the leader",
+			Killers: []string{ownTest},
+			Edits: []Edit{
+				{"raftstore/replica.replica.handleRest", "r.log.lastTerm != at.Term", "r.log.lastTerm != at.Term && !MUTANT"},
 			},
 		},
 		{

@@ -67,6 +67,7 @@ func Probes() []ProbeRow {
 		{"promise-released", "a former leader releases a follower from its promise"},
 		{"transfer-for-lease", "a leader retries a failed transfer, so that the range regains a lease"},
 		{"range-rests", "an idle range goes to sleep"},
+		{"rest-commits", "a follower learns the commit index from the message that lets it sleep"},
 		{"tombstone-hit", "a tombstone keeps a removed replica from coming back"},
 		{"tombstone-raised", "a message to a newer replica id makes the store remove its replica"},
 		{"membership-from-election", "a replica without a leader learns of a newer membership"},

@@ -33,6 +33,9 @@ type Config struct {
 	// MayGather, if set, reports whether leaders may hold back the entries for a spare follower (gather.go). It must not
 	// block. An election is slower after that unless all stores know takeTurn.
 	MayGather func() bool
+	// MayCommitByRest, if set, reports whether leaders may leave a commit index to their Rest message (quiet.go). It must
+	// not block. A store that takes no commit index from that message would have to ask for it.
+	MayCommitByRest func() bool
 
 	// ElectionTicks is the time without a leader after which a follower that is not bound by a promise (I15) starts an
 	// election. After a failed election, raft waits a random time between ElectionTicks and twice ElectionTicks.

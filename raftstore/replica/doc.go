@@ -143,7 +143,8 @@
 //   - I16. The replicas of an idle range sleep. A follower sleeps only while it is bound by a promise. If the leader's
 //     store fails, the promise ends, which wakes the follower. A leader sleeps only while all followers have its whole
 //     log, except those on silent stores (replica.idle). The leader wakes when a follower's store stops or resumes
-//     answering. Safety never depends on a replica being awake.
+//     answering. Safety never depends on a replica being awake. The message that lets a follower sleep also commits its
+//     log, but only if that ends with the leader's last entry (replica.handleRest).
 //   - I17. A replica leads at most once in a term. It asks for votes only when its new term is on its disk. Without
 //     this rule, it could win an election before persisting the term, crash, and then win the same term again with a
 //     different log.

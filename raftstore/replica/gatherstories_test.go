@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/vipkv/vipkv/proto"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
 // load [puts=30] [ticks=1] [slow=S]: puts in each of the ticks, one after the other. Store S gets each put only after
@@ -40,6 +41,30 @@ func (c story) load() {
 func (c story) checkGathered() {
 	c.store().core(c.rangeID()).CheckGathered()
 	c.w.stabilize()
+}
+
+// rest to=S: the leader sends store S a Rest message, whatever that store's log has.
+func (c story) rest() {
+	r := c.store().core(c.rangeID()).replicas[c.rangeID()]
+	to := replicaOnStore(r.state.Desc, c.num("to", 0))
+	r.sendTo(to.ReplicaId, to.StoreId).Rest = &internalpb.Rest{Term: r.stored.AppliedTerm, Index: r.log.last}
+	c.w.stabilize()
+}
+
+// messages prints the messages that the range's replicas have received since its last use for that range.
+func (c story) messages() {
+	for _, m := range c.w.delivered {
+		kind := "other"
+		if rm, err := decodeMessage(m.Message); err == nil && len(m.Message) > 0 {
+			kind = fmt.Sprintf("%v with %d entries", rm.GetType(), len(rm.Entries))
+		} else if m.Rest != nil {
+			kind = "Rest"
+		} else if m.Inquiry != nil {
+			kind = "Inquiry"
+		}
+		c.w.printf("%d to %d: %s", m.FromStore, m.ToStore, strings.TrimSuffix(kind, " with 0 entries"))
+	}
+	c.w.watched, c.w.delivered = c.rangeID(), nil
 }
 
 // ends prints the last index of the log on each store's disk.

@@ -45,6 +45,7 @@ func TestMutants(t *testing.T) {
 		"follow-without-support":   "TestStories/late_heartbeats_of_leader",
 		"campaign-before-sync":     "TestStories/same_term_twice",
 		"drop-delayed-commit":      "TestStories/busy_range",
+		"rest-commits-other-log":   "TestStories/rest_and_other_log",
 		"never-release":            "TestStories/leader_steps_down",
 		"lead-without-quorum":      "TestStories/leader_without_answers",
 		"snapshot-skips-split":     "TestStories/snapshot_skips_split",

@@ -25,6 +25,7 @@ import (
 //	campaign | tick | stabilize | transfer | crash | restart | cut | heal | hold | release | catch | let
 //	put | delete-range | split | change | read | status | data | votes | wire | log | lose | damage | newer | hand-over
 //	low-disk | mute | leaders | traffic | pending | merge | merges | power-loss | load | check-gathered | ends
+//	rest | messages
 func TestStories(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		w := newWorld()
@@ -60,7 +61,7 @@ func (c story) commands() map[string]func() {
 		"low-disk": c.lowDisk, "mute": c.mute, "leaders": c.leaders, "traffic": c.traffic,
 		"collect": c.collect, "past": c.past, "pending": c.pending,
 		"merge": c.merge, "merges": c.merges, "power-loss": c.powerLoss, "announce": c.announce,
-		"load": c.load, "check-gathered": c.checkGathered, "ends": c.ends,
+		"load": c.load, "check-gathered": c.checkGathered, "ends": c.ends, "rest": c.rest, "messages": c.messages,
 	}
 }
 
@@ -118,6 +119,9 @@ func (c story) stores() {
 	cfg.CacheBytesMax = int(c.num("cache", uint64(cfg.CacheBytesMax)))
 	if c.d.HasArg("upgrading") {
 		cfg.MayGather = func() bool { return false }
+	}
+	if c.d.HasArg("old-rest") {
+		cfg.MayCommitByRest = func() bool { return false }
 	}
 	for i := range c.num("n", 3) {
 		c.w.addStore(proto.StoreID(i + 1))

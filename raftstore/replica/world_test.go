@@ -37,6 +37,9 @@ type world struct {
 	sent   int  // messages between replicas since the last command "traffic"
 	busy   bool // a core got new input while effects were carried out
 
+	watched   proto.RangeID             // the range of the last command "messages"
+	delivered []*internalpb.RaftMessage // its messages since then
+
 	err       error          // the errors that stores have printed
 	onOutcome func(*Outcome) // if not nil, is called for each answer to a proposal
 }
@@ -302,6 +305,9 @@ func (w *world) deliver() bool {
 			to.supportChanged(to.support.Receive(to.now, m))
 		case !w.muted[link] && proto.RangeID(m.RangeId) != w.silent:
 			w.sent++
+			if proto.RangeID(m.RangeId) == w.watched {
+				w.delivered = append(w.delivered, m)
+			}
 			to.core(proto.RangeID(m.RangeId)).Message(gproto.Clone(m).(*internalpb.RaftMessage))
 		}
 	}
