@@ -47,6 +47,7 @@ type jobCount struct {
 func newSizedStore(t *testing.T, size int) *sizedStore {
 	s := &sizedStore{size: size, starts: map[string][]byte{}, behind: time.Hour, history: jobHistory}
 	o := options(t)
+	o.Workers = 1
 	o.UntrackedDisks, o.Amend = true, func(_ int, cfg *node.Config) {
 		behind := s.behind
 		cfg.WallMs = func() int64 { return time.Now().Add(-behind).UnixMilli() }

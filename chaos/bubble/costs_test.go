@@ -273,6 +273,7 @@ func TestCosts(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		o := &odometer{t: t}
 		opts := options(t)
+		opts.Workers = 1
 		opts.WrapFS = func(_ int, fs engine.FS) engine.FS {
 			return engine.InjectFS(fs, engine.FaultRule{Ops: engine.FaultSync, Active: func() bool {
 				o.syncs.Add(1)
