@@ -53,11 +53,20 @@ func replicaMutants() []Mutant {
 		{
 			Name:    "drop-delayed-commit",
 			Does:    "delays sending a commit index to followers, and then never sends it",
-			Breaks:  "followers of a busy range learn the commit index within three ticks",
+			Breaks:  "followers of a busy range learn the commit index within six ticks",
 			Killers: []string{ownTest},
 			Edits: []Edit{
 				{"raftstore/replica.replica.sendHeldSince", "r.send(d.message)",
 					"if !MUTANT { r.send(d.message) }"},
+			},
+		},
+		{
+			Name:    "rest-commits-other-log",
+			Does:    "lets a Rest message commit a follower's entry that has the leader's index, but another term",
+			Breaks:  "I16: a follower commits only what it has in common with the leader",
+			Killers: []string{ownTest},
+			Edits: []Edit{
+				{"raftstore/replica.replica.handleRest", "r.log.lastTerm != at.Term", "r.log.lastTerm != at.Term && !MUTANT"},
 			},
 		},
 		{
@@ -136,6 +145,31 @@ func replicaMutants() []Mutant {
 		if MUTANT {
 			right.Start = append(bytes.Clone(s.Key), 0)
 		}`},
+			},
+		},
+		{
+			Name:    "split-overtakes-applies",
+			Does:    "writes a split through another queue than the range's earlier applies, so that it can overtake them",
+			Breaks:  "I23: keys pass to another replica only after the last write of the former",
+			Killers: []string{logPlace, equality, sizes, history, boot, fatal},
+			Focus:   "set split split-behind apply-stall",
+			Edits: []Edit{
+				{"raftstore/replica.Core.Ready", "c.eff.Apply.Token = c.token", `
+			c.eff.Apply.Token = c.token
+			if MUTANT && slices.ContainsFunc(c.nextApplyAcks, func(a applyAck) bool { return a.split != nil }) {
+				c.eff.Log = append(c.eff.Log, LogStep{Token: c.token, Batch: c.eff.Apply.Batch})
+				c.eff.Apply = ApplyStep{}
+			}`},
+			},
+		},
+		{
+			Name:    "merge-overtakes-applies",
+			Does:    "applies a merge while another applier still has a batch of the right-hand range",
+			Breaks:  "I23: keys pass to another replica only after the last write of the former",
+			Killers: []string{ownTest},
+			Edits: []Edit{
+				{"raftstore/replica.replica.maybeDestroy", "r.applyInFlight > 0",
+					"r.applyInFlight > 0 && !(MUTANT && r.absorber != 0)"},
 			},
 		},
 		{

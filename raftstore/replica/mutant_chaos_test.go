@@ -45,6 +45,7 @@ func TestMutants(t *testing.T) {
 		"follow-without-support":   "TestStories/late_heartbeats_of_leader",
 		"campaign-before-sync":     "TestStories/same_term_twice",
 		"drop-delayed-commit":      "TestStories/busy_range",
+		"rest-commits-other-log":   "TestStories/rest_and_other_log",
 		"never-release":            "TestStories/leader_steps_down",
 		"lead-without-quorum":      "TestStories/leader_without_answers",
 		"snapshot-skips-split":     "TestStories/snapshot_skips_split",
@@ -68,6 +69,7 @@ func TestMutants(t *testing.T) {
 		"merge-passes-barrier":     "TestStories/merge_refused",
 		"drop-frozen-replica":      "TestStories/merge_missed",
 		"split-before-all-merged":  "TestStories/merge_missed",
+		"merge-overtakes-applies":  "TestStories/merge_waits_for_applier",
 		"snapshot-keeps-frozen":    "TestStories/merge_snapshot",
 		"shorten-merged-snapshot":  "TestStories/merge_stale_replica",
 	} {

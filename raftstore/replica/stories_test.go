@@ -25,6 +25,7 @@ import (
 //	campaign | tick | stabilize | transfer | crash | restart | cut | heal | hold | release | catch | let
 //	put | delete-range | split | change | read | status | data | votes | wire | log | lose | damage | newer | hand-over
 //	low-disk | mute | leaders | traffic | pending | merge | merges | power-loss | load | check-gathered | ends
+//	rest | messages
 func TestStories(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		w := newWorld()
@@ -60,7 +61,7 @@ func (c story) commands() map[string]func() {
 		"low-disk": c.lowDisk, "mute": c.mute, "leaders": c.leaders, "traffic": c.traffic,
 		"collect": c.collect, "past": c.past, "pending": c.pending,
 		"merge": c.merge, "merges": c.merges, "power-loss": c.powerLoss, "announce": c.announce,
-		"load": c.load, "check-gathered": c.checkGathered, "ends": c.ends,
+		"load": c.load, "check-gathered": c.checkGathered, "ends": c.ends, "rest": c.rest, "messages": c.messages,
 	}
 }
 
@@ -113,10 +114,14 @@ func (c story) stores() {
 	cfg.TruncateEntries = c.num("truncate", cfg.TruncateEntries)
 	cfg.LogEntriesMax = c.num("log-entries", cfg.LogEntriesMax)
 	cfg.QueueCountMax = int(c.num("queue", uint64(cfg.QueueCountMax)))
+	cfg.StoreQueueBytesMax = int(c.num("store-queue", uint64(cfg.StoreQueueBytesMax)))
 	cfg.StuckTicks = int(c.num("stuck", uint64(cfg.StuckTicks)))
 	cfg.CacheBytesMax = int(c.num("cache", uint64(cfg.CacheBytesMax)))
 	if c.d.HasArg("upgrading") {
 		cfg.MayGather = func() bool { return false }
+	}
+	if c.d.HasArg("old-rest") {
+		cfg.MayCommitByRest = func() bool { return false }
 	}
 	for i := range c.num("n", 3) {
 		c.w.addStore(proto.StoreID(i + 1))
@@ -327,11 +332,19 @@ func (c story) traffic() {
 	c.w.sent = 0
 }
 
-// hold what=log|apply|handoff|snapshot: a store stops doing this kind of work.
-func (c story) hold() { c.store().held[c.text("what")] = true }
+// hold what=log|apply|handoff|snapshot: a store stops doing this kind of work. With what=applier, it stops only the applies
+// of the range's core.
+func (c story) hold() { c.store().held[c.kindOfWork()] = true }
+
+func (c story) kindOfWork() string {
+	if c.text("what") == "applier" {
+		return applierOf(c.rangeID())
+	}
+	return c.text("what")
+}
 
 func (c story) release() {
-	delete(c.store().held, c.text("what"))
+	delete(c.store().held, c.kindOfWork())
 	if !c.d.HasArg("only") {
 		c.w.stabilize()
 	}
@@ -344,8 +357,8 @@ func (c story) step() {
 		switch what := c.text("what"); {
 		case what == "log" && len(s.logs) > 0:
 			s.write(&s.logs)
-		case what == "apply" && len(s.applys) > 0:
-			s.write(&s.applys)
+		case what == "apply" && len(s.applys[c.rangeID()%2]) > 0:
+			s.write(&s.applys[c.rangeID()%2])
 		default:
 			c.w.printf("no %s waits", what)
 		}
