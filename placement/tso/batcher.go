@@ -18,7 +18,7 @@ type Fetch func(ctx context.Context, count uint32) (first proto.Timestamp, err e
 // BatcherConfig configures a Batcher. Its numbers must be positive; DefaultBatcherConfig sets their normal values.
 type BatcherConfig struct {
 	// CallsMax is how many calls may be in flight (normally 2). With only one, a request that arrives just after a
-	// call was sent would first have to wait for that call to return.
+	// call was sent would first have to wait for that call to return. A far oracle gets up to 16 more (far.go).
 	CallsMax int
 	// BatchMax is the most timestamps that a shared call asks for (normally 8,192), at most CountMax. A larger request
 	// gets a call of its own.
@@ -27,6 +27,10 @@ type BatcherConfig struct {
 	QueueMax int
 	// CallTimeout bounds one call (normally 5 s).
 	CallTimeout time.Duration
+	// ShortOfCPU, if set, reports whether the node is saturated. It then makes no further calls to a far oracle.
+	ShortOfCPU func() bool
+	// MonotonicMs returns the time of a monotonic clock in milliseconds. Default: the real monotonic clock.
+	MonotonicMs func() int64
 	// Wait provides the timers and blocking operations, so that a simulator can control them. Default wait.Real.
 	Wait wait.Scheduler
 }
@@ -63,6 +67,9 @@ type Batcher struct {
 	cfg  BatcherConfig
 	wake chan struct{} // wakes a loop when a request arrives; capacity CallsMax
 
+	wakeFar  chan struct{} // the same for farLoop; capacity 1
+	distance distance
+
 	mu struct {
 		sync.Mutex
 		waiting []*request
@@ -76,7 +83,11 @@ func NewBatcher(cfg BatcherConfig) (*Batcher, error) {
 		return nil, err
 	}
 	cfg.Wait = wait.OrReal(cfg.Wait)
-	return &Batcher{cfg: cfg, wake: make(chan struct{}, cfg.CallsMax)}, nil
+	if cfg.MonotonicMs == nil {
+		began := time.Now()
+		cfg.MonotonicMs = func() int64 { return time.Since(began).Milliseconds() }
+	}
+	return &Batcher{cfg: cfg, wake: make(chan struct{}, cfg.CallsMax), wakeFar: make(chan struct{}, 1)}, nil
 }
 
 // Timestamps returns the first of count consecutive timestamps. They are greater than every timestamp received by any
@@ -99,6 +110,9 @@ func (b *Batcher) Timestamps(ctx context.Context, count int) (first proto.Timest
 	b.mu.waiting = append(b.mu.waiting, r)
 	b.mu.Unlock()
 	wait.Signal(b.wake)
+	if b.Far() {
+		wait.Signal(b.wakeFar)
+	}
 	if err := b.cfg.Wait.Await(ctx, r.done); err != nil {
 		return 0, err // its timestamps are still fetched, but go unused
 	}
@@ -106,13 +120,13 @@ func (b *Batcher) Timestamps(ctx context.Context, count int) (first proto.Timest
 }
 
 // Run answers requests with timestamps from fetch until ctx ends, then fails all waiting requests and returns nil. It
-// owns CallsMax goroutines.
+// owns CallsMax goroutines, and those of farLoop.
 func (b *Batcher) Run(ctx context.Context, fetch Fetch) error {
 	loops := make([]func(), b.cfg.CallsMax)
 	for i := range loops {
 		loops[i] = func() { b.loop(ctx, fetch) }
 	}
-	wait.All(b.cfg.Wait, loops...)
+	wait.All(b.cfg.Wait, append(loops, func() { b.farLoop(ctx, fetch) })...)
 	b.mu.Lock()
 	b.mu.stopped = true
 	unanswered := b.mu.waiting
@@ -158,11 +172,14 @@ func (b *Batcher) takeBatch() (batch []*request, count int) {
 func (b *Batcher) call(ctx context.Context, fetch Fetch, batch []*request, count int) {
 	callCtx, cancel := b.cfg.Wait.WithTimeout(ctx, b.cfg.CallTimeout)
 	defer cancel()
+	beganMs := b.cfg.MonotonicMs()
 	next, err := fetch(callCtx, uint32(count))
 	switch {
-	case err != nil && ctx.Err() != nil:
+	case err == nil:
+		b.noteCall(beganMs)
+	case ctx.Err() != nil:
 		err = wait.ErrStopping
-	case err != nil:
+	default:
 		err = fmt.Errorf("take %d timestamps: %w", count, err)
 	}
 	for _, r := range batch {

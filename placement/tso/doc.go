@@ -16,7 +16,8 @@
 // The life of one request:
 //
 //  1. A caller waits in Batcher.Timestamps.
-//  2. One of the Batcher's loops collects the waiting requests into one call to the leader of the system range.
+//  2. One of the Batcher's loops collects the waiting requests into one call to the leader of the system range. Two
+//     calls are in flight at most, or 18 if the oracle is far (far.go).
 //  3. Oracle.Timestamps takes a block from Core.Take, confirms that this node still leads (Config.Confirm), and
 //     responds.
 //  4. If the block does not fit below the saved bound, the request waits for Oracle.Run to save a higher bound

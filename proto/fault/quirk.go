@@ -37,6 +37,7 @@ func Quirks() []QuirkRow {
 		{"small-batches", "a transaction counts as large, and writes its intents one by one", 0.25},
 		{"settle-in-steps", "a request to check, commit or abort intents handles only some keys", 0.25},
 		{"wait-for-wave", "a wave waits for further writes as long as it may", 0.5},
+		{"oracle-seems-far", "a node overlaps its calls to the oracle, and takes transaction ids from its stock", 0.9},
 		{"push-overflows", "a leader has no room for a change that it should push", 0.02},
 		{"lose-push", "a push is lost although its poll succeeds", 0.02},
 		{"command-again", "a coordinator's command is delivered twice, and a third time later", 0.5},
