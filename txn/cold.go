@@ -92,14 +92,14 @@ func (l *lane) setCold(g *group, replaced bool) {
 	defer l.mu.Unlock()
 	if l.bytes, l.coldBytes = l.bytes-g.bytes, l.coldBytes+g.bytes; !replaced {
 		l.groups--
-		l.evaluating.Store(false)
+		l.evaluating.Add(-1)
 	}
 }
 
 // endEvaluation notes that a group without ownEntry has been evaluated.
 func (l *lane) endEvaluation(g *group) {
 	if !g.cold {
-		l.evaluating.Store(false)
+		l.evaluating.Add(-1)
 		return
 	}
 	l.mu.Lock()

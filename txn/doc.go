@@ -54,7 +54,9 @@
 // While a group is replicated, the next one is evaluated. groupsMax and groupBytesMax limit the groups in flight.
 // Writes that arrive meanwhile accumulate, so groups grow with the load. On an idle lane, a write starts at once. A
 // write that cannot share a log entry (write.ownEntry) is a group by itself. On a busy store, a wave waits up to
-// waveWaitMax for further writes, but never for the outcome of a particular range.
+// waveWaitMax for further writes, but never for the outcome of a particular range. While the oracle is far
+// (Config.OracleIsFar), a lane also forms groups while others wait for their timestamps, up to farGroupsMax. They share no
+// key (I1), so they may get their timestamps and their log entries in any order.
 //
 // A read of the newest state (Get, Head, Read; command.readLatest) calls Begin, and waits for the writers that hold
 // latches in its spans (latches.Wait). Then it calls Confirm, takes a view, calls Begin again, and is evaluated. If the

@@ -41,7 +41,7 @@ func LanesInUse(e *Executor) (n int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, l := range e.mu.lanes {
-		if l.users != 0 {
+		if l.users.Load() != 0 {
 			n++
 		}
 	}
@@ -79,7 +79,7 @@ func (l *latches) Release(g *guard) {
 // CountsNothing reports whether a drained executor has no work counted against its limits.
 func CountsNothing(e *Executor) bool {
 	for _, l := range e.mu.lanes {
-		if l.groups != 0 || l.bytes != 0 || l.coldBytes != 0 || l.evaluating.Load() || LatchedKeys(l.latches) != 0 {
+		if l.groups != 0 || l.bytes != 0 || l.coldBytes != 0 || l.evaluating.Load() != 0 || LatchedKeys(l.latches) != 0 {
 			return false
 		}
 	}

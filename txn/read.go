@@ -42,8 +42,10 @@ func (c *command) awaitWriters(ctx context.Context) error {
 		return nil
 	}
 	defer c.times.Stop(phase.Latch, c.times.Start())
-	l := c.e.lane(laneID{c.Range, c.Tenant})
-	defer c.e.releaseLane(l, 1)
+	l := c.e.findLane(laneID{c.Range, c.Tenant})
+	if l == nil {
+		return nil
+	}
 	if c.Round != nil {
 		return l.WaitUpTo(ctx, c.Spans, uint64(c.readTS))
 	}
