@@ -137,6 +137,21 @@ func transactionMutants() []Mutant {
 			},
 		},
 		{
+			Name:    "read-from-stock",
+			Does:    "checks the conditions of a commit without writes at a timestamp from the stock",
+			Breaks:  "txn/coordinator C10: nothing is read at a timestamp from the stock",
+			Killers: []string{ownTest},
+			Edits:   []Edit{{"txn/coordinator.Coordinator.commit", "len(req.Appends) > 0)", "len(req.Appends) > 0 || MUTANT)"}},
+		},
+		{
+			Name:    "begin-from-stock",
+			Does:    "gives a transaction a snapshot from the stock",
+			Breaks:  "txn/coordinator C10: nothing is read at a timestamp from the stock",
+			Killers: []string{ownTest},
+			Edits: []Edit{{"txn/coordinator.Coordinator.Begin", "return c.cfg",
+				"if MUTANT { if b, ok := c.takeFromStock(); ok { return b.start, nil } }; return c.cfg"}},
+		},
+		{
 			Name:    "check-after-commit",
 			Does:    "validates a transaction's reads only after its prewrites have committed it",
 			Breaks:  "txn/coordinator: transactions are serializable",

@@ -18,7 +18,8 @@
 //
 // The life of a commit (Coordinator.Commit):
 //
-//  1. The coordinator takes a start timestamp from the oracle. The timestamp also serves as the transaction's id.
+//  1. The coordinator takes a start timestamp from the oracle. The timestamp also serves as the transaction's id. If the
+//     oracle is far, the first attempt of a request that writes takes it from a stock instead (stock.go).
 //  2. It sends a prewrite to each range, in parallel. The range checks the conditions on the keys that it will change,
 //     and writes their intents. In the first attempt of a small transaction, the range also checks the keys that have a
 //     condition but no mutation, and gives them lock-only intents. The coordinator does not ask for lock-only intents
@@ -87,8 +88,10 @@
 //	    It is the primary key, it is written last, and the transaction takes two rounds unless it lies in one range. For
 //	    C7, the first mutation has its intent when the head checks the conditions, or else the head has an abort mark.
 //	C9. A start timestamp from before the tenant became the primary may equal a copied one, so ranges accept it only from recovery.
+//	C10. Nothing is read at a timestamp from the stock, and no time limit counts from it. A range takes such an id for that of
+//	    a coordinator that was delayed, by Config.StockAgeMax at most. An id that C9 would refuse is not used.
 //
-// Step 4, heartbeats and Recover run on background goroutines, which Drain waits for. Coordinator.mu guards the set of
+// Step 4, heartbeats, refills of the stock and Recover run on background goroutines, which Drain waits for. Coordinator.mu guards the set of
 // running recoveries, the finished transactions and the counts of background work. Each transaction has a mutex for its
 // prewrite responses (type answers). Neither mutex is held while waiting.
 //

@@ -44,7 +44,7 @@ func (t *transaction) lockReads() {
 		key := keys.Plain(t.tenant, name)
 		if conditions[string(key)] == nil {
 			readKeys, size = append(readKeys, key), size+len(name)
-			hot = t.c.recentReads.note(key, t.start.Physical()) || hot
+			hot = t.c.recentReads.note(key, t.beganMs) || hot
 		}
 		conditions[string(key)] = append(conditions[string(key)], i)
 	}

@@ -46,7 +46,8 @@ type transaction struct {
 	keyBytes    int   // total size of the changed keys
 	oneRound    bool  // the transaction is committed as soon as all its intents are written
 	deferChecks bool  // see newTransaction
-	ttlMillis   int64 // time limit, relative to the start or the last heartbeat
+	beganMs     int64 // see beginning
+	ttlMillis   int64 // time limit, relative to beganMs or the last heartbeat
 	commitSent  bool  // the primary key of a two-round transaction may have been committed
 	answers     answers
 }
@@ -86,10 +87,10 @@ func (c *Coordinator) conflict() *retryError {
 // sets deferChecks after an attempt has failed because such a value might expire before the commit.
 func newTransaction(
 	c *Coordinator, tenant proto.TenantID, req *vipkvpb.CommitRequest, members *vipkvpb.SetMembersIfRequest,
-	start proto.Timestamp, deferChecks bool,
+	b beginning, deferChecks bool,
 ) *transaction {
-	t := &transaction{settler: settler{c: c, tenant: tenant, start: start}, req: req, members: members,
-		conditions: map[string][]int{}, deferChecks: deferChecks, ttlMillis: timeLimitMillis}
+	t := &transaction{settler: settler{c: c, tenant: tenant, start: b.start}, req: req, members: members,
+		conditions: map[string][]int{}, deferChecks: deferChecks, beganMs: b.beganMs, ttlMillis: timeLimitMillis}
 	if fault.Buggify("short-time-to-live") {
 		t.ttlMillis = 15
 	}
@@ -256,7 +257,7 @@ func (t *transaction) mayHaveLostPrimary(
 	// The abort found no intent on the primary key. Either recovery removed it, or the abort was delivered twice.
 	// Recovery is possible only after the time limit (C4).
 	now, err := t.c.cfg.Oracle.Timestamps(ctx, 1)
-	return err != nil || now.Physical() > t.start.Physical()+t.ttlMillis
+	return err != nil || now.Physical() > t.beganMs+t.ttlMillis
 }
 
 // committedResponse returns the response of a request that turns out to be committed already, by an earlier attempt or
@@ -322,7 +323,7 @@ func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timesta
 // prewrites.
 func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool) error {
 	r := &internalpb.PrewriteRequest{Start: uint64(t.start), Primary: t.primary, Large: t.large(),
-		UntilMs: t.start.Physical() + t.ttlMillis, Part: &vipkvpb.CommitRequest{TurnOwner: t.req.TurnOwner},
+		UntilMs: t.beganMs + t.ttlMillis, Part: &vipkvpb.CommitRequest{TurnOwner: t.req.TurnOwner},
 		ChecksExpiry: t.deferChecks, Index: t.members != nil}
 	r.IssuedMs, r.Heartbeats = reqid.ID(t.req.RequestId.Id).Millis(), !t.oneRound
 	if slices.Contains(part, t.primaryAt) {

@@ -170,7 +170,7 @@ func (t Turn) cut(ctx context.Context, rest *vipkvpb.Turn) (*vipkvpb.Turn, error
 // awaitsLongTurn reports whether a parallel attempt that a turn has refused is not worth repeating in key order. That only
 // helps if the turn is short, or has refused a lock-only intent.
 func (t *transaction) awaitsLongTurn() bool {
-	return len(t.lockOnlyConditions) == 0 && t.start.Physical()-reqid.ID(t.req.RequestId.Id).Millis() > time.Second.Milliseconds()
+	return len(t.lockOnlyConditions) == 0 && t.beganMs-reqid.ID(t.req.RequestId.Id).Millis() > time.Second.Milliseconds()
 }
 
 // plainEnd returns the tenant's first plain key after the range that holds key, or nil if that range has all further ones.
