@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync/atomic"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -22,8 +23,8 @@ import (
 // location is a cached range descriptor and the last known leader.
 type location struct {
 	desc         *internalpb.Descriptor
-	leader       proto.StoreID // 0: not known
-	lastAnswerMs int64         // when the leader last answered, on the clock Config.MonotonicMs
+	leaderID     atomic.Uint64 // 0: not known; changed under Router.mu
+	lastAnswerMs atomic.Int64  // when the leader last answered, on the clock Config.MonotonicMs
 	// candidateIndex, modulo the number of replicas, selects the replica to try while no leader is known.
 	candidateIndex  int
 	candidateFailed bool // an attempt on the current candidate has failed; see tryElsewhere
@@ -31,6 +32,16 @@ type location struct {
 	lookedUpFor proto.TenantID
 	lookedUpMs  int64
 }
+
+// cacheItem is a location in the cache, or without one a key to search for.
+type cacheItem struct {
+	start []byte
+	*location
+}
+
+func (l *location) item() cacheItem               { return cacheItem{l.desc.Start, l} }
+func (l *location) leader() proto.StoreID         { return proto.StoreID(l.leaderID.Load()) }
+func (l *location) setLeader(store proto.StoreID) { l.leaderID.Store(uint64(store)) }
 
 // candidate returns the store to try while no leader is known, or 0 if the range has no replicas.
 func (l *location) candidate() proto.StoreID {
@@ -95,8 +106,7 @@ func (r *Router) Range(ctx context.Context, key []byte) (*internalpb.Descriptor,
 func (r *Router) startLookup(route mvcc.Route) (gap string, inProgress <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.pivot.desc.Start = route.Key
-	r.cache.DescendLessOrEqual(r.pivot, func(before *location) bool {
+	r.cache.DescendLessOrEqual(cacheItem{start: route.Key}, func(before cacheItem) bool {
 		gap = string(before.desc.Start)
 		return false
 	})
@@ -120,9 +130,7 @@ func (r *Router) fillCache(ctx context.Context, route mvcc.Route) error {
 	if err != nil {
 		return fmt.Errorf("look up the key's range: %w", err)
 	}
-	for _, f := range found {
-		r.insert(f)
-	}
+	r.insert(found...)
 	return nil
 }
 
@@ -150,43 +158,50 @@ func lookupKey(route mvcc.Route) []byte {
 
 // cached returns the cached location of the route's range and the store to try, or nil on a miss.
 func (r *Router) cached(route mvcc.Route) (*location, proto.StoreID) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	var loc *location
-	r.pivot.desc.Start = route.Key
-	r.cache.DescendLessOrEqual(r.pivot, func(l *location) bool {
+	r.published.Load().DescendLessOrEqual(cacheItem{start: route.Key}, func(l cacheItem) bool {
 		if route.Before && bytes.Equal(l.desc.Start, route.Key) {
 			return true // the route selects the previous range, which ends at the key
 		}
 		cmpEnd := bytes.Compare(route.Key, l.desc.End)
 		if len(l.desc.End) == 0 || cmpEnd < 0 || cmpEnd == 0 && route.Before {
-			loc = l
+			loc = l.location
 		}
 		return false
 	})
-	r.pivot.desc.Start = nil // drop the reference, which could keep a large request in memory
 	if loc == nil {
 		return nil, 0
 	}
-	if loc.leader != 0 {
-		return loc, loc.leader
+	if leader := loc.leader(); leader != 0 {
+		return loc, leader
 	}
-	store := loc.candidate()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	store := cmp.Or(loc.leader(), loc.candidate())
 	if store == 0 {
 		return nil, 0
 	}
 	return loc, store
 }
 
-// insert caches a location that a lookup returned, and removes the cached locations that overlap it. If one of those
-// has a newer descriptor, insert changes nothing (I3).
-func (r *Router) insert(found *internalpb.RangeLocation) {
-	r.insertLocation(&location{desc: found.Desc, leader: proto.StoreID(found.LeaderStore)})
-}
+// insert caches the locations that a lookup returned.
+func (r *Router) insert(found ...*internalpb.RangeLocation) { r.insertFor(0, 0, found) }
 
-func (r *Router) insertLocation(added *location) {
+// insertFor is insert with values for location.lookedUpFor and lookedUpMs.
+func (r *Router) insertFor(t proto.TenantID, nowMs int64, found []*internalpb.RangeLocation) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	for _, f := range found {
+		loc := &location{desc: f.Desc, lookedUpFor: t, lookedUpMs: nowMs}
+		loc.setLeader(proto.StoreID(f.LeaderStore))
+		r.insertLocked(loc)
+	}
+	r.published.Store(r.cache.Clone())
+}
+
+// insertLocked caches a location, and removes the cached locations that overlap it. If one of those has a newer descriptor, it
+// changes nothing (I3).
+func (r *Router) insertLocked(added *location) {
 	var overlaps []*location
 	// visit adds l to overlaps if it overlaps the new range. It returns false if l lies beyond the new range.
 	visit := func(l *location) bool {
@@ -198,12 +213,12 @@ func (r *Router) insertLocation(added *location) {
 		}
 		return true
 	}
-	r.cache.DescendLessOrEqual(added, func(l *location) bool { visit(l); return false })
-	r.cache.AscendGreaterOrEqual(added, func(l *location) bool {
-		if len(overlaps) > 0 && overlaps[len(overlaps)-1] == l {
+	r.cache.DescendLessOrEqual(added.item(), func(l cacheItem) bool { visit(l.location); return false })
+	r.cache.AscendGreaterOrEqual(added.item(), func(l cacheItem) bool {
+		if len(overlaps) > 0 && overlaps[len(overlaps)-1] == l.location {
 			return true // l has the same start key as the new range, so it was visited above
 		}
-		return visit(l)
+		return visit(l.location)
 	})
 	for _, l := range overlaps {
 		if newer(l.desc, added.desc) {
@@ -211,12 +226,12 @@ func (r *Router) insertLocation(added *location) {
 		}
 	}
 	for _, l := range overlaps {
-		r.cache.Delete(l)
+		r.cache.Delete(l.item())
 	}
 	if r.cache.Len() >= r.cfg.CacheMax {
 		r.cache.Clear(false)
 	}
-	r.cache.ReplaceOrInsert(added)
+	r.cache.ReplaceOrInsert(added.item())
 }
 
 // newer reports whether descriptor a supersedes the overlapping descriptor b. It compares Epoch.Version, which grows
@@ -231,9 +246,14 @@ func newer(a, b *internalpb.Descriptor) bool {
 
 // confirmLeader records that the store has answered as the range's leader.
 func (r *Router) confirmLeader(loc *location, store proto.StoreID) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	loc.leader, loc.lastAnswerMs = store, r.cfg.MonotonicMs()
+	if now := r.cfg.MonotonicMs(); now > loc.lastAnswerMs.Load() { // most commands write nothing that other processors read
+		loc.lastAnswerMs.Store(now)
+	}
+	if loc.leader() != store {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		loc.setLeader(store)
+	}
 }
 
 // LeaderChanged records a range's new leader in the cache. Call it when this node's replica learns of the new leader.
@@ -241,8 +261,8 @@ func (r *Router) confirmLeader(loc *location, store proto.StoreID) {
 // may be stopped or cut off, so these attempts might never get an answer.
 func (r *Router) LeaderChanged(d *internalpb.Descriptor, leader proto.StoreID) {
 	r.mu.Lock()
-	if loc, ok := r.cache.Get(&location{desc: d}); ok && loc.desc.RangeId == d.RangeId {
-		loc.leader = leader
+	if loc, ok := r.cache.Get(cacheItem{start: d.Start}); ok && loc.desc.RangeId == d.RangeId {
+		loc.setLeader(leader)
 	}
 	r.mu.Unlock()
 	r.remote.CancelIf(func(target attemptTarget) bool {
@@ -256,18 +276,18 @@ func (r *Router) LeaderChanged(d *internalpb.Descriptor, leader proto.StoreID) {
 func (r *Router) tryElsewhere(loc *location, triedStore, leaderHint proto.StoreID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if loc.leader != triedStore && loc.leader != 0 {
+	if loc.leader() != triedStore && loc.leader() != 0 {
 		return // another request has found a newer leader
 	}
-	if loc.leader == 0 && loc.candidate() != triedStore {
+	if loc.leader() == 0 && loc.candidate() != triedStore {
 		return // another request has already moved on to the next replica
 	}
-	loc.leader = 0
+	loc.setLeader(0)
 	// Record the candidate's failure before following a hint. If the hinted store fails too, the next attempt then
 	// skips this candidate.
 	loc.candidateFailed = loc.candidateFailed || loc.candidate() == triedStore
 	if leaderHint != 0 && leaderHint != triedStore {
-		loc.leader = leaderHint
+		loc.setLeader(leaderHint)
 		return
 	}
 	if !loc.candidateFailed && len(loc.desc.Replicas) > 0 {
@@ -288,8 +308,9 @@ func (r *Router) evict(loc *location) {
 
 // removeLocked removes a location, unless a newer lookup has already replaced it in the cache.
 func (r *Router) removeLocked(loc *location) {
-	if current, ok := r.cache.Get(loc); ok && current == loc {
-		r.cache.Delete(loc)
+	if current, ok := r.cache.Get(loc.item()); ok && current.location == loc {
+		r.cache.Delete(current)
+		r.published.Store(r.cache.Clone())
 	}
 }
 
@@ -310,17 +331,12 @@ func (r *Router) lookUpFor(
 	now := r.cfg.MonotonicMs()
 	if loc, _ := r.cached(mvcc.Route{Key: first}); loc != nil && loc.lookedUpFor != t && loc.lookedUpMs != 0 &&
 		now-loc.lookedUpMs < sharedLookupMs && (len(loc.desc.End) == 0 || keys.TenantOf(loc.desc.End) > t) {
-		r.mu.Lock()
-		leader := loc.leader
-		r.mu.Unlock()
-		if leader != 0 {
+		if leader := loc.leader(); leader != 0 {
 			return []*internalpb.RangeLocation{{Desc: loc.desc, LeaderStore: uint64(leader)}}, nil
 		}
 	}
 	found, err := r.cfg.Ranges.Lookup(ctx, first, limit)
-	for _, f := range found {
-		r.insertLocation(&location{desc: f.Desc, leader: proto.StoreID(f.LeaderStore), lookedUpFor: t, lookedUpMs: now})
-	}
+	r.insertFor(t, now, found)
 	return found, err
 }
 

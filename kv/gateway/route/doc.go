@@ -24,7 +24,8 @@
 //	I3. An older descriptor never replaces a newer one in the cache.
 //	I4. The range boundaries that Router.Routes shows to a tenant are clipped to that tenant's keys.
 //
-// Goroutines and locks: the package starts no goroutines. Router.mu guards the cache and is not held during calls.
+// Goroutines and locks: the package starts no goroutines. Router.mu guards changes of the cache, and is not held during
+// calls. A command whose leader is known and answers does not take it.
 //
 // How to test it: `go test ./kv/gateway/route`; the tests of package kv/node cover the whole path.
 //

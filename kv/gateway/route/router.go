@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/btree"
@@ -76,9 +77,11 @@ func DefaultConfig() Config {
 type Router struct {
 	cfg Config
 
+	// published is a clone of cache after its last change. Nobody changes it, so commands search it without mu.
+	published atomic.Pointer[btree.BTreeG[cacheItem]]
+
 	mu    sync.Mutex
-	cache *btree.BTreeG[*location] // ordered by start key; spans do not overlap
-	pivot *location                // reused for searches in cache, to save an allocation
+	cache *btree.BTreeG[cacheItem] // ordered by start key; spans do not overlap
 	// lookups has a channel for each lookup in progress, closed when the lookup ends. There is at most one lookup for
 	// each gap between cached ranges (see startLookup). The map's key is the start key of the cached range before the
 	// gap.
@@ -102,9 +105,10 @@ func New(cfg Config) *Router {
 	if cfg.Jitter == nil {
 		cfg.Jitter = func(d time.Duration) time.Duration { return rand.N(d) }
 	}
-	byStart := func(a, b *location) bool { return bytes.Compare(a.desc.Start, b.desc.Start) < 0 }
-	return &Router{cfg: cfg, lookups: map[string]chan struct{}{}, cache: btree.NewG(16, byStart),
-		pivot: &location{desc: &internalpb.Descriptor{}}}
+	byStart := func(a, b cacheItem) bool { return bytes.Compare(a.start, b.start) < 0 }
+	r := &Router{cfg: cfg, lookups: map[string]chan struct{}{}, cache: btree.NewG(16, byStart)}
+	r.published.Store(r.cache.Clone())
+	return r
 }
 
 // Send executes a command on the range that cmd.Route selects. If ctx has already ended, it sends nothing.
@@ -312,10 +316,8 @@ func (r *Router) handleError(
 // leader. The commands would try the other replicas and then ask the placement driver, and the range would make no
 // progress.
 func (r *Router) answeredRecently(loc *location, store proto.StoreID) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return loc.leader == store &&
-		r.cfg.MonotonicMs()-loc.lastAnswerMs < r.cfg.AttemptTimeout.Milliseconds()/2
+	return loc.leader() == store &&
+		r.cfg.MonotonicMs()-loc.lastAnswerMs.Load() < r.cfg.AttemptTimeout.Milliseconds()/2
 }
 
 // deadlineError returns the error for a command whose context has expired or was cancelled. If maybeWritten is true, a

@@ -2,6 +2,7 @@ package route
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -106,4 +107,29 @@ func (f *gaveUp) Lookup(ctx context.Context, key []byte, limit int) (
 		return nil, ctx.Err()
 	}
 	return f.slowRanges.Lookup(ctx, key, limit)
+}
+
+func TestCommandWithAKnownLeaderDoesNotTakeTheMutex(t *testing.T) {
+	f := &routetest.Ranges{Locations: []*internalpb.RangeLocation{routetest.Range(1, "a", "", 1, 1)},
+		Run: func(proto.StoreID, *mvcc.Command) error { return nil }}
+	r := testRouter(f)
+	r.insert(f.Locations...)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if _, err := r.Send(t.Context(), to("k", put())); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func BenchmarkCachedLocation(b *testing.B) {
+	r, routes := testRouter(&routetest.Ranges{}), make([]mvcc.Route, 1000)
+	for i := range routes {
+		routes[i].Key = fmt.Appendf(nil, "%04d", i)
+		r.insert(routetest.Range(uint64(i+1), string(routes[i].Key), fmt.Sprintf("%04d", i+1), 1, 1))
+	}
+	b.RunParallel(func(pb *testing.PB) {
+		for i := 0; pb.Next(); i += 7 {
+			r.confirmLeader(r.cached(routes[i%len(routes)]))
+		}
+	})
 }
