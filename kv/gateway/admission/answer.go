@@ -10,6 +10,7 @@ type Answer struct {
 	OverQuota bool
 
 	owner
+	stripe       *stripe
 	bytes        int64
 	resource     resource // the resource that bytes is charged to: unsent or overdraft
 	conn         *Connection
@@ -30,18 +31,18 @@ func (s *Share) Answer(n int) (*Answer, error) {
 		s.pool.observeAnswer(s.party, n)
 		s.predicted = false
 	}
-	a := &Answer{owner: s.owner, bytes: int64(n) + answerOverheadBytes, conn: s.call.From,
+	a := &Answer{owner: s.owner, stripe: s.stripe, bytes: int64(n) + answerOverheadBytes, conn: s.call.From,
 		resource: unsent}
 	// Expect has already charged answerCharge bytes. Charge the difference, which may be negative.
 	switch more := a.bytes - s.answerCharge; {
 	case s.Rule.OpensPipe:
-		if !a.pool.take(a.party, unsent, more) {
+		if !a.pool.takeIn(a.stripe, a.party, unsent, more) {
 			a.OverQuota, a.resource = true, overdraft
-			a.pool.add(a.party, overdraft, more)
+			a.pool.addIn(a.stripe, a.party, overdraft, more)
 		}
 	case s.Rule.Writes:
-		a.pool.add(a.party, unsent, more)
-	case !a.pool.take(a.party, unsent, more):
+		a.pool.addIn(a.stripe, a.party, unsent, more)
+	case !a.pool.takeIn(a.stripe, a.party, unsent, more):
 		return nil, s.control.throttled(unsent)
 	}
 	s.answerCharge = 0
@@ -70,6 +71,6 @@ func (a *Answer) Release() {
 	delete(a.conn.mu.answers, a)
 	a.conn.mu.Unlock()
 	if charged {
-		a.pool.add(a.party, a.resource, -a.bytes)
+		a.pool.addIn(a.stripe, a.party, a.resource, -a.bytes)
 	}
 }

@@ -42,10 +42,12 @@
 //	I3. The resources that callers without a credential hold are limited per address.
 //	I4. Errors from calls between nodes may contain node addresses, so only operators see their text. All callers
 //	    see the text of rpcerr errors, and of errors that the gateway itself produces, such as Unauthenticated.
+//	I5. A stripe (stripe.go) grants only charges that the pool would grant. The pool knows all charges when it refuses one.
 //
 // Goroutines and locks: Run watches connections, and Share.recheckCredential looks up a pipe's credential in the
 // background. Everything else runs on the callers' goroutines. pool.mu, Control.mu and Connection.mu are never held
-// during a call or I/O; Control.mu is taken before Connection.mu.
+// during a call or I/O; Control.mu is taken before Connection.mu. While a pool is less than three eighths full, a small call
+// takes only the mutex of its stripe, unless it reads a page.
 //
 // How to test it: go test ./kv/gateway/...
 //

@@ -2,6 +2,7 @@ package admission
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/vipkv/vipkv/proto"
 )
@@ -71,10 +72,15 @@ type amounts [resourceCount]int64
 // pool divides resources among parties. A charge succeeds only if, after the charge, at least as much is free as the
 // party holds. So n greedy parties each hold 1/(n+1) of the total, and another 1/(n+1) is free for the next party.
 type pool struct {
+	stripes stripes
+	// predicted counts the keys of predictions, by the last byte of their tenants. It is changed under mu.
+	predicted [256]atomic.Int32
+
 	mu    sync.Mutex
 	total amounts            // the capacity of the pool
 	used  amounts            // the sum of held
-	held  map[party]*holding // only parties that hold something
+	lent  amounts            // the sum of the stripes' loans; unless it is 0, used+lent is at most half of total (I5)
+	held  map[party]*holding // only parties that hold something outside the stripes
 	// predictions has, for each party, the predicted size in bytes of the answer to its next read. After each
 	// answer, the prediction becomes that answer's size or half of the old prediction, whichever is larger.
 	// Predictions up to predictionBytesMin are not stored.
@@ -87,11 +93,16 @@ const (
 )
 
 func newPool(total amounts) *pool {
-	return &pool{total: total, held: map[party]*holding{}, predictions: map[party]int{}}
+	p := &pool{total: total, held: map[party]*holding{}, predictions: map[party]int{}}
+	p.stripes.init()
+	return p
 }
 
 // predictedBytes returns the predicted size in bytes of the answer to the party's next read.
 func (p *pool) predictedBytes(by party) int {
+	if p.predicted[uint8(by.tenant)].Load() == 0 {
+		return predictionBytesMin
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return max(p.predictions[by.whole()], predictionBytesMin)
@@ -99,23 +110,45 @@ func (p *pool) predictedBytes(by party) int {
 
 // observeAnswer updates the party's prediction after a read whose answer had n bytes.
 func (p *pool) observeAnswer(by party, n int) {
+	count := &p.predicted[uint8(by.tenant)]
+	if n <= predictionBytesMin && count.Load() == 0 {
+		return
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if n = max(n, p.predictions[by.whole()]/2); n <= predictionBytesMin {
+	old, known := p.predictions[by.whole()]
+	if known {
 		delete(p.predictions, by.whole())
+		count.Add(-1)
+	}
+	if n = max(n, old/2); n <= predictionBytesMin {
 		return
 	}
 	if len(p.predictions) >= predictionsMax {
 		clear(p.predictions)
+		for i := range p.predicted {
+			p.predicted[i].Store(0)
+		}
 	}
 	p.predictions[by.whole()] = n
+	count.Add(1)
 }
 
 // take charges n units to the party if its quota allows it, and reports whether it did. With n = 0, it reports
 // whether the party is within its quota. The quota of pipes is at most tenantPipesMax.
-func (p *pool) take(by party, r resource, n int64) bool {
+func (p *pool) take(by party, r resource, n int64) bool { return p.takeIn(nil, by, r, n) }
+
+// takeIn is take for a call with a stripe, which may be nil. The charge must be released with the same stripe.
+func (p *pool) takeIn(s *stripe, by party, r resource, n int64) bool {
+	if rest, ok := s.add(by, r, n); ok {
+		p.add(by, r, rest)
+		return true
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if !p.fitsHalfLocked(r, n) {
+		p.recallLocked(r)
+	}
 	var held int64
 	h := p.held[by.whole()]
 	if h != nil {
@@ -126,28 +159,40 @@ func (p *pool) take(by party, r resource, n int64) bool {
 		return false
 	}
 	p.addLocked(by, r, n)
+	p.lendLocked(s, r, n)
 	return true
 }
 
-// room returns how much more of a resource the party may take.
+// room returns how much more of a resource the party may take. The small charges in the stripes all count as its own.
 func (p *pool) room(by party, r resource) int64 {
+	striped := p.stripes.used(r)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var held int64
 	if h := p.held[by.whole()]; h != nil {
 		held = h.amounts[r]
 	}
-	return max(0, (p.total[r]-p.used[r]-held)/2)
+	return max(0, (p.total[r]-p.used[r]-held)/2-striped)
 }
 
 // add changes the amount that the party holds by n, without checking its quota.
-func (p *pool) add(by party, r resource, n int64) {
+func (p *pool) add(by party, r resource, n int64) { p.addIn(nil, by, r, n) }
+
+// addIn is add for a call with a stripe, which may be nil.
+func (p *pool) addIn(s *stripe, by party, r resource, n int64) {
+	if n != 0 {
+		n, _ = s.add(by, r, n)
+	}
 	if n == 0 {
 		return // skip the lock in this common case
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if !p.fitsHalfLocked(r, n) {
+		p.recallLocked(r)
+	}
 	p.addLocked(by, r, n)
+	p.lendLocked(s, r, n)
 }
 
 func (p *pool) addLocked(by party, r resource, n int64) {
@@ -170,7 +215,7 @@ func (p *pool) addLocked(by party, r resource, n int64) {
 func (p *pool) totalHeld(r resource) int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.used[r]
+	return p.used[r] + p.stripes.used(r)
 }
 
 // SetRequestsMax changes Config.RequestsMax. Calls in progress continue, even if there are more than the new limit.
@@ -178,5 +223,6 @@ func (c *Control) SetRequestsMax(n int) {
 	p := c.tenants
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.recallLocked(slots)
 	p.total[slots], p.total[firstLocks], p.total[furtherLocks] = int64(n), int64(n), int64(n)
 }

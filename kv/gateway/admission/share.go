@@ -29,6 +29,7 @@ type Share struct {
 	Rule authz.Rule
 
 	owner                  // the party that pays for the call, and its pool
+	stripe        *stripe  // of that pool, for all charges of the call
 	holdsSlot     bool     // the call holds a slot
 	slot          resource // the kind of slot: slots, pipes, firstLocks or furtherLocks
 	requestCharge int64    // bytes charged for the newest message received
@@ -185,11 +186,12 @@ func (s *Share) takeSlot(by owner) error {
 	if s.Rule.OpensPipe {
 		s.slot = pipes
 	}
-	if !by.pool.take(by.party, s.slot, 1) {
+	s.stripe = by.pool.stripes.choose()
+	if !by.pool.takeIn(s.stripe, by.party, s.slot, 1) {
 		return s.control.throttled(s.slot)
 	}
 	s.owner, s.holdsSlot = by, true
-	if !by.pool.take(by.party, unsent, 0) {
+	if !by.pool.takeIn(s.stripe, by.party, unsent, 0) {
 		return s.control.throttled(unsent)
 	}
 	return nil
@@ -207,10 +209,10 @@ func (s *Share) WaitForLock(holdsOthers bool) error {
 	if holdsOthers {
 		r = furtherLocks
 	}
-	if !s.pool.take(s.party, r, 1) {
+	if !s.pool.takeIn(s.stripe, s.party, r, 1) {
 		return s.control.throttled(r)
 	}
-	s.pool.add(s.party, s.slot, -1)
+	s.pool.addIn(s.stripe, s.party, s.slot, -1)
 	s.slot = r
 	if s.holdsTurn && s.leavesRoom() { // the lock's holder may have large requests too
 		s.releaseTurn()
@@ -222,8 +224,8 @@ func (s *Share) WaitForLock(holdsOthers bool) error {
 func (s *Share) end() {
 	if s.holdsSlot {
 		s.ReleaseRequest()
-		s.pool.add(s.party, unsent, -s.answerCharge)
-		s.pool.add(s.party, s.slot, -1)
+		s.pool.addIn(s.stripe, s.party, unsent, -s.answerCharge)
+		s.pool.addIn(s.stripe, s.party, s.slot, -1)
 		s.holdsSlot = false
 	}
 }
@@ -238,7 +240,7 @@ func (s *Share) Receive(n int) error {
 	if err := s.weigh(int64(n)); err != nil {
 		return err
 	}
-	if !s.pool.take(s.party, received, int64(n)) {
+	if !s.pool.takeIn(s.stripe, s.party, received, int64(n)) {
 		return s.control.throttled(received)
 	}
 	s.requestCharge = int64(n)
@@ -275,7 +277,7 @@ func (s *Share) ReceiveCalls(ctx context.Context, n int) error {
 	}
 	// An encoded call has at least 2 bytes, so the message holds at most n/2 calls.
 	charge := int64(n) + int64(min(n/2, pipeCallsMax))*ObjectBytes
-	for !s.pool.take(s.party, received, charge) {
+	for !s.pool.takeIn(s.stripe, s.party, received, charge) {
 		if err := s.control.cfg.Wait.Sleep(ctx, readPause); err != nil {
 			return err
 		}
@@ -340,7 +342,7 @@ func (s *Share) ChargeDecoding(ctx context.Context, countObjects func() (int, er
 		return rpcerr.TooLarge("nested messages and list elements", objects, objectsMax)
 	}
 	n := int64(objects) * ObjectBytes
-	if !s.pool.take(s.party, received, n) {
+	if !s.pool.takeIn(s.stripe, s.party, received, n) {
 		return s.control.throttled(received)
 	}
 	s.requestCharge += n
@@ -350,14 +352,14 @@ func (s *Share) ChargeDecoding(ctx context.Context, countObjects func() (int, er
 // ReleaseRequest releases the charge of the newest message.
 func (s *Share) ReleaseRequest() {
 	s.releaseTurn()
-	s.pool.add(s.party, received, -s.requestCharge)
+	s.pool.addIn(s.stripe, s.party, received, -s.requestCharge)
 	s.requestCharge = 0
 }
 
 // Expect charges n bytes for an answer before the call executes. This way the node does not prepare many answers only
 // to refuse them afterwards. Share.Answer later replaces this charge with one for the real size.
 func (s *Share) Expect(n int) error {
-	if !s.pool.take(s.party, unsent, int64(n)) {
+	if !s.pool.takeIn(s.stripe, s.party, unsent, int64(n)) {
 		return s.control.throttled(unsent)
 	}
 	s.answerCharge += int64(n)

@@ -33,7 +33,7 @@ func (s *Share) holdArrived() error {
 	}
 	defer s.call.Arrived.MarkCharged()
 	n := int64(s.call.Arrived.Size() + len(s.call.Credential))
-	if !s.pool.take(s.party, received, n) {
+	if !s.pool.takeIn(s.stripe, s.party, received, n) {
 		return s.control.throttled(received)
 	}
 	s.requestCharge = n

@@ -57,7 +57,7 @@ func (s *Share) Decompress(n int) error {
 		return rpcerr.TooLarge("request", n, limit)
 	}
 	if more := int64(n) - s.requestCharge; more > 0 {
-		if !s.pool.take(s.party, received, more) {
+		if !s.pool.takeIn(s.stripe, s.party, received, more) {
 			return s.control.throttled(received)
 		}
 		s.requestCharge += more

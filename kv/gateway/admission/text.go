@@ -16,7 +16,7 @@ func (s *Share) ReceiveText(n int) error {
 		return err
 	}
 	more := int64(min(n, limit)) - s.requestCharge
-	if !s.pool.take(s.party, received, more) {
+	if !s.pool.takeIn(s.stripe, s.party, received, more) {
 		return s.control.throttled(received)
 	}
 	s.requestCharge += more

@@ -30,8 +30,14 @@ const (
 type usage struct {
 	requests, received, sent *prometheus.Desc
 
-	mu      sync.Mutex
-	tenants map[proto.TenantID]*tenantUsage
+	mu      sync.RWMutex
+	tenants map[proto.TenantID]*lockedUsage
+}
+
+// lockedUsage may be used under usage.mu, or under its read lock together with mu.
+type lockedUsage struct {
+	mu sync.Mutex
+	tenantUsage
 }
 
 // tenantUsage holds the counters of one tenant.
@@ -49,7 +55,7 @@ func newUsage() *usage {
 		return prometheus.NewDesc("vipkv_tenant_"+name+"_total",
 			help+" Only the 20 busiest tenants of the last minutes are shown.", []string{"tenant"}, nil)
 	}
-	return &usage{tenants: map[proto.TenantID]*tenantUsage{},
+	return &usage{tenants: map[proto.TenantID]*lockedUsage{},
 		requests: desc("requests", "Requests of a tenant to this node, by tenant id."),
 		received: desc("received_bytes", "Bytes of a tenant's requests to this node."),
 		sent:     desc("sent_bytes", "Bytes of this node's answers to a tenant."),
@@ -59,6 +65,15 @@ func newUsage() *usage {
 // add counts one call. received and sent are the sizes of its request and its answer, in bytes.
 func (u *usage) add(now time.Time, t proto.TenantID, received, sent int) {
 	minute := now.UnixMilli() / minuteMs
+	u.mu.RLock()
+	if counters := u.tenants[t]; counters != nil {
+		counters.mu.Lock()
+		counters.add(minute, received, sent)
+		counters.mu.Unlock()
+		u.mu.RUnlock()
+		return
+	}
+	u.mu.RUnlock()
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	counters := u.tenants[t]
@@ -66,14 +81,18 @@ func (u *usage) add(now time.Time, t proto.TenantID, received, sent int) {
 		if len(u.tenants) >= usageMax {
 			u.evictLocked(minute)
 		}
-		counters = &tenantUsage{tenant: t}
+		counters = &lockedUsage{tenantUsage: tenantUsage{tenant: t}}
 		u.tenants[t] = counters
 	}
-	counters.requests++
-	counters.received += uint64(received)
-	counters.sent += uint64(sent)
-	counters.roll(minute)
-	counters.weight += usageRequestBytes + uint64(received+sent)
+	counters.add(minute, received, sent)
+}
+
+func (o *tenantUsage) add(minute int64, received, sent int) {
+	o.requests++
+	o.received += uint64(received)
+	o.sent += uint64(sent)
+	o.roll(minute)
+	o.weight += usageRequestBytes + uint64(received+sent)
 }
 
 // roll makes minute the current minute, and returns the sum of the weights of that minute and the previous one.
@@ -89,7 +108,7 @@ func (o *tenantUsage) roll(minute int64) uint64 {
 
 // evictLocked evicts the half of the tenants with the lowest weights.
 func (u *usage) evictLocked(minute int64) {
-	lightestFirst := slices.SortedFunc(maps.Values(u.tenants), func(a, b *tenantUsage) int {
+	lightestFirst := slices.SortedFunc(maps.Values(u.tenants), func(a, b *lockedUsage) int {
 		return cmp.Compare(a.roll(minute), b.roll(minute))
 	})
 	for _, counters := range lightestFirst[:len(lightestFirst)/2] {
@@ -105,7 +124,7 @@ func (u *usage) busiest(now time.Time) []tenantUsage {
 	all := make([]tenantUsage, 0, len(u.tenants))
 	for _, counters := range u.tenants {
 		counters.roll(minute)
-		all = append(all, *counters)
+		all = append(all, counters.tenantUsage)
 	}
 	slices.SortFunc(all, func(a, b tenantUsage) int {
 		return cmp.Or(cmp.Compare(b.prevWeight+b.weight, a.prevWeight+a.weight),

@@ -20,11 +20,11 @@ const (
 // WaitForChanges records that the call is going to wait for changes; it does not block. The call gives up its ordinary
 // slot and the charge for its answer, and is counted under a limit of its own.
 func (s *Share) WaitForChanges() error {
-	if !s.pool.take(s.party, watchCalls, 1) {
+	if !s.pool.takeIn(s.stripe, s.party, watchCalls, 1) {
 		return s.control.throttled(watchCalls)
 	}
-	s.pool.add(s.party, s.slot, -1)
-	s.pool.add(s.party, unsent, -s.answerCharge)
+	s.pool.addIn(s.stripe, s.party, s.slot, -1)
+	s.pool.addIn(s.stripe, s.party, unsent, -s.answerCharge)
 	s.slot, s.answerCharge = watchCalls, 0
 	return nil
 }
