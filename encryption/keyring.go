@@ -110,7 +110,7 @@ type Keyring struct {
 	refresh chan proto.TenantID
 
 	mu struct { // never held across Load or the key service (I6)
-		sync.Mutex
+		sync.RWMutex
 		closed  bool
 		entries map[proto.TenantID]*keyringEntry
 		tick    uint64 // counts uses, to find the least recently used entry
@@ -133,7 +133,7 @@ type keyringEntry struct {
 	failedAt                     time.Time     // when the last load failed, if err is set
 	refusal                      string        // why the key service has refused the keys, as logged since the last successful load
 	queued                       bool          // the tenant is queued in Keyring.refresh, or Run is loading it
-	lastUsed                     uint64        // Keyring.mu.tick at the last use
+	lastUsed                     uint64        // Keyring.mu.tick at the last use that Keyring.fresh has not served
 	// retryAt is the time until which callers use the cached domain or error without starting a load. It is set after
 	// a failed load, and when one caller begins to reload keys that are older than SoftTTL.
 	retryAt time.Time
@@ -279,6 +279,9 @@ func (k *Keyring) Close() {
 // the keys. d is then either nil or an old domain that the caller may use if the load fails.
 func (k *Keyring) cached(tenant proto.TenantID) (d *Domain, mustLoad bool, err error) {
 	now := k.cfg.Domain.Now()
+	if d := k.fresh(tenant, now); d != nil {
+		return d, false, nil
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.mu.closed {
@@ -309,6 +312,19 @@ func (k *Keyring) cached(tenant proto.TenantID) (d *Domain, mustLoad bool, err e
 		}
 	}
 	return e.domain, false, nil
+}
+
+// fresh is the usual case of cached, which changes nothing: the keys need no refresh, and were so recently used that they are far
+// from eviction. Otherwise it returns nil.
+func (k *Keyring) fresh(tenant proto.TenantID, now time.Time) *Domain {
+	k.mu.RLock()
+	defer k.mu.RUnlock()
+	e := k.mu.entries[tenant]
+	if k.mu.closed || e == nil || e.err != nil || now.Sub(e.loadedAt) >= min(e.refreshAge, e.softTTL, e.hardTTL) ||
+		k.mu.tick-e.lastUsed > uint64(k.cfg.TenantsMax/4) {
+		return nil
+	}
+	return e.domain
 }
 
 // load reads and unwraps the keys once for all waiting callers. If ctx ends, load returns, but the work continues for

@@ -104,7 +104,7 @@ type Authenticator struct {
 	tokens  tokenCache
 
 	mu struct { // never held during a call to SystemKV (I5)
-		sync.Mutex
+		sync.RWMutex
 		entries  map[string]*entry // by key id; for a token key, by the key of its record
 		useCount uint64            // counts uses, to find the least recently used entry
 		invalidations
@@ -116,7 +116,7 @@ type entry struct {
 	lookupResult
 	revision uint64    // the newest revision at which the result is known to be valid
 	retryAt  time.Time // set by a failed lookup; no new lookup starts before this time
-	lastUse  uint64    // Authenticator.mu.useCount at the last use
+	lastUse  uint64    // Authenticator.mu.useCount at the last use that findCurrent has not served
 }
 
 // lookupResult is the result of a lookup.
@@ -295,6 +295,9 @@ func (r *lookupResult) refuse(err error) (authz.Principal, error) {
 // result only if that lookup fails or takes longer than GraceWait.
 func (a *Authenticator) findCached(keyID string) (cached *lookupResult, skipLookup bool) {
 	now := a.cfg.Now()
+	if result := a.findCurrent(keyID, now); result != nil {
+		return result, true
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	e := a.mu.entries[keyID]
@@ -326,6 +329,20 @@ func (a *Authenticator) findCached(keyID string) (cached *lookupResult, skipLook
 		return &result, true
 	}
 	return nil, false
+}
+
+// findCurrent is the usual case of findCached, which changes nothing: the entry is valid at the latest revision, and so recently
+// used that it is far from eviction. Otherwise it returns nil.
+func (a *Authenticator) findCurrent(keyID string, now time.Time) *lookupResult {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	e := a.mu.entries[keyID]
+	if e == nil || e.isRefusal() || e.revision != a.mu.latest.version || now.Sub(a.mu.latest.confirmedAt) >= a.cfg.Grace ||
+		a.mu.useCount-e.lastUse > uint64(a.cfg.EntriesMax/4) {
+		return nil
+	}
+	result := e.lookupResult
+	return &result
 }
 
 // isRefusal reports whether the credential is refused even with the right secret, because it does not exist or its

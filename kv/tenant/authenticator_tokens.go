@@ -30,14 +30,14 @@ type verifiedToken struct {
 
 // tokenCache saves the check of a token's signature on all calls but the first.
 type tokenCache struct {
-	mu     sync.Mutex
+	mu     sync.RWMutex
 	tokens map[[sha256.Size]byte]verifiedToken // by the hash of the token's text
 }
 
 func (c *tokenCache) find(text string) (verifiedToken, bool) {
 	sum := sha256.Sum256([]byte(text))
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.mu.RLock()
+	defer c.mu.RUnlock()
 	t, ok := c.tokens[sum]
 	return t, ok
 }
