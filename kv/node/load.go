@@ -11,11 +11,18 @@ import (
 // writes to different ranges share no log entries.
 const loadPerProcessor = 5000
 
+// writeProcessorsMax is the number of CPUs that a store's writes can keep busy. On a larger machine, its workers, appliers and log
+// writer are the limit.
+const writeProcessorsMax = 25
+
 // processors returns the number of CPUs that this process can keep busy. It may have more threads than that.
 func processors() int { return min(runtime.GOMAXPROCS(0), runtime.NumCPU()) }
 
+// defaultCapacity returns the load that a node can carry on the CPUs that it may use.
+func defaultCapacity(cpus float64) float64 { return loadPerProcessor * min(cpus, writeProcessorsMax) }
+
 func (t *Tunables) loadConfig() member.LoadConfig {
-	capacity := float64(cmp.Or(t.LoadCapacity, loadPerProcessor*processors()))
+	capacity := cmp.Or(float64(t.LoadCapacity), defaultCapacity(allowedCPUs()))
 	return member.LoadConfig{Interval: t.LoadInterval, Capacity: capacity,
 		BusyFrom: capacity * float64(t.LoadBalancePercent) / 100}
 }
