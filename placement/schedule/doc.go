@@ -51,7 +51,7 @@
 //	    for balance, load or a merge makes them share more.
 //	I11. The ranges of a small tenant form a group, whose leaders are gathered on one store and move together. Balancing
 //	    divides a group only beyond the limits up to which it is gathered. A group that was divided by load or by an
-//	    administrator is not gathered for holdTicks.
+//	    administrator is not gathered for holdTicks. A division by load may end earlier, but not twice in a row (divided.go).
 //
 // Goroutines and locks: none; the caller serialises calls.
 //

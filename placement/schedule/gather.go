@@ -46,7 +46,7 @@ func (p *Planner) gather(c *Cluster, groups []*group) {
 func (p *Planner) mayGather(g *group) bool {
 	return !slices.ContainsFunc(g.ranges, func(r *Range) bool {
 		report := p.reportOf(r.Leader)
-		return report == nil || report.busyFrom == 0 || p.apart[r.ID()] > p.tick
+		return report == nil || report.busyFrom == 0 || p.keptApart(r)
 	})
 }
 

@@ -249,6 +249,32 @@ func TestHotTenantIsDivided(t *testing.T) {
 	}
 }
 
+// An import ends with the largest tenant alone, which is then divided.
+func TestImportedTenantIsGatheredUnderOrdinaryLoad(t *testing.T) {
+	for seed := range uint64(2) {
+		s := newChatSim(t, seed, 3, chatLoad, 0.3)
+		s.restart()
+		s.run(30 * second)
+		ordinary := s.weights
+		burst := func() {
+			s.weights = make([]float64, chatTenants)
+			s.weights[0] = 1
+			s.offer(0)
+			s.secondsUntil("divided", 60, func() bool { return s.leadersOf(0) > 1 })
+			s.run(20 * second)
+			s.weights = ordinary
+			s.offer(0)
+		}
+		burst()
+		seconds := s.secondsUntil("gathered", 45, func() bool { return s.remote() == 0 })
+		t.Logf("seed %d: gathered after %d s", seed, seconds)
+		burst()
+		if s.run(60 * second); s.leadersOf(0) == 1 {
+			s.fail("a tenant with repeated bursts is gathered again")
+		}
+	}
+}
+
 func TestChatLoadSpreadsOverSixStores(t *testing.T) {
 	for _, writeShare := range []float64{0, 1} {
 		for seed := range uint64(3) {

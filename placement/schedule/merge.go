@@ -132,6 +132,7 @@ func (p *Planner) beginMerge(n Neighbours) (why string) {
 		p.hold(right.ID())
 		delete(p.held, left.ID()) // the merged range may be balanced at once
 		delete(p.apart, left.ID())
+		delete(p.divisions, left.ID())
 		p.begin(newOperator(left, MergeRange, reason, step{action: merge, right: right.Desc}), left)
 		return ""
 	}

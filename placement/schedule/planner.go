@@ -36,6 +36,8 @@ type Planner struct {
 	apart  map[proto.RangeID]uint64 // likewise for gather
 	rounds int                      // number of calls of Tick
 
+	divisions map[proto.RangeID]*division
+
 	respreadFrom int // the position in Cluster.Ranges at which respread continues
 
 	traffic traffic // the reported load
@@ -57,6 +59,7 @@ func New(cfg Config) *Planner {
 		cfg: cfg, backoff: map[proto.RangeID]uint64{}, notes: map[proto.RangeID]string{},
 		view: newView(&cfg, &Cluster{}, nil), held: map[proto.RangeID]uint64{}, pinned: map[proto.RangeID]uint64{},
 		apart: map[proto.RangeID]uint64{}, tried: map[proto.StoreID]bool{}, triedBytes: map[proto.StoreID]bool{},
+		divisions: map[proto.RangeID]*division{},
 	}
 }
 
@@ -77,12 +80,14 @@ func (p *Planner) Tick(c *Cluster) []Event {
 	maps.DeleteFunc(p.held, func(_ proto.RangeID, until uint64) bool { return until <= p.tick })
 	maps.DeleteFunc(p.pinned, func(_ proto.RangeID, until uint64) bool { return until <= p.tick })
 	maps.DeleteFunc(p.apart, func(_ proto.RangeID, until uint64) bool { return until <= p.tick })
+	maps.DeleteFunc(p.divisions, func(_ proto.RangeID, d *division) bool { return d.until <= p.tick })
 	p.repair()
 	p.drainLeaders(c)
 	p.respread(c)
 	p.expireTraffic()
 	groups := p.weighGroups(c)
 	p.balanceLoad(c)
+	p.endDivisions(groups)
 	p.gather(c, groups)
 	p.balance(c)
 	p.balanceGroups(c, groups)

@@ -347,7 +347,7 @@ func (s *spreading) move(o option, from *load) {
 	// A group that had to be divided stays so for the next burst. One that is merely not gathered yet need not wait.
 	if g != nil && leads && !o.whole && (g.leader != nil || g.heavy()) {
 		g.setLeader(nil)
-		p.hold(r.ID())
+		p.noteDivision(r)
 	}
 	for _, r := range moved {
 		if p.held[r.ID()] = p.tick + holdTicks; r.traffic != nil {
