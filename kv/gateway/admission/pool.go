@@ -163,11 +163,16 @@ func (p *pool) takeIn(s *stripe, by party, r resource, n int64) bool {
 	return true
 }
 
-// room returns how much more of a resource the party may take. The small charges in the stripes all count as its own.
+// room returns how much more of a resource the party may take. The charges in the stripes all count as its own, but only while
+// they are few.
 func (p *pool) room(by party, r resource) int64 {
 	striped := p.stripes.used(r)
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if striped > p.total[r]/unknownDivisor {
+		p.recallLocked(r)
+		striped = 0
+	}
 	var held int64
 	if h := p.held[by.whole()]; h != nil {
 		held = h.amounts[r]

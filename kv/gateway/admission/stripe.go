@@ -16,6 +16,8 @@ const (
 	stripesMax   = 64
 	// A stripe borrows 1/loanDivisor of a resource at a time. A larger charge goes to the pool.
 	loanDivisor = 256
+	// pool.room recalls the loans if the stripes hold more than 1/unknownDivisor of a resource, to learn whose charges they are.
+	unknownDivisor = 16
 )
 
 // stripe holds charges that the pool has not counted yet. Its mutex is taken after the pool's.

@@ -52,7 +52,9 @@ func TestStripesChangeNoDecision(t *testing.T) {
 		if held = append(held, c); striped.stripes.used(unsent) > 0 {
 			inStripes++
 		}
-		if got, want := striped.totalHeld(unsent), plain.totalHeld(unsent); got != want || striped.room(c.by, unsent) > plain.room(c.by, unsent) {
+		asksRoom := step >= 50_000 // that recalls loans, so the stripes fill up only before
+		if got, want := striped.totalHeld(unsent), plain.totalHeld(unsent); got != want ||
+			asksRoom && striped.room(c.by, unsent) > plain.room(c.by, unsent) {
 			t.Fatalf("step %d: %d are held instead of %d, or there is too much room", step, got, want)
 		}
 	}
@@ -120,4 +122,22 @@ func BenchmarkChargesOfAGet(b *testing.B) {
 			chargeGet(p, p.stripes.choose(), party{tenant: 1})
 		}
 	})
+}
+
+// A tenant with 640 gets in progress holds less than a third of the memory for answers.
+func TestStripesOfOneTenantLeaveAnotherItsRoom(t *testing.T) {
+	cfg := DefaultConfig()
+	p := newStripedPool(amounts{unsent: cfg.UnsentBytesMax})
+	for i := range 640 {
+		if !p.takeIn(&p.stripes.all[i%8], party{tenant: 2}, unsent, predictionBytesMin) {
+			t.Fatal("a get was refused")
+		}
+	}
+	s := Share{control: &Control{cfg: cfg}, owner: owner{p, party{tenant: 1}}, answerCharge: predictionBytesMin}
+	if !s.leavesRoom() {
+		t.Error("a call of the other tenant may not wait for a lock")
+	}
+	if got, want := p.room(s.party, unsent), (cfg.UnsentBytesMax-640*predictionBytesMin)/2; got != want {
+		t.Errorf("the other tenant has room for %d bytes instead of %d", got, want)
+	}
 }
