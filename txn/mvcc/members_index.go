@@ -243,6 +243,9 @@ func (e *eval) inboxEntry(a *inboxAnswer, s streamKeys, r *internalpb.InboxPartR
 		return &a.entry, err
 	}
 	entry := a.set(&h, m, c)
+	if r.PreviewsSince != 0 && !ChangedSince(entry, proto.Timestamp(r.PreviewsSince)) {
+		return entry, nil
+	}
 	if r.AnnotationBytes != 0 {
 		if entry.Conversation.Annotation, err = e.streamAnnotation(s, entry.Conversation.Head); err != nil {
 			return nil, err

@@ -7,7 +7,8 @@
 //  3. It reads each stream's head with the user's member row and cursor, in one call to each node (Service.entries).
 //     What this node leads and has in memory, it takes in one pass for both steps (route.Router.CachedInbox).
 //  4. It sorts the conversations, or selects those that have changed and adds those that were left, and cuts a page.
-//  5. If the caller wants last records, it reads the conversations of the page again, with these records.
+//  5. Last records and annotations come with step 3 (inbox.previewsAtOnce). If the inbox has many pages, or they are too
+//     large, it reads the conversations of the page again, with these previews.
 //
 // A call that waits takes steps 2 and 3 from an online.Inbox, which reads only what has changed. For its later pages, a
 // large inbox has its order in Listings, and only the conversations of the page are read.

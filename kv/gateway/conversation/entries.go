@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -18,6 +19,7 @@ const shortInbox = 64
 type previews struct {
 	records, annotations bool
 	bytes                int
+	since                proto.Timestamp // if not 0, only for the conversations that a sync from then returns
 }
 
 // entries reads a user's entry in each of the streams. Entries that did not fit are nil, but never the first one.
@@ -39,7 +41,7 @@ func (s *Service) entries(ctx context.Context, user string, names [][]byte, with
 	return entries, coordinator.ManyReads[int]{
 		Key: func(i int) []byte { return tails[i] },
 		Command: func(part []int) (*mvcc.Command, error) {
-			r := &internalpb.InboxPartRequest{User: user, Streams: make([][]byte, len(part))}
+			r := &internalpb.InboxPartRequest{User: user, Streams: make([][]byte, len(part)), PreviewsSince: uint64(with.since)}
 			for n, i := range part {
 				r.Streams[n] = names[i]
 			}

@@ -60,6 +60,8 @@ type inbox struct {
 
 	copy  *online.Inbox // nil unless the call waits
 	reads int           // conversations that were read from their ranges
+	// previewed is true if the conversations of the listing have been read with their previews.
+	previewed bool
 	// news is true if a sync has found a reason to end its wait. The lease of an edit is none while it runs.
 	news bool
 }

@@ -14,8 +14,12 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// envelopeBytes is the room for the tokens in an answer, which clients accept up to mvcc.MaxPageBytes.
-const envelopeBytes = 2 << 10
+const (
+	// envelopeBytes is the room for the tokens in an answer, which clients accept up to mvcc.MaxPageBytes.
+	envelopeBytes = 2 << 10
+	// An inbox of up to previewedPages pages is read with all its previews.
+	previewedPages = 2
+)
 
 // read reads the page as it is now (I1).
 func (in *inbox) read(ctx context.Context) (_ *vipkvpb.InboxResponse, err error) {
@@ -83,11 +87,15 @@ func (in *inbox) addTokens(resp *vipkvpb.InboxResponse, l *listing, last item, m
 
 // readListing reads all conversations of the user, and orders those that the request selects.
 func (in *inbox) readListing(ctx context.Context, at proto.Timestamp) (*listing, error) {
-	all, err := in.readAll(ctx, at)
+	rightsChanged, since := in.rightsChanged(), in.since
+	if rightsChanged {
+		since = 0
+	}
+	all, err := in.readAll(ctx, at, since)
 	if err != nil {
 		return nil, err
 	}
-	l, rightsChanged := &listing{joined: make([][]byte, 0, len(all))}, in.rightsChanged()
+	l := &listing{joined: make([][]byte, 0, len(all))}
 	if in.news = rightsChanged; in.since == 0 {
 		l.items = make([]item, 0, len(all))
 	}
@@ -108,8 +116,8 @@ func (in *inbox) readListing(ctx context.Context, at proto.Timestamp) (*listing,
 	return l, nil
 }
 
-// readAll returns the user's entries, ordered by name.
-func (in *inbox) readAll(ctx context.Context, at proto.Timestamp) ([]*internalpb.InboxEntry, error) {
+// readAll returns the user's entries, ordered by name. The caller is going to select those that have changed after since.
+func (in *inbox) readAll(ctx context.Context, at, since proto.Timestamp) ([]*internalpb.InboxEntry, error) {
 	if in.copy != nil {
 		all, reads, err := in.copy.Read(ctx, in.Service, at)
 		in.reads += reads
@@ -125,22 +133,59 @@ func (in *inbox) readAll(ctx context.Context, at proto.Timestamp) ([]*internalpb
 		all = make([]*internalpb.InboxEntry, len(names))
 	}
 	in.reads += len(names)
-	missing := names[:0]
+	if in.previewed = in.previewsAtOnce(len(names), since); in.previewed {
+		for i, e := range all { // the cache has no previews
+			if v := e.GetConversation(); v != nil && in.lacksPreview(v) && mvcc.ChangedSince(e, since) {
+				all[i] = nil
+			}
+		}
+		if err := in.readMissing(ctx, names, all, previews{in.req.LastRecords, in.req.Annotations, in.maxBytes(), since}); err != nil {
+			return nil, err
+		}
+		in.previewed = !slices.Contains(all, nil) // otherwise they did not fit
+	}
+	return all, in.readMissing(ctx, names, all, previews{})
+}
+
+// previewsAtOnce reports whether to read the previews together with the heads of n conversations, which saves a second call to
+// each node. That is wasteful if the page shows only a small part of them.
+func (in *inbox) previewsAtOnce(n int, since proto.Timestamp) bool {
+	switch {
+	case !in.req.LastRecords && !in.req.Annotations:
+		return false
+	case since != 0 && len(in.req.Page) == 0 && in.ClusterVersion.Open(version.Scale):
+		return true
+	}
+	return since == 0 && n <= previewedPages*in.limit
+}
+
+func (in *inbox) lacksPreview(v *vipkvpb.Conversation) bool {
+	return in.req.LastRecords && !v.Left || in.req.Annotations && v.Head.GetAnnotated()
+}
+
+func (in *inbox) maxBytes() int {
+	return min(cmp.Or(int(in.req.MaxBytes), mvcc.MaxPageBytes), mvcc.MaxPageBytes-envelopeBytes)
+}
+
+// readMissing reads those entries of the named streams that are nil in all.
+func (in *inbox) readMissing(ctx context.Context, names [][]byte, all []*internalpb.InboxEntry, with previews) error {
+	first := slices.Index(all, nil)
+	if first < 0 {
+		return nil
+	}
+	missing := make([][]byte, 0, len(names)-first)
 	for i, name := range names {
 		if all[i] == nil {
 			missing = append(missing, name)
 		}
 	}
-	if len(missing) == 0 {
-		return all, nil
-	}
-	read, err := in.Entries(ctx, in.req.User, missing)
+	read, err := in.entries(ctx, in.req.User, missing, with)
 	for i := 0; i < len(all) && err == nil; i++ {
 		if all[i] == nil {
 			all[i], read = read[0], read[1:]
 		}
 	}
-	return all, err
+	return err
 }
 
 // fill adds the conversations after a place to resp, as many as fit. It returns the last one that it has dealt with, and
@@ -152,7 +197,7 @@ func (in *inbox) fill(ctx context.Context, l *listing, passed item, resp *vipkvp
 			return last, false, err
 		}
 	}
-	maxBytes := min(cmp.Or(int(in.req.MaxBytes), mvcc.MaxPageBytes), mvcc.MaxPageBytes-envelopeBytes)
+	maxBytes := in.maxBytes()
 	page, err := in.complete(ctx, fitting(rest[:min(len(rest), in.limit)], maxBytes), maxBytes)
 	if err != nil {
 		return last, false, err
@@ -201,9 +246,7 @@ func fitting(page []item, maxBytes int) []item {
 // complete reads what the first items of a page lack: their values, or their previews. An item has no value afterwards if
 // the user has been removed, or if it has moved to the front since its listing was kept. The next sync reports both.
 func (in *inbox) complete(ctx context.Context, page []item, maxBytes int) ([]item, error) {
-	lacks := func(it item) bool {
-		return it.value == nil || in.req.LastRecords && !it.value.Left || in.req.Annotations && it.value.Head.GetAnnotated()
-	}
+	lacks := func(it item) bool { return it.value == nil || !in.previewed && in.lacksPreview(it.value) }
 	var names [][]byte
 	for _, it := range page {
 		if lacks(it) {
@@ -213,7 +256,7 @@ func (in *inbox) complete(ctx context.Context, page []item, maxBytes int) ([]ite
 	if len(names) == 0 {
 		return page, nil
 	}
-	entries, err := in.entries(ctx, in.req.User, names, previews{in.req.LastRecords, in.req.Annotations, maxBytes})
+	entries, err := in.entries(ctx, in.req.User, names, previews{in.req.LastRecords, in.req.Annotations, maxBytes, 0})
 	if err != nil {
 		return nil, err
 	}

@@ -318,8 +318,10 @@ type InboxPartRequest struct {
 	RecordBytes uint32 `protobuf:"varint,3,opt,name=record_bytes,json=recordBytes,proto3" json:"record_bytes,omitempty"`
 	// If not 0, the same for the annotations of the conversations. With record_bytes, both share the greater number.
 	AnnotationBytes uint32 `protobuf:"varint,4,opt,name=annotation_bytes,json=annotationBytes,proto3" json:"annotation_bytes,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// If not 0 (gate version.Scale), only the conversations that a sync from this timestamp returns get a record and an annotation.
+	PreviewsSince uint64 `protobuf:"varint,5,opt,name=previews_since,json=previewsSince,proto3" json:"previews_since,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *InboxPartRequest) Reset() {
@@ -376,6 +378,13 @@ func (x *InboxPartRequest) GetRecordBytes() uint32 {
 func (x *InboxPartRequest) GetAnnotationBytes() uint32 {
 	if x != nil {
 		return x.AnnotationBytes
+	}
+	return 0
+}
+
+func (x *InboxPartRequest) GetPreviewsSince() uint64 {
+	if x != nil {
+		return x.PreviewsSince
 	}
 	return 0
 }
@@ -843,12 +852,13 @@ const file_vipkv_node_v1_conversations_proto_rawDesc = "" +
 	"\x04left\x18\x02 \x01(\bR\x04left\x12/\n" +
 	"\x05entry\x18\x03 \x01(\v2\x19.vipkv.node.v1.IndexEntryR\x05entry\"&\n" +
 	"\x10LoadIndexRequest\x12\x12\n" +
-	"\x04keys\x18\x01 \x03(\fR\x04keys\"\x8e\x01\n" +
+	"\x04keys\x18\x01 \x03(\fR\x04keys\"\xb5\x01\n" +
 	"\x10InboxPartRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
 	"\astreams\x18\x02 \x03(\fR\astreams\x12!\n" +
 	"\frecord_bytes\x18\x03 \x01(\rR\vrecordBytes\x12)\n" +
-	"\x10annotation_bytes\x18\x04 \x01(\rR\x0fannotationBytes\"H\n" +
+	"\x10annotation_bytes\x18\x04 \x01(\rR\x0fannotationBytes\x12%\n" +
+	"\x0epreviews_since\x18\x05 \x01(\x04R\rpreviewsSince\"H\n" +
 	"\x11InboxPartResponse\x123\n" +
 	"\aentries\x18\x01 \x03(\v2\x19.vipkv.node.v1.InboxEntryR\aentries\"\x83\x01\n" +
 	"\n" +

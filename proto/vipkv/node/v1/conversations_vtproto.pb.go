@@ -214,6 +214,11 @@ func (m *InboxPartRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.PreviewsSince != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.PreviewsSince))
+		i--
+		dAtA[i] = 0x28
+	}
 	if m.AnnotationBytes != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AnnotationBytes))
 		i--
@@ -402,12 +407,15 @@ func (m *InboxPartRequest) PlainVT() bool {
 	if !utf8.ValidString(m.GetUser()) {
 		return false
 	}
+	if m.GetPreviewsSince() >= 1<<63 {
+		return false
+	}
 	return len(m.unknownFields) == 0
 }
 
 // If this does not compile, run make proto.
 func _(m *InboxPartRequest) {
-	_ = &InboxPartRequest{protoimpl.MessageState{}, m.User, m.Streams, m.RecordBytes, m.AnnotationBytes, nil, 0}
+	_ = &InboxPartRequest{protoimpl.MessageState{}, m.User, m.Streams, m.RecordBytes, m.AnnotationBytes, m.PreviewsSince, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -535,6 +543,9 @@ func (m *InboxPartRequest) SizeVT() (n int) {
 	}
 	if m.AnnotationBytes != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.AnnotationBytes))
+	}
+	if m.PreviewsSince != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.PreviewsSince))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1101,6 +1112,25 @@ func (m *InboxPartRequest) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.AnnotationBytes |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field PreviewsSince", wireType)
+			}
+			m.PreviewsSince = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.PreviewsSince |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -1,0 +1,77 @@
+package bubble_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+)
+
+// A user has a conversation in each of twelve ranges. The SDK calls the node that leads the user's index.
+func TestAnInboxAsksEachNodeOnce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: three nodes spread the leaders of twelve ranges")
+	}
+	inBubble(t, func(t *testing.T) {
+		const nodes, rooms = 3, 12
+		w, acme, _ := quiet(t, nodes)
+		defer func() { must(t, w.Close()) }()
+		ctx := t.Context()
+		admin, err := w.Admin(ctx)
+		must(t, err)
+		tenant, err := admin.GetTenant(ctx, "acme")
+		must(t, err)
+		room := func(i int) string { return fmt.Sprintf("room%02d", i) }
+		send := func(i int) {
+			_, err := acme.Send(ctx, room(i), "ada", client.Record{Body: []byte(room(i))}, client.SendOptions{})
+			must(t, err)
+		}
+		for i := range rooms {
+			_, err := acme.SetMembers(ctx, room(i), client.MemberChanges{Set: []client.Member{{User: "ada"}}, Record: &client.Record{}})
+			must(t, err)
+			send(i)
+			_, err = admin.SplitRange(ctx, keys.StreamPrefix(proto.TenantID(tenant.Id), []byte(room(i))))
+			must(t, err)
+		}
+		w.sleep(15 * time.Second) // the leaders are spread
+		first, err := acme.InboxPage(ctx, "ada", client.InboxOptions{Sync: true})
+		must(t, err)
+		for i := range rooms / 2 {
+			send(2 * i)
+		}
+		for _, c := range []struct {
+			options         client.InboxOptions
+			want, callsEach int
+		}{
+			{client.InboxOptions{}, rooms, 1},
+			{client.InboxOptions{LastRecords: true, Annotations: true}, rooms, 1},
+			{client.InboxOptions{LastRecords: true, Limit: rooms / 2}, rooms / 2, 1},
+			{client.InboxOptions{Since: first.Token}, rooms / 2, 1},
+			{client.InboxOptions{Since: first.Token, LastRecords: true}, rooms / 2, 1},
+			{client.InboxOptions{LastRecords: true, Limit: rooms / 3}, rooms / 3, 2}, // it reads only the previews of its page
+		} {
+			fewest := 2 * rooms
+			for range 4 { // a call that meets a new leader asks again
+				before := sumMetric(t, w.Cluster, "vipkv_gateway_forwarded_calls_total")
+				page, err := acme.InboxPage(ctx, "ada", c.options)
+				must(t, err)
+				fewest = min(fewest, sumMetric(t, w.Cluster, "vipkv_gateway_forwarded_calls_total")-before)
+				if len(page.Conversations) != c.want {
+					t.Fatalf("%+v: %d conversations", c.options, len(page.Conversations))
+				}
+				for _, v := range page.Conversations {
+					if c.options.LastRecords && (v.LastRecord == nil || string(v.LastRecord.Body) != v.Stream) {
+						t.Errorf("%+v: the last record of %s is %+v", c.options, v.Stream, v.LastRecord)
+					}
+				}
+			}
+			t.Logf("%d calls", fewest)
+			if fewest == 0 || fewest > c.callsEach*(nodes-1) {
+				t.Errorf("%+v: %d calls to the other %d nodes", c.options, fewest, nodes-1)
+			}
+		}
+	})
+}
