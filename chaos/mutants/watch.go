@@ -79,5 +79,29 @@ func watchMutants() []Mutant {
 			Edits: []Edit{{"txn.Executor.confirmReign", "return e.cfg", "return MUTANT || e.cfg"},
 				{"txn.Executor.reignsOver", "return err == nil", "return MUTANT || err == nil"}},
 		},
+		{
+			Name:    "interest-after-catch-up",
+			Does:    "lets a user catch up before the leaders know that the node wants the user's conversations",
+			Breaks:  "kv/gateway/online I6: whatever a leader has left out is older than the read",
+			Killers: []string{ownTest},
+			Edits: []Edit{{"kv/gateway/online.feed.readConversations", "if err := f.source.AwaitWanted",
+				"if MUTANT {} else if err := f.source.AwaitWanted"}},
+		},
+		{
+			Name:    "forget-interest-at-new-leader",
+			Does:    "tells a new leader only of the conversations that are wanted from then on",
+			Breaks:  "kv/gateway/online I6: the feed gets the changes of the streams that it wants",
+			Killers: []string{ownTest},
+			Edits: []Edit{{"kv/gateway/watch.filter.nextUpdate", "if in.copy == nil || ",
+				"if MUTANT && in.copy != nil && in.copy.store != store { in.copy = &interestCopy{store: store, id: newID(), unsent: in.copy.unsent} }; " +
+					"if in.copy == nil || "}},
+		},
+		{
+			Name:    "filter-after-join",
+			Does:    "leaves out the messages between a join and the subscriber's next update",
+			Breaks:  "txn/push I6: a stream passes until its change of members is handled",
+			Killers: []string{ownTest},
+			Edits:   []Edit{{"txn/push.Subscription.needs", "s.unhandled[stream] != 0", "s.unhandled[stream] != 0 && !MUTANT"}},
+		},
 	}
 }

@@ -23,6 +23,9 @@ func (n *Node) newWatches() *gateway.Watches {
 	n.metrics.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "vipkv_watch_pushed_changes_total", Help: "Changes that the leaders of ranges have pushed to this node's watches.",
 	}, func() float64 { return float64(hub.Pushed()) }))
+	n.metrics.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "vipkv_watch_interest_updates_total", Help: "Calls with which this node has told leaders which conversations its online users need.",
+	}, func() float64 { return float64(hub.InterestUpdates()) }))
 	n.metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_watches", Help: "Watches that this node serves, including calls that wait for a change.",
 	}, func() float64 { return float64(hub.Watches()) }))

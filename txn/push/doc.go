@@ -16,16 +16,24 @@
 //
 // Without writes, Lane.Close resolves a timestamp that the leader has confirmed.
 //
+// A subscriber that serves online users needs only their streams. It sends the store a copy of its interest (Outbox.Update), and
+// the subscription then neither holds nor decrypts the rows of other streams. Such rows cause no push: the subscriber's
+// position moves with its next change, or with Lane.Close. Package kv/gateway/watch argues why this loses nothing (I6 there).
+//
 // Invariants:
 //
-//	I1. A push (from, to] has every version of the span in that interval. Its from is the to of the previous push.
+//	I1. A push (from, to] has every version of the span in that interval, except as I6 allows. Its from is the to of the previous push.
 //	I2. Lane.confirmed was handed out by the oracle before this store was last seen to lead the range in the lane's term
 //	    and epoch. So all groups that begin later, on any store, get greater timestamps. An applied entry is such a proof
 //	    for its own timestamps, which is why a push needs no call to the oracle.
 //	I3. A started subscription knows all intents in its span, and all groups in flight that write there. See
 //	    Subscription.Start.
 //	I4. No body is taken from an outbox after its record was redacted, erased or truncated.
-//	I5. An outbox and each of its subscriptions have bounded sizes. Nothing waits for a subscriber.
+//	I5. An outbox, its interests and each of its subscriptions have bounded sizes. Nothing waits for a subscriber.
+//	I6. A subscription leaves out a row only if its stream is not in the interest, and the subscriber has said that the interest
+//	    reflects the subscription's start and all changes of the stream's members so far. Each write of a stream latches its head
+//	    and waits for an intent there, so no row reaches Lane.Apply before an earlier change of its stream's members.
+//	    Members, intents and erasures count for all streams.
 //
-// To test: go test ./txn/push ./txn -run Push, and the simulator's checker "feeds". Decided in ADR 0060.
+// To test: go test ./txn/push ./txn -run Push, and the simulator's checker "feeds". Decided in ADR 0060 and 0074.
 package push

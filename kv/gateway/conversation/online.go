@@ -6,7 +6,6 @@ import (
 	"github.com/vipkv/vipkv/kv/gateway/watch"
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
-	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // This file has what the watch of an inbox needs (package online).
@@ -24,25 +23,6 @@ func (s *Service) Joined(ctx context.Context, user string, after proto.Timestamp
 // Entries implements online.Store.
 func (s *Service) Entries(ctx context.Context, user string, streams [][]byte) ([]*internalpb.InboxEntry, error) {
 	return s.entries(ctx, user, streams, previews{})
-}
-
-// Conversations returns all conversations of a user, without last records. Each is current at some moment of the call.
-// A sync with a token from changed or later would return none of them.
-func (s *Service) Conversations(ctx context.Context, user string) (all []*vipkvpb.Conversation, changed proto.Timestamp, err error) {
-	names, err := s.Joined(ctx, user, 0)
-	if err != nil {
-		return nil, 0, err
-	}
-	entries, err := s.Entries(ctx, user, names)
-	if err != nil {
-		return nil, 0, err
-	}
-	for _, e := range entries {
-		if e.GetConversation() != nil { // (I2)
-			all, changed = append(all, e.Conversation), max(changed, proto.Timestamp(max(e.Changed, e.EditsUntil)))
-		}
-	}
-	return all, changed, nil
 }
 
 // SyncToken returns the InboxRequest.since of a user who has all changes up to a timestamp.

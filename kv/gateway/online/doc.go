@@ -3,10 +3,10 @@
 //
 // The life of a watch:
 //
-//  1. Session.Start makes a follower. The tenant's first one starts the feed, which reads the changes of all the tenant's
-//     streams from one watch.OrderedWatch.
-//  2. Once the feed runs, a loader reads the user's conversations, and then takes a timestamp. Meanwhile the user's member
-//     changes gather in follower.early.
+//  1. Session.Start makes a follower. The tenant's first one starts the feed, which reads the changes of the tenant's
+//     streams from one watch.OrderedWatch. It gets all changes of members, and the others of the streams that it wants.
+//  2. Once the feed runs, a loader lists the user's streams, and waits until their leaders know that the feed wants them. It
+//     reads the conversations, and then takes a timestamp. Meanwhile the user's member changes gather in follower.early.
 //  3. feed.admit merges both by version, and adds the follower to the members of each stream. The first event says sync.
 //  4. feed.apply passes each change to the members of its stream, as one event for each Session, and follows the joins
 //     and removals.
@@ -29,6 +29,10 @@
 //	    above from are newer than the watch, as I2 requires, and the feed has yet to apply them.
 //	I5. Inbox.Read misses no change up to its timestamp, however far the feed is behind. A stream is listed in the feed before
 //	    it is read. Each later change has been marked, or Changes.LookAhead finds it. New streams come from the index.
+//	I6. The feed wants a stream while it has a member, a copy or a candidate. It learns of a stream in one of two ways, and
+//	    neither leaves a gap (watch I6). If the index names the stream, Changes.AwaitWanted precedes the read of the conversation and
+//	    the follower's timestamp. So whatever a leader has left out is older than both. If a change of members names it, the feed
+//	    wants it before the next call of Changes.Next, and gets all changes from that one on.
 //
 // Each feed has a goroutine, and up to loadersMax more while watches start. So has each Inbox that no call uses. tenant.mu
 // guards all state of one tenant, and is not held during a read. Service.Close waits for the goroutines.

@@ -198,6 +198,9 @@ func (f *feed) applyMember(w *follower, c *vipkvpb.Change) {
 		if w.early == nil {
 			w.early = map[string]*vipkvpb.Change{}
 		}
+		if w.early[string(c.Key)] == nil {
+			f.addCandidate(w, c.Key)
+		}
 		w.early[string(c.Key)] = c
 		return
 	}

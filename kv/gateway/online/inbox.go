@@ -158,6 +158,7 @@ func (in *Inbox) listLocked(name string) error {
 	copies := in.feed.copies
 	if copies[name] == nil {
 		copies[name] = map[*Inbox]struct{}{}
+		in.feed.source.Want(name)
 	}
 	copies[name][in], in.streams[name], in.bytes = struct{}{}, struct{}{}, in.bytes+entrySize(name)
 	return nil
@@ -167,6 +168,7 @@ func (in *Inbox) unlistLocked(name string) {
 	copies := in.feed.copies
 	if delete(copies[name], in); len(copies[name]) == 0 {
 		delete(copies, name)
+		in.feed.source.Unwant(name)
 	}
 	delete(in.streams, name)
 	delete(in.stale, name)

@@ -83,7 +83,9 @@ func (in *Inbox) findStale(
 	}
 	marks = maps.Clone(in.stale)
 	f.mu.Unlock()
-	names = append(names, joined...)
+	if names = append(names, joined...); err == nil {
+		err = f.source.AwaitWanted(ctx, joined) // (I6)
+	}
 	for name := range marks {
 		names = append(names, []byte(name))
 	}

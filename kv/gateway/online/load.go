@@ -57,7 +57,7 @@ type load struct {
 	began uint32          // touches.count before the read
 
 	conversations []*vipkvpb.Conversation
-	changed       proto.Timestamp // see Config.Conversations
+	changed       proto.Timestamp // a sync with a token from then or later would return none of them
 	now           proto.Timestamp // above the versions that the read has seen
 }
 
@@ -100,8 +100,7 @@ func (f *feed) load(l *load) {
 func (f *feed) read(l *load) (err error) {
 	ctx, cancel := context.WithTimeout(f.ctx, loadTimeout)
 	defer cancel()
-	l.conversations, l.changed, err = f.cfg.Conversations(ctx, f.id, l.user)
-	if err != nil && ctx.Err() == nil {
+	if err = f.readConversations(ctx, l); err != nil && ctx.Err() == nil {
 		return err
 	}
 	if err == nil {
@@ -109,6 +108,33 @@ func (f *feed) read(l *load) (err error) {
 	}
 	if err != nil { // Unavailable lets the client start again on another node
 		return status.Errorf(codes.Unavailable, "read a user's conversations: %v", err)
+	}
+	return nil
+}
+
+// readConversations reads a user's conversations, after their leaders have learned that this node wants them (I6).
+func (f *feed) readConversations(ctx context.Context, l *load) error {
+	store := f.cfg.Store(f.id)
+	names, err := store.Joined(ctx, l.user, 0)
+	if err != nil {
+		return err
+	}
+	f.mu.Lock()
+	for i := 0; i < len(names) && l.state != ended; i++ {
+		f.addCandidate(l.follower, names[i])
+	}
+	f.mu.Unlock()
+	if err := f.source.AwaitWanted(ctx, names); err != nil {
+		return err
+	}
+	entries, err := store.Entries(ctx, l.user, names)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if e.GetConversation() != nil { // the index alone makes nobody a member
+			l.conversations, l.changed = append(l.conversations, e.Conversation), max(l.changed, proto.Timestamp(max(e.Changed, e.EditsUntil)))
+		}
 	}
 	return nil
 }
@@ -135,6 +161,7 @@ func (f *feed) admit(l *load) error {
 			return err
 		}
 	}
+	f.dropCandidates(w)
 	if w.early = nil; resumption != nil {
 		w.state, w.from, w.saved = live, l.since, l.since
 		w.session.queue(resumption)

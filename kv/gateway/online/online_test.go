@@ -18,6 +18,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -29,6 +30,7 @@ type world struct {
 	read    func(user string) []*vipkvpb.Conversation
 	version version.Version
 	ahead   []*vipkvpb.Change // not yet published
+	wanted  map[string]int    // guarded by tenant.mu
 
 	charged, budget, watching atomic.Int64
 	rights                    atomic.Uint64
@@ -36,7 +38,7 @@ type world struct {
 
 func inWorld(t *testing.T, story func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{T: t, changes: make(chan []*vipkvpb.Change), version: version.Push,
+		w := &world{T: t, changes: make(chan []*vipkvpb.Change), version: version.Push, wanted: map[string]int{},
 			read: func(string) []*vipkvpb.Conversation { return []*vipkvpb.Conversation{in("room", 1, 5)} }}
 		w.budget.Store(1 << 30)
 		w.Service = New(Config{Registerer: prometheus.NewRegistry(), ClusterVersion: func() version.Version { return w.version },
@@ -45,13 +47,14 @@ func inWorld(t *testing.T, story func(*world)) {
 				w.watching.Add(1)
 				return source{w}, tokens{}, nil
 			},
-			Conversations: func(_ context.Context, _ proto.TenantID, user string) ([]*vipkvpb.Conversation, proto.Timestamp, error) {
-				return w.read(user), 5, nil
-			}})
+			Store: func(proto.TenantID) Store { return &loaded{world: w} }})
 		t.Cleanup(func() { // after those of the sessions
 			synctest.Wait()
 			if w.charged.Load() != 0 || w.watching.Load() != 0 || w.Users() != 0 || len(w.tenants) != 0 {
 				t.Errorf("left: %d bytes, %d feeds, %d users, %d tenants", w.charged.Load(), w.watching.Load(), w.Users(), len(w.tenants))
+			}
+			if len(w.wanted) != 0 {
+				t.Errorf("still wanted: %v", w.wanted)
 			}
 			w.Close()
 		})
@@ -68,6 +71,23 @@ func (tokens) Of(user string, _ uint64, at proto.Timestamp) []byte {
 func (tokens) At(user string, _ uint64, token []byte) (at proto.Timestamp) {
 	_, _ = fmt.Sscanf(string(token), user+"@%d", &at)
 	return at
+}
+
+// loaded is the Store of one load. It has what world.read returns.
+type loaded struct {
+	*world
+	entries []*internalpb.InboxEntry
+}
+
+func (l *loaded) Joined(_ context.Context, user string, _ proto.Timestamp) (names [][]byte, _ error) {
+	for _, c := range l.read(user) {
+		names, l.entries = append(names, c.Stream), append(l.entries, &internalpb.InboxEntry{Conversation: c, Changed: 5})
+	}
+	return names, nil
+}
+
+func (l *loaded) Entries(context.Context, string, [][]byte) ([]*internalpb.InboxEntry, error) {
+	return l.entries, nil
 }
 
 type source struct{ *world }
@@ -87,6 +107,16 @@ func (s source) Next(ctx context.Context) ([]*vipkvpb.Change, proto.Timestamp, e
 func (s source) LookAhead(context.Context, [][]byte, proto.Timestamp, proto.Timestamp) ([]*vipkvpb.Change, [][]byte) {
 	return s.ahead, nil
 }
+
+func (s source) Want(stream string) { s.wanted[stream]++ }
+
+func (s source) Unwant(stream string) {
+	if s.wanted[stream]--; s.wanted[stream] == 0 {
+		delete(s.wanted, stream)
+	}
+}
+
+func (s source) AwaitWanted(context.Context, [][]byte) error { return nil }
 
 func (s source) Close() { s.watching.Add(-1) }
 

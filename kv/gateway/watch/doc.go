@@ -19,6 +19,10 @@
 //     changes for it gather in part.pending. Then the part is live, and loop.publish sends it its changes.
 //  5. If the client does not keep up, the part leaves its loop with the loop's cursor, and returns to step 2.
 //
+// An OrderedWatch needs only the streams that its reader wants (gate version.Scale). Each of its parts has an interest, and
+// receiver.update keeps a copy of it on the leader's store. The store leaves the other streams out of the pushes. Rounds are
+// never filtered, and neither is a new subscription, so a new leader, a split or a merge has nothing to remember.
+//
 // After a gap, Hub.Resync lets a caller of Changes go on with what exists. Package consumer holds the history of tokens
 // that are stored in cursors.
 //
@@ -30,11 +34,19 @@
 //	I3. A watch gets no change that was read before the watch began. So it sees no body that was redacted by then.
 //	I4. No loop waits for a client, and all queued changes are charged to a Budget.
 //	I5. A loop takes a push only if it begins at the loop's cursor. So a lost, late or repeated push only costs a round.
+//	I6. An OrderedWatch yields each change of a wanted stream in two cases, for as long as the stream stays wanted.
+//	    a. The change reaches its leader's subscriptions after AwaitWanted has returned. By then, the subscription of the stream's
+//	       part has ended, or its store has confirmed the stream, or it is not filtered yet. An ended one yields no later change,
+//	       and a subscription is filtered only from an update on that makes the store's copy equal to the interest.
+//	    b. The change is not older than a change of the stream's members, and the reader has called Want before its next call of
+//	       Next. The store leaves out nothing of a stream until an update says that this change is handled (txn/push I6), and
+//	       that update has the stream. If the change of members came by a round, the same holds for the subscription's start.
+//	    If an update fails or is refused, its subscription ends, and the next one gets a new copy.
 //
 // Each loop has a goroutine, and so has each Subscription with parts that are behind, and each store that pushes to this
-// node (receiver.poll). tenantFeeds.mu guards all state of one tenant, and is not held during a round. Hub.Close waits for
-// the goroutines.
+// node (receiver.poll) or has updates due (receiver.update).
+// tenantFeeds.mu guards all state of one tenant, and is not held during a round. Hub.Close waits for the goroutines.
 //
 // To test: go test ./kv/gateway/watch ./kv/node -run Watch, go test ./chaos/bubble -run Push, and the simulator's
-// checker "feeds". Decided in ADR 0060.
+// checker "feeds". Decided in ADR 0060 and 0074.
 package watch

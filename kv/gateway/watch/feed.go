@@ -37,8 +37,11 @@ type tenantFeeds struct {
 	bySource map[source]*feed
 }
 
-// feedLocked returns the feed of a source.
+// feedLocked returns the feed of a source. An OrderedWatch shares none, because its loops get only what it wants.
 func (f *tenantFeeds) feedLocked(of source) *feed {
+	if of.ordered {
+		return &feed{tenantFeeds: f, source: of}
+	}
 	if f.bySource[of] == nil {
 		f.bySource[of] = &feed{tenantFeeds: f, source: of}
 	}
@@ -88,7 +91,7 @@ func (f *feed) horizon(s span, now proto.Timestamp) proto.Timestamp {
 func (f *feed) attach(p *part, now proto.Timestamp) {
 	joined := max(f.horizon(p.span, now), p.cursor.from)
 	for p != nil {
-		l, rest := f.loopAt(p.lo, now), (*part)(nil)
+		l, rest := f.loopFor(p, now), (*part)(nil)
 		if !l.bounds.covers(p.span) {
 			rest = p.divide(l.bounds.hi)
 		}
@@ -102,10 +105,11 @@ func (f *feed) attach(p *part, now proto.Timestamp) {
 	}
 }
 
-// loopAt returns the loop of a name. A new loop fills the whole gap between its neighbours.
-func (f *feed) loopAt(name string, now proto.Timestamp) *loop {
-	i, _ := f.overlapping(span{lo: name})
-	if i < len(f.loops) && f.loops[i].bounds.contains(name) {
+// loopFor returns the loop of a part's first name. A new loop fills the whole gap between its neighbours. But each part of an
+// OrderedWatch has a loop of its own, whose subscription follows that part's interest.
+func (f *feed) loopFor(p *part, now proto.Timestamp) *loop {
+	i, _ := f.overlapping(span{lo: p.lo})
+	if i < len(f.loops) && f.loops[i].bounds.contains(p.lo) {
 		return f.loops[i]
 	}
 	l := &loop{cursor: cursor{from: now}}
@@ -114,6 +118,9 @@ func (f *feed) loopAt(name string, now proto.Timestamp) *loop {
 	}
 	if i < len(f.loops) {
 		l.bounds.hi = f.loops[i].bounds.lo
+	}
+	if f.source.ordered {
+		l.bounds = p.span
 	}
 	f.insert(l)
 	return l
@@ -174,7 +181,7 @@ func (l *loop) run(ctx context.Context) {
 		}
 		at, tail, in := l.cursor, l.tail, (*intake)(nil)
 		if subscribe && at.to == 0 && tail == "" {
-			in = h.receiver.open()
+			in = h.receiver.open(f.filters())
 		}
 		round, cancel := h.cfg.Wait.WithTimeout(ctx, 2*roundTimeout+idleWait)
 		discarded := false // guarded by f.mu

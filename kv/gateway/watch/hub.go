@@ -27,7 +27,7 @@ import (
 type Config struct {
 	// Send executes a command on the leader of its range, as route.Router.Send does.
 	Send func(context.Context, *mvcc.Command) (*mvcc.Response, error)
-	// Poll fetches the changes that the leaders on a store push to this node.
+	// Poll fetches the changes that the leaders on a store push to this node, or tells them which streams it wants.
 	Poll func(context.Context, proto.StoreID, *internalpb.PollRequest) (*internalpb.PollResponse, error)
 	// Range returns the range that holds a key, as route.Router.Range does. Only WatchInOrder needs it.
 	Range func(context.Context, []byte) (*internalpb.Descriptor, error)
@@ -61,6 +61,7 @@ type Hub struct {
 	watches     atomic.Int64
 	pages       atomic.Uint64
 	pushed      atomic.Uint64
+	updates     atomic.Uint64
 	receiver    receiver
 
 	// open ends with Close. The hub's goroutines use it.
@@ -105,6 +106,9 @@ func (h *Hub) Pages() uint64 { return h.pages.Load() }
 
 // Pushed returns the number of changes that have reached the hub's loops by a push.
 func (h *Hub) Pushed() uint64 { return h.pushed.Load() }
+
+// InterestUpdates returns the number of calls with which the hub has told stores which streams it wants.
+func (h *Hub) InterestUpdates() uint64 { return h.updates.Load() }
 
 // spawn runs f on a goroutine, unless the hub is closed.
 func (h *Hub) spawn(f func(context.Context)) {
@@ -205,7 +209,7 @@ func (h *Hub) fetch(ctx context.Context, q query, at cursor) (page, error) {
 		Start: []byte(q.lo), End: []byte(q.hi), From: uint64(at.from), To: uint64(at.to), KeysOnly: q.keysOnly,
 		Limit: uint32(q.limit), MaxBytes: uint32(q.maxBytes), WaitMs: uint32(q.wait.Milliseconds())}
 	if q.intake != nil {
-		r.Subscriber, r.Subscription, r.WaitMs = h.receiver.subscriber.Load(), q.intake.id, 0
+		r.Subscriber, r.Subscription, r.ByInterest, r.WaitMs = h.receiver.subscriber.Load(), q.intake.id, q.intake.byInterest, 0
 	}
 	lo, hi := mvcc.RoundSpan(q.tenant, r)
 	switch {

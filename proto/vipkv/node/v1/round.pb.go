@@ -55,6 +55,9 @@ type RoundRequest struct {
 	LaterErasures bool `protobuf:"varint,18,opt,name=later_erasures,json=laterErasures,proto3" json:"later_erasures,omitempty"`
 	// With streams: as in WatchTarget. It needs no gate, because no annotation exists while any node would ignore it.
 	Annotations bool `protobuf:"varint,19,opt,name=annotations,proto3" json:"annotations,omitempty"`
+	// With subscriber, streams and members (gate version.Scale): an InterestUpdate may later narrow the subscription. The round
+	// itself has the changes of all streams.
+	ByInterest bool `protobuf:"varint,20,opt,name=by_interest,json=byInterest,proto3" json:"by_interest,omitempty"`
 	// With backup (gate version.Readiness): the tenant may be a standby. The sender then checks the primary's safe point, and
 	// that no patch was in progress.
 	Standby       bool `protobuf:"varint,40,opt,name=standby,proto3" json:"standby,omitempty"`
@@ -225,6 +228,13 @@ func (x *RoundRequest) GetAnnotations() bool {
 	return false
 }
 
+func (x *RoundRequest) GetByInterest() bool {
+	if x != nil {
+		return x.ByInterest
+	}
+	return false
+}
+
 func (x *RoundRequest) GetStandby() bool {
 	if x != nil {
 		return x.Standby
@@ -336,10 +346,12 @@ func (x *RoundResponse) GetPushingRange() uint64 {
 
 // PollRequest waits for the pushes of all subscriptions that a subscriber has on one store.
 type PollRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Subscriber    uint64                 `protobuf:"varint,1,opt,name=subscriber,proto3" json:"subscriber,omitempty"`
-	Cancel        []uint64               `protobuf:"varint,2,rep,packed,name=cancel,proto3" json:"cancel,omitempty"` // subscriptions to end first
-	WaitMs        uint32                 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Subscriber uint64                 `protobuf:"varint,1,opt,name=subscriber,proto3" json:"subscriber,omitempty"`
+	Cancel     []uint64               `protobuf:"varint,2,rep,packed,name=cancel,proto3" json:"cancel,omitempty"` // subscriptions to end first
+	WaitMs     uint32                 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	// If there are any (gate version.Scale), the call only applies them. It takes no pushes, and leaves a waiting call alone.
+	Interests     []*InterestUpdate `protobuf:"bytes,4,rep,name=interests,proto3" json:"interests,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -395,11 +407,19 @@ func (x *PollRequest) GetWaitMs() uint32 {
 	return 0
 }
 
+func (x *PollRequest) GetInterests() []*InterestUpdate {
+	if x != nil {
+		return x.Interests
+	}
+	return nil
+}
+
 type PollResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Pushes        []*ChangePush          `protobuf:"bytes,1,rep,name=pushes,proto3" json:"pushes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Pushes           []*ChangePush          `protobuf:"bytes,1,rep,name=pushes,proto3" json:"pushes,omitempty"`
+	RefusedInterests []uint64               `protobuf:"varint,2,rep,packed,name=refused_interests,json=refusedInterests,proto3" json:"refused_interests,omitempty"` // the store has forgotten these, or has missed one of their updates
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PollResponse) Reset() {
@@ -439,8 +459,103 @@ func (x *PollResponse) GetPushes() []*ChangePush {
 	return nil
 }
 
+func (x *PollResponse) GetRefusedInterests() []uint64 {
+	if x != nil {
+		return x.RefusedInterests
+	}
+	return nil
+}
+
+// InterestUpdate changes a store's copy of an interest: the streams of a span whose changes a subscriber needs. A stream is
+// named by mvcc.StreamHash. The copy counts the additions and removals of each hash, because streams may share one.
+type InterestUpdate struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Interest uint64                 `protobuf:"varint,1,opt,name=interest,proto3" json:"interest,omitempty"` // unique for the subscriber
+	Number   uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`     // 1 creates the copy; each later update has the next number
+	Add      []uint32               `protobuf:"fixed32,3,rep,packed,name=add,proto3" json:"add,omitempty"`
+	Remove   []uint32               `protobuf:"fixed32,4,rep,packed,name=remove,proto3" json:"remove,omitempty"`
+	// If not 0, the copy is now complete, and this subscription may leave out the other streams.
+	Subscription uint64 `protobuf:"varint,5,opt,name=subscription,proto3" json:"subscription,omitempty"`
+	// With subscription: the copy reflects all changes of members up to this timestamp.
+	Handled       uint64 `protobuf:"fixed64,6,opt,name=handled,proto3" json:"handled,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InterestUpdate) Reset() {
+	*x = InterestUpdate{}
+	mi := &file_vipkv_node_v1_round_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InterestUpdate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InterestUpdate) ProtoMessage() {}
+
+func (x *InterestUpdate) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_round_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InterestUpdate.ProtoReflect.Descriptor instead.
+func (*InterestUpdate) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_round_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *InterestUpdate) GetInterest() uint64 {
+	if x != nil {
+		return x.Interest
+	}
+	return 0
+}
+
+func (x *InterestUpdate) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *InterestUpdate) GetAdd() []uint32 {
+	if x != nil {
+		return x.Add
+	}
+	return nil
+}
+
+func (x *InterestUpdate) GetRemove() []uint32 {
+	if x != nil {
+		return x.Remove
+	}
+	return nil
+}
+
+func (x *InterestUpdate) GetSubscription() uint64 {
+	if x != nil {
+		return x.Subscription
+	}
+	return 0
+}
+
+func (x *InterestUpdate) GetHandled() uint64 {
+	if x != nil {
+		return x.Handled
+	}
+	return 0
+}
+
 // ChangePush has all changes of a subscription with commit timestamps in (from, to], ordered by timestamp. from is the to
-// of the previous push, or of the round that has subscribed. So the subscriber notices a lost push.
+// of the previous push, or of the round that has subscribed. So the subscriber notices a lost push. See also InterestUpdate.
 type ChangePush struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Subscription  uint64                 `protobuf:"varint,1,opt,name=subscription,proto3" json:"subscription,omitempty"`
@@ -454,7 +569,7 @@ type ChangePush struct {
 
 func (x *ChangePush) Reset() {
 	*x = ChangePush{}
-	mi := &file_vipkv_node_v1_round_proto_msgTypes[4]
+	mi := &file_vipkv_node_v1_round_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -466,7 +581,7 @@ func (x *ChangePush) String() string {
 func (*ChangePush) ProtoMessage() {}
 
 func (x *ChangePush) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_round_proto_msgTypes[4]
+	mi := &file_vipkv_node_v1_round_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -479,7 +594,7 @@ func (x *ChangePush) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePush.ProtoReflect.Descriptor instead.
 func (*ChangePush) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_round_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_node_v1_round_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ChangePush) GetSubscription() uint64 {
@@ -521,7 +636,7 @@ var File_vipkv_node_v1_round_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_round_proto_rawDesc = "" +
 	"\n" +
-	"\x19vipkv/node/v1/round.proto\x12\rvipkv.node.v1\x1a\x15vipkv/v1/backup.proto\x1a\x14vipkv/v1/watch.proto\"\xc5\x04\n" +
+	"\x19vipkv/node/v1/round.proto\x12\rvipkv.node.v1\x1a\x15vipkv/v1/backup.proto\x1a\x14vipkv/v1/watch.proto\"\xe6\x04\n" +
 	"\fRoundRequest\x12\x18\n" +
 	"\astreams\x18\x01 \x01(\bR\astreams\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
@@ -545,7 +660,9 @@ const file_vipkv_node_v1_round_proto_rawDesc = "" +
 	"subscriber\x12\"\n" +
 	"\fsubscription\x18\x11 \x01(\x04R\fsubscription\x12%\n" +
 	"\x0elater_erasures\x18\x12 \x01(\bR\rlaterErasures\x12 \n" +
-	"\vannotations\x18\x13 \x01(\bR\vannotations\x12\x18\n" +
+	"\vannotations\x18\x13 \x01(\bR\vannotations\x12\x1f\n" +
+	"\vby_interest\x18\x14 \x01(\bR\n" +
+	"byInterest\x12\x18\n" +
 	"\astandby\x18( \x01(\bR\astandby\"\xa7\x02\n" +
 	"\rRoundResponse\x12*\n" +
 	"\achanges\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\achanges\x12\x0e\n" +
@@ -557,15 +674,24 @@ const file_vipkv_node_v1_round_proto_rawDesc = "" +
 	"rangeEnded\x12)\n" +
 	"\x10unchecked_stream\x18\x06 \x01(\fR\x0funcheckedStream\x12#\n" +
 	"\rpushing_store\x18\a \x01(\x04R\fpushingStore\x12#\n" +
-	"\rpushing_range\x18\b \x01(\x04R\fpushingRange\"^\n" +
+	"\rpushing_range\x18\b \x01(\x04R\fpushingRange\"\x9b\x01\n" +
 	"\vPollRequest\x12\x1e\n" +
 	"\n" +
 	"subscriber\x18\x01 \x01(\x04R\n" +
 	"subscriber\x12\x16\n" +
 	"\x06cancel\x18\x02 \x03(\x04R\x06cancel\x12\x17\n" +
-	"\await_ms\x18\x03 \x01(\rR\x06waitMs\"A\n" +
+	"\await_ms\x18\x03 \x01(\rR\x06waitMs\x12;\n" +
+	"\tinterests\x18\x04 \x03(\v2\x1d.vipkv.node.v1.InterestUpdateR\tinterests\"n\n" +
 	"\fPollResponse\x121\n" +
-	"\x06pushes\x18\x01 \x03(\v2\x19.vipkv.node.v1.ChangePushR\x06pushes\"\x96\x01\n" +
+	"\x06pushes\x18\x01 \x03(\v2\x19.vipkv.node.v1.ChangePushR\x06pushes\x12+\n" +
+	"\x11refused_interests\x18\x02 \x03(\x04R\x10refusedInterests\"\xac\x01\n" +
+	"\x0eInterestUpdate\x12\x1a\n" +
+	"\binterest\x18\x01 \x01(\x04R\binterest\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x10\n" +
+	"\x03add\x18\x03 \x03(\aR\x03add\x12\x16\n" +
+	"\x06remove\x18\x04 \x03(\aR\x06remove\x12\"\n" +
+	"\fsubscription\x18\x05 \x01(\x04R\fsubscription\x12\x18\n" +
+	"\ahandled\x18\x06 \x01(\x06R\ahandled\"\x96\x01\n" +
 	"\n" +
 	"ChangePush\x12\"\n" +
 	"\fsubscription\x18\x01 \x01(\x04R\fsubscription\x12\x12\n" +
@@ -586,26 +712,28 @@ func file_vipkv_node_v1_round_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_round_proto_rawDescData
 }
 
-var file_vipkv_node_v1_round_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_vipkv_node_v1_round_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_vipkv_node_v1_round_proto_goTypes = []any{
-	(*RoundRequest)(nil),  // 0: vipkv.node.v1.RoundRequest
-	(*RoundResponse)(nil), // 1: vipkv.node.v1.RoundResponse
-	(*PollRequest)(nil),   // 2: vipkv.node.v1.PollRequest
-	(*PollResponse)(nil),  // 3: vipkv.node.v1.PollResponse
-	(*ChangePush)(nil),    // 4: vipkv.node.v1.ChangePush
-	(v1.BackupSection)(0), // 5: vipkv.v1.BackupSection
-	(*v1.Change)(nil),     // 6: vipkv.v1.Change
+	(*RoundRequest)(nil),   // 0: vipkv.node.v1.RoundRequest
+	(*RoundResponse)(nil),  // 1: vipkv.node.v1.RoundResponse
+	(*PollRequest)(nil),    // 2: vipkv.node.v1.PollRequest
+	(*PollResponse)(nil),   // 3: vipkv.node.v1.PollResponse
+	(*InterestUpdate)(nil), // 4: vipkv.node.v1.InterestUpdate
+	(*ChangePush)(nil),     // 5: vipkv.node.v1.ChangePush
+	(v1.BackupSection)(0),  // 6: vipkv.v1.BackupSection
+	(*v1.Change)(nil),      // 7: vipkv.v1.Change
 }
 var file_vipkv_node_v1_round_proto_depIdxs = []int32{
-	5, // 0: vipkv.node.v1.RoundRequest.backup:type_name -> vipkv.v1.BackupSection
-	6, // 1: vipkv.node.v1.RoundResponse.changes:type_name -> vipkv.v1.Change
-	4, // 2: vipkv.node.v1.PollResponse.pushes:type_name -> vipkv.node.v1.ChangePush
-	6, // 3: vipkv.node.v1.ChangePush.changes:type_name -> vipkv.v1.Change
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	6, // 0: vipkv.node.v1.RoundRequest.backup:type_name -> vipkv.v1.BackupSection
+	7, // 1: vipkv.node.v1.RoundResponse.changes:type_name -> vipkv.v1.Change
+	4, // 2: vipkv.node.v1.PollRequest.interests:type_name -> vipkv.node.v1.InterestUpdate
+	5, // 3: vipkv.node.v1.PollResponse.pushes:type_name -> vipkv.node.v1.ChangePush
+	7, // 4: vipkv.node.v1.ChangePush.changes:type_name -> vipkv.v1.Change
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_round_proto_init() }
@@ -619,7 +747,7 @@ func file_vipkv_node_v1_round_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_round_proto_rawDesc), len(file_vipkv_node_v1_round_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

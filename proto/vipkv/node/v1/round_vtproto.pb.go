@@ -113,6 +113,26 @@ func (m *PollResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.RefusedInterests) > 0 {
+		var pksize2 int
+		for _, num := range m.RefusedInterests {
+			pksize2 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize2
+		j1 := i
+		for _, num := range m.RefusedInterests {
+			for num >= 1<<7 {
+				dAtA[j1] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j1++
+			}
+			dAtA[j1] = uint8(num)
+			j1++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize2))
+		i--
+		dAtA[i] = 0x12
+	}
 	if len(m.Pushes) > 0 {
 		for iNdEx := len(m.Pushes) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Pushes[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -213,12 +233,15 @@ func (m *PollRequest) PlainVT() bool {
 			return false
 		}
 	}
+	if len(m.GetInterests()) > 0 {
+		return false
+	}
 	return len(m.unknownFields) == 0
 }
 
 // If this does not compile, run make proto.
 func _(m *PollRequest) {
-	_ = &PollRequest{protoimpl.MessageState{}, m.Subscriber, m.Cancel, m.WaitMs, nil, 0}
+	_ = &PollRequest{protoimpl.MessageState{}, m.Subscriber, m.Cancel, m.WaitMs, m.Interests, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -231,12 +254,17 @@ func (m *PollResponse) PlainVT() bool {
 			return false
 		}
 	}
+	for _, v := range m.GetRefusedInterests() {
+		if v >= 1<<63 {
+			return false
+		}
+	}
 	return len(m.unknownFields) == 0
 }
 
 // If this does not compile, run make proto.
 func _(m *PollResponse) {
-	_ = &PollResponse{protoimpl.MessageState{}, m.Pushes, nil, 0}
+	_ = &PollResponse{protoimpl.MessageState{}, m.Pushes, m.RefusedInterests, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -294,6 +322,13 @@ func (m *PollResponse) SizeVT() (n int) {
 			l = e.SizeVT()
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if len(m.RefusedInterests) > 0 {
+		l = 0
+		for _, e := range m.RefusedInterests {
+			l += protohelpers.SizeOfVarint(uint64(e))
+		}
+		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
 	}
 	n += len(m.unknownFields)
 	return n
@@ -555,6 +590,82 @@ func (m *PollResponse) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 2:
+			if wireType == 0 {
+				var v uint64
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= uint64(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.RefusedInterests = append(m.RefusedInterests, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.RefusedInterests) == 0 {
+					m.RefusedInterests = make([]uint64, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint64
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return protohelpers.ErrIntOverflow
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= uint64(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.RefusedInterests = append(m.RefusedInterests, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field RefusedInterests", wireType)
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
