@@ -76,16 +76,17 @@ type Config struct {
 	// LeaderCacheBytes, if set, replaces cache-bytes as the size of which the leaders' caches get their shares. Tests make
 	// it so small that these caches evict all the time.
 	LeaderCacheBytes int64
+	// OlderBinary, if set, makes the node act as a binary that knows no newer version. Tests use it to open a gate later.
+	OlderBinary version.Version
 	// Ready, if set, is called when the node begins to serve.
 	Ready func(Addresses)
 	Tunables
 
-	named       []string        // the settings that were given to Set
-	olderBinary version.Version // if set, a test makes the node act as a binary that knows no newer version
+	named []string // the settings that were given to Set
 }
 
 // newestVersion returns the newest cluster version that the node knows.
-func (c *Config) newestVersion() version.Version { return cmp.Or(c.olderBinary, version.Newest) }
+func (c *Config) newestVersion() version.Version { return cmp.Or(c.OlderBinary, version.Newest) }
 
 // Network connects a node to others. Tests use an in-memory network that they can partition.
 type Network interface {

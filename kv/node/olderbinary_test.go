@@ -4,6 +4,6 @@ import "github.com/vipkv/vipkv/proto/version"
 
 // AsFirstBinary returns cfg for a node that knows only the first cluster version.
 func AsFirstBinary(cfg Config) Config {
-	cfg.olderBinary = version.First
+	cfg.OlderBinary = version.First
 	return cfg
 }

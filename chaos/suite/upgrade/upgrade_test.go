@@ -54,6 +54,10 @@ func TestRollingUpgrade(t *testing.T) {
 	began := time.Now()
 	s := start(t, bin)
 	stopProgram := startProgram(t, s.bin.program, s.oldUser, "during")
+	var online *chat
+	if s.clusterVersion() >= version.Push { // older releases have no online users
+		online = s.startChat()
+	}
 	s.work()
 	s.oldOperator.awaitHealthy()
 
@@ -81,6 +85,9 @@ func TestRollingUpgrade(t *testing.T) {
 		s.refuseAnnotations(released)
 	}
 	s.operator.expect(0, "", "upgrade", "finish", "--yes")
+	if online != nil {
+		online.joinNextRooms()
+	}
 	s.operator.expect(0, "", "config", "set", "lost-after", "2m")
 	s.operator.expect(0, `"step":"none"`, "--json", "upgrade", "status")
 	s.work()
@@ -91,6 +98,9 @@ func TestRollingUpgrade(t *testing.T) {
 		s.refuseOldBinary(n)
 	}
 
+	if online != nil {
+		online.finish()
+	}
 	t.Logf("the program with the release's SDK made %d rounds", stopProgram())
 	startProgram(t, s.bin.program, s.oldUser, "after")()
 	s.judge()
