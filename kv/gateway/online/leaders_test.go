@@ -254,6 +254,7 @@ func messagesAtNewLeaders(s *site) error {
 		s.send("room", fmt.Sprint("early ", i))
 		s.staysAway("silent")
 		s.send("room", fmt.Sprint("late ", i))
+		time.Sleep(2 * time.Second) // the position passes it, so the next change's round cannot make up for it
 		want = append(want, fmt.Sprint("early ", i), fmt.Sprint("late ", i))
 	}
 	return s.delivered(ada, want...)
