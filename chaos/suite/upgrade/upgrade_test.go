@@ -55,6 +55,10 @@ func TestRollingUpgrade(t *testing.T) {
 	began := time.Now()
 	s := start(t, bin)
 	stopProgram := startProgram(t, s.bin.program, s.oldUser, "during")
+	var online *chat
+	if s.clusterVersion() >= version.Push { // older releases have no online users
+		online = s.startChat()
+	}
 	s.work()
 	s.oldOperator.awaitHealthy()
 
@@ -85,6 +89,9 @@ func TestRollingUpgrade(t *testing.T) {
 	if released < version.Annotations {
 		s.annotationsFrom = s.run.Now()
 	}
+	if online != nil {
+		online.joinNextRooms()
+	}
 	s.operator.expect(0, "", "config", "set", "lost-after", "2m")
 	s.operator.expect(0, `"step":"none"`, "--json", "upgrade", "status")
 	s.work()
@@ -95,6 +102,9 @@ func TestRollingUpgrade(t *testing.T) {
 		s.refuseOldBinary(n)
 	}
 
+	if online != nil {
+		online.finish()
+	}
 	t.Logf("the program with the release's SDK made %d rounds", stopProgram())
 	startProgram(t, s.bin.program, s.oldUser, "after")()
 	s.judge()
