@@ -38,11 +38,11 @@ func scaleCosts(t *testing.T) map[string]float64 {
 			return randomSends(c, 250*float64(nodes), 300*time.Millisecond)
 		})
 	}
-	apart := func(cfg scale.Config) scale.Cost {
+	apart := func(cfg scale.Config, callers int) scale.Cost {
 		cfg.Nodes, cfg.RoundTrip = 3, 40*time.Millisecond
 		return costOn(t, cfg, func(c *scale.Cluster) scale.Window {
 			must(t, c.LeadApart(t.Context()))
-			w := scale.Window{Op: c.Commit, Length: time.Second, Load: measure.Load{Callers: 32, WarmUp: time.Second}}
+			w := scale.Window{Op: c.Commit, Length: 2 * time.Second, Load: measure.Load{Callers: callers, WarmUp: time.Second}}
 			if cfg.Rooms > 0 {
 				w.Op = c.Send
 			}
@@ -50,15 +50,15 @@ func scaleCosts(t *testing.T) map[string]float64 {
 		})
 	}
 	three, six := delivered(3), delivered(6)
-	spread := costOn(t, scale.Config{Nodes: 3, Ranges: 100, Rooms: 100}, func(c *scale.Cluster) scale.Window {
-		return randomSends(c, 300, 1200*time.Millisecond) // the stores are busy, but each range rests at times
+	spread := costOn(t, scale.Config{Nodes: 3, Ranges: 250, Rooms: 250}, func(c *scale.Cluster) scale.Window {
+		return randomSends(c, 600, 1800*time.Millisecond) // each store is busy enough to gather, but its ranges rest at times
 	})
 	return map[string]float64{
 		"delivered send on six nodes: pushed changes":       six.Pushed,
 		"delivered send on six nodes: bytes against three":  six.Bytes / three.Bytes,
-		"send over 100 ranges: Raft messages":               spread.RaftMessages,
-		"send of 32 callers between regions: round trips":   apart(scale.Config{Ranges: 1, Rooms: 300}).RoundTrips,
-		"commit in two ranges between regions: round trips": apart(scale.Config{Ranges: 2, Keys: 4000}).RoundTrips,
+		"send over 250 ranges: Raft messages":               spread.RaftMessages,
+		"send of 32 callers between regions: round trips":   apart(scale.Config{Ranges: 1, Rooms: 300}, 32).RoundTrips,
+		"commit in two ranges between regions: round trips": apart(scale.Config{Ranges: 2, Keys: 2000}, 1).RoundTrips,
 	}
 }
 

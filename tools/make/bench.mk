@@ -59,7 +59,7 @@ bench/neighbour: build ## a quiet tenant beside a busy one (40 minutes; BENCH="-
 	$(call bench-test,./chaos/proc,TestNeighbour) -vipkv=$(CURDIR)/bin/vipkv -windows=5 $(call save,-report) $(BENCH)
 bench/standby: build ## a standby's lag, catch-up, switch, promotion, processor time and memory (five minutes; BENCH=-rows=REGEXP)
 	$(call bench-test,./chaos/suite/twosites,TestBench) -vipkv=$(CURDIR)/bin/vipkv $(call save,-report) $(BENCH)
-bench/scale: $(if $(BENCH),,build) ## what calls cost on 3, 12 and 24 nodes, over 1,000 ranges, on 32 CPUs and between regions, in virtual time (six minutes; BENCH=-rows=REGEXP)
+bench/scale: $(if $(BENCH),,build) ## what calls cost on 3, 12 and 24 nodes, over 1,000 ranges, on 32 CPUs and between regions, in virtual time (four minutes; BENCH=-rows=REGEXP)
 	$(call bench-test,./chaos/suite/scale,TestScale) -rows=. -vipkv=$(CURDIR)/bin/vipkv $(call save,-report) $(BENCH)
 SIZE = -vipkv=$(CURDIR)/bin/vipkv -messages='$(abspath $(MESSAGES))' -keep='$(abspath $(KEEP))' $(call save,-report) $(BENCH)
 bench/history: build ## one node with 1 and 10 million messages and a small cache (six minutes, and twelve to load; MESSAGES, KEEP; BENCH="-rows=REGEXP -sizes=N,N")
