@@ -14,6 +14,8 @@ const (
 	// An interest outlives its subscription by unusedTicks calls of Outbox.Tick. Each redaction ends a subscription, and the
 	// next one should not have to send all streams again.
 	unusedTicks = 25
+	// An interest that has had no room is asked for again once it would leave 1/spareShare of the room free.
+	spareShare = 8
 )
 
 // interest is the copy of the streams that a subscriber needs of a span.
@@ -21,11 +23,13 @@ type interest struct {
 	updates uint64 // applied so far
 	// streams counts the streams by mvcc.StreamHash. It is nil once the outbox has had no room for them. All streams then pass.
 	streams map[uint32]uint32
+	size    int // additions less removals, also without streams
 	users   int // subscriptions
 	unused  int // ticks without one
 }
 
 // Update applies an update. It returns false, and does nothing, unless it has applied all earlier ones of that interest.
+// It also refuses if it has dropped the interest's streams and has room for them now, so that the subscriber sends a new copy.
 func (o *Outbox) Update(u *internalpb.InterestUpdate) bool {
 	in := o.interests[u.Interest]
 	if in == nil && u.Number == 1 {
@@ -33,6 +37,9 @@ func (o *Outbox) Update(u *internalpb.InterestUpdate) bool {
 		o.interests[u.Interest] = in
 	}
 	if in == nil || u.Number != in.updates+1 {
+		return false
+	}
+	if in.streams == nil && o.interestBytes+hashBytes*in.size <= o.bytesMax-o.bytesMax/spareShare {
 		return false
 	}
 	in.updates, in.unused = u.Number, 0
@@ -51,7 +58,7 @@ func (o *Outbox) Update(u *internalpb.InterestUpdate) bool {
 func (in *interest) bytes() int { return hashBytes * len(in.streams) }
 
 func (in *interest) change(u *internalpb.InterestUpdate) {
-	if in.streams == nil {
+	if in.size += len(u.Add) - len(u.Remove); in.streams == nil {
 		return
 	}
 	for _, hash := range u.Add {

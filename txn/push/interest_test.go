@@ -117,3 +117,33 @@ func TestAnInterestWithoutRoomLetsAllStreamsPass(t *testing.T) {
 		t.Errorf("%d bytes are held", o.interestBytes)
 	}
 }
+
+// After a split or a failed update, the old copy lingers beside the new one.
+func TestAnInterestIsAskedForAgainWhenThereIsRoom(t *testing.T) {
+	const room = 1000
+	l, o := &Lane{}, NewOutbox(room*hashBytes, func() {})
+	var streams []uint32
+	for hash := range uint32(room * 2 / 3) {
+		streams = append(streams, 1000+hash)
+	}
+	subscribeByInterest(l, o, 1, 10)
+	update(t, o, &internalpb.InterestUpdate{Interest: 7, Number: 1, Add: streams, Subscription: 1, Handled: 10})
+	o.Cancel(1)
+	subscribeByInterest(l, o, 2, 10)
+	update(t, o, &internalpb.InterestUpdate{Interest: 8, Number: 1, Add: streams, Subscription: 2, Handled: 10})
+	update(t, o, &internalpb.InterestUpdate{Interest: 8, Number: 2, Add: streams[:room/4], Subscription: 2, Handled: 10})
+	for range unusedTicks + 1 {
+		o.Tick()
+	}
+	update(t, o, &internalpb.InterestUpdate{Interest: 8, Number: 3, Remove: streams[:room/4], Subscription: 2, Handled: 10}) // it barely fitted
+	if o.Update(&internalpb.InterestUpdate{Interest: 8, Number: 4, Add: []uint32{'a'}, Subscription: 2, Handled: 10}) {
+		t.Fatal("the subscription stays without a filter")
+	}
+	l.Apply(rowsOf(mvcc.PushVersion, "ab", 11), nil)
+	expect(t, o, "2: (10, 11] a b")
+	o.Cancel(2)
+	subscribeByInterest(l, o, 3, 11)
+	update(t, o, &internalpb.InterestUpdate{Interest: 9, Number: 1, Add: append(streams, 'a'), Subscription: 3, Handled: 11})
+	l.Apply(rowsOf(mvcc.PushVersion, "ab", 12), nil)
+	expect(t, o, "3: (11, 12] a")
+}

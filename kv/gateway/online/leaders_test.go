@@ -52,6 +52,7 @@ type site struct {
 	session   *online.Session
 
 	loseUpdates  atomic.Bool
+	misnumber    atomic.Bool  // makes the store refuse the next update
 	polls, named atomic.Int64 // calls for pushes; streams in updates
 	largest      atomic.Int64 // streams in one call
 
@@ -116,7 +117,9 @@ func (s *site) poll(ctx context.Context, store proto.StoreID, req *internalpb.Po
 	}
 	n := int64(0)
 	for _, u := range req.Interests {
-		n += int64(len(u.Add) + len(u.Remove))
+		if n += int64(len(u.Add) + len(u.Remove)); s.misnumber.Swap(false) {
+			u.Number++
+		}
 	}
 	s.named.Add(n)
 	s.largest.Store(max(n, s.largest.Load()))
@@ -296,6 +299,20 @@ func TestALostUpdateLosesNoMessage(t *testing.T) {
 		s.must(s.delivered(ada, "sync", "first"))
 		s.loseUpdates.Store(false)
 		time.Sleep(5 * time.Second)
+		s.staysAway("silent")
+		s.send("room", "second")
+		s.must(s.delivered(ada, "sync", "first", "second"))
+	})
+}
+
+func TestARefusedUpdateIsFollowedByANewCopy(t *testing.T) {
+	atSite(t, func(s *site) {
+		s.join("room", "ada")
+		s.join("silent", "bob")
+		s.staysAway("room")
+		s.misnumber.Store(true)
+		ada := s.connect("ada")
+		s.send("room", "first")
 		s.staysAway("silent")
 		s.send("room", "second")
 		s.must(s.delivered(ada, "sync", "first", "second"))

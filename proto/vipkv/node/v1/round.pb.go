@@ -417,7 +417,7 @@ func (x *PollRequest) GetInterests() []*InterestUpdate {
 type PollResponse struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Pushes           []*ChangePush          `protobuf:"bytes,1,rep,name=pushes,proto3" json:"pushes,omitempty"`
-	RefusedInterests []uint64               `protobuf:"varint,2,rep,packed,name=refused_interests,json=refusedInterests,proto3" json:"refused_interests,omitempty"` // the store has forgotten these, or has missed one of their updates
+	RefusedInterests []uint64               `protobuf:"varint,2,rep,packed,name=refused_interests,json=refusedInterests,proto3" json:"refused_interests,omitempty"` // the store needs a new copy of these, for example because it has missed an update
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
