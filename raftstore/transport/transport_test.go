@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -272,48 +273,28 @@ func TestSnapshotStream(t *testing.T) {
 	}
 }
 
-// late is a context that ends while Transport.Send asks whether it has ended, and still says no.
-type late struct {
-	context.Context
-	cancel   context.CancelFunc
-	running  chan struct{} // closed when Run waits for the end of the context
-	returned chan struct{} // closed when Run has returned
-	once     sync.Once
-	calls    atomic.Int32 // of Err
-}
-
-func (l *late) Done() <-chan struct{} {
-	l.once.Do(func() { close(l.running) })
-	return l.Context.Done()
-}
-
-func (l *late) Err() error {
-	if l.calls.Add(1) > 1 {
-		return l.Context.Err()
-	}
-	l.cancel()
-	select {
-	case <-l.returned:
-	case <-time.After(50 * time.Millisecond): // Run waits until Send is done
-	}
-	return nil
-}
-
-// A peer that is added while the context ends does not outlive Run.
+// A peer that is added just before the context ends does not outlive Run, and one that comes after that never starts.
 func TestRunWaitsForAPeerThatComesLate(t *testing.T) {
-	tr := transport.New(transport.DefaultConfig())
-	ctx, cancel := context.WithCancel(t.Context())
-	l := &late{Context: ctx, cancel: cancel, running: make(chan struct{}), returned: make(chan struct{})}
-	calls := int32(0)
-	go func() {
-		_ = tr.Run(l) // always nil
-		calls = l.calls.Load()
-		close(l.returned)
-	}()
-	<-l.running
-	tr.Send(&internalpb.RaftMessage{ToStore: 2})
-	<-l.returned
-	if calls < 2 { // the first call is from Send, the second one from the peer's goroutine
-		t.Error("the peer's goroutine began after Run had returned")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		var dialed atomic.Int32
+		cfg := transport.DefaultConfig()
+		cfg.Dial = func(proto.StoreID) (grpc.ClientConnInterface, error) {
+			cancel()
+			time.Sleep(time.Second)
+			dialed.Add(1)
+			return nil, errors.New("the store is not known")
+		}
+		tr := transport.New(cfg)
+		for i := range 2 {
+			time.AfterFunc(time.Duration(i+1)*time.Millisecond, func() { tr.Send(&internalpb.RaftMessage{ToStore: uint64(i + 2)}) })
+		}
+		_ = tr.Run(ctx) // always nil
+		if dialed.Load() == 0 {
+			t.Error("Run has returned before the peer's goroutine")
+		}
+		if time.Sleep(time.Minute); dialed.Load() > 1 {
+			t.Error("a peer has started after the end of the context")
+		}
+	})
 }
