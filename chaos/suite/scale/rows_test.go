@@ -6,6 +6,7 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/suite/scale"
+	"github.com/vipkv/vipkv/raftstore"
 )
 
 // The data and the load of each node. Rates are calls a second.
@@ -16,9 +17,8 @@ const (
 )
 
 const (
-	// largeWorkers is the number of workers and appliers that a node with largeCPUs gets.
-	largeCPUs, largeWorkers = 32, 8
-	regionTrip              = 40 * time.Millisecond
+	largeCPUs  = 32
+	regionTrip = 40 * time.Millisecond
 	// cycle is how long a busy leader gathers the entries for its slower follower. Windows of writes are multiples of it.
 	cycle = 300 * time.Millisecond
 )
@@ -49,10 +49,11 @@ func rows() (all []row) {
 	if *small {
 		ranges = 100
 	}
+	workers := raftstore.WorkersFor(largeCPUs)
 	return append(all,
 		row{"ranges", scale.Config{Nodes: 3, Ranges: ranges, Rooms: 2 * ranges}, (*bench).ranges},
-		row{"cores-puts", scale.Config{Nodes: 3, Ranges: 3 * nodeRanges, Keys: 3 * nodeKeys, Workers: largeWorkers}, (*bench).cores},
-		row{"cores-sends", scale.Config{Nodes: 3, Ranges: 3 * nodeRanges, Rooms: 3 * nodeRooms, Workers: largeWorkers}, (*bench).cores},
+		row{"cores-puts", scale.Config{Nodes: 3, Ranges: 3 * nodeRanges, Keys: 3 * nodeKeys, Workers: workers}, (*bench).cores},
+		row{"cores-sends", scale.Config{Nodes: 3, Ranges: 3 * nodeRanges, Rooms: 3 * nodeRooms, Workers: workers}, (*bench).cores},
 		row{"regions-sends", scale.Config{Nodes: 3, Ranges: 1, Rooms: 2000, RoundTrip: regionTrip}, (*bench).regions},
 		row{"regions-commits", scale.Config{Nodes: 3, Ranges: 3 * nodeRanges, Keys: 20_000, RoundTrip: regionTrip}, (*bench).regions})
 }
