@@ -108,6 +108,9 @@ type Keyring struct {
 	flight singleflight.Group // merges concurrent loads of the same tenant
 	// refresh queues tenants for a background load by Run. Its capacity is KeyringConfig.RefreshQueue.
 	refresh chan proto.TenantID
+	// loads ends with Close, which calls stopLoads. A load outlives its callers, but not the keyring.
+	loads     context.Context
+	stopLoads context.CancelFunc
 
 	mu struct { // never held across Load or the key service (I6)
 		sync.RWMutex
@@ -163,6 +166,7 @@ func NewKeyring(cfg KeyringConfig) (*Keyring, error) {
 		return nil, err
 	}
 	k := &Keyring{cfg: cfg, refresh: make(chan proto.TenantID, cfg.RefreshQueue)}
+	k.loads, k.stopLoads = context.WithCancel(context.Background())
 	k.mu.entries = make(map[proto.TenantID]*keyringEntry)
 	k.mu.loading = make(map[proto.TenantID]uint64)
 	k.mu.evicted = make(map[proto.TenantID]weak.Pointer[Domain])
@@ -261,9 +265,10 @@ func (k *Keyring) Forget(tenant proto.TenantID) {
 	delete(k.mu.entries, tenant)
 }
 
-// Close zeroes the keys of all tenants. From then on, Domain fails for every tenant except tenant 0, whose domain stays
-// open.
+// Close zeroes the keys of all tenants, and cancels the loads in flight. From then on, Domain fails for every tenant
+// except tenant 0, whose domain stays open.
 func (k *Keyring) Close() {
+	defer k.stopLoads()
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.mu.closed = true
@@ -333,7 +338,11 @@ func (k *Keyring) load(ctx context.Context, tenant proto.TenantID) (*Domain, err
 	answer := k.flight.DoChan(flightKey(tenant), func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), k.cfg.LoadTimeout)
 		defer cancel()
+		defer context.AfterFunc(k.loads, cancel)()
 		d, err := k.fetch(ctx, tenant)
+		if k.loads.Err() != nil {
+			return nil, closedError()
+		}
 		if k.cfg.OnLoad != nil {
 			k.cfg.OnLoad(tenant, err)
 		}

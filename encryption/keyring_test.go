@@ -230,6 +230,17 @@ func TestSyncReachesADomainInUse(t *testing.T) {
 	}
 }
 
+func TestCloseEndsALoadInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, began := newWorld(t, 1, nil), time.Now()
+		w.gate = make(chan struct{})
+		time.AfterFunc(time.Millisecond, w.ring.Close)
+		if _, err := w.ring.Domain(t.Context(), 1); !errors.Is(err, ErrClosed) || time.Since(began) != time.Millisecond {
+			t.Errorf("the load has ended after %v with %v", time.Since(began), err)
+		}
+	})
+}
+
 func TestKeyringForgetAndClose(t *testing.T) {
 	w := newWorld(t, 2, nil)
 	a, err := w.ring.Domain(t.Context(), 1)
