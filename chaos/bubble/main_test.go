@@ -39,7 +39,7 @@ func inBubble(t *testing.T, scenario func(t *testing.T)) {
 				}
 			}()
 			scenario(t)
-			time.Sleep(time.Minute) // a load of keys may outlive its node, until its timeout
+			time.Sleep(time.Minute) // a shared look-up, as of a credential, may outlive its node until its timeout
 		})
 		return
 	}
