@@ -186,7 +186,7 @@ func (s *Share) takeSlot(by owner) error {
 	if s.Rule.OpensPipe {
 		s.slot = pipes
 	}
-	s.stripe = by.pool.stripes.choose()
+	s.stripe = by.pool.stripes.Nearby()
 	if !by.pool.takeIn(s.stripe, by.party, s.slot, 1) {
 		return s.control.throttled(s.slot)
 	}

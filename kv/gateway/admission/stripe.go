@@ -1,9 +1,10 @@
 package admission
 
 import (
-	"runtime"
 	"sync"
 	"sync/atomic"
+
+	"github.com/vipkv/vipkv/proto/striped"
 )
 
 // While at most half of a resource is used, every charge succeeds, whoever holds the rest. So the pool lends parts of that half
@@ -13,7 +14,6 @@ import (
 const (
 	// stripedCount is the number of resources that every call takes: slots, received and unsent.
 	stripedCount = unsent + 1
-	stripesMax   = 64
 	// A stripe borrows 1/loanDivisor of a resource at a time. A larger charge goes to the pool.
 	loanDivisor = 256
 	// pool.room recalls the loans if the stripes hold more than 1/unknownDivisor of a resource, to learn whose charges they are.
@@ -22,39 +22,30 @@ const (
 
 // stripe holds charges that the pool has not counted yet. Its mutex is taken after the pool's.
 type stripe struct {
-	mu   sync.Mutex
-	held map[party][stripedCount]int64 // only parties that hold something; never negative
-	used [stripedCount]atomic.Int64    // the sum of held, at most loan; changed under mu
-	loan [stripedCount]int64           // changed under both mutexes
-	_    [64]byte                      // keeps neighbours in separate cache lines
+	mu sync.Mutex
+	// A call makes several charges in a row, so what the last party holds is kept outside the map.
+	last     party
+	lastHeld [stripedCount]int64
+	held     map[party][stripedCount]int64 // the other parties that hold something; never negative
+	used     [stripedCount]atomic.Int64    // the sum of lastHeld and held, at most loan; changed under mu
+	loan     [stripedCount]int64           // changed under both mutexes
+	_        [64]byte                      // keeps neighbours in separate cache lines
 }
 
 // stripes are those of one pool.
-type stripes struct {
-	all     []stripe
-	nearby  sync.Pool // of pointers into all; gives a processor the same stripe each time
-	created atomic.Uint32
-}
+type stripes struct{ striped.Set[stripe] }
 
 func (ss *stripes) init() {
-	ss.all = make([]stripe, min(runtime.GOMAXPROCS(0), stripesMax))
-	for i := range ss.all {
-		ss.all[i].held = map[party][stripedCount]int64{}
+	ss.Init(striped.PerProcessor())
+	for i := range ss.All {
+		ss.All[i].held = map[party][stripedCount]int64{}
 	}
-	ss.nearby.New = func() any { return &ss.all[ss.created.Add(1)%uint32(len(ss.all))] }
-}
-
-// choose returns the stripe for a new call.
-func (ss *stripes) choose() *stripe {
-	s := ss.nearby.Get().(*stripe)
-	ss.nearby.Put(s)
-	return s
 }
 
 // used returns how much of a resource all stripes hold.
 func (ss *stripes) used(r resource) (n int64) {
-	for i := 0; r < stripedCount && i < len(ss.all); i++ {
-		n += ss.all[i].used[r].Load()
+	for i := 0; r < stripedCount && i < len(ss.All); i++ {
+		n += ss.All[i].used[r].Load()
 	}
 	return n
 }
@@ -73,11 +64,14 @@ func (s *stripe) add(by party, r resource, n int64) (rest int64, ok bool) {
 	if n == 0 {
 		return 0, true
 	}
-	held := s.held[by]
-	change := max(n, -held[r])
-	held[r] += change
+	if by != s.last {
+		s.setLocked(s.last, s.lastHeld)
+		s.last, s.lastHeld = by, s.held[by]
+		delete(s.held, by)
+	}
+	change := max(n, -s.lastHeld[r])
+	s.lastHeld[r] += change
 	s.used[r].Add(change)
-	s.setLocked(by, held)
 	return n - change, true
 }
 
@@ -110,8 +104,10 @@ func (p *pool) fitsHalfLocked(r resource, n int64) bool {
 // recallLocked ends all loans of a resource, and moves what the stripes hold of it to the pool.
 func (p *pool) recallLocked(r resource) {
 	for i := 0; p.lent[r] > 0; i++ {
-		s := &p.stripes.all[i]
+		s := &p.stripes.All[i]
 		s.mu.Lock()
+		p.addLocked(s.last, r, s.lastHeld[r])
+		s.lastHeld[r] = 0
 		for by, held := range s.held {
 			p.addLocked(by, r, held[r])
 			held[r] = 0

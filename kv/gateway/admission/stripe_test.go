@@ -11,9 +11,9 @@ import (
 
 func newStripedPool(total amounts) *pool {
 	p := newPool(total)
-	p.stripes.all = make([]stripe, 8)
-	for i := range p.stripes.all {
-		p.stripes.all[i].held = map[party][stripedCount]int64{}
+	p.stripes.All = make([]stripe, 8)
+	for i := range p.stripes.All {
+		p.stripes.All[i].held = map[party][stripedCount]int64{}
 	}
 	return p
 }
@@ -38,7 +38,7 @@ func TestStripesChangeNoDecision(t *testing.T) {
 			plain.add(c.by, unsent, -c.n)
 			continue
 		}
-		c := charge{&striped.stripes.all[random.IntN(8)], party{tenant: proto.TenantID(random.IntN(3) / 2), user: []string{"", "ada", "bob"}[random.IntN(3)]},
+		c := charge{&striped.stripes.All[random.IntN(8)], party{tenant: proto.TenantID(random.IntN(3) / 2), user: []string{"", "ada", "bob"}[random.IntN(3)]},
 			random.Int64N(1 << random.IntN(9))}
 		if random.IntN(20) == 0 { // the answer to a write
 			striped.addIn(c.in, c.by, unsent, c.n)
@@ -74,7 +74,7 @@ func TestConcurrentStripesKeepTheQuota(t *testing.T) {
 		var taken [8]int64
 		for i := range taken {
 			wg.Go(func() {
-				for p.takeIn(&p.stripes.all[i], by, slots, 1) {
+				for p.takeIn(&p.stripes.All[i], by, slots, 1) {
 					taken[i]++
 				}
 				sum.Add(taken[i])
@@ -84,7 +84,7 @@ func TestConcurrentStripesKeepTheQuota(t *testing.T) {
 			t.Fatalf("one tenant has got %d of 1024 slots", sum.Load())
 		}
 		for i, n := range taken {
-			wg.Go(func() { p.addIn(&p.stripes.all[i], by, slots, -n) })
+			wg.Go(func() { p.addIn(&p.stripes.All[i], by, slots, -n) })
 		}
 		wg.Wait()
 	}
@@ -105,7 +105,7 @@ func chargeGet(p *pool, in *stripe, by party) bool {
 
 func TestGetDoesNotTakeThePoolsMutex(t *testing.T) {
 	p := newPool(amounts{slots: 4096, received: 64 << 20, unsent: 64 << 20})
-	in := p.stripes.choose()
+	in := p.stripes.Nearby()
 	p.observeAnswer(party{tenant: 2}, 1<<20)
 	chargeGet(p, in, party{tenant: 1}) // borrows
 	p.mu.Lock()
@@ -119,7 +119,7 @@ func BenchmarkChargesOfAGet(b *testing.B) {
 	p := newPool(amounts{slots: 4096, received: 64 << 20, unsent: 64 << 20})
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
-			chargeGet(p, p.stripes.choose(), party{tenant: 1})
+			chargeGet(p, p.stripes.Nearby(), party{tenant: 1})
 		}
 	})
 }
@@ -129,7 +129,7 @@ func TestStripesOfOneTenantLeaveAnotherItsRoom(t *testing.T) {
 	cfg := DefaultConfig()
 	p := newStripedPool(amounts{unsent: cfg.UnsentBytesMax})
 	for i := range 640 {
-		if !p.takeIn(&p.stripes.all[i%8], party{tenant: 2}, unsent, predictionBytesMin) {
+		if !p.takeIn(&p.stripes.All[i%8], party{tenant: 2}, unsent, predictionBytesMin) {
 			t.Fatal("a get was refused")
 		}
 	}
