@@ -22,6 +22,8 @@ type calls struct {
 	busy, overloaded, shedding atomic.Bool
 	load                       atomic.Pointer[shed.Load] // never nil
 
+	stripes stripes
+
 	mu      sync.Mutex
 	node    *shed.Node
 	serving bool         // Scheduler.serveCalls runs
@@ -32,6 +34,7 @@ type calls struct {
 type Call struct {
 	call   shed.Call
 	window *Window
+	stripe *stripe // in which it has started; nil: none
 }
 
 // Caller describes who makes a call.
@@ -103,10 +106,19 @@ func (s *Scheduler) Start(ctx context.Context, c *Call) error {
 	}
 	deadline, _ := ctx.Deadline()
 	c.call.Left = s.left(deadline)
-	now := s.lockCalls()
+	st, now := s.stripeFor(c)
+	if st != nil && st.start(now, c) {
+		return nil
+	}
+	now = s.lockCalls()
 	defer s.calls.mu.Unlock()
+	if st != nil {
+		s.calls.collectLocked(now, st)
+	}
+	s.calls.node.For(&c.call).Arrive(now, &c.call)
+	s.calls.publishCalmLocked(now)
 	var err error
-	if s.calls.node.For(&c.call).Arrive(now, &c.call); c.call.State == shed.Waiting {
+	if c.call.State == shed.Waiting {
 		err = s.awaitCallLocked(ctx, c, now)
 	}
 	if err == nil && c.call.State == shed.Refused {
@@ -135,6 +147,9 @@ func (s *Scheduler) awaitCallLocked(ctx context.Context, c *Call, now float64) e
 // Finish ends a call that Start has admitted. served is true if the call has got its result, and not an error such as a
 // timeout or a refusal. The call may then be started again.
 func (s *Scheduler) Finish(c *Call, served bool) {
+	if c.stripe != nil && c.stripe.finish(seconds(s.cfg.Clock()), c, served) {
+		return
+	}
 	now := s.lockCalls()
 	defer s.calls.mu.Unlock()
 	s.calls.node.For(&c.call).End(now, &c.call, served)
@@ -166,6 +181,9 @@ func (s *Scheduler) lockCalls() float64 {
 	clock := s.cfg.Clock()
 	now, node := seconds(clock), s.calls.node
 	if node.TickDue(now) {
+		for i := range s.calls.stripes.All {
+			s.calls.collectLocked(now, &s.calls.stripes.All[i])
+		}
 		node.Tick(now, seconds(s.runQueue.delay(clock)))
 		s.calls.load.Store(node.Load())
 		s.calls.busy.Store(node.Busy(now) || node.Large().Busy(now))

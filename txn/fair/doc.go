@@ -7,6 +7,7 @@
 //
 // A Scheduler also limits the calls that its node runs at a time, and sheds the excess (calls.go). Package shed makes those
 // decisions. A call passes Scheduler.Start at the node that receives it, and its commands pass Scheduler.Admit at the leaders.
+// On a calm node, small reads start without the node's mutex (stripe.go).
 //
 // The life of a command:
 //

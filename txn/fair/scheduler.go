@@ -86,6 +86,7 @@ func New(cfg Config) *Scheduler {
 	s.verdict.Store(&verdict{})
 	s.runQueue.measure, s.calls.node = cfg.RunQueueDelay, shed.NewNode(cfg.Weight)
 	s.calls.load.Store(s.calls.node.Load())
+	s.calls.stripes.init(cfg.Wait)
 	return s
 }
 
