@@ -24,7 +24,7 @@ type readCall struct {
 
 // runReads carries out reads one after the other on a worker. Their answers are sent together.
 func (p *serverPipe) runReads(reads []*readCall) {
-	p.server.workers.do(func() {
+	p.server.workers.Nearby().do(func() {
 		for len(reads) > 0 {
 			g := reads[0]
 			reads[0] = nil // lets the request be freed even if a later one blocks

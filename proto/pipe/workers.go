@@ -2,8 +2,8 @@ package pipe
 
 import "sync"
 
-// idleWorkersMax is the maximum number of idle worker goroutines.
-const idleWorkersMax = 256
+// A server has a pool of workers for every processorsPerPool processors, each with up to idleWorkersMax idle goroutines.
+const processorsPerPool, idleWorkersMax = 4, 256
 
 // workers runs functions on reused goroutines, because a new goroutine for each call would have to grow its stack. The
 // goroutine that has been idle for the shortest time comes first: its stack is still in the CPU's cache, and the garbage
@@ -12,6 +12,7 @@ type workers struct {
 	mu      sync.Mutex
 	idle    []chan func() // each has capacity 1
 	stopped bool
+	_       [64]byte // keeps neighbours in separate cache lines
 }
 
 // do runs f on an idle goroutine, or on a new one if none is idle. It does not wait for f.
