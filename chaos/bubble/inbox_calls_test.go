@@ -52,9 +52,11 @@ func TestAnInboxAsksEachNodeOnce(t *testing.T) {
 			{client.InboxOptions{Since: first.Token}, rooms / 2, 1},
 			{client.InboxOptions{Since: first.Token, LastRecords: true}, rooms / 2, 1},
 			{client.InboxOptions{LastRecords: true, Limit: rooms / 3}, rooms / 3, 2}, // it reads only the previews of its page
+			{client.InboxOptions{Since: first.Token, LastRecords: true, Wait: time.Second}, rooms / 2, 1},
+			{client.InboxOptions{Since: first.Token, Wait: time.Second}, rooms / 2, 1}, // from the same copies
 		} {
 			fewest := 2 * rooms
-			for range 4 { // a call that meets a new leader asks again
+			for range 24 { // a call that meets a new leader asks again, and one that waits goes to any node
 				before := sumMetric(t, w.Cluster, "vipkv_gateway_forwarded_calls_total")
 				page, err := acme.InboxPage(ctx, "ada", c.options)
 				must(t, err)
@@ -63,7 +65,7 @@ func TestAnInboxAsksEachNodeOnce(t *testing.T) {
 					t.Fatalf("%+v: %d conversations", c.options, len(page.Conversations))
 				}
 				for _, v := range page.Conversations {
-					if c.options.LastRecords && (v.LastRecord == nil || string(v.LastRecord.Body) != v.Stream) {
+					if c.options.LastRecords != (v.LastRecord != nil) || v.LastRecord != nil && string(v.LastRecord.Body) != v.Stream {
 						t.Errorf("%+v: the last record of %s is %+v", c.options, v.Stream, v.LastRecord)
 					}
 				}

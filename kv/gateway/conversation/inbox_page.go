@@ -109,7 +109,7 @@ func (in *inbox) readListing(ctx context.Context, at proto.Timestamp) (*listing,
 			l.items = append(l.items, item{v.Stream, v.Head.LastVersion, v})
 		} else if rightsChanged || mvcc.ChangedSince(e, in.since) {
 			in.news = in.news || mvcc.ChangedBetween(e, in.since, at)
-			l.items = append(l.items, item{v.Stream, 0, v})
+			l.items = append(l.items, item{v.Stream, 0, cmp.Or(in.withPreviews[string(v.Stream)], v)})
 		}
 	}
 	slices.SortFunc(l.items, item.compare)
@@ -118,8 +118,8 @@ func (in *inbox) readListing(ctx context.Context, at proto.Timestamp) (*listing,
 
 // readAll returns the user's entries, ordered by name. The caller is going to select those that have changed after since.
 func (in *inbox) readAll(ctx context.Context, at, since proto.Timestamp) ([]*internalpb.InboxEntry, error) {
-	if in.copy != nil {
-		all, reads, err := in.copy.Read(ctx, in.Service, at)
+	if in.withPreviews = nil; in.copy != nil {
+		all, reads, err := in.copy.Read(ctx, previewingStore{in, since}, at)
 		in.reads += reads
 		return all, err
 	}
@@ -139,7 +139,7 @@ func (in *inbox) readAll(ctx context.Context, at, since proto.Timestamp) ([]*int
 				all[i] = nil
 			}
 		}
-		if err := in.readMissing(ctx, names, all, previews{in.req.LastRecords, in.req.Annotations, in.maxBytes(), since}); err != nil {
+		if err := in.readMissing(ctx, names, all, in.wanted(since)); err != nil {
 			return nil, err
 		}
 		in.previewed = !slices.Contains(all, nil) // otherwise they did not fit
@@ -198,7 +198,7 @@ func (in *inbox) fill(ctx context.Context, l *listing, passed item, resp *vipkvp
 		}
 	}
 	maxBytes := in.maxBytes()
-	page, err := in.complete(ctx, fitting(rest[:min(len(rest), in.limit)], maxBytes), maxBytes)
+	page, err := in.complete(ctx, fitting(rest[:min(len(rest), in.limit)], maxBytes))
 	if err != nil {
 		return last, false, err
 	}
@@ -245,8 +245,10 @@ func fitting(page []item, maxBytes int) []item {
 
 // complete reads what the first items of a page lack: their values, or their previews. An item has no value afterwards if
 // the user has been removed, or if it has moved to the front since its listing was kept. The next sync reports both.
-func (in *inbox) complete(ctx context.Context, page []item, maxBytes int) ([]item, error) {
-	lacks := func(it item) bool { return it.value == nil || !in.previewed && in.lacksPreview(it.value) }
+func (in *inbox) complete(ctx context.Context, page []item) ([]item, error) {
+	lacks := func(it item) bool {
+		return it.value == nil || !in.previewed && in.lacksPreview(it.value) && in.withPreviews[string(it.stream)] == nil
+	}
 	var names [][]byte
 	for _, it := range page {
 		if lacks(it) {
@@ -256,7 +258,7 @@ func (in *inbox) complete(ctx context.Context, page []item, maxBytes int) ([]ite
 	if len(names) == 0 {
 		return page, nil
 	}
-	entries, err := in.entries(ctx, in.req.User, names, previews{in.req.LastRecords, in.req.Annotations, maxBytes, 0})
+	entries, err := in.entries(ctx, in.req.User, names, in.wanted(0))
 	if err != nil {
 		return nil, err
 	}
