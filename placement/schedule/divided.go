@@ -31,15 +31,16 @@ func (p *Planner) keptApart(r *Range) bool {
 }
 
 // endDivisions ends those of the groups whose load has suited one store for an interval of the reports. An idle pool or tenant
-// shows nothing, because it may be between two bursts.
+// shows nothing, because it may be between two bursts. The pool need not be busy: an import is often its only high load.
 func (p *Planner) endDivisions(groups []*group) {
 	for _, g := range groups {
-		if len(p.divisions) == 0 || !g.share.busy || g.load < warmFrom*g.share.load {
+		if len(p.divisions) == 0 || g.load < warmFrom*g.share.load {
 			continue
 		}
 		for _, r := range g.ranges {
 			switch d, report := p.divisions[r.ID()], p.reportOf(r.Leader); {
 			case d == nil || d.ended || d.repeated || report == nil:
+			case !g.share.busy && g.share.load < coldShare*report.capacity:
 			case g.load > gatheredLoadMax*g.share.load:
 				d.calmSince = 0
 			default:

@@ -251,18 +251,18 @@ func TestHotTenantIsDivided(t *testing.T) {
 
 // An import ends with the largest tenant alone, which is then divided.
 func TestImportedTenantIsGatheredUnderOrdinaryLoad(t *testing.T) {
-	for seed := range uint64(2) {
-		s := newChatSim(t, seed, 3, chatLoad, 0.3)
+	for seed, load := range []float64{chatLoad, chatLoad, chatLoad / 20} { // the last one leaves the pool calm
+		s := newChatSim(t, uint64(seed), 3, chatLoad, 0.3)
 		s.restart()
 		s.run(30 * second)
 		ordinary := s.weights
 		burst := func() {
 			s.weights = make([]float64, chatTenants)
-			s.weights[0] = 1
+			s.weights[0], s.total = 1, chatLoad
 			s.offer(0)
 			s.secondsUntil("divided", 60, func() bool { return s.leadersOf(0) > 1 })
 			s.run(20 * second)
-			s.weights = ordinary
+			s.weights, s.total = ordinary, load
 			s.offer(0)
 		}
 		burst()
