@@ -11,9 +11,9 @@ import (
 // writes to different ranges share no log entries.
 const loadPerProcessor = 5000
 
-// writeProcessorsMax is the number of CPUs that a store's writes can keep busy. On a larger machine, its workers, appliers and log
-// writer are the limit.
-const writeProcessorsMax = 25
+// writeProcessorsMax is the number of CPUs that a store's writes can keep busy (make bench CASE=scale). On a larger machine, its log
+// writer is the limit.
+const writeProcessorsMax = 16
 
 // processors returns the number of CPUs that this process can keep busy. It may have more threads than that.
 func processors() int { return min(runtime.GOMAXPROCS(0), runtime.NumCPU()) }
