@@ -17,14 +17,9 @@ import (
 // Ballast is the name of the file that keeps disk space in reserve (see ballast).
 const Ballast = "BALLAST"
 
-const (
-	// ballastBytes is the size of the ballast, unless that would exceed an eighth of the disk. It equals the total size
-	// of the memtables, because Pebble may have to flush all of them during recovery.
-	ballastBytes = memTablesMax * defaultMemTableBytes
-	// noSpacePause is the delay before a compaction fails for lack of space. Without it Pebble would spin, because it
-	// restarts a failed compaction at once.
-	noSpacePause = time.Second
-)
+// noSpacePause is the delay before a compaction fails for lack of space. Without it Pebble would spin, because it
+// restarts a failed compaction at once.
+const noSpacePause = time.Second
 
 // ballast is a file that holds space in reserve for the time when the disk is full. The engine deletes the file when it
 // opens, so that recovery has room, and when a write finds no space. It creates the file again when the free space is
@@ -50,7 +45,8 @@ func newBallast(fs FS, dir string, log *slog.Logger) (*ballast, error) {
 	if err != nil { // not reported by in-memory file systems
 		return b, nil
 	}
-	b.diskBytes, b.size = u.TotalBytes, min(ballastBytes, u.TotalBytes/8)
+	// Pebble may have to flush all memtables during recovery.
+	b.diskBytes, b.size = u.TotalBytes, min(memTablesMax*memTableBytesFor(u.TotalBytes), u.TotalBytes/8)
 	if err := fs.Remove(b.path()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("remove the ballast: %w", err)
 	}

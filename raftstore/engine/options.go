@@ -24,6 +24,9 @@ type Options struct {
 	// larger memtable, more Raft log entries are deleted while they are still in memory, and so are never flushed. But
 	// memory use and recovery time grow. Default 16 MiB.
 	MemTableBytes uint64
+	// MemoryBytes is the memory that the process may use. If both it and the disk have roomyBytes, the default of MemTableBytes
+	// doubles, which halves the compactions out of level 0.
+	MemoryBytes uint64
 	// WALBytesPerSync is the number of bytes of the write-ahead log after which Pebble starts a sync in the background.
 	// A sync that a commit waits for then has less to write, so its latency varies less. Default 512 KiB.
 	WALBytesPerSync int
@@ -60,13 +63,15 @@ const (
 	defaultScrubDelay      = 5 * time.Second
 	defaultScrubAtStart    = 512 << 20
 	memTablesMax           = 4
+	roomyBytes             = 7 << 30 // what is usable of 8 GiB
+	roomyMemTableBytes     = 2 * defaultMemTableBytes
 )
 
 // pebbleFormat is Pebble's format for stores and for the tables of range snapshots. Pebble upgrades a store to it for
 // good, and an older node cannot ingest newer tables. So a change needs a new FormatVersion and a version gate.
 const pebbleFormat = pebble.FormatValueSeparation
 
-// withDefaults returns o with defaults for the fields that are zero, and with its FS in a rereadFS.
+// withDefaults returns o with defaults for the fields that are zero, except MemTableBytes, and with its FS in a rereadFS.
 func (o Options) withDefaults() Options {
 	if o.FS == nil {
 		o.FS = vfs.Default
@@ -74,9 +79,6 @@ func (o Options) withDefaults() Options {
 	o.FS = rereadFS{FS: o.FS}
 	if o.CacheBytes == 0 {
 		o.CacheBytes = defaultCacheBytes
-	}
-	if o.MemTableBytes == 0 {
-		o.MemTableBytes = defaultMemTableBytes
 	}
 	if o.WALBytesPerSync == 0 {
 		o.WALBytesPerSync = defaultWALBytesPerSync
@@ -106,6 +108,14 @@ func (o Options) withDefaults() Options {
 		o.OnFatal = func(error) {}
 	}
 	return o
+}
+
+// memTableBytesFor returns the default size of a memtable that the given bytes of memory or of disk allow.
+func memTableBytesFor(room uint64) uint64 {
+	if room >= roomyBytes {
+		return roomyMemTableBytes
+	}
+	return defaultMemTableBytes
 }
 
 // tableOptions returns the options that determine the format of a table. They are the same for a store's own tables and
