@@ -62,7 +62,7 @@ type inbox struct {
 	reads int           // conversations that were read from their ranges
 	// previewed is true if the conversations of the listing have been read with their previews.
 	previewed bool
-	// withPreviews has, by stream, the conversations whose previews came with the last read of the copy.
+	// withPreviews has, by stream, the conversations whose previews came with the current read of the copy.
 	withPreviews map[string]*vipkvpb.Conversation
 	// news is true if a sync has found a reason to end its wait. The lease of an edit is none while it runs.
 	news bool

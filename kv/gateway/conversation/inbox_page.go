@@ -23,6 +23,7 @@ const (
 
 // read reads the page as it is now (I1).
 func (in *inbox) read(ctx context.Context) (_ *vipkvpb.InboxResponse, err error) {
+	defer func() { in.withPreviews = nil }() // a wait may follow
 	resp := &vipkvpb.InboxResponse{At: in.page.at, SinceAt: uint64(in.since), WithAnnotations: in.req.Annotations}
 	if in.wantsToken() && resp.At == 0 {
 		now, err := in.now(ctx)
@@ -118,7 +119,7 @@ func (in *inbox) readListing(ctx context.Context, at proto.Timestamp) (*listing,
 
 // readAll returns the user's entries, ordered by name. The caller is going to select those that have changed after since.
 func (in *inbox) readAll(ctx context.Context, at, since proto.Timestamp) ([]*internalpb.InboxEntry, error) {
-	if in.withPreviews = nil; in.copy != nil {
+	if in.copy != nil {
 		all, reads, err := in.copy.Read(ctx, previewingStore{in, since}, at)
 		in.reads += reads
 		return all, err

@@ -35,3 +35,14 @@ func TestAnInboxFromMemoryCountsTowardsTheQuota(t *testing.T) {
 		t.Errorf("%d of 50 conversations are charged", got)
 	}
 }
+
+func TestTheCopyOfAnInboxKeepsNoPreview(t *testing.T) {
+	plain := []byte("adminhello")
+	v := &vipkvpb.Conversation{Stream: []byte("a"), Member: &vipkvpb.Member{Data: plain[:5]}, LastRecord: &vipkvpb.Record{Body: plain[5:]}}
+	in := &inbox{withPreviews: map[string]*vipkvpb.Conversation{}}
+	previewingStore{in, 1}.putAside(&internalpb.InboxEntry{Conversation: v, Changed: 2})
+	clear(plain)
+	if v.LastRecord != nil || string(v.Member.Data) != "admin" || string(in.withPreviews["a"].GetLastRecord().GetBody()) != "hello" {
+		t.Errorf("the copy gets %v, and the caller %v", v, in.withPreviews)
+	}
+}

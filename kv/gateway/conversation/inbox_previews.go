@@ -1,6 +1,7 @@
 package conversation
 
 import (
+	"bytes"
 	"context"
 
 	gproto "google.golang.org/protobuf/proto"
@@ -22,18 +23,35 @@ type previewingStore struct {
 func (s previewingStore) Entries(ctx context.Context, _ string, streams [][]byte) ([]*internalpb.InboxEntry, error) {
 	all := make([]*internalpb.InboxEntry, len(streams))
 	if s.previewsAtOnce(len(streams), s.changedAfter) {
+		hidden := &internalpb.InboxEntry{} // the copy has these too, but nobody needs their previews
+		for i, name := range streams {
+			if !s.Sees(name) {
+				all[i] = hidden
+			}
+		}
 		if err := s.readMissing(ctx, streams, all, s.wanted(s.changedAfter)); err != nil {
 			return nil, err
 		}
 		s.withPreviews = map[string]*vipkvpb.Conversation{}
-		for _, e := range all {
-			if v := e.GetConversation(); v != nil && mvcc.ChangedSince(e, s.changedAfter) {
-				s.withPreviews[string(v.Stream)] = gproto.CloneOf(v)
-				v.LastRecord, v.Annotation = nil, nil
+		for i, e := range all {
+			if e == hidden {
+				all[i] = nil
+			} else if e.GetConversation() != nil {
+				s.putAside(e)
 			}
 		}
 	}
 	return all, s.readMissing(ctx, streams, all, previews{})
+}
+
+// putAside takes the previews out of a member's entry.
+func (s previewingStore) putAside(e *internalpb.InboxEntry) {
+	v := e.Conversation
+	if mvcc.ChangedSince(e, s.changedAfter) {
+		s.withPreviews[string(v.Stream)] = gproto.CloneOf(v)
+	}
+	v.LastRecord, v.Annotation = nil, nil
+	v.Member.Data = bytes.Clone(v.Member.Data) // it was decrypted into the memory of the previews
 }
 
 // wanted returns the previews that the request asks for, of the conversations that have changed after since.
