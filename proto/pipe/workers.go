@@ -2,13 +2,15 @@ package pipe
 
 import "sync"
 
-// A server has a pool of workers for every processorsPerPool processors, each with up to idleWorkersMax idle goroutines.
+// A server has a pool of workers for every processorsPerPool processors. Together they keep up to idleWorkersMax idle goroutines.
 const processorsPerPool, idleWorkersMax = 4, 256
 
 // workers runs functions on reused goroutines, because a new goroutine for each call would have to grow its stack. The
 // goroutine that has been idle for the shortest time comes first: its stack is still in the CPU's cache, and the garbage
 // collector has not shrunk it.
 type workers struct {
+	idleMax int
+
 	mu      sync.Mutex
 	idle    []chan func() // each has capacity 1
 	stopped bool
@@ -42,7 +44,7 @@ func (w *workers) run(f func()) {
 func (w *workers) rest(next chan func()) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.stopped || len(w.idle) == idleWorkersMax {
+	if w.stopped || len(w.idle) == w.idleMax {
 		return false
 	}
 	w.idle = append(w.idle, next)
