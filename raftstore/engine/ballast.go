@@ -45,8 +45,8 @@ func newBallast(fs FS, dir string, log *slog.Logger) (*ballast, error) {
 	if err != nil { // not reported by in-memory file systems
 		return b, nil
 	}
-	// Pebble may have to flush all memtables during recovery.
-	b.diskBytes, b.size = u.TotalBytes, min(memTablesMax*memTableBytesFor(u.TotalBytes), u.TotalBytes/8)
+	// Pebble may have to flush all memtables during recovery, also those of a process that had more memory.
+	b.diskBytes, b.size = u.TotalBytes, min(memTablesMax*memTableBytesFor(roomyMemoryBytes, u.TotalBytes), u.TotalBytes/8)
 	if err := fs.Remove(b.path()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("remove the ballast: %w", err)
 	}

@@ -18,7 +18,7 @@ func (d fullDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 
 func TestMemTablesFitMemoryAndBallast(t *testing.T) {
 	for _, c := range []struct{ memoryGiB, diskGiB, memTableMiB, ballastMiB uint64 }{
-		{8, 100, 32, 128}, {1, 100, 16, 128}, {0, 100, 16, 128}, {8, 1, 16, 64},
+		{8, 100, 32, 128}, {1, 100, 16, 128}, {0, 100, 16, 128}, {8, 8, 16, 64},
 	} {
 		e := must(OpenPebble("store", Options{FS: fullDisk{vfs.NewMem(), c.diskGiB << 30}, MemoryBytes: c.memoryGiB << 30})).(*pebbleEngine)
 		if e.opts.MemTableBytes != c.memTableMiB<<20 || e.ballast.size != c.ballastMiB<<20 {

@@ -24,7 +24,7 @@ type Options struct {
 	// larger memtable, more Raft log entries are deleted while they are still in memory, and so are never flushed. But
 	// memory use and recovery time grow. Default 16 MiB.
 	MemTableBytes uint64
-	// MemoryBytes is the memory that the process may use. If both it and the disk have roomyBytes, the default of MemTableBytes
+	// MemoryBytes is the memory that the process may use. If both it and the disk are roomy, the default of MemTableBytes
 	// doubles, which halves the compactions out of level 0.
 	MemoryBytes uint64
 	// WALBytesPerSync is the number of bytes of the write-ahead log after which Pebble starts a sync in the background.
@@ -63,8 +63,8 @@ const (
 	defaultScrubDelay      = 5 * time.Second
 	defaultScrubAtStart    = 512 << 20
 	memTablesMax           = 4
-	roomyBytes             = 7 << 30 // what is usable of 8 GiB
-	roomyMemTableBytes     = 2 * defaultMemTableBytes
+	roomyMemoryBytes       = 7 << 30  // what is usable of 8 GiB
+	roomyDiskBytes         = 16 << 30 // its reserve has room for the larger ballast
 )
 
 // pebbleFormat is Pebble's format for stores and for the tables of range snapshots. Pebble upgrades a store to it for
@@ -110,10 +110,10 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// memTableBytesFor returns the default size of a memtable that the given bytes of memory or of disk allow.
-func memTableBytesFor(room uint64) uint64 {
-	if room >= roomyBytes {
-		return roomyMemTableBytes
+// memTableBytesFor returns the default size of a memtable.
+func memTableBytesFor(memoryBytes, diskBytes uint64) uint64 {
+	if memoryBytes >= roomyMemoryBytes && diskBytes >= roomyDiskBytes {
+		return 2 * defaultMemTableBytes
 	}
 	return defaultMemTableBytes
 }

@@ -80,7 +80,7 @@ func Start(ctx context.Context, cfg Config) (_ *Cluster, err error) {
 	cfg.Workers, cfg.RoundTrip = cmp.Or(cfg.Workers, 1), cmp.Or(cfg.RoundTrip, zoneTrip)
 	c := &Cluster{cfg: cfg}
 	o := bubble.Options{Dir: cfg.Dir, UntrackedDisks: true, Workers: cfg.Workers, Amend: func(_ int, n *node.Config) {
-		n.CacheBytes, n.LoadCapacity = 256<<20, 160_000 // as with 32 CPUs, so that the load moves nothing
+		n.CacheBytes, n.LoadCapacity = 256<<20, 160_000 // so high that the load moves nothing
 		n.WrapEngine = func(e engine.Engine) engine.Engine { return slowEngine{e, &c.slow} }
 	}}
 	pprof.Do(ctx, pprof.Labels(NodeLabel, "true"), func(ctx context.Context) {

@@ -32,7 +32,7 @@ type Bound struct {
 	Slack    float64
 }
 
-// Bounds returns the bounds of all measurements. They allow for a memtable of 64 MiB, for a heap that doubles between
+// Bounds returns the bounds of all measurements. They allow for the memtables, for a heap that doubles between
 // two garbage collections, and for the 256 idle goroutines that a node's RPC server (package pipe) keeps after a burst
 // of calls.
 func Bounds() []Bound {
