@@ -58,7 +58,8 @@ type Core struct {
 	campaigns int
 	// appendsSent counts the messages with entries that leaders have sent during the current tick, and appendsBefore those
 	// of the tick before. appendsElsewhere is the sum of appendsBefore over the store's other cores, as of the last Tick.
-	appendsSent, appendsBefore, appendsElsewhere int
+	// appendsEarlier is the whole store's count for the tick before that.
+	appendsSent, appendsBefore, appendsElsewhere, appendsEarlier int
 	// gatherers lists the leaders that CheckGathered has to look at, and races the choices of their spare followers.
 	gatherers []*replica
 	races     map[storePair]*race
