@@ -58,7 +58,7 @@ func scaleCosts(t *testing.T) map[string]float64 {
 		"delivered send on six nodes: bytes against three":  six.Bytes / three.Bytes,
 		"send over 250 ranges: Raft messages":               spread.RaftMessages,
 		"send of 32 callers between regions: round trips":   apart(scale.Config{Ranges: 1, Rooms: 300}, 32).RoundTrips,
-		"commit in two ranges between regions: round trips": apart(scale.Config{Ranges: 2, Keys: 2000}, 1).RoundTrips,
+		"commit in two ranges between regions: round trips": apart(scale.Config{Ranges: 2, Keys: 40_000}, 1).RoundTrips,
 	}
 }
 
