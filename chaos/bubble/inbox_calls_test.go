@@ -55,8 +55,11 @@ func TestAnInboxAsksEachNodeOnce(t *testing.T) {
 			{client.InboxOptions{Since: first.Token, LastRecords: true, Wait: time.Second}, rooms / 2, 1},
 			{client.InboxOptions{Since: first.Token, Wait: time.Second}, rooms / 2, 1}, // from the same copies
 		} {
-			fewest := 2 * rooms
-			for range 24 { // a call that meets a new leader asks again, and one that waits goes to any node
+			fewest, tries := 2*rooms, 4 // a call that meets a new leader asks again
+			if c.options.Wait > 0 {
+				tries = 24 // it goes to any node
+			}
+			for range tries {
 				before := sumMetric(t, w.Cluster, "vipkv_gateway_forwarded_calls_total")
 				page, err := acme.InboxPage(ctx, "ada", c.options)
 				must(t, err)
