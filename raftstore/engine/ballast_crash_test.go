@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -33,7 +32,7 @@ func TestPowerLossWithLargeMemTablesOnFullDisk(t *testing.T) {
 		t.Skip("needs time: it fills the largest memtables")
 	}
 	const diskBytes, memoryBytes, ballastBytes, chunks = 100 << 30, 8 << 30, 128 << 20, 80 << 20 / chunkBytes
-	synctest.Test(t, func(t *testing.T) {
+	withFailingStarts(t, func(t *testing.T) {
 		check := func(err error) {
 			t.Helper()
 			if err != nil {

@@ -103,7 +103,7 @@ func forEachWalk(t *testing.T, test func(*testing.T, walk, func(engine.FS) (clos
 		"read-only": func(fs engine.FS) (closingReader, error) { return engine.OpenReadOnly(fs, storeDir) },
 	} {
 		for _, w := range walks() {
-			t.Run(name+"/"+w.name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, w, open) }) })
+			t.Run(name+"/"+w.name, func(t *testing.T) { withFailingStarts(t, func(t *testing.T) { test(t, w, open) }) })
 		}
 	}
 }

@@ -53,8 +53,17 @@ func scrubFinds(t *testing.T, fs engine.FS, dir string) bool {
 	return err != nil
 }
 
-func TestScrubFindsAChangedBitInEachKindOfBlock(t *testing.T) {
+// withFailingStarts runs test in a bubble. A start that meets damage returns at once and closes Pebble in the background, so
+// the bubble waits for that.
+func withFailingStarts(t *testing.T, test func(*testing.T)) {
 	synctest.Test(t, func(t *testing.T) {
+		defer time.Sleep(time.Minute)
+		test(t)
+	})
+}
+
+func TestScrubFindsAChangedBitInEachKindOfBlock(t *testing.T) {
+	withFailingStarts(t, func(t *testing.T) {
 		fs := engine.MemFS()
 		storeWithTable(t, fs, storeDir, 60, 9000) // long keys give the index two levels
 		files := imageOf(t, fs)
