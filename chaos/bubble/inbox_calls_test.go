@@ -2,6 +2,7 @@ package bubble_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -10,14 +11,16 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 )
 
-// A user has a conversation in each of twelve ranges. The SDK calls the node that leads the user's index.
+// A user has a conversation in each of twelve ranges. The SDK calls the node that leads the user's index. A call that
+// waits stays with its client's node, which may have to ask for the index first.
 func TestAnInboxAsksEachNodeOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs time: three nodes spread the leaders of twelve ranges")
 	}
 	inBubble(t, func(t *testing.T) {
 		const nodes, rooms = 3, 12
-		w, acme, _ := quiet(t, nodes)
+		const indexCalls = 2 // for the joined conversations, and for the left ones
+		w, acme, credential := quiet(t, nodes)
 		defer func() { must(t, w.Close()) }()
 		ctx := t.Context()
 		admin, err := w.Admin(ctx)
@@ -42,6 +45,33 @@ func TestAnInboxAsksEachNodeOnce(t *testing.T) {
 		for i := range rooms / 2 {
 			send(2 * i)
 		}
+		callsFor := func(cl *client.Client, o client.InboxOptions, want int) int {
+			fewest := 2 * rooms
+			for range 4 { // a call that meets a new leader asks again
+				before := sumMetric(t, w.Cluster, "vipkv_gateway_forwarded_calls_total")
+				page, err := cl.InboxPage(ctx, "ada", o)
+				must(t, err)
+				fewest = min(fewest, sumMetric(t, w.Cluster, "vipkv_gateway_forwarded_calls_total")-before)
+				if len(page.Conversations) != want {
+					t.Fatalf("%+v: %d conversations", o, len(page.Conversations))
+				}
+				for _, v := range page.Conversations {
+					if o.LastRecords != (v.LastRecord != nil) || v.LastRecord != nil && string(v.LastRecord.Body) != v.Stream {
+						t.Errorf("%+v: the last record of %s is %+v", o, v.Stream, v.LastRecord)
+					}
+				}
+			}
+			t.Logf("%d calls", fewest)
+			return fewest
+		}
+		var atNodes []*client.Client
+		for _, endpoint := range w.ClientOptions().Endpoints {
+			o := w.ClientOptions()
+			o.Endpoints, o.Credential = []string{endpoint}, credential
+			cl := sure(client.Open(ctx, o))(t)
+			defer func() { must(t, cl.Close()) }()
+			atNodes = append(atNodes, cl)
+		}
 		for _, c := range []struct {
 			options         client.InboxOptions
 			want, callsEach int
@@ -55,27 +85,18 @@ func TestAnInboxAsksEachNodeOnce(t *testing.T) {
 			{client.InboxOptions{Since: first.Token, LastRecords: true, Wait: time.Second}, rooms / 2, 1},
 			{client.InboxOptions{Since: first.Token, Wait: time.Second}, rooms / 2, 1}, // from the same copies
 		} {
-			fewest, tries := 2*rooms, 4 // a call that meets a new leader asks again
-			if c.options.Wait > 0 {
-				tries = 24 // it goes to any node
-			}
-			for range tries {
-				before := sumMetric(t, w.Cluster, "vipkv_gateway_forwarded_calls_total")
-				page, err := acme.InboxPage(ctx, "ada", c.options)
-				must(t, err)
-				fewest = min(fewest, sumMetric(t, w.Cluster, "vipkv_gateway_forwarded_calls_total")-before)
-				if len(page.Conversations) != c.want {
-					t.Fatalf("%+v: %d conversations", c.options, len(page.Conversations))
+			if c.options.Wait == 0 {
+				if calls := callsFor(acme, c.options, c.want); calls == 0 || calls > c.callsEach*(nodes-1) {
+					t.Errorf("%+v: %d calls to the other %d nodes", c.options, calls, nodes-1)
 				}
-				for _, v := range page.Conversations {
-					if c.options.LastRecords != (v.LastRecord != nil) || v.LastRecord != nil && string(v.LastRecord.Body) != v.Stream {
-						t.Errorf("%+v: the last record of %s is %+v", c.options, v.Stream, v.LastRecord)
-					}
-				}
+				continue
 			}
-			t.Logf("%d calls", fewest)
-			if fewest == 0 || fewest > c.callsEach*(nodes-1) {
-				t.Errorf("%+v: %d calls to the other %d nodes", c.options, fewest, nodes-1)
+			var calls []int
+			for _, cl := range atNodes {
+				calls = append(calls, callsFor(cl, c.options, c.want))
+			}
+			if least := slices.Min(calls); least == 0 || least > nodes-1 || slices.Max(calls) > nodes-1+indexCalls {
+				t.Errorf("%+v: the nodes make %v calls to the other %d", c.options, calls, nodes-1)
 			}
 		}
 	})
