@@ -125,8 +125,9 @@ type proposal struct {
 
 // reader is an open view. All its answers must be those of one of the states that the store has had since it began.
 type reader struct {
-	view   *rowcache.View
-	states []storage.View
+	view    *rowcache.View
+	states  []storage.View
+	failure error // of a query; Close may repeat it
 }
 
 func (m *model) engineKey(t *rapid.T) []byte {
@@ -203,7 +204,8 @@ func (m *model) interregnum(t *rapid.T) {
 }
 
 func (m *model) close(t *rapid.T, i int) {
-	if err := m.readers[i].view.Close(); err != nil {
+	r := m.readers[i]
+	if err := r.view.Close(); err != nil && !errors.Is(err, r.failure) {
 		t.Fatal(err)
 	}
 	m.readers = slices.Delete(m.readers, i, i+1)
@@ -214,7 +216,7 @@ func (m *model) begin(t *rapid.T) {
 		m.close(t, 0)
 	}
 	class := rapid.SampledFrom([]mvcc.CacheClass{mvcc.CacheStreams, mvcc.CacheStreams, mvcc.CachePlain}).Draw(t, "class")
-	m.readers = append(m.readers, &reader{m.view(class, m.store.NewView), []storage.View{m.store.NewView()}})
+	m.readers = append(m.readers, &reader{view: m.view(class, m.store.NewView), states: []storage.View{m.store.NewView()}})
 }
 
 func (m *model) read(t *rapid.T, i int) {
@@ -231,6 +233,7 @@ func (m *model) check(t *rapid.T, i int, q query) (open bool) {
 	r := m.readers[i]
 	got, err := q(r.view)
 	if errors.Is(err, rowcache.ErrChanged) && r.view.Err() == err {
+		r.failure = err
 		m.close(t, i)
 		return false
 	}
