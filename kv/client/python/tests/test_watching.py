@@ -6,6 +6,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import Executor
 from typing import TypeVar
 
+import grpc
+import pytest
 from cluster import CREDENTIAL, ENDPOINTS, PATIENCE, unique, until
 
 import vipkv
@@ -42,6 +44,25 @@ def test_watch_survives_timeouts() -> None:
             assert [change.value for change in changes] == [value]
             await put
 
+    with_client(run)
+
+
+def test_watch_starts_again_if_grpc_has_lost_the_status_of_a_refusal(monkeypatch: pytest.MonkeyPatch) -> None:
+    read, reads = grpc.aio._call.StreamStreamCall.read, itertools.count()
+
+    async def read_after_a_failed_write(call: grpc.aio._call.StreamStreamCall) -> object:
+        if next(reads) < 4:
+            raise grpc.aio.AioRpcError(grpc.StatusCode.INTERNAL, grpc.aio.Metadata(), grpc.aio.Metadata(), "Internal error from Core")
+        return await read(call)
+
+    async def run(db: vipkv.aio.AsyncClient) -> None:
+        await db.put(key := unique("refusal"), b"v")
+        async for batch in db.watch(vipkv.Target(prefix=key), initial_state=True):
+            if batch.changes:
+                assert [change.value for change in batch.changes] == [b"v"]
+                return
+
+    monkeypatch.setattr(grpc.aio._call.StreamStreamCall, "read", read_after_a_failed_write)
     with_client(run)
 
 

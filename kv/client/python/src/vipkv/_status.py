@@ -66,4 +66,7 @@ def from_rpc(err: grpc.aio.AioRpcError) -> errors.VipkvError:
     for key, value in err.trailing_metadata() or ():
         if key == "grpc-status-details-bin":
             return from_status(value)
+    # If a node refuses a stream just before a write, gRPC replaces the node's status with this one (grpc/grpc#36066).
+    if err.code() is grpc.StatusCode.INTERNAL and err.details() == "Internal error from Core":
+        return errors.UnavailableError("the call was interrupted")
     return from_code(err.code().value[0], err.details() or "")
