@@ -92,7 +92,8 @@ type activation struct {
 	ticks     uint64                    // the number of calls of Driver.Tick
 	health    *internalpb.ClusterHealth // as of the planner's last run and the last survey; never changed in place
 
-	othersDown bool // Standing.OthersDown, as of the last survey
+	splitMs    int64 // when the ranges last had new bounds; 0: never
+	othersDown bool  // Standing.OthersDown, as of the last survey
 
 	version *internalpb.VersionRecord // as saved; replaced, never changed in place
 	// target is the version that a joining node must know. It is above the target in version while the save of a new
@@ -353,9 +354,13 @@ func (a *activation) applyReport(from *member, report *internalpb.RangeHeartbeat
 	if known != nil && report.GetTerm() < known.Term {
 		return nil
 	}
+	newBounds := known == nil || known.Desc.GetEpoch().GetVersion() != desc.GetEpoch().GetVersion()
 	r, changed, ok := a.ranges.put(desc)
 	if !ok {
 		return nil
+	}
+	if newBounds {
+		a.splitMs = from.lastHeartbeatMs
 	}
 	if changed {
 		a.dirtyRanges[r.ID()] = desc

@@ -17,6 +17,9 @@ import (
 // ErrNotRemovable means that the node cannot be removed now. The error that wraps it gives the reason and the remedy.
 var ErrNotRemovable = errors.New("cannot be removed now")
 
+// splitReportMs is how long after the report of one half of a split Remove expects that of the other.
+const splitReportMs = 5000
+
 // removedError is the error for a request about a removed node.
 func removedError(field string, id proto.NodeID) error {
 	return rpcerr.Invalid(field, fmt.Sprintf("node %d was removed from the cluster: "+
@@ -28,7 +31,8 @@ func removedError(field string, id proto.NodeID) error {
 // changes nothing.
 //
 // Remove fails with ErrNotRemovable if the node sent a heartbeat within UnreachableAfter or may still hold replicas
-// (I7). It can also fail with NotLeader, with InvalidArgument for an unknown node, or with an error from State.
+// (I7). It fails with Throttled while it knows only one half of a recent split. It can also fail with NotLeader, with
+// InvalidArgument for an unknown node, or with an error from State.
 func (d *Driver) Remove(ctx context.Context, id proto.NodeID) (*internalpb.NodeInfo, error) {
 	if err := d.acquireSaveToken(ctx); err != nil {
 		return nil, err
@@ -96,11 +100,13 @@ func (a *activation) removable(id proto.NodeID, now int64, cfg *Config) (*member
 		return refuse("it still holds replicas of %d ranges, the first is range %d: they are "+
 			"replaced once the node has been silent for %v, if %d other nodes are live. "+
 			"Try again after that", len(held), held[0], m.lostAfter(cfg), cfg.Schedule.Replicas)
-	case !a.ranges.allReported():
-		return refuse("not every range has a leader that has reported, so the node may still " +
-			"hold replicas: try again when vipkv status shows no range without a leader")
+	case a.ranges.allReported():
+		return m, nil
+	case a.splitMs != 0 && now-a.splitMs < splitReportMs:
+		return nil, rpcerr.Throttled("a range has just split, and not every range has a leader that has reported", cfg.Tick)
 	}
-	return m, nil
+	return refuse("not every range has a leader that has reported, so the node may still " +
+		"hold replicas: try again when vipkv status shows no range without a leader")
 }
 
 // rangesOn returns the ids of the ranges that have a replica of any role on a store.

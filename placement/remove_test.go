@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	gproto "google.golang.org/protobuf/proto"
+
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -105,6 +107,34 @@ func TestNewDriverRemovesNobodyItMayNeed(t *testing.T) {
 		c.second() // no leader reports
 	}
 	c.refuses(2, "a leader that has reported")
+	c.second(1)
+	if _, err := c.driver.Remove(t.Context(), 2); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// The halves of a split report one after the other. In between, callers are told to retry, and are not refused.
+func TestRemovalWaitsForBothHalvesOfASplit(t *testing.T) {
+	c := newCluster(t)
+	c.join(2)
+	for range 10 {
+		c.second(1)
+	}
+	left, right := gproto.CloneOf(c.ranges[2]), gproto.CloneOf(c.ranges[2])
+	middle := append(slices.Clone(left.Desc.Start), 'm')
+	left.Desc.End, right.Desc.Start, right.Desc.RangeId = middle, middle, 3
+	left.Desc.Epoch.Version++
+	right.Desc.Epoch.Version++
+	c.ranges[2] = left
+	c.second(1)
+	if _, err := c.driver.Remove(t.Context(), 2); rpcerr.RetryOf(err) != rpcerr.Later {
+		t.Fatalf("right after a split: %v", err)
+	}
+	for range splitReportMs / 1000 {
+		c.second(1)
+	}
+	c.refuses(2, "a leader that has reported")
+	c.ranges[3], c.leader[3] = right, 1
 	c.second(1)
 	if _, err := c.driver.Remove(t.Context(), 2); err != nil {
 		t.Fatal(err)
