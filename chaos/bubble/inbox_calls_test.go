@@ -12,14 +12,13 @@ import (
 )
 
 // A user has a conversation in each of twelve ranges. The SDK calls the node that leads the user's index. A call that
-// waits stays with its client's node, which may have to ask for the index first.
+// waits stays with its client's node. Only the first one there has to ask for the index before it asks for the conversations.
 func TestAnInboxAsksEachNodeOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs time: three nodes spread the leaders of twelve ranges")
 	}
 	inBubble(t, func(t *testing.T) {
 		const nodes, rooms = 3, 12
-		const indexCalls = 2 // for the joined conversations, and for the left ones
 		w, acme, credential := quiet(t, nodes)
 		defer func() { must(t, w.Close()) }()
 		ctx := t.Context()
@@ -95,7 +94,7 @@ func TestAnInboxAsksEachNodeOnce(t *testing.T) {
 			for _, cl := range atNodes {
 				calls = append(calls, callsFor(cl, c.options, c.want))
 			}
-			if least := slices.Min(calls); least == 0 || least > nodes-1 || slices.Max(calls) > nodes-1+indexCalls {
+			if slices.Min(calls) == 0 || slices.Max(calls) > nodes-1 {
 				t.Errorf("%+v: the nodes make %v calls to the other %d", c.options, calls, nodes-1)
 			}
 		}

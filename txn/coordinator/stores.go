@@ -16,6 +16,9 @@ type ManyReads[T any] struct {
 	Take func([]T, *mvcc.Response)
 	// TryAll, if set, makes one attempt at each of several reads, with one call to each store (route.Router.TryAll).
 	TryAll func(context.Context, []*mvcc.Command) []*mvcc.Response
+	// Along are other reads that join that attempt. TakeAlong gets the index and the response of each one that succeeds there.
+	Along     []*mvcc.Command
+	TakeAlong func(int, *mvcc.Response)
 }
 
 // Run reads the items. It first sends each store one call for all its ranges. A range that does not answer there, for
@@ -39,23 +42,26 @@ func (m ManyReads[T]) Run(ctx context.Context, c *Coordinator, items []T) (err e
 	})
 }
 
-// try makes the first attempt, and returns the items that remain. With one range, there is no call to save.
+// try makes the first attempt, and returns the items that remain. With one command, there is no call to save.
 func (m ManyReads[T]) try(ctx context.Context, c *Coordinator, items []T) (unanswered []T, err error) {
 	parts, err := DivideByRange(ctx, c.cfg.Ranges, items, m.Key)
-	if err != nil || len(parts) <= 1 {
+	if err != nil || len(parts)+len(m.Along) <= 1 {
 		return items, err
 	}
-	commands := make([]*mvcc.Command, len(parts))
+	commands := append(make([]*mvcc.Command, len(parts), len(parts)+len(m.Along)), m.Along...)
 	for i, part := range parts {
 		if commands[i], err = m.Command(part); err != nil {
 			return nil, err
 		}
 	}
 	for i, resp := range m.TryAll(ctx, commands) {
-		if resp == nil {
+		switch {
+		case i < len(parts) && resp == nil:
 			unanswered = append(unanswered, parts[i]...)
-		} else {
+		case i < len(parts):
 			m.Take(parts[i], resp)
+		case resp != nil:
+			m.TakeAlong(i-len(parts), resp)
 		}
 	}
 	return unanswered, nil

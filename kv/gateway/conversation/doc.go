@@ -10,8 +10,9 @@
 //  5. Last records and annotations come with step 3 (inbox.previewsAtOnce). If the inbox has many pages, or they are too
 //     large, it reads the conversations of the page again, with these previews.
 //
-// A call that waits takes steps 2 and 3 from an online.Inbox, which reads only what has changed. For its later pages, a
-// large inbox has its order in Listings, and only the conversations of the page are read.
+// A call that waits takes steps 2 and 3 from an online.Inbox, which reads only what has changed. The lists of the index
+// travel in the calls of step 3, and only newly joined streams need another. For its later pages, a large inbox
+// has its order in Listings, and only the conversations of the page are read.
 //
 // Invariants:
 //

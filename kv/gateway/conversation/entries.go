@@ -23,7 +23,16 @@ type previews struct {
 }
 
 // entries reads a user's entry in each of the streams. Entries that did not fit are nil, but never the first one.
-func (s *Service) entries(ctx context.Context, user string, names [][]byte, with previews) ([]*internalpb.InboxEntry, error) {
+// The same calls try to get the first pages of the lists in along.
+func (s *Service) entries(
+	ctx context.Context, user string, names [][]byte, with previews, along ...*listRead,
+) (_ []*internalpb.InboxEntry, err error) {
+	lists := make([]*mvcc.Command, len(along))
+	for i, l := range along {
+		if lists[i], err = mvcc.Parse(mvcc.Request{Tenant: s.Tenant, Message: l.request}); err != nil {
+			return nil, err
+		}
+	}
 	if len(names) > shortInbox {
 		wait.WillBlock(ctx)
 	}
@@ -61,6 +70,8 @@ func (s *Service) entries(ctx context.Context, user string, names [][]byte, with
 				}
 			}
 		},
-		TryAll: s.Router.TryAll,
+		TryAll:    s.Router.TryAll,
+		Along:     lists,
+		TakeAlong: func(i int, resp *mvcc.Response) { along[i].first = mvcc.AnswerOf[*internalpb.IndexResponse](resp) },
 	}.Run(ctx, s.Commits, places)
 }

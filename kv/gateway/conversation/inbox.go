@@ -10,6 +10,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/mvcc"
@@ -64,6 +65,8 @@ type inbox struct {
 	previewed bool
 	// withPreviews has, by stream, the conversations whose previews came with the current read of the copy.
 	withPreviews map[string]*vipkvpb.Conversation
+	// left is the first page of the streams that the user has left, if it came with that read and has all that it found left.
+	left *internalpb.IndexResponse
 	// news is true if a sync has found a reason to end its wait. The lease of an edit is none while it runs.
 	news bool
 }

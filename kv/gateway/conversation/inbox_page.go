@@ -23,7 +23,7 @@ const (
 
 // read reads the page as it is now (I1).
 func (in *inbox) read(ctx context.Context) (_ *vipkvpb.InboxResponse, err error) {
-	defer func() { in.withPreviews = nil }() // a wait may follow
+	defer func() { in.withPreviews, in.left = nil, nil }() // a wait may follow
 	resp := &vipkvpb.InboxResponse{At: in.page.at, SinceAt: uint64(in.since), WithAnnotations: in.req.Annotations}
 	if in.wantsToken() && resp.At == 0 {
 		now, err := in.now(ctx)
@@ -168,19 +168,19 @@ func (in *inbox) maxBytes() int {
 	return min(cmp.Or(int(in.req.MaxBytes), mvcc.MaxPageBytes), mvcc.MaxPageBytes-envelopeBytes)
 }
 
-// readMissing reads those entries of the named streams that are nil in all.
-func (in *inbox) readMissing(ctx context.Context, names [][]byte, all []*internalpb.InboxEntry, with previews) error {
+// readMissing reads those entries of the named streams that are nil in all. along is that of Service.entries.
+func (in *inbox) readMissing(ctx context.Context, names [][]byte, all []*internalpb.InboxEntry, with previews, along ...*listRead) error {
 	first := slices.Index(all, nil)
-	if first < 0 {
+	if first < 0 && len(along) == 0 {
 		return nil
 	}
-	missing := make([][]byte, 0, len(names)-first)
+	missing := make([][]byte, 0, len(names)-max(first, 0))
 	for i, name := range names {
 		if all[i] == nil {
 			missing = append(missing, name)
 		}
 	}
-	read, err := in.entries(ctx, in.req.User, missing, with)
+	read, err := in.entries(ctx, in.req.User, missing, with, along...)
 	for i := 0; i < len(all) && err == nil; i++ {
 		if all[i] == nil {
 			all[i], read = read[0], read[1:]
@@ -220,9 +220,11 @@ func (in *inbox) fill(ctx context.Context, l *listing, passed item, resp *vipkvp
 
 // withLeft adds the conversations after a place that the user has left: all of them, or more than a page holds.
 func (in *inbox) withLeft(ctx context.Context, l *listing, passed item, rest []item) ([]item, error) {
-	r := &internalpb.IndexRequest{User: in.req.User, Left: true, Since: uint64(in.since), Limit: uint32(in.limit + 1),
-		From: append(bytes.Clone(passed.stream), 0)}
-	left, err := in.list(ctx, r, func(name []byte) bool {
+	r := in.leftRead(passed.stream)
+	if len(passed.stream) == 0 {
+		r.first = in.left
+	}
+	left, err := in.finishList(ctx, r, func(name []byte) bool {
 		_, member := slices.BinarySearchFunc(l.joined, name, bytes.Compare)
 		return !member && in.Sees(name)
 	})
@@ -232,6 +234,12 @@ func (in *inbox) withLeft(ctx context.Context, l *listing, passed item, rest []i
 	}
 	slices.SortFunc(rest, item.compare)
 	return rest, err
+}
+
+// leftRead asks for the streams after a name that the user has left since the token.
+func (in *inbox) leftRead(after []byte) listRead {
+	return listRead{request: &internalpb.IndexRequest{User: in.req.User, Left: true, Since: uint64(in.since), Limit: uint32(in.limit + 1),
+		From: append(bytes.Clone(after), 0)}}
 }
 
 // fitting returns the first items that fit into maxBytes, and at least one.

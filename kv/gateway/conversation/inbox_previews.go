@@ -3,6 +3,7 @@ package conversation
 import (
 	"bytes"
 	"context"
+	"slices"
 
 	gproto "google.golang.org/protobuf/proto"
 
@@ -12,15 +13,55 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// previewingStore is the online.Store of a call that waits. It reads previews together with the entries, and puts them aside in
+// previewingStore is the online.InboxStore of a call that waits. It reads previews together with the entries, and puts them aside in
 // inbox.withPreviews. The copy must not get them: other calls share it, and its budget does not cover them.
 type previewingStore struct {
 	*inbox
 	changedAfter proto.Timestamp
 }
 
-// Entries implements online.Store.
+// EntriesAndJoined implements online.InboxStore. The same calls get inbox.left.
+func (s previewingStore) EntriesAndJoined(
+	ctx context.Context, user string, streams [][]byte, after proto.Timestamp,
+) (all []*internalpb.InboxEntry, names [][]byte, err error) {
+	joined, left := joinedRead(user, after), s.leftRead(nil)
+	if all, err = s.readEntries(ctx, streams, &joined, &left); err != nil {
+		return nil, nil, err
+	}
+	s.left = left.first
+	s.checkLeft(streams, all)
+	names, err = s.finishJoined(ctx, joined)
+	return all, names, err
+}
+
+// Entries implements online.InboxStore.
 func (s previewingStore) Entries(ctx context.Context, _ string, streams [][]byte) ([]*internalpb.InboxEntry, error) {
+	all, err := s.readEntries(ctx, streams)
+	if err == nil {
+		s.checkLeft(streams, all)
+	}
+	return all, err
+}
+
+// checkLeft discards inbox.left if it was read before a removal that an entry shows. The answer's total would otherwise lack a
+// conversation that the answer does not report as left.
+func (s previewingStore) checkLeft(streams [][]byte, all []*internalpb.InboxEntry) {
+	byName := func(e *internalpb.IndexEntry, name []byte) int { return bytes.Compare(e.Stream, name) }
+	for i, e := range all {
+		if e.Conversation != nil {
+			continue
+		}
+		if _, listed := slices.BinarySearchFunc(s.left.GetEntries(), streams[i], byName); !listed {
+			s.left = nil
+		}
+	}
+}
+
+// readEntries reads the entries of some streams, and replaces their previews. along is that of Service.entries.
+func (s previewingStore) readEntries(ctx context.Context, streams [][]byte, along ...*listRead) ([]*internalpb.InboxEntry, error) {
+	for _, name := range streams {
+		delete(s.withPreviews, string(name))
+	}
 	all := make([]*internalpb.InboxEntry, len(streams))
 	if s.previewsAtOnce(len(streams), s.changedAfter) {
 		hidden := &internalpb.InboxEntry{} // the copy has these too, but nobody needs their previews
@@ -29,10 +70,12 @@ func (s previewingStore) Entries(ctx context.Context, _ string, streams [][]byte
 				all[i] = hidden
 			}
 		}
-		if err := s.readMissing(ctx, streams, all, s.wanted(s.changedAfter)); err != nil {
+		if err := s.readMissing(ctx, streams, all, s.wanted(s.changedAfter), along...); err != nil {
 			return nil, err
 		}
-		s.withPreviews = map[string]*vipkvpb.Conversation{}
+		if along = nil; s.withPreviews == nil {
+			s.withPreviews = map[string]*vipkvpb.Conversation{}
+		}
 		for i, e := range all {
 			if e == hidden {
 				all[i] = nil
@@ -41,7 +84,7 @@ func (s previewingStore) Entries(ctx context.Context, _ string, streams [][]byte
 			}
 		}
 	}
-	return all, s.readMissing(ctx, streams, all, previews{})
+	return all, s.readMissing(ctx, streams, all, previews{}, along...)
 }
 
 // putAside takes the previews out of a member's entry.

@@ -12,7 +12,15 @@ import (
 
 // Joined implements online.Store.
 func (s *Service) Joined(ctx context.Context, user string, after proto.Timestamp) ([][]byte, error) {
-	listed, err := s.list(ctx, &internalpb.IndexRequest{User: user, Since: uint64(after)}, nil)
+	return s.finishJoined(ctx, joinedRead(user, after))
+}
+
+func joinedRead(user string, after proto.Timestamp) listRead {
+	return listRead{request: &internalpb.IndexRequest{User: user, Since: uint64(after)}}
+}
+
+func (s *Service) finishJoined(ctx context.Context, l listRead) ([][]byte, error) {
+	listed, err := s.finishList(ctx, l, nil)
 	names := make([][]byte, len(listed))
 	for i, e := range listed {
 		names[i] = e.Stream

@@ -42,11 +42,22 @@ func (s *Service) now(ctx context.Context) (proto.Timestamp, error) {
 // list reads a list of the index from r.From on, until it has r.Limit entries or the list ends. It leaves out the streams
 // that keep refuses; keep may be nil.
 func (s *Service) list(ctx context.Context, r *internalpb.IndexRequest, keep func([]byte) bool) ([]*internalpb.IndexEntry, error) {
-	var entries []*internalpb.IndexEntry
-	for {
-		page, err := send[*internalpb.IndexResponse](ctx, s, r)
-		if err != nil {
-			return nil, err
+	return s.finishList(ctx, listRead{request: r}, keep)
+}
+
+// listRead is a read of a list of the index. first is its first page, or nil unless that has come with other reads.
+type listRead struct {
+	request *internalpb.IndexRequest
+	first   *internalpb.IndexResponse
+}
+
+// finishList is list for a read that may have its first page.
+func (s *Service) finishList(ctx context.Context, l listRead, keep func([]byte) bool) (entries []*internalpb.IndexEntry, err error) {
+	for r, page := l.request, l.first; ; page = nil {
+		if page == nil {
+			if page, err = send[*internalpb.IndexResponse](ctx, s, r); err != nil {
+				return nil, err
+			}
 		}
 		entries = slices.Grow(entries, len(page.Entries))
 		for _, e := range page.Entries {

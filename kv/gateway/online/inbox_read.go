@@ -21,9 +21,16 @@ type Store interface {
 	Entries(ctx context.Context, user string, streams [][]byte) ([]*internalpb.InboxEntry, error)
 }
 
+// InboxStore is a Store for Inbox.Read.
+type InboxStore interface {
+	Entries(ctx context.Context, user string, streams [][]byte) ([]*internalpb.InboxEntry, error)
+	// EntriesAndJoined is Entries and Joined, in one call to each node.
+	EntriesAndJoined(ctx context.Context, user string, streams [][]byte, after proto.Timestamp) ([]*internalpb.InboxEntry, [][]byte, error)
+}
+
 // Read returns the user's conversations, ordered by name, with all changes up to the fresh timestamp at (I5). They must not
 // be modified. read is the number of those that it has taken from the store.
-func (in *Inbox) Read(ctx context.Context, store Store, at proto.Timestamp) (all []*internalpb.InboxEntry, read int, err error) {
+func (in *Inbox) Read(ctx context.Context, store InboxStore, at proto.Timestamp) (all []*internalpb.InboxEntry, read int, err error) {
 	f := in.feed
 	if err := f.cfg.Wait.Await(ctx, in.turn); err != nil {
 		return nil, 0, err
@@ -32,11 +39,14 @@ func (in *Inbox) Read(ctx context.Context, store Store, at proto.Timestamp) (all
 	if in.at >= at { // another call has just read them
 		return in.entries, 0, nil
 	}
-	names, marks, err := in.findStale(ctx, store, at)
-	if err != nil {
-		return nil, 0, err
+	if f.source == nil { // the feed could not begin, and has dropped its inboxes
+		return nil, 0, in.dropped
 	}
-	fresh, err := store.Entries(ctx, in.user, names)
+	names, marks := in.findStale(ctx, at)
+	fresh, joined, err := store.EntriesAndJoined(ctx, in.user, names, in.at)
+	if err == nil && len(joined) > 0 {
+		names, fresh, err = in.addJoined(ctx, store, joined, names, fresh)
+	}
 	if err != nil {
 		return nil, 0, err
 	}
@@ -60,37 +70,59 @@ func (in *Inbox) Read(ctx context.Context, store Store, at proto.Timestamp) (all
 	return in.entries, len(names), nil
 }
 
-// findStale returns the sorted streams whose entries may lack a change up to at, and the newest known change of each. The feed
-// marks these streams from now on.
-func (in *Inbox) findStale(
-	ctx context.Context, store Store, at proto.Timestamp,
-) (names [][]byte, marks map[string]proto.Timestamp, err error) {
+// findStale returns the sorted streams whose entries may lack a change up to at, and the newest known change of each.
+func (in *Inbox) findStale(ctx context.Context, at proto.Timestamp) (names [][]byte, marks map[string]proto.Timestamp) {
 	f := in.feed
-	if f.source == nil { // the feed could not begin, and has dropped its inboxes
-		return nil, nil, in.dropped
-	}
-	joined, err := store.Joined(ctx, in.user, in.at)
-	if err != nil {
-		return nil, nil, err
-	}
 	changes, names := f.source.LookAhead(ctx, in.names, in.at, at)
 	f.mu.Lock()
 	for _, c := range changes {
 		in.markLocked(c)
 	}
-	for i := 0; err == nil && i < len(joined); i++ {
-		err = in.listLocked(string(joined[i]))
-	}
 	marks = maps.Clone(in.stale)
 	f.mu.Unlock()
-	if names = append(names, joined...); err == nil {
-		err = f.source.AwaitWanted(ctx, joined) // (I6)
-	}
 	for name := range marks {
 		names = append(names, []byte(name))
 	}
+	return sortedSet(names), marks
+}
+
+func sortedSet(names [][]byte) [][]byte {
 	slices.SortFunc(names, bytes.Compare)
-	return slices.CompactFunc(names, bytes.Equal), marks, err
+	return slices.CompactFunc(names, bytes.Equal)
+}
+
+// addJoined makes the feed mark the joined streams, and then reads them. It returns them merged with the streams that were
+// read before. For a stream in both, the later entry counts.
+func (in *Inbox) addJoined(
+	ctx context.Context, store InboxStore, joined, before [][]byte, earlier []*internalpb.InboxEntry,
+) (names [][]byte, entries []*internalpb.InboxEntry, err error) {
+	f := in.feed
+	joined = sortedSet(joined)
+	f.mu.Lock()
+	for i := 0; err == nil && i < len(joined); i++ {
+		err = in.listLocked(string(joined[i]))
+	}
+	f.mu.Unlock()
+	if err == nil {
+		err = f.source.AwaitWanted(ctx, joined) // (I6)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	later, err := store.Entries(ctx, in.user, joined)
+	if err != nil || len(before) == 0 {
+		return joined, later, err
+	}
+	names = sortedSet(slices.Concat(before, joined))
+	for _, name := range names {
+		if i, found := slices.BinarySearchFunc(joined, name, bytes.Compare); found {
+			entries = append(entries, later[i])
+		} else {
+			i, _ = slices.BinarySearchFunc(before, name, bytes.Compare)
+			entries = append(entries, earlier[i])
+		}
+	}
+	return names, entries, nil
 }
 
 // replace merges the fresh entries of some sorted streams into the copy.

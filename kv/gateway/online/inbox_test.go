@@ -12,23 +12,30 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// shelf is a Store for one user, which notes the streams that are read.
+// shelf is an InboxStore for one user, which notes the streams that are read.
 type shelf struct {
-	joined map[string]proto.Timestamp
-	read   [][]byte
+	joined  map[string]proto.Timestamp
+	read    [][]byte
+	between func() // if set, it runs after the entries, before the index
 }
 
-func (s *shelf) Joined(_ context.Context, _ string, after proto.Timestamp) (names [][]byte, _ error) {
+func (s *shelf) EntriesAndJoined(
+	ctx context.Context, user string, streams [][]byte, after proto.Timestamp,
+) (all []*internalpb.InboxEntry, names [][]byte, err error) {
+	s.read = nil
+	if all, err = s.Entries(ctx, user, streams); s.between != nil {
+		s.between()
+	}
 	for name, at := range s.joined {
 		if at > after {
 			names = append(names, []byte(name))
 		}
 	}
-	return names, nil
+	return all, names, err
 }
 
 func (s *shelf) Entries(_ context.Context, _ string, streams [][]byte) (all []*internalpb.InboxEntry, _ error) {
-	s.read = streams
+	s.read = append(s.read, streams...)
 	for _, name := range streams {
 		e := &internalpb.InboxEntry{}
 		if all = append(all, e); s.joined[string(name)] != 0 {
@@ -76,6 +83,12 @@ func TestAWaitReadsOnlyWhatHasChanged(t *testing.T) {
 		call("woken false, read [c e] of 4")
 		w.publish(w.ahead...)
 		call("woken false, read [] of 4")
+
+		store.joined["b"], store.between = 0, func() { store.joined["b"] = 62 } // ada returns during the read
+		w.publish(leaves("ada", "b", 61), message("e", 63))
+		call("woken true, read [b e b] of 4")
+		w.publish(message("b", 71))
+		call("woken true, read [b] of 4")
 		<-time.After(2 * keepSmall)
 	})
 }

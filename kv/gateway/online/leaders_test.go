@@ -319,6 +319,17 @@ func TestARefusedUpdateIsFollowedByANewCopy(t *testing.T) {
 	})
 }
 
+// inTurn makes an InboxStore of a Store.
+type inTurn struct{ online.Store }
+
+func (s inTurn) EntriesAndJoined(
+	ctx context.Context, user string, streams [][]byte, after proto.Timestamp,
+) ([]*internalpb.InboxEntry, [][]byte, error) {
+	entries, entriesErr := s.Entries(ctx, user, streams)
+	joined, err := s.Joined(ctx, user, after)
+	return entries, joined, errors.Join(entriesErr, err)
+}
+
 func TestAWaitingInboxIsWokenByTheNextMessage(t *testing.T) {
 	atSite(t, func(s *site) {
 		s.join("room", "ada")
@@ -327,7 +338,7 @@ func TestAWaitingInboxIsWokenByTheNextMessage(t *testing.T) {
 		s.must(err)
 		at, err := s.store.Commits.Begin(s.Context())
 		s.must(err)
-		_, _, err = inbox.Read(s.Context(), s.store, at)
+		_, _, err = inbox.Read(s.Context(), inTurn{s.store}, at)
 		s.must(err)
 		s.send("room", "first")
 		if changed, err := inbox.Wait(s.Context(), at); !changed || err != nil {
