@@ -46,3 +46,17 @@ func TestTheCopyOfAnInboxKeepsNoPreview(t *testing.T) {
 		t.Errorf("the copy gets %v, and the caller %v", v, in.withPreviews)
 	}
 }
+
+func TestAListOfLeftStreamsThatLacksARemovalIsReadAgain(t *testing.T) {
+	member, removed := &internalpb.InboxEntry{Conversation: &vipkvpb.Conversation{}}, &internalpb.InboxEntry{}
+	for _, c := range []struct {
+		a, b *internalpb.InboxEntry
+		kept bool
+	}{{member, member, true}, {removed, member, true}, {member, removed, false}, {removed, removed, false}} {
+		in := &inbox{left: &internalpb.IndexResponse{Entries: []*internalpb.IndexEntry{{Stream: []byte("a")}}}}
+		previewingStore{in, 1}.checkLeft([][]byte{[]byte("a"), []byte("b")}, []*internalpb.InboxEntry{c.a, c.b})
+		if (in.left != nil) != c.kept {
+			t.Errorf("with the entries {%v} and {%v}, the list is %v", c.a, c.b, in.left)
+		}
+	}
+}
