@@ -2,6 +2,7 @@ package route
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
@@ -46,12 +47,10 @@ func (r *Router) TryAll(ctx context.Context, commands []*mvcc.Command) []*mvcc.R
 	if len(batches) > 1 {
 		wait.WillBlock(ctx)
 	}
-	ctx, cancel := wait.EnsureTimeout(ctx, r.cfg.Wait, r.cfg.AttemptTimeout)
-	defer cancel()
 	work := make([]func(), len(batches))
 	for i, b := range batches {
 		work[i] = func() {
-			for n, resp := range r.cfg.ExecuteAll(ctx, b.store, b.commands) {
+			for n, resp := range r.attemptAll(ctx, b) {
 				if responses[b.places[n]] = resp; resp != nil {
 					r.confirmLeader(b.locations[n], b.store)
 				}
@@ -59,6 +58,29 @@ func (r *Router) TryAll(ctx context.Context, commands []*mvcc.Command) []*mvcc.R
 		}
 	}
 	wait.All(r.cfg.Wait, work...)
+	return responses
+}
+
+// attemptAll is attempt for a batch. It leaves a store that stays silent, so that Send does not wait for it once more.
+func (r *Router) attemptAll(ctx context.Context, b *storeBatch) []*mvcc.Response {
+	if b.store == r.cfg.Self {
+		ctx, cancel := wait.EnsureTimeout(ctx, r.cfg.Wait, r.cfg.AttemptTimeout)
+		defer cancel()
+		return r.cfg.ExecuteAll(ctx, b.store, b.commands)
+	}
+	limited, cancel := r.cfg.Wait.WithTimeout(ctx, r.cfg.AttemptTimeout)
+	defer cancel()
+	for _, cmd := range b.commands {
+		defer r.remote.Begin(attemptTarget{cmd.Range, b.store}, cancel)()
+	}
+	responses := r.cfg.ExecuteAll(limited, b.store, b.commands)
+	if len(responses) == 0 && errors.Is(limited.Err(), context.DeadlineExceeded) {
+		for _, loc := range b.locations {
+			if !r.answeredRecently(loc, b.store) {
+				r.tryElsewhere(loc, b.store, 0)
+			}
+		}
+	}
 	return responses
 }
 

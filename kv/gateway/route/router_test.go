@@ -277,6 +277,32 @@ func TestCommandsLeaveAStoppedLeader(t *testing.T) {
 	})
 }
 
+func TestBatchesLeaveAStoppedLeader(t *testing.T) {
+	for announced, want := range map[bool]time.Duration{true: 300 * time.Millisecond, false: DefaultConfig().AttemptTimeout} {
+		synctest.Test(t, func(t *testing.T) {
+			loc := routetest.Range(2, "", "", 1, 1)
+			cfg := DefaultConfig()
+			cfg.Ranges, cfg.Self = &routetest.Ranges{Locations: []*internalpb.RangeLocation{loc}}, 4
+			cfg.ExecuteAll = func(ctx context.Context, _ proto.StoreID, _ []*mvcc.Command) []*mvcc.Response {
+				<-ctx.Done()
+				return nil
+			}
+			r, cmd := New(cfg), to("k", put())
+			if _, err := r.Range(t.Context(), cmd.Route.Key); err != nil {
+				t.Fatal(err)
+			}
+			if announced {
+				time.AfterFunc(want, func() { r.LeaderChanged(loc.Desc, 3) })
+			}
+			began := time.Now()
+			responses := r.TryAll(t.Context(), []*mvcc.Command{cmd, cmd})
+			if _, next := r.cached(cmd.Route); responses[0] != nil || time.Since(began) != want || next == 1 {
+				t.Errorf("announced %t: %v after %v, and the next attempt goes to store %d", announced, responses, time.Since(began), next)
+			}
+		})
+	}
+}
+
 // A command was sent although its caller had gone. Sometimes it was executed, and the caller got its answer.
 func TestNothingIsSentAfterTheDeadline(t *testing.T) {
 	f := &routetest.Ranges{Locations: []*internalpb.RangeLocation{routetest.Range(2, "", "", 1, 1)}}
