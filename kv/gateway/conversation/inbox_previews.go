@@ -20,24 +20,32 @@ type previewingStore struct {
 	changedAfter proto.Timestamp
 }
 
-// EntriesAndJoined implements online.InboxStore. The same calls get inbox.left.
+// EntriesAndJoined implements online.InboxStore.
 func (s previewingStore) EntriesAndJoined(
 	ctx context.Context, user string, streams [][]byte, after proto.Timestamp,
 ) (all []*internalpb.InboxEntry, names [][]byte, err error) {
-	joined, left := joinedRead(user, after), s.leftRead(nil)
-	if all, err = s.readEntries(ctx, streams, &joined, &left); err != nil {
-		return nil, nil, err
+	joined := joinedRead(user, after)
+	if after >= s.since {
+		all, err = s.entriesAndLeft(ctx, streams, &joined)
+	} else { // the caller has streams that the copy lacks. One could be left between the reads of both lists, and be in neither
+		all, err = s.readEntries(ctx, streams, &joined)
 	}
-	s.left = left.first
-	s.checkLeft(streams, all)
-	names, err = s.finishJoined(ctx, joined)
+	if err == nil {
+		names, err = s.finishJoined(ctx, joined)
+	}
 	return all, names, err
 }
 
 // Entries implements online.InboxStore.
 func (s previewingStore) Entries(ctx context.Context, _ string, streams [][]byte) ([]*internalpb.InboxEntry, error) {
-	all, err := s.readEntries(ctx, streams)
-	if err == nil {
+	return s.entriesAndLeft(ctx, streams)
+}
+
+// entriesAndLeft is readEntries whose calls also get inbox.left.
+func (s previewingStore) entriesAndLeft(ctx context.Context, streams [][]byte, along ...*listRead) ([]*internalpb.InboxEntry, error) {
+	left := s.leftRead(nil)
+	all, err := s.readEntries(ctx, streams, append(along, &left)...)
+	if s.left = left.first; err == nil {
 		s.checkLeft(streams, all)
 	}
 	return all, err
