@@ -1,6 +1,7 @@
 package bubble_test
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"testing"
@@ -9,10 +10,11 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// A user has a conversation in each of twelve ranges. The SDK calls the node that leads the user's index. A call that
-// waits stays with its client's node. Only the first one there has to ask for the index before it asks for the conversations.
+// A user has a conversation in each of twelve ranges, and has left another. The Go SDK calls the node that leads the user's
+// index, and other clients call any node. In a large tenant, the lists of joined and left streams have different leaders.
 func TestAnInboxAsksEachNodeOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs time: three nodes spread the leaders of twelve ranges")
@@ -38,40 +40,43 @@ func TestAnInboxAsksEachNodeOnce(t *testing.T) {
 			_, err = admin.SplitRange(ctx, keys.StreamPrefix(proto.TenantID(tenant.Id), []byte(room(i))))
 			must(t, err)
 		}
+		sure(acme.SetMembers(ctx, "gone", client.MemberChanges{Set: []client.Member{{User: "ada"}}, Record: &client.Record{}}))(t)
 		w.sleep(15 * time.Second) // the leaders are spread
 		first, err := acme.InboxPage(ctx, "ada", client.InboxOptions{Sync: true})
 		must(t, err)
+		sure(acme.SetMembers(ctx, "gone", client.MemberChanges{Remove: []string{"ada"}}))(t)
 		for i := range rooms / 2 {
 			send(2 * i)
 		}
 		callsFor := func(cl *client.Client, o client.InboxOptions, want int) int {
 			fewest := 2 * rooms
-			for range 4 { // a call that meets a new leader asks again
+			for range 4 { // the first call asks again if it waits, or if it meets a new leader
 				before := sumMetric(t, w.Cluster, "vipkv_gateway_forwarded_calls_total")
 				page, err := cl.InboxPage(ctx, "ada", o)
 				must(t, err)
 				fewest = min(fewest, sumMetric(t, w.Cluster, "vipkv_gateway_forwarded_calls_total")-before)
-				if len(page.Conversations) != want {
-					t.Fatalf("%+v: %d conversations", o, len(page.Conversations))
+				joined := slices.DeleteFunc(slices.Clone(page.Conversations), func(v client.Conversation) bool { return v.Left && v.Stream == "gone" })
+				if len(joined) != want || page.Total != rooms || (len(joined) < len(page.Conversations)) != (o.Since != nil) {
+					t.Fatalf("%+v: %+v", o, page)
 				}
-				for _, v := range page.Conversations {
+				for _, v := range joined {
 					if o.LastRecords != (v.LastRecord != nil) || v.LastRecord != nil && string(v.LastRecord.Body) != v.Stream {
 						t.Errorf("%+v: the last record of %s is %+v", o, v.Stream, v.LastRecord)
 					}
 				}
 			}
-			t.Logf("%d calls", fewest)
 			return fewest
 		}
-		var atNodes []*client.Client
+		var clients []*client.Client
 		for _, endpoint := range w.ClientOptions().Endpoints {
 			o := w.ClientOptions()
 			o.Endpoints, o.Credential = []string{endpoint}, credential
 			cl := sure(client.Open(ctx, o))(t)
 			defer func() { must(t, cl.Close()) }()
-			atNodes = append(atNodes, cl)
+			clients = append(clients, cl)
 		}
-		for _, c := range []struct {
+		clients = append(clients, acme)
+		cases := []struct {
 			options         client.InboxOptions
 			want, callsEach int
 		}{
@@ -83,20 +88,26 @@ func TestAnInboxAsksEachNodeOnce(t *testing.T) {
 			{client.InboxOptions{LastRecords: true, Limit: rooms / 3}, rooms / 3, 2}, // it reads only the previews of its page
 			{client.InboxOptions{Since: first.Token, LastRecords: true, Wait: time.Second}, rooms / 2, 1},
 			{client.InboxOptions{Since: first.Token, Wait: time.Second}, rooms / 2, 1}, // from the same copies
-		} {
-			if c.options.Wait == 0 {
-				if calls := callsFor(acme, c.options, c.want); calls == 0 || calls > c.callsEach*(nodes-1) {
-					t.Errorf("%+v: %d calls to the other %d nodes", c.options, calls, nodes-1)
+		}
+		check := func(when string) {
+			for _, c := range cases {
+				var calls []int
+				for _, cl := range clients {
+					calls = append(calls, callsFor(cl, c.options, c.want))
 				}
-				continue
-			}
-			var calls []int
-			for _, cl := range atNodes {
-				calls = append(calls, callsFor(cl, c.options, c.want))
-			}
-			if slices.Min(calls) == 0 || slices.Max(calls) > nodes-1 {
-				t.Errorf("%+v: the nodes make %v calls to the other %d", c.options, calls, nodes-1)
+				if slices.Min(calls) == 0 || slices.Max(calls) > c.callsEach*(nodes-1) {
+					t.Errorf("%s, %+v: the clients cause %v calls to the other %d nodes", when, c.options, calls, nodes-1)
+				}
 			}
 		}
+		check("with the index in one range")
+
+		leftList := keys.Index(proto.TenantID(tenant.Id), keys.Left.Entry("ada", nil))
+		sure(admin.SplitRange(ctx, leftList))(t)
+		w.sleep(5 * time.Second)
+		ranges := sure(w.Ranges(ctx))(t)
+		at := slices.IndexFunc(ranges, func(r *vipkvpb.RangeInfo) bool { return bytes.Equal(r.Start, leftList) })
+		must(t, admin.TransferLeader(ctx, ranges[at].Id, ranges[at-1].LeaderStore%nodes+1))
+		check("with the index on two nodes")
 	})
 }

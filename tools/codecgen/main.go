@@ -30,7 +30,7 @@ func hot() []protoreflect.FullName {
 		"Annotation", "AnnotationSet", "AnnotationChange", "AnnotateRequest", "AnnotateResponse",
 	), names("vipkv.node.v1",
 		"ExecuteRequest", "ExecuteResponse", "ExecuteAllRequest", "ExecuteAllResponse", "InboxPartResponse", "InboxEntry",
-		"InboxPartRequest", "IndexRequest", "IndexResponse", "IndexEntry",
+		"InboxPartRequest", "IndexRequest", "IndexResponse", "IndexEntry", "LedInboxRequest", "LedInbox",
 		"RaftBatch", "RaftMessage", "PollRequest", "PollResponse", "ChangePush",
 	))
 }

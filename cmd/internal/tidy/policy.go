@@ -66,7 +66,7 @@ func importRules() []importRule {
 		{"kv/gateway/httpapi", []string{"docs", "proto", "txn/mvcc", "kv/gateway", "kv/client"}, nil,
 			"it translates HTTP to the calls of the gRPC services"},
 		{"kv/node/member", []string{"proto", "encryption", "raftstore", "txn", "placement", "kv/gateway", "kv/gateway/route",
-			"kv/tenant", "kv/node/peering"}, nil, "the simulator runs it, so it must not depend on kv/node"},
+			"kv/gateway/conversation", "kv/tenant", "kv/node/peering"}, nil, "the simulator runs it, so it must not depend on kv/node"},
 		{"kv/gateway/route", []string{"proto", "txn/mvcc"}, nil, "it reaches ranges through an interface that it declares"},
 		{"kv/gateway/systemkv", []string{"proto", "txn", "kv/tenant", "kv/gateway/route"}, nil, "it only turns reads and writes into commands"},
 		{"kv/gateway/inmemory", []string{"proto", "txn", "encryption", "kv/tenant", "kv/gateway"},

@@ -6,6 +6,7 @@
 //  2. It reads the user's list of joined streams from the index.
 //  3. It reads each stream's head with the user's member row and cursor, in one call to each node (Service.entries).
 //     What this node leads and has in memory, it takes in one pass for both steps (route.Router.CachedInbox).
+//     If another node leads the index, its answer to step 2 has its part of step 3 (Service.LedInbox).
 //  4. It sorts the conversations, or selects those that have changed and adds those that were left, and cuts a page.
 //  5. Last records and annotations come with step 3 (inbox.previewsAtOnce). If the inbox has many pages, or they are too
 //     large, it reads the conversations of the page again, with these previews.

@@ -65,7 +65,7 @@ type inbox struct {
 	previewed bool
 	// withPreviews has, by stream, the conversations whose previews came with the current read of the copy.
 	withPreviews map[string]*vipkvpb.Conversation
-	// left is the first page of the streams that the user has left, if it came with that read and has all that it found left.
+	// left is the first page of the streams that the user has left, if it came with other reads and has all that they found left.
 	left *internalpb.IndexResponse
 	// news is true if a sync has found a reason to end its wait. The lease of an edit is none while it runs.
 	news bool

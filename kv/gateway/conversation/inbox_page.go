@@ -1,9 +1,9 @@
 package conversation
 
 import (
-	"bytes"
 	"cmp"
 	"context"
+	"math"
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
@@ -125,39 +125,49 @@ func (in *inbox) readAll(ctx context.Context, at, since proto.Timestamp) ([]*int
 		return all, err
 	}
 	names, all, ok := in.Router.CachedInbox(ctx, in.Tenant, in.req.User, in.Sees)
+	havePreviews := false // the cache has none
 	if !ok {
 		var err error
-		if names, err = in.Joined(ctx, in.req.User, 0); err != nil {
+		if names, all, havePreviews, err = in.readIndex(ctx, since); err != nil {
 			return nil, err
 		}
-		names = slices.DeleteFunc(names, func(name []byte) bool { return !in.Sees(name) })
-		all = make([]*internalpb.InboxEntry, len(names))
 	}
 	in.reads += len(names)
 	if in.previewed = in.previewsAtOnce(len(names), since); in.previewed {
-		for i, e := range all { // the cache has no previews
-			if v := e.GetConversation(); v != nil && in.lacksPreview(v) && mvcc.ChangedSince(e, since) {
+		for i, e := range all {
+			if v := e.GetConversation(); !havePreviews && v != nil && in.lacksPreview(v) && mvcc.ChangedSince(e, since) {
 				all[i] = nil
 			}
 		}
-		if err := in.readMissing(ctx, names, all, in.wanted(since)); err != nil {
+		if err := in.readMissingAndLeft(ctx, names, all, in.wanted(since)); err != nil {
 			return nil, err
 		}
 		in.previewed = !slices.Contains(all, nil) // otherwise they did not fit
 	}
-	return all, in.readMissing(ctx, names, all, previews{})
+	if err := in.readMissingAndLeft(ctx, names, all, previews{}); err != nil {
+		return nil, err
+	}
+	in.checkLeft(names, all)
+	return all, nil
 }
 
 // previewsAtOnce reports whether to read the previews together with the heads of n conversations, which saves a second call to
 // each node. That is wasteful if the page shows only a small part of them.
 func (in *inbox) previewsAtOnce(n int, since proto.Timestamp) bool {
+	return n > 0 && n <= in.previewsStreamsMax(since)
+}
+
+// previewsStreamsMax returns the greatest number of conversations for which previewsAtOnce holds.
+func (in *inbox) previewsStreamsMax(since proto.Timestamp) int {
 	switch {
 	case !in.req.LastRecords && !in.req.Annotations:
-		return false
-	case since != 0 && len(in.req.Page) == 0 && in.ClusterVersion.Open(version.Scale):
-		return true
+		return 0
+	case since == 0:
+		return previewedPages * in.limit
+	case len(in.req.Page) == 0 && in.ClusterVersion.Open(version.Scale):
+		return math.MaxInt32
 	}
-	return since == 0 && n <= previewedPages*in.limit
+	return 0
 }
 
 func (in *inbox) lacksPreview(v *vipkvpb.Conversation) bool {
@@ -216,30 +226,6 @@ func (in *inbox) fill(ctx context.Context, l *listing, passed item, resp *vipkvp
 		})
 	}
 	return last, len(page) < len(rest), nil
-}
-
-// withLeft adds the conversations after a place that the user has left: all of them, or more than a page holds.
-func (in *inbox) withLeft(ctx context.Context, l *listing, passed item, rest []item) ([]item, error) {
-	r := in.leftRead(passed.stream)
-	if len(passed.stream) == 0 {
-		r.first = in.left
-	}
-	left, err := in.finishList(ctx, r, func(name []byte) bool {
-		_, member := slices.BinarySearchFunc(l.joined, name, bytes.Compare)
-		return !member && in.Sees(name)
-	})
-	in.news = in.news || len(left) > 0
-	for _, e := range left {
-		rest = append(rest, item{e.Stream, 0, &vipkvpb.Conversation{Stream: e.Stream, Left: true}})
-	}
-	slices.SortFunc(rest, item.compare)
-	return rest, err
-}
-
-// leftRead asks for the streams after a name that the user has left since the token.
-func (in *inbox) leftRead(after []byte) listRead {
-	return listRead{request: &internalpb.IndexRequest{User: in.req.User, Left: true, Since: uint64(in.since), Limit: uint32(in.limit + 1),
-		From: append(bytes.Clone(after), 0)}}
 }
 
 // fitting returns the first items that fit into maxBytes, and at least one.

@@ -54,7 +54,7 @@ func TestAListOfLeftStreamsThatLacksARemovalIsReadAgain(t *testing.T) {
 		kept bool
 	}{{member, member, true}, {removed, member, true}, {member, removed, false}, {removed, removed, false}} {
 		in := &inbox{left: &internalpb.IndexResponse{Entries: []*internalpb.IndexEntry{{Stream: []byte("a")}}}}
-		previewingStore{in, 1}.checkLeft([][]byte{[]byte("a"), []byte("b")}, []*internalpb.InboxEntry{c.a, c.b})
+		in.checkLeft([][]byte{[]byte("a"), []byte("b")}, []*internalpb.InboxEntry{c.a, c.b})
 		if (in.left != nil) != c.kept {
 			t.Errorf("with the entries {%v} and {%v}, the list is %v", c.a, c.b, in.left)
 		}

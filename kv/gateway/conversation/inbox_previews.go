@@ -3,7 +3,6 @@ package conversation
 import (
 	"bytes"
 	"context"
-	"slices"
 
 	gproto "google.golang.org/protobuf/proto"
 
@@ -49,20 +48,6 @@ func (s previewingStore) entriesAndLeft(ctx context.Context, streams [][]byte, a
 		s.checkLeft(streams, all)
 	}
 	return all, err
-}
-
-// checkLeft discards inbox.left if it was read before a removal that an entry shows. The answer's total would otherwise lack a
-// conversation that the answer does not report as left.
-func (s previewingStore) checkLeft(streams [][]byte, all []*internalpb.InboxEntry) {
-	byName := func(e *internalpb.IndexEntry, name []byte) int { return bytes.Compare(e.Stream, name) }
-	for i, e := range all {
-		if e.Conversation != nil {
-			continue
-		}
-		if _, listed := slices.BinarySearchFunc(s.left.GetEntries(), streams[i], byName); !listed {
-			s.left = nil
-		}
-	}
 }
 
 // readEntries reads the entries of some streams, and replaces their previews. along is that of Service.entries.

@@ -270,6 +270,22 @@ func (r *Router) LeaderChanged(d *internalpb.Descriptor, leader proto.StoreID) {
 	})
 }
 
+// Leads reports whether the cache has this node as the leader of the range that holds key.
+func (r *Router) Leads(key []byte) bool {
+	loc, _ := r.cached(mvcc.Route{Key: key})
+	return loc != nil && loc.leader() == r.cfg.Self
+}
+
+// NoteLed records that this node leads a range. Without it, Leads knows only the ranges that the node's own clients use.
+func (r *Router) NoteLed(d *internalpb.Descriptor) {
+	switch loc, _ := r.cached(mvcc.Route{Key: d.Start}); {
+	case loc == nil || newer(d, loc.desc):
+		r.insert(&internalpb.RangeLocation{Desc: d, LeaderStore: uint64(r.cfg.Self)})
+	case !newer(loc.desc, d):
+		r.confirmLeader(loc, r.cfg.Self)
+	}
+}
+
 // tryElsewhere records that an attempt did not find the leader on triedStore. The next attempt goes to leaderHint or,
 // if that is 0, to the next replica. Once all replicas have been tried, tryElsewhere evicts the location, so that it is
 // looked up again.

@@ -119,6 +119,29 @@ func TestRouterLearnsOfSplits(t *testing.T) {
 	}
 }
 
+// A node learns from the commands of other nodes which ranges it leads, and keeps a newer location.
+func TestRouterNotesTheRangesThatItsNodeLeads(t *testing.T) {
+	r := testRouter(&routetest.Ranges{})
+	r.cfg.Self = 1
+	expect := func(when string, a, z bool) {
+		t.Helper()
+		if gotA, gotZ := r.Leads([]byte("a")), r.Leads([]byte("z")); gotA != a || gotZ != z {
+			t.Errorf("%s: it leads a: %v, and z: %v", when, gotA, gotZ)
+		}
+	}
+	expect("with an empty cache", false, false)
+	whole, left, right := routetest.Range(2, "", "", 1, 2), routetest.Range(2, "", "m", 2, 2), routetest.Range(3, "m", "", 2, 2)
+	r.NoteLed(whole.Desc)
+	expect("before a split", true, true)
+	r.NoteLed(right.Desc)
+	expect("after a split", false, true)
+	r.insert(left)
+	r.NoteLed(whole.Desc)
+	expect("after a late note", false, true)
+	r.NoteLed(left.Desc)
+	expect("as the new leader", true, true)
+}
+
 // The driver may know only one half of a split. Range waits for the other, but not for ever.
 func TestRangeWaitsForTheOtherHalfOfASplit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -23,9 +23,10 @@ func (s *rangesServer) ExecuteAll(ctx context.Context, req *internalpb.ExecuteAl
 		}
 	}
 	out := &internalpb.ExecuteAllResponse{}
-	for _, resp := range s.executeAll(ctx, commands) {
+	for i, resp := range s.executeAll(ctx, commands) {
 		answer, err := &internalpb.ExecuteResponse{}, error(nil)
 		if resp != nil {
+			s.noteLed(commands[i])
 			if answer, err = encodeResponse(resp); err != nil {
 				return nil, err
 			}

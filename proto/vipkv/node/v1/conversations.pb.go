@@ -30,6 +30,7 @@ type IndexRequest struct {
 	From          []byte                 `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`    // the first name to return
 	Since         uint64                 `protobuf:"varint,4,opt,name=since,proto3" json:"since,omitempty"` // only entries with a greater version
 	Limit         uint32                 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"` // 0: as many as a page holds
+	Led           *LedInboxRequest       `protobuf:"bytes,6,opt,name=led,proto3" json:"led,omitempty"`      // gate version.Scale
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -99,10 +100,18 @@ func (x *IndexRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *IndexRequest) GetLed() *LedInboxRequest {
+	if x != nil {
+		return x.Led
+	}
+	return nil
+}
+
 type IndexResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Entries       []*IndexEntry          `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
 	Next          []byte                 `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"` // from of the next request; empty: the list ends here
+	Led           *LedInbox              `protobuf:"bytes,3,opt,name=led,proto3" json:"led,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -151,6 +160,193 @@ func (x *IndexResponse) GetNext() []byte {
 	return nil
 }
 
+func (x *IndexResponse) GetLed() *LedInbox {
+	if x != nil {
+		return x.Led
+	}
+	return nil
+}
+
+// LedInboxRequest asks the node that reads a user's joined streams for another node to add the parts of the inbox that it leads.
+// The node may leave out any of them.
+type LedInboxRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Previews are read if the user has at most this many streams.
+	PreviewsStreamsMax uint32 `protobuf:"varint,1,opt,name=previews_streams_max,json=previewsStreamsMax,proto3" json:"previews_streams_max,omitempty"`
+	Records            bool   `protobuf:"varint,2,opt,name=records,proto3" json:"records,omitempty"`
+	Annotations        bool   `protobuf:"varint,3,opt,name=annotations,proto3" json:"annotations,omitempty"`
+	PreviewBytes       uint32 `protobuf:"varint,4,opt,name=preview_bytes,json=previewBytes,proto3" json:"preview_bytes,omitempty"`    // for all streams of the user
+	PreviewsSince      uint64 `protobuf:"varint,5,opt,name=previews_since,json=previewsSince,proto3" json:"previews_since,omitempty"` // as in InboxPartRequest
+	// If not 0, the left streams are read after the joined ones, with these values of IndexRequest.since and limit.
+	LeftSince     uint64 `protobuf:"varint,6,opt,name=left_since,json=leftSince,proto3" json:"left_since,omitempty"`
+	LeftLimit     uint32 `protobuf:"varint,7,opt,name=left_limit,json=leftLimit,proto3" json:"left_limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LedInboxRequest) Reset() {
+	*x = LedInboxRequest{}
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LedInboxRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LedInboxRequest) ProtoMessage() {}
+
+func (x *LedInboxRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LedInboxRequest.ProtoReflect.Descriptor instead.
+func (*LedInboxRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *LedInboxRequest) GetPreviewsStreamsMax() uint32 {
+	if x != nil {
+		return x.PreviewsStreamsMax
+	}
+	return 0
+}
+
+func (x *LedInboxRequest) GetRecords() bool {
+	if x != nil {
+		return x.Records
+	}
+	return false
+}
+
+func (x *LedInboxRequest) GetAnnotations() bool {
+	if x != nil {
+		return x.Annotations
+	}
+	return false
+}
+
+func (x *LedInboxRequest) GetPreviewBytes() uint32 {
+	if x != nil {
+		return x.PreviewBytes
+	}
+	return 0
+}
+
+func (x *LedInboxRequest) GetPreviewsSince() uint64 {
+	if x != nil {
+		return x.PreviewsSince
+	}
+	return 0
+}
+
+func (x *LedInboxRequest) GetLeftSince() uint64 {
+	if x != nil {
+		return x.LeftSince
+	}
+	return 0
+}
+
+func (x *LedInboxRequest) GetLeftLimit() uint32 {
+	if x != nil {
+		return x.LeftLimit
+	}
+	return 0
+}
+
+type LedInbox struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Places        []uint64               `protobuf:"varint,1,rep,packed,name=places,proto3" json:"places,omitempty"`           // in IndexResponse.entries
+	Entries       []*InboxEntry          `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`                 // one for each place
+	Previews      bool                   `protobuf:"varint,3,opt,name=previews,proto3" json:"previews,omitempty"`              // the entries have the previews that were asked for
+	HasLeft       bool                   `protobuf:"varint,4,opt,name=has_left,json=hasLeft,proto3" json:"has_left,omitempty"` // the next two fields are the first page of the left streams
+	Left          []*IndexEntry          `protobuf:"bytes,5,rep,name=left,proto3" json:"left,omitempty"`
+	LeftNext      []byte                 `protobuf:"bytes,6,opt,name=left_next,json=leftNext,proto3" json:"left_next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LedInbox) Reset() {
+	*x = LedInbox{}
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LedInbox) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LedInbox) ProtoMessage() {}
+
+func (x *LedInbox) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LedInbox.ProtoReflect.Descriptor instead.
+func (*LedInbox) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *LedInbox) GetPlaces() []uint64 {
+	if x != nil {
+		return x.Places
+	}
+	return nil
+}
+
+func (x *LedInbox) GetEntries() []*InboxEntry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+func (x *LedInbox) GetPreviews() bool {
+	if x != nil {
+		return x.Previews
+	}
+	return false
+}
+
+func (x *LedInbox) GetHasLeft() bool {
+	if x != nil {
+		return x.HasLeft
+	}
+	return false
+}
+
+func (x *LedInbox) GetLeft() []*IndexEntry {
+	if x != nil {
+		return x.Left
+	}
+	return nil
+}
+
+func (x *LedInbox) GetLeftNext() []byte {
+	if x != nil {
+		return x.LeftNext
+	}
+	return nil
+}
+
 type IndexEntry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
@@ -161,7 +357,7 @@ type IndexEntry struct {
 
 func (x *IndexEntry) Reset() {
 	*x = IndexEntry{}
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[2]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -173,7 +369,7 @@ func (x *IndexEntry) String() string {
 func (*IndexEntry) ProtoMessage() {}
 
 func (x *IndexEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[2]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -186,7 +382,7 @@ func (x *IndexEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexEntry.ProtoReflect.Descriptor instead.
 func (*IndexEntry) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{2}
+	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *IndexEntry) GetStream() []byte {
@@ -215,7 +411,7 @@ type DropIndexRequest struct {
 
 func (x *DropIndexRequest) Reset() {
 	*x = DropIndexRequest{}
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[3]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -227,7 +423,7 @@ func (x *DropIndexRequest) String() string {
 func (*DropIndexRequest) ProtoMessage() {}
 
 func (x *DropIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[3]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -240,7 +436,7 @@ func (x *DropIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropIndexRequest.ProtoReflect.Descriptor instead.
 func (*DropIndexRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *DropIndexRequest) GetUser() string {
@@ -274,7 +470,7 @@ type LoadIndexRequest struct {
 
 func (x *LoadIndexRequest) Reset() {
 	*x = LoadIndexRequest{}
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[4]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -286,7 +482,7 @@ func (x *LoadIndexRequest) String() string {
 func (*LoadIndexRequest) ProtoMessage() {}
 
 func (x *LoadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[4]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -299,7 +495,7 @@ func (x *LoadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadIndexRequest.ProtoReflect.Descriptor instead.
 func (*LoadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *LoadIndexRequest) GetKeys() [][]byte {
@@ -326,7 +522,7 @@ type InboxPartRequest struct {
 
 func (x *InboxPartRequest) Reset() {
 	*x = InboxPartRequest{}
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -338,7 +534,7 @@ func (x *InboxPartRequest) String() string {
 func (*InboxPartRequest) ProtoMessage() {}
 
 func (x *InboxPartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -351,7 +547,7 @@ func (x *InboxPartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxPartRequest.ProtoReflect.Descriptor instead.
 func (*InboxPartRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *InboxPartRequest) GetUser() string {
@@ -398,7 +594,7 @@ type InboxPartResponse struct {
 
 func (x *InboxPartResponse) Reset() {
 	*x = InboxPartResponse{}
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -410,7 +606,7 @@ func (x *InboxPartResponse) String() string {
 func (*InboxPartResponse) ProtoMessage() {}
 
 func (x *InboxPartResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -423,7 +619,7 @@ func (x *InboxPartResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxPartResponse.ProtoReflect.Descriptor instead.
 func (*InboxPartResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *InboxPartResponse) GetEntries() []*InboxEntry {
@@ -444,7 +640,7 @@ type InboxEntry struct {
 
 func (x *InboxEntry) Reset() {
 	*x = InboxEntry{}
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -456,7 +652,7 @@ func (x *InboxEntry) String() string {
 func (*InboxEntry) ProtoMessage() {}
 
 func (x *InboxEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -469,7 +665,7 @@ func (x *InboxEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxEntry.ProtoReflect.Descriptor instead.
 func (*InboxEntry) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *InboxEntry) GetConversation() *v1.Conversation {
@@ -508,7 +704,7 @@ type EditRequest struct {
 
 func (x *EditRequest) Reset() {
 	*x = EditRequest{}
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -520,7 +716,7 @@ func (x *EditRequest) String() string {
 func (*EditRequest) ProtoMessage() {}
 
 func (x *EditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -533,7 +729,7 @@ func (x *EditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditRequest.ProtoReflect.Descriptor instead.
 func (*EditRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *EditRequest) GetAmend() *v1.AmendRequest {
@@ -594,7 +790,7 @@ type EditResponse struct {
 
 func (x *EditResponse) Reset() {
 	*x = EditResponse{}
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -606,7 +802,7 @@ func (x *EditResponse) String() string {
 func (*EditResponse) ProtoMessage() {}
 
 func (x *EditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -619,7 +815,7 @@ func (x *EditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditResponse.ProtoReflect.Descriptor instead.
 func (*EditResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *EditResponse) GetAmended() *v1.AmendResponse {
@@ -682,7 +878,7 @@ type EraseSenderRequest struct {
 
 func (x *EraseSenderRequest) Reset() {
 	*x = EraseSenderRequest{}
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -694,7 +890,7 @@ func (x *EraseSenderRequest) String() string {
 func (*EraseSenderRequest) ProtoMessage() {}
 
 func (x *EraseSenderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -707,7 +903,7 @@ func (x *EraseSenderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseSenderRequest.ProtoReflect.Descriptor instead.
 func (*EraseSenderRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *EraseSenderRequest) GetStream() []byte {
@@ -766,7 +962,7 @@ type EraseSenderResponse struct {
 
 func (x *EraseSenderResponse) Reset() {
 	*x = EraseSenderResponse{}
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -778,7 +974,7 @@ func (x *EraseSenderResponse) String() string {
 func (*EraseSenderResponse) ProtoMessage() {}
 
 func (x *EraseSenderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -791,7 +987,7 @@ func (x *EraseSenderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseSenderResponse.ProtoReflect.Descriptor instead.
 func (*EraseSenderResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *EraseSenderResponse) GetRecords() uint64 {
@@ -833,16 +1029,35 @@ var File_vipkv_node_v1_conversations_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_conversations_proto_rawDesc = "" +
 	"\n" +
-	"!vipkv/node/v1/conversations.proto\x12\rvipkv.node.v1\x1a\x1cvipkv/v1/conversations.proto\"v\n" +
+	"!vipkv/node/v1/conversations.proto\x12\rvipkv.node.v1\x1a\x1cvipkv/v1/conversations.proto\"\xa8\x01\n" +
 	"\fIndexRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x12\n" +
 	"\x04left\x18\x02 \x01(\bR\x04left\x12\x12\n" +
 	"\x04from\x18\x03 \x01(\fR\x04from\x12\x14\n" +
 	"\x05since\x18\x04 \x01(\x04R\x05since\x12\x14\n" +
-	"\x05limit\x18\x05 \x01(\rR\x05limit\"X\n" +
+	"\x05limit\x18\x05 \x01(\rR\x05limit\x120\n" +
+	"\x03led\x18\x06 \x01(\v2\x1e.vipkv.node.v1.LedInboxRequestR\x03led\"\x83\x01\n" +
 	"\rIndexResponse\x123\n" +
 	"\aentries\x18\x01 \x03(\v2\x19.vipkv.node.v1.IndexEntryR\aentries\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\fR\x04next\">\n" +
+	"\x04next\x18\x02 \x01(\fR\x04next\x12)\n" +
+	"\x03led\x18\x03 \x01(\v2\x17.vipkv.node.v1.LedInboxR\x03led\"\x89\x02\n" +
+	"\x0fLedInboxRequest\x120\n" +
+	"\x14previews_streams_max\x18\x01 \x01(\rR\x12previewsStreamsMax\x12\x18\n" +
+	"\arecords\x18\x02 \x01(\bR\arecords\x12 \n" +
+	"\vannotations\x18\x03 \x01(\bR\vannotations\x12#\n" +
+	"\rpreview_bytes\x18\x04 \x01(\rR\fpreviewBytes\x12%\n" +
+	"\x0epreviews_since\x18\x05 \x01(\x04R\rpreviewsSince\x12\x1d\n" +
+	"\n" +
+	"left_since\x18\x06 \x01(\x04R\tleftSince\x12\x1d\n" +
+	"\n" +
+	"left_limit\x18\a \x01(\rR\tleftLimit\"\xda\x01\n" +
+	"\bLedInbox\x12\x16\n" +
+	"\x06places\x18\x01 \x03(\x04R\x06places\x123\n" +
+	"\aentries\x18\x02 \x03(\v2\x19.vipkv.node.v1.InboxEntryR\aentries\x12\x1a\n" +
+	"\bpreviews\x18\x03 \x01(\bR\bpreviews\x12\x19\n" +
+	"\bhas_left\x18\x04 \x01(\bR\ahasLeft\x12-\n" +
+	"\x04left\x18\x05 \x03(\v2\x19.vipkv.node.v1.IndexEntryR\x04left\x12\x1b\n" +
+	"\tleft_next\x18\x06 \x01(\fR\bleftNext\">\n" +
 	"\n" +
 	"IndexEntry\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x18\n" +
@@ -914,38 +1129,44 @@ func file_vipkv_node_v1_conversations_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_conversations_proto_rawDescData
 }
 
-var file_vipkv_node_v1_conversations_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_vipkv_node_v1_conversations_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_vipkv_node_v1_conversations_proto_goTypes = []any{
 	(*IndexRequest)(nil),        // 0: vipkv.node.v1.IndexRequest
 	(*IndexResponse)(nil),       // 1: vipkv.node.v1.IndexResponse
-	(*IndexEntry)(nil),          // 2: vipkv.node.v1.IndexEntry
-	(*DropIndexRequest)(nil),    // 3: vipkv.node.v1.DropIndexRequest
-	(*LoadIndexRequest)(nil),    // 4: vipkv.node.v1.LoadIndexRequest
-	(*InboxPartRequest)(nil),    // 5: vipkv.node.v1.InboxPartRequest
-	(*InboxPartResponse)(nil),   // 6: vipkv.node.v1.InboxPartResponse
-	(*InboxEntry)(nil),          // 7: vipkv.node.v1.InboxEntry
-	(*EditRequest)(nil),         // 8: vipkv.node.v1.EditRequest
-	(*EditResponse)(nil),        // 9: vipkv.node.v1.EditResponse
-	(*EraseSenderRequest)(nil),  // 10: vipkv.node.v1.EraseSenderRequest
-	(*EraseSenderResponse)(nil), // 11: vipkv.node.v1.EraseSenderResponse
-	(*v1.Conversation)(nil),     // 12: vipkv.v1.Conversation
-	(*v1.AmendRequest)(nil),     // 13: vipkv.v1.AmendRequest
-	(*v1.AnnotateRequest)(nil),  // 14: vipkv.v1.AnnotateRequest
-	(*v1.AmendResponse)(nil),    // 15: vipkv.v1.AmendResponse
+	(*LedInboxRequest)(nil),     // 2: vipkv.node.v1.LedInboxRequest
+	(*LedInbox)(nil),            // 3: vipkv.node.v1.LedInbox
+	(*IndexEntry)(nil),          // 4: vipkv.node.v1.IndexEntry
+	(*DropIndexRequest)(nil),    // 5: vipkv.node.v1.DropIndexRequest
+	(*LoadIndexRequest)(nil),    // 6: vipkv.node.v1.LoadIndexRequest
+	(*InboxPartRequest)(nil),    // 7: vipkv.node.v1.InboxPartRequest
+	(*InboxPartResponse)(nil),   // 8: vipkv.node.v1.InboxPartResponse
+	(*InboxEntry)(nil),          // 9: vipkv.node.v1.InboxEntry
+	(*EditRequest)(nil),         // 10: vipkv.node.v1.EditRequest
+	(*EditResponse)(nil),        // 11: vipkv.node.v1.EditResponse
+	(*EraseSenderRequest)(nil),  // 12: vipkv.node.v1.EraseSenderRequest
+	(*EraseSenderResponse)(nil), // 13: vipkv.node.v1.EraseSenderResponse
+	(*v1.Conversation)(nil),     // 14: vipkv.v1.Conversation
+	(*v1.AmendRequest)(nil),     // 15: vipkv.v1.AmendRequest
+	(*v1.AnnotateRequest)(nil),  // 16: vipkv.v1.AnnotateRequest
+	(*v1.AmendResponse)(nil),    // 17: vipkv.v1.AmendResponse
 }
 var file_vipkv_node_v1_conversations_proto_depIdxs = []int32{
-	2,  // 0: vipkv.node.v1.IndexResponse.entries:type_name -> vipkv.node.v1.IndexEntry
-	2,  // 1: vipkv.node.v1.DropIndexRequest.entry:type_name -> vipkv.node.v1.IndexEntry
-	7,  // 2: vipkv.node.v1.InboxPartResponse.entries:type_name -> vipkv.node.v1.InboxEntry
-	12, // 3: vipkv.node.v1.InboxEntry.conversation:type_name -> vipkv.v1.Conversation
-	13, // 4: vipkv.node.v1.EditRequest.amend:type_name -> vipkv.v1.AmendRequest
-	14, // 5: vipkv.node.v1.EditRequest.annotate:type_name -> vipkv.v1.AnnotateRequest
-	15, // 6: vipkv.node.v1.EditResponse.amended:type_name -> vipkv.v1.AmendResponse
-	7,  // [7:7] is the sub-list for method output_type
-	7,  // [7:7] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	2,  // 0: vipkv.node.v1.IndexRequest.led:type_name -> vipkv.node.v1.LedInboxRequest
+	4,  // 1: vipkv.node.v1.IndexResponse.entries:type_name -> vipkv.node.v1.IndexEntry
+	3,  // 2: vipkv.node.v1.IndexResponse.led:type_name -> vipkv.node.v1.LedInbox
+	9,  // 3: vipkv.node.v1.LedInbox.entries:type_name -> vipkv.node.v1.InboxEntry
+	4,  // 4: vipkv.node.v1.LedInbox.left:type_name -> vipkv.node.v1.IndexEntry
+	4,  // 5: vipkv.node.v1.DropIndexRequest.entry:type_name -> vipkv.node.v1.IndexEntry
+	9,  // 6: vipkv.node.v1.InboxPartResponse.entries:type_name -> vipkv.node.v1.InboxEntry
+	14, // 7: vipkv.node.v1.InboxEntry.conversation:type_name -> vipkv.v1.Conversation
+	15, // 8: vipkv.node.v1.EditRequest.amend:type_name -> vipkv.v1.AmendRequest
+	16, // 9: vipkv.node.v1.EditRequest.annotate:type_name -> vipkv.v1.AnnotateRequest
+	17, // 10: vipkv.node.v1.EditResponse.amended:type_name -> vipkv.v1.AmendResponse
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_conversations_proto_init() }
@@ -959,7 +1180,7 @@ func file_vipkv_node_v1_conversations_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_conversations_proto_rawDesc), len(file_vipkv_node_v1_conversations_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
