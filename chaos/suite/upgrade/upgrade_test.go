@@ -1,6 +1,7 @@
 package upgrade_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"path/filepath"
@@ -142,8 +143,15 @@ func start(t *testing.T, bin binaries) *scenario {
 
 func (s *scenario) clusterVersion() version.Version {
 	s.t.Helper()
+	cmd := s.operator.runner().Command(patient("--json", "upgrade", "status")...)
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState.ExitCode() == exitConflict && strings.Contains(string(out), "the cluster is at version 1,") {
+		return version.First // all nodes run 0.2.0, which lacks this call
+	}
 	var status struct{ Version version.Version }
-	must(s.t, json.Unmarshal([]byte(s.operator.expect(0, "", "--json", "upgrade", "status")), &status))
+	if err := cmp.Or(err, json.Unmarshal(out, &status)); err != nil {
+		s.t.Fatalf("upgrade status: %v\n%s", err, out)
+	}
 	return status.Version
 }
 
