@@ -76,12 +76,19 @@ func Reencode(b []byte) error {
 			return fmt.Errorf("pending append %x: %+v, %w", b, p, err)
 		}
 	}
-	var ids idBlock
-	if err := ids.parse(b); err == nil && !bytes.Equal(ids.append(nil), b) {
+	parseIDs := func(b []byte) ([]windowID, error) {
+		var block idBlock
+		err := block.parse(b)
+		return block.ids, err
+	}
+	// No block begins with a record of 1970 without an id, whose encoding would be taggedBlock.
+	if ids, err := parseIDs(b); err == nil && ids[0] != (windowID{}) && !sameButForPadding(b, (&idBlock{ids: ids}).append(nil), ids, parseIDs) {
 		return fmt.Errorf("id block %x: %+v", b, ids)
 	}
-	f := foundVersion{header: header{kind: kindRecord}, rest: b}
-	if rec, err := recordOf(&f); err == nil && !bytes.Equal(append(rec.append(nil), rec.envelope...), b) {
+	parseRecord := func(b []byte) (storedRecord, error) {
+		return recordOf(&foundVersion{header: header{kind: kindRecord}, rest: b})
+	}
+	if rec, err := parseRecord(b); err == nil && !sameButForPadding(b, append(rec.append(nil), rec.envelope...), rec, parseRecord) {
 		return fmt.Errorf("record %x: %+v", b, rec)
 	}
 	var h headRow
@@ -89,6 +96,20 @@ func Reencode(b []byte) error {
 		return fmt.Errorf("head row %x: %+v", b, h)
 	}
 	return nil
+}
+
+// sameButForPadding reports whether a value is encoded as it was read. binary.Uvarint accepts a number that ends with a zero
+// byte, which no writer produces. After such an input, the encoding is shorter and must have the same value.
+func sameButForPadding[T any](input, encoded []byte, value T, parse func([]byte) (T, error)) bool {
+	if len(encoded) >= len(input) {
+		return bytes.Equal(encoded, input)
+	}
+	padded := false
+	for i := 1; i < len(input); i++ {
+		padded = padded || input[i-1] >= 0x80 && input[i] == 0
+	}
+	again, err := parse(encoded)
+	return padded && err == nil && reflect.DeepEqual(again, value)
 }
 
 // JoinedCounts returns the stored count of the list of joined streams with a prefix, or -1, and what counting it gives.
