@@ -2,7 +2,6 @@ package client_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
@@ -11,7 +10,7 @@ import (
 // The node takes 3 s for a put, whose attempt has 1.2 s.
 func TestOnlySilenceEndsALargeWriteAtAnOverloadedNode(t *testing.T) {
 	for _, answers := range []bool{true, false} {
-		synctest.Test(t, func(t *testing.T) {
+		client.InBubble(t, func(t *testing.T) {
 			n := behindBalancer()
 			c := n.connect(t, client.Options{})
 			n.fail("overloaded")

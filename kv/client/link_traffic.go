@@ -96,6 +96,7 @@ func (m *moment) withPatience(parent context.Context, limit, gap, limitMax time.
 			left := min(gap-m.age(), limitMax-time.Since(began))
 			if left <= 0 {
 				cancel(context.DeadlineExceeded)
+				return
 			}
 			select {
 			case <-inner.Done():

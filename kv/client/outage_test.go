@@ -167,7 +167,7 @@ func TestOutageCostsFewConnectionsAndAttempts(t *testing.T) {
 		t.Fatal(err)
 	}
 	for fault, most := range table.Cases {
-		synctest.Test(t, func(t *testing.T) {
+		client.InBubble(t, func(t *testing.T) {
 			n := behindBalancer()
 			c := n.connect(t, client.Options{})
 			n.fail(fault)
@@ -187,7 +187,7 @@ func TestOutageCostsFewConnectionsAndAttempts(t *testing.T) {
 }
 
 func TestOldOutageDoesNotSlowTheRetriesOfAnIdleClient(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	client.InBubble(t, func(t *testing.T) {
 		n := behindBalancer()
 		c := n.connect(t, client.Options{})
 		n.fail("unavailable")
@@ -202,7 +202,7 @@ func TestOldOutageDoesNotSlowTheRetriesOfAnIdleClient(t *testing.T) {
 }
 
 func TestSilentNodeGetsNoConnectionAtItsOwnAddress(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	client.InBubble(t, func(t *testing.T) {
 		n := &failingNode{advertised: []string{"n.test:1", "n.test:2", "n.test:3"}}
 		c := n.connect(t, client.Options{Endpoints: []string{"n.test:2", "n.test:3"}})
 		n.fail("silent")
@@ -215,7 +215,7 @@ func TestSilentNodeGetsNoConnectionAtItsOwnAddress(t *testing.T) {
 
 // The client has no route to the nodes of the other site, which are slow because all clients arrive there at once.
 func TestSwitchNeedsNoNewConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	client.InBubble(t, func(t *testing.T) {
 		n := &failingNode{advertised: []string{"n.test:1", "n.test:2", "n.test:3"}}
 		c := n.connect(t, client.Options{Endpoints: []string{"n.test:2", "n.test:3", "n.test:4", "n.test:5", "n.test:6"}})
 		for _, fault := range []string{"standby", "silent"} {
@@ -235,7 +235,7 @@ func TestSwitchNeedsNoNewConnection(t *testing.T) {
 }
 
 func TestRareCallsNeedNoLookUpsWhileTheClusterRecovers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	client.InBubble(t, func(t *testing.T) {
 		n := behindBalancer()
 		c := n.connect(t, client.Options{})
 		n.fail("unavailable")
@@ -253,7 +253,7 @@ func TestRareCallsNeedNoLookUpsWhileTheClusterRecovers(t *testing.T) {
 }
 
 func TestConnectionThatAnswersFirstIsKept(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	client.InBubble(t, func(t *testing.T) {
 		n := behindBalancer()
 		c := n.connect(t, client.Options{})
 		n.fail("frozen")
@@ -267,7 +267,7 @@ func TestConnectionThatAnswersFirstIsKept(t *testing.T) {
 }
 
 func TestBurstIsServedByANodeThatIsSlowerThanTheAttemptTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	client.InBubble(t, func(t *testing.T) {
 		n := behindBalancer()
 		c := n.connect(t, client.Options{Endpoints: []string{"n.test:2", "n.test:3"}, Timeout: 30 * time.Second})
 		n.fail("slow")
@@ -282,7 +282,7 @@ func TestBurstIsServedByANodeThatIsSlowerThanTheAttemptTimeout(t *testing.T) {
 }
 
 func TestLongUploadIsSentOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	client.InBubble(t, func(t *testing.T) {
 		n := behindBalancer()
 		c := n.connect(t, client.Options{Endpoints: []string{"n.test:2"}})
 		n.fail("slow")
@@ -293,7 +293,7 @@ func TestLongUploadIsSentOnce(t *testing.T) {
 }
 
 func TestWatchesThatReachNoNodeSaySo(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	client.InBubble(t, func(t *testing.T) {
 		var stalls, starts atomic.Int32
 		n := behindBalancer()
 		c := n.connect(t, client.Options{OnStall: func(error) { stalls.Add(1) }})
