@@ -65,7 +65,10 @@ func (r *Router) locate(ctx context.Context, route mvcc.Route) (*location, proto
 			}
 			continue
 		}
-		err := r.fillCache(ctx, route)
+		var err error
+		if loc, _ := r.cached(route); loc == nil { // another lookup may have ended since the miss
+			err = r.fillCache(ctx, route)
+		}
 		r.endLookup(gap)
 		if err != nil {
 			return nil, 0, err
