@@ -8,9 +8,9 @@ import (
 
 // The layout of the chart, in pixels.
 const (
-	chartWidth  = 940
+	chartWidth  = 980
 	chartTop    = 84  // above the first cell
-	chartLabels = 330 // left of the first panel
+	chartLabels = 370 // left of the first panel
 	panelWidth  = 300
 	barWidthMax = 230
 	barPitch    = 19
