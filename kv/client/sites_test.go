@@ -88,7 +88,7 @@ func TestEachTenantFollowsItsPrimary(t *testing.T) {
 			expect("a.first", "east")
 			expect("b", "west")
 			expect("moved", "west")
-			time.Sleep(time.Minute) // the routes become old
+			<-time.After(time.Minute) // the routes become old
 		}
 		if err := put("revoked"); status.Code(err) != codes.Unauthenticated || len(puts) != 2 {
 			t.Errorf("a credential that no site knows went to %v: %v", puts, err)
