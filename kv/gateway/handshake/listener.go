@@ -41,7 +41,7 @@ func (l *listener) run(ctx context.Context) {
 	for {
 		raw, err := l.Listener.Accept()
 		if err == nil {
-			go l.pass(ctx, &conn{Conn: raw, address: l.pacer.cfg.AddressOf(raw.RemoteAddr()), cost: make(chan time.Duration, 1)})
+			go l.pass(ctx, &conn{Conn: raw, source: source{l, l.pacer.cfg.AddressOf(raw.RemoteAddr())}, cost: make(chan time.Duration, 1)})
 			continue
 		}
 		select {
@@ -87,9 +87,9 @@ func (l *listener) Close() error {
 // conn is a client's connection. Its turn lasts until the server first needs the network, so a slow client cannot prolong it.
 type conn struct {
 	net.Conn
-	address string
-	early   []byte // received, but not yet read by the server
-	granted bool   // guarded by Pacer.mu
+	source  source
+	early   []byte  // received, but not yet read by the server
+	verdict verdict // guarded by Pacer.mu
 
 	began atomic.Pointer[time.Time] // when the server has last read early bytes; nil again after the turn
 	cost  chan time.Duration        // capacity 1: the turn has ended
@@ -107,7 +107,11 @@ func (c *conn) awaitTurn(p *Pacer) bool {
 	for p.enter(c); err == nil; {
 		err = c.readEarly()
 	}
-	if !p.leave(c) || !errors.Is(err, os.ErrDeadlineExceeded) {
+	switch v := p.leave(c); {
+	case v == refused:
+		p.refused.Inc()
+		return false
+	case v == undecided || !errors.Is(err, os.ErrDeadlineExceeded):
 		p.abandoned.Inc()
 		return false
 	}

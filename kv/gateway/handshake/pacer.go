@@ -3,7 +3,7 @@
 // A new connection costs as much as ten calls, and clients open more of them when a node is slow. So a connection reaches its
 // server only when it has sent its first TLS record and has got a turn. Until then it costs a goroutine, and if its client
 // hangs up, nothing more. It waits instead of being refused, because clients connect again at once, and proxies take a
-// closed connection for a dead node. Connections between nodes do not pass here.
+// closed connection for a dead node. CallGivenUp describes the exception. Connections between nodes do not pass here.
 //
 // Pacer.Run has a goroutine for each processor. A listener has one, and one for each connection that waits; they end when it
 // is closed. Pacer.mu is not held while waiting.
@@ -61,28 +61,38 @@ type Pacer struct {
 	waiting   prometheus.Gauge
 	begun     prometheus.Counter
 	abandoned prometheus.Counter
+	refused   prometheus.Counter
 
 	mu struct {
 		sync.Mutex
-		queues    []*queue // none is empty
-		byAddress map[string]*queue
+		queues   []*queue // none is empty
+		bySource map[source]*queue
 	}
 }
 
-// queue has the waiting connections of one address, the oldest first.
+// source is an address on one port.
+type source struct {
+	port    *listener
+	address string
+}
+
+// queue has the waiting connections of one source, the oldest first.
 type queue struct {
 	conns []*conn
 	at    int // its index in Pacer.mu.queues
+	waste int // see wasteMax
+	limit int // of len(conns); 0: none
 }
 
 // New returns a Pacer. It gives turns only while Run runs.
 func New(cfg Config) *Pacer {
 	ended := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "vipkv_gateway_handshakes_total",
-		Help: "TLS handshakes of clients, by outcome: begun, or abandoned while they waited for a turn."}, []string{"outcome"})
+		Help: "TLS handshakes of clients, by outcome: begun, or abandoned or refused while they waited for a turn."}, []string{"outcome"})
 	p := &Pacer{cfg: cfg, wake: make(chan struct{}, 1), begun: ended.WithLabelValues("begun"), abandoned: ended.WithLabelValues("abandoned"),
+		refused: ended.WithLabelValues("refused"),
 		waiting: prometheus.NewGauge(prometheus.GaugeOpts{Name: "vipkv_gateway_waiting_handshakes",
 			Help: "New connections of clients that wait for their TLS handshake."})}
-	p.mu.byAddress = map[string]*queue{}
+	p.mu.bySource = map[source]*queue{}
 	cfg.Registerer.MustRegister(ended, p.waiting)
 	return p
 }
@@ -135,39 +145,54 @@ func (p *Pacer) grant() *conn {
 	}
 	q := p.mu.queues[rand.IntN(len(p.mu.queues))]
 	c := q.conns[len(q.conns)-1]
-	p.removeLocked(c)
-	c.granted = true
-	_ = c.SetReadDeadline(time.Unix(1, 0)) // ends the read in awaitTurn, as closing does
+	q.waste = max(0, q.waste-1)
+	p.decideLocked(c, granted)
 	wait.Signal(p.wake)
 	return c
+}
+
+// verdict is how the Pacer has ended a connection's wait.
+type verdict uint8
+
+const (
+	undecided verdict = iota
+	granted
+	refused
+)
+
+func (p *Pacer) decideLocked(c *conn, v verdict) {
+	p.removeLocked(c)
+	c.verdict = v
+	_ = c.SetReadDeadline(time.Unix(1, 0)) // ends the read in awaitTurn, as closing does
 }
 
 func (p *Pacer) enter(c *conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	q := p.mu.byAddress[c.address]
+	q := p.mu.bySource[c.source]
 	if q == nil {
 		q = &queue{at: len(p.mu.queues)}
-		p.mu.byAddress[c.address], p.mu.queues = q, append(p.mu.queues, q)
+		p.mu.bySource[c.source], p.mu.queues = q, append(p.mu.queues, q)
 	}
 	q.conns = append(q.conns, c)
 	p.waiting.Inc()
+	p.trimLocked(q)
 	wait.Signal(p.wake)
 }
 
-// leave ends a connection's wait, and reports whether it has got a turn.
-func (p *Pacer) leave(c *conn) bool {
+// leave ends a connection's wait.
+func (p *Pacer) leave(c *conn) verdict {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !c.granted {
+	if c.verdict == undecided {
 		p.removeLocked(c)
 	}
-	return c.granted
+	return c.verdict
 }
 
 func (p *Pacer) removeLocked(c *conn) {
 	p.waiting.Dec()
-	q := p.mu.byAddress[c.address]
+	q := p.mu.bySource[c.source]
 	i := slices.Index(q.conns, c)
 	if q.conns = slices.Delete(q.conns, i, i+1); len(q.conns) > 0 {
 		return
@@ -175,5 +200,5 @@ func (p *Pacer) removeLocked(c *conn) {
 	last := p.mu.queues[len(p.mu.queues)-1]
 	p.mu.queues[q.at], last.at = last, q.at
 	p.mu.queues = p.mu.queues[:len(p.mu.queues)-1]
-	delete(p.mu.byAddress, c.address)
+	delete(p.mu.bySource, c.source)
 }

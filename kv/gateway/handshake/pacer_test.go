@@ -147,7 +147,7 @@ func TestOnlyCallersThatWaitGetTurns(t *testing.T) {
 			t.Errorf("half a hello: %v after %v", err, time.Since(began))
 		}
 		last := port.dial("a", hello[:7])
-		if l.Close(); answered(last) == nil || time.Since(began) != helloTimeout || len(p.mu.queues)+len(p.mu.byAddress) > 0 {
+		if l.Close(); answered(last) == nil || time.Since(began) != helloTimeout || len(p.mu.queues)+len(p.mu.bySource) > 0 {
 			t.Error("a connection has outlived its listener")
 		}
 	})

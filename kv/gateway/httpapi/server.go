@@ -20,6 +20,7 @@ import (
 	"github.com/vipkv/vipkv/docs"
 	"github.com/vipkv/vipkv/kv/gateway"
 	"github.com/vipkv/vipkv/kv/gateway/admission"
+	"github.com/vipkv/vipkv/kv/gateway/handshake"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
@@ -129,7 +130,12 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		s.watch(x)
 	case s.shed(x):
 	default:
-		if err := s.call(r.Context(), x); err != nil {
+		began := time.Now()
+		err := s.call(r.Context(), x)
+		if r.ProtoMajor == 1 && r.Context().Err() != nil {
+			handshake.CallGivenUp(r.Context().Value(connectionKey{}).(*admission.Connection).Conn, time.Since(began))
+		}
+		if err != nil {
 			x.fail(err)
 			return
 		}
