@@ -51,7 +51,7 @@ bench/restart: build bench-program ## that a node with 8 GiB is ready in 3 s (ne
 bench/contention: build ## 256 callers on one key, and on ten accounts (two minutes)
 	./tools/contention.sh $(BENCH)
 
-bench/overload: build ## 1.3 times and twice the capacity, as root (25 minutes; BENCH="-rows=REGEXP -runs=1")
+bench/overload: build ## 1.3 times and twice the capacity, as root (35 minutes; BENCH="-rows=REGEXP -runs=1")
 	$(call bench-test,./chaos/suite/overload,TestOverload) -binary=$(CURDIR)/bin/vipkv -runs=3 $(call save,-report) $(BENCH)
 bench/crowd: build ## a quiet tenant beside 12 and 50 loud ones, as root (two minutes)
 	$(call bench-test,./chaos/suite/overload,TestCrowd) -binary=$(CURDIR)/bin/vipkv -runs=3 $(call save,-report) $(BENCH)
