@@ -91,6 +91,9 @@ type conn struct {
 	early   []byte  // received, but not yet read by the server
 	verdict verdict // guarded by Pacer.mu
 
+	newUntil      time.Time // see wastedLife; guarded by Pacer.mu
+	authenticated atomic.Bool
+
 	began atomic.Pointer[time.Time] // when the server has last read early bytes; nil again after the turn
 	cost  chan time.Duration        // capacity 1: the turn has ended
 }
@@ -190,6 +193,7 @@ func (c *conn) Close() error {
 
 // Keep tells the wrapped connection that its caller has authenticated; see admission.Control.Listen.
 func (c *conn) Keep() {
+	c.authenticated.Store(true)
 	if k, ok := c.Conn.(interface{ Keep() }); ok {
 		k.Keep()
 	}

@@ -49,7 +49,7 @@ type Config struct {
 	Load       Load
 	// CPUTime returns how much CPU the process has used.
 	CPUTime func() time.Duration
-	// AddressOf returns the address under which a connection is counted. All addresses have the same chance of a turn.
+	// AddressOf returns the address under which a connection is counted. On a port, all addresses have the same chance of a turn.
 	AddressOf  func(net.Addr) string
 	Registerer prometheus.Registerer
 }
@@ -80,7 +80,7 @@ type source struct {
 type queue struct {
 	conns []*conn
 	at    int // its index in Pacer.mu.queues
-	waste int // see wasteMax
+	waste int // see wastePerConn
 	limit int // of len(conns); 0: none
 }
 
@@ -135,7 +135,7 @@ func (p *Pacer) pauses() time.Duration {
 	return shortPauses
 }
 
-// grant gives a turn to the newest connection of a random address, if any waits. In order of arrival, a long queue would serve
+// grant gives a turn to the newest connection of a random source, if any waits. In order of arrival, a long queue would serve
 // just those clients that are about to give up.
 func (p *Pacer) grant() *conn {
 	p.mu.Lock()
@@ -145,7 +145,8 @@ func (p *Pacer) grant() *conn {
 	}
 	q := p.mu.queues[rand.IntN(len(p.mu.queues))]
 	c := q.conns[len(q.conns)-1]
-	q.waste = max(0, q.waste-1)
+	q.addWaste(-1)
+	c.newUntil = time.Now().Add(wastedLife)
 	p.decideLocked(c, granted)
 	wait.Signal(p.wake)
 	return c

@@ -35,9 +35,10 @@ func servedThroughPool(t *testing.T, poolSize int, reported bool) float64 {
 	server := http.Server{
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 		Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-			const took = 30 * time.Millisecond
-			if time.Sleep(took); reported && r.Context().Err() != nil {
-				CallGivenUp(r.Context().Value(connKey{}).(net.Conn), took)
+			c := r.Context().Value(connKey{}).(*conn)
+			c.Keep()
+			if time.Sleep(30 * time.Millisecond); reported && r.Context().Err() != nil {
+				CallGivenUp(c)
 			}
 		})}
 	go server.Serve(greeter{p.Listen(port)})
@@ -76,47 +77,92 @@ func TestAPoolOfHTTP1ComesBackAfterAPause(t *testing.T) {
 	}
 }
 
+// giveUp describes connections that each give ten pipelined calls up.
+type giveUp struct {
+	conns     int
+	address   string
+	port      int
+	age       time.Duration
+	anonymous bool
+}
+
+// wastedPorts are two ports whose turns the test gives.
+type wastedPorts struct {
+	pacer     *Pacer
+	ports     [2]*port
+	listeners [2]net.Listener
+}
+
+const wave = 100
+
+// afterGivingUp lets a wave from the address "a" wait on the first port, and then plays g.
+func afterGivingUp(t *testing.T, g giveUp) (*wastedPorts, []net.Conn) {
+	w := &wastedPorts{pacer: newPacer(fixedLoad{}), ports: [2]*port{newPort(), newPort()}}
+	for i, port := range w.ports {
+		w.listeners[i] = w.pacer.Listen(port)
+		t.Cleanup(func() { w.listeners[i].Close() })
+	}
+	var served []*conn
+	for range w.dial(g.port, g.address, g.conns) {
+		served = append(served, w.pacer.grant())
+	}
+	time.Sleep(g.age)
+	waiting := w.dial(0, "a", wave)
+	for _, c := range served {
+		if !g.anonymous {
+			c.Keep()
+		}
+		for range 10 {
+			CallGivenUp(c)
+		}
+	}
+	return w, waiting
+}
+
+func (w *wastedPorts) dial(port int, address string, n int) (conns []net.Conn) {
+	for range n {
+		conns = append(conns, w.ports[port].dial(address, hello))
+		synctest.Wait()
+	}
+	return conns
+}
+
+func expectRefused(t *testing.T, conns []net.Conn, oldest int) {
+	t.Helper()
+	for i, c := range conns {
+		_ = c.SetReadDeadline(time.Now().Add(time.Millisecond)) // the read fails too
+		if err := answered(c); errors.Is(err, io.EOF) != (i < oldest) {
+			t.Fatalf("connection %d: %v; want the first %d refused", i, err, oldest)
+		}
+	}
+}
+
 func TestOnlyASourceThatWastesConnectionsIsRefused(t *testing.T) {
-	const wave, many = 100, wasteMax / wastePerCall
-	for name, row := range map[string]struct {
-		address        string
-		port           int
-		after          time.Duration
-		calls, refused int
-	}{
-		"the same source": {"a", 0, 0, many, wave - limitMax},
-		"a few calls":     {"a", 0, 0, many - 1, 0},
-		"long polls":      {"a", 0, 2 * hastyTime, many, 0},
-		"another address": {"b", 0, 0, many, 0},
-		"another port":    {"a", 1, 0, many, 0},
+	const many = wasteHigh / wastePerConn
+	for g, refused := range map[giveUp]int{
+		{conns: many, address: "a"}:                  wave - limitMax,
+		{conns: many - 1, address: "a"}:              0,
+		{conns: many, address: "a", age: wastedLife}: 0,
+		{conns: many, address: "a", anonymous: true}: 0,
+		{conns: many, address: "a", port: 1}:         0,
+		{conns: many, address: "b"}:                  0,
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			p, port := newPacer(fixedLoad{}), newPort()
-			listeners := []net.Listener{p.Listen(port), p.Listen(newPort())}
-			defer listeners[0].Close()
-			defer listeners[1].Close()
-			dialWave := func() (conns []net.Conn) {
-				for range wave {
-					conns = append(conns, port.dial("a", hello))
-					synctest.Wait()
-				}
-				return conns
-			}
-			expect := func(conns []net.Conn, refused int) {
-				for i, c := range conns {
-					if err := answered(c); errors.Is(err, io.EOF) != (i < refused) {
-						t.Errorf("%s: connection %d: %v; want the first %d refused", name, i, err, refused)
-					}
-				}
-			}
-			first := dialWave()
-			for range row.calls {
-				CallGivenUp(&conn{source: source{listeners[row.port].(*listener), row.address}}, row.after)
-			}
-			go p.Run(t.Context())
-			go serve(listeners[0], func() {}, func() {})
-			expect(first, row.refused)
-			expect(dialWave(), 0)
+			t.Logf("%+v", g)
+			_, waiting := afterGivingUp(t, g)
+			expectRefused(t, waiting, refused)
 		})
 	}
+}
+
+func TestRefusalsEndWithTheWaste(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, _ := afterGivingUp(t, giveUp{conns: 2 * wasteMax, address: "a"})
+		expectRefused(t, w.dial(0, "a", wave), wave-limitMax)
+		for range wasteMax {
+			w.dial(0, "a", 1)
+			w.pacer.grant()
+		}
+		expectRefused(t, w.dial(0, "a", wave), 0)
+	})
 }

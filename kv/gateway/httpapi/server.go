@@ -130,10 +130,9 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		s.watch(x)
 	case s.shed(x):
 	default:
-		began := time.Now()
 		err := s.call(r.Context(), x)
 		if r.ProtoMajor == 1 && r.Context().Err() != nil {
-			handshake.CallGivenUp(r.Context().Value(connectionKey{}).(*admission.Connection).Conn, time.Since(began))
+			handshake.CallGivenUp(r.Context().Value(connectionKey{}).(*admission.Connection).Conn)
 		}
 		if err != nil {
 			x.fail(err)
