@@ -196,7 +196,7 @@ func (f *follower) handle(ctx context.Context, b queuedBatch) error {
 		}
 	}
 	for i := range b.Changes {
-		if err := f.apply(ctx, &b.Changes[i]); err != nil {
+		if err := f.apply(ctx, &b.Changes[i], b.cursorStays); err != nil {
 			return err
 		}
 	}
@@ -378,7 +378,7 @@ func (d *Delivered) take(r Record, changedAfter uint64) bool {
 }
 
 // apply yields a change of the watch, unless a catch-up has read it already.
-func (f *follower) apply(ctx context.Context, c *Change) error {
+func (f *follower) apply(ctx context.Context, c *Change, cursorStays bool) error {
 	d := f.state.Delivered[c.Stream]
 	switch {
 	case d != nil && (c.Kind == ChangeMember || c.Kind == ChangeCursor) && c.Version <= d.Member.Version:
@@ -392,7 +392,7 @@ func (f *follower) apply(ctx context.Context, c *Change) error {
 	case c.Kind == ChangeAnnotation:
 		return f.annotate(d, c)
 	}
-	records, changed := d.apply(c, f.state.Conversations[c.Stream].ChangedAfter)
+	records, changed := d.apply(c, f.state.Conversations[c.Stream].ChangedAfter, cursorStays)
 	if !changed {
 		return nil
 	}
@@ -404,7 +404,7 @@ func (d *Delivered) conversation(stream string) Conversation {
 }
 
 // apply returns the record of a change if it is new, and whether the change has any effect.
-func (d *Delivered) apply(c *Change, changedAfter uint64) (records []Record, changed bool) {
+func (d *Delivered) apply(c *Change, changedAfter uint64, cursorStays bool) (records []Record, changed bool) {
 	switch c.Kind {
 	case ChangeMember:
 		readSeq := d.Member.ReadSeq
@@ -427,7 +427,7 @@ func (d *Delivered) apply(c *Change, changedAfter uint64) (records []Record, cha
 	if r.Seq > d.Head.LastSeq {
 		d.Head.LastSeq, d.Head.LastVersion = r.Seq, c.Version
 	}
-	if c.Kind == ChangeAppend && r.Sender == d.Member.User { // the change of the cursor follows, and then has no effect
+	if c.Kind == ChangeAppend && r.Sender == d.Member.User && !cursorStays { // the change of the cursor follows, and then has no effect
 		d.Member.ReadSeq = max(d.Member.ReadSeq, r.Seq)
 	}
 	return []Record{r}, !c.Truncated && r.Seq >= d.Head.FloorSeq

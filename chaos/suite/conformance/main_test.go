@@ -34,7 +34,8 @@ var scenarios = []struct {
 	{"conditional-members", conditionalMembers},
 	{"members", members}, {"messages", messages}, {"amendments", amendments}, {"inbox", inbox}, {"erasure", erasure},
 	{"tokens", tokens}, {"devices", devices}, {"changes", changes}, {"watches", watches}, {"consumers", consumers},
-	{"following", following}, {"following-since", followingSince}, {"followers", followers}, {"slow-follower", slowFollower},
+	{"following", following}, {"following-imports", followingImports}, {"following-since", followingSince},
+	{"followers", followers}, {"slow-follower", slowFollower},
 	{"annotations", annotations}, {"conditional-annotations", conditionalAnnotations}, {"following-annotations", followingAnnotations},
 	{"snapshot", snapshot}, {"expiry", expiry}, {"sizes", sizes},
 }

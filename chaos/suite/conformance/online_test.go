@@ -143,6 +143,21 @@ func following(t tenant) {
 	}
 }
 
+// followingImports checks that a user's own record stays unread if it was imported, as it does in the inbox.
+func followingImports(t tenant) {
+	t.create("room", "ada", "bob")
+	ada := t.follow("ada", &client.FollowState{}, client.FollowOptions{})
+	ada.expect("room reset unread=1 [1 created]", "live")
+	_, err := t.c.Import(t.Context(), "room", []client.Record{{Sender: "ada", Body: []byte("one")}, {Sender: "ada", Body: []byte("two")}},
+		client.AppendOptions{})
+	must(t, err)
+	ada.expect("room unread=2 [2 ada: one]", "room unread=3 [3 ada: two]")
+	t.markRead("room", "ada", 2)
+	ada.expect("room unread=1")
+	t.send("room", "ada", "", "three")
+	ada.expect("room unread=0 [4 ada: three]")
+}
+
 // followingSince begins a loop at a token of Inbox.
 func followingSince(t tenant) {
 	for _, name := range []string{"busy", "gone", "quiet"} {

@@ -1,8 +1,10 @@
 package online
 
 import (
+	"bytes"
 	"context"
 	"slices"
+	"sort"
 
 	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -111,16 +113,35 @@ func (f *feed) applyAll(changes []*vipkvpb.Change) {
 	for _, c := range changes {
 		f.markInboxes(c)
 	}
-	for _, c := range f.hideErased(changes) {
+	changes = f.hideErased(changes)
+	for i, c := range changes {
 		f.newest = max(f.newest, proto.Timestamp(c.Version))
 		f.touches.note(c.Key)
 		f.apply(c)
+		stays := len(f.offered) > 0 && cursorStays(c, changes[i+1:])
 		for _, s := range f.offered {
-			s.deliver(c)
+			s.deliver(c, stays)
 		}
 		clear(f.offered)
 		f.offered = f.offered[:0]
 	}
+}
+
+// cursorStays returns WatchEvent.cursor_stays for a change, given those after it. The cursors of a version are its last changes.
+func cursorStays(c *vipkvpb.Change, later []*vipkvpb.Change) bool {
+	if c.Kind != vipkvpb.ChangeKind_CHANGE_KIND_APPEND || c.Record.Sender == "" {
+		return false
+	}
+	end := sort.Search(len(later), func(i int) bool { return later[i].Version > c.Version })
+	for _, next := range slices.Backward(later[:end]) {
+		if next.Kind != vipkvpb.ChangeKind_CHANGE_KIND_CURSOR {
+			break
+		}
+		if next.Member.User == c.Record.Sender && next.Member.ReadSeq >= c.Record.Seq && bytes.Equal(next.Key, c.Key) {
+			return false
+		}
+	}
+	return true
 }
 
 // hideErased hides their streams from the members who are erased in changes, and returns changes without their earlier

@@ -292,14 +292,15 @@ func (s *Session) sendTokens(now time.Time) {
 }
 
 // deliver queues one event for s.recipients. Those for which there is no room are lost.
-func (s *Session) deliver(c *vipkvpb.Change) {
+func (s *Session) deliver(c *vipkvpb.Change, cursorStays bool) {
 	t, recipients := s.tenant, s.recipients
 	s.recipients = recipients[:0]
 	defer clear(recipients)
 	if !s.reader.Sees(c.Key) {
 		return
 	}
-	e := &vipkvpb.WatchEvent{Changes: []*vipkvpb.Change{c}, Bytes: uint32(mvcc.ChangeBytes(c)), Ids: make([]uint64, 0, len(recipients))}
+	e := &vipkvpb.WatchEvent{Changes: []*vipkvpb.Change{c}, Bytes: uint32(mvcc.ChangeBytes(c)), Ids: make([]uint64, 0, len(recipients)),
+		CursorStays: cursorStays}
 	for _, w := range recipients {
 		if !w.paused() {
 			e.Ids = append(e.Ids, w.id)

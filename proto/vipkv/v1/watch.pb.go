@@ -1066,6 +1066,9 @@ type WatchEvent struct {
 	// since then. A caller that has the same ones need not catch up.
 	Unchanged     bool     `protobuf:"varint,8,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	Conversations [][]byte `protobuf:"bytes,9,rep,name=conversations,proto3" json:"conversations,omitempty"`
+	// Only for an inbox, with the APPEND of a record that has a sender: no CURSOR of that sender follows with the same version, as
+	// after Conversations.Import. Otherwise one does, so the sender may count the record as read at once.
+	CursorStays   bool `protobuf:"varint,10,opt,name=cursor_stays,json=cursorStays,proto3" json:"cursor_stays,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1161,6 +1164,13 @@ func (x *WatchEvent) GetConversations() [][]byte {
 		return x.Conversations
 	}
 	return nil
+}
+
+func (x *WatchEvent) GetCursorStays() bool {
+	if x != nil {
+		return x.CursorStays
+	}
+	return false
 }
 
 // WatchError is the gRPC status with which one watch has ended. After UNAVAILABLE and RESOURCE_EXHAUSTED, start it again.
@@ -1890,7 +1900,7 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\rR\x05bytes\"A\n" +
 	"\x11SubscribeResponse\x12,\n" +
-	"\x06events\x18\x01 \x03(\v2\x14.vipkv.v1.WatchEventR\x06events\"\x96\x02\n" +
+	"\x06events\x18\x01 \x03(\v2\x14.vipkv.v1.WatchEventR\x06events\"\xb9\x02\n" +
 	"\n" +
 	"WatchEvent\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x04R\x03ids\x12*\n" +
@@ -1901,7 +1911,9 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\x05error\x18\x06 \x01(\v2\x14.vipkv.v1.WatchErrorR\x05error\x12\x12\n" +
 	"\x04sync\x18\a \x01(\bR\x04sync\x12\x1c\n" +
 	"\tunchanged\x18\b \x01(\bR\tunchanged\x12$\n" +
-	"\rconversations\x18\t \x03(\fR\rconversations\"i\n" +
+	"\rconversations\x18\t \x03(\fR\rconversations\x12!\n" +
+	"\fcursor_stays\x18\n" +
+	" \x01(\bR\vcursorStays\"i\n" +
 	"\n" +
 	"WatchError\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x18\n" +

@@ -288,6 +288,16 @@ func (m *WatchEvent) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.CursorStays {
+		i--
+		if m.CursorStays {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x50
+	}
 	if len(m.Conversations) > 0 {
 		for iNdEx := len(m.Conversations) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.Conversations[iNdEx])
@@ -469,7 +479,7 @@ func (m *WatchEvent) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *WatchEvent) {
-	_ = &WatchEvent{protoimpl.MessageState{}, m.Ids, m.Changes, m.Token, m.Resolved, m.Bytes, m.Error, m.Sync, m.Unchanged, m.Conversations, nil, 0}
+	_ = &WatchEvent{protoimpl.MessageState{}, m.Ids, m.Changes, m.Token, m.Resolved, m.Bytes, m.Error, m.Sync, m.Unchanged, m.Conversations, m.CursorStays, nil, 0}
 }
 
 func (m *Change) SizeVT() (n int) {
@@ -606,6 +616,9 @@ func (m *WatchEvent) SizeVT() (n int) {
 			l = len(b)
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if m.CursorStays {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1517,6 +1530,26 @@ func (m *WatchEvent) UnmarshalVT(dAtA []byte) error {
 			m.Conversations = append(m.Conversations, make([]byte, postIndex-iNdEx))
 			copy(m.Conversations[len(m.Conversations)-1], dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field CursorStays", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.CursorStays = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

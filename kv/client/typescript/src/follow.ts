@@ -120,7 +120,7 @@ class Follower {
     this.#advance(at)
   }
 
-  async *handle({ sync, unchanged, conversations, changes, token, resolved }: WatchEvent): Updates {
+  async *handle({ sync, unchanged, conversations, changes, cursorStays, token, resolved }: WatchEvent): Updates {
     if (sync) {
       const { positions } = this.state
       this.#outdated = this.state.outdated(this.o.annotations)
@@ -132,7 +132,7 @@ class Follower {
       this.o.onLive?.()
     }
     for (const change of changes.map(changeOf)) {
-      if ('stream' in change) yield* this.#apply(change)
+      if ('stream' in change) yield* this.#apply(change, cursorStays)
     }
     if (token.length > 0) {
       this.state.token = Buffer.from(token)
@@ -220,7 +220,7 @@ class Follower {
   }
 
   /** Yields a change of the watch, unless a catch-up has read it already. */
-  async *#apply(change: StreamChange): Updates {
+  async *#apply(change: StreamChange, cursorStays: boolean): Updates {
     const { stream } = change, d = this.state.delivered.get(stream)
     if (d && (change.kind === 'member' || change.kind === 'cursor') && change.version <= d.member.version) return
     if (!d && this.#isPast(change)) return
@@ -231,7 +231,7 @@ class Follower {
     } else if (change.kind === 'annotation') {
       yield* this.#annotate(d, change)
     } else {
-      const records = applyTo(d, change, this.#changedAfter(stream))
+      const records = applyTo(d, change, this.#changedAfter(stream), cursorStays)
       if (records) yield updateOf(this.state, { stream, ...d }, false, records)
     }
   }
@@ -290,7 +290,7 @@ function take(d: Delivered, { seq, state, version }: StreamRecord, changedAfter:
 }
 
 /** Returns the records to yield for a change, or undefined if it has no effect. Earlier updates keep their head and member. */
-function applyTo(d: Delivered, change: StreamChange, changedAfter: bigint): StreamRecord[] | undefined {
+function applyTo(d: Delivered, change: StreamChange, changedAfter: bigint, cursorStays: boolean): StreamRecord[] | undefined {
   const readUpTo = (seq: number) => { d.member = { ...d.member, readSeq: Math.max(d.member.readSeq, seq) } }
   switch (change.kind) {
     case 'member':
@@ -308,7 +308,7 @@ function applyTo(d: Delivered, change: StreamChange, changedAfter: bigint): Stre
       const { record } = change, appended = change.kind === 'append'
       if (record.seq < d.member.firstSeq || appended && record.seq <= d.lastSeq || !take(d, record, changedAfter)) return undefined
       if (record.seq > d.head.lastSeq) d.head = { ...d.head, lastSeq: record.seq, lastVersion: change.version }
-      if (appended && record.sender === d.member.user) readUpTo(record.seq) // the change of the cursor follows, and then has no effect
+      if (appended && record.sender === d.member.user && !cursorStays) readUpTo(record.seq) // the change of the cursor follows, and then has no effect
       return !change.truncated && record.seq >= d.head.floorSeq ? [record] : undefined
     }
     default:

@@ -94,7 +94,7 @@ class Follower:
                         turns.end_start()
                         yield None
                     for message in event.changes:
-                        async for update in self._apply(Change._of(message)):
+                        async for update in self._apply(Change._of(message), event.cursor_stays):
                             yield placed(update, self._state)
                     if event.token:
                         self._state._token = event.token
@@ -209,7 +209,7 @@ class Follower:
             if records or update.annotation_sets or not old or _visible(old) != _visible(d):
                 yield replace(update, records=records)
 
-    async def _apply(self, change: Change) -> Updates:
+    async def _apply(self, change: Change, cursor_stays: bool) -> Updates:
         """Yield a change of the watch, unless a catch-up has read it already."""
         d = self._state._delivered.get(change.stream)
         joined = change.member if change.kind == "member" else None
@@ -228,7 +228,7 @@ class Follower:
                 if not annotation.seq:
                     d.annotation = None if change.deleted else annotation
                 yield Update(change.stream, d.head, d.member, annotation=d.annotation, annotations=[annotation] if annotation.seq else [])
-        elif (records := _apply_to(d, change, self._changed_after(change.stream))) is not None:
+        elif (records := _apply_to(d, change, self._changed_after(change.stream), cursor_stays)) is not None:
             yield Update(change.stream, d.head, d.member, records, annotation=d.annotation)
 
     def _is_news(self, stream: str, d: Delivered, changed: Annotation) -> bool:
@@ -278,7 +278,7 @@ def _take(d: Delivered, record: Record, changed_after: int) -> bool:
     return is_new or edited
 
 
-def _apply_to(d: Delivered, change: Change, changed_after: int) -> list[Record] | None:
+def _apply_to(d: Delivered, change: Change, changed_after: int, cursor_stays: bool) -> list[Record] | None:
     """Return the records to yield for a change, or None if it has no effect."""
     record, member, appended = change.record, change.member, change.kind == "append"
     if member and change.kind == "member":
@@ -294,6 +294,6 @@ def _apply_to(d: Delivered, change: Change, changed_after: int) -> list[Record] 
         return None
     if record.seq > d.head.last_seq:
         d.head = replace(d.head, last_seq=record.seq, last_version=change.version)
-    if appended and record.sender == d.member.user:  # the change of the cursor follows, and then has no effect
+    if appended and record.sender == d.member.user and not cursor_stays:  # the change of the cursor follows, and then has no effect
         d.member = replace(d.member, read_seq=max(d.member.read_seq, record.seq))
     return [record] if not change.truncated and record.seq >= d.head.floor_seq else None
