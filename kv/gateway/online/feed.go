@@ -1,10 +1,8 @@
 package online
 
 import (
-	"bytes"
 	"context"
 	"slices"
-	"sort"
 
 	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -113,12 +111,12 @@ func (f *feed) applyAll(changes []*vipkvpb.Change) {
 	for _, c := range changes {
 		f.markInboxes(c)
 	}
-	changes = f.hideErased(changes)
-	for i, c := range changes {
+	moves := cursorMoves{changes: f.hideErased(changes)}
+	for i, c := range moves.changes {
 		f.newest = max(f.newest, proto.Timestamp(c.Version))
 		f.touches.note(c.Key)
 		f.apply(c)
-		stays := len(f.offered) > 0 && cursorStays(c, changes[i+1:])
+		stays := len(f.offered) > 0 && moves.stays(i)
 		for _, s := range f.offered {
 			s.deliver(c, stays)
 		}
@@ -127,27 +125,9 @@ func (f *feed) applyAll(changes []*vipkvpb.Change) {
 	}
 }
 
-// cursorStays returns WatchEvent.cursor_stays for a change, given those after it. The cursors of a version are its last changes.
-func cursorStays(c *vipkvpb.Change, later []*vipkvpb.Change) bool {
-	if c.Kind != vipkvpb.ChangeKind_CHANGE_KIND_APPEND || c.Record.Sender == "" {
-		return false
-	}
-	end := sort.Search(len(later), func(i int) bool { return later[i].Version > c.Version })
-	for _, next := range slices.Backward(later[:end]) {
-		if next.Kind != vipkvpb.ChangeKind_CHANGE_KIND_CURSOR {
-			break
-		}
-		if next.Member.User == c.Record.Sender && next.Member.ReadSeq >= c.Record.Seq && bytes.Equal(next.Key, c.Key) {
-			return false
-		}
-	}
-	return true
-}
-
 // hideErased hides their streams from the members who are erased in changes, and returns changes without their earlier
 // joins. An erasure deletes the removal before it, so the time of that removal is unknown.
 func (f *feed) hideErased(changes []*vipkvpb.Change) []*vipkvpb.Change {
-	type membership struct{ stream, user string }
 	erasedAt := map[membership]uint64{}
 	for _, c := range changes {
 		if !c.Erased {

@@ -1066,8 +1066,9 @@ type WatchEvent struct {
 	// since then. A caller that has the same ones need not catch up.
 	Unchanged     bool     `protobuf:"varint,8,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	Conversations [][]byte `protobuf:"bytes,9,rep,name=conversations,proto3" json:"conversations,omitempty"`
-	// Only for an inbox, with the APPEND of a record that has a sender: no CURSOR of that sender follows with the same version, as
-	// after Conversations.Import. Otherwise one does, so the sender may count the record as read at once.
+	// Only for an inbox, with the APPEND of a record that has a sender: the node knows of no CURSOR that takes the sender to it.
+	// That holds after Conversations.Import, and after a Send if the node is behind and the cursor has moved again; that CURSOR
+	// comes later. Without this field, the sender may count the record as read at once.
 	CursorStays   bool `protobuf:"varint,10,opt,name=cursor_stays,json=cursorStays,proto3" json:"cursor_stays,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
