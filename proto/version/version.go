@@ -46,6 +46,7 @@ const (
 	Expiry                            // retention by range alone, and ranges that record whether a stream has its own
 	Resumption                        // full backups, key rotations and first copies that continue after an interruption
 	Scale                             // changes that go only to the nodes with members, and a Rest that carries the commit index
+	Corrections                       // erasures up to a time, corrections of the calendar, and unread counts without deleted records
 	end
 )
 
