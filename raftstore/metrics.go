@@ -51,6 +51,19 @@ func newMetrics(r prometheus.Registerer) *metrics {
 // registerGauges exports the metrics that are read from the store's state.
 func (s *Store) registerGauges(r prometheus.Registerer) {
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "vipkv_raftstore_workers",
+		Help: "Workers among which the store divides its replicas.",
+	}, func() float64 { return float64(len(s.workers)) }))
+	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "vipkv_raftstore_awake_workers",
+		Help: "Workers with a replica that is not idle.",
+	}, func() (n float64) {
+		for _, w := range s.workers {
+			n += float64(min(w.awake.Load(), 1))
+		}
+		return n
+	}))
+	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_raftstore_unsynced_bytes",
 		Help: "Bytes of log entries in memory that are not on the disk yet.",
 	}, func() float64 { return float64(s.budget.usedBytes()) }))

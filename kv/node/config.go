@@ -81,9 +81,6 @@ type Config struct {
 	LeaderCacheBytes int64
 	// OlderBinary, if set, makes the node act as a binary that knows no newer version. Tests use it to open a gate later.
 	OlderBinary version.Version
-	// Workers, if set, replaces the number of the store's workers, which otherwise follows from the CPUs. Tests set it to
-	// run the store of a larger or a smaller machine.
-	Workers int
 	// Ready, if set, is called when the node begins to serve.
 	Ready func(Addresses)
 	Tunables

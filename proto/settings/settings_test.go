@@ -85,3 +85,12 @@ func FuzzStoredValueIsReadBack(f *testing.F) {
 		}
 	})
 }
+
+func TestWorkersAreAPowerOfTwoUpToEight(t *testing.T) {
+	for text, want := range map[string]int{"1": 1, "8": 8, "0": 0, "3": 0, "16": 0, "many": 0} {
+		v := settings.Defaults()
+		if err := v.Set("workers", text); v.Workers != want || (err == nil) != (want > 0) {
+			t.Errorf("workers=%s gives %d: %v", text, v.Workers, err)
+		}
+	}
+}

@@ -64,6 +64,8 @@ type Values struct {
 	MergeAfter time.Duration
 	// AdmissionControl says whether busy tenants wait for the sake of others (package txn/fair). Auto means On.
 	AdmissionControl Switch
+	// Workers is the number of the store's workers. 0 derives it from the CPUs (see raftstore.WorkersFor).
+	Workers int
 }
 
 // Defaults returns the values that apply where nothing was set.
@@ -154,6 +156,8 @@ func Table() []Setting {
 			duration(func(v *Values) *time.Duration { return &v.VerifyInterval }, time.Second, 365*day)},
 		{"verify-rate-bytes", Live, version.Checks, "bytes a second that a node reads to compare replicas",
 			size(func(v *Values) *uint64 { return &v.VerifyRateBytes }, 1<<20, 0)},
+		{"workers", Own, version.Settings, "number of workers among which a node divides its replicas",
+			oneOf(func(v *Values) *int { return &v.Workers }, 1, 2, 4, 8)},
 	}
 }
 

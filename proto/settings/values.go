@@ -34,6 +34,19 @@ func count(field func(*Values) *int, low, high int) value {
 	return number(field, low, high, input.ParseInt[int64], func(n int64) string { return strconv.FormatInt(n, 10) })
 }
 
+// oneOf is a count that takes only the allowed values, which are in ascending order. That also binds a pin.
+func oneOf(field func(*Values) *int, allowed ...int) value {
+	v := count(field, allowed[0], 0)
+	v.parse = func(text string) (int64, error) {
+		n, err := input.ParseInt[int64](text)
+		if err == nil && !slices.Contains(allowed, int(n)) {
+			return 0, fmt.Errorf("want one of %v, have %q", allowed, text)
+		}
+		return n, err
+	}
+	return v
+}
+
 func size[T int64 | uint64](field func(*Values) *T, low, high T) value {
 	parse := func(text string) (int64, error) {
 		n, err := input.ParseSize(text)

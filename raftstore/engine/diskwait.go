@@ -29,6 +29,7 @@ type watch struct {
 	goroutine int64              // 0 unless the watch is registered
 	outer     *watch             // the goroutine's previous watch
 	paused    bool               // waiter.Resume is due
+	waits     uint32             // calls of waiter.Pause
 }
 
 // swap sets a goroutine's watch, and returns the previous one. Either may be nil.
@@ -63,6 +64,7 @@ func (ws *watches) own() *watch {
 func (w *watch) pause() {
 	if w != nil {
 		w.paused = true
+		w.waits++
 		w.waiter.Pause()
 		runtime.Gosched() // a system call keeps its processor for a while, so let those run first whom Pause has woken
 	}
@@ -91,6 +93,9 @@ func (v *pebbleView) Watch(waiter storage.DiskWaiter) {
 func (v *pebbleView) unwatch() {
 	if v.watch.goroutine != 0 {
 		v.e.watches.swap(v.watch.goroutine, v.watch.outer)
+		if v.watch.waits > 0 {
+			v.e.diskWaits.Add(uint64(v.watch.waits))
+		}
 		v.watch = watch{}
 	}
 }

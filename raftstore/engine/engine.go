@@ -86,4 +86,5 @@ type Metrics struct {
 	RowsWritten uint64 // sets and deletes in committed batches
 	RowsRead    uint64 // by iterators that are closed
 	Seeks       uint64 // point reads, and seeks of iterators that are closed
+	DiskWaits   uint64 // reads that told a storage.DiskWaiter of a wait, by views that are closed
 }

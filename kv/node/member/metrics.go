@@ -144,6 +144,8 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 				func(e engine.Metrics) uint64 { return e.RowsRead }),
 			size("seeks_total", "Searches for a key in the engine.",
 				func(e engine.Metrics) uint64 { return e.Seeks }),
+			size("disk_waits_total", "Times that a command waited for a read from the disk, and let others run meanwhile.",
+				func(e engine.Metrics) uint64 { return e.DiskWaits }),
 		}})
 }
 
