@@ -59,13 +59,14 @@ func scaleCosts(t *testing.T) map[string]float64 {
 		"send over 250 ranges: Raft messages":               spread.RaftMessages,
 		"send of 32 callers between regions: round trips":   apart(scale.Config{Ranges: 1, Rooms: 300}, 32).RoundTrips,
 		"commit in two ranges between regions: round trips": apart(scale.Config{Ranges: 2, Keys: 40_000}, 1).RoundTrips,
+		"commit of 32 callers between regions: round trips": apart(scale.Config{Ranges: 2, Keys: 4000}, 32).RoundTrips,
 	}
 }
 
 // More nodes, more ranges and longer distances must not cost more than scaleCostsFile says. make costs WRITE=1 writes that file.
 func TestCostsAtScale(t *testing.T) {
 	if testing.Short() {
-		t.Skip("needs time: it starts five clusters")
+		t.Skip("needs time: it starts six clusters")
 	}
 	inBubble(t, func(t *testing.T) {
 		debug.SetGCPercent(400)

@@ -46,11 +46,12 @@ func (c *Cluster) Put(ctx context.Context, _ measure.Call) error {
 }
 
 // Commit overwrites random keys in two different ranges, in one transaction.
-func (c *Cluster) Commit(ctx context.Context, _ measure.Call) error {
+func (c *Cluster) Commit(ctx context.Context, call measure.Call) error {
 	var txn client.Transaction
-	first := rand.IntN(c.cfg.Ranges)
-	for _, part := range []int{first, (first + 1 + rand.IntN(c.cfg.Ranges-1)) % c.cfg.Ranges} {
-		i := c.firstOf(part) + rand.IntN(c.cfg.Keys/c.cfg.Ranges)
+	r := rand.New(rand.NewPCG(uint64(call.N), 1)) // conflicts are costly, so each run must have the same ones
+	first := r.IntN(c.cfg.Ranges)
+	for _, part := range []int{first, (first + 1 + r.IntN(c.cfg.Ranges-1)) % c.cfg.Ranges} {
+		i := c.firstOf(part) + r.IntN(c.cfg.Keys/c.cfg.Ranges)
 		txn.Mutations = append(txn.Mutations, client.Mutation{Key: key(i), Value: random(valueBytes)})
 	}
 	_, err := c.client.Commit(ctx, txn)
