@@ -2,9 +2,10 @@ package bubble_test
 
 import (
 	"math/rand/v2"
-	"os"
 	"testing"
 	"time"
+
+	"github.com/vipkv/vipkv/chaos/seedtest"
 )
 
 // Random faults of all kinds, one or two at a time, with repairs in between. The seed determines the choice of
@@ -12,7 +13,7 @@ import (
 func TestSwarm(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		w := newWorld(t, 3, options(t))
-		r := rand.New(rand.NewPCG(uint64(os.Getpid()), 2))
+		r := rand.New(rand.NewPCG(seedtest.For(t.Name()), 2))
 		for range 8 {
 			w.sleep(time.Duration(500+r.IntN(2000)) * time.Millisecond)
 			for range 1 + r.IntN(2) {

@@ -13,6 +13,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/check"
 	"github.com/vipkv/vipkv/chaos/history"
 	"github.com/vipkv/vipkv/chaos/live"
+	"github.com/vipkv/vipkv/chaos/seedtest"
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/chaos/workload/load"
 	"github.com/vipkv/vipkv/kv/node"
@@ -32,7 +33,10 @@ type world struct {
 // one worker or eight, unless VIPKV_BUBBLE_WORKERS has a number. A test that counts costs must set Workers itself.
 func options(t *testing.T) bubble.Options {
 	t.Helper()
-	o := bubble.Options{Dir: t.TempDir(), Seed: uint64(os.Getpid())}
+	o := bubble.Options{Dir: t.TempDir(), Seed: seedtest.For(t.Name())}
+	if t.Name() == "TestPairSwitchOutwaitsASilentNode" {
+		o.Seed = 28561 // it once found a fault
+	}
 	if os.Getenv("VIPKV_BUBBLE_LOG") != "" {
 		o.Log = os.Stdout
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/machine"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/report"
+	"github.com/vipkv/vipkv/chaos/seedtest"
 )
 
 // settings are the flags of the suite.
@@ -35,7 +36,7 @@ var set settings
 
 func TestMain(m *testing.M) {
 	set = settings{
-		seed:   flag.Uint64("seed", 0, "of targets and losses; 0: drawn"),
+		seed:   flag.Uint64("seed", 0, "of targets and losses; 0: from VIPKV_SEED"),
 		rounds: flag.Int("rounds", 0, "how often each fault comes; 0: the suite is skipped"),
 		hold:   flag.Duration("hold", 8*time.Second, "how long a fault lasts"),
 		faults: flag.String("faults", "", "names, parted by commas; empty: all"),
@@ -43,7 +44,7 @@ func TestMain(m *testing.M) {
 	}
 	flag.Parse()
 	if *set.seed == 0 {
-		*set.seed = uint64(time.Now().UnixNano())
+		*set.seed = seedtest.For("machine")
 	}
 	os.Exit(sandbox.Main(m.Run))
 }
@@ -102,8 +103,9 @@ func TestChaos(t *testing.T) {
 		t.Skip("needs -rounds=1 or more, and five minutes for each: make chaos-short")
 	}
 	c := newCluster(t, proc.Options{
-		Set: []string{"split-bytes=262144", "lost-after=" + lostAfter.String()},
+		Set: []string{"split-bytes=262144", "lost-after=" + lostAfter.String(), fmt.Sprint("workers=", workers)},
 	})
+	defer watchPaths(t, c)()
 	t.Logf("repeat with -seed %d, as far as real time can be repeated", *set.seed)
 	secret := check.CanaryToken(tenant)
 	c.Net.Watch([]byte(secret))

@@ -27,6 +27,7 @@ import (
 var (
 	seeds   = flag.Int("seeds", 4, "how many seeds TestSeeds runs")
 	from    = flag.Uint64("from", 1, "the first seed of TestSeeds")
+	minutes = flag.Float64("minutes", 0, "begin no further seed after this time; 0: no limit")
 	oneSeed = flag.Uint64("seed", 0, "run only this seed, and log its events")
 	onePlan = flag.String("plan", "", "run only the plan in this file, and log its events")
 	focus   = flag.String("focus", "", "narrow the runs as the focus of a mutant does")
@@ -113,6 +114,18 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
+// The seeds up to 50 are missing here, because make sim-short runs them all.
+func TestSeedsThatFoundFaults(t *testing.T) {
+	if !fault.Built {
+		t.Skip("needs the tag chaos, with which they were found: make sim-short")
+	}
+	for _, seed := range []uint64{58, 61, 185, 327, 427, 455, 530, 564, 607, 634, 802, 1358} {
+		if r := run(t, seed, nil); r.Err != nil {
+			t.Errorf("seed %d: %s: %v\nreplay: make sim SEEDS=1 SEED=%[1]d", seed, r.Checker, r.Err)
+		}
+	}
+}
+
 // single carries out one run and logs its events. With -shrink it then reduces a failed run.
 func single(t *testing.T, o Options) {
 	r := runOptions(t, o, t.Logf)
@@ -134,6 +147,9 @@ func many(t *testing.T) {
 	report := NewReport()
 	begin, idle := time.Now(), uint64(0) // idle: runs that proved little
 	for seed := *from; seed < *from+uint64(*seeds) && !(*stop && t.Failed()); seed++ {
+		if *minutes > 0 && time.Since(begin).Minutes() > *minutes {
+			break
+		}
 		r := run(t, seed, nil)
 		report.AddResult(&r)
 		switch {

@@ -13,6 +13,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -25,6 +26,7 @@ var (
 	nodesFlag   = flag.Bool("node-logs", false, "with -seed: print the logs of the nodes too")
 	minutesFlag = flag.Float64("minutes", 0, "begin new sequences for this long, on all processors")
 	fromFlag    = flag.Uint64("from", 0, "with -minutes: the first seed (default: from the time)")
+	fixedFlag   = flag.Uint64("fixed", 0, "play the seeds up to this one, and those that once found a fault, on all processors")
 	logsFlag    = flag.String("logs", "", "keep the steps of each sequence in this directory")
 	resultFlag  = flag.String("result", "", "in the process of a sequence: the file for its Result")
 )
@@ -52,7 +54,13 @@ func TestSequences(t *testing.T) {
 	}
 	var sum totals
 	if *minutesFlag > 0 {
-		playFor(t, time.Duration(*minutesFlag*float64(time.Minute)), &sum)
+		first, began := cmp.Or(*fromFlag, uint64(time.Now().Unix()%1e6)*1e3), time.Now()
+		playAll(t, &sum, func(i uint64) (uint64, bool) { return first + i, time.Since(began).Minutes() < *minutesFlag })
+	}
+	if *fixedFlag > 0 {
+		found := seedsThatFoundFaults()
+		playAll(t, &sum, func(i uint64) (uint64, bool) { return i + 1, i < *fixedFlag })
+		playAll(t, &sum, func(i uint64) (uint64, bool) { return found[int(i)%len(found)], int(i) < len(found) })
 	}
 	for seed := uint64(1); seed <= sequencesMax && !t.Failed() && len(sum.missing()) > 0; seed++ {
 		if sum.add(t, play(t, seed)); seed >= 3 && len(sum.missing()) > 0 {
@@ -68,19 +76,25 @@ func TestSequences(t *testing.T) {
 	}
 }
 
-// playFor plays sequences on each processor. It goes on after a failure, to show how often that happens.
-func playFor(t *testing.T, d time.Duration, sum *totals) {
-	var mu sync.Mutex // guards next and sum
-	next := cmp.Or(*fromFlag, uint64(time.Now().Unix()%1e6)*1e3)
+// seedsThatFoundFaults leaves out those up to 40, which make lifecycle-fixed plays anyway. A new action changes the
+// sequence of each seed, so a fault also needs a test or a mutant of its own.
+func seedsThatFoundFaults() []uint64 {
+	return []uint64{41, 46, 64, 71000004, 648432001, 648432006, 666149007, 666149024, 667712001, 667712002, 669194024, 693874000, 862493007}
+}
+
+// playAll plays seedAt(0), seedAt(1), ... on all processors, until ok is false. It goes on after a failure, to show how often
+// that happens.
+func playAll(t *testing.T, sum *totals, seedAt func(i uint64) (seed uint64, ok bool)) {
+	var mu sync.Mutex // guards sum
+	var begun atomic.Uint64
 	var players sync.WaitGroup
-	end := time.Now().Add(d)
 	for range runtime.GOMAXPROCS(0) {
 		players.Go(func() {
-			for time.Now().Before(end) {
-				mu.Lock()
-				seed := next
-				next++
-				mu.Unlock()
+			for {
+				seed, ok := seedAt(begun.Add(1) - 1)
+				if !ok {
+					return
+				}
 				p := play(t, seed)
 				mu.Lock()
 				sum.add(t, p)
@@ -158,7 +172,7 @@ func (p played) check(t *testing.T) {
 	}
 	steps, crash, _ := strings.Cut(p.log, "\npanic: ")
 	lines := strings.Split(strings.TrimSpace(steps), "\n")
-	t.Errorf("seed %d fails in step %d: %s\nits last steps:\n%s\n%s\nto replay it: make lifecycle SEED=%[1]d", p.seed, p.Steps,
+	t.Errorf("seed %d fails in step %d: %s\nits last steps:\n%s\n%s\nreplay: make lifecycle SEED=%[1]d", p.seed, p.Steps,
 		p.Failure, strings.Join(lines[max(len(lines)-logTailLines, 0):], "\n"), crash[:min(len(crash), 64<<10)])
 }
 

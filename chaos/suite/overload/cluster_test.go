@@ -25,6 +25,7 @@ var (
 	runs   = flag.Int("runs", 0, "runs of each row; 0: the benchmarks are skipped")
 	only   = flag.String("rows", "", "regular expression: the rows to measure")
 	server = flag.String("binary", "", "the vipkv to measure; empty: a build of this checkout")
+	failed = flag.Float64("failed-max", 1, "TestOverload fails if a larger share of the calls fails after an overload")
 	report = flag.String("report", "", "the file for bench -publish; select one test with it")
 )
 

@@ -146,6 +146,9 @@ func TestOverload(t *testing.T) {
 		}
 		t.Run(strings.NewReplacer(" | ", ",", " ", "").Replace(r.String()), func(t *testing.T) {
 			f, quiet := r.measure(t, p), ""
+			if f.failedAfter > *failed {
+				t.Errorf("%s of the calls failed after the overload had ended", percent(f.failedAfter))
+			}
 			if r.quiet {
 				quiet = percent(f.quietFailed)
 			}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/live"
 	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/chaos/seedtest"
 	"github.com/vipkv/vipkv/chaos/suite/soak"
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/chaos/workload/load"
@@ -68,7 +69,7 @@ func TestSoak(t *testing.T) {
 
 func start(t *testing.T) *run {
 	t.Helper()
-	seed := uint64(time.Now().UnixNano())
+	seed := seedtest.For(t.Name())
 	t.Logf("seed of the faults %d", seed)
 	dir := t.TempDir()
 	binary := filepath.Join(dir, "vipkv")

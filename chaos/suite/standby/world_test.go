@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/bubble"
+	"github.com/vipkv/vipkv/chaos/seedtest"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/kv/operate/sites"
@@ -71,7 +72,7 @@ func withWorld(t *testing.T, nodes int, test func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ctx := &world{T: t, counts: map[string]int{}}, t.Context()
 		open := func(neighbor *bubble.Cluster) *site {
-			o := bubble.Options{Dir: t.TempDir(), Seed: rand.Uint64(), Neighbor: neighbor, Tune: func(v *node.Tunables) { v.History = history }}
+			o := bubble.Options{Dir: t.TempDir(), Seed: seedtest.For(t.Name()), Neighbor: neighbor, Tune: func(v *node.Tunables) { v.History = history }}
 			if *logs {
 				o.Log = t.Output()
 			}
