@@ -7,6 +7,18 @@ PROTOS := $(wildcard proto/vipkv/v1/*.proto proto/vipkv/node/v1/*.proto)
 GATE := go run ./cmd/internal/gate
 TOOL := go tool -modfile=tools/go.mod
 
+# A dependency of Pebble does not compile with a Go that is newer than itself. The script then selects an older one.
+TOOLCHAIN := $(shell ./tools/toolchain.sh || echo none)
+ifeq ($(TOOLCHAIN),none)
+$(error no suitable Go)
+else ifneq ($(TOOLCHAIN),)
+export GOTOOLCHAIN := $(TOOLCHAIN)
+endif
+
+# Tests with random choices make the same ones in each run, unless SEED gives another number.
+export VIPKV_SEED := $(or $(SEED),1)
+export RAPID_SEED := $(VIPKV_SEED)
+
 # As in the release, nothing needs a C compiler but the race detector. Pebble would bring half a minute of C with it.
 export CGO_ENABLED := 0
 # With the same flags, the build, the tests and the programs that tests build share their compiled packages.
@@ -49,7 +61,13 @@ test: ## unit tests, and a cluster of processes whose nodes are killed
 test-ci: ## the stages that CI runs after make test (some need root; STAGES='A B': these stages instead)
 	@$(GATE) run $(or $(STAGES),ci)
 
-test-all: ## the release gate: all stages that have not yet passed for this code (hours, as root; STAGES='A B': only these)
+explore: ## search for unknown faults with new seeds and the slow stages, for MINUTES=30 (as root)
+	@$(GATE) explore $(MINUTES)m
+
+release: ## qualify a commit that has passed CI for a release (up to two hours, as root)
+	@$(GATE) record release
+
+test-all: ## all stages of CI, the release and the exploration (hours, as root; STAGES='A B': only these)
 	@$(GATE) record $(STAGES)
 
 bench: ## measure, and rewrite the performance page: three hours, as root (CASE=NAME: only this benchmark; CASE=list prints them)
@@ -75,4 +93,4 @@ clean: ## remove bin/ and cached test results (the data in DATA stays)
 	rm -rf bin
 	go clean -testcache
 
-.PHONY: help-all help build dist run chat test test-ci test-all bench lint proto clean
+.PHONY: help-all help build dist run chat test test-ci explore release test-all bench lint proto clean

@@ -4,8 +4,10 @@
 # replay it and how to shrink it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-seeds=${1:?usage: tools/sim.sh SEEDS [FROM]}
+seeds=${1:?usage: tools/sim.sh SEEDS [FROM [FLAG...]]}
 from=${2:-1}
+limit=60m
+[[ ! ${3:-} =~ ^-minutes=([0-9]+) ]] || limit=$((BASH_REMATCH[1] + 10))m
 cores=$(nproc)
 [ "$cores" -le "$seeds" ] || cores=$seeds
 mkdir -p bin
@@ -16,8 +18,8 @@ trap 'kill "${pids[@]}" 2>/dev/null || true; rm -rf "$logs"' EXIT
 for ((i = 0; i < cores; i++)); do
 	first=$((from + seeds * i / cores))
 	count=$((from + seeds * (i + 1) / cores - first))
-	(cd chaos/sim && GOMAXPROCS=1 exec ../../bin/sim.test -test.v -test.run '^TestSeeds$' -test.timeout 60m \
-		-from="$first" -seeds="$count" -json="$logs/$i.json") >"$logs/$i" 2>&1 &
+	(cd chaos/sim && GOMAXPROCS=1 exec ../../bin/sim.test -test.v -test.run '^TestSeeds$' -test.timeout "$limit" \
+		-from="$first" -seeds="$count" -json="$logs/$i.json" "${@:3}") >"$logs/$i" 2>&1 &
 	pids+=($!)
 done
 status=0
@@ -25,5 +27,5 @@ for ((i = 0; i < cores; i++)); do
 	wait "${pids[$i]}" || { status=1; cat "$logs/$i"; }
 done
 (cd chaos/sim && ../../bin/sim.test -test.run '^TestMerge$' -merge="$logs") || status=1
-[ "$status" = 0 ] && echo "simulated $seeds seeds from $from on: ok"
+[ "$status" = 0 ] && echo "simulated the seeds from $from on: ok"
 exit "$status"

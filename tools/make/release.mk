@@ -8,6 +8,9 @@ version: ## copy the version in cmd/vipkv/VERSION to the chart; all other packag
 image: ## build the container image vipkv:latest with podman or docker (IMAGE=NAME:TAG)
 	./tools/image.sh $(IMAGE)
 
+installation: ## build this machine's packages, and run the demo from each of them (needs dpkg)
+	./tools/installation.sh
+
 openapi: ## generate docs/openapi.json from proto/vipkv/v1/*.proto (needs protoc)
 	@mkdir -p bin
 	./tools/openapi.sh >bin/openapi.json && mv bin/openapi.json docs/openapi.json
@@ -24,7 +27,8 @@ reference-check: ## check that those pages match the code
 upgrade: ## upgrade three nodes of the latest release to this build, under load (needs the git history)
 	go test ./chaos/suite/upgrade -count=1 -v -timeout=20m
 
-upgrade-older: ## the same from 0.4.0, whose programs know no annotations
+upgrade-older: ## the same from 0.5.0, and from 0.4.0, whose programs know no annotations
+	go test ./chaos/suite/upgrade -run TestRollingUpgrade -count=1 -v -timeout=20m -release=af9b4246
 	go test ./chaos/suite/upgrade -run TestRollingUpgrade -count=1 -v -timeout=20m -release=f0692d4c
 
 upgrade-oldest: ## the same from 0.2.0, the oldest release that can be upgraded
@@ -42,4 +46,4 @@ sample: ## save a small cluster in this build's format, which make harness opens
 govulncheck: ## look for known vulnerabilities in dependencies (needs vuln.go.dev)
 	go run golang.org/x/vuln/cmd/govulncheck@latest ./...
 
-.PHONY: version chart-alerts image openapi reference reference-check upgrade upgrade-older upgrade-oldest migration api-check sample govulncheck
+.PHONY: version chart-alerts image installation openapi reference reference-check upgrade upgrade-older upgrade-oldest migration api-check sample govulncheck

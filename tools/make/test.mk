@@ -21,6 +21,9 @@ HARNESS = $(filter-out $(APART) $(ONLY_LONG),$(filter ./chaos/% ./placement/sche
 LARGE := TestLargestTransaction|TestFanOut|TestUnreadPipesDoNotLock|TestTinyFrames|TestIdlePipesHoldNo|TestUnreadAnswersHoldNo
 INTEGRATION = $(call packages,^//go:build.*integration)
 FUZZ_TIME ?= 10s
+# With SLICE=2/8, slice keeps the second of every eight words of $(1), and sliced selects those tests of the package $(1).
+slice = $(shell printf '%s\n' $(1) | awk -v s=$(or $(SLICE),1/1) 'BEGIN { split(s, p, "/") } NR % p[2] == p[1] % p[2]')
+sliced = $(if $(SLICE),-run '^($(shell echo $(call slice,$(shell grep -ohE '^func (Test|Fuzz|Example)\w*' $(1)/*_test.go | cut -c6-)) | tr ' ' '|'))$$')
 
 test-integration: ## tests with real MinIO, Vault, Chromium and Prometheus, which must be on PATH (docs/internals/testing.md)
 	$(TEST) -tags integration -run '^TestIntegration' -count=1 -p 1 -timeout=15m $(INTEGRATION)
@@ -44,6 +47,9 @@ test-bench: ## vet and test cmd/bench, which has a module of its own
 
 random-steps: ## more seeds for the replica's random steps
 	$(ASSERTED) ./raftstore/replica -run 'TestRandomSteps$$' -timeout=3h -from=121 -seeds=600
+
+properties: ## the short tests of the packages with property tests (SEED=7: other random inputs)
+	$(ASSERTED) -short -skip '$(LARGE)' -timeout $(TEST_TIMEOUT) $(call packages,"pgregory.net/rapid"$$) ./chaos/suite/standby
 
 race: ## the tests of packages with goroutines, with the race detector
 	$(RACED) -short -skip '$(LARGE)' -p 3 -timeout $(TEST_TIMEOUT) $(RACE)
@@ -73,7 +79,7 @@ way: ## print the files and functions that a Put executes
 	./tools/way.sh
 
 fuzz-short: ## run each fuzz test for FUZZ_TIME=10s
-	@for p in $(call packages,^func Fuzz); do \
+	@for p in $(call slice,$(call packages,^func Fuzz)); do \
 		for f in $$(grep -ohE '^func Fuzz[A-Za-z0-9_]+' $$p/*_test.go | cut -c6-); do \
 			echo "$$p $$f"; go test $$p -run '^$$' -fuzz "^$$f\$$" -fuzztime $(FUZZ_TIME) || exit 1; \
 		done; \
@@ -91,5 +97,5 @@ test-deploy: ## run the image, Compose, the chart and the manifests in real cont
 lint-chart: ## lint and render the Helm chart (needs helm)
 	go test -tags deploy ./cmd/internal/deploy -run '^TestRender' -count=1
 
-.PHONY: harness guides test-bench random-steps test-integration unit long race race-heavy nullcipher no-faults costs scale-small way fuzz-short lint-web \
+.PHONY: harness guides test-bench random-steps properties test-integration unit long race race-heavy nullcipher no-faults costs scale-small way fuzz-short lint-web \
 	proto-check test-deploy lint-chart

@@ -20,27 +20,37 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// withoutStage returns the test files that no stage compiles.
+// withoutStage returns the test files that no stage compiles, by a call of go test in its rule or in a script that this names.
 func withoutStage(t *testing.T, root string, all []stage) []string {
-	var runs []testRun
+	args := []string{"--dry-run"}
 	for _, s := range all {
-		own, err := s.testRuns(root)
-		must(t, err)
-		runs = append(runs, own...)
+		args = append(args, s.name())
 	}
-	files, err := outputOf(root, "git", "ls-files", "--cached", "--others", "--exclude-standard", "*_test.go")
+	commands, err := outputOf(root, "make", args...)
 	must(t, err)
-	return slices.DeleteFunc(strings.Fields(files), func(file string) bool {
-		return slices.ContainsFunc(runs, func(r testRun) bool {
-			if !r.covers(path.Dir(file)) {
-				return false
-			}
-			c := build.Default
-			c.GOOS, c.BuildTags = "linux", r.tags
-			match, err := c.MatchFile(filepath.Split(filepath.Join(root, file)))
-			return match || os.IsNotExist(err)
-		})
-	})
+	scripts, err := outputOf(root, "cat", regexp.MustCompile(`tools/[\w/-]+\.sh`).FindAllString(commands, -1)...)
+	must(t, err)
+	listed, err := outputOf(root, "git", "ls-files", "--cached", "--others", "--exclude-standard", "*_test.go")
+	must(t, err)
+	files, calls := strings.Fields(listed), regexp.MustCompile(`(?m)^[^#\n]*go test (?:-C (\S+))?.*`)
+	for _, call := range calls.FindAllStringSubmatch(strings.ReplaceAll(commands+scripts, "\\\n", " "), -1) {
+		c := build.Default
+		c.GOOS = "linux"
+		for _, m := range regexp.MustCompile(`-tags[ =]([\w,]+)|-(race)\b`).FindAllStringSubmatch(call[0], -1) {
+			c.BuildTags = append(c.BuildTags, strings.Split(m[1]+m[2], ",")...)
+		}
+		for _, m := range regexp.MustCompile(`\s\./([^\s;]+)`).FindAllStringSubmatch(call[0], -1) {
+			dir, below := strings.CutSuffix(path.Join(call[1], m[1]), "...")
+			files = slices.DeleteFunc(files, func(file string) bool {
+				if path.Dir(file) != dir && !(below && strings.HasPrefix(file, dir)) {
+					return false
+				}
+				match, err := c.MatchFile(filepath.Split(filepath.Join(root, file)))
+				return match || os.IsNotExist(err)
+			})
+		}
+	}
+	return files
 }
 
 func TestEachTestHasAStage(t *testing.T) {
@@ -49,17 +59,19 @@ func TestEachTestHasAStage(t *testing.T) {
 	}
 }
 
-// project is a repository whose stage b fails while $GO_BROKEN is set.
+// project is the repository of a candidate whose stages b and lifecycle fail while $GO_BROKEN is set.
 type project struct {
-	t         *testing.T
-	dir, logs string
+	t   *testing.T
+	dir string
 }
 
 func newProject(t *testing.T) project {
-	p := project{t, t.TempDir(), t.TempDir()}
+	p := project{t, t.TempDir()}
 	t.Setenv("TMPDIR", t.TempDir())
 	t.Setenv("ONLY", "must not reach a stage")
-	p.commit("Makefile", ".PHONY: a b\na:\n\t: go test ./a/...\nb:\n\ttest -z \"$$GO_BROKEN$$ONLY\" && : go test -tags x ./b\n")
+	p.commit("Makefile", ".PHONY: a b\na sim-timed:\n\t: go test ./a/...\nb lifecycle:\n\ttest -z \"$$GO_BROKEN$$ONLY\" && : go test -tags x ./b\n")
+	p.commit(tableFile, "# Stages\n")
+	p.commit(versionFile, "1.0.0")
 	return p
 }
 
@@ -71,46 +83,55 @@ func (p project) commit(file, text string) {
 	must(p.t, err)
 }
 
-// expect records the stages b and a, and checks which of them ran, and the table.
-func (p project) expect(ctx context.Context, needs, ran, table string) {
+// expect runs the stages b and a in a tier, and checks the initials of those that ran, and the report.
+func (p project) expect(ctx context.Context, tier, needs, ran, report string) {
 	p.t.Helper()
 	var out strings.Builder
-	err := (&runner{dir: p.dir, logs: p.logs, out: &out}).record(ctx,
-		[]stage{{tier: ci, command: "b", needs: needs}, {tier: release, command: "a", reads: documents, beside: true}})
+	r := &runner{dir: p.dir, logs: p.t.TempDir(), out: &out}
+	all := []stage{{tier: tier, command: "b", needs: needs, minutes: 9}, {tier: tier, command: "a", subject: "core"}}
+	err := r.recording(func() error {
+		if tier == explore {
+			return r.explore(ctx, append(all, stage{tier: tier, command: "too-long", minutes: 16}), "30m")
+		}
+		return r.runAll(ctx, all)
+	})
 	got := strings.ReplaceAll(strings.Join(regexp.MustCompile(`=== make .`).FindAllString(out.String(), -1), ""), "=== make ", "")
-	if got != ran || !strings.Contains(out.String(), table) || (err == nil) != (table == "2 passed") {
-		p.t.Fatalf("want a run of %q and %q, got %v:\n%s", ran, table, err, &out)
+	if got != ran || !strings.Contains(out.String(), report) || (err == nil) != strings.Contains(report, "0 failed") {
+		p.t.Fatalf("want a run of %q and %q, got %v:\n%s", ran, report, err, &out)
 	}
 }
 
-func TestAResultLastsUntilItsCodeChanges(t *testing.T) {
+func TestAFixRepeatsOnlyTheStagesThatItConcerns(t *testing.T) {
 	p := newProject(t)
-	p.expect(t.Context(), "", "ba", "2 passed")
-	p.expect(t.Context(), "", "", "2 passed")
-	for file, ran := range map[string]string{"c/c.go": "ba", "b/b_test.go": "b", "a/z/testdata/x": "a", "README.md": "a", "c/c_test.go": ""} {
-		p.commit(file, "new")
-		p.expect(t.Context(), "", ran, "2 passed")
+	for i, c := range [][3]string{{"x", release, "ba"}, {"x", release, ""}, {"core/x", release, "a"}, {"x", ci, "ba"},
+		{versionFile, release, "ba"}, {"x", release, "ba"}, {"x", explore, "bals"}, {"core/x", explore, "abls"}} {
+		p.commit(c[0], strings.Repeat("-dev", i))
+		p.expect(t.Context(), c[1], "", c[2], "0 failed")
 	}
-	must(t, os.Remove(filepath.Join(p.dir, "c/c.go")))
-	p.expect(t.Context(), "", "", "") // refused
+	must(t, os.Remove(filepath.Join(p.dir, "x")))
+	p.expect(t.Context(), release, "", "", "") // refused
 }
 
-func TestAStageThatPassesOnlyWhenRepeatedIsFlaky(t *testing.T) {
+func TestAFailedStageIsRepeatedOnce(t *testing.T) {
 	p := newProject(t)
 	t.Setenv("GO_BROKEN", "yes")
-	p.expect(t.Context(), "", "ba", "1 passed, 1 failed")
+	p.expect(t.Context(), explore, "", "bals", "replay: make b SEED=")
+	p.expect(t.Context(), release, "", "b", "failed twice")
+	p.expect(t.Context(), release, "", "", "failed twice")
+	p.commit("x", "a fix")
+	p.expect(t.Context(), release, "", "b", "1 passed, 1 failed")
 	t.Setenv("GO_BROKEN", "")
-	p.expect(t.Context(), "", "b", "1 flaky")
-	p.expect(t.Context(), "", "", "1 flaky")
+	p.expect(t.Context(), release, "", "b", "0 failed, 1 flaky")
+	p.expect(t.Context(), release, "", "", "0 failed, 1 flaky")
 }
 
 func TestInterruptionsAndMissingProgramsLeaveNoRecord(t *testing.T) {
 	p := newProject(t)
 	interrupted, cancel := context.WithCancel(t.Context())
 	cancel()
-	p.expect(interrupted, "", "", "2 not run")
-	p.expect(t.Context(), "no-such", "a", "install no-such (Debian: no-such)")
-	p.expect(t.Context(), "", "b", "2 passed")
+	p.expect(interrupted, ci, "", "", "2 not run")
+	p.expect(t.Context(), ci, "no-such", "a", "install no-such (Debian: no-such)")
+	p.expect(t.Context(), ci, "", "b", "2 passed, 0 failed")
 }
 
 func TestATestWithoutAStageIsFound(t *testing.T) {
@@ -126,9 +147,9 @@ func TestATestWithoutAStageIsFound(t *testing.T) {
 }
 
 const events = `plain
-{"Action":"output","Package":"slow","Test":"A","Output":"fine, with seed 7\n"}
+{"Action":"output","Package":"slow","Test":"A","Output":"fine\n"}
 {"Action":"pass","Package":"slow","Test":"A"}
-{"Action":"output","Package":"slow","Test":"B","Output":"panic\n"}
+{"Action":"output","Package":"slow","Test":"B","Output":"panic; replay: x\n"}
 {"Action":"skip","Package":"idle","Test":"A"}
 {"Action":"output","Package":"idle","Output":"ok idle\n"}
 {"Action":"pass","Package":"idle"}
@@ -141,8 +162,8 @@ func TestOutputHasPackagesAsTheyEnd(t *testing.T) {
 	for chunk := range slices.Chunk([]byte(events), 7) {
 		_, _ = o.Write(chunk)
 	}
-	if printed.String() != "plain\nok idle\npanic\n" || !slices.Equal(o.seeds, []string{"7"}) {
-		t.Errorf("printed %q, with the seeds %v", &printed, o.seeds)
+	if printed.String() != "plain\nok idle\npanic; replay: x\n" || !slices.Equal(o.replays, []string{"x"}) {
+		t.Errorf("printed %q, with the replays %v", &printed, o.replays)
 	}
 	if err := o.close(); err == nil || !strings.Contains(err.Error(), "skipped in idle") {
 		t.Errorf("a package has passed by skipping: %v", err)

@@ -1,7 +1,8 @@
-// Gate runs the stages of make test, CI and make test-all, which stages.go lists. Call it in the repository's root.
+// Gate runs the stages that stages.go lists. Call it in the repository's root.
 //
 //	gate run NAME...       runs these tiers or stages in the working tree
-//	gate record [NAME...]  runs them, or all, in a clean checkout of HEAD, unless they have passed for this code
+//	gate record [NAME...]  runs them, or all, in a clean checkout of HEAD, unless their recorded results still hold
+//	gate explore DURATION  runs slow stages and new seeds in such a checkout
 //	gate missing NAME...   prints the packages that they need and this machine lacks
 //
 // It continues after a failure, ends with a table, and fails unless each stage has passed.
@@ -25,19 +26,27 @@ func main() {
 }
 
 func gate(args []string) error {
-	if len(args) == 0 || !slices.Contains([]string{"run", "record", "missing"}, args[0]) {
-		return errors.New("usage: gate run|record|missing [TIER|STAGE]")
-	}
-	chosen, err := choose(stages(), args[1:])
-	if err != nil {
-		return err
-	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	r := &runner{dir: ".", logs: "bin/gate", out: os.Stdout}
+	if len(args) == 2 && args[0] == explore {
+		return r.recording(func() error { return r.explore(ctx, stages(), args[1]) })
+	}
+	if len(args) == 0 || !slices.Contains([]string{"run", "record", "missing"}, args[0]) {
+		return errors.New("usage: gate run|record|missing [TIER|STAGE], or gate explore DURATION")
+	}
+	chosen, names := stages(), args[1:]
+	for _, name := range names {
+		if !slices.ContainsFunc(chosen, func(s stage) bool { return name == s.tier || name == s.name() }) {
+			return fmt.Errorf("there is no tier or stage %q: cmd/internal/gate/stages.go lists them", name)
+		}
+	}
+	chosen = slices.DeleteFunc(chosen, func(s stage) bool {
+		return len(names) > 0 && !slices.Contains(names, s.tier) && !slices.Contains(names, s.name())
+	})
 	switch args[0] {
 	case "record":
-		return r.record(ctx, chosen)
+		return r.recording(func() error { return r.runAll(ctx, chosen) })
 	case "run":
 		return r.runAll(ctx, chosen)
 	}
@@ -47,16 +56,4 @@ func gate(args []string) error {
 		}
 	}
 	return nil
-}
-
-// choose returns the stages of the named tiers and the named stages, or all if there is no name.
-func choose(all []stage, names []string) ([]stage, error) {
-	for _, name := range names {
-		if !slices.ContainsFunc(all, func(s stage) bool { return name == s.tier || name == s.name() }) {
-			return nil, fmt.Errorf("there is no tier or stage %q: cmd/internal/gate/stages.go lists them", name)
-		}
-	}
-	return slices.DeleteFunc(all, func(s stage) bool {
-		return len(names) > 0 && !slices.Contains(names, s.tier) && !slices.Contains(names, s.name())
-	}), nil
 }

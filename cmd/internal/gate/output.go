@@ -5,15 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"regexp"
-	"slices"
 	"strings"
 	"sync/atomic"
 )
-
-var seedPattern = regexp.MustCompile(`\bseed (?:of the network )?(\d+)`)
-
-const seedsMax = 100
 
 // output passes a stage's lines on. Of the events of go test -json, it prints a line for each package when that ends,
 // with the output of its failed and unfinished tests. Without -json, a slow package holds back all later lines.
@@ -23,8 +17,8 @@ type output struct {
 
 	partial []byte
 	events  map[string][]event // by package
-	seeds   []string
-	skipped []string // the packages that have skipped all their tests
+	replays []string           // the commands that failed tests have printed after "replay: "
+	skipped []string           // the packages that have skipped all their tests
 }
 
 type event struct{ Action, Package, Test, Output string }
@@ -33,9 +27,6 @@ func (o *output) Write(p []byte) (int, error) {
 	o.partial = append(o.partial, p...)
 	end := bytes.LastIndexByte(o.partial, '\n') + 1
 	for line := range bytes.Lines(o.partial[:end]) {
-		if m := seedPattern.FindSubmatch(line); m != nil && len(o.seeds) < seedsMax && !slices.Contains(o.seeds, string(m[1])) {
-			o.seeds = append(o.seeds, string(m[1]))
-		}
 		var e event
 		switch {
 		case json.Unmarshal(line, &e) != nil || e.Action == "":
@@ -56,6 +47,9 @@ func (o *output) Write(p []byte) (int, error) {
 
 func (o *output) print(text string) {
 	o.lately.Store(true)
+	if _, command, ok := strings.Cut(text, " replay: "); ok {
+		o.replays = append(o.replays, strings.TrimSpace(command))
+	}
 	fmt.Fprint(o.to, text)
 }
 

@@ -2,93 +2,97 @@ package main
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
-	"path"
 	"path/filepath"
 	"regexp"
-	"runtime"
-	"slices"
 	"strings"
+	"sync"
 )
 
-// notProduct matches the files that are no part of the product's code.
-var notProduct = regexp.MustCompile(`_test\.go$|/testdata/|\.md$|^docs/.*\.(png|svg)$|^\.|^cmd/internal/(gate|tidy)/|` + sdkTests)
+const tableFile, versionFile = "docs/internals/stages.md", "cmd/vipkv/VERSION"
 
-// record is runAll in a clone of HEAD. It keeps each result under the hash of what that stage depends on.
-func (r *runner) record(ctx context.Context, all []stage) error {
-	if changed, err := outputOf(r.dir, "git", "status", "--porcelain"); err != nil || changed != "" {
+// table is the committed page of results. It ends with a row for each stage that has run, the most recent last.
+type table struct {
+	file, head string     // head is the commit under test
+	candidate  bool       // its version does not end in -dev
+	mu         sync.Mutex // guards text and the file
+	text       string
+}
+
+// row matches a stage's row, with its commit and its verdict.
+func (s stage) row() *regexp.Regexp {
+	return regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(s.command) + ` \| \w+ \| (\w+) \| ([a-z ]+) \|.*\n`)
+}
+
+func (t *table) load(s stage) (commit, verdict string, position int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if m := s.row().FindStringSubmatch(t.text); m != nil {
+		return m[1], m[2], strings.Index(t.text, m[0])
+	}
+	return "", "", 0
+}
+
+// save replaces a stage's row. If it cannot, the result becomes a failure.
+func (t *table) save(s stage, res *result) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.text = s.row().ReplaceAllString(t.text, "") + fmt.Sprintf("| %s | %s | %.8s | %s | %v |\n", s.command, s.tier, t.head, res.verdict, res.time)
+	if err := os.WriteFile(t.file, []byte(t.text), 0o644); err != nil {
+		res.verdict, res.detail = "failed", err.Error()
+	}
+}
+
+// recording moves r into a clone of HEAD, gives it the working tree's table, and calls run.
+func (r *runner) recording(run func() error) error {
+	if changed, err := outputOf(r.dir, "git", "status", "--porcelain", ":!"+tableFile); err != nil || changed != "" {
 		return errors.Join(err, fmt.Errorf("results are recorded for a commit, so commit all changes first:\n%s", changed))
 	}
-	clone, err := os.MkdirTemp("", "vipkv-gate-")
-	if err != nil {
+	file := filepath.Join(r.dir, tableFile)
+	text, textErr := os.ReadFile(file)
+	version, versionErr := os.ReadFile(filepath.Join(r.dir, versionFile))
+	clone, dirErr := os.MkdirTemp("", "vipkv-gate-")
+	head, err := outputOf(r.dir, "sh", "-c", `git clone --quiet . "$0" && git -C "$0" rev-parse HEAD`, clone)
+	if err = errors.Join(textErr, versionErr, dirErr, err); err != nil {
 		return err
 	}
-	if _, err := outputOf(r.dir, "git", "clone", "--quiet", ".", clone); err != nil {
-		return err
-	}
-	tree, err := outputOf(clone, "git", "ls-tree", "-r", "HEAD")
-	if err != nil {
-		return err
-	}
-	inClone := &runner{dir: clone, logs: r.logs, out: r.out, hashes: map[string]string{}}
-	for _, s := range all {
-		runs, err := s.testRuns(clone)
-		if err != nil {
-			return err
-		}
-		inClone.hashes[s.name()] = s.hash(tree, runs)
-	}
-	if err := inClone.runAll(ctx, all); err != nil {
+	r.dir, r.table = clone, &table{file: file, head: head, candidate: !strings.Contains(string(version), "-dev"), text: string(text)}
+	if err := run(); err != nil {
 		return fmt.Errorf("%w; what the tests have written is kept in %s", err, clone)
 	}
 	return os.RemoveAll(clone)
 }
 
-// hash sums up the stage's command, the product's code, and the stage's tests. tree is the output of git ls-tree.
-func (s stage) hash(tree string, runs []testRun) string {
-	sum, reads := sha256.New(), regexp.MustCompile(s.reads)
-	fmt.Fprintln(sum, s.command, runtime.Version())
-	for line := range strings.Lines(tree) {
-		_, file, _ := strings.Cut(strings.TrimSpace(line), "\t")
-		dir, _, isTest := strings.Cut(file, "/testdata/")
-		if !isTest {
-			dir, isTest = path.Dir(file), strings.HasSuffix(file, "_test.go")
-		}
-		if !notProduct.MatchString(file) || s.reads != "" && reads.MatchString(file) ||
-			isTest && slices.ContainsFunc(runs, func(r testRun) bool { return r.covers(dir) }) {
-			fmt.Fprint(sum, line)
-		}
-	}
-	return fmt.Sprintf("%.8x", sum.Sum(nil))
+// unchanged reports whether the paths are as they were in a commit. It is false for an unknown commit.
+func (r *runner) unchanged(commit, paths string) bool {
+	args := []string{"-C", r.dir, "diff", "--quiet", commit, "HEAD", "--", ":!" + tableFile}
+	return exec.Command("git", append(args, strings.Fields(paths)...)...).Run() == nil
 }
 
-func (r *runner) resultFile(s stage) string {
-	return filepath.Join(r.logs, filepath.Base(s.name())+"-"+r.hashes[s.name()]+".json")
-}
-
-func (r *runner) load(s stage) (res result, err error) {
-	text, err := os.ReadFile(r.resultFile(s))
-	if r.hashes == nil || errors.Is(err, fs.ErrNotExist) {
-		return result{}, nil
+// settle returns a stage's recorded result if that still holds, and otherwise runs it. A release would never end if each
+// fix voided all results. So a candidate keeps the successes of the release's stages until their subjects change.
+func (r *runner) settle(ctx context.Context, s stage) result {
+	if r.table == nil {
+		res, _ := r.run(ctx, s, "")
+		return res
 	}
-	if err = errors.Join(err, json.Unmarshal(text, &res)); err != nil {
-		return result{}, fmt.Errorf("read %s: %w", r.resultFile(s), err)
+	commit, verdict, _ := r.table.load(s)
+	same := r.unchanged(commit, ".")
+	kept := r.table.candidate && s.tier == release && !strings.HasPrefix(verdict, "failed") && r.unchanged(commit, versionFile+" "+s.subject)
+	if kept || same && verdict != "failed" {
+		return result{command: s.command, verdict: verdict, detail: "recorded for " + commit}
 	}
-	return res, nil
-}
-
-func (r *runner) save(s stage, res result) error {
-	text, err := json.Marshal(res)
-	if r.hashes == nil || err != nil {
-		return err
+	res, ended := r.run(ctx, s, "")
+	if ended && same {
+		res.verdict = map[string]string{"passed": "flaky", "failed": "failed twice"}[res.verdict]
 	}
-	return os.WriteFile(r.resultFile(s), text, 0o644)
+	if ended {
+		r.table.save(s, &res)
+	}
+	return res
 }
 
 func outputOf(dir, program string, args ...string) (string, error) {

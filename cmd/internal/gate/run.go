@@ -38,89 +38,76 @@ func environment() []string {
 
 // result is the outcome of one stage.
 type result struct {
-	Verdict   string // passed, failed, or flaky: it passed after it had failed for the same code; empty: it has not ended
-	Time, CPU time.Duration
-	Seeds     []string `json:",omitempty"` // the first ones that it printed
-	Detail    string   // the log of its failure, or the programs that it lacks
+	command   string
+	verdict   string // passed, failed, "failed twice", or flaky: it failed, and then passed without a change; empty: it has not ended
+	time, cpu time.Duration
+	detail    string // the log of its failure and how to replay it, or the programs that it lacks
 }
 
 type runner struct {
-	dir    string            // where make runs
-	logs   string            // the folder for logs and recorded results
-	out    io.Writer         // safe for concurrent use
-	hashes map[string]string // by stage; nil: nothing is recorded
+	dir   string    // where make runs
+	logs  string    // the folder for logs
+	out   io.Writer // safe for concurrent use
+	table *table    // nil: nothing is recorded
 }
 
 func (r *runner) runAll(ctx context.Context, all []stage) error {
-	if err := os.MkdirAll(r.logs, 0o755); err != nil {
-		return err
-	}
-	began, results, errs := time.Now(), make([]result, len(all)), make([]error, len(all))
-	for _, tier := range []string{change, ci, release} {
+	results := make([]result, len(all))
+	for _, tier := range []string{change, ci, release, explore} {
 		var lanes sync.WaitGroup
 		for _, beside := range []bool{false, true} {
 			lanes.Go(func() {
 				for i, s := range all {
 					if s.tier == tier && s.beside == beside {
-						results[i], errs[i] = r.settle(ctx, s)
+						results[i] = r.settle(ctx, s)
 					}
 				}
 			})
 		}
 		lanes.Wait()
 	}
-	table, counts := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0), map[string]int{}
-	fmt.Fprint(table, "\nSTAGE\tTIER\tRESULT\tTIME\tCPU\t\n")
-	for i, res := range results {
-		counts[res.Verdict]++
-		fmt.Fprintf(table, "%s\t%s\t%s\t%v\t%v\t%s\n", all[i].name(), all[i].tier, cmp.Or(res.Verdict, "not run"), res.Time, res.CPU, res.Detail)
-	}
-	fmt.Fprintf(table, "\n%d passed, %d failed, %d flaky, %d not run, after %v\n",
-		counts["passed"], counts["failed"], counts["flaky"], counts[""], time.Since(began).Round(time.Second))
-	if counts["passed"] < len(all) {
-		errs = append(errs, errors.New("not all stages have passed"))
-	}
-	return errors.Join(append(errs, table.Flush())...)
+	return r.report(results)
 }
 
-// settle returns a stage's recorded success, or runs it. Neither an interruption nor a missing program is recorded.
-func (r *runner) settle(ctx context.Context, s stage) (result, error) {
-	earlier, err := r.load(s)
-	if err != nil || earlier.Verdict == "passed" || earlier.Verdict == "flaky" || ctx.Err() != nil {
-		return earlier, err
+func (r *runner) report(results []result) error {
+	table, counts := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0), map[string]int{}
+	fmt.Fprint(table, "\nSTAGE\tRESULT\tTIME\tCPU\t\n")
+	for _, res := range results {
+		counts[strings.TrimSuffix(res.verdict, " twice")]++
+		fmt.Fprintf(table, "%s\t%s\t%v\t%v\t%s\n", res.command, cmp.Or(res.verdict, "not run"), res.time, res.cpu, res.detail)
 	}
-	if missing := s.missing(); len(missing) > 0 {
-		for i, program := range missing {
-			registry, packages := packageOf(program)
-			missing[i] = fmt.Sprintf("%s (%s: %s)", program, registry, packages)
-		}
-		return result{Verdict: "failed", Detail: "install " + strings.Join(missing, ", ")}, nil
+	fmt.Fprintf(table, "\n%d passed, %d failed, %d flaky, %d not run\n", counts["passed"], counts["failed"], counts["flaky"], counts[""])
+	if err := table.Flush(); err != nil || counts["failed"]+counts[""] == 0 {
+		return err
+	}
+	return errors.New("not all stages have passed")
+}
+
+// run runs a stage with further arguments for make. ended is false after an interruption, or if it could not begin.
+func (r *runner) run(ctx context.Context, s stage, more string) (res result, ended bool) {
+	res = result{command: s.command + more, verdict: "failed"}
+	for _, program := range s.missing() {
+		registry, packages := packageOf(program)
+		res.detail += fmt.Sprintf("install %s (%s: %s); ", program, registry, packages)
 	}
 	if s.root && os.Geteuid() != 0 {
-		return result{Verdict: "failed", Detail: "run it as root"}, nil
+		res.detail += "run it as root"
 	}
-	res, err := r.run(ctx, s)
-	if err != nil || ctx.Err() != nil {
-		return earlier, err
+	if res.detail != "" {
+		return res, false
 	}
-	if earlier.Verdict == "failed" && res.Verdict == "passed" {
-		res.Verdict, res.Detail = "flaky", earlier.Detail
-	}
-	return res, r.save(s, res)
-}
-
-func (r *runner) run(ctx context.Context, s stage) (result, error) {
+	mkdirErr := os.MkdirAll(r.logs, 0o755)
 	log, err := os.CreateTemp(r.logs, filepath.Base(s.name())+"-*.log")
-	if err != nil {
-		return result{}, err
+	if err = cmp.Or(ctx.Err(), mkdirErr, err); err != nil {
+		return result{command: res.command, detail: err.Error()}, false
 	}
 	defer log.Close()
-	args := append([]string{"make", "-s", "--no-print-directory", "TEST_FLAGS=-json"}, strings.Fields(s.command)...)
+	args := append([]string{"make", "-s", "--no-print-directory", "TEST_FLAGS=-json"}, strings.Fields(res.command)...)
 	out, held := r.out, &bytes.Buffer{}
 	if s.beside {
 		out, args = held, append([]string{"nice", "-n", "19"}, args...)
 	}
-	fmt.Fprintf(out, "\n=== make %s\n", s.command)
+	fmt.Fprintf(out, "\n=== make %s\n", res.command)
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir, cmd.Env = r.dir, environment()
 	if s.tier != change {
@@ -130,14 +117,11 @@ func (r *runner) run(ctx context.Context, s stage) (result, error) {
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) }
 	printed := &output{to: io.MultiWriter(out, log)}
 	cmd.Stdout, cmd.Stderr = printed, printed
-	began, ended := time.Now(), make(chan error)
-	if err := cmd.Start(); err != nil {
-		return result{}, err
-	}
-	go func() { ended <- cmd.Wait() }()
+	began, done := time.Now(), make(chan error)
+	go func() { done <- cmd.Run() }()
 	for running := true; running; {
 		select {
-		case err = <-ended:
+		case err = <-done:
 			running = false
 		case <-time.After(30 * time.Second):
 			if !printed.lately.Swap(false) && !s.beside {
@@ -145,12 +129,16 @@ func (r *runner) run(ctx context.Context, s stage) (result, error) {
 			}
 		}
 	}
-	res := result{Verdict: "passed", Time: time.Since(began).Round(time.Second), Seeds: printed.seeds,
-		CPU: (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Round(time.Second)}
-	if err = errors.Join(err, printed.close()); err != nil {
-		res.Verdict, res.Detail = "failed", log.Name()
+	if err = errors.Join(err, printed.close()); ctx.Err() != nil || cmd.ProcessState == nil {
+		return result{command: res.command, detail: cmp.Or(ctx.Err(), err).Error()}, false
+	}
+	res.time, res.cpu = time.Since(began).Round(time.Second), (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Round(time.Second)
+	if err == nil {
+		res.verdict = "passed"
+	} else {
+		res.detail = log.Name() + "; replay: " + cmp.Or(strings.Join(printed.replays, "; "), "make "+res.command)
 		fmt.Fprintln(printed.to, err)
 	}
-	fmt.Fprintf(r.out, "%s=== %s: %s after %v\n", held, s.name(), res.Verdict, res.Time)
-	return res, nil
+	fmt.Fprintf(r.out, "%s=== %s: %s after %v\n", held, s.name(), res.verdict, res.time)
+	return res, true
 }

@@ -1,87 +1,99 @@
 package main
 
-import "cmp"
-
-// The tiers. make test runs the first, CI the first two, and make test-all all three.
-const (
-	change  = "change"
-	ci      = "ci"
-	release = "release"
+import (
+	"cmp"
+	"fmt"
 )
+
+// The tiers. make test runs the first, and CI the first two. The others have a make target of their name.
+const change, ci, release, explore = "change", "ci", "release", "explore"
 
 // stage is one row of the gate.
 type stage struct {
 	tier    string
 	command string // the arguments of make; the first names the stage
 	needs   string // programs beside Go, make and git; see packageOf
-	// reads matches the files that the stage reads beside the product's code and the Go tests that its command names.
-	reads string
-	// beside marks a stage that only computes. It runs at the lowest priority, while the other stages wait.
-	beside bool
-	root   bool // it makes namespaces, disks or control groups
+	subject string // paths after whose change the release repeats the stage, or the exploration prefers it
+	beside  bool   // it only computes, so it runs at the lowest priority beside the other stages
+	root    bool   // it makes namespaces, disks or control groups
+	slices  int    // the number of parts that run and are recorded separately; 0: it is not divided
+	minutes int    // what the exploration expects it, or one slice, to take on two cores
 }
 
 const (
-	documents = `\.md$|^docs/`
-	sdkTests  = `^kv/client/(typescript/test|python/tests|testdata)/`
-	hosts     = "ip mount mkfs.ext4 fsfreeze"
-	sdkTools  = "npm protoc micromamba"
+	hosts    = "ip mount mkfs.ext4 fsfreeze"
+	sdkTools = "npm protoc micromamba"
+	core     = "raftstore txn placement proto encryption kv/backup kv/standby kv/tenant" // replication, transactions and formats
 )
 
-func stages() []stage {
-	return []stage{
-		{tier: change, command: "unit", reads: documents},
+func stages() (all []stage) {
+	for _, s := range []stage{
+		{tier: change, command: "unit"},
 		{tier: change, command: "chaos-smoke"},
 
-		{tier: ci, command: "lint", reads: ".", beside: true},
+		{tier: ci, command: "lint", beside: true},
 		{tier: ci, command: "lint-web", needs: "npm", beside: true},
 		{tier: ci, command: "pairs", beside: true},
 		{tier: ci, command: "costs", beside: true},
 		{tier: ci, command: "sim-short", beside: true},
-		{tier: ci, command: "reference-check", needs: "protoc", reads: documents},
+		{tier: ci, command: "reference-check", needs: "protoc"},
 		{tier: ci, command: "proto-check", needs: "protoc"},
-		{tier: ci, command: "guides", needs: "jq curl", reads: documents},
-		{tier: ci, command: "test-clients", root: true, needs: sdkTools + " haproxy ip", reads: documents + "|" + sdkTests},
-		{tier: ci, command: "test-integration", needs: "minio vault chromium prometheus promtool jq curl npm", reads: documents},
+		{tier: ci, command: "guides", needs: "jq curl"},
+		{tier: ci, command: "test-clients", root: true, needs: sdkTools + " haproxy ip"},
+		{tier: ci, command: "test-integration", needs: "minio vault chromium prometheus promtool jq curl npm"},
 		{tier: ci, command: "upgrade"},
 		{tier: ci, command: "api-check", needs: sdkTools + " jq"},
 		{tier: ci, command: "lint-chart", needs: "helm"},
-		{tier: ci, command: "harness", needs: hosts, reads: documents},
-		{tier: ci, command: "test-bench", reads: documents},
-		{tier: ci, command: "nullcipher"},
-		{tier: ci, command: "no-faults"},
+		{tier: ci, command: "harness", needs: hosts},
+		{tier: ci, command: "test-bench"},
 		{tier: ci, command: "race", needs: "gcc"},
 
-		{tier: release, command: "sim", beside: true},
 		{tier: release, command: "random-steps", beside: true},
 		{tier: release, command: "contention", beside: true},
 		{tier: release, command: "scale-small", beside: true},
-		{tier: release, command: "long", needs: "jq curl openssl", reads: documents},
-		{tier: release, command: "race-heavy", needs: "gcc openssl"},
-		{tier: release, command: "bubble", needs: "gcc"},
-		{tier: release, command: "mutants"},
-		{tier: release, command: "lifecycle MINUTES=2"},
-		{tier: release, command: "lifecycle-mutants"},
-		{tier: release, command: "fuzz-short"},
-		{tier: release, command: "processes", needs: "jq", reads: documents},
+		{tier: release, command: "installation", needs: "dpkg"},
+		{tier: release, command: "lifecycle-fixed", subject: core},
+		{tier: release, command: "bubble-plain", subject: core},
+		{tier: release, command: "nullcipher"},
+		{tier: release, command: "no-faults"},
+		{tier: release, command: "long", needs: "jq curl openssl"},
 		{tier: release, command: "machines", root: true, needs: hosts},
 		{tier: release, command: "upgrade-older"},
 		{tier: release, command: "upgrade-oldest"},
 		{tier: release, command: "migration"},
-		{tier: release, command: "chaos-short", root: true, needs: hosts},
+		{tier: release, command: "chaos-short", root: true, needs: hosts, subject: core},
 		{tier: release, command: "chaos-standby SWITCHES=3"},
 		{tier: release, command: "standby-manual"},
-		{tier: release, command: "herd", root: true},
+		{tier: release, command: "herd ROWS=pause,switch,starved", root: true},
 		{tier: release, command: "size-small", root: true},
 		{tier: release, command: "soak-short"},
 		{tier: release, command: "failover TRIALS=1", root: true, needs: hosts},
 		{tier: release, command: "sales-day", root: true},
-		{tier: release, command: "bench/crowd BENCH=-runs=1", root: true},
-		{tier: release, command: "bench/scrub BENCH=-rounds=1"},
-		{tier: release, command: "dist", reads: documents},
-		{tier: release, command: "test-deploy", root: true, reads: documents + "|" + sdkTests, needs: "dockerd podman containerd crun iptables nft ip " +
-			"openssl curl systemd-analyze npm protoc kube-apiserver kubelet kubectl helm etcd coredns docker-compose"},
+		{tier: release, command: "overload-http", root: true},
+
+		{tier: explore, command: "lifecycle-mutants", minutes: 8, subject: "chaos/mutants"},
+		{tier: explore, command: "mutants", minutes: 4, subject: "chaos/mutants chaos/check"},
+		{tier: explore, command: "processes", minutes: 5, slices: 3, needs: "jq", subject: "chaos/proc chaos/live"},
+		{tier: explore, command: "fuzz-short", minutes: 3, slices: 6},
+		{tier: explore, command: "bubble", minutes: 6, slices: 8, needs: "gcc"},
+		{tier: explore, command: "race-heavy", minutes: 14, needs: "gcc openssl"},
+		{tier: explore, command: "properties", minutes: 4},
+		{tier: explore, command: "sim", minutes: 10},
+		{tier: explore, command: "herd ROWS=kill,peak,restart", minutes: 8, root: true},
+		{tier: explore, command: "herd ROWS=sdk,values", minutes: 6, root: true},
+		{tier: explore, command: "bench/crowd BENCH=-runs=1", minutes: 2, root: true},
+		{tier: explore, command: "bench/scrub BENCH=-rounds=1", minutes: 2},
+		{tier: explore, command: "dist", minutes: 10},
+		{tier: explore, command: "test-deploy", minutes: 14, root: true, subject: "deploy cmd/internal/deploy", needs: "dockerd podman containerd " +
+			"crun iptables nft ip openssl curl systemd-analyze npm protoc kube-apiserver kubelet kubectl helm etcd coredns docker-compose"},
+	} {
+		for i := range max(s.slices, 1) {
+			if all = append(all, s); s.slices > 0 {
+				all[len(all)-1].command += fmt.Sprintf(" SLICE=%d/%d", i+1, s.slices)
+			}
+		}
 	}
+	return all
 }
 
 // packageOf returns the registry and the packages that have a program.
