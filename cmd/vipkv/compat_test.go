@@ -28,7 +28,8 @@ func TestTheCommandsOfTheReleaseExist(t *testing.T) {
 	}
 	examples := map[string]string{"string": "a", "strings": "a,b", "stringArray": "a=b", "stringToString": "a=b,c=d",
 		"int": "3", "uint": "3", "ints": "1,64", "float": "0.5", "duration": "1h30m", "bool": "true",
-		"size": "1MiB", "stringToInt": "a=1", "USER=VERSION": "ada=1", "time": "2026-12-27T09:30:00Z"}
+		"size": "1MiB", "stringToInt": "a=1", "USER=VERSION": "ada=1", "time": "2026-12-27T09:30:00Z",
+		"epoch": "0123456789abcdef0123456789abcdef"}
 	for line := range strings.Lines(string(list)) {
 		if strings.HasPrefix(line, "#") {
 			continue
