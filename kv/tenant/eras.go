@@ -14,6 +14,8 @@ import (
 // This file identifies a record among the copies of a tenant. Its stream, number and time are not enough, because two copies may
 // serve at once. Each clone, restore, import, promotion and recovery therefore begins an era, which has only one writer. Two
 // copies have the same append if they also had the same era at its time.
+//
+// docs/internals/histories.md explains eras, branches and successions with an example.
 
 // erasMax bounds Eras. The oldest ones are forgotten.
 const erasMax = 256
