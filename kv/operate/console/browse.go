@@ -21,6 +21,8 @@ const (
 	prefixCalls, prefixRows = 12, 20
 	// prefixSeparators end the parts of a name.
 	prefixSeparators = "/:"
+	// importPrefix begins the keys in which vipkv import keeps its catalogue.
+	importPrefix = "vipkv-import/"
 )
 
 // data returns the client with a tenant's credential, or nil.
@@ -51,6 +53,31 @@ func (s *source) dataTenant(ctx context.Context) string {
 	defer cancel()
 	access, _ := s.access(ctx) // the pages of the data show the error
 	return cmp.Or(access.GetTenant(), "tenant")
+}
+
+// dataHome returns the first page of a tenant's console: its streams if it has no keys besides those of imports, and otherwise its
+// keys. The browser asks again at each refresh, so the choice stays once the tenant has data.
+func (s *source) dataHome(ctx context.Context) string {
+	if name := s.home.Load(); name != nil {
+		return *name
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	access, _ := s.access(ctx) // the page shows this error, and those below
+	for _, from := range []string{"", string(client.PrefixEnd([]byte(importPrefix)))} {
+		items, _, err := s.keyLister(access, true).page(ctx, "", from, 1)
+		if err != nil {
+			return "keys"
+		} else if len(items) > 0 && !strings.HasPrefix(string(items[0].Key), importPrefix) {
+			s.home.Store(new("keys"))
+			return "keys"
+		}
+	}
+	if streams, _, _ := s.streamLister(access).page(ctx, "", "", 1); len(streams) == 0 {
+		return "keys"
+	}
+	s.home.Store(new("streams"))
+	return "streams"
 }
 
 // dataWidget adds the outcome of a read to its widget. While the cluster does not answer, the browser keeps what it has.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 const (
@@ -19,11 +20,15 @@ const (
 	membersRead = 200
 )
 
+func (s *source) streamLister(access *vipkvpb.Access) lister[client.NamedHead] {
+	return lister[client.NamedHead]{spans: access.GetReadable(), read: s.data().StreamsPage, name: func(h client.NamedHead) string { return h.Name }}
+}
+
 func (s *source) streamsPart(ctx context.Context, q query) []widget {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	access, accessErr := s.access(ctx)
-	l := lister[client.NamedHead]{spans: access.GetReadable(), read: s.data().StreamsPage, name: func(h client.NamedHead) string { return h.Name }}
+	l := s.streamLister(access)
 	streams, w, err := browse(ctx, "Streams by prefix", q, access, l, l)
 	w.Empty = "There is no such stream. Load a chat's history with vipkv import --file FILE."
 	w.Table = &table{Columns: []string{"Name", "Kind", ">Records", ">Members", "Last append", "Keeps records"}, Brief: true}

@@ -113,8 +113,8 @@ func (s *source) page(ctx context.Context, name string, params url.Values) (p pa
 		s.health(ctx) // see identify
 	}
 	if p.Operator = !s.isTenant.Load(); name == "home" {
-		if name = "keys"; p.Operator {
-			name = "overview"
+		if name = "overview"; !p.Operator {
+			name = s.dataHome(ctx)
 		}
 		l = layouts()[name]
 	}

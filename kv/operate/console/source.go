@@ -35,6 +35,7 @@ type source struct {
 	// The credential of Config.Client is known to be an operator's, or a tenant's, once the cluster has answered.
 	isOperator, isTenant atomic.Bool
 	ownTenant            atomic.Pointer[string] // the name in the last answer of access
+	home                 atomic.Pointer[string] // what dataHome has chosen
 }
 
 func newSource(cfg Config) *source {
