@@ -2,10 +2,14 @@ package main
 
 import (
 	"encoding/hex"
+	"encoding/json"
 	"math"
+	"os"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -64,10 +68,13 @@ func newHistory(a *app) *cobra.Command {
 	var o client.HistoryOptions
 	var changedAfter readTime
 	var limit int
+	var asText bool
 	c := &cobra.Command{
 		Use: "history NAME --user USER", Short: "Print the messages that a member may see", Args: argsBetween(1, 1),
 		Long: "Prints the newest messages that a member may see, the oldest of them first. With --after or\n" +
 			"--changed-after, it prints the first ones instead. It does not move the read cursor.\n\n" +
+			"An import stores each message as JSON with a field \"text\". On a terminal, or with --text, only that\n" +
+			"text is printed. A pipe, --text=false and --json get the whole body.\n\n" +
 			"\"vipkv stream read\" prints all messages, and needs no member.",
 		RunE: func(c *cobra.Command, args []string) error {
 			if limit < 0 {
@@ -101,7 +108,11 @@ func newHistory(a *app) *cobra.Command {
 			if o.Reverse {
 				slices.Reverse(records)
 			}
-			return a.printMessages(records, o.Annotations, page.Annotation)
+			if !c.Flags().Changed("text") {
+				out, isFile := a.out.(*os.File)
+				asText = isFile && term.IsTerminal(int(out.Fd()))
+			}
+			return a.printMessages(records, asText, o.Annotations, page.Annotation)
 		},
 	}
 	user.register(c)
@@ -110,12 +121,13 @@ func newHistory(a *app) *cobra.Command {
 	f.Uint64Var(&o.Before, "before", 0, "print messages with a smaller number; 0: no limit")
 	f.Var(&changedAfter, "changed-after", "print messages that were sent, edited or recalled after this timestamp or time, such as -1h")
 	f.BoolVar(&o.Annotations, "annotations", false, "also print the annotations of the messages, and as number 0 that of the conversation")
+	f.BoolVar(&asText, "text", false, "print only the field \"text\" of a body that is JSON (default: on a terminal)")
 	f.IntVar(&limit, "limit", 100, "maximum number of messages; 0: no limit")
 	return c
 }
 
 // printMessages prints a history. own is the annotation of the conversation itself.
-func (a *app) printMessages(records []client.Record, withAnnotations bool, own client.Annotation) error {
+func (a *app) printMessages(records []client.Record, asText, withAnnotations bool, own client.Annotation) error {
 	list, rows := []object{}, [][]string{{"SEQ", "SENT", "SENDER", "TEXT"}}
 	if own.Version != 0 {
 		rows = append(rows, annotationRow(own))
@@ -125,7 +137,7 @@ func (a *app) printMessages(records []client.Record, withAnnotations bool, own c
 		if list = append(list, o); withAnnotations {
 			o["annotations"] = annotationsJSON(r.Annotations)
 		}
-		rows = append(rows, []string{u64(r.Seq), timeText(r.Time().UnixMilli()), senderText(r), messageText(r)})
+		rows = append(rows, messageRows(r, asText)...)
 		for _, v := range r.Annotations {
 			rows = append(rows, annotationRow(v))
 		}
@@ -135,6 +147,30 @@ func (a *app) printMessages(records []client.Record, withAnnotations bool, own c
 		document["annotation"] = annotationJSON(own)
 	}
 	return a.resultTable(document, rows)
+}
+
+// messageRows returns the rows of a message. With asText, a body with a field "text" gets one for each line of that text. The name
+// in its field "from" is whatever the sender has written, so the sender's id stays in front of it.
+func messageRows(r client.Record, asText bool) (rows [][]string) {
+	row := []string{u64(r.Seq), timeText(r.Time().UnixMilli()), senderText(r), messageText(r)}
+	var body struct {
+		Text string
+		From any
+	}
+	if !asText || json.Unmarshal(r.Body, &body) != nil || strings.TrimSpace(body.Text) == "" {
+		return [][]string{row}
+	}
+	if from, _ := body.From.(string); from != "" && from != r.Sender {
+		row[2] += " (" + preview(quote([]byte(from))) + ")"
+	}
+	text := strings.NewReplacer("\r\n", "\n", "\t", "    ").Replace(strings.TrimSpace(body.Text))
+	if r.State == client.RecordReplaced {
+		text += " (edited)"
+	}
+	for line := range strings.SplitSeq(text, "\n") {
+		rows, row = append(rows, append(row[:3], line)), make([]string, len(row))
+	}
+	return rows
 }
 
 func senderText(r client.Record) string {
