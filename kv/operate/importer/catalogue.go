@@ -24,6 +24,7 @@ const (
 	conversationPrefix = "vipkv-import/conversation/" // by the conversation's name: the chat's id
 	userPrefix         = "vipkv-import/user/"         // by the user's id: the name
 	unfinishedPrefix   = "vipkv-import/unfinished/"   // by the conversation's name; see annotate.go
+	statePrefix        = "vipkv-import/state/"        // by the conversation's name; see state.go
 )
 
 // chatEntry describes an imported chat, as its latest import had it.

@@ -186,7 +186,7 @@ func TestCatalogueDescribesChannelsAndUsers(t *testing.T) {
 	c := newExportCase(t)
 	want := `vipkv-import/chat/slack/G1 {"conversation":"ops","name":"ops","private":true,"topic":"On call","purpose":"Alerts"}
 vipkv-import/conversation/ops slack/G1
-`
+vipkv-import/state/ops ` + "\x01\x01\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x01\x8b\xcf\xe5\x68\x00\x2d\xe2\x1a\x61\x3d\x49\x5c\x33\n"
 	for _, c.cfg.UserNames = range []bool{false, true} {
 		c.load(files{"users.json": `[{"id":"U7","real_name":"Kim"}]`, "ops/2023-11-14.json": dayOf("U1", 0),
 			"groups.json": `[{"id":"G1","name":"ops","members":["U1"],"topic":{"value":"On call"},"purpose":{"value":"Alerts"}}]`}, "[]")

@@ -61,6 +61,7 @@ type chat struct {
 	// convert passes on the messages of the entries that have one time.
 	convert  func(sameTime []*entry) error
 	members  map[string]string // the names of the members, by user
+	left     *departures
 	readOnly bool
 	origin   origin
 	users    map[string]bool // the members, and the senders of the held entries
@@ -82,7 +83,8 @@ type chat struct {
 // newChat begins a conversation. Its messages keep their times, unless the configuration says otherwise.
 func (r *reader) newChat(name string) *chat {
 	r.times = cmp.Or(r.times, TimesOriginal)
-	return &chat{r: r, name: name, members: make(map[string]string), users: make(map[string]bool)}
+	return &chat{r: r, name: name, members: make(map[string]string), users: make(map[string]bool),
+		left: &departures{users: make(map[string]bool), names: make(map[string]bool)}}
 }
 
 // needTenant fails unless the configuration names the tenant, as no export does.
@@ -210,7 +212,7 @@ func (c *chat) end(line int) error {
 		c.r.warn(line, noMembers)
 	}
 	m := c.last
-	m.members = make([]client.Member, 0, len(c.members))
+	m.members, m.left = make([]client.Member, 0, len(c.members)), c.left
 	c.addTitle(line, &m)
 	for _, user := range slices.Sorted(maps.Keys(c.members)) {
 		m.members = append(m.members, client.Member{User: user, FirstSeq: 1, ReadOnly: c.readOnly, Data: []byte(c.members[user])})

@@ -26,10 +26,12 @@ const (
 // seen is what the reader remembers of earlier messages.
 type seen struct {
 	tenants   map[string]string // the first name, by the name without punctuation at its end
-	spellings digestTable       // a hash of the first name of each conversation, by tenant and normalised name
-	times     digestTable       // the newest original time of each conversation, and its line
+	spellings digestTable       // a hash of the first name of each conversation and sender, by tenant and normalised name
+	times     digestTable       // the time of each conversation's last message, and its line
 	ids       digestTable       // with reader.uniqueIDs: the line of each client id of each conversation
 	authors   authors           // with reader.members
+	madeIDs   digestTable       // with reader.makeIDs: how often makeID has used each prefix
+	sorter    sorter            // with reader.sort
 }
 
 func (s *seen) close() {
@@ -37,6 +39,8 @@ func (s *seen) close() {
 	s.times.close()
 	s.ids.close()
 	s.authors.close()
+	s.madeIDs.close()
+	s.sorter.close()
 }
 
 // errEnough ends the reading once reader.problems is full.
@@ -60,7 +64,7 @@ func (r *reader) checkNames(m message) error {
 		name, value string
 		max         int
 	}{{"tenant", m.tenant, tenantBytesMax}, {"conversation", m.conversation, conversationBytesMax}, {"client_id", m.clientID, clientIDBytesMax}} {
-		if f.value == "" {
+		if f.value == "" && (f.name != "client_id" || !r.makeIDs) {
 			return r.malformed(m.line, "field %q is empty", f.name)
 		} else if len(f.value) > f.max {
 			return r.malformed(m.line, "field %q has %d bytes, the limit is %d", f.name, len(f.value), f.max)
@@ -87,17 +91,17 @@ func (r *reader) pass(m message, at time.Time) (err error) {
 		}
 	}
 	if r.times == TimesOriginal {
-		if m.timeMs, err = r.originalTime(m, at); err != nil {
+		if m.timeMs, err = originalTime(m, at); err != nil {
 			return err
 		}
 	}
-	if len(r.problems) > 0 {
-		return nil
+	if err := r.checkOrder(m, at); err != nil || len(r.problems) > 0 {
+		return err
 	}
 	return r.emit(m)
 }
 
-// checkSpelling warns if the name of a message's tenant or conversation looks like another name of the file. Names are
+// checkSpelling warns if the name of a message's tenant, conversation or sender looks like another name of the file. Names are
 // bytes, so the two stay apart.
 func (r *reader) checkSpelling(m message) error {
 	if r.seen.tenants == nil {
@@ -108,17 +112,26 @@ func (r *reader) checkSpelling(m message) error {
 	} else if r.seen.tenants[looks] != m.tenant {
 		r.warn(m.line, "the tenant differs from an earlier one only in punctuation at its end, and becomes a tenant of its own")
 	}
-	looks, name := keyOf(m.tenant, norm.NFC.String(strings.TrimSpace(m.conversation))), xxhash.Sum64String(m.conversation)
-	var first [1]uint64
-	found, err := r.seen.spellings.get(looks, first[:])
-	if err == nil && !found {
-		return r.seen.spellings.put(looks, name)
+	for _, n := range []struct{ kind, name, becomes string }{{"conversation", m.conversation, "stream"}, {"sender", m.sender, "user"}} {
+		looks, name := keyOf(m.tenant, n.kind, normalised(n.name)), xxhash.Sum64String(n.name)
+		first := [1]uint64{name}
+		found, err := r.seen.spellings.get(looks, first[:])
+		if err == nil && !found {
+			err = r.seen.spellings.put(looks, name)
+		}
+		if err != nil {
+			return err
+		} else if first[0] != name {
+			r.warn(m.line, "the "+n.kind+" differs from an earlier one only in letter case, space, final punctuation or the form of a letter, "+
+				"and becomes a "+n.becomes+" of its own")
+		}
 	}
-	if err == nil && first[0] != name {
-		r.warn(m.line, "the conversation differs from an earlier one only in space or in how an accent is encoded, "+
-			"and becomes a stream of its own")
-	}
-	return err
+	return nil
+}
+
+// normalised returns one text for the names that people take for the same.
+func normalised(name string) string {
+	return strings.ToLower(strings.TrimRight(strings.Join(strings.Fields(norm.NFKC.String(name)), " "), ".,;。"))
 }
 
 // checkID fails if an earlier message of the conversation has the same client id.
@@ -133,23 +146,13 @@ func (r *reader) checkID(m message) error {
 	return r.seen.ids.put(key, uint64(m.line))
 }
 
-// originalTime returns a message's time in milliseconds. It fails unless a stream accepts that after the earlier ones (I5).
-func (r *reader) originalTime(m message, at time.Time) (ms int64, err error) {
-	const remedy = "--times import gives the records the time of the import"
+// originalTime returns a message's time in milliseconds. It fails unless a stream accepts that.
+func originalTime(m message, at time.Time) (ms int64, err error) {
 	if at.Year() > 9999 || at.After(time.Now()) || at.Year() < 1970 || at.UnixMilli() <= 0 {
 		return 0, &Error{Invalid, fmt.Sprintf("%s: the time %s lies in the future, or not after the beginning of 1970",
-			m.where(), timeText(at)), "check --time-zone and this machine's clock; " + remedy}
+			m.where(), timeText(at)), "check --time-zone and this machine's clock; " + importTimesHint}
 	}
-	key, ms := keyOf(m.tenant, m.conversation), at.UnixMilli()
-	var newest [2]uint64
-	if _, err := r.seen.times.get(key, newest[:]); err != nil {
-		return 0, err
-	}
-	if before := int64(newest[0]); ms < before {
-		return 0, &Error{Invalid, fmt.Sprintf("%s: the time goes backwards, from %s at line %d to %s", m.where(),
-			timeText(time.UnixMilli(before)), newest[1], timeText(at)), "sort the messages by time, the oldest first; " + remedy}
-	}
-	return ms, r.seen.times.put(key, uint64(ms), uint64(m.line))
+	return at.UnixMilli(), nil
 }
 
 func timeText(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.999Z") }

@@ -85,7 +85,11 @@ func (r *reader) given(field string) string {
 
 // required returns the fields that the file must have.
 func (r *reader) required() []string {
-	return slices.DeleteFunc(fieldNames(), func(field string) bool { return r.given(field) != "" })
+	return slices.DeleteFunc(fieldNames(), r.isOptional)
+}
+
+func (r *reader) isOptional(field string) bool {
+	return r.given(field) != "" || field == "client_id" && r.makeIDs
 }
 
 // missing names a field that the file lacks, as the file should name it, and says how to supply it.
@@ -95,6 +99,8 @@ func (r *reader) missing(field string) (name, remedy string) {
 		return r.columns[field], "correct --map"
 	case field == "tenant" || field == "conversation":
 		return field, fmt.Sprintf("give --%s NAME, or --map %[1]s=COLUMN", field)
+	case field == "client_id":
+		return field, "give --map client_id=COLUMN, or --make-ids if the messages have no ids"
 	}
 	return field, "give --map " + field + "=COLUMN"
 }

@@ -7,11 +7,12 @@
 //  1. reader.open decodes the file, and reader.readSource or reader.readFolder finds its format.
 //  2. reader.message turns each object or row into a message. For an export, a chat sorts them first, and ends with the
 //     members. importer.file finds its conversation. reader.pass checks each message against the earlier ones.
+//     With Config.Sort, the messages of JSON and CSV first wait in a sorter until the file ends.
 //  3. importer.dispatch creates the tenant if necessary, and passes the message to the worker of its conversation.
 //  4. stream.add collects a batch. stream.settle removes the messages that the stream already has.
 //  5. stream.flush appends the rest, on condition that the stream has not grown since settle. If it has, or if the
 //     outcome is unknown, flush settles again.
-//  6. stream.storeReactions annotates the new records. At the end of a chat, stream.end stores its title and members.
+//  6. stream.storeReactions annotates the new records. At the end of a chat, stream.end stores its title, members and state.
 //     With Config.Members, reader.passAuthors ends the conversations of JSON and CSV after the whole file.
 //
 // Invariants:
@@ -31,6 +32,8 @@
 //	I8. The body of a message of an export has no nested copy of another user's content, which that user's erasure would miss.
 //	    Config.KeepQuotes waives this.
 //	I9. A message that is stored with neither a text nor a known kind of content causes a warning.
+//	I10. An import adds no member whom a finished import has known, unless Config.Readmit is set. It restores no deleted title, and
+//	    moves no existing member's cursor past an unread message of the application.
 //
 // Goroutines: Run owns one reader and Config.Parallel workers. Each stream belongs to one worker. The only lock guards the
 // type shared.

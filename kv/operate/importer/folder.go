@@ -176,7 +176,8 @@ func (f cancellableFolder) Open(name string) (fs.File, error) {
 
 // RunFolder is Run for the folder of an export. name is that of the folder, and so of the conversation if it holds only one.
 func RunFolder(ctx context.Context, cfg Config, folder fs.FS, name string) (Summary, error) {
-	return run(ctx, cfg, func(ctx context.Context, r *reader) error {
+	read := func(ctx context.Context, r *reader) error {
 		return r.readFolder(cancellableFolder{folder, ctx.Err}, name)
-	})
+	}
+	return run(ctx, cfg, read, read)
 }

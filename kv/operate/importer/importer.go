@@ -78,6 +78,16 @@ type Config struct {
 	UserNames bool
 	// Members makes the authors of JSON and CSV members of their conversations. Those of an export always get members.
 	Members bool
+	// Readmit also adds the users who were members before, and have been removed.
+	Readmit bool
+	// RemoveLeft removes the members whom an import has added, and who have left their chat according to an export.
+	RemoveLeft bool
+	// Sort orders the messages of JSON and CSV by time. It costs temporary space for the whole file.
+	Sort bool
+	// MakeIDs gives client ids to the messages of JSON or CSV, which must have none.
+	MakeIDs bool
+	// Preview is optional: a second reader of the file of Run. With it, a file that needs Sort is refused before anything is written.
+	Preview io.Reader
 	// KeepQuotes stores the shared and forwarded messages of an export whole. The erasure of their authors does not reach them.
 	KeepQuotes bool
 	// Clean replaces the bodies that an earlier import has stored with other users' content, or without their text.
@@ -129,6 +139,11 @@ type Summary struct {
 	Annotations    uint64    `json:"annotations"`      // that were written: titles, and the reactions of one user to one message
 	Cleaned        uint64    `json:"cleaned"`          // records whose bodies Config.Clean has replaced
 	Example        Example   `json:"example,omitzero"` // zero after a dry run
+	// KeptOut has the file's members who were not added, because they have been removed from the conversation.
+	KeptOut Memberships `json:"kept_out,omitzero"`
+	// Left has those who stay members although they have left the exported chat, and Removed those whom Config.RemoveLeft has removed.
+	Left    Memberships `json:"left,omitzero"`
+	Removed Memberships `json:"removed,omitzero"`
 	// Problems has the bad lines of a dry run, up to Config.ProblemsMax. The first one is also the error of the run.
 	Problems []*Error `json:"-"`
 }
@@ -152,10 +167,14 @@ type importer struct {
 // Run imports a file. With an error, the summary says what was done until then, and running it again is safe. After an
 // error, one read of file may still be in progress.
 func Run(ctx context.Context, cfg Config, file io.Reader) (Summary, error) {
-	return run(ctx, cfg, func(ctx context.Context, r *reader) error { return r.read(interruptible(ctx, file)) })
+	var preview func(context.Context, *reader) error
+	if cfg.Preview != nil {
+		preview = func(ctx context.Context, r *reader) error { return r.read(interruptible(ctx, cfg.Preview)) }
+	}
+	return run(ctx, cfg, preview, func(ctx context.Context, r *reader) error { return r.read(interruptible(ctx, file)) })
 }
 
-func run(ctx context.Context, cfg Config, read func(context.Context, *reader) error) (Summary, error) {
+func run(ctx context.Context, cfg Config, preview, read func(context.Context, *reader) error) (Summary, error) {
 	if cfg.Batch < 1 || cfg.Parallel < 1 || !cfg.DryRun && (cfg.Admin == nil || cfg.SaveCredential == nil) {
 		return Summary{}, errors.New("an import needs Batch, Parallel, Admin and SaveCredential")
 	}
@@ -163,6 +182,9 @@ func run(ctx context.Context, cfg Config, read func(context.Context, *reader) er
 		cfg.Progress = new(atomic.Uint64)
 	}
 	im := &importer{Config: cfg, memory: semaphore.NewWeighted(memoryBytesMax), tenants: make(map[string]tenantState)}
+	if err := im.previewOrder(ctx, preview); err != nil {
+		return Summary{}, err
+	}
 	im.shared.onWarning = cfg.OnWarning
 	defer im.shared.close()
 	defer im.filed.close()
@@ -203,7 +225,8 @@ func run(ctx context.Context, cfg Config, read func(context.Context, *reader) er
 func (im *importer) newReader(ctx context.Context) *reader {
 	r := &reader{format: im.Format, tenant: im.Tenant, conversation: im.Conversation, columns: im.Columns, encoding: im.Encoding,
 		extra: im.Extra, zone: im.Zone, timeFormat: im.TimeFormat, times: im.Times, uniqueIDs: im.DryRun || im.Continue,
-		members: im.Members, keepQuotes: im.KeepQuotes, emit: func(m message) error { return im.dispatch(ctx, m) }}
+		members: im.Members, keepQuotes: im.KeepQuotes, sort: im.Sort, makeIDs: im.MakeIDs, dryRun: im.DryRun,
+		emit: func(m message) error { return im.dispatch(ctx, m) }}
 	r.fileChat = func(c *chat, first message) (string, error) { return im.file(ctx, c, first) }
 	if im.DryRun {
 		r.problemsMax = im.ProblemsMax
@@ -227,7 +250,8 @@ func (im *importer) summary(r *reader) Summary {
 	}
 	s.Tenants, s.Messages, s.Appended, s.Duplicates = len(im.tenants), total.messages, total.appended, total.duplicates
 	s.Unverified, s.Uncompared, s.Members, s.Annotations = total.unverified, total.uncompared, total.members, total.annotations
-	if s.Cleaned = total.cleaned; !im.DryRun {
+	s.Cleaned, s.KeptOut, s.Left, s.Removed = total.cleaned, im.shared.keptOut.sorted(), im.shared.left.sorted(), im.shared.removed.sorted()
+	if !im.DryRun {
 		s.Example = im.shared.example
 	}
 	return s

@@ -258,7 +258,7 @@ func TestImportRefusesRepeatedClientIDs(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cl.Close()
-	s := &stream{tenant: "acme", name: "general", tenantState: tenantState{cl: cl}, cfg: &Config{Batch: 8}}
+	s := &stream{tenant: "acme", name: "general", tenantState: tenantState{stateDenied: new(atomic.Bool), cl: cl}, cfg: &Config{Batch: 8}}
 	for line, id := range []string{"a", "b", "c", "b"} {
 		err = s.add(t.Context(), message{line: line + 1, clientID: id})
 	}
@@ -281,7 +281,8 @@ func twoImports(t *testing.T) (cluster *clienttest.Cluster, slow, fast *stream) 
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = cl.Close() })
-	return cluster, &stream{name: "c", tenantState: tenantState{cl: cl}, cfg: &Config{Batch: attemptsMax}}, &stream{name: "c", tenantState: tenantState{cl: cl}, cfg: &Config{Batch: 1}}
+	state := tenantState{cl: cl, stateDenied: new(atomic.Bool)}
+	return cluster, &stream{name: "c", tenantState: state, cfg: &Config{Batch: attemptsMax}}, &stream{name: "c", tenantState: state, cfg: &Config{Batch: 1}}
 }
 
 // addMessage adds the next message of a file to an import.

@@ -7,83 +7,183 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-const (
-	membersPerCall = 1000 // the limit of SetMembers
-	marksAtOnce    = 8
-)
+const membersPerCall = 1000 // the limit of SetMembers
 
-// setMembers adds the members that a conversation lacks, after all its messages, and marks these as read for the members.
-// It changes no existing member otherwise, and removes none.
-//
-// The cursors move last, so they show that an earlier run has finished this step. setMembers then adds nobody, because a
-// user who is missing has been removed since. Nor does it add a user whose messages it has found erased.
-func (s *stream) setMembers(ctx context.Context, end message) error {
-	wanted := end.members[:0]
+// departures says which of the users whom an export does not have as members of a chat have left it.
+type departures struct {
+	all          bool            // the export lists the members
+	users, names map[string]bool // those whom a message removes, by id or only by name
+}
+
+func (d *departures) include(m client.Member) bool {
+	return d != nil && (d.all || d.users[m.User] || d.names[string(m.Data)])
+}
+
+// noteDeparture adds to one of the sets of departures.
+func noteDeparture(set map[string]bool, text string) {
+	if text != "" && len(text) <= memberBytesMax && len(set) < membersMax {
+		set[text] = true
+	}
+}
+
+// memberPlan compares the members of a file, those of the conversation, and those that earlier imports have known.
+type memberPlan struct {
+	*stream
+	end     message
+	state   *importState
+	guessed bool // an earlier import has left no state; see guessState
+
+	wanted   []client.Member // those of the file, ordered by user, except users whose messages were found erased
+	isMember []bool          // by the index in wanted
+	// A member who has read up to readFrom gets the cursor readTo.
+	readFrom, readTo uint64
+
+	add              []client.Member
+	remove, caughtUp []string
+	behind           bool // the imported messages stay unread for a member
+}
+
+// setMembers follows all messages of a conversation. It adds the users who have never been members, moves read cursors, and
+// updates st. The caller saves st afterwards, so the next run finishes an interrupted one.
+func (s *stream) setMembers(ctx context.Context, end message, st *importState) (err error) {
+	p := memberPlan{stream: s, end: end, state: st, wanted: end.members[:0], readTo: max(s.messageSeq, st.seq)}
 	for _, m := range end.members {
 		if erased, err := s.wasErased(m.User); err != nil {
 			return err
 		} else if !erased {
-			wanted = append(wanted, m)
+			p.wanted = append(p.wanted, m)
 		}
 	}
-	cursors, err := s.cursorsOf(ctx, wanted)
+	p.isMember = make([]bool, len(p.wanted))
+	if s.lastSeq > 0 {
+		err = p.planPresent(ctx)
+	}
+	if err == nil {
+		err = p.planMissing()
+	}
 	if err != nil {
-		return s.wrapError(err)
+		return err
 	}
-	var missing []client.Member
-	var unread []string
-	finished := len(cursors) > 0
-	for _, m := range wanted {
-		seq, isMember := cursors[m.User]
-		if !isMember {
-			missing = append(missing, m)
-		} else {
-			s.offerExample(m.User, m.User == end.sender)
-		}
-		if seq < s.messageSeq {
-			unread, finished = append(unread, m.User), finished && !isMember
-		}
-	}
-	if finished || s.cl == nil && !s.isNew {
-		return nil
+	if p.behind && s.appendedFrom != 0 {
+		s.shared.warn(end, "a member has unread messages in the conversation, so the imported ones after these count as unread too")
 	}
 	if s.cfg.DryRun {
-		s.members += uint64(len(missing))
+		s.members += uint64(len(p.add))
+		s.report(&s.shared.removed, p.remove...)
 		return nil
 	}
-	for part := range slices.Chunk(missing, membersPerCall) {
-		full, err := s.addMembers(ctx, part)
+	return p.apply(ctx)
+}
+
+// planPresent decides on the members that the conversation has.
+func (p *memberPlan) planPresent(ctx context.Context) (err error) {
+	if p.guessed, err = p.guessState(ctx, p.state, p.wanted); err != nil {
+		return err
+	}
+	if p.readFrom, err = p.mustHaveRead(ctx, p.state); err != nil {
+		return err
+	}
+	for next := (&client.MembersOptions{Limit: membersPerCall}); next != nil; {
+		page, err := p.cl.MembersPage(ctx, p.name, *next)
 		if err != nil {
-			return s.wrapError(err)
-		}
-		for _, user := range full {
-			s.shared.warn(end, fmt.Sprintf("the user %q has as many conversations as a user may have, and becomes no member of this one", user))
-			unread = slices.DeleteFunc(unread, func(other string) bool { return other == user })
-		}
-	}
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(marksAtOnce)
-	for _, user := range unread {
-		s.offerExample(user, user == end.sender)
-		g.Go(func() error {
-			_, err := s.cl.MarkRead(ctx, s.name, user, s.messageSeq, client.MarkReadOptions{})
 			return err
-		})
-	}
-	if err := g.Wait(); err != nil {
-		return s.wrapError(err)
+		}
+		for _, m := range page.Members {
+			p.planMember(m, page.Head)
+		}
+		next = page.Next
 	}
 	return nil
 }
 
+func (p *memberPlan) planMember(m client.Member, head client.Head) {
+	i, wanted := slices.BinarySearchFunc(p.wanted, m.User, func(w client.Member, user string) int { return strings.Compare(w.User, user) })
+	st, user := p.state, p.hashUser(m.User)
+	first := st.stored.Version == 0 || !st.knows(user) // no finished import has recorded the user
+	if !wanted && first && !p.guessed {
+		return // the application has added the member, who has not seen the messages elsewhere
+	}
+	if st.remember(user, wanted) && first {
+		st.users[user] = wanted
+	}
+	switch {
+	case wanted:
+		p.isMember[i] = true
+		p.offerExample(m.User, m.User == p.end.sender)
+	case !p.end.left.include(m) || p.messageSeq < st.seq: // an older export lacks those who have joined since
+	case p.cfg.RemoveLeft && st.users[user]:
+		p.remove, st.users[user] = append(p.remove, m.User), false
+		return
+	default:
+		p.report(&p.shared.left, m.User)
+		return
+	}
+	interrupted := first && wanted && m.ReadSeq == 0 && m.Version > head.LastVersion // after it had added the member
+	switch read := head.LastSeq - m.Unread(head); {
+	case read >= p.readTo:
+	case read >= p.readFrom || interrupted:
+		p.caughtUp = append(p.caughtUp, m.User)
+	default:
+		p.behind = true
+	}
+}
+
+// planMissing decides on the wanted users who are no members.
+func (p *memberPlan) planMissing() error {
+	for i, m := range p.wanted {
+		if p.isMember[i] {
+			continue
+		}
+		st, user := p.state, p.hashUser(m.User)
+		sent, err := p.shared.get(&p.shared.liveSenders, keyOf(p.tenant, p.name, m.User), nil)
+		switch wasMember := sent || st.knows(user); {
+		case err != nil:
+			return err
+		case !st.remember(user, false):
+			p.shared.warn(p.end, fmt.Sprintf("the conversation has had %d members, and imports add no more", stateUsersMax))
+		case wasMember && !p.cfg.Readmit:
+			st.users[user] = false
+			p.report(&p.shared.keptOut, m.User)
+			if p.guessed {
+				p.shared.warn(p.end, "no earlier import has recorded the conversation's members, so a user who stays out may never have been one")
+			}
+		default:
+			p.add, st.users[user] = append(p.add, m), true
+		}
+	}
+	return nil
+}
+
+func (p *memberPlan) apply(ctx context.Context) error {
+	for part := range slices.Chunk(p.remove, membersPerCall) {
+		if _, err := p.cl.SetMembers(ctx, p.name, client.MemberChanges{Remove: part}); err != nil {
+			return fmt.Errorf("remove the members who have left: %w", err)
+		}
+		p.report(&p.shared.removed, part...)
+	}
+	for part := range slices.Chunk(p.add, membersPerCall) {
+		full, err := p.addMembers(ctx, part)
+		if err != nil {
+			return err
+		}
+		for _, user := range full {
+			p.shared.warn(p.end, fmt.Sprintf("the user %q has as many conversations as a user may have, and becomes no member of this one", user))
+			delete(p.state.users, p.hashUser(user))
+		}
+		for _, m := range part[:len(part)-len(full)] {
+			p.offerExample(m.User, m.User == p.end.sender)
+			p.caughtUp = append(p.caughtUp, m.User)
+		}
+	}
+	return p.markRead(ctx, p.caughtUp, p.readTo)
+}
+
 // addMembers adds members, except the users who are at their limit of conversations, as a workspace's bot may be. It
-// returns those, and changes the slice.
+// returns those, and moves the others to the front of the slice.
 func (s *stream) addMembers(ctx context.Context, members []client.Member) (full []string, err error) {
 	for len(members) > 0 {
 		if _, err = s.cl.SetMembers(ctx, s.name, client.MemberChanges{Set: members}); err == nil {
@@ -101,23 +201,6 @@ func (s *stream) addMembers(ctx context.Context, members []client.Member) (full 
 	}
 	s.members += uint64(len(members))
 	return full, nil
-}
-
-// cursorsOf returns the read cursors of those of the wanted users who are members. wanted is ordered by user.
-func (s *stream) cursorsOf(ctx context.Context, wanted []client.Member) (map[string]uint64, error) {
-	cursors := make(map[string]uint64)
-	if s.cl == nil {
-		return cursors, nil
-	}
-	for m, err := range s.cl.Members(ctx, s.name, client.MembersOptions{Limit: membersPerCall}) {
-		if err != nil {
-			return nil, err
-		}
-		if _, ok := slices.BinarySearchFunc(wanted, m.User, func(w client.Member, user string) int { return strings.Compare(w.User, user) }); ok {
-			cursors[m.User] = m.ReadSeq
-		}
-	}
-	return cursors, nil
 }
 
 // noteErased remembers that the record of a message has lost its sender.

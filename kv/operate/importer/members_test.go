@@ -38,8 +38,11 @@ func TestUserAtTheLimitOfConversationsIsLeftOut(t *testing.T) {
 	if got := c.load(export, `the user "BOT" has as many`); got.Members != 1 {
 		t.Errorf("%+v", got)
 	}
-	c.load(export, "[]")
+	c.load(export, `the user "BOT" has as many`)
 	c.expectRooms(map[string]string{"D1": "1 U1"})
+	c.cluster.Before(nil)
+	c.load(export, "[]")
+	c.expectRooms(map[string]string{"D1": "1 BOT U1"})
 }
 
 func TestAuthorsOfCSVAndJSONCanBeErased(t *testing.T) {

@@ -43,6 +43,7 @@ type message struct {
 	fromEdit bool
 	// members is not nil if this is no message, but the end of a conversation. They are ordered by user.
 	members []client.Member
+	left    *departures // at the end of a chat of an export
 	// At the end of a conversation, title is its annotation, and formerTitle that of the previous import. Both may be nil.
 	title, formerTitle []byte
 
@@ -73,6 +74,9 @@ func (m *message) memoryBytes() int64 {
 	const overheadBytes, memberBytes = 768, 160 // the former includes a stream, which may have only this message
 	n := len(m.tenant) + len(m.conversation) + len(m.clientID) + len(m.sender) + cap(m.body) + cap(m.verbatim)
 	n += cap(m.withReactors) + cap(m.title) + cap(m.formerTitle) + (userBytesMax+reactionBytesMax)*len(m.reactions)
+	if m.left != nil {
+		n += memberBytes / 4 * (len(m.left.users) + len(m.left.names))
+	}
 	return int64(n+memberBytes*len(m.members)) + overheadBytes
 }
 
@@ -123,6 +127,10 @@ func (r *reader) message(line int, fields []field) error {
 		}
 		*f.value = strings.Clone(cmp.Or(value, given)) // a cell keeps its whole row in memory
 	}
+	if r.makeIDs && m.clientID != "" {
+		return &Error{Invalid, fmt.Sprintf("%s: the file has the client id %.80q, but --make-ids is for files without ids", m.place(), m.clientID),
+			"leave out --make-ids"}
+	}
 	if err := r.checkNames(m); err != nil {
 		return err
 	}
@@ -152,10 +160,10 @@ func (r *reader) message(line int, fields []field) error {
 			r.warn(line, "a further field seems to quote another message, and stays in the body; "+notErasable)
 		}
 	}
-	if err := r.pass(m, at); err != nil || !r.members {
-		return err
+	if r.sort {
+		return r.seen.sorter.add(m, at)
 	}
-	return r.noteAuthor(m)
+	return r.passInOrder(m, at)
 }
 
 func hasNeedlessPoint(id string) bool {
@@ -184,7 +192,7 @@ func (r *reader) sortFields(fields []field) (known map[string]field, extra map[s
 		unknown = append(unknown, f.name)
 	}
 	for _, field := range fieldNames() {
-		if _, ok := known[field]; ok || r.given(field) != "" {
+		if _, ok := known[field]; ok || r.isOptional(field) {
 			continue
 		}
 		name, remedy := r.missing(field)

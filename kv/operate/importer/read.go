@@ -29,6 +29,8 @@ type reader struct {
 	timeFormat           *TimeFormat
 	times                Times
 	members, keepQuotes  bool
+	sort, makeIDs        bool
+	dryRun               bool
 	problemsMax          int
 	uniqueIDs            bool                // look for client ids that repeat anywhere in a conversation
 	emit                 func(message) error // receives the messages, in order
@@ -90,6 +92,9 @@ func (r *reader) readSource() error {
 		err = r.readJSON(r.plainObject)
 	default:
 		err = r.readCSV()
+	}
+	if err == nil {
+		err = r.seen.sorter.each(func(m message, at time.Time) error { return r.tolerate(r.passInOrder(m, at)) })
 	}
 	if err != nil || len(r.problems) > 0 {
 		return err

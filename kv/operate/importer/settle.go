@@ -137,7 +137,7 @@ func (s *stream) missingByPosition(ctx context.Context) ([]message, error) {
 
 // compare checks a message against the record that has its client id (I1).
 func (s *stream) compare(m message, e indexEntry) error {
-	switch s.messageSeq = max(s.messageSeq, e.seq); {
+	switch s.noteRecords(e.seq, e.seq); {
 	case e.state != client.RecordAppended && !m.hasBody(e.body): // a cleaned record has the body
 		s.cannotVerify(m, e.seq, e.state.String())
 	case m.hasBody(e.body):
@@ -165,13 +165,15 @@ func (s *stream) compare(m message, e indexEntry) error {
 
 // cannotVerify notes that a message may be the record seq, which has lost its body in the way given.
 func (s *stream) cannotVerify(m message, seq uint64, way string) {
-	s.messageSeq = max(s.messageSeq, seq)
+	s.noteRecords(seq, seq)
 	if s.unverified++; s.doubt != nil {
 		return
 	}
 	hint := assumeHint
 	if s.doubtLine = m.line; way == "truncated" && !s.cfg.Continue {
 		hint = "if the file has new messages only, add --continue; " + hint
+	} else if way == "truncated" && s.earlier != nil {
+		hint += fmt.Sprintf("; if it is new, delete the key %q", s.stateKey())
 	}
 	s.doubt = s.mismatch(m, seq, "the record was "+way+", so it is unknown whether it was this message", hint)
 }

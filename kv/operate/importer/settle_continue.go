@@ -24,6 +24,10 @@ func (s *stream) missingByID(ctx context.Context) (missing []message, err error)
 				err = s.noteErased(m)
 			}
 		}
+		truncated := m.timeMs != 0 && s.floorSeq > 1 && uint64(m.timeMs) < s.oldestMs
+		if err == nil && !found && !truncated && len(missing) == 0 {
+			truncated, err = s.wasTruncated(ctx, m)
+		}
 		switch {
 		case err != nil:
 		case found:
@@ -32,7 +36,7 @@ func (s *stream) missingByID(ctx context.Context) (missing []message, err error)
 			if missing, err = s.dropErasedBefore(missing, taken); err == nil {
 				err = s.compare(m, e)
 			}
-		case m.timeMs != 0 && s.floorSeq > 1 && uint64(m.timeMs) < s.oldestMs:
+		case truncated:
 			s.cannotVerify(m, s.floorSeq-1, "truncated")
 		default:
 			missing = append(missing, m)
@@ -138,6 +142,9 @@ func (s *stream) extendIndex(ctx context.Context) error {
 		default:
 			e.timeMs = r.AppendTime.UnixMilli()
 			err = cmp.Or(s.remember(s.untimedKey(r.Seq), e), s.remember(s.untimedKey(0), e))
+		}
+		if err == nil && r.Sender != "" && !looksImported(r) {
+			err = s.shared.put(&s.shared.liveSenders, keyOf(s.tenant, s.name, r.Sender))
 		}
 		if err != nil {
 			return err

@@ -12,6 +12,11 @@ type shared struct {
 	index    digestTable // with Config.Continue: the records by stream and client id; see stream.indexKey
 	erased   digestTable // the senders whose records were erased, by stream; see stream.noteErased
 	example  Example
+
+	// By stream: the senders of the messages that this run appends to an existing one, and with Config.Continue those of the
+	// records that no import has appended.
+	newSenders, liveSenders digestTable
+	keptOut, left, removed  Memberships // see Summary
 }
 
 func (s *shared) warn(m message, text string) {
@@ -41,4 +46,6 @@ func (s *shared) close() {
 	s.parked.close()
 	s.index.close()
 	s.erased.close()
+	s.newSenders.close()
+	s.liveSenders.close()
 }

@@ -151,6 +151,7 @@ func (c *slackChat) passMessage(e *entry, f fieldSet, fromEdit bool) (err error)
 	}
 	if subtype := f.text("subtype"); !c.listed && (subtype == "channel_leave" || subtype == "group_leave") {
 		delete(c.members, p.sender)
+		noteDeparture(c.left.users, p.sender)
 	} else if !c.listed && p.sender != "USLACKBOT" {
 		profile := f.object("user_profile")
 		c.join(e.line, p.sender, cmp.Or(c.names[p.sender], profile.text("real_name"), profile.text("display_name")))

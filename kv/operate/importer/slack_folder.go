@@ -163,6 +163,7 @@ func (x *slackExport) takeConversation(line int, raw []byte) error {
 	c.namedAfterUsers = x.r.file == "dms.json" || x.r.file == "mpims.json" || strings.HasPrefix(name, "mpdm-")
 	// An archived channel may have lost its list. Those who wrote in a private one may have been removed on purpose.
 	c.listed = listed && (len(members) > 0 || !c.readOnly || !public)
+	c.left.all = listed && (len(members) > 0 || !c.readOnly)
 	for _, user := range members {
 		c.join(line, user, x.names[user])
 	}

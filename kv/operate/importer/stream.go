@@ -55,7 +55,11 @@ type stream struct {
 	// found is the last message that missingByID has found, by its position, and the number of its record.
 	found struct{ position, seq uint64 }
 
-	messageSeq uint64 // the number of the newest record that is known to belong to a message
+	messageSeq   uint64 // the number of the newest record that is known to belong to a message
+	otherSeq     uint64 // the number of the newest record before that one that belongs to none, or 0
+	appendedFrom uint64 // the records before this number are older than this run's appends; 0: it has had nothing to append
+	newestMs     uint64 // the time of the newest message
+	earlier      *reach // nil until wasTruncated has read it
 
 	outdated []placed // the messages that were found with an outdated body since clean
 	reacted  []placed // the messages that were found or appended since storeReactions
@@ -106,7 +110,7 @@ func (s *stream) add(ctx context.Context, m message) error {
 	}
 	s.position++
 	s.messages++
-	m.position = s.position
+	m.position, s.newestMs = s.position, max(s.newestMs, uint64(max(m.sentMs, 0)))
 	id := digestOf([]byte(m.clientID))
 	if line, ok := s.lines[id]; ok {
 		return repeatedID(s.where(m), m, fmt.Sprintf("line %d", line))
@@ -142,6 +146,9 @@ func (s *stream) flush(ctx context.Context) error {
 		}
 		if attempts == 0 {
 			s.warnOfRetention()
+			if err := s.beginAppending(ctx); err != nil {
+				return err
+			}
 		}
 		switch {
 		case s.cl == nil && !s.isNew:
@@ -151,7 +158,7 @@ func (s *stream) flush(ctx context.Context) error {
 			for _, m := range s.pending {
 				s.annotations += uint64(len(m.reactions))
 			}
-			s.messageSeq = math.MaxUint64
+			s.noteRecords(s.lastSeq+1, math.MaxUint64)
 			s.appended += s.takePending()
 			return nil
 		case attempts == limit:
@@ -171,7 +178,8 @@ func (s *stream) flush(ctx context.Context) error {
 			if expectedSeq == 0 { // the append has made the stream, perhaps again
 				s.floorSeq, s.offset, s.aligned = reply.FirstSeq, reply.FirstSeq-1, true
 			}
-			s.lastSeq, s.indexed, s.messageSeq, s.epoch = reply.LastSeq, reply.LastSeq, reply.LastSeq, hashOf(reply.Epoch)
+			s.lastSeq, s.indexed, s.epoch = reply.LastSeq, reply.LastSeq, hashOf(reply.Epoch)
+			s.noteRecords(reply.FirstSeq, reply.LastSeq)
 			for i, m := range s.pending {
 				s.noteReacted(m, reply.FirstSeq+uint64(i))
 			}
@@ -284,13 +292,23 @@ func (s *stream) end(ctx context.Context, end message) error {
 	if err := s.finish(ctx); err != nil {
 		return err
 	}
-	if err := s.markFinished(ctx); err != nil {
+	if err := s.markFinished(ctx); err != nil || s.cl == nil && !s.isNew {
 		return err
 	}
-	if err := s.setTitle(ctx, end); err != nil || len(end.members) == 0 {
+	st, err := s.readState(ctx)
+	if err != nil {
+		return err
+	} else if s.lastSeq == 0 { // a dry run has left out resetState
+		st = emptyState()
+	}
+	if err := s.setTitle(ctx, end, st); err != nil {
 		return err
 	}
-	return s.setMembers(ctx, end)
+	if err := s.setMembers(ctx, end, st); err != nil {
+		return s.wrapError(err)
+	}
+	st.reach = st.extended(reach{s.messageSeq, s.newestMs})
+	return s.saveState(ctx, end, st)
 }
 
 // unconfirmedError returns the error of a flush that gives up. unknown is true if an append may still take effect.

@@ -127,6 +127,7 @@ func (c *telegramChat) finish() error {
 	}
 	if c.list == "left_chats" { // a large group has no message about a user who leaves
 		delete(c.members, c.export.owner)
+		noteDeparture(c.left.users, c.export.owner)
 	}
 	return c.end(c.line)
 }
@@ -323,8 +324,10 @@ func (c *telegramChat) follow(f fieldSet) {
 	}
 	names, _ := f.texts("members")
 	for _, name := range names {
+		noteDeparture(c.left.names, shortName(name))
 		for _, user := range c.byName[shortName(name)] {
 			delete(c.members, user)
+			noteDeparture(c.left.users, user)
 		}
 	}
 }

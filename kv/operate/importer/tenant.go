@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -49,6 +50,8 @@ type tenantState struct {
 	isNew bool           // the tenant did not exist before
 	// keep is its default retention, which is read only if the messages have original times. A stream may have its own.
 	keep time.Duration
+	// stateDenied is set once the credential could not read a state, because each refusal enters the audit log.
+	stateDenied *atomic.Bool
 }
 
 // tenant returns the state of a tenant. Unless this is a dry run, it creates a tenant that does not exist.
@@ -88,6 +91,7 @@ func (im *importer) tenant(ctx context.Context, name string, withRetention bool)
 	if credential != "" {
 		t.cl = im.Admin.WithCredential(credential)
 	}
+	t.stateDenied = new(atomic.Bool)
 	im.tenants[name] = t
 	return t, nil
 }

@@ -54,9 +54,9 @@ func (c *chat) addTitle(line int, end *message) {
 	end.formerTitle, _ = c.former.title()
 }
 
-// setTitle writes the annotation of the conversation, unless that has another one than the previous import has written.
-func (s *stream) setTitle(ctx context.Context, end message) error {
-	if end.title == nil || s.cl == nil && !s.isNew {
+// setTitle writes the annotation of the conversation, unless the application has changed or deleted it.
+func (s *stream) setTitle(ctx context.Context, end message, st *importState) error {
+	if end.title == nil {
 		return nil
 	}
 	var present client.Annotation
@@ -65,6 +65,10 @@ func (s *stream) setTitle(ctx context.Context, end message) error {
 		var page client.ReadPage
 		page, err = s.cl.Read(ctx, s.name, client.ReadOptions{Reverse: true, Limit: 1, Annotations: true})
 		present = page.Annotation
+		st.titled = st.titled || len(present.Value) > 0 || page.Head.AnnotationDeleted != 0
+	}
+	if err == nil && st.titled && len(present.Value) == 0 {
+		return nil
 	}
 	if bytes.Equal(present.Value, end.title) || len(present.Value) > 0 && !bytes.Equal(present.Value, end.formerTitle) {
 		return nil
@@ -75,6 +79,7 @@ func (s *stream) setTitle(ctx context.Context, end message) error {
 	switch _, changed := errors.AsType[*rpcerr.ConditionFailedError](err); {
 	case err == nil:
 		s.annotations++
+		st.titled = true
 	case isDenied(err):
 		s.shared.warn(end, "the saved credential needs the action amend to store the conversation's title, which is left out")
 	case !changed:
