@@ -30,12 +30,13 @@ fields are required, and --map says what the file calls them:
   conversation  name of the stream; or give --conversation
   from, text    strings; together with ts, they are stored as JSON in the record's body.
                 from is also the record's sender, so conversation erase-user reaches it
-  client_id     unique in its conversation
+  client_id     unique in its conversation; or give --make-ids
   ts            seconds since 1970, or a time such as 2026-12-27T09:29:34Z or 2026/12/27 9:29
 
 With --members, the authors become members, and have the conversations in their inboxes.
 With --times original, reads by time and retention go by ts, which must not go backwards in a
-conversation. --dry-run lists the bad lines, and warns if retention would delete messages.
+conversation. --sort orders the messages by ts, as a file with the newest first needs.
+--dry-run lists the bad lines, and warns if retention would delete messages.
 
 The command needs the admin credential. With --credentials FILE, it saves the tenants' credentials
 in FILE, and later runs reuse them. Without this flag, each run creates a new credential for each
@@ -44,6 +45,7 @@ tenant. Other commands take one of them as --credential @FILE:TENANT.
 If the import was interrupted, run it again. Message n of a conversation is record n of its
 stream: the command compares the messages that the stream has, and appends the rest. For a file
 that continues the conversations, such as the next day's export, give --continue.
+Members who were removed since an earlier import stay out, and unread messages stay unread.
 
 With --format export, the file is one that vipkv export has written. It is loaded into the new
 tenant that --as names, which serves only once it is complete.`
@@ -143,6 +145,7 @@ func importText(s importer.Summary) string {
 	if s.Members > 0 {
 		fmt.Fprintf(&b, "%s: %d\n", added, s.Members)
 	}
+	b.WriteString(membershipsText(s))
 	if s.Annotations > 0 {
 		fmt.Fprintf(&b, "%s: %d\n", annotated, s.Annotations)
 	}
@@ -157,6 +160,31 @@ func importText(s importer.Summary) string {
 	}
 	if s.Uncompared > 0 {
 		fmt.Fprintf(&b, "not compared with the cluster: %d (that needs the admin credential, and the tenants' in --credentials)\n", s.Uncompared)
+	}
+	return b.String()
+}
+
+// membershipsText names the users on whom the file and the conversations disagree.
+func membershipsText(s importer.Summary) string {
+	const shownMax = 20
+	var b strings.Builder
+	list := func(l importer.Memberships, heading string) {
+		if l.Count > 0 {
+			fmt.Fprintf(&b, heading+"\n", l.Count)
+		}
+		for _, m := range l.List[:min(len(l.List), shownMax)] {
+			fmt.Fprintf(&b, "  %s in %s of tenant %s\n", quote([]byte(m.User)), quote([]byte(m.Conversation)), m.Tenant)
+		}
+		if l.Count > shownMax {
+			fmt.Fprintf(&b, "  and %d more; --json lists up to 10,000\n", l.Count-shownMax)
+		}
+	}
+	list(s.KeptOut, "former members who stay out: %d (--readmit adds them)")
+	list(s.Left, "members who have left the exported chat, but can still read it here: %d (--remove-left removes those whom an import has added)")
+	if s.DryRun {
+		list(s.Removed, "members to remove: %d")
+	} else {
+		list(s.Removed, "members removed: %d")
 	}
 	return b.String()
 }

@@ -22,7 +22,8 @@ type importFlags struct {
 // messageFlags returns the flags that do not apply to --format export.
 func messageFlags() []string {
 	return []string{"tenant", "conversation", "map", "encoding", "time-format", "times", "time-zone", "extra", "continue",
-		"assume-imported", "same-name", "user-names", "members", "keep-quotes", "clean", "max-errors", "batch", "parallel"}
+		"assume-imported", "same-name", "user-names", "members", "readmit", "remove-left", "sort", "make-ids", "keep-quotes", "clean",
+		"max-errors", "batch", "parallel"}
 }
 
 func (flags *importFlags) register(f *pflag.FlagSet, cfg *importer.Config) {
@@ -51,6 +52,10 @@ func (flags *importFlags) register(f *pflag.FlagSet, cfg *importer.Config) {
 		"if a conversation of unknown origin has a chat's name, but seems to be another one: refuse, join or separate")
 	f.BoolVar(&cfg.UserNames, "user-names", false, "store the names of all users of a Slack export as keys; erase-user does not delete these")
 	f.BoolVar(&cfg.Members, "members", false, "make the authors of JSON and CSV members of their conversations")
+	f.BoolVar(&cfg.Readmit, "readmit", false, "also add the members who have been removed since an earlier import")
+	f.BoolVar(&cfg.RemoveLeft, "remove-left", false, "remove the imported members who have left their chat in Slack or Telegram")
+	f.BoolVar(&cfg.Sort, "sort", false, "order the messages of JSON and CSV by time; needs temporary space for the whole file")
+	f.BoolVar(&cfg.MakeIDs, "make-ids", false, "make client ids from the times and authors, for JSON and CSV without ids")
 	f.BoolVar(&cfg.KeepQuotes, "keep-quotes", false, "store shared and forwarded messages whole; erasing their authors does not reach these")
 	f.BoolVar(&cfg.Clean, "clean", false,
 		"replace the bodies that an earlier import of this export has stored with other users' content, or without their text")

@@ -21,6 +21,8 @@ func TestImportOfFilesAsPeopleHaveThem(t *testing.T) {
 		{"id": 1, "type": "message", "date_unixtime": "1700000000", "from": "Ada", "from_id": "user1", "text": "hi"},
 		{"id": 2, "type": "message", "date_unixtime": "1700000060", "from": null, "from_id": "user2", "text": ["see ", {"type": "bold", "text": "this"}]}]}`
 	const otherHeaders = "Channel,Author,Message ID,Timestamp,Content\r\nother,ada,1,2023-11-14T22:13:20Z,hi\r\n"
+	const newestFirst = header + "acme,back,ada,2,1700000060,second\nacme,back,ada,1,1700000000,first\n"
+	const noIDs = "tenant,conversation,from,ts,text\nacme,ids,ada,1700000000,yes\nacme,ids,ada,1700000000,yes\n"
 	const november = " --since 2023-11-01T00:00Z --until 2023-12-01T00:00Z"
 	unicodeText, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(
 		strings.ReplaceAll(header+"acme,售后,张三,1,1700000000,你好\r\n", ",", "\t"))
@@ -39,6 +41,13 @@ func TestImportOfFilesAsPeopleHaveThem(t *testing.T) {
 		{slack, "--tenant=acme", exitUsage, "", []string{"give --conversation NAME"}},
 		{telegram, "--tenant=acme", exitOK, "conversation history Team --user user2",
 			[]string{"2023-11-14", `{"from":"Ada","ts":1700000000,"text":"hi"}`, `{"from":"user2","ts":1700000060,"text":"see this"`}},
+		{telegram, "--tenant=acme", exitOK, "conversation history Team --user user2 --text", []string{"user1 (Ada)  hi\n", "user2        see this\n"}},
+		{header + "acme,lines,ada,1,1700000000,\"one\n\ttwo\x1b\"\n", "--members", exitOK, "conversation history lines --user ada --text",
+			[]string{"ada     one\n  ", `      two\x1b`}},
+		{newestFirst, "--times=original", exitUsage, "", []string{"after 0 appended messages", "give --sort, which orders the messages by time\n"}},
+		{newestFirst, "--times=original  --sort", exitOK, "stream read back --last 1", []string{"second"}},
+		{noIDs, "", exitOther, "", []string{"or --make-ids"}},
+		{noIDs, "--make-ids", exitOK, "", []string{"appended: 2,"}},
 		{telegram, "", exitUsage, "", []string{"give --tenant NAME"}},
 		{otherHeaders, "", exitOther, "", []string{`found: "Channel", "Author", "Message ID", "Timestamp", "Content"`, "--map"}},
 		{otherHeaders, "--tenant=acme  --map=conversation=Channel,from=Author,client_id=Message ID,ts=Timestamp,text=Content", exitOK,
@@ -71,6 +80,10 @@ func TestImportOfFilesAsPeopleHaveThem(t *testing.T) {
 	}
 	day := writeFile(t, "2023-11-14.json", slack)
 	expect(t, exitOK, "members added: 2", "", slices.Concat(admin, []string{filepath.Dir(day), "--tenant", "acme"})...)
+	expect(t, exitOK, "", "", slices.Concat(acme, []string{"conversation", "remove", "Team", "user2"})...)
+	again := slices.Concat(admin, []string{writeFile(t, "f", telegram), "--tenant", "acme"})
+	expect(t, exitOK, "  user2 in Team of tenant acme\n", "", again...)
+	expect(t, exitOK, "members added: 1", "", append(again, "--readmit")...)
 }
 
 func TestConfigWithFlagSpellingOrOddSpaces(t *testing.T) {

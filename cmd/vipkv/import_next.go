@@ -39,7 +39,7 @@ func (a *app) openingCommands(e importer.Example, credentials string) string {
 	}
 	if e.User != "" {
 		command("conversation inbox%s --user %s", flags, shellQuote(e.User))
-		command("conversation history%s --user %s --limit 10 %s", flags, shellQuote(e.User), name)
+		command("conversation history%s --user %s --text --limit 10 %s", flags, shellQuote(e.User), name)
 	} else {
 		command("stream list%s", flags)
 		command("stream read%s --last 10 %s", flags, name)

@@ -16,8 +16,9 @@ import (
 
 // importSource is what vipkv import reads: a file, or the folder of an export.
 type importSource struct {
-	file  io.Reader
-	bytes int64 // of file; 0: unknown
+	file    io.Reader
+	bytes   int64     // of file; 0: unknown
+	preview io.Reader // a second reader of file; nil for a pipe
 
 	folder fs.FS
 	name   string // of folder
@@ -39,16 +40,25 @@ func sourceOf(f *os.File) (s importSource, err error) {
 		s.name = strings.TrimSuffix(info.Name(), filepath.Ext(info.Name()))
 		s.folder, err = importer.OpenZip(f, info.Size())
 		return s, err
+	case info.Mode().IsRegular():
+		s.preview = io.NewSectionReader(f, 0, info.Size())
 	}
-	return importSource{file: f, bytes: info.Size()}, nil
+	s.file, s.bytes = f, info.Size()
+	return s, nil
 }
 
 // importWithProgress runs the import. If standard error is a terminal, it shows the progress.
 func (a *app) importWithProgress(ctx context.Context, cfg importer.Config, from importSource) (importer.Summary, error) {
-	counted := new(byteCounter)
+	counted, previewed := new(byteCounter), new(byteCounter)
+	if from.preview != nil {
+		cfg.Preview = io.TeeReader(from.preview, previewed)
+	}
 	cfg.Progress = new(atomic.Uint64)
 	began := time.Now()
 	defer a.showEvery(func() string {
+		if n := previewed.n.Load(); n > 0 && counted.n.Load() == 0 {
+			return progressBar(n, uint64(from.bytes)) + "checking the order of the messages"
+		}
 		messages := cfg.Progress.Load()
 		return fmt.Sprintf("%s%d messages  %.0f/s", progressBar(counted.n.Load(), uint64(from.bytes)), messages,
 			float64(messages)/time.Since(began).Seconds())
