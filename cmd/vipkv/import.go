@@ -164,7 +164,7 @@ func importText(s importer.Summary) string {
 	return b.String()
 }
 
-// membershipsText names the users on whom the file and the conversations disagree.
+// membershipsText names the conversations and users on which the file and the tenant disagree.
 func membershipsText(s importer.Summary) string {
 	const shownMax = 20
 	var b strings.Builder
@@ -173,12 +173,17 @@ func membershipsText(s importer.Summary) string {
 			fmt.Fprintf(&b, heading+"\n", l.Count)
 		}
 		for _, m := range l.List[:min(len(l.List), shownMax)] {
-			fmt.Fprintf(&b, "  %s in %s of tenant %s\n", quote([]byte(m.User)), quote([]byte(m.Conversation)), m.Tenant)
+			name := quote([]byte(m.Conversation))
+			if m.User != "" {
+				name = quote([]byte(m.User)) + " in " + name
+			}
+			fmt.Fprintf(&b, "  %s of tenant %s\n", name, m.Tenant)
 		}
 		if l.Count > shownMax {
 			fmt.Fprintf(&b, "  and %d more; --json lists up to 10,000\n", l.Count-shownMax)
 		}
 	}
+	list(s.Deleted, "deleted conversations whose messages are skipped: %d (--reimport-deleted makes them anew)")
 	list(s.KeptOut, "former members who stay out: %d (--readmit adds them)")
 	list(s.Left, "members who have left the exported chat, but can still read it here: %d (--remove-left removes those whom an import has added)")
 	if s.DryRun {

@@ -84,6 +84,10 @@ func TestImportOfFilesAsPeopleHaveThem(t *testing.T) {
 	again := slices.Concat(admin, []string{writeFile(t, "f", telegram), "--tenant", "acme"})
 	expect(t, exitOK, "  user2 in Team of tenant acme\n", "", again...)
 	expect(t, exitOK, "members added: 1", "", append(again, "--readmit")...)
+	expect(t, exitOK, "", "", slices.Concat(acme, []string{"conversation", "remove", "Team", "user1", "user2"})...)
+	expect(t, exitOK, "", "", slices.Concat(acme, []string{"stream", "delete", "Team"})...)
+	expect(t, exitOK, "makes them anew)\n  Team of tenant acme\n", "", again...)
+	expect(t, exitOK, "members added: 2", "", append(again, "--reimport-deleted")...)
 }
 
 func TestConfigWithFlagSpellingOrOddSpaces(t *testing.T) {

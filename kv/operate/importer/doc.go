@@ -18,7 +18,7 @@
 // Invariants:
 //
 //	I1. If Run succeeds, each message was appended, or was found in its stream with the same client id and body, or
-//	    is counted in Summary.Unverified. A message of an export also counts as found, with a warning, if the record has
+//	    is counted in Summary.Unverified or Summary.Skipped. A message of an export also counts as found, with a warning, if the record has
 //	    its client id and its original time.
 //	I2. No run appends a message that its stream holds, wherever earlier runs were interrupted. Between runs, the importer
 //	    keeps no state outside the streams and the catalogue.
@@ -33,7 +33,8 @@
 //	    Config.KeepQuotes waives this.
 //	I9. A message that is stored with neither a text nor a known kind of content causes a warning.
 //	I10. An import adds no member whom a finished import has known, unless Config.Readmit is set. It restores no deleted title, and
-//	    moves no existing member's cursor past an unread message of the application.
+//	    moves no existing member's cursor past an unread message of the application. A deleted conversation that has a state
+//	    stays deleted, unless Config.ReimportDeleted is set.
 //
 // Goroutines: Run owns one reader and Config.Parallel workers. Each stream belongs to one worker. The only lock guards the
 // type shared.

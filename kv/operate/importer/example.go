@@ -14,6 +14,9 @@ type Example struct {
 
 // offerExample proposes a finished stream as Summary.Example. The choice does not depend on the order of the offers.
 func (s *stream) offerExample(member string, preferred bool) {
+	if s.deleted {
+		return
+	}
 	e := Example{s.tenant, s.name, member, s.position, 0}
 	if preferred {
 		e.hasMember = 2

@@ -82,6 +82,8 @@ type Config struct {
 	Readmit bool
 	// RemoveLeft removes the members whom an import has added, and who have left their chat according to an export.
 	RemoveLeft bool
+	// ReimportDeleted also imports what has been deleted since an earlier import.
+	ReimportDeleted bool
 	// Sort orders the messages of JSON and CSV by time. It costs temporary space for the whole file.
 	Sort bool
 	// MakeIDs gives client ids to the messages of JSON or CSV, which must have none.
@@ -144,6 +146,9 @@ type Summary struct {
 	// Left has those who stay members although they have left the exported chat, and Removed those whom Config.RemoveLeft has removed.
 	Left    Memberships `json:"left,omitzero"`
 	Removed Memberships `json:"removed,omitzero"`
+	// Deleted has the conversations that stay deleted, and Skipped counts their messages.
+	Deleted Memberships `json:"deleted,omitzero"`
+	Skipped uint64      `json:"skipped,omitzero"`
 	// Problems has the bad lines of a dry run, up to Config.ProblemsMax. The first one is also the error of the run.
 	Problems []*Error `json:"-"`
 }
@@ -251,6 +256,7 @@ func (im *importer) summary(r *reader) Summary {
 	s.Tenants, s.Messages, s.Appended, s.Duplicates = len(im.tenants), total.messages, total.appended, total.duplicates
 	s.Unverified, s.Uncompared, s.Members, s.Annotations = total.unverified, total.uncompared, total.members, total.annotations
 	s.Cleaned, s.KeptOut, s.Left, s.Removed = total.cleaned, im.shared.keptOut.sorted(), im.shared.left.sorted(), im.shared.removed.sorted()
+	s.Deleted, s.Skipped = im.shared.deleted.sorted(), total.skipped
 	if !im.DryRun {
 		s.Example = im.shared.example
 	}

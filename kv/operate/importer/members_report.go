@@ -7,11 +7,11 @@ import (
 
 const membershipsListedMax = 10_000
 
-// Membership names a user in a conversation.
+// Membership names a user in a conversation. Without a user, it stands for the whole conversation.
 type Membership struct {
 	Tenant       string `json:"tenant"`
 	Conversation string `json:"conversation"`
-	User         string `json:"user"`
+	User         string `json:"user,omitempty"`
 }
 
 // Memberships counts users in conversations, and lists up to 10,000 of them in order.

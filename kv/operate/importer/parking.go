@@ -18,6 +18,7 @@ const (
 	parkedAligned
 	parkedVerified
 	parkedInOrder
+	parkedDeleted
 	parkedWords
 )
 
@@ -27,7 +28,7 @@ func (s *stream) numbers() [parkedKeep]*uint64 {
 }
 
 func (s *stream) flags() [parkedWords - parkedAligned]*bool {
-	return [...]*bool{&s.aligned, &s.verified, &s.inOrder}
+	return [...]*bool{&s.aligned, &s.verified, &s.inOrder, &s.deleted}
 }
 
 // park stores a stream that has no pending messages.

@@ -15,8 +15,8 @@ type shared struct {
 
 	// By stream: the senders of the messages that this run appends to an existing one, and with Config.Continue those of the
 	// records that no import has appended.
-	newSenders, liveSenders digestTable
-	keptOut, left, removed  Memberships // see Summary
+	newSenders, liveSenders         digestTable
+	keptOut, left, removed, deleted Memberships // see Summary
 }
 
 func (s *shared) warn(m message, text string) {

@@ -146,22 +146,6 @@ func (s *stream) saveState(ctx context.Context, end message, st *importState) er
 
 func (r reach) extended(o reach) reach { return reach{max(r.seq, o.seq), max(r.sentMs, o.sentMs)} }
 
-// resetState empties the state that a deleted stream has left behind. It precedes the append that makes the stream again.
-func (s *stream) resetState(ctx context.Context) error {
-	st, err := s.readState(ctx)
-	if err != nil || st.seq == 0 {
-		return err
-	}
-	if s.shared.warn(s.pending[0], "the conversation was deleted after an earlier import, and is made anew"); s.cfg.DryRun {
-		return nil
-	}
-	_, err = s.cl.Put(ctx, s.stateKey(), emptyState().encode(), client.PutOptions{IfVersion: st.stored.Version})
-	if _, changed := errors.AsType[*rpcerr.ConditionFailedError](err); err != nil && !changed {
-		return s.wrapError(fmt.Errorf("reset the key %q: %w", s.stateKey(), err))
-	}
-	return nil
-}
-
 // startState gives an empty state to a conversation that only the application has filled. Otherwise, after an interruption,
 // guessState would take the authors of this import for removed members.
 func (s *stream) startState(ctx context.Context) error {
@@ -182,9 +166,7 @@ func (s *stream) beginAppending(ctx context.Context) (err error) {
 	getsMembers := s.cfg.Members || s.pending[0].mayChange
 	if s.appendedFrom == 0 {
 		s.appendedFrom = s.lastSeq + 1
-		if s.lastSeq == 0 && !s.isNew {
-			err = s.resetState(ctx)
-		} else if s.lastSeq > 0 && getsMembers {
+		if s.lastSeq > 0 && getsMembers {
 			err = s.startState(ctx)
 		}
 	}

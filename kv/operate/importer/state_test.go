@@ -207,7 +207,7 @@ func TestDeletedConversationIsMadeAnewWithItsMembers(t *testing.T) {
 	c.load(channelWith(1, "U1"), "[]")
 	c.remove("U1")
 	must(c.client("acme").DeleteStream(t.Context(), "c", nil))
-	c.cfg.DryRun = true
+	c.cfg.DryRun, c.cfg.ReimportDeleted = true, true
 	c.load(channelWith(1, "U1"), "is made anew")
 	c.expectMembers(channelWith(1, "U1"), "U1:0")
 	c.expectAnnotations("c", `{"title":"c"}`)

@@ -32,6 +32,7 @@ type stream struct {
 	tenantState
 
 	headRead bool   // true once readHead has succeeded
+	deleted  bool   // the application has deleted the conversation, so its messages are skipped
 	position uint64 // position of the last message passed to add
 	lastSeq  uint64 // number of the stream's last known record
 	floorSeq uint64 // number of its first readable record
@@ -82,6 +83,7 @@ type tally struct {
 	duplicates uint64 // messages that the stream already had
 	unverified uint64 // duplicates whose record has lost its body
 	uncompared uint64 // messages of a dry run that cannot read the stream
+	skipped    uint64 // messages of a deleted conversation
 
 	annotations uint64 // that this import has written
 	cleaned     uint64 // records whose bodies it has replaced
@@ -89,11 +91,11 @@ type tally struct {
 
 func (t *tally) add(o tally) {
 	*t = tally{t.messages + o.messages, t.members + o.members, t.appended + o.appended, t.duplicates + o.duplicates,
-		t.unverified + o.unverified, t.uncompared + o.uncompared, t.annotations + o.annotations, t.cleaned + o.cleaned}
+		t.unverified + o.unverified, t.uncompared + o.uncompared, t.skipped + o.skipped, t.annotations + o.annotations, t.cleaned + o.cleaned}
 }
 
 // done returns the number of messages that need no more work.
-func (s *stream) done() uint64 { return s.appended + s.duplicates + s.uncompared }
+func (s *stream) done() uint64 { return s.appended + s.duplicates + s.uncompared + s.skipped }
 
 // add processes the next message of the file. It flushes when a batch is full.
 func (s *stream) add(ctx context.Context, m message) error {
@@ -101,7 +103,14 @@ func (s *stream) add(ctx context.Context, m message) error {
 		if err := s.readHead(ctx); err != nil {
 			return err
 		}
+		if err := s.checkDeleted(ctx, m); err != nil {
+			return err
+		}
 		s.headRead = true
+	}
+	if s.deleted {
+		s.tally.add(tally{messages: 1, skipped: 1})
+		return nil
 	}
 	if len(s.pending) > 0 && s.pendingBytes+len(m.body) > batchBytesMax {
 		if err := s.flush(ctx); err != nil {
@@ -259,7 +268,7 @@ func (s *stream) readHead(ctx context.Context) error {
 	}
 	if s.epoch != 0 && hashOf(h.Epoch) != s.epoch {
 		return &Error{Mismatch, s.wrapError(errors.New("the stream was deleted during the import")).Error(),
-			"import again to make it anew"}
+			"import again; --reimport-deleted makes it anew"}
 	}
 	if h.LastSeq < s.lastSeq {
 		return &Error{Mismatch, s.wrapError(fmt.Errorf("the stream ends at %d, but it was longer before", h.LastSeq)).Error(), ""}
@@ -289,7 +298,7 @@ func (s *stream) finish(ctx context.Context) error {
 
 // end completes a conversation that gets members.
 func (s *stream) end(ctx context.Context, end message) error {
-	if err := s.finish(ctx); err != nil {
+	if err := s.finish(ctx); err != nil || s.deleted {
 		return err
 	}
 	if err := s.markFinished(ctx); err != nil || s.cl == nil && !s.isNew {
@@ -298,7 +307,7 @@ func (s *stream) end(ctx context.Context, end message) error {
 	st, err := s.readState(ctx)
 	if err != nil {
 		return err
-	} else if s.lastSeq == 0 { // a dry run has left out resetState
+	} else if s.lastSeq == 0 { // in a dry run, checkDeleted has not emptied it
 		st = emptyState()
 	}
 	if err := s.setTitle(ctx, end, st); err != nil {

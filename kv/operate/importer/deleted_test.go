@@ -1,0 +1,54 @@
+package importer
+
+import (
+	"fmt"
+	"testing"
+
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+func TestDeletedConversationStaysDeleted(t *testing.T) {
+	c := newMembersCase(t)
+	c.cfg.streamsMax, c.cfg.Parallel, c.cfg.Batch = 1, 1, 1
+	c.load(rowsBy(1, "ada eve"), "[]")
+	c.remove("ada", "eve")
+	must(c.client("acme").DeleteStream(t.Context(), "c", nil))
+	next := rowsBy(1, "ada eve")
+	next["m.csv"] += "acme,parks-c,ada,1,1700000000,hi\nacme,c,kim,3,1700000003,hi\n"
+	for i := range 4 {
+		c.cfg.DryRun, c.cfg.Continue = i < 2, i%2 == 0
+		if got := c.load(next, "[]"); got.Messages != 4 || got.Skipped != 3 || fmt.Sprint(got.Deleted) != "{1 [{acme c }]}" {
+			t.Errorf("%+v", got)
+		}
+	}
+	if got := c.load(channelWith(4, "ada"), "[]"); got.Skipped != 1 || got.Example != (Example{}) {
+		t.Errorf("%+v", got)
+	}
+	c.expectRooms(map[string]string{"c": "0", "parks-c": "1 ada"})
+}
+
+func TestRoleThatCannotWriteTheState(t *testing.T) {
+	for _, prefix := range []string{"c", ""} {
+		c := newRoleCase(t, prefix, vipkvpb.Action_ACTION_READ, vipkvpb.Action_ACTION_APPEND, vipkvpb.Action_ACTION_AMEND)
+		c.cfg.Members = true
+		c.load(rowsBy(1, "ada eve"), "may not know who was removed")
+		c.remove("eve")
+		c.expectMembers(rowsBy(3, "eve kim"), "ada:0 kim:0 out=eve")
+		if prefix != "" {
+			continue
+		}
+		// The role can read the state that another credential has left.
+		narrow := c.cfg.Credentials["acme"]
+		clear(c.cfg.Credentials)
+		c.load(rowsBy(5, "ada"), "[]")
+		c.remove("ada", "kim")
+		must(c.client("acme").DeleteStream(t.Context(), "c", nil))
+		c.cfg.Credentials["acme"] = narrow
+		c.load(rowsBy(5, "ada"), "[]")
+		c.cfg.ReimportDeleted = true
+		_, err := c.runFolder(folderOf(rowsBy(5, "ada")))
+		if kind, hint := explain(err); kind != Denied || hint != removeSaved {
+			t.Errorf("%v; %s", err, hint)
+		}
+	}
+}
