@@ -54,7 +54,8 @@ func (flags *importFlags) register(f *pflag.FlagSet, cfg *importer.Config) {
 	f.BoolVar(&cfg.Members, "members", false, "make the authors of JSON and CSV members of their conversations")
 	f.BoolVar(&cfg.Readmit, "readmit", false, "also add the members who have been removed since an earlier import")
 	f.BoolVar(&cfg.RemoveLeft, "remove-left", false, "remove the imported members who have left their chat in Slack or Telegram")
-	f.BoolVar(&cfg.ReimportDeleted, "reimport-deleted", false, "also import the conversations that were deleted since an earlier import")
+	f.BoolVar(&cfg.ReimportDeleted, "reimport-deleted", false,
+		"make deleted conversations anew, and with --continue append the messages that seem truncated")
 	f.BoolVar(&cfg.Sort, "sort", false, "order the messages of JSON and CSV by time; needs temporary space for the whole file")
 	f.BoolVar(&cfg.MakeIDs, "make-ids", false, "make client ids from the times and authors, for JSON and CSV without ids")
 	f.BoolVar(&cfg.KeepQuotes, "keep-quotes", false, "store shared and forwarded messages whole; erasing their authors does not reach these")

@@ -2,6 +2,7 @@ package importer
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 
@@ -39,4 +40,39 @@ func (s *stream) checkDeleted(ctx context.Context, first message) error {
 		return s.wrapError(fmt.Errorf("reset the key %q: %w", s.stateKey(), err))
 	}
 	return nil
+}
+
+// importedSecond returns the time in the body of an imported record, or 0. A later time than that of the append is not in seconds.
+func importedSecond(r client.Record) uint64 {
+	var body struct {
+		TS uint64 `json:"ts"`
+	}
+	if !looksImported(r) || json.Unmarshal(r.Body, &body) != nil || body.TS > uint64(r.AppendTime.Unix()) {
+		return 0
+	}
+	return body.TS
+}
+
+// wasTruncated reports whether a message that the stream lacks was imported, and has been truncated since. Such a message precedes
+// all that were found. It is no newer than the first imported record that is left, or than the messages of the finished imports.
+func (s *stream) wasTruncated(ctx context.Context, m message) (bool, error) {
+	if s.cfg.ReimportDeleted || s.found.seq != 0 || s.appendedFrom != 0 || m.position >= s.floorSeq || s.lastSeq == 0 {
+		return false, nil
+	}
+	if second, first := m.sentMs/1000, int64(s.firstSecond); first != 0 && (second != first || s.unverified > 0) {
+		return second <= first, nil
+	}
+	if s.earlier == nil {
+		st, err := s.readState(ctx)
+		if err != nil {
+			return false, err
+		}
+		s.earlier = new(st.reach)
+	}
+	if s.earlier.seq == 0 {
+		s.shared.warn(m, "the stream was truncated, and does not show whether it had this message and the next ones; they are appended")
+	}
+	// A message with the newest time may also be the first one of the next export.
+	newestMs, overlaps := int64(s.earlier.sentMs), s.earlier.seq < s.floorSeq || s.unverified > 0
+	return m.position <= s.earlier.seq && (m.sentMs < newestMs || m.sentMs == newestMs && overlaps), nil
 }

@@ -52,3 +52,29 @@ func TestRoleThatCannotWriteTheState(t *testing.T) {
 		}
 	}
 }
+
+func TestTruncatedMessagesStayAwayWithoutAState(t *testing.T) {
+	c := newExportCase(t)
+	c.cfg.Batch = 1
+	c.load(rowsBy(1, "a a a"), "[]")
+	must(c.client("acme").Truncate(t.Context(), "c", 3))
+	c.expect(rowsBy(1, "a a a a")["m.csv"], 1, 3, 2)
+	c.load(rowsBy(5, "a"), "[]")
+
+	older := rowsBy(0, "a")["m.csv"]
+	c.expectMismatch(older, "the record was truncated")
+	c.cfg.ReimportDeleted = true
+	c.expect(older, 1, 0, 0)
+
+	c.cfg.ReimportDeleted = false
+	must(c.client("acme").Truncate(t.Context(), "c", 7))
+	c.load(rowsBy(6, "a"), "does not show whether it had this message")
+}
+
+func TestLateMessageIsNotTakenForTruncated(t *testing.T) {
+	c := newMembersCase(t)
+	c.load(rowsBy(1, "a a"), "[]")
+	c.load(rowsBy(4, "a"), "[]")
+	must(c.client("acme").Truncate(t.Context(), "c", 2))
+	c.expect(rowsBy(3, "a a a")["m.csv"], 2, 1, 0)
+}

@@ -13,7 +13,7 @@ const streamsMax = 16 << 10
 
 // The words of a parked stream after those of stream.numbers.
 const (
-	parkedKeep  = iota + 13
+	parkedKeep  = iota + 14
 	parkedDoubt // the line of a message that checkDoubt would refuse, or 0
 	parkedAligned
 	parkedVerified
@@ -24,7 +24,7 @@ const (
 
 func (s *stream) numbers() [parkedKeep]*uint64 {
 	return [...]*uint64{&s.position, &s.lastSeq, &s.floorSeq, &s.epoch, &s.offset, &s.indexed, &s.oldestMs,
-		&s.found.position, &s.found.seq, &s.messageSeq, &s.otherSeq, &s.appendedFrom, &s.newestMs}
+		&s.found.position, &s.found.seq, &s.messageSeq, &s.otherSeq, &s.appendedFrom, &s.newestMs, &s.firstSecond}
 }
 
 func (s *stream) flags() [parkedWords - parkedAligned]*bool {

@@ -172,8 +172,8 @@ func (s *stream) cannotVerify(m message, seq uint64, way string) {
 	hint := assumeHint
 	if s.doubtLine = m.line; way == "truncated" && !s.cfg.Continue {
 		hint = "if the file has new messages only, add --continue; " + hint
-	} else if way == "truncated" && s.earlier != nil {
-		hint += fmt.Sprintf("; if it is new, delete the key %q", s.stateKey())
+	} else if way == "truncated" && (m.timeMs == 0 || s.oldestMs == 0) { // an original time would not fit before the records
+		hint += "; if it is new, add --reimport-deleted"
 	}
 	s.doubt = s.mismatch(m, seq, "the record was "+way+", so it is unknown whether it was this message", hint)
 }

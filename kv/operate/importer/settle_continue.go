@@ -134,6 +134,9 @@ func (s *stream) extendIndex(ctx context.Context) error {
 		if r.Seq == s.floorSeq {
 			s.oldestMs = uint64(e.timeMs)
 		}
+		if s.firstSecond == 0 {
+			s.firstSecond = importedSecond(r)
+		}
 		switch {
 		case !isErased(r):
 			err = s.remember(s.indexKey(r.ClientID, 0), e)

@@ -223,21 +223,3 @@ func (s *stream) hasReader(ctx context.Context) (bool, error) {
 func looksImported(r client.Record) bool {
 	return !r.OriginalTime.IsZero() || bytes.HasPrefix(r.Body, []byte(`{"from":"`)) && bytes.Contains(r.Body, []byte(`","ts":`))
 }
-
-// wasTruncated reports whether a message that the stream lacks was imported, and has been truncated since. Such a message precedes
-// all that were found, and is no newer than those of the finished imports.
-func (s *stream) wasTruncated(ctx context.Context, m message) (bool, error) {
-	if s.found.seq != 0 || s.appendedFrom != 0 || m.position >= s.floorSeq || s.lastSeq == 0 {
-		return false, nil
-	}
-	if s.earlier == nil {
-		st, err := s.readState(ctx)
-		if err != nil {
-			return false, err
-		}
-		s.earlier = new(st.reach)
-	}
-	// A message with the newest time may also be the first one of the next export.
-	newestMs, overlaps := int64(s.earlier.sentMs), s.earlier.seq < s.floorSeq || s.unverified > 0
-	return m.position <= s.earlier.seq && (m.sentMs < newestMs || m.sentMs == newestMs && overlaps), nil
-}

@@ -50,8 +50,9 @@ type stream struct {
 	// refuse an id that the sender has used in an earlier batch.
 	lines map[digest]int
 
-	indexed  uint64 // with Config.Continue: shared.index needs no record up to this number
-	oldestMs uint64 // with Config.Continue: the original time of the record at floorSeq, or 0
+	indexed     uint64 // with Config.Continue: shared.index needs no record up to this number
+	oldestMs    uint64 // with Config.Continue: the original time of the record at floorSeq, or 0
+	firstSecond uint64 // with Config.Continue: the importedSecond of the first record that has one, or 0
 
 	// found is the last message that missingByID has found, by its position, and the number of its record.
 	found struct{ position, seq uint64 }
