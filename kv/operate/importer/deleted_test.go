@@ -29,7 +29,7 @@ func TestDeletedConversationStaysDeleted(t *testing.T) {
 
 func TestRoleThatCannotWriteTheState(t *testing.T) {
 	for _, prefix := range []string{"c", ""} {
-		c := newRoleCase(t, prefix, vipkvpb.Action_ACTION_READ, vipkvpb.Action_ACTION_APPEND, vipkvpb.Action_ACTION_AMEND)
+		c := newRoleCase(t, prefix, vipkvpb.Action_ACTION_READ, vipkvpb.Action_ACTION_APPEND, vipkvpb.Action_ACTION_AMEND, vipkvpb.Action_ACTION_DELETE)
 		c.cfg.Members = true
 		c.load(rowsBy(1, "ada eve"), "may not know who was removed")
 		c.remove("eve")
