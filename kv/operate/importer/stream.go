@@ -32,6 +32,7 @@ type stream struct {
 	tenantState
 
 	headRead bool   // true once readHead has succeeded
+	deleted  bool   // the application has deleted the conversation, so its messages are skipped
 	position uint64 // position of the last message passed to add
 	lastSeq  uint64 // number of the stream's last known record
 	floorSeq uint64 // number of its first readable record
@@ -49,13 +50,18 @@ type stream struct {
 	// refuse an id that the sender has used in an earlier batch.
 	lines map[digest]int
 
-	indexed  uint64 // with Config.Continue: shared.index needs no record up to this number
-	oldestMs uint64 // with Config.Continue: the original time of the record at floorSeq, or 0
+	indexed     uint64 // with Config.Continue: shared.index needs no record up to this number
+	oldestMs    uint64 // with Config.Continue: the original time of the record at floorSeq, or 0
+	firstSecond uint64 // with Config.Continue: the importedSecond of the first record that has one, or 0
 
 	// found is the last message that missingByID has found, by its position, and the number of its record.
 	found struct{ position, seq uint64 }
 
-	messageSeq uint64 // the number of the newest record that is known to belong to a message
+	messageSeq   uint64 // the number of the newest record that is known to belong to a message
+	otherSeq     uint64 // the number of the newest record before that one that belongs to none, or 0
+	appendedFrom uint64 // the records before this number are older than this run's appends; 0: it has had nothing to append
+	newestMs     uint64 // the time of the newest message
+	earlier      *reach // nil until wasTruncated has read it
 
 	outdated []placed // the messages that were found with an outdated body since clean
 	reacted  []placed // the messages that were found or appended since storeReactions
@@ -78,6 +84,7 @@ type tally struct {
 	duplicates uint64 // messages that the stream already had
 	unverified uint64 // duplicates whose record has lost its body
 	uncompared uint64 // messages of a dry run that cannot read the stream
+	skipped    uint64 // messages of a deleted conversation
 
 	annotations uint64 // that this import has written
 	cleaned     uint64 // records whose bodies it has replaced
@@ -85,11 +92,11 @@ type tally struct {
 
 func (t *tally) add(o tally) {
 	*t = tally{t.messages + o.messages, t.members + o.members, t.appended + o.appended, t.duplicates + o.duplicates,
-		t.unverified + o.unverified, t.uncompared + o.uncompared, t.annotations + o.annotations, t.cleaned + o.cleaned}
+		t.unverified + o.unverified, t.uncompared + o.uncompared, t.skipped + o.skipped, t.annotations + o.annotations, t.cleaned + o.cleaned}
 }
 
 // done returns the number of messages that need no more work.
-func (s *stream) done() uint64 { return s.appended + s.duplicates + s.uncompared }
+func (s *stream) done() uint64 { return s.appended + s.duplicates + s.uncompared + s.skipped }
 
 // add processes the next message of the file. It flushes when a batch is full.
 func (s *stream) add(ctx context.Context, m message) error {
@@ -97,7 +104,14 @@ func (s *stream) add(ctx context.Context, m message) error {
 		if err := s.readHead(ctx); err != nil {
 			return err
 		}
+		if err := s.checkDeleted(ctx, m); err != nil {
+			return err
+		}
 		s.headRead = true
+	}
+	if s.deleted {
+		s.tally.add(tally{messages: 1, skipped: 1})
+		return nil
 	}
 	if len(s.pending) > 0 && s.pendingBytes+len(m.body) > batchBytesMax {
 		if err := s.flush(ctx); err != nil {
@@ -106,7 +120,7 @@ func (s *stream) add(ctx context.Context, m message) error {
 	}
 	s.position++
 	s.messages++
-	m.position = s.position
+	m.position, s.newestMs = s.position, max(s.newestMs, uint64(max(m.sentMs, 0)))
 	id := digestOf([]byte(m.clientID))
 	if line, ok := s.lines[id]; ok {
 		return repeatedID(s.where(m), m, fmt.Sprintf("line %d", line))
@@ -142,6 +156,9 @@ func (s *stream) flush(ctx context.Context) error {
 		}
 		if attempts == 0 {
 			s.warnOfRetention()
+			if err := s.beginAppending(ctx); err != nil {
+				return err
+			}
 		}
 		switch {
 		case s.cl == nil && !s.isNew:
@@ -151,7 +168,7 @@ func (s *stream) flush(ctx context.Context) error {
 			for _, m := range s.pending {
 				s.annotations += uint64(len(m.reactions))
 			}
-			s.messageSeq = math.MaxUint64
+			s.noteRecords(s.lastSeq+1, math.MaxUint64)
 			s.appended += s.takePending()
 			return nil
 		case attempts == limit:
@@ -171,7 +188,8 @@ func (s *stream) flush(ctx context.Context) error {
 			if expectedSeq == 0 { // the append has made the stream, perhaps again
 				s.floorSeq, s.offset, s.aligned = reply.FirstSeq, reply.FirstSeq-1, true
 			}
-			s.lastSeq, s.indexed, s.messageSeq, s.epoch = reply.LastSeq, reply.LastSeq, reply.LastSeq, hashOf(reply.Epoch)
+			s.lastSeq, s.indexed, s.epoch = reply.LastSeq, reply.LastSeq, hashOf(reply.Epoch)
+			s.noteRecords(reply.FirstSeq, reply.LastSeq)
 			for i, m := range s.pending {
 				s.noteReacted(m, reply.FirstSeq+uint64(i))
 			}
@@ -251,7 +269,7 @@ func (s *stream) readHead(ctx context.Context) error {
 	}
 	if s.epoch != 0 && hashOf(h.Epoch) != s.epoch {
 		return &Error{Mismatch, s.wrapError(errors.New("the stream was deleted during the import")).Error(),
-			"import again to make it anew"}
+			"import again; --reimport-deleted makes it anew"}
 	}
 	if h.LastSeq < s.lastSeq {
 		return &Error{Mismatch, s.wrapError(fmt.Errorf("the stream ends at %d, but it was longer before", h.LastSeq)).Error(), ""}
@@ -281,16 +299,26 @@ func (s *stream) finish(ctx context.Context) error {
 
 // end completes a conversation that gets members.
 func (s *stream) end(ctx context.Context, end message) error {
-	if err := s.finish(ctx); err != nil {
+	if err := s.finish(ctx); err != nil || s.deleted {
 		return err
 	}
-	if err := s.markFinished(ctx); err != nil {
+	if err := s.markFinished(ctx); err != nil || s.cl == nil && !s.isNew {
 		return err
 	}
-	if err := s.setTitle(ctx, end); err != nil || len(end.members) == 0 {
+	st, err := s.readState(ctx)
+	if err != nil {
+		return err
+	} else if s.lastSeq == 0 { // in a dry run, checkDeleted has not emptied it
+		st = emptyState()
+	}
+	if err := s.setTitle(ctx, end, st); err != nil {
 		return err
 	}
-	return s.setMembers(ctx, end)
+	if err := s.setMembers(ctx, end, st); err != nil {
+		return s.wrapError(err)
+	}
+	st.reach = st.extended(reach{s.messageSeq, s.newestMs})
+	return s.saveState(ctx, end, st)
 }
 
 // unconfirmedError returns the error of a flush that gives up. unknown is true if an append may still take effect.
