@@ -102,11 +102,14 @@ func (x *AuditManifest) GetLine() []byte {
 }
 
 type ReadAuditRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	After         uint64                 `protobuf:"varint,2,opt,name=after,proto3" json:"after,omitempty"`     // positions above this one
-	Before        uint64                 `protobuf:"varint,3,opt,name=before,proto3" json:"before,omitempty"`   // positions below this one; 0: no bound
-	Reverse       bool                   `protobuf:"varint,4,opt,name=reverse,proto3" json:"reverse,omitempty"` // newest first
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	NodeId  uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	After   uint64                 `protobuf:"varint,2,opt,name=after,proto3" json:"after,omitempty"`     // positions above this one
+	Before  uint64                 `protobuf:"varint,3,opt,name=before,proto3" json:"before,omitempty"`   // positions below this one; 0: no bound
+	Reverse bool                   `protobuf:"varint,4,opt,name=reverse,proto3" json:"reverse,omitempty"` // newest first
+	// With reverse: the node leaves out the authentic records that do not match. A page may then be empty although more follow.
+	// Nodes before 0.7.0 send all records.
+	Filter        *AuditFilter `protobuf:"bytes,5,opt,name=filter,proto3" json:"filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -169,6 +172,114 @@ func (x *ReadAuditRequest) GetReverse() bool {
 	return false
 }
 
+func (x *ReadAuditRequest) GetFilter() *AuditFilter {
+	if x != nil {
+		return x.Filter
+	}
+	return nil
+}
+
+// AuditFilter selects records. Each field that is set narrows the result.
+type AuditFilter struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kinds         []string               `protobuf:"bytes,1,rep,name=kinds,proto3" json:"kinds,omitempty"`
+	Outcomes      []string               `protobuf:"bytes,2,rep,name=outcomes,proto3" json:"outcomes,omitempty"`     // "Started" also selects the records that end a started call
+	Credential    string                 `protobuf:"bytes,3,opt,name=credential,proto3" json:"credential,omitempty"` // its id
+	Tenant        string                 `protobuf:"bytes,4,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	TenantIds     []uint32               `protobuf:"varint,5,rep,packed,name=tenant_ids,json=tenantIds,proto3" json:"tenant_ids,omitempty"` // with tenant: records with one of these ids match too
+	Domains       []string               `protobuf:"bytes,6,rep,name=domains,proto3" json:"domains,omitempty"`                              // with tenant: so do records with one of these key domains in place of a name
+	SinceMs       int64                  `protobuf:"varint,7,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`              // the first millisecond, counted from 1970
+	UntilMs       int64                  `protobuf:"varint,8,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`              // the last millisecond
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditFilter) Reset() {
+	*x = AuditFilter{}
+	mi := &file_vipkv_v1_audit_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditFilter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditFilter) ProtoMessage() {}
+
+func (x *AuditFilter) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_audit_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditFilter.ProtoReflect.Descriptor instead.
+func (*AuditFilter) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_audit_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *AuditFilter) GetKinds() []string {
+	if x != nil {
+		return x.Kinds
+	}
+	return nil
+}
+
+func (x *AuditFilter) GetOutcomes() []string {
+	if x != nil {
+		return x.Outcomes
+	}
+	return nil
+}
+
+func (x *AuditFilter) GetCredential() string {
+	if x != nil {
+		return x.Credential
+	}
+	return ""
+}
+
+func (x *AuditFilter) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *AuditFilter) GetTenantIds() []uint32 {
+	if x != nil {
+		return x.TenantIds
+	}
+	return nil
+}
+
+func (x *AuditFilter) GetDomains() []string {
+	if x != nil {
+		return x.Domains
+	}
+	return nil
+}
+
+func (x *AuditFilter) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *AuditFilter) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
 type ReadAuditFileRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // another node refuses the call
@@ -179,7 +290,7 @@ type ReadAuditFileRequest struct {
 
 func (x *ReadAuditFileRequest) Reset() {
 	*x = ReadAuditFileRequest{}
-	mi := &file_vipkv_v1_audit_proto_msgTypes[3]
+	mi := &file_vipkv_v1_audit_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -191,7 +302,7 @@ func (x *ReadAuditFileRequest) String() string {
 func (*ReadAuditFileRequest) ProtoMessage() {}
 
 func (x *ReadAuditFileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_audit_proto_msgTypes[3]
+	mi := &file_vipkv_v1_audit_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -204,7 +315,7 @@ func (x *ReadAuditFileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAuditFileRequest.ProtoReflect.Descriptor instead.
 func (*ReadAuditFileRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_audit_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_v1_audit_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReadAuditFileRequest) GetNodeId() uint64 {
@@ -230,7 +341,7 @@ type CheckAuditRequest struct {
 
 func (x *CheckAuditRequest) Reset() {
 	*x = CheckAuditRequest{}
-	mi := &file_vipkv_v1_audit_proto_msgTypes[4]
+	mi := &file_vipkv_v1_audit_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -242,7 +353,7 @@ func (x *CheckAuditRequest) String() string {
 func (*CheckAuditRequest) ProtoMessage() {}
 
 func (x *CheckAuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_audit_proto_msgTypes[4]
+	mi := &file_vipkv_v1_audit_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -255,7 +366,7 @@ func (x *CheckAuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckAuditRequest.ProtoReflect.Descriptor instead.
 func (*CheckAuditRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_audit_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_v1_audit_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CheckAuditRequest) GetLines() [][]byte {
@@ -276,7 +387,7 @@ type AuditLine struct {
 
 func (x *AuditLine) Reset() {
 	*x = AuditLine{}
-	mi := &file_vipkv_v1_audit_proto_msgTypes[5]
+	mi := &file_vipkv_v1_audit_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -288,7 +399,7 @@ func (x *AuditLine) String() string {
 func (*AuditLine) ProtoMessage() {}
 
 func (x *AuditLine) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_audit_proto_msgTypes[5]
+	mi := &file_vipkv_v1_audit_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -301,7 +412,7 @@ func (x *AuditLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditLine.ProtoReflect.Descriptor instead.
 func (*AuditLine) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_audit_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_v1_audit_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AuditLine) GetLine() []byte {
@@ -326,21 +437,23 @@ func (x *AuditLine) GetPosition() uint64 {
 }
 
 type AuditPage struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	Lines []*AuditLine           `protobuf:"bytes,1,rep,name=lines,proto3" json:"lines,omitempty"`
-	More  bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Lines      []*AuditLine           `protobuf:"bytes,1,rep,name=lines,proto3" json:"lines,omitempty"`
+	More       bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	SearchedTo uint64                 `protobuf:"varint,7,opt,name=searched_to,json=searchedTo,proto3" json:"searched_to,omitempty"` // with a filter: the value for ReadAuditRequest.before of the next page
 	// The following are set only by ReadAuditFile.
 	File          string `protobuf:"bytes,3,opt,name=file,proto3" json:"file,omitempty"`
 	Pruned        bool   `protobuf:"varint,4,opt,name=pruned,proto3" json:"pruned,omitempty"`  // the node may have removed older files
 	Written       []byte `protobuf:"bytes,5,opt,name=written,proto3" json:"written,omitempty"` // the newest record that the node has written to a file
 	Copied        []byte `protobuf:"bytes,6,opt,name=copied,proto3" json:"copied,omitempty"`   // the newest record that the node has copied to the cluster
+	Oldest        bool   `protobuf:"varint,8,opt,name=oldest,proto3" json:"oldest,omitempty"`  // the node has no older file
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AuditPage) Reset() {
 	*x = AuditPage{}
-	mi := &file_vipkv_v1_audit_proto_msgTypes[6]
+	mi := &file_vipkv_v1_audit_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -352,7 +465,7 @@ func (x *AuditPage) String() string {
 func (*AuditPage) ProtoMessage() {}
 
 func (x *AuditPage) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_audit_proto_msgTypes[6]
+	mi := &file_vipkv_v1_audit_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -365,7 +478,7 @@ func (x *AuditPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditPage.ProtoReflect.Descriptor instead.
 func (*AuditPage) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_audit_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_v1_audit_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AuditPage) GetLines() []*AuditLine {
@@ -380,6 +493,13 @@ func (x *AuditPage) GetMore() bool {
 		return x.More
 	}
 	return false
+}
+
+func (x *AuditPage) GetSearchedTo() uint64 {
+	if x != nil {
+		return x.SearchedTo
+	}
+	return 0
 }
 
 func (x *AuditPage) GetFile() string {
@@ -410,6 +530,13 @@ func (x *AuditPage) GetCopied() []byte {
 	return nil
 }
 
+func (x *AuditPage) GetOldest() bool {
+	if x != nil {
+		return x.Oldest
+	}
+	return false
+}
+
 var File_vipkv_v1_audit_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_audit_proto_rawDesc = "" +
@@ -417,12 +544,25 @@ const file_vipkv_v1_audit_proto_rawDesc = "" +
 	"\x14vipkv/v1/audit.proto\x12\bvipkv.v1\"\x19\n" +
 	"\x17GetAuditManifestRequest\"#\n" +
 	"\rAuditManifest\x12\x12\n" +
-	"\x04line\x18\x01 \x01(\fR\x04line\"s\n" +
+	"\x04line\x18\x01 \x01(\fR\x04line\"\xa2\x01\n" +
 	"\x10ReadAuditRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x04R\x05after\x12\x16\n" +
 	"\x06before\x18\x03 \x01(\x04R\x06before\x12\x18\n" +
-	"\areverse\x18\x04 \x01(\bR\areverse\"E\n" +
+	"\areverse\x18\x04 \x01(\bR\areverse\x12-\n" +
+	"\x06filter\x18\x05 \x01(\v2\x15.vipkv.v1.AuditFilterR\x06filter\"\xe6\x01\n" +
+	"\vAuditFilter\x12\x14\n" +
+	"\x05kinds\x18\x01 \x03(\tR\x05kinds\x12\x1a\n" +
+	"\boutcomes\x18\x02 \x03(\tR\boutcomes\x12\x1e\n" +
+	"\n" +
+	"credential\x18\x03 \x01(\tR\n" +
+	"credential\x12\x16\n" +
+	"\x06tenant\x18\x04 \x01(\tR\x06tenant\x12\x1d\n" +
+	"\n" +
+	"tenant_ids\x18\x05 \x03(\rR\ttenantIds\x12\x18\n" +
+	"\adomains\x18\x06 \x03(\tR\adomains\x12\x19\n" +
+	"\bsince_ms\x18\a \x01(\x03R\asinceMs\x12\x19\n" +
+	"\buntil_ms\x18\b \x01(\x03R\auntilMs\"E\n" +
 	"\x14ReadAuditFileRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\")\n" +
@@ -431,14 +571,17 @@ const file_vipkv_v1_audit_proto_rawDesc = "" +
 	"\tAuditLine\x12\x12\n" +
 	"\x04line\x18\x01 \x01(\fR\x04line\x12\x1c\n" +
 	"\tauthentic\x18\x02 \x01(\bR\tauthentic\x12\x1a\n" +
-	"\bposition\x18\x03 \x01(\x04R\bposition\"\xa8\x01\n" +
+	"\bposition\x18\x03 \x01(\x04R\bposition\"\xe1\x01\n" +
 	"\tAuditPage\x12)\n" +
 	"\x05lines\x18\x01 \x03(\v2\x13.vipkv.v1.AuditLineR\x05lines\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\x12\x1f\n" +
+	"\vsearched_to\x18\a \x01(\x04R\n" +
+	"searchedTo\x12\x12\n" +
 	"\x04file\x18\x03 \x01(\tR\x04file\x12\x16\n" +
 	"\x06pruned\x18\x04 \x01(\bR\x06pruned\x12\x18\n" +
 	"\awritten\x18\x05 \x01(\fR\awritten\x12\x16\n" +
-	"\x06copied\x18\x06 \x01(\fR\x06copied2\xaf\x02\n" +
+	"\x06copied\x18\x06 \x01(\fR\x06copied\x12\x16\n" +
+	"\x06oldest\x18\b \x01(\bR\x06oldest2\xaf\x02\n" +
 	"\x05Audit\x12S\n" +
 	"\x10GetAuditManifest\x12!.vipkv.v1.GetAuditManifestRequest\x1a\x17.vipkv.v1.AuditManifest\"\x03\x90\x02\x01\x12A\n" +
 	"\tReadAudit\x12\x1a.vipkv.v1.ReadAuditRequest\x1a\x13.vipkv.v1.AuditPage\"\x03\x90\x02\x01\x12I\n" +
@@ -458,31 +601,33 @@ func file_vipkv_v1_audit_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_audit_proto_rawDescData
 }
 
-var file_vipkv_v1_audit_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_vipkv_v1_audit_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_vipkv_v1_audit_proto_goTypes = []any{
 	(*GetAuditManifestRequest)(nil), // 0: vipkv.v1.GetAuditManifestRequest
 	(*AuditManifest)(nil),           // 1: vipkv.v1.AuditManifest
 	(*ReadAuditRequest)(nil),        // 2: vipkv.v1.ReadAuditRequest
-	(*ReadAuditFileRequest)(nil),    // 3: vipkv.v1.ReadAuditFileRequest
-	(*CheckAuditRequest)(nil),       // 4: vipkv.v1.CheckAuditRequest
-	(*AuditLine)(nil),               // 5: vipkv.v1.AuditLine
-	(*AuditPage)(nil),               // 6: vipkv.v1.AuditPage
+	(*AuditFilter)(nil),             // 3: vipkv.v1.AuditFilter
+	(*ReadAuditFileRequest)(nil),    // 4: vipkv.v1.ReadAuditFileRequest
+	(*CheckAuditRequest)(nil),       // 5: vipkv.v1.CheckAuditRequest
+	(*AuditLine)(nil),               // 6: vipkv.v1.AuditLine
+	(*AuditPage)(nil),               // 7: vipkv.v1.AuditPage
 }
 var file_vipkv_v1_audit_proto_depIdxs = []int32{
-	5, // 0: vipkv.v1.AuditPage.lines:type_name -> vipkv.v1.AuditLine
-	0, // 1: vipkv.v1.Audit.GetAuditManifest:input_type -> vipkv.v1.GetAuditManifestRequest
-	2, // 2: vipkv.v1.Audit.ReadAudit:input_type -> vipkv.v1.ReadAuditRequest
-	3, // 3: vipkv.v1.Audit.ReadAuditFile:input_type -> vipkv.v1.ReadAuditFileRequest
-	4, // 4: vipkv.v1.Audit.CheckAudit:input_type -> vipkv.v1.CheckAuditRequest
-	1, // 5: vipkv.v1.Audit.GetAuditManifest:output_type -> vipkv.v1.AuditManifest
-	6, // 6: vipkv.v1.Audit.ReadAudit:output_type -> vipkv.v1.AuditPage
-	6, // 7: vipkv.v1.Audit.ReadAuditFile:output_type -> vipkv.v1.AuditPage
-	6, // 8: vipkv.v1.Audit.CheckAudit:output_type -> vipkv.v1.AuditPage
-	5, // [5:9] is the sub-list for method output_type
-	1, // [1:5] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	3, // 0: vipkv.v1.ReadAuditRequest.filter:type_name -> vipkv.v1.AuditFilter
+	6, // 1: vipkv.v1.AuditPage.lines:type_name -> vipkv.v1.AuditLine
+	0, // 2: vipkv.v1.Audit.GetAuditManifest:input_type -> vipkv.v1.GetAuditManifestRequest
+	2, // 3: vipkv.v1.Audit.ReadAudit:input_type -> vipkv.v1.ReadAuditRequest
+	4, // 4: vipkv.v1.Audit.ReadAuditFile:input_type -> vipkv.v1.ReadAuditFileRequest
+	5, // 5: vipkv.v1.Audit.CheckAudit:input_type -> vipkv.v1.CheckAuditRequest
+	1, // 6: vipkv.v1.Audit.GetAuditManifest:output_type -> vipkv.v1.AuditManifest
+	7, // 7: vipkv.v1.Audit.ReadAudit:output_type -> vipkv.v1.AuditPage
+	7, // 8: vipkv.v1.Audit.ReadAuditFile:output_type -> vipkv.v1.AuditPage
+	7, // 9: vipkv.v1.Audit.CheckAudit:output_type -> vipkv.v1.AuditPage
+	6, // [6:10] is the sub-list for method output_type
+	2, // [2:6] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_audit_proto_init() }
@@ -496,7 +641,7 @@ func file_vipkv_v1_audit_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_audit_proto_rawDesc), len(file_vipkv_v1_audit_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1696,18 +1696,80 @@ func (x *EraseUserRequest) GetResumeToken() []byte {
 	return nil
 }
 
+type EraseUserBeforeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	User          string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	ResumeToken   []byte                 `protobuf:"bytes,2,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"` // as in EraseUserRequest
+	Before        uint64                 `protobuf:"varint,3,opt,name=before,proto3" json:"before,omitempty"`                             // EraseUserResponse.at, or milliseconds since 1970 times 262,144; it must not lie in the future
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EraseUserBeforeRequest) Reset() {
+	*x = EraseUserBeforeRequest{}
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EraseUserBeforeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EraseUserBeforeRequest) ProtoMessage() {}
+
+func (x *EraseUserBeforeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EraseUserBeforeRequest.ProtoReflect.Descriptor instead.
+func (*EraseUserBeforeRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *EraseUserBeforeRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *EraseUserBeforeRequest) GetResumeToken() []byte {
+	if x != nil {
+		return x.ResumeToken
+	}
+	return nil
+}
+
+func (x *EraseUserBeforeRequest) GetBefore() uint64 {
+	if x != nil {
+		return x.Before
+	}
+	return 0
+}
+
 type EraseUserResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ResumeToken   []byte                 `protobuf:"bytes,1,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"` // empty: the user is erased. Otherwise call again with it
 	Conversations uint32                 `protobuf:"varint,2,opt,name=conversations,proto3" json:"conversations,omitempty"`               // that this call has finished
 	Records       uint64                 `protobuf:"varint,3,opt,name=records,proto3" json:"records,omitempty"`                           // that this call has erased
+	At            uint64                 `protobuf:"varint,4,opt,name=at,proto3" json:"at,omitempty"`                                     // in the last answer: the timestamp with which EraseUserBefore repeats this erasure
+	Spared        bool                   `protobuf:"varint,5,opt,name=spared,proto3" json:"spared,omitempty"`                             // this call of EraseUserBefore has found newer data of the user
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EraseUserResponse) Reset() {
 	*x = EraseUserResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[21]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1719,7 +1781,7 @@ func (x *EraseUserResponse) String() string {
 func (*EraseUserResponse) ProtoMessage() {}
 
 func (x *EraseUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[21]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1732,7 +1794,7 @@ func (x *EraseUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseUserResponse.ProtoReflect.Descriptor instead.
 func (*EraseUserResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *EraseUserResponse) GetResumeToken() []byte {
@@ -1756,6 +1818,20 @@ func (x *EraseUserResponse) GetRecords() uint64 {
 	return 0
 }
 
+func (x *EraseUserResponse) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *EraseUserResponse) GetSpared() bool {
+	if x != nil {
+		return x.Spared
+	}
+	return false
+}
+
 type ImportRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Append        *AppendRequest         `protobuf:"bytes,1,opt,name=append,proto3" json:"append,omitempty"` // its records are ordered by time; those without a time_ms come last
@@ -1765,7 +1841,7 @@ type ImportRequest struct {
 
 func (x *ImportRequest) Reset() {
 	*x = ImportRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[22]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1777,7 +1853,7 @@ func (x *ImportRequest) String() string {
 func (*ImportRequest) ProtoMessage() {}
 
 func (x *ImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[22]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1790,7 +1866,7 @@ func (x *ImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportRequest.ProtoReflect.Descriptor instead.
 func (*ImportRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ImportRequest) GetAppend() *AppendRequest {
@@ -1958,13 +2034,19 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"annotation\"I\n" +
 	"\x10EraseUserRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12!\n" +
-	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\"v\n" +
+	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\"g\n" +
+	"\x16EraseUserBeforeRequest\x12\x12\n" +
+	"\x04user\x18\x01 \x01(\tR\x04user\x12!\n" +
+	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\x12\x16\n" +
+	"\x06before\x18\x03 \x01(\x04R\x06before\"\x9e\x01\n" +
 	"\x11EraseUserResponse\x12!\n" +
 	"\fresume_token\x18\x01 \x01(\fR\vresumeToken\x12$\n" +
 	"\rconversations\x18\x02 \x01(\rR\rconversations\x12\x18\n" +
-	"\arecords\x18\x03 \x01(\x04R\arecords\"@\n" +
+	"\arecords\x18\x03 \x01(\x04R\arecords\x12\x0e\n" +
+	"\x02at\x18\x04 \x01(\x04R\x02at\x12\x16\n" +
+	"\x06spared\x18\x05 \x01(\bR\x06spared\"@\n" +
 	"\rImportRequest\x12/\n" +
-	"\x06append\x18\x01 \x01(\v2\x17.vipkv.v1.AppendRequestR\x06append2\xe8\x05\n" +
+	"\x06append\x18\x01 \x01(\v2\x17.vipkv.v1.AppendRequestR\x06append2\xba\x06\n" +
 	"\rConversations\x12G\n" +
 	"\n" +
 	"SetMembers\x12\x1b.vipkv.v1.SetMembersRequest\x1a\x1c.vipkv.v1.SetMembersResponse\x12K\n" +
@@ -1976,7 +2058,8 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x05Amend\x12\x16.vipkv.v1.AmendRequest\x1a\x17.vipkv.v1.AmendResponse\x12A\n" +
 	"\bAnnotate\x12\x19.vipkv.v1.AnnotateRequest\x1a\x1a.vipkv.v1.AnnotateResponse\x12=\n" +
 	"\x05Inbox\x12\x16.vipkv.v1.InboxRequest\x1a\x17.vipkv.v1.InboxResponse\"\x03\x90\x02\x01\x12D\n" +
-	"\tEraseUser\x12\x1a.vipkv.v1.EraseUserRequest\x1a\x1b.vipkv.v1.EraseUserResponse\x12;\n" +
+	"\tEraseUser\x12\x1a.vipkv.v1.EraseUserRequest\x1a\x1b.vipkv.v1.EraseUserResponse\x12P\n" +
+	"\x0fEraseUserBefore\x12 .vipkv.v1.EraseUserBeforeRequest\x1a\x1b.vipkv.v1.EraseUserResponse\x12;\n" +
 	"\x06Import\x12\x17.vipkv.v1.ImportRequest\x1a\x18.vipkv.v1.AppendResponseB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
@@ -1991,61 +2074,62 @@ func file_vipkv_v1_conversations_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_conversations_proto_rawDescData
 }
 
-var file_vipkv_v1_conversations_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_vipkv_v1_conversations_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_vipkv_v1_conversations_proto_goTypes = []any{
-	(*Member)(nil),              // 0: vipkv.v1.Member
-	(*SetMembersRequest)(nil),   // 1: vipkv.v1.SetMembersRequest
-	(*SetMembersIfRequest)(nil), // 2: vipkv.v1.SetMembersIfRequest
-	(*MemberCondition)(nil),     // 3: vipkv.v1.MemberCondition
-	(*SetMembersResponse)(nil),  // 4: vipkv.v1.SetMembersResponse
-	(*MembersRequest)(nil),      // 5: vipkv.v1.MembersRequest
-	(*MembersResponse)(nil),     // 6: vipkv.v1.MembersResponse
-	(*SendRequest)(nil),         // 7: vipkv.v1.SendRequest
-	(*SendResponse)(nil),        // 8: vipkv.v1.SendResponse
-	(*MarkReadRequest)(nil),     // 9: vipkv.v1.MarkReadRequest
-	(*MarkReadResponse)(nil),    // 10: vipkv.v1.MarkReadResponse
-	(*HistoryRequest)(nil),      // 11: vipkv.v1.HistoryRequest
-	(*HistoryResponse)(nil),     // 12: vipkv.v1.HistoryResponse
-	(*AmendRequest)(nil),        // 13: vipkv.v1.AmendRequest
-	(*AmendResponse)(nil),       // 14: vipkv.v1.AmendResponse
-	(*AnnotateRequest)(nil),     // 15: vipkv.v1.AnnotateRequest
-	(*AnnotateResponse)(nil),    // 16: vipkv.v1.AnnotateResponse
-	(*InboxRequest)(nil),        // 17: vipkv.v1.InboxRequest
-	(*InboxResponse)(nil),       // 18: vipkv.v1.InboxResponse
-	(*Conversation)(nil),        // 19: vipkv.v1.Conversation
-	(*EraseUserRequest)(nil),    // 20: vipkv.v1.EraseUserRequest
-	(*EraseUserResponse)(nil),   // 21: vipkv.v1.EraseUserResponse
-	(*ImportRequest)(nil),       // 22: vipkv.v1.ImportRequest
-	(*Record)(nil),              // 23: vipkv.v1.Record
-	(*RequestId)(nil),           // 24: vipkv.v1.RequestId
-	(*HeadResponse)(nil),        // 25: vipkv.v1.HeadResponse
-	(*Annotation)(nil),          // 26: vipkv.v1.Annotation
-	(*AppendRequest)(nil),       // 27: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),      // 28: vipkv.v1.AppendResponse
+	(*Member)(nil),                 // 0: vipkv.v1.Member
+	(*SetMembersRequest)(nil),      // 1: vipkv.v1.SetMembersRequest
+	(*SetMembersIfRequest)(nil),    // 2: vipkv.v1.SetMembersIfRequest
+	(*MemberCondition)(nil),        // 3: vipkv.v1.MemberCondition
+	(*SetMembersResponse)(nil),     // 4: vipkv.v1.SetMembersResponse
+	(*MembersRequest)(nil),         // 5: vipkv.v1.MembersRequest
+	(*MembersResponse)(nil),        // 6: vipkv.v1.MembersResponse
+	(*SendRequest)(nil),            // 7: vipkv.v1.SendRequest
+	(*SendResponse)(nil),           // 8: vipkv.v1.SendResponse
+	(*MarkReadRequest)(nil),        // 9: vipkv.v1.MarkReadRequest
+	(*MarkReadResponse)(nil),       // 10: vipkv.v1.MarkReadResponse
+	(*HistoryRequest)(nil),         // 11: vipkv.v1.HistoryRequest
+	(*HistoryResponse)(nil),        // 12: vipkv.v1.HistoryResponse
+	(*AmendRequest)(nil),           // 13: vipkv.v1.AmendRequest
+	(*AmendResponse)(nil),          // 14: vipkv.v1.AmendResponse
+	(*AnnotateRequest)(nil),        // 15: vipkv.v1.AnnotateRequest
+	(*AnnotateResponse)(nil),       // 16: vipkv.v1.AnnotateResponse
+	(*InboxRequest)(nil),           // 17: vipkv.v1.InboxRequest
+	(*InboxResponse)(nil),          // 18: vipkv.v1.InboxResponse
+	(*Conversation)(nil),           // 19: vipkv.v1.Conversation
+	(*EraseUserRequest)(nil),       // 20: vipkv.v1.EraseUserRequest
+	(*EraseUserBeforeRequest)(nil), // 21: vipkv.v1.EraseUserBeforeRequest
+	(*EraseUserResponse)(nil),      // 22: vipkv.v1.EraseUserResponse
+	(*ImportRequest)(nil),          // 23: vipkv.v1.ImportRequest
+	(*Record)(nil),                 // 24: vipkv.v1.Record
+	(*RequestId)(nil),              // 25: vipkv.v1.RequestId
+	(*HeadResponse)(nil),           // 26: vipkv.v1.HeadResponse
+	(*Annotation)(nil),             // 27: vipkv.v1.Annotation
+	(*AppendRequest)(nil),          // 28: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),         // 29: vipkv.v1.AppendResponse
 }
 var file_vipkv_v1_conversations_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.SetMembersRequest.set:type_name -> vipkv.v1.Member
-	23, // 1: vipkv.v1.SetMembersRequest.record:type_name -> vipkv.v1.Record
-	24, // 2: vipkv.v1.SetMembersRequest.request_id:type_name -> vipkv.v1.RequestId
+	24, // 1: vipkv.v1.SetMembersRequest.record:type_name -> vipkv.v1.Record
+	25, // 2: vipkv.v1.SetMembersRequest.request_id:type_name -> vipkv.v1.RequestId
 	1,  // 3: vipkv.v1.SetMembersIfRequest.change:type_name -> vipkv.v1.SetMembersRequest
 	3,  // 4: vipkv.v1.SetMembersIfRequest.conditions:type_name -> vipkv.v1.MemberCondition
-	24, // 5: vipkv.v1.SetMembersIfRequest.request_id:type_name -> vipkv.v1.RequestId
+	25, // 5: vipkv.v1.SetMembersIfRequest.request_id:type_name -> vipkv.v1.RequestId
 	0,  // 6: vipkv.v1.MembersResponse.members:type_name -> vipkv.v1.Member
-	25, // 7: vipkv.v1.MembersResponse.head:type_name -> vipkv.v1.HeadResponse
-	24, // 8: vipkv.v1.SendRequest.request_id:type_name -> vipkv.v1.RequestId
-	24, // 9: vipkv.v1.MarkReadRequest.request_id:type_name -> vipkv.v1.RequestId
-	23, // 10: vipkv.v1.HistoryResponse.records:type_name -> vipkv.v1.Record
-	25, // 11: vipkv.v1.HistoryResponse.head:type_name -> vipkv.v1.HeadResponse
+	26, // 7: vipkv.v1.MembersResponse.head:type_name -> vipkv.v1.HeadResponse
+	25, // 8: vipkv.v1.SendRequest.request_id:type_name -> vipkv.v1.RequestId
+	25, // 9: vipkv.v1.MarkReadRequest.request_id:type_name -> vipkv.v1.RequestId
+	24, // 10: vipkv.v1.HistoryResponse.records:type_name -> vipkv.v1.Record
+	26, // 11: vipkv.v1.HistoryResponse.head:type_name -> vipkv.v1.HeadResponse
 	0,  // 12: vipkv.v1.HistoryResponse.member:type_name -> vipkv.v1.Member
-	26, // 13: vipkv.v1.HistoryResponse.annotation:type_name -> vipkv.v1.Annotation
-	24, // 14: vipkv.v1.AmendRequest.request_id:type_name -> vipkv.v1.RequestId
-	24, // 15: vipkv.v1.AnnotateRequest.request_id:type_name -> vipkv.v1.RequestId
+	27, // 13: vipkv.v1.HistoryResponse.annotation:type_name -> vipkv.v1.Annotation
+	25, // 14: vipkv.v1.AmendRequest.request_id:type_name -> vipkv.v1.RequestId
+	25, // 15: vipkv.v1.AnnotateRequest.request_id:type_name -> vipkv.v1.RequestId
 	19, // 16: vipkv.v1.InboxResponse.conversations:type_name -> vipkv.v1.Conversation
-	25, // 17: vipkv.v1.Conversation.head:type_name -> vipkv.v1.HeadResponse
+	26, // 17: vipkv.v1.Conversation.head:type_name -> vipkv.v1.HeadResponse
 	0,  // 18: vipkv.v1.Conversation.member:type_name -> vipkv.v1.Member
-	23, // 19: vipkv.v1.Conversation.last_record:type_name -> vipkv.v1.Record
-	26, // 20: vipkv.v1.Conversation.annotation:type_name -> vipkv.v1.Annotation
-	27, // 21: vipkv.v1.ImportRequest.append:type_name -> vipkv.v1.AppendRequest
+	24, // 19: vipkv.v1.Conversation.last_record:type_name -> vipkv.v1.Record
+	27, // 20: vipkv.v1.Conversation.annotation:type_name -> vipkv.v1.Annotation
+	28, // 21: vipkv.v1.ImportRequest.append:type_name -> vipkv.v1.AppendRequest
 	1,  // 22: vipkv.v1.Conversations.SetMembers:input_type -> vipkv.v1.SetMembersRequest
 	2,  // 23: vipkv.v1.Conversations.SetMembersIf:input_type -> vipkv.v1.SetMembersIfRequest
 	5,  // 24: vipkv.v1.Conversations.Members:input_type -> vipkv.v1.MembersRequest
@@ -2056,20 +2140,22 @@ var file_vipkv_v1_conversations_proto_depIdxs = []int32{
 	15, // 29: vipkv.v1.Conversations.Annotate:input_type -> vipkv.v1.AnnotateRequest
 	17, // 30: vipkv.v1.Conversations.Inbox:input_type -> vipkv.v1.InboxRequest
 	20, // 31: vipkv.v1.Conversations.EraseUser:input_type -> vipkv.v1.EraseUserRequest
-	22, // 32: vipkv.v1.Conversations.Import:input_type -> vipkv.v1.ImportRequest
-	4,  // 33: vipkv.v1.Conversations.SetMembers:output_type -> vipkv.v1.SetMembersResponse
-	4,  // 34: vipkv.v1.Conversations.SetMembersIf:output_type -> vipkv.v1.SetMembersResponse
-	6,  // 35: vipkv.v1.Conversations.Members:output_type -> vipkv.v1.MembersResponse
-	8,  // 36: vipkv.v1.Conversations.Send:output_type -> vipkv.v1.SendResponse
-	10, // 37: vipkv.v1.Conversations.MarkRead:output_type -> vipkv.v1.MarkReadResponse
-	12, // 38: vipkv.v1.Conversations.History:output_type -> vipkv.v1.HistoryResponse
-	14, // 39: vipkv.v1.Conversations.Amend:output_type -> vipkv.v1.AmendResponse
-	16, // 40: vipkv.v1.Conversations.Annotate:output_type -> vipkv.v1.AnnotateResponse
-	18, // 41: vipkv.v1.Conversations.Inbox:output_type -> vipkv.v1.InboxResponse
-	21, // 42: vipkv.v1.Conversations.EraseUser:output_type -> vipkv.v1.EraseUserResponse
-	28, // 43: vipkv.v1.Conversations.Import:output_type -> vipkv.v1.AppendResponse
-	33, // [33:44] is the sub-list for method output_type
-	22, // [22:33] is the sub-list for method input_type
+	21, // 32: vipkv.v1.Conversations.EraseUserBefore:input_type -> vipkv.v1.EraseUserBeforeRequest
+	23, // 33: vipkv.v1.Conversations.Import:input_type -> vipkv.v1.ImportRequest
+	4,  // 34: vipkv.v1.Conversations.SetMembers:output_type -> vipkv.v1.SetMembersResponse
+	4,  // 35: vipkv.v1.Conversations.SetMembersIf:output_type -> vipkv.v1.SetMembersResponse
+	6,  // 36: vipkv.v1.Conversations.Members:output_type -> vipkv.v1.MembersResponse
+	8,  // 37: vipkv.v1.Conversations.Send:output_type -> vipkv.v1.SendResponse
+	10, // 38: vipkv.v1.Conversations.MarkRead:output_type -> vipkv.v1.MarkReadResponse
+	12, // 39: vipkv.v1.Conversations.History:output_type -> vipkv.v1.HistoryResponse
+	14, // 40: vipkv.v1.Conversations.Amend:output_type -> vipkv.v1.AmendResponse
+	16, // 41: vipkv.v1.Conversations.Annotate:output_type -> vipkv.v1.AnnotateResponse
+	18, // 42: vipkv.v1.Conversations.Inbox:output_type -> vipkv.v1.InboxResponse
+	22, // 43: vipkv.v1.Conversations.EraseUser:output_type -> vipkv.v1.EraseUserResponse
+	22, // 44: vipkv.v1.Conversations.EraseUserBefore:output_type -> vipkv.v1.EraseUserResponse
+	29, // 45: vipkv.v1.Conversations.Import:output_type -> vipkv.v1.AppendResponse
+	34, // [34:46] is the sub-list for method output_type
+	22, // [22:34] is the sub-list for method input_type
 	22, // [22:22] is the sub-list for extension type_name
 	22, // [22:22] is the sub-list for extension extendee
 	0,  // [0:22] is the sub-list for field type_name
@@ -2090,7 +2176,7 @@ func file_vipkv_v1_conversations_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_conversations_proto_rawDesc), len(file_vipkv_v1_conversations_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

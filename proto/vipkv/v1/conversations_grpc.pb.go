@@ -19,17 +19,18 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Conversations_SetMembers_FullMethodName   = "/vipkv.v1.Conversations/SetMembers"
-	Conversations_SetMembersIf_FullMethodName = "/vipkv.v1.Conversations/SetMembersIf"
-	Conversations_Members_FullMethodName      = "/vipkv.v1.Conversations/Members"
-	Conversations_Send_FullMethodName         = "/vipkv.v1.Conversations/Send"
-	Conversations_MarkRead_FullMethodName     = "/vipkv.v1.Conversations/MarkRead"
-	Conversations_History_FullMethodName      = "/vipkv.v1.Conversations/History"
-	Conversations_Amend_FullMethodName        = "/vipkv.v1.Conversations/Amend"
-	Conversations_Annotate_FullMethodName     = "/vipkv.v1.Conversations/Annotate"
-	Conversations_Inbox_FullMethodName        = "/vipkv.v1.Conversations/Inbox"
-	Conversations_EraseUser_FullMethodName    = "/vipkv.v1.Conversations/EraseUser"
-	Conversations_Import_FullMethodName       = "/vipkv.v1.Conversations/Import"
+	Conversations_SetMembers_FullMethodName      = "/vipkv.v1.Conversations/SetMembers"
+	Conversations_SetMembersIf_FullMethodName    = "/vipkv.v1.Conversations/SetMembersIf"
+	Conversations_Members_FullMethodName         = "/vipkv.v1.Conversations/Members"
+	Conversations_Send_FullMethodName            = "/vipkv.v1.Conversations/Send"
+	Conversations_MarkRead_FullMethodName        = "/vipkv.v1.Conversations/MarkRead"
+	Conversations_History_FullMethodName         = "/vipkv.v1.Conversations/History"
+	Conversations_Amend_FullMethodName           = "/vipkv.v1.Conversations/Amend"
+	Conversations_Annotate_FullMethodName        = "/vipkv.v1.Conversations/Annotate"
+	Conversations_Inbox_FullMethodName           = "/vipkv.v1.Conversations/Inbox"
+	Conversations_EraseUser_FullMethodName       = "/vipkv.v1.Conversations/EraseUser"
+	Conversations_EraseUserBefore_FullMethodName = "/vipkv.v1.Conversations/EraseUserBefore"
+	Conversations_Import_FullMethodName          = "/vipkv.v1.Conversations/Import"
 )
 
 // ConversationsClient is the client API for Conversations service.
@@ -45,8 +46,8 @@ const (
 //
 // A back end names any user, and needs the actions that each call lists. A token with the claim "sub", whose role allows
 // the action member, acts for that user alone: it may leave the field user empty, and is denied if it names another. The
-// action member stands in for read, append and amend in all calls but SetMembers, SetMembersIf, EraseUser and Import,
-// unless the role denies those.
+// action member stands in for read, append and amend in all calls but SetMembers, SetMembersIf, EraseUser,
+// EraseUserBefore and Import, unless the role denies those.
 type ConversationsClient interface {
 	// SetMembers adds, changes and removes members, and may append a record, all or none. A removal holds as soon as the
 	// call returns. It needs read, append and amend, and to remove members also delete.
@@ -100,6 +101,10 @@ type ConversationsClient interface {
 	// that the user has left. Those records lose their sender and client id too. The user's inbox is then empty, also for a
 	// sync. One call does a part of the work, and any call can be repeated. It needs read, amend and delete on all streams.
 	EraseUser(ctx context.Context, in *EraseUserRequest, opts ...grpc.CallOption) (*EraseUserResponse, error)
+	// EraseUserBefore repeats an erasure that a restore, a promotion or an import may have undone. It is EraseUser for the
+	// records that were sent, and the memberships and annotations that were last set, before a timestamp. So it spares what a
+	// user has written after signing up again. An imported record counts by its original time.
+	EraseUserBefore(ctx context.Context, in *EraseUserBeforeRequest, opts ...grpc.CallOption) (*EraseUserResponse, error)
 	// Import is Streams.Append for history from another system: each record may have a sender and an original time
 	// (time_ms). A sender need not be a member, and no read cursor moves. A client id identifies a record among those of its
 	// sender. It needs read, append and amend, and the action member does not stand in for them.
@@ -217,6 +222,16 @@ func (c *conversationsClient) EraseUser(ctx context.Context, in *EraseUserReques
 	return out, nil
 }
 
+func (c *conversationsClient) EraseUserBefore(ctx context.Context, in *EraseUserBeforeRequest, opts ...grpc.CallOption) (*EraseUserResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EraseUserResponse)
+	err := c.cc.Invoke(ctx, Conversations_EraseUserBefore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *conversationsClient) Import(ctx context.Context, in *ImportRequest, opts ...grpc.CallOption) (*AppendResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(AppendResponse)
@@ -240,8 +255,8 @@ func (c *conversationsClient) Import(ctx context.Context, in *ImportRequest, opt
 //
 // A back end names any user, and needs the actions that each call lists. A token with the claim "sub", whose role allows
 // the action member, acts for that user alone: it may leave the field user empty, and is denied if it names another. The
-// action member stands in for read, append and amend in all calls but SetMembers, SetMembersIf, EraseUser and Import,
-// unless the role denies those.
+// action member stands in for read, append and amend in all calls but SetMembers, SetMembersIf, EraseUser,
+// EraseUserBefore and Import, unless the role denies those.
 type ConversationsServer interface {
 	// SetMembers adds, changes and removes members, and may append a record, all or none. A removal holds as soon as the
 	// call returns. It needs read, append and amend, and to remove members also delete.
@@ -295,6 +310,10 @@ type ConversationsServer interface {
 	// that the user has left. Those records lose their sender and client id too. The user's inbox is then empty, also for a
 	// sync. One call does a part of the work, and any call can be repeated. It needs read, amend and delete on all streams.
 	EraseUser(context.Context, *EraseUserRequest) (*EraseUserResponse, error)
+	// EraseUserBefore repeats an erasure that a restore, a promotion or an import may have undone. It is EraseUser for the
+	// records that were sent, and the memberships and annotations that were last set, before a timestamp. So it spares what a
+	// user has written after signing up again. An imported record counts by its original time.
+	EraseUserBefore(context.Context, *EraseUserBeforeRequest) (*EraseUserResponse, error)
 	// Import is Streams.Append for history from another system: each record may have a sender and an original time
 	// (time_ms). A sender need not be a member, and no read cursor moves. A client id identifies a record among those of its
 	// sender. It needs read, append and amend, and the action member does not stand in for them.
@@ -341,6 +360,9 @@ func (UnimplementedConversationsServer) Inbox(context.Context, *InboxRequest) (*
 }
 func (UnimplementedConversationsServer) EraseUser(context.Context, *EraseUserRequest) (*EraseUserResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method EraseUser not implemented")
+}
+func (UnimplementedConversationsServer) EraseUserBefore(context.Context, *EraseUserBeforeRequest) (*EraseUserResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method EraseUserBefore not implemented")
 }
 func (UnimplementedConversationsServer) Import(context.Context, *ImportRequest) (*AppendResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Import not implemented")
@@ -546,6 +568,24 @@ func _Conversations_EraseUser_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Conversations_EraseUserBefore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EraseUserBeforeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ConversationsServer).EraseUserBefore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Conversations_EraseUserBefore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ConversationsServer).EraseUserBefore(ctx, req.(*EraseUserBeforeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Conversations_Import_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ImportRequest)
 	if err := dec(in); err != nil {
@@ -610,6 +650,10 @@ var Conversations_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "EraseUser",
 			Handler:    _Conversations_EraseUser_Handler,
+		},
+		{
+			MethodName: "EraseUserBefore",
+			Handler:    _Conversations_EraseUserBefore_Handler,
 		},
 		{
 			MethodName: "Import",

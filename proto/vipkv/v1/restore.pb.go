@@ -199,6 +199,58 @@ func (x *EraseTenantUserRequest) GetResumeToken() []byte {
 	return nil
 }
 
+type EraseTenantUserBeforeRequest struct {
+	state         protoimpl.MessageState  `protogen:"open.v1"`
+	Tenant        string                  `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Erasure       *EraseUserBeforeRequest `protobuf:"bytes,2,opt,name=erasure,proto3" json:"erasure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EraseTenantUserBeforeRequest) Reset() {
+	*x = EraseTenantUserBeforeRequest{}
+	mi := &file_vipkv_v1_restore_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EraseTenantUserBeforeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EraseTenantUserBeforeRequest) ProtoMessage() {}
+
+func (x *EraseTenantUserBeforeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_restore_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EraseTenantUserBeforeRequest.ProtoReflect.Descriptor instead.
+func (*EraseTenantUserBeforeRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *EraseTenantUserBeforeRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *EraseTenantUserBeforeRequest) GetErasure() *EraseUserBeforeRequest {
+	if x != nil {
+		return x.Erasure
+	}
+	return nil
+}
+
 type LoadRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	TenantId uint32                 `protobuf:"varint,1,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`
@@ -211,7 +263,7 @@ type LoadRequest struct {
 
 func (x *LoadRequest) Reset() {
 	*x = LoadRequest{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[2]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -223,7 +275,7 @@ func (x *LoadRequest) String() string {
 func (*LoadRequest) ProtoMessage() {}
 
 func (x *LoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[2]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -236,7 +288,7 @@ func (x *LoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRequest.ProtoReflect.Descriptor instead.
 func (*LoadRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{2}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *LoadRequest) GetTenantId() uint32 {
@@ -278,7 +330,7 @@ type LoadedStream struct {
 
 func (x *LoadedStream) Reset() {
 	*x = LoadedStream{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[3]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -290,7 +342,7 @@ func (x *LoadedStream) String() string {
 func (*LoadedStream) ProtoMessage() {}
 
 func (x *LoadedStream) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[3]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -303,7 +355,7 @@ func (x *LoadedStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadedStream.ProtoReflect.Descriptor instead.
 func (*LoadedStream) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *LoadedStream) GetName() []byte {
@@ -350,7 +402,7 @@ type LoadResponse struct {
 
 func (x *LoadResponse) Reset() {
 	*x = LoadResponse{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[4]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -362,7 +414,7 @@ func (x *LoadResponse) String() string {
 func (*LoadResponse) ProtoMessage() {}
 
 func (x *LoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[4]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -375,7 +427,7 @@ func (x *LoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadResponse.ProtoReflect.Descriptor instead.
 func (*LoadResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *LoadResponse) GetWritten() uint32 {
@@ -398,7 +450,7 @@ type FinishRestoreRequest struct {
 
 func (x *FinishRestoreRequest) Reset() {
 	*x = FinishRestoreRequest{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[5]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -410,7 +462,7 @@ func (x *FinishRestoreRequest) String() string {
 func (*FinishRestoreRequest) ProtoMessage() {}
 
 func (x *FinishRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[5]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -423,7 +475,7 @@ func (x *FinishRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishRestoreRequest.ProtoReflect.Descriptor instead.
 func (*FinishRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *FinishRestoreRequest) GetName() string {
@@ -464,7 +516,7 @@ type ReplaceTenantRequest struct {
 
 func (x *ReplaceTenantRequest) Reset() {
 	*x = ReplaceTenantRequest{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[6]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -476,7 +528,7 @@ func (x *ReplaceTenantRequest) String() string {
 func (*ReplaceTenantRequest) ProtoMessage() {}
 
 func (x *ReplaceTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[6]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -489,7 +541,7 @@ func (x *ReplaceTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceTenantRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceTenantRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReplaceTenantRequest) GetName() string {
@@ -561,7 +613,7 @@ type RedactionSearch struct {
 
 func (x *RedactionSearch) Reset() {
 	*x = RedactionSearch{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[7]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -573,7 +625,7 @@ func (x *RedactionSearch) String() string {
 func (*RedactionSearch) ProtoMessage() {}
 
 func (x *RedactionSearch) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[7]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -586,7 +638,7 @@ func (x *RedactionSearch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactionSearch.ProtoReflect.Descriptor instead.
 func (*RedactionSearch) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RedactionSearch) GetRepeated() uint64 {
@@ -663,7 +715,7 @@ type ReplaceTenantResponse struct {
 
 func (x *ReplaceTenantResponse) Reset() {
 	*x = ReplaceTenantResponse{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[8]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -675,7 +727,7 @@ func (x *ReplaceTenantResponse) String() string {
 func (*ReplaceTenantResponse) ProtoMessage() {}
 
 func (x *ReplaceTenantResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[8]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -688,7 +740,7 @@ func (x *ReplaceTenantResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceTenantResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceTenantResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReplaceTenantResponse) GetCurrent() *Tenant {
@@ -724,7 +776,7 @@ type OpenFrameRequest struct {
 
 func (x *OpenFrameRequest) Reset() {
 	*x = OpenFrameRequest{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[9]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -736,7 +788,7 @@ func (x *OpenFrameRequest) String() string {
 func (*OpenFrameRequest) ProtoMessage() {}
 
 func (x *OpenFrameRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[9]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -749,7 +801,7 @@ func (x *OpenFrameRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenFrameRequest.ProtoReflect.Descriptor instead.
 func (*OpenFrameRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *OpenFrameRequest) GetKeys() []byte {
@@ -790,7 +842,7 @@ type OpenFrameResponse struct {
 
 func (x *OpenFrameResponse) Reset() {
 	*x = OpenFrameResponse{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[10]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -802,7 +854,7 @@ func (x *OpenFrameResponse) String() string {
 func (*OpenFrameResponse) ProtoMessage() {}
 
 func (x *OpenFrameResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[10]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -815,7 +867,7 @@ func (x *OpenFrameResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenFrameResponse.ProtoReflect.Descriptor instead.
 func (*OpenFrameResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *OpenFrameResponse) GetRows() []*Change {
@@ -844,7 +896,7 @@ type LoadClusterRecordsRequest struct {
 
 func (x *LoadClusterRecordsRequest) Reset() {
 	*x = LoadClusterRecordsRequest{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[11]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -856,7 +908,7 @@ func (x *LoadClusterRecordsRequest) String() string {
 func (*LoadClusterRecordsRequest) ProtoMessage() {}
 
 func (x *LoadClusterRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[11]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -869,7 +921,7 @@ func (x *LoadClusterRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadClusterRecordsRequest.ProtoReflect.Descriptor instead.
 func (*LoadClusterRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LoadClusterRecordsRequest) GetSealed() []byte {
@@ -912,7 +964,7 @@ type LoadClusterRecordsResponse struct {
 
 func (x *LoadClusterRecordsResponse) Reset() {
 	*x = LoadClusterRecordsResponse{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[12]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -924,7 +976,7 @@ func (x *LoadClusterRecordsResponse) String() string {
 func (*LoadClusterRecordsResponse) ProtoMessage() {}
 
 func (x *LoadClusterRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[12]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -937,7 +989,7 @@ func (x *LoadClusterRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadClusterRecordsResponse.ProtoReflect.Descriptor instead.
 func (*LoadClusterRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LoadClusterRecordsResponse) GetOperators() uint32 {
@@ -982,7 +1034,10 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\x16EraseTenantUserRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12!\n" +
-	"\fresume_token\x18\x03 \x01(\fR\vresumeToken\"\x82\x01\n" +
+	"\fresume_token\x18\x03 \x01(\fR\vresumeToken\"r\n" +
+	"\x1cEraseTenantUserBeforeRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12:\n" +
+	"\aerasure\x18\x02 \x01(\v2 .vipkv.v1.EraseUserBeforeRequestR\aerasure\"\x82\x01\n" +
 	"\vLoadRequest\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\rR\btenantId\x12$\n" +
 	"\x05items\x18\x02 \x03(\v2\x0e.vipkv.v1.ItemR\x05items\x120\n" +
@@ -1049,13 +1104,14 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\x10ReplaceRetention\x12!\n" +
 	"\x1dREPLACE_RETENTION_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19REPLACE_RETENTION_CURRENT\x10\x01\x12\x1b\n" +
-	"\x17REPLACE_RETENTION_OTHER\x10\x022\x8f\x04\n" +
+	"\x17REPLACE_RETENTION_OTHER\x10\x022\xed\x04\n" +
 	"\aRestore\x12?\n" +
 	"\fBeginRestore\x12\x1d.vipkv.v1.BeginRestoreRequest\x1a\x10.vipkv.v1.Tenant\x125\n" +
 	"\x04Load\x12\x15.vipkv.v1.LoadRequest\x1a\x16.vipkv.v1.LoadResponse\x12A\n" +
 	"\rFinishRestore\x12\x1e.vipkv.v1.FinishRestoreRequest\x1a\x10.vipkv.v1.Tenant\x12P\n" +
 	"\rReplaceTenant\x12\x1e.vipkv.v1.ReplaceTenantRequest\x1a\x1f.vipkv.v1.ReplaceTenantResponse\x12P\n" +
-	"\x0fEraseTenantUser\x12 .vipkv.v1.EraseTenantUserRequest\x1a\x1b.vipkv.v1.EraseUserResponse\x12D\n" +
+	"\x0fEraseTenantUser\x12 .vipkv.v1.EraseTenantUserRequest\x1a\x1b.vipkv.v1.EraseUserResponse\x12\\\n" +
+	"\x15EraseTenantUserBefore\x12&.vipkv.v1.EraseTenantUserBeforeRequest\x1a\x1b.vipkv.v1.EraseUserResponse\x12D\n" +
 	"\tOpenFrame\x12\x1a.vipkv.v1.OpenFrameRequest\x1a\x1b.vipkv.v1.OpenFrameResponse\x12_\n" +
 	"\x12LoadClusterRecords\x12#.vipkv.v1.LoadClusterRecordsRequest\x1a$.vipkv.v1.LoadClusterRecordsResponseB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
@@ -1072,69 +1128,74 @@ func file_vipkv_v1_restore_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_restore_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_restore_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_vipkv_v1_restore_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_vipkv_v1_restore_proto_goTypes = []any{
-	(ReplaceRetention)(0),              // 0: vipkv.v1.ReplaceRetention
-	(*BeginRestoreRequest)(nil),        // 1: vipkv.v1.BeginRestoreRequest
-	(*EraseTenantUserRequest)(nil),     // 2: vipkv.v1.EraseTenantUserRequest
-	(*LoadRequest)(nil),                // 3: vipkv.v1.LoadRequest
-	(*LoadedStream)(nil),               // 4: vipkv.v1.LoadedStream
-	(*LoadResponse)(nil),               // 5: vipkv.v1.LoadResponse
-	(*FinishRestoreRequest)(nil),       // 6: vipkv.v1.FinishRestoreRequest
-	(*ReplaceTenantRequest)(nil),       // 7: vipkv.v1.ReplaceTenantRequest
-	(*RedactionSearch)(nil),            // 8: vipkv.v1.RedactionSearch
-	(*ReplaceTenantResponse)(nil),      // 9: vipkv.v1.ReplaceTenantResponse
-	(*OpenFrameRequest)(nil),           // 10: vipkv.v1.OpenFrameRequest
-	(*OpenFrameResponse)(nil),          // 11: vipkv.v1.OpenFrameResponse
-	(*LoadClusterRecordsRequest)(nil),  // 12: vipkv.v1.LoadClusterRecordsRequest
-	(*LoadClusterRecordsResponse)(nil), // 13: vipkv.v1.LoadClusterRecordsResponse
-	(*TenantOrigin)(nil),               // 14: vipkv.v1.TenantOrigin
-	(*Era)(nil),                        // 15: vipkv.v1.Era
-	(*Item)(nil),                       // 16: vipkv.v1.Item
-	(*Record)(nil),                     // 17: vipkv.v1.Record
-	(*HeadResponse)(nil),               // 18: vipkv.v1.HeadResponse
-	(*Member)(nil),                     // 19: vipkv.v1.Member
-	(*Annotation)(nil),                 // 20: vipkv.v1.Annotation
-	(*Tenant)(nil),                     // 21: vipkv.v1.Tenant
-	(*BackupFrame)(nil),                // 22: vipkv.v1.BackupFrame
-	(*Change)(nil),                     // 23: vipkv.v1.Change
-	(*EraseUserResponse)(nil),          // 24: vipkv.v1.EraseUserResponse
+	(ReplaceRetention)(0),                // 0: vipkv.v1.ReplaceRetention
+	(*BeginRestoreRequest)(nil),          // 1: vipkv.v1.BeginRestoreRequest
+	(*EraseTenantUserRequest)(nil),       // 2: vipkv.v1.EraseTenantUserRequest
+	(*EraseTenantUserBeforeRequest)(nil), // 3: vipkv.v1.EraseTenantUserBeforeRequest
+	(*LoadRequest)(nil),                  // 4: vipkv.v1.LoadRequest
+	(*LoadedStream)(nil),                 // 5: vipkv.v1.LoadedStream
+	(*LoadResponse)(nil),                 // 6: vipkv.v1.LoadResponse
+	(*FinishRestoreRequest)(nil),         // 7: vipkv.v1.FinishRestoreRequest
+	(*ReplaceTenantRequest)(nil),         // 8: vipkv.v1.ReplaceTenantRequest
+	(*RedactionSearch)(nil),              // 9: vipkv.v1.RedactionSearch
+	(*ReplaceTenantResponse)(nil),        // 10: vipkv.v1.ReplaceTenantResponse
+	(*OpenFrameRequest)(nil),             // 11: vipkv.v1.OpenFrameRequest
+	(*OpenFrameResponse)(nil),            // 12: vipkv.v1.OpenFrameResponse
+	(*LoadClusterRecordsRequest)(nil),    // 13: vipkv.v1.LoadClusterRecordsRequest
+	(*LoadClusterRecordsResponse)(nil),   // 14: vipkv.v1.LoadClusterRecordsResponse
+	(*TenantOrigin)(nil),                 // 15: vipkv.v1.TenantOrigin
+	(*Era)(nil),                          // 16: vipkv.v1.Era
+	(*EraseUserBeforeRequest)(nil),       // 17: vipkv.v1.EraseUserBeforeRequest
+	(*Item)(nil),                         // 18: vipkv.v1.Item
+	(*Record)(nil),                       // 19: vipkv.v1.Record
+	(*HeadResponse)(nil),                 // 20: vipkv.v1.HeadResponse
+	(*Member)(nil),                       // 21: vipkv.v1.Member
+	(*Annotation)(nil),                   // 22: vipkv.v1.Annotation
+	(*Tenant)(nil),                       // 23: vipkv.v1.Tenant
+	(*BackupFrame)(nil),                  // 24: vipkv.v1.BackupFrame
+	(*Change)(nil),                       // 25: vipkv.v1.Change
+	(*EraseUserResponse)(nil),            // 26: vipkv.v1.EraseUserResponse
 }
 var file_vipkv_v1_restore_proto_depIdxs = []int32{
-	14, // 0: vipkv.v1.BeginRestoreRequest.origin:type_name -> vipkv.v1.TenantOrigin
-	15, // 1: vipkv.v1.BeginRestoreRequest.eras:type_name -> vipkv.v1.Era
-	16, // 2: vipkv.v1.LoadRequest.items:type_name -> vipkv.v1.Item
-	4,  // 3: vipkv.v1.LoadRequest.streams:type_name -> vipkv.v1.LoadedStream
-	17, // 4: vipkv.v1.LoadedStream.records:type_name -> vipkv.v1.Record
-	18, // 5: vipkv.v1.LoadedStream.head:type_name -> vipkv.v1.HeadResponse
-	19, // 6: vipkv.v1.LoadedStream.members:type_name -> vipkv.v1.Member
-	20, // 7: vipkv.v1.LoadedStream.annotation:type_name -> vipkv.v1.Annotation
-	0,  // 8: vipkv.v1.ReplaceTenantRequest.retention:type_name -> vipkv.v1.ReplaceRetention
-	8,  // 9: vipkv.v1.ReplaceTenantRequest.search:type_name -> vipkv.v1.RedactionSearch
-	21, // 10: vipkv.v1.ReplaceTenantResponse.current:type_name -> vipkv.v1.Tenant
-	21, // 11: vipkv.v1.ReplaceTenantResponse.replaced:type_name -> vipkv.v1.Tenant
-	8,  // 12: vipkv.v1.ReplaceTenantResponse.search:type_name -> vipkv.v1.RedactionSearch
-	22, // 13: vipkv.v1.OpenFrameRequest.frame:type_name -> vipkv.v1.BackupFrame
-	23, // 14: vipkv.v1.OpenFrameResponse.rows:type_name -> vipkv.v1.Change
-	1,  // 15: vipkv.v1.Restore.BeginRestore:input_type -> vipkv.v1.BeginRestoreRequest
-	3,  // 16: vipkv.v1.Restore.Load:input_type -> vipkv.v1.LoadRequest
-	6,  // 17: vipkv.v1.Restore.FinishRestore:input_type -> vipkv.v1.FinishRestoreRequest
-	7,  // 18: vipkv.v1.Restore.ReplaceTenant:input_type -> vipkv.v1.ReplaceTenantRequest
-	2,  // 19: vipkv.v1.Restore.EraseTenantUser:input_type -> vipkv.v1.EraseTenantUserRequest
-	10, // 20: vipkv.v1.Restore.OpenFrame:input_type -> vipkv.v1.OpenFrameRequest
-	12, // 21: vipkv.v1.Restore.LoadClusterRecords:input_type -> vipkv.v1.LoadClusterRecordsRequest
-	21, // 22: vipkv.v1.Restore.BeginRestore:output_type -> vipkv.v1.Tenant
-	5,  // 23: vipkv.v1.Restore.Load:output_type -> vipkv.v1.LoadResponse
-	21, // 24: vipkv.v1.Restore.FinishRestore:output_type -> vipkv.v1.Tenant
-	9,  // 25: vipkv.v1.Restore.ReplaceTenant:output_type -> vipkv.v1.ReplaceTenantResponse
-	24, // 26: vipkv.v1.Restore.EraseTenantUser:output_type -> vipkv.v1.EraseUserResponse
-	11, // 27: vipkv.v1.Restore.OpenFrame:output_type -> vipkv.v1.OpenFrameResponse
-	13, // 28: vipkv.v1.Restore.LoadClusterRecords:output_type -> vipkv.v1.LoadClusterRecordsResponse
-	22, // [22:29] is the sub-list for method output_type
-	15, // [15:22] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	15, // 0: vipkv.v1.BeginRestoreRequest.origin:type_name -> vipkv.v1.TenantOrigin
+	16, // 1: vipkv.v1.BeginRestoreRequest.eras:type_name -> vipkv.v1.Era
+	17, // 2: vipkv.v1.EraseTenantUserBeforeRequest.erasure:type_name -> vipkv.v1.EraseUserBeforeRequest
+	18, // 3: vipkv.v1.LoadRequest.items:type_name -> vipkv.v1.Item
+	5,  // 4: vipkv.v1.LoadRequest.streams:type_name -> vipkv.v1.LoadedStream
+	19, // 5: vipkv.v1.LoadedStream.records:type_name -> vipkv.v1.Record
+	20, // 6: vipkv.v1.LoadedStream.head:type_name -> vipkv.v1.HeadResponse
+	21, // 7: vipkv.v1.LoadedStream.members:type_name -> vipkv.v1.Member
+	22, // 8: vipkv.v1.LoadedStream.annotation:type_name -> vipkv.v1.Annotation
+	0,  // 9: vipkv.v1.ReplaceTenantRequest.retention:type_name -> vipkv.v1.ReplaceRetention
+	9,  // 10: vipkv.v1.ReplaceTenantRequest.search:type_name -> vipkv.v1.RedactionSearch
+	23, // 11: vipkv.v1.ReplaceTenantResponse.current:type_name -> vipkv.v1.Tenant
+	23, // 12: vipkv.v1.ReplaceTenantResponse.replaced:type_name -> vipkv.v1.Tenant
+	9,  // 13: vipkv.v1.ReplaceTenantResponse.search:type_name -> vipkv.v1.RedactionSearch
+	24, // 14: vipkv.v1.OpenFrameRequest.frame:type_name -> vipkv.v1.BackupFrame
+	25, // 15: vipkv.v1.OpenFrameResponse.rows:type_name -> vipkv.v1.Change
+	1,  // 16: vipkv.v1.Restore.BeginRestore:input_type -> vipkv.v1.BeginRestoreRequest
+	4,  // 17: vipkv.v1.Restore.Load:input_type -> vipkv.v1.LoadRequest
+	7,  // 18: vipkv.v1.Restore.FinishRestore:input_type -> vipkv.v1.FinishRestoreRequest
+	8,  // 19: vipkv.v1.Restore.ReplaceTenant:input_type -> vipkv.v1.ReplaceTenantRequest
+	2,  // 20: vipkv.v1.Restore.EraseTenantUser:input_type -> vipkv.v1.EraseTenantUserRequest
+	3,  // 21: vipkv.v1.Restore.EraseTenantUserBefore:input_type -> vipkv.v1.EraseTenantUserBeforeRequest
+	11, // 22: vipkv.v1.Restore.OpenFrame:input_type -> vipkv.v1.OpenFrameRequest
+	13, // 23: vipkv.v1.Restore.LoadClusterRecords:input_type -> vipkv.v1.LoadClusterRecordsRequest
+	23, // 24: vipkv.v1.Restore.BeginRestore:output_type -> vipkv.v1.Tenant
+	6,  // 25: vipkv.v1.Restore.Load:output_type -> vipkv.v1.LoadResponse
+	23, // 26: vipkv.v1.Restore.FinishRestore:output_type -> vipkv.v1.Tenant
+	10, // 27: vipkv.v1.Restore.ReplaceTenant:output_type -> vipkv.v1.ReplaceTenantResponse
+	26, // 28: vipkv.v1.Restore.EraseTenantUser:output_type -> vipkv.v1.EraseUserResponse
+	26, // 29: vipkv.v1.Restore.EraseTenantUserBefore:output_type -> vipkv.v1.EraseUserResponse
+	12, // 30: vipkv.v1.Restore.OpenFrame:output_type -> vipkv.v1.OpenFrameResponse
+	14, // 31: vipkv.v1.Restore.LoadClusterRecords:output_type -> vipkv.v1.LoadClusterRecordsResponse
+	24, // [24:32] is the sub-list for method output_type
+	16, // [16:24] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_restore_proto_init() }
@@ -1155,7 +1216,7 @@ func file_vipkv_v1_restore_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_restore_proto_rawDesc), len(file_vipkv_v1_restore_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,13 +19,14 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Restore_BeginRestore_FullMethodName       = "/vipkv.v1.Restore/BeginRestore"
-	Restore_Load_FullMethodName               = "/vipkv.v1.Restore/Load"
-	Restore_FinishRestore_FullMethodName      = "/vipkv.v1.Restore/FinishRestore"
-	Restore_ReplaceTenant_FullMethodName      = "/vipkv.v1.Restore/ReplaceTenant"
-	Restore_EraseTenantUser_FullMethodName    = "/vipkv.v1.Restore/EraseTenantUser"
-	Restore_OpenFrame_FullMethodName          = "/vipkv.v1.Restore/OpenFrame"
-	Restore_LoadClusterRecords_FullMethodName = "/vipkv.v1.Restore/LoadClusterRecords"
+	Restore_BeginRestore_FullMethodName          = "/vipkv.v1.Restore/BeginRestore"
+	Restore_Load_FullMethodName                  = "/vipkv.v1.Restore/Load"
+	Restore_FinishRestore_FullMethodName         = "/vipkv.v1.Restore/FinishRestore"
+	Restore_ReplaceTenant_FullMethodName         = "/vipkv.v1.Restore/ReplaceTenant"
+	Restore_EraseTenantUser_FullMethodName       = "/vipkv.v1.Restore/EraseTenantUser"
+	Restore_EraseTenantUserBefore_FullMethodName = "/vipkv.v1.Restore/EraseTenantUserBefore"
+	Restore_OpenFrame_FullMethodName             = "/vipkv.v1.Restore/OpenFrame"
+	Restore_LoadClusterRecords_FullMethodName    = "/vipkv.v1.Restore/LoadClusterRecords"
 )
 
 // RestoreClient is the client API for Restore service.
@@ -50,6 +51,8 @@ type RestoreClient interface {
 	// EraseTenantUser is Conversations.EraseUser for any tenant. It also works while the tenant waits for
 	// Admin.ConfirmRecovery, so that lost erasures can be repeated before users return.
 	EraseTenantUser(ctx context.Context, in *EraseTenantUserRequest, opts ...grpc.CallOption) (*EraseUserResponse, error)
+	// EraseTenantUserBefore is EraseTenantUser for Conversations.EraseUserBefore.
+	EraseTenantUserBefore(ctx context.Context, in *EraseTenantUserBeforeRequest, opts ...grpc.CallOption) (*EraseUserResponse, error)
 	// OpenFrame decrypts a frame of a backup. It changes nothing, but counts as a write, so that viewers and backup jobs
 	// cannot call it.
 	OpenFrame(ctx context.Context, in *OpenFrameRequest, opts ...grpc.CallOption) (*OpenFrameResponse, error)
@@ -117,6 +120,16 @@ func (c *restoreClient) EraseTenantUser(ctx context.Context, in *EraseTenantUser
 	return out, nil
 }
 
+func (c *restoreClient) EraseTenantUserBefore(ctx context.Context, in *EraseTenantUserBeforeRequest, opts ...grpc.CallOption) (*EraseUserResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EraseUserResponse)
+	err := c.cc.Invoke(ctx, Restore_EraseTenantUserBefore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *restoreClient) OpenFrame(ctx context.Context, in *OpenFrameRequest, opts ...grpc.CallOption) (*OpenFrameResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(OpenFrameResponse)
@@ -159,6 +172,8 @@ type RestoreServer interface {
 	// EraseTenantUser is Conversations.EraseUser for any tenant. It also works while the tenant waits for
 	// Admin.ConfirmRecovery, so that lost erasures can be repeated before users return.
 	EraseTenantUser(context.Context, *EraseTenantUserRequest) (*EraseUserResponse, error)
+	// EraseTenantUserBefore is EraseTenantUser for Conversations.EraseUserBefore.
+	EraseTenantUserBefore(context.Context, *EraseTenantUserBeforeRequest) (*EraseUserResponse, error)
 	// OpenFrame decrypts a frame of a backup. It changes nothing, but counts as a write, so that viewers and backup jobs
 	// cannot call it.
 	OpenFrame(context.Context, *OpenFrameRequest) (*OpenFrameResponse, error)
@@ -190,6 +205,9 @@ func (UnimplementedRestoreServer) ReplaceTenant(context.Context, *ReplaceTenantR
 }
 func (UnimplementedRestoreServer) EraseTenantUser(context.Context, *EraseTenantUserRequest) (*EraseUserResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method EraseTenantUser not implemented")
+}
+func (UnimplementedRestoreServer) EraseTenantUserBefore(context.Context, *EraseTenantUserBeforeRequest) (*EraseUserResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method EraseTenantUserBefore not implemented")
 }
 func (UnimplementedRestoreServer) OpenFrame(context.Context, *OpenFrameRequest) (*OpenFrameResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method OpenFrame not implemented")
@@ -308,6 +326,24 @@ func _Restore_EraseTenantUser_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Restore_EraseTenantUserBefore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EraseTenantUserBeforeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RestoreServer).EraseTenantUserBefore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Restore_EraseTenantUserBefore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RestoreServer).EraseTenantUserBefore(ctx, req.(*EraseTenantUserBeforeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Restore_OpenFrame_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(OpenFrameRequest)
 	if err := dec(in); err != nil {
@@ -370,6 +406,10 @@ var Restore_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "EraseTenantUser",
 			Handler:    _Restore_EraseTenantUser_Handler,
+		},
+		{
+			MethodName: "EraseTenantUserBefore",
+			Handler:    _Restore_EraseTenantUserBefore_Handler,
 		},
 		{
 			MethodName: "OpenFrame",

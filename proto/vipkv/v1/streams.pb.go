@@ -88,7 +88,10 @@ type Record struct {
 	// retention go by it. 0: the record's time is that of its append. Replace and Redact keep it.
 	TimeMs int64 `protobuf:"varint,9,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// Set by Read and History with the option annotations, and read by Restore.Load. Absent if the record never had any.
-	Annotations   *AnnotationSet `protobuf:"bytes,10,opt,name=annotations,proto3" json:"annotations,omitempty"`
+	Annotations *AnnotationSet `protobuf:"bytes,10,opt,name=annotations,proto3" json:"annotations,omitempty"`
+	// Only in backups and Restore.Load: the repetition of an erasure has removed the sender, and has spared what that user wrote
+	// from this timestamp on.
+	ErasedBefore  *uint64 `protobuf:"varint,11,opt,name=erased_before,json=erasedBefore,proto3,oneof" json:"erased_before,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -191,6 +194,13 @@ func (x *Record) GetAnnotations() *AnnotationSet {
 		return x.Annotations
 	}
 	return nil
+}
+
+func (x *Record) GetErasedBefore() uint64 {
+	if x != nil && x.ErasedBefore != nil {
+		return *x.ErasedBefore
+	}
+	return 0
 }
 
 // Annotation is a small value on a record or a conversation; see Conversations.Annotate.
@@ -2107,7 +2117,7 @@ var File_vipkv_v1_streams_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\n" +
-	"\x16vipkv/v1/streams.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/request.proto\"\xcb\x02\n" +
+	"\x16vipkv/v1/streams.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/request.proto\"\x87\x03\n" +
 	"\x06Record\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x1b\n" +
 	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12\x12\n" +
@@ -2120,7 +2130,9 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\x06sender\x18\b \x01(\tR\x06sender\x12\x17\n" +
 	"\atime_ms\x18\t \x01(\x03R\x06timeMs\x129\n" +
 	"\vannotations\x18\n" +
-	" \x01(\v2\x17.vipkv.v1.AnnotationSetR\vannotations\"P\n" +
+	" \x01(\v2\x17.vipkv.v1.AnnotationSetR\vannotations\x12(\n" +
+	"\rerased_before\x18\v \x01(\x04H\x00R\ferasedBefore\x88\x01\x01B\x10\n" +
+	"\x0e_erased_before\"P\n" +
 	"\n" +
 	"Annotation\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x14\n" +
@@ -2405,6 +2417,7 @@ func file_vipkv_v1_streams_proto_init() {
 	}
 	file_vipkv_v1_errors_proto_init()
 	file_vipkv_v1_request_proto_init()
+	file_vipkv_v1_streams_proto_msgTypes[0].OneofWrappers = []any{}
 	file_vipkv_v1_streams_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -49,6 +49,11 @@ func (m *Record) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.ErasedBefore != nil {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.ErasedBefore))
+		i--
+		dAtA[i] = 0x58
+	}
 	if m.Annotations != nil {
 		size, err := m.Annotations.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -658,12 +663,15 @@ func (m *Record) PlainVT() bool {
 	if v := m.GetAnnotations(); v != nil && !v.PlainVT() {
 		return false
 	}
+	if m.GetErasedBefore() >= 1<<63 {
+		return false
+	}
 	return len(m.unknownFields) == 0
 }
 
 // If this does not compile, run make proto.
 func _(m *Record) {
-	_ = &Record{protoimpl.MessageState{}, m.Seq, m.ClientId, m.Body, m.Version, m.ClientIdMs, m.State, m.AppendedVersion, m.Sender, m.TimeMs, m.Annotations, nil, 0}
+	_ = &Record{protoimpl.MessageState{}, m.Seq, m.ClientId, m.Body, m.Version, m.ClientIdMs, m.State, m.AppendedVersion, m.Sender, m.TimeMs, m.Annotations, m.ErasedBefore, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -862,6 +870,9 @@ func (m *Record) SizeVT() (n int) {
 	if m.Annotations != nil {
 		l = m.Annotations.SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.ErasedBefore != nil {
+		n += 1 + protohelpers.SizeOfVarint(uint64(*m.ErasedBefore))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1348,6 +1359,26 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 11:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ErasedBefore", wireType)
+			}
+			var v uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.ErasedBefore = &v
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -870,8 +870,11 @@ type EraseSenderRequest struct {
 	// The time of the erasure, in this tenant or one that it replaces; 0: the present. Records that were sent since are kept.
 	ErasedAt uint64 `protobuf:"varint,4,opt,name=erased_at,json=erasedAt,proto3" json:"erased_at,omitempty"`
 	// The next two follow a response with needs_lease.
-	LeaseMs       int64  `protobuf:"varint,5,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"` // if not 0, the request goes to the range of the tail, and only takes a lease of this length
-	Until         uint64 `protobuf:"varint,6,opt,name=until,proto3" json:"until,omitempty"`                    // the end of that lease
+	LeaseMs int64  `protobuf:"varint,5,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"` // if not 0, the request goes to the range of the tail, and only takes a lease of this length
+	Until   uint64 `protobuf:"varint,6,opt,name=until,proto3" json:"until,omitempty"`                    // the end of that lease
+	// The next two are behind the gate version.Corrections.
+	Repeated      bool `protobuf:"varint,7,opt,name=repeated,proto3" json:"repeated,omitempty"`                                // the erased records keep erased_at, because their versions are later; see Record.erased_before
+	OriginalTimes bool `protobuf:"varint,8,opt,name=original_times,json=originalTimes,proto3" json:"original_times,omitempty"` // an imported record counts as sent at its original time
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -948,6 +951,106 @@ func (x *EraseSenderRequest) GetUntil() uint64 {
 	return 0
 }
 
+func (x *EraseSenderRequest) GetRepeated() bool {
+	if x != nil {
+		return x.Repeated
+	}
+	return false
+}
+
+func (x *EraseSenderRequest) GetOriginalTimes() bool {
+	if x != nil {
+		return x.OriginalTimes
+	}
+	return false
+}
+
+// ErasureProgress says how far an EraseUserBefore has come. It travels in the resume token.
+type ErasureProgress struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Began uint64                 `protobuf:"varint,1,opt,name=began,proto3" json:"began,omitempty"` // a timestamp from before the first pass
+	Pass  uint32                 `protobuf:"varint,2,opt,name=pass,proto3" json:"pass,omitempty"`   // over one of the user's lists
+	Entry *IndexEntry            `protobuf:"bytes,3,opt,name=entry,proto3" json:"entry,omitempty"`  // the pass continues at this name
+	// The following describe the steps so far in the entry's stream.
+	NextSeq       uint64 `protobuf:"varint,4,opt,name=next_seq,json=nextSeq,proto3" json:"next_seq,omitempty"` // 0: there was none
+	Kept          bool   `protobuf:"varint,5,opt,name=kept,proto3" json:"kept,omitempty"`
+	Erased        bool   `protobuf:"varint,6,opt,name=erased,proto3" json:"erased,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ErasureProgress) Reset() {
+	*x = ErasureProgress{}
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ErasureProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ErasureProgress) ProtoMessage() {}
+
+func (x *ErasureProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ErasureProgress.ProtoReflect.Descriptor instead.
+func (*ErasureProgress) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ErasureProgress) GetBegan() uint64 {
+	if x != nil {
+		return x.Began
+	}
+	return 0
+}
+
+func (x *ErasureProgress) GetPass() uint32 {
+	if x != nil {
+		return x.Pass
+	}
+	return 0
+}
+
+func (x *ErasureProgress) GetEntry() *IndexEntry {
+	if x != nil {
+		return x.Entry
+	}
+	return nil
+}
+
+func (x *ErasureProgress) GetNextSeq() uint64 {
+	if x != nil {
+		return x.NextSeq
+	}
+	return 0
+}
+
+func (x *ErasureProgress) GetKept() bool {
+	if x != nil {
+		return x.Kept
+	}
+	return false
+}
+
+func (x *ErasureProgress) GetErased() bool {
+	if x != nil {
+		return x.Erased
+	}
+	return false
+}
+
 type EraseSenderResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records uint64                 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"`
@@ -962,7 +1065,7 @@ type EraseSenderResponse struct {
 
 func (x *EraseSenderResponse) Reset() {
 	*x = EraseSenderResponse{}
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -974,7 +1077,7 @@ func (x *EraseSenderResponse) String() string {
 func (*EraseSenderResponse) ProtoMessage() {}
 
 func (x *EraseSenderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -987,7 +1090,7 @@ func (x *EraseSenderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseSenderResponse.ProtoReflect.Descriptor instead.
 func (*EraseSenderResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *EraseSenderResponse) GetRecords() uint64 {
@@ -1101,14 +1204,23 @@ const file_vipkv_node_v1_conversations_proto_rawDesc = "" +
 	"findAnswer\x12\x1e\n" +
 	"\n" +
 	"unanswered\x18\x06 \x01(\bR\n" +
-	"unanswered\"\xa9\x01\n" +
+	"unanswered\"\xec\x01\n" +
 	"\x12EraseSenderRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x19\n" +
 	"\bfrom_seq\x18\x03 \x01(\x04R\afromSeq\x12\x1b\n" +
 	"\terased_at\x18\x04 \x01(\x04R\berasedAt\x12\x19\n" +
 	"\blease_ms\x18\x05 \x01(\x03R\aleaseMs\x12\x14\n" +
-	"\x05until\x18\x06 \x01(\x04R\x05until\"\x95\x01\n" +
+	"\x05until\x18\x06 \x01(\x04R\x05until\x12\x1a\n" +
+	"\brepeated\x18\a \x01(\bR\brepeated\x12%\n" +
+	"\x0eoriginal_times\x18\b \x01(\bR\roriginalTimes\"\xb3\x01\n" +
+	"\x0fErasureProgress\x12\x14\n" +
+	"\x05began\x18\x01 \x01(\x04R\x05began\x12\x12\n" +
+	"\x04pass\x18\x02 \x01(\rR\x04pass\x12/\n" +
+	"\x05entry\x18\x03 \x01(\v2\x19.vipkv.node.v1.IndexEntryR\x05entry\x12\x19\n" +
+	"\bnext_seq\x18\x04 \x01(\x04R\anextSeq\x12\x12\n" +
+	"\x04kept\x18\x05 \x01(\bR\x04kept\x12\x16\n" +
+	"\x06erased\x18\x06 \x01(\bR\x06erased\"\x95\x01\n" +
 	"\x13EraseSenderResponse\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x19\n" +
 	"\bnext_seq\x18\x02 \x01(\x04R\anextSeq\x12\x12\n" +
@@ -1129,7 +1241,7 @@ func file_vipkv_node_v1_conversations_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_conversations_proto_rawDescData
 }
 
-var file_vipkv_node_v1_conversations_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_vipkv_node_v1_conversations_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_vipkv_node_v1_conversations_proto_goTypes = []any{
 	(*IndexRequest)(nil),        // 0: vipkv.node.v1.IndexRequest
 	(*IndexResponse)(nil),       // 1: vipkv.node.v1.IndexResponse
@@ -1144,11 +1256,12 @@ var file_vipkv_node_v1_conversations_proto_goTypes = []any{
 	(*EditRequest)(nil),         // 10: vipkv.node.v1.EditRequest
 	(*EditResponse)(nil),        // 11: vipkv.node.v1.EditResponse
 	(*EraseSenderRequest)(nil),  // 12: vipkv.node.v1.EraseSenderRequest
-	(*EraseSenderResponse)(nil), // 13: vipkv.node.v1.EraseSenderResponse
-	(*v1.Conversation)(nil),     // 14: vipkv.v1.Conversation
-	(*v1.AmendRequest)(nil),     // 15: vipkv.v1.AmendRequest
-	(*v1.AnnotateRequest)(nil),  // 16: vipkv.v1.AnnotateRequest
-	(*v1.AmendResponse)(nil),    // 17: vipkv.v1.AmendResponse
+	(*ErasureProgress)(nil),     // 13: vipkv.node.v1.ErasureProgress
+	(*EraseSenderResponse)(nil), // 14: vipkv.node.v1.EraseSenderResponse
+	(*v1.Conversation)(nil),     // 15: vipkv.v1.Conversation
+	(*v1.AmendRequest)(nil),     // 16: vipkv.v1.AmendRequest
+	(*v1.AnnotateRequest)(nil),  // 17: vipkv.v1.AnnotateRequest
+	(*v1.AmendResponse)(nil),    // 18: vipkv.v1.AmendResponse
 }
 var file_vipkv_node_v1_conversations_proto_depIdxs = []int32{
 	2,  // 0: vipkv.node.v1.IndexRequest.led:type_name -> vipkv.node.v1.LedInboxRequest
@@ -1158,15 +1271,16 @@ var file_vipkv_node_v1_conversations_proto_depIdxs = []int32{
 	4,  // 4: vipkv.node.v1.LedInbox.left:type_name -> vipkv.node.v1.IndexEntry
 	4,  // 5: vipkv.node.v1.DropIndexRequest.entry:type_name -> vipkv.node.v1.IndexEntry
 	9,  // 6: vipkv.node.v1.InboxPartResponse.entries:type_name -> vipkv.node.v1.InboxEntry
-	14, // 7: vipkv.node.v1.InboxEntry.conversation:type_name -> vipkv.v1.Conversation
-	15, // 8: vipkv.node.v1.EditRequest.amend:type_name -> vipkv.v1.AmendRequest
-	16, // 9: vipkv.node.v1.EditRequest.annotate:type_name -> vipkv.v1.AnnotateRequest
-	17, // 10: vipkv.node.v1.EditResponse.amended:type_name -> vipkv.v1.AmendResponse
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	15, // 7: vipkv.node.v1.InboxEntry.conversation:type_name -> vipkv.v1.Conversation
+	16, // 8: vipkv.node.v1.EditRequest.amend:type_name -> vipkv.v1.AmendRequest
+	17, // 9: vipkv.node.v1.EditRequest.annotate:type_name -> vipkv.v1.AnnotateRequest
+	18, // 10: vipkv.node.v1.EditResponse.amended:type_name -> vipkv.v1.AmendResponse
+	4,  // 11: vipkv.node.v1.ErasureProgress.entry:type_name -> vipkv.node.v1.IndexEntry
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_conversations_proto_init() }
@@ -1180,7 +1294,7 @@ func file_vipkv_node_v1_conversations_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_conversations_proto_rawDesc), len(file_vipkv_node_v1_conversations_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
