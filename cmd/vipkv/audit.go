@@ -28,7 +28,8 @@ const auditListHelp = `Shows who did what, oldest first. With --json, each recor
 
   vipkv audit list
   vipkv audit list --tenant acme --since 24h
-  vipkv audit list --kind denial --limit 0`
+  vipkv audit list --kind denial --limit 0
+  vipkv audit list --outcome PermissionDenied --since 2026-12-01T00:00Z --until 2026-12-02T00:00Z`
 
 const auditVerifyHelp = `Names each record that was changed, removed or reordered, and an end that was cut off.
 Without PATH it checks the cluster's copy and each node's files. PATH is an export, or a
@@ -44,9 +45,13 @@ func newAudit(a *app) *cobra.Command {
 			Use: "export FILE", Short: "Write all records to a new file that can be verified later", Args: argsBetween(1, 1),
 			RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 				var records int
-				err := writeNewFile(args[0], func(f *os.File) (err error) {
-					records, err = audit.Export(c.Context(), cl.Admin(), f)
-					return err
+				err := writeNewFile(args[0], func(f *os.File) error {
+					spool, err := os.CreateTemp(filepath.Dir(args[0]), filepath.Base(args[0])+".*.tmp")
+					if err != nil {
+						return err
+					}
+					records, err = audit.Export(c.Context(), cl.Admin(), f, spool)
+					return cmp.Or(err, spool.Close(), os.Remove(spool.Name()))
 				})
 				if err != nil {
 					return err
@@ -84,6 +89,12 @@ func newAuditList(a *app) *cobra.Command {
 					return usagef("", "--kind: %q is not one of %v", kind, act.Kinds())
 				}
 			}
+			if err := spellOutcomes(f.Outcomes); err != nil {
+				return err
+			}
+			if !f.Until.IsZero() && !f.Since.Before(f.Until) {
+				return usagef("", "--since must lie before --until")
+			}
 			cl, err := a.open(c.Context())
 			if err != nil {
 				return err
@@ -110,12 +121,33 @@ func newAuditList(a *app) *cobra.Command {
 	}
 	c.Flags().IntVar(&f.Limit, "limit", 100, "how many of the newest records to show; 0: all")
 	c.Flags().Var(sinceFlag(&f.Since), "since", "only records since this time, such as 2026-12-27T09:00Z or -24h")
+	c.Flags().Var(pastTime{&f.Until}, "until", "only records before this time")
+	c.Flags().StringSliceVar(&f.Outcomes, "outcome", nil, "only records with these outcomes, such as OK, Started or PermissionDenied")
 	c.Flags().StringSliceVar(&f.Kinds, "kind", nil, "only records of these kinds: admin, bulk, denial, key, node")
 	c.Flags().StringVar(&f.Tenant, "tenant", "", "only records about this tenant")
 	c.Flags().StringVar(&f.Credential, "by", "", "only calls with the credential that has this id")
 	c.Flags().Uint64Var(&f.Node, "node", 0, "only records of this node")
 	return c
 }
+
+// spellOutcomes gives each outcome the spelling of the records.
+func spellOutcomes(outcomes []string) error {
+	known := []string{act.Started}
+	for code := codes.OK; code <= codes.Unauthenticated; code++ {
+		known = append(known, code.String())
+	}
+	for i, outcome := range outcomes {
+		at := slices.IndexFunc(known, func(k string) bool { return strings.EqualFold(k, strings.ReplaceAll(outcome, "_", "")) })
+		if at < 0 {
+			return usagef("", "--outcome: %q is not one of %v", outcome, known)
+		}
+		outcomes[i] = known[at]
+	}
+	return nil
+}
+
+// auditTenantsShown is the number of a record's tenants up to which the table names them.
+const auditTenantsShown = 3
 
 func (a *app) printAudit(records []audit.Record) error {
 	rows := [][]string{{"TIME", "NODE", "KIND", "ACT", "OUTCOME", "TENANT", "BY", "DETAILS"}}
@@ -126,8 +158,9 @@ func (a *app) printAudit(records []audit.Record) error {
 			}
 			continue
 		}
-		if r.Tenant == "" && r.TenantID != 0 {
-			r.Tenant = fmt.Sprint("#", r.TenantID)
+		r.Tenant = cmp.Or(audit.TenantLabel(r.Tenant, r.TenantID), strings.Join(r.Tenants, ","))
+		if len(r.Tenants) > auditTenantsShown {
+			r.Tenant = plural(len(r.Tenants), "tenant")
 		}
 		var details []string
 		for _, name := range slices.Sorted(maps.Keys(r.Details)) {

@@ -12,6 +12,7 @@ import (
 	"github.com/vipkv/vipkv/proto/act"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/version"
 )
 
 // AuditDir is the directory of a node's audit files, within its data directory.
@@ -22,7 +23,8 @@ func (n *Node) openAudit() (err error) {
 	n.audit, err = audit.Open(audit.Config{Node: n.id.Member.Node, Key: audit.NewKey(n.keyfile.Pepper()),
 		Dir:   audit.Dir{FS: n.cfg.FS, Path: n.cfg.FS.PathJoin(n.cfg.DataDir, AuditDir)},
 		Start: map[string]string{"version": n.cfg.Version, "cluster": hex.EncodeToString(n.id.Member.Cluster[:])},
-		Now:   time.Now, Keep: n.cfg.AuditKeep, Logger: n.log, Registerer: n.metrics})
+		Now:   time.Now, Keep: n.cfg.AuditKeep, Logger: n.log, Registerer: n.metrics,
+		ClusterVersion: func() version.Version { return n.member.Version() }})
 	return err
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -63,7 +64,12 @@ func TestAuditRecordsWhoDidWhat(t *testing.T) {
 		return err
 	})
 	var export bytes.Buffer
-	if _, err := audit.Export(ctx, admin, &export); err != nil {
+	spool, err := os.CreateTemp(t.TempDir(), "spool")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer spool.Close()
+	if _, err := audit.Export(ctx, admin, &export, spool); err != nil {
 		t.Fatal(err)
 	}
 	if text := export.String(); strings.Contains(text, "planted") || strings.Contains(text, strings.Split(secret, "_")[2]) {

@@ -20,6 +20,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/vipkv/vipkv/proto/act"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
@@ -30,6 +32,8 @@ func testKey() Key { return NewKey([]byte("the pepper of the tests")) }
 type memStream struct {
 	sync.Mutex
 	bodies     [][]byte
+	expired    uint64      // the number of bodies below the floor
+	read       int         // records
 	down, mute atomic.Bool // mute: an append succeeds, and its answer is lost
 }
 
@@ -53,9 +57,12 @@ func (s *memStream) Append(_ context.Context, req *vipkvpb.AppendRequest, _ time
 func (s *memStream) Read(_ context.Context, req *vipkvpb.ReadRequest) (*vipkvpb.ReadResponse, error) {
 	s.Lock()
 	defer s.Unlock()
+	if !req.Reverse && req.AfterSeq > 0 && req.AfterSeq < s.expired {
+		return nil, &rpcerr.BelowFloorError{BelowFloor: &vipkvpb.BelowFloor{FloorSeq: s.expired + 1}}
+	}
 	var all []*vipkvpb.Record
 	for i, body := range s.bodies {
-		if seq := uint64(i + 1); seq > req.AfterSeq && (req.BeforeSeq == 0 || seq < req.BeforeSeq) {
+		if seq := uint64(i + 1); seq > max(req.AfterSeq, s.expired) && (req.BeforeSeq == 0 || seq < req.BeforeSeq) {
 			if all = append(all, &vipkvpb.Record{Seq: seq, Body: body}); body == nil {
 				all[len(all)-1].State = vipkvpb.RecordState_RECORD_REDACTED
 			}
@@ -64,8 +71,9 @@ func (s *memStream) Read(_ context.Context, req *vipkvpb.ReadRequest) (*vipkvpb.
 	if req.Reverse {
 		slices.Reverse(all)
 	}
+	s.read += min(len(all), int(req.Limit))
 	return &vipkvpb.ReadResponse{Records: all[:min(len(all), int(req.Limit))], More: len(all) > int(req.Limit),
-		Head: &vipkvpb.HeadResponse{LastSeq: uint64(len(s.bodies)), FloorSeq: 1}}, nil
+		Head: &vipkvpb.HeadResponse{LastSeq: uint64(len(s.bodies)), FloorSeq: s.expired + 1}}, nil
 }
 
 func (s *memStream) List(context.Context, *vipkvpb.ListRequest) (*vipkvpb.ListResponse, error) {
@@ -81,7 +89,7 @@ type testNode struct {
 
 func start(t testing.TB, dir Dir, stream *memStream) *testNode {
 	l, err := Open(Config{Node: 1, Dir: dir, Key: testKey(), Now: time.Now, Logger: slog.New(slog.DiscardHandler),
-		Registerer: prometheus.NewRegistry()})
+		Registerer: prometheus.NewRegistry(), ClusterVersion: version.Fixed(version.Corrections)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -114,9 +122,7 @@ func (n *testNode) mustChange(tenants ...string) {
 
 func (n *testNode) verify() *Report {
 	pass(2 * time.Second)
-	report, err := VerifyCluster(n.t.Context(), n, map[uint64]Files{1: func(after string) (*vipkvpb.AuditPage, error) {
-		return n.ReadAuditFile(n.t.Context(), &vipkvpb.ReadAuditFileRequest{NodeId: 1, After: after})
-	}})
+	report, err := VerifyCluster(n.t.Context(), n, n.files())
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -177,7 +183,7 @@ func TestVerifyNamesEachTampering(t *testing.T) {
 		n.mustChange("acme", "beta", "gamma")
 		want(t, "untouched", n.verify())
 		var export bytes.Buffer
-		if records, err := Export(t.Context(), n, &export); records != 7 || err != nil {
+		if records, err := Export(t.Context(), n, &export, spool(t)); records != 7 || err != nil {
 			t.Fatal(records, err)
 		}
 		names, _, _ := dir.Names()

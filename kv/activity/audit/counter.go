@@ -23,6 +23,17 @@ type subject struct {
 	tenantID                                            uint32
 }
 
+func subjectOf(a act.Act) subject {
+	host, _, _ := net.SplitHostPort(a.From)
+	return subject{a.Kind, a.Name, a.Outcome, a.Tenant, a.Credential, a.Role, a.User, host, uint32(a.TenantID)}
+}
+
+// sum returns the record of a subject's repeats.
+func (s subject) sum(repeats uint64, since, now time.Time) Record {
+	return Record{Time: now, Kind: s.kind, Act: s.name, Outcome: s.outcome, Tenant: s.tenant, TenantID: s.tenantID,
+		Credential: s.credential, Role: s.role, From: s.host, Repeats: repeats, Since: since, Details: withUser(nil, s.user)}
+}
+
 // caller returns the subject that sums up all denials of the same tenant, operator's role, or unknown host.
 func (s subject) caller() subject {
 	c := subject{kind: s.kind, name: many, role: s.role, tenantID: s.tenantID}
@@ -81,8 +92,7 @@ func (c *counter) add(a act.Act, now time.Time) bool {
 	if a.Kind == act.Admin || a.Kind == act.Node {
 		return true
 	}
-	host, _, _ := net.SplitHostPort(a.From)
-	s := subject{a.Kind, a.Name, a.Outcome, a.Tenant, a.Credential, a.Role, a.User, host, uint32(a.TenantID)}
+	s := subjectOf(a)
 	if c.tallies[s] == nil && s.kind == act.Denial && c.perCaller[s.caller()] >= perCallerMax {
 		s = s.caller()
 	}
@@ -116,9 +126,7 @@ func (c *counter) due(now time.Time, all bool) (sums []Record) {
 			continue
 		}
 		if t.repeats > 0 && (all || s == subject{kind: s.kind, name: many} || c.allow(s, now)) {
-			sums = append(sums, Record{Time: now, Kind: s.kind, Act: s.name, Outcome: s.outcome, Tenant: s.tenant,
-				TenantID: s.tenantID, Credential: s.credential, Role: s.role, From: s.host, Repeats: t.repeats, Since: t.since,
-				Details: withUser(nil, s.user)})
+			sums = append(sums, s.sum(t.repeats, t.since, now))
 			_, longest := windows(s.kind)
 			*t = tally{since: now, window: min(2*t.window, longest)}
 			continue

@@ -12,6 +12,8 @@
 //	I3. Only synced records are copied, so a crash never leaves the stream ahead of the files.
 //	I4. Denials add a bounded number of records per hour, whatever callers send (counter).
 //	I5. A file is removed only after its records were copied.
+//	I6. The runs of a scheduled job add no records for each tenant. A node names each tenant once a day (routines).
+//	I7. Records that expire while they are exported or verified cause neither a finding nor an error.
 //
 // How to test it: go test ./kv/activity/audit.
 package audit

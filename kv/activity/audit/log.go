@@ -16,6 +16,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/act"
+	"github.com/vipkv/vipkv/proto/version"
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
@@ -39,6 +40,8 @@ type Config struct {
 	Now        func() time.Time
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
+
+	ClusterVersion version.Source
 }
 
 // Log writes the records of one run of a node. It is safe for concurrent use.
@@ -54,15 +57,16 @@ type Log struct {
 
 	mu struct { // never held across I/O
 		sync.Mutex
-		counter *counter
-		seq     uint64 // of the newest record
-		mac     string
-		pending [][]byte      // the newest records, which are not synced yet
-		lost    uint64        // records that found pending full, since the last record that said so
-		written []byte        // the newest synced record
-		copied  []byte        // the newest record that is known to be in the stream
-		err     error         // of the last write
-		changed chan struct{} // closed and replaced when written, copied or err changes
+		counter  *counter
+		routines *routines
+		seq      uint64 // of the newest record
+		mac      string
+		pending  [][]byte      // the newest records, which are not synced yet
+		lost     uint64        // records that found pending full, since the last record that said so
+		written  []byte        // the newest synced record
+		copied   []byte        // the newest record that is known to be in the stream
+		err      error         // of the last write
+		changed  chan struct{} // closed and replaced when written, copied or err changes
 	}
 }
 
@@ -75,7 +79,7 @@ func Open(cfg Config) (*Log, error) {
 	l := &Log{cfg: cfg, run: max(cfg.Now().UnixMilli(), last.Run+1),
 		wakeWrite: make(chan struct{}, 1), wakeCopy: make(chan struct{}, 1)}
 	l.SetKeep(cfg.Keep)
-	l.mu.counter, l.mu.changed = newCounter(), make(chan struct{})
+	l.mu.counter, l.mu.routines, l.mu.changed = newCounter(), newRoutines(), make(chan struct{})
 	l.addLocked(Record{Time: cfg.Now(), Kind: act.Node, Act: "Start", After: last, Details: cfg.Start}, true)
 	cfg.Registerer.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "vipkv_audit_unwritten_records",
 		Help: "Audit records that wait for the node's disk."}, func() float64 {
@@ -104,10 +108,10 @@ func (l *Log) addLocked(r Record, important bool) uint64 {
 
 // Record is an act.Sink.
 func (l *Log) Record(a act.Act) {
-	now := l.cfg.Now()
+	now, routine := l.cfg.Now(), isRoutine(a) && l.cfg.ClusterVersion.Open(version.Corrections)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.mu.counter.add(a, now) {
+	if routine && l.mu.routines.add(a, now) || !routine && l.mu.counter.add(a, now) {
 		l.addLocked(recordOf(a, now), a.Of != 0)
 	}
 }
@@ -186,13 +190,25 @@ func (l *Log) sumUp(all bool) {
 	now := l.cfg.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, r := range l.mu.counter.due(now, all) {
+	for _, r := range append(l.mu.counter.due(now, all), l.mu.routines.due(now, all)...) {
 		l.addLocked(r, false)
 	}
 	if lost := l.mu.lost; lost > 0 && l.mu.err == nil {
 		l.mu.lost = 0
 		l.addLocked(Record{Time: now, Kind: act.Node, Act: "LoseRecords", Repeats: lost}, true)
 	}
+}
+
+// catchUp adds the records of the tenants that wait to be named, and returns the id of the newest record.
+func (l *Log) catchUp() ID {
+	now := l.cfg.Now()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.routines.hurry()
+	for _, r := range l.mu.routines.due(now, false) {
+		l.addLocked(r, false)
+	}
+	return ID{l.run, l.mu.seq}
 }
 
 // flush writes the pending records, until none is left or a write fails.

@@ -1,14 +1,15 @@
 package audit
 
 import (
-	"bufio"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
 	"github.com/vipkv/vipkv/proto/act"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -27,53 +28,37 @@ func manifest(ctx context.Context, c Cluster) ([]byte, Record, error) {
 	return resp.Line, m, err
 }
 
-// walk passes the lines of an extent to visit, until that returns false.
-func walk(ctx context.Context, c Cluster, e Extent, reverse bool, visit func(*vipkvpb.AuditLine) bool) error {
-	req := &vipkvpb.ReadAuditRequest{NodeId: e.Node, After: e.From - 1, Before: e.To + 1, Reverse: reverse}
-	for more := true; more && req.After+1 < req.Before; {
+// walk passes the lines of an extent to visit, oldest first. Where lines have expired since the manifest, it calls expired, and
+// continues after them (I7).
+func walk(ctx context.Context, c Cluster, e Extent, visit func(*vipkvpb.AuditLine) error, expired func()) error {
+	req := &vipkvpb.ReadAuditRequest{NodeId: e.Node, After: e.From - 1, Before: e.To + 1}
+	for more := true; more && req.After < e.To; {
 		page, err := c.ReadAudit(ctx, req)
-		if err != nil {
+		if gone, ok := errors.AsType[*rpcerr.BelowFloorError](err); ok && gone.FloorSeq > req.After+1 {
+			expired()
+			req.After = gone.FloorSeq - 1
+			continue
+		} else if err != nil {
 			return fmt.Errorf("read the audit records of node %d: %w", e.Node, err)
 		}
+		if req.After == 0 && (len(page.Lines) == 0 || page.Lines[0].Position > 1) { // such a read begins at the floor
+			expired()
+		}
 		for _, l := range page.Lines {
-			if !visit(l) {
-				return nil
+			if err := visit(l); err != nil {
+				return err
 			}
-			if reverse {
-				req.Before = l.Position
-			} else {
-				req.After = l.Position
-			}
+			req.After = l.Position
 		}
 		more = page.More
 	}
 	return nil
 }
 
-// Export writes a signed manifest, and then the records that it names, node by node. It returns their number.
-func Export(ctx context.Context, c Cluster, w io.Writer) (records int, err error) {
-	line, m, err := manifest(ctx, c)
-	if err != nil {
-		return 0, err
-	}
-	out := bufio.NewWriter(w)
-	fmt.Fprintf(out, "%s\n", line) // Flush returns the error
-	for _, e := range m.Extents {
-		err := walk(ctx, c, e, false, func(l *vipkvpb.AuditLine) bool {
-			records++
-			_, err := fmt.Fprintf(out, "%s\n", l.Line)
-			return err == nil
-		})
-		if err != nil {
-			return records, err
-		}
-	}
-	return records, out.Flush()
-}
-
 // Filter selects records. Each field that is set narrows the result.
 type Filter struct {
 	Kinds      []string
+	Outcomes   []string
 	Node       uint64
 	Credential string
 	// Tenant selects by name, also the restores and replacements that take a tenant's data. Records with one of TenantIDs,
@@ -82,19 +67,19 @@ type Filter struct {
 	TenantIDs []uint32
 	Domains   []string
 	Since     time.Time
+	// Until selects the records before it. A call that has ended later is listed as Started.
+	Until time.Time
 	// Limit is how many of the newest records are returned.
 	Limit int
 }
 
-func (f Filter) matches(r Record) bool {
-	return (len(f.Kinds) == 0 || slices.Contains(f.Kinds, string(r.Kind))) &&
-		(f.Credential == "" || f.Credential == r.Credential) &&
-		(f.Tenant == "" || f.concerns(r))
-}
-
-func (f Filter) concerns(r Record) bool {
-	return f.Tenant == r.Tenant || f.Tenant == r.Details["origin.tenant"] || f.Tenant == r.Details["by"] ||
-		slices.Contains(f.TenantIDs, r.TenantID) || slices.Contains(f.Domains, r.Tenant)
+func (f Filter) request() *vipkvpb.AuditFilter {
+	r := &vipkvpb.AuditFilter{Kinds: f.Kinds, Outcomes: f.Outcomes, Credential: f.Credential, Tenant: f.Tenant,
+		TenantIds: f.TenantIDs, Domains: f.Domains, SinceMs: max(0, f.Since.UnixMilli())}
+	if !f.Until.IsZero() {
+		r.UntilMs = max(1, f.Until.UnixMilli()-1)
+	}
+	return r
 }
 
 // List returns the matching records of all nodes, oldest first. It omits a Started record whose outcome is known. It
@@ -108,35 +93,50 @@ func List(ctx context.Context, c Cluster, f Filter) (records []Record, err error
 		if f.Node != 0 && f.Node != e.Node {
 			continue
 		}
-		found, ended, forged := 0, map[ID]bool{}, uint64(0)
-		err := walk(ctx, c, e, true, func(l *vipkvpb.AuditLine) bool {
-			r, err := Parse(l.Line)
-			if err != nil || !l.Authentic {
-				forged = l.Position
-			}
-			if forged != 0 || r.Time.Before(f.Since) {
-				return false
-			}
-			if r.Of != 0 {
-				ended[ID{r.Run, r.Of}] = true
-			}
-			if f.matches(r) && (r.Outcome != act.Started || !ended[r.ID]) {
-				records, found = append(records, r), found+1
-			}
-			delete(ended, r.ID)
-			return f.Limit == 0 || found < f.Limit
-		})
+		found, err := listNode(ctx, c, e, f.request(), f.Limit)
 		if err != nil {
 			return nil, err
 		}
-		if forged != 0 {
-			return nil, fmt.Errorf("the record of node %d at position %d is not authentic; run `vipkv audit verify`", e.Node, forged)
-		}
+		records = append(records, found...)
 	}
 	slices.Reverse(records)
 	slices.SortStableFunc(records, func(a, b Record) int { return a.Time.Compare(b.Time) })
 	if f.Limit > 0 {
 		records = records[max(0, len(records)-f.Limit):]
+	}
+	return records, nil
+}
+
+// listNode is List for one node, newest first. It applies the filter too, because an older node ignores it.
+func listNode(ctx context.Context, c Cluster, e Extent, f *vipkvpb.AuditFilter, limit int) (records []Record, err error) {
+	req := &vipkvpb.ReadAuditRequest{NodeId: e.Node, After: e.From - 1, Before: e.To + 1, Reverse: true, Filter: f}
+	ended := map[ID]bool{}
+	for more := true; more && req.Before > e.From; {
+		page, err := c.ReadAudit(ctx, req)
+		if err != nil {
+			return nil, fmt.Errorf("read the audit records of node %d: %w", e.Node, err)
+		}
+		for _, l := range page.Lines {
+			req.Before = l.Position
+			r, err := Parse(l.Line)
+			switch {
+			case err != nil || !l.Authentic:
+				return nil, fmt.Errorf("the record of node %d at position %d is not authentic; run `vipkv audit verify`", e.Node, l.Position)
+			case r.Time.UnixMilli() < f.SinceMs:
+				return records, nil
+			case isLate(f, r):
+				continue
+			case r.Of != 0:
+				ended[ID{r.Run, r.Of}] = true
+			}
+			if matches(f, r) && (r.Outcome != act.Started || !ended[r.ID]) {
+				if records = append(records, r); len(records) == limit {
+					return records, nil
+				}
+			}
+			delete(ended, r.ID)
+		}
+		req.Before, more = cmp.Or(page.SearchedTo, req.Before), page.More
 	}
 	return records, nil
 }

@@ -54,6 +54,8 @@ type Record struct {
 	// Repeats is the number of further acts that this record sums up. They happened since the time Since.
 	Repeats uint64    `json:"repeats,omitempty"`
 	Since   time.Time `json:"since,omitzero"`
+	// Tenants has the values of TenantLabel that a sum of routine acts names for the first time in a day (gate version.Corrections).
+	Tenants []string `json:"tenants,omitempty"`
 	// After is the last record of the previous run. Only the first record of a run has it.
 	After ID `json:"after,omitzero"`
 	// Extents are set only in a manifest.

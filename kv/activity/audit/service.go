@@ -2,7 +2,9 @@ package audit
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,9 +29,7 @@ type Service struct {
 // GetAuditManifest implements vipkvpb.AuditServer.
 func (s *Service) GetAuditManifest(ctx context.Context, _ *vipkvpb.GetAuditManifestRequest) (*vipkvpb.AuditManifest, error) {
 	l := s.Log
-	l.mu.Lock()
-	newest := ID{l.run, l.mu.seq}
-	l.mu.Unlock()
+	newest := l.catchUp()
 	// Best effort: a caller expects to see what it has just done.
 	_ = l.await(ctx, time.Second, func() bool { return idOf(l.mu.copied).compare(newest) >= 0 })
 	m := Record{Time: l.cfg.Now(), Node: uint64(l.cfg.Node), Act: manifestAct}
@@ -62,7 +62,7 @@ func (s *Service) extent(ctx context.Context, stream []byte) (e Extent, err erro
 	if err != nil || len(last.Records) == 0 {
 		return e, err
 	}
-	first, err := readCopies(ctx, s.Streams, &vipkvpb.ReadRequest{Stream: stream, AfterSeq: last.Head.FloorSeq - 1, Limit: 1})
+	first, err := readCopies(ctx, s.Streams, &vipkvpb.ReadRequest{Stream: stream, BeforeSeq: last.Records[0].Seq + 1, Limit: 1})
 	if err != nil || len(first.Records) == 0 {
 		return e, err
 	}
@@ -73,6 +73,17 @@ func (s *Service) extent(ctx context.Context, stream []byte) (e Extent, err erro
 
 // ReadAudit implements vipkvpb.AuditServer.
 func (s *Service) ReadAudit(ctx context.Context, req *vipkvpb.ReadAuditRequest) (*vipkvpb.AuditPage, error) {
+	switch {
+	case req.Filter == nil:
+		return s.page(ctx, req)
+	case !req.Reverse:
+		return nil, rpcerr.Invalid("filter", "needs reverse")
+	}
+	return s.search(ctx, req)
+}
+
+// page is ReadAudit without a filter.
+func (s *Service) page(ctx context.Context, req *vipkvpb.ReadAuditRequest) (*vipkvpb.AuditPage, error) {
 	page, err := readCopies(ctx, s.Streams, &vipkvpb.ReadRequest{Stream: streamOf(req.NodeId), AfterSeq: req.After,
 		BeforeSeq: req.Before, Reverse: req.Reverse, Limit: batchMax, MaxBytes: fileBytes})
 	if err != nil {
@@ -107,7 +118,10 @@ func (d Dir) Page(key Key, after string) (*vipkvpb.AuditPage, error) {
 		return &vipkvpb.AuditPage{}, err
 	}
 	lines, err := d.Read(names[i])
-	page := &vipkvpb.AuditPage{File: names[i], Pruned: pruned, More: i < len(names)-1}
+	if errors.Is(err, os.ErrNotExist) && pruned { // the node has just removed it
+		return d.Page(key, names[i])
+	}
+	page := &vipkvpb.AuditPage{File: names[i], Pruned: pruned, Oldest: i == 0, More: i < len(names)-1}
 	for n, line := range lines {
 		page.Lines = append(page.Lines, key.check(line, uint64(n+1)))
 	}

@@ -64,10 +64,13 @@ type verifier struct {
 	nodes  map[uint64]*nodeChains
 	// pruned has the nodes whose oldest records may be absent.
 	pruned map[uint64]bool
+	// expired has the nodes all of whose records may be absent.
+	expired map[uint64]bool
 }
 
 func newVerifier(report *Report, source string) *verifier {
-	return &verifier{report: report, source: source, nodes: map[uint64]*nodeChains{}, pruned: map[uint64]bool{}}
+	return &verifier{report: report, source: source, nodes: map[uint64]*nodeChains{}, pruned: map[uint64]bool{},
+		expired: map[uint64]bool{}}
 }
 
 // add checks the next line. where is its position, for findings.
@@ -136,7 +139,7 @@ func (v *verifier) reaches(node uint64, id ID, witness string) {
 	n, last := v.nodes[node], uint64(0)
 	if n != nil && n.runs[id.Run] != nil {
 		last = n.runs[id.Run].last
-	} else if n != nil && v.pruned[node] && id.Run < n.first.Run {
+	} else if n != nil && v.pruned[node] && id.Run < n.first.Run || n == nil && v.expired[node] {
 		return
 	}
 	if last < id.Seq {
@@ -147,14 +150,27 @@ func (v *verifier) reaches(node uint64, id ID, witness string) {
 // finish reports the gaps, and the runs that end before the record which the next run names.
 func (v *verifier) finish() {
 	for _, node := range slices.Sorted(maps.Keys(v.nodes)) {
-		runs := v.nodes[node].runs
-		for _, run := range slices.Sorted(maps.Keys(runs)) {
-			v.reaches(node, runs[run].after, "the node's next start")
-			for _, g := range runs[run].gaps {
-				v.report.add(Removed, g.where, "%s", missing(node, run, g.from, g.to))
-			}
+		v.finishNode(node)
+	}
+}
+
+func (v *verifier) finishNode(node uint64) {
+	runs := v.nodes[node].runs
+	for _, run := range slices.Sorted(maps.Keys(runs)) {
+		v.reaches(node, runs[run].after, "the node's next start")
+		for _, g := range runs[run].gaps {
+			v.report.add(Removed, g.where, "%s", missing(node, run, g.from, g.to))
 		}
 	}
+}
+
+// expire notes that retention has overtaken the verifier, so that the node's next line may be any later one (I7).
+func (v *verifier) expire(node uint64) {
+	if v.nodes[node] != nil {
+		v.finishNode(node)
+	}
+	delete(v.nodes, node)
+	v.pruned[node], v.expired[node] = true, true
 }
 
 func missing(node uint64, run int64, from, to uint64) string {

@@ -10,10 +10,14 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/vipkv/vipkv/proto/input"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
+
+// keepMin is the least value of the setting audit-keep.
+const keepMin = 30 * 24 * time.Hour
 
 // Files returns the audit file of one node that follows the named one; see Dir.Page.
 type Files func(after string) (*vipkvpb.AuditPage, error)
@@ -21,14 +25,14 @@ type Files func(after string) (*vipkvpb.AuditPage, error)
 // VerifyCluster checks the cluster's copy of all records, the files of the given nodes, and that neither ends too early
 // for the other. A node that does not answer is a finding.
 func VerifyCluster(ctx context.Context, c Cluster, nodes map[uint64]Files) (*Report, error) {
-	report, copied := &Report{}, map[uint64]ID{}
+	report, copied := &Report{}, map[uint64]Record{}
 	for node, files := range nodes { // before the manifest, which then has at least these records
 		page, err := files("~")
 		if err != nil {
 			report.add(Unchecked, fmt.Sprintf("node %d", node), "its files cannot be read: %v", err)
 			continue
 		}
-		copied[node] = idOf(page.Copied)
+		copied[node], _ = Parse(page.Copied) // the node may have copied nothing yet
 	}
 	_, m, err := manifest(ctx, c)
 	if err != nil {
@@ -37,17 +41,20 @@ func VerifyCluster(ctx context.Context, c Cluster, nodes map[uint64]Files) (*Rep
 	stored := newVerifier(report, "the cluster's copy")
 	for _, e := range m.Extents {
 		stored.pruned[e.Node] = e.From > 1
-		err := walk(ctx, c, e, false, func(l *vipkvpb.AuditLine) bool {
+		err := walk(ctx, c, e, func(l *vipkvpb.AuditLine) error {
 			stored.add(l.Line, l.Authentic, fmt.Sprintf("the cluster's copy, position %d", l.Position))
-			return true
-		})
+			return nil
+		}, func() { stored.expire(e.Node) })
 		if err != nil {
 			return nil, err
 		}
 	}
 	stored.finish()
 	for _, node := range slices.Sorted(maps.Keys(copied)) {
-		stored.reaches(node, copied[node], "the node")
+		if stored.nodes[node] == nil && m.Time.Sub(copied[node].Time) >= keepMin { // the node has recorded nothing for that long
+			stored.expire(node)
+		}
+		stored.reaches(node, copied[node].ID, "the node")
 		local := newVerifier(report, fmt.Sprintf("the files of node %d", node))
 		written, err := local.addFiles(nodes[node], fmt.Sprintf("node %d, ", node))
 		if err != nil {
@@ -80,6 +87,11 @@ func (v *verifier) addFiles(files Files, prefix string) (written ID, err error) 
 			return written, err
 		}
 		written = cmp.Or(written, idOf(page.Written))
+		if page.Oldest && page.Pruned { // the node has removed the files that were read so far, and perhaps more
+			for node := range v.nodes {
+				v.expire(node)
+			}
+		}
 		for _, l := range page.Lines {
 			if len(v.nodes) == 0 && page.Pruned {
 				r, _ := Parse(l.Line)

@@ -11,7 +11,7 @@ import (
 	"github.com/vipkv/vipkv/proto/act"
 )
 
-// auditInterval is how long a list of audit records lasts. Finding a rare one reads all records of its time.
+// auditInterval is how long a list of audit records lasts. To find a rare one, a node reads all records of its time.
 const auditInterval = 10 * time.Second
 
 func (s *source) auditPart(ctx context.Context, q query) []widget {
@@ -41,6 +41,9 @@ func (s *source) auditPart(ctx context.Context, q query) []widget {
 		}
 		if name := tenants.names[r.TenantID]; name != "" && r.Tenant == "" {
 			tenant = tenantCell(r.TenantID, name)
+		}
+		if len(r.Tenants) > 0 {
+			tenant = text(counted(len(r.Tenants), "tenant"))
 		}
 		if r.Repeats > 0 {
 			what.Sub = counted(int(r.Repeats), "repeat")
