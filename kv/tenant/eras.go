@@ -69,8 +69,13 @@ func (e Eras) validate() error {
 // the eras e. It changes rows in place.
 //
 // It drops the records that only the other copy has. It also dates a former primary's erasures back to the promotion, because no
-// clock can prove that the user has not signed up again since.
+// clock can prove that the user has not signed up again since. A record that has the time of its erasure is dated back to that.
 func (e Eras) Translate(rows []*vipkvpb.Change, source Eras) []*vipkvpb.Change {
+	for _, row := range rows {
+		if rec := row.Record; rec.GetErasedBefore() != 0 {
+			rec.AppendedVersion, rec.Version = cmp.Or(rec.AppendedVersion, rec.Version), min(rec.Version, *rec.ErasedBefore-1)
+		}
+	}
 	Redate(rows, func(ts uint64) uint64 {
 		if theirs := source.at(ts); theirs != nil {
 			for _, own := range e {

@@ -84,7 +84,7 @@
 //	...   length of the id as a uvarint, and the id
 //	8     tag: a hash of the request id; only in the first record of an append
 //	8     timestamp of the append; absent in state 0, in which the version has this timestamp
-//	...   envelope; absent in state 2
+//	...   envelope; in state 2 nothing, or the time of the erasure whose repetition has removed the sender (8)
 //
 // The plaintext in an envelope consists of a kind byte, a digest and the value. The digest is the first 8 bytes of a
 // SHA-256 over the request. It is present only if the version has a request id, and then bit 7 of the kind byte is set.

@@ -320,6 +320,9 @@ func (l *loader) record(k streamKeys, rec *vipkvpb.Record) error {
 		stored.id = recordID{source: idClient, id: []byte(rec.ClientId)}
 	}
 	stored.id = stored.id.by(rec.Sender)
+	if rec.State == recordRedacted && rec.Sender == "" {
+		stored.erasedBefore = rec.GetErasedBefore()
+	}
 	h := header{kind: kindRecord, start: ts}
 	l.scratch = stored.append(h.append(l.scratch[:0]))
 	if rec.State != recordRedacted {

@@ -125,7 +125,7 @@ func (e *eval) eraseRecords(
 		if sender, _ := rec.id.parts(); string(sender) != r.User {
 			continue
 		}
-		if r.ErasedAt != 0 && uint64(rec.appended) >= r.ErasedAt {
+		if spares(r, &rec) {
 			resp.Kept = true
 			continue
 		}
@@ -137,6 +137,9 @@ func (e *eval) eraseRecords(
 			return errTimestampOrder(e.Now, f.ts)
 		}
 		rec.state, rec.id = recordRedacted, recordID{}
+		if r.Repeated {
+			rec.erasedBefore = r.ErasedAt
+		}
 		if err := e.scrub(s.record(seq), &rec); err != nil {
 			return err
 		}
@@ -148,6 +151,22 @@ func (e *eval) eraseRecords(
 		resp.NextSeq = end
 	}
 	return nil
+}
+
+// spares reports whether a record of the user was sent after the erasure.
+func spares(r *internalpb.EraseSenderRequest, rec *storedRecord) bool {
+	at := proto.Timestamp(r.ErasedAt)
+	writtenBefore := r.OriginalTimes && rec.timeMs != 0 && rec.timeMs < at.Physical()
+	return at != 0 && rec.appended >= at && !writtenBefore
+}
+
+// erasedBefore returns Record.ErasedBefore for a version of a record.
+func erasedBefore(f *foundVersion) (*uint64, error) {
+	rec, err := recordOf(f)
+	if err != nil || rec.erasedBefore == 0 {
+		return nil, err
+	}
+	return new(rec.erasedBefore), nil
 }
 
 // eraseAnnotation is eraseRecords for the user's annotation of one record.

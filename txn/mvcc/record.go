@@ -34,6 +34,9 @@ type storedRecord struct {
 	envelope []byte          // of the body; a redacted record has none
 
 	seq uint64 // from its key
+
+	// erasedBefore is Record.ErasedBefore, or 0. It takes the place of the envelope (gate version.Corrections).
+	erasedBefore uint64
 }
 
 // append appends the stored record to b, without the envelope.
@@ -55,6 +58,9 @@ func (r *storedRecord) append(b []byte) []byte {
 	}
 	if r.state != recordAppended {
 		b = binary.BigEndian.AppendUint64(b, uint64(r.appended))
+	}
+	if r.erasedBefore != 0 {
+		b = binary.BigEndian.AppendUint64(b, r.erasedBefore)
 	}
 	return b
 }
@@ -90,6 +96,9 @@ func recordOf(f *foundVersion) (storedRecord, error) {
 			return storedRecord{}, errMalformed("record", f.rest)
 		}
 		r.appended, b = proto.Timestamp(binary.BigEndian.Uint64(b)), b[8:]
+	}
+	if r.state == recordRedacted && len(b) == 8 {
+		r.erasedBefore, b = binary.BigEndian.Uint64(b), nil
 	}
 	r.envelope = b
 	return r, nil

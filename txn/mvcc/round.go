@@ -426,6 +426,9 @@ func (r *roundReader) streamChange(row []byte, f *foundVersion) (*vipkvpb.Change
 	}
 	var err error
 	c.Record, err = r.recordAt(r.stream, seq, f, c.Truncated || r.req.KeysOnly)
+	if err == nil && r.req.Backup != 0 && c.Record.State == vipkvpb.RecordState_RECORD_REDACTED {
+		c.Record.ErasedBefore, err = erasedBefore(f)
+	}
 	switch appended := c.Record.GetAppendedVersion(); {
 	case f.hasID && c.Record.GetState() == vipkvpb.RecordState_RECORD_REDACTED && r.req.From != 0:
 		return nil, nil // what a redaction has left of a Replace
