@@ -50,6 +50,9 @@ func (s state) inferErasures() error {
 func (s state) applyLater(stream []byte, rec *vipkvpb.Record) {
 	redacted, anonymousAt := s.redacted.find(stream, rec)
 	if rec.Sender != "" && (anonymousAt != 0 || s.erased.covers(rec.Sender, appendedAt(rec))) {
+		if before := max(anonymousAt+1, s.erased[rec.Sender]); before <= rec.Version { // its version would date the erasure too late
+			rec.ErasedBefore = &before
+		}
 		redacted, rec.Sender, rec.ClientId = true, "", ""
 	}
 	if redacted {
