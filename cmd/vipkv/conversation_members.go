@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -227,65 +226,4 @@ func describeMemberChange(o object, c client.Change) string {
 		text += " read-only,"
 	}
 	return text + " sees from " + u64(m.FirstSeq)
-}
-
-const eraseUserHelp = `Removes a user from all conversations, and permanently deletes the text, the sender and
-the client id of every message that the user has sent, also in conversations that the user
-has left. Restores from later backups leave them out too.
-
-It does not touch keys, or records that were appended without a sender. If it is interrupted,
-run it again.
-
-With --tenant and the admin credential, it also works before vipkv cluster recover confirm.`
-
-func newEraseUser(a *app) *cobra.Command {
-	var tenant string
-	var yes bool
-	c := &cobra.Command{
-		Use: "erase-user USER", Short: "Erase a user's memberships and messages permanently (GDPR)", Long: eraseUserHelp,
-		Args: argsBetween(1, 1),
-		RunE: func(c *cobra.Command, args []string) error {
-			user, shown := args[0], quote([]byte(args[0]))
-			if err := checkUsers(user); err != nil {
-				return err
-			}
-			cl, err := a.open(c.Context())
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
-			question := "This permanently deletes all messages and memberships of the user " + shown + ".\nType the user's id to confirm: "
-			if !yes && a.ask(c.Context(), question) != user {
-				return usagef("type the id exactly, or give --yes", "user %s was not erased: the id was not confirmed", shown)
-			}
-			counts := func(e client.Erased) string {
-				return plural(int(e.Records), "message") + " in " + plural(int(e.Conversations), "conversation")
-			}
-			erase := cl.EraseUser
-			if c.Flags().Changed("tenant") {
-				erase = func(ctx context.Context, user string, o client.EraseOptions) (client.Erased, error) {
-					return cl.Admin().EraseUser(ctx, tenant, user, o)
-				}
-			}
-			done, err := erase(c.Context(), user, client.EraseOptions{
-				Progress: func(e client.Erased) { a.showProgress("erased " + counts(e)) }})
-			if a.showProgress(""); err != nil {
-				code, hint := explain(err)
-				if _, ambiguous := errors.AsType[*rpcerr.AmbiguousError](err); ambiguous || done != (client.Erased{}) {
-					hint = "the user may be erased in part; run the command again"
-				} else if _, inactive := errors.AsType[*rpcerr.TenantStateError](err); inactive && tenant == "" {
-					hint = "until a recovery is confirmed, give --tenant NAME and the admin credential"
-				}
-				return failf(code, hint, "user %s: %w", shown, err)
-			}
-			text := fmt.Sprintf("ok, user %s is erased: %s", shown, counts(done))
-			if done == (client.Erased{}) {
-				text = fmt.Sprintf("ok, user %s has no memberships and no messages", shown)
-			}
-			return a.result(object{"user": user, "conversations": done.Conversations, "records": done.Records}, "%s\n", text)
-		},
-	}
-	c.Flags().BoolVar(&yes, "yes", false, "erase without confirmation")
-	c.Flags().StringVar(&tenant, "tenant", "", "as an administrator: the tenant of the user")
-	return c
 }

@@ -145,6 +145,8 @@ const eraseStepTime = 10 * time.Second
 // EraseOptions holds the options for EraseUser.
 type EraseOptions struct {
 	Progress func(Erased) // if not nil, it is called after each step with the totals so far
+	// Done, if not nil, is called when the user is erased. Keep the receipt's time, to repeat the erasure after a restore.
+	Done func(EraseReceipt)
 }
 
 // Erased counts what EraseUser has done. The numbers may be too low if a step was retried.
@@ -164,17 +166,21 @@ func (c *Client) EraseUser(ctx context.Context, user string, o EraseOptions) (to
 }
 
 func eraseInSteps(o EraseOptions, step func(token []byte) (*vipkvpb.EraseUserResponse, error)) (total Erased, err error) {
-	for token := []byte(nil); ; {
+	for token, spared := []byte(nil), false; ; {
 		res, err := step(token)
 		if err != nil {
 			return total, err
 		}
 		total.Conversations += uint64(res.Conversations)
 		total.Records += res.Records
+		spared = spared || res.Spared
 		if o.Progress != nil {
 			o.Progress(total)
 		}
 		if token = res.ResumeToken; len(token) == 0 {
+			if o.Done != nil {
+				o.Done(EraseReceipt{Time: erasureTime(res.At), Spared: spared})
+			}
 			return total, nil
 		}
 	}

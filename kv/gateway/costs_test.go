@@ -101,6 +101,7 @@ func costs() []cost {
 		{"Conversations/Inbox", "", 1, page, fullServed},
 		{"Conversations/Inbox", "wait_ms: 1", 1, 0, fullServed},
 		{"Conversations/EraseUser", "", 10, 0, fullServed},
+		{"Conversations/EraseUserBefore", "", 10, 0, fullServed},
 		{"Conversations/Import", `append {records {body: BODY sender: "a"}}`, 4, 0, fullRefused},
 
 		{"Watch/Changes", "", 1, page, fullServed},

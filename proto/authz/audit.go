@@ -9,6 +9,7 @@ func bulkMethods() []string {
 		vipkvpb.Backup_ReadBackup_FullMethodName,
 		vipkvpb.Backup_ReadClusterRecords_FullMethodName,
 		vipkvpb.Backup_RenewBackup_FullMethodName,
+		vipkvpb.Restore_EraseTenantUserBefore_FullMethodName,
 		vipkvpb.Restore_Load_FullMethodName,
 		vipkvpb.Restore_LoadClusterRecords_FullMethodName,
 		vipkvpb.Restore_OpenFrame_FullMethodName,

@@ -71,7 +71,7 @@ func TestRules(t *testing.T) {
 	}
 	reads["Watch"], reads["Admin"] = "Changes Subscribe ListConsumers", reads["Admin"]+" GetTenantHistory ListTenantConsumers"
 	writes["Watch"], writes["Admin"] = "RegisterConsumer", writes["Admin"]+" ReleaseConsumer"
-	reads["Conversations"], writes["Conversations"] = "Members History Inbox", "SetMembers SetMembersIf Send MarkRead Amend Annotate EraseUser Import"
+	reads["Conversations"], writes["Conversations"] = "Members History Inbox", "SetMembers SetMembersIf Send MarkRead Amend Annotate EraseUser EraseUserBefore Import"
 	want := map[string]Rule{}
 	for _, service := range []string{"KV", "Streams", "Conversations", "Watch", "Admin"} {
 		admin, role := service == "Admin", RoleTenant
@@ -85,7 +85,7 @@ func TestRules(t *testing.T) {
 			want["/vipkv.v1."+service+"/"+m] = Rule{Writes: true, Manages: admin, roles: role}
 		}
 	}
-	for _, m := range strings.Fields("BeginRestore Load FinishRestore EraseTenantUser ReplaceTenant OpenFrame LoadClusterRecords") {
+	for _, m := range strings.Fields("BeginRestore Load FinishRestore EraseTenantUser EraseTenantUserBefore ReplaceTenant OpenFrame LoadClusterRecords") {
 		want["/vipkv.v1.Restore/"+m] = Rule{Writes: true, Manages: true, roles: RoleAdmin}
 	}
 	for _, m := range strings.Fields("GetOwnAccess GetOwnQuota ListOwnUsage") {

@@ -82,13 +82,19 @@ func (c *checker) conversationRequest(request any) {
 			c.refuse("read an inbox, because it may read no stream%s", c.subjectHint())
 		}
 	case *vipkvpb.EraseUserRequest:
-		for _, a := range []vipkvpb.Action{read, amend, remove} {
-			c.span(a, "streams", nil, nil)
-		}
-		c.actOnlyFor(r.User)
+		c.erase(r.User)
+	case *vipkvpb.EraseUserBeforeRequest:
+		c.erase(r.User)
 	default:
 		c.refuse("make this call, which needs a credential without a role")
 	}
+}
+
+func (c *checker) erase(user string) {
+	for _, a := range []vipkvpb.Action{read, amend, remove} {
+		c.span(a, "streams", nil, nil)
+	}
+	c.actOnlyFor(user)
 }
 
 func (c *checker) annotate(r *vipkvpb.AnnotateRequest) {

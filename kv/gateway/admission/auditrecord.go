@@ -71,9 +71,12 @@ func (s *Share) beginRecord(request any) (err error) {
 // noteErasure makes a tenant's call of EraseUser an audited one. Its steps are counted, so that a tenant cannot flood the
 // log. The record names no user, because it outlives the erasure.
 func (s *Share) noteErasure(request any) {
-	if _, erases := request.(*vipkvpb.EraseUserRequest); erases && s.control.cfg.Audit != nil && s.act == nil {
-		s.act = new(s.describe(act.Bulk))
-		s.act.User = ""
+	switch request.(type) {
+	case *vipkvpb.EraseUserRequest, *vipkvpb.EraseUserBeforeRequest:
+		if s.control.cfg.Audit != nil && s.act == nil {
+			s.act = new(s.describe(act.Bulk))
+			s.act.User = ""
+		}
 	}
 }
 

@@ -26,7 +26,7 @@ type erasure struct {
 }
 
 // Remover carries out a SetMembers that has no request id yet.
-type Remover func(context.Context, *vipkvpb.SetMembersRequest) (*vipkvpb.SetMembersResponse, error)
+type Remover func(context.Context, *vipkvpb.SetMembersRequest, ...*vipkvpb.MemberCondition) (*vipkvpb.SetMembersResponse, error)
 
 // EraseUser carries out Conversations.EraseUser. It first removes the user from all streams, which ends the user's access
 // and moves the streams to the list of those that were left. Then it erases these one by one (I3).
@@ -40,12 +40,17 @@ func (s *Service) EraseUser(ctx context.Context, req *vipkvpb.EraseUserRequest, 
 	for found := true; err == nil && found; {
 		if e.steps >= eraseStepsMax {
 			e.resp.ResumeToken = e.at.encode()
-			break
+			return e.resp, nil
 		}
 		if found, err = e.visit(ctx, false); err == nil && !found {
 			found, err = e.visit(ctx, true)
 		}
 	}
+	if err != nil {
+		return e.resp, err
+	}
+	now, err := s.now(ctx)
+	e.resp.At = uint64(now)
 	return e.resp, err
 }
 

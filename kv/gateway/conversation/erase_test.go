@@ -61,12 +61,12 @@ func TestLateAttemptOfAnErasureSparesAUserWhoCameBack(t *testing.T) {
 	s.Commits = coordinator.New(commits)
 	defer s.Commits.Drain()
 
-	setMembers := func(ctx context.Context, r *vipkvpb.SetMembersRequest) (*vipkvpb.SetMembersResponse, error) {
+	setMembers := func(ctx context.Context, r *vipkvpb.SetMembersRequest, conditions ...*vipkvpb.MemberCondition) (*vipkvpb.SetMembersResponse, error) {
 		var random [reqid.Length]byte
 		_, _ = rand.Read(random[:])
 		id := reqid.New(nowMs, random)
 		r.RequestId = &vipkvpb.RequestId{Id: id[:]}
-		return s.Commits.SetMembers(ctx, tenant, r)
+		return s.Commits.SetMembers(ctx, tenant, r, conditions...)
 	}
 	joinAndSay := func(text string) {
 		must(setMembers(ctx, &vipkvpb.SetMembersRequest{Stream: room, Set: []*vipkvpb.Member{{User: "ann"}}, Record: &vipkvpb.Record{}}))

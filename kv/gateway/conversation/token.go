@@ -31,6 +31,7 @@ const (
 	tokenListPage tokenKind = 0x12 // number is the last version of the page's last conversation
 	tokenSyncPage tokenKind = 0x13 // number is the timestamp of since
 	tokenErase    tokenKind = 0x14 // number is the next sequence number
+	tokenRepeat   tokenKind = 0x15 // at is the time of the erasure, and stream an encoded ErasureProgress
 
 	// withListing is added to the kind if listing and rights precede the stream.
 	withListing = 0x20

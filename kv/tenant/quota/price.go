@@ -133,7 +133,7 @@ func priceOf(request any) (p price) {
 		if p.units, p.addsData = writeUnits(nil, r.Value), len(r.Value) > 0 || r.Imported; r.Imported {
 			p.units += 2 // the user's entry in the index is written twice
 		}
-	case *vipkvpb.EraseUserRequest:
+	case *vipkvpb.EraseUserRequest, *vipkvpb.EraseUserBeforeRequest:
 		p.units = eraseUnits
 	case *vipkvpb.ScanRequest, *vipkvpb.ReadRequest, *vipkvpb.ListRequest, *vipkvpb.ChangesRequest,
 		*vipkvpb.HistoryRequest, *vipkvpb.MembersRequest, *vipkvpb.InboxRequest:

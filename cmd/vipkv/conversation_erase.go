@@ -1,0 +1,222 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/operate/erasures"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+)
+
+const eraseUserHelp = `Removes a user from all conversations, and permanently deletes the text, the sender and
+the client id of every message that the user has sent, also in conversations that the user
+has left. Restores from later backups leave them out too.
+
+It does not touch keys, or records that were appended without a sender. If it is interrupted,
+run it again.
+
+A restore, a recovery, a promotion or an import can undo an erasure. So keep a list for each
+tenant with --log, and afterwards replay all of it with --replay. That is always safe: it
+spares what a user has written since the erasure. The list is a CSV file with lines such as
+` + erasureLine + `.
+
+With --tenant and the admin credential, it also works before vipkv cluster recover confirm.`
+
+const erasureLine = "bob,2026-12-27T09:29:34Z"
+
+// sparedShownMax is the number of users with newer data that a replay names without --json.
+const sparedShownMax = 20
+
+// eraseCall is one run of erase-user.
+type eraseCall struct {
+	*app
+	tenant, logFile, replayFile string
+	asAdmin, yes                bool
+}
+
+func newEraseUser(a *app) *cobra.Command {
+	e := &eraseCall{app: a}
+	c := &cobra.Command{
+		Use: "erase-user USER|--replay FILE", Short: "Erase a user's memberships and messages permanently (GDPR)", Long: eraseUserHelp,
+		Example: "  vipkv conversation erase-user bob --log erased.csv\n  vipkv conversation erase-user --replay erased.csv --tenant shop",
+		Args:    argsBetween(0, 1),
+		RunE: func(c *cobra.Command, args []string) error {
+			e.asAdmin = c.Flags().Changed("tenant")
+			switch logs, replays := c.Flags().Changed("log"), c.Flags().Changed("replay"); {
+			case replays == (len(args) == 1):
+				return usagef("usage: "+c.UseLine(), "give either a user or --replay")
+			case logs && replays:
+				return usagef("", "--log needs a user, and does not go with --replay")
+			case logs && (e.logFile == "" || e.logFile == "-") || replays && e.replayFile == "":
+				return usagef("", "the list of erased users needs the name of a file")
+			case replays:
+				return e.replay(c.Context())
+			}
+			return e.eraseOne(c.Context(), args[0])
+		},
+	}
+	c.Flags().BoolVar(&e.yes, "yes", false, "erase without confirmation")
+	c.Flags().StringVar(&e.tenant, "tenant", "", "as an administrator: the tenant of the user")
+	c.Flags().StringVar(&e.logFile, "log", "", "add the user and the time of the erasure to this file")
+	c.Flags().StringVar(&e.replayFile, "replay", "", "repeat the erasures in this file, each up to its time; - reads standard input")
+	return c
+}
+
+func erasedText(e client.Erased) string {
+	return plural(int(e.Records), "message") + " in " + plural(int(e.Conversations), "conversation")
+}
+
+func (e *eraseCall) eraseOne(ctx context.Context, user string) error {
+	if err := checkUsers(user); err != nil {
+		return err
+	}
+	cl, err := e.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	shown := quote([]byte(user))
+	question := "This permanently deletes all messages and memberships of the user " + shown + ".\nType the user's id to confirm: "
+	if !e.yes && e.ask(ctx, question) != user {
+		return usagef("type the id exactly, or give --yes", "user %s was not erased: the id was not confirmed", shown)
+	}
+	var log *erasures.Log
+	if e.logFile != "" {
+		if log, err = erasures.OpenLog(e.logFile, user); err != nil {
+			return fmt.Errorf("user %s was not erased: %w", shown, err)
+		}
+		defer log.Close()
+	}
+	done, at, err := e.erase(ctx, cl, user)
+	if err != nil {
+		return e.failed(fmt.Errorf("user %s: %w", shown, err), done)
+	}
+	result := object{"user": user, "conversations": done.Conversations, "records": done.Records}
+	if !at.IsZero() {
+		result["time"] = erasures.FormatTime(at)
+	} else if at = time.Now(); log != nil {
+		e.note("warning: the node is too old to say the time of the erasure, so the list gets that of this machine")
+	}
+	if log != nil {
+		if err := log.Add(at); err != nil {
+			return failf(exitOther, "add the user to the list, with the time "+erasures.FormatTime(at), "user %s is erased, but not logged: %w", shown, err)
+		}
+	}
+	if done == (client.Erased{}) {
+		return e.result(result, "ok, user %s has no memberships and no messages\n", shown)
+	}
+	return e.result(result, "ok, user %s is erased: %s\n", shown, erasedText(done))
+}
+
+func (e *eraseCall) erase(ctx context.Context, cl *client.Client, user string) (done client.Erased, at time.Time, err error) {
+	defer e.showProgress("")
+	o := client.EraseOptions{
+		Progress: func(sum client.Erased) { e.showProgress("erased " + erasedText(sum)) },
+		Done:     func(r client.EraseReceipt) { at = r.Time },
+	}
+	if e.asAdmin {
+		done, err = cl.Admin().EraseUser(ctx, e.tenant, user, o)
+	} else {
+		done, err = cl.EraseUser(ctx, user, o)
+	}
+	return done, at, err
+}
+
+// failed adds to an error what to do next.
+func (e *eraseCall) failed(err error, done client.Erased) error {
+	code, hint := explain(err)
+	_, ambiguous := errors.AsType[*rpcerr.AmbiguousError](err)
+	_, inactive := errors.AsType[*rpcerr.TenantStateError](err)
+	switch invalid, ok := errors.AsType[*rpcerr.InvalidArgumentError](err); {
+	case ok && invalid.Field == "before":
+		hint = "correct the time in that line, or wait until it has passed, and run the command again"
+	case status.Code(err) == codes.Unimplemented:
+		hint = "upgrade all nodes, and run vipkv upgrade finish"
+	case ambiguous || done != (client.Erased{}):
+		hint = "the user may be erased in part; run the command again"
+	case inactive && !e.asAdmin:
+		hint = "until a recovery is confirmed, give --tenant NAME and the admin credential"
+	}
+	return failf(code, hint, "%w", err)
+}
+
+func (e *eraseCall) readList() ([]erasures.Entry, error) {
+	in := e.in
+	if e.replayFile != "-" {
+		f, err := os.Open(e.replayFile)
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close()
+		in = f
+	} else if !e.yes {
+		return nil, usagef("", "--replay - needs --yes")
+	}
+	entries, err := erasures.Read(in)
+	if err != nil {
+		return nil, usagef("each line must be like "+erasureLine+", or the header user,time", "nobody was erased: %s: %v", e.replayFile, err)
+	}
+	if len(entries) == 0 && !e.json {
+		e.note("warning: the list has no users")
+	}
+	return entries, nil
+}
+
+func (e *eraseCall) replay(ctx context.Context) error {
+	entries, err := e.readList()
+	if err != nil {
+		return err
+	}
+	cl, err := e.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	users := plural(len(entries), "user")
+	if !e.yes && !e.confirm(ctx, "Permanently delete what "+users+" had written before the times in "+e.replayFile+"?") {
+		return usagef("answer yes, or give --yes", "nobody was erased")
+	}
+	erase := cl.EraseUserBefore
+	if e.asAdmin {
+		erase = func(ctx context.Context, user string, before time.Time, o client.EraseOptions) (client.Erased, error) {
+			return cl.Admin().EraseUserBefore(ctx, e.tenant, user, before, o)
+		}
+	}
+	done, err := erasures.Replay(ctx, entries, erase, func(r erasures.Result) {
+		e.showProgress(fmt.Sprintf("%s%d of %s", progressBar(uint64(r.Users), uint64(len(entries))), r.Users, users))
+	})
+	if e.showProgress(""); err != nil {
+		return e.failed(fmt.Errorf("replayed %d of %s: %w", done.Users, users, err), done.Erased)
+	}
+	return e.result(object{"users": done.Users, "conversations": done.Conversations, "records": done.Records, "spared": done.Spared},
+		"ok, replayed %s: erased %s\n%s", users, erasedText(done.Erased), sparedText(done.Spared))
+}
+
+func sparedText(users []string) string {
+	if len(users) == 0 {
+		return ""
+	}
+	text := "kept the newer data of " + plural(len(users), "user") + ":"
+	for _, user := range users[:min(len(users), sparedShownMax)] {
+		text += " " + quote([]byte(user))
+	}
+	if len(users) > sparedShownMax {
+		text += " ... (--json names all)"
+	}
+	return text + "\nif one of them has not signed up again, erase that user anew\n"
+}
+
+// noteReplay is for each command that can undo an erasure. tenant is "NAME" if there are several.
+func (a *app) noteReplay(tenant string) {
+	if !a.json {
+		a.note("note: this can undo erasures; replay your list with vipkv conversation erase-user --replay FILE --tenant " + tenant)
+	}
+}
