@@ -46,8 +46,9 @@ const recoverConfirmHelp = `Resumes the tenants that a recovery, or vipkv restor
 admits the restored credentials of operators. It needs the admin credential.
 
 The last changes to credentials, token keys, roles and tenants may have been lost, so a revoked
-credential may be valid again. Repeat these changes first, and the latest erasures with
-vipkv conversation erase-user USER --tenant NAME. vipkv tenant resume NAME resumes a single tenant.`
+credential may be valid again. Repeat these changes first, and replay the erasures with
+vipkv conversation erase-user --replay FILE --tenant NAME.
+vipkv tenant resume NAME resumes a single tenant.`
 
 func newClusterRecover(a *app) *cobra.Command {
 	c := newGroup("recover", "Make a new cluster from the nodes left after the loss of a majority",

@@ -122,5 +122,6 @@ func (a *app) printRecovered(r *recovery.Result) error {
 		next += fmt.Sprintf("Suspended tenants: %d. Repeat the latest revocations and erasures, then run vipkv cluster recover confirm.\n",
 			len(r.Suspended))
 	}
+	defer a.noteReplay("NAME")
 	return a.printf("%s", next)
 }

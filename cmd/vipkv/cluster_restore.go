@@ -77,5 +77,6 @@ func (a *app) printRestored(restored []node.Restored) error {
 	if err := a.table(rows); err != nil {
 		return err
 	}
+	defer a.noteReplay("NAME")
 	return a.printf("\ncluster %s is ready to be started\n%s", cluster, afterNewCluster)
 }

@@ -160,6 +160,7 @@ func (a *app) loadExport(ctx context.Context, r *export.Reader, flags importFlag
 	if before {
 		verb = "was imported before"
 	}
+	defer a.noteReplay(flags.as)
 	return a.result(object{"tenant": flags.as, "keys": counts.Keys, "streams": counts.Streams, "records": counts.Records,
 		"members": counts.Members, "annotations": counts.Annotations, "imported_before": before},
 		"tenant %s %s; %s\n", flags.as, verb, countsText(counts))

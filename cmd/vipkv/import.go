@@ -128,6 +128,9 @@ func (a *app) runImport(ctx context.Context, flags importFlags, cfg importer.Con
 	if summary.Messages == 0 && !a.json {
 		a.note("warning: " + name + " has no messages")
 	}
+	if !cfg.DryRun && summary.Appended+summary.Members+summary.Annotations > 0 {
+		defer a.noteReplay("NAME")
+	}
 	return a.result(summary, "%s", importText(summary)+a.openingCommands(summary.Example, flags.credentials))
 }
 

@@ -209,6 +209,7 @@ func (a *app) makeTenant(ctx context.Context, admin *client.Admin, source *resto
 	if o["credential"] = made.Credential; !r.Earlier {
 		counts = ": " + copiedText(r.Counts)
 	}
+	defer a.noteReplay(to.Name)
 	return a.result(o, "tenant %s has the data of %s at %s%s\ncredential, which cannot be shown again: %s\n",
 		to.Name, source.Origin.Tenant, restore.TimeText(source.Origin.At), counts, made.Credential)
 }

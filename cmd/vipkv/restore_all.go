@@ -103,6 +103,9 @@ func (a *app) printRestoredTenants(outcomes []restore.Outcome, absent []restore.
 			a.note("tenant " + o.Name + ": " + messageOf(o.Err))
 		}
 	}
+	if len(done) > 0 {
+		a.noteReplay("NAME")
+	}
 	if firstErr == nil {
 		return nil
 	}

@@ -143,6 +143,9 @@ func newStandbyRejoin(a *app) *cobra.Command {
 		if _, err = s.admin.RejoinStandby(ctx, &vipkvpb.RejoinStandbyRequest{Tenants: s.tenants, Discard: *discard, DeleteFirst: *deleteFirst}); err != nil {
 			return err
 		}
+		if *discard { // the discarded copy may be the only one with an erasure
+			defer a.noteReplay("NAME")
+		}
 		if status, err = s.await(ctx, names, sites.Following, "copying"); err != nil {
 			return err
 		}

@@ -91,6 +91,7 @@ func (s *standbyCall) reportTakeover(ctx context.Context, begun *vipkvpb.Standby
 	}
 	text := fmt.Sprintf("%s is the primary of %s\n", status.Summary.GetName(), tenantsText(sites.Names(status, vipkvpb.PairRole_PAIR_ROLE_PRIMARY)))
 	if len(lost) > 0 {
+		defer s.noteReplay("NAME")
 		text += fmt.Sprintf("writes, erasures and revocations on %s after %s are lost\n", status.Summary.GetPeer(), restore.TimeText(slices.Min(lost)))
 		if slices.Max(lost) != slices.Min(lost) {
 			text += "some tenants have lost less: see vipkv standby status\n"

@@ -102,6 +102,7 @@ func (a *app) replaceTenant(ctx context.Context, admin *client.Admin, req *vipkv
 	if r.Current.Phase == vipkvpb.TenantPhase_TENANT_PHASE_SUSPENDED {
 		notes += fmt.Sprintf("it stays suspended until vipkv tenant resume %s\n", req.Name)
 	}
+	defer a.noteReplay(req.Name)
 	return a.result(object{"current": tenantJSON(r.Current), "replaced": tenantJSON(r.Replaced), "redacted": r.Search.GetRepeated()},
 		"tenant %s now has the data of %s, and keeps its credentials and roles\n%s"+
 			"its former data is in the suspended tenant %[2]s, until vipkv tenant delete %[2]s\n", req.Name, req.By, notes)
@@ -115,7 +116,7 @@ func (a *app) warnOfRedactions(req *vipkvpb.ReplaceTenantRequest, search *vipkvp
 	} else if search.CompleteFrom != 0 {
 		a.note(fmt.Sprintf("warning: the history of %s began at %s. A record that was redacted before that, but after %s was "+
 			"copied, is readable again if it has also been truncated or its stream deleted. Users who were erased then may "+
-			"keep their newer data; erase them again, unless they have signed up again.",
+			"keep their newer data.",
 			req.Name, restore.TimeText(search.CompleteFrom), req.By))
 	}
 }

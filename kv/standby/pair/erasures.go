@@ -103,7 +103,7 @@ func (r *runner) carry(ctx context.Context, b branch) (done bool, err error) {
 	}
 	if search.CompleteFrom > before.Since && before.CompleteFrom <= before.Since {
 		r.announce(event.Warning, about, fmt.Sprintf("the other copy's history lacks the time from %s to %s, so only the erasures "+
-			"that its records show are repeated here; erase the users of that time again when it serves", timeOf(before.Since), timeOf(search.CompleteFrom)))
+			"that its records show are repeated here; when it serves, run vipkv conversation erase-user --replay", timeOf(before.Since), timeOf(search.CompleteFrom)))
 	}
 	return finished(), cmp.Or(err, r.putRecord(ctx, b.key(), search))
 }
