@@ -79,6 +79,9 @@ func openSample(t *testing.T, archive string) {
 			checkImported(t, c.client.WithCredential(c.Rooms.Credential))
 			checkSystemRange(t, admin)
 		}
+		if c.Format >= version.Corrections {
+			checkReplayed(t, c.client.WithCredential(c.Rooms.Credential))
+		}
 		if c.Format >= version.Succession {
 			checkAncestor(t, admin)
 		}

@@ -103,6 +103,9 @@ func TestWriteSample(t *testing.T) {
 		addImported(t, fillers[0].c.WithCredential(sample.Rooms.Credential))
 		placeSystemRange(t, admin)
 	}
+	if format >= version.Corrections {
+		addReplayed(t, fillers[0].c.WithCredential(sample.Rooms.Credential))
+	}
 	if format >= version.Succession {
 		addAncestor(t, admin)
 	}

@@ -51,6 +51,8 @@ func actions() []action {
 		{"read inbox", 8, (*sequence).readInbox},
 		{"sync devices", 16, (*sequence).syncDevices},
 		{"pause devices", 2, (*sequence).pauseDevices},
+		// erasures_replay.go
+		{"replay erasure", 5, (*sequence).replayErasure},
 		// annotations.go
 		{"annotate", 30, (*sequence).annotate},
 		{"annotate apart", 3, (*sequence).annotateApart},

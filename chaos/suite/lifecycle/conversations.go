@@ -221,12 +221,21 @@ func (s *sequence) eraseWith(t *tenant, user string, began uint64, call func() (
 	s.must(err)
 	e.call.last, e.traced = s.now(), e.traced || done.Conversations > 0
 	t.erasures = append(t.erasures, e)
+	s.applyErasure(t, e)
+	return done.Records > 0
+}
+
+// applyErasure takes out of the model what a finished call has erased, and compares the tenant with the rest.
+func (s *sequence) applyErasure(t *tenant, e erasure) {
+	user := e.user
 	got, _ := s.dump(t.client)
 	for _, name := range t.streamNames() {
-		t.removeMember(name, user)
-		t.eraseAnnotations(name, func(key annotationKey, _ annotation) bool { return key.user == user })
+		if e.covers(user, t.streams[name].members[user].version) {
+			t.removeMember(name, user)
+		}
+		t.eraseAnnotations(name, func(key annotationKey, a annotation) bool { return e.covers(key.user, a.version) })
 		for i, r := range t.streams[name].readable() {
-			if r.sender == user && i < len(got.streams[name].records) {
+			if (r.sender == user && e.before == 0 || e.replayCovers(r)) && i < len(got.streams[name].records) {
 				version := got.streams[name].records[i].version
 				equal(s, "whether the version of an erased record lies within the call", e.call.has(version), true)
 				t.amend(name, r.erased(version))
@@ -236,7 +245,6 @@ func (s *sequence) eraseWith(t *tenant, user string, began uint64, call func() (
 	t.settle(e.call.last)
 	s.compare(t)
 	s.judgeInbox(t, user, client.InboxOptions{})
-	return done.Records > 0
 }
 
 // sentBy adds a message of r.Sender to the model.

@@ -26,7 +26,9 @@ func (s *sequence) erasedFrom(want state, name string, copied stream, must []era
 	st := want.streams[name]
 	st.records = slices.Clone(st.records)
 	for i, in := range copied.records[:min(len(copied.records), len(st.readable()))] {
-		if r := st.readable()[i]; erased(r.sender, s.sent[r.id(name)], in.sender == "") {
+		r := st.readable()[i]
+		replayed := in.sender == "" && slices.ContainsFunc(all, func(e erasure) bool { return e.replayCovers(r) })
+		if replayed || erased(r.sender, s.sent[r.id(name)], in.sender == "") {
 			st.readable()[i] = r.erased(in.version)
 		}
 	}

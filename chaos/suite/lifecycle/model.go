@@ -45,7 +45,7 @@ type tenant struct {
 	rotated    bool                // its keys have been rotated
 	redactions map[recordID]uint64 // with the timestamp of each
 	erasures   []erasure
-	repeated   []erasure // by replacements; once the history lacks their own time, they may count from the replacement
+	repeated   []erasure // by replacements, and by replays that copies may lack; once the history lacks their own time, they may count from the replacement
 	barriers   []client.Barrier
 	ownHistory time.Duration // SetTenantHistory; 0: that of the cluster
 	ownSince   uint64        // when ownHistory was set

@@ -27,11 +27,12 @@ func memberOf(m client.Member) member {
 	return member{m.FirstSeq, m.ReadSeq, m.ReadOnly, string(m.Data), m.Version}
 }
 
-// erasure is a call of EraseUser.
+// erasure is a call of EraseUser or EraseUserBefore.
 type erasure struct {
 	user   string
 	call   window
-	traced bool // the tenant knew the user, so backups and replacements can learn of the call
+	before uint64 // of EraseUserBefore; otherwise 0
+	traced bool   // the tenant knew the user, so backups and replacements can learn of the call
 }
 
 // setMember adds or changes a member.
@@ -85,7 +86,7 @@ func (r record) erased(version uint64) record {
 
 // covered reports whether one of the erasures is of a user, and later than a version.
 func covered(erasures []erasure, user string, version uint64) bool {
-	return slices.ContainsFunc(erasures, func(e erasure) bool { return e.user == user && version <= e.call.last })
+	return slices.ContainsFunc(erasures, func(e erasure) bool { return e.covers(user, version) })
 }
 
 // knownErasures returns the erasures after a moment that a restore must respect, because a window of the line includes them.
@@ -102,7 +103,9 @@ func (p promises) knownErasures(line []*tenant, at uint64) (known []erasure) {
 // cursorsFrom returns the positions that a copy of a moment may give to a read cursor. Cursors have no past, so it may be
 // a later one of the same membership. If the user has been erased since, the cursor may be gone.
 func (t *tenant) cursorsFrom(at uint64, name, user string) window {
-	then, erased := t.at(at).streams[name], covered(t.erasures, user, at)
+	calls := slices.Concat(t.erasures, filter(t.repeated, func(e erasure) bool { return e.before != 0 }))
+	erased := slices.ContainsFunc(calls, func(e erasure) bool { return e.user == user && at <= e.call.last })
+	then := t.at(at).streams[name]
 	allowed := window{then.members[user].readSeq, then.members[user].readSeq}
 	for _, p := range filter(t.past, func(p period) bool { return p.from > at }) {
 		m, stays := p.streams[name].members[user]
