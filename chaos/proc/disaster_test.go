@@ -84,6 +84,7 @@ func TestDisasterRecoveryPage(t *testing.T) {
 	values := strings.NewReplacer("s3://backups/prod", "dir:"+filepath.Join(dir, "backups"), "KEY_ID", leakedID)
 	followPage(t, as(lost, job), "Prepare", values)
 	lost.run("tenant", "credential", "revoke", "shop", leakedID)
+	admin.Expect(0, "", "conversation", "erase-user", "bob", "--tenant", "shop", "--yes", "--log", "shop-erased.csv")
 	must(t, lost.KillAll())
 
 	heir := newOperator(t, proc.Options{Keyfile: lost.Keyfile()})
