@@ -9,10 +9,11 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// fullPage returns a page whose records have every field.
+// fullPage returns a page whose records have every field that a read returns.
 func fullPage(count int) *vipkvpb.HistoryResponse {
 	page := &vipkvpb.HistoryResponse{More: true}
 	record := filler{Rand: rand.New(rand.NewPCG(1, 2))}.fill(new(vipkvpb.Record).ProtoReflect()).(*vipkvpb.Record)
+	record.ErasedBefore = nil // only backups have it
 	for range count {
 		page.Records = append(page.Records, record)
 	}
