@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/operate/erasures"
@@ -101,7 +99,7 @@ func (e *eraseCall) eraseOne(ctx context.Context, user string) error {
 	}
 	result := object{"user": user, "conversations": done.Conversations, "records": done.Records}
 	if !at.IsZero() {
-		result["time"] = erasures.FormatTime(at)
+		result["erased_at"] = erasures.FormatTime(at)
 	} else if at = time.Now(); log != nil {
 		e.note("warning: the node is too old to say the time of the erasure, so the list gets that of this machine")
 	}
@@ -138,8 +136,6 @@ func (e *eraseCall) failed(err error, done client.Erased) error {
 	switch invalid, ok := errors.AsType[*rpcerr.InvalidArgumentError](err); {
 	case ok && invalid.Field == "before":
 		hint = "correct the time in that line, or wait until it has passed, and run the command again"
-	case status.Code(err) == codes.Unimplemented:
-		hint = "upgrade all nodes, and run vipkv upgrade finish"
 	case ambiguous || done != (client.Erased{}):
 		hint = "the user may be erased in part; run the command again"
 	case inactive && !e.asAdmin:

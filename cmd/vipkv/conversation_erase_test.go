@@ -3,21 +3,18 @@ package main
 import (
 	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
-
-	"github.com/vipkv/vipkv/kv/client/clienttest"
 )
 
 func TestReplayOfErasures(t *testing.T) {
-	cluster, dir := clienttest.Start(t, 1), t.TempDir()
-	tenant, list, stdin := cluster.Tenant("t"), filepath.Join(dir, "erased.csv"), ""
-	credential := tenant
-	want := func(code int, output, command string) {
+	dir := t.TempDir()
+	startDemo(t, dir, "--nodes", "1", "--set", "tick-interval=20ms")
+	shell := &contextShell{t: t, env: map[string]string{"VIPKV_CONTEXT_FILE": filepath.Join(dir, "contexts.json")}}
+	list := filepath.Join(t.TempDir(), "erased.csv")
+	want := func(code int, output, command string, more ...string) {
 		t.Helper()
-		got, out, errs := vipkv(t, stdin, append(strings.Fields(command), "-e", cluster.Endpoints()[0], "--credential", credential)...)
-		if got != code || !regexp.MustCompile(output).MatchString(out+errs) {
-			t.Errorf("%s: exit %d: %s%s", command, got, out, errs)
+		if out := shell.want(code, "", "--timeout 5m "+command, more...); !regexp.MustCompile(output).MatchString(out) {
+			t.Errorf("%s: got %s, want %s", command, out, output)
 		}
 	}
 	const erase, reminder = "conversation erase-user ", `replay your list .* --tenant `
@@ -25,10 +22,8 @@ func TestReplayOfErasures(t *testing.T) {
 	for _, user := range []string{"ada", "bob", "cy"} {
 		want(exitOK, ``, "conversation send room old --user "+user)
 	}
-	credential = cluster.AdminCredential()
-	want(exitOK, reminder+"copy", "tenant clone t --as copy")
-	want(exitOK, `"time":"20`, erase+"ada --tenant t --yes --json --log "+list)
-	credential = tenant
+	want(exitOK, reminder+"copy", "tenant clone demo --as copy")
+	want(exitOK, `"erased_at":"20`, erase+"ada --tenant demo --yes --json --log "+list)
 	want(exitOther, `bob was not erased`, erase+"bob --yes --log "+dir)
 	want(exitOK, `1 message`, erase+"bob --yes --log "+list)
 	want(exitOK, ``, "conversation add room bob")
@@ -39,13 +34,10 @@ func TestReplayOfErasures(t *testing.T) {
 
 	want(exitUsage, `either a user or --replay`, erase+"--yes")
 	want(exitUsage, `either a user or --replay`, erase+"cy --yes --replay "+list)
-	stdin = "cy,2001-12-27T09:29:34Z\ncy,now\n"
-	want(exitUsage, `nobody was erased: -: line 2`, erase+"--yes --replay -")
-	stdin = "cy,2999-01-01T00:00Z\nbob,2001-12-27T09:29:34Z\n"
-	want(exitUsage, `replayed 1 of 2 users: line 1, user "cy".*in the future`, erase+"--yes --replay -")
+	want(exitUsage, `nobody was erased: .*: line 2`, erase+"--yes --replay", writeFile(t, "list", "cy,2001-12-27T09:29:34Z\ncy,now\n"))
+	want(exitUsage, `replayed 1 of 2 users: line 1, user "cy".*in the future`, erase+"--yes --replay", writeFile(t, "list", "cy,2999-01-01T00:00Z\nbob,2001-12-27T09:29:34Z\n"))
 	want(exitOK, `cy +old\n`, "conversation history room --user cy")
 
-	credential = cluster.AdminCredential()
 	want(exitOK, `"records":2,"spared":\[\],"users":2`, erase+"--tenant copy --yes --json --replay "+list)
 	want(exitOK, `bulk +EraseTenantUserBefore +OK +copy`, "audit list --tenant copy --outcome ok")
 	want(exitOK, `^TIME.*\n.*EraseUserBefore +InvalidArgument.*\n$`, "audit list --outcome INVALID_ARGUMENT")
