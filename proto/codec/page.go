@@ -28,6 +28,7 @@ const (
 	recordSender          = 8
 	recordTimeMs          = 9
 	recordAnnotations     = 10
+	recordErasedBefore    = 11
 )
 
 // cutPage decodes the records at the beginning of b if m is a page, and returns the rest of b. m must be empty. If aliases is
@@ -131,6 +132,8 @@ func setNumber(r *vipkvpb.Record, field byte, n uint64) (ok bool) {
 		r.AppendedVersion = n
 	case recordTimeMs:
 		r.TimeMs = int64(n)
+	case recordErasedBefore:
+		r.ErasedBefore = new(n)
 	default:
 		return false
 	}
