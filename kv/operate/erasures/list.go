@@ -11,6 +11,7 @@ import (
 	"io"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/vipkv/vipkv/proto/input"
 	"github.com/vipkv/vipkv/txn/mvcc"
@@ -91,7 +92,7 @@ func isHeader(fields []string) bool {
 	return len(fields) == 2 && strings.EqualFold(strings.TrimSpace(fields[0]), "user") && strings.EqualFold(strings.TrimSpace(fields[1]), "time")
 }
 
-// parseEntry refuses relative times, which would erase more with each replay. It also refuses stray spaces, with which a replay
+// parseEntry refuses relative times, which would erase more with each replay. It also refuses stray characters, with which a replay
 // would succeed without finding the user.
 func parseEntry(fields []string, quoted bool) (Entry, error) {
 	if len(fields) != 2 {
@@ -100,6 +101,9 @@ func parseEntry(fields []string, quoted bool) (Entry, error) {
 	user := fields[0]
 	if !quoted && strings.Trim(strings.TrimSpace(user), "\ufeff\u200b") != user {
 		return Entry{}, fmt.Errorf("the user %+.140q begins or ends with white space; remove it, or put the id in quotes", user)
+	}
+	if !quoted && strings.ContainsFunc(user, unicode.IsControl) {
+		return Entry{}, fmt.Errorf("the user %+.140q has a control character; remove it, or put the id in quotes", user)
 	}
 	at, err := input.ParseTimeIn(fields[1], nil)
 	return Entry{User: user, Time: at}, cmp.Or(mvcc.ValidUser("user", user), err)

@@ -21,6 +21,7 @@ func TestRead(t *testing.T) {
 		"user," + at:                                                               `"user" ` + at + ";",
 		"user,time\nbob\n":                                                         "line 2: the columns must be user and time",
 		"bob," + at + ",shop":                                                      "line 1: the columns must be user and time",
+		"bob\x00," + at:                                                            "has a control character",
 		"bob,now":                                                                  `line 1: "now" is not a time`,
 		"bob,2026-12-27":                                                           `line 1: "2026-12-27" has no time zone`,
 		"bob ," + at:                                                               `line 1: the user "bob " begins or ends with white space`,
