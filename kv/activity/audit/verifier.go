@@ -64,13 +64,10 @@ type verifier struct {
 	nodes  map[uint64]*nodeChains
 	// pruned has the nodes whose oldest records may be absent.
 	pruned map[uint64]bool
-	// expired has the nodes all of whose records may be absent.
-	expired map[uint64]bool
 }
 
 func newVerifier(report *Report, source string) *verifier {
-	return &verifier{report: report, source: source, nodes: map[uint64]*nodeChains{}, pruned: map[uint64]bool{},
-		expired: map[uint64]bool{}}
+	return &verifier{report: report, source: source, nodes: map[uint64]*nodeChains{}, pruned: map[uint64]bool{}}
 }
 
 // add checks the next line. where is its position, for findings.
@@ -139,7 +136,7 @@ func (v *verifier) reaches(node uint64, id ID, witness string) {
 	n, last := v.nodes[node], uint64(0)
 	if n != nil && n.runs[id.Run] != nil {
 		last = n.runs[id.Run].last
-	} else if n != nil && v.pruned[node] && id.Run < n.first.Run || n == nil && v.expired[node] {
+	} else if n != nil && v.pruned[node] && id.Run < n.first.Run {
 		return
 	}
 	if last < id.Seq {
@@ -170,7 +167,7 @@ func (v *verifier) expire(node uint64) {
 		v.finishNode(node)
 	}
 	delete(v.nodes, node)
-	v.pruned[node], v.expired[node] = true, true
+	v.pruned[node] = true
 }
 
 func missing(node uint64, run int64, from, to uint64) string {

@@ -34,6 +34,7 @@ func VerifyCluster(ctx context.Context, c Cluster, nodes map[uint64]Files) (*Rep
 		}
 		copied[node], _ = Parse(page.Copied) // the node may have copied nothing yet
 	}
+	began := time.Now()
 	_, m, err := manifest(ctx, c)
 	if err != nil {
 		return nil, err
@@ -51,10 +52,10 @@ func VerifyCluster(ctx context.Context, c Cluster, nodes map[uint64]Files) (*Rep
 	}
 	stored.finish()
 	for _, node := range slices.Sorted(maps.Keys(copied)) {
-		if stored.nodes[node] == nil && m.Time.Sub(copied[node].Time) >= keepMin { // the node has recorded nothing for that long
-			stored.expire(node)
+		// Retention takes all records of a node only if that has recorded nothing for long.
+		if stored.nodes[node] != nil || m.Time.Sub(copied[node].Time) < keepMin-time.Since(began) {
+			stored.reaches(node, copied[node].ID, "the node")
 		}
-		stored.reaches(node, copied[node].ID, "the node")
 		local := newVerifier(report, fmt.Sprintf("the files of node %d", node))
 		written, err := local.addFiles(nodes[node], fmt.Sprintf("node %d, ", node))
 		if err != nil {
