@@ -19,6 +19,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/act"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
@@ -32,9 +33,10 @@ func testKey() Key { return NewKey([]byte("the pepper of the tests")) }
 type memStream struct {
 	sync.Mutex
 	bodies     [][]byte
-	expired    uint64      // the number of bodies below the floor
-	read       int         // records
-	down, mute atomic.Bool // mute: an append succeeds, and its answer is lost
+	versions   map[int]uint64 // of the appended bodies
+	expired    uint64         // the number of bodies below the floor
+	read       int            // records
+	down, mute atomic.Bool    // mute: an append succeeds, and its answer is lost
 }
 
 func (s *memStream) Available() bool { return !s.down.Load() }
@@ -45,7 +47,11 @@ func (s *memStream) Append(_ context.Context, req *vipkvpb.AppendRequest, _ time
 	if req.GetExpectLastSeq() != uint64(len(s.bodies)) {
 		return nil, errors.New("conflict")
 	}
+	if s.versions == nil {
+		s.versions = map[int]uint64{}
+	}
 	for _, r := range req.Records {
+		s.versions[len(s.bodies)] = uint64(proto.MakeTimestamp(time.Now().UnixMilli(), 0))
 		s.bodies = append(s.bodies, r.Body)
 	}
 	if s.mute.Swap(false) {
@@ -63,7 +69,7 @@ func (s *memStream) Read(_ context.Context, req *vipkvpb.ReadRequest) (*vipkvpb.
 	var all []*vipkvpb.Record
 	for i, body := range s.bodies {
 		if seq := uint64(i + 1); seq > max(req.AfterSeq, s.expired) && (req.BeforeSeq == 0 || seq < req.BeforeSeq) {
-			if all = append(all, &vipkvpb.Record{Seq: seq, Body: body}); body == nil {
+			if all = append(all, &vipkvpb.Record{Seq: seq, Body: body, Version: s.versions[i]}); body == nil {
 				all[len(all)-1].State = vipkvpb.RecordState_RECORD_REDACTED
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/act"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -24,23 +25,26 @@ func (s *Service) search(ctx context.Context, req *vipkvpb.ReadAuditRequest) (ou
 		}
 	}
 	for pages := 0; pages < searchPagesMax && out.More && len(out.Lines) == 0; pages++ {
-		page, err := s.page(ctx, &vipkvpb.ReadAuditRequest{NodeId: req.NodeId, After: req.After, Before: out.SearchedTo, Reverse: true})
+		page, err := readCopies(ctx, s.Streams, &vipkvpb.ReadRequest{Stream: streamOf(req.NodeId), AfterSeq: req.After,
+			BeforeSeq: out.SearchedTo, Reverse: true, Limit: batchMax, MaxBytes: fileBytes})
 		if err != nil {
 			return nil, err
 		}
 		out.More = page.More
-		for _, l := range page.Lines {
+		for _, stored := range page.Records {
+			l := s.Log.cfg.Key.check(stored.Body, stored.Seq)
 			out.SearchedTo = l.Position
 			r, err := Parse(l.Line)
 			forged := err != nil || !l.Authentic
-			if !forged && r.Time.UnixMilli() < f.SinceMs {
+			early := r.Time.UnixMilli() < f.SinceMs
+			if !forged && early && copiedMs(stored) < f.SinceMs {
 				out.More = false
 				break
 			}
 			if r.Of != 0 && slices.Contains(f.Outcomes, act.Started) { // the caller must learn that the call has ended
 				r.Outcome = act.Started
 			}
-			if forged || matches(f, r) {
+			if forged || !early && !isLate(f, r) && matches(f, r) {
 				out.Lines = append(out.Lines, l)
 			}
 		}
@@ -60,7 +64,7 @@ func (s *Service) seekUntil(ctx context.Context, req *vipkvpb.ReadAuditRequest) 
 		if err != nil {
 			return 0, err
 		}
-		if len(page.Records) > 0 && s.provesLate(page.Records[0].Body, req.Filter) {
+		if len(page.Records) > 0 && s.provesLate(page.Records[0], req.Filter) {
 			high = page.Records[0].Seq
 		} else {
 			low = probe
@@ -69,9 +73,13 @@ func (s *Service) seekUntil(ctx context.Context, req *vipkvpb.ReadAuditRequest) 
 	return high, nil
 }
 
-func (s *Service) provesLate(line []byte, f *vipkvpb.AuditFilter) bool {
-	r, err := Parse(line)
-	return err == nil && s.Log.cfg.Key.Authentic(line) && isLate(f, r)
+// copiedMs returns the cluster's time at which a record was copied. A node's clock may have been wrong for a while, so a record's
+// own time does not prove that its neighbours are too early or too late. Both times must agree on that.
+func copiedMs(stored *vipkvpb.Record) int64 { return proto.Timestamp(stored.Version).Physical() }
+
+func (s *Service) provesLate(stored *vipkvpb.Record, f *vipkvpb.AuditFilter) bool {
+	r, err := Parse(stored.Body)
+	return err == nil && s.Log.cfg.Key.Authentic(stored.Body) && isLate(f, r) && copiedMs(stored) > f.UntilMs
 }
 
 func isLate(f *vipkvpb.AuditFilter, r Record) bool {

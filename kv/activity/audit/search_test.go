@@ -77,3 +77,25 @@ func TestASearchSendsOnlyWhatItFinds(t *testing.T) {
 		}
 	})
 }
+
+func TestASearchPassesRecordsFromAWrongClock(t *testing.T) {
+	for _, off := range []time.Duration{24 * time.Hour, -24 * time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			n := start(t, Dir{engine.MemFS(), "audit"}, &memStream{})
+			since := time.Now()
+			n.mustChange("acme")
+			n.Log.mu.Lock()
+			for range 20 {
+				n.Log.addLocked(Record{Time: time.Now().Add(off), Kind: act.Admin, Act: "Misdated", Tenant: "acme"}, false)
+			}
+			n.Log.mu.Unlock()
+			n.mustChange("acme")
+			pass(time.Second)
+			until := time.Now()
+			n.fill(1)
+			if got := n.list(Filter{Tenant: "acme", Since: since, Until: until}); len(got) != 2 {
+				t.Errorf("with a clock that was off by %v, got %d records, want 2", off, len(got))
+			}
+		})
+	}
+}
