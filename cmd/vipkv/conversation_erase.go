@@ -22,8 +22,8 @@ It does not touch keys, or records that were appended without a sender. If it is
 run it again.
 
 A restore, a recovery, a promotion or an import can undo an erasure. So keep a list for each
-tenant with --log, and afterwards replay all of it with --replay. That is always safe: it
-spares what a user has written since the erasure. The list is a CSV file with lines such as
+tenant with --log, and afterwards replay all of it with --replay. That spares what a user has
+written since the erasure, by the cluster's time. The list is a CSV file with lines such as
 ` + erasureLine + `.
 
 With --tenant and the admin credential, it also works before vipkv cluster recover confirm.`
@@ -135,7 +135,8 @@ func (e *eraseCall) failed(err error, done client.Erased) error {
 	_, inactive := errors.AsType[*rpcerr.TenantStateError](err)
 	switch invalid, ok := errors.AsType[*rpcerr.InvalidArgumentError](err); {
 	case ok && invalid.Field == "before":
-		hint = "correct the time in that line, or wait until it has passed, and run the command again"
+		hint = "correct the time in that line, and run the command again; do not wait until it has passed, " +
+			"because a replay then erases what the user writes meanwhile"
 	case ambiguous || done != (client.Erased{}):
 		hint = "the user may be erased in part; run the command again"
 	case inactive && !e.asAdmin:

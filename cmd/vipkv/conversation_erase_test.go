@@ -35,7 +35,7 @@ func TestReplayOfErasures(t *testing.T) {
 	want(exitUsage, `either a user or --replay`, erase+"--yes")
 	want(exitUsage, `either a user or --replay`, erase+"cy --yes --replay "+list)
 	want(exitUsage, `nobody was erased: .*: line 2`, erase+"--yes --replay", writeFile(t, "list", "cy,2001-12-27T09:29:34Z\ncy,now\n"))
-	want(exitUsage, `replayed 1 of 2 users: line 1, user "cy".*in the future`, erase+"--yes --replay", writeFile(t, "list", "cy,2999-01-01T00:00Z\nbob,2001-12-27T09:29:34Z\n"))
+	want(exitUsage, `replayed 1 of 2 users: line 1, user "cy".*in the future(?s).*do not wait`, erase+"--yes --replay", writeFile(t, "list", "cy,2999-01-01T00:00Z\nbob,2001-12-27T09:29:34Z\n"))
 	want(exitOK, `cy +old\n`, "conversation history room --user cy")
 
 	want(exitOK, `"records":2,"spared":\[\],"users":2`, erase+"--tenant copy --yes --json --replay "+list)
