@@ -147,14 +147,27 @@ func (v *verifier) reaches(node uint64, id ID, witness string) {
 // finish reports the gaps, and the runs that end before the record which the next run names.
 func (v *verifier) finish() {
 	for _, node := range slices.Sorted(maps.Keys(v.nodes)) {
-		runs := v.nodes[node].runs
-		for _, run := range slices.Sorted(maps.Keys(runs)) {
-			v.reaches(node, runs[run].after, "the node's next start")
-			for _, g := range runs[run].gaps {
-				v.report.add(Removed, g.where, "%s", missing(node, run, g.from, g.to))
-			}
+		v.finishNode(node)
+	}
+}
+
+func (v *verifier) finishNode(node uint64) {
+	runs := v.nodes[node].runs
+	for _, run := range slices.Sorted(maps.Keys(runs)) {
+		v.reaches(node, runs[run].after, "the node's next start")
+		for _, g := range runs[run].gaps {
+			v.report.add(Removed, g.where, "%s", missing(node, run, g.from, g.to))
 		}
 	}
+}
+
+// expire notes that retention has overtaken the verifier, so that the node's next line may be any later one (I7).
+func (v *verifier) expire(node uint64) {
+	if v.nodes[node] != nil {
+		v.finishNode(node)
+	}
+	delete(v.nodes, node)
+	v.pruned[node] = true
 }
 
 func missing(node uint64, run int64, from, to uint64) string {

@@ -1,0 +1,46 @@
+package main
+
+import (
+	"path/filepath"
+	"regexp"
+	"testing"
+)
+
+func TestReplayOfErasures(t *testing.T) {
+	dir := t.TempDir()
+	startDemo(t, dir, "--nodes", "1", "--set", "tick-interval=20ms")
+	shell := &contextShell{t: t, env: map[string]string{"VIPKV_CONTEXT_FILE": filepath.Join(dir, "contexts.json")}}
+	list := filepath.Join(t.TempDir(), "erased.csv")
+	want := func(code int, output, command string, more ...string) {
+		t.Helper()
+		if out := shell.want(code, "", "--timeout 5m "+command, more...); !regexp.MustCompile(output).MatchString(out) {
+			t.Errorf("%s: got %s, want %s", command, out, output)
+		}
+	}
+	const erase, reminder = "conversation erase-user ", `replay your list .* --tenant `
+	want(exitOK, ``, "conversation add room ada bob cy")
+	for _, user := range []string{"ada", "bob", "cy"} {
+		want(exitOK, ``, "conversation send room old --user "+user)
+	}
+	want(exitOK, reminder+"copy", "tenant clone demo --as copy")
+	want(exitOK, `"erased_at":"20`, erase+"ada --tenant demo --yes --json --log "+list)
+	want(exitOther, `bob was not erased`, erase+"bob --yes --log "+dir)
+	want(exitOK, `1 message`, erase+"bob --yes --log "+list)
+	want(exitOK, ``, "conversation add room bob")
+	want(exitOK, ``, "conversation send room new --user bob")
+	want(exitUsage, `nobody was erased`, erase+"--replay "+list)
+	want(exitOK, `replayed 2 users: erased 0 messages in 0 conversations\nkept the newer data of 1 user: bob\n`, erase+"--yes --replay "+list)
+	want(exitOK, `bob +new\n`, "conversation history room --user cy")
+
+	want(exitUsage, `either a user or --replay`, erase+"--yes")
+	want(exitUsage, `either a user or --replay`, erase+"cy --yes --replay "+list)
+	want(exitUsage, `nobody was erased: .*: line 2`, erase+"--yes --replay", writeFile(t, "list", "cy,2001-12-27T09:29:34Z\ncy,now\n"))
+	want(exitUsage, `replayed 1 of 2 users: line 1, user "cy".*in the future(?s).*do not wait`, erase+"--yes --replay", writeFile(t, "list", "cy,2999-01-01T00:00Z\nbob,2001-12-27T09:29:34Z\n"))
+	want(exitOK, `cy +old\n`, "conversation history room --user cy")
+
+	want(exitOK, `"records":2,"spared":\[\],"users":2`, erase+"--tenant copy --yes --json --replay "+list)
+	want(exitOK, `bulk +EraseTenantUserBefore +OK +copy`, "audit list --tenant copy --outcome ok")
+	want(exitOK, `^TIME.*\n.*EraseUserBefore +InvalidArgument.*\n$`, "audit list --outcome INVALID_ARGUMENT")
+	want(exitOK, `no record matches`, "audit list --until -1h")
+	want(exitUsage, `is not one of`, "audit list --outcome fine")
+}
