@@ -1091,7 +1091,10 @@ func (x *LockRequest) GetRenew() bool {
 
 // Turn locks all that a transaction reads. Until it is released, other writes to these keys wait, or fail with Throttled
 // if their deadline is near. Keys that the caller may neither write nor delete are not locked. A turn ends 5 s after its
-// last renewal, after a minute in all, and when a range gets another leader. Its limits are those of a Commit.
+// last renewal, and when a range gets another leader. Its limits are those of a Commit.
+//
+// All turns of one owner together last a minute at most, and may expire three times while writes wait. After that, Lock
+// fails with InvalidArgument for the field "turn.duration".
 type Turn struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reads         [][]byte               `protobuf:"bytes,1,rep,name=reads,proto3" json:"reads,omitempty"`
@@ -2611,6 +2614,7 @@ type LocksResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Locks         []*Lock                `protobuf:"bytes,1,rep,name=locks,proto3" json:"locks,omitempty"`                                // keys, then streams, then entries of inboxes, each in their order
 	ResumeToken   []byte                 `protobuf:"bytes,2,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"` // empty: no more locks. A page without locks may have one: continue with it
+	Turns         []*HeldTurn            `protobuf:"bytes,3,rep,name=turns,proto3" json:"turns,omitempty"`                                // the oldest 100 on the keys of this page; a turn may appear on several pages
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2659,6 +2663,90 @@ func (x *LocksResponse) GetResumeToken() []byte {
 	return nil
 }
 
+func (x *LocksResponse) GetTurns() []*HeldTurn {
+	if x != nil {
+		return x.Turns
+	}
+	return nil
+}
+
+// HeldTurn is a Turn that blocks writes now.
+type HeldTurn struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Owner         []byte                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
+	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`                                     // the network address that has asked for it; empty: unknown
+	FirstKey      []byte                 `protobuf:"bytes,3,opt,name=first_key,json=firstKey,proto3" json:"first_key,omitempty"`                 // the lowest key that it locks
+	HeldMs        int64                  `protobuf:"varint,4,opt,name=held_ms,json=heldMs,proto3" json:"held_ms,omitempty"`                      // for how long all turns of the owner have blocked writes
+	BlockedWrites uint64                 `protobuf:"varint,5,opt,name=blocked_writes,json=blockedWrites,proto3" json:"blocked_writes,omitempty"` // the attempts that they have held back
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HeldTurn) Reset() {
+	*x = HeldTurn{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HeldTurn) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HeldTurn) ProtoMessage() {}
+
+func (x *HeldTurn) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HeldTurn.ProtoReflect.Descriptor instead.
+func (*HeldTurn) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *HeldTurn) GetOwner() []byte {
+	if x != nil {
+		return x.Owner
+	}
+	return nil
+}
+
+func (x *HeldTurn) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+func (x *HeldTurn) GetFirstKey() []byte {
+	if x != nil {
+		return x.FirstKey
+	}
+	return nil
+}
+
+func (x *HeldTurn) GetHeldMs() int64 {
+	if x != nil {
+		return x.HeldMs
+	}
+	return 0
+}
+
+func (x *HeldTurn) GetBlockedWrites() uint64 {
+	if x != nil {
+		return x.BlockedWrites
+	}
+	return 0
+}
+
 type LocateRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Start          []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`  // routing form: space byte ('k' or 's'), then the key or the stream's encoded name
@@ -2671,7 +2759,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2683,7 +2771,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2696,7 +2784,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{42}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LocateRequest) GetStart() []byte {
@@ -2738,7 +2826,7 @@ type EndpointLocality struct {
 
 func (x *EndpointLocality) Reset() {
 	*x = EndpointLocality{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[43]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2750,7 +2838,7 @@ func (x *EndpointLocality) String() string {
 func (*EndpointLocality) ProtoMessage() {}
 
 func (x *EndpointLocality) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[43]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2763,7 +2851,7 @@ func (x *EndpointLocality) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndpointLocality.ProtoReflect.Descriptor instead.
 func (*EndpointLocality) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{43}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *EndpointLocality) GetEndpoint() string {
@@ -2791,7 +2879,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[44]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2803,7 +2891,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[44]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2816,7 +2904,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{44}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *LocateResponse) GetRanges() []*RangeRoute {
@@ -2850,7 +2938,7 @@ type Turn_Span struct {
 
 func (x *Turn_Span) Reset() {
 	*x = Turn_Span{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[45]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2862,7 +2950,7 @@ func (x *Turn_Span) String() string {
 func (*Turn_Span) ProtoMessage() {}
 
 func (x *Turn_Span) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[45]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3095,10 +3183,17 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x04user\x18\x03 \x01(\tR\x04user\x12\x12\n" +
 	"\x04left\x18\x04 \x01(\bR\x04left\"1\n" +
 	"\fLocksRequest\x12!\n" +
-	"\fresume_token\x18\x01 \x01(\fR\vresumeToken\"X\n" +
+	"\fresume_token\x18\x01 \x01(\fR\vresumeToken\"\x82\x01\n" +
 	"\rLocksResponse\x12$\n" +
 	"\x05locks\x18\x01 \x03(\v2\x0e.vipkv.v1.LockR\x05locks\x12!\n" +
-	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\"v\n" +
+	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\x12(\n" +
+	"\x05turns\x18\x03 \x03(\v2\x12.vipkv.v1.HeldTurnR\x05turns\"\x95\x01\n" +
+	"\bHeldTurn\x12\x14\n" +
+	"\x05owner\x18\x01 \x01(\fR\x05owner\x12\x16\n" +
+	"\x06client\x18\x02 \x01(\tR\x06client\x12\x1b\n" +
+	"\tfirst_key\x18\x03 \x01(\fR\bfirstKey\x12\x17\n" +
+	"\aheld_ms\x18\x04 \x01(\x03R\x06heldMs\x12%\n" +
+	"\x0eblocked_writes\x18\x05 \x01(\x04R\rblockedWrites\"v\n" +
 	"\rLocateRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x14\n" +
@@ -3150,7 +3245,7 @@ func file_vipkv_v1_kv_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_kv_proto_rawDescData
 }
 
-var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
+var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_vipkv_v1_kv_proto_goTypes = []any{
 	(*FollowerRead)(nil),          // 0: vipkv.v1.FollowerRead
 	(*GetRequest)(nil),            // 1: vipkv.v1.GetRequest
@@ -3194,15 +3289,16 @@ var file_vipkv_v1_kv_proto_goTypes = []any{
 	(*Lockable)(nil),              // 39: vipkv.v1.Lockable
 	(*LocksRequest)(nil),          // 40: vipkv.v1.LocksRequest
 	(*LocksResponse)(nil),         // 41: vipkv.v1.LocksResponse
-	(*LocateRequest)(nil),         // 42: vipkv.v1.LocateRequest
-	(*EndpointLocality)(nil),      // 43: vipkv.v1.EndpointLocality
-	(*LocateResponse)(nil),        // 44: vipkv.v1.LocateResponse
-	(*Turn_Span)(nil),             // 45: vipkv.v1.Turn.Span
-	nil,                           // 46: vipkv.v1.EndpointLocality.LabelsEntry
-	(*RequestId)(nil),             // 47: vipkv.v1.RequestId
-	(*AppendRequest)(nil),         // 48: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),        // 49: vipkv.v1.AppendResponse
-	(*RangeRoute)(nil),            // 50: vipkv.v1.RangeRoute
+	(*HeldTurn)(nil),              // 42: vipkv.v1.HeldTurn
+	(*LocateRequest)(nil),         // 43: vipkv.v1.LocateRequest
+	(*EndpointLocality)(nil),      // 44: vipkv.v1.EndpointLocality
+	(*LocateResponse)(nil),        // 45: vipkv.v1.LocateResponse
+	(*Turn_Span)(nil),             // 46: vipkv.v1.Turn.Span
+	nil,                           // 47: vipkv.v1.EndpointLocality.LabelsEntry
+	(*RequestId)(nil),             // 48: vipkv.v1.RequestId
+	(*AppendRequest)(nil),         // 49: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),        // 50: vipkv.v1.AppendResponse
+	(*RangeRoute)(nil),            // 51: vipkv.v1.RangeRoute
 }
 var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.GetRequest.follower:type_name -> vipkv.v1.FollowerRead
@@ -3210,74 +3306,75 @@ var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	4,  // 2: vipkv.v1.BatchGetResponse.items:type_name -> vipkv.v1.Item
 	0,  // 3: vipkv.v1.ScanRequest.follower:type_name -> vipkv.v1.FollowerRead
 	4,  // 4: vipkv.v1.ScanResponse.items:type_name -> vipkv.v1.Item
-	47, // 5: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
-	47, // 6: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
-	47, // 7: vipkv.v1.LockRequest.owner:type_name -> vipkv.v1.RequestId
+	48, // 5: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
+	48, // 6: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
+	48, // 7: vipkv.v1.LockRequest.owner:type_name -> vipkv.v1.RequestId
 	17, // 8: vipkv.v1.LockRequest.turn:type_name -> vipkv.v1.Turn
-	45, // 9: vipkv.v1.Turn.scans:type_name -> vipkv.v1.Turn.Span
-	47, // 10: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
-	47, // 11: vipkv.v1.AddExpiringRequest.request_id:type_name -> vipkv.v1.RequestId
-	47, // 12: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
+	46, // 9: vipkv.v1.Turn.scans:type_name -> vipkv.v1.Turn.Span
+	48, // 10: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
+	48, // 11: vipkv.v1.AddExpiringRequest.request_id:type_name -> vipkv.v1.RequestId
+	48, // 12: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
 	23, // 13: vipkv.v1.CommitRequest.conditions:type_name -> vipkv.v1.Condition
 	25, // 14: vipkv.v1.CommitRequest.mutations:type_name -> vipkv.v1.Mutation
-	47, // 15: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
+	48, // 15: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
 	24, // 16: vipkv.v1.CommitRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	48, // 17: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
-	47, // 18: vipkv.v1.CommitRequest.turn_owner:type_name -> vipkv.v1.RequestId
-	49, // 19: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
-	47, // 20: vipkv.v1.ProgressRequest.request_id:type_name -> vipkv.v1.RequestId
+	49, // 17: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
+	48, // 18: vipkv.v1.CommitRequest.turn_owner:type_name -> vipkv.v1.RequestId
+	50, // 19: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
+	48, // 20: vipkv.v1.ProgressRequest.request_id:type_name -> vipkv.v1.RequestId
 	30, // 21: vipkv.v1.BarriersResponse.barriers:type_name -> vipkv.v1.Barrier
 	38, // 22: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
 	37, // 23: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
 	39, // 24: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
 	39, // 25: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
 	38, // 26: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
-	46, // 27: vipkv.v1.EndpointLocality.labels:type_name -> vipkv.v1.EndpointLocality.LabelsEntry
-	50, // 28: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
-	43, // 29: vipkv.v1.LocateResponse.localities:type_name -> vipkv.v1.EndpointLocality
-	1,  // 30: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
-	3,  // 31: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
-	6,  // 32: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
-	8,  // 33: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
-	10, // 34: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
-	12, // 35: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
-	19, // 36: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
-	20, // 37: vipkv.v1.KV.AddExpiring:input_type -> vipkv.v1.AddExpiringRequest
-	21, // 38: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
-	14, // 39: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
-	16, // 40: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
-	26, // 41: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
-	28, // 42: vipkv.v1.KV.Progress:input_type -> vipkv.v1.ProgressRequest
-	31, // 43: vipkv.v1.KV.SetBarrier:input_type -> vipkv.v1.SetBarrierRequest
-	32, // 44: vipkv.v1.KV.ReleaseBarrier:input_type -> vipkv.v1.ReleaseBarrierRequest
-	33, // 45: vipkv.v1.KV.Barriers:input_type -> vipkv.v1.BarriersRequest
-	35, // 46: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
-	40, // 47: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
-	42, // 48: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
-	2,  // 49: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
-	5,  // 50: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
-	7,  // 51: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
-	9,  // 52: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
-	11, // 53: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
-	13, // 54: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
-	22, // 55: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
-	22, // 56: vipkv.v1.KV.AddExpiring:output_type -> vipkv.v1.NumberResponse
-	22, // 57: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
-	15, // 58: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
-	18, // 59: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
-	27, // 60: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
-	29, // 61: vipkv.v1.KV.Progress:output_type -> vipkv.v1.ProgressResponse
-	34, // 62: vipkv.v1.KV.SetBarrier:output_type -> vipkv.v1.BarriersResponse
-	34, // 63: vipkv.v1.KV.ReleaseBarrier:output_type -> vipkv.v1.BarriersResponse
-	34, // 64: vipkv.v1.KV.Barriers:output_type -> vipkv.v1.BarriersResponse
-	36, // 65: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
-	41, // 66: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
-	44, // 67: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
-	49, // [49:68] is the sub-list for method output_type
-	30, // [30:49] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	42, // 27: vipkv.v1.LocksResponse.turns:type_name -> vipkv.v1.HeldTurn
+	47, // 28: vipkv.v1.EndpointLocality.labels:type_name -> vipkv.v1.EndpointLocality.LabelsEntry
+	51, // 29: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
+	44, // 30: vipkv.v1.LocateResponse.localities:type_name -> vipkv.v1.EndpointLocality
+	1,  // 31: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
+	3,  // 32: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
+	6,  // 33: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
+	8,  // 34: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
+	10, // 35: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
+	12, // 36: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
+	19, // 37: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
+	20, // 38: vipkv.v1.KV.AddExpiring:input_type -> vipkv.v1.AddExpiringRequest
+	21, // 39: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
+	14, // 40: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
+	16, // 41: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
+	26, // 42: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
+	28, // 43: vipkv.v1.KV.Progress:input_type -> vipkv.v1.ProgressRequest
+	31, // 44: vipkv.v1.KV.SetBarrier:input_type -> vipkv.v1.SetBarrierRequest
+	32, // 45: vipkv.v1.KV.ReleaseBarrier:input_type -> vipkv.v1.ReleaseBarrierRequest
+	33, // 46: vipkv.v1.KV.Barriers:input_type -> vipkv.v1.BarriersRequest
+	35, // 47: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
+	40, // 48: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
+	43, // 49: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
+	2,  // 50: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
+	5,  // 51: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
+	7,  // 52: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
+	9,  // 53: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
+	11, // 54: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
+	13, // 55: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
+	22, // 56: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
+	22, // 57: vipkv.v1.KV.AddExpiring:output_type -> vipkv.v1.NumberResponse
+	22, // 58: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
+	15, // 59: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
+	18, // 60: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
+	27, // 61: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
+	29, // 62: vipkv.v1.KV.Progress:output_type -> vipkv.v1.ProgressResponse
+	34, // 63: vipkv.v1.KV.SetBarrier:output_type -> vipkv.v1.BarriersResponse
+	34, // 64: vipkv.v1.KV.ReleaseBarrier:output_type -> vipkv.v1.BarriersResponse
+	34, // 65: vipkv.v1.KV.Barriers:output_type -> vipkv.v1.BarriersResponse
+	36, // 66: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
+	41, // 67: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
+	45, // 68: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
+	50, // [50:69] is the sub-list for method output_type
+	31, // [31:50] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_kv_proto_init() }
@@ -3298,7 +3395,7 @@ func file_vipkv_v1_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_kv_proto_rawDesc), len(file_vipkv_v1_kv_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   47,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1365,6 +1365,7 @@ type TurnRequest struct {
 	Step          TurnRequest_Step       `protobuf:"varint,1,opt,name=step,proto3,enum=vipkv.node.v1.TurnRequest_Step" json:"step,omitempty"`
 	Owner         []byte                 `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`
 	Part          *v1.Turn               `protobuf:"bytes,3,opt,name=part,proto3" json:"part,omitempty"`
+	Client        string                 `protobuf:"bytes,4,opt,name=client,proto3" json:"client,omitempty"` // for vipkv.v1.HeldTurn
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1418,6 +1419,13 @@ func (x *TurnRequest) GetPart() *v1.Turn {
 		return x.Part
 	}
 	return nil
+}
+
+func (x *TurnRequest) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
 }
 
 // EraseTenantRequest deletes data of a deleted tenant, all versions. One command deletes some megabytes.
@@ -4600,11 +4608,12 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12&\n" +
 	"\x04note\x18\x02 \x01(\v2\x12.vipkv.v1.LockWaitR\x04note\";\n" +
 	"\x11LockOwnerResponse\x12&\n" +
-	"\x04wait\x18\x01 \x01(\v2\x12.vipkv.v1.LockWaitR\x04wait\"\xcb\x01\n" +
+	"\x04wait\x18\x01 \x01(\v2\x12.vipkv.v1.LockWaitR\x04wait\"\xe3\x01\n" +
 	"\vTurnRequest\x123\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x1f.vipkv.node.v1.TurnRequest.StepR\x04step\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\fR\x05owner\x12\"\n" +
-	"\x04part\x18\x03 \x01(\v2\x0e.vipkv.v1.TurnR\x04part\"M\n" +
+	"\x04part\x18\x03 \x01(\v2\x0e.vipkv.v1.TurnR\x04part\x12\x16\n" +
+	"\x06client\x18\x04 \x01(\tR\x06client\"M\n" +
 	"\x04Step\x12\x14\n" +
 	"\x10STEP_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
