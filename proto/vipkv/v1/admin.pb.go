@@ -2950,7 +2950,10 @@ func (x *CreateJoinTokenResponse) GetJoin() []string {
 }
 
 type CorrectClockRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If not 0, the cluster's time goes forward to this moment instead, in milliseconds since 1970, and the calendar stays.
+	// That admits data from a cluster whose time was ahead. It cannot be undone, and keys that expire earlier are gone.
+	AdvanceToMs   int64 `protobuf:"varint,1,opt,name=advance_to_ms,json=advanceToMs,proto3" json:"advance_to_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2985,12 +2988,20 @@ func (*CorrectClockRequest) Descriptor() ([]byte, []int) {
 	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
+func (x *CorrectClockRequest) GetAdvanceToMs() int64 {
+	if x != nil {
+		return x.AdvanceToMs
+	}
+	return 0
+}
+
 type CorrectClockResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	FromMs        int64                  `protobuf:"varint,1,opt,name=from_ms,json=fromMs,proto3" json:"from_ms,omitempty"`    // the cluster's time before, in milliseconds since 1970
-	ToMs          int64                  `protobuf:"varint,2,opt,name=to_ms,json=toMs,proto3" json:"to_ms,omitempty"`          // the cluster's time after; equal to from_ms if it was not set forward
-	AheadMs       int64                  `protobuf:"varint,3,opt,name=ahead_ms,json=aheadMs,proto3" json:"ahead_ms,omitempty"` // how far the cluster's time is now ahead of the median, or 0
-	DriftMs       int64                  `protobuf:"varint,4,opt,name=drift_ms,json=driftMs,proto3" json:"drift_ms,omitempty"` // how long the clocks need to catch up, or 0
+	FromMs        int64                  `protobuf:"varint,1,opt,name=from_ms,json=fromMs,proto3" json:"from_ms,omitempty"`             // the cluster's time before, in milliseconds since 1970
+	ToMs          int64                  `protobuf:"varint,2,opt,name=to_ms,json=toMs,proto3" json:"to_ms,omitempty"`                   // the cluster's time after; equal to from_ms if it was not set forward
+	AheadMs       int64                  `protobuf:"varint,3,opt,name=ahead_ms,json=aheadMs,proto3" json:"ahead_ms,omitempty"`          // how far the cluster's time is now ahead of the median, or 0
+	DriftMs       int64                  `protobuf:"varint,4,opt,name=drift_ms,json=driftMs,proto3" json:"drift_ms,omitempty"`          // how long the clocks need to catch up, or 0
+	CalendarMs    int64                  `protobuf:"varint,5,opt,name=calendar_ms,json=calendarMs,proto3" json:"calendar_ms,omitempty"` // the calendar afterwards, by which tokens, credentials and records expire; 0: it is to_ms
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3049,6 +3060,13 @@ func (x *CorrectClockResponse) GetAheadMs() int64 {
 func (x *CorrectClockResponse) GetDriftMs() int64 {
 	if x != nil {
 		return x.DriftMs
+	}
+	return 0
+}
+
+func (x *CorrectClockResponse) GetCalendarMs() int64 {
+	if x != nil {
+		return x.CalendarMs
 	}
 	return 0
 }
@@ -3549,13 +3567,16 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x1d\n" +
 	"\n" +
 	"expires_ms\x18\x02 \x01(\x03R\texpiresMs\x12\x12\n" +
-	"\x04join\x18\x03 \x03(\tR\x04join\"\x15\n" +
-	"\x13CorrectClockRequest\"z\n" +
+	"\x04join\x18\x03 \x03(\tR\x04join\"9\n" +
+	"\x13CorrectClockRequest\x12\"\n" +
+	"\radvance_to_ms\x18\x01 \x01(\x03R\vadvanceToMs\"\x9b\x01\n" +
 	"\x14CorrectClockResponse\x12\x17\n" +
 	"\afrom_ms\x18\x01 \x01(\x03R\x06fromMs\x12\x13\n" +
 	"\x05to_ms\x18\x02 \x01(\x03R\x04toMs\x12\x19\n" +
 	"\bahead_ms\x18\x03 \x01(\x03R\aaheadMs\x12\x19\n" +
-	"\bdrift_ms\x18\x04 \x01(\x03R\adriftMs\",\n" +
+	"\bdrift_ms\x18\x04 \x01(\x03R\adriftMs\x12\x1f\n" +
+	"\vcalendar_ms\x18\x05 \x01(\x03R\n" +
+	"calendarMs\",\n" +
 	"\x11RemoveNodeRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\"7\n" +
 	"\x12RemoveNodeResponse\x12!\n" +

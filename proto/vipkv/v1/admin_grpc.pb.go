@@ -198,6 +198,7 @@ type AdminClient interface {
 	CreateJoinToken(ctx context.Context, in *CreateJoinTokenRequest, opts ...grpc.CallOption) (*CreateJoinTokenResponse, error)
 	// CorrectClock sets the cluster's time forward to the median of the nodes' wall clocks. The time never goes back:
 	// if it is ahead of the median, it runs slower than the clocks until they have caught up.
+	// The calendar, by which tokens and credentials expire, is set to the median in both cases.
 	CorrectClock(ctx context.Context, in *CorrectClockRequest, opts ...grpc.CallOption) (*CorrectClockResponse, error)
 	// RemoveNode ends the membership of a dead node forever. It fails with FAILED_PRECONDITION while the node runs or
 	// holds replicas that were not replaced yet. Removing a node again changes nothing.
@@ -1050,6 +1051,7 @@ type AdminServer interface {
 	CreateJoinToken(context.Context, *CreateJoinTokenRequest) (*CreateJoinTokenResponse, error)
 	// CorrectClock sets the cluster's time forward to the median of the nodes' wall clocks. The time never goes back:
 	// if it is ahead of the median, it runs slower than the clocks until they have caught up.
+	// The calendar, by which tokens and credentials expire, is set to the median in both cases.
 	CorrectClock(context.Context, *CorrectClockRequest) (*CorrectClockResponse, error)
 	// RemoveNode ends the membership of a dead node forever. It fails with FAILED_PRECONDITION while the node runs or
 	// holds replicas that were not replaced yet. Removing a node again changes nothing.

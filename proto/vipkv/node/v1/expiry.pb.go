@@ -29,6 +29,7 @@ type ExpiryRequest struct {
 	Truncate      bool                   `protobuf:"varint,3,opt,name=truncate,proto3" json:"truncate,omitempty"`                                  // with streams: first truncate the records that have expired
 	ResumeKey     []byte                 `protobuf:"bytes,4,opt,name=resume_key,json=resumeKey,proto3" json:"resume_key,omitempty"`                // without streams: that of the previous page
 	ChangedAfter  uint64                 `protobuf:"fixed64,5,opt,name=changed_after,json=changedAfter,proto3" json:"changed_after,omitempty"`     // without streams: leave out those whose heads are not newer
+	NowMaxMs      int64                  `protobuf:"varint,6,opt,name=now_max_ms,json=nowMaxMs,proto3" json:"now_max_ms,omitempty"`                // if not 0, records expire by this time if the timestamp of the command is later
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -94,6 +95,13 @@ func (x *ExpiryRequest) GetResumeKey() []byte {
 func (x *ExpiryRequest) GetChangedAfter() uint64 {
 	if x != nil {
 		return x.ChangedAfter
+	}
+	return 0
+}
+
+func (x *ExpiryRequest) GetNowMaxMs() int64 {
+	if x != nil {
+		return x.NowMaxMs
 	}
 	return 0
 }
@@ -381,14 +389,16 @@ var File_vipkv_node_v1_expiry_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_expiry_proto_rawDesc = "" +
 	"\n" +
-	"\x1avipkv/node/v1/expiry.proto\x12\rvipkv.node.v1\"\xb1\x01\n" +
+	"\x1avipkv/node/v1/expiry.proto\x12\rvipkv.node.v1\"\xcf\x01\n" +
 	"\rExpiryRequest\x12&\n" +
 	"\x0fdefault_keep_ms\x18\x01 \x01(\x03R\rdefaultKeepMs\x12\x18\n" +
 	"\astreams\x18\x02 \x03(\fR\astreams\x12\x1a\n" +
 	"\btruncate\x18\x03 \x01(\bR\btruncate\x12\x1d\n" +
 	"\n" +
 	"resume_key\x18\x04 \x01(\fR\tresumeKey\x12#\n" +
-	"\rchanged_after\x18\x05 \x01(\x06R\fchangedAfter\"v\n" +
+	"\rchanged_after\x18\x05 \x01(\x06R\fchangedAfter\x12\x1c\n" +
+	"\n" +
+	"now_max_ms\x18\x06 \x01(\x03R\bnowMaxMs\"v\n" +
 	"\x0eExpiryResponse\x125\n" +
 	"\astreams\x18\x01 \x03(\v2\x1b.vipkv.node.v1.StreamExpiryR\astreams\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x06R\x02at\x12\x1d\n" +

@@ -3227,6 +3227,8 @@ type HeartbeatResponse struct {
 	ClusterMsProvisional bool `protobuf:"varint,7,opt,name=cluster_ms_provisional,json=clusterMsProvisional,proto3" json:"cluster_ms_provisional,omitempty"`
 	// The driver has ignored a heartbeat with changes_only, because it lacks the previous one.
 	WantsAll bool                 `protobuf:"varint,8,opt,name=wants_all,json=wantsAll,proto3" json:"wants_all,omitempty"`
+	LeadMs   int64                `protobuf:"varint,40,opt,name=lead_ms,json=leadMs,proto3" json:"lead_ms,omitempty"`          // cluster_ms minus the cluster's calendar
+	AheadMs  *int64               `protobuf:"varint,41,opt,name=ahead_ms,json=aheadMs,proto3,oneof" json:"ahead_ms,omitempty"` // how far cluster_ms is ahead of the nodes' clocks; absent: too few have reported
 	Health   *ClusterHealth       `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
 	Standing *Standing            `protobuf:"bytes,21,opt,name=standing,proto3" json:"standing,omitempty"` // of the sender; an older driver sends none
 	Capacity *v1.CapacityResponse `protobuf:"bytes,26,opt,name=capacity,proto3" json:"capacity,omitempty"` // only in the answer to a LoadReport
@@ -3322,6 +3324,20 @@ func (x *HeartbeatResponse) GetWantsAll() bool {
 		return x.WantsAll
 	}
 	return false
+}
+
+func (x *HeartbeatResponse) GetLeadMs() int64 {
+	if x != nil {
+		return x.LeadMs
+	}
+	return 0
+}
+
+func (x *HeartbeatResponse) GetAheadMs() int64 {
+	if x != nil && x.AheadMs != nil {
+		return *x.AheadMs
+	}
+	return 0
 }
 
 func (x *HeartbeatResponse) GetHealth() *ClusterHealth {
@@ -4783,7 +4799,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
 	"\x05start\x18\x03 \x01(\fR\x05start\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\x04R\aversion\x12\x16\n" +
-	"\x06merged\x18\x05 \x01(\bR\x06merged\"\xa2\x05\n" +
+	"\x06merged\x18\x05 \x01(\bR\x06merged\"\xe8\x05\n" +
 	"\x11HeartbeatResponse\x12-\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x17.vipkv.node.v1.NodeInfoR\x05nodes\x12\"\n" +
 	"\rnode_of_store\x18\x02 \x03(\x04R\vnodeOfStore\x120\n" +
@@ -4793,13 +4809,16 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"cluster_ms\x18\x05 \x01(\x03R\tclusterMs\x124\n" +
 	"\amembers\x18\x06 \x03(\v2\x1a.vipkv.node.v1.MemberStateR\amembers\x124\n" +
 	"\x16cluster_ms_provisional\x18\a \x01(\bR\x14clusterMsProvisional\x12\x1b\n" +
-	"\twants_all\x18\b \x01(\bR\bwantsAll\x124\n" +
+	"\twants_all\x18\b \x01(\bR\bwantsAll\x12\x17\n" +
+	"\alead_ms\x18( \x01(\x03R\x06leadMs\x12\x1e\n" +
+	"\bahead_ms\x18) \x01(\x03H\x00R\aaheadMs\x88\x01\x01\x124\n" +
 	"\x06health\x18\x14 \x01(\v2\x1c.vipkv.node.v1.ClusterHealthR\x06health\x123\n" +
 	"\bstanding\x18\x15 \x01(\v2\x17.vipkv.node.v1.StandingR\bstanding\x126\n" +
 	"\bcapacity\x18\x1a \x01(\v2\x1a.vipkv.v1.CapacityResponseR\bcapacity\x12\x12\n" +
 	"\x04slow\x18\x1b \x01(\bR\x04slow\x126\n" +
 	"\aversion\x18\x1e \x01(\v2\x1c.vipkv.node.v1.VersionRecordR\aversion\x129\n" +
-	"\bsettings\x18\x1f \x01(\v2\x1d.vipkv.node.v1.SettingsRecordR\bsettings\"D\n" +
+	"\bsettings\x18\x1f \x01(\v2\x1d.vipkv.node.v1.SettingsRecordR\bsettingsB\v\n" +
+	"\t_ahead_ms\"D\n" +
 	"\bStanding\x12\x17\n" +
 	"\awhy_not\x18\x01 \x01(\tR\x06whyNot\x12\x1f\n" +
 	"\vothers_down\x18\x02 \x01(\bR\n" +
@@ -5242,6 +5261,7 @@ func file_vipkv_node_v1_node_proto_init() {
 		(*AdminRangeRequest_Split)(nil),
 		(*AdminRangeRequest_Merge)(nil),
 	}
+	file_vipkv_node_v1_node_proto_msgTypes[44].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -1429,7 +1429,8 @@ func (x *RangeRecord) GetDesc() *Descriptor {
 type OracleRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	UpperBoundMs  uint64                 `protobuf:"varint,1,opt,name=upper_bound_ms,json=upperBoundMs,proto3" json:"upper_bound_ms,omitempty"`
-	Nodes         []uint64               `protobuf:"varint,2,rep,packed,name=nodes,proto3" json:"nodes,omitempty"` // the members with clocks that count
+	Nodes         []uint64               `protobuf:"varint,2,rep,packed,name=nodes,proto3" json:"nodes,omitempty"`          // the members with clocks that count
+	LeadMs        int64                  `protobuf:"varint,3,opt,name=lead_ms,json=leadMs,proto3" json:"lead_ms,omitempty"` // how far the cluster's time is ahead of its calendar (gate version.Corrections)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1476,6 +1477,13 @@ func (x *OracleRecord) GetNodes() []uint64 {
 		return x.Nodes
 	}
 	return nil
+}
+
+func (x *OracleRecord) GetLeadMs() int64 {
+	if x != nil {
+		return x.LeadMs
+	}
+	return 0
 }
 
 type AllocatorRecord struct {
@@ -1771,10 +1779,11 @@ const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\aleaving\x18\x14 \x01(\bR\aleaving\x12\x12\n" +
 	"\x04dead\x18\x15 \x01(\bR\x04dead\"<\n" +
 	"\vRangeRecord\x12-\n" +
-	"\x04desc\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04desc\"J\n" +
+	"\x04desc\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04desc\"c\n" +
 	"\fOracleRecord\x12$\n" +
 	"\x0eupper_bound_ms\x18\x01 \x01(\x04R\fupperBoundMs\x12\x14\n" +
-	"\x05nodes\x18\x02 \x03(\x04R\x05nodes\"%\n" +
+	"\x05nodes\x18\x02 \x03(\x04R\x05nodes\x12\x17\n" +
+	"\alead_ms\x18\x03 \x01(\x03R\x06leadMs\"%\n" +
 	"\x0fAllocatorRecord\x12\x12\n" +
 	"\x04next\x18\x01 \x01(\x04R\x04next\"\x96\x01\n" +
 	"\vAddressBook\x12-\n" +
