@@ -1,11 +1,13 @@
 package txn
 
 import (
+	"bytes"
 	"context"
 	"math"
 	"time"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -23,7 +25,7 @@ func newTurns(cfg Config) *turn.Table {
 
 // executeTurn carries out one step of a turn.
 func (c *command) executeTurn(ctx context.Context, r *internalpb.TurnRequest) (_ *mvcc.Response, err error) {
-	claim, resp := turn.Request{Tenant: c.Tenant, Owner: string(r.Owner), Spans: c.Spans}, &vipkvpb.LockResponse{}
+	claim, resp := turn.Request{Tenant: c.Tenant, Owner: string(r.Owner), Spans: c.Spans, Client: r.Client}, &vipkvpb.LockResponse{}
 	switch r.Step {
 	case internalpb.TurnRequest_STEP_QUEUE:
 		resp.Held, err = c.e.turns.Queue(ctx, claim)
@@ -71,15 +73,33 @@ func (c *command) checkTurns(now proto.Timestamp) error {
 // awaitsTurns is false for a prewrite whose transaction may have intents, because the turn's reads may be waiting for those.
 func (c *command) awaitsTurns() bool { return c.Kind == mvcc.KindWrite && !c.NoWait && !c.Continued }
 
-// executeBetweenTurns is executeOrWait, but also waits for a short turn.
+// executeBetweenTurns is executeOrWait, but also waits for a short turn, and shows the turns in a list of locks.
 func (c *command) executeBetweenTurns(ctx context.Context) (*mvcc.Response, error) {
 	resp, err := c.executeOrWait(ctx)
 	if err != nil && c.awaitsTurns() && rpcerr.IsLocked(err) {
 		w, _ := c.clientWrite()
 		c.e.turns.Await(ctx, w, func() { resp, err = c.executeOrWait(ctx) })
 		if rpcerr.IsLocked(err) {
-			c.e.turns.Blocks(w, c.age) // notes an overdue write
+			c.e.turns.WaitedInVain(w, c.age)
 		}
+	}
+	if page := mvcc.AnswerOf[*vipkvpb.LocksResponse](resp); page != nil && !c.e.turns.Empty() {
+		c.listTurns(page)
 	}
 	return resp, err
 }
+
+// listTurns adds the turns on its keys to a page of locks.
+func (c *command) listTurns(page *vipkvpb.LocksResponse) {
+	span := c.Spans[0]
+	if next := keys.FromRouting(c.Tenant, page.ResumeToken); bytes.Compare(next, span.Start) > 0 {
+		span.End = next
+	}
+	for _, h := range c.e.turns.List(c.Tenant, span) {
+		page.Turns = append(page.Turns, &vipkvpb.HeldTurn{Owner: []byte(h.Owner), Client: h.Client,
+			FirstKey: bytes.TrimPrefix(h.FirstKey, keys.Plain(c.Tenant, nil)), HeldMs: h.Held.Milliseconds(), BlockedWrites: h.Blocked})
+	}
+}
+
+// TurnStats returns the totals of the store's turns.
+func (e *Executor) TurnStats() turn.Stats { return e.turns.Stats() }

@@ -27,8 +27,11 @@ If a lock still exists after the time UNTIL, the node that was committing the tr
 failed. The next read or write of the key or stream then finishes or aborts the transaction.
 PRIMARY is the key or stream that records whether the transaction has committed.
 
-The command shows neither the locks of the step "lock" in vipkv txn, nor those that a transaction
-takes after repeated conflicts.`
+A transaction that keeps losing conflicts gets a turn, which blocks writes to all that it reads.
+Turns have a table of their own, with the address of the client, the time for which the transaction
+has blocked writes, and the number of attempts that it has held back.
+
+The command does not show the locks of the step "lock" in vipkv txn.`
 
 func newDebug(a *app) *cobra.Command {
 	return newGroup("debug", "Show versions of keys and locks of transactions, or collect a bundle for support",
@@ -115,15 +118,28 @@ func newDebugLocks(a *app) *cobra.Command {
 				list, rows = append(list, lockJSON(l)), append(rows, []string{
 					lockableText(l.On), u64(l.Transaction), timeText(l.UntilMs), lockableText(l.Primary)})
 			}
+			turns, err := cl.Turns(c.Context())
+			if err != nil {
+				return err
+			}
+			if limit > 0 && uint(len(turns)) > limit {
+				turns, more = turns[:limit], true
+			}
 			switch {
 			case a.json:
-				return a.printJSON(object{"locks": list, "more": more})
-			case len(list) == 0:
+				return a.printJSON(object{"locks": list, "turns": turnsJSON(turns), "more": more})
+			case len(list)+len(turns) == 0:
 				return a.printf("no locks\n")
 			case more:
 				defer a.noteMore("locks")
 			}
-			return a.table(rows)
+			switch {
+			case len(turns) == 0:
+				return a.table(rows)
+			case len(list) == 0:
+				return a.table(turnRows(turns))
+			}
+			return cmp.Or(a.table(turnRows(turns)), a.printf("\n"), a.table(rows))
 		}),
 	}
 	c.Flags().UintVar(&limit, "limit", 100, "maximum number of locks; 0: no limit")

@@ -13,7 +13,7 @@ func TestDebug(t *testing.T) {
 		&vipkvpb.Lock{On: s, Primary: a, Transaction: 7, UntilMs: 1500})
 	run("", "debug locks", exitOK, "stream s  7            1970-01-01T00:00:01.500Z  key a\n")
 	run("", "debug locks --limit 1 --json", exitOK,
-		`{"locks":[{"key":"a","primary_key":"a","transaction":7,"transaction_text":"7","until_ms":1500}],"more":true}`)
+		`{"locks":[{"key":"a","primary_key":"a","transaction":7,"transaction_text":"7","until_ms":1500}],"more":true,"turns":[]}`)
 	run("", "debug mvcc --hex 61", exitOK, "locked by transaction 7 until")
 	run("", "debug mvcc b", exitNotFound, "key b")
 	run("put b xyz\ndelete c", "txn -", exitOK, "ok")

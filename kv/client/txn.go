@@ -74,7 +74,8 @@ func (c *Client) Begin(ctx context.Context) (at uint64, err error) {
 // client are already waiting to lock one of these keys, Txn skips the commit and runs f again with locks.
 //
 // After two conflicts, the transaction gets a turn: other writes to the keys and spans that f has read wait until it
-// ends. Each read keeps the turn for at least four more seconds, up to a minute. So f must not wait for such a write.
+// ends. Each read keeps the turn for at least four more seconds, so f must not wait for such a write. If the turns have
+// lasted a minute in all, or have expired three times, Txn gives up with an error for which rpcerr.IsTurnsExhausted is true.
 //
 // If a condition that f has added to tx.Conditions or tx.Unchanged is false, Txn also calls f again, because f may have
 // derived the condition from its reads. If the next run fails on the same condition and finds the same version, Txn
@@ -111,14 +112,18 @@ func (c *Client) TxnWith(ctx context.Context, o TxnOptions, f func(tx *Tx) error
 	defer turn.release(ctx)
 	pause, start := txnPauseMin, c.startCall()
 	var previous string // the result of Tx.falseCondition for the previous run
+	var lost error      // the conflict of the previous run
 	for run := 1; ; run++ {
 		tx := &Tx{c: c, locks: locks, turn: turn, start: start, read: map[string]uint64{}, writes: map[string]int{}}
 		written, conflict, err := tx.run(ctx, o, f)
+		if lost != nil && rpcerr.IsTurnsExhausted(turn.refusal) { // f has not run
+			return Written{}, fmt.Errorf("gave up on the transaction after %d runs: %w; it got no turn: %w", run-1, lost, turn.refusal)
+		}
 		failure := tx.falseCondition(err)
 		if !conflict || failure != "" && failure == previous {
 			return written, err
 		}
-		previous = failure
+		previous, lost = failure, err
 		turn.extend(ctx)
 		wait := pause - time.Duration(c.opts.World.Draw(int64(pause)))
 		if run == txnRunsMax || c.opts.World.Wait.Sleep(ctx, wait) != nil {

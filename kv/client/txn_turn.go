@@ -10,6 +10,7 @@ import (
 
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -29,7 +30,8 @@ const (
 )
 
 // txnTurn is the turn of one transaction (vipkvpb.Turn), across all runs of its function. A turn only saves runs. So if
-// the cluster refuses it, as before the end of an upgrade, the run goes ahead without one.
+// the cluster refuses it, as before the end of an upgrade, the run goes ahead without one. Only a transaction that was too
+// slow for its turns gives up.
 type txnTurn struct {
 	locks  locks // has the client and the owner
 	losses int
@@ -159,6 +161,9 @@ func (tx *Tx) lockAhead(ctx context.Context) error {
 	}
 	if !many {
 		t.take(ctx)
+	}
+	if rpcerr.IsTurnsExhausted(t.refusal) {
+		return t.refusal
 	}
 	return tx.prefetch(ctx)
 }

@@ -33,7 +33,11 @@ func (g *Gateway) turnOf(ctx context.Context, owner *vipkvpb.RequestId, keys *vi
 	}
 	p := Principal(ctx)
 	keys = p.Policy().Lockable(keys) // may divide the scans into too many
-	return g.cfg.Commits.Turn(p.Tenant(), owner.Id, keys), mvcc.ValidTurn(owner.Id, keys)
+	var client string
+	if c, _ := ctx.Value(callerKey{}).(*caller); c != nil && c.From != nil {
+		client = c.From.RemoteAddr().String()
+	}
+	return g.cfg.Commits.Turn(p.Tenant(), owner.Id, client, keys), mvcc.ValidTurn(owner.Id, keys)
 }
 
 // lockTurn is Lock for a request about a turn.

@@ -17,3 +17,15 @@ func IsLocked(err error) bool {
 	_, unknown := errors.AsType[*AmbiguousError](err)
 	return ok && !unknown && throttled.GetLocked()
 }
+
+// turnDuration is the field by which all SDKs recognise TurnsExhausted.
+const turnDuration = "turn.duration"
+
+// TurnsExhausted refuses a turn to a transaction that has blocked other writers for too long. No SDK retries it.
+func TurnsExhausted(reason string) error { return Invalid(turnDuration, reason) }
+
+// IsTurnsExhausted reports whether err is or wraps an error of TurnsExhausted.
+func IsTurnsExhausted(err error) bool {
+	invalid, ok := errors.AsType[*InvalidArgumentError](err)
+	return ok && invalid.GetField() == turnDuration
+}

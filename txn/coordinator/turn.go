@@ -32,12 +32,14 @@ type Turn struct {
 	c      *Coordinator
 	tenant proto.TenantID
 	owner  []byte
+	client string
 	keys   *vipkvpb.Turn
 }
 
-// Turn returns the turn of an owner on the given keys, which must pass mvcc.ValidTurn. It sends nothing.
-func (c *Coordinator) Turn(tenant proto.TenantID, owner []byte, keys *vipkvpb.Turn) Turn {
-	return Turn{c, tenant, owner, keys}
+// Turn returns the turn of an owner on the given keys, which must pass mvcc.ValidTurn. It sends nothing. client is the
+// address that operators see.
+func (c *Coordinator) Turn(tenant proto.TenantID, owner []byte, client string, keys *vipkvpb.Turn) Turn {
+	return Turn{c, tenant, owner, client, keys}
 }
 
 // Take waits for the turn for a short time. If held is false, the caller must call again or release the turn.
@@ -66,7 +68,7 @@ func (t Turn) Release(ctx context.Context) error {
 func (t Turn) step(ctx context.Context, step internalpb.TurnRequest_Step, width int) (bool, error) {
 	err := t.perRange(ctx, t.keys, width, func(part *vipkvpb.Turn) error {
 		resp, err := Execute[*vipkvpb.LockResponse](ctx, t.c.cfg.Ranges.Send, t.tenant,
-			&internalpb.TurnRequest{Step: step, Owner: t.owner, Part: part})
+			&internalpb.TurnRequest{Step: step, Owner: t.owner, Part: part, Client: t.client})
 		if err == nil && !resp.Held && step != internalpb.TurnRequest_STEP_RELEASE {
 			return errNotGranted
 		}

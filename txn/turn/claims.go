@@ -20,6 +20,7 @@ const (
 // claim is one range's part of a turn. An owner may have several on a store, which overlap after a split.
 type claim struct {
 	owner         string // a UUIDv7, so older owners sort first
+	client        string
 	reads, writes spans
 	bytes         int64
 	unblocked     chan struct{} // closed when the claim ends
@@ -28,10 +29,10 @@ type claim struct {
 	overdue atomic.Bool // it has refused an overdue write (T3)
 
 	// Guarded by claims.mu. The times are those of Table.clock.
-	state     state
-	until     time.Duration // the end of the lease or, once the claim has ended, of its stay in the table
-	heldSince time.Duration
-	parked    int // writes in Table.Await
+	state  state
+	until  time.Duration // the end of the lease or, once the claim has ended, of its stay in the table
+	budget *budget       // the owner's; set once, before the claim is published as a hold
+	parked int           // writes in Table.Await
 }
 
 // hold is a holding claim with a copy of its times.
@@ -45,9 +46,10 @@ type claims struct {
 	users int                    // guarded by Table.mu
 	holds atomic.Pointer[[]hold] // replaced under mu, and never changed in place
 
-	mu    sync.Mutex
-	all   []*claim // sorted by owner
-	bytes int64
+	mu      sync.Mutex
+	all     []*claim // sorted by owner
+	bytes   int64
+	budgets map[string]*budget // by owner
 }
 
 // blockerLocked returns a claim that keeps c from being granted, or nil. If queues is true, an older waiting claim counts
@@ -65,19 +67,12 @@ func (cs *claims) blockerLocked(c *claim, queues bool) *claim {
 	return nil
 }
 
-// heldSinceLocked returns when an owner began to block writes, or else now. So a turn gains no time by growing or splitting.
-func (cs *claims) heldSinceLocked(owner string, now time.Duration) time.Duration {
-	for _, c := range cs.all {
-		if c.owner == owner && c.state == holding {
-			return c.heldSince
-		}
-	}
-	return now
-}
-
 // endLocked ends a claim as of the given time.
 func (c *claim) endLocked(at time.Duration) {
 	close(c.unblocked)
+	if c.state == holding {
+		c.budget.end(c, at)
+	}
 	if c.state, c.until = ended, at; c.overdue.Load() {
 		c.until += pause
 	} else if c.parked > 0 {
@@ -93,7 +88,7 @@ func (cs *claims) updateLocked(now time.Duration) (freed int64) {
 			c.endLocked(c.until)
 		}
 		if c.state == holding {
-			holds = append(holds, hold{c, c.heldSince, c.until})
+			holds = append(holds, hold{c, c.budget.since, c.until})
 		}
 		if now < c.until {
 			return false

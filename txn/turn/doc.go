@@ -12,12 +12,13 @@
 //
 // Invariants:
 //
-//	T1. A claim blocks only writes to the keys that its transaction reads, for Lease after the last Hold, and for holdMax
-//	    in all.
+//	T1. A claim blocks only writes to the keys that its transaction reads, for Lease after the last Hold.
 //	T2. A commit within a turn is blocked only by older owners, so two such commits never wait for each other.
 //	T3. Once a claim has refused an overdue write, no new claim gets its keys until a pause after its end. So a series of
 //	    turns does not starve writers.
 //	T4. A tenant's claims take at most as much memory as remains free of bytesMax.
+//	T5. All claims of one owner together block writes for at most holdMax, and let at most lapsesMax leases expire while
+//	    writes wait. Then the owner gets no more claims. Each store keeps its own budgets.
 //
 // The package starts no goroutines. Each tenant's claims have a mutex, which Table.Blocks does not take.
 //

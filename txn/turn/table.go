@@ -19,8 +19,6 @@ const (
 	// Lease is how long a claim outlasts its last call. It is half of the SDKs' default timeout, so the writes that a dead
 	// client has blocked still succeed.
 	Lease = 5 * time.Second
-	// holdMax bounds a claim that is renewed again and again.
-	holdMax = time.Minute
 	// queueWait is how long one call of Queue waits. Routers and clients would mistake a second for a failure.
 	queueWait = 400 * time.Millisecond
 	// A write waits on the store during the first parkMax of a hold, which is enough for a short transaction. Later it is
@@ -41,6 +39,7 @@ type Request struct {
 	Tenant proto.TenantID
 	Owner  string      // empty for a write outside a turn
 	Spans  []mvcc.Span // in the order of mvcc.Command.Spans
+	Client string      // the address that has asked for a claim, for Table.List
 }
 
 // Table has the claims of a store.
@@ -48,6 +47,8 @@ type Table struct {
 	wait  wait.Scheduler
 	clock func() time.Duration
 	bytes atomic.Int64 // of all claims
+
+	begun, blocked, exhausted atomic.Uint64 // see Stats
 
 	mu       sync.Mutex // never held together with claims.mu
 	byTenant map[proto.TenantID]*claims
@@ -66,7 +67,7 @@ func (t *Table) change(tenant proto.TenantID, f func(cs *claims, now time.Durati
 	t.mu.Lock()
 	cs := t.byTenant[tenant]
 	if cs == nil {
-		cs = &claims{}
+		cs = &claims{budgets: map[string]*budget{}}
 		cs.holds.Store(new([]hold))
 		t.byTenant[tenant] = cs
 	}
@@ -75,7 +76,7 @@ func (t *Table) change(tenant proto.TenantID, f func(cs *claims, now time.Durati
 	defer func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		if cs.users--; cs.users == 0 && len(cs.all) == 0 { // without users, nobody holds cs.mu
+		if cs.users--; cs.users == 0 && len(cs.all)+len(cs.budgets) == 0 { // without users, nobody holds cs.mu
 			delete(t.byTenant, tenant)
 		}
 	}()
@@ -91,12 +92,16 @@ func (t *Table) change(tenant proto.TenantID, f func(cs *claims, now time.Durati
 // the time that this one has left.
 func (t *Table) advance(r Request, to state) (blocker *claim, left time.Duration, err error) {
 	writes, reads := divide(r.Spans)
-	c := &claim{owner: r.Owner, reads: merge(reads), writes: merge(writes), unblocked: make(chan struct{}), removed: make(chan struct{})}
+	c := &claim{owner: r.Owner, client: r.Client, reads: merge(reads), writes: merge(writes),
+		unblocked: make(chan struct{}), removed: make(chan struct{})}
 	c.bytes = claimBytes + c.reads.bytes() + c.writes.bytes()
 	same := func(o *claim) bool {
 		return o.owner == c.owner && o.state != ended && o.reads.equal(c.reads) && o.writes.equal(c.writes)
 	}
 	t.change(r.Tenant, func(cs *claims, now time.Duration) {
+		if err = t.checkBudget(cs.budgets[c.owner], now); err != nil {
+			return
+		}
 		if i := slices.IndexFunc(cs.all, same); i >= 0 {
 			c = cs.all[i]
 		} else if free := bytesMax - t.bytes.Add(c.bytes); cs.bytes+c.bytes > free || len(cs.all) == claimsMax {
@@ -114,8 +119,13 @@ func (t *Table) advance(r Request, to state) (blocker *claim, left time.Duration
 		case blocker != nil:
 			c.until, left = now+Lease, blocker.until-now
 		case to == holding:
-			c.heldSince = cs.heldSinceLocked(c.owner, now)
-			c.state, c.until = holding, min(now+Lease, c.heldSince+holdMax)
+			if c.state != holding {
+				c.budget = cs.budgetLocked(c.owner, now)
+				if c.budget.begin(now); c.budget.holding == 1 {
+					t.begun.Add(1)
+				}
+			}
+			c.state, c.until = holding, min(now+Lease, c.budget.deadline())
 		case c.state != holding:
 			c.state, c.until = granted, now+Lease
 		}
@@ -123,8 +133,23 @@ func (t *Table) advance(r Request, to state) (blocker *claim, left time.Duration
 	return blocker, left, err
 }
 
+// checkBudget refuses an owner whose budget is exhausted, and remembers it for as long as it keeps asking. b may be nil.
+func (t *Table) checkBudget(b *budget, now time.Duration) error {
+	if b == nil {
+		return nil
+	}
+	err := b.refusal()
+	if err != nil {
+		if !b.refused {
+			t.exhausted.Add(1)
+		}
+		b.usedAt, b.refused = now, true
+	}
+	return err
+}
+
 // Queue waits for a short time until the claim is granted, and reports whether it is. The claim keeps its place for the
-// next call. Queue fails with rpcerr.Locked if the table is full.
+// next call. Queue fails with rpcerr.Locked if the table is full, and with rpcerr.TurnsExhausted (T5).
 func (t *Table) Queue(ctx context.Context, r Request) (bool, error) {
 	ctx, cancel := t.wait.WithTimeout(ctx, queueWait)
 	defer cancel()
@@ -163,13 +188,13 @@ func (t *Table) Release(r Request) {
 	})
 }
 
-// Sweep frees the expired claims of tenants that make no more calls.
+// Sweep frees the expired claims of tenants that make no more calls, and old budgets.
 func (t *Table) Sweep() {
 	t.mu.Lock()
 	tenants := slices.Sorted(maps.Keys(t.byTenant))
 	t.mu.Unlock()
 	for _, tenant := range tenants {
-		t.change(tenant, func(*claims, time.Duration) {})
+		t.change(tenant, (*claims).forgetLocked)
 	}
 }
 
@@ -190,8 +215,25 @@ func (t *Table) blockers(w Request, now time.Duration) (found []hold) {
 	return found
 }
 
-// Blocks reports whether a write must be refused. age is the time since its first attempt.
+// Blocks reports whether a write must be refused, and counts it if so. age is the time since its first attempt.
 func (t *Table) Blocks(w Request, age time.Duration) bool {
+	found := t.markOverdue(w, age)
+	for i, h := range found {
+		if i == 0 {
+			t.blocked.Add(1)
+		}
+		if i == 0 || h.claim.owner != found[i-1].claim.owner {
+			h.claim.budget.blocked.Add(1)
+		}
+	}
+	return len(found) > 0
+}
+
+// WaitedInVain notes the age of a write that is still blocked after Await.
+func (t *Table) WaitedInVain(w Request, age time.Duration) { t.markOverdue(w, age) }
+
+// markOverdue returns the holds that block a write, and marks those for which it is overdue (T3).
+func (t *Table) markOverdue(w Request, age time.Duration) []hold {
 	now := t.clock()
 	found := t.blockers(w, now)
 	for _, h := range found {
@@ -199,7 +241,7 @@ func (t *Table) Blocks(w Request, age time.Duration) bool {
 			h.claim.overdue.Store(true)
 		}
 	}
-	return len(found) > 0
+	return found
 }
 
 // Await waits for the claim that has blocked a write, within parkMax. If the claim ends, Await calls retry, and keeps

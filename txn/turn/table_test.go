@@ -40,6 +40,10 @@ func withTable(t *testing.T, f func(t *testing.T, table *Table, take func(Reques
 			}
 		})
 		time.Sleep(Lease + pause)
+		if table.Sweep(); !table.Empty() {
+			t.Error("claims have outlasted their leases")
+		}
+		time.Sleep(rememberFactor * holdMax)
 		if table.Sweep(); !table.Empty() || len(table.byTenant) > 0 {
 			t.Errorf("%d bytes of %d tenants are left", table.bytes.Load(), len(table.byTenant))
 		}
@@ -99,8 +103,8 @@ func TestWritesGetThroughBetweenTurns(t *testing.T) {
 		for ; table.Blocks(write, 0); time.Sleep(time.Second) {
 			_, _ = table.Hold(second)
 		}
-		if take(second); time.Since(began) != holdMax+pause {
-			t.Errorf("an endless turn began again after %s", time.Since(began))
+		if take(request("3", "a", "")); time.Since(began) != holdMax+pause {
+			t.Errorf("the successor of an endless turn began after %s", time.Since(began))
 		}
 	})
 }
@@ -109,7 +113,7 @@ func TestTurnsOfOneTenantLeaveRoom(t *testing.T) {
 	withTable(t, func(t *testing.T, table *Table, _ func(Request)) {
 		fill := func(tenant proto.TenantID, end []byte) int {
 			for n := 0; ; n++ {
-				if _, err := table.Hold(Request{tenant, fmt.Sprint(n), []mvcc.Span{{End: end}}}); rpcerr.IsLocked(err) {
+				if _, err := table.Hold(Request{Tenant: tenant, Owner: fmt.Sprint(n), Spans: []mvcc.Span{{End: end}}}); rpcerr.IsLocked(err) {
 					return n
 				}
 			}

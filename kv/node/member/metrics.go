@@ -57,6 +57,7 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 	m.registerClock(r)
 	m.garbage.register(r)
 	m.registerCaches(r)
+	m.registerTurns(r)
 	m.registerFairness(r)
 	m.registerOverload(r)
 	r.MustRegister(newPoolMetrics(&m.load))

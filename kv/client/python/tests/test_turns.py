@@ -6,6 +6,8 @@ import time
 import pytest
 from cluster import unique
 
+import vipkv
+
 
 @pytest.mark.parametrize(("way", "count", "slow"), [("gets", 100, 0), ("scan", 1000, 0), ("gets", 10, 0.6)])
 def test_a_transaction_over_busy_keys_gets_its_turn(db, threads, way, count, slow):
@@ -53,3 +55,15 @@ def test_a_function_that_waits_for_a_write_to_its_own_keys_loses_its_turn(db):
     db.txn(job)
     assert (len(waits), db.get(key).value) == (4, b"3")
     assert waits[2] > 3
+
+
+def test_a_function_that_stalls_in_each_turn_gives_up(db):
+    key = unique("turn")
+
+    def job(tx):
+        tx.get(key)
+        tx.put(key, "0")
+        db.add(key, 1)
+
+    with pytest.raises(vipkv.ConditionFailedError, match=r"(?s)after \d runs.*do its slow work before it begins"):
+        db.txn(job)

@@ -1,5 +1,5 @@
 import type { Caller } from './caller.js'
-import { VipkvError } from './errors.js'
+import { InvalidArgumentError, VipkvError } from './errors.js'
 import { KV } from './gen/vipkv/v1/kv_pb.js'
 import { idOf, type Range } from './reads.js'
 
@@ -33,6 +33,8 @@ export class TxnTurn {
   held: TurnKeys | undefined
   /** Why the current run has no turn. */
   refusal: string | undefined
+  /** The transaction was too slow for its turns, and must give up. */
+  exhausted = false
 
   constructor(private readonly caller: Caller) {}
 
@@ -63,6 +65,7 @@ export class TxnTurn {
     } catch (err) {
       if (!(err instanceof VipkvError)) throw err
       this.refusal = err.message
+      this.exhausted = err instanceof InvalidArgumentError && err.field === 'turn.duration'
     }
     await this.release()
   }

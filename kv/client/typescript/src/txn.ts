@@ -266,11 +266,13 @@ async function runUntilCommitted<T>(caller: Caller, f: (tx: Tx) => T | Promise<T
     } catch (err) {
       // After a lost answer, a failed condition arrives here only if it proves that no attempt took effect.
       if (!(err instanceof ConditionFailedError || err instanceof ThrottledError && err.locked)) throw err
+      // If a turn was not enough, the part that a scan shows may be moving, like the head of a queue.
+      if (run >= turnAfterRuns && run < runsMax) await turn.take(tx.turnKeys(run > turnAfterRuns), signal)
       const refusal = turn.refusal ? `; it got no turn: ${turn.refusal}` : ''
-      if (run === runsMax) throw Object.assign(err, { message: `gave up on the transaction after ${run} runs: ${err.message}${refusal}` })
+      if (run === runsMax || turn.exhausted) {
+        throw Object.assign(err, { message: `gave up on the transaction after ${run} runs: ${err.message}${refusal}` })
+      }
     }
-    // If a turn was not enough, the part that a scan shows may be moving, like the head of a queue.
-    if (run >= turnAfterRuns) await turn.take(tx.turnKeys(run > turnAfterRuns), signal)
     if (!turn.held) await caller.pool.sleep(Math.random() * Math.min(2 ** run, 100), signal)
   }
 }

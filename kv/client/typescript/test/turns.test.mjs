@@ -37,3 +37,11 @@ test('a function that waits for a write to its own keys loses its turn', async (
   assert.ok(waits.length === 4 && waits[2] > 3000, String(waits))
   assert.equal(String((await db.get(key)).value), '3')
 })
+
+test('a function that stalls in each turn gives up', async (t) => {
+  const db = open(t), key = unique('turn')
+  await assert.rejects(db.txn(async (tx) => {
+    tx.put(key, String((await tx.get(key))?.value))
+    await db.add(key, 1)
+  }), /after \d runs.*do its slow work before it begins/)
+})

@@ -363,12 +363,13 @@ async def _run_until_committed(caller: Caller, f: Callable[[AsyncTx], T | Awaita
         except (errors.ConditionFailedError, errors.ThrottledError) as err:  # raised only if no attempt took effect
             if isinstance(err, errors.ThrottledError) and not err.locked:
                 raise
-            if run == _RUNS_MAX:
+            if _TURN_AFTER_RUNS <= run < _RUNS_MAX:
+                # If a turn was not enough, the part that a scan shows may move, like the head of a queue.
+                await turn.take(tx._turn_keys(whole_scans=run > _TURN_AFTER_RUNS))
+            if run == _RUNS_MAX or turn.exhausted:
                 err.add_note(f"gave up on the transaction after {run} runs")
                 if turn.refusal:
                     err.add_note(f"it got no turn: {turn.refusal}")
                 raise
-        if run >= _TURN_AFTER_RUNS:  # if a turn was not enough, the part that a scan shows may move, like the head of a queue
-            await turn.take(tx._turn_keys(whole_scans=run > _TURN_AFTER_RUNS))
         if not turn.held:
             await caller.pool.sleep(random.uniform(0, min(0.001 * (1 << run), 0.1)))

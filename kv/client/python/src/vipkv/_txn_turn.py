@@ -22,6 +22,7 @@ class TxnTurn:
     def __init__(self, caller: Caller) -> None:
         self.held: kv_pb2.Turn | None = None  # what the current run has locked
         self.refusal = ""  # why it has no turn
+        self.exhausted = False  # the transaction was too slow for its turns, and must give up
         self.owner: RequestId | None = None
         self._caller = caller
         self._asked: list[kv_pb2.Turn] = []  # since the last release
@@ -48,6 +49,7 @@ class TxnTurn:
             self.refusal = "other transactions had the keys for a minute"
         except errors.VipkvError as err:
             self.refusal = str(err)
+            self.exhausted = isinstance(err, errors.InvalidArgumentError) and err.field == "turn.duration"
         await self.release()
 
     async def keep(self) -> None:
