@@ -67,8 +67,8 @@ func (c *clocks) problem() string {
 			"per second: if the clocks are right, run vipkv cluster correct-clock",
 			formatOffset(-c.lagMs))
 	case c.lagMs < -toleratedOffsetMs:
-		return fmt.Sprintf("the cluster's time is %s of the nodes' clocks; it never goes back, and "+
-			"the clocks catch up by 0.1 s per second", formatOffset(-c.lagMs))
+		return fmt.Sprintf("the cluster's time is %s of the nodes' clocks, so tokens and credentials expire early: "+
+			"if the clocks are right, run vipkv cluster correct-clock", formatOffset(-c.lagMs))
 	}
 	return ""
 }

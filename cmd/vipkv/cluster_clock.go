@@ -1,37 +1,66 @@
 package main
 
 import (
+	"cmp"
+	"context"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/input"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
+const correctClockHelp = `Sets the cluster's time to the median of the nodes' clocks. First correct the clocks that
+vipkv status reports as wrong. Without this command, the time approaches the median by 0.1 s each
+second. If it moves forward, all keys that were due to expire before the new time expire at once.
+
+Versions never go back. If the time is ahead, the command sets back only the calendar, by which
+tokens, credentials and records expire. The times of new versions stay ahead until the clocks have
+caught up.
+
+A backup or an export of such a cluster lies in the future of any other. --advance-to lets this
+cluster accept it: the time jumps forward, and the calendar stays. That cannot be undone, and
+affects the expiring keys and the history of all tenants, so prefer a new cluster.`
+
 func newCorrectClock(a *app) *cobra.Command {
-	return &cobra.Command{
-		Use: "correct-clock", Short: "Set the cluster's time forward to the nodes' clocks",
-		Long: "Sets the cluster's time forward to the median of the nodes' clocks. First correct the\n" +
-			"clocks that vipkv status reports as wrong. Without this command, the cluster's time\n" +
-			"approaches the median by 0.1 s each second.\n\n" +
-			"The time never goes back. If it is ahead of the clocks, the command changes nothing and\n" +
-			"prints how long the clocks need to catch up. If the time moves forward, all keys that\n" +
-			"were due to expire before the new time expire at once.",
-		Args: argsBetween(0, 0),
-		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			r, err := cl.Admin().CorrectClock(c.Context())
+	var to string
+	var yes bool
+	c := &cobra.Command{
+		Use: "correct-clock", Short: "Correct the cluster's time by the nodes' clocks",
+		Long: correctClockHelp, Args: argsBetween(0, 0),
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) (err error) {
+			var r *vipkvpb.CorrectClockResponse
+			if c.Flags().Changed("advance-to") {
+				r, err = a.advanceClock(c.Context(), cl.Admin(), to, yes)
+			} else {
+				r, err = cl.Admin().CorrectClock(c.Context())
+			}
 			if err != nil {
 				return err
 			}
 			if a.json {
-				return a.printJSON(object{
-					"from_ms": r.FromMs, "to_ms": r.ToMs, "ahead_ms": r.AheadMs, "drift_ms": r.DriftMs,
-				})
+				return a.printJSON(object{"from_ms": r.FromMs, "to_ms": r.ToMs, "ahead_ms": r.AheadMs, "drift_ms": r.DriftMs,
+					"calendar_ms": cmp.Or(r.CalendarMs, r.ToMs)})
 			}
 			return a.printCorrection(r)
 		}),
 	}
+	c.Flags().StringVar(&to, "advance-to", "", "set the time forward to this `time`, which a refused restore names")
+	c.Flags().BoolVar(&yes, "yes", false, "with --advance-to: do not ask for confirmation")
+	return c
+}
+
+func (a *app) advanceClock(ctx context.Context, admin *client.Admin, text string, yes bool) (*vipkvpb.CorrectClockResponse, error) {
+	to, err := input.ParseTime(unquoted(text))
+	if err != nil {
+		return nil, usagef("", "--advance-to: %w", err)
+	}
+	if !yes && !a.confirm(ctx, "All tenants lose their history, and the keys that expire before "+input.FormatTime(to)+". Advance the time?") {
+		return nil, usagef("answer yes, or give --yes", "the time was not changed")
+	}
+	return admin.AdvanceClock(ctx, to)
 }
 
 func (a *app) printCorrection(r *vipkvpb.CorrectClockResponse) error {
@@ -39,6 +68,10 @@ func (a *app) printCorrection(r *vipkvpb.CorrectClockResponse) error {
 	at := func(ms int64) string { return time.UnixMilli(ms).UTC().Format(layout) }
 	span := func(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
 	switch {
+	case r.CalendarMs != 0 && r.CalendarMs < r.ToMs:
+		return a.printf("the calendar is at %s; tokens, credentials and retention follow it\n"+
+			"the times of new versions and records are %v ahead, and lose 0.1 s of that each second\n",
+			at(r.CalendarMs), span(r.ToMs-r.CalendarMs).Round(time.Second))
 	case r.ToMs > r.FromMs:
 		return a.printf("the cluster's time went from %s to %s, %v forward\n",
 			at(r.FromMs), at(r.ToMs), span(r.ToMs-r.FromMs))

@@ -18,6 +18,8 @@ func TestCorrectClockSaysWhatItDid(t *testing.T) {
 		{&vipkvpb.CorrectClockResponse{FromMs: hour, ToMs: 3 * hour},
 			"went from 1970-01-01 01:00:00.000 UTC to 1970-01-01 03:00:00.000 UTC, 2h0m0s forward"},
 		{&vipkvpb.CorrectClockResponse{FromMs: hour, ToMs: hour}, "is right"},
+		{&vipkvpb.CorrectClockResponse{FromMs: 9 * hour, ToMs: 9 * hour, AheadMs: 8 * hour, CalendarMs: hour},
+			"the calendar is at 1970-01-01 01:00:00.000 UTC"},
 		{&vipkvpb.CorrectClockResponse{FromMs: hour, ToMs: hour, AheadMs: hour, DriftMs: 10 * hour},
 			"is 1h0m0s ahead of the nodes' clocks and cannot go back\n" +
 				"it runs slower until they have caught up, in 10h0m0s"},

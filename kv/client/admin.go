@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"google.golang.org/grpc"
@@ -108,11 +109,22 @@ func (a *Admin) CreateJoinToken(
 // CorrectClock sets the cluster's time forward to the median of the nodes' wall clocks. The cluster's time never goes
 // back: if it is ahead of the median, the response says by how much. The call fails with the status code
 // FailedPrecondition if less than a majority of the nodes has reported its clock recently. Calling it again is
-// harmless.
+// harmless. The calendar, by which tokens and credentials expire, is set to the median in both cases.
 func (a *Admin) CorrectClock(ctx context.Context) (*vipkvpb.CorrectClockResponse, error) {
 	req := &vipkvpb.CorrectClockRequest{}
 	return callAdmin(ctx, a, vipkvpb.AdminClient.CorrectClock, req,
 		call{name: "correct the clock", writes: true})
+}
+
+// AdvanceClock sets the cluster's time forward to a moment, and leaves its calendar. The cluster then accepts the backups and
+// exports of one whose time was ahead. This cannot be undone: keys that expire before that moment are gone.
+func (a *Admin) AdvanceClock(ctx context.Context, to time.Time) (*vipkvpb.CorrectClockResponse, error) {
+	req := &vipkvpb.CorrectClockRequest{AdvanceToMs: max(1, to.UnixMilli())}
+	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.CorrectClock, req, call{name: "advance the clock", writes: true})
+	if err == nil && res.ToMs < req.AdvanceToMs {
+		return nil, errors.New("advance the clock: the cluster's release cannot do that; upgrade it first")
+	}
+	return res, err
 }
 
 // RemoveNode removes a dead node from the cluster for good: its id is never reused, and the other nodes refuse it. It

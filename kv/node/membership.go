@@ -363,7 +363,7 @@ func (n *Node) joinToken(
 	forNode proto.NodeID, lifetime time.Duration,
 ) (token string, expires time.Time) {
 	t := peering.Token{Fingerprint: credential.Fingerprint(n.id.Authority), Node: forNode,
-		Expires: n.clusterTime().Add(lifetime)}
+		Expires: n.calendar().Add(lifetime)}
 	return t.Sign(tokenSecrets(n.keyfile, n.id.Member.Cluster)[0]), t.Expires
 }
 
@@ -401,7 +401,7 @@ func (n *Node) handleJoin(
 // checkJoin fails unless a request to join has a public key, and a valid token for the node that it names.
 func (n *Node) checkJoin(req *internalpb.JoinRequest) error {
 	t, err := peering.CheckToken(req.Token, tokenSecrets(n.keyfile, n.id.Member.Cluster),
-		n.clusterTime())
+		n.calendar())
 	if err != nil {
 		return err
 	}

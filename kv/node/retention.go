@@ -15,7 +15,7 @@ func (n *Node) newRetention() *retention.Enforcer {
 	engine, oracle, executor, scheduler := n.member.Local()
 	return retention.New(retention.Config{Engine: engine, Oracle: oracle, Execute: executor.Execute, Yield: scheduler.Yield,
 		Router: n.member.Router(), Policy: n.registry.Retention, Assigned: n.tenantsOfSystemLeader,
-		Version: n.member.Version, Logger: n.log, Registerer: n.metrics, Every: n.cfg.RetentionEvery,
+		Version: n.member.Version, Logger: n.log, Registerer: n.metrics, Every: n.cfg.RetentionEvery, NowMaxMs: n.member.EarliestMs,
 		Led: func() (led []*internalpb.Descriptor) {
 			for r := range n.ledRanges {
 				led = append(led, r.Descriptor)

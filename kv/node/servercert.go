@@ -55,7 +55,7 @@ type serverCertificate struct {
 	// signers returns the certificates that follow the node's own in the chain. They change when the authority is
 	// replaced and when the old authority is retired.
 	signers func(ctx context.Context) ([][]byte, error)
-	now     func() time.Time // the cluster's time
+	now     func() time.Time // the cluster's calendar
 	log     *slog.Logger
 	ready   chan struct{} // closed when mu.current is first set
 
@@ -76,7 +76,7 @@ func (n *Node) openCertificate() error {
 	}
 	n.certificate = &serverCertificate{engine: n.engine, system: n.system,
 		sign: n.member.ServerCertificate, signers: n.authority.signers,
-		now: n.clusterTime, log: n.log,
+		now: n.calendar, log: n.log,
 		names: func() ([]string, error) { return serverNames(addresses, n.cfg.Names) }}
 	n.metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_client_certificate_end_seconds",

@@ -70,7 +70,8 @@ func (r *Registry) readAccess(ctx context.Context, of *internalpb.TenantRecord) 
 	}
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(hashReadsMax)
-	size, nowMs := 0, r.cfg.ClusterTime().UnixMilli()
+	// The calendar may be ahead after wrong clocks, and an expired credential in a copy does no harm.
+	size, nowMs := 0, min(r.cfg.Calendar().UnixMilli(), r.cfg.Now().UnixMilli())
 	for _, info := range list {
 		if info.ExpiresMs != 0 && info.ExpiresMs <= nowMs {
 			continue

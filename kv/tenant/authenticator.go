@@ -36,7 +36,7 @@ type AuthConfig struct {
 	KV     SystemKV
 	Pepper []byte           // encryption.Keyfile.Pepper
 	Now    func() time.Time // default: time.Now
-	// ClusterTime returns the cluster's time, by which credentials and tokens expire. Default: Now.
+	// ClusterTime returns the cluster's calendar, by which credentials and tokens expire. Default: Now.
 	ClusterTime func() time.Time
 	// LearnPairs, if set, is called in each lookup for a tenant that is or was paired. So a node that accepts a credential
 	// knows the tenant's role at least as well as its phase.

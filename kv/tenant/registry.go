@@ -45,8 +45,10 @@ type RegistryConfig struct {
 	// Fingerprint returns the certificate authority's fingerprint, which is embedded in new credentials.
 	Fingerprint func(ctx context.Context) (string, error)
 	Now         func() time.Time // default: time.Now
-	// ClusterTime returns the cluster's time, by which credentials expire. Default: Now.
+	// ClusterTime returns the cluster's time, which timestamps follow. Default: Now.
 	ClusterTime func() time.Time
+	// Calendar returns the date by which credentials expire. Default: ClusterTime.
+	Calendar func() time.Time
 	// Timestamp returns a fresh timestamp. Default: that of ClusterTime.
 	Timestamp func(context.Context) (proto.Timestamp, error)
 	// Cluster is the cluster's id in hexadecimal. It is stored with the keys that the cluster makes in key services.
@@ -81,6 +83,9 @@ func NewRegistry(cfg RegistryConfig) (*Registry, error) {
 	}
 	if cfg.ClusterTime == nil {
 		cfg.ClusterTime = cfg.Now
+	}
+	if cfg.Calendar == nil {
+		cfg.Calendar = cfg.ClusterTime
 	}
 	if cfg.Timestamp == nil {
 		cfg.Timestamp = func(context.Context) (proto.Timestamp, error) {

@@ -25,7 +25,7 @@ type CredentialInfo struct {
 	CreatedMs int64
 	Authority string // see Credential.Authority
 	Role      string // see Limits.Role; empty for all rights
-	ExpiresMs int64  // by the cluster's time; 0: never
+	ExpiresMs int64  // by the cluster's calendar; 0: never
 }
 
 // OwnerOf returns the id of the tenant whose credentials a request manages: the named tenant, or tenant 0 if admin is
@@ -126,7 +126,7 @@ func (r *Registry) createCredential(
 		return Credential{}, CredentialInfo{}, err
 	}
 	if info.Role = limits.Role; limits.ValidMs != 0 {
-		info.ExpiresMs = r.cfg.ClusterTime().UnixMilli() + limits.ValidMs
+		info.ExpiresMs = r.cfg.Calendar().UnixMilli() + limits.ValidMs
 	}
 	mutations, err := r.credentialMutations(c, owner, info)
 	if err != nil {

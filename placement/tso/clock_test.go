@@ -106,7 +106,7 @@ func TestWrongClocksDoNotMoveTheTime(t *testing.T) {
 		low, high := m.rightHull()
 		k := timekeeper{readings: newReadings(10 * usPerSecond)}
 		start := rapid.Int64Range(low, high).Draw(t, "start")
-		k.startTime(0, 0, Reading{Node: m.ids[len(m.ids)-1], ClusterMs: (era + start) / usPerMs}, m.ids)
+		k.startTime(0, 0, 0, Reading{Node: m.ids[len(m.ids)-1], ClusterMs: (era + start) / usPerMs}, m.ids)
 		mono := int64(0)
 		for range rapid.IntRange(1, 100).Draw(t, "steps") {
 			mono += rapid.Int64Range(0, 60*usPerSecond).Draw(t, "elapsed")
@@ -126,7 +126,7 @@ func TestFullStopEndsAtTheRightClocks(t *testing.T) {
 		m := drawMembers(t)
 		low, high := m.rightHull()
 		k := timekeeper{readings: newReadings(10 * usPerSecond)}
-		k.startTime(0, era-usPerYear, Reading{}, m.ids)
+		k.startTime(0, era-usPerYear, 0, Reading{}, m.ids)
 		mono := int64(0)
 		for range rapid.IntRange(0, 20).Draw(t, "steps") {
 			mono += 100 * usPerMs
@@ -147,7 +147,7 @@ func TestFullStopEndsAtTheRightClocks(t *testing.T) {
 // stopped3 is the timekeeper of one of three nodes after a full stop of a day.
 func stopped3() *timekeeper {
 	k := &timekeeper{readings: newReadings(10 * usPerSecond)}
-	k.startTime(0, era, Reading{Node: 1, WallMs: (era + 24*usPerHour) / usPerMs}, []proto.NodeID{1, 2, 3})
+	k.startTime(0, era, 0, Reading{Node: 1, WallMs: (era + 24*usPerHour) / usPerMs}, []proto.NodeID{1, 2, 3})
 	return k
 }
 

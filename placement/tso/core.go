@@ -176,7 +176,7 @@ func (c *Core) nextBound(nowMs int64) int64 { return max(nowMs+c.windowMs, c.phy
 
 // Extend returns the next save if one is due and none is in flight. A save is due when the bound is at most half a
 // window ahead of nowMs, or at most headroomMs/2 ahead of the next timestamp. If force is true, a save is due at once.
-// The caller sets force when Bound.Members has changed.
+// The caller sets force when Bound.Members has changed, or after a correction.
 func (c *Core) Extend(nowMs int64, force bool) (PendingSave, bool) {
 	if c.phase != serving || c.saving {
 		return PendingSave{}, false

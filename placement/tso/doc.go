@@ -34,6 +34,9 @@
 // then starts near the saved bound, and jumps forward once a majority of the nodes have reported their clocks. While
 // the time may still jump, it is called uncertain.
 //
+// If most clocks were ahead, the time stays ahead for long, because timestamps cannot go back. The oracle therefore keeps a
+// second Clock, the calendar, for comparisons with dates from outside. The time's lead over it is saved with the bound.
+//
 // Invariants:
 //
 //	I1. The physical part of every timestamp handed out is below a bound that has been saved successfully.
@@ -51,6 +54,8 @@
 //	I8. The Clock advances by 0.9 to 1.1 seconds per elapsed second, and never goes back. It jumps forward only while the
 //	    time is uncertain, or at an administrator's request (Oracle.Correct).
 //	I9. Nodes never remember an uncertain time (see Oracle.Time).
+//	I10. The calendar is never ahead of the time. Only an administrator's request parts the two, so clocks that are
+//	    behind revive no expired token.
 //
 // Correctness across leaders also depends on the contract of Saver.
 //

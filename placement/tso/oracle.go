@@ -30,6 +30,7 @@ type Bound struct {
 	// Members are the nodes whose clocks determine the cluster's time. Normally Config.Members gets them from the
 	// placement driver. They are saved here too, because the next oracle may start before its node's driver is active.
 	Members []proto.NodeID
+	LeadMs  int64 // how far the cluster's time is ahead of the calendar
 }
 
 // Saver keeps the bound. Both methods fail without effect unless this node leads the system range in the given term.
@@ -66,6 +67,8 @@ type Config struct {
 	// Confirm checks that this node still leads the system range in the given term. It returns nil only if that was
 	// true at some moment after Confirm was called. If Confirm fails, Timestamps returns its error.
 	Confirm func(ctx context.Context, system proto.RangeID, term uint64) error
+	// KeepsCalendar reports whether all nodes know the calendar. If it is nil or false, that stays equal to the time.
+	KeepsCalendar func() bool
 	// Logger receives failed saves and jumps of the time. If it is nil, nothing is logged.
 	Logger *slog.Logger
 	// Wait provides the timers and blocking operations, so that a simulator can control them. Default wait.Real.
@@ -109,6 +112,8 @@ type Oracle struct {
 		core         *Core
 		time         timekeeper
 		savedMembers []proto.NodeID // members in the saved bound
+		jumps        uint64         // calls of Correct and Advance; each forces a save
+		savedJumps   uint64         // those that the saved bound includes
 		waiters      int            // requests that wait for a higher bound
 		changed      chan struct{}  // closed and replaced when waiters should try again
 	}
@@ -165,7 +170,11 @@ func (o *Oracle) loadAndSaveFirst(ctx context.Context, term, generation uint64) 
 	if err != nil {
 		return err
 	}
-	err = o.saver.SaveBound(ctx, term, Bound{uint64(s.BoundMs), members}, s.Version)
+	date, _ := o.Date()
+	if bound.Ms != 0 && o.cfg.Self().ClusterMs == 0 { // otherwise the time has run on
+		o.logJump(int64(bound.Ms), date.Ms)
+	}
+	err = o.saver.SaveBound(ctx, term, Bound{uint64(s.BoundMs), members, date.LeadMs}, s.Version)
 	if err != nil {
 		return fmt.Errorf("save the first bound: %w", err)
 	}
@@ -202,7 +211,7 @@ func (o *Oracle) prepareFirstSave(
 	mono := o.mono()
 	// A bound normally lies one window ahead of the time at which it was saved. So the previous oracle's time had
 	// reached at least the bound minus the window.
-	o.mu.time.startTime(mono, (int64(bound.Ms)-o.cfg.WindowMs)*usPerMs, self, members)
+	o.mu.time.startTime(mono, (int64(bound.Ms)-o.cfg.WindowMs)*usPerMs, bound.LeadMs*usPerMs, self, members)
 	s, err := o.mu.core.Loaded(generation, int64(bound.Ms), o.nowLocked(mono))
 	return s, members, err
 }
@@ -316,14 +325,15 @@ func (o *Oracle) Run(ctx context.Context) error {
 // extend saves a new bound if one is due. It logs and returns the error of a failed save.
 func (o *Oracle) extend(ctx context.Context) error {
 	o.mu.Lock()
-	members := o.mu.time.members
-	s, due := o.mu.core.Extend(o.nowLocked(o.mono()), !slices.Equal(members, o.mu.savedMembers))
+	mono := o.mono()
+	members, leadMs, jumps := o.mu.time.members, o.mu.time.lead(mono)/usPerMs, o.mu.jumps
+	s, due := o.mu.core.Extend(o.nowLocked(mono), jumps > o.mu.savedJumps || !slices.Equal(members, o.mu.savedMembers))
 	o.mu.Unlock()
 	if !due {
 		return nil
 	}
 	saveCtx, cancel := o.cfg.Wait.WithTimeout(ctx, o.cfg.SaveTimeout)
-	err := o.saver.SaveBound(saveCtx, s.Term, Bound{uint64(s.BoundMs), members}, s.Version)
+	err := o.saver.SaveBound(saveCtx, s.Term, Bound{uint64(s.BoundMs), members, leadMs}, s.Version)
 	cancel()
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -332,6 +342,8 @@ func (o *Oracle) extend(ctx context.Context) error {
 		o.cfg.Logger.Warn("timestamp bound was not saved", "term", s.Term, "err", err)
 		return err
 	}
-	_ = o.savedLocked(s, members) // a superseded save needs no retry
+	if o.savedLocked(s, members) == nil { // a superseded save needs no retry
+		o.mu.savedJumps = jumps
+	}
 	return nil
 }

@@ -25,6 +25,7 @@ type memSaver struct {
 	fail  error
 
 	members []proto.NodeID
+	leadMs  int64
 }
 
 var errNotLeader = errors.New("not leader")
@@ -36,7 +37,7 @@ func (m *memSaver) LoadBound(_ context.Context, term uint64) (Bound, error) {
 		return Bound{}, errNotLeader
 	}
 	m.term, m.rec.term = term, term
-	return Bound{uint64(m.rec.bound), m.members}, nil
+	return Bound{uint64(m.rec.bound), m.members, m.leadMs}, nil
 }
 
 func (m *memSaver) SaveBound(_ context.Context, term uint64, b Bound, at proto.Timestamp) error {
@@ -51,7 +52,7 @@ func (m *memSaver) SaveBound(_ context.Context, term uint64, b Bound, at proto.T
 	}
 	m.saves++
 	m.rec.apply(PendingSave{Term: term, BoundMs: int64(b.Ms), Version: at})
-	m.members = b.Members
+	m.members, m.leadMs = b.Members, b.LeadMs
 	gate := m.gate
 	m.mu.Unlock()
 	if gate != nil {

@@ -2,6 +2,7 @@ package tso
 
 import (
 	"context"
+	"time"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -28,8 +29,14 @@ func (o *Oracle) AddReading(r Reading) {
 // steer adjusts the time to the nodes' clocks.
 func (o *Oracle) steer() {
 	members := o.cfg.Members()
-	if from, to := o.steerWith(members); to-from > loggedJumpMs {
-		o.cfg.Logger.Info("the cluster's time was set forward", "from_ms", from, "to_ms", to)
+	o.logJump(o.steerWith(members))
+}
+
+// logJump logs a large step of the time.
+func (o *Oracle) logJump(from, to int64) {
+	if to-from > loggedJumpMs {
+		o.cfg.Logger.Info("the cluster's time was set forward", "from_ms", from, "to_ms", to,
+			"by", time.Duration(to-from)*time.Millisecond)
 	}
 }
 
@@ -63,8 +70,8 @@ func (o *Oracle) Time() (ms int64, certain, ok bool) {
 	return o.nowLocked(o.mono()), o.mu.time.certain, ok
 }
 
-// Offsets compares the nodes' wall clocks with the cluster's time, in milliseconds. offsets[n] is node n's clock minus
-// the cluster's time. The clocks determine an interval in which the cluster's time should lie. lag is how far the time
+// Offsets compares the nodes' wall clocks with the calendar, in milliseconds. offsets[n] is node n's clock minus
+// the calendar. The clocks determine an interval in which the calendar should lie. lag is how far it
 // is behind that interval, and negative if it is ahead. lag is 0 inside the interval, and also if no majority of the
 // clocks has reported. certain means the same as in Time.
 func (o *Oracle) Offsets() (offsets map[proto.NodeID]int64, lag int64, certain bool) {
@@ -77,18 +84,18 @@ func (o *Oracle) Offsets() (offsets map[proto.NodeID]int64, lag int64, certain b
 	return offsets, lag / usPerMs, o.mu.time.certain
 }
 
-// upperBoundAheadMaxMs bounds how far TrueTimeUpperBound is ahead of the cluster's time, which limits the effect of a
+// upperBoundAheadMaxMs bounds how far TrueTimeUpperBound is ahead of the calendar, which limits the effect of a
 // badly wrong clock. It is one year.
 const upperBoundAheadMaxMs = 365 * 24 * 3600 * 1000
 
 // TrueTimeUpperBound returns an upper limit for the true time, in milliseconds since 1970, that holds even if any
-// minority of the clocks is wrong. It is at most upperBoundAheadMaxMs after the cluster's time. Use it as the start of
+// minority of the clocks is wrong. It is at most upperBoundAheadMaxMs after the calendar. Use it as the start of
 // a period that must not end too early, such as the lifetime of a certificate.
 func (o *Oracle) TrueTimeUpperBound() int64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	mono := o.mono()
-	now := o.nowLocked(mono)
+	now := o.mu.time.calendar.At(mono) / usPerMs
 	latest := int64(0)
 	if e, ok := o.mu.time.readings.estimate(o.mu.time.members, mono); ok {
 		latest = e.high
@@ -105,27 +112,28 @@ type Correction struct {
 	FromMs, ToMs int64 // the cluster's time before and after
 	AheadMs      int64 // how far the time is now ahead of the clocks' median, or 0
 	CatchUpMs    int64 // how long the cluster's time must run slower to lose AheadMs
+	LeadMs       int64 // ToMs minus the calendar
 }
 
-// Correct sets the time forward to the median of the nodes' clocks. It returns once the saved bound is above the new
-// time, so that the correction survives a failover. The time never goes back. Correct fails with ErrNotServing,
+// Correct sets the time forward to the median of the nodes' clocks, and the calendar forward or back. It returns once
+// both are saved, so that the correction survives a failover. The time never goes back. Correct fails with ErrNotServing,
 // ErrFewClocks or the context's error. If it returns the context's error, the time has already been changed.
 func (o *Oracle) Correct(ctx context.Context) (Correction, error) {
 	return o.jump(ctx, (*timekeeper).jumpToMedian)
 }
 
-// Advance is like Correct, but sets the time forward to toMs, whatever the clocks say.
-func (o *Oracle) Advance(ctx context.Context, toMs int64) error {
-	_, err := o.jump(ctx, func(t *timekeeper, mono int64) (int64, bool) {
+// Advance is like Correct, but sets the time forward to toMs, whatever the clocks say, and leaves the calendar.
+func (o *Oracle) Advance(ctx context.Context, toMs int64) (Correction, error) {
+	return o.jump(ctx, func(t *timekeeper, mono int64) (int64, bool) {
 		t.clock.Forward(mono, min(toMs, timeMaxMs)*usPerMs)
 		t.steer(mono)
-		return 0, true
+		return t.lead(mono), true
 	})
-	return err
 }
 
 func (o *Oracle) jump(ctx context.Context, forward func(t *timekeeper, mono int64) (ahead int64, ok bool)) (Correction, error) {
 	o.steer() // updates the members
+	keepsCalendar := o.cfg.KeepsCalendar != nil && o.cfg.KeepsCalendar()
 	o.mu.Lock()
 	_, generation, ok := o.mu.core.Serving()
 	if !ok {
@@ -139,18 +147,25 @@ func (o *Oracle) jump(ctx context.Context, forward func(t *timekeeper, mono int6
 		o.mu.Unlock()
 		return Correction{}, ErrFewClocks
 	}
+	if !keepsCalendar {
+		o.mu.time.calendar = o.mu.time.clock
+	}
+	o.mu.jumps++
+	jumps := o.mu.jumps
+	c.LeadMs = o.mu.time.lead(mono) / usPerMs
 	c.ToMs, c.AheadMs = o.nowLocked(mono), max(0, ahead/usPerMs)
 	c.CatchUpMs = c.AheadMs * slewDivisor
 	o.mu.Unlock()
 	for {
 		o.mu.Lock()
 		_, currentGeneration, ok := o.mu.core.Serving()
-		saved, changed := o.mu.core.bound > c.ToMs, o.mu.changed
+		saved, changed := o.mu.core.bound > c.ToMs && o.mu.savedJumps >= jumps, o.mu.changed
 		o.mu.Unlock()
 		switch {
 		case !ok || currentGeneration != generation:
 			return Correction{}, ErrNotServing
 		case saved:
+			o.cfg.Logger.Info("the cluster's time was corrected", "from_ms", c.FromMs, "to_ms", c.ToMs, "lead_ms", c.LeadMs)
 			return c, nil
 		}
 		wait.Signal(o.wake)

@@ -19,7 +19,7 @@ func TestOneMemoryDoesNotMoveTheTime(t *testing.T) {
 			}
 			k.readings.put(r, 0)
 		}
-		k.startTime(0, (now-1000)*usPerMs, Reading{Node: 1, WallMs: now}, members)
+		k.startTime(0, (now-1000)*usPerMs, 0, Reading{Node: 1, WallMs: now}, members)
 		if got := k.clock.At(0) / usPerMs; got != now || !k.certain {
 			t.Errorf("claim %d: the time is %d, certain %v; the clocks say %d", claim, got, k.certain, int64(now))
 		}
@@ -33,7 +33,7 @@ func TestHalfOfTheClocksCannotSetTheTimeForward(t *testing.T) {
 	k := timekeeper{readings: newReadings(clockSkewMaxUs)}
 	k.readings.put(Reading{Node: 2, WallMs: 5 * trueMs}, 0)
 	k.readings.put(Reading{Node: 3, WallMs: 9 * trueMs}, 0)
-	k.startTime(0, 0, Reading{Node: 4, WallMs: trueMs}, []proto.NodeID{2, 3, 4, 5})
+	k.startTime(0, 0, 0, Reading{Node: 4, WallMs: trueMs}, []proto.NodeID{2, 3, 4, 5})
 	if got := k.clock.At(0) / usPerMs; got != trueMs {
 		t.Errorf("the time is %d, want %d", got, trueMs)
 	}
@@ -41,7 +41,7 @@ func TestHalfOfTheClocksCannotSetTheTimeForward(t *testing.T) {
 
 func TestOwnRememberedTimeIsCapped(t *testing.T) {
 	k := timekeeper{readings: newReadings(10 * usPerSecond)}
-	k.startTime(0, 0, Reading{Node: 1, ClusterMs: 8 * timeMaxMs}, nil)
+	k.startTime(0, 0, 0, Reading{Node: 1, ClusterMs: 8 * timeMaxMs}, nil)
 	if got := k.clock.At(0) / usPerMs; got != timeMaxMs {
 		t.Errorf("the time starts at %d ms, want %d", got, int64(timeMaxMs))
 	}

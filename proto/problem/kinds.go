@@ -88,7 +88,7 @@ func adviceByKind() map[Kind]advice {
 		TimeBehind: {false, "The cluster's time never jumps by itself. Keys expire late meanwhile.",
 			"If the nodes' clocks are right, set the time forward.", "vipkv cluster correct-clock"},
 		TimeUnsure: {false, "The cluster's time and the nodes' clocks do not agree.",
-			"This ends by itself when the clocks are right. Compare them.", "vipkv node list"},
+			"Compare the clocks. If they are right and this lasts, run vipkv cluster correct-clock.", "vipkv node list"},
 		Policy: {false, "Too few nodes have the labels that the data needs. A policy is never weakened.",
 			"Let nodes with these labels join, or change the policy with `vipkv tenant place`.", "vipkv node join-token create"},
 		OldCluster: {false, "This cluster was recovered from that node's. The node has not stopped by itself, because its release " +

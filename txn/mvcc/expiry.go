@@ -100,11 +100,16 @@ func (e *eval) expiry(r *internalpb.ExpiryRequest) (_ *internalpb.ExpiryResponse
 	for _, name := range names {
 		found := &internalpb.StreamExpiry{Stream: name, Own: true} // until the head is read
 		if !e.tryStream(name, func(a *appender) error { return a.expire(r, found) }) {
-			found.Skipped, found.DueMs = true, e.Now.Physical()
+			found.Skipped, found.DueMs = true, e.expiryMs(r)
 		}
 		resp.Streams = append(resp.Streams, found)
 	}
 	return resp, nil
+}
+
+// expiryMs returns the time by which the request's records expire.
+func (e *eval) expiryMs(r *internalpb.ExpiryRequest) int64 {
+	return min(e.Now.Physical(), cmp.Or(r.NowMaxMs, e.Now.Physical()))
 }
 
 // changedStreams returns a page of the streams whose heads lie in the range and are newer than r.ChangedAfter.
@@ -156,7 +161,7 @@ func (a *appender) expire(r *internalpb.ExpiryRequest, found *internalpb.StreamE
 		return nil
 	}
 	// A read searches too. The write that follows then finds the blocks cached, and holds its latches only briefly.
-	floor, err := a.firstRecordFrom(a.Now.Physical() - keepMs)
+	floor, err := a.firstRecordFrom(a.expiryMs(r) - keepMs)
 	if err == nil && r.Truncate && floor > a.h.floor {
 		_, err = a.moveFloor(&vipkvpb.TruncateRequest{BeforeSeq: floor})
 		found.Truncated = err == nil

@@ -145,6 +145,7 @@ func finale() []action {
 		{"last: content", 1, (*sequence).readAll},
 		{"last: devices", 1, (*sequence).syncAll},
 		{"last: backups", 1, (*sequence).checkAllBackups},
+		{"last: wrong clocks", 1, (*sequence).bootWithWrongClocks},
 		{"last: replicas", 1, (*sequence).verifyRanges},
 	}
 }

@@ -20,7 +20,7 @@ func notDrawn() map[string]string {
 		"decides who may call, and changes no data; see kv/tenant and proto/authz": `Admin.GetRole
 			Admin.GetAuthority Admin.ReplaceAuthority Admin.EndAuthority Account.GetOwnAccess`,
 		"changes nodes or replicas, below what the model knows; see chaos/sim and chaos/bubble": `Admin.TransferLeader
-			Admin.CreateJoinToken Admin.CorrectClock Admin.RemoveNode Admin.DrainNode Admin.DecommissionNode
+			Admin.CreateJoinToken Admin.RemoveNode Admin.DrainNode Admin.DecommissionNode
 			Admin.GetDecommission Admin.MarkNodeDead Admin.PlaceTenant Admin.GetTenantPlacement Admin.ConfirmTenantPlacement
 			Admin.PlaceSystemRange Admin.GetSystemRangePlacement Admin.MoveReplica Admin.ListOperators Admin.CancelOperator`,
 		"needs nodes of an older release; see chaos/suite/upgrade": "Admin.UpgradeStatus Admin.FinishUpgrade",

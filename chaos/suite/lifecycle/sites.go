@@ -70,6 +70,7 @@ func (s *sequence) fillSecondSite(at uint64, keepCredentials bool) {
 	_, err = c.Add()
 	s.must(err)
 	s.must(c.WaitHealthy(s.ctx, 1))
+	s.admitMoment(c, at)
 	s.logf("restore all tenants at %d, with credentials: %t", at, keepCredentials)
 	outcomes, err := s.restoreAll(restore.Options{}, keepCredentials)
 	s.must(err)

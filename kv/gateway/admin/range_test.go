@@ -47,7 +47,7 @@ func (s *steps) View(context.Context) (*internalpb.ClusterViewResponse, error) {
 
 func (s *steps) PingAll(context.Context) []*internalpb.StoreStatus { return nil }
 
-func (s *steps) CorrectClock(context.Context) (*vipkvpb.CorrectClockResponse, error) {
+func (s *steps) CorrectClock(context.Context, *vipkvpb.CorrectClockRequest) (*vipkvpb.CorrectClockResponse, error) {
 	return nil, errors.New("no step corrects the clock")
 }
 

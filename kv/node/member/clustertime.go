@@ -21,6 +21,8 @@ type clusterTime struct {
 		answerMs  int64 // the cluster's time in the last answer; 0: no answer yet
 		arrivedMs int64 // monotonicMs when that answer arrived
 		certain   bool  // false if the answer was provisional
+		leadMs    int64 // answerMs minus the calendar
+		aheadMs   int64 // the latest HeartbeatResponse.AheadMs that was present
 	}
 }
 
@@ -36,17 +38,21 @@ func (t *clusterTime) observe(resp *internalpb.HeartbeatResponse) {
 	}
 	t.mu.answerMs, t.mu.arrivedMs = resp.ClusterMs, t.monotonicMs()
 	t.mu.certain = !resp.ClusterMsProvisional
+	t.mu.leadMs = resp.LeadMs
+	if resp.AheadMs != nil {
+		t.mu.aheadMs = *resp.AheadMs
+	}
 }
 
-// nowMs returns the cluster's time in milliseconds since 1970, or the wall clock's time if the oracle has not
-// answered yet.
-func (t *clusterTime) nowMs() int64 {
+// read returns the cluster's time in milliseconds since 1970, or the wall clock's time if the oracle has not
+// answered yet. It also returns how far that is ahead of the calendar, and of the nodes' clocks.
+func (t *clusterTime) read() (nowMs, leadMs, aheadMs int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.mu.answerMs == 0 {
-		return t.wallMs()
+		return t.wallMs(), 0, 0
 	}
-	return t.estimateLocked()
+	return t.estimateLocked(), t.mu.leadMs, t.mu.aheadMs
 }
 
 // estimateLocked returns the time in the last answer plus the time since then.
@@ -69,13 +75,37 @@ func (t *clusterTime) reading(node proto.NodeID) tso.Reading {
 // ClusterMs returns this node's estimate of the cluster's time, in milliseconds since 1970. A request id must contain
 // this time, because the cluster checks the id's age against its own time. Before the placement driver's first answer,
 // ClusterMs returns the wall clock's time.
-func (m *Member) ClusterMs() int64 { return m.time.nowMs() }
+func (m *Member) ClusterMs() int64 {
+	nowMs, _, _ := m.time.read()
+	return nowMs
+}
 
-// registerClock adds the metric of the clock's offset.
+// CalendarMs is ClusterMs without the lead that wrong clocks have left. Use it with dates from outside, such as the expiry of a
+// token. An administrator can set it back.
+func (m *Member) CalendarMs() int64 {
+	nowMs, leadMs, _ := m.time.read()
+	return nowMs - leadMs
+}
+
+// EarliestMs returns the calendar, or the time of most nodes' clocks if that is earlier. Either may be the wrong one, so
+// use it for decisions that cannot be undone.
+func (m *Member) EarliestMs() int64 {
+	nowMs, leadMs, aheadMs := m.time.read()
+	return nowMs - max(leadMs, aheadMs)
+}
+
+// registerClock adds the metrics of the clock's offset and of the lead.
 func (m *Member) registerClock(r prometheus.Registerer) {
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_node_clock_offset_seconds",
-		Help: "How far this node's wall clock is ahead of the cluster's time (negative if behind).",
+		Help: "How far this node's wall clock is ahead of the cluster's calendar (negative if behind).",
 	},
-		func() float64 { return float64(m.time.wallMs()-m.ClusterMs()) / 1000 }))
+		func() float64 { return float64(m.time.wallMs()-m.CalendarMs()) / 1000 }))
+	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "vipkv_cluster_time_lead_seconds",
+		Help: "How far the times of new versions and records are ahead of the calendar, after wrong clocks.",
+	}, func() float64 {
+		_, leadMs, _ := m.time.read()
+		return float64(leadMs) / 1000
+	}))
 }

@@ -260,8 +260,8 @@ func (s *placementServer) Heartbeat(
 	if err == nil && req.Load != nil && s.onLoad != nil {
 		s.onLoad(req.GetStore().GetNodeId(), req.Load)
 	}
-	if now, certain, ok := s.oracle.Time(); ok && err == nil {
-		resp.ClusterMs, resp.ClusterMsProvisional = now, !certain
+	if d, ok := s.oracle.Date(); ok && err == nil {
+		resp.ClusterMs, resp.ClusterMsProvisional, resp.LeadMs, resp.AheadMs = d.Ms, !d.Certain, d.LeadMs, d.AheadMs
 	}
 	return resp, s.encodeError(err)
 }
@@ -303,9 +303,15 @@ func (s *placementServer) ClusterView(
 
 // CorrectClock implements internalpb.PlacementServer.
 func (s *placementServer) CorrectClock(
-	ctx context.Context, _ *vipkvpb.CorrectClockRequest,
+	ctx context.Context, req *vipkvpb.CorrectClockRequest,
 ) (*vipkvpb.CorrectClockResponse, error) {
-	c, err := s.oracle.Correct(ctx)
+	var c tso.Correction
+	var err error
+	if req.AdvanceToMs == 0 {
+		c, err = s.oracle.Correct(ctx)
+	} else {
+		c, err = s.oracle.Advance(ctx, req.AdvanceToMs)
+	}
 	if errors.Is(err, tso.ErrFewClocks) {
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
@@ -313,7 +319,7 @@ func (s *placementServer) CorrectClock(
 		return nil, s.encodeError(err)
 	}
 	return &vipkvpb.CorrectClockResponse{
-		FromMs: c.FromMs, ToMs: c.ToMs, AheadMs: c.AheadMs,
+		FromMs: c.FromMs, ToMs: c.ToMs, AheadMs: c.AheadMs, CalendarMs: c.ToMs - c.LeadMs,
 		DriftMs: c.CatchUpMs, // the API's name for the same duration
 	}, nil
 }
@@ -419,7 +425,7 @@ func (o oracleState) LoadBound(ctx context.Context, term uint64) (tso.Bound, err
 	if err := gproto.Unmarshal(v, rec); err != nil {
 		return tso.Bound{}, fmt.Errorf("decode the oracle's bound: %w", err)
 	}
-	b := tso.Bound{Ms: rec.UpperBoundMs}
+	b := tso.Bound{Ms: rec.UpperBoundMs, LeadMs: rec.LeadMs}
 	for _, id := range rec.Nodes {
 		b.Members = append(b.Members, proto.NodeID(id))
 	}
@@ -430,7 +436,7 @@ func (o oracleState) LoadBound(ctx context.Context, term uint64) (tso.Bound, err
 func (o oracleState) SaveBound(
 	ctx context.Context, term uint64, b tso.Bound, at proto.Timestamp,
 ) error {
-	rec := &internalpb.OracleRecord{UpperBoundMs: b.Ms}
+	rec := &internalpb.OracleRecord{UpperBoundMs: b.Ms, LeadMs: b.LeadMs}
 	for _, id := range b.Members {
 		rec.Nodes = append(rec.Nodes, uint64(id))
 	}

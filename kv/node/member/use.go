@@ -26,7 +26,8 @@ func (m *Member) SystemTerm() uint64 { return m.server.leaderTerm() }
 
 // AdvanceClock sets the cluster's time forward. It fails unless this node leads the system range.
 func (m *Member) AdvanceClock(ctx context.Context, toMs int64) error {
-	return m.server.oracle.Advance(ctx, toMs)
+	_, err := m.server.oracle.Advance(ctx, toMs)
+	return err
 }
 
 // ReportUse sends a report to the UseDriver on the node that leads the system range.

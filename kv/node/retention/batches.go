@@ -57,7 +57,7 @@ func (v *visit) handle(ctx context.Context, a *agenda, req *internalpb.ExpiryReq
 	v.read.Add(float64(len(page.Streams)))
 	write := &internalpb.ExpiryRequest{Truncate: true}
 	for _, s := range page.Streams {
-		if s.DueMs != 0 && s.DueMs <= proto.Timestamp(page.At).Physical() {
+		if s.DueMs != 0 && s.DueMs <= min(proto.Timestamp(page.At).Physical(), req.NowMaxMs) {
 			write.Streams = append(write.Streams, s.Stream)
 		} else {
 			a.note(s)
@@ -85,7 +85,7 @@ func (v *visit) truncateAll(ctx context.Context, a *agenda, req *internalpb.Expi
 
 // ask executes a command with retries, and rests afterwards.
 func (v *visit) ask(ctx context.Context, a *agenda, req *internalpb.ExpiryRequest) (*internalpb.ExpiryResponse, error) {
-	req.DefaultKeepMs = a.keepMs
+	req.DefaultKeepMs, req.NowMaxMs = a.keepMs, v.cfg.NowMaxMs()
 	for attempt := 1; ; attempt++ {
 		resp, err := v.execute(ctx, a.policy, req)
 		if err == nil && len(resp.ResumeKey) > 0 { // it has also passed unchanged streams

@@ -62,6 +62,8 @@ type Config struct {
 	Execute func(context.Context, *mvcc.Command) (*mvcc.Response, error)
 	Router  *route.Router
 	Oracle  txn.Oracle
+	// NowMaxMs bounds the time by which records expire, because timestamps stay ahead after wrong clocks.
+	NowMaxMs func() int64
 	// Yield pauses while clients need the node.
 	Yield func(context.Context) error
 	// Policy reads a tenant's default retention (0: forever), and whether its streams may be truncated at all.
@@ -108,7 +110,7 @@ func (e *Enforcer) Run(ctx context.Context) error {
 // pass is the state of one pass.
 type pass struct {
 	*Enforcer
-	nowMs    int64    // the cluster's time at its start
+	nowMs    int64    // the time by which records expire, at its start
 	policies sync.Map // of policy, by proto.TenantID
 }
 
@@ -116,7 +118,7 @@ func (e *Enforcer) newPass(ctx context.Context) (*pass, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	now, err := e.cfg.Oracle.Timestamps(ctx, 1)
-	return &pass{Enforcer: e, nowMs: now.Physical()}, err
+	return &pass{Enforcer: e, nowMs: min(now.Physical(), e.cfg.NowMaxMs())}, err
 }
 
 // pass first follows the agendas of all ranges. Scans may take long on a large store, so they come second, in turns, and

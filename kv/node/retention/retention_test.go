@@ -199,3 +199,16 @@ func BenchmarkPass(b *testing.B) {
 	}
 	b.ReportMetric(float64(b.N*len(all))/b.Elapsed().Seconds(), "streams/s")
 }
+
+func TestTimestampsThatAreAheadExpireNothing(t *testing.T) {
+	onSite(t, func(s *site) {
+		s.append("a")
+		s.oracle.Advance(10 * dayMs)
+		s.append("a")
+		s.keepMs, s.nowMaxMs = 30*dayMs, startMs+10*dayMs
+		s.pass(365*dayMs, work{read: 1})
+		s.nowMaxMs = startMs + 31*dayMs
+		s.pass(0, work{1, 1})
+		s.wantFloor("a", 2)
+	})
+}

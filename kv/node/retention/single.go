@@ -34,7 +34,7 @@ func (p *pass) truncateOne(ctx context.Context, of policy, s *vipkvpb.NamedHead)
 		return nil
 	}
 	run := func(plan route.Plan) error { return p.cfg.Router.Run(ctx, plan, route.AllowAll) }
-	beforeSeq, err := gateway.SeekTime(run, of.tenant, s, mvcc.RecordTimeMs, p.nowMs-keepMs)
+	beforeSeq, err := gateway.SeekTime(run, of.tenant, s, mvcc.RecordTimeMs, min(p.nowMs, p.cfg.NowMaxMs())-keepMs)
 	if err != nil || beforeSeq == s.Head.FloorSeq {
 		return err
 	}

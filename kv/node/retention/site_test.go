@@ -46,12 +46,13 @@ type site struct {
 
 	version   version.Version
 	keepMs    int64 // the tenants' default
+	nowMaxMs  int64
 	paused    bool
 	afterRead func() // is called once, after the enforcer's next command
 }
 
 func newSite(t testing.TB, inMemory bool) *site {
-	s := &site{t: t, oracle: txntest.NewOracle(startMs), version: version.Newest,
+	s := &site{t: t, oracle: txntest.NewOracle(startMs), version: version.Newest, nowMaxMs: 2 * startMs,
 		cluster: raftstoretest.New(t, raftstoretest.Options{Stores: 1, Mem: inMemory})}
 	store, _ := s.cluster.WaitLeader(proto.FirstUserRange)
 	cfg := txn.DefaultConfig()
@@ -80,6 +81,7 @@ func (s *site) forget() {
 			return s.executor.Execute(ctx, cmd)
 		},
 		Policy:   func(context.Context, proto.TenantID) (int64, bool, error) { return s.keepMs, !s.paused, nil },
+		NowMaxMs: func() int64 { return s.nowMaxMs },
 		Assigned: func(context.Context) ([]proto.TenantID, error) { return nil, nil },
 		Version:  func() version.Version { return s.version },
 		Logger:   slog.New(slog.NewTextHandler(&s.warnings, nil)), Registerer: s.metrics})

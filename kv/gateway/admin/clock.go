@@ -1,0 +1,37 @@
+package admin
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/version"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// advanceYearMax refuses a time in the wrong unit, because an advance cannot be undone.
+const advanceYearMax = 2200
+
+// CorrectClock implements vipkvpb.AdminServer.
+func (a *Admin) CorrectClock(ctx context.Context, req *vipkvpb.CorrectClockRequest) (*vipkvpb.CorrectClockResponse, error) {
+	if req.AdvanceToMs < 0 || time.UnixMilli(req.AdvanceToMs).UTC().Year() > advanceYearMax {
+		return nil, rpcerr.Invalid("advance_to_ms", "must lie between the years 1970 and 2200")
+	}
+	if req.AdvanceToMs != 0 {
+		if err := a.ClusterVersion.Require(version.Corrections, "advancing the cluster's time"); err != nil {
+			return nil, err
+		}
+	}
+	return a.Cluster.CorrectClock(ctx, req)
+}
+
+// aheadError refuses to restore a moment that the cluster's time has not reached: later writes would get lower versions.
+func aheadError(at, now proto.Timestamp) error {
+	return status.Errorf(codes.FailedPrecondition, "the moment lies ahead of this cluster's time: check the clocks, or wait %d s; "+
+		"if the source's time was ahead, run vipkv cluster correct-clock --advance-to %s",
+		(at.Physical()-now.Physical())/1000+1, time.UnixMilli(at.Physical()+1000).UTC().Format(time.RFC3339))
+}
