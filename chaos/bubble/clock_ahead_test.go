@@ -54,7 +54,7 @@ func TestBootWithClocksAhead(t *testing.T) {
 			}
 		}
 		sure(acme.Put(ctx, []byte("k"), nil, client.PutOptions{}))(t)
-		sure(acme.Append(ctx, "room", []client.Record{{Value: []byte("hi")}}, client.AppendOptions{}))(t)
+		sure(acme.Append(ctx, "room", []client.Record{{ClientID: "hi"}}, client.AppendOptions{}))(t)
 		must(t, admin.SetTenantRetention(ctx, "acme", 30*24*time.Hour))
 		must(t, admin.SetRole(ctx, "acme", &vipkvpb.Role{Name: "reader", Allow: []*vipkvpb.Grant{{Action: vipkvpb.Action_ACTION_READ}}}))
 		key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))

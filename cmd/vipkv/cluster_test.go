@@ -48,3 +48,10 @@ func TestInterruptedInitReportsNoTimeout(t *testing.T) {
 		t.Error(out.String())
 	}
 }
+
+func TestAdvanceNeedsATimeAndAConfirmation(t *testing.T) {
+	run := session(t)
+	run("y\n", "cluster correct-clock --advance-to soon", exitUsage, "--advance-to")
+	run("y\n", "cluster correct-clock --advance-to=", exitUsage, "--advance-to")
+	run("", "cluster correct-clock --advance-to 2040-01-01T00:00:00Z", exitUsage, "the time was not changed")
+}

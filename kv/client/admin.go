@@ -121,10 +121,14 @@ func (a *Admin) CorrectClock(ctx context.Context) (*vipkvpb.CorrectClockResponse
 func (a *Admin) AdvanceClock(ctx context.Context, to time.Time) (*vipkvpb.CorrectClockResponse, error) {
 	req := &vipkvpb.CorrectClockRequest{AdvanceToMs: max(1, to.UnixMilli())}
 	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.CorrectClock, req, call{name: "advance the clock", writes: true})
-	if err == nil && res.ToMs < req.AdvanceToMs {
+	if err != nil {
+		return nil, err
+	}
+	if res.ToMs < req.AdvanceToMs {
 		return nil, errors.New("advance the clock: the cluster's release cannot do that; upgrade it first")
 	}
-	return res, err
+	// A node cannot begin a restore until a heartbeat has told it the new time, which normally takes half a second.
+	return res, a.c.opts.World.Wait.Sleep(ctx, 2*time.Second)
 }
 
 // RemoveNode removes a dead node from the cluster for good: its id is never reused, and the other nodes refuse it. It
