@@ -40,8 +40,8 @@ func TestClusterTimeIsRemembered(t *testing.T) {
 		t.Errorf("after 50 ms, in which the clock jumped by an hour: %d", now)
 	}
 	families, err := registry.Gather()
-	if err != nil || len(families) != 1 || families[0].GetName() != "vipkv_node_clock_offset_seconds" ||
-		families[0].Metric[0].Gauge.GetValue() != float64(wall-9650)/1000 {
+	if err != nil || len(families) != 2 || families[0].Metric[0].Gauge.GetValue() != 0 || families[1].GetName() != "vipkv_node_clock_offset_seconds" ||
+		families[1].Metric[0].Gauge.GetValue() != float64(wall-9650)/1000 {
 		t.Errorf("metrics %v, %v", families, err)
 	}
 }
