@@ -23,7 +23,7 @@ func TestWrongClocksAreNamed(t *testing.T) {
 		{"the time is behind", []int64{hour, hour, 0}, hour, false,
 			[]string{"", "", "1h0m0s behind", "is 1h0m0s behind the nodes' clocks"}},
 		{"the time is ahead", []int64{-hour, -hour, -hour}, -hour, false,
-			[]string{"", "", "", "is 1h0m0s ahead of the nodes' clocks; it never goes back"}},
+			[]string{"", "", "", "is 1h0m0s ahead of the nodes' clocks, so tokens and credentials expire early"}},
 		{"a full stop", []int64{hour, -hour}, 0, true, []string{"1h0m0s ahead", "1h0m0s behind", "not certain"}},
 	} {
 		k := clocks{offsets: map[proto.NodeID]int64{}, lagMs: c.behind, uncertain: c.uncertain}
