@@ -23,6 +23,7 @@ type clusterTime struct {
 		certain   bool  // false if the answer was provisional
 		leadMs    int64 // answerMs minus the calendar
 		aheadMs   int64 // the latest HeartbeatResponse.AheadMs that was present
+		compared  bool  // the last answer had one
 	}
 }
 
@@ -38,8 +39,8 @@ func (t *clusterTime) observe(resp *internalpb.HeartbeatResponse) {
 	}
 	t.mu.answerMs, t.mu.arrivedMs = resp.ClusterMs, t.monotonicMs()
 	t.mu.certain = !resp.ClusterMsProvisional
-	t.mu.leadMs = resp.LeadMs
-	if resp.AheadMs != nil {
+	t.mu.leadMs, t.mu.compared = resp.LeadMs, resp.AheadMs != nil
+	if t.mu.compared {
 		t.mu.aheadMs = *resp.AheadMs
 	}
 }
@@ -52,7 +53,11 @@ func (t *clusterTime) read() (nowMs, leadMs, aheadMs int64) {
 	if t.mu.answerMs == 0 {
 		return t.wallMs(), 0, 0
 	}
-	return t.estimateLocked(), t.mu.leadMs, t.mu.aheadMs
+	nowMs, aheadMs = t.estimateLocked(), t.mu.aheadMs
+	if !t.mu.compared { // the oracle has not checked its time, so this node's clock stands in for the others
+		aheadMs = max(aheadMs, nowMs-t.wallMs())
+	}
+	return nowMs, t.mu.leadMs, aheadMs
 }
 
 // estimateLocked returns the time in the last answer plus the time since then.

@@ -45,3 +45,17 @@ func TestClusterTimeIsRemembered(t *testing.T) {
 		t.Errorf("metrics %v, %v", families, err)
 	}
 }
+
+// An oracle cannot say that its time is ahead if it hears too few clocks, or runs an older release.
+func TestUncheckedTimeDeletesNothingAheadOfTheOwnClock(t *testing.T) {
+	m := &Member{time: &clusterTime{wallMs: func() int64 { return 5000 }, monotonicMs: func() int64 { return 0 }}}
+	for _, step := range []struct {
+		ahead *int64
+		want  int64
+	}{{nil, 5000}, {new(int64), 900_000}, {nil, 5000}, {new(int64(899_000)), 1000}, {nil, 1000}} {
+		m.time.observe(&internalpb.HeartbeatResponse{ClusterMs: 900_000, AheadMs: step.ahead})
+		if got := m.EarliestMs(); got != step.want {
+			t.Errorf("got %d, want %d", got, step.want)
+		}
+	}
+}
