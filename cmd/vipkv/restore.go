@@ -152,6 +152,9 @@ func (a *app) restore(ctx context.Context, f *restoreFlags) (err error) {
 		return err
 	}
 	a.noteDamage(catalog)
+	if err := f.checkLead(catalog); err != nil {
+		return err
+	}
 	source, err := restore.Open(ctx, b, catalog, f.tenant, f.to.Name, f.options.Options)
 	if err != nil {
 		return err

@@ -34,6 +34,9 @@ func (a *app) restoreAll(ctx context.Context, b restore.Backup, f *restoreFlags)
 		return err
 	}
 	a.noteDamage(plan.Catalog)
+	if err := f.checkLead(plan.Catalog); err != nil {
+		return err
+	}
 	admit := restore.IssueCredentials(b.Admin, saved)
 	if f.keep {
 		if plan.Target.Keep, err = restore.KeepCredentials(ctx, b, plan.Catalog); err != nil {
