@@ -73,6 +73,7 @@ func (c *demoChild) runOnce(ctx context.Context, event string) (code int, err er
 	defer log.Close()
 	cmd := exec.CommandContext(ctx, c.exe, c.args...)
 	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Env = append(os.Environ(), envNoClockWait+"=1")
 	cmd.SysProcAttr = childAttributes()
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = demoStopTimeout
