@@ -49,7 +49,7 @@ It also promotes a standby after vipkv cluster recover or restore, without what 
 lost. It is refused while the other cluster answers and serves the tenant.
 
 If the primary's clocks were ahead, the command is refused without --advance-clock. That sets this
-cluster's time forward for good, so the keys and tokens of all its tenants expire earlier.`
+cluster's time forward for good, so the keys of all its tenants expire earlier.`
 
 func newStandbyPromote(a *app) *cobra.Command {
 	s := &standbyCall{app: a}

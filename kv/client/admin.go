@@ -109,7 +109,8 @@ func (a *Admin) CreateJoinToken(
 // CorrectClock sets the cluster's time forward to the median of the nodes' wall clocks. The cluster's time never goes
 // back: if it is ahead of the median, the response says by how much. The call fails with the status code
 // FailedPrecondition if less than a majority of the nodes has reported its clock recently. Calling it again is
-// harmless. The calendar, by which tokens and credentials expire, is set to the median in both cases.
+// harmless while the clocks are right. The calendar, by which tokens and credentials expire, is set to the median in both
+// cases, so clocks that are behind make expired ones valid again.
 func (a *Admin) CorrectClock(ctx context.Context) (*vipkvpb.CorrectClockResponse, error) {
 	req := &vipkvpb.CorrectClockRequest{}
 	return callAdmin(ctx, a, vipkvpb.AdminClient.CorrectClock, req,

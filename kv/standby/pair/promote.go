@@ -150,7 +150,7 @@ func (r *runner) passWrites(ctx context.Context, pairs []*record, positions map[
 		return err
 	case behind >= follow.ClockWaitMax:
 		return refuse("this cluster's time is %v behind the primary's last write, so nothing was promoted; give --advance-clock "+
-			"to set it forward, which makes the keys and tokens of all its tenants expire that much earlier", behind)
+			"to set it forward, which makes the keys of all its tenants expire that much earlier", behind)
 	}
 	if lead := time.Duration(peerMs-r.cfg.NowMs()) * time.Millisecond; lead > 0 {
 		sleep(ctx, min(lead, behindMax))
