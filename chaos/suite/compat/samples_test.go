@@ -56,6 +56,9 @@ func openSample(t *testing.T, archive string) {
 	c.run(t, func(admin *client.Admin) {
 		c.checkRegistry(t, admin)
 		c.checkSettings(t, admin)
+		if c.Format >= version.Corrections {
+			checkLead(t, admin)
+		}
 		if c.Watched != nil {
 			checkPast(t, c.reader(t, c.Tenants[0]).c, c.Watched)
 		}

@@ -146,6 +146,9 @@ func TestWriteSample(t *testing.T) {
 		sample.Nodes = append(sample.Nodes, sampleNode{filepath.Base(c.DataDir(n)), c.Endpoint(n), c.Peer(n), c.HTTP(n),
 			map[string]string{"pool": samplePool}})
 	}
+	if format >= version.Corrections {
+		addLead(t, admin)
+	}
 	sample.Metrics = scrape(t, &http.Transport{}, sample.Nodes)
 	must(t, c.Kill(3))
 	if format >= version.SharedEntries {
