@@ -62,7 +62,12 @@ func TestBootWithClocksAhead(t *testing.T) {
 		signer := token.Signer{KeyID: added.Key.Id, Authority: added.Authority, Key: key}
 		jwt, credential := sure(signer.SignFor("ada", "reader", time.Now(), 15*time.Minute))(t), validFor(time.Hour)
 
+		expired, owner := validFor(time.Minute), client.Owner{Tenant: "acme"}
+		revoked := sure(admin.CreateCredential(ctx, owner, ""))(t)
+
 		boot(year)
+		sure(admin.Status(ctx))(t) // reconnects, so that the next write is not in doubt
+		must(t, admin.RevokeCredential(ctx, owner, revoked.Info.Id))
 		setClocks(0)
 		time.Sleep(time.Minute)
 		wantFloor(1)
@@ -77,6 +82,8 @@ func TestBootWithClocksAhead(t *testing.T) {
 			time.Sleep(2 * time.Second)
 			must(t, signIn(jwt))
 			must(t, signIn(credential))
+			fails(t, signIn(expired), "expired")
+			fails(t, signIn(revoked.Credential), "revoked")
 			must(t, c.WaitHealthy(ctx, 3))
 			if w := sure(acme.Put(ctx, []byte("k"), nil, client.PutOptions{}))(t); w.Version <= version {
 				t.Errorf("the version went back from %d to %d", version, w.Version)
