@@ -26,7 +26,7 @@ func hot() []protoreflect.FullName {
 		"Calls", "Call", "Answers", "Answer", "RequestId", "GetRequest", "GetResponse", "PutRequest", "PutResponse",
 		"Record", "HeadResponse", "AppendRequest", "AppendResponse", "ReadRequest", "ReadResponse",
 		"Member", "SendRequest", "SendResponse", "HistoryRequest", "HistoryResponse", "InboxRequest", "InboxResponse", "Conversation",
-		"SubscribeResponse", "WatchEvent", "Change",
+		"SubscribeResponse", "WatchEvent", "Change", "Badge",
 		"Annotation", "AnnotationSet", "AnnotationChange", "AnnotateRequest", "AnnotateResponse",
 	), names("vipkv.node.v1",
 		"ExecuteRequest", "ExecuteResponse", "ExecuteAllRequest", "ExecuteAllResponse", "InboxPartResponse", "InboxEntry",

@@ -262,6 +262,16 @@ func (m *HistoryRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Badge {
+		i--
+		if m.Badge {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x58
+	}
 	if len(m.ExpectEpoch) > 0 {
 		i -= len(m.ExpectEpoch)
 		copy(dAtA[i:], m.ExpectEpoch)
@@ -360,6 +370,21 @@ func (m *HistoryResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.Scanned != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Scanned))
+		i--
+		dAtA[i] = 0x48
+	}
+	if m.Badge != nil {
+		size, err := m.Badge.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x42
 	}
 	if m.WithAnnotations {
 		i--
@@ -600,6 +625,16 @@ func (m *InboxRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Badges {
+		i--
+		if m.Badges {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x50
+	}
 	if m.Annotations {
 		i--
 		if m.Annotations {
@@ -699,6 +734,26 @@ func (m *InboxResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Scanned != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Scanned))
+		i--
+		dAtA[i] = 0x60
+	}
+	if m.TotalBadge != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.TotalBadge))
+		i--
+		dAtA[i] = 0x58
+	}
+	if m.WithBadges {
+		i--
+		if m.WithBadges {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x50
+	}
 	if m.WithAnnotations {
 		i--
 		if m.WithAnnotations {
@@ -793,6 +848,26 @@ func (m *Conversation) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.MaybeRedacted {
+		i--
+		if m.MaybeRedacted {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x48
+	}
+	if m.Badge != nil {
+		size, err := m.Badge.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x42
+	}
 	if m.Annotation != nil {
 		size, err := m.Annotation.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -854,6 +929,74 @@ func (m *Conversation) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Stream)))
 		i--
 		dAtA[i] = 0xa
+	}
+	return len(dAtA) - i, nil
+}
+
+func (m *Badge) MarshalVT() (dAtA []byte, err error) {
+	if m == nil {
+		return nil, nil
+	}
+	size := m.SizeVT()
+	dAtA = make([]byte, size)
+	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
+	if err != nil {
+		return nil, err
+	}
+	return dAtA[:n], nil
+}
+
+func (m *Badge) MarshalToVT(dAtA []byte) (int, error) {
+	size := m.SizeVT()
+	return m.MarshalToSizedBufferVT(dAtA[:size])
+}
+
+func (m *Badge) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+	if m == nil {
+		return 0, nil
+	}
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if m.unknownFields != nil {
+		i -= len(m.unknownFields)
+		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.Seqs) > 0 {
+		var pksize2 int
+		for _, num := range m.Seqs {
+			pksize2 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize2
+		j1 := i
+		for _, num := range m.Seqs {
+			for num >= 1<<7 {
+				dAtA[j1] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j1++
+			}
+			dAtA[j1] = uint8(num)
+			j1++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize2))
+		i--
+		dAtA[i] = 0x1a
+	}
+	if m.Preview != nil {
+		size, err := m.Preview.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x12
+	}
+	if m.Count != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Count))
+		i--
+		dAtA[i] = 0x8
 	}
 	return len(dAtA) - i, nil
 }
@@ -952,7 +1095,7 @@ func (m *HistoryRequest) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *HistoryRequest) {
-	_ = &HistoryRequest{protoimpl.MessageState{}, m.Stream, m.User, m.AfterSeq, m.BeforeSeq, m.Reverse, m.Limit, m.MaxBytes, m.ChangedAfter, m.Annotations, m.ExpectEpoch, nil, 0}
+	_ = &HistoryRequest{protoimpl.MessageState{}, m.Stream, m.User, m.AfterSeq, m.BeforeSeq, m.Reverse, m.Limit, m.MaxBytes, m.ChangedAfter, m.Annotations, m.ExpectEpoch, m.Badge, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -977,12 +1120,15 @@ func (m *HistoryResponse) PlainVT() bool {
 	if v := m.GetAnnotation(); v != nil && !v.PlainVT() {
 		return false
 	}
+	if v := m.GetBadge(); v != nil && !v.PlainVT() {
+		return false
+	}
 	return len(m.unknownFields) == 0
 }
 
 // If this does not compile, run make proto.
 func _(m *HistoryResponse) {
-	_ = &HistoryResponse{protoimpl.MessageState{}, m.Records, m.Head, m.Member, m.More, m.ResumeSeq, m.Annotation, m.WithAnnotations, nil, 0}
+	_ = &HistoryResponse{protoimpl.MessageState{}, m.Records, m.Head, m.Member, m.More, m.ResumeSeq, m.Annotation, m.WithAnnotations, m.Badge, m.Scanned, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -1039,7 +1185,7 @@ func (m *InboxRequest) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *InboxRequest) {
-	_ = &InboxRequest{protoimpl.MessageState{}, m.User, m.Limit, m.LastRecords, m.MaxBytes, m.Page, m.Sync, m.Since, m.WaitMs, m.Annotations, nil, 0}
+	_ = &InboxRequest{protoimpl.MessageState{}, m.User, m.Limit, m.LastRecords, m.MaxBytes, m.Page, m.Sync, m.Since, m.WaitMs, m.Annotations, m.Badges, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -1066,7 +1212,7 @@ func (m *InboxResponse) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *InboxResponse) {
-	_ = &InboxResponse{protoimpl.MessageState{}, m.Conversations, m.NextPage, m.TotalUnread, m.Total, m.Token, m.At, m.SinceAt, m.Cached, m.WithAnnotations, nil, 0}
+	_ = &InboxResponse{protoimpl.MessageState{}, m.Conversations, m.NextPage, m.TotalUnread, m.Total, m.Token, m.At, m.SinceAt, m.Cached, m.WithAnnotations, m.WithBadges, m.TotalBadge, m.Scanned, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -1089,12 +1235,36 @@ func (m *Conversation) PlainVT() bool {
 	if v := m.GetAnnotation(); v != nil && !v.PlainVT() {
 		return false
 	}
+	if v := m.GetBadge(); v != nil && !v.PlainVT() {
+		return false
+	}
 	return len(m.unknownFields) == 0
 }
 
 // If this does not compile, run make proto.
 func _(m *Conversation) {
-	_ = &Conversation{protoimpl.MessageState{}, m.Stream, m.Left, m.Head, m.Member, m.Unread, m.LastRecord, m.Annotation, nil, 0}
+	_ = &Conversation{protoimpl.MessageState{}, m.Stream, m.Left, m.Head, m.Member, m.Unread, m.LastRecord, m.Annotation, m.Badge, m.MaybeRedacted, nil, 0}
+}
+
+// PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
+func (m *Badge) PlainVT() bool {
+	if m == nil {
+		return true
+	}
+	if v := m.GetPreview(); v != nil && !v.PlainVT() {
+		return false
+	}
+	for _, v := range m.GetSeqs() {
+		if v >= 1<<63 {
+			return false
+		}
+	}
+	return len(m.unknownFields) == 0
+}
+
+// If this does not compile, run make proto.
+func _(m *Badge) {
+	_ = &Badge{protoimpl.MessageState{}, m.Count, m.Preview, m.Seqs, nil, 0}
 }
 
 func (m *Member) SizeVT() (n int) {
@@ -1225,6 +1395,9 @@ func (m *HistoryRequest) SizeVT() (n int) {
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.Badge {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -1261,6 +1434,13 @@ func (m *HistoryResponse) SizeVT() (n int) {
 	}
 	if m.WithAnnotations {
 		n += 2
+	}
+	if m.Badge != nil {
+		l = m.Badge.SizeVT()
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.Scanned != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Scanned))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1357,6 +1537,9 @@ func (m *InboxRequest) SizeVT() (n int) {
 	if m.Annotations {
 		n += 2
 	}
+	if m.Badges {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -1399,6 +1582,15 @@ func (m *InboxResponse) SizeVT() (n int) {
 	if m.WithAnnotations {
 		n += 2
 	}
+	if m.WithBadges {
+		n += 2
+	}
+	if m.TotalBadge != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.TotalBadge))
+	}
+	if m.Scanned != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Scanned))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -1434,6 +1626,37 @@ func (m *Conversation) SizeVT() (n int) {
 	if m.Annotation != nil {
 		l = m.Annotation.SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.Badge != nil {
+		l = m.Badge.SizeVT()
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.MaybeRedacted {
+		n += 2
+	}
+	n += len(m.unknownFields)
+	return n
+}
+
+func (m *Badge) SizeVT() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	if m.Count != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Count))
+	}
+	if m.Preview != nil {
+		l = m.Preview.SizeVT()
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if len(m.Seqs) > 0 {
+		l = 0
+		for _, e := range m.Seqs {
+			l += protohelpers.SizeOfVarint(uint64(e))
+		}
+		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2297,6 +2520,26 @@ func (m *HistoryRequest) UnmarshalVT(dAtA []byte) error {
 				m.ExpectEpoch = []byte{}
 			}
 			iNdEx = postIndex
+		case 11:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Badge", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Badge = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -2549,6 +2792,61 @@ func (m *HistoryResponse) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.WithAnnotations = bool(v != 0)
+		case 8:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Badge", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if m.Badge == nil {
+				m.Badge = &Badge{}
+			}
+			if err := m.Badge.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Scanned", wireType)
+			}
+			m.Scanned = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Scanned |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -3187,6 +3485,26 @@ func (m *InboxRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Annotations = bool(v != 0)
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Badges", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Badges = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -3455,6 +3773,64 @@ func (m *InboxResponse) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.WithAnnotations = bool(v != 0)
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field WithBadges", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.WithBadges = bool(v != 0)
+		case 11:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field TotalBadge", wireType)
+			}
+			m.TotalBadge = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.TotalBadge |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 12:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Scanned", wireType)
+			}
+			m.Scanned = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Scanned |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -3723,6 +4099,244 @@ func (m *Conversation) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 8:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Badge", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if m.Badge == nil {
+				m.Badge = &Badge{}
+			}
+			if err := m.Badge.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MaybeRedacted", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.MaybeRedacted = bool(v != 0)
+		default:
+			iNdEx = preIndex
+			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
+			if err != nil {
+				return err
+			}
+			if (skippy < 0) || (iNdEx+skippy) < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if (iNdEx + skippy) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
+			iNdEx += skippy
+		}
+	}
+
+	if iNdEx > l {
+		return io.ErrUnexpectedEOF
+	}
+	return nil
+}
+func (m *Badge) UnmarshalVT(dAtA []byte) error {
+	l := len(dAtA)
+	iNdEx := 0
+	for iNdEx < l {
+		preIndex := iNdEx
+		var wire uint64
+		for shift := uint(0); ; shift += 7 {
+			if shift >= 64 {
+				return protohelpers.ErrIntOverflow
+			}
+			if iNdEx >= l {
+				return io.ErrUnexpectedEOF
+			}
+			b := dAtA[iNdEx]
+			iNdEx++
+			wire |= uint64(b&0x7F) << shift
+			if b < 0x80 {
+				break
+			}
+		}
+		fieldNum := int32(wire >> 3)
+		wireType := int(wire & 0x7)
+		if wireType == 4 {
+			return fmt.Errorf("proto: Badge: wiretype end group for non-group")
+		}
+		if fieldNum <= 0 {
+			return fmt.Errorf("proto: Badge: illegal tag %d (wire type %d)", fieldNum, wire)
+		}
+		switch fieldNum {
+		case 1:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Count", wireType)
+			}
+			m.Count = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Count |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 2:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Preview", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if m.Preview == nil {
+				m.Preview = &Record{}
+			}
+			if err := m.Preview.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		case 3:
+			if wireType == 0 {
+				var v uint64
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= uint64(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.Seqs = append(m.Seqs, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.Seqs) == 0 {
+					m.Seqs = make([]uint64, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint64
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return protohelpers.ErrIntOverflow
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= uint64(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.Seqs = append(m.Seqs, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field Seqs", wireType)
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

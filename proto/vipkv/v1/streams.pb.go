@@ -1410,8 +1410,10 @@ type HeadResponse struct {
 	// Set by reads with the option annotations if the stream's own annotation was deleted within the tenant's history: the
 	// version of that deletion. A watch's changes of the annotation up to this version are out of date.
 	AnnotationDeleted uint64 `protobuf:"varint,11,opt,name=annotation_deleted,json=annotationDeleted,proto3" json:"annotation_deleted,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Set by Inbox and History: the time_ms of the newest record. 0: its time is that of last_version.
+	LastTimeMs    int64 `protobuf:"varint,12,opt,name=last_time_ms,json=lastTimeMs,proto3" json:"last_time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeadResponse) Reset() {
@@ -1517,6 +1519,13 @@ func (x *HeadResponse) GetAnnotated() bool {
 func (x *HeadResponse) GetAnnotationDeleted() uint64 {
 	if x != nil {
 		return x.AnnotationDeleted
+	}
+	return 0
+}
+
+func (x *HeadResponse) GetLastTimeMs() int64 {
+	if x != nil {
+		return x.LastTimeMs
 	}
 	return 0
 }
@@ -2214,7 +2223,7 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\x14DeleteStreamResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\"%\n" +
 	"\vHeadRequest\x12\x16\n" +
-	"\x06stream\x18\x01 \x01(\fR\x06stream\"\xd9\x02\n" +
+	"\x06stream\x18\x01 \x01(\fR\x06stream\"\xfb\x02\n" +
 	"\fHeadResponse\x12\x16\n" +
 	"\x06exists\x18\x01 \x01(\bR\x06exists\x12\x19\n" +
 	"\blast_seq\x18\x02 \x01(\x04R\alastSeq\x12\x1b\n" +
@@ -2227,7 +2236,9 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\x0eoriginal_times\x18\t \x01(\bR\roriginalTimes\x12\x1c\n" +
 	"\tannotated\x18\n" +
 	" \x01(\bR\tannotated\x12-\n" +
-	"\x12annotation_deleted\x18\v \x01(\x04R\x11annotationDeleted\",\n" +
+	"\x12annotation_deleted\x18\v \x01(\x04R\x11annotationDeleted\x12 \n" +
+	"\flast_time_ms\x18\f \x01(\x03R\n" +
+	"lastTimeMs\",\n" +
 	"\x10BatchHeadRequest\x12\x18\n" +
 	"\astreams\x18\x01 \x03(\fR\astreams\"A\n" +
 	"\x11BatchHeadResponse\x12,\n" +

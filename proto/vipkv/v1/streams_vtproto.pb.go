@@ -546,6 +546,11 @@ func (m *HeadResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.LastTimeMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LastTimeMs))
+		i--
+		dAtA[i] = 0x60
+	}
 	if m.AnnotationDeleted != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AnnotationDeleted))
 		i--
@@ -815,12 +820,15 @@ func (m *HeadResponse) PlainVT() bool {
 	if m.GetAnnotationDeleted() >= 1<<63 {
 		return false
 	}
+	if m.GetLastTimeMs() < 0 {
+		return false
+	}
 	return len(m.unknownFields) == 0
 }
 
 // If this does not compile, run make proto.
 func _(m *HeadResponse) {
-	_ = &HeadResponse{protoimpl.MessageState{}, m.Exists, m.LastSeq, m.FloorSeq, m.Epoch, m.LastVersion, m.KeepMs, m.KeepSet, m.Members, m.OriginalTimes, m.Annotated, m.AnnotationDeleted, nil, 0}
+	_ = &HeadResponse{protoimpl.MessageState{}, m.Exists, m.LastSeq, m.FloorSeq, m.Epoch, m.LastVersion, m.KeepMs, m.KeepSet, m.Members, m.OriginalTimes, m.Annotated, m.AnnotationDeleted, m.LastTimeMs, nil, 0}
 }
 
 func (m *Record) SizeVT() (n int) {
@@ -1066,6 +1074,9 @@ func (m *HeadResponse) SizeVT() (n int) {
 	}
 	if m.AnnotationDeleted != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.AnnotationDeleted))
+	}
+	if m.LastTimeMs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.LastTimeMs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2646,6 +2657,25 @@ func (m *HeadResponse) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.AnnotationDeleted |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 12:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LastTimeMs", wireType)
+			}
+			m.LastTimeMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.LastTimeMs |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

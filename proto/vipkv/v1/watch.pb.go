@@ -408,8 +408,11 @@ type Change struct {
 	Removed bool    `protobuf:"varint,11,opt,name=removed,proto3" json:"removed,omitempty"` // MEMBER: the user is no member any more, and has no cursor
 	// MEMBER, with removed: EraseUser has erased the user from this stream. A restore to an earlier time must leave out the
 	// membership, and the body, sender and client id of the user's records, as far as they are older than this change.
-	Erased        bool              `protobuf:"varint,12,opt,name=erased,proto3" json:"erased,omitempty"`
-	Annotation    *AnnotationChange `protobuf:"bytes,13,opt,name=annotation,proto3" json:"annotation,omitempty"` // ANNOTATION
+	Erased     bool              `protobuf:"varint,12,opt,name=erased,proto3" json:"erased,omitempty"`
+	Annotation *AnnotationChange `protobuf:"bytes,13,opt,name=annotation,proto3" json:"annotation,omitempty"` // ANNOTATION
+	// APPEND of a record with a sender: it is from Conversations.Import, so no cursor has moved. Without a time_ms, that is not
+	// known of restored records, nor of those from release 0.6.0 and older.
+	Imported      bool `protobuf:"varint,14,opt,name=imported,proto3" json:"imported,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -533,6 +536,13 @@ func (x *Change) GetAnnotation() *AnnotationChange {
 		return x.Annotation
 	}
 	return nil
+}
+
+func (x *Change) GetImported() bool {
+	if x != nil {
+		return x.Imported
+	}
+	return false
 }
 
 // AnnotationChange is the new state of one annotation. Its version is that of its Change.
@@ -1066,9 +1076,9 @@ type WatchEvent struct {
 	// since then. A caller that has the same ones need not catch up.
 	Unchanged     bool     `protobuf:"varint,8,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	Conversations [][]byte `protobuf:"bytes,9,rep,name=conversations,proto3" json:"conversations,omitempty"`
-	// Only for an inbox, with the APPEND of a record that has a sender: the node knows of no CURSOR that takes the sender to it.
-	// That holds after Conversations.Import, and after a Send if the node is behind and the cursor has moved again; that CURSOR
-	// comes later. Without this field, the sender may count the record as read at once.
+	// Only for an inbox, with the APPEND of a record that has a sender: the record was imported, so the sender's cursor stays.
+	// Without this field, the sender may count the record as read at once. Until an upgrade from release 0.6.0 is finished, a node
+	// that is behind may also set it for a Send, whose CURSOR then comes later.
 	CursorStays   bool `protobuf:"varint,10,opt,name=cursor_stays,json=cursorStays,proto3" json:"cursor_stays,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1842,7 +1852,7 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\x04kind\"1\n" +
 	"\aKeySpan\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
-	"\x03end\x18\x02 \x01(\fR\x03end\"\xa9\x03\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\"\xc5\x03\n" +
 	"\x06Change\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.vipkv.v1.ChangeKindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x18\n" +
@@ -1860,7 +1870,8 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\x06erased\x18\f \x01(\bR\x06erased\x12:\n" +
 	"\n" +
 	"annotation\x18\r \x01(\v2\x1a.vipkv.v1.AnnotationChangeR\n" +
-	"annotation\"h\n" +
+	"annotation\x12\x1a\n" +
+	"\bimported\x18\x0e \x01(\bR\bimported\"h\n" +
 	"\x10AnnotationChange\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x14\n" +
