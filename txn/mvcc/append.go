@@ -241,6 +241,7 @@ func (a *appender) prepare(
 		}
 		if a.imports {
 			rec.timeMs = r.Records[i].GetTimeMs()
+			rec.untimedImport = a.Corrections && rec.timeMs == 0 && r.Records[i].GetSender() != ""
 		}
 		body := r.Records[i].GetBody()
 		stored := make([]byte, 0, versionOverhead+len(rec.id.id)+len(body))
@@ -269,6 +270,7 @@ func (a *appender) publish(p *pendingAppend, commit proto.Timestamp) error {
 		}
 		a.h.openBytes += uint64(a.set(key, stored))
 		a.h.originalTimes = a.h.originalTimes || rec.timeMs != 0
+		a.noteNewest(&a.h, rec.timeMs)
 		added[i] = windowID{rec.id.hash(a.h.epoch), commit.Physical(), rec.tag}
 	}
 	a.h.last, a.h.lastVersion = a.h.last+uint64(len(p.records)), commit

@@ -104,7 +104,7 @@ type InboxAnswers struct{ all []inboxAnswer }
 func NewInboxAnswers(n int) InboxAnswers { return InboxAnswers{make([]inboxAnswer, n)} }
 
 // Entry returns entry i as an InboxPartRequest would, without a reference to the rows. It returns nil if a row is malformed,
-// which such a request then reports.
+// which such a request then reports, or if the entry needs a record.
 func (in InboxAnswers) Entry(i int, sealer Sealer, memberKey []byte, user string, rows EntryRows) *internalpb.InboxEntry {
 	a, plain, ok := &in.all[i], rows.Member.Stored, true
 	if !rows.Decrypted && rows.Member.Timestamp != 0 {
@@ -115,7 +115,7 @@ func (in InboxAnswers) Entry(i int, sealer Sealer, memberKey []byte, user string
 	}
 	h := headRow{version: rows.Head.Timestamp}
 	f, err := parseStored(h.version, rows.Head.Stored)
-	if !ok || err != nil || f.kind != kindRow || h.parse(f.rest) != nil {
+	if !ok || err != nil || f.kind != kindRow || h.parse(f.rest) != nil || h.lacksLastTime() {
 		return nil
 	}
 	var c cursor

@@ -39,6 +39,7 @@ type cluster struct {
 
 	lifecycle   bool // the gates Watches, Lifecycle and Users are open
 	beforeUsers bool // but not Users
+	corrections bool // the gate Corrections is open
 	keys        keyring
 
 	requests reqid.Window
@@ -130,7 +131,7 @@ func (c *cluster) eval(n int, ts proto.Timestamp, req *mvcc.Request) (*mvcc.Resp
 	env := &mvcc.Env{
 		Reader: view, Sealer: countingSealer{&c.keys, &c.opened}, Tenant: req.Tenant, Now: ts, Draw: c.draw,
 		Start: start, End: end, SafePoint: safepoint.Of(c.past[string(start)], req.Tenant), RequestWindow: c.requests,
-		StreamPast: c.lifecycle, Lifecycle: c.lifecycle, Users: c.lifecycle && !c.beforeUsers,
+		StreamPast: c.lifecycle, Lifecycle: c.lifecycle, Users: c.lifecycle && !c.beforeUsers, Corrections: c.corrections,
 	}
 	cmd, err := mvcc.Parse(*req)
 	if err != nil {

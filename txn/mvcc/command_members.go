@@ -18,6 +18,8 @@ func (c *Command) parseMembers() error {
 		return c.members(r)
 	case *internalpb.InboxPartRequest:
 		return c.inboxPart(r)
+	case *internalpb.BadgesRequest:
+		return c.badges(r)
 	case *internalpb.IndexRequest:
 		return c.index(r)
 	case *internalpb.EditRequest:

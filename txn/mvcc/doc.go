@@ -250,6 +250,8 @@
 //	I16. A record, its summary and its annotations lie in one range, and are purged in one batch. Each change of an annotation
 //	    replaces the summary, which counts those that are not deleted. Before the first value there is no summary, but
 //	    there may be tombstones.
+//	I17. If a head has hints and members, no record above hints.redactedUpTo is redacted. A redaction raises that number in its
+//	    own command or with its lease. The first members raise it to the last record.
 //
 // To test: go test ./txn/mvcc. The tests compare plain keys and streams with models, under random splits and garbage
 // collection, and recount the stored bytes after each command. testdata holds data-driven tests of garbage collection.

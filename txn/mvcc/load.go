@@ -284,6 +284,9 @@ func (l *loader) newHead(k streamKeys, s *vipkvpb.LoadedStream) (headRow, error)
 	if s.Head.KeepSet || h.keepMs != 0 {
 		h.keepIssuedMs = 1 // before every request
 	}
+	if n := len(s.Records); n > 0 {
+		l.noteNewest(&h, s.Records[n-1].TimeMs)
+	}
 	l.Draw(h.epoch[:])
 	l.written++
 	return h, nil

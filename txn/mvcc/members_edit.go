@@ -136,6 +136,9 @@ func (e *eval) admitEdit(r *vipkvpb.AmendRequest, elsewhere bool, leaseMillis in
 	case !elsewhere:
 		return nil, nil
 	}
+	if r.Redact {
+		a.h.noteRedaction(r.Seq)
+	}
 	until, err := a.takeLease(r.User, leaseMillis)
 	return &internalpb.EditResponse{Until: uint64(until)}, err
 }

@@ -64,6 +64,13 @@ func (e *eval) history(r *vipkvpb.HistoryRequest) (*vipkvpb.HistoryResponse, err
 	}
 	m.ReadSeq = c.seq
 	resp, read := &vipkvpb.HistoryResponse{Head: h.response(), Member: m}, readOfHistory(r, hiddenUpTo(&h, m))
+	resp.Head.LastTimeMs, err = e.lastTime(s, &h)
+	if err == nil && r.Badge {
+		resp.Badge, err = e.plainBadge(s, &h, m)
+	}
+	if err != nil {
+		return nil, err
+	}
 	if r.ChangedAfter != 0 {
 		if e.withSets = r.Annotations && h.annotated; e.withSets {
 			if resp.Annotation, err = e.streamAnnotation(s, resp.Head); err != nil {

@@ -193,7 +193,7 @@ func ConversationBytes(c *vipkvpb.Conversation) int {
 
 // previewBytes returns the size of the parts of a conversation that a caller must ask for.
 func previewBytes(c *vipkvpb.Conversation) int {
-	return recordContentBytes(c.GetLastRecord()) + c.GetAnnotation().SizeVT()
+	return recordContentBytes(c.GetLastRecord()) + c.GetAnnotation().SizeVT() + c.GetBadge().SizeVT()
 }
 
 func (e *eval) inboxPart(r *internalpb.InboxPartRequest) (*internalpb.InboxPartResponse, error) {
@@ -226,6 +226,7 @@ func (a *inboxAnswer) set(h *headRow, m *vipkvpb.Member, c cursor) *internalpb.I
 	m.ReadSeq = c.seq
 	entry, v := &a.entry, &a.conversation
 	v.Head, v.Member, v.Unread = h.responseIn(&a.head), m, unread(h, m)
+	v.Head.LastTimeMs, v.MaybeRedacted = h.lastTimeMs, maybeRedacted(h, m)
 	entry.Conversation, entry.EditsUntil = v, uint64(h.editsUntil)
 	entry.Changed = uint64(max(h.lastVersion, h.membersVersion, h.edited, c.version))
 	return entry
@@ -241,6 +242,10 @@ func (e *eval) inboxEntry(a *inboxAnswer, s streamKeys, r *internalpb.InboxPartR
 	h, err := e.readHead(s)
 	if err = cmp.Or(err, memberErr, cursorErr); err != nil || m == nil {
 		return &a.entry, err
+	}
+	h.lastTimeMs, err = e.lastTime(s, &h)
+	if err != nil {
+		return nil, err
 	}
 	entry := a.set(&h, m, c)
 	if r.PreviewsSince != 0 && !ChangedSince(entry, proto.Timestamp(r.PreviewsSince)) {

@@ -534,7 +534,8 @@ func (m *chat) compare(t *rapid.T, c *cluster) {
 				slices.Reverse(got)
 			}
 			same(t, "history", got, r.visible(user))
-			want := &vipkvpb.Conversation{Head: entry.GetHead(), Member: r.members[user], Unread: r.unread(user),
+			c.checkBadge(t, r.members[user], r.name, got)
+			want := &vipkvpb.Conversation{Head: entry.GetHead(), MaybeRedacted: entry.GetMaybeRedacted(), Member: r.members[user], Unread: r.unread(user),
 				Annotation: m.annotations[annotationID{stream: r.name}]}
 			if len(got) > 0 {
 				want.LastRecord = got[len(got)-1]
@@ -565,7 +566,8 @@ func TestConversationsAgainstModel(t *testing.T) {
 		}
 		m.annotations, m.seenAnnotations, m.plainDevice = annotations{}, annotations{}, rapid.IntRange(0, 3).Draw(t, "device") == 3
 		m.c.beforeUsers = rapid.Bool().Draw(t, "upgrades")
-		upgrade := func(*rapid.T) { m.c.beforeUsers = false }
+		m.c.corrections = !m.c.beforeUsers
+		upgrade := func(*rapid.T) { m.c.beforeUsers, m.c.corrections = false, true }
 		annotate := func(t *rapid.T) { upgrade(t); m.annotate(t) }
 		actions := []func(*rapid.T){m.send, m.setMembers, annotate, m.amend, m.split, m.send, m.checkDevice, m.amend, m.markRead, m.send, m.setMembers,
 			annotate, annotate, m.annotateAgain, m.deliverLate, m.truncate, m.deleteStream, m.erase, m.collect, m.watch, m.copy, m.rotate, upgrade}

@@ -260,6 +260,9 @@ func (a *appender) publishMembers(p *pendingMembers, commit proto.Timestamp) err
 		}
 		a.set(keys.Version(a.keys.ofUser(user, keys.OfMember), commit), stored)
 	}
+	if a.h.members == 0 {
+		a.h.noteRedaction(a.h.last) // (I17)
+	}
 	a.h.members, a.h.memberBytes, a.h.membersVersion = p.count, p.bytes, commit
 	return nil
 }

@@ -276,6 +276,7 @@ func (b *BrokenStream) Mend(m Mending) error {
 			h.keepIssuedMs = 1 // before every request
 		}
 	}
+	h.hints = hints{} // the stubs are redacted, and the newest record may be another
 	h.floor, h.last, h.deleted = b.Floor, b.Last, b.Deleted
 	header := header{kind: kindRow, start: m.Now}
 	return set(r.keys.row(rowHead), m.Now, h.append(header.append(nil)))

@@ -24,6 +24,9 @@ const (
 	timeFollows = 0x40 // gate version.Push
 )
 
+// isUntimedImport is the flag for storedRecord.untimedImport in the same byte (gate version.Corrections).
+const isUntimedImport = 0x20
+
 // storedRecord is the content of a record's version after the header.
 type storedRecord struct {
 	state    byte
@@ -32,6 +35,8 @@ type storedRecord struct {
 	appended proto.Timestamp // version of its append; replacing the record does not change it
 	timeMs   int64           // Record.TimeMs
 	envelope []byte          // of the body; a redacted record has none
+	// untimedImport marks an imported record with a sender and no time, which would otherwise look like that of a Send.
+	untimedImport bool
 
 	seq uint64 // from its key
 }
@@ -44,6 +49,9 @@ func (r *storedRecord) append(b []byte) []byte {
 	}
 	if r.timeMs != 0 {
 		b[len(b)-1] |= timeFollows
+	}
+	if r.untimedImport {
+		b[len(b)-1] |= isUntimedImport
 	}
 	b = binary.AppendUvarint(b, uint64(len(r.id.id)))
 	b = append(b, r.id.id...)
@@ -64,8 +72,8 @@ func recordOf(f *foundVersion) (storedRecord, error) {
 	if f.kind != kindRecord || len(f.rest) < 3 || f.rest[0] > recordRedacted {
 		return storedRecord{}, errMalformed("record", f.rest)
 	}
-	r := storedRecord{state: f.rest[0], appended: f.ts}
-	r.id.source = f.rest[1] &^ (tagFollows | timeFollows)
+	r := storedRecord{state: f.rest[0], appended: f.ts, untimedImport: f.rest[1]&isUntimedImport != 0}
+	r.id.source = f.rest[1] &^ (tagFollows | timeFollows | isUntimedImport)
 	b := f.rest[2:]
 	n, w := binary.Uvarint(b)
 	if w <= 0 || n > uint64(len(b)-w) {
@@ -197,6 +205,7 @@ func (e *eval) amend(stream []byte, seq uint64, redacts bool, change amendment) 
 	}
 	stored := append(rec.append(h.append(nil)), envelope...)
 	if redacts {
+		head.noteRedaction(seq)
 		err = e.scrub(key, &rec)
 	} else if !e.StreamPast {
 		e.drop(keys.Version(key, f.ts), f.size)

@@ -431,6 +431,7 @@ func (r *roundReader) streamChange(row []byte, f *foundVersion) (*vipkvpb.Change
 		return nil, nil // what a redaction has left of a Replace
 	case appended == 0 || appended == c.Version || r.req.From == 0:
 		c.Kind = vipkvpb.ChangeKind_CHANGE_KIND_APPEND
+		c.Imported = r.req.Backup == 0 && c.Record.GetSender() != "" && f.rest[1]&(timeFollows|isUntimedImport) != 0
 	case c.Record.State == vipkvpb.RecordState_RECORD_REPLACED:
 		c.Kind = vipkvpb.ChangeKind_CHANGE_KIND_REPLACE
 	default:
