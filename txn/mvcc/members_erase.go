@@ -48,6 +48,7 @@ func (e *eval) leaseForErasure(r *internalpb.EraseSenderRequest) (*internalpb.Er
 	if err != nil {
 		return nil, err
 	}
+	a.h.noteRedaction(a.h.last)
 	until, err := a.takeLease("", r.LeaseMs)
 	return &internalpb.EraseSenderResponse{NextSeq: r.FromSeq, Until: uint64(until)}, err
 }
@@ -73,6 +74,7 @@ func (e *eval) eraseSender(r *internalpb.EraseSenderRequest) (*internalpb.EraseS
 	if err != nil {
 		return nil, err
 	}
+	a.h.noteRedaction(a.h.last)
 	if resp.Records == 0 || cmp.Or(resp.NextSeq, a.h.last+1) <= a.h.savedSeq+1 {
 		return resp, e.noteEdit(s, a.h)
 	}
