@@ -12,12 +12,17 @@ type membership struct{ stream, user string }
 // read from the store may have only a later move than that of a send, or none yet.
 type cursorMoves struct {
 	changes []*vipkvpb.Change
-	last    map[membership]*vipkvpb.Change // nil until a record is not followed by its cursor at once
+	// marked is true if all leaders set Change.imported (gate version.Corrections). The cursors need no search then.
+	marked bool
+	last   map[membership]*vipkvpb.Change // nil until a record is not followed by its cursor at once
 }
 
 // stays returns WatchEvent.cursor_stays for changes[i].
 func (m *cursorMoves) stays(i int) bool {
 	c := m.changes[i]
+	if m.marked {
+		return c.Imported
+	}
 	if c.Kind != vipkvpb.ChangeKind_CHANGE_KIND_APPEND || c.Record.Sender == "" || i+1 < len(m.changes) && passes(m.changes[i+1], c) {
 		return false
 	}

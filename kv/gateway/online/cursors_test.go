@@ -36,3 +36,12 @@ func TestCursorStaysUnlessAMoveFollows(t *testing.T) {
 		}
 	}
 }
+
+func TestASendWhoseCursorIsInALaterRoundCountsAsRead(t *testing.T) {
+	for _, imported := range []bool{false, true} {
+		own := &vipkvpb.Change{Kind: vipkvpb.ChangeKind_CHANGE_KIND_APPEND, Record: &vipkvpb.Record{Seq: 5, Sender: "ada"}, Imported: imported}
+		if moves := (cursorMoves{changes: []*vipkvpb.Change{own}, marked: true}); moves.stays(0) != imported {
+			t.Errorf("imported %t: the cursor stays: %t", imported, !imported)
+		}
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -111,7 +112,7 @@ func (f *feed) applyAll(changes []*vipkvpb.Change) {
 	for _, c := range changes {
 		f.markInboxes(c)
 	}
-	moves := cursorMoves{changes: f.hideErased(changes)}
+	moves := cursorMoves{changes: f.hideErased(changes), marked: f.cfg.ClusterVersion.Open(version.Corrections)}
 	for i, c := range moves.changes {
 		f.newest = max(f.newest, proto.Timestamp(c.Version))
 		f.touches.note(c.Key)

@@ -307,7 +307,7 @@ func (l *loop) publish(pg page) bool {
 }
 
 func withoutValue(c *vipkvpb.Change) *vipkvpb.Change {
-	bare := &vipkvpb.Change{Kind: c.Kind, Key: c.Key, Version: c.Version, ExpiresMs: c.ExpiresMs,
+	bare := &vipkvpb.Change{Kind: c.Kind, Key: c.Key, Version: c.Version, ExpiresMs: c.ExpiresMs, Imported: c.Imported,
 		Truncated: c.Truncated, FloorSeq: c.FloorSeq, KeepMs: c.KeepMs, Removed: c.Removed, Erased: c.Erased}
 	if r := c.Record; r != nil {
 		bare.Record = &vipkvpb.Record{Seq: r.Seq, ClientId: r.ClientId, Version: r.Version, State: r.State,
