@@ -149,6 +149,7 @@ paths:
         - *limit
         - *resume
         - {name: lastRecords, in: query, schema: *bool, description: Include the last message of each conversation.}
+        - {name: badges, in: query, schema: *bool, description: "Include counts and previews without recalled, redacted and erased messages."}
         - {name: sync, in: query, schema: *bool, description: Return token and at.}
         - {name: since, in: query, schema: *text, description: The token of an earlier answer. Only what has changed since is returned.}
         - {name: wait, in: query, schema: *text, description: "With since: how long to wait for a change, at most 30s."}
@@ -173,9 +174,11 @@ paths:
                         unread: *u64
                         member: &member {$ref: "#/components/schemas/PlainMember"}
                         lastRecord: *record
+                        badge: &badge {type: object, description: The count stops at 100., properties: {count: *count, preview: *record}}
                         annotation: *annotation
                   total: *count
                   totalUnread: *u64
+                  totalBadge: *count
                   resumeToken: *text
                   token: *text
                   at: *u64
@@ -193,6 +196,7 @@ paths:
         - *limit
         - *reverse
         - {name: changedAfter, in: query, schema: *u64, description: "Only messages sent, edited or recalled after this at of an inbox."}
+        - {name: badge, in: query, schema: *bool, description: "Include the badge of the member, as in an inbox."}
         - *epoch
         - *annotations
       responses:
@@ -202,7 +206,7 @@ paths:
             application/json:
               schema:
                 type: object
-                properties: {<<: *head, records: {type: array, items: *record}, member: *member, more: *bool, resumeSeq: *u64, annotation: *annotation}
+                properties: {<<: *head, records: {type: array, items: *record}, member: *member, more: *bool, resumeSeq: *u64, annotation: *annotation, badge: *badge}
         default: *error
     post:
       operationId: sendMessage

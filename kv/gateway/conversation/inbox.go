@@ -5,6 +5,8 @@ import (
 	"context"
 	"time"
 
+	gproto "google.golang.org/protobuf/proto"
+
 	"github.com/vipkv/vipkv/kv/gateway/online"
 	"github.com/vipkv/vipkv/kv/gateway/watch"
 	"github.com/vipkv/vipkv/proto"
@@ -53,14 +55,19 @@ type inbox struct {
 	Caller
 	req   *vipkvpb.InboxRequest
 	limit int
+	// byTime is false while an older node, which orders by version, may get the next page or lead a conversation.
+	byTime bool
+	// onlyPreviews is true if req.LastRecords was set only for the badges.
+	onlyPreviews bool
 
 	base        token // has the origin and the user, if the call uses tokens
 	since       proto.Timestamp
 	sinceRights uint64
 	page        token // its stream is empty for the first page
 
-	copy  *online.Inbox // nil unless the call waits
-	reads int           // conversations that were read from their ranges
+	copy    *online.Inbox // nil unless the call waits
+	reads   int           // conversations that were read from their ranges
+	scanned uint32        // InboxResponse.scanned
 	// previewed is true if the conversations of the listing have been read with their previews.
 	previewed bool
 	// withPreviews has, by stream, the conversations whose previews came with the current read of the copy.
@@ -77,6 +84,14 @@ func (s *Service) Inbox(ctx context.Context, req *vipkvpb.InboxRequest, n Node, 
 		return nil, err
 	}
 	in := &inbox{Service: s, Node: n, Caller: c, req: req, limit: cmp.Or(int(req.Limit), limitDefault)}
+	in.byTime = n.ClusterVersion.Open(version.Corrections)
+	if req.Badges {
+		if err := n.ClusterVersion.Require(version.Corrections, "a badge"); err != nil {
+			return nil, err
+		}
+		in.req, in.onlyPreviews = gproto.CloneOf(req), !req.LastRecords
+		in.req.LastRecords = true
+	}
 	if err := in.parseTokens(ctx); err != nil {
 		return nil, err
 	}

@@ -23,7 +23,7 @@ func (in *inbox) withLeft(ctx context.Context, l *listing, passed item, rest []i
 	})
 	in.news = in.news || len(left) > 0
 	for _, e := range left {
-		rest = append(rest, item{e.Stream, 0, &vipkvpb.Conversation{Stream: e.Stream, Left: true}})
+		rest = append(rest, item{stream: e.Stream, value: &vipkvpb.Conversation{Stream: e.Stream, Left: true}})
 	}
 	slices.SortFunc(rest, item.compare)
 	return rest, err

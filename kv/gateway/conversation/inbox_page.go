@@ -47,7 +47,7 @@ func (in *inbox) read(ctx context.Context) (_ *vipkvpb.InboxResponse, err error)
 	}
 	last, more := item{stream: in.page.stream}, true
 	if in.since == 0 {
-		last.lastVersion = in.page.number
+		last.order = in.page.number
 	}
 	for more && len(resp.Conversations) == 0 { // all conversations of a page may have moved or gone
 		if last, more, err = in.fill(ctx, l, last, resp); err != nil {
@@ -55,6 +55,7 @@ func (in *inbox) read(ctx context.Context) (_ *vipkvpb.InboxResponse, err error)
 		}
 	}
 	resp.Total, resp.TotalUnread, resp.Cached = uint32(len(l.joined)), l.unread, uint32(max(0, len(l.joined)-in.reads))
+	resp.WithBadges, resp.TotalBadge, resp.Scanned = in.req.Badges, l.badge, in.scanned
 	key.digest = in.addTokens(resp, l, last, more)
 	goesOn := more && (in.wantsToken() || len(in.req.Page) > 0) // most callers of a plain list want only its first page
 	if kept && !more {
@@ -74,7 +75,7 @@ func (in *inbox) addTokens(resp *vipkvpb.InboxResponse, l *listing, last item, m
 		}
 	}
 	if more {
-		next.at, next.stream, next.number = resp.At, last.stream, cmp.Or(uint64(in.since), last.lastVersion)
+		next.at, next.stream, next.number = resp.At, last.stream, cmp.Or(uint64(in.since), last.order)
 		resp.NextPage = next.encode()
 	}
 	if in.since != 0 && more {
@@ -107,14 +108,27 @@ func (in *inbox) readListing(ctx context.Context, at proto.Timestamp) (*listing,
 		}
 		l.joined, l.unread, l.bytes = append(l.joined, v.Stream), l.unread+v.Unread, l.bytes+itemBytes+len(v.Stream)
 		if in.since == 0 {
-			l.items = append(l.items, item{v.Stream, v.Head.LastVersion, v})
+			l.items = append(l.items, item{v.Stream, in.orderOf(v.Head, nil), v.Head.LastVersion, v})
 		} else if rightsChanged || mvcc.ChangedSince(e, in.since) {
 			in.news = in.news || mvcc.ChangedBetween(e, in.since, at)
-			l.items = append(l.items, item{v.Stream, 0, cmp.Or(in.withPreviews[string(v.Stream)], v)})
+			l.items = append(l.items, item{stream: v.Stream, value: cmp.Or(in.withPreviews[string(v.Stream)], v)})
+		}
+	}
+	if in.req.Badges {
+		if err := in.countBadges(ctx, l, all); err != nil {
+			return nil, err
 		}
 	}
 	slices.SortFunc(l.items, item.compare)
 	return l, nil
+}
+
+// orderOf returns a conversation's place in a list, the greatest first. badge may be nil.
+func (in *inbox) orderOf(h *vipkvpb.HeadResponse, badge *vipkvpb.Badge) uint64 {
+	if !in.byTime {
+		return h.LastVersion
+	}
+	return mvcc.InboxOrder(h, badge.GetPreview())
 }
 
 // readAll returns the user's entries, ordered by name. The caller is going to select those that have changed after since.
@@ -210,6 +224,9 @@ func (in *inbox) fill(ctx context.Context, l *listing, passed item, resp *vipkvp
 	}
 	maxBytes := in.maxBytes()
 	page, err := in.complete(ctx, fitting(rest[:min(len(rest), in.limit)], maxBytes))
+	if err == nil && in.req.Badges {
+		page, err = in.withBadges(ctx, page)
+	}
 	if err != nil {
 		return last, false, err
 	}
@@ -222,7 +239,7 @@ func (in *inbox) fill(ctx context.Context, l *listing, passed item, resp *vipkvp
 	}
 	if in.since == 0 && (in.req.LastRecords || in.req.Annotations) {
 		slices.SortFunc(resp.Conversations, func(a, b *vipkvpb.Conversation) int {
-			return item{a.Stream, a.Head.LastVersion, a}.compare(item{b.Stream, b.Head.LastVersion, b})
+			return item{stream: a.Stream, order: in.orderOf(a.Head, a.Badge)}.compare(item{stream: b.Stream, order: in.orderOf(b.Head, b.Badge)})
 		})
 	}
 	return last, len(page) < len(rest), nil

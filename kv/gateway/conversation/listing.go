@@ -19,7 +19,7 @@ const (
 	listingMin       = 64
 	listingMillis    = 30_000
 	listingsBytesMax = 32 << 20
-	itemBytes        = 80 // the memory of a conversation in a listing, besides its name
+	itemBytes        = 88 // the memory of a conversation in a listing, besides its name
 )
 
 // listing is what all pages of an inbox have in common.
@@ -27,18 +27,20 @@ type listing struct {
 	items  []item   // of all pages, in their order; without the conversations that were left
 	joined [][]byte // all conversations that the caller sees, ordered by name
 	unread uint64
+	badge  uint32 // the sum of the counts, if the request asks for badges
 	bytes  int
 }
 
 // item is a conversation's place in a listing.
 type item struct {
 	stream      []byte
-	lastVersion uint64                // 0 in a sync, which is ordered by name
+	order       uint64                // see inbox.orderOf; 0 in a sync, which is ordered by name
+	lastVersion uint64                // of its head; 0 in a sync
 	value       *vipkvpb.Conversation // nil if it has to be read
 }
 
 func (a item) compare(b item) int {
-	if c := cmp.Compare(b.lastVersion, a.lastVersion); c != 0 {
+	if c := cmp.Compare(b.order, a.order); c != 0 {
 		return c
 	}
 	return bytes.Compare(a.stream, b.stream)
@@ -61,9 +63,11 @@ func (l *listing) digest() uint64 {
 	h, b := xxhash.New(), []byte(nil)
 	for _, it := range l.items {
 		b = binary.BigEndian.AppendUint64(append(b[:0], it.stream...), it.lastVersion)
+		b = binary.BigEndian.AppendUint64(b, it.order)
 		b = binary.BigEndian.AppendUint64(b, it.value.Member.Version)
 		_, _ = h.Write(binary.BigEndian.AppendUint64(b, it.value.Unread))
 	}
+	_, _ = h.Write(binary.BigEndian.AppendUint32(b[:0], l.badge))
 	return h.Sum64() | 1
 }
 

@@ -28,7 +28,7 @@ type tokenKind byte
 
 const (
 	tokenSync     tokenKind = 0x11 // number is Caller.Rights
-	tokenListPage tokenKind = 0x12 // number is the last version of the page's last conversation
+	tokenListPage tokenKind = 0x12 // number is the item.order of the page's last conversation
 	tokenSyncPage tokenKind = 0x13 // number is the timestamp of since
 	tokenErase    tokenKind = 0x14 // number is the next sequence number
 

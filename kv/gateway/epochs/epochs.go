@@ -131,7 +131,7 @@ func Answer(b branch.Branch, answer any) any {
 	case *vipkvpb.InboxResponse:
 		for i, c := range r.Conversations {
 			r.Conversations[i] = &vipkvpb.Conversation{Stream: c.Stream, Left: c.Left, Head: head(b, c.Head), Member: c.Member,
-				Unread: c.Unread, LastRecord: c.LastRecord, Annotation: c.Annotation}
+				Unread: c.Unread, LastRecord: c.LastRecord, Annotation: c.Annotation, Badge: c.Badge, MaybeRedacted: c.MaybeRedacted}
 		}
 	}
 	return answer

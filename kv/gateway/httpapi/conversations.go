@@ -114,6 +114,7 @@ func decodeHistory(x *exchange, r *vipkvpb.HistoryRequest) error {
 	r.Stream, r.User, r.AfterSeq, r.BeforeSeq = []byte(x.name), o.unicode("user"), o.number("after", 64), o.number("before", 64)
 	r.Limit, r.Reverse, r.ChangedAfter = uint32(o.number("limit", 32)), o.flag("reverse"), o.number("changedAfter", 64)
 	r.Annotations, r.ExpectEpoch = o.flag("annotations"), o.token("epoch")
+	r.Badge = o.flag("badge")
 	return nil
 }
 
@@ -125,7 +126,8 @@ func encodeHistory(_ *exchange, r *vipkvpb.HistoryResponse) ([]byte, error) {
 		More       bool        `json:"more"`
 		ResumeSeq  uint64      `json:"resumeSeq,string,omitempty"`
 		Annotation *annotation `json:"annotation,omitempty"`
-	}{recordsOf(r.Records), headOf(r.Head), memberOf(r.Member, true), r.More, r.ResumeSeq, annotationOf(r.Annotation)})
+		Badge      *badge      `json:"badge,omitempty"`
+	}{recordsOf(r.Records), headOf(r.Head), memberOf(r.Member, true), r.More, r.ResumeSeq, annotationOf(r.Annotation), badgeOf(r.Badge)})
 }
 
 func decodeMarkRead(x *exchange, r *vipkvpb.MarkReadRequest) error {
@@ -166,7 +168,7 @@ func decodeInbox(x *exchange, r *vipkvpb.InboxRequest) error {
 	o := &x.options
 	r.User, r.Limit, r.LastRecords, r.Page = o.unicode("user"), uint32(o.number("limit", 32)), o.flag("lastRecords"), o.token("resumeToken")
 	r.Sync, r.Since, r.WaitMs = o.flag("sync"), o.token("since"), uint32(min(o.millis("wait"), math.MaxUint32))
-	r.Annotations = o.flag("annotations")
+	r.Annotations, r.Badges = o.flag("annotations"), o.flag("badges")
 	if r.WaitMs > 0 && len(r.Since) == 0 { // a client would poll without a pause
 		o.refuse("wait", "needs since, which is the token of an answer with sync")
 	}
@@ -183,6 +185,24 @@ type conversation struct {
 	Member     *member     `json:"member,omitempty"`
 	LastRecord *record     `json:"lastRecord,omitempty"`
 	Annotation *annotation `json:"annotation,omitempty"`
+	Badge      *badge      `json:"badge,omitempty"`
+}
+
+// badge is a conversation's count and preview without redacted records.
+type badge struct {
+	Count   uint32  `json:"count"`
+	Preview *record `json:"preview,omitempty"`
+}
+
+func badgeOf(in *vipkvpb.Badge) *badge {
+	if in == nil {
+		return nil
+	}
+	out := &badge{Count: in.Count}
+	if in.Preview != nil {
+		out.Preview = recordOf(in.Preview, true)
+	}
+	return out
 }
 
 func encodeInbox(_ *exchange, r *vipkvpb.InboxResponse) ([]byte, error) {
@@ -194,17 +214,23 @@ func encodeInbox(_ *exchange, r *vipkvpb.InboxResponse) ([]byte, error) {
 			continue
 		}
 		out.Unread, out.conversationHead, out.Member = &in.Unread, new(headOf(in.Head)), memberOf(in.Member, true)
+		out.Badge = badgeOf(in.Badge)
 		if out.Annotation = annotationOf(in.Annotation); in.LastRecord != nil {
 			out.LastRecord = recordOf(in.LastRecord, true)
 		}
+	}
+	var totalBadge *uint32
+	if r.WithBadges {
+		totalBadge = &r.TotalBadge
 	}
 	return marshalLine(struct {
 		Conversations []conversation `json:"conversations"`
 		Total         uint32         `json:"total"`
 		TotalUnread   uint64         `json:"totalUnread,string"`
+		TotalBadge    *uint32        `json:"totalBadge,omitempty"`
 		ResumeToken   string         `json:"resumeToken,omitempty"`
 		Token         string         `json:"token,omitempty"`
 		At            uint64         `json:"at,string,omitempty"`
 		SinceAt       uint64         `json:"sinceAt,string,omitempty"`
-	}{list, r.Total, r.TotalUnread, encodeToken(r.NextPage), encodeToken(r.Token), r.At, r.SinceAt})
+	}{list, r.Total, r.TotalUnread, totalBadge, encodeToken(r.NextPage), encodeToken(r.Token), r.At, r.SinceAt})
 }

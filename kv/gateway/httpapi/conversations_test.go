@@ -41,6 +41,9 @@ func TestConversationRoutes(t *testing.T) {
 	check(t, json.Unmarshal(n.expect(200, `"total":2,"totalUnread":"4"`, "GET", "/v1/inbox?user=bob&sync&limit=1", "").body, &inbox))
 	n.expect(200, `[{"stream":"room/2","unread":"1","lastSeq":"1"`, "GET", "/v1/inbox?user=bob&sync&limit=1&resumeToken="+inbox.ResumeToken, "")
 	n.expect(200, `"lastRecord":{"seq":"3","sender":"ada","body":"secret"`, "GET", "/v1/inbox?user=bob&lastRecords", "")
+	n.expect(200, `"preview":{"seq":"3","sender":"ada"`, "GET", "/v1/inbox?user=bob&badges", "")
+	n.expect(200, `"totalBadge":`, "GET", "/v1/inbox?user=bob&badges", "")
+	n.expect(200, `"badge":{"count":1,"preview":{"seq":"1"`, "GET", "/v1/messages/room/2?user=bob&badge", "")
 	n.expect(200, `"conversations":[]`, "GET", "/v1/inbox?user=bob&wait=10ms&since="+inbox.Token, "")
 	n.expect(400, "needs since", "GET", "/v1/inbox?user=bob&wait=1s", "")
 

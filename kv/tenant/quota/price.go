@@ -15,12 +15,13 @@ import (
 const (
 	writeUnitBytes         = 1 << 10
 	readUnitBytes          = 4 << 10
-	itemBytes              = 64 // what each item of a page counts besides its own bytes
-	seekUnits              = 10 // a Seek reads one record for each doubling of the stream
-	eraseUnits             = 10 // an EraseUser also reads the records of other users
-	watchIDBytes           = 16 // what each further watch that gets an event counts
-	turnUnitKeys           = 64 // keys and spans of a turn
-	inboxUnitConversations = 10 // an Inbox reads all of the user's conversations
+	itemBytes              = 64  // what each item of a page counts besides its own bytes
+	seekUnits              = 10  // a Seek reads one record for each doubling of the stream
+	eraseUnits             = 10  // an EraseUser also reads the records of other users
+	watchIDBytes           = 16  // what each further watch that gets an event counts
+	turnUnitKeys           = 64  // keys and spans of a turn
+	inboxUnitConversations = 10  // an Inbox reads all of the user's conversations
+	scannedPerUnit         = 100 // see InboxResponse.scanned
 )
 
 // isFree reports whether a method costs nothing and is never refused. Clients call these methods by themselves.
@@ -173,15 +174,16 @@ func surchargeOf(request, answer any) (units int64) {
 	case *vipkvpb.ReadResponse:
 		pageBytes = recordBytes(a, codec.EncodedRecords(a))
 	case *vipkvpb.HistoryResponse:
-		pageBytes = recordBytes(a, codec.EncodedRecords(a))
+		pageBytes = recordBytes(a, codec.EncodedRecords(a)) + len(a.GetBadge().GetPreview().GetBody())
+		units = int64(a.GetScanned() / scannedPerUnit)
 	case *vipkvpb.MembersResponse:
 		for _, m := range a.GetMembers() {
 			pageBytes += itemBytes + len(m.User) + len(m.Data)
 		}
 	case *vipkvpb.InboxResponse:
-		units = int64((a.GetTotal() - a.GetCached()) / inboxUnitConversations)
+		units = int64((a.GetTotal()-a.GetCached())/inboxUnitConversations + a.GetScanned()/scannedPerUnit)
 		for _, c := range a.GetConversations() {
-			pageBytes += itemBytes + len(c.Stream) + len(c.LastRecord.GetBody()) + c.Annotation.SizeVT()
+			pageBytes += itemBytes + len(c.Stream) + len(c.LastRecord.GetBody()) + len(c.Badge.GetPreview().GetBody()) + c.Annotation.SizeVT()
 		}
 	case *vipkvpb.EraseUserResponse:
 		return int64(a.GetRecords()) + int64(a.GetConversations())
