@@ -101,6 +101,7 @@ type HistoryOptions struct {
 	// Annotations sets Record.Annotations and HistoryPage.Annotation. ChangedAfter then also selects the records whose
 	// annotations have changed.
 	Annotations bool
+	Badge       bool // set HistoryPage.Badge
 }
 
 // HistoryPage is one page of a conversation's records.
@@ -112,6 +113,7 @@ type HistoryPage struct {
 	Next *HistoryOptions
 	// Annotation is that of the conversation itself, with HistoryOptions.Annotations.
 	Annotation Annotation
+	Badge      Badge // with HistoryOptions.Badge
 }
 
 // HistoryPage returns one page of the records that a member may see: those from Member.FirstSeq on that are not
@@ -122,7 +124,7 @@ func (c *Client) HistoryPage(ctx context.Context, stream, user string, o History
 	}
 	req := &vipkvpb.HistoryRequest{Stream: []byte(stream), User: user, AfterSeq: o.After, BeforeSeq: o.Before, Reverse: o.Reverse,
 		Limit: clampUint32(o.Limit), MaxBytes: clampUint32(o.MaxBytes), ChangedAfter: o.ChangedAfter, Annotations: o.Annotations,
-		ExpectEpoch: c.epoch.of(stream, nil)}
+		ExpectEpoch: c.epoch.of(stream, nil), Badge: o.Badge}
 	res, err := callConversations(ctx, c, vipkvpb.ConversationsClient.History, req, call{name: "read history", key: streamRoutingKey(stream)})
 	if err != nil {
 		return HistoryPage{}, err
@@ -130,8 +132,11 @@ func (c *Client) HistoryPage(ctx context.Context, stream, user string, o History
 	if o.Annotations && !res.WithAnnotations {
 		return HistoryPage{}, errNoAnnotations()
 	}
+	if o.Badge && res.Badge == nil {
+		return HistoryPage{}, errNoBadges()
+	}
 	page := HistoryPage{Records: make([]Record, len(res.Records)), Head: head(res.Head), Member: memberOf(res.Member),
-		Annotation: annotationOf(0, res.Annotation)}
+		Annotation: annotationOf(0, res.Annotation), Badge: badgeOf(res.Badge, res.Head)}
 	for i, r := range res.Records {
 		page.Records[i] = recordOf(r)
 	}

@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"flag"
@@ -40,6 +41,7 @@ type deviceCase struct {
 		FromNow     bool   `json:"fromNow,omitempty"`
 		Since       []byte `json:"since,omitempty"`
 		Annotations bool   `json:"annotations,omitempty"`
+		Badges      bool   `json:"badges,omitempty"`
 	} `json:"options"`
 	State  client.SyncState  `json:"state"`
 	Events []json.RawMessage `json:"events"` // of the watch, which sends them all at its start
@@ -131,7 +133,7 @@ func (s *deviceServer) Subscribe(call vipkvpb.Watch_SubscribeServer) error {
 	}
 }
 
-func describeUpdate(u client.Update) string {
+func (c *deviceCase) describeUpdate(u client.Update) string {
 	if u.Left {
 		return fmt.Sprintf("%s left, token %s", u.Stream, u.Token)
 	}
@@ -145,6 +147,9 @@ func describeUpdate(u client.Update) string {
 	value := func(a client.Annotation) string { return fmt.Sprintf("%d/%s@%d=%s", a.Seq, a.User, a.Version, a.Value) }
 	if u.Annotation.Version != 0 {
 		words = append(words, value(u.Annotation))
+	}
+	if preview := cmp.Or(u.Badge.Preview, &client.Record{}); c.Options.Badges {
+		words = append(words, fmt.Sprintf("badge %d/%d:%s at %d", u.Badge.Count, preview.Seq, preview.Body, u.Time().UnixMilli()))
 	}
 	for _, set := range u.AnnotationSets {
 		words = append(words, fmt.Sprintf("set %d@%d", set.Seq, set.Version))
@@ -181,10 +186,11 @@ func (c *deviceCase) play(t *testing.T) {
 	if err := json.Unmarshal(compactJSON(t, c.State), state); err != nil {
 		t.Fatal(err)
 	}
-	updates := cl.Sync(ctx, "u", &state.SyncState, client.SyncOptions{Recent: o.Recent, MaxBehind: o.MaxBehind, Annotations: o.Annotations})
+	updates := cl.Sync(ctx, "u", &state.SyncState, client.SyncOptions{Recent: o.Recent, MaxBehind: o.MaxBehind, Annotations: o.Annotations,
+		Badges: o.Badges})
 	if len(c.Events) > 0 {
 		updates = cl.FollowInbox(ctx, "u", state, client.FollowOptions{Recent: o.Recent, MaxBehind: o.MaxBehind, FromNow: o.FromNow, Since: o.Since,
-			Annotations: o.Annotations})
+			Annotations: o.Annotations, Badges: o.Badges})
 	}
 	c.Updates = []string{}
 	for u, err := range updates {
@@ -194,12 +200,14 @@ func (c *deviceCase) play(t *testing.T) {
 		} else if err != nil {
 			t.Fatalf("after %q: %v", c.Updates, err)
 		}
-		if c.Updates = append(c.Updates, describeUpdate(u)); strings.Contains(describeUpdate(u), "=end,") {
+		if c.Updates = append(c.Updates, c.describeUpdate(u)); slices.ContainsFunc(u.Records, isEnd) {
 			break
 		}
 	}
 	c.End = state.SyncState
 }
+
+func isEnd(r client.Record) bool { return string(r.Body) == "end" }
 
 func compactJSON(t *testing.T, v any) []byte {
 	text, err := json.Marshal(v)

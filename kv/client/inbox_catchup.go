@@ -62,6 +62,7 @@ func (r *catchUp) restart(h Head, m Member) {
 // read returns the next update, without its position.
 func (r *catchUp) read(ctx context.Context, c *Client) (Update, error) {
 	for {
+		r.next.Badge = r.o.Badges
 		page, err := c.HistoryPage(ctx, r.stream, r.user, *r.next)
 		if _, removed := errors.AsType[*rpcerr.NotMemberError](err); removed {
 			return Update{Conversation: Conversation{Left: true}}, nil
@@ -73,7 +74,7 @@ func (r *catchUp) read(ctx context.Context, c *Client) (Update, error) {
 			r.restart(page.Head, page.Member)
 		} else if r.next = page.Next; len(page.Records) > 0 || r.next == nil {
 			v := Conversation{Stream: r.stream, Head: page.Head, Member: page.Member, Unread: page.Member.Unread(page.Head),
-				Annotation: page.Annotation}
+				Annotation: page.Annotation, Badge: page.Badge}
 			u := Update{Conversation: v, Reset: r.reset, Records: page.Records}
 			if r.o.Annotations {
 				u.detachAnnotations(r.from.ChangedAfter)

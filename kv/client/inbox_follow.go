@@ -54,6 +54,7 @@ type FollowOptions struct {
 	OnLive      func()
 	MaxBehind   int  // see SyncOptions
 	Annotations bool // see SyncOptions
+	Badges      bool // see SyncOptions
 }
 
 // FollowInbox yields what Sync does, and then each change of the user's conversations as it happens: new, edited and
@@ -73,7 +74,8 @@ func (c *Client) FollowInbox(ctx context.Context, user string, state *FollowStat
 	return func(yield func(Update, error) bool) {
 		queued := *c
 		queued.follows = true
-		f := follower{c: &queued, user: user, state: state, o: o, yield: yield, left: map[string]uint64{}, sets: map[recordRef]uint64{}}
+		f := follower{c: &queued, user: user, state: state, o: o, yield: yield, left: map[string]uint64{}, sets: map[recordRef]uint64{},
+			badges: map[string]Badge{}}
 		if err := f.run(ctx); !errors.Is(err, errSyncStopped) {
 			yield(Update{}, cmp.Or(ctx.Err(), err))
 		}
@@ -94,6 +96,8 @@ type follower struct {
 	// outdated is SyncState.outdated at the start of the catch-up. The state's token may not lead to these conversations again,
 	// so they get a position only with their last page.
 	outdated map[string]SyncPosition
+	// badges has the current badges, by stream. They hold the text of messages, so they are no part of the stored state.
+	badges map[string]Badge
 }
 
 // start waits for a turn in pool.followStarts, and starts the watch. The loop's calls need no other turn until endStart,
@@ -230,7 +234,7 @@ func (f *follower) advance(resolved uint64) {
 
 // syncer returns a syncer whose updates pass through f.filter.
 func (f *follower) syncer() *syncer {
-	o := SyncOptions{Recent: f.o.Recent, MaxBehind: f.o.MaxBehind, Annotations: f.o.Annotations}
+	o := SyncOptions{Recent: f.o.Recent, MaxBehind: f.o.MaxBehind, Annotations: f.o.Annotations, Badges: f.o.Badges}
 	return &syncer{c: f.c, user: f.user, state: &f.state.SyncState, o: o,
 		delivered: f.state.Delivered, yield: func(u Update, _ error) bool { return f.filter(u) == nil }}
 }
@@ -268,7 +272,7 @@ func (f *follower) skipToNow(ctx context.Context) (complete bool, err error) {
 
 // skipPages starts the new conversations of all pages at began, or else at the present, and returns the last page.
 func (f *follower) skipPages(ctx context.Context, o InboxOptions, began uint64) (InboxPage, error) {
-	for o.Annotations = f.o.Annotations; ; {
+	for o.Annotations, o.Badges = f.o.Annotations, f.o.Badges; ; {
 		page, err := f.c.InboxPage(ctx, f.user, o)
 		if err != nil {
 			return page, err
@@ -296,6 +300,7 @@ func (f *follower) skipPages(ctx context.Context, o InboxOptions, began uint64) 
 func (f *follower) reset(v Conversation, lastSeq, at uint64) error {
 	f.state.Conversations[v.Stream] = SyncPosition{Epoch: v.Head.Epoch, FirstSeq: v.Member.FirstSeq, ChangedAfter: at, Annotations: f.o.Annotations}
 	f.state.Delivered[v.Stream] = &Delivered{Head: v.Head, Member: v.Member, LastSeq: lastSeq, Annotation: v.Annotation}
+	f.setBadge(v.Stream, v.Badge)
 	return f.emit(Update{Conversation: v, Reset: true})
 }
 
@@ -332,7 +337,8 @@ func (f *follower) filter(u Update) error {
 			f.sets[recordRef{u.Stream, set.Seq}] = set.Version
 		}
 	}
-	same := len(u.Records)+len(u.AnnotationSets) == 0 && u.Member.Version == d.Member.Version && u.Member.ReadSeq == d.Member.ReadSeq &&
+	same := !f.setBadge(u.Stream, u.Badge) &&
+		len(u.Records)+len(u.AnnotationSets) == 0 && u.Member.Version == d.Member.Version && u.Member.ReadSeq == d.Member.ReadSeq &&
 		u.Head.FloorSeq == d.Head.FloorSeq && u.Head.Members == d.Head.Members && u.Annotation.Version == d.Annotation.Version
 	if d.Head, d.Member, d.Annotation = u.Head, u.Member, u.Annotation; same {
 		return nil
@@ -389,12 +395,19 @@ func (f *follower) apply(ctx context.Context, c *Change, cursorStays bool) error
 		return f.leave(c.Stream)
 	case d == nil || c.Kind == ChangeMember && c.Member.FirstSeq != d.Member.FirstSeq:
 		return f.load(ctx, c)
-	case c.Kind == ChangeAnnotation:
+	}
+	otherBadge, err := f.applyToBadge(ctx, d, c, cursorStays) // it may fail, so it precedes all changes of the state
+	if err != nil {
+		return err
+	}
+	if c.Kind == ChangeAnnotation {
 		return f.annotate(d, c)
 	}
 	records, changed := d.apply(c, f.state.Conversations[c.Stream].ChangedAfter, cursorStays)
-	if !changed {
+	if !changed && !otherBadge {
 		return nil
+	} else if !changed {
+		records = nil
 	}
 	return f.emit(Update{Conversation: d.conversation(c.Stream), Records: records})
 }
@@ -425,7 +438,7 @@ func (d *Delivered) apply(c *Change, changedAfter uint64, cursorStays bool) (rec
 		return nil, false
 	}
 	if r.Seq > d.Head.LastSeq {
-		d.Head.LastSeq, d.Head.LastVersion = r.Seq, c.Version
+		d.Head.LastSeq, d.Head.LastVersion, d.Head.LastOriginalTime = r.Seq, c.Version, r.OriginalTime
 	}
 	if c.Kind == ChangeAppend && r.Sender == d.Member.User && !cursorStays { // the change of the cursor follows, and then has no effect
 		d.Member.ReadSeq = max(d.Member.ReadSeq, r.Seq)
@@ -463,11 +476,12 @@ func (f *follower) leave(stream string) error {
 	}
 	delete(f.state.Conversations, stream)
 	delete(f.state.Delivered, stream)
+	delete(f.badges, stream)
 	return f.emit(Update{Conversation: Conversation{Stream: stream, Left: true}})
 }
 
 func (f *follower) emit(u Update) error {
-	u.Position, u.Token = f.state.Conversations[u.Stream], f.state.Token
+	u.Position, u.Token, u.Badge = f.state.Conversations[u.Stream], f.state.Token, f.badges[u.Stream]
 	if f.endStart(); !f.yield(u, nil) {
 		return errSyncStopped
 	}

@@ -42,6 +42,8 @@ type SyncOptions struct {
 	// Annotations also delivers the annotations of conversations and records. A record whose annotations have changed then
 	// counts towards MaxBehind. If the state was stored with the other setting, each conversation is loaded anew once.
 	Annotations bool
+	// Badges sets Update.Badge. It does not show in the state, so a device that turns it on gets its first badges from Inbox.
+	Badges bool
 }
 
 // Update is a change to a device's copy of one conversation. To apply it:
@@ -185,7 +187,9 @@ func (s *syncer) applyInbox(ctx context.Context, o InboxOptions) (InboxPage, err
 			}
 		}
 		if page.Next == nil {
-			slices.SortStableFunc(changed, func(a, b Conversation) int { return cmp.Compare(b.Head.LastVersion, a.Head.LastVersion) })
+			slices.SortStableFunc(changed, func(a, b Conversation) int {
+				return cmp.Or(b.Time().Compare(a.Time()), cmp.Compare(b.Head.LastVersion, a.Head.LastVersion))
+			})
 			return page, s.updateAll(ctx, changed, page)
 		}
 		o, s.paged = *page.Next, true

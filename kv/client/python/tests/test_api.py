@@ -483,3 +483,13 @@ def test_more_calls_than_a_connection_and_the_gate_carry(proxy):
             assert {item.version for item in await asyncio.gather(*(db.get(target.prefix) for _ in range(1100)))} == {written.version}
 
     asyncio.run(main())
+
+
+def test_a_badge_leaves_out_a_recalled_message(db):
+    c, room, ada, bob = db.conversations, unique("room"), unique("ada"), unique("bob")
+    c.set_members(room, [ada, bob], record="created")
+    c.recall(room, ada, c.send(room, ada, "oops").seq)
+    (entry,), (update,) = c.inbox(bob, badges=True), c.sync(bob, vipkv.SyncState(), badges=True)
+    assert (entry.unread, entry.badge.count, entry.badge.preview.body) == (2, 1, b"created")
+    assert (update.badge, update.time) == (entry.badge, entry.badge.preview.time)
+    assert c.inbox_page(bob, badges=True).total_badge == 1

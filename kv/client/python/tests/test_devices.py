@@ -74,6 +74,9 @@ def describe(u: vipkv.Update) -> str:
         return f"{u.stream} left, token {text(u.token)}"
     words = [u.stream, *["reset"] * u.reset, *(f"{r.seq}@{r.version}={r.body.decode()}" for r in u.records)]
     words += [value(u.annotation)] if u.annotation else []
+    if u.badge:
+        preview = f"{u.badge.preview.seq}:{u.badge.preview.body.decode()}" if u.badge.preview else "0:"
+        words.append(f"badge {u.badge.count}/{preview} at {round(u.time.timestamp() * 1000)}")
     for whole in u.annotation_sets:
         words += [f"set {whole.seq}@{whole.version}", *map(value, whole.annotations)]
     words += [f"change {value(a)}" for a in u.annotations]
@@ -90,7 +93,7 @@ def test_shared_device_case(case: dict[str, Any], request: pytest.FixtureRequest
     server.start()
     request.addfinalizer(lambda: server.stop(0).wait())
     state, limits = vipkv.FollowState.loads(json.dumps(case["state"])), {"recent": o.get("recent"), "max_behind": o.get("maxBehind")}
-    limits["annotations"] = "annotations" in o
+    limits["annotations"], limits["badges"] = "annotations" in o, "badges" in o
     with vipkv.connect(f"127.0.0.1:{port}", "any", plaintext=True, timeout=PATIENCE) as db:
         if case["events"]:
             source = db.conversations.follow_inbox("u", state, from_now="fromNow" in o, since=b64decode(o.get("since", "")), **limits)
@@ -99,7 +102,7 @@ def test_shared_device_case(case: dict[str, Any], request: pytest.FixtureRequest
         try:
             for update in source:
                 updates.append(describe(update))
-                if "=end," in updates[-1]:
+                if any(r.body == b"end" for r in update.records):
                     break
         except vipkv.VipkvError as err:
             if err.code != "FAILED_PRECONDITION" or "too old" not in str(err):

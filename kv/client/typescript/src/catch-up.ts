@@ -13,6 +13,7 @@ export interface Limits {
   recent?: number | undefined
   maxBehind?: number | undefined
   annotations?: boolean | undefined
+  badges?: boolean | undefined
   signal?: AbortSignal | undefined
 }
 
@@ -64,7 +65,8 @@ export class CatchUp {
 
   async #read(calls: Reads): Promise<Step> {
     for (;;) {
-      const page = await calls.historyPage(this.stream, this.user, { ...this.#next, annotations: this.o.annotations }).catch((err: unknown) => {
+      const options = { ...this.#next, annotations: this.o.annotations, badge: this.o.badges }
+      const page = await calls.historyPage(this.stream, this.user, options).catch((err: unknown) => {
         if (!(err instanceof NotMemberError)) throw err
       })
       if (!page) return undefined

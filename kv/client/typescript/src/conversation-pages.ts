@@ -1,12 +1,15 @@
 // The pages of a history and of an inbox, which the calls on conversations return and a sync reads.
 import type { Annotation } from './annotations.js'
 import type * as args from './args.js'
+import type { Badge } from './badge.js'
 import type * as r from './records.js'
 import type { RecordsOptions } from './streams.js'
 
 export interface HistoryOptions extends RecordsOptions {
   /** Only records that were sent, edited or recalled after this timestamp, or with `annotations` annotated. It cannot be combined with `reverse`. */
   changedAfter?: bigint | undefined
+  /** Also return the member's badge with each page. */
+  badge?: boolean | undefined
 }
 
 export interface HistoryPage {
@@ -15,6 +18,8 @@ export interface HistoryPage {
   member: r.Member
   /** The options for the next page, if there may be one. */
   next: HistoryOptions | undefined
+  /** With the option `badge`. */
+  badge?: Badge | undefined
   /** With the option `annotations`: that of the conversation itself, if it has one. */
   annotation?: Annotation | undefined
 }
@@ -26,7 +31,12 @@ export interface Conversation {
   left: boolean
   head: r.Head
   member: r.Member
+  /** The records after the read cursor, recalled ones included. */
   unread: number
+  /** With the option `badges`. */
+  badge?: Badge | undefined
+  /** The time by which an inbox is ordered: that of the badge's preview, or else that of the newest record. */
+  timeMs: number
   /** With the option `lastRecords`. */
   lastRecord?: r.StreamRecord | undefined
   /** With the option `annotations`: that of the conversation itself, if it has one. */
@@ -37,6 +47,8 @@ export interface InboxOptions extends args.CallOptions {
   /** The most conversations. A page has 100 by default, and at most 10,000. An iterator has no limit by default. */
   limit?: number | undefined
   lastRecords?: boolean | undefined
+  /** Also return a count and a preview without recalled, redacted and erased records. */
+  badges?: boolean | undefined
   /** Also return each conversation's own annotation, such as its title. */
   annotations?: boolean | undefined
 }
@@ -58,6 +70,8 @@ export interface InboxPage {
   /** The number of all the user's conversations. */
   total: number
   totalUnread: number
+  /** With the option `badges`: the sum of the counts of all the user's conversations. */
+  totalBadge?: number | undefined
   /** The options for the next page, if there is one. */
   next: InboxPageOptions | undefined
   token: Buffer

@@ -1,5 +1,6 @@
 import { checkConfirmed, ownAnnotation } from './annotations.js'
 import * as args from './args.js'
+import { badgeIn, checkBadges, timed } from './badge.js'
 import type { Caller } from './caller.js'
 import type { Written } from './commit.js'
 import type { Conversation, HistoryOptions, HistoryPage, InboxOptions, InboxPage, InboxPageOptions } from './conversation-pages.js'
@@ -62,8 +63,8 @@ export interface Sent extends Written {
 
 const calling = { signal: args.signal }
 const writing = { signal: args.signal, requestId: args.requestId }
-const historyChecks = { ...recordsChecks, changedAfter: args.versionOrZero }
-const inboxChecks = { limit: args.natural, lastRecords: args.flag, annotations: args.flag, ...calling }
+const historyChecks = { ...recordsChecks, changedAfter: args.versionOrZero, badge: args.flag }
+const inboxChecks = { limit: args.natural, lastRecords: args.flag, badges: args.flag, annotations: args.flag, ...calling }
 
 function newMember(value: unknown, name: string): { user: string } {
   if (typeof value !== 'object') return { user: args.text(value, name) }
@@ -178,8 +179,9 @@ export class Conversations {
     const { signal, after = 0, before = 0, ...o } = args.fields(options, { ...historyChecks, limit: args.positive })
     const page = await this.#caller.call(Service.method.history, { ...who(stream, user), afterSeq: BigInt(after), beforeSeq: BigInt(before), ...o }, { signal })
     checkConfirmed(o.annotations, page)
+    checkBadges(o.badge, page.badge !== undefined)
     const next = page.more ? { ...options, [o.reverse ? 'before' : 'after']: Number(page.resumeSeq) } : undefined
-    return { records: page.records.map(r.recordOf), head: r.headOf(page.head), member: r.memberOf(page.member), next, ...ownAnnotation(page) }
+    return { records: page.records.map(r.recordOf), head: r.headOf(page.head), member: r.memberOf(page.member), next, ...ownAnnotation(page), ...badgeIn(page) }
   }
 
   /** Yields the records of all pages of `historyPage`. */
@@ -194,18 +196,20 @@ export class Conversations {
     }
   }
 
-  /** Returns one page of a user's conversations, the one with the newest record first, and the user's totals. */
+  /** Returns one page of a user's conversations, the one with the newest `timeMs` first, and the user's totals. */
   async inboxPage(user: string, options?: InboxPageOptions): Promise<InboxPage> {
     const { signal, ...o } = args.fields(options,
       { ...inboxChecks, limit: args.positive, page: args.opaque, sync: args.flag, since: args.opaque, waitMs: args.count })
     const page = await this.#caller.call(Service.method.inbox, { user: args.text(user, 'user'), ...o }, { signal, waitMs: o.waitMs })
     checkConfirmed(o.annotations, page)
+    checkBadges(o.badges, page.withBadges)
     return {
-      conversations: page.conversations.map((c) => ({
+      conversations: page.conversations.map((c) => timed({
         stream: r.textOf(c.stream), left: c.left, head: r.headOf(c.head), member: r.memberOf(c.member), unread: Number(c.unread),
-        lastRecord: c.lastRecord && r.recordOf(c.lastRecord), ...ownAnnotation(c),
+        lastRecord: c.lastRecord && r.recordOf(c.lastRecord), ...ownAnnotation(c), ...badgeIn(c),
       })),
       total: page.total, totalUnread: Number(page.totalUnread), token: Buffer.from(page.token), at: page.at, sinceAt: page.sinceAt,
+      ...page.withBadges && { totalBadge: page.totalBadge },
       next: page.nextPage.length > 0 ? { ...options, page: Buffer.from(page.nextPage), waitMs: 0 } : undefined,
     }
   }

@@ -2,10 +2,11 @@
 // WatchTarget.inbox in watch.proto.
 import { create } from '@bufbuild/protobuf'
 import * as args from './args.js'
+import { Badge } from './badge.js'
 import type { Caller } from './caller.js'
 import type { Source } from './catch-up.js'
 import { type AnyChange, changeOf } from './changes.js'
-import type { InboxPage, InboxPageOptions, Reads } from './conversation-pages.js'
+import type { HistoryPage, InboxPage, InboxPageOptions, Reads } from './conversation-pages.js'
 import { GapError, invalid, NotMemberError } from './errors.js'
 import { type WatchEvent, WatchStartSchema } from './gen/vipkv/v1/watch_pb.js'
 import { headOf, type StreamRecord, textOf } from './records.js'
@@ -27,6 +28,8 @@ export interface FollowOptions extends args.CallOptions {
    * `maxBehind`. If the state was stored with the other setting, each conversation is loaded anew once.
    */
   annotations?: boolean | undefined
+  /** Give each update a `badge`. It does not show in the state, so a device that turns it on gets its first badges from `inbox`. */
+  badges?: boolean | undefined
   /** With a new state: yield the user's conversations without their records, and then only what happens later. */
   fromNow?: boolean | undefined
   /**
@@ -45,7 +48,7 @@ export async function* followInbox(caller: Caller, reads: Reads, user: string, s
   if (!(state instanceof FollowState)) throw invalid('state', 'must be a FollowState: use new FollowState() or FollowState.parse()')
   const o = args.fields(options, {
     recent: args.positive, maxBehind: args.positive, annotations: args.flag, fromNow: args.flag, since: args.opaque, onLive: args.callable,
-    signal: args.signal,
+    badges: args.flag, signal: args.signal,
   })
   const { signal, since } = o
   if (o.fromNow && since?.length) throw invalid('options', 'fromNow and since exclude each other')
@@ -98,6 +101,8 @@ class Follower {
   readonly sets = new Map<string, bigint>()
   /** As of the start of the catch-up. The token may not lead to these conversations again, so they get a position only with their last page. */
   #outdated = new Set<string>()
+  /** By stream. Badges hold the text of messages, so they are no part of the stored state. */
+  readonly #badges = new Map<string, Badge>()
 
   constructor(private readonly source: Source, private readonly user: string, private readonly state: FollowState, private readonly o: FollowOptions) {}
 
@@ -174,12 +179,12 @@ class Follower {
 
   /** Starts the new conversations of all pages at `began`, or else at the present, and returns the last page. */
   async *#skipPages(first: InboxPageOptions, began: bigint): Updates<InboxPage> {
-    for (let o: InboxPageOptions = { ...first, limit: 10_000, annotations: this.o.annotations, signal: this.o.signal }; ;) {
+    for (let o: InboxPageOptions = { ...first, limit: 10_000, annotations: this.o.annotations, badges: this.o.badges, signal: this.o.signal }; ;) {
       const page = await this.source.inTurn.inboxPage(this.user, o)
-      for (const { stream, left, head, member, annotation } of page.conversations) {
+      for (const { stream, left, head, member, annotation, badge } of page.conversations) {
         if (left || this.state.positions.has(stream)) continue
         const behind = began !== 0n && head.lastVersion > began // the catch-up finds its new records
-        yield this.#reset({ stream, head, member, annotation }, began === 0n ? page.at : began, behind ? 0 : head.lastSeq)
+        yield this.#reset({ stream, head, member, annotation, badge }, began === 0n ? page.at : began, behind ? 0 : head.lastSeq)
       }
       if (!page.next) return page
       o = page.next
@@ -187,10 +192,11 @@ class Follower {
   }
 
   /** Starts a conversation after a record and a timestamp. */
-  #reset({ stream, head, member, annotation }: Listed, changedAfter: bigint, lastSeq = head.lastSeq): Update {
+  #reset({ stream, head, member, annotation, badge }: Listed, changedAfter: bigint, lastSeq = head.lastSeq): Update {
     this.state.positions.set(stream, positionOf(head, member, changedAfter, this.o.annotations))
     this.state.delivered.set(stream, { head, member, lastSeq, edits: new Map(), annotation })
-    return updateOf(this.state, { stream, head, member, annotation }, true, [])
+    this.#setBadge(stream, badge)
+    return updateOf(this.state, { stream, head, member, annotation, badge: this.#badges.get(stream) }, true, [])
   }
 
   /** Yields the updates of a catch-up, without what has been yielded before. */
@@ -215,7 +221,7 @@ class Follower {
       this.state.token = Buffer.from(update.token, 'base64')
       const same = records.length + annotationSets.length === 0 && member.version === old?.member.version && member.readSeq === old.member.readSeq &&
         head.floorSeq === old.head.floorSeq && head.members === old.head.members && annotation?.version === old.annotation?.version
-      if (!same) yield updateOf(this.state, update, update.reset, records)
+      if (this.#setBadge(stream, update.badge) || !same) yield updateOf(this.state, update, update.reset, records)
     }
   }
 
@@ -228,12 +234,38 @@ class Follower {
       yield* this.#leave(stream)
     } else if (!d || change.kind === 'member' && change.member.firstSeq !== d.member.firstSeq) {
       yield* this.#load(change)
-    } else if (change.kind === 'annotation') {
-      yield* this.#annotate(d, change)
     } else {
+      const otherBadge = this.o.badges && await this.#applyToBadge(d, change, cursorStays) // it may fail, so it precedes all changes of the state
+      if (change.kind === 'annotation') {
+        yield* this.#annotate(d, change)
+        return
+      }
       const records = applyTo(d, change, this.#changedAfter(stream), cursorStays)
-      if (records) yield updateOf(this.state, { stream, ...d }, false, records)
+      if (records || otherBadge) yield updateOf(this.state, { stream, ...d, badge: this.#badges.get(stream) }, false, records ?? [])
     }
+  }
+
+  /** Applies a change to its conversation's badge, and reports whether that looks different now. */
+  async #applyToBadge(d: Delivered, change: StreamChange, cursorStays: boolean): Promise<boolean> {
+    let badge = this.#badges.get(change.stream)
+    if (!badge || badge.needsRead(change)) badge = (await this.#peek(change.stream, true))?.badge ?? new Badge() // the watch brings a removal
+    return this.#setBadge(change.stream, badge.after(change, d.member, cursorStays))
+  }
+
+  /** Stores a conversation's badge, and reports whether the caller may have seen another. */
+  #setBadge(stream: string, badge = new Badge()): boolean {
+    if (!this.o.badges) return false
+    const old = this.#badges.get(stream)
+    this.#badges.set(stream, badge)
+    return !badge.looksLike(old)
+  }
+
+  /** Returns a page without records, or undefined if the user is no member. */
+  #peek(stream: string, badge = false): Promise<HistoryPage | undefined> {
+    return this.source.inTurn.historyPage(stream, this.user, { before: 1, limit: 1, badge, signal: this.o.signal }).catch((err: unknown) => {
+      if (!(err instanceof NotMemberError)) throw err
+      return undefined
+    })
   }
 
   /** Yields only changes above the conversation's position, so the next catch-up replaces all that they have touched. */
@@ -243,15 +275,13 @@ class Follower {
     if (change.truncated || version <= greater(this.#changedAfter(stream), known ?? 0n)) return
     if (seq === 0) d.annotation = change.deleted ? undefined : annotation
     else if (seq < Math.max(d.member.firstSeq, d.head.floorSeq)) return
-    yield updateOf(this.state, { stream, ...d, annotations: seq === 0 ? [] : [annotation] }, false, [])
+    yield updateOf(this.state, { stream, ...d, badge: this.#badges.get(stream), annotations: seq === 0 ? [] : [annotation] }, false, [])
   }
 
   /** Reads a conversation that is new to the state, or in which the member has got another firstSeq. The read includes the change. */
   async *#load(change: StreamChange): Updates {
     const { stream, version } = change, joined = change.kind === 'member' ? change.member : undefined
-    const now = await this.source.inTurn.historyPage(stream, this.user, { before: 1, limit: 1, signal: this.o.signal }).catch((err: unknown) => {
-      if (!(err instanceof NotMemberError)) throw err
-    })
+    const now = await this.#peek(stream)
     if (now && (!joined || now.member.firstSeq === joined.firstSeq)) {
       yield* this.#filter(this.#syncer().updateAll([{ stream, ...now }], greater(version, this.#changedAfter(stream))))
       if (this.state.delivered.has(stream)) return
@@ -267,6 +297,7 @@ class Follower {
 
   *#leave(stream: string): Generator<Update, void, undefined> {
     this.state.delivered.delete(stream)
+    this.#badges.delete(stream)
     if (this.state.positions.delete(stream)) yield departure(this.state, stream)
   }
 }
@@ -307,7 +338,11 @@ function applyTo(d: Delivered, change: StreamChange, changedAfter: bigint, curso
     case 'append': case 'replace': case 'redact': {
       const { record } = change, appended = change.kind === 'append'
       if (record.seq < d.member.firstSeq || appended && record.seq <= d.lastSeq || !take(d, record, changedAfter)) return undefined
-      if (record.seq > d.head.lastSeq) d.head = { ...d.head, lastSeq: record.seq, lastVersion: change.version }
+      if (record.seq > d.head.lastSeq) {
+        d.head = { ...d.head, lastSeq: record.seq, lastVersion: change.version }
+        if (record.timeMs === record.appendedMs) delete d.head.lastOriginalMs
+        else d.head.lastOriginalMs = record.timeMs
+      }
       if (appended && record.sender === d.member.user && !cursorStays) readUpTo(record.seq) // the change of the cursor follows, and then has no effect
       return !change.truncated && record.seq >= d.head.floorSeq ? [record] : undefined
     }

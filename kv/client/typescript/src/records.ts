@@ -50,6 +50,8 @@ export interface Head {
   members: number
   /** From reads with the option `annotations`: the version of a recent deletion of the stream's own one. */
   annotationDeleted?: bigint | undefined
+  /** From the calls on inboxes and from `historyPage`: the original time of the newest record, if it was imported with one. */
+  lastOriginalMs?: number | undefined
 }
 
 export interface Expectations {
@@ -128,6 +130,7 @@ export function headOf(h = create(pb.HeadResponseSchema)): Head {
     exists: h.exists, lastSeq: Number(h.lastSeq), floorSeq: Number(h.floorSeq), epoch: Buffer.from(h.epoch),
     lastVersion: h.lastVersion, keepMs: h.keepSet || h.keepMs > 0n ? Number(h.keepMs) : undefined, members: h.members,
     ...h.annotationDeleted > 0n && { annotationDeleted: h.annotationDeleted },
+    ...h.lastTimeMs > 0n && { lastOriginalMs: Number(h.lastTimeMs) },
   }
 }
 

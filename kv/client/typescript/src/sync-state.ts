@@ -129,6 +129,7 @@ export class FollowState extends SyncState {
         head: {
           exists: true, lastSeq: numberIn(h.last_seq), floorSeq: numberIn(h.floor_seq), epoch: bytesIn(h.epoch),
           lastVersion: versionIn(h.last_version), keepMs: h.keep_ms === null ? undefined : numberIn(h.keep_ms), members: numberIn(h.members),
+          ...h.last_original_ms !== undefined && { lastOriginalMs: numberIn(h.last_original_ms) },
         },
         member: {
           user: args.text(m.user, 'user'), firstSeq: numberIn(m.first_seq), readOnly: args.flag(m.read_only, 'read_only'),
@@ -145,7 +146,7 @@ export class FollowState extends SyncState {
     const followed = [...this.delivered].map(([stream, { head: h, member: m, lastSeq, edits, annotation: a }]) => [stream, {
       head: {
         last_seq: h.lastSeq, floor_seq: h.floorSeq, epoch: h.epoch.toString('base64'), last_version: String(h.lastVersion),
-        keep_ms: h.keepMs ?? null, members: h.members,
+        keep_ms: h.keepMs ?? null, members: h.members, ...h.lastOriginalMs !== undefined && { last_original_ms: h.lastOriginalMs },
       },
       member: {
         user: m.user, first_seq: m.firstSeq, read_only: m.readOnly, data: m.data.toString('base64'), read_seq: m.readSeq, version: String(m.version),

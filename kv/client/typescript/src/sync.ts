@@ -1,5 +1,6 @@
 import type { AnnotationChanges } from './annotations.js'
 import * as args from './args.js'
+import { timed } from './badge.js'
 import { CatchUp, type Source } from './catch-up.js'
 import type { Conversation, InboxPage, InboxPageOptions } from './conversation-pages.js'
 import { GapError, invalid } from './errors.js'
@@ -24,6 +25,8 @@ export interface SyncOptions extends args.CallOptions {
    * `maxBehind`. If the state was stored with the other setting, each conversation is loaded anew once.
    */
   annotations?: boolean | undefined
+  /** Give each update a `badge`. It does not show in the state, so a device that turns it on gets its first badges from `inbox`. */
+  badges?: boolean | undefined
 }
 
 /**
@@ -49,19 +52,21 @@ export type Updates<T = void> = AsyncGenerator<Update, T, undefined>
 /** @internal */
 export async function* sync(source: Source, user: string, state: SyncState, options: SyncOptions | undefined): Updates {
   if (!(state instanceof SyncState)) throw invalid('state', 'must be a SyncState: use new SyncState() or SyncState.parse()')
-  const o = args.fields(options, { waitMs: args.count, recent: args.positive, maxBehind: args.positive, annotations: args.flag, signal: args.signal })
+  const o = args.fields(options,
+    { waitMs: args.count, recent: args.positive, maxBehind: args.positive, annotations: args.flag, badges: args.flag, signal: args.signal })
   yield* new Syncer(source, user, state, o).run()
 }
 
 /** @internal */
-export type Listed = Pick<Conversation, 'stream' | 'head' | 'member' | 'annotation'>
+export type Listed = Pick<Conversation, 'stream' | 'head' | 'member' | 'annotation' | 'badge'>
 
 /** @internal Returns an update with the state's present position. */
 export function updateOf(state: SyncState, content: Listed & Partial<AnnotationChanges>, reset: boolean, records: StreamRecord[]): Update {
-  const { stream, head, member, annotation, annotationSets = [], annotations = [] } = content
+  const { stream, head, member, annotation, badge, annotationSets = [], annotations = [] } = content
   const unread = Math.max(0, head.lastSeq - Math.max(member.readSeq, member.firstSeq - 1, head.floorSeq - 1))
   const position = stored(state.positions.get(stream) ?? nowhere)
-  return { stream, left: false, head, member, unread, reset, records, annotation, annotationSets, annotations, position, token: state.token.toString('base64') }
+  const token = state.token.toString('base64')
+  return timed({ stream, left: false, head, member, unread, ...badge && { badge }, reset, records, annotation, annotationSets, annotations, position, token })
 }
 
 /** @internal */
@@ -112,7 +117,7 @@ export class Syncer {
 
   /** Updates the conversations of all pages, and returns the last page. */
   async *#applyInbox(first: InboxPageOptions): Updates<InboxPage> {
-    const changed: Listed[] = []
+    const changed: Conversation[] = []
     for (let o: InboxPageOptions = { ...first, limit: 1000, signal: this.o.signal }; ;) {
       const page = await this.source.inTurn.inboxPage(this.user, o)
       for (const conversation of page.conversations) {
@@ -121,7 +126,7 @@ export class Syncer {
         else changed.push(conversation)
       }
       if (!page.next) {
-        yield* this.updateAll(changed.sort((a, b) => Number(b.head.lastVersion - a.head.lastVersion)), page.at, page)
+        yield* this.updateAll(changed.sort((a, b) => b.timeMs - a.timeMs || Number(b.head.lastVersion - a.head.lastVersion)), page.at, page)
         return page
       }
       o = page.next

@@ -203,6 +203,8 @@ test('conversations, and a device that syncs', async (t) => {
   assert.deepEqual(await sync(), [['reset', 'created', 'hello']])
   await c.edit(room, ada, hello, 'hello!')
   await c.recall(room, ada, (await c.send(room, ada, 'oops')).seq)
+  const { conversations: [{ unread, badge, timeMs }], totalBadge } = await c.inboxPage(bob, { badges: true })
+  assert.deepEqual([unread, badge.count, totalBadge, String(badge.preview.body), timeMs], [3, 2, 2, 'hello!', badge.preview.timeMs])
   assert.deepEqual(await c.markRead(room, bob, 2), { readSeq: 2, unread: 1 })
   assert.deepEqual(await sync(), [[1, 'hello!', '']])
   assert.deepEqual(texts(await all(c.history(room, bob, { reverse: true, limit: 2 })), 'state'), ['redacted', 'replaced'])

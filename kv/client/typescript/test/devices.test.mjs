@@ -55,11 +55,12 @@ async function replay(t, { calls, events, together }) {
 }
 
 /** @param {import('vipkv').Update} update */
-function describe({ stream, left, reset, records, annotation, annotationSets, annotations, unread, position: p, token }) {
+function describe({ stream, left, reset, records, annotation, annotationSets, annotations, badge, timeMs, unread, position: p, token }) {
   if (left) return `${stream} left, token ${atob(token)}`
   const words = [stream, ...reset ? ['reset'] : [], ...records.map((r) => `${r.seq}@${r.version}=${r.body}`)]
   const value = (a) => `${a.seq}/${a.user}@${a.version}=${a.value}`
   if (annotation) words.push(value(annotation))
+  if (badge) words.push(`badge ${badge.count}/${badge.preview?.seq ?? 0}:${badge.preview?.body ?? ''} at ${timeMs}`)
   for (const set of annotationSets) words.push(`set ${set.seq}@${set.version}`, ...set.annotations.map(value))
   for (const a of annotations) words.push('change', value(a))
   return `${words.join(' ')}, ${unread} unread, position ${atob(p.epoch)}/${p.first_seq}/${p.changed_after}${p.annotations ? '/annotations' : ''}, token ${atob(token)}`
@@ -74,7 +75,7 @@ for (const expected of table('devices')) {
     try {
       for await (const update of db.conversations[follows ? 'followInbox' : 'sync']('u', state, options)) {
         updates.push(describe(update))
-        if (updates.at(-1).includes('=end,')) break
+        if (update.records.some((r) => String(r.body) === 'end')) break
       }
     } catch (err) {
       if (err.code !== 'FAILED_PRECONDITION' || !err.message.includes('too old')) throw err

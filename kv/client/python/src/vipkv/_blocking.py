@@ -131,9 +131,10 @@ class Conversations(_Wrapper):
         since: bytes | None = None,
         on_live: Callable[[], object] | None = None,
         annotations: bool = False,
+        badges: bool = False,
     ) -> Generator[Update, None, None]:
         """Like `AsyncConversations.follow_inbox`. `on_live` runs on the thread of the loop over the updates."""
-        start = functools.partial(self._inner._follow, user, state, recent, max_behind, from_now, since, annotations)
+        start = functools.partial(self._inner._follow, user, state, recent, max_behind, from_now, since, annotations, badges)
         return BlockingIterator(self._runner, LiveIterator(self._inner._caller.pool, start), on_live)
 
 

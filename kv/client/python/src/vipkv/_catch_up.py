@@ -21,6 +21,7 @@ class Limits(NamedTuple):
     recent: int
     max_behind: int
     annotations: bool
+    badges: bool
 
     def position(self, head: Head, member: Member, changed_after: int = 0) -> Position:
         return Position(head.epoch, member.first_seq, changed_after, self.annotations)
@@ -106,6 +107,7 @@ class CatchUp:
                 limit=limit,
                 changed_after=self.start.changed_after,
                 annotations=self.limits.annotations,
+                badge=self.limits.badges,
             )
             if page is None:
                 return None

@@ -83,13 +83,18 @@ def _changes(
     )
 
 
-def _limits(recent: int | None, max_behind: int | None, annotations: bool) -> Limits:
-    return Limits(args.positive(recent, "recent"), args.positive(max_behind, "max_behind"), bool(annotations))
+def _limits(recent: int | None, max_behind: int | None, annotations: bool, badges: bool) -> Limits:
+    return Limits(args.positive(recent, "recent"), args.positive(max_behind, "max_behind"), bool(annotations), bool(badges))
 
 
 def _check_confirmed(annotations: bool, answer: pb.HistoryResponse | pb.InboxResponse) -> None:
     if annotations and not answer.with_annotations:
         raise from_code(grpc.StatusCode.FAILED_PRECONDITION.value[0], "a node's release is too old for annotations: upgrade all nodes")
+
+
+def _check_badges(asked: bool, confirmed: bool) -> None:
+    if asked and not confirmed:
+        raise from_code(grpc.StatusCode.FAILED_PRECONDITION.value[0], "a node's release is too old for badges: upgrade all nodes")
 
 
 class AsyncConversations:
@@ -258,12 +263,13 @@ class AsyncConversations:
         changed_after: int = 0,
         annotations: bool = False,
         expect_epoch: bytes | None = None,
+        badge: bool = False,
     ) -> t.HistoryPage:
         """Return one page of the records that a member may see.
 
         `changed_after` selects those that were sent, edited or recalled after a timestamp. It excludes `reverse`.
         `annotations` adds those of the records and of the conversation. `changed_after` then also selects the records whose
-        annotations have changed.
+        annotations have changed. `badge` adds the member's badge.
         """
         request = pb.HistoryRequest(
             stream=args.stream(stream),
@@ -275,12 +281,15 @@ class AsyncConversations:
             changed_after=args.whole(changed_after, "changed_after"),
             annotations=annotations,
             expect_epoch=args.opaque(expect_epoch, "expect_epoch"),
+            badge=badge,
         )
         page = await self._caller.read(_HISTORY, request)
+        _check_badges(badge, page.HasField("badge"))
         _check_confirmed(annotations, page)
         records = [t.Record._of(m) for m in page.records]
         resume_seq = page.resume_seq if page.more else None
-        return t.HistoryPage(records, t.Head._of(page.head), t.Member._of(page.member), resume_seq, t.own_annotation(page.annotation))
+        head, member = t.Head._of(page.head), t.Member._of(page.member)
+        return t.HistoryPage(records, head, member, resume_seq, t.own_annotation(page.annotation), t.Badge._in(page))
 
     async def history(
         self,
@@ -328,12 +337,14 @@ class AsyncConversations:
         since: bytes | None = None,
         wait: Duration = 0,
         annotations: bool = False,
+        badges: bool = False,
     ) -> t.InboxPage:
-        """Return one page of a user's conversations, the one with the newest record first, and the user's totals.
+        """Return one page of a user's conversations, the one with the newest `time` first, and the user's totals.
 
         `page` is the `next_page` of an earlier answer. `sync` asks for a token. With such a token as `since`, only the
         conversations that have changed are returned, after waiting up to `wait` (at most 30 s) for one.
         `annotations` adds each conversation's own annotation, such as its title.
+        `badges` adds a count and a preview without recalled, redacted and erased records.
         """
         request = pb.InboxRequest(
             user=args.text(user, "user"),
@@ -344,8 +355,10 @@ class AsyncConversations:
             since=args.opaque(since, "since"),
             wait_ms=args.millis(wait, "wait", 30_000),
             annotations=annotations,
+            badges=badges,
         )
         answer = await self._caller.read(_INBOX, request, request.wait_ms)
+        _check_badges(badges, answer.with_badges)
         _check_confirmed(annotations, answer)
         conversations = [
             t.Conversation(
@@ -356,19 +369,25 @@ class AsyncConversations:
                 m.unread,
                 t.Record._of(m.last_record) if m.HasField("last_record") else None,
                 t.own_annotation(m.annotation),
+                t.Badge._in(m),
             )
             for m in answer.conversations
         ]
-        return t.InboxPage(conversations, answer.total, answer.total_unread, answer.next_page, answer.token, answer.at, answer.since_at)
+        badge = answer.total_badge if badges else None
+        return t.InboxPage(
+            conversations, answer.total, answer.total_unread, answer.next_page, answer.token, answer.at, answer.since_at, badge
+        )
 
     async def inbox(
-        self, user: str, *, limit: int | None = None, last_records: bool = False, annotations: bool = False
+        self, user: str, *, limit: int | None = None, last_records: bool = False, annotations: bool = False, badges: bool = False
     ) -> AsyncGenerator[t.Conversation, None]:
         """Yield the conversations of all pages of `inbox_page`."""
         left, next_page = args.left(limit), None
         size = min(left, 1000)
         while left > 0 and next_page != b"":
-            page = await self.inbox_page(user, limit=size, last_records=last_records, page=next_page, annotations=annotations)
+            page = await self.inbox_page(
+                user, limit=size, last_records=last_records, page=next_page, annotations=annotations, badges=badges
+            )
             for conversation in page.conversations[:left]:
                 yield conversation
             left, next_page = left - len(page.conversations), page.next_page
@@ -382,6 +401,7 @@ class AsyncConversations:
         recent: int | None = None,
         max_behind: int | None = None,
         annotations: bool = False,
+        badges: bool = False,
     ) -> AsyncGenerator[Update, None]:
         """Yield the updates that bring a device up to date, however long it was away.
 
@@ -392,9 +412,11 @@ class AsyncConversations:
 
         `annotations` also delivers those of conversations and records. A record whose annotations have changed then counts towards
         `max_behind`. If the state was stored with the other setting, each conversation is loaded anew once.
+
+        `badges` gives each update a badge. It does not show in the state, so a device that turns it on gets its first ones from `inbox`.
         """
         reads = Reads(self.inbox_page, self.history_page, self._caller.pool.reads_ahead)
-        return Syncer(reads, user, args.instance(state, SyncState, "state"), _limits(recent, max_behind, annotations), {}).run(wait)
+        return Syncer(reads, user, args.instance(state, SyncState, "state"), _limits(recent, max_behind, annotations, badges), {}).run(wait)
 
     def follow_inbox(
         self,
@@ -407,6 +429,7 @@ class AsyncConversations:
         since: bytes | None = None,
         on_live: Callable[[], object] | None = None,
         annotations: bool = False,
+        badges: bool = False,
     ) -> AsyncGenerator[Update, None]:
         """Yield what `sync` does, and then each change of the user's conversations as it happens.
 
@@ -419,7 +442,8 @@ class AsyncConversations:
         node, and a slow one delays no other.
         """
         return LiveIterator(
-            self._caller.pool, lambda: calling_on_live(self._follow(user, state, recent, max_behind, from_now, since, annotations), on_live)
+            self._caller.pool,
+            lambda: calling_on_live(self._follow(user, state, recent, max_behind, from_now, since, annotations, badges), on_live),
         )
 
     def _follow(
@@ -431,12 +455,13 @@ class AsyncConversations:
         from_now: bool,
         since: bytes | None,
         annotations: bool,
+        badges: bool,
     ) -> AsyncGenerator[Update | Feed | None, None]:
         if (token := args.opaque(since, "since")) and from_now:
             raise invalid("from_now, since", "exclude each other")
         turns = Turns(self._caller)
         reads = Reads(self.inbox_page, self.history_page, self._caller.pool.reads_ahead, turns)
-        limits = _limits(recent, max_behind, annotations)
+        limits = _limits(recent, max_behind, annotations, badges)
         follower = Follower(reads, args.text(user, "user"), args.instance(state, FollowState, "state"), limits)
         return follower.run(self._caller, turns, from_now, token)
 

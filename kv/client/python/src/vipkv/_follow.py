@@ -6,6 +6,7 @@ from contextlib import aclosing
 from dataclasses import replace
 
 from vipkv._args import stream_name
+from vipkv._badge import badge_after, needs_read
 from vipkv._caller import Caller
 from vipkv._catch_up import Limits, Reads
 from vipkv._changes import Change
@@ -14,7 +15,7 @@ from vipkv._state import Delivered, FollowState, Position
 from vipkv._status import invalid
 from vipkv._sync import Syncer, Update, Updates, placed
 from vipkv._txn import call_function
-from vipkv._types import Annotation, Head, InboxPage, Member, Record
+from vipkv._types import Annotation, Badge, Head, InboxPage, Member, Record
 from vipkv._watch import Feed, may_restart, start_feed
 from vipkv.errors import GapError, VipkvError
 from vipkv.v1 import watch_pb2 as pb
@@ -71,6 +72,8 @@ class Follower:
         self._sets: dict[tuple[str, int], int] = {}
         # As of the start of the catch-up. The token may not lead to these again, so they get a position only with their last page.
         self._outdated: set[str] = set()
+        # By stream. Badges hold the text of messages, so they are no part of the stored state.
+        self._badges: dict[str, Badge] = {}
 
     async def run(self, caller: Caller, turns: Turns, from_now: bool, since: bytes) -> AsyncGenerator[Update | Feed | None, None]:
         """Yield the updates, and None after each catch-up."""
@@ -90,12 +93,12 @@ class Follower:
                     if event.sync:
                         async for update in self._catch_up(event, from_now):
                             turns.end_start()
-                            yield placed(update, self._state)
+                            yield self._complete(update)
                         turns.end_start()
                         yield None
                     for message in event.changes:
                         async for update in self._apply(Change._of(message), event.cursor_stays):
-                            yield placed(update, self._state)
+                            yield self._complete(update)
                     if event.token:
                         self._state._token = event.token
                         self._advance(event.resolved)
@@ -112,6 +115,10 @@ class Follower:
                 if feed:
                     feed.stop()
             await caller.pool.sleep(pause)
+
+    def _complete(self, update: Update) -> Update:
+        badge = self._badges.get(update.stream)
+        return placed(replace(update, badge=badge) if badge else update, self._state)
 
     async def _start_at(self, token: bytes) -> None:
         """Make the state that of a device which has synced up to a token."""
@@ -145,7 +152,7 @@ class Follower:
                 d.edits = {seq: version for seq, version in d.edits.items() if version > changed_after}
 
     async def _catch_up(self, event: pb.WatchEvent, from_now: bool) -> Updates:
-        state, annotations = self._state, self._limits.annotations
+        state, annotations, badges = self._state, self._limits.annotations, self._limits.badges
         self._outdated = state._outdated(annotations)
         if event.unchanged and not self._outdated and set(map(stream_name, event.conversations)) == state._positions.keys():
             return
@@ -153,12 +160,12 @@ class Follower:
             complete = not state._positions
             # The present of an earlier call, whose state was stored without a token.
             began = min((p.changed_after for p in state._positions.values() if p.changed_after), default=0)
-            async for page in self._reads.inbox(self._user, sync=True, limit=10_000, annotations=annotations):
+            async for page in self._reads.inbox(self._user, sync=True, limit=10_000, annotations=annotations, badges=badges):
                 for update in self._skip(page, began):
                     yield update
             # Pages miss the conversations that move to the front. The watch has the changes of the others.
             if len(state._positions) < page.total:
-                async for moved in self._reads.inbox(self._user, since=page.token, limit=10_000, annotations=annotations):
+                async for moved in self._reads.inbox(self._user, since=page.token, limit=10_000, annotations=annotations, badges=badges):
                     for update in self._skip(moved, began):
                         yield update
             if complete:
@@ -174,6 +181,7 @@ class Follower:
         for entry in page.conversations:
             if not entry.left and entry.stream not in self._state._positions:
                 update = self._reset(entry.stream, entry.head, entry.member, began or page.at, entry.annotation)
+                self._set_badge(entry.stream, entry.badge)
                 if 0 < began < entry.head.last_version:  # the catch-up finds its new records
                     self._state._delivered[entry.stream].last_seq = 0
                 yield update
@@ -206,7 +214,7 @@ class Follower:
             records = [record for record in update.records if _take(d, record, self._changed_after(stream))]
             self._state._positions[stream] = self._state._positions[stream].raised(at)
             self._state._token = b64decode(update.token)
-            if records or update.annotation_sets or not old or _visible(old) != _visible(d):
+            if self._set_badge(stream, update.badge) or records or update.annotation_sets or not old or _visible(old) != _visible(d):
                 yield replace(update, records=records)
 
     async def _apply(self, change: Change, cursor_stays: bool) -> Updates:
@@ -224,12 +232,33 @@ class Follower:
             async for update in self._load(change.stream, change.version, joined):
                 yield update
         elif annotation := change.annotation:
+            await self._apply_to_badge(d, change, cursor_stays)
             if not change.truncated and self._is_news(change.stream, d, annotation):
                 if not annotation.seq:
                     d.annotation = None if change.deleted else annotation
                 yield Update(change.stream, d.head, d.member, annotation=d.annotation, annotations=[annotation] if annotation.seq else [])
-        elif (records := _apply_to(d, change, self._changed_after(change.stream), cursor_stays)) is not None:
-            yield Update(change.stream, d.head, d.member, records, annotation=d.annotation)
+        else:
+            other_badge = await self._apply_to_badge(d, change, cursor_stays)  # it may fail, so it precedes all changes of the state
+            records = _apply_to(d, change, self._changed_after(change.stream), cursor_stays)
+            if records is not None or other_badge:
+                yield Update(change.stream, d.head, d.member, records or [], annotation=d.annotation)
+
+    async def _apply_to_badge(self, d: Delivered, change: Change, cursor_stays: bool) -> bool:
+        """Apply a change to its conversation's badge, and report whether that looks different now."""
+        if not self._limits.badges:
+            return False
+        badge = self._badges.get(change.stream)
+        if not badge or needs_read(badge, change):
+            now = await self._reads.history(change.stream, self._user, before=1, limit=1, badge=True)
+            badge = now.badge if now and now.badge else Badge()  # the watch brings a removal
+        return self._set_badge(change.stream, badge_after(badge, change, d.member, cursor_stays))
+
+    def _set_badge(self, stream: str, badge: Badge | None) -> bool:
+        """Store a conversation's badge, and report whether the caller may have seen another."""
+        if not self._limits.badges:
+            return False
+        old, self._badges[stream] = self._badges.get(stream), badge or Badge()
+        return old != self._badges[stream]
 
     def _is_news(self, stream: str, d: Delivered, changed: Annotation) -> bool:
         """Only changes above the conversation's position pass, so the next catch-up replaces all that they have touched."""
@@ -249,10 +278,12 @@ class Follower:
             if stream in self._state._delivered:
                 return
         if joined and version > self._left.get(stream, 0):  # this membership has ended already; the watch has its records, and then its end
+            self._set_badge(stream, None)
             yield self._reset(stream, Head(True, joined.first_seq - 1, 1), joined, version)
 
     def _leave(self, stream: str) -> Iterator[Update]:
         self._state._delivered.pop(stream, None)
+        self._badges.pop(stream, None)
         if self._state._positions.pop(stream, None) is not None:
             yield Update(stream, left=True)
 
@@ -293,7 +324,8 @@ def _apply_to(d: Delivered, change: Change, changed_after: int, cursor_stays: bo
     if not record or record.seq < d.member.first_seq or (appended and record.seq <= d.last_seq) or not _take(d, record, changed_after):
         return None
     if record.seq > d.head.last_seq:
-        d.head = replace(d.head, last_seq=record.seq, last_version=change.version)
+        original = None if record.time == record.appended else record.time
+        d.head = replace(d.head, last_seq=record.seq, last_version=change.version, last_original_time=original)
     if appended and record.sender == d.member.user and not cursor_stays:  # the change of the cursor follows, and then has no effect
         d.member = replace(d.member, read_seq=max(d.member.read_seq, record.seq))
     return [record] if not change.truncated and record.seq >= d.head.floor_seq else None

@@ -82,7 +82,7 @@ class SyncState:
         state = cls()
         try:
             state._load(json.loads(text))
-        except (ValueError, TypeError, KeyError, AttributeError) as err:
+        except (ValueError, TypeError, KeyError, AttributeError, OverflowError) as err:
             raise invalid("text", f"is not a stored {cls.__name__}: {err!r}") from None
         return state
 
@@ -112,7 +112,7 @@ class FollowState(SyncState):
         self._delivered: dict[str, Delivered] = {}
 
     def _fields(self) -> dict[str, Any]:
-        followed = {}
+        followed: dict[str, Any] = {}
         for stream, d in self._delivered.items():
             h, m = d.head, d.member
             followed[stream] = {
@@ -135,6 +135,8 @@ class FollowState(SyncState):
                 "last_seq": d.last_seq,
                 "edits": {seq: str(version) for seq, version in d.edits.items()},
             }
+            if h.last_original_time:
+                followed[stream]["head"]["last_original_ms"] = round(h.last_original_time.timestamp() * 1000)
             if d.annotation:
                 followed[stream]["annotation"] = {"value": _encode(d.annotation.value), "version": str(d.annotation.version)}
         return {**super()._fields(), "followed": followed}
@@ -146,8 +148,9 @@ class FollowState(SyncState):
             keep = None if h["keep_ms"] is None else timedelta(milliseconds=h["keep_ms"])
             last_seq, floor_seq, last_version, members = (_number(h[k]) for k in ("last_seq", "floor_seq", "last_version", "members"))
             first_seq, read_seq, version = (_number(m[k]) for k in ("first_seq", "read_seq", "version"))
+            original = args.moment(_number(h["last_original_ms"])) if "last_original_ms" in h else None
             self._delivered[stream] = Delivered(
-                Head(True, last_seq, floor_seq, _decode(h["epoch"]), last_version, keep, members),
+                Head(True, last_seq, floor_seq, _decode(h["epoch"]), last_version, keep, members, last_original_time=original),
                 Member(args.text(m["user"], "user"), first_seq, bool(m["read_only"]), _decode(m["data"]), read_seq, version),
                 _number(d["last_seq"]),
                 {_number(seq): _number(edit) for seq, edit in d["edits"].items()},

@@ -3,12 +3,13 @@
 from base64 import b64encode
 from collections.abc import AsyncGenerator, Iterator, Mapping, MutableMapping
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from typing import Any
 
 from vipkv._args import Duration
 from vipkv._catch_up import CatchUp, Limits, Reads
 from vipkv._state import Delivered, Position, SyncPosition, SyncState
-from vipkv._types import Annotation, AnnotationSet, Conversation, Head, Member, Record
+from vipkv._types import Annotation, AnnotationSet, Badge, Conversation, Head, Member, Record, inbox_time
 from vipkv.errors import GapError
 
 _READ_AHEAD_WINDOW = 32  # further conversations whose first pages a sync reads ahead
@@ -40,6 +41,13 @@ class Update:
     """Each replaces all annotations of its record, which the device may not have loaded."""
     annotations: list[Annotation] = field(default_factory=list)
     """Only from `follow_inbox`. Each replaces that of its user on its record, or deletes it if its value is empty."""
+    badge: Badge | None = None
+    """With the option `badges`: always the conversation's current one."""
+
+    @property
+    def time(self) -> datetime:
+        """Like `Conversation.time`."""
+        return inbox_time(self.head, self.badge)
 
     @property
     def unread(self) -> int:
@@ -127,7 +135,7 @@ class Syncer:
                 else:
                     changed.append(entry)
             self._token, self._total, self._paged = page.token, page.total, self._paged or bool(page.next_page)
-        changed.sort(key=lambda entry: -entry.head.last_version)
+        changed.sort(key=lambda entry: (entry.time, entry.head.last_version), reverse=True)
         catch_ups, ahead = [self.catch_up(entry.stream, entry.head, entry.member) for entry in changed], 0
         try:
             for i, catch_up in enumerate(catch_ups):
@@ -156,7 +164,9 @@ class Syncer:
                 positions[stream] = Position()
             end = catch_up.start.raised(at) if page.resume_seq is None else None
             records, sets = catch_up.detach_annotations(page.records)
-            update = Update(stream, page.head, page.member, records, reset, annotation=page.annotation, annotation_sets=sets)
+            update = Update(
+                stream, page.head, page.member, records, reset, annotation=page.annotation, annotation_sets=sets, badge=page.badge
+            )
             update = placed(update, self._state, end)
             if end and last and self._agrees():  # with this update, the device lacks nothing
                 update = replace(update, token=b64encode(self._token).decode())

@@ -218,11 +218,14 @@ class Head:
     members: int = 0
     annotation_deleted: int = field(default=0, compare=False, repr=False)
     """From reads with the option `annotations`: the version of a recent deletion of the stream's own one."""
+    last_original_time: datetime | None = field(default=None, compare=False, repr=False)
+    """From the calls on inboxes and from `history_page`: that of the newest record, if it was imported with one."""
 
     @classmethod
     def _of(cls, m: streams_pb2.HeadResponse) -> Self:
         keep = timedelta(milliseconds=m.keep_ms) if m.keep_set or m.keep_ms else None
-        return cls(m.exists, m.last_seq, m.floor_seq, m.epoch, m.last_version, keep, m.members, m.annotation_deleted)
+        original = args.moment(m.last_time_ms) if m.last_time_ms else None
+        return cls(m.exists, m.last_seq, m.floor_seq, m.epoch, m.last_version, keep, m.members, m.annotation_deleted, original)
 
     def _continuing(self, stream: str, earlier: bytes) -> bytes:
         """Return the epoch of a page, which must be that of the earlier ones. A deletion only ends the iteration."""
@@ -251,6 +254,38 @@ class Member:
         return cls(m.user, m.first_seq, m.read_only, m.data, m.read_seq, m.version)
 
 
+BADGE_MAX = 100
+
+
+@dataclass(frozen=True, slots=True)
+class Badge:
+    """What a list of chats shows of a conversation. It leaves out the records that were recalled, redacted or erased.
+
+    It covers the newest 10,000 unread records, and for the preview the 1,000 before these.
+    """
+
+    count: int = 0
+    """The unread records that can be read. It stops at 100."""
+    preview: Record | None = None
+    """The newest record that the member can read."""
+    _seqs: tuple[int, ...] = field(default=(), compare=False, repr=False)  # of the counted records, the newest first
+    _last_seq: int = field(default=0, compare=False, repr=False)  # the newest record that the badge knows of
+
+    @classmethod
+    def _in(cls, m: conversations_pb2.Conversation | conversations_pb2.HistoryResponse) -> Self | None:
+        if not m.HasField("badge"):
+            return None
+        last_seq = m.head.last_seq
+        seqs = tuple(m.badge.seqs or range(last_seq, last_seq - min(m.badge.count, BADGE_MAX), -1))
+        return cls(len(seqs), Record._of(m.badge.preview) if m.badge.HasField("preview") else None, seqs, last_seq)
+
+
+def inbox_time(head: Head, badge: Badge | None) -> datetime:
+    if badge and badge.preview:
+        return badge.preview.time
+    return head.last_original_time or args.moment(time_of(head.last_version))
+
+
 @dataclass(frozen=True, slots=True)
 class Conversation:
     """An entry of a user's inbox."""
@@ -264,6 +299,13 @@ class Conversation:
     last_record: Record | None
     annotation: Annotation | None = None
     """With the option `annotations`: that of the conversation itself."""
+    badge: Badge | None = None
+    """With the option `badges`."""
+
+    @property
+    def time(self) -> datetime:
+        """The time by which an inbox is ordered: that of the badge's preview, or else that of the newest record."""
+        return inbox_time(self.head, self.badge)
 
 
 @dataclass(frozen=True, slots=True)
@@ -279,6 +321,8 @@ class InboxPage:
     """A timestamp from before the first page was read."""
     since_at: int
     """With `since`: the `at` of that token."""
+    total_badge: int | None = None
+    """With `badges`: the sum of the counts of all the user's conversations."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -290,6 +334,8 @@ class HistoryPage:
     """If more records may follow: the `after` of the next page, or with `reverse` its `before`."""
     annotation: Annotation | None = None
     """With the option `annotations`: that of the conversation itself."""
+    badge: Badge | None = None
+    """With the option `badge`."""
 
 
 @dataclass(frozen=True, slots=True)
