@@ -129,6 +129,7 @@ func TestOnlyItsAuthorChangesAMessage(t *testing.T) {
 	f.do("recall", own)
 	f.expect(http.StatusConflict, "edit", own)
 	f.sees("Bob", general, "assistant: Welcome!", "Ada: (recalled)")
+	f.hasUnread("Bob", map[string]uint64{general: 1})
 }
 
 func TestSenderOutranksTheBody(t *testing.T) {
@@ -154,7 +155,8 @@ func TestPageContinuesFromItsState(t *testing.T) {
 
 	f.do("recall", request{User: "Ada", Room: direct, Seq: 2})
 	live.until(func(e event) bool {
-		return len(e.Updates) == 1 && slices.Equal(lines(e.Updates[0].Messages), []string{"Ada: (recalled)"})
+		return len(e.Updates) == 1 && slices.Equal(lines(e.Updates[0].Messages), []string{"Ada: (recalled)"}) &&
+			e.Updates[0].Preview.Seq == 1
 	})
 	f.say("Ada", direct, "sorry")
 	f.do("leave", request{User: "Bob", Room: left})

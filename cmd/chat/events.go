@@ -35,12 +35,14 @@ type update struct {
 	Reset    bool                `json:"reset"`
 	First    uint64              `json:"first"` // the number of the oldest message that the user may see
 	Last     uint64              `json:"last"`
-	Unread   uint64              `json:"unread"`
+	Unread   uint64              `json:"unread"`            // recalled messages included
+	Badge    int                 `json:"badge"`             // the unread messages that can be read
+	Preview  *message            `json:"preview,omitempty"` // the newest message that can be read
 	Messages []message           `json:"messages"`
 	Position client.SyncPosition `json:"position"` // for the page's client.SyncState
 
 	Title       string       `json:"title"`             // empty: the page takes it from the name of the stream
-	Order       uint64       `json:"order"`             // greater for a room with a newer message
+	Order       int64        `json:"order"`             // the time of the preview, in milliseconds
 	Cleared     []uint64     `json:"cleared,omitempty"` // the messages that have no other annotations than those below
 	Annotations []annotation `json:"annotations,omitempty"`
 	Settings    *settings    `json:"settings,omitempty"` // only in the user's own conversation
@@ -54,7 +56,7 @@ func (r rooms) updateOf(ctx context.Context, user string, u client.Update) (upda
 		}
 		return out, nil
 	}
-	out.First, out.Last, out.Order = max(u.Member.FirstSeq, u.Head.FloorSeq), u.Head.LastSeq, u.Head.LastVersion
+	out.First, out.Last, out.Order = max(u.Member.FirstSeq, u.Head.FloorSeq), u.Head.LastSeq, u.Time().UnixMilli()
 	out.Messages, out.Title = messagesOf(u.Records), appValueOf(u.Annotation.Value).Title
 	if strings.HasPrefix(u.Stream, directPrefix) {
 		out.Title = anyAlias.FindString(strings.Replace(u.Stream, r.alias(user), "", 1))
@@ -63,7 +65,12 @@ func (r rooms) updateOf(ctx context.Context, user string, u client.Update) (upda
 		out.Cleared, out.Annotations = append(out.Cleared, set.Seq), append(out.Annotations, annotationsOf(set.Annotations)...)
 	}
 	out.Annotations = append(out.Annotations, annotationsOf(u.Annotations)...)
-	err := r.resolve(ctx, append(noticesIn(out.Messages, out.Annotations), &out.Title)...)
+	texts := append(noticesIn(out.Messages, out.Annotations), &out.Title)
+	if u.Badge.Preview != nil {
+		preview := []message{messageOf(*u.Badge.Preview)}
+		out.Badge, out.Preview, texts = u.Badge.Count, &preview[0], append(texts, noticesIn(preview, nil)...)
+	}
+	err := r.resolve(ctx, texts...)
 	return out, err
 }
 
@@ -82,7 +89,7 @@ func (r rooms) followInbox(ctx context.Context, user string, from client.SyncSta
 		}
 		updates, live = nil, true
 	}
-	o := client.FollowOptions{Recent: pageMessages, MaxBehind: missedMax, Annotations: true, OnLive: flush}
+	o := client.FollowOptions{Recent: pageMessages, MaxBehind: missedMax, Annotations: true, Badges: true, OnLive: flush}
 	for u, err := range r.c.FollowInbox(ctx, user, state, o) {
 		if err != nil {
 			return cmp.Or(context.Cause(ctx), err)

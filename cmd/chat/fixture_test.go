@@ -157,7 +157,7 @@ func (f *fixture) unread(user string) map[string]uint64 {
 	counts := map[string]uint64{}
 	for _, u := range f.open(request{User: user}).until(isSync).Updates {
 		if validRoom.MatchString(u.Room) || u.Unread > 0 {
-			counts[u.Room] = u.Unread
+			counts[u.Room] = uint64(u.Badge)
 		}
 	}
 	return counts

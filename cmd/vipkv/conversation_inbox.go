@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -8,13 +9,17 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
 const inboxHelp = `Lists a user's conversations, the one with the newest message first, with their unread
-counts and last messages.
+counts and last messages. The last message is the newest one that can be read. UNREAD includes
+recalled, redacted and erased messages. If there are any, the column BADGE has the count
+without them, which stops at 100.
 
 --sync also prints a token. With --since TOKEN, only the conversations that have changed or
 that the user has left are listed, followed by a new token. Tokens never expire.
@@ -34,7 +39,7 @@ func newInbox(a *app) *cobra.Command {
 	var since string
 	var limit int
 	var follow bool
-	o := client.InboxOptions{LastRecords: true}
+	o := client.InboxOptions{LastRecords: true, Badges: true}
 	c := &cobra.Command{
 		Use: "inbox --user USER", Short: "List a user's conversations with their unread counts", Long: inboxHelp, Args: argsBetween(0, 0),
 		Example: "  vipkv conversation inbox --user bob\n" +
@@ -70,7 +75,12 @@ func newInbox(a *app) *cobra.Command {
 				o.Limit = min(limit, o.Limit)
 			}
 			for next := &o; next != nil && (limit == 0 || len(list) < limit); next = page.Next {
-				if page, err = cl.InboxPage(c.Context(), user.name, *next); err != nil {
+				page, err = cl.InboxPage(c.Context(), user.name, *next)
+				if next == &o && status.Code(err) == codes.FailedPrecondition { // a cluster of release 0.6.0 has no badges
+					o.Badges = false
+					page, err = cl.InboxPage(c.Context(), user.name, o)
+				}
+				if err != nil {
 					return withHint[*rpcerr.GapError](err, restoredInboxHint)
 				}
 				list = append(list, page.Conversations...)
@@ -80,7 +90,7 @@ func newInbox(a *app) *cobra.Command {
 					defer a.noteMore("conversations")
 				}
 			}
-			return a.printInbox(list, page, o.Annotations)
+			return a.printInbox(list, page, o)
 		},
 	}
 	user.register(c)
@@ -94,10 +104,24 @@ func newInbox(a *app) *cobra.Command {
 	return c
 }
 
+func badgeJSON(b client.Badge) object {
+	o := object{"count": b.Count, "preview": nil}
+	if b.Preview != nil {
+		o["preview"] = recordJSON(*b.Preview)
+	}
+	return o
+}
+
 // printInbox prints conversations, and the totals and the token of the last page.
-func (a *app) printInbox(conversations []client.Conversation, last client.InboxPage, withAnnotations bool) error {
+func (a *app) printInbox(conversations []client.Conversation, last client.InboxPage, asked client.InboxOptions) error {
 	list, rows := []object{}, [][]string{{"CONVERSATION", "UNREAD", "MEMBERS", "SENT", "SENDER", "LAST MESSAGE"}}
-	if withAnnotations {
+	showsBadges := asked.Badges && slices.ContainsFunc(conversations, func(v client.Conversation) bool {
+		return uint64(v.Badge.Count) < min(v.Unread, client.MaxBadge)
+	})
+	if showsBadges {
+		rows[0] = slices.Insert(rows[0], 2, "BADGE")
+	}
+	if asked.Annotations {
 		rows[0] = slices.Insert(rows[0], 1, "ANNOTATION")
 	}
 	for _, v := range conversations {
@@ -108,9 +132,17 @@ func (a *app) printInbox(conversations []client.Conversation, last client.InboxP
 		}
 		if r := v.LastRecord; r != nil {
 			o["last_record"] = recordJSON(*r)
+			r = cmp.Or(v.Badge.Preview, r)
 			row[3], row[4], row[5] = timeText(r.Time().UnixMilli()), senderText(*r), preview(messageText(onlyText(*r)))
 		}
-		if withAnnotations {
+		count := "-"
+		if asked.Badges && !v.Left {
+			o["badge"], count = badgeJSON(v.Badge), fmt.Sprint(v.Badge.Count)
+		}
+		if showsBadges {
+			row = slices.Insert(row, 2, count)
+		}
+		if asked.Annotations {
 			if o["annotation"], row = annotationJSON(v.Annotation), slices.Insert(row, 1, "-"); v.Annotation.Version != 0 {
 				row[1] = preview(quote(v.Annotation.Value))
 			}
@@ -118,7 +150,14 @@ func (a *app) printInbox(conversations []client.Conversation, last client.InboxP
 		list, rows = append(list, o), append(rows, row)
 	}
 	document := object{"conversations": list, "total": last.Total, "total_unread": last.TotalUnread}
-	footer := fmt.Sprintf("%s, %d unread\n", plural(last.Total, "conversation"), last.TotalUnread)
+	footer := fmt.Sprintf("%s, %d unread", plural(last.Total, "conversation"), last.TotalUnread)
+	if asked.Badges {
+		document["total_badge"] = last.TotalBadge
+	}
+	if showsBadges {
+		footer += fmt.Sprintf(", badge %d", last.TotalBadge)
+	}
+	footer += "\n"
 	if token := base64.RawURLEncoding.EncodeToString(last.Token); token != "" {
 		document["token"], document["at"] = token, last.At
 		document.withText("at")

@@ -100,6 +100,12 @@ func TestMembersAndMessages(t *testing.T) {
 	want(exitUsage, `did you mean vipkv conversation`, "inbox")
 	credential = tenant
 	want(exitOK, `erased: 2 messages in 1 conversation\n`, "conversation erase-user ada")
+
+	want(exitOK, `ok`, "conversation add lunch dee eve")
+	want(exitOK, `message 2`, "conversation send lunch oops --user eve")
+	want(exitOK, `ok`, "conversation recall lunch 2 --user eve")
+	want(exitOK, `BADGE.*\nlunch +2 +1 +2 .* created\n\n1 conversation, 2 unread, badge 1\n$`, "conversation inbox --user dee")
+	want(exitOK, `"badge":{"count":1,"preview":{.*"total_badge":1,"total_unread":2`, "conversation inbox --user dee --json")
 }
 
 // lineCounter cancels a context when it has got a number of lines.

@@ -9,10 +9,10 @@ import { user } from "./api.js";
  * @typedef {{seq: number, user: string, items?: string[]}} Annotation
  * @typedef {{whole: boolean, byUser: Map<string, string[]>}} AnnotationSet whole: updates have brought all of it
  * @typedef {{first: number, last: number, read: number, title: string, order: number, messages: Map<number, Message>,
- *   annotations: Map<number, AnnotationSet>}} Room
+ *   annotations: Map<number, AnnotationSet>, badge?: number, preview?: Message}} Room
  * @typedef {{room: string, left: boolean, reset: boolean, first: number, last: number, unread: number,
  *   messages: Message[], position: object, title: string, order: number, cleared?: number[], annotations?: Annotation[],
- *   settings?: {muted?: string[]}}} Update
+ *   settings?: {muted?: string[]}, badge: number, preview?: Message}} Update
  * @typedef {{updates?: Update[], token?: string, members?: Record<string, number>, cursors?: Record<string, number>,
  *   typing?: string, error?: string}} Event
  */
@@ -59,7 +59,7 @@ function applyUpdate(u) {
   if (u.first > room.first) {
     for (const bySeq of [room.messages, room.annotations]) for (const seq of bySeq.keys()) if (seq < u.first) bySeq.delete(seq);
   }
-  rooms.set(u.room, Object.assign(room, { first: u.first, last: u.last, title: u.title, order: u.order,
+  rooms.set(u.room, Object.assign(room, { first: u.first, last: u.last, title: u.title, order: u.order, badge: u.badge, preview: u.preview,
     read: Math.max(room.read, u.last - u.unread) }));
   store(room, u.messages);
   for (const seq of u.cleared ?? []) room.annotations.set(seq, { whole: true, byUser: new Map() });

@@ -39,25 +39,28 @@ function badge(id) {
   return Object.assign(element("span", "avatar plain lock"), { role: "img", ariaLabel: "Private room" });
 }
 
+/** A room's count stops at 100. @param {number} n */
+const countText = (n) => n < 100 ? String(n) : "99+";
+
 /** Draws the user's rooms, the one with the newest message first. @param {string} current */
 export function drawRooms(current) {
   const entries = [...rooms].map(([id, room]) => {
-    const m = room.messages.get(room.last);
-    const text = m?.recalled ? recalled : `${m?.user ? `${m.user}: ` : ""}${m?.text.slice(0, 100) ?? "No messages yet"}`;
+    const m = room.preview;
+    const text = `${m?.user ? `${m.user}: ` : ""}${m?.text.slice(0, 100) ?? "No messages yet"}`;
     return { id, name: describe(id).name, preview: noticesOf(room, room.last).at(-1) ?? text, order: room.order,
-      unread: room.last - room.read, quiet: muted.has(id), open: id === current };
+      unread: Math.min(room.badge ?? 0, room.last - room.read), quiet: muted.has(id), open: id === current };
   }).sort((a, b) => b.order - a.order);
   fill($("rooms"), entries, ({ id, name, preview, unread, quiet, open }) => {
     const link = element("a", quiet ? "muted" : "", badge(id), element("span", "name", name), element("span", "preview", preview));
     link.href = linkTo(id);
     if (open) link.ariaCurrent = "page";
-    if (unread > 0) link.append(element("span", "unread", String(unread)));
+    if (unread > 0) link.append(element("span", "unread", countText(unread)));
     return link;
   });
   const unread = entries.reduce((sum, e) => sum + (e.quiet ? 0 : Math.max(e.unread, 0)), 0);
-  $("elsewhere").textContent = String(unread);
+  $("elsewhere").textContent = countText(unread);
   $("elsewhere").hidden = unread === 0;
-  document.title = `${unread ? `(${unread}) ` : ""}VIPKV chat`;
+  document.title = `${unread ? `(${countText(unread)}) ` : ""}VIPKV chat`;
 }
 
 /** Says who has read one of the user's messages. @param {string} id @param {Message} m */
