@@ -9,11 +9,13 @@ import (
 
 const importedStream = "imported"
 
-// addImported imports two records with original times, of a sender who was never a member.
+// addImported imports two records with original times, of a sender who was never a member. Another stream gets one without a time.
 func addImported(t *testing.T, user *client.Client) {
 	_, err := user.Import(t.Context(), importedStream, []client.Record{
 		{ClientID: "a", Body: []byte("old"), Sender: "visitor", OriginalTime: time.Unix(1_500_000_000, 0)},
 		{ClientID: "b", Body: []byte("newer"), Sender: "visitor", OriginalTime: time.Unix(1_600_000_000, 0)}}, client.AppendOptions{})
+	must(t, err)
+	_, err = user.Import(t.Context(), importedStream+"/untimed", []client.Record{{Body: []byte("hi"), Sender: "passer-by"}}, client.AppendOptions{})
 	must(t, err)
 	_, err = user.Redact(t.Context(), importedStream, 1)
 	must(t, err)

@@ -1,7 +1,6 @@
 package lifecycle
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -82,13 +81,19 @@ func (s *sequence) readInbox() bool {
 	return len(t.conversationsOf(user)) > 0
 }
 
-// judgeInbox lists a user's inbox, and compares it with the model.
+// judgeInbox lists a user's inbox, without badges and with them, and compares it with the model.
 func (s *sequence) judgeInbox(t *tenant, user string, o client.InboxOptions) {
-	line := func(name string, h head, m member, unread uint64, last []record) string {
-		return fmt.Sprintf("%s: %v; %+v; %d unread; %v", name, h, m, unread, last)
+	for _, o.Badges = range []bool{false, true} {
+		s.judgeListing(t, user, o)
 	}
-	names, unread := t.conversationsOf(user), uint64(0)
-	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(t.streams[b].lastVersion, t.streams[a].lastVersion) })
+}
+
+func (s *sequence) judgeListing(t *tenant, user string, o client.InboxOptions) {
+	line := func(name string, h head, m member, unread uint64, last []record, b badge) string {
+		return fmt.Sprintf("%s: %v; %+v; %d unread; %v; %v", name, h, m, unread, last, b)
+	}
+	names, unread, badges := t.conversationsOf(user), uint64(0), 0
+	var listed []client.Conversation
 	var got, want []string
 	for _, name := range names {
 		st := t.streams[name]
@@ -97,22 +102,27 @@ func (s *sequence) judgeInbox(t *tenant, user string, o client.InboxOptions) {
 		if visible := st.visible(m); o.LastRecords {
 			last = visible[max(len(visible)-1, 0):]
 		}
-		want, unread = append(want, line(name, st.head, m, st.unread(m), last)), unread+st.unread(m)
+		b := st.badge(m, o.Badges)
+		want, unread, badges = append(want, line(name, st.head, m, st.unread(m), last, b)), unread+st.unread(m), badges+b.count
 	}
 	for next := &o; next != nil; {
 		page, err := t.client.InboxPage(s.ctx, user, *next)
 		s.must(err)
-		equal(s, "the totals of the inbox", fmt.Sprint(page.Total, page.TotalUnread), fmt.Sprint(len(names), unread))
+		equal(s, "the totals of the inbox", fmt.Sprint(page.Total, page.TotalUnread, page.TotalBadge), fmt.Sprint(len(names), unread, badges))
+		listed = append(listed, page.Conversations...)
 		for _, c := range page.Conversations {
 			var last []record
 			if c.LastRecord != nil {
 				last = []record{recordOf(*c.LastRecord)}
 			}
-			got = append(got, line(c.Stream, headOf(c.Head), memberOf(c.Member), c.Unread, last))
+			got = append(got, line(c.Stream, headOf(c.Head), memberOf(c.Member), c.Unread, last, badgeOf(c.Badge)))
 		}
 		next = page.Next
 	}
+	slices.Sort(got)
+	slices.Sort(want)
 	equalLists(s, fmt.Sprintf("the inbox of %q in %v", user, t), got, want)
+	s.judgeOrder(t, listed)
 }
 
 // device is a user's copy of the conversations, which only Inbox and History keep up to date (client.Client.Sync).
@@ -127,8 +137,12 @@ type device struct {
 	annotated bool // it asks for annotations
 }
 
+// wantsBadges is true for most devices, with or without annotations.
+func (d *device) wantsBadges() bool { return d.user != users()[1] }
+
 type conversationCopy struct {
 	summary string
+	badge   badge
 	records map[uint64]record
 
 	title       client.Annotation
@@ -187,7 +201,7 @@ func (s *sequence) serving(d *device) *tenant {
 // sync applies a device's updates. It must then have exactly what its user may see.
 func (s *sequence) sync(d *device, t *tenant) (updated bool) {
 	s.logf("%v %q, last at %d", t, d.user, d.synced)
-	o := client.SyncOptions{Wait: pick(s, 0, 0, 50*time.Millisecond), Annotations: d.annotated}
+	o := client.SyncOptions{Wait: pick(s, 0, 0, 50*time.Millisecond), Annotations: d.annotated, Badges: d.wantsBadges()}
 	for u, err := range d.client.Sync(s.ctx, d.user, &d.state, o) {
 		s.must(err)
 		d.apply(u)
@@ -197,7 +211,7 @@ func (s *sequence) sync(d *device, t *tenant) (updated bool) {
 	var got, want []string
 	for _, name := range slices.Sorted(maps.Keys(d.copies)) {
 		c := d.copies[name]
-		got = append(got, c.summary)
+		got = append(got, c.summary, c.badge.String())
 		for _, seq := range slices.Sorted(maps.Keys(c.records)) {
 			got = append(got, fmt.Sprint(name, ": ", c.records[seq]))
 		}
@@ -205,7 +219,7 @@ func (s *sequence) sync(d *device, t *tenant) (updated bool) {
 	for _, name := range t.conversationsOf(d.user) {
 		st := t.streams[name]
 		m := st.members[d.user]
-		want = append(want, summary(name, st.head, m, st.unread(m)))
+		want = append(want, summary(name, st.head, m, st.unread(m)), st.badge(m, d.wantsBadges()).String())
 		for _, r := range st.visible(m) {
 			want = append(want, fmt.Sprint(name, ": ", r))
 		}
@@ -225,7 +239,7 @@ func (d *device) apply(u client.Update) {
 		d.copies[u.Stream] = &conversationCopy{records: map[uint64]record{}, annotations: map[uint64][]client.Annotation{}}
 	}
 	c := d.copies[u.Stream]
-	c.title = u.Annotation
+	c.title, c.badge = u.Annotation, badgeOf(u.Badge)
 	u.ApplyAnnotations(c.annotations)
 	c.summary = summary(u.Stream, headOf(u.Head), memberOf(u.Member), u.Unread)
 	maps.DeleteFunc(c.records, func(seq uint64, _ record) bool { return seq < u.Head.FloorSeq })

@@ -140,7 +140,7 @@ func (s *sequence) newOnlineDevice(c *client.Client, user string) *onlineDevice 
 
 // followUntil collects updates until ctx ends, with a pause after each catch-up.
 func (d *onlineDevice) followUntil(ctx context.Context, pause time.Duration) (updates []client.Update, failure error) {
-	o := client.FollowOptions{OnLive: func() { time.Sleep(pause) }, Annotations: d.annotated}
+	o := client.FollowOptions{OnLive: func() { time.Sleep(pause) }, Annotations: d.annotated, Badges: d.wantsBadges()}
 	for u, err := range d.client.FollowInbox(ctx, d.user, &d.follow, o) {
 		if err == nil {
 			updates = append(updates, u)
@@ -200,6 +200,7 @@ func (s *sequence) judgeOnlineDevice(d *onlineDevice, t *tenant) {
 	for _, name := range slices.Sorted(maps.Keys(d.copies)) {
 		u, records := d.last[name], d.copies[name].records
 		got = append(got, fmt.Sprintf("%s: records %d to %d; %+v; %d unread", name, u.Head.FloorSeq, u.Head.LastSeq, memberOf(u.Member), u.Unread))
+		got = append(got, d.copies[name].badge.String())
 		for _, seq := range slices.Sorted(maps.Keys(records)) {
 			got = append(got, fmt.Sprint(name, ": ", records[seq]))
 		}
@@ -208,6 +209,7 @@ func (s *sequence) judgeOnlineDevice(d *onlineDevice, t *tenant) {
 		st := t.streams[name]
 		m := st.members[d.user]
 		want = append(want, fmt.Sprintf("%s: records %d to %d; %+v; %d unread", name, st.floor, st.last, m, st.unread(m)))
+		want = append(want, st.badge(m, d.wantsBadges()).String())
 		for _, r := range st.visible(m) {
 			want = append(want, fmt.Sprint(name, ": ", r))
 		}
