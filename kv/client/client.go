@@ -179,7 +179,7 @@ type RequestID [16]byte
 
 // NewRequestID makes an id from the cluster's time. If the client does not know that time yet, it asks a node. A write
 // fails with *rpcerr.RequestOutsideWindowError if the time in its id is more than ten minutes in the past or more than
-// a second in the future. So prefer NewRequestID to making ids from the local clock, which may be wrong.
+// five seconds in the future. So prefer NewRequestID to making ids from the local clock, which may be wrong.
 func (c *Client) NewRequestID(ctx context.Context) (RequestID, error) {
 	id, known := c.clock.newID()
 	if known {

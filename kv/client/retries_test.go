@@ -171,6 +171,8 @@ func retryCases(calls map[string]retryCall, errs map[string]error) (cases []retr
 			add(request, "Unavailable", e)
 		}
 	}
+	add("put_with_own_id", "request_early", "request_early", "request_early")
+	add("put_with_own_id", "request_far_ahead")
 	return cases
 }
 

@@ -343,7 +343,7 @@ export class Caller {
       if (op.id && p.ownId && !p.maybeDone && !err.clientId) { // I1
         op.id.id = pool.clock.newId(err.issuedMs > err.nowMs ? performance.now() - p.began : 0)
         v.retry = true
-      } else if (p.maybeDone && !err.clientId && err.issuedMs > err.nowMs && err.issuedMs - err.nowMs <= 5000) {
+      } else if (op.write && !err.clientId && err.issuedMs > err.nowMs && err.issuedMs - err.nowMs <= 5000) {
         v.retry = true // after a failover, timestamps can stand still for seconds
       }
     }

@@ -358,7 +358,7 @@ class Caller:
             if call.id is not None and call.own_id and not call.maybe_done and not err.client_id:  # I1
                 age = time.monotonic() - call.began if err.issued_ms > err.now_ms else 0
                 call.id.id, verdict.retry = pool.clock.new_id(age), True
-            elif call.maybe_done and not err.client_id and 0 < err.issued_ms - err.now_ms <= 5000:
+            elif call.write is not None and not err.client_id and 0 < err.issued_ms - err.now_ms <= 5000:
                 verdict.retry = True  # after a failover, timestamps can stand still for seconds
         if isinstance(err, errors.UnauthenticatedError) and not call.renewed_credential:
             verdict.retry = call.renewed_credential = self._bearer.refused(call.header)
