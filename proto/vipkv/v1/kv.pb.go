@@ -2785,6 +2785,7 @@ type LocateResponse struct {
 	Ranges        []*RangeRoute          `protobuf:"bytes,1,rep,name=ranges,proto3" json:"ranges,omitempty"`             // in key order
 	NowMs         int64                  `protobuf:"varint,2,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"` // the cluster's time in milliseconds since 1970; use it to make request ids
 	Localities    []*EndpointLocality    `protobuf:"bytes,3,rep,name=localities,proto3" json:"localities,omitempty"`     // with with_localities: one for each replica's endpoint in ranges
+	Slow          bool                   `protobuf:"varint,4,opt,name=slow,proto3" json:"slow,omitempty"`                // the answering node is starved of CPU, so a client should send its calls to another one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2838,6 +2839,13 @@ func (x *LocateResponse) GetLocalities() []*EndpointLocality {
 		return x.Localities
 	}
 	return nil
+}
+
+func (x *LocateResponse) GetSlow() bool {
+	if x != nil {
+		return x.Slow
+	}
+	return false
 }
 
 type Turn_Span struct {
@@ -3109,13 +3117,14 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x06labels\x18\x02 \x03(\v2&.vipkv.v1.EndpointLocality.LabelsEntryR\x06labels\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x91\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa5\x01\n" +
 	"\x0eLocateResponse\x12,\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x14.vipkv.v1.RangeRouteR\x06ranges\x12\x15\n" +
 	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs\x12:\n" +
 	"\n" +
 	"localities\x18\x03 \x03(\v2\x1a.vipkv.v1.EndpointLocalityR\n" +
-	"localities2\xdb\t\n" +
+	"localities\x12\x12\n" +
+	"\x04slow\x18\x04 \x01(\bR\x04slow2\xdb\t\n" +
 	"\x02KV\x127\n" +
 	"\x03Get\x12\x14.vipkv.v1.GetRequest\x1a\x15.vipkv.v1.GetResponse\"\x03\x90\x02\x01\x12F\n" +
 	"\bBatchGet\x12\x19.vipkv.v1.BatchGetRequest\x1a\x1a.vipkv.v1.BatchGetResponse\"\x03\x90\x02\x01\x12:\n" +
