@@ -199,6 +199,9 @@ func (r *reporter) adopt(resp *internalpb.HeartbeatResponse) error {
 	return errors.Join(err, settingsErr)
 }
 
+// Slow reports whether the placement driver counts this node as starved of CPU.
+func (m *Member) Slow() bool { return m.reporter.starved.Load() }
+
 // checkSlowDisk reports whether this store's disk was slow recently. When the disk becomes slow, it sheds the leaders.
 func (r *reporter) checkSlowDisk(ctx context.Context) bool {
 	wasSlow := r.slow.isSlow

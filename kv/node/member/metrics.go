@@ -78,7 +78,7 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_node_slow", Help: "1 while this node leads no ranges because it was starved of CPU.",
 	}, func() float64 {
-		if m.reporter.starved.Load() {
+		if m.Slow() {
 			return 1
 		}
 		return 0
