@@ -28,6 +28,10 @@ const probeTimeout = time.Second
 // no clear message at startup.
 const checkInTimeout = 500 * time.Millisecond
 
+// outdatedRemedy ends the refusal of a process with old data or an old identity. The node itself may be running elsewhere.
+const outdatedRemedy = "stop this process, and run the node only on its newest directories; if those are lost, move these " +
+	"away, and let the machine join as a new node"
+
 // gate decides which processes this node talks to. For each store it admits one process. The process must belong to a
 // member that was not removed, have the member's newest certificate, and not run on an old copy of the data
 // directory. gate implements peering.Gate.
@@ -37,6 +41,8 @@ type gate struct {
 	peers  *member.Peers
 	conns  *connections
 
+	refusals *refusals
+
 	mu struct { // never held across a call
 		sync.Mutex
 		bootIDs map[proto.StoreID][16]byte // the admitted process of each store
@@ -44,16 +50,26 @@ type gate struct {
 }
 
 func newGate(self authority.Member, boot [16]byte, p *member.Peers, conns *connections) *gate {
-	g := &gate{self: self, bootID: boot, peers: p, conns: conns}
+	g := &gate{self: self, bootID: boot, peers: p, conns: conns, refusals: newRefusals()}
 	g.mu.bootIDs = map[proto.StoreID][16]byte{}
 	return g
 }
 
 // Admit implements peering.Gate.
 func (g *gate) Admit(ctx context.Context, m authority.Member, p peering.Process) error {
+	err := g.admit(ctx, m, p)
+	if err == nil {
+		g.refusals.admitted(p)
+	} else if refused, ok := errors.AsType[*peering.RefusedError](err); ok && !g.peers.State(m.Node).GetRemoved() {
+		g.refusals.add(m.Node, p, refused.Reason)
+	}
+	return err
+}
+
+func (g *gate) admit(ctx context.Context, m authority.Member, p peering.Process) error {
 	if m.Store == g.self.Store && p.Boot != g.bootID {
 		return peering.Refuse("node %d is already running: two processes must not run with copies "+
-			"of one directory", m.Node)
+			"of one directory; stop the copy", m.Node)
 	}
 	if err := g.checkMember(m, p); err != nil {
 		return err
@@ -71,7 +87,7 @@ func (g *gate) Admit(ctx context.Context, m authority.Member, p peering.Process)
 	// answers.
 	if found, err := g.probe(ctx, m); err == nil && found.Boot == admitted {
 		return peering.Refuse("another process with the identity of node %d still answers: two "+
-			"processes must not run with copies of one directory", m.Node)
+			"processes must not run with copies of one directory; stop the copy", m.Node)
 	}
 	g.mu.Lock()
 	g.mu.bootIDs[m.Store] = p.Boot
@@ -88,15 +104,14 @@ func (g *gate) checkMember(m authority.Member, p peering.Process) error {
 			"join as a new node", m.Node)
 	}
 	if m.CertificateNumber < state.GetIssue() { // Issue is the number of the newest certificate
-		return peering.Refuse("node %d was given a newer certificate, so this one is invalid",
-			m.Node)
+		return peering.Refuse("node %d was given a newer certificate, so this one is invalid; %s", m.Node, outdatedRemedy)
 	}
 	// state holds the boot id and generation that the member last reported in a heartbeat. A process writes both to its
 	// data directory before it reports them. So the newest data directory contains both. If the directory of p lacks
 	// that boot id, or has a lower generation for it, the directory is an old copy (see generationEvery).
 	if len(state.GetBoot()) > 0 && !p.DescendsFrom(state.Boot, state.Generation) {
 		return peering.Refuse("the data directory of node %d is an old copy: its generation is %d, and "+
-			"another process has already reached generation %d", m.Node, p.Generation, state.Generation)
+			"another process has already reached generation %d; %s", m.Node, p.Generation, state.Generation, outdatedRemedy)
 	}
 	return nil
 }

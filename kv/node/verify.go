@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/vipkv/vipkv/kv/gateway/admin"
 	"github.com/vipkv/vipkv/kv/node/verify"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -14,6 +15,11 @@ func (n *Node) newVerifier() *verify.Verifier {
 		Dial: n.member.Dial, Lookup: n.member.Steps().Lookup, System: n.member.SystemKV(), NowMs: n.member.ClusterMs,
 		Interval: n.cfg.VerifyInterval, RateBytes: n.cfg.VerifyRateBytes, ClusterVersion: n.member.Version,
 		Events: n.events.Record, Logger: n.log, Registerer: n.metrics})
+}
+
+func (n *Node) safeguards() admin.Safeguards {
+	return admin.Safeguards{Verify: n.verifier.Verify, Alarms: n.alarms, Warnings: n.warnings, Refusals: n.gate.refusals.current,
+		Lineage: n.lineage, Events: n.events.Record}
 }
 
 // alarms returns the problems that are recorded in the system range, and the old nodes that serve.

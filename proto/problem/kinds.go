@@ -12,6 +12,7 @@ type Kind string
 const (
 	NodeDown     Kind = "node-down"
 	NodeDamaged  Kind = "node-damaged"
+	NodeRefused  Kind = "node-refused"
 	NodeGone     Kind = "node-gone"
 	NodeAwaited  Kind = "node-awaited"
 	NodeStopping Kind = "node-stopping"
@@ -63,6 +64,10 @@ func adviceByKind() map[Kind]advice {
 		NodeDamaged: {false, "It has found a wrong checksum or an unreadable file in its store. Its ranges have one replica less.",
 			"Replace its disk if that is failing. Move its data and identity directories away, let it join again with " +
 				"`vipkv node join`, and then end its old membership.", "vipkv node remove {id}"},
+		NodeRefused: {false, "Its process runs on a copy of its directories, as after a return to a disk snapshot. Its ranges have one replica less.",
+			"Stop the process. If the node's newest directories still exist, start it on those. Otherwise move its data and identity " +
+				"directories away, let it join again with `vipkv node join`, run `vipkv node dead {id}`, and then end its old membership.",
+			"vipkv node remove {id}"},
 		NodeGone: {false, "It was decommissioned and has stopped, but it is still a member.",
 			"End its membership.", "vipkv node remove {id}"},
 		NodeAwaited: {false, "The placement driver has just moved, and waits for each node's first heartbeat.",

@@ -38,8 +38,13 @@ func WithoutImplied(problems []*vipkvpb.Problem) []*vipkvpb.Problem {
 		damaged[p.NodeId] = damaged[p.NodeId] || Kind(p.Kind) == NodeDamaged
 	}
 	return slices.DeleteFunc(problems, func(p *vipkvpb.Problem) bool {
-		return damaged[p.NodeId] && slices.Contains([]Kind{NodeDown, NodeCutOff, NodeAwaited}, Kind(p.Kind))
+		return damaged[p.NodeId] && isSilence(p)
 	})
+}
+
+// isSilence reports whether p says only that a node does not answer.
+func isSilence(p *vipkvpb.Problem) bool {
+	return slices.Contains([]Kind{NodeDown, NodeCutOff, NodeAwaited}, Kind(p.Kind))
 }
 
 // forgetAfterMs is the longest time between two calls of Ages.Stamp over which a problem is taken to have lasted.

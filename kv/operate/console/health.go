@@ -79,7 +79,7 @@ func (h *health) dateOutages(nowMs int64) {
 	h.downSince, h.checkedMs = map[uint64]int64{}, nowMs
 	for _, p := range h.problems {
 		switch problem.Kind(p.Kind) {
-		case problem.NodeDown, problem.NodeCutOff, problem.NodeDamaged, problem.NodeGone:
+		case problem.NodeDown, problem.NodeCutOff, problem.NodeDamaged, problem.NodeRefused, problem.NodeGone:
 			h.downSince[p.NodeId] = min(nowMs-p.AgeMs, cmp.Or(before[p.NodeId], nowMs))
 			p.AgeMs = nowMs - h.downSince[p.NodeId]
 		}
