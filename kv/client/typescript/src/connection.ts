@@ -2,6 +2,7 @@ import { isIP } from 'node:net'
 import { checkServerIdentity } from 'node:tls'
 import { create, type DescMethod, fromBinary, type MessageInitShape, type MessageShape, toBinary } from '@bufbuild/protobuf'
 import * as grpc from '@grpc/grpc-js'
+import { OneSocketClient } from './dial.js'
 import { fromCode, fromStatus, UnavailableError, UntrustedServerError, type VipkvError } from './errors.js'
 import { generationHeader } from './sites.js'
 import type { Address } from './trust.js'
@@ -21,17 +22,7 @@ const channelOptions: grpc.ChannelOptions = {
   'grpc.enable_channelz': 0,
   'grpc.enable_http_proxy': 0,
   'grpc.service_config_disable_resolution': 1,
-  'grpc.use_local_subchannel_pool': 1,
   'grpc-node.flow_control_window': 4 << 20,
-}
-
-/** After a failure, grpc-js dials once more even if the channel is closed, and leaves that connection open. It asks the credentials first. */
-function forOneDial(credentials: grpc.ChannelCredentials): grpc.ChannelCredentials {
-  const connector = credentials._createSecureConnector.bind(credentials)
-  let dials = 0
-  const waitForReady = () => dials++ === 0 ? Promise.resolve() : Promise.reject(new Error('the connection has ended'))
-  credentials._createSecureConnector = (...args) => Object.assign(connector(...args), { waitForReady })
-  return credentials
 }
 
 /** When to stop waiting for the answer to a request. */
@@ -86,7 +77,7 @@ export class Connection {
     // Newer versions of Node.js refuse to send an IP address as the server's name.
     const name = roots ? { 'grpc.ssl_target_name_override': isIP(address.host) ? 'vipkv' : address.host } : {}
     const target = `dns:${isIP(ip) === 6 ? `[${ip}]` : ip}:${address.port}`
-    const client = new grpc.Client(target, forOneDial(credentials), { ...channelOptions, ...name, 'grpc.default_authority': address.name })
+    const client = new OneSocketClient(target, credentials, { ...channelOptions, ...name, 'grpc.default_authority': address.name })
     const channel = client.getChannel()
     try {
       return await within(bounds, (resolve, reject) => {
