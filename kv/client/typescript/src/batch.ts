@@ -1,8 +1,9 @@
 import { create } from '@bufbuild/protobuf'
-import { type Attempt, type Caller, invoke } from './caller.js'
+import { type Attempt, type Caller, invoke, type RunOptions } from './caller.js'
 import { AmbiguousError, fromDetail, RequestOutsideWindowError, TailFullError, VipkvError } from './errors.js'
 import { RequestIdSchema } from './gen/vipkv/v1/request_pb.js'
 import { type AppendRequest, BatchAppendRequestSchema, Streams } from './gen/vipkv/v1/streams_pb.js'
+import { streamTarget } from './order-targets.js'
 import { type Appended, appendedOf } from './records.js'
 import { ambiguous, classify, provesNoEffect } from './retry.js'
 
@@ -56,12 +57,17 @@ export async function batchAppend(
   }
 
   let failure: unknown
+  const run = (waited: RunOptions) => caller.run({ ...waited, signal, write: create(BatchAppendRequestSchema), id: requestId, send }).catch((err: unknown) => {
+    if (pending.length === entries.length) throw err
+    failure = err // some streams have answered, so the writes behind the batch must not fail with it
+  })
   try {
-    if (entries.length > 0) await caller.run({ signal, write: create(BatchAppendRequestSchema), id: requestId, send })
+    if (entries.length > 0) await caller.inOrder(appends.map(streamTarget), signal, run)
   } catch (err) {
-    // Whether an append is in doubt is decided for each one.
-    failure = err instanceof AmbiguousError ? err.cause ?? err : err
+    failure = err
   }
+  // Whether an append is in doubt is decided for each one.
+  if (failure instanceof AmbiguousError) failure = failure.cause ?? failure
   return entries.map((e) => {
     if (e.appended) return { status: 'fulfilled', value: e.appended }
     const err = e.error ?? failure

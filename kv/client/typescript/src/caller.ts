@@ -10,13 +10,16 @@ import { type AnswerBounds, type Connection, pathOf } from './connection.js'
 import { Bearer, type Credential } from './credential.js'
 import * as errors from './errors.js'
 import type { Outcome, Turn } from './gate.js'
-import { KV } from './gen/vipkv/v1/kv_pb.js'
+import { KV, type LocateResponse } from './gen/vipkv/v1/kv_pb.js'
 import type { RequestId } from './gen/vipkv/v1/request_pb.js'
+import { type Target, targetsOf } from './order-targets.js'
+import type { WriteOrder } from './order.js'
 import { type Node, type Pool, timeOf } from './pool.js'
 import type { RetryBudget } from './retry-budget.js'
 import { ambiguous, classify, isOverloaded, isUnreachable, provesNoEffect } from './retry.js'
 import { Semaphore } from './semaphore.js'
 import { isUnknownHere, withGeneration } from './sites.js'
+import { leaveIfSlow } from './slow-nodes.js'
 import { type Bounds, share, slowLoopMs, wasBlockedSince } from './wait.js'
 
 /** An attempt gets the time to send the large requests on its connection at this rate, because gRPC reports no progress. */
@@ -47,6 +50,8 @@ export interface Settings {
   attemptTimeoutMs: number
   /** Servers are verified against the authority in the credential. */
   pinned: boolean
+  /** Undefined if writes may overtake each other. */
+  order: WriteOrder | undefined
 }
 
 export interface RunOptions {
@@ -63,6 +68,10 @@ export interface RunOptions {
   harmless?: boolean
   /** The call takes no place in a node's window, because it starts a watch or keeps work alive. Calls with waitMs take none either. */
   ungated?: boolean
+  /** The call takes no place in the order of writes. */
+  unordered?: boolean
+  /** The part of the timeout that has passed in the wait for earlier writes. */
+  spentMs?: number
 }
 
 export interface Attempt extends AnswerBounds {
@@ -175,6 +184,22 @@ export class Caller {
     return new Caller(this.pool, this.settings, credential, this.#root)
   }
 
+  get order(): WriteOrder | undefined {
+    return this.settings.order
+  }
+
+  get writer(): string {
+    return this.#bearer.writer
+  }
+
+  /** Calls `write` after the earlier writes to its targets, with further options for its call. Nothing may be awaited before this. */
+  inOrder<T>(targets: Target[], signal: AbortSignal | undefined, write: (waited: RunOptions) => Promise<T>): Promise<T> {
+    const { order } = this
+    if (!order || targets.length === 0) return write({})
+    const start = this.startCall()
+    return order.run(order.enter(this.writer, targets), signal, (spentMs) => write({ start, spentMs }))
+  }
+
   startCall(): CallStart {
     return { at: performance.now(), generation: this.pool.primaries.of(this.#bearer.lastHeader)?.generation ?? 0n }
   }
@@ -194,7 +219,8 @@ export class Caller {
     const request: Message & { requestId?: RequestId, append?: { requestId?: RequestId } } = create(method.input, init)
     const reads = options.harmless ?? method.idempotency === MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS
     const send = (attempt: Attempt) => invoke(attempt, method, request, Boolean(options.waitMs)), bytes = () => reads ? 0 : toBinary(method.input, request).length
-    const response = await this.run({ ...options, write: reads ? undefined : request, id: (request.append ?? request).requestId, bytes, send })
+    const response = await this.inOrder(reads || options.unordered ? [] : targetsOf(request), options.signal,
+      (waited) => this.run({ ...options, ...waited, write: reads ? undefined : request, id: (request.append ?? request).requestId, bytes, send }))
     // The version of a duplicate or of a number may be old.
     const { version, duplicate, value } = response as { version?: bigint, duplicate?: boolean, value?: unknown }
     if (duplicate === false && version && value === undefined) this.pool.clock.observe(timeOf(version))
@@ -204,7 +230,7 @@ export class Caller {
   /** Makes attempts until one succeeds, one fails for good, or the time is up. */
   async run<T>(op: Operation<T>): Promise<T> {
     const extraMs = (op.extraMs ?? 0) + Math.min(op.waitMs ?? 0, 60_000)
-    const bounds = { deadline: performance.now() + this.settings.timeoutMs + extraMs, signal: op.signal }
+    const bounds = { deadline: performance.now() + this.settings.timeoutMs + extraMs - (op.spentMs ?? 0), signal: op.signal }
     const p = new Progress(op.resumed ?? false, op.id?.id.length === 0)
     if (op.id && !op.resumed) op.id.generation = (op.start ?? this.startCall()).generation
     for (;;) {
@@ -270,6 +296,9 @@ export class Caller {
     node.avoidUntil = 0
     pool.outage.end()
     if (p.otherSite || p.failures && pool.primaries.of(authorization)) pool.primaries.served(authorization, node, 0n)
+    if (pool.nodes.length > 1 && node.pace.takeTurn()) {
+      leaveIfSlow(pool, node, async (asked) => (await this.#probe(asked, authorization)).slow).catch(() => undefined) // it asks again later
+    }
     return answer
   }
 
@@ -364,16 +393,22 @@ export class Caller {
    * It sends a read, so that a silent site leaves no write in doubt.
    */
   async #seekPromotion({ node: primary, authorization }: Progress): Promise<void> {
-    const { nodes } = this.pool, now = performance.now(), deadline = now + this.settings.attemptTimeoutMs
+    const { nodes } = this.pool, now = performance.now()
     if (now < this.#seekAt) return
     this.#seekAt = now + seekGapMs
     if (nodes[++this.#sought % nodes.length] === primary) this.#sought++
     const node = nodes[this.#sought % nodes.length]
-    if (!node || node === primary) return
+    if (node && node !== primary) await this.#probe(node, authorization)
+  }
+
+  /** Sends one Locate to a node, apart from any call. */
+  async #probe(node: Node, authorization: string): Promise<LocateResponse> {
+    const deadline = performance.now() + this.settings.attemptTimeoutMs
     const attempt = { node, authorization, deadline, signal: undefined, callDeadline: deadline, alone: false }
     if (!node.available()) await share(attempt, node.connect())
     const connection = node.available()
-    if (connection) await invoke({ ...attempt, connection }, KV.method.locate, create(KV.method.locate.input, { limit: 1 }), false)
+    if (!connection) throw new errors.UnavailableError('the connection has ended')
+    return invoke({ ...attempt, connection }, KV.method.locate, create(KV.method.locate.input, { limit: 1 }), false)
   }
 
   /** Reports whether the node's cluster does not serve the tenant, and another endpoint may. */

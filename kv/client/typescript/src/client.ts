@@ -10,6 +10,7 @@ import type { Credential } from './credential.js'
 import { invalid, type VipkvError } from './errors.js'
 import { WatchStartSchema } from './gen/vipkv/v1/watch_pb.js'
 import { Keys } from './keys.js'
+import { WriteOrder } from './order.js'
 import { Pool } from './pool.js'
 import type { StreamRecord } from './records.js'
 import { Streams } from './streams.js'
@@ -25,8 +26,13 @@ export interface ConnectOptions {
   ca?: args.Data | undefined
   /** No TLS, for nodes on this machine that were started with --plaintext. Default: VIPKV_PLAINTEXT. */
   plaintext?: boolean | undefined
-  /** Bounds a call with all its retries. Default: 10 s. */
+  /** Bounds a call with all its retries. A write that waits for earlier ones counts it from their last answer. Default: 10 s. */
   timeoutMs?: number | undefined
+  /**
+   * Writes to one key, to one stream, or of one sender in a conversation take effect in the order in which they were begun.
+   * With false, they are sent side by side, which is faster for a very busy target. Default: true.
+   */
+  ordered?: boolean | undefined
   /** How long a node may stay silent before the call tries another connection. It grows with further timeouts. Default: 1 s. */
   attemptTimeoutMs?: number | undefined
   /**
@@ -42,14 +48,15 @@ export function connect(options?: ConnectOptions): Client {
   const o = args.fields(options, {
     endpoints: (value, name) => typeof value === 'string' ? value.split(',') : args.list(args.text)(value, name),
     credential: (value, name) => typeof value === 'function' ? value as Credential : args.text(value, name),
-    ca: args.data, plaintext: args.flag, timeoutMs: duration, attemptTimeoutMs: duration, onStall: args.callable,
+    ca: args.data, plaintext: args.flag, timeoutMs: duration, attemptTimeoutMs: duration, onStall: args.callable, ordered: args.flag,
   })
   const endpoints = (o.endpoints ?? env.VIPKV_ENDPOINTS?.split(',') ?? []).map((endpoint) => endpoint.trim()).filter(Boolean)
   const plaintext = o.plaintext ?? /^(1|t|true)$/i.test(env.VIPKV_PLAINTEXT ?? '')
   const credential = o.credential ?? credentialIn(env.VIPKV_CREDENTIAL?.trim())
   if (!credential) throw invalid('credential', 'none given: pass it, or set VIPKV_CREDENTIAL')
   if (o.ca && (plaintext || !o.ca.includes('-----BEGIN CERTIFICATE-----'))) throw invalid('ca', 'must be certificates in PEM form, and needs TLS')
-  const settings = { timeoutMs: o.timeoutMs ?? 10_000, attemptTimeoutMs: o.attemptTimeoutMs ?? 1000, pinned: !plaintext && !o.ca }
+  const timeoutMs = o.timeoutMs ?? 10_000, order = o.ordered === false ? undefined : new WriteOrder(timeoutMs)
+  const settings = { timeoutMs, order, attemptTimeoutMs: o.attemptTimeoutMs ?? 1000, pinned: !plaintext && !o.ca }
   return new Client(new Caller(new Pool(endpoints, plaintext, o.ca, o.onStall), settings, credential), true)
 }
 

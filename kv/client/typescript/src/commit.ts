@@ -57,15 +57,15 @@ export class UnresolvedError extends AmbiguousError {
   }
 }
 
-/** @internal */
+/** @internal The commit of a transaction is never `ordered`, because an earlier write may be waiting for its locks. */
 export async function sendCommit(
-  caller: Caller, request: pb.CommitRequest, signal: AbortSignal | undefined, resumed = false, start?: CallStart,
+  caller: Caller, request: pb.CommitRequest, signal: AbortSignal | undefined, resumed = false, start?: CallStart, ordered = false,
 ): Promise<Committed> {
   // An attempt that times out is aborted, so without more time a large commit might never finish.
   const bytes = request.mutations.reduce((sum, m) => sum + m.key.length + m.value.length, 0)
   const extraMs = 1000 * ((bytes >> 20) + (request.mutations.length >> 12))
   try {
-    const { version, duplicate, appended } = await caller.call(pb.KV.method.commit, request, { signal, extraMs, resumed, start })
+    const { version, duplicate, appended } = await caller.call(pb.KV.method.commit, request, { signal, extraMs, resumed, start, unordered: !ordered })
     return { version, duplicate, appended: appended.map(appendedOf) }
   } catch (err) {
     throw err instanceof AmbiguousError ? new UnresolvedError(err, (next) => sendCommit(caller, request, next, true)) : err

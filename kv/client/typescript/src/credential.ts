@@ -1,4 +1,4 @@
-import { createPrivateKey, type KeyObject, sign } from 'node:crypto'
+import { createPrivateKey, type KeyObject, randomUUID, sign } from 'node:crypto'
 import * as args from './args.js'
 import { invalid, UnauthenticatedError } from './errors.js'
 
@@ -12,6 +12,8 @@ export type Credential = string | (() => string | Promise<string>)
 /** Between attempts to renew a token that is still valid. */
 const renewalPauseMs = 1000
 
+const functionNames = new WeakMap<object, string>()
+
 /** Holds the current credential of a client. */
 export class Bearer {
   #header = ''
@@ -20,6 +22,7 @@ export class Bearer {
   /** Until then, calls do not wait for a renewal. */
   #usableUntil = 0
   #renewing: Promise<string> | undefined
+  #writer: string | undefined
   readonly #source: Credential
   readonly #verified: boolean
 
@@ -38,6 +41,11 @@ export class Bearer {
   /** The header of the newest credential, valid or not; empty before the first one. */
   get lastHeader(): string {
     return this.#header
+  }
+
+  /** Is the same for clients whose writes keep their order: those with one API key, one function, or one user's tokens from one signing key. */
+  get writer(): string {
+    return this.#writer ??= writerOf(this.#source)
   }
 
   /** Returns the header "authorization", at once unless there is no valid credential. */
@@ -69,6 +77,16 @@ export class Bearer {
     this.#usableUntil = seconds > 0 ? performance.now() + seconds * 900 : Infinity
     return this.#header = `Bearer ${text}`
   }
+}
+
+function writerOf(source: Credential): string {
+  if (typeof source === 'function') {
+    const name = functionNames.get(source) ?? randomUUID()
+    functionNames.set(source, name)
+    return name
+  }
+  const text = source.trim(), claims = claimsOf(text)
+  return claims ? JSON.stringify([text.split('.')[0], claims.sub]) : text
 }
 
 function claimsOf(text: string): Record<string, unknown> | undefined {

@@ -143,7 +143,7 @@ export class Keys {
   /** Makes all changes or none. If the outcome is unknown, the error is an UnresolvedError. */
   async commit(commit: Commit, options?: args.WriteOptions): Promise<Committed> {
     const { signal, requestId = {} } = args.fields(options, writing)
-    return sendCommit(this.caller, commitRequest(commit, requestId), signal)
+    return sendCommit(this.caller, commitRequest(commit, requestId), signal, false, undefined, true)
   }
 
   /**

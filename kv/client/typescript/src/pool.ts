@@ -8,6 +8,7 @@ import { Gate } from './gate.js'
 import { Pipe } from './pipe.js'
 import { RetryBudget } from './retry-budget.js'
 import { Primaries } from './sites.js'
+import { Pace } from './slow-nodes.js'
 import { type Address, fetchRoots } from './trust.js'
 import { type Bounds, onAbort, share, within } from './wait.js'
 
@@ -40,6 +41,7 @@ export class Node {
   /** A node advertises this address, so each connection leads there. */
   oneNode = false
   readonly gate = new Gate()
+  readonly pace = new Pace()
   readonly retries = new RetryBudget()
   #connections: Connection[] = []
   /** The newest attempt to connect, which callers share until #connectAgainAt. */
@@ -214,7 +216,7 @@ export class Pool {
     const now = performance.now()
     const rank = (node: Node) => 2 * (failures?.get(node) ?? 0) + Number(now < node.avoidUntil)
     const inTurn = [...this.nodes.slice(this.#first), ...this.nodes.slice(0, this.#first)]
-    if (preferred) inTurn.unshift(preferred)
+    if (preferred) inTurn.unshift(preferred.pace.currentStandIn(now) ?? preferred)
     return inTurn.reduce((best, node) => rank(node) < rank(best) ? node : best)
   }
 
@@ -253,6 +255,14 @@ export class Pool {
   avoid(node: Node): void {
     node.avoidUntil = performance.now() + avoidMs
     if (this.nodes[this.#first] === node) this.#first = (this.#first + 1) % this.nodes.length
+    for (const { pace } of this.nodes) if (pace.standIn === node) pace.standIn = undefined
+  }
+
+  /** Makes the calls that would begin at a slow node begin at another one, also those that prefer it as their primary. */
+  move(slow: Node, other: Node): void {
+    slow.pace.standIn = other
+    other.pace.standIn = undefined
+    if (this.nodes[this.#first] === slow) this.#first = this.nodes.indexOf(other)
   }
 
   close(): void {

@@ -179,7 +179,7 @@ class StreamAdapter extends ClusterAdapterWithHeartbeat {
     this.#flushing ??= this.#flush()
   }
 
-  /** Keeps one append in flight, because concurrent ones may overtake each other. */
+  /** Keeps one append in flight, so that messages keep their order whatever the client's options. */
   async #flush(): Promise<void> {
     do {
       await this.#begun.catch(() => undefined)

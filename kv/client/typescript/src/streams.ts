@@ -4,6 +4,7 @@ import { batchAppend } from './batch.js'
 import type { Caller } from './caller.js'
 import { VipkvError } from './errors.js'
 import { Streams as Service } from './gen/vipkv/v1/streams_pb.js'
+import { Appender } from './order-appends.js'
 import * as r from './records.js'
 
 export interface AppendOptions extends r.Expectations, args.WriteOptions {
@@ -44,22 +45,24 @@ export const recordsChecks = {
 /** The calls on streams, which are sequences of numbered records. */
 export class Streams {
   readonly #caller: Caller
+  readonly #appender: Appender
 
   /** @internal */
   constructor(caller: Caller) {
     this.#caller = caller
+    this.#appender = new Appender(caller)
   }
 
   /**
-   * Appends records, all or none, and creates the stream if needed. Concurrent calls may overtake each other: for an
-   * order, await each call, or pass the records together.
+   * Appends records, all or none, and creates the stream if needed. A client's appends to one stream keep the order
+   * in which they were begun. Concurrent ones may be stored together, with the same version.
    */
   async append(stream: string, records: r.NewRecord | r.NewRecord[], options?: AppendOptions): Promise<r.Appended> {
     const { signal, requestId = {}, rememberMs, ...expected } = args.fields(options, { ...r.expectations, rememberMs: args.wide, ...writing })
     const append = { stream: r.streamName(stream), records: r.newRecords(records), requestId, ...expected }
     return r.appendedOf(rememberMs
       ? await this.#caller.call(Service.method.appendRemembered, { append, rememberMs }, { signal })
-      : await this.#caller.call(Service.method.append, append, { signal }))
+      : await this.#appender.append(append, signal))
   }
 
   /**

@@ -1,0 +1,126 @@
+// Keeps writes to one target in the order in which the application began them. A node runs calls side by side, and a retry
+// may go to another node, so a write is sent only when the earlier ones to its targets have ended.
+import { AmbiguousError, ThrottledError, TimeoutError, VipkvError } from './errors.js'
+import type { Target } from './order-targets.js'
+import { Queue } from './queue.js'
+import { classify } from './retry.js'
+import { within } from './wait.js'
+
+/** Bounds the writes that wait for one target. */
+const waitingMax = 100_000
+/** A write with less time left, or less than a quarter of its timeout, is not sent. It would probably end in doubt. */
+const sendMarginMs = 1000
+
+/** One write, or consecutive ones that commute and so run together. */
+interface Stage {
+  commuting: Target['commuting']
+  places: Set<Place>
+}
+
+/** The unfinished writes to one target. Those of the oldest stage may run. */
+class Lane {
+  readonly stages = new Queue<Stage>()
+  size = 0
+  /** When the cluster last carried out one of them, or refused it for good. */
+  answeredAt = -Infinity
+  /** Why the last write without such an answer has failed. */
+  failure: unknown
+
+  constructor(readonly name: string) {}
+}
+
+/** A write's place in the lanes of its targets. It waits only for earlier writes, so there are no deadlocks. */
+export class Place {
+  readonly began = performance.now()
+  readonly stages = new Map<Lane, Stage>()
+  /** The number of lanes in which it is not yet first. */
+  blocked = 0
+  wake: (() => void) | undefined
+}
+
+/** The order of all clients from one call of `connect`. */
+export class WriteOrder {
+  readonly #lanes = new Map<string, Lane>()
+
+  constructor(readonly timeoutMs: number) {}
+
+  /** Puts a write behind the earlier ones of the same writer. The caller must pass the result to `run`. */
+  enter(writer: string, targets: Target[]): Place {
+    const place = new Place()
+    for (const target of targets) {
+      const name = laneName(writer, target), lane = this.#lanes.get(name) ?? new Lane(name), { commuting } = target
+      if (place.stages.has(lane)) continue // the node refuses a target that is named twice
+      if (lane.size > waitingMax) {
+        this.#leave(place)
+        const reason = `not sent, because ${waitingMax} writes wait for the same key, stream or sender: write less often, or connect with ordered: false`
+        throw Object.assign(new ThrottledError(reason), { reason, retryAfterMs: 1000, overloaded: false, locked: false })
+      }
+      let stage = lane.stages.newest
+      if (!commuting || stage?.commuting !== commuting) lane.stages.push(stage = { commuting, places: new Set() })
+      if (stage !== lane.stages.oldest) place.blocked++
+      stage.places.add(place)
+      place.stages.set(lane, stage)
+      if (lane.size++ === 0) this.#lanes.set(name, lane)
+    }
+    return place
+  }
+
+  /** Returns a place in the last stage of a target. */
+  last(writer: string, target: Target): Place | undefined {
+    const [place] = this.#lanes.get(laneName(writer, target))?.stages.newest?.places ?? []
+    return place
+  }
+
+  /** Calls `write` when the place is first in all its lanes. `spentMs` is the part of the timeout that the wait has used. */
+  async run<T>(place: Place, signal: AbortSignal | undefined, write: (spentMs: number) => Promise<T>): Promise<T> {
+    try {
+      const spentMs = place.blocked > 0 ? await this.#wait(place, signal) : 0
+      try {
+        const answer = await write(spentMs)
+        noteAnswer(place)
+        return answer
+      } catch (err) {
+        const { retry, maybeDone } = classify(err)
+        if (!retry && !maybeDone) noteAnswer(place)
+        else for (const lane of place.stages.keys()) lane.failure = err
+        throw err
+      }
+    } finally {
+      this.#leave(place)
+    }
+  }
+
+  /**
+   * A long queue that moves must not time out, and one that is stuck must not take a timeout for each write. So the wait counts
+   * only since the last answer. It needs no timer, because the writes ahead have their own.
+   */
+  async #wait(place: Place, signal: AbortSignal | undefined): Promise<number> {
+    await within({ deadline: Infinity, signal }, (resolve): undefined => { place.wake = () => { resolve(undefined) } })
+    const lanes = [...place.stages.keys()]
+    const spentMs = performance.now() - lanes.reduce((since, lane) => Math.max(since, lane.answeredAt), place.began)
+    if (this.timeoutMs - spentMs >= Math.min(sendMarginMs, this.timeoutMs / 4)) return spentMs
+    const cause = lanes.find((lane) => lane.failure)?.failure
+    if (cause instanceof VipkvError && !(cause instanceof AmbiguousError)) throw cause
+    throw new TimeoutError('not sent, because an earlier write to the same key, stream or sender got no answer in time')
+  }
+
+  #leave(place: Place): void {
+    for (const [lane, stage] of place.stages) {
+      if (--lane.size === 0) this.#lanes.delete(lane.name)
+      stage.places.delete(place)
+      if (stage.places.size > 0) continue
+      const before = lane.stages.oldest
+      lane.stages.delete(stage)
+      const first = lane.stages.oldest
+      if (first && first !== before) for (const next of first.places) if (--next.blocked === 0) next.wake?.()
+    }
+  }
+}
+
+function laneName(writer: string, target: Target): string {
+  return `${writer.length} ${writer}${target.name}`
+}
+
+function noteAnswer(place: Place): void {
+  for (const lane of place.stages.keys()) [lane.answeredAt, lane.failure] = [performance.now(), undefined]
+}
