@@ -4,7 +4,7 @@ import time
 from dataclasses import dataclass
 
 from vipkv import errors
-from vipkv._caller import Call, Caller
+from vipkv._caller import Call, Caller, CallStart
 from vipkv._pool import Connection, Method, Node
 from vipkv._retry import ambiguous, classify, proves_no_effect
 from vipkv._status import from_detail
@@ -42,7 +42,7 @@ class _Entry:
 
 async def batch_append(caller: Caller, appends: list[pb.AppendRequest], request_id: RequestId) -> list[Appended | Exception]:
     entries = [_Entry(request) for request in appends]
-    pending = entries[:]
+    pending, whole = entries[:], pb.BatchAppendRequest(appends=appends)
 
     async def send(_: Node, connection: Connection, header: str, deadline: float) -> None:
         # The node gets three quarters of the time, so that the outcomes that it has can arrive before the deadline.
@@ -63,11 +63,20 @@ async def batch_append(caller: Caller, appends: list[pb.AppendRequest], request_
         if pending and isinstance(worst := max(pending, key=_Entry.rank).outcome, Exception):
             raise worst
 
+    async def run(start: CallStart, spent: float) -> Exception | None:
+        try:
+            await caller.run(Call(send, write=whole, id=request_id, start=start, spent=spent))
+        except Exception as err:
+            if len(pending) == len(entries):
+                raise
+            return err  # some streams have answered, so the writes behind the batch must not fail with it
+        return None
+
     try:
-        if entries:
-            await caller.run(Call(send, write=pb.BatchAppendRequest(appends=appends), id=request_id))
+        failure = await caller.in_order(whole, run) if entries else None
     except Exception as err:
-        # Whether an append is in doubt is decided for each one.
-        cause = err.__cause__ if isinstance(err, errors.AmbiguousError) else None
-        return [entry.result(cause if isinstance(cause, Exception) else err) for entry in entries]
-    return [entry.result(errors.VipkvError("the append has no outcome")) for entry in entries]
+        failure = err
+    # Whether an append is in doubt is decided for each one.
+    if isinstance(failure, errors.AmbiguousError) and isinstance(failure.__cause__, Exception):
+        failure = failure.__cause__
+    return [entry.result(failure or errors.VipkvError("the append has no outcome")) for entry in entries]

@@ -279,10 +279,12 @@ def connect(
     attempt_timeout: Duration = 1,
     on_stall: OnStall | None = None,
 ) -> Client:
-    """Return a blocking client. The arguments are those of `vipkv.aio.connect`.
+    """Return a blocking client. The arguments are those of `vipkv.aio.connect`, without `ordered`: threads do not wait for each other.
 
     By default it reads VIPKV_ENDPOINTS and VIPKV_CREDENTIAL. It connects with its first call.
     """
     source = None if credential is None else _off_loop(credential)
-    inner = aio.connect(endpoints, source, ca=ca, plaintext=plaintext, timeout=timeout, attempt_timeout=attempt_timeout, on_stall=on_stall)
+    inner = aio.connect(
+        endpoints, source, ca=ca, plaintext=plaintext, timeout=timeout, attempt_timeout=attempt_timeout, on_stall=on_stall, ordered=False
+    )
     return Client(inner, Runner(inner.close))

@@ -9,7 +9,7 @@ I3. A credential is sent only to servers that were verified against the authorit
 import asyncio
 import random
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass, field
 from typing import Generic, NamedTuple, TypeVar
 
@@ -20,10 +20,13 @@ from vipkv._arrival import Patience
 from vipkv._backoff import jitter
 from vipkv._credential import Bearer, Credential
 from vipkv._gate import Outcome, Turn
+from vipkv._order import WriteOrder
+from vipkv._order_targets import targets_of
 from vipkv._pool import Connection, M, Method, Node, Pool
 from vipkv._retry import ambiguous, classify, is_overloaded, is_unreachable, proves_no_effect
 from vipkv._retry_budget import RetryBudget
 from vipkv._sites import is_unknown_here
+from vipkv._slow_nodes import check_pace
 from vipkv._types import time_of
 from vipkv.v1 import kv_pb2
 from vipkv.v1.request_pb2 import RequestId
@@ -57,6 +60,7 @@ class CallStart(NamedTuple):
 class Settings:
     timeout: float
     attempt_timeout: float
+    order: WriteOrder | None  # None if writes may overtake each other
 
 
 @dataclass(slots=True)
@@ -71,6 +75,7 @@ class Call(Generic[T]):
     gated: bool = True  # it takes a place in a node's window, unlike a call that waits, starts a watch or keeps work alive
     maybe_done: bool = False
     start: CallStart | None = None  # default: now
+    spent: float = 0  # the part of the timeout that has passed in the wait for earlier writes
     size: int = 0  # of the request, if it is a write
 
     began: float = field(default_factory=time.monotonic)
@@ -153,6 +158,7 @@ class Caller:
 
     def __init__(self, pool: Pool, settings: Settings, credential: Credential, root: Bearer | None = None) -> None:
         self.pool = pool
+        self.order = settings.order
         # When a node fails, all loops of follow_inbox start again at once. They must neither crowd out other calls, nor hold
         # up the calls of the loops that are live, which take follow_turns.
         self.follow_starts = asyncio.Semaphore(32)
@@ -164,6 +170,10 @@ class Caller:
 
     def with_credential(self, credential: Credential) -> "Caller":
         return Caller(self.pool, self._settings, credential, self._root)
+
+    @property
+    def writer(self) -> Hashable:
+        return self._bearer.writer
 
     def start_call(self) -> CallStart:
         return CallStart(time.monotonic(), self.pool.primaries.of(self._bearer.header).generation)
@@ -178,21 +188,38 @@ class Caller:
         patience = Patience(time.monotonic() + self._settings.timeout + extra, self._settings.attempt_timeout)
         return await self.run(Call(send, extra=extra, waits=wait_ms > 0, gated=gated and wait_ms <= 0))
 
+    async def in_order(self, request: Message, write: Callable[[CallStart, float], Awaitable[T]]) -> T:
+        """Call `write` after the earlier writes to the request's targets, with `Call.start` and `Call.spent`. Await nothing before this."""
+        start = self.start_call()
+        if not self.order or not (targets := targets_of(request)):
+            return await write(start, 0)
+        self.pool.check_loop()
+        return await self.order.run(self.order.enter(self.writer, targets), lambda spent: write(start, spent))
+
     async def write(
-        self, method: Method[M], request: Message, *, extra: float = 0, resumed: bool = False, start: CallStart | None = None
+        self,
+        method: Method[M],
+        request: Message,
+        *,
+        extra: float = 0,
+        resumed: bool = False,
+        start: CallStart | None = None,
+        spent: float = 0,
+        ordered: bool = True,
     ) -> M:
-        """Make a call that changes data. `resumed` means that an earlier call has sent the request, with an unknown outcome."""
+        """Make a call that changes data. `resumed` means that an earlier call has sent the request, with an unknown outcome.
+
+        `start` and `spent` are only for a call that is not `ordered`.
+        """
         request_id = getattr(getattr(request, "append", request), "request_id", None)
-        response = await self.run(
-            Call(
-                lambda _, connection, header, deadline: connection.call(method, request, header, deadline),
-                write=request,
-                id=request_id,
-                extra=extra,
-                maybe_done=resumed,
-                start=start,
-            )
-        )
+
+        def send(_: Node, connection: Connection, header: str, deadline: float) -> Awaitable[M]:
+            return connection.call(method, request, header, deadline)
+
+        def run(start: CallStart | None, spent: float) -> Awaitable[M]:
+            return self.run(Call(send, write=request, id=request_id, extra=extra, maybe_done=resumed, start=start, spent=spent))
+
+        response = await (self.in_order(request, run) if ordered else run(start, spent))
         if not getattr(response, "duplicate", True) and not isinstance(response, kv_pb2.NumberResponse):  # those may be old
             self.pool.clock.observe(time_of(getattr(response, "version", 0)))
         return response
@@ -200,7 +227,7 @@ class Caller:
     async def run(self, call: Call[T]) -> T:
         """Make attempts until one succeeds, one fails for good, or the time is up."""
         self.pool.check_loop()
-        deadline = time.monotonic() + self._settings.timeout + call.extra
+        deadline = time.monotonic() + self._settings.timeout + call.extra - call.spent
         if call.id is not None and not call.maybe_done:
             call.id.generation = (call.start or self.start_call()).generation
         call.size = 0 if call.write is None else call.write.ByteSize()
@@ -269,6 +296,7 @@ class Caller:
             pool.outage.end()
             if call.other_site or (call.failures and pool.primaries.of(header).node):
                 pool.primaries.served(node, header, 0)
+            check_pace(pool, node, header, self._probe)
             outcome = "answered"
             return answer
         except asyncio.CancelledError:
@@ -396,14 +424,19 @@ class Caller:
 
         It sends a read, so that a silent site leaves no write in doubt.
         """
-        nodes, deadline = self.pool.nodes, time.monotonic() + self._settings.attempt_timeout
+        nodes = self.pool.nodes
         self._sought += 2 if nodes[(self._sought + 1) % len(nodes)] is primary else 1
-        if (node := nodes[self._sought % len(nodes)]) is primary:
-            return
+        if (node := nodes[self._sought % len(nodes)]) is not primary:
+            await self._probe(node, header)
+
+    async def _probe(self, node: Node, header: str) -> kv_pb2.LocateResponse:
+        """Send one Locate to a node, apart from any call."""
+        deadline = time.monotonic() + self._settings.attempt_timeout
         if not node.available():
             await self.pool.share(node.connect(), deadline)
-        if connection := node.available():
-            await connection.call(LOCATE, kv_pb2.LocateRequest(limit=1), header, deadline)
+        if not (connection := node.available()):
+            raise errors.UnavailableError("the connection has ended")
+        return await connection.call(LOCATE, kv_pb2.LocateRequest(limit=1), header, deadline)
 
     def _tries_other_site(self, call: Call[T], node: Node, err: Exception) -> bool:
         """Report whether the node's cluster does not serve the tenant, and another endpoint may."""

@@ -2,12 +2,14 @@
 
 import asyncio
 import base64
+import functools
+import inspect
 import json
 import math
 import re
 import time
 import zlib
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Hashable
 from typing import Any
 
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -39,6 +41,16 @@ class Bearer:
         if not callable(source):
             self._accept(source)
             self.renew_at = math.inf
+
+    @functools.cached_property
+    def writer(self) -> Hashable:
+        """Is the same for clients whose writes keep their order: with one API key or function, or one user's tokens of one signing key."""
+        if inspect.ismethod(self._source):  # each access to a method makes a new object
+            return id(self._source.__self__), id(self._source.__func__)
+        if callable(self._source):
+            return id(self._source)
+        claims = _claims_of(self._source.strip())
+        return self.header if claims is None else (self.header.partition(".")[0], str(claims.get("sub")))
 
     def renew(self, spawn: Spawn) -> asyncio.Task[None]:
         """Call the function. Concurrent callers share the call."""

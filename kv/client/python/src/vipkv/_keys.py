@@ -158,7 +158,7 @@ class Keys:
             unchanged=[_unchanged(args.instance(u, t.Unchanged, "unchanged")) for u in args.several(unchanged, "unchanged")],
             request_id=args.request_id(request_id),
         )
-        return await send_commit(self._caller, request)
+        return await send_commit(self._caller, request, ordered=True)
 
     @overload
     async def txn(self, f: Callable[[AsyncTx], Awaitable[T]]) -> TxnResult[T]: ...

@@ -177,6 +177,8 @@ class Node:
         self.address = address
         self.avoid_until = 0.0
         self.one_node = False  # a node advertises this address, so each connection leads there
+        self.ask_pace_at = 0.0  # see _slow_nodes.py
+        self.stand_in: Node | None = None  # until then, it gets the calls that prefer this node
         self.gate = Gate()
         self.retries = RetryBudget()
         self.connections: list[Connection] = []
@@ -353,6 +355,8 @@ class Pool:
 
     def pick(self, failures: dict[Node, int], now: float, preferred: Node | None = None) -> Node:
         """Return the node at which the call has failed least often, and of those one that has answered lately, if possible `preferred`."""
+        if preferred and preferred.stand_in and now < preferred.ask_pace_at:
+            preferred = preferred.stand_in
         first = preferred or self.nodes[0]
         if not failures and now >= first.avoid_until:
             return first
@@ -363,6 +367,15 @@ class Pool:
         node.avoid_until = time.monotonic() + _AVOID_SECONDS
         if self.nodes[0] is node:
             self.nodes.append(self.nodes.pop(0))
+        for slow in self.nodes:
+            if slow.stand_in is node:
+                slow.stand_in = None
+
+    def move(self, slow: Node, other: Node) -> None:
+        """Make the calls that would begin at a slow node begin at another one, also those that prefer it as their primary."""
+        slow.stand_in, other.stand_in = other, None
+        if self.nodes[0] is slow:
+            self.nodes.sort(key=lambda node: (node is not other, node is slow))
 
     def note_nodes(self, replicas: list[str]) -> None:
         """Mark the endpoints that are the address of one replica. If nodes advertise a balancer, their addresses are the same."""

@@ -9,12 +9,12 @@ from vipkv import _args as args
 from vipkv._args import Data, Duration
 from vipkv._batch import batch_append
 from vipkv._caller import Caller
+from vipkv._order_appends import Appender
 from vipkv._pool import Method
 from vipkv._types import Annotation, Append, Appended, Head, NewRecords, Record, append_messages, own_annotation
 from vipkv.errors import VipkvError
 from vipkv.v1 import streams_pb2 as pb
 
-_APPEND = Method("Streams/Append", pb.AppendResponse)
 _APPEND_REMEMBERED = Method("Streams/AppendRemembered", pb.AppendResponse)
 _READ = Method("Streams/Read", pb.ReadResponse)
 _SEEK = Method("Streams/Seek", pb.SeekResponse)
@@ -44,6 +44,7 @@ class AsyncStreams:
 
     def __init__(self, caller: Caller) -> None:
         self._caller = caller
+        self._appender = Appender(caller)
 
     async def append(
         self,
@@ -57,13 +58,13 @@ class AsyncStreams:
     ) -> Appended:
         """Append one record or several, all or none, and create the stream if needed.
 
-        With `remember`, the stream recognises the records' client ids for 10 minutes to 7 days. Concurrent calls may
-        overtake each other.
+        With `remember`, the stream recognises the records' client ids for 10 minutes to 7 days. An asyncio client's appends to
+        one stream keep the order in which they were begun. Concurrent ones may be stored together, with the same version.
         """
         request = Append(stream, records, expect_last_seq, expect_epoch)._message()
         request.request_id.CopyFrom(args.request_id(request_id))
         if remember is None:
-            return Appended._of(await self._caller.write(_APPEND, request))
+            return Appended._of(await self._appender.append(request))
         remembered = pb.AppendRememberedRequest(append=request, remember_ms=args.millis(remember, "remember"))
         return Appended._of(await self._caller.write(_APPEND_REMEMBERED, remembered))
 

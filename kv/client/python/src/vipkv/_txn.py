@@ -60,11 +60,14 @@ async def _fetch_page(caller: Caller, keys: list[bytes], at: int, turn: TxnTurn 
             keys = keys[: len(keys) // 2]
 
 
-async def send_commit(caller: Caller, request: kv_pb2.CommitRequest, resumed: bool = False, start: CallStart | None = None) -> Committed:
+async def send_commit(
+    caller: Caller, request: kv_pb2.CommitRequest, resumed: bool = False, start: CallStart | None = None, *, ordered: bool = False
+) -> Committed:
+    """The commit of a transaction is never `ordered`, because an earlier write may be waiting for its locks."""
     # An attempt that times out is aborted, so without more time a large commit might never finish.
     extra = (request.ByteSize() >> 20) + (len(request.mutations) >> 12)
     try:
-        answer = await caller.write(_COMMIT, request, extra=extra, resumed=resumed, start=start)
+        answer = await caller.write(_COMMIT, request, extra=extra, resumed=resumed, start=start, ordered=ordered)
     except errors.AmbiguousError as err:
         raise with_fields(errors.UnresolvedError(*err.args), _again=lambda: send_commit(caller, request, True)) from err.__cause__
     return Committed(answer.version, answer.duplicate, [Appended._of(a) for a in answer.appended])

@@ -19,6 +19,7 @@ from vipkv._credential import Credential
 from vipkv._failure import FailurePolicy
 from vipkv._keys import Keys
 from vipkv._live import LiveIterator
+from vipkv._order import WriteOrder
 from vipkv._pool import OnStall, Pool
 from vipkv._status import invalid
 from vipkv._streams import AsyncStreams
@@ -40,6 +41,7 @@ def connect(
     timeout: Duration = 10,
     attempt_timeout: Duration = 1,
     on_stall: OnStall | None = None,
+    ordered: bool = True,
 ) -> "AsyncClient":
     """Return a client. It connects with its first call, and from then on belongs to that call's event loop.
 
@@ -49,10 +51,12 @@ def connect(
         neither wait for the function nor fail with it. Default: VIPKV_CREDENTIAL, which may be @FILE.
     ca: certificates in PEM form to trust instead of the cluster's authority, for a proxy that terminates TLS.
     plaintext: no TLS, for nodes on this machine that were started with --plaintext. Default: VIPKV_PLAINTEXT.
-    timeout: bounds a call with all its retries.
+    timeout: bounds a call with all its retries. A write that waits for earlier ones counts it from their last answer.
     attempt_timeout: how long a node may stay silent before the call tries another connection. It grows with further timeouts.
     on_stall: gets the error when a watch, a `follow_inbox` or a consumer has tried in vain to reconnect for `timeout`. These keep
         trying. It is called at most once in 10 s for all of them, and must not block. Default: a warning of the logger "vipkv".
+    ordered: writes to one key, to one stream, or of one sender in a conversation take effect in the order in which they were
+        begun. With False, they are sent side by side, which is faster for a very busy target.
     """
     if on_stall is not None and (not callable(on_stall) or inspect.iscoroutinefunction(on_stall)):
         raise invalid("on_stall", "must be a function that is not async")
@@ -66,7 +70,9 @@ def connect(
     roots = None if ca is None else _checked_roots(args.data(ca, "ca"), plaintext)
     given = [name.strip() for name in names if args.text(name, "endpoints").strip()]
     pool = Pool(given, args.instance(plaintext, bool, "plaintext"), roots, on_stall)
-    settings = Settings(_seconds(timeout, "timeout"), _seconds(attempt_timeout, "attempt_timeout"))
+    seconds = _seconds(timeout, "timeout")
+    order = WriteOrder(seconds) if args.instance(ordered, bool, "ordered") else None
+    settings = Settings(seconds, _seconds(attempt_timeout, "attempt_timeout"), order)
     return AsyncClient(Caller(pool, settings, credential), owns_connections=True)
 
 

@@ -1,0 +1,139 @@
+"""Keeps writes to one target in the order in which the application began them.
+
+A node runs calls side by side, and a retry may go to another node, so a write is sent only when the earlier ones to its targets
+have ended.
+"""
+
+import asyncio
+import copy
+import math
+import time
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable, Hashable
+from dataclasses import dataclass, field
+from typing import TypeVar
+
+from vipkv import errors
+from vipkv._order_targets import Targets
+from vipkv._retry import classify
+from vipkv._status import with_fields
+
+T = TypeVar("T")
+
+_WAITING_MAX = 100_000  # bounds the writes that wait for one target
+_FULL = f"not sent, because {_WAITING_MAX} writes wait for the same key, stream or sender: write less often, or connect with ordered=False"
+# A write with less time left, or less than a quarter of its timeout, is not sent. It would probably end in doubt.
+_SEND_MARGIN_SECONDS = 1
+
+
+@dataclass(slots=True, eq=False)
+class _Stage:
+    """One write, or consecutive ones that commute and so run together."""
+
+    commuting: str | None
+    places: set["Place"] = field(default_factory=set)
+
+
+@dataclass(slots=True, eq=False)
+class _Lane:
+    """The unfinished writes to one target. Those of the oldest stage may run."""
+
+    name: Hashable
+    stages: OrderedDict[_Stage, None] = field(default_factory=OrderedDict)
+    size: int = 0
+    answered_at: float = -math.inf  # when the cluster last carried out one of them, or refused it for good
+    failure: Exception | None = None  # why the last write without such an answer has failed
+
+
+@dataclass(slots=True, eq=False)
+class Place:
+    """A write's place in the lanes of its targets. It waits only for earlier writes, so there are no deadlocks."""
+
+    began: float = field(default_factory=time.monotonic)
+    stages: dict[_Lane, _Stage] = field(default_factory=dict)
+    blocked: int = 0  # the number of lanes in which it is not yet first
+    first: asyncio.Event | None = None  # None if it never had to wait
+
+    def note(self, failure: Exception | None) -> None:
+        """Record that the write has got a final answer, or else its failure."""
+        for lane in self.stages:
+            lane.failure = failure
+            if failure is None:
+                lane.answered_at = time.monotonic()
+
+
+class WriteOrder:
+    """The order of all clients from one call of `connect`."""
+
+    def __init__(self, timeout: float) -> None:
+        self.timeout = timeout
+        self._lanes: dict[Hashable, _Lane] = {}
+
+    def enter(self, writer: Hashable, targets: Targets) -> Place:
+        """Put a write behind the earlier ones of the same writer. The caller must pass the result to `run` or `leave`."""
+        place = Place()
+        for target, commuting in targets.items():
+            name = writer, target
+            lane = self._lanes[name] = self._lanes.get(name) or _Lane(name)
+            if lane.size > _WAITING_MAX:
+                self.leave(place)
+                raise with_fields(errors.ThrottledError(_FULL), reason=_FULL, retry_after_ms=1000, overloaded=False)
+            stage = next(reversed(lane.stages), None)
+            if not stage or not commuting or stage.commuting != commuting:
+                lane.stages[stage := _Stage(commuting)] = None
+            place.blocked += len(lane.stages) > 1
+            stage.places.add(place)
+            place.stages[lane] = stage
+            lane.size += 1
+        place.first = asyncio.Event() if place.blocked else None
+        return place
+
+    def last(self, writer: Hashable, target: Hashable) -> Place | None:
+        """Return a place in the last stage of a target."""
+        lane = self._lanes.get((writer, target))
+        return next(iter(next(reversed(lane.stages)).places)) if lane else None
+
+    async def run(self, place: Place, write: Callable[[float], Awaitable[T]]) -> T:
+        """Call `write` when the place is first in all its lanes, with the part of the timeout that the wait has used."""
+        try:
+            spent = await self._wait(place, place.first) if place.first else 0
+            try:
+                answer = await write(spent)
+            except Exception as err:
+                verdict = classify(err)
+                place.note(err if verdict.retry or verdict.maybe_done else None)
+                raise
+            place.note(None)
+            return answer
+        finally:
+            self.leave(place)
+
+    async def _wait(self, place: Place, first: asyncio.Event) -> float:
+        """A long queue that moves must not time out, and one that is stuck must not take a timeout for each write.
+
+        So the wait counts only since the last answer. It needs no timer, because the writes ahead have their own.
+        """
+        await first.wait()
+        spent = time.monotonic() - max(place.began, *(lane.answered_at for lane in place.stages))
+        if self.timeout - spent >= min(_SEND_MARGIN_SECONDS, self.timeout / 4):
+            return spent
+        cause = next((lane.failure for lane in place.stages if lane.failure), None)
+        if isinstance(cause, errors.VipkvError) and not isinstance(cause, errors.AmbiguousError):
+            raise copy.copy(cause)
+        raise errors.DeadlineExceededError("not sent, because an earlier write to the same key, stream or sender got no answer in time")
+
+    def leave(self, place: Place) -> None:
+        """Let the next writes go on. A second call does nothing."""
+        while place.stages:
+            lane, stage = place.stages.popitem()
+            lane.size -= 1
+            stage.places.remove(place)
+            if not lane.size:
+                del self._lanes[lane.name]
+            elif not stage.places:
+                was_first = stage is next(iter(lane.stages))
+                del lane.stages[stage]
+                for following in next(iter(lane.stages)).places if was_first else ():
+                    following.blocked -= 1
+                    if following.first and not following.blocked:
+                        following.first.set()
