@@ -78,14 +78,14 @@ def test_waiting_appends_share_requests_but_not_their_refusals_or_cancellations(
 
 
 @contextlib.asynccontextmanager
-async def scripted(**options: Any) -> AsyncIterator[tuple[vipkv.aio.AsyncClient, list[bytes]]]:
+async def scripted(delay: float = 0.004, **options: Any) -> AsyncIterator[tuple[vipkv.aio.AsyncClient, list[bytes]]]:
     """Yield a client of a node that never answers additions or the value "held", and the values that have arrived."""
     seen: list[bytes] = []
 
     async def serve(method: str, request: Any) -> None:
         if method != "Locate":
             seen.append(getattr(request, "value", None) or getattr(request, "body", method.encode()))
-            await asyncio.sleep(2 * PATIENCE if seen[-1] in (b"held", b"Add") else 0.004)
+            await asyncio.sleep(2 * PATIENCE if seen[-1] in (b"held", b"Add") else delay)
 
     options = {"plaintext": True, "timeout": PATIENCE, "attempt_timeout": PATIENCE, **options}
     async with asyncio.timeout(PATIENCE), scripted_node(serve) as endpoint, vipkv.aio.connect(endpoint, "c", **options) as db:
@@ -141,5 +141,18 @@ def test_without_the_order_a_write_passes_an_earlier_one() -> None:
             held, passing = (asyncio.create_task(db.put("k", value)) for value in ("held", "v"))
             await passing
             assert held.cancel()
+
+    asyncio.run(main())
+
+
+def test_steady_writes_recover_from_a_timeout_although_the_node_stays_slow() -> None:
+    async def main() -> None:
+        async with scripted(delay=2, timeout=6) as (db, _):
+            puts: list[asyncio.Task[list[str]]] = []
+            while not any(put.done() and put.result() == ["ok"] for put in puts):
+                assert len(puts) < 250, "no write has succeeded"
+                puts.append(asyncio.create_task(outcomes(db.put("k", "v" if puts else "held"))))
+                await asyncio.sleep(0.1)
+        await asyncio.gather(*puts)
 
     asyncio.run(main())

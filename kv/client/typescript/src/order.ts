@@ -25,6 +25,8 @@ class Lane {
   answeredAt = -Infinity
   /** Why the last write without such an answer has failed. */
   failure: unknown
+  /** Since the last answer, a write has failed that had less than half of its timeout. */
+  rushed = false
 
   constructor(readonly name: string) {}
 }
@@ -82,7 +84,7 @@ export class WriteOrder {
       } catch (err) {
         const { retry, maybeDone } = classify(err)
         if (!retry && !maybeDone) noteAnswer(place)
-        else for (const lane of place.stages.keys()) lane.failure = err
+        else noteFailure(place, err, spentMs > this.timeoutMs / 2)
         throw err
       }
     } finally {
@@ -98,7 +100,9 @@ export class WriteOrder {
     await within({ deadline: Infinity, signal }, (resolve): undefined => { place.wake = () => { resolve(undefined) } })
     const lanes = [...place.stages.keys()]
     const spentMs = performance.now() - lanes.reduce((since, lane) => Math.max(since, lane.answeredAt), place.began)
-    if (this.timeoutMs - spentMs >= Math.min(sendMarginMs, this.timeoutMs / 4)) return spentMs
+    // While writes keep coming, the oldest has little more than the margin. If the cluster needs longer, none would succeed again.
+    const marginMs = lanes.some((lane) => lane.rushed) ? this.timeoutMs / 2 : Math.min(sendMarginMs, this.timeoutMs / 4)
+    if (this.timeoutMs - spentMs >= marginMs) return spentMs
     const cause = lanes.find((lane) => lane.failure)?.failure
     if (cause instanceof VipkvError && !(cause instanceof AmbiguousError)) throw cause
     throw new TimeoutError('not sent, because an earlier write to the same key, stream or sender got no answer in time')
@@ -122,5 +126,12 @@ function laneName(writer: string, target: Target): string {
 }
 
 function noteAnswer(place: Place): void {
-  for (const lane of place.stages.keys()) [lane.answeredAt, lane.failure] = [performance.now(), undefined]
+  for (const lane of place.stages.keys()) [lane.answeredAt, lane.failure, lane.rushed] = [performance.now(), undefined, false]
+}
+
+function noteFailure(place: Place, err: unknown, rushed: boolean): void {
+  for (const lane of place.stages.keys()) {
+    lane.failure = err
+    lane.rushed ||= rushed
+  }
 }

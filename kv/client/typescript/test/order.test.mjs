@@ -97,3 +97,13 @@ test('a full queue refuses further writes', async (t) => {
   await assert.rejects(db.commit({ mutations: ['free', 'full'].map((key) => ({ key, value: 'v' })) }), v.ThrottledError)
   await db.put('free', 'v')
 })
+
+test('steady writes recover from a timeout, although the node stays slow', async (t) => {
+  const { db } = await scripted(t, (value) => value === '0' ? never() : sleep(2000), { timeoutMs: 6000 })
+  let served = false
+  for (let i = 0; !served; i++) {
+    assert.ok(i < 250, 'no write has succeeded')
+    db.put('k', String(i)).then(() => { served = true }, () => {})
+    await sleep(100)
+  }
+})

@@ -43,6 +43,7 @@ class _Lane:
     size: int = 0
     answered_at: float = -math.inf  # when the cluster last carried out one of them, or refused it for good
     failure: Exception | None = None  # why the last write without such an answer has failed
+    rushed: bool = False  # since the last answer, a write has failed that had less than half of its timeout
 
 
 @dataclass(slots=True, eq=False)
@@ -54,12 +55,13 @@ class Place:
     blocked: int = 0  # the number of lanes in which it is not yet first
     first: asyncio.Event | None = None  # None if it never had to wait
 
-    def note(self, failure: Exception | None) -> None:
+    def note(self, failure: Exception | None, rushed: bool = False) -> None:
         """Record that the write has got a final answer, or else its failure."""
         for lane in self.stages:
             lane.failure = failure
+            lane.rushed |= rushed
             if failure is None:
-                lane.answered_at = time.monotonic()
+                lane.answered_at, lane.rushed = time.monotonic(), False
 
 
 class WriteOrder:
@@ -101,7 +103,7 @@ class WriteOrder:
                 answer = await write(spent)
             except Exception as err:
                 verdict = classify(err)
-                place.note(err if verdict.retry or verdict.maybe_done else None)
+                place.note(err if verdict.retry or verdict.maybe_done else None, rushed=spent > self.timeout / 2)
                 raise
             place.note(None)
             return answer
@@ -115,7 +117,9 @@ class WriteOrder:
         """
         await first.wait()
         spent = time.monotonic() - max(place.began, *(lane.answered_at for lane in place.stages))
-        if self.timeout - spent >= min(_SEND_MARGIN_SECONDS, self.timeout / 4):
+        # While writes keep coming, the oldest has little more than the margin. If the cluster needs longer, none would succeed again.
+        margin = self.timeout / 2 if any(lane.rushed for lane in place.stages) else min(_SEND_MARGIN_SECONDS, self.timeout / 4)
+        if self.timeout - spent >= margin:
             return spent
         cause = next((lane.failure for lane in place.stages if lane.failure), None)
         if isinstance(cause, errors.VipkvError) and not isinstance(cause, errors.AmbiguousError):
