@@ -156,3 +156,29 @@ def test_steady_writes_recover_from_a_timeout_although_the_node_stays_slow() -> 
         await asyncio.gather(*puts)
 
     asyncio.run(main())
+
+
+def test_stream_that_is_stuck_costs_waiting_batches_one_timeout_together() -> None:
+    seen: dict[bytes, list[bytes]] = {b"stuck": [], b"fine": []}
+
+    def outcome(append: Any) -> dict[str, Any]:
+        seen[append.stream].append(body := append.records[0].body)
+        refused = append.stream == b"stuck" and body != b"later"
+        return {"error": {"throttled": {"retry_after_ms": 100}}} if refused else {"appended": {"first_seq": 1}}
+
+    async def serve(method: str, request: Any) -> dict[str, Any] | None:
+        return None if method == "Locate" else {"outcomes": [outcome(append) for append in request.appends]}
+
+    async def main() -> None:
+        async with scripted_node(serve) as node, vipkv.aio.connect(node, "c", plaintext=True, timeout=4, attempt_timeout=PATIENCE) as db:
+
+            async def fan_out(body: bytes) -> list[bool]:
+                results = await db.streams.append_many([vipkv.Append(stream, body) for stream in ("stuck", "fine")])
+                return [isinstance(result, vipkv.Appended) for result in results]
+
+            batches = [asyncio.create_task(fan_out(body)) for body in numbers(5)]
+            await batches[0]
+            assert await asyncio.gather(*batches, fan_out(b"later")) == [*[[False, True]] * 5, [True, True]]
+
+    asyncio.run(main())
+    assert (set(seen[b"stuck"]), seen[b"fine"]) == ({b"0", b"later"}, [*numbers(5), b"later"])

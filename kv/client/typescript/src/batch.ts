@@ -4,6 +4,7 @@ import { AmbiguousError, fromDetail, RequestOutsideWindowError, TailFullError, V
 import { RequestIdSchema } from './gen/vipkv/v1/request_pb.js'
 import { type AppendRequest, BatchAppendRequestSchema, Streams } from './gen/vipkv/v1/streams_pb.js'
 import { streamTarget } from './order-targets.js'
+import { notSent } from './order.js'
 import { type Appended, appendedOf } from './records.js'
 import { ambiguous, classify, provesNoEffect } from './retry.js'
 
@@ -57,10 +58,23 @@ export async function batchAppend(
   }
 
   let failure: unknown
-  const run = (waited: RunOptions) => caller.run({ ...waited, signal, write: create(BatchAppendRequestSchema), id: requestId, send }).catch((err: unknown) => {
-    if (pending.length === entries.length) throw err
-    failure = err // some streams have answered, so the writes behind the batch must not fail with it
-  })
+  const { order, writer } = caller, began = performance.now()
+
+  async function run(waited: RunOptions): Promise<void> {
+    // A stream that is stuck would cost each waiting batch a whole timeout, and so hold up all their other streams.
+    for (const e of entries) if (order?.waitedInVain(writer, streamTarget(e.request), began)) e.error = notSent()
+    pending = entries.filter((e) => !e.error)
+    const count = pending.length
+    if (count === 0) throw notSent()
+    try {
+      await caller.run({ ...waited, signal, write: create(BatchAppendRequestSchema), id: requestId, send })
+    } catch (err) {
+      if (pending.length === count) throw err
+      failure = err // some streams have answered, so the writes behind the batch must not fail with it
+      if (!signal?.aborted) for (const e of pending) order?.giveUp(writer, streamTarget(e.request))
+    }
+  }
+
   try {
     if (entries.length > 0) await caller.inOrder(appends.map(streamTarget), signal, run)
   } catch (err) {

@@ -27,6 +27,8 @@ class Lane {
   failure: unknown
   /** Since the last answer, a write has failed that had less than half of its timeout. */
   rushed = false
+  /** When a batch last gave this target up, while others of its targets answered. */
+  givenUpAt = -Infinity
 
   constructor(readonly name: string) {}
 }
@@ -73,6 +75,17 @@ export class WriteOrder {
     return place
   }
 
+  /** Records that the batch in progress got no final answer for one of its targets. */
+  giveUp(writer: string, target: Target): void {
+    const lane = this.#lanes.get(laneName(writer, target))
+    if (lane) lane.givenUpAt = performance.now()
+  }
+
+  /** Reports whether a batch had waited for half of its timeout when an earlier one gave the target up. */
+  waitedInVain(writer: string, target: Target, began: number): boolean {
+    return (this.#lanes.get(laneName(writer, target))?.givenUpAt ?? -Infinity) - began > this.timeoutMs / 2
+  }
+
   /** Calls `write` when the place is first in all its lanes. `spentMs` is the part of the timeout that the wait has used. */
   async run<T>(place: Place, signal: AbortSignal | undefined, write: (spentMs: number) => Promise<T>): Promise<T> {
     try {
@@ -105,7 +118,7 @@ export class WriteOrder {
     if (this.timeoutMs - spentMs >= marginMs) return spentMs
     const cause = lanes.find((lane) => lane.failure)?.failure
     if (cause instanceof VipkvError && !(cause instanceof AmbiguousError)) throw cause
-    throw new TimeoutError('not sent, because an earlier write to the same key, stream or sender got no answer in time')
+    throw notSent()
   }
 
   #leave(place: Place): void {
@@ -119,6 +132,10 @@ export class WriteOrder {
       if (first && first !== before) for (const next of first.places) if (--next.blocked === 0) next.wake?.()
     }
   }
+}
+
+export function notSent(): TimeoutError {
+  return new TimeoutError('not sent, because an earlier write to the same key, stream or sender got no answer in time')
 }
 
 function laneName(writer: string, target: Target): string {

@@ -107,3 +107,19 @@ test('steady writes recover from a timeout, although the node stays slow', async
     await sleep(100)
   }
 })
+
+test('a stream that is stuck costs waiting batches one timeout together', async (t) => {
+  const seen = { stuck: new Set(), fine: new Set() }
+  const endpoints = await scriptedNode(t, (_, { appends = [] }) => ({
+    outcomes: appends.map(({ stream, records }) => {
+      seen[stream].add(String(records[0].body))
+      const refused = String(stream) === 'stuck' && !seen.stuck.has('later')
+      return refused ? { error: { kind: { case: 'throttled', value: { retryAfterMs: 100n } } } } : { appended: {} }
+    }),
+  }))
+  const db = open(t, { endpoints, credential: 'c', plaintext: true, timeoutMs: 4000, attemptTimeoutMs: patienceMs })
+  const fanOut = async (body) => texts(await db.streams.appendMany(['stuck', 'fine'].map((stream) => ({ stream, records: [body] }))), 'status')
+  const batches = numbers(5).map(fanOut), later = batches[0].then(() => fanOut('later'))
+  assert.deepEqual(await Promise.all([...batches, later]), [...Array(5).fill(['rejected', 'fulfilled']), ['fulfilled', 'fulfilled']])
+  assert.deepEqual([[...seen.stuck], [...seen.fine]], [['0', 'later'], [...numbers(5), 'later']])
+})

@@ -5,6 +5,8 @@ from dataclasses import dataclass
 
 from vipkv import errors
 from vipkv._caller import Call, Caller, CallStart
+from vipkv._order import not_sent
+from vipkv._order_targets import stream_target
 from vipkv._pool import Connection, Method, Node
 from vipkv._retry import ambiguous, classify, proves_no_effect
 from vipkv._status import from_detail
@@ -40,6 +42,22 @@ class _Entry:
         return ambiguous(outcome) if in_doubt and isinstance(outcome, Exception) else outcome
 
 
+def _without_stuck(caller: Caller, entries: list[_Entry], start: CallStart) -> list[_Entry]:
+    """A stream that is stuck would cost each waiting batch a whole timeout, and so hold up all their other streams."""
+    for entry in entries:
+        if caller.order and caller.order.waited_in_vain(caller.writer, stream_target(entry.request.stream), start.at):
+            entry.outcome = not_sent()
+    if not (rest := [entry for entry in entries if entry.outcome is None]):
+        raise not_sent()
+    return rest
+
+
+def _give_up(caller: Caller, entries: list[_Entry]) -> None:
+    if caller.order:
+        for entry in entries:
+            caller.order.give_up(caller.writer, stream_target(entry.request.stream))
+
+
 async def batch_append(caller: Caller, appends: list[pb.AppendRequest], request_id: RequestId) -> list[Appended | Exception]:
     entries = [_Entry(request) for request in appends]
     pending, whole = entries[:], pb.BatchAppendRequest(appends=appends)
@@ -64,11 +82,13 @@ async def batch_append(caller: Caller, appends: list[pb.AppendRequest], request_
             raise worst
 
     async def run(start: CallStart, spent: float) -> Exception | None:
+        pending[:] = tried = _without_stuck(caller, entries, start)
         try:
             await caller.run(Call(send, write=whole, id=request_id, start=start, spent=spent))
         except Exception as err:
-            if len(pending) == len(entries):
+            if len(pending) == len(tried):
                 raise
+            _give_up(caller, pending)
             return err  # some streams have answered, so the writes behind the batch must not fail with it
         return None
 

@@ -44,6 +44,7 @@ class _Lane:
     answered_at: float = -math.inf  # when the cluster last carried out one of them, or refused it for good
     failure: Exception | None = None  # why the last write without such an answer has failed
     rushed: bool = False  # since the last answer, a write has failed that had less than half of its timeout
+    given_up_at: float = -math.inf  # when a batch last gave this target up, while others of its targets answered
 
 
 @dataclass(slots=True, eq=False)
@@ -62,6 +63,10 @@ class Place:
             lane.rushed |= rushed
             if failure is None:
                 lane.answered_at, lane.rushed = time.monotonic(), False
+
+
+def not_sent() -> errors.DeadlineExceededError:
+    return errors.DeadlineExceededError("not sent, because an earlier write to the same key, stream or sender got no answer in time")
 
 
 class WriteOrder:
@@ -95,6 +100,14 @@ class WriteOrder:
         lane = self._lanes.get((writer, target))
         return next(iter(next(reversed(lane.stages)).places)) if lane else None
 
+    def give_up(self, writer: Hashable, target: Hashable) -> None:
+        """Record that the batch in progress got no final answer for one of its targets."""
+        self._lanes[writer, target].given_up_at = time.monotonic()
+
+    def waited_in_vain(self, writer: Hashable, target: Hashable, began: float) -> bool:
+        """Report whether the batch in progress had waited for half of its timeout when an earlier one gave the target up."""
+        return self._lanes[writer, target].given_up_at - began > self.timeout / 2
+
     async def run(self, place: Place, write: Callable[[float], Awaitable[T]]) -> T:
         """Call `write` when the place is first in all its lanes, with the part of the timeout that the wait has used."""
         try:
@@ -124,7 +137,7 @@ class WriteOrder:
         cause = next((lane.failure for lane in place.stages if lane.failure), None)
         if isinstance(cause, errors.VipkvError) and not isinstance(cause, errors.AmbiguousError):
             raise copy.copy(cause)
-        raise errors.DeadlineExceededError("not sent, because an earlier write to the same key, stream or sender got no answer in time")
+        raise not_sent()
 
     def leave(self, place: Place) -> None:
         """Let the next writes go on. A second call does nothing."""
