@@ -1,8 +1,10 @@
 import { create } from '@bufbuild/protobuf'
-import { type Attempt, type Caller, invoke } from './caller.js'
+import { type Attempt, type Caller, invoke, type RunOptions } from './caller.js'
 import { AmbiguousError, fromDetail, RequestOutsideWindowError, TailFullError, VipkvError } from './errors.js'
 import { RequestIdSchema } from './gen/vipkv/v1/request_pb.js'
 import { type AppendRequest, BatchAppendRequestSchema, Streams } from './gen/vipkv/v1/streams_pb.js'
+import { streamTarget } from './order-targets.js'
+import { notSent } from './order.js'
 import { type Appended, appendedOf } from './records.js'
 import { ambiguous, classify, provesNoEffect } from './retry.js'
 
@@ -56,12 +58,30 @@ export async function batchAppend(
   }
 
   let failure: unknown
-  try {
-    if (entries.length > 0) await caller.run({ signal, write: create(BatchAppendRequestSchema), id: requestId, send })
-  } catch (err) {
-    // Whether an append is in doubt is decided for each one.
-    failure = err instanceof AmbiguousError ? err.cause ?? err : err
+  const { order, writer } = caller, began = performance.now()
+
+  async function run(waited: RunOptions): Promise<void> {
+    // A stream that is stuck would cost each waiting batch a whole timeout, and so hold up all their other streams.
+    for (const e of entries) if (order?.waitedInVain(writer, streamTarget(e.request), began)) e.error = notSent()
+    pending = entries.filter((e) => !e.error)
+    const count = pending.length
+    if (count === 0) throw notSent()
+    try {
+      await caller.run({ ...waited, signal, write: create(BatchAppendRequestSchema), id: requestId, send })
+    } catch (err) {
+      if (pending.length === count) throw err
+      failure = err // some streams have answered, so the writes behind the batch must not fail with it
+      if (!signal?.aborted) for (const e of pending) order?.giveUp(writer, streamTarget(e.request))
+    }
   }
+
+  try {
+    if (entries.length > 0) await caller.inOrder(appends.map(streamTarget), signal, run)
+  } catch (err) {
+    failure = err
+  }
+  // Whether an append is in doubt is decided for each one.
+  if (failure instanceof AmbiguousError) failure = failure.cause ?? failure
   return entries.map((e) => {
     if (e.appended) return { status: 'fulfilled', value: e.appended }
     const err = e.error ?? failure

@@ -4,7 +4,9 @@ import time
 from dataclasses import dataclass
 
 from vipkv import errors
-from vipkv._caller import Call, Caller
+from vipkv._caller import Call, Caller, CallStart
+from vipkv._order import not_sent
+from vipkv._order_targets import stream_target
 from vipkv._pool import Connection, Method, Node
 from vipkv._retry import ambiguous, classify, proves_no_effect
 from vipkv._status import from_detail
@@ -40,9 +42,25 @@ class _Entry:
         return ambiguous(outcome) if in_doubt and isinstance(outcome, Exception) else outcome
 
 
+def _without_stuck(caller: Caller, entries: list[_Entry], start: CallStart) -> list[_Entry]:
+    """A stream that is stuck would cost each waiting batch a whole timeout, and so hold up all their other streams."""
+    for entry in entries:
+        if caller.order and caller.order.waited_in_vain(caller.writer, stream_target(entry.request.stream), start.at):
+            entry.outcome = not_sent()
+    if not (rest := [entry for entry in entries if entry.outcome is None]):
+        raise not_sent()
+    return rest
+
+
+def _give_up(caller: Caller, entries: list[_Entry]) -> None:
+    if caller.order:
+        for entry in entries:
+            caller.order.give_up(caller.writer, stream_target(entry.request.stream))
+
+
 async def batch_append(caller: Caller, appends: list[pb.AppendRequest], request_id: RequestId) -> list[Appended | Exception]:
     entries = [_Entry(request) for request in appends]
-    pending = entries[:]
+    pending, whole = entries[:], pb.BatchAppendRequest(appends=appends)
 
     async def send(_: Node, connection: Connection, header: str, deadline: float) -> None:
         # The node gets three quarters of the time, so that the outcomes that it has can arrive before the deadline.
@@ -63,11 +81,22 @@ async def batch_append(caller: Caller, appends: list[pb.AppendRequest], request_
         if pending and isinstance(worst := max(pending, key=_Entry.rank).outcome, Exception):
             raise worst
 
+    async def run(start: CallStart, spent: float) -> Exception | None:
+        pending[:] = tried = _without_stuck(caller, entries, start)
+        try:
+            await caller.run(Call(send, write=whole, id=request_id, start=start, spent=spent))
+        except Exception as err:
+            if len(pending) == len(tried):
+                raise
+            _give_up(caller, pending)
+            return err  # some streams have answered, so the writes behind the batch must not fail with it
+        return None
+
     try:
-        if entries:
-            await caller.run(Call(send, write=pb.BatchAppendRequest(appends=appends), id=request_id))
+        failure = await caller.in_order(whole, run) if entries else None
     except Exception as err:
-        # Whether an append is in doubt is decided for each one.
-        cause = err.__cause__ if isinstance(err, errors.AmbiguousError) else None
-        return [entry.result(cause if isinstance(cause, Exception) else err) for entry in entries]
-    return [entry.result(errors.VipkvError("the append has no outcome")) for entry in entries]
+        failure = err
+    # Whether an append is in doubt is decided for each one.
+    if isinstance(failure, errors.AmbiguousError) and isinstance(failure.__cause__, Exception):
+        failure = failure.__cause__
+    return [entry.result(failure or errors.VipkvError("the append has no outcome")) for entry in entries]
