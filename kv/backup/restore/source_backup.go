@@ -139,7 +139,8 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 		s.Frames += uint64(first.FrameCount(frame.Members))
 	}
 	s.state = func(ctx context.Context) (state, error) {
-		st := state{at: uint64(at), runs: func(s vipkvpb.BackupSection) []pages { return r.chainPages(ctx, needed, s) }}
+		st := state{at: uint64(at), fullAt: uint64(first.To),
+			runs: func(s vipkvpb.BackupSection) []pages { return r.chainPages(ctx, needed, s) }}
 		err := future.search(ctx, later, last, after.Record, &st, s.conversations)
 		if err == nil && searchLast {
 			err = st.erased.collectOvertaking(r.pages(ctx, last, frame.Members), st.at)

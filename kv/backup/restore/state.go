@@ -25,6 +25,8 @@ type Sink interface {
 // state is a tenant at one timestamp, as the runs that lead there.
 type state struct {
 	at uint64
+	// fullAt is the timestamp of the full run. The rows of all other runs have later versions. It may be 0 without such runs.
+	fullAt uint64
 	// runs returns a section of each run, the oldest run first.
 	runs     func(vipkvpb.BackupSection) []pages
 	redacted redactions
@@ -114,12 +116,13 @@ func (s state) copyStream(name []byte, heads, records, members *merge, sink Sink
 	skip := s.skipped[string(name)]
 	var own *vipkvpb.Annotation
 	for heads.err == nil && records.isAt(name) {
+		oldest := records.peek().Version
 		row := records.newest()
 		if a := row.GetAnnotation(); a != nil && a.Seq == 0 {
 			own = s.annotationOf(row, deletedAt)
 		}
 		rec := row.GetRecord()
-		if skip || rec == nil || rec.Seq < head.FloorSeq || appendedAt(rec) <= deletedAt {
+		if skip || rec == nil || rec.Seq < head.FloorSeq || appendedAt(rec) <= deletedAt || s.goneBeforeFull(rec, oldest) {
 			continue
 		}
 		if !head.Exists {
@@ -156,6 +159,14 @@ func (s state) copyStream(name []byte, heads, records, members *merge, sink Sink
 		}
 	}
 	return s.copyMembers(name, head.LastSeq, members, sink)
+}
+
+// goneBeforeFull reports whether a record was deleted before the full run. oldest is the version of the first row with its number.
+//
+// An erasure also rewrites the records of deleted streams, so an incremental run may have them. The full run need not show the
+// deletion, because garbage collection may remove the stream's head before it is read. But it has every record that existed.
+func (s state) goneBeforeFull(rec *vipkvpb.Record, oldest uint64) bool {
+	return appendedAt(rec) <= s.fullAt && s.fullAt < oldest
 }
 
 // appendedAt returns the timestamp of a record's append.

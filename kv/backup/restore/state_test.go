@@ -189,3 +189,22 @@ func TestBrokenStreamIsNamedOrLeftOut(t *testing.T) {
 		t.Errorf("without the broken streams: %+v, left out %v, error %v", d.Counts, s.BrokenStreams, err)
 	}
 }
+
+func TestErasureDoesNotReviveAStreamThatTheFullRunLacks(t *testing.T) {
+	const fullAt = 10
+	row := func(name string, seq, appended, version uint64) *vipkvpb.Change {
+		return &vipkvpb.Change{Key: []byte(name), Version: version, Record: &vipkvpb.Record{Seq: seq, Version: version, AppendedVersion: appended}}
+	}
+	m := &model{now: 30, log: map[vipkvpb.BackupSection][]*vipkvpb.Change{recordsSection: {
+		row("live", 1, fullAt, fullAt),
+		row("live", 1, fullAt, 11), row("room", 1, 1, 12), row("room", 3, 3, 12), // the erasure
+		row("room", 1, 21, 21), row("room", 2, 22, 22), // a new stream
+	}}}
+	for at, want := range map[uint64]string{10: "1 1", 12: "1 1", 21: "2 2", 22: "2 3"} {
+		d := NewDigest()
+		err := state{at: at, fullAt: fullAt, runs: m.runs(fullAt, io.EOF)}.copyTo(d)
+		if got := fmt.Sprint(d.Streams, d.Records); err != nil || got != want {
+			t.Errorf("moment %d: got the streams and records %s, want %s (error: %v)", at, got, want, err)
+		}
+	}
+}
