@@ -11,6 +11,7 @@
 //	I3. A chain whose objects exist can be restored. The marks of Prune and Forget only explain what is missing.
 //	I4. A Catalog takes a few bytes for each part. Load reads the parts of one tenant when they are needed.
 //	I5. A detached full part counts only once it is finished, and so do the parts that await it. Prune keeps them meanwhile.
+//	    Their replacements, redactions and erasures count at once (catalog_waiting.go).
 package archive
 
 import (

@@ -33,6 +33,7 @@ type Catalog struct {
 	done    map[FullID]*checkpoint       // of the detached parts that count
 	begun   map[uint64]*Part             // by domain, the newest part that is or awaits an unfinished one
 	awaited map[proto.Timestamp][]FullID // by run, the detached parts for which some of its parts do not count
+	waiting map[uint64]*waiting          // by domain
 
 	successions []Succession // of all tenants, also of those that are in no run; the oldest first
 }
@@ -122,7 +123,7 @@ func (a *Archive) Catalog(ctx context.Context) (*Catalog, error) {
 
 func newCatalog(a *Archive, l *listing, within scope) *Catalog {
 	return &Catalog{archive: a, listing: l, scope: within, byDomain: map[uint64]*Summary{}, lastRun: map[uint64]*Run{},
-		done: map[FullID]*checkpoint{}, begun: map[uint64]*Part{}, awaited: map[proto.Timestamp][]FullID{},
+		done: map[FullID]*checkpoint{}, begun: map[uint64]*Part{}, awaited: map[proto.Timestamp][]FullID{}, waiting: map[uint64]*waiting{},
 		takeOvers: map[uint64]TakeOver{}, takenOver: map[clusterPair]bool{}, switched: map[clusterPair]bool{}}
 }
 
@@ -248,12 +249,14 @@ func (c *Catalog) indexAfter(to proto.Timestamp) int {
 // finish derives what needs all runs.
 func (c *Catalog) finish() {
 	c.addRemnants()
+	c.addWaiting()
 	c.resolveNames()
 	for _, s := range c.Tenants {
 		slices.SortStableFunc(s.spans, func(a, b Window) int { return cmp.Compare(a.First, b.First) })
 		s.Deleted = c.wouldBeIn(s, c.Runs[c.indexAfter(s.Newest()):]...) || c.markedDeleted(s)
 	}
 	c.resolveMoves()
+	c.hideWaiting()
 	c.hideUnlisted()
 	slices.SortStableFunc(c.Tenants, func(a, b *Summary) int { return cmp.Compare(a.Name, b.Name) })
 }

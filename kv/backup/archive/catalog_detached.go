@@ -25,6 +25,9 @@ func (c *Catalog) resolve(ctx context.Context, m *Manifest) error {
 		return true
 	})
 	for _, p := range hidden {
+		if !p.Detached || !shown[p.Domain] {
+			c.noteWaiting(p)
+		}
 		if c.awaited[m.To] = append(c.awaited[m.To], p.FullID()); !c.listing.done[p.FullID()] {
 			c.begun[p.Domain] = p
 		}
@@ -82,12 +85,6 @@ func (c *Catalog) Unfinished() (parts []*Part) {
 	}
 	slices.SortFunc(parts, func(a, b *Part) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Domain, b.Domain)) })
 	return parts
-}
-
-// Awaiting reports whether the tenant's newest run does not count, because it needs an unfinished detached part.
-func (t *Tenant) Awaiting() bool {
-	p := t.Catalog.begun[t.Domain]
-	return p != nil && p.To > t.Newest()
 }
 
 // continuable reports whether a detached part is unfinished, not abandoned, and the newest full part of its tenant.

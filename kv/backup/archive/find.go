@@ -87,8 +87,13 @@ func (c *Catalog) FindIn(ctx context.Context, cluster, name string, at proto.Tim
 		}
 		reasons = append(reasons, t.coverage(name)...)
 	}
-	if best != nil && (at != 0 || !c.hidesNewer(owner, best, name, candidates)) {
+	unfinished := c.waitingNamed(cluster, name)
+	if best != nil && (at != 0 || !c.hidesNewer(owner, best, name, append(candidates, unfinished...))) {
 		return owner, best, nil
+	}
+	for _, s := range unfinished {
+		reasons = append(reasons, fmt.Sprintf("the name has passed to the domain %s, whose first full backup is not finished; "+
+			"let `vipkv backup run` finish it, or choose an earlier time with --at", DomainText(s.Domain)))
 	}
 	moment := "its newest backup"
 	if at != 0 {
@@ -113,7 +118,8 @@ func (t *Tenant) coverage(name string) (texts []string) {
 }
 
 // hidesNewer reports whether the chain's end may not be the newest moment of a name: a later run cannot be used, or the
-// name has passed to another tenant. A predecessor thus never stands in for a successor that is forgotten or broken.
+// name has passed to another tenant. A predecessor thus never stands in for a successor that is forgotten, broken
+// or still in its first full backup.
 func (c *Catalog) hidesNewer(t *Tenant, chain Chain, name string, candidates []*Summary) bool {
 	damaged := func(err error) bool {
 		run, ok := errors.AsType[*DamagedRunError](err)

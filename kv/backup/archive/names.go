@@ -150,8 +150,9 @@ func (s *Summary) NameAt(at proto.Timestamp) string {
 
 // Successors returns the tenants that have taken the place of s after a moment, directly or through others, in the order
 // in which they did within a cluster. Forgotten tenants are among them, but not those that are in no run.
+// A tenant that has only waiting parts is among them too, although it is not in Catalog.Tenants.
 func (c *Catalog) Successors(s *Summary, at proto.Timestamp) []*Summary {
-	line := c.line(s, at, func(o *Summary) []*Summary { return o.MovedTo })
+	line := c.line(s, at, c.movesOf)
 	return slices.DeleteFunc(line[1:], func(o *Summary) bool { return c.unlisted[o.Domain] != nil })
 }
 
@@ -163,7 +164,9 @@ func (c *Catalog) possibleLine(s *Summary) []*Summary {
 // line returns s and then its successors after a moment, including the unlisted ones. moves returns those of a tenant in
 // other clusters.
 func (c *Catalog) line(s *Summary, at proto.Timestamp, moves func(*Summary) []*Summary) []*Summary {
-	summary := func(domain uint64) *Summary { return cmp.Or(c.byDomain[domain], c.unlisted[domain]) }
+	summary := func(domain uint64) *Summary {
+		return cmp.Or(c.byDomain[domain], c.unlisted[domain], c.waitingSummary(domain))
+	}
 	line, found := map[uint64]bool{s.Domain: true}, []*Summary{s}
 	add := func(domain uint64) {
 		if !line[domain] && summary(domain) != nil {

@@ -18,17 +18,21 @@ type Verifier struct {
 	// Keys, if not nil, unwraps the tenants' keys. The verifier then also opens each frame.
 	Keys encryption.KeyService
 	// TryRestore, if not nil, is called for each chain of a tenant without damage. It returns why a restore from the
-	// chain would fail.
-	TryRestore func(ctx context.Context, t *Tenant, chain Chain) error
+	// chain would fail, and what it would warn of or need the operator's consent for.
+	TryRestore func(ctx context.Context, t *Tenant, chain Chain) (warnings []string, problem error)
+	// Warnings gets those of TryRestore, each once.
+	Warnings []string
 	// Progress, if not nil, is called with the size of each frame that was read.
 	Progress func(bytes int64)
 }
 
-// Tenants returns the damage of a catalog, and the problems of some of its tenants. err is a failure to reach the store.
+// Tenants returns the damage of a catalog, and the problems of some of its tenants and of their successors, whose runs a
+// restore reads too. err is a failure to reach the store.
 func (v *Verifier) Tenants(ctx context.Context, c *Catalog, tenants []*Summary) (problems []error, err error) {
 	if problems, err = c.checkClusterRecords(ctx); err != nil {
 		return nil, err
 	}
+	tenants, needed := c.withSuccessors(tenants), c.neededWaiting(nil)
 	found := make([][]error, len(tenants))
 	g, ctx := errgroup.WithContext(ctx)
 	if g.SetLimit(requestsMax); v.TryRestore != nil {
@@ -36,7 +40,7 @@ func (v *Verifier) Tenants(ctx context.Context, c *Catalog, tenants []*Summary) 
 	}
 	for i, s := range tenants {
 		g.Go(func() (err error) {
-			found[i], err = v.tenant(ctx, c, s)
+			found[i], err = v.tenant(ctx, c, s, needed)
 			for j, problem := range found[i] {
 				found[i][j] = fmt.Errorf("tenant %q: %w", s.Name, problem)
 			}
@@ -47,7 +51,21 @@ func (v *Verifier) Tenants(ctx context.Context, c *Catalog, tenants []*Summary) 
 	return slices.Concat(c.Damaged, slices.Concat(found...), problems), err
 }
 
-func (v *Verifier) tenant(ctx context.Context, c *Catalog, s *Summary) (problems []error, err error) {
+// withSuccessors returns the tenants, and then those of their successors that are not among them.
+func (c *Catalog) withSuccessors(tenants []*Summary) []*Summary {
+	all, seen := slices.Clone(tenants), map[*Summary]bool{}
+	for _, s := range tenants {
+		all = append(all, c.Successors(s, 0)...)
+	}
+	return slices.DeleteFunc(all, func(s *Summary) bool {
+		repeated := seen[s]
+		seen[s] = true
+		return repeated
+	})
+}
+
+// tenant returns the problems of one tenant. needed is the result of neededWaiting.
+func (v *Verifier) tenant(ctx context.Context, c *Catalog, s *Summary, needed map[FullID]bool) (problems []error, err error) {
 	if s.Forgotten {
 		return nil, nil
 	}
@@ -61,13 +79,22 @@ func (v *Verifier) tenant(ctx context.Context, c *Catalog, s *Summary) (problems
 				p.Run.ID(), folder{to: p.From}.manifest()))
 		}
 	}
-	found, err := v.checkParts(ctx, s, t.Parts())
+	waiting, err := t.Waiting(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+	waiting = slices.DeleteFunc(waiting, func(p *Part) bool { return !needed[p.FullID()] })
+	found, err := v.checkParts(ctx, t.WithWaitingKeys(), append(t.Parts(), waiting...))
 	if problems = append(problems, found...); len(found) > 0 || err != nil || v.TryRestore == nil {
 		return problems, err
 	}
 	for _, chain := range t.Chains {
-		if problem := v.TryRestore(ctx, t, chain); problem != nil {
+		warnings, problem := v.TryRestore(ctx, t, chain)
+		if problem != nil {
 			problems = append(problems, problem)
+		}
+		for _, w := range warnings {
+			v.Warnings = appendNew(v.Warnings, fmt.Sprintf("tenant %q: %s", s.Name, w))
 		}
 	}
 	return problems, ctx.Err()

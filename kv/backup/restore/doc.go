@@ -11,6 +11,7 @@
 //   - I1. The new tenant serves only after all frames were opened, and all rows stored.
 //   - I2. A record that any run shows as redacted, in the tenant or in one that has succeeded it, is loaded without its body.
 //     Likewise, a user who was erased loses all memberships, records and annotations from before the erasure (erasures).
+//     That includes the runs that wait for a full one. If the archive shows that it may lack erasures, the restore is refused.
 //   - I3. The new tenant has the key service and the placement policy of the newest run of the source or its successor
 //     before it gets a row.
 //   - I4. The new tenant has no default retention that was set after the moment, unless it is the longer one (describeAt).

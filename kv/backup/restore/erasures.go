@@ -35,7 +35,8 @@ func (e erasures) collectOvertaking(members pages, end uint64) error {
 // happened between two chains, whose own rows the cluster has not kept until the second one began.
 //
 // A known erasure that explains a record keeps its time. If a replacement has repeated it, the record's own time is later.
-func (s state) inferErasures() error {
+// backdated is true if an inferred erasure is only known to reach a time before the moment.
+func (s state) inferErasures() (backdated bool, err error) {
 	known, records := maps.Clone(s.erased), newMerge(s.runs(frame.Records), s.at)
 	for row := records.newest(); row != nil; row = records.newest() {
 		rec := row.Record
@@ -43,7 +44,10 @@ func (s state) inferErasures() error {
 			s.erased[rec.Sender] = max(s.erased[rec.Sender], at+1)
 		}
 	}
-	return records.err
+	for user, at := range s.erased {
+		backdated = backdated || at != known[user] && at <= s.at
+	}
+	return backdated, records.err
 }
 
 // applyLater removes from a record what a later redaction or erasure has removed.

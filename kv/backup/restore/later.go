@@ -28,13 +28,19 @@ func (e *LaterRunError) Unwrap() error { return e.Err }
 // future is what an archive has after a moment, of a tenant and of those that have replaced it since. A restore takes
 // its redactions, erasures, key service and placement policy from there.
 type future struct {
-	at   proto.Timestamp
-	line []*backupReader // the tenant's, then those of its successors that can be read
+	at     proto.Timestamp
+	line   []*backupReader // the tenant's, then those of its successors that can be read
+	strict bool            // the operator has not accepted that erasures are missing
 }
 
 // openFuture opens the successors of own's tenant. Unless b.SkipLaterRuns is set, it fails if any run is unusable.
 func openFuture(ctx context.Context, b Backup, own *backupReader, at proto.Timestamp) (*future, error) {
-	f, catalog := &future{at: at, line: []*backupReader{own}}, own.tenant.Catalog
+	f, catalog := &future{at: at, line: []*backupReader{own}, strict: !b.AllowMissingErasures && !b.SkipLaterRuns}, own.tenant.Catalog
+	waiting, err := own.tenant.Waiting(ctx, at)
+	if err != nil && !b.SkipLaterRuns {
+		return nil, &LaterRunError{err}
+	}
+	own.waiting = waiting
 	for _, s := range catalog.Successors(own.tenant.Summary, at) {
 		if s.Domain == b.target {
 			continue
@@ -47,6 +53,9 @@ func openFuture(ctx context.Context, b Backup, own *backupReader, at proto.Times
 		var r *backupReader
 		if err == nil {
 			r, err = openReader(ctx, b, t, own.source)
+		}
+		if err == nil {
+			r.waiting, err = t.Waiting(ctx, at)
 		}
 		if err == nil {
 			f.line = append(f.line, r)
@@ -64,9 +73,9 @@ func successorError(s *archive.Summary, err error) error {
 	return fmt.Errorf("tenant %s was replaced since, by the one with the domain id %s: %w", s.Name, archive.DomainText(s.Domain), err)
 }
 
-// parts returns a tenant's parts that end after the moment, the oldest first.
-func (f *future) parts(t *archive.Tenant) []*archive.Part {
-	parts := slices.DeleteFunc(append(t.Parts(), t.Orphans...), func(p *archive.Part) bool { return p.To <= f.at })
+// parts returns those of a tenant's parts, and of some more, that end after the moment, the oldest first.
+func (f *future) parts(t *archive.Tenant, more ...*archive.Part) []*archive.Part {
+	parts := slices.DeleteFunc(slices.Concat(t.Parts(), t.Orphans, more), func(p *archive.Part) bool { return p.To <= f.at })
 	slices.SortStableFunc(parts, func(a, b *archive.Part) int { return cmp.Compare(a.To, b.To) })
 	return parts
 }
@@ -77,7 +86,7 @@ func (f *future) checkWhole(catalog *archive.Catalog) error {
 		return errors.New("`vipkv backup prune` has deleted later runs")
 	}
 	for _, r := range f.line {
-		parts := f.parts(r.tenant)
+		parts := f.parts(r.tenant, r.waiting...)
 		covered := func(run proto.Timestamp) bool {
 			return run <= f.at || slices.ContainsFunc(parts, func(p *archive.Part) bool { return p.From != 0 && p.From < run && run <= p.To })
 		}
@@ -89,19 +98,14 @@ func (f *future) checkWhole(catalog *archive.Catalog) error {
 				return err
 			}
 		}
-		for _, p := range r.tenant.Orphans {
-			if !covered(p.From) && !slices.ContainsFunc(parts, func(o *archive.Part) bool { return o.To == p.From }) {
+		for _, p := range slices.Concat(r.tenant.Orphans, r.waiting) {
+			announced := p.From == p.Awaits && !slices.Contains(r.tenant.Orphans, p) // it follows the unfinished full part
+			if !announced && !covered(p.From) && !slices.ContainsFunc(parts, func(o *archive.Part) bool { return o.To == p.From }) {
 				return fmt.Errorf("the manifest of the run of %s is missing", archive.Clock(p.From))
 			}
 		}
 	}
 	return nil
-}
-
-// successorPruned reports whether Prune has deleted runs of a successor. That is no reason to refuse: a deleted
-// predecessor keeps its last chain for ever, and SkipLaterRuns would also lose the redactions that are known.
-func (f *future) successorPruned() bool {
-	return slices.ContainsFunc(f.line[1:], func(r *backupReader) bool { return r.tenant.PrunedAfter(f.at) })
 }
 
 // newest returns the customer's newest description after the moment, or nil if there is none. If lenient is true, it
@@ -112,7 +116,7 @@ func (f *future) newest(ctx context.Context, lenient bool) (*internalpb.TenantDe
 		line = append(slices.Delete(line, i, i+1), f.line[i]) // after an undone replacement, that is not the last successor
 	}
 	for _, r := range slices.Backward(line) {
-		for _, part := range slices.Backward(f.parts(r.tenant)) {
+		for _, part := range slices.Backward(f.parts(r.tenant, r.waiting...)) {
 			if d, err := r.describe(ctx, part); err == nil {
 				return d, nil
 			} else if !lenient {
@@ -133,7 +137,8 @@ func (f *future) wrap(r *backupReader, err error) error {
 // laterPart is a part that a restore searches for redactions and erasures.
 type laterPart struct {
 	*archive.Part
-	reader *backupReader
+	reader  *backupReader
+	waiting bool // see archive.Tenant.Waiting
 }
 
 // toSearch returns the parts that may have redactions after the moment. last is the part that holds the moment.
@@ -145,7 +150,12 @@ func (f *future) toSearch(last *archive.Part, onlyLast bool) (parts []laterPart)
 		}
 		for _, p := range found {
 			if p == last || !onlyLast && (r != f.line[0] || !repeats(p, found, r.tenant)) {
-				parts = append(parts, laterPart{p, r})
+				parts = append(parts, laterPart{p, r, false})
+			}
+		}
+		for _, p := range r.waiting {
+			if !onlyLast {
+				parts = append(parts, laterPart{p, r, true})
 			}
 		}
 	}
@@ -203,10 +213,15 @@ func (f *future) search(ctx context.Context, parts []laterPart, last *archive.Pa
 			return err
 		}
 	}
-	if conversations && len(st.redacted) > 0 && haveGap(parts) {
-		return st.inferErasures()
+	if !conversations || len(st.redacted) == 0 || !haveGap(parts) {
+		return nil
 	}
-	return nil
+	backdated, err := st.inferErasures()
+	if err == nil && backdated && f.strict && tenant.ErasOf(own).BranchedBefore(st.at) { // see warnOfSparedUsers
+		return &MissingErasuresError{"a user was erased in a gap of the later backups, which do not show whether that user's data " +
+			"since the tenant's promotion or recovery was erased too"}
+	}
+	return err
 }
 
 // translated limits the rows of a later run, whose tenant had the record other, to what they prove about the restored tenant.
@@ -231,7 +246,7 @@ func (s *Source) warnOfSparedUsers(later []laterPart, own *internalpb.TenantReco
 func haveGap(parts []laterPart) bool {
 	return slices.ContainsFunc(parts, func(full laterPart) bool {
 		return full.From == 0 && !slices.ContainsFunc(parts, func(p laterPart) bool {
-			return p.reader == full.reader && p.To == full.To && p.From != 0
+			return p.reader == full.reader && p.To == full.To && p.From != 0 && !p.waiting
 		})
 	})
 }

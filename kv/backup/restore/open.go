@@ -3,6 +3,7 @@ package restore
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"google.golang.org/grpc/codes"
@@ -41,7 +42,7 @@ func Interrupted(t *vipkvpb.Tenant) bool {
 }
 
 // Open returns the source for a restore of a tenant, which is named as for Catalog.Find, into the new tenant as. Errors
-// include *AmbiguousError, *EarlierAttemptError, *archive.NotFoundError and *archive.IncompleteError.
+// include *AmbiguousError, *EarlierAttemptError, *MissingErasuresError, *archive.NotFoundError and *archive.IncompleteError.
 func Open(ctx context.Context, b Backup, catalog *archive.Catalog, name, as string, o Options) (*Source, error) {
 	existing, err := b.Admin.GetTenant(ctx, as)
 	if err != nil && status.Code(err) != codes.NotFound {
@@ -63,7 +64,9 @@ func open(ctx context.Context, b Backup, catalog *archive.Catalog, name string, 
 		at = proto.Timestamp(attempt.GetAt())
 	}
 	t, chain, err := catalog.FindIn(ctx, o.Cluster, name, at)
-	if err == nil && attempt != nil && t.Domain == existing.DomainId && t.Cluster() != attempt.ClusterId {
+	_, notFound := errors.AsType[*archive.NotFoundError](err)
+	if attempt != nil && (err == nil && t.Domain == existing.DomainId && t.Cluster() != attempt.ClusterId ||
+		notFound && name == existing.Name && catalog.AwaitsFirstFull(existing.DomainId)) {
 		// The new cluster has backed the restored tenant up to the same destination since. That is no newer state to load.
 		t, chain, err = catalog.Find(ctx, archive.DomainText(attempt.DomainIds[0]), at)
 	}

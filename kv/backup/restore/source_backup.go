@@ -29,6 +29,8 @@ type Backup struct {
 	// SkipLaterRuns leaves the rows of the runs after the moment unread, so their redactions and erasures are lost. The
 	// key service and the placement policy are those of the newest run that can be read.
 	SkipLaterRuns bool
+	// AllowMissingErasures makes a warning of a *MissingErasuresError. Unlike SkipLaterRuns, it keeps the erasures that are known.
+	AllowMissingErasures bool
 
 	target  uint64 // the domain of the tenant that an earlier attempt has made, whose own backups are not read; 0: none
 	cluster string // see Options
@@ -41,6 +43,7 @@ type backupReader struct {
 	opener  opener
 	source  *Source
 	began   time.Time
+	waiting []*archive.Part // set by openFuture
 }
 
 // FromBackup returns a tenant at a moment of one of its chains, as archive.Catalog.Find selects them. at may be 0 for
@@ -61,7 +64,7 @@ func FromBackup(ctx context.Context, b Backup, t *archive.Tenant, chain archive.
 
 // openReader returns a reader of a tenant. Its keys are freed with the source.
 func openReader(ctx context.Context, b Backup, t *archive.Tenant, s *Source) (*backupReader, error) {
-	keys, err := b.Archive.Keys(ctx, t.Summary)
+	keys, err := b.Archive.Keys(ctx, t.WithWaitingKeys())
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +91,6 @@ func openReader(ctx context.Context, b Backup, t *archive.Tenant, s *Source) (*b
 func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Chain, at proto.Timestamp) (err error) {
 	s, last := r.source, needed[len(needed)-1]
 	var before, after *internalpb.TenantDescription
-	annotated := false
 	for parts := range slices.Chunk(needed, describesMax) {
 		descriptions, err := r.describeAll(ctx, parts)
 		if err != nil {
@@ -98,7 +100,6 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 			before, after = after, descriptions[i]
 			s.Frames += uint64(part.FrameCount(frame.Sections()...) - 1)
 			s.conversations = s.conversations || frame.Counts(after.Frames).HasConversations()
-			annotated = annotated || frame.Counts(after.Frames).HasAnnotations()
 		}
 	}
 	if last.To == at {
@@ -116,11 +117,15 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 		return err
 	}
 	s.newest, s.loadingBytes = cmp.Or(s.newest, after), loadingBytes(needed)
-	if future.successorPruned() {
-		s.warnf("tenant %s was replaced later, and runs of its successor were pruned. Records that were redacted in those runs, "+
-			"and then truncated or deleted, are readable again.", s.Origin.Tenant)
+	if slices.ContainsFunc(needed, func(p *archive.Part) bool { return p.FrameCount(frame.Records, frame.Members) > 0 }) {
+		if err := future.checkErasuresKnown(); err != nil {
+			return err
+		}
 	}
-	r.warnOfMissingFull(needed, at)
+	if needed.CrossesPromotion(at) {
+		s.warnf("tenant %s has no finished full backup between its promotion and this time, so it may have writes of a transaction "+
+			"that the promotion has rolled back", s.Origin.Tenant)
+	}
 	later := future.toSearch(last, b.SkipLaterRuns)
 	if s.conversations {
 		s.warnOfSparedUsers(later, after.Record)
@@ -128,13 +133,13 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 	for _, part := range later {
 		s.Frames += uint64(part.FrameCount(frame.Records, frame.Members))
 	}
-	searchLast := annotated && last.To == at // otherwise last is among the later parts
+	searchLast := s.conversations && last.To == at // otherwise last is among the later parts
 	if searchLast {
 		s.Frames += uint64(last.FrameCount(frame.Members))
 	}
 	// A detached part may have been read after the newest run, and then has erasures that no run has.
 	first := needed[0]
-	searchFirst := annotated && first.Detached && first != last && !followed(first, r.tenant)
+	searchFirst := s.conversations && first.Detached && first != last && !followed(first, r.tenant)
 	if searchFirst {
 		s.Frames += uint64(first.FrameCount(frame.Members))
 	}
@@ -151,19 +156,6 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 		return st, err
 	}
 	return nil
-}
-
-// warnOfMissingFull says how the state may be wrong for lack of a full part after a promotion or a gap.
-func (r *backupReader) warnOfMissingFull(needed archive.Chain, at proto.Timestamp) {
-	s := r.source
-	if needed.CrossesPromotion(at) {
-		s.warnf("tenant %s has no finished full backup between its promotion and this time, so it may have writes of a transaction "+
-			"that the promotion has rolled back", s.Origin.Tenant)
-	}
-	if r.tenant.Awaiting() {
-		s.warnf("the newest backups of tenant %s wait for an unfinished full one, so their redactions and erasures are not applied; "+
-			"repeat those since the restored time", s.Origin.Tenant)
-	}
 }
 
 // describeAll calls describe for some parts at once.
