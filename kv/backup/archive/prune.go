@@ -45,6 +45,7 @@ type pruning struct {
 	cutoff proto.Timestamp
 	floors map[uint64]proto.Timestamp // by domain: it needs no run before this timestamp
 	fulls  map[FullID]time.Time       // when each detached part got its newest object
+	wanted map[FullID]bool            // see neededWaiting
 	marked bool                       // the floors are stored
 	result Pruned
 }
@@ -68,6 +69,7 @@ func (a *Archive) Prune(ctx context.Context, o PruneOptions) (Pruned, error) {
 	if err := p.findFloors(ctx); err != nil {
 		return p.result, err
 	}
+	p.wanted = c.neededWaiting(p.floors)
 	if err := p.listFulls(ctx); err != nil {
 		return p.result, err
 	}
@@ -156,8 +158,9 @@ func (p *pruning) floorOf(ctx context.Context, s *Summary) (floor proto.Timestam
 func (p *pruning) pruneRun(ctx context.Context, i int) (err error) {
 	r := p.Runs[i]
 	needs := func(s *Summary) bool { return r.To >= p.floors[s.Domain] }
-	needed, active := false, slices.ContainsFunc(p.awaited[r.To], p.mayCount)
-	unneeded := len(p.awaited[r.To]) > 0 && r.To < p.cutoff && i < len(p.Runs)-1 // a job misses its last run
+	wanted := slices.DeleteFunc(slices.Clone(p.awaited[r.To]), func(id FullID) bool { return !p.wanted[id] })
+	needed, active := len(wanted) > 0, slices.ContainsFunc(p.awaited[r.To], p.mayCount)
+	unneeded := len(p.awaited[r.To]) > len(wanted) && r.To < p.cutoff && i < len(p.Runs)-1 // a job misses its last run
 	for _, s := range p.Tenants {
 		if s.present.Bit(i) == 1 {
 			needed, unneeded, active = needed || needs(s), unneeded || !needs(s), active || needs(s) && !p.ended(s)
@@ -184,7 +187,10 @@ func (p *pruning) pruneRun(ctx context.Context, i int) (err error) {
 			return err
 		}
 	}
-	delete(p.awaited, r.To)
+	p.awaited[r.To] = wanted
+	if len(wanted) == 0 {
+		delete(p.awaited, r.To)
+	}
 	for _, s := range p.Tenants {
 		if !needs(s) { // so that sweep sees which parts are left
 			s.present.SetBit(&s.present, i, 0)

@@ -14,7 +14,9 @@ func (p *pruning) repack(ctx context.Context, r *Run, editions []folder) (replac
 	if err != nil {
 		return nil, err
 	}
-	parts := slices.DeleteFunc(m.Parts, func(part *Part) bool { return r.To < p.floors[part.Domain] || !p.attach(new(*part)) })
+	parts := slices.DeleteFunc(m.Parts, func(part *Part) bool {
+		return r.To < p.floors[part.Domain] || !p.attach(new(*part)) && !p.wanted[part.FullID()]
+	})
 	if last := editions[len(editions)-1]; last != r.folder() {
 		if reusable, err := p.hasAll(ctx, last, parts); reusable || err != nil {
 			return editions[:len(editions)-1], err
