@@ -1430,14 +1430,15 @@ func (*EndAuthorityRequest) Descriptor() ([]byte, []int) {
 }
 
 type RootKeyInfo struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // k1, k2, ...
-	Fingerprint   string                 `protobuf:"bytes,2,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
-	State         RootKeyState           `protobuf:"varint,3,opt,name=state,proto3,enum=vipkv.v1.RootKeyState" json:"state,omitempty"`
-	MissingOn     []uint64               `protobuf:"varint,4,rep,packed,name=missing_on,json=missingOn,proto3" json:"missing_on,omitempty"` // ids of the nodes without the key in their keyfile
-	NeededBy      string                 `protobuf:"bytes,5,opt,name=needed_by,json=neededBy,proto3" json:"needed_by,omitempty"`            // the paired cluster, if the key is NEEDED only because that uses it or does not answer
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Id              string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // k1, k2, ...
+	Fingerprint     string                 `protobuf:"bytes,2,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	State           RootKeyState           `protobuf:"varint,3,opt,name=state,proto3,enum=vipkv.v1.RootKeyState" json:"state,omitempty"`
+	MissingOn       []uint64               `protobuf:"varint,4,rep,packed,name=missing_on,json=missingOn,proto3" json:"missing_on,omitempty"`             // ids of the nodes without the key in their keyfile
+	NeededBy        string                 `protobuf:"bytes,5,opt,name=needed_by,json=neededBy,proto3" json:"needed_by,omitempty"`                        // the paired cluster, if the key is NEEDED only because that uses it or does not answer
+	NeededByBackups []string               `protobuf:"bytes,6,rep,name=needed_by_backups,json=neededByBackups,proto3" json:"needed_by_backups,omitempty"` // the backup jobs whose newest backups may need the key
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RootKeyInfo) Reset() {
@@ -1503,6 +1504,13 @@ func (x *RootKeyInfo) GetNeededBy() string {
 		return x.NeededBy
 	}
 	return ""
+}
+
+func (x *RootKeyInfo) GetNeededByBackups() []string {
+	if x != nil {
+		return x.NeededByBackups
+	}
+	return nil
 }
 
 type ListRootKeysRequest struct {
@@ -3424,14 +3432,15 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\breplaced\x18\x04 \x01(\bR\breplaced\"\x15\n" +
 	"\x13GetAuthorityRequest\"\x19\n" +
 	"\x17ReplaceAuthorityRequest\"\x15\n" +
-	"\x13EndAuthorityRequest\"\xa9\x01\n" +
+	"\x13EndAuthorityRequest\"\xd5\x01\n" +
 	"\vRootKeyInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\tR\vfingerprint\x12,\n" +
 	"\x05state\x18\x03 \x01(\x0e2\x16.vipkv.v1.RootKeyStateR\x05state\x12\x1d\n" +
 	"\n" +
 	"missing_on\x18\x04 \x03(\x04R\tmissingOn\x12\x1b\n" +
-	"\tneeded_by\x18\x05 \x01(\tR\bneededBy\"\x15\n" +
+	"\tneeded_by\x18\x05 \x01(\tR\bneededBy\x12*\n" +
+	"\x11needed_by_backups\x18\x06 \x03(\tR\x0fneededByBackups\"\x15\n" +
 	"\x13ListRootKeysRequest\"A\n" +
 	"\x14ListRootKeysResponse\x12)\n" +
 	"\x04keys\x18\x01 \x03(\v2\x15.vipkv.v1.RootKeyInfoR\x04keys\"(\n" +

@@ -1016,6 +1016,7 @@ type BackupJob struct {
 	Empty           bool                   `protobuf:"varint,40,opt,name=empty,proto3" json:"empty,omitempty"`          // its last run has found no tenant to back up, so restorable_ms is only the time of that run
 	Unfinished      []*UnfinishedBackup    `protobuf:"bytes,50,rep,name=unfinished,proto3" json:"unfinished,omitempty"` // the oldest 100
 	UnfinishedCount uint32                 `protobuf:"varint,51,opt,name=unfinished_count,json=unfinishedCount,proto3" json:"unfinished_count,omitempty"`
+	NeedsOldRootKey bool                   `protobuf:"varint,60,opt,name=needs_old_root_key,json=needsOldRootKey,proto3" json:"needs_old_root_key,omitempty"` // its newest backup may not open with the active root key alone
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1153,6 +1154,13 @@ func (x *BackupJob) GetUnfinishedCount() uint32 {
 		return x.UnfinishedCount
 	}
 	return 0
+}
+
+func (x *BackupJob) GetNeedsOldRootKey() bool {
+	if x != nil {
+		return x.NeedsOldRootKey
+	}
+	return false
 }
 
 type ListBackupTenantsRequest struct {
@@ -1880,7 +1888,7 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x04jobs\x18\x01 \x03(\v2\x13.vipkv.v1.BackupJobR\x04jobs\x12\x15\n" +
 	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs\x12\x1c\n" +
 	"\tuncovered\x18\x03 \x03(\tR\tuncovered\x12'\n" +
-	"\x0funcovered_count\x18\x04 \x01(\rR\x0euncoveredCount\"\x81\x04\n" +
+	"\x0funcovered_count\x18\x04 \x01(\rR\x0euncoveredCount\"\xae\x04\n" +
 	"\tBackupJob\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vdestination\x18\x02 \x01(\tR\vdestination\x12\x18\n" +
@@ -1900,7 +1908,8 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"unfinished\x182 \x03(\v2\x1a.vipkv.v1.UnfinishedBackupR\n" +
 	"unfinished\x12)\n" +
-	"\x10unfinished_count\x183 \x01(\rR\x0funfinishedCount\"\xa3\x01\n" +
+	"\x10unfinished_count\x183 \x01(\rR\x0funfinishedCount\x12+\n" +
+	"\x12needs_old_root_key\x18< \x01(\bR\x0fneedsOldRootKey\"\xa3\x01\n" +
 	"\x18ListBackupTenantsRequest\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x19\n" +
 	"\bafter_id\x18\x02 \x01(\rR\aafterId\x12\x18\n" +

@@ -253,8 +253,12 @@ type HoldRecord struct {
 	// See FinishBackupRequest; in a temporary hold, RenewBackupRequest.progress. Behind the gate version.Resumption.
 	Unfinished      []*v1.UnfinishedBackup `protobuf:"bytes,50,rep,name=unfinished,proto3" json:"unfinished,omitempty"`
 	UnfinishedCount uint32                 `protobuf:"varint,51,opt,name=unfinished_count,json=unfinishedCount,proto3" json:"unfinished_count,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The end of the last change of the root key that a stored run has followed, and the tenants whose newest backups may still
+	// need an older root key. Behind the gate version.Corrections.
+	RootKeyChanged uint64   `protobuf:"varint,60,opt,name=root_key_changed,json=rootKeyChanged,proto3" json:"root_key_changed,omitempty"`
+	OldKeyTenants  []uint32 `protobuf:"varint,61,rep,packed,name=old_key_tenants,json=oldKeyTenants,proto3" json:"old_key_tenants,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *HoldRecord) Reset() {
@@ -427,6 +431,20 @@ func (x *HoldRecord) GetUnfinishedCount() uint32 {
 	return 0
 }
 
+func (x *HoldRecord) GetRootKeyChanged() uint64 {
+	if x != nil {
+		return x.RootKeyChanged
+	}
+	return 0
+}
+
+func (x *HoldRecord) GetOldKeyTenants() []uint32 {
+	if x != nil {
+		return x.OldKeyTenants
+	}
+	return nil
+}
+
 var File_vipkv_node_v1_backup_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_backup_proto_rawDesc = "" +
@@ -450,7 +468,7 @@ const file_vipkv_node_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"resume_key\x18\x02 \x01(\fR\tresumeKey\x12%\n" +
 	"\x0eresume_version\x18\x03 \x01(\x04R\rresumeVersion\x12\x16\n" +
-	"\x06frames\x18\x04 \x03(\rR\x06frames\"\xf4\x04\n" +
+	"\x06frames\x18\x04 \x03(\rR\x06frames\"\xc6\x05\n" +
 	"\n" +
 	"HoldRecord\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x18\n" +
@@ -481,7 +499,9 @@ const file_vipkv_node_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"unfinished\x182 \x03(\v2\x1a.vipkv.v1.UnfinishedBackupR\n" +
 	"unfinished\x12)\n" +
-	"\x10unfinished_count\x183 \x01(\rR\x0funfinishedCountB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\x10unfinished_count\x183 \x01(\rR\x0funfinishedCount\x12(\n" +
+	"\x10root_key_changed\x18< \x01(\x04R\x0erootKeyChanged\x12&\n" +
+	"\x0fold_key_tenants\x18= \x03(\rR\roldKeyTenantsB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_backup_proto_rawDescOnce sync.Once
