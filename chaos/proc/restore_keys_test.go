@@ -50,6 +50,9 @@ func TestRestoreAfterTheKeysWereReplaced(t *testing.T) {
 	o.run("cluster", "root-key", "activate", "k2")
 	if !observe.Poll(ctx, time.Minute, func() bool {
 		return slices.ContainsFunc(ok(o.admin.ListRootKeys(ctx))(t), func(k *vipkvpb.RootKeyInfo) bool {
+			if len(k.NeededByBackups) > 0 {
+				backUp()
+			}
 			return k.Id == "k1" && k.State == vipkvpb.RootKeyState_ROOT_KEY_STATE_UNUSED
 		})
 	}) {

@@ -2,11 +2,13 @@ package main
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 func newRootKey(a *app) *cobra.Command {
@@ -29,17 +31,28 @@ func newRootKeyList(a *app) *cobra.Command {
 				if len(k.MissingOn) > 0 {
 					missing = fmt.Sprint("nodes ", k.MissingOn)
 				}
-				state := proto.Word(k.State)
-				if k.NeededBy != "" {
-					state += " by " + k.NeededBy
-				}
-				rows = append(rows, []string{k.Id, k.Fingerprint, state, missing})
+				rows = append(rows, []string{k.Id, k.Fingerprint, rootKeyState(k), missing})
 				list = append(list, object{"id": k.Id, "fingerprint": k.Fingerprint, "needed_by": k.NeededBy,
-					"state": proto.Word(k.State), "missing_on": append([]uint64{}, k.MissingOn...)})
+					"state": proto.Word(k.State), "missing_on": append([]uint64{}, k.MissingOn...),
+					"needed_by_backups": append([]string{}, k.NeededByBackups...)})
 			}
 			return a.resultTable(object{"keys": list}, rows)
 		}),
 	}
+}
+
+func rootKeyState(k *vipkvpb.RootKeyInfo) string {
+	var users []string
+	if k.NeededBy != "" {
+		users = append(users, k.NeededBy)
+	}
+	for _, job := range k.NeededByBackups {
+		users = append(users, "backup "+job)
+	}
+	if len(users) == 0 {
+		return proto.Word(k.State)
+	}
+	return proto.Word(k.State) + " by " + strings.Join(users, ", ")
 }
 
 const rootKeyActivateHelp = `Uses a root key from now on to encrypt the tenants' keys and the
@@ -47,8 +60,8 @@ system's records. The keyfiles of all nodes must have this root key; otherwise t
 and names the nodes that lack it.
 
 Existing keys and records are encrypted again in the background. All nodes need both root keys
-until vipkv cluster root-key list reports the old one as unused. Paired clusters share their
-keyfile, so run the command on both.`
+until vipkv cluster root-key list reports the old one as unused. That also takes another run of
+each backup job. Paired clusters share their keyfile, so run the command on both.`
 
 func newRootKeyActivate(a *app) *cobra.Command {
 	return &cobra.Command{

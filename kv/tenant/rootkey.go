@@ -21,6 +21,16 @@ func (r *Registry) RootKey(ctx context.Context) (*internalpb.RootKeyRecord, erro
 	return record, err
 }
 
+// RootKeyChanged returns the timestamp since which the active root key has wrapped all tenants' keys. It is 0 if the root key has
+// never changed, and during a change.
+func (r *Registry) RootKeyChanged(ctx context.Context) (uint64, error) {
+	record, version, err := r.rootKey(ctx)
+	if err != nil || !record.Done || record.Next == "" {
+		return 0, err
+	}
+	return version, nil // the write that sets Done is the record's last
+}
+
 // rootKey returns the RootKeyRecord and its version. If no record is stored yet, it returns a record for
 // RegistryConfig.RootKey, with version 0.
 func (r *Registry) rootKey(ctx context.Context) (*internalpb.RootKeyRecord, uint64, error) {

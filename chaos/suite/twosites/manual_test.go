@@ -132,6 +132,8 @@ func (o *operator) rotateRootKey() {
 	for _, name := range []string{"east", "west"} {
 		o.run("", "cluster root-key activate k2 --context %s", name)
 	}
+	o.await("backup", "cluster root-key list --context east")
+	o.backUp("east", "1 incremental")
 	for _, name := range []string{"east", "west"} {
 		o.await("unused", "cluster root-key list --context %s", name)
 	}

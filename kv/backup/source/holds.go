@@ -315,6 +315,11 @@ func (s *Service) FinishBackup(ctx context.Context, req *vipkvpb.FinishBackupReq
 		if req.Stored != 0 || req.Error == "" {
 			setUnfinished(h, req.Unfinished, req.UnfinishedCount)
 		}
+		if req.Stored != 0 {
+			if err := s.noteRootKey(ctx, h); err != nil {
+				return err
+			}
+		}
 		return checkOwner(h, req.Job, req.Owner)
 	})
 	if err == nil {

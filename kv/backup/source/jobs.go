@@ -30,6 +30,12 @@ func (s *Service) listJobs(ctx context.Context) (*vipkvpb.ListBackupsResponse, e
 	if err != nil {
 		return nil, err
 	}
+	var keyChanged uint64
+	if len(holds) > 0 {
+		if keyChanged, err = s.cfg.Registry.RootKeyChanged(ctx); err != nil {
+			return nil, err
+		}
+	}
 	resp := &vipkvpb.ListBackupsResponse{NowMs: s.cfg.NowMs()}
 	for _, h := range holds {
 		if h.Temporary || h.Superseded {
@@ -48,6 +54,10 @@ func (s *Service) listJobs(ctx context.Context) (*vipkvpb.ListBackupsResponse, e
 		}
 		if h.OwnerUntilMs > resp.NowMs {
 			job.Running = h.Owner
+		}
+		job.NeedsOldRootKey, err = s.needsOldRootKey(ctx, h.HoldRecord, keyChanged)
+		if err != nil {
+			return nil, err
 		}
 		resp.Jobs = append(resp.Jobs, job)
 	}

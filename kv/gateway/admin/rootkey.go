@@ -67,7 +67,21 @@ func (a *Admin) ListRootKeys(
 	if a.Pairs != nil {
 		err = a.Pairs.MarkNeededRootKeys(ctx, keys)
 	}
+	if err == nil && a.JobsNeedingOldRootKey != nil {
+		err = a.markNeededByBackups(ctx, keys)
+	}
 	return &vipkvpb.ListRootKeysResponse{Keys: keys}, err
+}
+
+// markNeededByBackups marks all keys but the active one as needed while a job's newest backup may need one of them.
+func (a *Admin) markNeededByBackups(ctx context.Context, keys []*vipkvpb.RootKeyInfo) error {
+	jobs, err := a.JobsNeedingOldRootKey(ctx)
+	for _, k := range keys {
+		if len(jobs) > 0 && k.State != vipkvpb.RootKeyState_ROOT_KEY_STATE_ACTIVE {
+			k.State, k.NeededByBackups = vipkvpb.RootKeyState_ROOT_KEY_STATE_NEEDED, jobs
+		}
+	}
+	return err
 }
 
 // ActivateRootKey implements vipkvpb.AdminServer.
