@@ -127,7 +127,10 @@ func explainBackup(err error) error {
 	_, earlier := errors.AsType[*restore.EarlierAttemptError](err)
 	incomplete, _ := errors.AsType[*archive.IncompleteError](err)
 	_, ambiguous := errors.AsType[*restore.AmbiguousError](err)
+	_, missingErasures := errors.AsType[*restore.MissingErasuresError](err)
 	switch {
+	case missingErasures:
+		return &cliError{code: exitConflict, err: err}
 	case ambiguous:
 		return &cliError{code: exitConflict, err: err, hint: "give --cluster with the id of the cluster that has served your users"}
 	case inherited:

@@ -144,6 +144,18 @@ func newBackupVerify(a *app) *cobra.Command {
 	})
 }
 
+// notChecked says what a verifier leaves out. unfinished is the number of unfinished full backups.
+func notChecked(v *archive.Verifier, unfinished int) []string {
+	list := []string{"whether the backups can be decrypted and restored; give --keyfile"}
+	if v.Keys != nil {
+		list[0] = "restores to the times between the two ends of a chain"
+	}
+	if unfinished > 0 {
+		list = append(list, plural(unfinished, "unfinished full backup"))
+	}
+	return list
+}
+
 func (a *app) verifyBackups(ctx context.Context, v *archive.Verifier, name string) error {
 	cat, tenants, err := catalogOf(ctx, v.Archive, name)
 	if err != nil {
@@ -168,11 +180,14 @@ func (a *app) verifyBackups(ctx context.Context, v *archive.Verifier, name strin
 		text = fmt.Sprintf("ok: tenants %d, runs %d, %s", len(tenants), len(cat.Runs), size(uint64(read.Load())))
 	}
 	unfinished := len(cat.Unfinished())
-	if unfinished > 0 {
-		text += "\nnot checked: " + plural(unfinished, "unfinished full backup")
+	unchecked := notChecked(v, unfinished)
+	for _, what := range unchecked {
+		text += "\nnot checked: " + what
 	}
+	a.noteWarnings(v.Warnings)
 	err = a.result(object{"ok": len(problems) == 0, "problems": problems, "tenants": len(tenants), "runs": len(cat.Runs),
-		"bytes": read.Load(), "decrypted": v.Keys != nil, "unfinished": unfinished}, "%s\n", text)
+		"bytes": read.Load(), "decrypted": v.Keys != nil, "unfinished": unfinished, "not_checked": unchecked,
+		"warnings": append([]string{}, v.Warnings...)}, "%s\n", text)
 	if err != nil || len(problems) == 0 {
 		return err
 	}

@@ -69,6 +69,10 @@ func backupWarnings(list *vipkvpb.ListBackupsResponse) (warnings []string) {
 		if j.Error != "" {
 			warnings = append(warnings, fmt.Sprintf("the last run of backup %s failed: %s", j.Name, quote([]byte(j.Error))))
 		}
+		if j.NeedsOldRootKey {
+			warnings = append(warnings, fmt.Sprintf("the newest backup of job %s may need an old root key; keep that key "+
+				"until the job has backed up all its tenants again, and has finished its full backups", j.Name))
+		}
 		if j.HoldMs == 0 {
 			warnings = append(warnings, fmt.Sprintf("backup %s has not run within its --hold, so its next run is a full one; "+
 				"if it has ended: vipkv backup release %[1]s", j.Name))
@@ -127,6 +131,7 @@ func backupsJSON(list *vipkvpb.ListBackupsResponse) []object {
 		}
 		o["last_run_ms"], o["failed"], o["failed_count"] = j.LastRunMs, failed, j.FailedCount
 		o["unfinished"], o["unfinished_count"] = unfinishedJSON(j.Unfinished), j.UnfinishedCount
+		o["needs_old_root_key"] = j.NeedsOldRootKey
 		jobs = append(jobs, o)
 	}
 	return jobs

@@ -55,6 +55,7 @@ type restoreFlags struct {
 	at                               readTime
 	options                          restore.AllOptions
 	all, keep, skipLater             bool
+	allowMissing                     bool
 	keyfile, keyServices, credential string
 }
 
@@ -79,6 +80,7 @@ func newRestore(a *app) *cobra.Command {
 	flags.StringVar(&f.keyServices, "key-services", "", "with --source-keyfile: the `FILE` that names the key services, as for vipkv start")
 	flags.BoolVar(&f.to.NoRetention, "no-retention", false, "remove the retention of streams, which would soon truncate old records again")
 	flags.BoolVar(&f.skipLater, "skip-later-runs", false, "do not read the later backups; records that were redacted in them come back")
+	flags.BoolVar(&f.allowMissing, "allow-missing-erasures", false, "restore although the backups may lack later erasures; the known ones are applied")
 	flags.BoolVar(&f.options.SkipBrokenStreams, "skip-broken-streams", false, skipBrokenHelp)
 	flags.BoolVar(&f.options.Resume, "resume", false, "keep the time of an earlier attempt, although the backup has a newer one")
 	flags.BoolVar(&f.options.IncludeDeleted, "include-deleted", false, "with --all: also restore the tenants that were deleted or shredded")
@@ -125,7 +127,7 @@ func (a *app) restore(ctx context.Context, f *restoreFlags) (err error) {
 	if a.env("GOMEMLIMIT") == "" {
 		defer debug.SetMemoryLimit(debug.SetMemoryLimit(restoreMemoryBytes))
 	}
-	b := restore.Backup{SkipLaterRuns: f.skipLater}
+	b := restore.Backup{SkipLaterRuns: f.skipLater, AllowMissingErasures: f.allowMissing}
 	if f.keyfile != "" {
 		keyfile, err := encryption.LoadKeyfile(f.keyfile)
 		if err != nil {
