@@ -38,9 +38,6 @@ func (c Counts) Valid() bool {
 // HasConversations reports whether the part may have members or senders.
 func (c Counts) HasConversations() bool { return len(c) >= int(Members) }
 
-// HasAnnotations reports whether the part has annotations.
-func (c Counts) HasAnnotations() bool { return len(c) >= int(Members)+2 }
-
 // WithConversations returns c for a part that has members or senders.
 func (c Counts) WithConversations() Counts { return c.extended(int(Members)) }
 
