@@ -107,6 +107,46 @@ func Lifecycle() []Mutant {
 			},
 		},
 		{
+			Name:    "erasure-revives-records",
+			Does:    "restores the erased records of a deleted conversation whose head the full backup lacks",
+			Breaks:  "each moment restores as it was, however late a full backup has read its rows",
+			Killers: []string{lifecycle},
+			Needs:   []string{"long full backup"},
+			Edits: []Edit{
+				{"kv/backup/restore.state.goneBeforeFull", "return ", "return !MUTANT && "},
+			},
+		},
+		{
+			Name:    "drop-waiting-runs",
+			Does:    "knows nothing of the runs that wait for a full backup",
+			Breaks:  "an erasure or a replacement counts as soon as any stored run has it",
+			Killers: []string{lifecycle},
+			Needs:   []string{"awaited full backup"},
+			Edits: []Edit{
+				{"kv/backup/archive.Catalog.resolve", "c.noteWaiting(p)", "if !MUTANT { c.noteWaiting(p) }"},
+			},
+		},
+		{
+			Name:    "skip-waiting-erasures",
+			Does:    "asks for consent, but then does not read the runs that wait for a full backup",
+			Breaks:  "kv/backup/restore I2: a restore applies each erasure that a stored run has",
+			Killers: []string{lifecycle},
+			Needs:   []string{"awaited full backup"},
+			Edits: []Edit{
+				{"kv/backup/restore.future.toSearch", "if !onlyLast {", "if !onlyLast && !MUTANT {"},
+			},
+		},
+		{
+			Name:    "root-key-ignores-backups",
+			Does:    "calls a root key unused although the newest backup needs it",
+			Breaks:  "the newest backup opens without the unused root keys",
+			Killers: []string{lifecycle},
+			Needs:   []string{"back up", "rotate root key"},
+			Edits: []Edit{
+				{"kv/gateway/admin.Admin.markNeededByBackups", "len(jobs) > 0", "len(jobs) > 0 && !MUTANT"},
+			},
+		},
+		{
 			Name:    "forget-serving-tenant",
 			Does:    "forgets the only tenant that has ever had a name in a destination",
 			Breaks:  "backup forget never hits a tenant that has taken another name and serves",

@@ -106,10 +106,11 @@ func actions() []action {
 		// interruptions.go
 		{"interrupt rotation", 2, (*sequence).interruptRotation},
 		{"interrupt first copy", 1, (*sequence).interruptFirstCopy},
-		// backups.go, backups_full.go, restores.go
+		// backups.go, backups_full.go, backups_waiting.go, restores.go
 		{"back up", 14, (*sequence).backUp},
 		{"interrupt backup", 1, (*sequence).interruptBackup},
 		{"long full backup", 1, (*sequence).longFullBackup},
+		{"awaited full backup", 1, (*sequence).awaitedFullBackup},
 		{"release hold", 1, (*sequence).releaseHold},
 		{"verify backups", 2, (*sequence).verifyBackups},
 		{"prune", 2, (*sequence).prune},

@@ -123,10 +123,14 @@ func (s *sequence) releaseHold() bool {
 	if !slices.ContainsFunc(jobs.Jobs, func(j *vipkvpb.BackupJob) bool { return j.Name == d.name && j.HoldMs != 0 }) {
 		s.failf("the job %s has no hold: %v", d.name, jobs)
 	}
-	s.logf("%s", d.name)
+	s.release(d)
+	return true
+}
+
+func (s *sequence) release(d *destination) {
+	s.logf("release %s", d.name)
 	s.must(s.admin.ReleaseBackup(s.ctx, &vipkvpb.ReleaseBackupRequest{Job: d.name}))
 	clear(d.held)
-	return true
 }
 
 func (s *sequence) catalog(d *destination) *archive.Catalog {
@@ -168,9 +172,10 @@ func (s *sequence) withDomain(domain uint64) *tenant {
 	return s.tenants[i]
 }
 
-// verifyBackups decrypts all of a destination, which must have no problem.
-func (s *sequence) verifyBackups() bool {
-	d := s.drawFilled()
+func (s *sequence) verifyBackups() bool { return s.verifyIn(s.drawFilled()) }
+
+// verifyIn decrypts all of a destination, which must have no problem. d may be nil.
+func (s *sequence) verifyIn(d *destination) bool {
 	if d == nil {
 		return false
 	}
@@ -184,8 +189,10 @@ func (s *sequence) verifyBackups() bool {
 	return true
 }
 
-func (s *sequence) prune() bool {
-	d := s.drawFilled()
+func (s *sequence) prune() bool { return s.pruneIn(s.drawFilled()) }
+
+// pruneIn prunes a destination, which may be nil, and checks what is left.
+func (s *sequence) pruneIn(d *destination) bool {
 	if d == nil {
 		return false
 	}

@@ -2,11 +2,13 @@ package lifecycle
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/backup"
+	"github.com/vipkv/vipkv/kv/client"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -50,43 +52,97 @@ func (s *sequence) finishFulls(d *destination, job *backup.Job) {
 	}
 }
 
-// longFullBackup lets full backups last for several runs and processes, and for longer than the history. The job's later full
-// backups are detached too.
+// longFullBackup makes long full backups, mostly just after the deletion of a conversation. Garbage collection then removes that
+// before they read it. The job's later full backups are detached too.
 func (s *sequence) longFullBackup() bool {
-	d := s.destinations[0]
-	tenants, held, awaited := filter(s.tenants, d.includes), map[*tenant]bool{}, map[*tenant]uint64{}
+	t, d := s.drawActive(), s.destinations[0]
+	if s.say(t); !s.oneIn(4) {
+		s.deleteConversation(t, branchStream)
+	}
+	if other := s.destinations[1]; len(other.held) > 0 { // its hold would keep the garbage
+		s.backUpTo(other)
+	}
+	d.detaches = true
+	outlasted, _ := s.runBesideFulls(d, t)
+	return outlasted
+}
+
+func (s *sequence) deleteConversation(t *tenant, name string) {
+	s.logf("%v deletes %s", t, name)
+	removed, err := t.client.SetMembers(s.ctx, name, client.MemberChanges{Remove: users()})
+	s.must(err)
+	for _, user := range users() {
+		t.removeMember(name, user)
+	}
+	s.settle(t, removed.Version)
+	version, err := t.client.DeleteStream(s.ctx, name, nil)
+	s.must(err)
+	t.deleteStream(name, version)
+	s.settle(t, version)
+}
+
+// runBesideFulls lets full backups last for several runs and processes, and for longer than the history. Meanwhile, t erases the
+// user of say, and the operator uses the destination. It reports whether a full backup has lasted that long, and whether runs
+// have waited for one.
+func (s *sequence) runBesideFulls(d *destination, t *tenant) (outlasted, awaited bool) {
+	held := maps.Clone(d.held)
 	var job *backup.Job
-	var to uint64
 	for run := range 3 {
-		job = s.detachingJob(d)
-		result, err := job.Run(s.ctx, run == 0)
-		s.must(err)
-		to, d.takesOver, d.detaches = uint64(result.To), false, true
-		s.logf("up to %d, beside %v", to, result.Unfinished)
-		for _, u := range result.Unfinished {
-			if t := s.named(u.Name); u.Awaited && awaited[t] == 0 {
-				awaited[t], held[t] = u.At, d.held[t]
-			}
+		job = s.runDetached(d, run == 0, held)
+		if run == 0 {
+			s.erase(t, branchUser, s.now())
 		}
-		d.backedUp(filter(tenants, func(t *tenant) bool { return awaited[t] == 0 }), to)
-		for _, change := range []func() bool{s.put, s.edit, s.redact, pick(s, s.eraseUser, s.truncate, s.deleteKey)} {
+		for _, change := range []func() bool{s.put, s.edit, s.redact, pick(s, s.eraseUser, s.truncate, s.deleteKey, s.deleteStream)} {
 			change()
 		}
-		if run == 0 && s.oneIn(2) {
+		if run == 0 && s.oneIn(3) {
 			s.interruptFulls(job)
 		} else if run == 1 {
 			time.Sleep(history + history/5)
-			pick(s, s.prune, s.verifyBackups, s.wait)()
+			s.useBackups(d)
 		}
 	}
-	outlasted := len(job.Unfinished()) > 0
+	outlasted, awaited = len(job.Unfinished()) > 0, len(d.waiting) > 0
 	s.finishFulls(d, job)
-	for t, at := range awaited {
-		d.held[t] = held[t]
-		d.stored(t, at)
-		d.held[t] = true
-		d.stored(t, to)
+	for t := range d.waiting {
+		d.endWaiting(t, held[t])
 	}
 	s.checkWindows(d)
-	return outlasted
+	return outlasted, awaited
+}
+
+// runDetached makes a run in a new process, and leaves its full backups unfinished. held is d.held from before they began.
+func (s *sequence) runDetached(d *destination, full bool, held map[*tenant]bool) *backup.Job {
+	job := s.detachingJob(d)
+	result, err := job.Run(s.ctx, full)
+	s.must(err)
+	s.logf("%s up to %d, beside %v", d.name, result.To, result.Unfinished)
+	to := uint64(result.To)
+	for _, u := range filter(result.Unfinished, (*vipkvpb.UnfinishedBackup).GetAwaited) {
+		d.waiting[s.named(u.Name)] = window{u.At, to}
+	}
+	for t, w := range d.waiting {
+		if w.last != to {
+			d.endWaiting(t, held[t])
+		}
+	}
+	d.takesOver = false
+	d.backedUp(filter(s.tenants, func(t *tenant) bool { return d.includes(t) && d.waiting[t].last == 0 }), to)
+	return job
+}
+
+// useBackups verifies a destination, restores a tenant from it if there is room for one, and checks it, sometimes after a prune.
+func (s *sequence) useBackups(d *destination) {
+	s.verifyIn(d)
+	alive := s.inPhase(active, suspended)
+	if t := pick(s, alive...); len(alive) < tenantsMax && len(d.windows[t]) > 0 && s.oneIn(2) {
+		from := s.fromBackup(d, t, s.drawIn(pick(s, d.windows[t]...)))
+		s.fill(from)
+		from.Close()
+	}
+	if s.oneIn(2) {
+		s.pruneIn(d)
+	} else {
+		s.checkWindows(d)
+	}
 }

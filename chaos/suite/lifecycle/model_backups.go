@@ -13,6 +13,8 @@ type promises struct {
 	held      map[*tenant]bool     // the tenant's next run continues its last window
 	heldSince map[*tenant]uint64   // the run that began that window
 	forgotten map[*tenant]bool
+	// waiting has the runs that wait for a full backup. They restore nothing yet, but restores respect what they have recorded.
+	waiting map[*tenant]window
 }
 
 // window is a recovery window: an interval in which each moment can be restored.
@@ -21,7 +23,15 @@ type window struct{ first, last uint64 }
 func (w window) has(ts uint64) bool { return w.first <= ts && ts <= w.last }
 
 func newPromises() promises {
-	return promises{map[*tenant][]window{}, map[*tenant]bool{}, map[*tenant]uint64{}, map[*tenant]bool{}}
+	return promises{map[*tenant][]window{}, map[*tenant]bool{}, map[*tenant]uint64{}, map[*tenant]bool{}, map[*tenant]window{}}
+}
+
+// recorded returns the intervals whose changes the destination has.
+func (p promises) recorded(t *tenant) []window {
+	if w, waits := p.waiting[t]; waits {
+		return append(slices.Clone(p.windows[t]), w)
+	}
+	return p.windows[t]
 }
 
 // backedUp records a run. A tenant's window grows from run to run, unless its job has released the hold or has left
@@ -43,6 +53,16 @@ func (p promises) stored(t *tenant, to uint64) {
 	} else {
 		p.windows[t], p.heldSince[t] = append(w, window{to, to}), to
 	}
+}
+
+// endWaiting records the end of the full backup for which a tenant's runs have waited. held says whether the tenant was held
+// until it began.
+func (p promises) endWaiting(t *tenant, held bool) {
+	p.held[t] = held
+	p.stored(t, p.waiting[t].first)
+	p.held[t] = true
+	p.stored(t, p.waiting[t].last)
+	delete(p.waiting, t)
 }
 
 // pruned gives up the moments before a timestamp, except for each tenant's newest one.
@@ -107,15 +127,16 @@ func (p promises) forgotHeir(t *tenant, at uint64, all []*tenant) bool {
 // tenant or in a successor that it knows of. A restore of the moment must then leave the body out.
 func (p promises) knowsRedacted(t *tenant, at uint64, id recordID) bool {
 	return slices.ContainsFunc(p.knownLine(t, at), func(u *tenant) bool {
-		return slices.ContainsFunc(p.windows[u], func(w window) bool {
+		return slices.ContainsFunc(p.recorded(u), func(w window) bool {
 			redacted := func(st state) bool {
 				s, _ := st.stream(id.stream)
 				return slices.ContainsFunc(s.readable(), func(r record) bool {
 					return r.id(id.stream) == id && r.state == client.RecordRedacted
 				})
 			}
+			hasState := w != p.waiting[u]
 			w.first = max(w.first, at)
-			return w.last > at && redacted(u.at(w.first)) || w.has(u.redactions[id]) && redacted(u.at(u.redactions[id]))
+			return hasState && w.last > at && redacted(u.at(w.first)) || w.has(u.redactions[id]) && redacted(u.at(u.redactions[id]))
 		})
 	})
 }
@@ -123,7 +144,7 @@ func (p promises) knowsRedacted(t *tenant, at uint64, id recordID) bool {
 // knownLine returns a tenant's line from a moment on, as far as the destination knows of the successions.
 func (p promises) knownLine(t *tenant, at uint64) []*tenant {
 	return t.line(at, func(next succession) bool {
-		return slices.ContainsFunc(p.windows[next.by], func(w window) bool { return w.last > next.at })
+		return slices.ContainsFunc(p.recorded(next.by), func(w window) bool { return w.last > next.at })
 	})
 }
 

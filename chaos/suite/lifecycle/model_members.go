@@ -93,7 +93,7 @@ func (p promises) knownErasures(line []*tenant, at uint64) (known []erasure) {
 	for _, u := range line {
 		known = append(known, filter(u.erasures, func(e erasure) bool {
 			return e.traced && e.call.last > at &&
-				slices.ContainsFunc(p.windows[u], func(w window) bool { return w.has(e.call.first) && w.has(e.call.last) })
+				slices.ContainsFunc(p.recorded(u), func(w window) bool { return w.has(e.call.first) && w.has(e.call.last) })
 		})...)
 	}
 	return known

@@ -48,6 +48,7 @@ func (s *sequence) checkWindows(d *destination) {
 			}
 		}
 	}
+	s.checkNewestWaiting(d)
 }
 
 // streamGaps returns the moments of a window just before a deleted stream was made again. A drawn moment seldom lies there.
@@ -79,7 +80,7 @@ func (s *sequence) fromBackup(d *destination, t *tenant, at uint64) source {
 	stored, chain, err := s.catalog(d).Find(s.ctx, name, proto.Timestamp(at))
 	s.must(err)
 	equal(s, "the tenant that is found", s.withDomain(stored.Domain), t)
-	opened, err := restore.FromBackup(s.ctx, b, stored, chain, proto.Timestamp(at))
+	opened, err := s.openBackup(d, b, stored, chain, at)
 	promised := slices.ContainsFunc(d.windows[t], func(w window) bool { return w.has(at) })
 	pruned := !promised && stored.PrunedAfter(proto.Timestamp(at)) // the run stays for other tenants
 	if is[*restore.LaterRunError](err) && (pruned || d.forgotHeir(t, at, s.tenants)) {

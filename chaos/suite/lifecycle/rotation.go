@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/kv/backup/restore"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -69,7 +70,8 @@ func (s *sequence) loadKeyfile(path string) *encryption.Keyfile {
 	return k
 }
 
-// rotateRootKey follows the manual: add a key, restart, activate it, wait, remove the old key, restart.
+// rotateRootKey follows the manual: add a key, restart, activate it, wait, back up, remove the old key, restart. A hasty
+// operator does not wait for the backups.
 func (s *sequence) rotateRootKey() bool {
 	old := keyfile{filepath.Join(s.cfg.Dir, s.unique("keyfile")), s.loadKeyfile(s.cluster.Keyfile()).Active().ID, s.now()}
 	s.copyFile(old.path, s.cluster.Keyfile())
@@ -78,16 +80,43 @@ func (s *sequence) rotateRootKey() bool {
 	s.logf("from %s to %s", old.key, added.ID)
 	s.installKeyfile()
 	s.must(s.admin.ActivateRootKey(s.ctx, added.ID))
+	hasty := s.oneIn(3)
 	s.await(patience, "the end of the old key", func() error {
 		keys, err := s.admin.ListRootKeys(s.ctx)
 		s.must(err)
-		return unless(slices.ContainsFunc(keys, func(k *vipkvpb.RootKeyInfo) bool {
-			return k.Id == old.key && k.State == vipkvpb.RootKeyState_ROOT_KEY_STATE_UNUSED
-		}), keys)
+		k := keys[slices.IndexFunc(keys, func(k *vipkvpb.RootKeyInfo) bool { return k.Id == old.key })]
+		if hasty && len(k.NeededByBackups) > 0 {
+			return nil
+		}
+		for _, d := range s.destinations {
+			if slices.Contains(k.NeededByBackups, d.name) && !s.backUpTo(d) {
+				s.release(d)
+			}
+		}
+		return unless(k.State == vipkvpb.RootKeyState_ROOT_KEY_STATE_UNUSED, keys)
 	})
 	s.keyfiles.retired = append(s.keyfiles.retired, old)
 	s.installKeyfile()
+	if !hasty {
+		s.openNewestBackups()
+	}
 	return s.readAll()
+}
+
+// openNewestBackups reads the newest backup of each tenant that a job holds, with only the cluster's present keyfile.
+func (s *sequence) openNewestBackups() {
+	for _, d := range s.destinations {
+		b := restore.Backup{Archive: d.archive, Keys: s.loadKeyfile(s.cluster.Keyfile()), SkipLaterRuns: true}
+		for _, t := range filter(s.tenants, func(t *tenant) bool { return d.held[t] && d.includes(t) }) {
+			s.logf("open the newest backup of %v in %s", t, d.name)
+			stored, chain, err := s.catalog(d).Find(s.ctx, t.domainText(), 0)
+			s.must(err)
+			from, err := restore.FromBackup(s.ctx, b, stored, chain, 0)
+			s.must(err)
+			s.must(from.Copy(s.ctx, restore.NewDigest()))
+			from.Close()
+		}
+	}
 }
 
 // installKeyfile gives the nodes all keys but the retired ones, and restarts them one after the other.
