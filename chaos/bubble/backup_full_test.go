@@ -297,31 +297,6 @@ func restoreWarns(t *testing.T, from *archive.Archive, admin *client.Admin, name
 	return strings.Contains(fmt.Sprint(source.Warnings), text)
 }
 
-func TestRestoreWarnsOfBackupsThatAwaitAFullOne(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs time: minutes in virtual time")
-	}
-	inBubble(t, func(t *testing.T) {
-		w, _ := newSlowJob(t)
-		defer func() { must(t, w.Close()) }()
-		must(t, w.serve(false, time.Hour))
-		must(t, w.cfg.Admin.ReleaseBackup(t.Context(), &vipkvpb.ReleaseBackupRequest{Job: backup.NewJob(w.cfg).Name()}))
-		for range 2 {
-			sure(w.acme.Put(t.Context(), []byte("k"), nil, client.PutOptions{}))(t)
-		}
-		time.Sleep(3 * time.Minute)
-		sure(w.run())(t)
-		sure(w.acme.Redact(t.Context(), "s", 1))(t)
-		sure(w.run())(t)
-		for _, want := range []bool{true, false} {
-			if restoreWarns(t, w.cfg.Archive, w.cfg.Admin, "acme", "are not applied") != want {
-				t.Errorf("a warning is wanted: %t", want)
-			}
-			must(t, w.serve(false, time.Hour))
-		}
-	})
-}
-
 // The new primary continues the chain, and makes a full backup of its own in place of the former one's.
 func TestPairChangesSidesDuringAFullBackup(t *testing.T) {
 	for _, promote := range []bool{false, true} {

@@ -1,6 +1,7 @@
 package bubble_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -35,14 +36,14 @@ func TestPairLostErasureSparesNewerMessagesInCopies(t *testing.T) {
 		join(west, "truncated", "bob", "new")
 		job := backup.NewJob(backup.Config{Admin: p.west.admin, Archive: to, FullAfter: 100, Hold: time.Second})
 		moment := sure(job.Run(ctx, false))(t).To
-		restoreAs := func(name string) (warned bool) {
-			source := sure(restore.Open(ctx, restore.Backup{Archive: to, Admin: p.west.admin}, sure(to.Catalog(ctx))(t), "bank", name,
-				restore.Options{At: moment}))(t)
+		restoreAs := func(name string, allow bool) (warned bool, err error) {
+			b := restore.Backup{Archive: to, Admin: p.west.admin, AllowMissingErasures: allow}
+			source := sure(restore.Open(ctx, b, sure(to.Catalog(ctx))(t), "bank", name, restore.Options{At: moment}))(t)
 			defer source.Close()
-			sure(source.Into(ctx, p.west.admin, restore.Target{Name: name}))(t)
-			return strings.Contains(fmt.Sprint(source.Warnings), "signed up again")
+			_, err = source.Into(ctx, p.west.admin, restore.Target{Name: name})
+			return strings.Contains(fmt.Sprint(source.Warnings), "signed up again"), err
 		}
-		warnedEarly := restoreAs("copy")
+		warnedEarly := sure(restoreAs("copy", false))(t)
 
 		p.heal()
 		p.west.awaitContents("bank", ":in : :in bob:old :in ada:again")
@@ -57,7 +58,10 @@ func TestPairLostErasureSparesNewerMessagesInCopies(t *testing.T) {
 		must(t, p.east.remove("bank", false))
 		time.Sleep(10 * time.Minute) // the hold ends, and the rows of the erasures are collected
 		sure(job.Run(ctx, false))(t)
-		if warned := restoreAs("restored"); warnedEarly || !warned {
+		if _, err := restoreAs("restored", false); !errors.As(err, new(*restore.MissingErasuresError)) {
+			t.Errorf("a restore without consent: %v", err)
+		}
+		if warned := sure(restoreAs("restored", true))(t); warnedEarly || !warned {
 			t.Errorf("a warning without a gap: %t; with one: %t", warnedEarly, warned)
 		}
 		sure(p.west.admin.ReplaceTenant(ctx, "bank", "copy"))(t)

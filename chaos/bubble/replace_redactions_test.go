@@ -1,6 +1,7 @@
 package bubble_test
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -131,7 +132,7 @@ func TestReplaceRepeatsRedactionsAfterItsSearch(t *testing.T) {
 	})
 }
 
-// A deleted predecessor keeps its last chain. Its restore says so when the runs with its successor's redactions are gone.
+// A deleted predecessor keeps its last chain. Its restore needs consent when the runs with its successor's redactions are gone.
 func TestRestoreReportsAPrunedSuccessor(t *testing.T) {
 	withConsumers(t, func(t *testing.T, c *consumers) {
 		ctx := t.Context()
@@ -152,10 +153,15 @@ func TestRestoreReportsAPrunedSuccessor(t *testing.T) {
 			must(t, err)
 			stored, chain, err := catalog.Find(ctx, "acme", moment)
 			must(t, err)
-			source, err := restore.FromBackup(ctx, restore.Backup{Archive: a, Admin: c.admin}, stored, chain, moment)
+			b := restore.Backup{Archive: a, Admin: c.admin}
+			source, err := restore.FromBackup(ctx, b, stored, chain, moment)
+			if errors.As(err, new(*restore.MissingErasuresError)) {
+				b.AllowMissingErasures = true
+				source, err = restore.FromBackup(ctx, b, stored, chain, moment)
+			}
 			must(t, err)
 			defer source.Close()
-			return len(source.Warnings) == 1 && strings.Contains(source.Warnings[0], "runs of its successor were pruned")
+			return b.AllowMissingErasures && len(source.Warnings) == 1 && strings.Contains(source.Warnings[0], "runs of its successor were pruned")
 		}
 		c.clone("copy")
 		c.replace("copy")

@@ -157,7 +157,7 @@ func TestBackupsToADirectory(t *testing.T) {
 	c.expect(0, "ok", "backup", "verify", "--from", to, "--keyfile", c.Keyfile())
 	c.expect(9, "does not open its keys", "backup", "verify", "--from", to, "--keyfile", other)
 	c.expect(0, "deleted 3 runs", "backup", "prune", "--from", to, "--keep", "0")
-	c.expect(0, "ok", "backup", "verify", "--from", to)
+	c.expect(0, "not checked: whether the backups can be decrypted", "backup", "verify", "--from", to)
 	must(t, os.Remove(filepath.Join(dir, "runs", last.Run, "000000.frames")))
 	c.expect(9, last.Run+"/000000.frames: the object is missing", "backup", "verify", "--from", to)
 	if s := c.backUp(to); s.Full != 1 {

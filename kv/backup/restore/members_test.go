@@ -68,7 +68,7 @@ func TestKnownErasureKeepsItsTime(t *testing.T) {
 	m.log[recordsSection] = []*vipkvpb.Change{{Key: []byte("s"), Version: 1, Record: first}}
 	for known, want := range map[uint64]uint64{2: 2, 0: 6} {
 		s := state{at: 4, runs: m.runs(4, io.EOF), erased: erasures{"ada": known}, redacted: redactions{recordHash([]byte("s"), first): 5}}
-		if err := s.inferErasures(); err != nil || s.erased["ada"] != want {
+		if backdated, err := s.inferErasures(); err != nil || backdated || s.erased["ada"] != want {
 			t.Errorf("with an erasure known at %d: got %d, want %d: %v", known, s.erased["ada"], want, err)
 		}
 	}
