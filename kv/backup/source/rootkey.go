@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 
 	"github.com/vipkv/vipkv/kv/tenant"
@@ -52,23 +53,28 @@ func namesAllLagging(h *internalpb.HoldRecord) bool {
 	return len(h.Failed) < tenantsMax && int(h.UnfinishedCount) <= len(h.Unfinished)
 }
 
-// laggingTenants returns the tenants whose newest backup may not open with the keys that the job's last run has stored.
+// laggingTenants returns the tenants whose newest backup may not open with the keys that the job's last run has stored. It leaves
+// out the deleted ones, which no run will store again.
 func (s *Service) laggingTenants(ctx context.Context, h *internalpb.HoldRecord) (ids []uint32, err error) {
+	continued := map[uint32]bool{} // by tenant: whether the run has continued a chain that can be restored
+	for _, u := range h.Unfinished {
+		continued[u.Id] = !u.Awaited
+	}
 	for _, f := range h.Failed {
 		if f.Id != 0 {
-			ids = append(ids, f.Id)
+			continued[f.Id] = false
 		}
 	}
-	for _, u := range h.Unfinished {
-		t, err := s.cfg.Registry.ByID(ctx, proto.TenantID(u.Id))
+	for _, id := range slices.Sorted(maps.Keys(continued)) {
+		t, err := s.cfg.Registry.ByID(ctx, proto.TenantID(id))
 		if _, gone := errors.AsType[*tenant.NotFoundError](err); gone {
 			continue
 		} else if err != nil {
 			return nil, err
 		}
-		hasFirstKey := slices.ContainsFunc(t.Keys.GetDeks(), func(dek *internalpb.WrappedDek) bool { return dek.Id == 1 })
-		if u.Awaited || !hasFirstKey {
-			ids = append(ids, u.Id)
+		rotated := !slices.ContainsFunc(t.Keys.GetDeks(), func(dek *internalpb.WrappedDek) bool { return dek.Id == 1 })
+		if CheckPhase(t) == nil && (rotated || !continued[id]) {
+			ids = append(ids, id)
 		}
 	}
 	return ids, nil
