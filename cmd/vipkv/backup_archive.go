@@ -111,7 +111,11 @@ func newBackupList(a *app) *cobra.Command {
 				unfinished = append(unfinished, object{"name": p.Name, "domain": domain, "time": began})
 			}
 		}
-		return a.resultTable(object{"tenants": list, "unfinished": unfinished, "damaged": errorTexts(cat.Damaged)}, rows)
+		err = a.resultTable(object{"tenants": list, "unfinished": unfinished, "damaged": errorTexts(cat.Damaged)}, rows)
+		if err != nil || len(tenants) > 0 || len(unfinished) == 0 {
+			return err
+		}
+		return failf(exitNotFound, "vipkv backup run finishes it", "there is no backup in %s yet: the first one is unfinished", ar)
 	})
 }
 

@@ -31,7 +31,7 @@ func TestFullBackupContinuesAfterAnInterruption(t *testing.T) {
 	if err := cmd.Wait(); err == nil || !strings.Contains(out.String(), "full backup of acme") {
 		t.Fatalf("the interrupted command has ended with %v: %s", err, out)
 	}
-	c.expect(0, "an unfinished full backup", "backup", "list", "--from", to)
+	c.expect(3, "an unfinished full backup", "backup", "list", "--from", to)
 	c.expect(3, "is not finished", "restore", "--credential=@"+c.AdminFile, "--from", to, "--tenant", "acme", "--as", "copy")
 
 	run := c.backUp(to)

@@ -124,7 +124,7 @@ func TestIntegrationBackupsToS3(t *testing.T) {
 	if _, err := interrupt(to, func(cmd *exec.Cmd) { must(t, cmd.Process.Kill()) }); err == nil {
 		t.Fatal("the command ended before it was killed")
 	}
-	c.expect(0, "not yet", "backup", "list", "--from", to)
+	c.expect(3, "no backup", "backup", "list", "--from", to)
 
 	leader, err := c.LeaderOf(ctx, "acme", []byte("fill/"))
 	must(t, err)
@@ -144,7 +144,7 @@ func TestIntegrationBackupsToS3(t *testing.T) {
 
 	s.setQuota("small", 1<<20)
 	c.expect(10, "the destination is full", "backup", "run", "--to", "s3://small", "--rate", "0")
-	c.expect(0, "not yet", "backup", "list", "--from", "s3://small")
+	c.expect(3, "no backup", "backup", "list", "--from", "s3://small")
 
 	// More than one page of a list lies before the runs.
 	var g errgroup.Group
