@@ -89,21 +89,25 @@ func (d dir) Has(ctx context.Context, name string) (bool, error) {
 }
 
 func (d dir) List(ctx context.Context, prefix string, enter func(string) bool) iter.Seq2[Object, error] {
-	return func(yield func(Object, error) bool) { d.list(ctx, prefix, enter, yield) }
+	return func(yield func(Object, error) bool) { d.list(ctx, prefix, "", enter, yield) }
 }
 
-// list is List. It returns false if the list has ended early.
-func (d dir) list(ctx context.Context, prefix string, enter func(string) bool, yield func(Object, error) bool) bool {
+func (d dir) ListFrom(ctx context.Context, folder, start string, enter func(string) bool) iter.Seq2[Object, error] {
+	return func(yield func(Object, error) bool) { d.list(ctx, folder, start, enter, yield) }
+}
+
+// list is List and ListFrom. It returns false if the list has ended early.
+func (d dir) list(ctx context.Context, prefix, after string, enter func(string) bool, yield func(Object, error) bool) bool {
 	folder, start := path.Split(prefix)
 	for e, err := range entries(d.path(folder)) {
 		var info fs.FileInfo
 		switch err = cmp.Or(err, ctx.Err()); {
 		case err != nil:
-		case !strings.HasPrefix(e.Name(), start):
+		case !strings.HasPrefix(e.Name(), start), e.IsDir() && e.Name()+"/" < after, !e.IsDir() && e.Name() <= after:
 			continue
 		case !e.IsDir():
 			info, err = e.Info()
-		case enter != nil && enter(e.Name()) && !d.list(ctx, folder+e.Name()+"/", nil, yield):
+		case enter != nil && enter(e.Name()) && !d.list(ctx, folder+e.Name()+"/", "", nil, yield):
 			return false
 		default:
 			continue

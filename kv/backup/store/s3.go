@@ -171,9 +171,17 @@ func (s *s3) Has(ctx context.Context, name string) (bool, error) {
 }
 
 func (s *s3) List(ctx context.Context, prefix string, enter func(string) bool) iter.Seq2[Object, error] {
+	return s.list(ctx, prefix, "", enter)
+}
+
+func (s *s3) ListFrom(ctx context.Context, folder, start string, enter func(string) bool) iter.Seq2[Object, error] {
+	return s.list(ctx, folder, s.prefix+folder+start, enter)
+}
+
+func (s *s3) list(ctx context.Context, prefix, afterKey string, enter func(string) bool) iter.Seq2[Object, error] {
 	folder, _ := path.Split(prefix)
 	return func(yield func(Object, error) bool) {
-		options := minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: enter != nil, FetchOwner: new(false)}
+		options := minio.ListObjectsOptions{Prefix: s.prefix + prefix, StartAfter: afterKey, Recursive: enter != nil, FetchOwner: new(false)}
 		err := s.retry(ctx, func() error {
 			for o := range s.client.ListObjectsIter(ctx, s.bucket, options) {
 				if o.Err != nil {

@@ -36,6 +36,8 @@ type Store interface {
 	// List yields the objects whose names begin with prefix, in no particular order, and ends with the first error. It
 	// passes over the folders below the prefix's own, except those for whose name enter returns true. enter may be nil.
 	List(ctx context.Context, prefix string, enter func(folder string) bool) iter.Seq2[Object, error]
+	// ListFrom is List for a whole folder, but only of the objects whose names sort after folder+start. start has no slash.
+	ListFrom(ctx context.Context, folder, start string, enter func(folder string) bool) iter.Seq2[Object, error]
 	// Delete removes an object with all its versions. It succeeds if there is none.
 	Delete(ctx context.Context, name string) error
 	// Purge removes all objects of one folder whose names begin with prefix. That includes their temporary objects, and

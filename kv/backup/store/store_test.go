@@ -51,6 +51,23 @@ func TestAListEntersOnlyTheFoldersThatItIsAskedFor(t *testing.T) {
 	}
 }
 
+func TestAListFromANameLeavesOutTheEarlierOnes(t *testing.T) {
+	s, err := Open(t.Context(), "dir:"+t.TempDir(), Options{})
+	must(t, err)
+	all := []string{"runs/1.5", "runs/1/z", "runs/2.5", "runs/2/0", "runs/3/0"}
+	for _, name := range all {
+		must(t, s.Put(t.Context(), name, nil))
+	}
+	var got []string
+	for o, err := range s.ListFrom(t.Context(), "runs/", "2", func(string) bool { return true }) {
+		must(t, err)
+		got = append(got, o.Name)
+	}
+	if slices.Sort(got); !slices.Equal(got, all[2:]) {
+		t.Errorf("listed %v, want %v", got, all[2:])
+	}
+}
+
 func TestTheBucketIsInTheHostWhereTheProviderRequiresIt(t *testing.T) {
 	const cos = "cos.ap-guangzhou.myqcloud.com"
 	for _, c := range []struct {
