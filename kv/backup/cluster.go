@@ -2,11 +2,14 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"hash/fnv"
+	"slices"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/backup/archive"
+	"github.com/vipkv/vipkv/kv/backup/store"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -33,9 +36,13 @@ func (r *run) storeClusterRecords(ctx context.Context) error {
 	return r.writer.StoreClusterRecords(ctx, records)
 }
 
-// addUsage stores the past days that the archive lacks, and adds the pages of the later days to records.
+// addUsage stores the past days that the archive lacks, and what has changed of the later days.
 func (r *run) addUsage(ctx context.Context, records *archive.ClusterRecords) error {
 	stored, err := r.cfg.Archive.StoredUsage(ctx, records.Generation)
+	if err != nil {
+		return err
+	}
+	open, err := r.cfg.Archive.OpenUsageOf(ctx, r.last, records.Generation)
 	if err != nil {
 		return err
 	}
@@ -50,9 +57,11 @@ func (r *run) addUsage(ctx context.Context, records *archive.ClusterRecords) err
 			return err
 		}
 		if day >= unsettled {
-			records.Usage = append(records.Usage, pages...)
+			if err := r.addOpenDay(ctx, records, day, pages, open[day]); err != nil {
+				return err
+			}
 		} else if len(pages) > 0 || len(r.cfg.Tenants) > 0 && day > 1 { // a day of other tenants is not searched again
-			if err := r.cfg.Archive.StoreUsage(ctx, records.Generation, day, pages); err != nil {
+			if err := r.cfg.Archive.StoreUsage(ctx, records.Generation, day, sealedOf(pages)); err != nil {
 				return err
 			}
 			records.Days = append(records.Days, day)
@@ -62,15 +71,34 @@ func (r *run) addUsage(ctx context.Context, records *archive.ClusterRecords) err
 	return nil
 }
 
+// addOpenDay adds a day whose usage may still change. The run holds the pages itself if the cluster gives them no versions, as
+// before the gate Corrections, or if the destination lets no object be replaced.
+func (r *run) addOpenDay(ctx context.Context, records *archive.ClusterRecords, day uint32, pages []archive.UsagePage, stored []uint64) error {
+	if len(pages) > 0 && !slices.ContainsFunc(pages, func(p archive.UsagePage) bool { return p.Version == 0 }) {
+		if err := r.cfg.Archive.StoreOpenUsage(ctx, records, day, pages, stored); !errors.Is(err, store.ErrRefused) {
+			return err
+		}
+	}
+	records.Usage = append(records.Usage, sealedOf(pages)...)
+	return nil
+}
+
+func sealedOf(pages []archive.UsagePage) (sealed [][]byte) {
+	for _, p := range pages {
+		sealed = append(sealed, p.Sealed)
+	}
+	return sealed
+}
+
 // readUsage returns the sealed pages of a day, and the next day with usage, or 0.
-func (r *run) readUsage(ctx context.Context, day uint32) (pages [][]byte, next uint32, err error) {
+func (r *run) readUsage(ctx context.Context, day uint32) (pages []archive.UsagePage, next uint32, err error) {
 	for req := (&vipkvpb.ReadClusterRecordsRequest{UsageDay: day, Tenants: r.cfg.Tenants}); ; {
 		resp, err := r.cfg.Admin.ReadClusterRecords(ctx, req)
 		if err != nil {
 			return nil, 0, err
 		}
 		if len(resp.Sealed) > 0 {
-			pages = append(pages, resp.Sealed)
+			pages = append(pages, archive.UsagePage{Sealed: resp.Sealed, Version: resp.Generation})
 		}
 		if req.Cursor = resp.Cursor; len(req.Cursor) == 0 {
 			return pages, resp.NextDay, nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/vipkv/vipkv/kv/backup/store"
 )
@@ -22,10 +23,12 @@ type ClusterRecords struct {
 	Run *Run `json:"-"`
 	// Sealed has the clients' certificate authority and the operators' credentials.
 	Sealed []byte `json:"sealed"`
-	// Days has the days since 1970 whose usage is in the objects of Generation, and Usage the sealed pages of later days.
+	// Days has the days since 1970 whose usage is in the objects of Generation, and Usage the sealed pages of the others.
 	Generation uint64   `json:"generation,string"`
 	Days       []uint32 `json:"days,omitempty"`
 	Usage      [][]byte `json:"usage,omitempty"`
+	// Open has those of Days that may still change, each with the versions of its pages in openUsageFolder.
+	Open map[uint32][]uint64 `json:"open,omitempty"`
 	// Partial is true if the run could not read all usage.
 	Partial bool `json:"partial,omitempty"`
 }
@@ -90,13 +93,10 @@ func (a *Archive) StoredUsage(ctx context.Context, generation uint64) (func(day 
 
 // StoreUsage stores the sealed pages of a past day.
 func (a *Archive) StoreUsage(ctx context.Context, generation uint64, day uint32, pages [][]byte) error {
-	return a.putJSON(ctx, usageName(generation, day), pages)
-}
-
-// Usage is the inverse of StoreUsage.
-func (a *Archive) Usage(ctx context.Context, generation uint64, day uint32) (pages [][]byte, err error) {
-	err = a.getJSON(ctx, usageName(generation, day), &pages)
-	return pages, err
+	if err := a.putJSON(ctx, usageName(generation, day), pages); err != nil {
+		return err
+	}
+	return a.closeUsage(ctx, generation, day)
 }
 
 // ClusterRecords returns the newest records of each cluster and list of tenants, the newest first. Where those are
@@ -135,16 +135,21 @@ func (c *Catalog) checkClusterRecords(ctx context.Context) (problems []error, er
 	return problems, err
 }
 
-// sweepUsage deletes the usage to which no job's newest run refers: days that the cluster no longer keeps, and copies
-// under earlier root keys. A run in progress may need recent objects. It reads the runs, so it precedes their deletion.
+// sweepUsage deletes the usage to which no job's newest run refers: days that the cluster no longer keeps, copies under
+// earlier root keys, and the open pages of closed days.
+// A run in progress may need recent objects. It reads the runs, so it precedes their deletion.
 func (p *pruning) sweepUsage(ctx context.Context) error {
 	var old []store.Object
-	for o, err := range p.archive.store.List(ctx, usageFolder, nil) {
-		if err != nil {
-			return err
-		}
-		if usagePattern.MatchString(o.Name) && !p.recent(o) {
-			old = append(old, o)
+	stored := map[string]bool{}
+	for _, folder := range []string{usageFolder, openUsageFolder} {
+		for o, err := range p.archive.store.List(ctx, folder, nil) {
+			if err != nil {
+				return err
+			}
+			stored[o.Name] = true
+			if (usagePattern.MatchString(o.Name) || openUsagePattern.MatchString(o.Name)) && !p.recent(o) {
+				old = append(old, o)
+			}
 		}
 	}
 	if len(old) == 0 || len(p.Damaged) > 0 {
@@ -158,7 +163,10 @@ func (p *pruning) sweepUsage(ctx context.Context) error {
 	for _, records := range found {
 		for _, day := range records.Days {
 			needed[usageName(records.Generation, day)] = true
+			needed[openUsagePrefix(records.Generation, day)] = !stored[usageName(records.Generation, day)]
 		}
 	}
-	return p.deleteAll(ctx, slices.DeleteFunc(old, func(o store.Object) bool { return needed[o.Name] }))
+	return p.deleteAll(ctx, slices.DeleteFunc(old, func(o store.Object) bool {
+		return needed[o.Name] || needed[strings.TrimRight(o.Name, "0123456789")]
+	}))
 }

@@ -72,6 +72,9 @@ func (s *Service) Read(ctx context.Context, req *vipkvpb.ReadClusterRecordsReque
 		if records.Usage, resp.Cursor, resp.NextDay = page.Items, page.Cursor, page.NextDay; err != nil || len(page.Items) == 0 {
 			return resp, err
 		}
+		if s.ClusterVersion.Open(version.Corrections) { // a job then stores the pages where older programs do not look
+			resp.Generation = page.Version
+		}
 	} else if resp.Generation, err = s.generation(ctx, root); err != nil {
 		return nil, err
 	} else if err := s.addAccess(ctx, records); err != nil {

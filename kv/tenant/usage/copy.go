@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"hash/fnv"
 	"slices"
 
 	gproto "google.golang.org/protobuf/proto"
@@ -18,6 +19,8 @@ const (
 	// A page of ReadDay ends after copyItemsMax records, which are less than 1 MiB, or after copyScansMax scans.
 	copyItemsMax = 3000
 	copyScansMax = 64
+	// A page with copyItemsMin records ends with its hour, so that the usage of later hours does not change it.
+	copyItemsMin = 100
 	// A scan asks for scanItems records, or for seekItems if it looks for some tenants only.
 	scanItems = 1000
 	seekItems = 64
@@ -28,6 +31,8 @@ type DayPage struct {
 	Items   []*vipkvpb.Item
 	Cursor  []byte // empty: this is the day's last page
 	NextDay uint32 // in the last page: the next day with usage of any tenant; 0: none
+	// Version changes when one of the records is written. It depends on the times of the writes, and not on their content.
+	Version uint64
 }
 
 // ReadDay returns the records of a day since 1970, for Merge in another cluster. names selects tenants; empty: all.
@@ -46,6 +51,7 @@ func ReadDay(ctx context.Context, store Store, day uint32, names []string, curso
 	if len(wanted) > 0 {
 		limit = seekItems
 	}
+	versions, hour := fnv.New64a(), int64(0)
 	for scans := 0; bytes.Compare(start, end) < 0; scans++ {
 		if len(p.Items) >= copyItemsMax || scans == copyScansMax {
 			p.Cursor = start
@@ -61,9 +67,16 @@ func ReadDay(ctx context.Context, store Store, day uint32, names []string, curso
 			if err != nil {
 				return p, err
 			}
-			if start = wanted.skip(id); start == nil {
-				item.Version, start, p.Items = 0, keyAfter(item.Key), append(p.Items, item)
+			if start = wanted.skip(id); start != nil {
+				continue
 			}
+			if len(p.Items) >= copyItemsMin && id.hour != hour {
+				p.Cursor = hourPrefix(id.hour)
+				return p, nil
+			}
+			_, _ = fmt.Fprintln(versions, item.Version) // a hash does not fail
+			hour, p.Version = id.hour, versions.Sum64()
+			item.Version, start, p.Items = 0, keyAfter(item.Key), append(p.Items, item)
 		}
 	}
 	later, err := firstItems(ctx, store, &vipkvpb.ScanRequest{Start: end, End: hourPrefix(hourMax), Limit: 1, KeysOnly: true})

@@ -24,7 +24,7 @@ func TestCopyKeepsTheLargerTotals(t *testing.T) {
 				values[key], _ = gproto.Marshal(&internalpb.UsageRecord{Units: units})
 			}
 		}
-		processes := rapid.SampledFrom([]int{1, 1, 2, 18}).Draw(rt, "processes") // many need several pages
+		processes := rapid.SampledFrom([]int{1, 1, 2, 18, 24}).Draw(rt, "processes") // many need several pages
 		for _, hour := range []int{240, 263, 480} {
 			for i := range len(names) * processes {
 				name := names[i%len(names)]
