@@ -40,7 +40,7 @@ func (c *Catalog) resolve(ctx context.Context, m *Manifest) error {
 
 // readMarks adds the finished ones among the parts to c.done, or their damage to c.Damaged.
 func (c *Catalog) readMarks(ctx context.Context, parts []*Part) error {
-	parts = slices.DeleteFunc(slices.Clone(parts), func(p *Part) bool { return !p.Detached || c.listing.unfinished(p) })
+	parts = slices.DeleteFunc(slices.Clone(parts), func(p *Part) bool { return !p.Detached || c.listing.unfinished(p) || c.done[p.FullID()] != nil })
 	marks, errs := make([]*checkpoint, len(parts)), make([]error, len(parts))
 	var g errgroup.Group
 	g.SetLimit(requestsMax)
