@@ -10,6 +10,7 @@
 //     usable F. An archive.Writer packs the frames into objects, and stores the tenant's wrapped keys.
 //  4. Writer.Commit stores the manifest.
 //  5. FinishBackup moves the hold to T.
+//  6. Archive.UpdateIndex adds the run to the index, which keeps step 2 cheap.
 //
 // Step 3 only announces a large full part, which is then detached: Job.Serve reads it beside the later runs (finishFull). Each
 // run finds the unfinished parts in the archive, and has the cluster hold their versions.

@@ -109,6 +109,8 @@ type Result struct {
 	Gaps     []Gap             // ordered by tenant
 	// Damage has the unreadable keys for which a tenant has begun a new chain.
 	Damage []error
+	// IndexErr says why the archive's index was not updated. The run counts all the same, and the next one tries again.
+	IndexErr error
 	// OtherCluster is set by a job's first run, if the newest run before it is from the cluster with this id.
 	OtherCluster string
 	// Unfinished has the full backups that go on after the run, the oldest first.
@@ -199,6 +201,11 @@ func (j *Job) run(ctx context.Context, mode mode) (Result, error) {
 		r.adoptFulls()
 	}
 	reported := r.finish(context.WithoutCancel(ctx), err)
+	if r.result.Manifest != nil {
+		if err := j.cfg.Archive.UpdateIndex(ctx, r.horizon()); ctx.Err() == nil {
+			r.result.IndexErr = err
+		}
+	}
 	r.result.Took = time.Since(began)
 	return r.result, cmp.Or(err, reported)
 }

@@ -178,10 +178,15 @@ func (r *run) sizeOf(ctx context.Context, id uint32) uint64 {
 	return sizes[id]
 }
 
-// tips finds the ends of the tenants' chains. It looks as far back as the job's last run, even if that is too old to be
-// continued, so that the gap is reported.
+// horizon returns how far back the run looks for the ends of chains. That includes the job's last run, even if it is too old
+// to be continued, so that the gap is reported.
+func (r *run) horizon() proto.Timestamp {
+	return min(proto.MakeTimestamp(max(r.result.To.Physical()-historyMax.Milliseconds(), 0), 0), cmp.Or(r.last, r.result.To))
+}
+
+// tips finds the ends of the tenants' chains.
 func (r *run) tips(ctx context.Context, tenants []*vipkvpb.BackupTenant) (map[uint64]archive.Tip, error) {
-	oldestMs := min(r.result.To.Physical()-historyMax.Milliseconds(), cmp.Or(r.last, r.result.To).Physical())
+	oldestMs := r.horizon().Physical()
 	if r.result.OtherCluster != "" { // its backups of these tenants count for checkInherited, however old they are
 		oldestMs = 0
 	}

@@ -55,7 +55,7 @@ func (c *tenantCopy) copy(ctx context.Context) (err error) {
 	if previous := c.tip.Part; previous != nil && previous.To < c.result.To && (c.tip.First != 0 || c.pending != nil && c.keys.Damage == nil) {
 		part, err := c.copyPart(ctx, previous.To)
 		if err == nil {
-			if part.Shortcut = c.tip.Shortcut; c.tip.First == 0 {
+			if c.tip.First == 0 {
 				part.Awaits = c.tip.Unfinished.To
 			}
 			if c.parts = append(c.parts, part); !c.endsChain(part) {

@@ -11,6 +11,9 @@
 //	I3. A chain whose objects exist can be restored. The marks of Prune and Forget only explain what is missing.
 //	I4. A Catalog takes a few bytes for each part. Load reads the parts of one tenant when they are needed.
 //	I5. A detached full part counts only once it is finished, and so do the parts that await it. Prune keeps them meanwhile.
+//	I6. The index is derived from the manifests. Where it is missing, stale or damaged, readers take the manifests.
+//	I7. A restore reads the manifests of its chain and of all later runs. Prune reads those of the runs that it deletes, and
+//	    of the chains that replace them. The index stands in only for the other runs.
 package archive
 
 import (
@@ -19,6 +22,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/vipkv/vipkv/kv/backup/store"
 	"github.com/vipkv/vipkv/proto"
@@ -35,7 +39,9 @@ const (
 // Archive is the backups in one store. Safe for concurrent use.
 type Archive struct {
 	store store.Store
-	links linkCache
+	fulls fullsCache
+	// unreadable has the segmentID of each segment that could not be read, until it is stored again.
+	unreadable sync.Map
 }
 
 // New returns the archive in a store, which may be empty.

@@ -23,6 +23,11 @@ type Catalog struct {
 	pruned   pruneMarks
 	scope    scope
 
+	// These serve CatalogFor.
+	moment    proto.Timestamp                     // see loadFrom; 0: Load returns all chains
+	copiedBy  map[uint64][]string                 // by domain, the clusters that have backed up a copy of it
+	foresight map[proto.Timestamp]proto.Timestamp // by run, the newest replacement after its timestamp that it records
+
 	forgotten map[uint64]bool     // by domain
 	unlisted  map[uint64]*Summary // by domain, the forgotten tenants that have a remnant but no part
 	lastRun   map[uint64]*Run     // by domain, also for the parts that the scope lacks
@@ -123,38 +128,57 @@ func (a *Archive) Catalog(ctx context.Context) (*Catalog, error) {
 func newCatalog(a *Archive, l *listing, within scope) *Catalog {
 	return &Catalog{archive: a, listing: l, scope: within, byDomain: map[uint64]*Summary{}, lastRun: map[uint64]*Run{},
 		done: map[FullID]*checkpoint{}, begun: map[uint64]*Part{}, awaited: map[proto.Timestamp][]FullID{},
-		takeOvers: map[uint64]TakeOver{}, takenOver: map[clusterPair]bool{}, switched: map[clusterPair]bool{}}
+		takeOvers: map[uint64]TakeOver{}, takenOver: map[clusterPair]bool{}, switched: map[clusterPair]bool{},
+		copiedBy: map[uint64][]string{}, foresight: map[proto.Timestamp]proto.Timestamp{}}
 }
 
-func (a *Archive) catalog(ctx context.Context, l *listing, within scope) (_ *Catalog, err error) {
+func (a *Archive) catalog(ctx context.Context, l *listing, within scope) (*Catalog, error) {
 	c := newCatalog(a, l, within)
 	runs := slices.DeleteFunc(slices.Clone(l.runs), func(run []folder) bool { return !within.includesAll(Window{run[0].to, run[0].to}) })
-	if c.pruned, c.Damaged, err = a.readPruneMarks(ctx); err != nil {
+	if err := c.fill(ctx, func() error { return a.walkManifests(ctx, l, runs, c) }); err != nil {
 		return nil, err
 	}
-	for r := range a.manifests(ctx, l, runs) {
-		if r.err == nil {
-			if err := c.resolve(ctx, r.m); err != nil {
-				return nil, err
-			}
-			c.add(r.m)
-		} else if unusable(r.err) {
-			c.Damaged = append(c.Damaged, &DamagedRunError{r.to, r.err})
-		} else {
-			return nil, r.err
-		}
+	return c, nil
+}
+
+// fill completes a new catalog. walk must pass the runs to it.
+func (c *Catalog) fill(ctx context.Context, walk func() error) (err error) {
+	c.pruned, c.Damaged, err = c.archive.readPruneMarks(ctx)
+	if err != nil {
+		return err
+	}
+	if err := walk(); err != nil {
+		return err
 	}
 	if err := c.markForgotten(ctx); err != nil {
-		return nil, err
+		return err
 	}
 	c.finish()
-	return c, nil
+	return nil
+}
+
+func (c *Catalog) visitManifest(ctx context.Context, r readRun) error {
+	if r.err != nil {
+		c.Damaged = append(c.Damaged, &DamagedRunError{r.to, r.err})
+		return nil
+	}
+	for _, p := range r.m.Parts {
+		c.noteReach(p)
+	}
+	if err := c.resolve(ctx, r.m); err != nil {
+		return err
+	}
+	c.add(r.m)
+	return nil
 }
 
 // NewestCluster returns the id of the cluster that has made the newest run. It is empty if there is no run, or if that
 // run's manifest is damaged.
 func (a *Archive) NewestCluster(ctx context.Context) (string, error) {
-	l, err := a.list(ctx)
+	l, err := a.listFrom(ctx, recently())
+	if err == nil && len(l.runs) == 0 {
+		l, err = a.list(ctx)
+	}
 	if err != nil {
 		return "", err
 	}

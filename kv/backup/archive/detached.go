@@ -90,10 +90,14 @@ func parseCheckpoint(text []byte, id FullID) (*checkpoint, error) {
 	if err := json.Unmarshal(text, c); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	if c.FullID != id || len(c.Attempts) == 0 || c.Attempts[0].First != 0 || len(c.Keys) == 0 || c.pieces() == 0 {
+	if !c.describes(id) {
 		return nil, fmt.Errorf("%w: it does not describe this full backup", ErrDamaged)
 	}
 	return c, nil
+}
+
+func (c *checkpoint) describes(id FullID) bool {
+	return c.FullID == id && len(c.Attempts) > 0 && c.Attempts[0].First == 0 && len(c.Keys) > 0 && c.pieces() > 0
 }
 
 func (c *checkpoint) pieces() (n int) {

@@ -214,27 +214,6 @@ func TestDamageOfADetachedPartIsNoticed(t *testing.T) {
 	}
 }
 
-func TestTipsTakeAShortcutWhileNoRunIsMissing(t *testing.T) {
-	f := openFixture(t, t.TempDir())
-	for n := range int64(3) {
-		f.run(n+1, map[string]int64{"a": n})
-	}
-	domain := f.keys["a"].DomainId
-	f.adjust = func(p *Part) {
-		p.Shortcut = &Shortcut{day(1), shortcutFrom, 0, f.catalog().listing.storedIn(day(1), day(3))}
-	}
-	f.run(4, map[string]int64{"a": 3})
-	f.adjust = func(p *Part) { p.Shortcut = f.tip(f.cluster, domain).Shortcut }
-	f.run(5, map[string]int64{"a": 4})
-	if tip := f.tip(f.cluster, domain); tip.First != day(1) || tip.Incrementals != shortcutFrom+2 || len(f.links.runs) != 2 {
-		t.Errorf("the tip is %+v, from %d runs", tip, len(f.links.runs))
-	}
-	must(t, os.Remove(filepath.Join(f.dir, folder{to: day(2)}.object(0))))
-	if tip := f.tip(f.cluster, domain); tip.Part != nil {
-		t.Errorf("the tip of a broken chain is %+v", tip)
-	}
-}
-
 func FuzzPiece(f *testing.F) {
 	f.Add([]byte(`{"domain":"1","to":"2","keys":["0000000000000002-0000000000000000"],"sections":[{"section":1,"pieces":2}],` +
 		`"attempts":[{"id":"3"},{"first":1,"id":"4"}]}` + "\n\x01x"))

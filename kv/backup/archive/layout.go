@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"path"
 	"slices"
@@ -127,13 +128,29 @@ type listing struct {
 	done, abandoned map[FullID]bool // the marks of detached parts
 }
 
-func (a *Archive) list(ctx context.Context) (*listing, error) {
+func (a *Archive) list(ctx context.Context) (*listing, error) { return a.listFrom(ctx, 0) }
+
+// recently returns where a search for the newest run begins. A wrong clock only makes that search list more.
+func recently() proto.Timestamp {
+	return proto.MakeTimestamp(max(time.Now().Add(-25*time.Hour).UnixMilli(), 0), 0)
+}
+
+// objectsFrom lists a folder whose entries begin with the names of runs, from a timestamp on.
+func (a *Archive) objectsFrom(ctx context.Context, folder string, from proto.Timestamp, enter func(string) bool) iter.Seq2[store.Object, error] {
+	if from == 0 {
+		return a.store.List(ctx, folder, enter)
+	}
+	return a.store.ListFrom(ctx, folder, runID(from), enter)
+}
+
+// listFrom leaves out the runs before a timestamp.
+func (a *Archive) listFrom(ctx context.Context, from proto.Timestamp) (*listing, error) {
 	l := &listing{folders: map[folder][]store.Object{}}
 	isRun := func(name string) bool {
 		_, ok := parseFolder(name)
 		return ok
 	}
-	for o, err := range a.store.List(ctx, runsFolder, isRun) {
+	for o, err := range a.objectsFrom(ctx, runsFolder, from, isRun) {
 		if err != nil {
 			return nil, err
 		}

@@ -29,7 +29,8 @@ type Run struct {
 	// Omitted has the job's tenants that have no part in the run, as after a failure.
 	Omitted []Omission `json:"omitted,omitempty"`
 
-	blocks []block // set when the manifest is read
+	blocks  []block // set when the manifest is read
+	indexed bool    // it is from the index, and has no blocks
 }
 
 // Omission is a tenant that a run has left out.
@@ -83,13 +84,13 @@ type Part struct {
 	// Detached is true for a full part whose frames are stored after the run, by a FullWriter. Frames is then empty.
 	Detached bool `json:"detached,omitempty"`
 	// Awaits is the timestamp of an unfinished detached part, if this part continues that one and no other chain.
-	Awaits   proto.Timestamp `json:"awaits,string,omitempty"`
-	Shortcut *Shortcut       `json:"shortcut,omitempty"`
+	Awaits proto.Timestamp `json:"awaits,string,omitempty"`
 	// Keys names the wrapped keys that open the frames, the newest last. It is empty in format 1.
 	Keys   []KeysRef  `json:"keys,omitempty"`
 	Frames []FrameRef `json:"frames"` // ordered by section, as in frame.Sections, and by index
 
-	done *checkpoint // of a detached part from a Catalog
+	done         *checkpoint // of a detached part from a Catalog
+	indexedBytes int64       // the size of a part from the index, which has no frames
 }
 
 // Succession is one replacement: two tenants swapped their names, and the successor took the predecessor's customer.
@@ -146,7 +147,7 @@ func (p *Part) Bytes() (n int64) {
 	for _, ref := range p.Frames {
 		n += ref.Length
 	}
-	return n
+	return n + p.indexedBytes
 }
 
 // ReadUntil returns a timestamp such that the job's later runs began after the part was read. A part may show the redactions
@@ -207,7 +208,7 @@ func (r *Run) parsePart(text []byte) (*Part, error) {
 	if err := json.Unmarshal(text, p); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	if p.Detached && (p.From != 0 || len(p.Frames) > 0) || p.Awaits > p.From || p.Shortcut != nil && p.Shortcut.First >= p.From {
+	if p.Detached && (p.From != 0 || len(p.Frames) > 0) || p.Awaits > p.From {
 		return nil, fmt.Errorf("%w: the part of %q contradicts its interval", ErrDamaged, p.Name)
 	}
 	if p.From >= r.To || !p.Detached && len(p.Section(frame.Description)) != 1 {
@@ -278,6 +279,13 @@ func (a *Archive) manifests(ctx context.Context, l *listing, runs [][]folder) it
 
 // partsOf reads one tenant's parts of a run. ids has the ids that the tenant has had.
 func (a *Archive) partsOf(ctx context.Context, r *Run, domain uint64, ids []uint32) (parts []*Part, err error) {
+	if r.indexed {
+		m, err := a.manifest(ctx, r.folder())
+		if err != nil {
+			return nil, err
+		}
+		return slices.DeleteFunc(m.Parts, func(p *Part) bool { return p.Domain != domain }), nil
+	}
 	name, digits := r.folder().manifest(), fmt.Append(nil, domain)
 	for _, b := range r.blocks {
 		if !slices.ContainsFunc(ids, func(id uint32) bool { return b.idMin <= id && id <= b.idMax }) {

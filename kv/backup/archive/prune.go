@@ -55,15 +55,15 @@ type pruning struct {
 // Tenants share runs. A run that a tenant with newer backups needs stays whole, because that tenant's chain soon leaves
 // the window too. A run that only ended tenants need would stay for ever, so Prune copies their parts and deletes it.
 func (a *Archive) Prune(ctx context.Context, o PruneOptions) (Pruned, error) {
-	c, err := a.Catalog(ctx)
+	cutoff := proto.MakeTimestamp(max(o.Now.Add(-o.Keep).UnixMilli(), 0), 0)
+	c, err := a.indexedCatalog(ctx, func(c *Catalog) []Window { return c.neededToPrune(cutoff) })
 	if err != nil {
 		return Pruned{}, err
 	}
 	if len(c.listing.folders)+len(c.pruned.objects) == 0 {
 		return Pruned{}, c.CheckNotEmpty()
 	}
-	p := &pruning{Catalog: c, PruneOptions: o, cutoff: proto.MakeTimestamp(max(o.Now.Add(-o.Keep).UnixMilli(), 0), 0),
-		floors: map[uint64]proto.Timestamp{}}
+	p := &pruning{Catalog: c, PruneOptions: o, cutoff: cutoff, floors: map[uint64]proto.Timestamp{}}
 	p.result.Problems = slices.Clone(c.Damaged)
 	if err := p.findFloors(ctx); err != nil {
 		return p.result, err
@@ -85,6 +85,9 @@ func (a *Archive) Prune(ctx context.Context, o PruneOptions) (Pruned, error) {
 	}
 	if err == nil {
 		err = p.sweep(ctx)
+	}
+	if err == nil {
+		err = p.updateIndex(ctx)
 	}
 	slices.Sort(p.result.Runs)
 	slices.Sort(p.result.Repacked)
@@ -155,6 +158,9 @@ func (p *pruning) floorOf(ctx context.Context, s *Summary) (floor proto.Timestam
 // pruneRun deletes a run, repacks it, or leaves it.
 func (p *pruning) pruneRun(ctx context.Context, i int) (err error) {
 	r := p.Runs[i]
+	if r.indexed { // I7
+		return nil
+	}
 	needs := func(s *Summary) bool { return r.To >= p.floors[s.Domain] }
 	needed, active := false, slices.ContainsFunc(p.awaited[r.To], p.mayCount)
 	unneeded := len(p.awaited[r.To]) > 0 && r.To < p.cutoff && i < len(p.Runs)-1 // a job misses its last run

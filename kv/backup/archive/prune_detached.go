@@ -47,6 +47,8 @@ func (p *pruning) sweepFulls(ctx context.Context) error {
 		run, listed := p.indexOf(id.To)
 		s, suffixes := p.byDomain[id.Domain], []string{doneSuffix, "/", abandonedSuffix}
 		switch hidden := slices.Contains(p.awaited[id.To], id); {
+		case p.isIndexed(id.To) && !(hidden && !p.listing.done[id] && (p.listing.abandoned[id] || p.forgotten[id.Domain])):
+			continue // only marks justify a deletion here, and never the index (I7)
 		case hidden && p.mayCount(id), p.done[id] != nil && s.present.Bit(run) == 1:
 			continue
 		case hidden: // its run stays, so a job must still see that it is abandoned

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -47,11 +48,16 @@ func (p *pruning) hasAll(ctx context.Context, f folder, parts []*Part) (bool, er
 	} else if err != nil {
 		return false, err
 	}
-	has := map[link]bool{}
-	for _, part := range m.Parts {
-		has[linkOf(part)] = true
+	type identity struct {
+		domain uint64
+		from   proto.Timestamp
+		bytes  int64
 	}
-	lacks := func(part *Part) bool { return !has[linkOf(part)] }
+	has := map[identity]bool{}
+	for _, part := range m.Parts {
+		has[identity{part.Domain, part.From, part.Bytes()}] = true
+	}
+	lacks := func(part *Part) bool { return !has[identity{part.Domain, part.From, part.Bytes()}] }
 	return p.listing.complete(m.Run) && !slices.ContainsFunc(parts, lacks), nil
 }
 

@@ -3,6 +3,7 @@ package archive
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -39,7 +40,7 @@ type Tenant struct {
 
 // Load reads the parts of a tenant from the manifests.
 func (c *Catalog) Load(ctx context.Context, s *Summary) (*Tenant, error) {
-	return c.load(ctx, s, Window{0, forever})
+	return c.load(ctx, s, Window{c.loadFrom(s), forever})
 }
 
 // load is Load for the runs within an interval.
@@ -61,7 +62,7 @@ func (c *Catalog) load(ctx context.Context, s *Summary, within Window) (*Tenant,
 	}
 	t := &Tenant{Summary: s, Catalog: c}
 	for _, p := range slices.Concat(byRun...) {
-		if c.attach(p) && !t.add(p) && !c.pruned.cover(p) && !c.scope.lacks(p) {
+		if c.attach(p) && !t.add(p) && !c.pruned.cover(p) && !c.scope.lacks(p) && !p.before(within.First) {
 			t.Orphans = append(t.Orphans, p)
 		}
 	}
@@ -113,6 +114,11 @@ func (t *Tenant) CheckObjects(ctx context.Context, needed Chain) error {
 		return err
 	}
 	e := &IncompleteError{Err: err}
+	if t.Catalog.loadFrom(t.Summary) != 0 { // the last complete backup may be in an earlier chain
+		if t, err = t.Catalog.load(ctx, t.Summary, Window{0, needed.Last()}); err != nil {
+			return errors.Join(e, err)
+		}
+	}
 	for _, chain := range t.Chains {
 		if last, _ := t.Catalog.wholeUpTo(ctx, chain.UpTo(needed.Last())); last < needed.Last() {
 			e.Usable = max(e.Usable, last)

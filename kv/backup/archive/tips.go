@@ -1,10 +1,10 @@
 package archive
 
 import (
+	"cmp"
 	"context"
-	"math"
+	"maps"
 	"slices"
-	"sync"
 
 	"github.com/vipkv/vipkv/proto"
 )
@@ -20,7 +20,6 @@ type Tip struct {
 	Bytes        int64           // their size
 	FullBytes    int64           // the size of its full part
 	OldestKey    uint32          // of its full part
-	Shortcut     *Shortcut       // for the next part; may be nil
 	Forgotten    bool
 
 	// Unfinished is the newest unfinished detached part that the chain passes, or nil.
@@ -35,29 +34,6 @@ func (t Tip) withoutChain() Tip {
 		return Tip{Newest: t.Newest}
 	}
 	return Tip{Part: t.Part, Newest: t.Newest, Unfinished: t.Unfinished, DueSince: t.DueSince}
-}
-
-// link is what Tips needs to know of a part that is not a tenant's newest.
-type link struct {
-	domain uint64
-	from   proto.Timestamp
-	bytes  int64
-	part   *Part // without its frames; only of a full part, and of one with a shortcut
-}
-
-func linkOf(p *Part) link { return link{domain: p.Domain, from: p.From, bytes: p.Bytes()} }
-
-// linkedRun is a run with the links of its parts.
-type linkedRun struct {
-	*Run
-	links []link
-}
-
-// linkCache has the runs that the latest call of Tips has used, so that a repeating job reads each manifest only once.
-type linkCache struct {
-	sync.Mutex
-	runs  map[folder]linkedRun
-	fulls map[FullID]wholeFull
 }
 
 // tipSearch follows chains from their ends to their starts.
@@ -75,63 +51,101 @@ type tipSearch struct {
 // it needs to be continued. Only the runs of one cluster count, and for the tenants in branches those of their former primaries.
 // Tips checks that the chains' data objects exist with their sizes, but does not read them.
 func (a *Archive) Tips(ctx context.Context, cluster string, oldest map[uint64]proto.Timestamp, branches map[uint64]Branch) (map[uint64]Tip, error) {
-	l, err := a.list(ctx)
-	if err != nil {
-		return nil, err
-	}
 	forgotten, err := a.forgotten(ctx)
 	if err != nil {
 		return nil, err
 	}
-	s := tipSearch{cluster, branches, map[uint64]Tip{}, map[uint64]Window{}, map[uint64]proto.Timestamp{}, l, nil}
-	for domain, from := range oldest {
-		if s.tips[domain] = (Tip{Forgotten: forgotten[domain]}); !forgotten[domain] {
-			s.waiting[domain] = Window{from, math.MaxUint64}
-		}
+	from := recently()
+	if len(oldest) > 0 {
+		from = periodStart(slices.Min(slices.Collect(maps.Values(oldest))))
 	}
-	a.links.Lock()
-	defer a.links.Unlock()
-	used := map[folder]linkedRun{}
-	for _, editions := range slices.Backward(l.runs) {
-		// The newest run is always read, so that an archive of a newer format is refused.
-		if needed := s.reach(editions[0].to); !needed && len(used) > 0 {
-			continue
+	for {
+		x, err := a.openIndex(ctx, from)
+		if err != nil {
+			return nil, err
 		}
-		r, cached := a.links.runs[editions[0]]
-		var parts []*Part
-		if !cached || slices.ContainsFunc(r.links, func(l link) bool { return s.waits(l.domain, r.Cluster == cluster) }) {
-			m, err := a.manifest(ctx, editions...)
-			if unusable(err) {
-				continue
-			} else if err != nil {
-				return nil, err
+		s := &tipSearch{cluster: cluster, branches: branches, listing: x.listing,
+			tips: map[uint64]Tip{}, waiting: map[uint64]Window{}, wanted: map[uint64]proto.Timestamp{}}
+		for domain, first := range oldest {
+			s.tips[domain] = Tip{Forgotten: forgotten[domain]}
+			if !forgotten[domain] {
+				s.waiting[domain] = Window{first, forever}
 			}
-			r, parts = linksOf(m), m.Parts
 		}
-		if s.visit(r, parts, l.complete(r.Run)) || len(used) == 0 {
-			used[r.folder()] = r
+		if err := s.walk(ctx, x); err != nil {
+			return nil, err
+		}
+		switch runs := len(x.listing.runs); {
+		case from != 0 && runs == 0: // an older run may have a newer format
+			from = 0
+		case from != 0 && len(s.wanted) > 0: // a chain is older than the listed runs, so list twice as far back
+			from = periodStart(from - min(from, x.to(runs-1)-from+1))
+		default:
+			for domain := range s.wanted {
+				s.tips[domain] = s.tips[domain].withoutChain()
+			}
+			return s.tips, a.checkDetached(ctx, s)
 		}
 	}
-	for domain := range s.wanted {
-		s.tips[domain] = s.tips[domain].withoutChain()
-	}
-	a.links.runs = used
-	if err := a.checkDetached(ctx, &s); err != nil {
-		return nil, err
-	}
-	s.addShortcuts()
-	return s.tips, nil
 }
 
-func linksOf(m *Manifest) linkedRun {
-	r := linkedRun{m.Run, make([]link, len(m.Parts))}
-	for i, p := range m.Parts {
-		if r.links[i] = linkOf(p); p.From == 0 || p.Shortcut != nil {
-			r.links[i].part = new(*p)
-			r.links[i].part.Frames = nil
+// walk visits the runs that the chains need, the newest first. It keeps nothing of a run but the tips. It always reads the
+// newest manifest, so that an archive of a newer format is refused.
+func (s *tipSearch) walk(ctx context.Context, x *index) error {
+	formatKnown := false
+	for run := len(x.listing.runs) - 1; run >= 0; run-- {
+		if needed := s.reach(x.to(run)); !needed && formatKnown {
+			continue
+		}
+		if t := x.lastTile(0, run); t.indexed() && formatKnown {
+			if found, err := x.read(ctx, t); err != nil {
+				return err
+			} else if found != nil && s.canSkip(found) {
+				s.skip(found)
+				run = t.first
+				continue
+			}
+		}
+		if m, err := x.archive.manifest(ctx, x.listing.runs[run]...); err == nil {
+			s.visit(m)
+			formatKnown = true
+		} else if !unusable(err) {
+			return err
 		}
 	}
-	return r
+	return nil
+}
+
+// canSkip reports whether a segment can stand in for its manifests. It lacks the frames of a tenant's newest part, and the
+// sizes within a tail, which a chain needs if it has forked there.
+func (s *tipSearch) canSkip(runs *segment) bool {
+	wanted := maps.Clone(s.wanted)
+	for _, st := range slices.Backward(runs.stretches) {
+		switch p, next := st.Head, wanted[st.Head.Domain]; {
+		case s.waits(p.Domain, p.Run.Cluster == s.cluster), p.To < next && next < runs.end(st):
+			return false
+		case next == p.To || next == runs.end(st):
+			wanted[p.Domain] = cmp.Or(p.From, p.To)
+		}
+	}
+	return !slices.ContainsFunc(runs.runs, func(r *Run) bool { return !s.listing.complete(r) })
+}
+
+// skip has the effect of visit for each run of a segment, if canSkip allows it.
+func (s *tipSearch) skip(runs *segment) {
+	for i := 0; i < len(runs.runs) && len(s.waiting) > 0; i++ {
+		s.narrow(runs.runs[i])
+	}
+	for _, st := range slices.Backward(runs.stretches) {
+		p := st.Head
+		tip := s.tips[p.Domain]
+		if s.wanted[p.Domain] == runs.end(st) {
+			s.wanted[p.Domain], tip.Incrementals, tip.Bytes = p.To, tip.Incrementals+len(runs.tail(st)), tip.Bytes+st.TailBytes
+		}
+		if s.wanted[p.Domain] == p.To {
+			s.tips[p.Domain] = s.step(tip, p)
+		}
+	}
 }
 
 // waits reports whether the search needs a tenant's whole part from the next run that has one.
@@ -158,53 +172,55 @@ func (s *tipSearch) reach(to proto.Timestamp) (needed bool) {
 	return needed
 }
 
-// visit takes each chain one step back, if the run has its part, and reports whether it has any. parts may be nil
-// if the search waits for none of them.
-func (s *tipSearch) visit(r linkedRun, parts []*Part, complete bool) (stepped bool) {
-	for _, o := range r.Omitted { // that run has searched the earlier ones
-		if runs, waiting := s.waiting[o.Domain]; waiting && complete && r.Cluster == s.cluster && !o.Elsewhere {
+// narrow lets the search pass over the runs that a complete run has searched for the tenants that it omits.
+func (s *tipSearch) narrow(r *Run) {
+	for _, o := range r.Omitted {
+		if runs, waiting := s.waiting[o.Domain]; waiting && r.Cluster == s.cluster && !o.Elsewhere {
 			s.waiting[o.Domain] = Window{runs.First, min(runs.Last, o.Newest)}
 		}
 	}
-	for i, l := range slices.Backward(r.links) {
-		tip := s.tips[l.domain]
-		if _, waiting := s.waiting[l.domain]; waiting && parts != nil {
-			if tip.Newest == nil {
-				tip.Newest = parts[i]
-			}
-			if complete && s.branches[l.domain].includes(parts[i], s.cluster) {
-				tip.Part, s.wanted[l.domain] = parts[i], r.To
-				delete(s.waiting, l.domain)
-			}
-			s.tips[l.domain] = tip
-		}
-		if !complete || s.wanted[l.domain] != r.To {
-			continue
-		}
-		s.tips[l.domain], stepped = s.step(tip, l), true
+}
+
+// visit takes each chain one step back, if the run has its part.
+func (s *tipSearch) visit(m *Manifest) {
+	complete := s.listing.complete(m.Run)
+	if complete {
+		s.narrow(m.Run)
 	}
-	return stepped
+	for _, p := range slices.Backward(m.Parts) {
+		tip := s.tips[p.Domain]
+		if _, waiting := s.waiting[p.Domain]; waiting {
+			if tip.Newest == nil {
+				tip.Newest = p
+			}
+			if complete && s.branches[p.Domain].includes(p, s.cluster) {
+				tip.Part, s.wanted[p.Domain] = p, m.To
+				delete(s.waiting, p.Domain)
+			}
+			s.tips[p.Domain] = tip
+		}
+		if complete && s.wanted[p.Domain] == m.To {
+			s.tips[p.Domain] = s.step(tip, p)
+		}
+	}
 }
 
 // step adds the part that a chain wants to its tip.
-func (s *tipSearch) step(tip Tip, l link) Tip {
-	switch p := l.part; {
-	case l.from != 0:
-		s.wanted[l.domain], tip.Incrementals, tip.Bytes = l.from, tip.Incrementals+1, tip.Bytes+l.bytes
-		if p != nil && p.Shortcut.Stored == s.listing.storedIn(p.Shortcut.First, p.From) {
-			s.wanted[l.domain], tip.Incrementals, tip.Bytes = p.Shortcut.First, tip.Incrementals+p.Shortcut.Incrementals, tip.Bytes+p.Shortcut.Bytes
-		}
+func (s *tipSearch) step(tip Tip, p *Part) Tip {
+	switch {
+	case p.From != 0:
+		s.wanted[p.Domain], tip.Incrementals, tip.Bytes = p.From, tip.Incrementals+1, tip.Bytes+p.Bytes()
 	case !s.listing.unfinished(p):
-		if tip.First, tip.FullBytes, tip.OldestKey = p.To, l.bytes, p.OldestKey; p.Detached {
+		if tip.First, tip.FullBytes, tip.OldestKey = p.To, p.Bytes(), p.OldestKey; p.Detached {
 			s.detached = append(s.detached, p.FullID())
 		}
-		delete(s.wanted, l.domain)
+		delete(s.wanted, p.Domain)
 	default: // the chain goes on with the same run's incremental part, unless its later parts count only with this one
 		if tip.DueSince = p.To; tip.Unfinished == nil {
 			tip.Unfinished, tip.Abandoned = p, s.listing.abandoned[p.FullID()]
 		}
 		if tip.Part.Awaits == p.To {
-			delete(s.wanted, l.domain)
+			delete(s.wanted, p.Domain)
 			return tip.withoutChain()
 		}
 	}

@@ -16,7 +16,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// catalogTimeout bounds the reading of a destination's manifests. No page waits for that long.
+// catalogTimeout bounds the reading of a destination, which is slow if it has no index. No page waits for that long.
 const catalogTimeout = 5 * time.Minute
 
 // coverage says to which moments tenants can be restored. The cluster knows each job's last run. Only the destination knows
@@ -79,7 +79,7 @@ func isDirectory(path string) bool {
 func readCatalog(ctx context.Context, a *archive.Archive) (catalog, error) {
 	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
 	defer cancel()
-	read, err := a.Catalog(ctx)
+	read, err := a.Overview(ctx)
 	if err != nil {
 		return nil, err
 	}
