@@ -31,7 +31,8 @@ destination. Otherwise its backups would become the newest ones of the former cl
 
 func newBackup(a *app) *cobra.Command {
 	return newGroup("backup", "Back up a running cluster, and manage the backups",
-		newBackupRun(a), newBackupStatus(a), newBackupList(a), newBackupVerify(a), newBackupPrune(a), newBackupForget(a), newBackupRelease(a))
+		newBackupRun(a), newBackupStatus(a), newBackupList(a), newBackupVerify(a), newBackupIndex(a),
+		newBackupPrune(a), newBackupForget(a), newBackupRelease(a))
 }
 
 func newBackupRun(a *app) *cobra.Command {

@@ -29,12 +29,17 @@ func (a *app) withArchive(c *cobra.Command, run func(ctx context.Context, ar *ar
 
 // catalogOf returns a catalog that is not empty, and its tenants with a name, or all if name is empty.
 func catalogOf(ctx context.Context, ar *archive.Archive, name string) (*archive.Catalog, []*archive.Summary, error) {
-	c, err := ar.Catalog(ctx)
+	return readCatalog(ctx, ar.Catalog, name)
+}
+
+// readCatalog is catalogOf for any kind of catalog.
+func readCatalog(ctx context.Context, read func(context.Context) (*archive.Catalog, error), name string) (*archive.Catalog, []*archive.Summary, error) {
+	c, err := read(ctx)
 	switch {
 	case err != nil:
 		return nil, nil, err
 	case c.CheckNotEmpty() != nil:
-		return nil, nil, failf(exitNotFound, "vipkv backup run makes one", "there is no backup in %s", ar)
+		return nil, nil, failf(exitNotFound, "vipkv backup run makes one", "there is no backup in %s", c.Archive())
 	case name == "":
 		return c, c.Tenants, nil
 	}
@@ -64,7 +69,7 @@ func newBackupList(a *app) *cobra.Command {
 		Example: "  vipkv backup list --from dir:/var/backups/vipkv", Args: argsBetween(0, 0)}
 	c.Flags().StringVar(&name, "tenant", "", "show only the tenants that have or had this name")
 	return a.withArchive(c, func(ctx context.Context, ar *archive.Archive, _ []string) error {
-		cat, tenants, err := catalogOf(ctx, ar, name)
+		cat, tenants, err := readCatalog(ctx, ar.Overview, name)
 		if err != nil {
 			return err
 		}
@@ -153,6 +158,10 @@ func (a *app) verifyBackups(ctx context.Context, v *archive.Verifier, name strin
 	if err != nil {
 		return err
 	}
+	ofIndex, err := cat.CheckIndex(ctx)
+	if err != nil {
+		return err
+	}
 	var read atomic.Int64
 	var total int64
 	for _, t := range tenants {
@@ -166,7 +175,7 @@ func (a *app) verifyBackups(ctx context.Context, v *archive.Verifier, name strin
 	if stop(); err != nil {
 		return err
 	}
-	problems := errorTexts(found)
+	problems := errorTexts(append(found, ofIndex...))
 	text := strings.Join(problems, "\n")
 	if len(problems) == 0 {
 		text = fmt.Sprintf("ok: tenants %d, runs %d, %s", len(tenants), len(cat.Runs), size(uint64(read.Load())))
@@ -181,7 +190,9 @@ func (a *app) verifyBackups(ctx context.Context, v *archive.Verifier, name strin
 		return err
 	}
 	hint := "vipkv backup run --full begins new chains"
-	if v.Keys != nil {
+	if len(found) == 0 {
+		hint = "the backups themselves are intact; run vipkv backup index --rebuild"
+	} else if v.Keys != nil {
 		hint = "if keys do not open, check --keyfile, --key-services and Vault, and remove shredded tenants with " +
 			"vipkv backup forget; after damage, " + hint
 	}

@@ -52,6 +52,9 @@ func (a *app) runBackups(ctx context.Context, job *backup.Job, full bool, every 
 			a.note("warning: the destination also has backups of the cluster " + result.OtherCluster + ", and a restore by name may " +
 				"need --cluster; if that cluster still serves, give this one a destination of its own")
 		}
+		if result.IndexErr != nil && !a.json {
+			a.note("warning: the backup is stored, but the index was not updated, which slows later commands: " + result.IndexErr.Error())
+		}
 		if every == 0 {
 			return a.noteUnfinished(job, err)
 		}
@@ -131,5 +134,6 @@ func (a *app) printBackup(job *backup.Job, r *backupReport, err error) error {
 	}
 	return errors.Join(err, a.result(object{"job": job.Name(), "run": r.last.Manifest.ID(), "to": uint64(to), "time": archive.Clock(to),
 		"full": fulls, "incremental": len(r.full) - fulls, "rows": r.rows, "bytes": r.bytes, "took_ms": r.took.Milliseconds(),
-		"failed": failed, "gaps": gaps, "damage": errorTexts(r.damage), "unfinished": unfinishedJSON(unfinished)}.withText("to"), "%s", text))
+		"failed": failed, "gaps": gaps, "damage": errorTexts(r.damage), "unfinished": unfinishedJSON(unfinished),
+		"indexed": r.last.IndexErr == nil}.withText("to"), "%s", text))
 }

@@ -147,7 +147,7 @@ func (a *app) restore(ctx context.Context, f *restoreFlags) (err error) {
 	if b.Admin = cl.Admin(); f.all {
 		return a.restoreAll(ctx, b, f)
 	}
-	catalog, err := b.Archive.Catalog(ctx)
+	catalog, err := restore.CatalogFor(ctx, b, f.tenant, f.to.Name, f.options.Options)
 	if err != nil {
 		return err
 	}

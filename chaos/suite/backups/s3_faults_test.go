@@ -141,4 +141,7 @@ func TestIntegrationS3AsItReallyBehaves(t *testing.T) {
 			t.Errorf("a version of the keys is left: %s %v", o.Key, o.Err)
 		}
 	})
+
+	// This case adds tenants, so it comes last.
+	each("index", false, func(_ *testing.T, c *cluster, to string) { c.checkIndex(to, s.open(to), "1 key") })
 }
