@@ -4,16 +4,13 @@
 // that continue it; each moment of a chain can be restored. Tenants are told apart by the id of their encryption domain,
 // because names can be reused and swapped. Only a Verifier with Keys needs keys.
 //
-// Invariants:
+// Invariants (index.go has two more):
 //
 //	I1. No object that a part needs is ever replaced. A Writer and Prune store new objects under new names.
 //	I2. A chain needs no object that is older than its full part, so that locks and expiry by age cover it whole.
 //	I3. A chain whose objects exist can be restored. The marks of Prune and Forget only explain what is missing.
 //	I4. A Catalog takes a few bytes for each part. Load reads the parts of one tenant when they are needed.
 //	I5. A detached full part counts only once it is finished, and so do the parts that await it. Prune keeps them meanwhile.
-//	I6. The index is derived from the manifests. Where it is missing, stale or damaged, readers take the manifests.
-//	I7. A restore reads the manifests of its chain and of all later runs. Prune reads those of the runs that it deletes, and
-//	    of the chains that replace them. The index stands in only for the other runs.
 package archive
 
 import (

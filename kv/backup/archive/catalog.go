@@ -128,8 +128,7 @@ func (a *Archive) Catalog(ctx context.Context) (*Catalog, error) {
 func newCatalog(a *Archive, l *listing, within scope) *Catalog {
 	return &Catalog{archive: a, listing: l, scope: within, byDomain: map[uint64]*Summary{}, lastRun: map[uint64]*Run{},
 		done: map[FullID]*checkpoint{}, begun: map[uint64]*Part{}, awaited: map[proto.Timestamp][]FullID{},
-		takeOvers: map[uint64]TakeOver{}, takenOver: map[clusterPair]bool{}, switched: map[clusterPair]bool{},
-		copiedBy: map[uint64][]string{}, foresight: map[proto.Timestamp]proto.Timestamp{}}
+		takeOvers: map[uint64]TakeOver{}, takenOver: map[clusterPair]bool{}, switched: map[clusterPair]bool{}}
 }
 
 func (a *Archive) catalog(ctx context.Context, l *listing, within scope) (*Catalog, error) {
@@ -143,6 +142,7 @@ func (a *Archive) catalog(ctx context.Context, l *listing, within scope) (*Catal
 
 // fill completes a new catalog. walk must pass the runs to it.
 func (c *Catalog) fill(ctx context.Context, walk func() error) (err error) {
+	c.copiedBy, c.foresight = map[uint64][]string{}, map[proto.Timestamp]proto.Timestamp{}
 	c.pruned, c.Damaged, err = c.archive.readPruneMarks(ctx)
 	if err != nil {
 		return err

@@ -17,7 +17,11 @@ import (
 // avoids that. It consists of segments, each of which summarizes the manifests of some consecutive runs.
 //
 // Older programs, expiry rules and people add and delete runs without updating the index. So a segment's name has a
-// fingerprint of its manifests as the store lists them, and the segment counts only while that matches (I6).
+// fingerprint of its manifests as the store lists them, and the segment counts only while that matches.
+//
+//	I6. The index is derived from the manifests. Where it is missing, stale or damaged, readers take the manifests.
+//	I7. A restore reads the manifests of its chain and of all later runs. Prune reads those of the runs that it deletes, and
+//	    of the chains that replace them. The index stands in only for the other runs.
 
 const indexFolder = "index/"
 
