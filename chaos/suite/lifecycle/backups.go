@@ -141,7 +141,7 @@ func (s *sequence) catalog(d *destination) *archive.Catalog {
 // listed returns the windows that a destination lists, by tenant. They must include those that it has promised.
 func (s *sequence) listed(d *destination) map[*tenant][]window {
 	listed := map[*tenant][]window{}
-	for _, stored := range s.catalog(d).Tenants {
+	for _, stored := range s.overview(d).Tenants {
 		t := s.withDomain(stored.Domain)
 		equal(s, fmt.Sprintf("whether %v is forgotten", t), stored.Forgotten, d.forgotten[t])
 		for _, w := range stored.Windows() {

@@ -76,7 +76,7 @@ func (s *sequence) fromBackup(d *destination, t *tenant, at uint64) source {
 	// The redactions of a forgotten successor are unknown, and the operator must accept that.
 	b.SkipLaterRuns = slices.ContainsFunc(t.line(at, func(succession) bool { return true }), func(u *tenant) bool { return d.forgotten[u] })
 	s.logf("read %v from %s at %d as %q with the keyfile %q", t, d.name, at, name, filepath.Base(keys))
-	stored, chain, err := s.catalog(d).Find(s.ctx, name, proto.Timestamp(at))
+	stored, chain, err := s.catalogFor(d, name, at).Find(s.ctx, name, proto.Timestamp(at))
 	s.must(err)
 	equal(s, "the tenant that is found", s.withDomain(stored.Domain), t)
 	opened, err := restore.FromBackup(s.ctx, b, stored, chain, proto.Timestamp(at))
