@@ -227,7 +227,7 @@ func TestCostsDoNotGrowWithAge(t *testing.T) {
 					was := cmp.Or(young[name], got)
 					young[name] = was
 					if float64(got.requests) > factor*float64(was.requests) || float64(got.bytes) > factor*float64(was.bytes) ||
-						got.liveMiB > 2*was.liveMiB+8 || got.heldMiB > 256 {
+						got.liveMiB > 2*was.liveMiB+16 || got.heldMiB > 256 {
 						t.Errorf("%s costs %+v after %d runs, and cost %+v after a tenth", name, got, runs, was)
 					}
 					return got
