@@ -209,7 +209,7 @@ func (g *generator) measure(name string, times int64, operation func(*Archive)) 
 // VIPKV_COSTS_TENANTS sets the number of tenants, and VIPKV_COSTS_DESTINATION replaces the store in memory.
 func TestCostsDoNotGrowWithAge(t *testing.T) {
 	if testing.Short() {
-		t.Skip("stores thousands of runs")
+		t.Skip("needs time: it stores thousands of runs")
 	}
 	tenants, err := strconv.Atoi(cmp.Or(os.Getenv("VIPKV_COSTS_TENANTS"), "100"))
 	must(t, err)
