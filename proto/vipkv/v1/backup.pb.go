@@ -1734,6 +1734,7 @@ type ReadClusterRecordsResponse struct {
 	NextDay uint32                 `protobuf:"varint,3,opt,name=next_day,json=nextDay,proto3" json:"next_day,omitempty"` // with the last page: the next day that has usage; 0: none
 	// Without usage_day: names the root key and the restores of usage. While it stays the same, the pages of a day that
 	// has passed need not be read again.
+	// With usage_day: changes whenever the records of this page do; 0: unknown.
 	Generation    uint64 `protobuf:"fixed64,4,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
