@@ -4,7 +4,7 @@
 // that continue it; each moment of a chain can be restored. Tenants are told apart by the id of their encryption domain,
 // because names can be reused and swapped. Only a Verifier with Keys needs keys.
 //
-// Invariants:
+// Invariants (index.go has two more):
 //
 //	I1. No object that a part needs is ever replaced. A Writer and Prune store new objects under new names.
 //	I2. A chain needs no object that is older than its full part, so that locks and expiry by age cover it whole.
@@ -20,6 +20,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/vipkv/vipkv/kv/backup/store"
 	"github.com/vipkv/vipkv/proto"
@@ -36,7 +37,9 @@ const (
 // Archive is the backups in one store. Safe for concurrent use.
 type Archive struct {
 	store store.Store
-	links linkCache
+	fulls fullsCache
+	// unreadable has the segmentID of each segment that could not be read, until it is stored again.
+	unreadable sync.Map
 }
 
 // New returns the archive in a store, which may be empty.
