@@ -817,6 +817,7 @@ type HistoryRequest struct {
 	// have changed. Each record comes with all its annotations, which replace those that the caller has.
 	Annotations   bool   `protobuf:"varint,9,opt,name=annotations,proto3" json:"annotations,omitempty"`
 	ExpectEpoch   []byte `protobuf:"bytes,10,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"` // see HeadResponse.epoch
+	Badge         bool   `protobuf:"varint,11,opt,name=badge,proto3" json:"badge,omitempty"`                               // fill HistoryResponse.badge, whichever records the page selects; it then holds 1 MiB less
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -921,6 +922,13 @@ func (x *HistoryRequest) GetExpectEpoch() []byte {
 	return nil
 }
 
+func (x *HistoryRequest) GetBadge() bool {
+	if x != nil {
+		return x.Badge
+	}
+	return false
+}
+
 type HistoryResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*Record              `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
@@ -931,6 +939,8 @@ type HistoryResponse struct {
 	ResumeSeq       uint64      `protobuf:"varint,5,opt,name=resume_seq,json=resumeSeq,proto3" json:"resume_seq,omitempty"`                   // with more: the after_seq of the next page, or with reverse its before_seq
 	Annotation      *Annotation `protobuf:"bytes,6,opt,name=annotation,proto3" json:"annotation,omitempty"`                                   // with annotations: that of the conversation, changed or not; absent if it has none
 	WithAnnotations bool        `protobuf:"varint,7,opt,name=with_annotations,json=withAnnotations,proto3" json:"with_annotations,omitempty"` // confirms the option annotations, which older releases ignore
+	Badge           *Badge      `protobuf:"bytes,8,opt,name=badge,proto3" json:"badge,omitempty"`                                             // with badge; older releases leave it out
+	Scanned         uint32      `protobuf:"varint,9,opt,name=scanned,proto3" json:"scanned,omitempty"`                                        // as in InboxResponse
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1012,6 +1022,20 @@ func (x *HistoryResponse) GetWithAnnotations() bool {
 		return x.WithAnnotations
 	}
 	return false
+}
+
+func (x *HistoryResponse) GetBadge() *Badge {
+	if x != nil {
+		return x.Badge
+	}
+	return nil
+}
+
+func (x *HistoryResponse) GetScanned() uint32 {
+	if x != nil {
+		return x.Scanned
+	}
+	return 0
 }
 
 type AmendRequest struct {
@@ -1337,6 +1361,7 @@ type InboxRequest struct {
 	Since         []byte `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
 	WaitMs        uint32 `protobuf:"varint,8,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"` // with since and without page: if nothing has changed, wait this long for a change; at most 30,000
 	Annotations   bool   `protobuf:"varint,9,opt,name=annotations,proto3" json:"annotations,omitempty"`     // fill Conversation.annotation
+	Badges        bool   `protobuf:"varint,10,opt,name=badges,proto3" json:"badges,omitempty"`              // fill Conversation.badge and InboxResponse.total_badge
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1434,10 +1459,18 @@ func (x *InboxRequest) GetAnnotations() bool {
 	return false
 }
 
+func (x *InboxRequest) GetBadges() bool {
+	if x != nil {
+		return x.Badges
+	}
+	return false
+}
+
 type InboxResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Without since: by head.last_version, the newest first, and then by name. One that gets a record during the paging moves
-	// to the front, so later pages miss it, and the next sync has it. With since: by name.
+	// Without since: by the time of the last record, or with badges by that of the preview if there is one; the newest first, and
+	// then by name. An imported record's time is its time_ms. A conversation that gets a record during the paging moves to the
+	// front, so later pages miss it, and the next sync has it. One whose preview is redacted may come twice. With since: by name.
 	Conversations []*Conversation `protobuf:"bytes,1,rep,name=conversations,proto3" json:"conversations,omitempty"`
 	NextPage      []byte          `protobuf:"bytes,2,opt,name=next_page,json=nextPage,proto3" json:"next_page,omitempty"` // empty: this is the last page
 	// The unread records in all of the user's conversations, also those that are not in this answer, and the number of these
@@ -1452,6 +1485,9 @@ type InboxResponse struct {
 	// How many of total the node did not have to read, because it knew them from an earlier page or wait. They cost no units.
 	Cached          uint32 `protobuf:"varint,8,opt,name=cached,proto3" json:"cached,omitempty"`
 	WithAnnotations bool   `protobuf:"varint,9,opt,name=with_annotations,json=withAnnotations,proto3" json:"with_annotations,omitempty"` // as in HistoryResponse
+	WithBadges      bool   `protobuf:"varint,10,opt,name=with_badges,json=withBadges,proto3" json:"with_badges,omitempty"`               // confirms the option badges, which older releases ignore
+	TotalBadge      uint32 `protobuf:"varint,11,opt,name=total_badge,json=totalBadge,proto3" json:"total_badge,omitempty"`               // with badges: like total_unread, the sum of all Badge.count
+	Scanned         uint32 `protobuf:"varint,12,opt,name=scanned,proto3" json:"scanned,omitempty"`                                       // the stored versions that were read for badges, plus their size in KiB; 100 cost a unit
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1549,6 +1585,27 @@ func (x *InboxResponse) GetWithAnnotations() bool {
 	return false
 }
 
+func (x *InboxResponse) GetWithBadges() bool {
+	if x != nil {
+		return x.WithBadges
+	}
+	return false
+}
+
+func (x *InboxResponse) GetTotalBadge() uint32 {
+	if x != nil {
+		return x.TotalBadge
+	}
+	return 0
+}
+
+func (x *InboxResponse) GetScanned() uint32 {
+	if x != nil {
+		return x.Scanned
+	}
+	return 0
+}
+
 // Conversation is an entry of an inbox.
 type Conversation struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1558,9 +1615,12 @@ type Conversation struct {
 	Member *Member                `protobuf:"bytes,4,opt,name=member,proto3" json:"member,omitempty"`
 	// The number of records after the read cursor that the member may see: last_seq - max(read_seq, first_seq - 1,
 	// floor_seq - 1). Redacted records count too.
-	Unread        uint64      `protobuf:"varint,5,opt,name=unread,proto3" json:"unread,omitempty"`
-	LastRecord    *Record     `protobuf:"bytes,6,opt,name=last_record,json=lastRecord,proto3" json:"last_record,omitempty"` // with last_records; absent if the member may see no record
-	Annotation    *Annotation `protobuf:"bytes,7,opt,name=annotation,proto3" json:"annotation,omitempty"`                   // with annotations: that of the conversation; absent if it has none
+	Unread     uint64      `protobuf:"varint,5,opt,name=unread,proto3" json:"unread,omitempty"`
+	LastRecord *Record     `protobuf:"bytes,6,opt,name=last_record,json=lastRecord,proto3" json:"last_record,omitempty"` // with last_records; absent if the member may see no record
+	Annotation *Annotation `protobuf:"bytes,7,opt,name=annotation,proto3" json:"annotation,omitempty"`                   // with annotations: that of the conversation; absent if it has none
+	Badge      *Badge      `protobuf:"bytes,8,opt,name=badge,proto3" json:"badge,omitempty"`                             // with badges
+	// The last record or an unread one may be redacted. Otherwise the badge follows from unread and last_record.
+	MaybeRedacted bool `protobuf:"varint,9,opt,name=maybe_redacted,json=maybeRedacted,proto3" json:"maybe_redacted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1644,6 +1704,84 @@ func (x *Conversation) GetAnnotation() *Annotation {
 	return nil
 }
 
+func (x *Conversation) GetBadge() *Badge {
+	if x != nil {
+		return x.Badge
+	}
+	return nil
+}
+
+func (x *Conversation) GetMaybeRedacted() bool {
+	if x != nil {
+		return x.MaybeRedacted
+	}
+	return false
+}
+
+// Badge is what a list of chats shows of a conversation. It leaves out the records that were recalled, redacted or erased. It
+// covers the newest 10,000 unread records, and for the preview the 1,000 before these.
+type Badge struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Count   uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`    // of the unread records that can be read; it stops at 100
+	Preview *Record                `protobuf:"bytes,2,opt,name=preview,proto3" json:"preview,omitempty"` // the newest record that the member can read, without annotations; absent if there is none
+	// The numbers of the counted records, the newest first, with which a device keeps the count up to date. If it is empty, they
+	// are the last count numbers of the conversation.
+	Seqs          []uint64 `protobuf:"varint,3,rep,packed,name=seqs,proto3" json:"seqs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Badge) Reset() {
+	*x = Badge{}
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Badge) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Badge) ProtoMessage() {}
+
+func (x *Badge) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Badge.ProtoReflect.Descriptor instead.
+func (*Badge) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Badge) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Badge) GetPreview() *Record {
+	if x != nil {
+		return x.Preview
+	}
+	return nil
+}
+
+func (x *Badge) GetSeqs() []uint64 {
+	if x != nil {
+		return x.Seqs
+	}
+	return nil
+}
+
 type EraseUserRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	User          string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
@@ -1654,7 +1792,7 @@ type EraseUserRequest struct {
 
 func (x *EraseUserRequest) Reset() {
 	*x = EraseUserRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[20]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1666,7 +1804,7 @@ func (x *EraseUserRequest) String() string {
 func (*EraseUserRequest) ProtoMessage() {}
 
 func (x *EraseUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[20]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1679,7 +1817,7 @@ func (x *EraseUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseUserRequest.ProtoReflect.Descriptor instead.
 func (*EraseUserRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *EraseUserRequest) GetUser() string {
@@ -1707,7 +1845,7 @@ type EraseUserBeforeRequest struct {
 
 func (x *EraseUserBeforeRequest) Reset() {
 	*x = EraseUserBeforeRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[21]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1719,7 +1857,7 @@ func (x *EraseUserBeforeRequest) String() string {
 func (*EraseUserBeforeRequest) ProtoMessage() {}
 
 func (x *EraseUserBeforeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[21]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1732,7 +1870,7 @@ func (x *EraseUserBeforeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseUserBeforeRequest.ProtoReflect.Descriptor instead.
 func (*EraseUserBeforeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *EraseUserBeforeRequest) GetUser() string {
@@ -1769,7 +1907,7 @@ type EraseUserResponse struct {
 
 func (x *EraseUserResponse) Reset() {
 	*x = EraseUserResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[22]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1781,7 +1919,7 @@ func (x *EraseUserResponse) String() string {
 func (*EraseUserResponse) ProtoMessage() {}
 
 func (x *EraseUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[22]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1794,7 +1932,7 @@ func (x *EraseUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseUserResponse.ProtoReflect.Descriptor instead.
 func (*EraseUserResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *EraseUserResponse) GetResumeToken() []byte {
@@ -1841,7 +1979,7 @@ type ImportRequest struct {
 
 func (x *ImportRequest) Reset() {
 	*x = ImportRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[23]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1853,7 +1991,7 @@ func (x *ImportRequest) String() string {
 func (*ImportRequest) ProtoMessage() {}
 
 func (x *ImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[23]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1866,7 +2004,7 @@ func (x *ImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportRequest.ProtoReflect.Descriptor instead.
 func (*ImportRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ImportRequest) GetAppend() *AppendRequest {
@@ -1947,7 +2085,7 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"request_id\x18\x05 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\"E\n" +
 	"\x10MarkReadResponse\x12\x19\n" +
 	"\bread_seq\x18\x01 \x01(\x04R\areadSeq\x12\x16\n" +
-	"\x06unread\x18\x02 \x01(\x04R\x06unread\"\xaf\x02\n" +
+	"\x06unread\x18\x02 \x01(\x04R\x06unread\"\xc5\x02\n" +
 	"\x0eHistoryRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1b\n" +
@@ -1960,7 +2098,8 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\rchanged_after\x18\b \x01(\x04R\fchangedAfter\x12 \n" +
 	"\vannotations\x18\t \x01(\bR\vannotations\x12!\n" +
 	"\fexpect_epoch\x18\n" +
-	" \x01(\fR\vexpectEpoch\"\xa7\x02\n" +
+	" \x01(\fR\vexpectEpoch\x12\x14\n" +
+	"\x05badge\x18\v \x01(\bR\x05badge\"\xe8\x02\n" +
 	"\x0fHistoryResponse\x12*\n" +
 	"\arecords\x18\x01 \x03(\v2\x10.vipkv.v1.RecordR\arecords\x12*\n" +
 	"\x04head\x18\x02 \x01(\v2\x16.vipkv.v1.HeadResponseR\x04head\x12(\n" +
@@ -1971,7 +2110,9 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\n" +
 	"annotation\x18\x06 \x01(\v2\x14.vipkv.v1.AnnotationR\n" +
 	"annotation\x12)\n" +
-	"\x10with_annotations\x18\a \x01(\bR\x0fwithAnnotations\"\xee\x01\n" +
+	"\x10with_annotations\x18\a \x01(\bR\x0fwithAnnotations\x12%\n" +
+	"\x05badge\x18\b \x01(\v2\x0f.vipkv.v1.BadgeR\x05badge\x12\x18\n" +
+	"\ascanned\x18\t \x01(\rR\ascanned\"\xee\x01\n" +
 	"\fAmendRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x10\n" +
@@ -2000,7 +2141,7 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\v_if_version\"J\n" +
 	"\x10AnnotateResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1c\n" +
-	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"\xf1\x01\n" +
+	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"\x89\x02\n" +
 	"\fInboxRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12!\n" +
@@ -2010,7 +2151,9 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x04sync\x18\x06 \x01(\bR\x04sync\x12\x14\n" +
 	"\x05since\x18\a \x01(\fR\x05since\x12\x17\n" +
 	"\await_ms\x18\b \x01(\rR\x06waitMs\x12 \n" +
-	"\vannotations\x18\t \x01(\bR\vannotations\"\xa7\x02\n" +
+	"\vannotations\x18\t \x01(\bR\vannotations\x12\x16\n" +
+	"\x06badges\x18\n" +
+	" \x01(\bR\x06badges\"\x83\x03\n" +
 	"\rInboxResponse\x12<\n" +
 	"\rconversations\x18\x01 \x03(\v2\x16.vipkv.v1.ConversationR\rconversations\x12\x1b\n" +
 	"\tnext_page\x18\x02 \x01(\fR\bnextPage\x12!\n" +
@@ -2020,7 +2163,13 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x02at\x18\x06 \x01(\x04R\x02at\x12\x19\n" +
 	"\bsince_at\x18\a \x01(\x04R\asinceAt\x12\x16\n" +
 	"\x06cached\x18\b \x01(\rR\x06cached\x12)\n" +
-	"\x10with_annotations\x18\t \x01(\bR\x0fwithAnnotations\"\x91\x02\n" +
+	"\x10with_annotations\x18\t \x01(\bR\x0fwithAnnotations\x12\x1f\n" +
+	"\vwith_badges\x18\n" +
+	" \x01(\bR\n" +
+	"withBadges\x12\x1f\n" +
+	"\vtotal_badge\x18\v \x01(\rR\n" +
+	"totalBadge\x12\x18\n" +
+	"\ascanned\x18\f \x01(\rR\ascanned\"\xdf\x02\n" +
 	"\fConversation\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04left\x18\x02 \x01(\bR\x04left\x12*\n" +
@@ -2031,7 +2180,13 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"lastRecord\x124\n" +
 	"\n" +
 	"annotation\x18\a \x01(\v2\x14.vipkv.v1.AnnotationR\n" +
-	"annotation\"I\n" +
+	"annotation\x12%\n" +
+	"\x05badge\x18\b \x01(\v2\x0f.vipkv.v1.BadgeR\x05badge\x12%\n" +
+	"\x0emaybe_redacted\x18\t \x01(\bR\rmaybeRedacted\"]\n" +
+	"\x05Badge\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\x12*\n" +
+	"\apreview\x18\x02 \x01(\v2\x10.vipkv.v1.RecordR\apreview\x12\x12\n" +
+	"\x04seqs\x18\x03 \x03(\x04R\x04seqs\"I\n" +
 	"\x10EraseUserRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12!\n" +
 	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\"g\n" +
@@ -2074,7 +2229,7 @@ func file_vipkv_v1_conversations_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_conversations_proto_rawDescData
 }
 
-var file_vipkv_v1_conversations_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_vipkv_v1_conversations_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_vipkv_v1_conversations_proto_goTypes = []any{
 	(*Member)(nil),                 // 0: vipkv.v1.Member
 	(*SetMembersRequest)(nil),      // 1: vipkv.v1.SetMembersRequest
@@ -2096,69 +2251,73 @@ var file_vipkv_v1_conversations_proto_goTypes = []any{
 	(*InboxRequest)(nil),           // 17: vipkv.v1.InboxRequest
 	(*InboxResponse)(nil),          // 18: vipkv.v1.InboxResponse
 	(*Conversation)(nil),           // 19: vipkv.v1.Conversation
-	(*EraseUserRequest)(nil),       // 20: vipkv.v1.EraseUserRequest
-	(*EraseUserBeforeRequest)(nil), // 21: vipkv.v1.EraseUserBeforeRequest
-	(*EraseUserResponse)(nil),      // 22: vipkv.v1.EraseUserResponse
-	(*ImportRequest)(nil),          // 23: vipkv.v1.ImportRequest
-	(*Record)(nil),                 // 24: vipkv.v1.Record
-	(*RequestId)(nil),              // 25: vipkv.v1.RequestId
-	(*HeadResponse)(nil),           // 26: vipkv.v1.HeadResponse
-	(*Annotation)(nil),             // 27: vipkv.v1.Annotation
-	(*AppendRequest)(nil),          // 28: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),         // 29: vipkv.v1.AppendResponse
+	(*Badge)(nil),                  // 20: vipkv.v1.Badge
+	(*EraseUserRequest)(nil),       // 21: vipkv.v1.EraseUserRequest
+	(*EraseUserBeforeRequest)(nil), // 22: vipkv.v1.EraseUserBeforeRequest
+	(*EraseUserResponse)(nil),      // 23: vipkv.v1.EraseUserResponse
+	(*ImportRequest)(nil),          // 24: vipkv.v1.ImportRequest
+	(*Record)(nil),                 // 25: vipkv.v1.Record
+	(*RequestId)(nil),              // 26: vipkv.v1.RequestId
+	(*HeadResponse)(nil),           // 27: vipkv.v1.HeadResponse
+	(*Annotation)(nil),             // 28: vipkv.v1.Annotation
+	(*AppendRequest)(nil),          // 29: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),         // 30: vipkv.v1.AppendResponse
 }
 var file_vipkv_v1_conversations_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.SetMembersRequest.set:type_name -> vipkv.v1.Member
-	24, // 1: vipkv.v1.SetMembersRequest.record:type_name -> vipkv.v1.Record
-	25, // 2: vipkv.v1.SetMembersRequest.request_id:type_name -> vipkv.v1.RequestId
+	25, // 1: vipkv.v1.SetMembersRequest.record:type_name -> vipkv.v1.Record
+	26, // 2: vipkv.v1.SetMembersRequest.request_id:type_name -> vipkv.v1.RequestId
 	1,  // 3: vipkv.v1.SetMembersIfRequest.change:type_name -> vipkv.v1.SetMembersRequest
 	3,  // 4: vipkv.v1.SetMembersIfRequest.conditions:type_name -> vipkv.v1.MemberCondition
-	25, // 5: vipkv.v1.SetMembersIfRequest.request_id:type_name -> vipkv.v1.RequestId
+	26, // 5: vipkv.v1.SetMembersIfRequest.request_id:type_name -> vipkv.v1.RequestId
 	0,  // 6: vipkv.v1.MembersResponse.members:type_name -> vipkv.v1.Member
-	26, // 7: vipkv.v1.MembersResponse.head:type_name -> vipkv.v1.HeadResponse
-	25, // 8: vipkv.v1.SendRequest.request_id:type_name -> vipkv.v1.RequestId
-	25, // 9: vipkv.v1.MarkReadRequest.request_id:type_name -> vipkv.v1.RequestId
-	24, // 10: vipkv.v1.HistoryResponse.records:type_name -> vipkv.v1.Record
-	26, // 11: vipkv.v1.HistoryResponse.head:type_name -> vipkv.v1.HeadResponse
+	27, // 7: vipkv.v1.MembersResponse.head:type_name -> vipkv.v1.HeadResponse
+	26, // 8: vipkv.v1.SendRequest.request_id:type_name -> vipkv.v1.RequestId
+	26, // 9: vipkv.v1.MarkReadRequest.request_id:type_name -> vipkv.v1.RequestId
+	25, // 10: vipkv.v1.HistoryResponse.records:type_name -> vipkv.v1.Record
+	27, // 11: vipkv.v1.HistoryResponse.head:type_name -> vipkv.v1.HeadResponse
 	0,  // 12: vipkv.v1.HistoryResponse.member:type_name -> vipkv.v1.Member
-	27, // 13: vipkv.v1.HistoryResponse.annotation:type_name -> vipkv.v1.Annotation
-	25, // 14: vipkv.v1.AmendRequest.request_id:type_name -> vipkv.v1.RequestId
-	25, // 15: vipkv.v1.AnnotateRequest.request_id:type_name -> vipkv.v1.RequestId
-	19, // 16: vipkv.v1.InboxResponse.conversations:type_name -> vipkv.v1.Conversation
-	26, // 17: vipkv.v1.Conversation.head:type_name -> vipkv.v1.HeadResponse
-	0,  // 18: vipkv.v1.Conversation.member:type_name -> vipkv.v1.Member
-	24, // 19: vipkv.v1.Conversation.last_record:type_name -> vipkv.v1.Record
-	27, // 20: vipkv.v1.Conversation.annotation:type_name -> vipkv.v1.Annotation
-	28, // 21: vipkv.v1.ImportRequest.append:type_name -> vipkv.v1.AppendRequest
-	1,  // 22: vipkv.v1.Conversations.SetMembers:input_type -> vipkv.v1.SetMembersRequest
-	2,  // 23: vipkv.v1.Conversations.SetMembersIf:input_type -> vipkv.v1.SetMembersIfRequest
-	5,  // 24: vipkv.v1.Conversations.Members:input_type -> vipkv.v1.MembersRequest
-	7,  // 25: vipkv.v1.Conversations.Send:input_type -> vipkv.v1.SendRequest
-	9,  // 26: vipkv.v1.Conversations.MarkRead:input_type -> vipkv.v1.MarkReadRequest
-	11, // 27: vipkv.v1.Conversations.History:input_type -> vipkv.v1.HistoryRequest
-	13, // 28: vipkv.v1.Conversations.Amend:input_type -> vipkv.v1.AmendRequest
-	15, // 29: vipkv.v1.Conversations.Annotate:input_type -> vipkv.v1.AnnotateRequest
-	17, // 30: vipkv.v1.Conversations.Inbox:input_type -> vipkv.v1.InboxRequest
-	20, // 31: vipkv.v1.Conversations.EraseUser:input_type -> vipkv.v1.EraseUserRequest
-	21, // 32: vipkv.v1.Conversations.EraseUserBefore:input_type -> vipkv.v1.EraseUserBeforeRequest
-	23, // 33: vipkv.v1.Conversations.Import:input_type -> vipkv.v1.ImportRequest
-	4,  // 34: vipkv.v1.Conversations.SetMembers:output_type -> vipkv.v1.SetMembersResponse
-	4,  // 35: vipkv.v1.Conversations.SetMembersIf:output_type -> vipkv.v1.SetMembersResponse
-	6,  // 36: vipkv.v1.Conversations.Members:output_type -> vipkv.v1.MembersResponse
-	8,  // 37: vipkv.v1.Conversations.Send:output_type -> vipkv.v1.SendResponse
-	10, // 38: vipkv.v1.Conversations.MarkRead:output_type -> vipkv.v1.MarkReadResponse
-	12, // 39: vipkv.v1.Conversations.History:output_type -> vipkv.v1.HistoryResponse
-	14, // 40: vipkv.v1.Conversations.Amend:output_type -> vipkv.v1.AmendResponse
-	16, // 41: vipkv.v1.Conversations.Annotate:output_type -> vipkv.v1.AnnotateResponse
-	18, // 42: vipkv.v1.Conversations.Inbox:output_type -> vipkv.v1.InboxResponse
-	22, // 43: vipkv.v1.Conversations.EraseUser:output_type -> vipkv.v1.EraseUserResponse
-	22, // 44: vipkv.v1.Conversations.EraseUserBefore:output_type -> vipkv.v1.EraseUserResponse
-	29, // 45: vipkv.v1.Conversations.Import:output_type -> vipkv.v1.AppendResponse
-	34, // [34:46] is the sub-list for method output_type
-	22, // [22:34] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	28, // 13: vipkv.v1.HistoryResponse.annotation:type_name -> vipkv.v1.Annotation
+	20, // 14: vipkv.v1.HistoryResponse.badge:type_name -> vipkv.v1.Badge
+	26, // 15: vipkv.v1.AmendRequest.request_id:type_name -> vipkv.v1.RequestId
+	26, // 16: vipkv.v1.AnnotateRequest.request_id:type_name -> vipkv.v1.RequestId
+	19, // 17: vipkv.v1.InboxResponse.conversations:type_name -> vipkv.v1.Conversation
+	27, // 18: vipkv.v1.Conversation.head:type_name -> vipkv.v1.HeadResponse
+	0,  // 19: vipkv.v1.Conversation.member:type_name -> vipkv.v1.Member
+	25, // 20: vipkv.v1.Conversation.last_record:type_name -> vipkv.v1.Record
+	28, // 21: vipkv.v1.Conversation.annotation:type_name -> vipkv.v1.Annotation
+	20, // 22: vipkv.v1.Conversation.badge:type_name -> vipkv.v1.Badge
+	25, // 23: vipkv.v1.Badge.preview:type_name -> vipkv.v1.Record
+	29, // 24: vipkv.v1.ImportRequest.append:type_name -> vipkv.v1.AppendRequest
+	1,  // 25: vipkv.v1.Conversations.SetMembers:input_type -> vipkv.v1.SetMembersRequest
+	2,  // 26: vipkv.v1.Conversations.SetMembersIf:input_type -> vipkv.v1.SetMembersIfRequest
+	5,  // 27: vipkv.v1.Conversations.Members:input_type -> vipkv.v1.MembersRequest
+	7,  // 28: vipkv.v1.Conversations.Send:input_type -> vipkv.v1.SendRequest
+	9,  // 29: vipkv.v1.Conversations.MarkRead:input_type -> vipkv.v1.MarkReadRequest
+	11, // 30: vipkv.v1.Conversations.History:input_type -> vipkv.v1.HistoryRequest
+	13, // 31: vipkv.v1.Conversations.Amend:input_type -> vipkv.v1.AmendRequest
+	15, // 32: vipkv.v1.Conversations.Annotate:input_type -> vipkv.v1.AnnotateRequest
+	17, // 33: vipkv.v1.Conversations.Inbox:input_type -> vipkv.v1.InboxRequest
+	21, // 34: vipkv.v1.Conversations.EraseUser:input_type -> vipkv.v1.EraseUserRequest
+	22, // 35: vipkv.v1.Conversations.EraseUserBefore:input_type -> vipkv.v1.EraseUserBeforeRequest
+	24, // 36: vipkv.v1.Conversations.Import:input_type -> vipkv.v1.ImportRequest
+	4,  // 37: vipkv.v1.Conversations.SetMembers:output_type -> vipkv.v1.SetMembersResponse
+	4,  // 38: vipkv.v1.Conversations.SetMembersIf:output_type -> vipkv.v1.SetMembersResponse
+	6,  // 39: vipkv.v1.Conversations.Members:output_type -> vipkv.v1.MembersResponse
+	8,  // 40: vipkv.v1.Conversations.Send:output_type -> vipkv.v1.SendResponse
+	10, // 41: vipkv.v1.Conversations.MarkRead:output_type -> vipkv.v1.MarkReadResponse
+	12, // 42: vipkv.v1.Conversations.History:output_type -> vipkv.v1.HistoryResponse
+	14, // 43: vipkv.v1.Conversations.Amend:output_type -> vipkv.v1.AmendResponse
+	16, // 44: vipkv.v1.Conversations.Annotate:output_type -> vipkv.v1.AnnotateResponse
+	18, // 45: vipkv.v1.Conversations.Inbox:output_type -> vipkv.v1.InboxResponse
+	23, // 46: vipkv.v1.Conversations.EraseUser:output_type -> vipkv.v1.EraseUserResponse
+	23, // 47: vipkv.v1.Conversations.EraseUserBefore:output_type -> vipkv.v1.EraseUserResponse
+	30, // 48: vipkv.v1.Conversations.Import:output_type -> vipkv.v1.AppendResponse
+	37, // [37:49] is the sub-list for method output_type
+	25, // [25:37] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_conversations_proto_init() }
@@ -2176,7 +2335,7 @@ func file_vipkv_v1_conversations_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_conversations_proto_rawDesc), len(file_vipkv_v1_conversations_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

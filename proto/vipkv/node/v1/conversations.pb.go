@@ -1128,6 +1128,189 @@ func (x *EraseSenderResponse) GetUntil() uint64 {
 	return 0
 }
 
+// BadgesRequest advances the searches for some badges. It goes to the range of the first one's next record (gate
+// version.Corrections).
+type BadgesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Scans         []*BadgeScan           `protobuf:"bytes,1,rep,name=scans,proto3" json:"scans,omitempty"`
+	PreviewBytes  uint32                 `protobuf:"varint,2,opt,name=preview_bytes,json=previewBytes,proto3" json:"preview_bytes,omitempty"` // about the most bytes in the response; 0: the previews have no bodies
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BadgesRequest) Reset() {
+	*x = BadgesRequest{}
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BadgesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BadgesRequest) ProtoMessage() {}
+
+func (x *BadgesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BadgesRequest.ProtoReflect.Descriptor instead.
+func (*BadgesRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *BadgesRequest) GetScans() []*BadgeScan {
+	if x != nil {
+		return x.Scans
+	}
+	return nil
+}
+
+func (x *BadgesRequest) GetPreviewBytes() uint32 {
+	if x != nil {
+		return x.PreviewBytes
+	}
+	return 0
+}
+
+type BadgesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Scans         []*BadgeScan           `protobuf:"bytes,1,rep,name=scans,proto3" json:"scans,omitempty"` // the new states of the first scans, and at least of one
+	Work          uint32                 `protobuf:"varint,2,opt,name=work,proto3" json:"work,omitempty"`  // see InboxResponse.scanned
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BadgesResponse) Reset() {
+	*x = BadgesResponse{}
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BadgesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BadgesResponse) ProtoMessage() {}
+
+func (x *BadgesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BadgesResponse.ProtoReflect.Descriptor instead.
+func (*BadgesResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *BadgesResponse) GetScans() []*BadgeScan {
+	if x != nil {
+		return x.Scans
+	}
+	return nil
+}
+
+func (x *BadgesResponse) GetWork() uint32 {
+	if x != nil {
+		return x.Work
+	}
+	return 0
+}
+
+// BadgeScan is the state of a search that goes backwards through a conversation.
+type BadgeScan struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	NextSeq       uint64                 `protobuf:"varint,2,opt,name=next_seq,json=nextSeq,proto3" json:"next_seq,omitempty"`    // the next record to visit; 0: the badge is complete
+	FirstSeq      uint64                 `protobuf:"varint,3,opt,name=first_seq,json=firstSeq,proto3" json:"first_seq,omitempty"` // the oldest record to visit
+	ReadSeq       uint64                 `protobuf:"varint,4,opt,name=read_seq,json=readSeq,proto3" json:"read_seq,omitempty"`    // only the records above it count
+	Badge         *v1.Badge              `protobuf:"bytes,5,opt,name=badge,proto3" json:"badge,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BadgeScan) Reset() {
+	*x = BadgeScan{}
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BadgeScan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BadgeScan) ProtoMessage() {}
+
+func (x *BadgeScan) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_conversations_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BadgeScan.ProtoReflect.Descriptor instead.
+func (*BadgeScan) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_conversations_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *BadgeScan) GetStream() []byte {
+	if x != nil {
+		return x.Stream
+	}
+	return nil
+}
+
+func (x *BadgeScan) GetNextSeq() uint64 {
+	if x != nil {
+		return x.NextSeq
+	}
+	return 0
+}
+
+func (x *BadgeScan) GetFirstSeq() uint64 {
+	if x != nil {
+		return x.FirstSeq
+	}
+	return 0
+}
+
+func (x *BadgeScan) GetReadSeq() uint64 {
+	if x != nil {
+		return x.ReadSeq
+	}
+	return 0
+}
+
+func (x *BadgeScan) GetBadge() *v1.Badge {
+	if x != nil {
+		return x.Badge
+	}
+	return nil
+}
+
 var File_vipkv_node_v1_conversations_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_conversations_proto_rawDesc = "" +
@@ -1227,7 +1410,19 @@ const file_vipkv_node_v1_conversations_proto_rawDesc = "" +
 	"\x04kept\x18\x03 \x01(\bR\x04kept\x12\x1f\n" +
 	"\vneeds_lease\x18\x04 \x01(\bR\n" +
 	"needsLease\x12\x14\n" +
-	"\x05until\x18\x05 \x01(\x04R\x05untilB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\x05until\x18\x05 \x01(\x04R\x05until\"d\n" +
+	"\rBadgesRequest\x12.\n" +
+	"\x05scans\x18\x01 \x03(\v2\x18.vipkv.node.v1.BadgeScanR\x05scans\x12#\n" +
+	"\rpreview_bytes\x18\x02 \x01(\rR\fpreviewBytes\"T\n" +
+	"\x0eBadgesResponse\x12.\n" +
+	"\x05scans\x18\x01 \x03(\v2\x18.vipkv.node.v1.BadgeScanR\x05scans\x12\x12\n" +
+	"\x04work\x18\x02 \x01(\rR\x04work\"\x9d\x01\n" +
+	"\tBadgeScan\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x19\n" +
+	"\bnext_seq\x18\x02 \x01(\x04R\anextSeq\x12\x1b\n" +
+	"\tfirst_seq\x18\x03 \x01(\x04R\bfirstSeq\x12\x19\n" +
+	"\bread_seq\x18\x04 \x01(\x04R\areadSeq\x12%\n" +
+	"\x05badge\x18\x05 \x01(\v2\x0f.vipkv.v1.BadgeR\x05badgeB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_conversations_proto_rawDescOnce sync.Once
@@ -1241,7 +1436,7 @@ func file_vipkv_node_v1_conversations_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_conversations_proto_rawDescData
 }
 
-var file_vipkv_node_v1_conversations_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_vipkv_node_v1_conversations_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_vipkv_node_v1_conversations_proto_goTypes = []any{
 	(*IndexRequest)(nil),        // 0: vipkv.node.v1.IndexRequest
 	(*IndexResponse)(nil),       // 1: vipkv.node.v1.IndexResponse
@@ -1258,10 +1453,14 @@ var file_vipkv_node_v1_conversations_proto_goTypes = []any{
 	(*EraseSenderRequest)(nil),  // 12: vipkv.node.v1.EraseSenderRequest
 	(*ErasureProgress)(nil),     // 13: vipkv.node.v1.ErasureProgress
 	(*EraseSenderResponse)(nil), // 14: vipkv.node.v1.EraseSenderResponse
-	(*v1.Conversation)(nil),     // 15: vipkv.v1.Conversation
-	(*v1.AmendRequest)(nil),     // 16: vipkv.v1.AmendRequest
-	(*v1.AnnotateRequest)(nil),  // 17: vipkv.v1.AnnotateRequest
-	(*v1.AmendResponse)(nil),    // 18: vipkv.v1.AmendResponse
+	(*BadgesRequest)(nil),       // 15: vipkv.node.v1.BadgesRequest
+	(*BadgesResponse)(nil),      // 16: vipkv.node.v1.BadgesResponse
+	(*BadgeScan)(nil),           // 17: vipkv.node.v1.BadgeScan
+	(*v1.Conversation)(nil),     // 18: vipkv.v1.Conversation
+	(*v1.AmendRequest)(nil),     // 19: vipkv.v1.AmendRequest
+	(*v1.AnnotateRequest)(nil),  // 20: vipkv.v1.AnnotateRequest
+	(*v1.AmendResponse)(nil),    // 21: vipkv.v1.AmendResponse
+	(*v1.Badge)(nil),            // 22: vipkv.v1.Badge
 }
 var file_vipkv_node_v1_conversations_proto_depIdxs = []int32{
 	2,  // 0: vipkv.node.v1.IndexRequest.led:type_name -> vipkv.node.v1.LedInboxRequest
@@ -1271,16 +1470,19 @@ var file_vipkv_node_v1_conversations_proto_depIdxs = []int32{
 	4,  // 4: vipkv.node.v1.LedInbox.left:type_name -> vipkv.node.v1.IndexEntry
 	4,  // 5: vipkv.node.v1.DropIndexRequest.entry:type_name -> vipkv.node.v1.IndexEntry
 	9,  // 6: vipkv.node.v1.InboxPartResponse.entries:type_name -> vipkv.node.v1.InboxEntry
-	15, // 7: vipkv.node.v1.InboxEntry.conversation:type_name -> vipkv.v1.Conversation
-	16, // 8: vipkv.node.v1.EditRequest.amend:type_name -> vipkv.v1.AmendRequest
-	17, // 9: vipkv.node.v1.EditRequest.annotate:type_name -> vipkv.v1.AnnotateRequest
-	18, // 10: vipkv.node.v1.EditResponse.amended:type_name -> vipkv.v1.AmendResponse
+	18, // 7: vipkv.node.v1.InboxEntry.conversation:type_name -> vipkv.v1.Conversation
+	19, // 8: vipkv.node.v1.EditRequest.amend:type_name -> vipkv.v1.AmendRequest
+	20, // 9: vipkv.node.v1.EditRequest.annotate:type_name -> vipkv.v1.AnnotateRequest
+	21, // 10: vipkv.node.v1.EditResponse.amended:type_name -> vipkv.v1.AmendResponse
 	4,  // 11: vipkv.node.v1.ErasureProgress.entry:type_name -> vipkv.node.v1.IndexEntry
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	17, // 12: vipkv.node.v1.BadgesRequest.scans:type_name -> vipkv.node.v1.BadgeScan
+	17, // 13: vipkv.node.v1.BadgesResponse.scans:type_name -> vipkv.node.v1.BadgeScan
+	22, // 14: vipkv.node.v1.BadgeScan.badge:type_name -> vipkv.v1.Badge
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_conversations_proto_init() }
@@ -1294,7 +1496,7 @@ func file_vipkv_node_v1_conversations_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_conversations_proto_rawDesc), len(file_vipkv_node_v1_conversations_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
