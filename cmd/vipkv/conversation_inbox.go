@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
@@ -74,10 +75,11 @@ func newInbox(a *app) *cobra.Command {
 			if o.Limit = 10_000; limit > 0 {
 				o.Limit = min(limit, o.Limit)
 			}
+			began := time.Now()
 			for next := &o; next != nil && (limit == 0 || len(list) < limit); next = page.Next {
 				page, err = cl.InboxPage(c.Context(), user.name, *next)
 				if next == &o && status.Code(err) == codes.FailedPrecondition { // a cluster of release 0.6.0 has no badges
-					o.Badges = false
+					o.Badges, o.Wait = false, max(0, o.Wait-time.Since(began)) // its nodes ignore the option, so they have waited
 					page, err = cl.InboxPage(c.Context(), user.name, o)
 				}
 				if err != nil {
