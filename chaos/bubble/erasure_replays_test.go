@@ -5,7 +5,11 @@ import (
 	"testing"
 	"time"
 
+	gproto "google.golang.org/protobuf/proto"
+
 	"github.com/vipkv/vipkv/kv/client"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // A replay rewrites old records after the user's new ones. Restores and replacements that have only these records to go by
@@ -66,6 +70,36 @@ func TestCopiesKeepWhatAReplayHasSpared(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A restore by 0.6.0 would take a replay for a new erasure. The node marks the part itself, because the job may be as old.
+func TestBackupOfAReplayIsMarkedAgainstOlderPrograms(t *testing.T) {
+	withRooms(t, func(t *testing.T, r rooms) {
+		const countsMax = 7 // 0.6.0 refuses a description with more
+		ctx := t.Context()
+		marked := func(from uint64) bool {
+			req := &vipkvpb.ReadBackupRequest{Tenant: sure(r.admin.GetTenant(ctx, "acme"))(t).Id, From: from, To: sure(r.acme.Begin(ctx))(t)}
+			read := sure(r.admin.ReadBackup(ctx, req))(t)
+			for len(read.Cursor) > 0 {
+				req.Cursor = read.Cursor
+				read = sure(r.admin.ReadBackup(ctx, req))(t)
+			}
+			last := &vipkvpb.OpenFrameRequest{Keys: read.Keys, From: from, To: req.To, Frame: read.Frames[len(read.Frames)-1]}
+			d := &internalpb.TenantDescription{}
+			must(t, gproto.Unmarshal(sure(r.admin.OpenFrame(ctx, last))(t).Description, d))
+			return len(d.Frames) > countsMax
+		}
+		from := uint64(r.backUp())
+		var receipt client.EraseReceipt
+		sure(r.acme.EraseUser(ctx, "bob", client.EraseOptions{Done: func(got client.EraseReceipt) { receipt = got }}))(t)
+		if marked(0) || marked(from) {
+			t.Error("a part with a plain erasure is marked")
+		}
+		sure(r.acme.EraseUserBefore(ctx, "ada", receipt.Time, client.EraseOptions{}))(t)
+		if !marked(0) || !marked(from) {
+			t.Error("a part with a replay is not marked")
+		}
+	})
 }
 
 // The user has more conversations than a call takes steps, and joins one again that the replay is about to visit as left.

@@ -24,15 +24,15 @@ func Sections() []vipkvpb.BackupSection {
 // Records, unless the part has members or senders. It then ends with Members, and has a 0 for Description. A program that
 // knows no conversations compares that 0 with the one description, and so refuses the part, whoever wrote the manifest.
 // A part with original times has a further 0 after Members, so that a program that knows none refuses it too.
-// A part with annotations has two.
+// A part with annotations has two, and a part with Record.ErasedBefore three.
 type Counts []uint32
 
 // NewCounts returns the counts of a part without frames.
 func NewCounts() Counts { return make(Counts, Records) }
 
-// Valid reports whether c has one of the four lengths.
+// Valid reports whether c has one of the five lengths.
 func (c Counts) Valid() bool {
-	return len(c) == int(Records) || len(c) >= int(Members) && len(c) <= int(Members)+2
+	return len(c) == int(Records) || len(c) >= int(Members) && len(c) <= int(Members)+3
 }
 
 // HasConversations reports whether the part may have members or senders.
@@ -49,6 +49,9 @@ func (c Counts) WithOriginalTimes() Counts { return c.extended(int(Members) + 1)
 
 // WithAnnotations returns c for a part that has annotations.
 func (c Counts) WithAnnotations() Counts { return c.extended(int(Members) + 2) }
+
+// WithErasureTimes returns c for a part that has records with ErasedBefore.
+func (c Counts) WithErasureTimes() Counts { return c.extended(int(Members) + 3) }
 
 func (c Counts) extended(length int) Counts {
 	return slices.Concat(c, make(Counts, max(length-len(c), 0)))

@@ -296,6 +296,9 @@ func (s *Service) addRows(ctx context.Context, r *reading) error {
 	if slices.ContainsFunc(rows, func(row *vipkvpb.Change) bool { return row.Annotation != nil }) {
 		c.Frames, r.resp.Annotations = frame.Counts(c.Frames).WithAnnotations(), true
 	}
+	if slices.ContainsFunc(rows, func(row *vipkvpb.Change) bool { return row.Record.GetErasedBefore() != 0 }) {
+		c.Frames = frame.Counts(c.Frames).WithErasureTimes()
+	}
 	count := &c.Frames[r.Section-frame.Keys]
 	sealed, err := frame.SealRows(r.domain, frame.Position{From: r.From, To: r.To, Section: r.Section, Index: *count}, rows)
 	r.resp.Frames = append(r.resp.Frames, &vipkvpb.BackupFrame{Section: r.Section, Index: *count, Sealed: sealed})
