@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 
@@ -19,7 +20,7 @@ import (
 // Older programs, expiry rules and people add and delete runs without updating the index. So a segment's name has a
 // fingerprint of its manifests as the store lists them, and the segment counts only while that matches.
 //
-//	I6. The index is derived from the manifests. Where it is missing, stale or damaged, readers take the manifests.
+//	I6. The index is derived from the manifests. Where it is missing, stale or unreadable, readers take the manifests.
 //	I7. A restore reads the manifests of its chain and of all later runs. Prune reads those of the runs that it deletes, and
 //	    of the chains that replace them. The index stands in only for the other runs.
 
@@ -51,6 +52,7 @@ type index struct {
 	byLast  map[proto.Timestamp][]segmentID // without those that were found unreadable
 	sums    []uint64                        // sums[i] is the fingerprint of the first i runs
 	damaged []error                         // of the segments that were read
+	denied  error                           // set if the folder may not be listed, as when another user has made it
 }
 
 // openIndex lists the segments and the runs from a timestamp on. The segments come first, so that a segment's run is
@@ -72,7 +74,10 @@ func (a *Archive) openIndex(ctx context.Context, from proto.Timestamp) (*index, 
 func (a *Archive) listSegments(ctx context.Context, from proto.Timestamp) (*index, error) {
 	x := &index{archive: a, byLast: map[proto.Timestamp][]segmentID{}, sums: []uint64{0}}
 	for o, err := range a.objectsFrom(ctx, indexFolder, from, nil) {
-		if err != nil {
+		if errors.Is(err, fs.ErrPermission) {
+			x.denied = err
+			break
+		} else if err != nil {
 			return nil, err
 		}
 		x.objects = append(x.objects, o)
@@ -144,10 +149,11 @@ func (x *index) tiles(first, last int) (tiles []tile) {
 	return tiles
 }
 
-// read returns the segment of a tile. If that is missing or damaged, read takes it out of the index and returns nil.
+// read returns the segment of a tile. If that is missing or unreadable, read takes it out of the index and returns nil.
 func (x *index) read(ctx context.Context, t tile) (s *segment, err error) {
 	content, err := x.archive.store.Get(ctx, t.id.name())
-	if err != nil && !unusable(err) {
+	denied := errors.Is(err, fs.ErrPermission)
+	if err != nil && !unusable(err) && !denied {
 		return nil, err
 	} else if err == nil {
 		s, err = parseSegment(content)
@@ -156,7 +162,7 @@ func (x *index) read(ctx context.Context, t tile) (s *segment, err error) {
 	if err == nil && slices.EqualFunc(s.runs, x.listing.runs[t.first:t.last+1], listed) {
 		return s, nil
 	}
-	if !errors.Is(err, store.ErrMissing) { // Prune may have deleted it meanwhile
+	if !denied && !errors.Is(err, store.ErrMissing) { // Prune may have deleted it meanwhile
 		x.damaged = append(x.damaged, x.archive.wrap(t.id.name(), ErrDamaged))
 	}
 	x.archive.unreadable.Store(t.id, true)

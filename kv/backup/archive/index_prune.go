@@ -3,6 +3,7 @@ package archive
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"math/big"
 
 	"github.com/vipkv/vipkv/kv/backup/store"
@@ -41,7 +42,7 @@ func (p *pruning) updateIndex(ctx context.Context) error {
 		return nil
 	}
 	_, err := p.archive.Index(ctx, IndexOptions{Now: p.Now})
-	if errors.Is(err, store.ErrFull) || errors.Is(err, store.ErrRefused) {
+	if errors.Is(err, store.ErrFull) || errors.Is(err, store.ErrRefused) || errors.Is(err, fs.ErrPermission) {
 		return nil
 	}
 	return err

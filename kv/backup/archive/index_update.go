@@ -75,6 +75,8 @@ func (a *Archive) UpdateIndex(ctx context.Context, since proto.Timestamp) error 
 	x, err := a.openIndex(ctx, periodStart(since))
 	if err != nil {
 		return err
+	} else if x.denied != nil {
+		return x.denied
 	}
 	b := &indexBuilder{index: x}
 	for _, run := range x.missing() {
@@ -106,6 +108,8 @@ func (a *Archive) Index(ctx context.Context, o IndexOptions) (Indexed, error) {
 	x, err := a.openIndex(ctx, 0)
 	if err != nil {
 		return Indexed{}, err
+	} else if x.denied != nil {
+		return Indexed{}, x.denied
 	}
 	if o.Rebuild {
 		clear(x.byLast)
