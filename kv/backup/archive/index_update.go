@@ -156,7 +156,7 @@ type indexBuilder struct {
 	manifestBytes int64 // that it has read
 }
 
-// build stores the segment of a run, unless that would be too large.
+// build stores the segment of a run, unless that would be too large, or its object cannot be replaced.
 func (b *indexBuilder) build(ctx context.Context, last int) error {
 	fulls := 0
 	for _, t := range b.tiles(b.reach(last), last) {
@@ -181,6 +181,9 @@ func (b *indexBuilder) build(ctx context.Context, last int) error {
 	first := last - len(b.next.runs) + 1
 	id := segmentID{b.to(first), b.to(last), b.fingerprint(first, last), b.next.fullCount()}
 	if err := b.archive.store.Put(ctx, id.name(), content); err != nil {
+		if errors.Is(err, store.ErrRefused) && slices.ContainsFunc(b.objects, func(o store.Object) bool { return o.Name == id.name() }) {
+			return nil // a lock keeps a damaged segment, which must not hold up the later ones
+		}
 		return err
 	}
 	b.archive.unreadable.Delete(id)
