@@ -79,6 +79,9 @@ func TestLostClusterIsNotRetiredForAWaitingCopy(t *testing.T) {
 	if retired, _, err := c.OfCluster("cluster"); err != nil || len(retired) > 0 || former.Gone {
 		t.Errorf("the only restorable backup counts as retired: %v, %v", retired, err)
 	}
+	if _, _, err := c.Find(t.Context(), "app", 0); !strings.Contains(fmt.Sprint(err), "give --cluster cluster") {
+		t.Errorf("the refusal does not say how to get that backup: %v", err)
+	}
 	_, _, err := c.FindIn(t.Context(), "cluster", "app", 0)
 	must(t, err)
 }

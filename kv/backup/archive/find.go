@@ -94,6 +94,9 @@ func (c *Catalog) FindIn(ctx context.Context, cluster, name string, at proto.Tim
 	for _, s := range unfinished {
 		reasons = append(reasons, fmt.Sprintf("the name has passed to the domain %s, whose first full backup is not finished; "+
 			"let `vipkv backup run` finish it, or choose an earlier time with --at", DomainText(s.Domain)))
+		if best != nil && owner.Cluster() != s.Cluster() {
+			reasons = append(reasons, "if that domain is of a drill, or its cluster is lost too, give --cluster "+owner.Cluster())
+		}
 	}
 	moment := "its newest backup"
 	if at != 0 {
