@@ -53,6 +53,10 @@ func (s *sequence) checkNewestWaiting(d *destination) {
 func (s *sequence) openBackup(d *destination, b restore.Backup, stored *archive.Tenant, chain archive.Chain, at uint64) (*restore.Source, error) {
 	t, moment := s.withDomain(stored.Domain), proto.Timestamp(at)
 	waits := func(u *tenant) bool { return d.waiting[u].last > at }
+	hasGap := func(u *archive.Summary) bool {
+		w := u.Windows()
+		return len(w) > 1 && w[len(w)-1].First > moment
+	}
 	opened, err := restore.FromBackup(s.ctx, b, stored, chain, moment)
 	switch {
 	case is[*restore.MissingErasuresError](err):
@@ -70,6 +74,13 @@ func (s *sequence) openBackup(d *destination, b restore.Backup, stored *archive.
 		s.failf("%v is restored to %d without consent, although later runs wait for a full backup", t, at)
 	case slices.ContainsFunc(opened.Warnings, func(w string) bool { return strings.Contains(w, "have a gap") }):
 		opened.Close() // it may ask once it has read the later runs
+	case slices.ContainsFunc(append(stored.Catalog.Successors(stored.Summary, moment), stored.Summary), hasGap):
+		err := opened.Copy(s.ctx, restore.NewDigest())
+		if !is[*restore.MissingErasuresError](err) {
+			return opened, err
+		}
+		s.logf("refused: %v", err)
+		opened.Close()
 	default:
 		return opened, nil
 	}

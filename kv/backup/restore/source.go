@@ -53,8 +53,9 @@ type Source struct {
 	erasedSince func(context.Context) (erasures, error)
 	// conversations is false if the state has neither members nor senders.
 	conversations bool
-	loadingBytes  int64     // an estimate of the memory that Into needs
-	progress      *Progress // of the plan that restores it; may be nil
+	afterGaps     []laterPart // see planGaps
+	loadingBytes  int64       // an estimate of the memory that Into needs
+	progress      *Progress   // of the plan that restores it; may be nil
 }
 
 func originOf(kind string, record *internalpb.TenantRecord, at uint64) *vipkvpb.TenantOrigin {

@@ -129,6 +129,7 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 	later := future.toSearch(last, b.SkipLaterRuns)
 	if s.conversations {
 		s.warnOfSparedUsers(later, after.Record)
+		future.planGaps(later, needed)
 	}
 	for _, part := range later {
 		s.Frames += uint64(part.FrameCount(frame.Records, frame.Members))
@@ -152,6 +153,9 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 		}
 		if err == nil && searchFirst {
 			err = st.erased.collectOvertaking(r.pages(ctx, first, frame.Members), uint64(first.To))
+		}
+		if err == nil {
+			err = future.checkGaps(ctx, st)
 		}
 		return st, err
 	}

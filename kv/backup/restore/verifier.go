@@ -37,6 +37,9 @@ func tryRestore(ctx context.Context, b Backup, t *archive.Tenant, chain archive.
 			continue
 		}
 		warnings = append(warnings, source.Warnings...)
+		for _, full := range source.afterGaps {
+			warnings = append(warnings, gapText(full)+", so restores of earlier times may be refused without --allow-missing-erasures")
+		}
 		source.Close()
 	}
 	return warnings, nil

@@ -1,0 +1,66 @@
+package bubble_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/kv/backup/restore"
+	"github.com/vipkv/vipkv/kv/client"
+)
+
+func TestRestoreNeedsConsentForMessagesThatVanishedInAGap(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes in virtual time")
+	}
+	inBubble(t, func(t *testing.T) {
+		w, ctx := newJobWorld(t), t.Context()
+		defer func() { must(t, w.Close()) }()
+		say := func(room, user string) {
+			sure(w.acme.SetMembers(ctx, room, client.MemberChanges{Set: []client.Member{{User: user}}, Record: &client.Record{Body: []byte("in")}}))(t)
+			sure(w.acme.Send(ctx, room, user, client.Record{Body: []byte("text")}, client.SendOptions{}))(t)
+		}
+		say("kept", "bob")
+		say("room", "ada")
+		at := sure(w.run())(t).To
+		restoreAs := func(name string, allow bool) error {
+			b := restore.Backup{Archive: w.cfg.Archive, Admin: w.cfg.Admin, AllowMissingErasures: allow}
+			source := sure(restore.Open(ctx, b, sure(b.Archive.Catalog(ctx))(t), "acme", name, restore.Options{At: at}))(t)
+			defer source.Close()
+			if warns := len(source.Warnings) > 0; warns != allow {
+				t.Errorf("the warnings for %s are %q", name, source.Warnings)
+			}
+			_, err := source.Into(ctx, b.Admin, restore.Target{Name: name})
+			return err
+		}
+		sure(w.acme.Truncate(ctx, "kept", 2))(t) // only a record without a sender
+		w.pause()
+		if result := sure(w.run())(t); len(result.Gaps) != 1 {
+			t.Fatalf("no gap: %+v", result)
+		}
+		must(t, restoreAs("harmless", false))
+
+		sure(w.acme.EraseUser(ctx, "ada", client.EraseOptions{}))(t)
+		sure(w.acme.DeleteStream(ctx, "room", nil))(t)
+		w.pause()
+		time.Sleep(10 * time.Minute)
+		say("room", "eve") // another message may get the same number
+		sure(w.run())(t)
+		if err := restoreAs("copy", false); !errors.As(err, new(*restore.MissingErasuresError)) {
+			t.Errorf("without consent: %v", err)
+		}
+		if _, err := w.cfg.Admin.GetTenant(ctx, "copy"); err == nil {
+			t.Error("the refused restore has made a tenant")
+		}
+		must(t, restoreAs("copy", true))
+		v, catalog := restore.NewVerifier(w.cfg.Archive, sure(encryption.LoadKeyfile(w.Keyfile()))(t)), sure(w.cfg.Archive.Catalog(ctx))(t)
+		if problems := sure(v.Tenants(ctx, catalog, catalog.Tenants))(t); len(problems) > 0 || !strings.Contains(fmt.Sprint(v.Warnings), "refused") {
+			t.Errorf("verify has the problems %v and the warnings %q", problems, v.Warnings)
+		}
+		at = 0
+		must(t, restoreAs("newest", false))
+	})
+}
