@@ -18,6 +18,9 @@ func recordOf(r *vipkvpb.Record) Record {
 		AppendTime:  time.UnixMilli(proto.Timestamp(cmp.Or(r.AppendedVersion, r.Version)).Physical()),
 		Annotations: annotationsOf(r), AnnotationsVersion: r.Annotations.GetVersion(),
 	}
+	if record.State != RecordAppended {
+		record.AppendedVersion = cmp.Or(r.AppendedVersion, r.Version)
+	}
 	if r.TimeMs != 0 {
 		record.OriginalTime = time.UnixMilli(r.TimeMs)
 	}

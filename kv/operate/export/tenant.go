@@ -14,7 +14,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/client"
-	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -153,12 +152,9 @@ func copyStream(ctx context.Context, cl *client.Client, s opened, sink Sink) err
 		last = &page
 		for _, r := range page.Records {
 			rec := &vipkvpb.Record{Seq: r.Seq, ClientId: r.ClientID, Sender: r.Sender, Body: r.Body, Version: r.Version,
-				State: vipkvpb.RecordState(r.State), Annotations: annotationsOf(r)}
+				State: vipkvpb.RecordState(r.State), AppendedVersion: r.AppendedVersion, Annotations: annotationsOf(r)}
 			if !r.OriginalTime.IsZero() {
 				rec.TimeMs = r.OriginalTime.UnixMilli()
-			}
-			if r.State != client.RecordAppended {
-				rec.AppendedVersion = uint64(proto.MakeTimestamp(r.AppendTime.UnixMilli(), 0))
 			}
 			if err := sink.Record([]byte(name), rec); err != nil {
 				return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -62,5 +63,39 @@ func TestExportReadsAheadAndKeepsTheOrder(t *testing.T) {
 	}
 	if n := strings.Count(file.String(), `"time_ms":1000}`); n != streams || reads.Load() != streams+1 {
 		t.Errorf("%d original times, %d reads", n, reads.Load())
+	}
+}
+
+// A tenant's digest includes that version. Concurrent appends share a millisecond, so a time cannot stand for it.
+func TestExportHasTheExactFirstVersionOfARedactedRecord(t *testing.T) {
+	cluster := clienttest.Start(t, 1)
+	cl, err := client.Open(t.Context(), client.Options{Endpoints: cluster.Endpoints(), Credential: cluster.Tenant("acme"), Timeout: 5 * time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	var versions [32]uint64
+	var writers sync.WaitGroup
+	for i := range versions {
+		writers.Go(func() {
+			appended, err := cl.Append(t.Context(), fmt.Sprint(i), []client.Record{{}}, client.AppendOptions{})
+			if err == nil {
+				_, err = cl.Redact(t.Context(), fmt.Sprint(i), 1)
+			}
+			if err != nil {
+				t.Error(err)
+			}
+			versions[i] = appended.Version
+		})
+	}
+	writers.Wait()
+	var file strings.Builder
+	if _, err := Tenant(t.Context(), cl, &file); err != nil {
+		t.Fatal(err)
+	}
+	for _, version := range versions {
+		if !strings.Contains(file.String(), fmt.Sprintf(`"appended_version":"%d"`, version)) {
+			t.Errorf("no record was appended at %d", version)
+		}
 	}
 }
