@@ -169,8 +169,8 @@ func many(t *testing.T) {
 			}
 		}
 	}
-	if idle*50 > uint64(*seeds) {
-		t.Errorf("in %d of %d runs, fewer than %d operations succeeded", idle, *seeds, okMin)
+	if idle*50 > uint64(min(*seeds, max(report.Seeds, 100))) { // -minutes may leave too few runs for a percentage
+		t.Errorf("in %d of %d runs, fewer than %d operations succeeded", idle, report.Seeds, okMin)
 	}
 	t.Logf("in %v", time.Since(begin))
 	if *saveTo != "" {

@@ -34,7 +34,7 @@ func TestRandomSteps(t *testing.T) {
 				t.Log(events)
 			}
 			if err != nil {
-				const replay = "go test ./raftstore/replica -run 'TestRandomSteps$' -v -seed"
+				const replay = "go test -tags assertions ./raftstore/replica -run 'TestRandomSteps$' -v -seed"
 				t.Errorf("seed %d, merges %v: %v\nreplay: %s %d", seed, merges, err, replay, seed)
 			}
 		}

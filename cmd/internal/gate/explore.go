@@ -24,10 +24,10 @@ func (r *runner) explore(ctx context.Context, all []stage, duration string) erro
 	began, seed, results := time.Now(), (1+rand.IntN(1e6))*1e3, []result{}
 	try := func(s stage, more string) {
 		res, ended := r.run(ctx, s, more)
-		if ended {
-			r.table.save(s, &res)
+		if res.verdict == "failed" { // it gets a row of its own, which a run with other seeds does not replace
+			s.command = res.command
 		}
-		results = append(results, res)
+		results = append(results, r.table.save(s, res, ended))
 	}
 	for _, s := range all {
 		if s.tier == explore && time.Since(began)+time.Duration(s.minutes)*time.Minute <= total/2 {

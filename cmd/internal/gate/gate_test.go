@@ -116,6 +116,7 @@ func TestAFailedStageIsRepeatedOnce(t *testing.T) {
 	p := newProject(t)
 	t.Setenv("GO_BROKEN", "yes")
 	p.expect(t.Context(), explore, "", "bals", "replay: make b SEED=")
+	p.expect(t.Context(), release, "", "b", "1 passed, 1 failed") // no repetition: it has other seeds
 	p.expect(t.Context(), release, "", "b", "failed twice")
 	p.expect(t.Context(), release, "", "", "failed twice")
 	p.commit("x", "a fix")
@@ -158,7 +159,7 @@ const events = `plain
 
 func TestOutputHasPackagesAsTheyEnd(t *testing.T) {
 	var printed strings.Builder
-	o := &output{to: &printed}
+	o := &output{to: &printed, events: map[string][]event{}}
 	for chunk := range slices.Chunk([]byte(events), 7) {
 		_, _ = o.Write(chunk)
 	}
@@ -173,7 +174,7 @@ func TestOutputHasPackagesAsTheyEnd(t *testing.T) {
 func FuzzOutput(f *testing.F) {
 	f.Add([]byte(events))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		o := &output{to: io.Discard}
+		o := &output{to: io.Discard, events: map[string][]event{}}
 		n, err := o.Write(text)
 		if _ = o.close(); n != len(text) || err != nil || len(o.events) > 0 {
 			t.Errorf("took %d of %d bytes, and kept %v: %v", n, len(text), o.events, err)

@@ -35,8 +35,6 @@ func (o *output) Write(p []byte) (int, error) {
 			o.print(e.Output)
 		case e.Test == "" && (e.Action == "pass" || e.Action == "fail" || e.Action == "skip"):
 			o.endPackage(e.Package, e.Action != "fail")
-		case o.events == nil:
-			o.events = map[string][]event{e.Package: {e}}
 		default:
 			o.events[e.Package] = append(o.events[e.Package], e)
 		}

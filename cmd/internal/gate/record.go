@@ -36,14 +36,18 @@ func (t *table) load(s stage) (commit, verdict string, position int) {
 	return "", "", 0
 }
 
-// save replaces a stage's row. If it cannot, the result becomes a failure.
-func (t *table) save(s stage, res *result) {
+// save replaces a stage's row if its run has ended. It returns res, or a failure if it cannot write.
+func (t *table) save(s stage, res result, ended bool) result {
+	if !ended {
+		return res
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.text = s.row().ReplaceAllString(t.text, "") + fmt.Sprintf("| %s | %s | %.8s | %s | %v |\n", s.command, s.tier, t.head, res.verdict, res.time)
 	if err := os.WriteFile(t.file, []byte(t.text), 0o644); err != nil {
 		res.verdict, res.detail = "failed", err.Error()
 	}
+	return res
 }
 
 // recording moves r into a clone of HEAD, gives it the working tree's table, and calls run.
@@ -89,10 +93,7 @@ func (r *runner) settle(ctx context.Context, s stage) result {
 	if ended && same {
 		res.verdict = map[string]string{"passed": "flaky", "failed": "failed twice"}[res.verdict]
 	}
-	if ended {
-		r.table.save(s, &res)
-	}
-	return res
+	return r.table.save(s, res, ended)
 }
 
 func outputOf(dir, program string, args ...string) (string, error) {

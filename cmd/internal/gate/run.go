@@ -115,7 +115,7 @@ func (r *runner) run(ctx context.Context, s stage, more string) (res result, end
 	}
 	cmd.SysProcAttr, cmd.WaitDelay = &syscall.SysProcAttr{Setpgid: true}, 10*time.Second
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) }
-	printed := &output{to: io.MultiWriter(out, log)}
+	printed := &output{to: io.MultiWriter(out, log), events: map[string][]event{}}
 	cmd.Stdout, cmd.Stderr = printed, printed
 	began, done := time.Now(), make(chan error)
 	go func() { done <- cmd.Run() }()

@@ -23,7 +23,7 @@ type stage struct {
 const (
 	hosts    = "ip mount mkfs.ext4 fsfreeze"
 	sdkTools = "npm protoc micromamba"
-	core     = "raftstore txn placement proto encryption kv/backup kv/standby kv/tenant" // replication, transactions and formats
+	core     = "go.mod raftstore txn placement proto encryption kv/node kv/gateway kv/backup kv/standby kv/tenant" // replication, transactions and formats
 )
 
 func stages() (all []stage) {
