@@ -47,6 +47,7 @@ const (
 	Resumption                        // full backups, key rotations and first copies that continue after an interruption
 	Scale                             // changes that go only to the nodes with members, and a Rest that carries the commit index
 	Corrections                       // erasures up to a time, corrections of the calendar, and unread counts without deleted records
+	Guarantees                        // reserved rates, a pool for the system range, and the records of service reports
 	end
 )
 
