@@ -55,7 +55,7 @@ type account struct {
 	terms   atomic.Pointer[terms] // nil until the record was read
 	tried   chan struct{}         // closed after the first attempt to read the record
 	stale   atomic.Bool           // the record must be read again
-	weighed atomic.Bool           // Limiter.Weight was called since the last round
+	weighed atomic.Bool           // Limiter.quotaOf was called since the last round
 
 	mu         sync.Mutex
 	dropped    bool // the Limiter has forgotten the account

@@ -16,6 +16,7 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
@@ -120,18 +121,27 @@ func (l *Limiter) each(yield func(*account) bool) {
 
 // Weight returns the weight of a tenant, also of one whose calls arrive at other nodes. It does not block, and returns
 // 1 until the tenant's record has been read.
-func (l *Limiter) Weight(t proto.TenantID) float64 {
-	if t == proto.SystemTenant || t == keys.InternalTenant || !l.cfg.ClusterVersion.Open(version.Quotas) {
-		return 1
+func (l *Limiter) Weight(t proto.TenantID) float64 { return float64(max(l.quotaOf(t).GetWeight(), 1)) }
+
+// Reserved is like Weight for the request units a second that a tenant has reserved over the whole cluster. It returns 0
+// until the tenant's record has been read, and for a nil Limiter.
+func (l *Limiter) Reserved(t proto.TenantID) float64 {
+	return float64(l.quotaOf(t).GetReservedUnitsPerSecond())
+}
+
+// quotaOf returns a tenant's quota, or nil if it is not known yet. It keeps the tenant's account from being dropped.
+func (l *Limiter) quotaOf(t proto.TenantID) *vipkvpb.Quota {
+	if l == nil || t == proto.SystemTenant || t == keys.InternalTenant || !l.cfg.ClusterVersion.Open(version.Quotas) {
+		return nil
 	}
 	a := l.account(t)
 	if !a.weighed.Load() {
 		a.weighed.Store(true)
 	}
 	if known := a.terms.Load(); known != nil {
-		return float64(max(known.quota.GetWeight(), 1))
+		return known.quota
 	}
-	return 1
+	return nil
 }
 
 // Drain passes what each tenant has used since the last Drain to f. name is empty if the tenant no longer exists.

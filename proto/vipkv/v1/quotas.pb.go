@@ -27,8 +27,10 @@ type Quota struct {
 	UnitsPerSecond uint64                 `protobuf:"varint,1,opt,name=units_per_second,json=unitsPerSecond,proto3" json:"units_per_second,omitempty"` // at most 1,000,000,000; 0: no limit
 	StorageBytes   uint64                 `protobuf:"varint,2,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`         // as stored on one replica, with old versions; 0: no limit
 	Weight         uint32                 `protobuf:"varint,3,opt,name=weight,proto3" json:"weight,omitempty"`                                         // the tenant's share of busy nodes, relative to other tenants; 1 to 1,000; 0 stands for 1
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Calls within this rate go before the excess of other tenants. It is at most units_per_second, if that is set; 0: none.
+	ReservedUnitsPerSecond uint64 `protobuf:"varint,4,opt,name=reserved_units_per_second,json=reservedUnitsPerSecond,proto3" json:"reserved_units_per_second,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *Quota) Reset() {
@@ -82,6 +84,13 @@ func (x *Quota) GetWeight() uint32 {
 	return 0
 }
 
+func (x *Quota) GetReservedUnitsPerSecond() uint64 {
+	if x != nil {
+		return x.ReservedUnitsPerSecond
+	}
+	return 0
+}
+
 // SetQuotaRequest changes the parts of a quota that it names.
 type SetQuotaRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -90,8 +99,10 @@ type SetQuotaRequest struct {
 	UnitsPerSecond *uint64                `protobuf:"varint,3,opt,name=units_per_second,json=unitsPerSecond,proto3,oneof" json:"units_per_second,omitempty"`
 	StorageBytes   *uint64                `protobuf:"varint,4,opt,name=storage_bytes,json=storageBytes,proto3,oneof" json:"storage_bytes,omitempty"`
 	Weight         *uint32                `protobuf:"varint,5,opt,name=weight,proto3,oneof" json:"weight,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// A higher value fails with FAILED_PRECONDITION unless the tenant's nodes can carry it with one of them lost.
+	ReservedUnitsPerSecond *uint64 `protobuf:"varint,6,opt,name=reserved_units_per_second,json=reservedUnitsPerSecond,proto3,oneof" json:"reserved_units_per_second,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *SetQuotaRequest) Reset() {
@@ -155,6 +166,13 @@ func (x *SetQuotaRequest) GetStorageBytes() uint64 {
 func (x *SetQuotaRequest) GetWeight() uint32 {
 	if x != nil && x.Weight != nil {
 		return *x.Weight
+	}
+	return 0
+}
+
+func (x *SetQuotaRequest) GetReservedUnitsPerSecond() uint64 {
+	if x != nil && x.ReservedUnitsPerSecond != nil {
+		return *x.ReservedUnitsPerSecond
 	}
 	return 0
 }
@@ -745,20 +763,23 @@ var File_vipkv_v1_quotas_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_quotas_proto_rawDesc = "" +
 	"\n" +
-	"\x15vipkv/v1/quotas.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/origin.proto\"n\n" +
+	"\x15vipkv/v1/quotas.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/origin.proto\"\xa9\x01\n" +
 	"\x05Quota\x12(\n" +
 	"\x10units_per_second\x18\x01 \x01(\x04R\x0eunitsPerSecond\x12#\n" +
 	"\rstorage_bytes\x18\x02 \x01(\x04R\fstorageBytes\x12\x16\n" +
-	"\x06weight\x18\x03 \x01(\rR\x06weight\"\xf9\x01\n" +
+	"\x06weight\x18\x03 \x01(\rR\x06weight\x129\n" +
+	"\x19reserved_units_per_second\x18\x04 \x01(\x04R\x16reservedUnitsPerSecond\"\xd7\x02\n" +
 	"\x0fSetQuotaRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12&\n" +
 	"\x0ffor_new_tenants\x18\x02 \x01(\bR\rforNewTenants\x12-\n" +
 	"\x10units_per_second\x18\x03 \x01(\x04H\x00R\x0eunitsPerSecond\x88\x01\x01\x12(\n" +
 	"\rstorage_bytes\x18\x04 \x01(\x04H\x01R\fstorageBytes\x88\x01\x01\x12\x1b\n" +
-	"\x06weight\x18\x05 \x01(\rH\x02R\x06weight\x88\x01\x01B\x13\n" +
+	"\x06weight\x18\x05 \x01(\rH\x02R\x06weight\x88\x01\x01\x12>\n" +
+	"\x19reserved_units_per_second\x18\x06 \x01(\x04H\x03R\x16reservedUnitsPerSecond\x88\x01\x01B\x13\n" +
 	"\x11_units_per_secondB\x10\n" +
 	"\x0e_storage_bytesB\t\n" +
-	"\a_weight\")\n" +
+	"\a_weightB\x1c\n" +
+	"\x1a_reserved_units_per_second\")\n" +
 	"\x0fGetQuotaRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\"\xd2\x03\n" +
 	"\tTenantUse\x12\x16\n" +
