@@ -108,6 +108,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            # On a busy machine, the pod gets only its request. So the node's capacity follows that.
+            - name: VIPKV_CPU_REQUEST_MILLIS
+              valueFrom: {resourceFieldRef: {resource: requests.cpu, divisor: 1m}}
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
           ports:

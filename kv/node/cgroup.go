@@ -14,8 +14,14 @@ func memoryLimitFiles(read func(file string) ([]byte, error)) []string {
 		cgroupHierarchy{"cgroup", "memory", "/sys/fs/cgroup/memory", []string{"memory.limit_in_bytes"}})
 }
 
-// allowedCPUs returns how many CPUs this process may use. A quota can make that a fraction.
-func allowedCPUs() float64 { return withinCPUQuota(float64(processors()), os.ReadFile) }
+// assuredCPUs returns how many CPUs this process can count on. A quota or a request can make that a fraction.
+func (c *Config) assuredCPUs() float64 {
+	cpus := withinCPUQuota(float64(processors()), os.ReadFile)
+	if c.RequestedCPUs > 0 {
+		return min(cpus, c.RequestedCPUs)
+	}
+	return cpus
+}
 
 // withinCPUQuota lowers a number of CPUs to the quotas of this process's control groups.
 func withinCPUQuota(cpus float64, read func(file string) ([]byte, error)) float64 {

@@ -67,3 +67,16 @@ func TestCPUQuotaIsTheLowestOfTheGroups(t *testing.T) {
 		}
 	}
 }
+
+func TestCapacityFollowsTheCPURequest(t *testing.T) {
+	capacity := func(requested float64) float64 {
+		c := Config{RequestedCPUs: requested}
+		return c.loadConfig(c.assuredCPUs()).Capacity
+	}
+	if got := capacity(0.125); got != loadPerProcessor/8 {
+		t.Errorf("an eighth of a CPU has the capacity %v", got)
+	}
+	if got, machine := capacity(10_000), capacity(0); got != machine || got == 0 {
+		t.Errorf("a request above the machine's CPUs has the capacity %v, and the machine %v", got, machine)
+	}
+}

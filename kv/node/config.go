@@ -47,6 +47,9 @@ type Config struct {
 	JoinToken string
 	// Locality is the node's location by level, for instance region, zone and rack.
 	Locality map[string]string
+	// RequestedCPUs is the share of a busy machine that the node gets, such as a pod's CPU request. It lowers the node's
+	// default capacity, but does not keep it from using idle CPUs. 0: the node has the machine to itself.
+	RequestedCPUs float64
 	// Names are additional hosts and addresses by which clients reach the node. The node's server certificate covers
 	// these names, and the names that the node discovers by itself (see serverNames).
 	Names []string

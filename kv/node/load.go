@@ -21,8 +21,8 @@ func processors() int { return min(runtime.GOMAXPROCS(0), runtime.NumCPU()) }
 // defaultCapacity returns the load that a node can carry on the CPUs that it may use.
 func defaultCapacity(cpus float64) float64 { return loadPerProcessor * min(cpus, writeProcessorsMax) }
 
-func (t *Tunables) loadConfig() member.LoadConfig {
-	capacity := cmp.Or(float64(t.LoadCapacity), defaultCapacity(allowedCPUs()))
+func (t *Tunables) loadConfig(cpus float64) member.LoadConfig {
+	capacity := cmp.Or(float64(t.LoadCapacity), defaultCapacity(cpus))
 	return member.LoadConfig{Interval: t.LoadInterval, Capacity: capacity,
 		BusyFrom: capacity * float64(t.LoadBalancePercent) / 100}
 }

@@ -63,7 +63,7 @@ func TestRenderEverything(t *testing.T) {
 	for name, wants := range map[string][]string{
 		"StatefulSet/vipkv": {"replicas: 5", "path: /votez", "await-stop", "--wait=580s", "--set=cache-bytes=1073741824", "--listen-api",
 			"kv.example.net", "secretName: own-keyfile", "--admin-secret=own-admin", "name: vault-token", "DoNotSchedule", "storage: 100Gi",
-			"sync-options: Prune=false,Delete=false", "--cors-origin=https://app.example.com"},
+			"sync-options: Prune=false,Delete=false", "--cors-origin=https://app.example.com", "resource: requests.cpu"},
 		"StatefulSet/vipkv-vip":        {"--locality=pool=vip", "--locality=rack=7", "disk: nvme", "storage: 500Gi", "storageClassName: fast"},
 		"PodDisruptionBudget/vipkv":    {"maxUnavailable: 1"},
 		"Service/vipkv":                {"port: 7403", "type: LoadBalancer"},

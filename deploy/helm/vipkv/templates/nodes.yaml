@@ -115,6 +115,9 @@ spec:
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            # On a busy machine, the pod gets only its request. So the node's capacity follows that.
+            - name: VIPKV_CPU_REQUEST_MILLIS
+              valueFrom: {resourceFieldRef: {resource: requests.cpu, divisor: 1m}}
             # Kubernetes copies these labels from the pod's machine, by default from version 1.35 on.
             - name: REGION
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/region']"}}
