@@ -43,6 +43,8 @@ type policies struct {
 	records map[proto.TenantID]*internalpb.PolicyRecord
 	sorted  []*schedule.Policy      // by tenant; replaced, never changed in place
 	pools   *internalpb.PoolsRecord // nil until the gate is open and the record is saved
+	// exclusive caches the results of exclusivePool until a policy changes. It is guarded by Driver.mu alone.
+	exclusive map[string]*internalpb.ExclusivePool
 
 	// Guarded by the save token alone.
 	inDoubt map[proto.TenantID]bool // the last save of the tenant's record has failed, and may still take effect
@@ -87,6 +89,7 @@ func (p *policies) find(t proto.TenantID) (int, bool) {
 // put adopts a record. One without a policy deletes the tenant's.
 func (p *policies) put(rec *internalpb.PolicyRecord) {
 	t := proto.TenantID(rec.Tenant)
+	p.exclusive = nil
 	i, found := p.find(t)
 	if found {
 		p.sorted = slices.Concat(p.sorted[:i], p.sorted[i+1:])
@@ -120,7 +123,7 @@ func poolsRecord(nodes ...*internalpb.NodeInfo) *internalpb.PoolsRecord {
 
 // checkPolicy returns the policy with its defaults, or an InvalidArgument error.
 func checkPolicy(p *vipkvpb.PlacementPolicy) (*vipkvpb.PlacementPolicy, error) {
-	p = &vipkvpb.PlacementPolicy{Replicas: cmp.Or(p.Replicas, 3), Require: p.Require, Leaders: p.Leaders}
+	p = &vipkvpb.PlacementPolicy{Replicas: cmp.Or(p.Replicas, 3), Require: p.Require, Leaders: p.Leaders, Exclusive: p.Exclusive}
 	if p.Replicas != 3 && p.Replicas != 5 {
 		return nil, rpcerr.Invalid("replicas", fmt.Sprintf("is %d, and must be 3 or 5", p.Replicas))
 	}
@@ -164,7 +167,9 @@ func (d *Driver) PlaceTenant(ctx context.Context, rec *internalpb.PolicyRecord) 
 	case t >= keys.InternalTenant:
 		return rpcerr.Invalid("tenant", "the cluster's internal tenant has no policy")
 	case t == proto.SystemTenant && len(rec.Policy.GetRequire()) > 0:
-		return rpcerr.Invalid("require", "must be empty: the system range may lie on any node outside the pools")
+		gate, action = version.Guarantees, "requiring labels for the system range"
+	case rec.Policy.GetExclusive():
+		gate, action = version.Guarantees, "an exclusive pool"
 	case t == proto.SystemTenant:
 		gate, action = version.Push, "placing the system range" // an older driver would try to split it
 	}
@@ -192,6 +197,9 @@ func (d *Driver) PlaceTenant(ctx context.Context, rec *internalpb.PolicyRecord) 
 	if err := d.savePools(ctx, a); err != nil {
 		return err
 	}
+	if rec.Policy.GetExclusive() && a.policies.poolOf(rec.Policy.Require) == "" {
+		return rpcerr.Invalid("exclusive", "needs a pool of dedicated nodes among the required labels, such as pool=vip")
+	}
 	return d.savePolicy(ctx, a, rec)
 }
 
@@ -217,8 +225,12 @@ func (d *Driver) savePolicy(ctx context.Context, a *activation, rec *internalpb.
 	case p == nil:
 		d.cfg.Events.Emit(about, "%s has no placement policy any more", subjectOf(old))
 	default:
-		d.cfg.Events.Emit(about, "%s is placed with %d replicas, required labels [%s], leaders [%s]",
-			subjectOf(rec), p.Replicas, schedule.Labels(p.Require), schedule.Labels(p.Leaders))
+		exclusive := ""
+		if p.Exclusive {
+			exclusive = ", exclusive"
+		}
+		d.cfg.Events.Emit(about, "%s is placed with %d replicas, required labels [%s], leaders [%s]%s",
+			subjectOf(rec), p.Replicas, schedule.Labels(p.Require), schedule.Labels(p.Leaders), exclusive)
 	}
 	a.policies.put(rec)
 	a.needsPlan = true
@@ -321,7 +333,7 @@ func (d *Driver) PlacementOf(t proto.TenantID) (*internalpb.PlacementOfResponse,
 	if len(next) > 0 && bytes.Compare(next, end) < 0 {
 		out.Ranges++
 	}
-	out.Nodes = slices.Sorted(maps.Keys(nodes))
+	out.Nodes, out.DependsOn = slices.Sorted(maps.Keys(nodes)), a.dependencies(t)
 	return resp, nil
 }
 

@@ -84,6 +84,7 @@ func TestBadPolicyChangesNothing(t *testing.T) {
 		{Require: map[string]string{"": "a"}}, {Require: map[string]string{"zone": "a\n"}},
 		{Require: map[string]string{"zone": strings.Repeat("a", labelBytesMax+1)}},
 		{Require: map[string]string{"zone": "a"}, Leaders: map[string]string{"zone": "b"}},
+		{Exclusive: true}, {Exclusive: true, Require: map[string]string{"pool": "main"}},
 	} {
 		var invalid *rpcerr.InvalidArgumentError
 		if err := u.place(p); !errors.As(err, &invalid) || u.placement().Placement.Policy != nil {
@@ -164,11 +165,11 @@ func TestSystemRangeHasAPolicyBehindItsGate(t *testing.T) {
 	if err := place(u, &vipkvpb.PlacementPolicy{Replicas: 5}); !errors.As(err, &closed) {
 		t.Errorf("before the gate: %v", err)
 	}
-	u.failOver()
-	var invalid *rpcerr.InvalidArgumentError
-	if err := place(u, &vipkvpb.PlacementPolicy{Require: map[string]string{"zone": "a"}}); !errors.As(err, &invalid) {
-		t.Errorf("with required labels: %v", err)
+	u.driver.mu.act.version = &internalpb.VersionRecord{Version: uint32(version.Guarantees - 1)}
+	if err := place(u, &vipkvpb.PlacementPolicy{Require: map[string]string{"zone": "a"}}); !errors.As(err, &closed) {
+		t.Errorf("required labels before their gate: %v", err)
 	}
+	u.failOver()
 	if err := place(u, &vipkvpb.PlacementPolicy{Replicas: 5}); err != nil {
 		t.Fatal(err)
 	}

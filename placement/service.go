@@ -85,7 +85,7 @@ func (d *Driver) Heartbeat(
 	}
 	resp := a.membership()
 	resp.Settings, resp.Standing = a.settingsAfter(m.saved.GetSettingsRevision()), a.standingOf(m)
-	resp.Slow = m.slow
+	resp.Slow, resp.Exclusive = m.slow, a.policies.exclusivePool(a.poolOf(m))
 	d.emitMerges(a, req.GetLed())
 	a.applyReports(m, req)
 	resp.Capacity = a.applyLoad(m, req.GetLoad(), &d.cfg)

@@ -12,36 +12,44 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-const clusterPlaceHelp = `Sets the number of replicas and the preferred leaders of the system range, or shows them if
+const clusterPlaceHelp = `Sets the nodes, the replicas and the preferred leaders of the system range, or shows them if
 no flag changes them. Every write gets its timestamp from that range's leader. So give the range
 five replicas if a tenant has five, and keep its leader near the clients that write most.
 
-Each call replaces the whole policy. It is refused if it would drop two of five replicas because
---replicas is left out. The range lies outside all pools.
+By default, the range lies on the shared nodes. Move it to a pool with --require, and the tenants
+in pools keep serving while the shared nodes are down or overloaded.
+
+Each call replaces the whole policy. As with vipkv tenant place, it is refused if a flag that is
+left out would weaken the policy.
 
 With --wait, the command returns when the range is in place. It exits with 4 if the policy cannot
 be met.
 
   vipkv cluster place --replicas 5 --leaders region=eu --wait
+  vipkv cluster place --require pool=system --exclusive --wait
   vipkv cluster place
   vipkv cluster place --reset`
 
 func newClusterPlace(a *app) *cobra.Command {
-	var leaders []string
+	var require, leaders []string
 	var reset, wait bool
 	var waitMax time.Duration
 	policy := &vipkvpb.PlacementPolicy{}
 	c := &cobra.Command{
-		Use: "place", Short: "Set the replicas and preferred leaders of the system range, or show them",
+		Use: "place", Short: "Set the nodes, replicas and preferred leaders of the system range, or show them",
 		Long: clusterPlaceHelp, Args: argsBetween(0, 0),
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			ctx, changed := c.Context(), c.Flags().Changed
-			set := changed("leaders") || changed("replicas")
+			set := changed("require") || changed("leaders") || changed("replicas") || changed("exclusive")
 			if set && reset {
-				return usagef("", "--reset excludes --leaders and --replicas")
+				return usagef("", "--reset excludes --require, --leaders, --replicas and --exclusive")
 			}
 			if policy.Replicas != 3 && policy.Replicas != 5 {
 				return usagef("", "--replicas must be 3 or 5")
+			}
+			policy.Require, err = parseRequired(require)
+			if err != nil {
+				return err
 			}
 			if policy.Leaders, err = parseLabels("leaders", leaders); err != nil {
 				return err
@@ -54,10 +62,10 @@ func newClusterPlace(a *app) *cobra.Command {
 			p, err := cl.Admin().SystemRangePlacement(ctx)
 			switch {
 			case err != nil:
-			case set && p.Policy.GetReplicas() == 5 && !changed("replicas"):
-				return failf(exitConflict, "add --replicas 5 to keep them, or --replicas 3",
-					"the system range asks for 5 replicas, and this call would replace its whole policy")
 			case set:
+				if err := refuseOmissions("the system range", p.Policy, changed); err != nil {
+					return err
+				}
 				p, err = cl.Admin().PlaceSystemRange(ctx, policy)
 			case reset:
 				p, err = cl.Admin().PlaceSystemRange(ctx, nil)
@@ -72,8 +80,10 @@ func newClusterPlace(a *app) *cobra.Command {
 		},
 	}
 	f := c.Flags()
+	f.StringArrayVar(&require, "require", nil, "labels that the node of each replica must have: KEY=VALUE,... or none")
 	f.StringArrayVar(&leaders, "leaders", nil, "labels of the nodes that should lead: KEY=VALUE,...")
 	f.Uint32Var(&policy.Replicas, "replicas", 3, "number of replicas: 3 or 5")
+	f.BoolVar(&policy.Exclusive, "exclusive", false, "let the required pool refuse the calls of tenants outside it")
 	f.BoolVar(&reset, "reset", false, "remove the policy")
 	f.BoolVar(&wait, "wait", false, "return when the replicas and the leader have moved")
 	f.DurationVar(&waitMax, "wait-max", 0, "like --wait, but give up after this time")

@@ -17,10 +17,12 @@ import (
 
 const tenantPlaceHelp = `Says where a tenant's data belongs, or shows that if no flag changes it. A node's labels
 are those of vipkv start --locality. A node with the label pool holds only the tenants that
-require its pool.
+require its pool. With --exclusive, it also refuses the calls of other tenants, instead of
+forwarding them. For a tenant in a pool, the output says what it still depends on.
 
-Each call replaces the whole policy. It is refused if it would drop the required labels or
-two of five replicas because their flag is left out; --require none and --replicas 3 drop them.
+Each call replaces the whole policy. It is refused if it would drop the required labels, two
+of five replicas or --exclusive because their flag is left out; --require none, --replicas 3 and
+--exclusive=false drop them.
 
 A policy that the cluster cannot meet is kept and never weakened: vipkv status says what is
 missing, and the data stays where it is meanwhile.
@@ -42,17 +44,15 @@ func newTenantPlace(a *app) *cobra.Command {
 		Long: tenantPlaceHelp, Args: argsBetween(1, 1),
 		RunE: func(c *cobra.Command, args []string) (err error) {
 			name, changed := args[0], c.Flags().Changed
-			set := changed("require") || changed("leaders") || changed("replicas")
+			set := changed("require") || changed("leaders") || changed("replicas") || changed("exclusive")
 			if set && reset {
-				return usagef("", "--reset excludes --require, --leaders and --replicas")
+				return usagef("", "--reset excludes --require, --leaders, --replicas and --exclusive")
 			}
 			if policy.Replicas != 3 && policy.Replicas != 5 {
 				return usagef("", "--replicas must be 3 or 5")
 			}
-			if slices.Equal(require, []string{"none"}) {
-				require = nil
-			}
-			if policy.Require, err = parseLabels("require", require); err != nil {
+			policy.Require, err = parseRequired(require)
+			if err != nil {
 				return err
 			}
 			if policy.Leaders, err = parseLabels("leaders", leaders); err != nil {
@@ -69,7 +69,7 @@ func newTenantPlace(a *app) *cobra.Command {
 				if p, err = cl.Admin().TenantPlacement(c.Context(), name); err != nil {
 					break
 				}
-				if err := refuseOmissions(name, p.Policy, changed); err != nil {
+				if err := refuseOmissions("tenant "+name, p.Policy, changed); err != nil {
 					return err
 				}
 				p, err = cl.Admin().PlaceTenant(c.Context(), name, policy)
@@ -80,6 +80,9 @@ func newTenantPlace(a *app) *cobra.Command {
 			}
 			if err != nil {
 				return fmt.Errorf("tenant %q: %w", name, err)
+			}
+			if policy.Exclusive && !p.Policy.GetExclusive() {
+				return failf(exitConflict, "upgrade the cluster", "the policy was saved without --exclusive, which the node does not know")
 			}
 			if wait || changed("wait-max") {
 				if p, err = a.awaitPlacement(c.Context(), cl.Admin(), name, waitMax); err != nil {
@@ -93,24 +96,36 @@ func newTenantPlace(a *app) *cobra.Command {
 	f.StringArrayVar(&require, "require", nil, "labels that the node of each replica must have: KEY=VALUE,... or none")
 	f.StringArrayVar(&leaders, "leaders", nil, "labels of the nodes that should lead: KEY=VALUE,...")
 	f.Uint32Var(&policy.Replicas, "replicas", 3, "number of replicas: 3 or 5")
+	f.BoolVar(&policy.Exclusive, "exclusive", false, "let the required pool refuse the calls of tenants outside it")
 	f.BoolVar(&reset, "reset", false, "remove the policy")
 	f.BoolVar(&wait, "wait", false, "return when the data has moved, and the old copies are gone")
 	f.DurationVar(&waitMax, "wait-max", 0, "like --wait, but give up after this time")
 	return c
 }
 
-// refuseOmissions fails if the tenant's policy, which may be nil, would become weaker because a flag was left out. The
+// refuseOmissions fails if the subject's policy, which may be nil, would become weaker because a flag was left out. The
 // data would begin to leave its pool or region at once.
-func refuseOmissions(name string, old *vipkvpb.PlacementPolicy, given func(flag string) bool) error {
+func refuseOmissions(subject string, old *vipkvpb.PlacementPolicy, given func(flag string) bool) error {
 	switch labels := schedule.Labels(old.GetRequire()).String(); {
 	case labels != "" && !given("require"):
 		return failf(exitConflict, "add --require "+shellQuote(labels)+" to keep that, or --require none",
-			"tenant %s requires %s, and this call would replace its whole policy", name, labels)
+			"%s requires %s, and this call would replace its whole policy", subject, labels)
 	case old.GetReplicas() == 5 && !given("replicas"):
 		return failf(exitConflict, "add --replicas 5 to keep them, or --replicas 3",
-			"tenant %s asks for 5 replicas, and this call would replace its whole policy", name)
+			"%s asks for 5 replicas, and this call would replace its whole policy", subject)
+	case old.GetExclusive() && !given("exclusive"):
+		return failf(exitConflict, "add --exclusive to keep that, or --exclusive=false",
+			"%s has an exclusive pool, and this call would replace its whole policy", subject)
 	}
 	return nil
+}
+
+// parseRequired reads the values of --require.
+func parseRequired(values []string) (map[string]string, error) {
+	if slices.Equal(values, []string{"none"}) {
+		values = nil
+	}
+	return parseLabels("require", values)
 }
 
 // parseLabels reads the values of a flag that may be repeated, each of the form KEY=VALUE,KEY=VALUE.
@@ -160,7 +175,8 @@ func (a *app) printPlacement(name string, p *vipkvpb.TenantPlacement) error {
 	if a.json {
 		return a.printJSON(object{"tenant": name, "policy": policyJSON(p.Policy), "ranges": p.Ranges,
 			"ranges_placed": p.RangesPlaced, "nodes": append([]uint64{}, p.Nodes...), "note": p.Note,
-			"missing": append([]string{}, p.Missing...), "shared_pool": p.SharedPool, "confirmed": p.Confirmed})
+			"missing": append([]string{}, p.Missing...), "shared_pool": p.SharedPool, "confirmed": p.Confirmed,
+			"depends_on": append([]string{}, p.DependsOn...)})
 	}
 	rows := [][]string{{"tenant", name}, {"policy", policyText(p.Policy)},
 		{"ranges", fmt.Sprintf("%d of %d placed, on %s", p.RangesPlaced, p.Ranges, nodeList(p.Nodes))}}
@@ -177,6 +193,9 @@ func (a *app) printPlacement(name string, p *vipkvpb.TenantPlacement) error {
 	if p.Confirmed {
 		rows = append(rows, []string{"copies", "none on nodes that the policy excludes"})
 	}
+	for _, text := range p.DependsOn {
+		rows = append(rows, []string{"depends on", text})
+	}
 	return a.table(rows)
 }
 
@@ -187,7 +206,7 @@ func policyJSON(p *vipkvpb.PlacementPolicy) any {
 	require, leaders := map[string]string{}, map[string]string{}
 	maps.Copy(require, p.Require)
 	maps.Copy(leaders, p.Leaders)
-	return object{"replicas": p.Replicas, "require": require, "leaders": leaders}
+	return object{"replicas": p.Replicas, "require": require, "leaders": leaders, "exclusive": p.Exclusive}
 }
 
 func policyText(p *vipkvpb.PlacementPolicy) string {
@@ -200,6 +219,9 @@ func policyText(p *vipkvpb.PlacementPolicy) string {
 	}
 	if len(p.Leaders) > 0 {
 		text += fmt.Sprintf(", leaders on nodes with %s", schedule.Labels(p.Leaders))
+	}
+	if p.Exclusive {
+		text += ", exclusive"
 	}
 	return text
 }

@@ -27,8 +27,7 @@ func (a *Admin) ConfirmTenantPlacement(ctx context.Context, tenant string) (*vip
 	return callAdmin(ctx, a, vipkvpb.AdminClient.ConfirmTenantPlacement, req, call{name: "confirm a tenant's placement"})
 }
 
-// PlaceSystemRange is PlaceTenant for the system range, whose leader hands out the timestamps of all writes. The policy
-// cannot require labels.
+// PlaceSystemRange is PlaceTenant for the system range, whose leader hands out the timestamps of all writes.
 func (a *Admin) PlaceSystemRange(ctx context.Context, policy *vipkvpb.PlacementPolicy) (*vipkvpb.TenantPlacement, error) {
 	req := &vipkvpb.PlaceSystemRangeRequest{Policy: policy}
 	return callAdmin(ctx, a, vipkvpb.AdminClient.PlaceSystemRange, req, call{name: "place the system range", writes: true})

@@ -27,6 +27,7 @@ nodeSelector: {}
 tolerations: []
 
 # Further StatefulSets. Their nodes have the label pool=NAME, and hold only the tenants that require it.
+# The clients of those tenants use the Service RELEASE-pool-NAME.
 #   vip: {replicas: 3, nodeSelector: {disk: nvme}, storage: {size: 500Gi}}
 pools: {}
 

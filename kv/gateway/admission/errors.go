@@ -17,7 +17,7 @@ import (
 func (c *Control) errorForCaller(s *Share, err error) error {
 	var typed rpcerr.Error
 	switch {
-	case s.Principal.Role().IsOperator():
+	case s.Principal.Role().IsOperator(), errors.Is(err, DedicatedError{}):
 		return rpcerr.Encode(err)
 	case errors.As(err, &typed):
 		if _, stale := typed.(*rpcerr.StaleEpochError); stale && s.Principal.Policy() != nil {

@@ -42,9 +42,10 @@ type reporter struct {
 	load        *loadReporter
 	scheduler   *fair.Scheduler
 	overload    overloadReporter
-	pace        func() *internalpb.Pace // see Config.Pace
-	starved     atomic.Bool             // the driver counts this node as slow
-	stepEnded   chan struct{}           // capacity 1: signals that a step has ended
+	pace        func() *internalpb.Pace  // see Config.Pace
+	starved     atomic.Bool              // the driver counts this node as slow
+	served      atomic.Pointer[[]uint32] // the tenants whose calls this node accepts, sorted; nil: all
+	stepEnded   chan struct{}            // capacity 1: signals that a step has ended
 
 	// stopping is set by announceStop. Heartbeats carry it in the field Draining, which is unrelated to DrainNode.
 	stopping  atomic.Bool
@@ -161,6 +162,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	}
 	r.changesOnly = true
 	r.starved.Store(resp.Slow)
+	r.adoptPool(resp.Exclusive)
 	if req.Draining {
 		wait.Signal(r.announced)
 	}

@@ -261,6 +261,7 @@ func (s *Service) requireLabels(ctx context.Context, p *record, labels map[strin
 		return placement, err
 	}
 	resp, err := s.cfg.Planner.PlaceTenant(ctx, &internalpb.PolicyRecord{Tenant: p.Tenant, Name: p.Name,
-		Policy: &vipkvpb.PlacementPolicy{Replicas: old.GetReplicas(), Leaders: old.GetLeaders(), Require: labels}})
+		Policy: &vipkvpb.PlacementPolicy{Replicas: old.GetReplicas(), Leaders: old.GetLeaders(), Require: labels,
+			Exclusive: old.GetExclusive() && old.GetRequire()["pool"] == labels["pool"]}})
 	return resp.GetPlacement(), err
 }

@@ -24,10 +24,12 @@ const (
 // PlacementPolicy says where the ranges of a tenant belong. A node's labels are its locality. A node with the label
 // "pool" holds only the tenants that require that label.
 type PlacementPolicy struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Replicas      uint32                 `protobuf:"varint,1,opt,name=replicas,proto3" json:"replicas,omitempty"`                                                                        // 3 or 5; 0 stands for 3
-	Require       map[string]string      `protobuf:"bytes,2,rep,name=require,proto3" json:"require,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // each replica is on a node with all these labels
-	Leaders       map[string]string      `protobuf:"bytes,3,rep,name=leaders,proto3" json:"leaders,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // leaders are on nodes with all these labels, while one of them can lead
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Replicas uint32                 `protobuf:"varint,1,opt,name=replicas,proto3" json:"replicas,omitempty"`                                                                        // 3 or 5; 0 stands for 3
+	Require  map[string]string      `protobuf:"bytes,2,rep,name=require,proto3" json:"require,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // each replica is on a node with all these labels
+	Leaders  map[string]string      `protobuf:"bytes,3,rep,name=leaders,proto3" json:"leaders,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // leaders are on nodes with all these labels, while one of them can lead
+	// The nodes of the required pool refuse the calls of tenants outside that pool with UNAVAILABLE, instead of forwarding them.
+	Exclusive     bool `protobuf:"varint,4,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -81,6 +83,13 @@ func (x *PlacementPolicy) GetLeaders() map[string]string {
 		return x.Leaders
 	}
 	return nil
+}
+
+func (x *PlacementPolicy) GetExclusive() bool {
+	if x != nil {
+		return x.Exclusive
+	}
+	return false
 }
 
 type PlaceTenantRequest struct {
@@ -270,7 +279,8 @@ type TenantPlacement struct {
 	Note         string                 `protobuf:"bytes,6,opt,name=note,proto3" json:"note,omitempty"`                                      // what a range that is not placed waits for; see RangeInfo.note
 	// shared_pool is true if the policy requires a pool that also holds other tenants, because nodes had its label before
 	// the cluster knew pools.
-	SharedPool bool `protobuf:"varint,7,opt,name=shared_pool,json=sharedPool,proto3" json:"shared_pool,omitempty"`
+	SharedPool bool     `protobuf:"varint,7,opt,name=shared_pool,json=sharedPool,proto3" json:"shared_pool,omitempty"`
+	DependsOn  []string `protobuf:"bytes,11,rep,name=depends_on,json=dependsOn,proto3" json:"depends_on,omitempty"` // in words, what a tenant on dedicated nodes still needs or shares
 	// Only ConfirmTenantPlacement sets the following fields, and only when all ranges are placed.
 	Confirmed     bool     `protobuf:"varint,8,opt,name=confirmed,proto3" json:"confirmed,omitempty"`         // no node that the policy excludes has rows of the tenant
 	Deleting      []uint64 `protobuf:"varint,9,rep,packed,name=deleting,proto3" json:"deleting,omitempty"`    // excluded nodes that are still deleting or compacting their copies
@@ -356,6 +366,13 @@ func (x *TenantPlacement) GetSharedPool() bool {
 		return x.SharedPool
 	}
 	return false
+}
+
+func (x *TenantPlacement) GetDependsOn() []string {
+	if x != nil {
+		return x.DependsOn
+	}
+	return nil
 }
 
 func (x *TenantPlacement) GetConfirmed() bool {
@@ -1140,11 +1157,12 @@ var File_vipkv_v1_placement_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_placement_proto_rawDesc = "" +
 	"\n" +
-	"\x18vipkv/v1/placement.proto\x12\bvipkv.v1\"\xa9\x02\n" +
+	"\x18vipkv/v1/placement.proto\x12\bvipkv.v1\"\xc7\x02\n" +
 	"\x0fPlacementPolicy\x12\x1a\n" +
 	"\breplicas\x18\x01 \x01(\rR\breplicas\x12@\n" +
 	"\arequire\x18\x02 \x03(\v2&.vipkv.v1.PlacementPolicy.RequireEntryR\arequire\x12@\n" +
-	"\aleaders\x18\x03 \x03(\v2&.vipkv.v1.PlacementPolicy.LeadersEntryR\aleaders\x1a:\n" +
+	"\aleaders\x18\x03 \x03(\v2&.vipkv.v1.PlacementPolicy.LeadersEntryR\aleaders\x12\x1c\n" +
+	"\texclusive\x18\x04 \x01(\bR\texclusive\x1a:\n" +
 	"\fRequireEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
@@ -1158,7 +1176,7 @@ const file_vipkv_v1_placement_proto_rawDesc = "" +
 	"\x06policy\x18\x01 \x01(\v2\x19.vipkv.v1.PlacementPolicyR\x06policy\" \n" +
 	"\x1eGetSystemRangePlacementRequest\"0\n" +
 	"\x16TenantPlacementRequest\x12\x16\n" +
-	"\x06tenant\x18\x01 \x01(\tR\x06tenant\"\xbe\x02\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\"\xdd\x02\n" +
 	"\x0fTenantPlacement\x121\n" +
 	"\x06policy\x18\x01 \x01(\v2\x19.vipkv.v1.PlacementPolicyR\x06policy\x12\x16\n" +
 	"\x06ranges\x18\x02 \x01(\rR\x06ranges\x12#\n" +
@@ -1167,7 +1185,9 @@ const file_vipkv_v1_placement_proto_rawDesc = "" +
 	"\amissing\x18\x05 \x03(\tR\amissing\x12\x12\n" +
 	"\x04note\x18\x06 \x01(\tR\x04note\x12\x1f\n" +
 	"\vshared_pool\x18\a \x01(\bR\n" +
-	"sharedPool\x12\x1c\n" +
+	"sharedPool\x12\x1d\n" +
+	"\n" +
+	"depends_on\x18\v \x03(\tR\tdependsOn\x12\x1c\n" +
 	"\tconfirmed\x18\b \x01(\bR\tconfirmed\x12\x1a\n" +
 	"\bdeleting\x18\t \x03(\x04R\bdeleting\x12\x1c\n" +
 	"\tunreached\x18\n" +

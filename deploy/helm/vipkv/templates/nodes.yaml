@@ -92,7 +92,7 @@ spec:
             - --advertise=$(POD).{{ include "vipkv.domain" $ }}:7400
             - --advertise-peer=$(POD).{{ include "vipkv.domain" $ }}:7401
             - --advertise-http=$(POD).{{ include "vipkv.domain" $ }}:7402
-            {{- range list $release (print "$(POD)." $release "-nodes") }}
+            {{- range list $release (print "$(POD)." $release "-nodes") (and $pool (print $release "-pool-" $pool)) | compact }}
             - --names={{ . }},{{ . }}.{{ $namespace }},{{ . }}.{{ $namespace }}.svc,{{ . }}.{{ $namespace }}.svc.{{ $v.clusterDomain }}
             {{- end }}
             - {{ concat (list "localhost" "127.0.0.1") $v.names | join "," | print "--names=" | quote }}

@@ -17,23 +17,29 @@ spec:
     - {name: client, port: 7400}
     - {name: peer, port: 7401}
     - {name: http, port: 7402}
+{{- range $pool := keys (.Values.pools | default dict) | sortAlpha | concat (list "") }}
 ---
-# The endpoint for clients.
+# The endpoint for clients. Each pool has its own, so that other tenants' clients stay away from its pods.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "vipkv.name" $ }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{ include "vipkv.labels" . | nindent 4 }}
-  annotations: {{ toJson .Values.service.annotations }}
+  name: {{ include "vipkv.name" $ }}{{ with $pool }}-pool-{{ . }}{{ end }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels: {{ include "vipkv.labels" $ | nindent 4 }}
+  {{- if not $pool }}
+  annotations: {{ toJson $.Values.service.annotations }}
+  {{- end }}
 spec:
-  type: {{ .Values.service.type }}
-  selector: {{ include "vipkv.selector" . | nindent 4 }}
+  type: {{ empty $pool | ternary $.Values.service.type "ClusterIP" }}
+  selector:
+    {{- include "vipkv.selector" $ | nindent 4 }}
+    app.kubernetes.io/component: {{ list "node" $pool | compact | join "-" }}
   ports:
     - {name: client, port: 7400}
-    {{- if .Values.http.enabled }}
+    {{- if $.Values.http.enabled }}
     - {name: api, port: 7403}
     {{- end }}
+{{- end }}
 {{- if (.Values.link).enabled }}
 ---
 # The endpoint for the other cluster of a pair.

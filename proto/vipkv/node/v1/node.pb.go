@@ -3226,13 +3226,14 @@ type HeartbeatResponse struct {
 	// cluster_ms for request ids, but must not remember it.
 	ClusterMsProvisional bool `protobuf:"varint,7,opt,name=cluster_ms_provisional,json=clusterMsProvisional,proto3" json:"cluster_ms_provisional,omitempty"`
 	// The driver has ignored a heartbeat with changes_only, because it lacks the previous one.
-	WantsAll bool                 `protobuf:"varint,8,opt,name=wants_all,json=wantsAll,proto3" json:"wants_all,omitempty"`
-	LeadMs   int64                `protobuf:"varint,40,opt,name=lead_ms,json=leadMs,proto3" json:"lead_ms,omitempty"`          // cluster_ms minus the cluster's calendar
-	AheadMs  *int64               `protobuf:"varint,41,opt,name=ahead_ms,json=aheadMs,proto3,oneof" json:"ahead_ms,omitempty"` // how far cluster_ms is ahead of the nodes' clocks; absent: too few have reported
-	Health   *ClusterHealth       `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
-	Standing *Standing            `protobuf:"bytes,21,opt,name=standing,proto3" json:"standing,omitempty"` // of the sender; an older driver sends none
-	Capacity *v1.CapacityResponse `protobuf:"bytes,26,opt,name=capacity,proto3" json:"capacity,omitempty"` // only in the answer to a LoadReport
-	Slow     bool                 `protobuf:"varint,27,opt,name=slow,proto3" json:"slow,omitempty"`        // the sender counts as starved of CPU, and leads nothing
+	WantsAll  bool                 `protobuf:"varint,8,opt,name=wants_all,json=wantsAll,proto3" json:"wants_all,omitempty"`
+	LeadMs    int64                `protobuf:"varint,40,opt,name=lead_ms,json=leadMs,proto3" json:"lead_ms,omitempty"`          // cluster_ms minus the cluster's calendar
+	AheadMs   *int64               `protobuf:"varint,41,opt,name=ahead_ms,json=aheadMs,proto3,oneof" json:"ahead_ms,omitempty"` // how far cluster_ms is ahead of the nodes' clocks; absent: too few have reported
+	Health    *ClusterHealth       `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
+	Standing  *Standing            `protobuf:"bytes,21,opt,name=standing,proto3" json:"standing,omitempty"`   // of the sender; an older driver sends none
+	Capacity  *v1.CapacityResponse `protobuf:"bytes,26,opt,name=capacity,proto3" json:"capacity,omitempty"`   // only in the answer to a LoadReport
+	Slow      bool                 `protobuf:"varint,27,opt,name=slow,proto3" json:"slow,omitempty"`          // the sender counts as starved of CPU, and leads nothing
+	Exclusive *ExclusivePool       `protobuf:"bytes,50,opt,name=exclusive,proto3" json:"exclusive,omitempty"` // absent: the sender accepts the calls of all tenants
 	// If one of these is absent, the node keeps what it has. A driver of version 1 sends neither.
 	Version       *VersionRecord  `protobuf:"bytes,30,opt,name=version,proto3" json:"version,omitempty"`
 	Settings      *SettingsRecord `protobuf:"bytes,31,opt,name=settings,proto3" json:"settings,omitempty"` // only if its revision is above the sender's
@@ -3366,6 +3367,13 @@ func (x *HeartbeatResponse) GetSlow() bool {
 		return x.Slow
 	}
 	return false
+}
+
+func (x *HeartbeatResponse) GetExclusive() *ExclusivePool {
+	if x != nil {
+		return x.Exclusive
+	}
+	return nil
 }
 
 func (x *HeartbeatResponse) GetVersion() *VersionRecord {
@@ -4799,7 +4807,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
 	"\x05start\x18\x03 \x01(\fR\x05start\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\x04R\aversion\x12\x16\n" +
-	"\x06merged\x18\x05 \x01(\bR\x06merged\"\xe8\x05\n" +
+	"\x06merged\x18\x05 \x01(\bR\x06merged\"\xa4\x06\n" +
 	"\x11HeartbeatResponse\x12-\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x17.vipkv.node.v1.NodeInfoR\x05nodes\x12\"\n" +
 	"\rnode_of_store\x18\x02 \x03(\x04R\vnodeOfStore\x120\n" +
@@ -4815,7 +4823,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x06health\x18\x14 \x01(\v2\x1c.vipkv.node.v1.ClusterHealthR\x06health\x123\n" +
 	"\bstanding\x18\x15 \x01(\v2\x17.vipkv.node.v1.StandingR\bstanding\x126\n" +
 	"\bcapacity\x18\x1a \x01(\v2\x1a.vipkv.v1.CapacityResponseR\bcapacity\x12\x12\n" +
-	"\x04slow\x18\x1b \x01(\bR\x04slow\x126\n" +
+	"\x04slow\x18\x1b \x01(\bR\x04slow\x12:\n" +
+	"\texclusive\x182 \x01(\v2\x1c.vipkv.node.v1.ExclusivePoolR\texclusive\x126\n" +
 	"\aversion\x18\x1e \x01(\v2\x1c.vipkv.node.v1.VersionRecordR\aversion\x129\n" +
 	"\bsettings\x18\x1f \x01(\v2\x1d.vipkv.node.v1.SettingsRecordR\bsettingsB\v\n" +
 	"\t_ahead_ms\"D\n" +
@@ -5053,51 +5062,52 @@ var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(*v1.WorkProgress)(nil),            // 83: vipkv.v1.WorkProgress
 	(*VersionReport)(nil),              // 84: vipkv.node.v1.VersionReport
 	(*v1.CapacityResponse)(nil),        // 85: vipkv.v1.CapacityResponse
-	(*v1.Survival)(nil),                // 86: vipkv.v1.Survival
-	(v1.NodeState)(0),                  // 87: vipkv.v1.NodeState
-	(*v1.Problem)(nil),                 // 88: vipkv.v1.Problem
-	(*RaftBatch)(nil),                  // 89: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),              // 90: vipkv.node.v1.SnapshotChunk
-	(*PollRequest)(nil),                // 91: vipkv.node.v1.PollRequest
-	(*VacateRequest)(nil),              // 92: vipkv.node.v1.VacateRequest
-	(*v1.CorrectClockRequest)(nil),     // 93: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),       // 94: vipkv.v1.RemoveNodeRequest
-	(*v1.MergeRangeRequest)(nil),       // 95: vipkv.v1.MergeRangeRequest
-	(*v1.DrainNodeRequest)(nil),        // 96: vipkv.v1.DrainNodeRequest
-	(*v1.TopRangesRequest)(nil),        // 97: vipkv.v1.TopRangesRequest
-	(*v1.CapacityRequest)(nil),         // 98: vipkv.v1.CapacityRequest
-	(*PolicyRecord)(nil),               // 99: vipkv.node.v1.PolicyRecord
-	(*PlacementOfRequest)(nil),         // 100: vipkv.node.v1.PlacementOfRequest
-	(*v1.DecommissionNodeRequest)(nil), // 101: vipkv.v1.DecommissionNodeRequest
-	(*v1.GetDecommissionRequest)(nil),  // 102: vipkv.v1.GetDecommissionRequest
-	(*v1.MarkNodeDeadRequest)(nil),     // 103: vipkv.v1.MarkNodeDeadRequest
-	(*v1.ListOperatorsRequest)(nil),    // 104: vipkv.v1.ListOperatorsRequest
-	(*v1.CancelOperatorRequest)(nil),   // 105: vipkv.v1.CancelOperatorRequest
-	(*v1.MoveReplicaRequest)(nil),      // 106: vipkv.v1.MoveReplicaRequest
-	(*v1.UpgradeStatusRequest)(nil),    // 107: vipkv.v1.UpgradeStatusRequest
-	(*v1.FinishUpgradeRequest)(nil),    // 108: vipkv.v1.FinishUpgradeRequest
-	(*UseReport)(nil),                  // 109: vipkv.node.v1.UseReport
-	(*UseViewRequest)(nil),             // 110: vipkv.node.v1.UseViewRequest
-	(*v1.ListSettingsRequest)(nil),     // 111: vipkv.v1.ListSettingsRequest
-	(*v1.ChangeSettingsRequest)(nil),   // 112: vipkv.v1.ChangeSettingsRequest
-	(*SnapshotResponse)(nil),           // 113: vipkv.node.v1.SnapshotResponse
-	(*PollResponse)(nil),               // 114: vipkv.node.v1.PollResponse
-	(*VacateResponse)(nil),             // 115: vipkv.node.v1.VacateResponse
-	(*v1.CorrectClockResponse)(nil),    // 116: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),      // 117: vipkv.v1.RemoveNodeResponse
-	(*v1.MergeRangeResponse)(nil),      // 118: vipkv.v1.MergeRangeResponse
-	(*v1.DrainNodeResponse)(nil),       // 119: vipkv.v1.DrainNodeResponse
-	(*v1.TopRangesResponse)(nil),       // 120: vipkv.v1.TopRangesResponse
-	(*PlacementOfResponse)(nil),        // 121: vipkv.node.v1.PlacementOfResponse
-	(*v1.Decommission)(nil),            // 122: vipkv.v1.Decommission
-	(*v1.MarkNodeDeadResponse)(nil),    // 123: vipkv.v1.MarkNodeDeadResponse
-	(*v1.ListOperatorsResponse)(nil),   // 124: vipkv.v1.ListOperatorsResponse
-	(*v1.Operator)(nil),                // 125: vipkv.v1.Operator
-	(*v1.MoveReplicaResponse)(nil),     // 126: vipkv.v1.MoveReplicaResponse
-	(*v1.Upgrade)(nil),                 // 127: vipkv.v1.Upgrade
-	(*UseAnswer)(nil),                  // 128: vipkv.node.v1.UseAnswer
-	(*UseView)(nil),                    // 129: vipkv.node.v1.UseView
-	(*v1.Settings)(nil),                // 130: vipkv.v1.Settings
+	(*ExclusivePool)(nil),              // 86: vipkv.node.v1.ExclusivePool
+	(*v1.Survival)(nil),                // 87: vipkv.v1.Survival
+	(v1.NodeState)(0),                  // 88: vipkv.v1.NodeState
+	(*v1.Problem)(nil),                 // 89: vipkv.v1.Problem
+	(*RaftBatch)(nil),                  // 90: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),              // 91: vipkv.node.v1.SnapshotChunk
+	(*PollRequest)(nil),                // 92: vipkv.node.v1.PollRequest
+	(*VacateRequest)(nil),              // 93: vipkv.node.v1.VacateRequest
+	(*v1.CorrectClockRequest)(nil),     // 94: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),       // 95: vipkv.v1.RemoveNodeRequest
+	(*v1.MergeRangeRequest)(nil),       // 96: vipkv.v1.MergeRangeRequest
+	(*v1.DrainNodeRequest)(nil),        // 97: vipkv.v1.DrainNodeRequest
+	(*v1.TopRangesRequest)(nil),        // 98: vipkv.v1.TopRangesRequest
+	(*v1.CapacityRequest)(nil),         // 99: vipkv.v1.CapacityRequest
+	(*PolicyRecord)(nil),               // 100: vipkv.node.v1.PolicyRecord
+	(*PlacementOfRequest)(nil),         // 101: vipkv.node.v1.PlacementOfRequest
+	(*v1.DecommissionNodeRequest)(nil), // 102: vipkv.v1.DecommissionNodeRequest
+	(*v1.GetDecommissionRequest)(nil),  // 103: vipkv.v1.GetDecommissionRequest
+	(*v1.MarkNodeDeadRequest)(nil),     // 104: vipkv.v1.MarkNodeDeadRequest
+	(*v1.ListOperatorsRequest)(nil),    // 105: vipkv.v1.ListOperatorsRequest
+	(*v1.CancelOperatorRequest)(nil),   // 106: vipkv.v1.CancelOperatorRequest
+	(*v1.MoveReplicaRequest)(nil),      // 107: vipkv.v1.MoveReplicaRequest
+	(*v1.UpgradeStatusRequest)(nil),    // 108: vipkv.v1.UpgradeStatusRequest
+	(*v1.FinishUpgradeRequest)(nil),    // 109: vipkv.v1.FinishUpgradeRequest
+	(*UseReport)(nil),                  // 110: vipkv.node.v1.UseReport
+	(*UseViewRequest)(nil),             // 111: vipkv.node.v1.UseViewRequest
+	(*v1.ListSettingsRequest)(nil),     // 112: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),   // 113: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),           // 114: vipkv.node.v1.SnapshotResponse
+	(*PollResponse)(nil),               // 115: vipkv.node.v1.PollResponse
+	(*VacateResponse)(nil),             // 116: vipkv.node.v1.VacateResponse
+	(*v1.CorrectClockResponse)(nil),    // 117: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),      // 118: vipkv.v1.RemoveNodeResponse
+	(*v1.MergeRangeResponse)(nil),      // 119: vipkv.v1.MergeRangeResponse
+	(*v1.DrainNodeResponse)(nil),       // 120: vipkv.v1.DrainNodeResponse
+	(*v1.TopRangesResponse)(nil),       // 121: vipkv.v1.TopRangesResponse
+	(*PlacementOfResponse)(nil),        // 122: vipkv.node.v1.PlacementOfResponse
+	(*v1.Decommission)(nil),            // 123: vipkv.v1.Decommission
+	(*v1.MarkNodeDeadResponse)(nil),    // 124: vipkv.v1.MarkNodeDeadResponse
+	(*v1.ListOperatorsResponse)(nil),   // 125: vipkv.v1.ListOperatorsResponse
+	(*v1.Operator)(nil),                // 126: vipkv.v1.Operator
+	(*v1.MoveReplicaResponse)(nil),     // 127: vipkv.v1.MoveReplicaResponse
+	(*v1.Upgrade)(nil),                 // 128: vipkv.v1.Upgrade
+	(*UseAnswer)(nil),                  // 129: vipkv.node.v1.UseAnswer
+	(*UseView)(nil),                    // 130: vipkv.node.v1.UseView
+	(*v1.Settings)(nil),                // 131: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	3,   // 0: vipkv.node.v1.ExecuteAllRequest.commands:type_name -> vipkv.node.v1.ExecuteRequest
@@ -5151,97 +5161,98 @@ var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	48,  // 48: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
 	47,  // 49: vipkv.node.v1.HeartbeatResponse.standing:type_name -> vipkv.node.v1.Standing
 	85,  // 50: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
-	79,  // 51: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	80,  // 52: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	86,  // 53: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
-	78,  // 54: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
-	53,  // 55: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
-	34,  // 56: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	36,  // 57: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
-	34,  // 58: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
-	87,  // 59: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
-	82,  // 60: vipkv.node.v1.StoreStatus.overload:type_name -> vipkv.v1.Overload
-	83,  // 61: vipkv.node.v1.StoreStatus.scrub:type_name -> vipkv.v1.WorkProgress
-	41,  // 62: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
-	58,  // 63: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
-	59,  // 64: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	88,  // 65: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
-	48,  // 66: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	89,  // 67: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	90,  // 68: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
-	3,   // 69: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
-	5,   // 70: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
-	91,  // 71: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
-	27,  // 72: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	92,  // 73: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
-	37,  // 74: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	43,  // 75: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	38,  // 76: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
-	50,  // 77: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	52,  // 78: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	55,  // 79: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	57,  // 80: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	61,  // 81: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	93,  // 82: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	94,  // 83: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	95,  // 84: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	96,  // 85: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	97,  // 86: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	98,  // 87: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
-	99,  // 88: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
-	100, // 89: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
-	101, // 90: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	102, // 91: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	103, // 92: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	104, // 93: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	105, // 94: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	106, // 95: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	107, // 96: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	108, // 97: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	109, // 98: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
-	110, // 99: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
-	111, // 100: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	112, // 101: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	2,   // 102: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	113, // 103: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	4,   // 104: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	6,   // 105: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
-	114, // 106: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
-	33,  // 107: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	115, // 108: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
-	40,  // 109: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	46,  // 110: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	39,  // 111: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
-	51,  // 112: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	54,  // 113: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	56,  // 114: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	60,  // 115: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	62,  // 116: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	116, // 117: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	117, // 118: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	118, // 119: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	119, // 120: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	120, // 121: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	85,  // 122: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
-	121, // 123: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
-	121, // 124: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
-	122, // 125: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
-	122, // 126: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
-	123, // 127: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	124, // 128: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	125, // 129: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
-	126, // 130: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	127, // 131: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	127, // 132: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	128, // 133: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
-	129, // 134: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
-	130, // 135: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
-	130, // 136: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
-	102, // [102:137] is the sub-list for method output_type
-	67,  // [67:102] is the sub-list for method input_type
-	67,  // [67:67] is the sub-list for extension type_name
-	67,  // [67:67] is the sub-list for extension extendee
-	0,   // [0:67] is the sub-list for field type_name
+	86,  // 51: vipkv.node.v1.HeartbeatResponse.exclusive:type_name -> vipkv.node.v1.ExclusivePool
+	79,  // 52: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	80,  // 53: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	87,  // 54: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
+	78,  // 55: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
+	53,  // 56: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
+	34,  // 57: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	36,  // 58: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
+	34,  // 59: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
+	88,  // 60: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
+	82,  // 61: vipkv.node.v1.StoreStatus.overload:type_name -> vipkv.v1.Overload
+	83,  // 62: vipkv.node.v1.StoreStatus.scrub:type_name -> vipkv.v1.WorkProgress
+	41,  // 63: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
+	58,  // 64: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
+	59,  // 65: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
+	89,  // 66: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
+	48,  // 67: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	90,  // 68: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	91,  // 69: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	3,   // 70: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
+	5,   // 71: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
+	92,  // 72: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
+	27,  // 73: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
+	93,  // 74: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
+	37,  // 75: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
+	43,  // 76: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	38,  // 77: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
+	50,  // 78: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	52,  // 79: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	55,  // 80: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	57,  // 81: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	61,  // 82: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	94,  // 83: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	95,  // 84: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	96,  // 85: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	97,  // 86: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	98,  // 87: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	99,  // 88: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
+	100, // 89: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
+	101, // 90: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
+	102, // 91: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	103, // 92: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	104, // 93: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	105, // 94: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	106, // 95: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	107, // 96: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	108, // 97: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	109, // 98: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	110, // 99: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
+	111, // 100: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
+	112, // 101: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	113, // 102: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	2,   // 103: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	114, // 104: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	4,   // 105: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	6,   // 106: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
+	115, // 107: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
+	33,  // 108: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	116, // 109: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
+	40,  // 110: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	46,  // 111: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	39,  // 112: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
+	51,  // 113: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	54,  // 114: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	56,  // 115: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	60,  // 116: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	62,  // 117: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	117, // 118: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	118, // 119: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	119, // 120: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	120, // 121: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	121, // 122: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	85,  // 123: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
+	122, // 124: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
+	122, // 125: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
+	123, // 126: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
+	123, // 127: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
+	124, // 128: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	125, // 129: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	126, // 130: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
+	127, // 131: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	128, // 132: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	128, // 133: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	129, // 134: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
+	130, // 135: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
+	131, // 136: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	131, // 137: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	103, // [103:138] is the sub-list for method output_type
+	68,  // [68:103] is the sub-list for method input_type
+	68,  // [68:68] is the sub-list for extension type_name
+	68,  // [68:68] is the sub-list for extension extendee
+	0,   // [0:68] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_node_proto_init() }

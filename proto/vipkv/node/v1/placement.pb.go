@@ -329,6 +329,51 @@ func (x *VacateResponse) GetDone() bool {
 	return false
 }
 
+// ExclusivePool lists the tenants whose calls the nodes of a pool accept; see vipkv.v1.PlacementPolicy.exclusive.
+type ExclusivePool struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenants       []uint32               `protobuf:"varint,1,rep,packed,name=tenants,proto3" json:"tenants,omitempty"` // sorted
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExclusivePool) Reset() {
+	*x = ExclusivePool{}
+	mi := &file_vipkv_node_v1_placement_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExclusivePool) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExclusivePool) ProtoMessage() {}
+
+func (x *ExclusivePool) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_placement_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExclusivePool.ProtoReflect.Descriptor instead.
+func (*ExclusivePool) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_placement_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ExclusivePool) GetTenants() []uint32 {
+	if x != nil {
+		return x.Tenants
+	}
+	return nil
+}
+
 var File_vipkv_node_v1_placement_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_placement_proto_rawDesc = "" +
@@ -350,7 +395,9 @@ const file_vipkv_node_v1_placement_proto_rawDesc = "" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x18\n" +
 	"\achanges\x18\x02 \x01(\x04R\achanges\"$\n" +
 	"\x0eVacateResponse\x12\x12\n" +
-	"\x04done\x18\x01 \x01(\bR\x04doneB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\x04done\x18\x01 \x01(\bR\x04done\")\n" +
+	"\rExclusivePool\x12\x18\n" +
+	"\atenants\x18\x01 \x03(\rR\atenantsB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_placement_proto_rawDescOnce sync.Once
@@ -364,7 +411,7 @@ func file_vipkv_node_v1_placement_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_placement_proto_rawDescData
 }
 
-var file_vipkv_node_v1_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_vipkv_node_v1_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_vipkv_node_v1_placement_proto_goTypes = []any{
 	(*PolicyRecord)(nil),        // 0: vipkv.node.v1.PolicyRecord
 	(*PoolsRecord)(nil),         // 1: vipkv.node.v1.PoolsRecord
@@ -372,12 +419,13 @@ var file_vipkv_node_v1_placement_proto_goTypes = []any{
 	(*PlacementOfResponse)(nil), // 3: vipkv.node.v1.PlacementOfResponse
 	(*VacateRequest)(nil),       // 4: vipkv.node.v1.VacateRequest
 	(*VacateResponse)(nil),      // 5: vipkv.node.v1.VacateResponse
-	(*v1.PlacementPolicy)(nil),  // 6: vipkv.v1.PlacementPolicy
-	(*v1.TenantPlacement)(nil),  // 7: vipkv.v1.TenantPlacement
+	(*ExclusivePool)(nil),       // 6: vipkv.node.v1.ExclusivePool
+	(*v1.PlacementPolicy)(nil),  // 7: vipkv.v1.PlacementPolicy
+	(*v1.TenantPlacement)(nil),  // 8: vipkv.v1.TenantPlacement
 }
 var file_vipkv_node_v1_placement_proto_depIdxs = []int32{
-	6, // 0: vipkv.node.v1.PolicyRecord.policy:type_name -> vipkv.v1.PlacementPolicy
-	7, // 1: vipkv.node.v1.PlacementOfResponse.placement:type_name -> vipkv.v1.TenantPlacement
+	7, // 0: vipkv.node.v1.PolicyRecord.policy:type_name -> vipkv.v1.PlacementPolicy
+	8, // 1: vipkv.node.v1.PlacementOfResponse.placement:type_name -> vipkv.v1.TenantPlacement
 	2, // [2:2] is the sub-list for method output_type
 	2, // [2:2] is the sub-list for method input_type
 	2, // [2:2] is the sub-list for extension type_name
@@ -396,7 +444,7 @@ func file_vipkv_node_v1_placement_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_placement_proto_rawDesc), len(file_vipkv_node_v1_placement_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
