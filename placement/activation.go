@@ -111,6 +111,7 @@ type activation struct {
 
 	policies policies
 	merges   merges
+	reserved map[uint32]uint64 // request units a second, by tenant; see loadReservations
 
 	nextID, idLimit uint64 // ids in [nextID, idLimit) may be handed out
 
@@ -148,6 +149,9 @@ func (d *Driver) load(ctx context.Context, term uint64) (*activation, error) {
 	}
 	a.target, a.settings = version.Of(a.version.Target), &internalpb.SettingsRecord{}
 	if err := d.loadRecord(ctx, term, settingsKey, a.settings); err != nil {
+		return nil, err
+	}
+	if err := d.loadReservations(ctx, a); err != nil {
 		return nil, err
 	}
 	if err := d.loadPolicies(ctx, a); err != nil {

@@ -55,6 +55,7 @@ func (d *Driver) ClusterView(
 	var counts schedule.Health
 	resp.ProblemDetails = a.problems(&d.cfg, now, &clocks, a.ranges.ordered, &counts)
 	resp.Health, resp.Problems = a.healthOf(counts), problem.Texts(resp.ProblemDetails)
+	resp.ReservationShortages = a.reservationShortages()
 	return resp, nil
 }
 

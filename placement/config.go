@@ -60,6 +60,8 @@ type Config struct {
 	// TenantKey returns the key of a record that exists as long as the tenant does. If it is nil, the policy of a deleted
 	// tenant is kept.
 	TenantKey func(proto.TenantID) string
+	// ReservationsKey is the key of the internalpb.ReservationsRecord. If it is empty, no tenant has a reservation.
+	ReservationsKey string
 	// Merges configures merges. By default the driver begins none by itself.
 	Merges Merges
 	// Tenants reads what merges need to know about tenants. If it is nil, the driver begins no merges by itself.

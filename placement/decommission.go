@@ -18,29 +18,40 @@ import (
 )
 
 // Decommission begins to move all replicas off a node and keeps it empty, or cancels that. It returns once the node's
-// record is saved. It fails with FailedPrecondition, and changes nothing, if a replica has no other place. Its other
-// errors are those of Drain, and a *version.ClosedError.
+// record is saved. It fails with FailedPrecondition, and changes nothing, if a replica has no other place, or if
+// reservations need the node. Its other errors are those of Drain, and a *version.ClosedError.
 func (d *Driver) Decommission(ctx context.Context, req *vipkvpb.DecommissionNodeRequest) error {
 	text := "decommissioned by an administrator: its replicas move away"
 	if req.GetCancel() {
 		text = "no longer decommissioned"
+	}
+	if err := d.ReadReservations(ctx); err != nil {
+		return err
 	}
 	return d.changeNode(ctx, "decommission", text, req.GetNodeId(), func(a *activation, rec *internalpb.NodeRecord) error {
 		if err := a.gates().Require(version.Placement, "decommissioning a node"); err != nil {
 			return err
 		}
 		if !req.GetCancel() && !rec.Leaving {
-			if slices.ContainsFunc(a.members, func(m *member) bool { return m.awaited && !m.rec.GetRemoved() }) {
+			if a.awaitsMembers() {
 				return rpcerr.Throttled("not all nodes have reported to the placement driver yet", awaitedPause)
 			}
 			if why := a.planner.Stranded(a.plannerInput(nil), proto.StoreID(rec.StoreId)); why != "" {
 				return status.Errorf(codes.FailedPrecondition,
 					"the replicas of node %d have no other place: %s; add a node first", req.GetNodeId(), why)
 			}
+			if err := a.checkReservationsWithout(a.member(proto.StoreID(rec.StoreId))); err != nil {
+				return err
+			}
 		}
 		rec.Leaving = !req.GetCancel()
 		return nil
 	})
+}
+
+// awaitsMembers reports whether a member that may be live has not reported to this activation yet.
+func (a *activation) awaitsMembers() bool {
+	return slices.ContainsFunc(a.members, func(m *member) bool { return m.awaited && !m.rec.GetRemoved() })
 }
 
 // MarkDead makes a silent node lost at once. Its next heartbeat ends that. It fails with FailedPrecondition if the node

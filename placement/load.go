@@ -81,9 +81,11 @@ func (a *activation) capacity() *vipkvpb.CapacityResponse {
 	for _, s := range a.planner.StoreLoads() {
 		stores[s.Pool] = append(stores[s.Pool], s)
 	}
-	resp := &vipkvpb.CapacityResponse{}
+	resp, committed := &vipkvpb.CapacityResponse{}, a.commitments(a.reservations(), 0)
 	for _, pool := range slices.Sorted(maps.Keys(stores)) {
-		resp.Pools = append(resp.Pools, a.poolCapacity(pool, stores[pool], replicas[pool]))
+		c := a.poolCapacity(pool, stores[pool], replicas[pool])
+		addCommitments(c, committed[pool])
+		resp.Pools = append(resp.Pools, c)
 	}
 	return resp
 }

@@ -263,12 +263,15 @@ func (d *Driver) savePools(ctx context.Context, a *activation) error {
 }
 
 // flushPolicies is the part of Flush for policies. It overwrites a save that is in doubt with the policy that this
-// driver follows, and deletes the policies of tenants that no longer exist.
+// driver follows, reads the reservations, and deletes the policies of tenants that no longer exist.
 func (d *Driver) flushPolicies(ctx context.Context, a *activation) error {
 	p := &a.policies
 	err := d.savePools(ctx, a)
 	for _, t := range slices.Sorted(maps.Keys(p.inDoubt)) {
 		err = errors.Join(err, d.savePolicy(ctx, a, cmp.Or(p.records[t], &internalpb.PolicyRecord{Tenant: uint32(t)})))
+	}
+	if p.flushes%reservationsEveryFlushes == 0 {
+		err = errors.Join(err, d.loadReservations(ctx, a))
 	}
 	if p.flushes++; err != nil || d.cfg.TenantKey == nil || len(p.sorted) == 0 || p.flushes%sweepEveryFlushes != 0 {
 		return err

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -10,11 +11,12 @@ import (
 )
 
 const capacityHelp = `Show for each pool how many nodes it has, and how many it needs. (shared) is the nodes
-without a pool. NEEDED is the greatest of three numbers:
+without a pool. NEEDED is the greatest of four numbers:
 
   FOR LOAD      so that the nodes use 60 % of their capacity (the setting load-capacity)
   FOR DATA      so that their files take 70 % of the space that they have
   FOR REPLICAS  so that each replica of a range has a node of its own
+  FOR RESERVED  so that they carry the RESERVED request units a second with one of them lost
 
 While a node's load is unknown, NEEDED is not below NODES. Every node has the same numbers as
 the metrics vipkv_pool_*, for an autoscaler.`
@@ -30,15 +32,17 @@ func newCapacity(a *app) *cobra.Command {
 			}
 			defer cl.Close()
 			out := []object{}
-			rows := [][]string{{"POOL", "NODES", "NEEDED", "FOR LOAD", "FOR DATA", "FOR REPLICAS", "LOAD", "DATA", "ADVICE"}}
+			rows := [][]string{{"POOL", "NODES", "NEEDED", "FOR LOAD", "FOR DATA", "FOR REPLICAS", "FOR RESERVED", "LOAD", "RESERVED", "DATA", "ADVICE"}}
 			for _, p := range pools {
 				out = append(out, object{"pool": p.Pool, "nodes": p.Nodes, "nodes_needed": p.NodesNeeded,
 					"nodes_for_load": p.NodesForLoad, "nodes_for_data": p.NodesForData,
 					"nodes_for_replicas": p.NodesForReplicas, "complete": p.Complete, "load": p.Load,
-					"node_capacity": p.NodeCapacity, "data_bytes": p.DataBytes, "node_space_bytes": p.NodeSpaceBytes})
+					"node_capacity": p.NodeCapacity, "data_bytes": p.DataBytes, "node_space_bytes": p.NodeSpaceBytes,
+					"reserved_units_per_second": p.ReservedUnitsPerSecond, "nodes_for_reservations": p.NodesForReservations,
+					"reservation_shortages": append([]string{}, p.ReservationShortages...)})
 				rows = append(rows, []string{poolLabel(p.Pool), fmt.Sprint(p.Nodes), fmt.Sprint(p.NodesNeeded),
 					fmt.Sprint(p.NodesForLoad), fmt.Sprint(p.NodesForData), fmt.Sprint(p.NodesForReplicas),
-					perSecond(p.Load), size(p.DataBytes), capacityAdvice(p)})
+					fmt.Sprint(p.NodesForReservations), perSecond(p.Load), u64(p.ReservedUnitsPerSecond), size(p.DataBytes), capacityAdvice(p)})
 			}
 			return a.resultTable(object{"pools": out}, rows)
 		},
@@ -55,4 +59,15 @@ func capacityAdvice(p *vipkvpb.PoolCapacity) string {
 		return fmt.Sprintf("%d can leave: vipkv node decommission ID", p.Nodes-p.NodesNeeded)
 	}
 	return ""
+}
+
+// noteReservationShortages warns if the cluster cannot carry its reservations, after a change that must not be refused for that.
+func (a *app) noteReservationShortages(ctx context.Context, admin *client.Admin) {
+	pools, err := admin.Capacity(ctx)
+	if err != nil {
+		a.note("warning: the reservations were not checked; run vipkv capacity")
+	}
+	for _, p := range pools {
+		a.noteWarnings(p.ReservationShortages)
+	}
 }

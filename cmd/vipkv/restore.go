@@ -261,9 +261,10 @@ func (a *app) noteBrokenStreams(name string, broken []*restore.BrokenStreamError
 // fill calls source.Into. If that leaves an incomplete tenant, the error says so.
 func (a *app) fill(ctx context.Context, admin *client.Admin, source *restore.Source, to restore.Target) (restore.Result, error) {
 	a.noteWarnings(source.Warnings)
-	stop := a.showFrames(source, to.Name)
+	noted, stop := len(source.Warnings), a.showFrames(source, to.Name)
 	r, err := source.Into(ctx, admin, to)
 	stop()
+	a.noteWarnings(source.Warnings[noted:])
 	if err == nil {
 		a.noteBrokenStreams(to.Name, r.BrokenStreams)
 		return r, nil

@@ -83,6 +83,7 @@ func (s *standbyCall) reportTakeover(ctx context.Context, begun *vipkvpb.Standby
 	if err != nil {
 		return err
 	}
+	s.noteReservationShortages(ctx, s.admin)
 	var lost []uint64
 	for _, t := range status.Tenants {
 		if sites.Serving(t) && t.LostAfter != 0 {

@@ -17,6 +17,10 @@ A write costs one request unit for each started KiB of a value, and a read one f
 started 4 KiB. A call above the rate is refused with the time to wait, and the Go client
 waits. Above its storage quota, a tenant can only read and delete.
 
+Calls within the rate of --reserve go before the excess of other tenants, who may use what the
+tenant leaves. The command exits with 4 unless the tenant's nodes can carry all their
+reservations with one node lost.
+
 With --default, the quota is for the tenants that are created from now on.`
 
 func newTenantQuota(a *app) *cobra.Command {
@@ -35,7 +39,7 @@ func quotaTarget(c *cobra.Command, args []string, forNew bool) (string, error) {
 }
 
 func newQuotaSet(a *app) *cobra.Command {
-	var units, storage uint64
+	var units, reserve, storage uint64
 	var weight uint32
 	var forNew bool
 	var name string
@@ -44,15 +48,16 @@ func newQuotaSet(a *app) *cobra.Command {
 		Use: "set {NAME | --default}", Short: "Change a tenant's quota, or that of new tenants",
 		Long: quotaSetHelp, Args: argsBetween(0, 1),
 		Example: "  vipkv tenant quota set acme --units 5000 --storage 10GiB --weight 4\n" +
+			"  vipkv tenant quota set acme --reserve 2000\n" +
 			"  vipkv tenant quota set --default --units 500",
 		PreRunE: func(c *cobra.Command, args []string) (err error) {
 			if name, err = quotaTarget(c, args, forNew); err != nil {
 				return err
 			}
-			change = client.QuotaChange{UnitsPerSecond: ifGiven(c, "units", &units),
+			change = client.QuotaChange{UnitsPerSecond: ifGiven(c, "units", &units), ReservedUnitsPerSecond: ifGiven(c, "reserve", &reserve),
 				StorageBytes: ifGiven(c, "storage", &storage), Weight: ifGiven(c, "weight", &weight)}
 			if change == (client.QuotaChange{}) {
-				return usagef("give --units, --storage or --weight", "nothing to change")
+				return usagef("give --units, --reserve, --storage or --weight", "nothing to change")
 			}
 			return nil
 		},
@@ -72,6 +77,7 @@ func newQuotaSet(a *app) *cobra.Command {
 		}),
 	}
 	c.Flags().Uint64Var(&units, "units", 0, "request units a second; 0: no limit")
+	c.Flags().Uint64Var(&reserve, "reserve", 0, "request units a second that go before other tenants' excess; 0: none")
 	c.Flags().Var(input.SizeFlag(&storage), "storage", "stored bytes, such as 10GiB; 0: no limit")
 	c.Flags().Uint32Var(&weight, "weight", 0, "share of busy nodes, relative to other tenants: 1 to 1000")
 	c.Flags().BoolVar(&forNew, "default", false, "change the quota of new tenants")
@@ -79,8 +85,12 @@ func newQuotaSet(a *app) *cobra.Command {
 }
 
 func quotaText(q *vipkvpb.Quota) string {
-	return fmt.Sprintf("units a second %s, storage %s, weight %d",
+	text := fmt.Sprintf("units a second %s, storage %s, weight %d",
 		limitText(q.GetUnitsPerSecond(), u64), limitText(q.GetStorageBytes(), size), q.GetWeight())
+	if units := q.GetReservedUnitsPerSecond(); units > 0 {
+		text += ", reserved " + u64(units)
+	}
+	return text
 }
 
 // ifGiven returns the value of a flag, or nil if the command line does not have the flag.
@@ -116,6 +126,10 @@ func newQuotaShow(a *app) *cobra.Command {
 				{"units a second", limitText(q.GetUnitsPerSecond(), u64), rateText(u.UnitsPerSecond), unitsPercent(u)},
 				{"storage", limitText(q.GetStorageBytes(), size), storedText(u.StoredBytes), storagePercent(u)},
 				{"weight", u64(uint64(q.GetWeight())), "", ""}}
+			if units := q.GetReservedUnitsPerSecond(); units > 0 {
+				used := min(u.UnitsPerSecond, float64(units))
+				rows = append(rows, []string{"reserved units a second", u64(units), rateText(used), percentText(used, units)})
+			}
 			if u.ConsumerHeldBytes > 0 {
 				rows = append(rows, []string{"held for consumers (in storage)", "", size(u.ConsumerHeldBytes), ""})
 			}
@@ -138,7 +152,8 @@ func newQuotaShow(a *app) *cobra.Command {
 // quotaJSON describes the quota of a tenant, or of new tenants if name is empty.
 func quotaJSON(name string, q *vipkvpb.Quota) object {
 	o := object{"quota": object{
-		"units_per_second": q.GetUnitsPerSecond(), "storage_bytes": q.GetStorageBytes(), "weight": q.GetWeight()}}
+		"units_per_second": q.GetUnitsPerSecond(), "storage_bytes": q.GetStorageBytes(), "weight": q.GetWeight(),
+		"reserved_units_per_second": q.GetReservedUnitsPerSecond()}}
 	if o["default"] = name == ""; name != "" {
 		o["tenant"] = name
 	}

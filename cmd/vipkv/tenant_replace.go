@@ -102,6 +102,7 @@ func (a *app) replaceTenant(ctx context.Context, admin *client.Admin, req *vipkv
 	if r.Current.Phase == vipkvpb.TenantPhase_TENANT_PHASE_SUSPENDED {
 		notes += fmt.Sprintf("it stays suspended until vipkv tenant resume %s\n", req.Name)
 	}
+	a.noteReservationShortages(ctx, admin)
 	defer a.noteReplay(req.Name)
 	return a.result(object{"current": tenantJSON(r.Current), "replaced": tenantJSON(r.Replaced), "redacted": r.Search.GetRepeated()},
 		"tenant %s now has the data of %s, and keeps its credentials and roles\n%s"+

@@ -167,6 +167,13 @@ groups:
         annotations:
           summary: "The pool {{ $labels.pool }} needs {{ $value }} more nodes."
           runbook: docs/runbooks.md#vipkvpoolneedsnodes
+      - alert: VIPKVReservationsAtRisk
+        expr: max by (job, pool) (vipkv_pool_nodes_for_reservations - vipkv_pool_nodes) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The reserved rates in the pool {{ $labels.pool }} need {{ $value }} more nodes."
+          runbook: docs/runbooks.md#vipkvreservationsatrisk
       - alert: VIPKVQuotaNearlyUsed
         expr: sum by (job, resource) (vipkv_quota_warnings) > 0
         for: 10m

@@ -5,6 +5,9 @@ import (
 	"iter"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -18,6 +21,9 @@ type QuotaChange struct {
 	StorageBytes *uint64
 	// Weight is the tenant's share of busy nodes, relative to other tenants: 1 to 1,000.
 	Weight *uint32
+	// ReservedUnitsPerSecond is the rate within which the tenant's calls go before the excess of other tenants; 0: none. The
+	// change fails with the status code FailedPrecondition unless the tenant's nodes can carry it with one of them lost.
+	ReservedUnitsPerSecond *uint64
 }
 
 // SetQuota changes a tenant's quota, and returns the whole quota. Nodes follow within 5 seconds.
@@ -32,7 +38,12 @@ func (a *Admin) SetDefaultQuota(ctx context.Context, change QuotaChange) (*vipkv
 
 func (a *Admin) setQuota(ctx context.Context, req *vipkvpb.SetQuotaRequest, c QuotaChange) (*vipkvpb.Quota, error) {
 	req.UnitsPerSecond, req.StorageBytes, req.Weight = c.UnitsPerSecond, c.StorageBytes, c.Weight
-	return callAdmin(ctx, a, vipkvpb.AdminClient.SetQuota, req, call{name: "set quota", writes: true})
+	req.ReservedUnitsPerSecond = c.ReservedUnitsPerSecond
+	q, err := callAdmin(ctx, a, vipkvpb.AdminClient.SetQuota, req, call{name: "set quota", writes: true})
+	if err == nil && q.ReservedUnitsPerSecond < req.GetReservedUnitsPerSecond() {
+		return nil, status.Error(codes.FailedPrecondition, "the quota was set without its reservation, which the node does not know: upgrade the cluster")
+	}
+	return q, err
 }
 
 // GetQuota returns a tenant's quota, and what the tenant uses now. For the empty name it returns only the quota of new

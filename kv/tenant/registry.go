@@ -92,7 +92,7 @@ func NewRegistry(cfg RegistryConfig) (*Registry, error) {
 			return proto.MakeTimestamp(cfg.ClusterTime().UnixMilli(), 0), nil
 		}
 	}
-	unguarded := revisionKV{cfg.KV, cfg.ClusterVersion}
+	unguarded := revisionKV{reservationsKV{cfg.KV}, cfg.ClusterVersion}
 	cfg.KV = pairGuard{unguarded, cfg.ClusterVersion}
 	return &Registry{cfg: cfg, unguarded: unguarded, census: census{turn: make(chan struct{}, 1)}}, nil
 }

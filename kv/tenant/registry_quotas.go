@@ -32,13 +32,16 @@ func (r *Registry) Quotas(ctx context.Context) (*internalpb.QuotasRecord, error)
 }
 
 // SetQuota changes a tenant's quota or that of new tenants, and returns the whole quota. Making a change again changes
-// nothing. Errors: *NotFoundError, *DeletingError, *rpcerr.InvalidArgumentError, *version.ClosedError.
-func (r *Registry) SetQuota(ctx context.Context, change *vipkvpb.SetQuotaRequest) (*vipkvpb.Quota, error) {
+// nothing. Errors: *NotFoundError, *DeletingError, *rpcerr.InvalidArgumentError, *version.ClosedError, and those of fits,
+// which is called only for a higher reservation.
+func (r *Registry) SetQuota(ctx context.Context, change *vipkvpb.SetQuotaRequest, fits CapacityCheck) (*vipkvpb.Quota, error) {
 	switch {
 	case change.ForNewTenants == (change.Tenant != ""):
 		return nil, rpcerr.Invalid("tenant", "give either a tenant or for_new_tenants")
 	case change.GetUnitsPerSecond() > unitsPerSecondMax:
 		return nil, rpcerr.Invalid("units_per_second", fmt.Sprintf("must be at most %d; 0 means no limit", unitsPerSecondMax))
+	case change.ForNewTenants && change.GetReservedUnitsPerSecond() > 0:
+		return nil, rpcerr.Invalid("reserved_units_per_second", "cannot be a default; reserve it for each tenant by name")
 	case change.Weight != nil && (*change.Weight < 1 || *change.Weight > weightMax):
 		return nil, rpcerr.Invalid("weight", fmt.Sprintf("must be 1 to %d", weightMax))
 	}
@@ -47,14 +50,14 @@ func (r *Registry) SetQuota(ctx context.Context, change *vipkvpb.SetQuotaRequest
 	}
 	var quota *vipkvpb.Quota
 	err := retryChange(func() (err error) {
-		quota, err = r.trySetQuota(ctx, change)
+		quota, err = r.trySetQuota(ctx, change, fits)
 		return err
 	})
 	return quota, err
 }
 
 // trySetQuota makes one attempt to change a quota.
-func (r *Registry) trySetQuota(ctx context.Context, change *vipkvpb.SetQuotaRequest) (*vipkvpb.Quota, error) {
+func (r *Registry) trySetQuota(ctx context.Context, change *vipkvpb.SetQuotaRequest, fits CapacityCheck) (*vipkvpb.Quota, error) {
 	var conditions []Condition
 	var mutations []Mutation
 	shared := new(internalpb.QuotasRecord)
@@ -72,6 +75,9 @@ func (r *Registry) trySetQuota(ctx context.Context, change *vipkvpb.SetQuotaRequ
 			return nil, err
 		}
 		quota = changedQuota(record.Quota, change)
+		if conditions, err = r.admitReservation(ctx, record, quota, fits); err != nil {
+			return nil, err
+		}
 		record.Quota = quota
 		m, err := putRecord(unchanged.Key, record)
 		if err != nil {
@@ -112,6 +118,8 @@ func changedQuota(old *vipkvpb.Quota, change *vipkvpb.SetQuotaRequest) *vipkvpb.
 		UnitsPerSecond: *cmp.Or(change.UnitsPerSecond, new(old.GetUnitsPerSecond())),
 		StorageBytes:   *cmp.Or(change.StorageBytes, new(old.GetStorageBytes())),
 		Weight:         cmp.Or(change.GetWeight(), old.GetWeight(), 1),
+
+		ReservedUnitsPerSecond: *cmp.Or(change.ReservedUnitsPerSecond, new(old.GetReservedUnitsPerSecond())),
 	}
 }
 

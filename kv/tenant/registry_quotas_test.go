@@ -17,7 +17,7 @@ func TestQuotaChangesOnlyWhatIsNamed(t *testing.T) {
 	f, keys, _ := rotated(t)
 	type change = vipkvpb.SetQuotaRequest
 	set := func(c *change) error {
-		_, err := f.registry.SetQuota(t.Context(), c)
+		_, err := f.registry.SetQuota(t.Context(), c, nil)
 		return err
 	}
 	f.create(t, "old")
@@ -37,7 +37,8 @@ func TestQuotaChangesOnlyWhatIsNamed(t *testing.T) {
 		t.Errorf("changes: %+v, %v", changes, err)
 	}
 	for _, bad := range []*change{{}, {Tenant: "new", ForNewTenants: true}, {Tenant: "new", Weight: new(uint32(0))},
-		{Tenant: "new", Weight: new(uint32(1001))}, {Tenant: "new", UnitsPerSecond: new(uint64(1e9 + 1))}} {
+		{Tenant: "new", Weight: new(uint32(1001))}, {Tenant: "new", UnitsPerSecond: new(uint64(1e9 + 1))},
+		{Tenant: "new", ReservedUnitsPerSecond: new(uint64(6))}, {ForNewTenants: true, ReservedUnitsPerSecond: new(uint64(1))}} {
 		if _, invalid := errors.AsType[*rpcerr.InvalidArgumentError](set(bad)); !invalid {
 			t.Errorf("%v was not refused as invalid", bad)
 		}
@@ -45,7 +46,7 @@ func TestQuotaChangesOnlyWhatIsNamed(t *testing.T) {
 	gated, err := tenant.NewRegistry(tenant.RegistryConfig{ClusterVersion: version.Fixed(version.Quotas - 1),
 		KV: f.kv, Service: keys, RootKey: keys.Active(), Pepper: keys.Pepper(), Fingerprint: ownAuthority})
 	if err == nil {
-		_, err = gated.SetQuota(t.Context(), &change{Tenant: "old", Weight: new(uint32(2))})
+		_, err = gated.SetQuota(t.Context(), &change{Tenant: "old", Weight: new(uint32(2))}, nil)
 	}
 	if _, closed := errors.AsType[*version.ClosedError](err); !closed {
 		t.Errorf("behind the gate: %v", err)

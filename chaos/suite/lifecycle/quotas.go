@@ -4,7 +4,11 @@ import (
 	"fmt"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/vipkv/vipkv/kv/client"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 const (
@@ -17,6 +21,7 @@ const (
 func (s *sequence) setQuota() bool {
 	t := s.drawActive()
 	s.limit(t, pick[uint64](s, 0, 1<<30, 2<<30))
+	s.reserve(t, t.quota>>30)
 	t.settle(s.now())
 	return true
 }
@@ -26,6 +31,21 @@ func (s *sequence) limit(t *tenant, bytes uint64) {
 	_, err := s.admin.SetQuota(s.ctx, t.name, client.QuotaChange{StorageBytes: &bytes})
 	s.must(err)
 	t.quota = bytes
+}
+
+// reserve sets a small reservation, which only a cluster that cannot lose a node may refuse.
+func (s *sequence) reserve(t *tenant, units uint64) {
+	s.logf("reserve %d units for %v", units, t)
+	_, err := s.admin.SetQuota(s.ctx, t.name, client.QuotaChange{ReservedUnitsPerSecond: &units})
+	if status.Code(err) != codes.FailedPrecondition || s.sharedPool().Nodes >= 3 {
+		s.must(err)
+	}
+}
+
+func (s *sequence) sharedPool() *vipkvpb.PoolCapacity {
+	pools, err := s.admin.Capacity(s.ctx)
+	s.must(err)
+	return pools[0]
 }
 
 // fillQuota fills a tenant up to its quota with keys outside the model. It must still read and delete. After it has

@@ -26,7 +26,7 @@ func notDrawn() map[string]string {
 		"needs nodes of an older release; see chaos/suite/upgrade": "Admin.UpgradeStatus Admin.FinishUpgrade",
 		"the model relies on fixed settings":                       "Admin.ListSettings Admin.ChangeSettings",
 		"reports figures or activity, which the model does not predict": `Admin.TopTenants Admin.ListTenantUse
-			Admin.ListUsage Admin.ListNodes Admin.TopRanges Admin.KeyMap Admin.Capacity Admin.Status Admin.GetRange
+			Admin.ListUsage Admin.ListNodes Admin.TopRanges Admin.KeyMap Admin.Status Admin.GetRange
 			Admin.ListEvents Admin.Profile Account.GetOwnQuota Account.ListOwnUsage Monitor.GetFigures
 			Monitor.ListTenantFigures Monitor.ListSlowCalls Audit.GetAuditManifest Audit.ReadAudit Audit.ReadAuditFile
 			Audit.CheckAudit`,

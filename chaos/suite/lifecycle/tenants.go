@@ -96,10 +96,12 @@ func (s *sequence) listTenants() bool {
 	listed, err := s.admin.ListTenants(s.ctx)
 	s.must(err)
 	var got, want []string
+	var reserved uint64
 	for _, t := range filter(listed, func(t *vipkvpb.Tenant) bool { return t.Phase != deleted }) {
 		use, err := s.admin.GetQuota(s.ctx, t.Name)
 		s.must(err)
 		got = append(got, line(t.Id, t.Name, t.Phase, time.Duration(t.KeepMs)*time.Millisecond, use.Quota.GetStorageBytes()))
+		reserved += use.Quota.GetReservedUnitsPerSecond()
 	}
 	for _, t := range append(s.inPhase(active, suspended), s.clock) {
 		want = append(want, line(t.id, t.name, t.phase, t.keep, t.quota))
@@ -107,6 +109,9 @@ func (s *sequence) listTenants() bool {
 	slices.Sort(got)
 	slices.Sort(want)
 	equalLists(s, "the tenants", got, want)
+	if counted := s.sharedPool().ReservedUnitsPerSecond; counted != reserved {
+		s.failf("the tenants have reserved %d units, but the capacity counts %d", reserved, counted)
+	}
 	return true
 }
 

@@ -89,6 +89,8 @@ func alertInputs() map[string][]input {
 		"NodeOverloaded":      {{"vipkv_overload_shed_ratio{", "0.2+0", "0.02+0"}},
 		"PoolNeedsNodes": {{`vipkv_pool_nodes{pool="a",`, "3+0", "3+0"},
 			{`vipkv_pool_nodes_needed{pool="a",`, "4+0", "3+0"}},
+		"ReservationsAtRisk": {{`vipkv_pool_nodes{pool="b",`, "3+0", "3+0"},
+			{`vipkv_pool_nodes_for_reservations{pool="b",`, "4+0", "3+0"}},
 		"KeyServiceFails": {{`vipkv_key_service_unwraps_total{service="v",outcome="ok",`, "0+0", "0+9"},
 			{`vipkv_key_service_unwraps_total{service="v",outcome="unreachable",`, "0+2", "3+0"}},
 		"KeyServiceDown": {{`vipkv_key_service_up{service="v",`, "0+0", "1+0"}},

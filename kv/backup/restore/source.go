@@ -168,6 +168,9 @@ func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Resu
 	if err == nil {
 		err = s.copyState(st, sink)
 	}
+	if err == nil {
+		err = s.reserve(ctx, admin, to.Name)
+	}
 	if err != nil {
 		return Result{}, err
 	}

@@ -15,7 +15,7 @@ import (
 func auditedFields() []protoreflect.Name {
 	return []protoreflect.Name{"name", "tenant", "job", "node_id", "store_id", "range_id",
 		"id", "by", "key_service", "admin", "undo", "down_for_ms", "role", "valid_ms",
-		"for_new_tenants", "units_per_second", "storage_bytes", "weight", "history_ms"}
+		"for_new_tenants", "units_per_second", "reserved_units_per_second", "storage_bytes", "weight", "history_ms"}
 }
 
 // audit logs a call that changes the cluster: the method, its target, the credential's id, the caller's address and

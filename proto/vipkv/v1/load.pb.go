@@ -730,18 +730,21 @@ type PoolCapacity struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`    // empty: the nodes without a pool
 	Nodes uint32                 `protobuf:"varint,2,opt,name=nodes,proto3" json:"nodes,omitempty"` // that are live and stay
-	// The greatest of the next three. While complete is false, it is at least nodes.
-	NodesNeeded      uint32  `protobuf:"varint,3,opt,name=nodes_needed,json=nodesNeeded,proto3" json:"nodes_needed,omitempty"`
-	NodesForLoad     uint32  `protobuf:"varint,4,opt,name=nodes_for_load,json=nodesForLoad,proto3" json:"nodes_for_load,omitempty"`             // so that they use 60 % of their capacity
-	NodesForData     uint32  `protobuf:"varint,5,opt,name=nodes_for_data,json=nodesForData,proto3" json:"nodes_for_data,omitempty"`             // so that they use 70 % of their space
-	NodesForReplicas uint32  `protobuf:"varint,6,opt,name=nodes_for_replicas,json=nodesForReplicas,proto3" json:"nodes_for_replicas,omitempty"` // so that each replica of a range has a node of its own
-	Complete         bool    `protobuf:"varint,7,opt,name=complete,proto3" json:"complete,omitempty"`                                           // all nodes that are not lost have reported their load
-	Load             float64 `protobuf:"fixed64,8,opt,name=load,proto3" json:"load,omitempty"`                                                  // of all its nodes
-	NodeCapacity     float64 `protobuf:"fixed64,9,opt,name=node_capacity,json=nodeCapacity,proto3" json:"node_capacity,omitempty"`              // the mean of its nodes
-	DataBytes        uint64  `protobuf:"varint,10,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"`                       // the files of all its nodes
-	NodeSpaceBytes   uint64  `protobuf:"varint,11,opt,name=node_space_bytes,json=nodeSpaceBytes,proto3" json:"node_space_bytes,omitempty"`      // the mean space that a node's files may take; 0: unknown
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The greatest of the fields nodes_for_*. While complete is false, it is at least nodes.
+	NodesNeeded            uint32   `protobuf:"varint,3,opt,name=nodes_needed,json=nodesNeeded,proto3" json:"nodes_needed,omitempty"`
+	NodesForLoad           uint32   `protobuf:"varint,4,opt,name=nodes_for_load,json=nodesForLoad,proto3" json:"nodes_for_load,omitempty"`                                  // so that they use 60 % of their capacity
+	NodesForData           uint32   `protobuf:"varint,5,opt,name=nodes_for_data,json=nodesForData,proto3" json:"nodes_for_data,omitempty"`                                  // so that they use 70 % of their space
+	NodesForReplicas       uint32   `protobuf:"varint,6,opt,name=nodes_for_replicas,json=nodesForReplicas,proto3" json:"nodes_for_replicas,omitempty"`                      // so that each replica of a range has a node of its own
+	Complete               bool     `protobuf:"varint,7,opt,name=complete,proto3" json:"complete,omitempty"`                                                                // all nodes that are not lost have reported their load
+	Load                   float64  `protobuf:"fixed64,8,opt,name=load,proto3" json:"load,omitempty"`                                                                       // of all its nodes
+	NodeCapacity           float64  `protobuf:"fixed64,9,opt,name=node_capacity,json=nodeCapacity,proto3" json:"node_capacity,omitempty"`                                   // the mean of its nodes
+	DataBytes              uint64   `protobuf:"varint,10,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"`                                            // the files of all its nodes
+	NodeSpaceBytes         uint64   `protobuf:"varint,11,opt,name=node_space_bytes,json=nodeSpaceBytes,proto3" json:"node_space_bytes,omitempty"`                           // the mean space that a node's files may take; 0: unknown
+	ReservedUnitsPerSecond uint64   `protobuf:"varint,12,opt,name=reserved_units_per_second,json=reservedUnitsPerSecond,proto3" json:"reserved_units_per_second,omitempty"` // the sum of its tenants' reservations
+	NodesForReservations   uint32   `protobuf:"varint,13,opt,name=nodes_for_reservations,json=nodesForReservations,proto3" json:"nodes_for_reservations,omitempty"`         // so that they carry these with one node lost
+	ReservationShortages   []string `protobuf:"bytes,14,rep,name=reservation_shortages,json=reservationShortages,proto3" json:"reservation_shortages,omitempty"`            // in words, which nodes the reservations lack
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *PoolCapacity) Reset() {
@@ -851,6 +854,27 @@ func (x *PoolCapacity) GetNodeSpaceBytes() uint64 {
 	return 0
 }
 
+func (x *PoolCapacity) GetReservedUnitsPerSecond() uint64 {
+	if x != nil {
+		return x.ReservedUnitsPerSecond
+	}
+	return 0
+}
+
+func (x *PoolCapacity) GetNodesForReservations() uint32 {
+	if x != nil {
+		return x.NodesForReservations
+	}
+	return 0
+}
+
+func (x *PoolCapacity) GetReservationShortages() []string {
+	if x != nil {
+		return x.ReservationShortages
+	}
+	return nil
+}
+
 var File_vipkv_v1_load_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_load_proto_rawDesc = "" +
@@ -904,7 +928,7 @@ const file_vipkv_v1_load_proto_rawDesc = "" +
 	"\x0fshed_per_second\x18\x04 \x01(\x01R\rshedPerSecond\"\x11\n" +
 	"\x0fCapacityRequest\"@\n" +
 	"\x10CapacityResponse\x12,\n" +
-	"\x05pools\x18\x01 \x03(\v2\x16.vipkv.v1.PoolCapacityR\x05pools\"\xf3\x02\n" +
+	"\x05pools\x18\x01 \x03(\v2\x16.vipkv.v1.PoolCapacityR\x05pools\"\x99\x04\n" +
 	"\fPoolCapacity\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x14\n" +
 	"\x05nodes\x18\x02 \x01(\rR\x05nodes\x12!\n" +
@@ -918,7 +942,10 @@ const file_vipkv_v1_load_proto_rawDesc = "" +
 	"\n" +
 	"data_bytes\x18\n" +
 	" \x01(\x04R\tdataBytes\x12(\n" +
-	"\x10node_space_bytes\x18\v \x01(\x04R\x0enodeSpaceBytes*\x83\x01\n" +
+	"\x10node_space_bytes\x18\v \x01(\x04R\x0enodeSpaceBytes\x129\n" +
+	"\x19reserved_units_per_second\x18\f \x01(\x04R\x16reservedUnitsPerSecond\x124\n" +
+	"\x16nodes_for_reservations\x18\r \x01(\rR\x14nodesForReservations\x123\n" +
+	"\x15reservation_shortages\x18\x0e \x03(\tR\x14reservationShortages*\x83\x01\n" +
 	"\tLoadShape\x12\x16\n" +
 	"\x12LOAD_SHAPE_UNKNOWN\x10\x00\x12\x15\n" +
 	"\x11LOAD_SHAPE_SPREAD\x10\x01\x12\x15\n" +

@@ -4289,16 +4289,17 @@ func (x *RangeStatus) GetNote() string {
 }
 
 type ClusterViewResponse struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId      []byte                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	DriverNode     uint64                 `protobuf:"varint,2,opt,name=driver_node,json=driverNode,proto3" json:"driver_node,omitempty"`
-	Stores         []*StoreStatus         `protobuf:"bytes,3,rep,name=stores,proto3" json:"stores,omitempty"`
-	Ranges         []*RangeStatus         `protobuf:"bytes,4,rep,name=ranges,proto3" json:"ranges,omitempty"`
-	Problems       []string               `protobuf:"bytes,5,rep,name=problems,proto3" json:"problems,omitempty"`
-	ProblemDetails []*v1.Problem          `protobuf:"bytes,6,rep,name=problem_details,json=problemDetails,proto3" json:"problem_details,omitempty"` // as in vipkv.v1.StatusResponse; an older driver sends none
-	Health         *ClusterHealth         `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state                protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId            []byte                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	DriverNode           uint64                 `protobuf:"varint,2,opt,name=driver_node,json=driverNode,proto3" json:"driver_node,omitempty"`
+	Stores               []*StoreStatus         `protobuf:"bytes,3,rep,name=stores,proto3" json:"stores,omitempty"`
+	Ranges               []*RangeStatus         `protobuf:"bytes,4,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	Problems             []string               `protobuf:"bytes,5,rep,name=problems,proto3" json:"problems,omitempty"`
+	ProblemDetails       []*v1.Problem          `protobuf:"bytes,6,rep,name=problem_details,json=problemDetails,proto3" json:"problem_details,omitempty"`                    // as in vipkv.v1.StatusResponse; an older driver sends none
+	ReservationShortages []string               `protobuf:"bytes,30,rep,name=reservation_shortages,json=reservationShortages,proto3" json:"reservation_shortages,omitempty"` // as in vipkv.v1.PoolCapacity, of all pools
+	Health               *ClusterHealth         `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *ClusterViewResponse) Reset() {
@@ -4369,6 +4370,13 @@ func (x *ClusterViewResponse) GetProblems() []string {
 func (x *ClusterViewResponse) GetProblemDetails() []*v1.Problem {
 	if x != nil {
 		return x.ProblemDetails
+	}
+	return nil
+}
+
+func (x *ClusterViewResponse) GetReservationShortages() []string {
+	if x != nil {
+		return x.ReservationShortages
 	}
 	return nil
 }
@@ -4900,7 +4908,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\vRangeStatus\x123\n" +
 	"\x05range\x18\x01 \x01(\v2\x1d.vipkv.node.v1.RangeHeartbeatR\x05range\x12!\n" +
 	"\fleader_store\x18\x02 \x01(\x04R\vleaderStore\x12\x12\n" +
-	"\x04note\x18\x03 \x01(\tR\x04note\"\xcb\x02\n" +
+	"\x04note\x18\x03 \x01(\tR\x04note\"\x80\x03\n" +
 	"\x13ClusterViewResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x1f\n" +
@@ -4909,7 +4917,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x06stores\x18\x03 \x03(\v2\x1a.vipkv.node.v1.StoreStatusR\x06stores\x122\n" +
 	"\x06ranges\x18\x04 \x03(\v2\x1a.vipkv.node.v1.RangeStatusR\x06ranges\x12\x1a\n" +
 	"\bproblems\x18\x05 \x03(\tR\bproblems\x12:\n" +
-	"\x0fproblem_details\x18\x06 \x03(\v2\x11.vipkv.v1.ProblemR\x0eproblemDetails\x124\n" +
+	"\x0fproblem_details\x18\x06 \x03(\v2\x11.vipkv.v1.ProblemR\x0eproblemDetails\x123\n" +
+	"\x15reservation_shortages\x18\x1e \x03(\tR\x14reservationShortages\x124\n" +
 	"\x06health\x18\x14 \x01(\v2\x1c.vipkv.node.v1.ClusterHealthR\x06health\"O\n" +
 	"\x18ServerCertificateRequest\x12\x1d\n" +
 	"\n" +
@@ -4927,7 +4936,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x04Poll\x12\x1a.vipkv.node.v1.PollRequest\x1a\x1b.vipkv.node.v1.PollResponse\x12Q\n" +
 	"\n" +
 	"AdminRange\x12 .vipkv.node.v1.AdminRangeRequest\x1a!.vipkv.node.v1.AdminRangeResponse\x12E\n" +
-	"\x06Vacate\x12\x1c.vipkv.node.v1.VacateRequest\x1a\x1d.vipkv.node.v1.VacateResponse2\xcc\x10\n" +
+	"\x06Vacate\x12\x1c.vipkv.node.v1.VacateRequest\x1a\x1d.vipkv.node.v1.VacateResponse2\xb1\x11\n" +
 	"\tPlacement\x12?\n" +
 	"\x04Join\x12\x1a.vipkv.node.v1.JoinRequest\x1a\x1b.vipkv.node.v1.JoinResponse\x12N\n" +
 	"\tHeartbeat\x12\x1f.vipkv.node.v1.HeartbeatRequest\x1a .vipkv.node.v1.HeartbeatResponse\x12E\n" +
@@ -4946,7 +4955,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\tDrainNode\x12\x1a.vipkv.v1.DrainNodeRequest\x1a\x1b.vipkv.v1.DrainNodeResponse\x12D\n" +
 	"\tTopRanges\x12\x1a.vipkv.v1.TopRangesRequest\x1a\x1b.vipkv.v1.TopRangesResponse\x12A\n" +
 	"\bCapacity\x12\x19.vipkv.v1.CapacityRequest\x1a\x1a.vipkv.v1.CapacityResponse\x12N\n" +
-	"\vPlaceTenant\x12\x1b.vipkv.node.v1.PolicyRecord\x1a\".vipkv.node.v1.PlacementOfResponse\x12T\n" +
+	"\vPlaceTenant\x12\x1b.vipkv.node.v1.PolicyRecord\x1a\".vipkv.node.v1.PlacementOfResponse\x12c\n" +
+	"\x10CheckReservation\x12&.vipkv.node.v1.CheckReservationRequest\x1a'.vipkv.node.v1.CheckReservationResponse\x12T\n" +
 	"\vPlacementOf\x12!.vipkv.node.v1.PlacementOfRequest\x1a\".vipkv.node.v1.PlacementOfResponse\x12M\n" +
 	"\x10DecommissionNode\x12!.vipkv.v1.DecommissionNodeRequest\x1a\x16.vipkv.v1.Decommission\x12K\n" +
 	"\x0fGetDecommission\x12 .vipkv.v1.GetDecommissionRequest\x1a\x16.vipkv.v1.Decommission\x12M\n" +
@@ -5077,37 +5087,39 @@ var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(*v1.TopRangesRequest)(nil),        // 98: vipkv.v1.TopRangesRequest
 	(*v1.CapacityRequest)(nil),         // 99: vipkv.v1.CapacityRequest
 	(*PolicyRecord)(nil),               // 100: vipkv.node.v1.PolicyRecord
-	(*PlacementOfRequest)(nil),         // 101: vipkv.node.v1.PlacementOfRequest
-	(*v1.DecommissionNodeRequest)(nil), // 102: vipkv.v1.DecommissionNodeRequest
-	(*v1.GetDecommissionRequest)(nil),  // 103: vipkv.v1.GetDecommissionRequest
-	(*v1.MarkNodeDeadRequest)(nil),     // 104: vipkv.v1.MarkNodeDeadRequest
-	(*v1.ListOperatorsRequest)(nil),    // 105: vipkv.v1.ListOperatorsRequest
-	(*v1.CancelOperatorRequest)(nil),   // 106: vipkv.v1.CancelOperatorRequest
-	(*v1.MoveReplicaRequest)(nil),      // 107: vipkv.v1.MoveReplicaRequest
-	(*v1.UpgradeStatusRequest)(nil),    // 108: vipkv.v1.UpgradeStatusRequest
-	(*v1.FinishUpgradeRequest)(nil),    // 109: vipkv.v1.FinishUpgradeRequest
-	(*UseReport)(nil),                  // 110: vipkv.node.v1.UseReport
-	(*UseViewRequest)(nil),             // 111: vipkv.node.v1.UseViewRequest
-	(*v1.ListSettingsRequest)(nil),     // 112: vipkv.v1.ListSettingsRequest
-	(*v1.ChangeSettingsRequest)(nil),   // 113: vipkv.v1.ChangeSettingsRequest
-	(*SnapshotResponse)(nil),           // 114: vipkv.node.v1.SnapshotResponse
-	(*PollResponse)(nil),               // 115: vipkv.node.v1.PollResponse
-	(*VacateResponse)(nil),             // 116: vipkv.node.v1.VacateResponse
-	(*v1.CorrectClockResponse)(nil),    // 117: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),      // 118: vipkv.v1.RemoveNodeResponse
-	(*v1.MergeRangeResponse)(nil),      // 119: vipkv.v1.MergeRangeResponse
-	(*v1.DrainNodeResponse)(nil),       // 120: vipkv.v1.DrainNodeResponse
-	(*v1.TopRangesResponse)(nil),       // 121: vipkv.v1.TopRangesResponse
-	(*PlacementOfResponse)(nil),        // 122: vipkv.node.v1.PlacementOfResponse
-	(*v1.Decommission)(nil),            // 123: vipkv.v1.Decommission
-	(*v1.MarkNodeDeadResponse)(nil),    // 124: vipkv.v1.MarkNodeDeadResponse
-	(*v1.ListOperatorsResponse)(nil),   // 125: vipkv.v1.ListOperatorsResponse
-	(*v1.Operator)(nil),                // 126: vipkv.v1.Operator
-	(*v1.MoveReplicaResponse)(nil),     // 127: vipkv.v1.MoveReplicaResponse
-	(*v1.Upgrade)(nil),                 // 128: vipkv.v1.Upgrade
-	(*UseAnswer)(nil),                  // 129: vipkv.node.v1.UseAnswer
-	(*UseView)(nil),                    // 130: vipkv.node.v1.UseView
-	(*v1.Settings)(nil),                // 131: vipkv.v1.Settings
+	(*CheckReservationRequest)(nil),    // 101: vipkv.node.v1.CheckReservationRequest
+	(*PlacementOfRequest)(nil),         // 102: vipkv.node.v1.PlacementOfRequest
+	(*v1.DecommissionNodeRequest)(nil), // 103: vipkv.v1.DecommissionNodeRequest
+	(*v1.GetDecommissionRequest)(nil),  // 104: vipkv.v1.GetDecommissionRequest
+	(*v1.MarkNodeDeadRequest)(nil),     // 105: vipkv.v1.MarkNodeDeadRequest
+	(*v1.ListOperatorsRequest)(nil),    // 106: vipkv.v1.ListOperatorsRequest
+	(*v1.CancelOperatorRequest)(nil),   // 107: vipkv.v1.CancelOperatorRequest
+	(*v1.MoveReplicaRequest)(nil),      // 108: vipkv.v1.MoveReplicaRequest
+	(*v1.UpgradeStatusRequest)(nil),    // 109: vipkv.v1.UpgradeStatusRequest
+	(*v1.FinishUpgradeRequest)(nil),    // 110: vipkv.v1.FinishUpgradeRequest
+	(*UseReport)(nil),                  // 111: vipkv.node.v1.UseReport
+	(*UseViewRequest)(nil),             // 112: vipkv.node.v1.UseViewRequest
+	(*v1.ListSettingsRequest)(nil),     // 113: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),   // 114: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),           // 115: vipkv.node.v1.SnapshotResponse
+	(*PollResponse)(nil),               // 116: vipkv.node.v1.PollResponse
+	(*VacateResponse)(nil),             // 117: vipkv.node.v1.VacateResponse
+	(*v1.CorrectClockResponse)(nil),    // 118: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),      // 119: vipkv.v1.RemoveNodeResponse
+	(*v1.MergeRangeResponse)(nil),      // 120: vipkv.v1.MergeRangeResponse
+	(*v1.DrainNodeResponse)(nil),       // 121: vipkv.v1.DrainNodeResponse
+	(*v1.TopRangesResponse)(nil),       // 122: vipkv.v1.TopRangesResponse
+	(*PlacementOfResponse)(nil),        // 123: vipkv.node.v1.PlacementOfResponse
+	(*CheckReservationResponse)(nil),   // 124: vipkv.node.v1.CheckReservationResponse
+	(*v1.Decommission)(nil),            // 125: vipkv.v1.Decommission
+	(*v1.MarkNodeDeadResponse)(nil),    // 126: vipkv.v1.MarkNodeDeadResponse
+	(*v1.ListOperatorsResponse)(nil),   // 127: vipkv.v1.ListOperatorsResponse
+	(*v1.Operator)(nil),                // 128: vipkv.v1.Operator
+	(*v1.MoveReplicaResponse)(nil),     // 129: vipkv.v1.MoveReplicaResponse
+	(*v1.Upgrade)(nil),                 // 130: vipkv.v1.Upgrade
+	(*UseAnswer)(nil),                  // 131: vipkv.node.v1.UseAnswer
+	(*UseView)(nil),                    // 132: vipkv.node.v1.UseView
+	(*v1.Settings)(nil),                // 133: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	3,   // 0: vipkv.node.v1.ExecuteAllRequest.commands:type_name -> vipkv.node.v1.ExecuteRequest
@@ -5200,56 +5212,58 @@ var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	98,  // 87: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
 	99,  // 88: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
 	100, // 89: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
-	101, // 90: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
-	102, // 91: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	103, // 92: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	104, // 93: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	105, // 94: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	106, // 95: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	107, // 96: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	108, // 97: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	109, // 98: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	110, // 99: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
-	111, // 100: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
-	112, // 101: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	113, // 102: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	2,   // 103: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	114, // 104: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	4,   // 105: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	6,   // 106: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
-	115, // 107: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
-	33,  // 108: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	116, // 109: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
-	40,  // 110: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	46,  // 111: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	39,  // 112: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
-	51,  // 113: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	54,  // 114: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	56,  // 115: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	60,  // 116: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	62,  // 117: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	117, // 118: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	118, // 119: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	119, // 120: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	120, // 121: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	121, // 122: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	85,  // 123: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
-	122, // 124: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
-	122, // 125: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
-	123, // 126: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
-	123, // 127: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
-	124, // 128: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	125, // 129: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	126, // 130: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
-	127, // 131: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	128, // 132: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	128, // 133: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	129, // 134: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
-	130, // 135: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
-	131, // 136: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
-	131, // 137: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
-	103, // [103:138] is the sub-list for method output_type
-	68,  // [68:103] is the sub-list for method input_type
+	101, // 90: vipkv.node.v1.Placement.CheckReservation:input_type -> vipkv.node.v1.CheckReservationRequest
+	102, // 91: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
+	103, // 92: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	104, // 93: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	105, // 94: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	106, // 95: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	107, // 96: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	108, // 97: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	109, // 98: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	110, // 99: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	111, // 100: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
+	112, // 101: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
+	113, // 102: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	114, // 103: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	2,   // 104: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	115, // 105: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	4,   // 106: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	6,   // 107: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
+	116, // 108: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
+	33,  // 109: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	117, // 110: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
+	40,  // 111: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	46,  // 112: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	39,  // 113: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
+	51,  // 114: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	54,  // 115: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	56,  // 116: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	60,  // 117: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	62,  // 118: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	118, // 119: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	119, // 120: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	120, // 121: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	121, // 122: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	122, // 123: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	85,  // 124: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
+	123, // 125: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
+	124, // 126: vipkv.node.v1.Placement.CheckReservation:output_type -> vipkv.node.v1.CheckReservationResponse
+	123, // 127: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
+	125, // 128: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
+	125, // 129: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
+	126, // 130: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	127, // 131: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	128, // 132: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
+	129, // 133: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	130, // 134: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	130, // 135: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	131, // 136: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
+	132, // 137: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
+	133, // 138: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	133, // 139: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	104, // [104:140] is the sub-list for method output_type
+	68,  // [68:104] is the sub-list for method input_type
 	68,  // [68:68] is the sub-list for extension type_name
 	68,  // [68:68] is the sub-list for extension extendee
 	0,   // [0:68] is the sub-list for field type_name

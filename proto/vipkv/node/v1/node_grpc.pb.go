@@ -436,6 +436,7 @@ const (
 	Placement_TopRanges_FullMethodName         = "/vipkv.node.v1.Placement/TopRanges"
 	Placement_Capacity_FullMethodName          = "/vipkv.node.v1.Placement/Capacity"
 	Placement_PlaceTenant_FullMethodName       = "/vipkv.node.v1.Placement/PlaceTenant"
+	Placement_CheckReservation_FullMethodName  = "/vipkv.node.v1.Placement/CheckReservation"
 	Placement_PlacementOf_FullMethodName       = "/vipkv.node.v1.Placement/PlacementOf"
 	Placement_DecommissionNode_FullMethodName  = "/vipkv.node.v1.Placement/DecommissionNode"
 	Placement_GetDecommission_FullMethodName   = "/vipkv.node.v1.Placement/GetDecommission"
@@ -475,6 +476,7 @@ type PlacementClient interface {
 	Capacity(ctx context.Context, in *v1.CapacityRequest, opts ...grpc.CallOption) (*v1.CapacityResponse, error)
 	// The following eight serve the methods of vipkv.v1.Admin for policies, decommissions and operators.
 	PlaceTenant(ctx context.Context, in *PolicyRecord, opts ...grpc.CallOption) (*PlacementOfResponse, error)
+	CheckReservation(ctx context.Context, in *CheckReservationRequest, opts ...grpc.CallOption) (*CheckReservationResponse, error)
 	PlacementOf(ctx context.Context, in *PlacementOfRequest, opts ...grpc.CallOption) (*PlacementOfResponse, error)
 	DecommissionNode(ctx context.Context, in *v1.DecommissionNodeRequest, opts ...grpc.CallOption) (*v1.Decommission, error)
 	GetDecommission(ctx context.Context, in *v1.GetDecommissionRequest, opts ...grpc.CallOption) (*v1.Decommission, error)
@@ -648,6 +650,16 @@ func (c *placementClient) PlaceTenant(ctx context.Context, in *PolicyRecord, opt
 	return out, nil
 }
 
+func (c *placementClient) CheckReservation(ctx context.Context, in *CheckReservationRequest, opts ...grpc.CallOption) (*CheckReservationResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckReservationResponse)
+	err := c.cc.Invoke(ctx, Placement_CheckReservation_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *placementClient) PlacementOf(ctx context.Context, in *PlacementOfRequest, opts ...grpc.CallOption) (*PlacementOfResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(PlacementOfResponse)
@@ -802,6 +814,7 @@ type PlacementServer interface {
 	Capacity(context.Context, *v1.CapacityRequest) (*v1.CapacityResponse, error)
 	// The following eight serve the methods of vipkv.v1.Admin for policies, decommissions and operators.
 	PlaceTenant(context.Context, *PolicyRecord) (*PlacementOfResponse, error)
+	CheckReservation(context.Context, *CheckReservationRequest) (*CheckReservationResponse, error)
 	PlacementOf(context.Context, *PlacementOfRequest) (*PlacementOfResponse, error)
 	DecommissionNode(context.Context, *v1.DecommissionNodeRequest) (*v1.Decommission, error)
 	GetDecommission(context.Context, *v1.GetDecommissionRequest) (*v1.Decommission, error)
@@ -869,6 +882,9 @@ func (UnimplementedPlacementServer) Capacity(context.Context, *v1.CapacityReques
 }
 func (UnimplementedPlacementServer) PlaceTenant(context.Context, *PolicyRecord) (*PlacementOfResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PlaceTenant not implemented")
+}
+func (UnimplementedPlacementServer) CheckReservation(context.Context, *CheckReservationRequest) (*CheckReservationResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckReservation not implemented")
 }
 func (UnimplementedPlacementServer) PlacementOf(context.Context, *PlacementOfRequest) (*PlacementOfResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PlacementOf not implemented")
@@ -1200,6 +1216,24 @@ func _Placement_PlaceTenant_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Placement_CheckReservation_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckReservationRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).CheckReservation(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_CheckReservation_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).CheckReservation(ctx, req.(*CheckReservationRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Placement_PlacementOf_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(PlacementOfRequest)
 	if err := dec(in); err != nil {
@@ -1500,6 +1534,10 @@ var Placement_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "PlaceTenant",
 			Handler:    _Placement_PlaceTenant_Handler,
+		},
+		{
+			MethodName: "CheckReservation",
+			Handler:    _Placement_CheckReservation_Handler,
 		},
 		{
 			MethodName: "PlacementOf",

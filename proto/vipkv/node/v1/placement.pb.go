@@ -374,6 +374,148 @@ func (x *ExclusivePool) GetTenants() []uint32 {
 	return nil
 }
 
+// ReservationsRecord is the record "reservations" of the system range. It repeats what the tenants' records say.
+type ReservationsRecord struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	UnitsPerSecond map[uint32]uint64      `protobuf:"bytes,1,rep,name=units_per_second,json=unitsPerSecond,proto3" json:"units_per_second,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by tenant; never 0
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ReservationsRecord) Reset() {
+	*x = ReservationsRecord{}
+	mi := &file_vipkv_node_v1_placement_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReservationsRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReservationsRecord) ProtoMessage() {}
+
+func (x *ReservationsRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_placement_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReservationsRecord.ProtoReflect.Descriptor instead.
+func (*ReservationsRecord) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_placement_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ReservationsRecord) GetUnitsPerSecond() map[uint32]uint64 {
+	if x != nil {
+		return x.UnitsPerSecond
+	}
+	return nil
+}
+
+// CheckReservationRequest asks whether a tenant's nodes could carry all their reservations after a change.
+type CheckReservationRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Tenant         uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	UnitsPerSecond uint64                 `protobuf:"varint,2,opt,name=units_per_second,json=unitsPerSecond,proto3" json:"units_per_second,omitempty"`
+	Policy         *v1.PlacementPolicy    `protobuf:"bytes,3,opt,name=policy,proto3" json:"policy,omitempty"` // absent: the tenant's present one
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *CheckReservationRequest) Reset() {
+	*x = CheckReservationRequest{}
+	mi := &file_vipkv_node_v1_placement_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckReservationRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckReservationRequest) ProtoMessage() {}
+
+func (x *CheckReservationRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_placement_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckReservationRequest.ProtoReflect.Descriptor instead.
+func (*CheckReservationRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_placement_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *CheckReservationRequest) GetTenant() uint32 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
+}
+
+func (x *CheckReservationRequest) GetUnitsPerSecond() uint64 {
+	if x != nil {
+		return x.UnitsPerSecond
+	}
+	return 0
+}
+
+func (x *CheckReservationRequest) GetPolicy() *v1.PlacementPolicy {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
+}
+
+type CheckReservationResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckReservationResponse) Reset() {
+	*x = CheckReservationResponse{}
+	mi := &file_vipkv_node_v1_placement_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckReservationResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckReservationResponse) ProtoMessage() {}
+
+func (x *CheckReservationResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_placement_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckReservationResponse.ProtoReflect.Descriptor instead.
+func (*CheckReservationResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_placement_proto_rawDescGZIP(), []int{9}
+}
+
 var File_vipkv_node_v1_placement_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_placement_proto_rawDesc = "" +
@@ -397,7 +539,17 @@ const file_vipkv_node_v1_placement_proto_rawDesc = "" +
 	"\x0eVacateResponse\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\bR\x04done\")\n" +
 	"\rExclusivePool\x12\x18\n" +
-	"\atenants\x18\x01 \x03(\rR\atenantsB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\atenants\x18\x01 \x03(\rR\atenants\"\xb8\x01\n" +
+	"\x12ReservationsRecord\x12_\n" +
+	"\x10units_per_second\x18\x01 \x03(\v25.vipkv.node.v1.ReservationsRecord.UnitsPerSecondEntryR\x0eunitsPerSecond\x1aA\n" +
+	"\x13UnitsPerSecondEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x8e\x01\n" +
+	"\x17CheckReservationRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12(\n" +
+	"\x10units_per_second\x18\x02 \x01(\x04R\x0eunitsPerSecond\x121\n" +
+	"\x06policy\x18\x03 \x01(\v2\x19.vipkv.v1.PlacementPolicyR\x06policy\"\x1a\n" +
+	"\x18CheckReservationResponseB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_placement_proto_rawDescOnce sync.Once
@@ -411,26 +563,32 @@ func file_vipkv_node_v1_placement_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_placement_proto_rawDescData
 }
 
-var file_vipkv_node_v1_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_vipkv_node_v1_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_vipkv_node_v1_placement_proto_goTypes = []any{
-	(*PolicyRecord)(nil),        // 0: vipkv.node.v1.PolicyRecord
-	(*PoolsRecord)(nil),         // 1: vipkv.node.v1.PoolsRecord
-	(*PlacementOfRequest)(nil),  // 2: vipkv.node.v1.PlacementOfRequest
-	(*PlacementOfResponse)(nil), // 3: vipkv.node.v1.PlacementOfResponse
-	(*VacateRequest)(nil),       // 4: vipkv.node.v1.VacateRequest
-	(*VacateResponse)(nil),      // 5: vipkv.node.v1.VacateResponse
-	(*ExclusivePool)(nil),       // 6: vipkv.node.v1.ExclusivePool
-	(*v1.PlacementPolicy)(nil),  // 7: vipkv.v1.PlacementPolicy
-	(*v1.TenantPlacement)(nil),  // 8: vipkv.v1.TenantPlacement
+	(*PolicyRecord)(nil),             // 0: vipkv.node.v1.PolicyRecord
+	(*PoolsRecord)(nil),              // 1: vipkv.node.v1.PoolsRecord
+	(*PlacementOfRequest)(nil),       // 2: vipkv.node.v1.PlacementOfRequest
+	(*PlacementOfResponse)(nil),      // 3: vipkv.node.v1.PlacementOfResponse
+	(*VacateRequest)(nil),            // 4: vipkv.node.v1.VacateRequest
+	(*VacateResponse)(nil),           // 5: vipkv.node.v1.VacateResponse
+	(*ExclusivePool)(nil),            // 6: vipkv.node.v1.ExclusivePool
+	(*ReservationsRecord)(nil),       // 7: vipkv.node.v1.ReservationsRecord
+	(*CheckReservationRequest)(nil),  // 8: vipkv.node.v1.CheckReservationRequest
+	(*CheckReservationResponse)(nil), // 9: vipkv.node.v1.CheckReservationResponse
+	nil,                              // 10: vipkv.node.v1.ReservationsRecord.UnitsPerSecondEntry
+	(*v1.PlacementPolicy)(nil),       // 11: vipkv.v1.PlacementPolicy
+	(*v1.TenantPlacement)(nil),       // 12: vipkv.v1.TenantPlacement
 }
 var file_vipkv_node_v1_placement_proto_depIdxs = []int32{
-	7, // 0: vipkv.node.v1.PolicyRecord.policy:type_name -> vipkv.v1.PlacementPolicy
-	8, // 1: vipkv.node.v1.PlacementOfResponse.placement:type_name -> vipkv.v1.TenantPlacement
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	11, // 0: vipkv.node.v1.PolicyRecord.policy:type_name -> vipkv.v1.PlacementPolicy
+	12, // 1: vipkv.node.v1.PlacementOfResponse.placement:type_name -> vipkv.v1.TenantPlacement
+	10, // 2: vipkv.node.v1.ReservationsRecord.units_per_second:type_name -> vipkv.node.v1.ReservationsRecord.UnitsPerSecondEntry
+	11, // 3: vipkv.node.v1.CheckReservationRequest.policy:type_name -> vipkv.v1.PlacementPolicy
+	4,  // [4:4] is the sub-list for method output_type
+	4,  // [4:4] is the sub-list for method input_type
+	4,  // [4:4] is the sub-list for extension type_name
+	4,  // [4:4] is the sub-list for extension extendee
+	0,  // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_placement_proto_init() }
@@ -444,7 +602,7 @@ func file_vipkv_node_v1_placement_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_placement_proto_rawDesc), len(file_vipkv_node_v1_placement_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
