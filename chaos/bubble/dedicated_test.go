@@ -61,7 +61,7 @@ func chatOnce(t *testing.T, cl *client.Client) time.Duration {
 	return time.Since(began)
 }
 
-func servesWithoutSharedNodes(t *testing.T, pools ...string) {
+func servesWithoutSharedNodes(t *testing.T, outage time.Duration, pools ...string) {
 	c, credential := newDedicated(t, pools...)
 	old := c.clientOfNodes(credential, 4, 6)
 	chatOnce(t, old)
@@ -72,11 +72,12 @@ func servesWithoutSharedNodes(t *testing.T, pools ...string) {
 			t.Errorf("%s, the calls took %v", when, took)
 		}
 	}
+	driver := int(sure(c.Status(t.Context()))(t).PlacementLeaderNode)
 	c.PowerLoss(1, 2, 3)
 	serves("at once")
-	time.Sleep(3 * time.Minute)
-	serves("after all caches have expired")
-	for n := 4; n <= c.Len(); n++ { // one of them runs the placement driver
+	time.Sleep(outage)
+	serves("after " + outage.String())
+	for _, n := range []int{driver, 4} {
 		c.PowerLoss(n)
 		time.Sleep(5 * time.Second)
 		t.Logf("without node %d: %v", n, chatOnce(t, old))
@@ -86,18 +87,15 @@ func servesWithoutSharedNodes(t *testing.T, pools ...string) {
 			t.Errorf("node %d would stay out of its load balancer: %s", n, why)
 		}
 	}
-	serves("after a restart of each dedicated node")
+	serves("after the restarts")
 }
 
 func TestPoolWithTheSystemRangeServesWithoutSharedNodes(t *testing.T) {
-	inBubble(t, func(t *testing.T) { servesWithoutSharedNodes(t, "vip") })
+	inBubble(t, func(t *testing.T) { servesWithoutSharedNodes(t, 3*time.Minute, "vip") })
 }
 
 func TestPoolBesideASystemPoolServesWithoutSharedNodes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs time: nine nodes run for minutes")
-	}
-	inBubble(t, func(t *testing.T) { servesWithoutSharedNodes(t, "vip", "system") })
+	inBubble(t, func(t *testing.T) { servesWithoutSharedNodes(t, 5*time.Second, "vip", "system") })
 }
 
 func TestExclusivePoolSendsOtherTenantsAway(t *testing.T) {

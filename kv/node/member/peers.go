@@ -254,8 +254,8 @@ func (p *Peers) Others(self proto.NodeID) (out []Target) {
 	return out
 }
 
-// addresses returns the peer addresses of all known nodes, sorted by node id.
-func (p *Peers) addresses() (out []string) {
+// addresses returns the peer addresses of all known nodes but the given ones, sorted by node id.
+func (p *Peers) addresses(except ...uint64) (out []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	ids := make([]uint64, 0, len(p.nodes))
@@ -264,7 +264,7 @@ func (p *Peers) addresses() (out []string) {
 	}
 	slices.Sort(ids)
 	for _, id := range ids {
-		if addr := p.nodes[id].PeerAddress; addr != "" {
+		if addr := p.nodes[id].PeerAddress; addr != "" && !slices.Contains(except, id) {
 			out = append(out, addr)
 		}
 	}
