@@ -13,9 +13,8 @@ import (
 type Demands interface {
 	// Report returns this store's newest report, or nil. It returns the same pointer until there is a newer one.
 	Report() *internalpb.DemandReport
-	// Hear receives the report of another store. sentBytes is the size of the messages with log entries that this store has
-	// sent to that one since its last report.
-	Hear(from proto.StoreID, r *internalpb.DemandReport, sentBytes uint64)
+	// Hear receives the report of another store.
+	Hear(from proto.StoreID, r *internalpb.DemandReport)
 }
 
 // demandTransport adds each report of the store to one message for each other store.
@@ -26,8 +25,7 @@ type demandTransport struct {
 }
 
 type demandPeer struct {
-	told      atomic.Pointer[internalpb.DemandReport] // the last report that was sent
-	sentBytes atomic.Uint64                           // see Demands.Hear
+	told atomic.Pointer[internalpb.DemandReport] // the last report that was sent
 }
 
 func (t *demandTransport) peer(store uint64) *demandPeer {
@@ -45,9 +43,6 @@ func (t *demandTransport) Send(m *internalpb.RaftMessage) {
 		if p.told.Load() != r && p.told.Swap(r) != r {
 			m.Demand = r
 		}
-		if m.HasEntries {
-			p.sentBytes.Add(uint64(len(m.Message)))
-		}
 	}
 	t.Transport.Send(m)
 }
@@ -55,6 +50,6 @@ func (t *demandTransport) Send(m *internalpb.RaftMessage) {
 // hear passes on the report in a message. t is nil if the store has no Config.Demands.
 func (t *demandTransport) hear(m *internalpb.RaftMessage) {
 	if t != nil && m.Demand != nil {
-		t.demands.Hear(proto.StoreID(m.FromStore), m.Demand, t.peer(m.FromStore).sentBytes.Swap(0))
+		t.demands.Hear(proto.StoreID(m.FromStore), m.Demand)
 	}
 }

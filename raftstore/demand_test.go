@@ -13,13 +13,13 @@ type demandEnds struct {
 	Transport
 	report *internalpb.DemandReport
 	toldTo []uint64 // the receivers of messages with a report
-	heard  []uint64 // the store and the bytes of each call of Hear
+	heard  []uint64 // the store of each call of Hear
 }
 
 func (e *demandEnds) Report() *internalpb.DemandReport { return e.report }
 
-func (e *demandEnds) Hear(from proto.StoreID, _ *internalpb.DemandReport, sentBytes uint64) {
-	e.heard = append(e.heard, uint64(from), sentBytes)
+func (e *demandEnds) Hear(from proto.StoreID, _ *internalpb.DemandReport) {
+	e.heard = append(e.heard, uint64(from))
 }
 
 func (e *demandEnds) Send(m *internalpb.RaftMessage) {
@@ -33,14 +33,14 @@ func TestEachReportGoesOnceToEachStore(t *testing.T) {
 	transport := &demandTransport{Transport: ends, demands: ends}
 	for _, ends.report = range []*internalpb.DemandReport{nil, {Asked: 1}, {Asked: 2}} {
 		for _, to := range []uint64{2, 2, 3, 2} {
-			transport.Send(&internalpb.RaftMessage{ToStore: to, Message: make([]byte, 10), HasEntries: to == 2})
+			transport.Send(&internalpb.RaftMessage{ToStore: to})
 		}
 	}
 	transport.hear(&internalpb.RaftMessage{FromStore: 2, Strain: &internalpb.Strain{Congested: true}}) // of release 0.3.0
 	for _, from := range []uint64{2, 3, 2} {
 		transport.hear(&internalpb.RaftMessage{FromStore: from, Demand: ends.report})
 	}
-	if !slices.Equal(ends.toldTo, []uint64{2, 3, 2, 3}) || !slices.Equal(ends.heard, []uint64{2, 60, 3, 0, 2, 0}) {
+	if !slices.Equal(ends.toldTo, []uint64{2, 3, 2, 3}) || !slices.Equal(ends.heard, []uint64{2, 3, 2}) {
 		t.Errorf("told %v, heard %v", ends.toldTo, ends.heard)
 	}
 }

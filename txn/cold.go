@@ -20,7 +20,7 @@ func (ev *evaluation) leaveWave() {
 	g.lane.setCold(g, rest != nil)
 	if others[next] = rest; rest == nil {
 		others = slices.Delete(others, next, next+1)
-		e.waves.count(g.share.era, -g.share.groups, -g.share.writes)
+		e.waves[g.share.kind].count(g.share.era, -g.share.groups, -g.share.writes)
 		e.startGroups(g.lane)
 	}
 	if g.share = (waveShare{}); len(others) == 0 {

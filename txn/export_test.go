@@ -83,5 +83,6 @@ func CountsNothing(e *Executor) bool {
 			return false
 		}
 	}
-	return e.groupsInFlight.Load() == 0 && e.waves.inFlight.groups == 0 && e.waves.inFlight.writes == 0 && len(e.pairedWriters.open) == 0
+	return e.groupsInFlight.Load() == 0 && e.waves[0].inFlight.groups == 0 && e.waves[0].inFlight.writes == 0 &&
+		e.waves[1].inFlight.groups == 0 && e.waves[1].inFlight.writes == 0 && len(e.pairedWriters.open) == 0
 }

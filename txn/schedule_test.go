@@ -25,7 +25,7 @@ func TestWhatTheSchedulerLearnsOfCommands(t *testing.T) {
 	}{
 		"small put":    {message: &vipkvpb.PutRequest{Key: key, Value: make([]byte, 256)}, kind: policy.SmallWrite},
 		"large put":    {message: &vipkvpb.PutRequest{Key: key, Value: make([]byte, 256<<10)}, hidden: true},
-		"get":          {message: &vipkvpb.GetRequest{Key: key}, kind: policy.SmallRead, hidden: true},
+		"get":          {message: &vipkvpb.GetRequest{Key: key}, kind: policy.SmallRead},
 		"scan":         {message: &vipkvpb.ScanRequest{}, openEnded: true},
 		"delete range": {message: &vipkvpb.DeleteRangeRequest{Start: key, At: 1}, openEnded: true},
 		"commit after a scan": {message: &vipkvpb.CommitRequest{Mutations: prewrite.Part.Mutations,

@@ -159,6 +159,9 @@ func (f *front) assemble(id engine.Identity) {
 	vipkvpb.RegisterWatchServer(registrar{f.services, gateway.Unary(control)}, watches)
 	vipkvpb.RegisterConversationsServer(registrar{f.services, gateway.Unary(control)}, &gateway.Conversations{Gateway: g, Watches: watches})
 	f.proc.Go(func() { f.calls.RunSplits(context.Background()) })
+	if s.c.o.Upper.Flooded {
+		f.proc.Go(f.flood)
+	}
 	for _, loop := range f.member.Loops() {
 		f.proc.Go(func() { mustSucceed(loop(context.Background())) })
 	}

@@ -36,6 +36,7 @@ type UpperOptions struct {
 	// MergeGapNS, unless it is 0, is the mean time between two steps of the merger. The driver then merges by itself too.
 	MergeGapNS int64
 	CacheBytes int64 // see member.Config; the small sizes make the leaders evict all the time
+	Flooded    bool  `json:",omitempty"` // see front.flood
 }
 
 // conversations is a workload that every third seed has.

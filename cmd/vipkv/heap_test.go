@@ -31,3 +31,14 @@ func TestHeadroomFollowsTheCache(t *testing.T) {
 		}
 	}
 }
+
+func TestRarerCollectionsStayWithinTheMemory(t *testing.T) {
+	for _, c := range []struct {
+		liveMiB, memoryMiB uint64
+		want               int
+	}{{200, 16384, 125}, {200, 1024, 64}, {400, 1024, 28}, {600, 1024, 25}, {200, 0, 25}} {
+		if got := guardedGCPercent(25, c.liveMiB<<20, c.memoryMiB<<20); got != c.want {
+			t.Errorf("%+v: got %d", c, got)
+		}
+	}
+}

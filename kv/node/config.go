@@ -14,6 +14,7 @@ import (
 	"github.com/vipkv/vipkv/proto/settings"
 	"github.com/vipkv/vipkv/proto/version"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/txn/fair"
 )
 
 // Config configures a node.
@@ -69,6 +70,8 @@ type Config struct {
 	WallMs func() int64
 	// RunQueueDelay tells the scheduler how short the process is of CPU; see fair.Config. Default: it is not told.
 	RunQueueDelay func() time.Duration
+	// OnScheduler, if set, is called with the node's scheduler once that exists.
+	OnScheduler func(*fair.Scheduler)
 	// ResealAfter is the time between a change of the root key and the start of re-encrypting the system's records.
 	// Default: 30 seconds. Tests shorten it.
 	ResealAfter time.Duration

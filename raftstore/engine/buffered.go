@@ -21,6 +21,7 @@ const (
 type bufferedFS struct {
 	vfs.FS
 	writers sync.Pool // of *bufio.Writer
+	pace    tablePace
 }
 
 func (f *bufferedFS) Unwrap() vfs.FS { return f.FS }
@@ -35,17 +36,21 @@ func (f *bufferedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, err
 		w = bufio.NewWriterSize(nil, tableWriteBytes)
 	}
 	w.Reset(file)
-	return &bufferedFile{File: file, fs: f, w: w}, nil
+	return &bufferedFile{File: file, fs: f, w: w, flush: c == flushCategory}, nil
 }
 
 // bufferedFile is a table that is being written.
 type bufferedFile struct {
 	vfs.File
-	fs *bufferedFS
-	w  *bufio.Writer // nil after Close
+	fs    *bufferedFS
+	w     *bufio.Writer // nil after Close
+	flush bool          // otherwise a compaction writes it
 }
 
-func (f *bufferedFile) Write(p []byte) (int, error) { return f.w.Write(p) }
+func (f *bufferedFile) Write(p []byte) (int, error) {
+	f.fs.pace.step(f.flush)
+	return f.w.Write(p)
+}
 
 func (f *bufferedFile) Sync() error {
 	if err := f.w.Flush(); err != nil {

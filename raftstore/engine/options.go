@@ -45,6 +45,8 @@ type Options struct {
 	// ScrubAtStartBytes is the size up to which a store is scrubbed after each start. A larger one continues its scrub, or
 	// its rest. Default 512 MiB, which take about a minute.
 	ScrubAtStartBytes int64
+	// Foreground, if set, returns the work to which flushes and compactions give way, or nil while there is none.
+	Foreground func() Foreground
 	// Logger receives Pebble's messages. Default: they are discarded.
 	Logger *slog.Logger
 	// OnFatal is called once, with the first fatal error (I5): a failed write, sync, flush or compaction, or
@@ -163,7 +165,8 @@ func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	e.synced.dir = e.dir
 	e.synced.FS = &fence{FS: pacedFS{FS: fs, pacer: &e.pacer, closing: e.closing},
 		fail: &e.fail, ballast: e.ballast, closing: e.closing}
-	p := tableOptions(&bufferedFS{FS: &e.synced})
+	tables := &bufferedFS{FS: &e.synced, pace: tablePace{foreground: e.opts.Foreground, isBehind: e.compactionsAreBehind}}
+	p := tableOptions(tables)
 	// Values are ciphertext, so compression saves only on keys and headers. That pays in the last level, which has most of
 	// the data and is rewritten least.
 	for i := range len(p.Levels) - 1 {
@@ -197,6 +200,8 @@ func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	p.EventListener = &pebble.EventListener{
 		BackgroundError: e.backgroundError,
 		ManifestCreated: e.synced.manifestCreated,
+		WALCreated:      func(pebble.WALCreateInfo) { tables.pace.hurryFlush() },
+		FlushBegin:      func(i pebble.FlushInfo) { tables.pace.beginFlush(i, e.opts.MemTableBytes) },
 		FlushEnd: func(i pebble.FlushInfo) {
 			e.pacer.flushed(i)
 			fs.jobEnded()

@@ -14,7 +14,7 @@ import (
 const (
 	// Slices are the smaller batches of a tenant that the scheduler holds back (Config.Slices). Other tenants get their
 	// turn between them. With still smaller ones, the rounds of replication would outlast the callers' timeouts.
-	sliceKeys  = 1024
+	sliceKeys  = 256
 	sliceBytes = 256 << 10
 	// A transaction's pace is known after so many slices. The first does not count, because it waits longest.
 	paceSlices = 4

@@ -48,10 +48,10 @@ func TestOnlyLargeCommitsOfHeldTenantsAreDivided(t *testing.T) {
 			request mvcc.Request
 			want    bool
 		}{
-			"many keys":      {mvcc.Request{Tenant: tenant, Message: manyKeys(1025)}, true},
+			"many keys":      {mvcc.Request{Tenant: tenant, Message: manyKeys(257)}, true},
 			"many bytes":     {mvcc.Request{Tenant: tenant, Message: padded(manyKeys(1), "a", 2)}, true},
-			"one slice":      {mvcc.Request{Tenant: tenant, Message: manyKeys(1024)}, false},
-			"another tenant": {mvcc.Request{Tenant: tenant + 1, Message: manyKeys(1025)}, false},
+			"one slice":      {mvcc.Request{Tenant: tenant, Message: manyKeys(256)}, false},
+			"another tenant": {mvcc.Request{Tenant: tenant + 1, Message: manyKeys(257)}, false},
 			"a put":          {mvcc.Request{Tenant: tenant, Message: &vipkvpb.PutRequest{Key: []byte("a"), Value: make([]byte, 1<<20)}}, false},
 		} {
 			if cmd, err := mvcc.Parse(test.request); err != nil || c.Divides(cmd) != test.want {
@@ -65,10 +65,10 @@ func TestOnlyLargeCommitsOfHeldTenantsAreDivided(t *testing.T) {
 func TestSlicedCommitIsWrittenOnce(t *testing.T) {
 	for _, slicedFirst := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			w, r := newWorld(t), manyKeys(2500)
+			w, r := newWorld(t), manyKeys(600)
 			var continued []bool
 			c := w.slicing(0, func(cmd *mvcc.Command) {
-				if len(cmd.Spans) > 1024 {
+				if len(cmd.Spans) > 256 {
 					t.Errorf("a %T with %d keys", cmd.Message, len(cmd.Spans))
 				}
 				if _, ok := cmd.Message.(*internalpb.PrewriteRequest); ok {
@@ -86,8 +86,8 @@ func TestSlicedCommitIsWrittenOnce(t *testing.T) {
 			if err != nil || sliced.Version != whole.Version || sliced.Duplicate == slicedFirst || whole.Duplicate != slicedFirst {
 				t.Fatalf("in slices: %v, %v; as one command: %v", sliced, err, whole)
 			}
-			if !slices.Equal(continued, []bool{false, true, true}) || w.read("a")+w.read("a02499") != "11" {
-				t.Errorf("prewrites that continue: %v; values: %q", continued, w.read("a")+w.read("a02499"))
+			if !slices.Equal(continued, []bool{false, true, true}) || w.read("a")+w.read("a00599") != "11" {
+				t.Errorf("prewrites that continue: %v; values: %q", continued, w.read("a")+w.read("a00599"))
 			}
 			c.Drain()
 			w.checkClean()
@@ -102,7 +102,7 @@ func TestSlicedCommitThatCannotEndInTimeIsThrottledEarly(t *testing.T) {
 		c := w.slicing(200*time.Millisecond, func(*mvcc.Command) { commands++ })
 		ctx, cancel := context.WithTimeout(t.Context(), 2200*time.Millisecond)
 		defer cancel()
-		_, err := c.Commit(ctx, tenant, manyKeys(12*1024))
+		_, err := c.Commit(ctx, tenant, manyKeys(12*256))
 		if rpcerr.PauseOf(err) == 0 || ctx.Err() != nil || commands != 4+1+4 {
 			t.Errorf("%v after %v and %d commands", err, time.Since(began), commands)
 		}

@@ -184,6 +184,7 @@ func (s *Scheduler) lockCalls() float64 {
 		for i := range s.calls.stripes.All {
 			s.calls.collectLocked(now, &s.calls.stripes.All[i])
 		}
+		node.ShowPile(s.verdict.Load().Tentative)
 		node.Tick(now, seconds(s.runQueue.delay(clock)))
 		s.calls.load.Store(node.Load())
 		s.calls.busy.Store(node.Busy(now) || node.Large().Busy(now))
@@ -229,18 +230,11 @@ func (s *Scheduler) Shedding() bool {
 	return s.calls.shedding.Load()
 }
 
-// hasQuiet returns shed.Node.HasQuiet.
-func (s *Scheduler) hasQuiet() bool {
-	now := s.lockCalls()
+// overrun returns shed.Node.Overrun.
+func (s *Scheduler) overrun() bool {
+	s.lockCalls()
 	defer s.calls.mu.Unlock()
-	return s.calls.node.HasQuiet(now)
-}
-
-// hearQuiet records that another node has active quiet tenants.
-func (s *Scheduler) hearQuiet() {
-	now := s.lockCalls()
-	defer s.calls.mu.Unlock()
-	s.calls.node.HearQuiet(now)
+	return s.calls.node.Overrun()
 }
 
 // ShortOfCPU reports whether goroutines have lately had to wait for processors.

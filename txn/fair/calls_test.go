@@ -32,7 +32,7 @@ func TestCrowdYieldsToAQuietTenantOnAnotherNode(t *testing.T) {
 					if s.Start(ctx, &call) != nil {
 						continue
 					}
-					ticket, _ := crowded.Admit(ctx, tenant, policy.Command{Work: 1})
+					ticket, _ := crowded.Admit(ctx, tenant, policy.Command{Work: 1, Kind: policy.SmallWrite})
 					m.mu.Lock()
 					m.freeAt = time.Now().Add(max(0, time.Until(m.freeAt)) + 2*timePerWork)
 					pause := time.Until(m.freeAt) + roundTrip
@@ -57,10 +57,10 @@ func TestCrowdYieldsToAQuietTenantOnAnotherNode(t *testing.T) {
 		for range 100 {
 			time.Sleep(50 * time.Millisecond)
 			if r := crowded.Report(); r != nil {
-				calm.Hear(2, r, 0)
+				calm.Hear(2, r)
 			}
 			if r := calm.Report(); r != nil {
-				crowded.Hear(1, r, 0)
+				crowded.Hear(1, r)
 			}
 		}
 		m.mu.Lock()

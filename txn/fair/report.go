@@ -10,44 +10,41 @@ import (
 // pointer until the next tick, and does not block. The report must not be changed.
 func (s *Scheduler) Report() *internalpb.DemandReport { return s.verdict.Load().report }
 
-// Hear receives the report of another store, to which this one has sent so many bytes of log entries since its last report.
-func (s *Scheduler) Hear(from proto.StoreID, r *internalpb.DemandReport, sentBytes uint64) {
-	if r.HasQuiet {
-		s.hearQuiet()
-	}
-	report := decodeReport(r)
+// Hear receives the report of another store.
+func (s *Scheduler) Hear(from proto.StoreID, r *internalpb.DemandReport) {
+	report, now := decodeReport(r), s.cfg.Clock()
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	now := s.cfg.Clock()
-	// A store without commands ticks too. It may be the gateway of a large commit, or become the leader.
-	if s.mu.store.Hear(seconds(now), from, report, float64(sentBytes)) || claim(&s.nextTick, now, tickInterval) {
-		s.tickLocked()
-	}
+	s.mu.store.Hear(seconds(now), from, report)
+	s.mu.Unlock()
+	s.tickIfDue(now) // a store without commands has compactions, and may be the gateway of a large commit
 }
 
-func encodeReport(r *policy.Report, hasQuiet bool) *internalpb.DemandReport {
-	if r == nil && !hasQuiet {
+// lightPerCommand converts a rate of commands to DemandReport.light, whose unit nodes of 0.6.0 share.
+const lightPerCommand = 0.015
+
+func encodeReport(r *policy.Report) *internalpb.DemandReport {
+	if r.Work == 0 && len(r.Loud) == 0 && !r.Overrun {
 		return nil
-	} else if r == nil { // the node only passes the quiet tenants' calls on
-		r = &policy.Report{}
 	}
-	out := &internalpb.DemandReport{Asked: float32(r.Asked), Light: float32(r.Light),
-		Harmed: r.Harmed, Uneasy: r.Uneasy, Probing: r.Probing, HasQuiet: hasQuiet}
-	for _, d := range r.Tenants {
+	out := &internalpb.DemandReport{Asked: float32(r.Work), Light: float32(lightPerCommand * r.QuietRate),
+		QuietWork: float32(r.QuietWork), QuietWorkMax: float32(r.QuietWorkMax), ReservedRate: float32(r.ReservedRate),
+		Harmed: r.Strained, Queued: r.Queued, Overrun: r.Overrun}
+	for _, d := range r.Loud {
 		out.Tenants = append(out.Tenants, &internalpb.TenantDemand{Tenant: uint32(d.Tenant), Weight: float32(d.Weight),
-			Asked: float32(d.Asked), Done: float32(d.Done), Hidden: float32(d.Hidden),
-			Wanting: float32(d.Wanting), Running: float32(d.Running), Busy: d.Busy, Pressing: d.Pressing, Held: d.Held})
+			Done: float32(d.Done), Wanting: float32(d.Presence), Busy: true})
 	}
 	return out
 }
 
 func decodeReport(r *internalpb.DemandReport) policy.Report {
-	out := policy.Report{Asked: float64(r.Asked), Light: float64(r.Light), Harmed: r.Harmed, Uneasy: r.Uneasy,
-		Probing: r.Probing, Tenants: make([]policy.Demand, len(r.Tenants))}
-	for i, d := range r.Tenants {
-		out.Tenants[i] = policy.Demand{Tenant: proto.TenantID(d.Tenant), Weight: float64(d.Weight),
-			Asked: float64(d.Asked), Done: float64(d.Done), Hidden: float64(d.Hidden),
-			Wanting: float64(d.Wanting), Running: float64(d.Running), Busy: d.Busy, Pressing: d.Pressing, Held: d.Held}
+	out := policy.Report{Work: float64(r.Asked), QuietRate: float64(r.Light) / lightPerCommand,
+		QuietWork: float64(r.QuietWork), QuietWorkMax: float64(r.QuietWorkMax), ReservedRate: float64(r.ReservedRate),
+		Strained: r.Harmed, Queued: r.Queued, Overrun: r.Overrun}
+	for _, d := range r.Tenants {
+		if d.Busy && d.Weight > 0 {
+			out.Loud = append(out.Loud, policy.Demand{Tenant: proto.TenantID(d.Tenant), Weight: float64(d.Weight),
+				Done: float64(d.Done), Presence: float64(d.Wanting)})
+		}
 	}
 	return out
 }

@@ -2,27 +2,18 @@ package fair
 
 import (
 	"context"
-	"math"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/fair/policy"
 	"github.com/vipkv/vipkv/txn/fair/shed"
 )
 
-const (
-	// retryAfter is the pause that a refusal asks for.
-	retryAfter = 100 * time.Millisecond
-	// A command waits for at most patienceShare of the time until its deadline. The rest is for the command itself.
-	patienceShare = 0.75
-	// The next command is observed observeGap after the last one has ended, or observeLife after it has begun.
-	observeGap, observeLife = 200 * time.Microsecond, 200 * time.Millisecond
-)
+// retryAfter is the pause that a refusal asks for.
+const retryAfter = 100 * time.Millisecond
 
 // Config configures a Scheduler.
 type Config struct {
@@ -30,6 +21,12 @@ type Config struct {
 	Clock func() time.Duration
 	// Weight returns a tenant's weight, which must be positive. It must not block. Default: 1 for all tenants.
 	Weight func(proto.TenantID) float64
+	// Reserved returns a tenant's reserved request units per second. It must not block. Default: 0 for all tenants.
+	Reserved func(proto.TenantID) float64
+	// Processors is the number of CPUs that the node may use. Default 1.
+	Processors int
+	// Linger, if set, pauses for the few microseconds in which the answer to a quiet command is sent, before loud work goes on.
+	Linger func()
 	// RunQueueDelay, if set, returns the mean time for which goroutines have waited for a processor since its last call.
 	// Without it, the scheduler hardly notices the harm to tenants that only read, and lets more calls run. See RunQueue.
 	RunQueueDelay func() time.Duration
@@ -43,26 +40,29 @@ type Scheduler struct {
 
 	accounts         sync.Map // proto.TenantID -> *account
 	off              atomic.Bool
-	nextTick         atomic.Int64               // a reading of the clock
-	nextObserved     [policy.Kinds]atomic.Int64 // from when a command of that kind may be observed
-	verdict          atomic.Pointer[verdict]    // never nil
+	verdict          atomic.Pointer[verdict] // never nil
 	delayed, refused atomic.Uint64
 	runQueue         runQueue
 	calls            calls
+	gate             gate
+	holds            holds
+	// Readings of the clock.
+	nextTick, nextTablePause, indebtedUntil atomic.Int64
 
 	mu struct {
 		sync.Mutex
 		store     policy.Store
-		listed    []*account     // those that take part in the next tick
-		usages    []policy.Usage // reused by each tick
+		listed    []*account      // those that take part in the next tick
+		usages    []*policy.Usage // reused by each tick
+		drained   bool            // policy.Gate.Drained after the last tick
 		nextSweep time.Duration
 	}
 }
 
 // account is the state of a tenant that has used the store lately.
 type account struct {
-	tenant proto.TenantID
-	limit  policy.Limit // what state has; guarded by Scheduler.mu
+	tenant    proto.TenantID
+	nextTerms time.Duration // when its weight and reservation are looked up again; guarded by Scheduler.mu
 
 	mu      sync.Mutex
 	state   policy.Tenant
@@ -70,10 +70,6 @@ type account struct {
 	used    bool // a command has arrived since it was last sampled
 	dropped bool // it is no longer in Scheduler.accounts
 	lastUse time.Duration
-	decided []*policy.Waiter // reused by advanceLocked
-	// While Scheduler.serve runs, wake is not nil, and makes it look at the queue before wakeAt.
-	wake   chan struct{}
-	wakeAt float64
 }
 
 // New returns a Scheduler that delays nobody yet.
@@ -82,9 +78,14 @@ func New(cfg Config) *Scheduler {
 	if cfg.Weight == nil {
 		cfg.Weight = func(proto.TenantID) float64 { return 1 }
 	}
-	s := &Scheduler{cfg: cfg}
+	if cfg.Reserved == nil {
+		cfg.Reserved = func(proto.TenantID) float64 { return 0 }
+	}
+	cfg.Processors = max(cfg.Processors, 1)
+	s, cpus := &Scheduler{cfg: cfg}, policy.Processors(cfg.Processors)
+	s.mu.store.Processors, s.gate.state.Processors, s.holds.state.Processors = cpus, cpus, cpus
 	s.verdict.Store(&verdict{})
-	s.runQueue.measure, s.calls.node = cfg.RunQueueDelay, shed.NewNode(cfg.Weight)
+	s.runQueue.measure, s.calls.node = cfg.RunQueueDelay, shed.NewNode(cfg.Weight, cfg.Reserved)
 	s.calls.load.Store(s.calls.node.Load())
 	s.calls.stripes.init(cfg.Wait)
 	return s
@@ -97,8 +98,15 @@ func (s *Scheduler) Weight(t proto.TenantID) float64 { return s.cfg.Weight(t) }
 type Ticket struct {
 	scheduler *Scheduler
 	account   *account
-	ticket    policy.Ticket
-	observed  bool
+	command   policy.Command
+	began     float64
+	pass      *policy.Pass // nil unless it has passed the gate
+	hold      uint64       // 0: none
+
+	// Urgent is true if the command has the right of way. It must not share a goroutine with one that gives way.
+	Urgent bool
+	// GivesWay is true if the command should call Scheduler.GiveWay at each of its steps.
+	GivesWay bool
 }
 
 // Admit waits until a command may begin. The caller then calls Done on the ticket. Admit fails with the context's error, or
@@ -110,26 +118,35 @@ func (s *Scheduler) Admit(ctx context.Context, tenant proto.TenantID, c policy.C
 	now := s.cfg.Clock()
 	s.tickIfDue(now)
 	a := s.lockAccount(tenant, now)
-	patience := math.Inf(1)
-	if a.state.Limited() {
-		if left, ok := wait.Left(ctx, s.cfg.Wait); ok {
-			patience = patienceShare * left.Seconds()
+	class, weight := a.state.Arrive(seconds(now), &c), a.state.Usage.Weight
+	a.mu.Unlock()
+	t, mode := Ticket{scheduler: s, account: a, command: c, began: seconds(now)}, s.verdict.Load().Mode
+	if mode == policy.Guarded {
+		t.Urgent, t.GivesWay = class == policy.Quiet || class == policy.Distant, class == policy.Loud
+		if class == policy.Quiet {
+			t.hold = s.joinHold(t.began)
 		}
 	}
-	k, w, state := a.state.Arrive(seconds(now), c, patience)
-	if state == policy.Waiting {
-		return s.await(ctx, a, w, now)
+	if mode == policy.Open || class != policy.Loud {
+		return t, nil
 	}
-	light, surges := a.state.Light(seconds(now)), a.state.Surges()
-	a.mu.Unlock()
-	if surges && slices.Contains(s.verdict.Load().Sliced, tenant) {
-		s.tick()
+	t.pass = &policy.Pass{Command: c, Tenant: tenant, Weight: weight}
+	if err := s.enterGate(ctx, t.began, t.pass); err != nil {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.state.Leave(s.now(), &c)
+		return Ticket{}, err
 	}
-	if state == policy.Refused {
-		return Ticket{}, s.refusal()
+	if t.GivesWay {
+		s.GiveWay(ctx)
 	}
-	return Ticket{s, a, k, light && c.Kind != policy.Other && claim(&s.nextObserved[c.Kind], now, observeLife)}, nil
+	t.began = s.now()
+	return t, nil
 }
+
+func (s *Scheduler) now() float64 { return seconds(s.cfg.Clock()) }
+
+func duration(seconds float64) time.Duration { return time.Duration(seconds * 1e9) }
 
 func seconds(d time.Duration) float64 { return float64(d) * 1e-9 }
 
@@ -139,109 +156,22 @@ func claim(next *atomic.Int64, now, d time.Duration) bool {
 	return int64(now) >= due && next.CompareAndSwap(due, int64(now+d))
 }
 
-func (s *Scheduler) refusal() error {
-	s.refused.Add(1)
-	return rpcerr.Throttled("the tenant uses more than its share of a busy node", retryAfter)
-}
-
-// await waits until w is started or refused. It is called with a.mu held, and releases it.
-func (s *Scheduler) await(ctx context.Context, a *account, w *policy.Waiter, now time.Duration) (Ticket, error) {
-	decided := make(chan struct{})
-	w.Owner = decided
-	serves := a.wake == nil
-	if serves {
-		a.wake = make(chan struct{}, 1)
-	}
-	a.advanceLocked(now)
-	a.mu.Unlock()
-	if serves {
-		s.cfg.Wait.Go(func() { s.serve(a) })
-	}
-	s.delayed.Add(1)
-	if err := s.cfg.Wait.Await(ctx, decided); err != nil {
-		now := s.cfg.Clock()
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		switch w.State {
-		case policy.Waiting:
-			a.state.Leave(seconds(now), w)
-		case policy.Started:
-			a.state.End(seconds(now), &w.Ticket, policy.Outcome{Failed: true})
-		}
-		a.advanceLocked(now)
-		return Ticket{}, err
-	}
-	if w.State == policy.Refused {
-		return Ticket{}, s.refusal()
-	}
-	return Ticket{scheduler: s, account: a, ticket: w.Ticket}, nil
-}
-
-// advanceLocked wakes the waiters that the policy starts or refuses now.
-func (a *account) advanceLocked(now time.Duration) {
-	if a.wake == nil {
-		return
-	}
-	decided, next := a.state.Advance(seconds(now), a.decided)
-	for _, w := range decided {
-		close(w.Owner.(chan struct{}))
-	}
-	clear(decided)
-	if next < a.wakeAt || !a.state.Waits() {
-		wait.Signal(a.wake)
-	}
-	a.decided, a.wakeAt = decided[:0], next
-}
-
-// serve ends the rests and the waits of a tenant on time. It returns when none of the tenant's commands waits.
-func (s *Scheduler) serve(a *account) {
-	for {
-		now := s.cfg.Clock()
-		s.tickIfDue(now)
-		a.mu.Lock()
-		a.wakeAt = 0 // no signal is needed for what this call finds
-		if a.advanceLocked(now); !a.state.Waits() {
-			a.wake = nil
-			a.mu.Unlock()
-			return
-		}
-		pause, wake := min(a.wakeAt-seconds(now), policy.Tick), a.wake
-		a.mu.Unlock()
-		timer, stop := s.cfg.Wait.WithTimeout(context.Background(), time.Duration(pause*1e9)+time.Microsecond)
-		_ = s.cfg.Wait.Await(timer, wake) // either is a reason to look again
-		stop()
-	}
-}
-
 // Done ends a command.
 func (t *Ticket) Done(o policy.Outcome) {
 	s, a := t.scheduler, t.account
 	if s == nil {
 		return
 	}
-	now := s.cfg.Clock()
-	if t.observed {
-		s.nextObserved[t.ticket.Kind].Store(int64(now + observeGap))
-		if !o.Failed && !o.Untypical {
-			s.observe(now, a, &t.ticket)
-		}
+	now := s.now()
+	if t.hold != 0 {
+		s.holds.leave(t.hold)
+	}
+	if t.pass != nil {
+		s.gate.leave(now, t.pass, o)
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.state.End(seconds(now), &t.ticket, o)
-	a.advanceLocked(now)
-}
-
-// observe has a command's latency judged, unless its tenant has become busy meanwhile.
-func (s *Scheduler) observe(now time.Duration, a *account, k *policy.Ticket) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	a.mu.Lock()
-	harmBegins := a.state.Light(seconds(now)) && s.mu.store.Observe(seconds(now), &a.state, k)
-	a.mu.Unlock()
-	if harmBegins {
-		s.tickLocked()
-	}
+	a.state.End(now, now-t.began, &t.command, o)
 }
 
 // lockAccount returns the tenant's account, locked and listed for the next tick.
@@ -259,6 +189,7 @@ func (s *Scheduler) lockAccount(tenant proto.TenantID, now time.Duration) *accou
 		}
 		a.mu.Unlock()
 		s.mu.Lock()
+		s.refreshTermsLocked(a, now)
 		a.mu.Lock()
 		if !a.listed && !a.dropped {
 			a.listed, a.used, s.mu.listed = true, true, append(s.mu.listed, a)

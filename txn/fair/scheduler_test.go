@@ -59,7 +59,7 @@ type callers struct {
 
 func (m *model) call(ctx context.Context, c callers, counts func() bool) {
 	began := time.Now()
-	command := policy.Command{Range: 7, Work: c.work}
+	command := policy.Command{Range: 7, Work: c.work, Hidden: (c.work - 1) / 3}
 	if c.work == 1 {
 		command.Kind = policy.SmallWrite
 	}
@@ -114,7 +114,7 @@ func (m *model) quantile(t proto.TenantID, q float64) time.Duration {
 	return m.took[t][int(q*float64(len(m.took[t])))]
 }
 
-// harmed is the report of a store whose light tenants suffer.
+// harmed is the report of a store whose quiet tenants suffer.
 func harmed() *internalpb.DemandReport {
 	return &internalpb.DemandReport{Asked: 100, Light: 2, Harmed: true}
 }
@@ -157,10 +157,10 @@ func TestQuietTenantIsSpared(t *testing.T) {
 					go func() {
 						for ; ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
 							if r := q.Report(); r != nil {
-								p.Hear(2, r, 1)
+								p.Hear(2, r)
 							}
 							if r := p.Report(); r != nil {
-								q.Hear(1, r, 0)
+								q.Hear(1, r)
 							}
 						}
 					}()
@@ -168,7 +168,7 @@ func TestQuietTenantIsSpared(t *testing.T) {
 				small := callers{q, quiet, 1, 1, 5 * time.Millisecond}
 				m.run(t, 0, small)
 				m.run(t, measured, callers{p, busy, 512, 1, 0}, small)
-				if p90 := m.quantile(quiet, 0.9); p90 > 6*time.Millisecond || m.rate(busy) < 0.4*capacity {
+				if p90 := m.quantile(quiet, 0.9); p90 > 8*time.Millisecond || m.rate(busy) < 0.8*capacity {
 					t.Errorf("the quiet tenant's p90 is %v, and the busy one does %.0f", p90, m.rate(busy))
 				}
 			})
@@ -226,7 +226,7 @@ func TestKeptShareDoesNotShrinkFromPeriodToPeriod(t *testing.T) {
 		defer cancel()
 		go func() {
 			for time.Sleep(2 * time.Second); ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
-				p.Hear(2, harmed(), 1)
+				p.Hear(2, harmed())
 			}
 		}()
 		load := callers{p, busy, 4, 50, 0}
@@ -318,8 +318,8 @@ func TestQueueIsBoundedAndSurvivesCallersThatLeave(t *testing.T) {
 				defer cancel()
 				defer time.AfterFunc(time.Duration(1+i%2*5000)*time.Millisecond, cancel).Stop()
 				var ticket fair.Ticket
-				if ticket, errs[i] = p.Admit(ctx, busy, policy.Command{Work: 100}); errs[i] == nil {
-					time.Sleep(100 * timePerWork)
+				if ticket, errs[i] = p.Admit(ctx, busy, policy.Command{Work: 200}); errs[i] == nil {
+					time.Sleep(200 * timePerWork)
 					ticket.Done(policy.Outcome{})
 				}
 			})
@@ -346,35 +346,35 @@ func TestQueueIsBoundedAndSurvivesCallersThatLeave(t *testing.T) {
 	})
 }
 
-// resting returns a scheduler on which the busy tenant has just begun a rest of half a second.
+// resting returns a scheduler on which the busy tenant has just begun a rest of 0.2 s.
 func resting(t *testing.T) *fair.Scheduler {
 	m := newModel()
 	p := m.scheduler()
-	for range 3 {
+	for range 2 {
 		ticket, err := p.Admit(t.Context(), busy, policy.Command{Work: 1000, Hidden: 900, Continues: true})
 		if err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(100 * time.Millisecond)
-		p.Hear(2, harmed(), 1)
+		p.Hear(2, harmed())
 		ticket.Done(policy.Outcome{})
 	}
 	return p
 }
 
-func TestShortDeadlineGetsThrottledAtOnce(t *testing.T) {
+func TestShortDeadlineGetsThrottledInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, began := resting(t), time.Now()
-		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
-		_, err := p.Admit(ctx, busy, policy.Command{Work: 10}) // too large to pass with the last step
-		if _, refused := p.Counts(); rpcerr.PauseOf(err) == 0 || time.Since(began) > 0 || refused != 1 {
+		_, err := p.Admit(ctx, busy, policy.Command{Work: 10})
+		if _, refused := p.Counts(); rpcerr.PauseOf(err) == 0 || time.Since(began) > 76*time.Millisecond || refused != 1 {
 			t.Errorf("%v after %v, and %d refusals are counted", err, time.Since(began), refused)
 		}
 	})
 }
 
-func TestBackgroundWorkYieldsWhileLightTenantsSuffer(t *testing.T) {
+func TestBackgroundWorkYieldsWhileQuietTenantsSuffer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := resting(t)
 		for _, want := range []bool{true, false} {
@@ -398,7 +398,7 @@ func TestTurningOffEndsTheWaits(t *testing.T) {
 			}
 			ticket.Done(policy.Outcome{})
 		}
-		if p.Hear(2, harmed(), 1); p.Report() != nil || p.Slices(busy) || p.Guarding() {
+		if p.Hear(2, harmed()); p.Report() != nil || p.Slices(busy) || p.Guarding() {
 			t.Error("the scheduler still reports, slices or guards")
 		}
 	})
@@ -428,29 +428,4 @@ func TestRunQueueSeesGoroutinesThatWait(t *testing.T) {
 	if d := delay(); d <= 0 {
 		t.Errorf("the delay is %v", d)
 	}
-}
-
-// All of the returning tenant's callers arrive between two ticks.
-func TestATenantThatDidHarmCannotRushIn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newModel()
-		p := m.scheduler()
-		light := callers{p, quiet, 4, 1, 10 * time.Millisecond}
-		m.run(t, 0, light)
-		m.run(t, measured, light, callers{p, busy, 32, 200, 0})
-		if m.run(t, 0, light); !p.Slices(busy) {
-			t.Fatal("the busy tenant is not blamed")
-		}
-		began := 0
-		for range 32 {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond/2)
-			if _, err := p.Admit(ctx, busy, policy.Command{Range: 7, Work: 200}); err == nil {
-				began++
-			}
-			cancel()
-		}
-		if began > 4 {
-			t.Errorf("%d commands have begun", began)
-		}
-	})
 }

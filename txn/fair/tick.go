@@ -1,8 +1,6 @@
 package fair
 
 import (
-	"context"
-	"slices"
 	"time"
 
 	"github.com/vipkv/vipkv/proto"
@@ -14,52 +12,59 @@ const (
 	tickInterval = time.Duration(policy.Tick * float64(time.Second))
 	// accountLife is how long the account of an idle tenant is kept, at least.
 	accountLife = 5 * time.Minute
-	// yieldTime is the pause of one step of background work.
-	yieldTime = 100 * time.Millisecond
+	// termsLife is how long a tenant's weight and reservation are cached.
+	termsLife = 500 * time.Millisecond
 )
 
 // verdict is the result of a tick. It is immutable.
 type verdict struct {
 	policy.Verdict
-	report *internalpb.DemandReport // nil if the store is idle
+	report   *internalpb.DemandReport // nil if the store is idle
+	givesWay map[proto.TenantID]bool  // the loud tenants, while the mode is Guarded
 }
 
 func (s *Scheduler) tickIfDue(now time.Duration) {
 	if claim(&s.nextTick, now, tickInterval) {
-		s.tick()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.tickLocked()
 	}
 }
 
-func (s *Scheduler) tick() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.tickLocked()
-}
-
-// tickLocked samples the listed accounts, and gives them their new limits.
+// tickLocked samples the listed accounts, and makes a new verdict.
 func (s *Scheduler) tickLocked() {
 	if s.off.Load() {
 		return
 	}
 	now, usages := s.cfg.Clock(), s.mu.usages[:0]
 	for _, a := range s.mu.listed {
+		s.refreshTermsLocked(a, now)
 		a.mu.Lock()
-		u := a.state.Sample(seconds(now))
+		a.state.Sample(seconds(now))
 		a.used = false
 		a.mu.Unlock()
-		if u.Tenant = a.tenant; u.Busy || u.Held {
-			u.Weight, u.Shed = s.cfg.Weight(a.tenant), s.calls.load.Load().Loses(a.tenant)
-		}
-		usages = append(usages, u)
+		usages = append(usages, &a.state.Usage)
 	}
-	v := s.mu.store.Tick(seconds(now), usages, seconds(s.runQueue.delay(now)))
-	s.verdict.Store(&verdict{v, encodeReport(v.Report, s.hasQuiet())})
+	v := &verdict{Verdict: s.mu.store.Tick(seconds(now), usages, policy.Signals{RunQueueDelay: seconds(s.runQueue.delay(now)),
+		Overrun: s.overrun(), Indebted: int64(now) < s.indebtedUntil.Load(), Drained: s.mu.drained})}
+	v.report = encodeReport(&v.Report)
+	if v.Mode == policy.Guarded {
+		v.givesWay = map[proto.TenantID]bool{}
+	}
 	listed := s.mu.listed[:0]
-	for i, a := range s.mu.listed {
-		if a.setLimit(now, s.mu.store.LimitOf(&usages[i])); usages[i].Active() || !a.unlist() {
+	for _, a := range s.mu.listed {
+		a.mu.Lock()
+		if a.state.Apply(&v.Verdict) && v.Mode == policy.Guarded {
+			v.givesWay[a.tenant] = true
+		}
+		a.listed = a.used || a.state.Usage.Active()
+		if a.listed {
 			listed = append(listed, a)
 		}
+		a.mu.Unlock()
 	}
+	s.publishLocked(v)
+	clear(usages)
 	clear(s.mu.listed[len(listed):])
 	s.mu.listed, s.mu.usages = listed, usages
 	if now >= s.mu.nextSweep {
@@ -68,24 +73,23 @@ func (s *Scheduler) tickLocked() {
 	}
 }
 
-// setLimit needs Scheduler.mu.
-func (a *account) setLimit(now time.Duration, l policy.Limit) {
-	if l == a.limit {
+func (s *Scheduler) publishLocked(v *verdict) {
+	s.mu.drained = s.gate.apply(s.now(), &v.Verdict)
+	s.verdict.Store(v)
+}
+
+// refreshTermsLocked looks up a tenant's weight and reservation, unless it has done so lately.
+func (s *Scheduler) refreshTermsLocked(a *account, now time.Duration) {
+	if now < a.nextTerms {
 		return
+	}
+	weight, reserved := 1.0, 0.0
+	if a.tenant != policy.Background {
+		weight, reserved = s.cfg.Weight(a.tenant), s.cfg.Reserved(a.tenant)
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.limit = l
-	a.state.SetLimit(l)
-	a.advanceLocked(now)
-}
-
-// unlist marks the account as not listed, unless a command has arrived since it was sampled. It needs Scheduler.mu.
-func (a *account) unlist() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.listed = a.used
-	return !a.listed
+	a.nextTerms, a.state.Usage.Tenant, a.state.Usage.Weight, a.state.Reservation.Rate = now+termsLife, a.tenant, weight, reserved
 }
 
 // sweepLocked drops the accounts of idle tenants.
@@ -105,15 +109,8 @@ func (s *Scheduler) sweepLocked(now time.Duration) {
 func (s *Scheduler) SetEnabled(on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.calls.mu.Lock()
-	s.calls.node.GuardQuiet(on)
-	s.calls.mu.Unlock()
-	if s.off.Store(!on); on {
-		return
-	}
-	s.verdict.Store(&verdict{})
-	for _, a := range s.mu.listed {
-		a.setLimit(s.cfg.Clock(), policy.Limit{})
+	if s.off.Store(!on); !on {
+		s.publishLocked(&verdict{})
 	}
 }
 
@@ -123,23 +120,16 @@ func (s *Scheduler) current() *verdict {
 	return s.verdict.Load()
 }
 
-// Slices reports whether the tenant's large requests should be divided, and taken one at a time. A single one would be
-// more than the tenant may have in flight.
-func (s *Scheduler) Slices(t proto.TenantID) bool { return slices.Contains(s.current().Sliced, t) }
+// Slices reports whether a tenant's large requests should be divided, and taken one at a time. That holds for all tenants alike,
+// because such a request makes any of them loud.
+func (s *Scheduler) Slices(proto.TenantID) bool { return s.current().Slices }
 
-// Limit returns the highest work per second, divided by its weight, of a tenant that waits on this store, or 0 if none does.
+// Limit returns the highest work per second, divided by its weight, of a tenant that is held back on this store, or 0 if none is.
 func (s *Scheduler) Limit() float64 { return s.current().Level }
 
-// Guarding reports whether a tenant rests for the sake of light ones, on this store or one that shares ranges with it.
-func (s *Scheduler) Guarding() bool { return s.current().Guarding }
-
-// Yield delays one step of background work while light tenants suffer, or the node sheds load. The delay is bounded, so that
-// the work goes on under any load.
-func (s *Scheduler) Yield(ctx context.Context) error {
-	if !s.current().Congested && !s.Shedding() {
-		return nil
-	}
-	return s.cfg.Wait.Sleep(ctx, yieldTime)
+// Guarding reports whether loud work gives way to quiet tenants, on this store or one that shares ranges with it.
+func (s *Scheduler) Guarding() bool {
+	return s.verdict.Load().Mode == policy.Guarded && s.current().Mode == policy.Guarded
 }
 
 // Dominance names a tenant that waits for the sake of others, and a range on which it waits.

@@ -155,6 +155,9 @@ func (e *eval) seal(b []byte, h *header, key, digest, value []byte) ([]byte, err
 	plain = append(plain, h.kindByte())
 	plain = append(plain, digest...)
 	plain = append(plain, value...)
+	if e.Pacer != nil {
+		e.Pacer.Step()
+	}
 	b, err := e.Sealer.Seal(b, h.meta(key), plain)
 	if err != nil {
 		return nil, fmt.Errorf("seal a value: %w", err)
@@ -207,6 +210,9 @@ func (e *eval) text(b []byte) string {
 
 // open is the inverse of seal.
 func (e *eval) open(h *header, key, envelope []byte) (digest, value []byte, err error) {
+	if e.Pacer != nil {
+		e.Pacer.Step()
+	}
 	plain, err := e.Sealer.Open(e.alloc(len(envelope)), h.meta(key), envelope)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open a value: %w", err)

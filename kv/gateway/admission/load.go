@@ -88,6 +88,13 @@ func (s *Share) screen(ctx context.Context, began time.Time) error {
 	return s.screenCall()
 }
 
+// giveWay is the first step of a loud tenant's call, before its request is decoded.
+func (s *Share) giveWay() {
+	if s.load.ctx != nil && s.load.class != exempt {
+		s.control.cfg.Scheduler.Step(s.load.ctx, s.Principal.Tenant())
+	}
+}
+
 func (s *Share) screenCall() error {
 	if s.load.ctx == nil || s.load.class == exempt {
 		return nil

@@ -38,8 +38,8 @@ func (d demands) Report() *internalpb.DemandReport {
 }
 
 // Hear implements raftstore.Demands.
-func (d demands) Hear(from proto.StoreID, r *internalpb.DemandReport, sentBytes uint64) {
-	d.scheduler.Hear(from, r, sentBytes)
+func (d demands) Hear(from proto.StoreID, r *internalpb.DemandReport) {
+	d.scheduler.Hear(from, r)
 }
 
 // splitOffDominant gives each tenant that is held back for long a range of its own, until ctx ends. Other tenants then no
@@ -94,7 +94,7 @@ func (m *Member) registerFairness(r prometheus.Registerer) {
 		return float64(refused)
 	}), prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_fair_pausing",
-		Help: "1 while a busy tenant runs in bursts with pauses for the sake of light ones, as far as this node knows; else 0.",
+		Help: "1 while the work of busy tenants pauses for the commands of quiet ones, as far as this node knows; else 0.",
 	}, func() float64 {
 		if m.scheduler.Guarding() {
 			return 1

@@ -1,41 +1,39 @@
 // Package policy decides which commands of a store wait for the sake of other tenants, and for how long. It is PURE: the
 // caller passes the time in, carries the reports between stores, and does the waiting. All times are in seconds.
 //
-// It does not enforce quotas, which hold whatever the load, and it does not order the commands that it has let pass.
+// It does not enforce quotas, which hold whatever the load, and it does not handle overload, which package shed does.
 //
 // # Terms
 //
 //   - Work is the estimated cost of a command. A small put is 1.
-//   - A tenant is busy if it has more than a few small puts' work in flight or waiting. Otherwise it is light.
-//   - A store's view is its own load and that of the stores with which it shares ranges, scaled to three stores.
-//   - A busy tenant is heavy if it dominates the view, alone or with a few others (view.markHeavy).
-//   - Light tenants are harmed if their small commands often take three times their usual p99 (latency.go). That is how a
-//     store finds that it is short of CPU or disk.
-//   - A window limits a tenant's work in flight.
-//   - A burst is a limited amount of a tenant's work, after which the tenant rests. Light tenants are guarded meanwhile.
+//   - A tenant's presence is its mean work in flight or waiting. A tenant is quiet if that is small, or if it keeps to its
+//     reserved rate. Otherwise it is loud. Background work is one more loud tenant.
+//   - A store is strained if goroutines wait for processors, or if small writes are slow for more than one tenant's own reasons.
+//   - A flood is a load that stands out from the rest: that of a few dominant tenants, or that of a crowd which causes
+//     nearly all work. Tenants of all sizes are ordinary traffic.
+//   - A window limits the work that loud tenants have in flight together.
+//   - A hold stops loud work at its next step while a quiet command is in flight.
 //
 // # The life of a command
 //
-//  1. Tenant.Arrive starts it, queues it or refuses it, according to the tenant's Limit.
-//  2. Tenant.Advance starts queued commands when the limit allows, and refuses those that have waited too long.
-//  3. Tenant.End makes room, and begins a rest after the last command of a burst. Store.Observe judges the latency.
-//  4. Every Tick, Store.Tick takes the Usage of the active tenants, and joins it with the other stores' reports. Then
-//     Store.LimitOf has each tenant's Limit: bursts for a heavy tenant that was present when light ones were harmed, and a
-//     window for one that has more in flight than its weight allows beside other busy tenants.
+//  1. Tenant.Arrive counts it and returns its Class. While the Mode is Open, nothing else happens before Tenant.End.
+//  2. A loud command passes Gate.Arrive, which starts it, queues it or refuses it. Gate.Advance refills the windows by
+//     weighted fair queueing, and Gate.End makes room.
+//  3. A quiet command starts at once. While the Mode is Guarded, it is between Holds.Join and Holds.Leave.
+//  4. Every Tick, Store.Tick joins the tenants' Usage with the other stores' reports. It finds the loud tenants and the Mode.
 //
 // # Invariants
 //
-//   - I1. Only heavy tenants wait. So a crowd of tenants of all sizes never does, even if it fills the store.
-//   - I2. A tenant rests only after others were harmed, and while they are active. The rests end if the harm does not return.
-//   - I3. No tenant waits for its own sake, or for another tenant's commands to end.
-//   - I4. No tenant starves: it can always have one command in flight, and no rest is longer than restMax.
-//   - I5. A command waits for at most waitMax. A refused or cancelled command has no effect, and costs its tenant nothing.
-//   - I6. A command that continues a transaction is never refused, and waits for at most stepWaitMax.
-//   - I7. A range that has stalled holds up its tenant's other ranges once, for Limit.StallTime.
+//   - I1. Nobody waits unless a store is strained, and no tenant waits for its own sake.
+//   - I2. Ordinary traffic waits only for a tenant that uses its reservation. So does a crowd whose calls pile up.
+//   - I3. No tenant starves: an empty window takes any command, and tenants take turns by weight.
+//   - I4. A command waits for at most waitMax. A refused or cancelled command has no effect, and costs its tenant nothing.
+//   - I5. A later step of a transaction, and a step of background work, are never refused, and start after a bounded wait.
+//   - I6. Commands for far, cold or stalled ranges have windows of their own.
+//   - I7. A hold ends after holdMax whatever happens, so it cannot cause a deadlock. Holds idle about one processor at most.
 //
 // # Ownership and tests
 //
-// A Store and a Tenant are not safe for concurrent use. Tenants are independent of each other and of the Store, so each
-// can have its own lock. go test ./txn/fair/policy runs tenants against models of a small and a large machine. ADR 0075
-// has the reasons.
+// No type is safe for concurrent use. Each Tenant, the Store, the Gate and the Holds are independent, so each can have its
+// own lock. go test ./txn/fair/policy runs tenants against models of 2 and 32 CPUs. ADR 0075 has the reasons.
 package policy

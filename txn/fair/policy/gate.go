@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"maps"
 	"math"
 	"slices"
 
@@ -11,18 +12,35 @@ const (
 	// waitMax is the longest wait. It is below the time after which a router or an SDK gives up an attempt.
 	waitMax = 0.7
 	// stepWaitMax is the longest wait of a command that continues a transaction. The SDK allows a commit a second for
-	// each 4,096 keys, which are four slices to write and four to settle.
-	stepWaitMax = 0.1
-	// restMax bounds a rest, with all that is left of earlier ones.
-	restMax = 0.5
-	// A burst may begin up to early before its time, because a timer cannot wait for less. A burst that begins up to late
-	// after its time shortens the next rest. Neither changes the tenant's share.
-	early, late = 0.0002, 0.002
-	// queueMax bounds the waiting commands of a tenant, other than those that continue transactions.
-	queueMax = 8192
+	// each 4,096 keys, which are 16 slices to write and 16 to settle.
+	stepWaitMax = 0.025
+	// BackgroundWaitMax is the longest wait of a step of background work.
+	BackgroundWaitMax = 0.1
+	// Commands that start together share entries, syncs and messages. So a window is refilled only when a part of it is free:
+	// refillMin without Verdict.Care, and refillMax with all of it.
+	refillMin, refillMax = 0.25, 0.9
+	// Large values keep their room for restFactor times as long again as they took, but for at most restMax.
+	restFactor, restMax = 3, 0.2
+	// A command has stalled after stallTime, stallTimePerWork for each work, and stretch times what it should take.
+	stallTime, stallTimePerWork = 0.1, 0.0002
+	// A range is far after farRounds rounds in which all its small writes were too slow for the window.
+	farRounds = 8
+	// A range is cold if coldShare of its commands wait for the disk.
+	coldShare = 0.25
+	// routeLife is the time after which the gate forgets what it knows of a range.
+	routeLife = 30.0
 )
 
-// State is the state of a command that has arrived.
+// The windows of a gate (I6).
+const (
+	near = iota
+	far
+	cold
+	stalled
+	windows
+)
+
+// State is the state of a command at the gate.
 type State int
 
 // The states of a command.
@@ -32,305 +50,259 @@ const (
 	Refused
 )
 
-// Waiter is a command that has had to wait.
-type Waiter struct {
-	Ticket // valid once State is Started
+// Pass is a loud command at the gate. The caller sets the exported fields, except State.
+type Pass struct {
+	Command
+	Tenant proto.TenantID
+	Weight float64
 	State  State
-	Owner  any     // for the caller
-	until  float64 // when it is refused, or started regardless of the limit if it continues a transaction
+	// Wake is for the caller.
+	Wake chan struct{}
+
+	route  *route
+	window *window // in which it waits or has begun
+	began  float64
+	until  float64 // when its wait ends, or when it stops counting
+	counts bool    // towards the window
+	ended  bool
 }
 
-// gate enforces a tenant's Limit.
-type gate struct {
-	// steps are the waiters that continue transactions, and fresh the others. Both are in order of arrival.
-	steps, fresh []*Waiter
-	queuedWork   float64
-	nextUntil    float64 // at or before the until of all waiters
-	// lead is the work by which steps have got ahead while fresh commands waited. Steps go first unless it is positive, so
-	// that a long transaction does not shut out the tenant's other commands.
-	lead float64
-	// pass is the work of fresh commands that may begin whatever the limit. Overdue steps can prolong a rest for as long as
-	// they go on, so they renew it to lightWork, at most once in stepWaitMax (I4). passAt is when they last did.
-	pass, passAt float64
+func (p *Pass) mayBeRefused() bool { return !p.Continues && p.Kind != BackgroundStep }
 
-	// round numbers the commands that count towards the limit. It grows when those in flight are written off.
-	round      uint64
-	inFlight   float64               // their work
-	ranges     map[proto.RangeID]int // their number, by range
-	progressAt float64               // when the first of them began, or one ended in good time
-	// stalled has the ranges of commands that were written off, each with the time from which one command may try it.
-	stalled map[proto.RangeID]float64
-
-	resumeAt float64 // the end of the rest
-	burst    burst
-	// speed has moving averages of the work and the duration of bursts.
-	speed struct{ work, took float64 }
+type routeKey struct {
+	tenant proto.TenantID
+	id     proto.RangeID
 }
 
-// burst is the commands that have begun since none that counts was in flight.
-type burst struct{ began, work, hidden float64 }
-
-// Arrive decides about a command, whose caller can wait for the given time. It returns a ticket if the state is Started,
-// and a waiter if it is Waiting. In the latter case, the caller then calls Advance.
-func (t *Tenant) Arrive(now float64, c Command, patience float64) (Ticket, *Waiter, State) {
-	k := Ticket{Command: c}
-	if c.OpenEnded {
-		k.surcharge, k.Work = t.surcharge, c.Work+t.surcharge
-	}
-	state, counts := Started, t.limit.Mode != Free
-	patience = min(patience, waitMax)
-	if counts {
-		state, counts = t.decide(now, &k.Command, patience)
-	}
-	if state != Started {
-		t.heldUntil, t.heldRange = now+heldFor, c.Range
-	}
-	if state == Refused {
-		return Ticket{}, nil, Refused
-	}
-	t.want(now, 1, k.Work)
-	t.checkBusy(now)
-	if state == Started {
-		t.start(now, &k, counts)
-		return k, nil, Started
-	}
-	w := &Waiter{Ticket: k, State: Waiting, until: now + patience}
-	if c.Continues {
-		w.until = now + min(patience, stepWaitMax)
-	}
-	if !t.Waits() || w.until < t.nextUntil {
-		t.nextUntil = w.until
-	}
-	q := t.queueOf(w)
-	*q, t.queuedWork = append(*q, w), t.queuedWork+k.Work
-	return Ticket{}, w, Waiting
+// route is what the gate knows of a tenant's commands for one range.
+type route struct {
+	since      float64
+	stalled    bool
+	cold       float64 // moving average of the share of cold commands
+	slowRounds int     // see farRounds
+	// roundEnded is when the last of these rounds has ended, and fastest is their fastest write.
+	roundEnded, fastest float64
 }
 
-// decide returns the state of a command that arrives under a limit, and whether it counts towards the limit if it starts.
-func (t *Tenant) decide(now float64, c *Command, patience float64) (state State, counts bool) {
-	if tryAt, stalled := t.stalled[c.Range]; stalled {
-		if !c.Continues && now < tryAt {
-			return Refused, false
+// Gate keeps the commands of loud tenants within windows. It is open until Apply is called.
+type Gate struct {
+	Processors Processors
+
+	verdict   Verdict
+	appliedAt float64
+	windows   [windows]window
+	routes    map[routeKey]*route
+	distance  float64 // moving average of the far routes' fastest writes
+	counted   []*Pass // those that count, and some that no longer do
+	nextUntil float64 // at or before the until of all commands that wait or count
+}
+
+// Apply takes over the verdict of a tick, and sizes the windows. The caller then calls Advance.
+func (g *Gate) Apply(now float64, v *Verdict) {
+	span := max(now-g.appliedAt, Tick)
+	for i := range g.windows {
+		w, target := &g.windows[i], v.target
+		w.rate += (w.done/span - w.rate) * (1 - math.Exp(-span/rateTime))
+		if i == near && g.verdict.Mode == Open {
+			w.rate = v.loudWork
+		} else if i == far {
+			target += 1.5 * g.distance
 		}
-		t.stalled[c.Range] = now + t.limit.StallTime
-		return Started, false
+		w.size, w.done = max(g.Processors.windowMin(), max(w.rate, w.done/span)*target*v.portion), 0
+		maps.DeleteFunc(w.flows, func(_ proto.TenantID, f *flow) bool {
+			return !f.waits() && (f.tag <= w.clock-runWork || v.Mode == Open)
+		})
 	}
-	if !t.Waits() && t.fits(now, c.Work) {
-		return Started, true
-	}
-	if t.takePass(c) {
-		return Started, false
-	}
-	expected := max(0, t.resumeAt-now)
-	if rate := max(t.usage.Done, t.limit.Rate); rate > 0 { // the first is too low when a load has just begun
-		expected += t.queuedWork / rate
-	}
-	if !c.Continues && (expected > patience || len(t.fresh) >= queueMax) {
-		return Refused, false
-	}
-	return Waiting, true
+	maps.DeleteFunc(g.routes, func(_ routeKey, r *route) bool { return now > r.since+routeLife })
+	g.verdict, g.appliedAt, g.nextUntil = *v, now, now
 }
 
-// takePass reports whether gate.pass has room for a command, and takes that room.
-func (t *Tenant) takePass(c *Command) bool {
-	if c.Continues || c.Work > t.pass {
-		return false
-	}
-	t.pass -= c.Work
-	return true
+// Drained reports whether so little is in flight that the time of a write includes no queue.
+func (g *Gate) Drained() bool {
+	return g.verdict.Mode != Open && g.windows[near].size <= g.Processors.windowMin()
 }
 
-// Limited reports whether the tenant's commands may have to wait.
-func (t *Tenant) Limited() bool { return t.limit.Mode != Free }
-
-// Waits reports whether commands of the tenant are waiting.
-func (t *Tenant) Waits() bool { return len(t.steps)+len(t.fresh) > 0 }
-
-func (t *Tenant) queueOf(w *Waiter) *[]*Waiter {
-	if w.Continues {
-		return &t.steps
-	}
-	return &t.fresh
+// Waits reports whether commands are waiting.
+func (g *Gate) Waits() bool {
+	return slices.ContainsFunc(g.windows[:], func(w window) bool { return len(w.backlog) > 0 })
 }
 
-// fits reports whether the limit lets a command begin now.
-func (t *Tenant) fits(now, work float64) bool {
+func (g *Gate) windowOf(r *route) *window {
 	switch {
-	case t.limit.Mode == Free:
-		return true
-	case now < t.resumeAt-early:
-		return false
-	case len(t.ranges) == 0: // I4
-		return true
-	case t.limit.Mode == Window:
-		return t.inFlight+work <= t.limit.Work
+	case r.stalled:
+		return &g.windows[stalled]
+	case r.slowRounds >= farRounds:
+		return &g.windows[far]
+	case r.cold > coldShare:
+		return &g.windows[cold]
 	}
-	return t.burst.work+work <= t.limit.burstSize(t.speed.work, t.speed.took)
+	return &g.windows[near]
 }
 
-func (t *Tenant) start(now float64, k *Ticket, counts bool) {
-	t.count(now)
-	k.began, t.running, t.sums.asked = now, t.running+k.Work, t.sums.asked+k.Work
-	if !counts {
-		return
+// fits reports whether a window has room for so much work. A command uses one processor however large it is, so some always fit (I3).
+func (g *Gate) fits(w *window, work float64) bool {
+	commandsMin := max(1, int(g.Processors)*3/4)
+	if g.verdict.Mode == Shared {
+		commandsMin = int(g.Processors) + 1
 	}
-	if len(t.ranges) == 0 {
-		t.inFlight, t.progressAt, t.burst = 0, now, burst{began: now}
-	}
-	k.round, t.inFlight = t.round, t.inFlight+k.Work
-	t.ranges[k.Range]++
-	t.burst.work, t.burst.hidden = t.burst.work+k.Work, t.burst.hidden+k.Hidden
+	return g.verdict.Mode == Open || w.commands < commandsMin || w.running+work <= w.size
 }
 
-// leaveGate is the part of End that concerns the limit.
-func (t *Tenant) leaveGate(now float64, k *Ticket, o Outcome) {
-	if t.limit.Mode == Free {
-		return
+// Arrive sets the state of a command, whose caller can wait for the given time. If it is Waiting, the caller then calls Advance.
+func (g *Gate) Arrive(now float64, p *Pass, patience float64) {
+	key := routeKey{p.Tenant, p.Range}
+	if g.routes == nil {
+		g.routes = map[routeKey]*route{}
 	}
-	took := now - k.began
-	inTime := took < t.limit.StallTime
-	if inTime || !o.Failed {
-		delete(t.stalled, k.Range)
+	p.route = g.routes[key]
+	if p.route == nil {
+		p.route = &route{since: now}
+		g.routes[key] = p.route
 	}
-	if k.round != t.round {
-		return
-	}
-	if t.inFlight -= k.Work; inTime {
-		t.progressAt = now
-	}
-	if t.ranges[k.Range]--; t.ranges[k.Range] == 0 {
-		delete(t.ranges, k.Range)
+	w := g.windowOf(p.route)
+	f := w.flow(p.Tenant)
+	if patience = min(patience, waitMax); p.Continues {
+		patience = min(patience, stepWaitMax)
+	} else if p.Kind == BackgroundStep {
+		patience = BackgroundWaitMax
 	}
 	switch {
-	case t.limit.Mode == Window && k.Work > t.limit.Work:
-		// The command has had more than the tenant's share while it ran.
-		t.resumeAt = now + min(restMax, took*(min(k.Work/t.limit.Work, 1/t.limit.Share)-1))
-	case t.limit.Mode == Bursts && len(t.ranges) == 0:
-		t.endBurst(now)
-	}
-}
-
-// endBurst begins a rest.
-func (t *Tenant) endBurst(now float64) {
-	b, took := t.burst, now-t.burst.began
-	// A burst that has left nobody waiting may have been too small to show the speed.
-	if t.limit.BurstTime > 0 && (t.Waits() || b.work*t.speed.took > t.speed.work*took) {
-		t.speed.work += (b.work - t.speed.work) / 8
-		t.speed.took += (took - t.speed.took) / 8
-	}
-	t.resumeAt = min(max(t.resumeAt, b.began-late)+t.limit.cycle(b, took), now+restMax)
-}
-
-// Advance starts and refuses waiting commands, and appends them to decided. While commands wait, it must be called again
-// at the time next at the latest, and after each End, Leave and SetLimit.
-func (t *Tenant) Advance(now float64, decided []*Waiter) (_ []*Waiter, next float64) {
-	stalls := t.Waits() && len(t.ranges) > 0 && now >= t.progressAt+t.limit.StallTime
-	if stalls { // I7
-		for id := range t.ranges {
-			t.stalled[id] = now + t.limit.StallTime
-		}
-		t.writeOff()
-		decided = t.expire(now, decided)
-	}
-	for t.Waits() {
-		q := &t.fresh
-		if len(t.fresh) == 0 || len(t.steps) > 0 && t.lead <= 0 {
-			q = &t.steps
-		}
-		w := (*q)[0]
-		if !t.fits(now, w.Work) {
-			break
-		}
-		(*q)[0], *q = nil, (*q)[1:]
-		t.admit(now, w, t.limit.Mode != Free)
-		decided = append(decided, w)
-	}
-	if t.Waits() && now >= t.nextUntil {
-		decided = t.expire(now, decided)
-	}
-	if !t.Waits() {
-		t.queuedWork, t.lead = 0, 0
-		return decided, math.Inf(1)
-	}
-	next = t.nextUntil
-	if now < t.resumeAt-early {
-		next = min(next, t.resumeAt)
-	}
-	if len(t.ranges) > 0 {
-		next = min(next, t.progressAt+t.limit.StallTime)
-	}
-	return decided, next
-}
-
-// admit starts a waiter that has left its queue.
-func (t *Tenant) admit(now float64, w *Waiter, counts bool) {
-	w.State, t.queuedWork = Started, t.queuedWork-w.Work
-	switch {
-	case len(t.fresh) == 0:
-		t.lead = 0
-	case w.Continues:
-		t.lead = min(t.lead, 0) + w.Work
+	case len(w.backlog) == 0 && g.fits(w, p.Work):
+		g.start(now, w, f, p)
+	case p.mayBeRefused() && f.work > patience*2*max(w.rate, w.size/g.verdict.target): // too late even at twice the rate
+		p.State = Refused
 	default:
-		t.lead -= w.Work
+		p.State = Waiting
+		g.setUntil(p, now+patience)
+		w.push(p)
 	}
-	t.start(now, &w.Ticket, counts)
 }
 
-// expire decides about the waiters whose time is up, about those for stalled ranges, and about those that pass.
-func (t *Tenant) expire(now float64, decided []*Waiter) []*Waiter {
-	t.nextUntil = math.Inf(1)
-	leaves := func(w *Waiter) bool {
-		_, stalled := t.stalled[w.Range]
-		switch {
-		case !stalled && t.takePass(&w.Command):
-			t.admit(now, w, false)
-		case now < w.until && !stalled:
-			t.nextUntil = min(t.nextUntil, w.until)
-			return false
-		case w.Continues:
-			t.admit(now, w, !stalled)
-			if now >= t.passAt+stepWaitMax {
-				t.pass, t.passAt = lightWork, now
-			}
-		default:
-			t.refuse(now, w)
-		}
-		decided = append(decided, w)
-		return true
+func (g *Gate) setUntil(p *Pass, until float64) {
+	p.until, g.nextUntil = until, min(g.nextUntil, until)
+}
+
+func (g *Gate) start(now float64, w *window, f *flow, p *Pass) {
+	p.State, p.window, p.began, p.counts = Started, w, now, true
+	w.running, w.commands, w.clock = w.running+p.Work, w.commands+1, max(w.clock, f.tag)
+	f.tag += p.Work / p.Weight
+	g.counted = append(g.counted, p)
+	g.setUntil(p, now+stallTime+stallTimePerWork*p.Work+stretch*max(g.verdict.target, p.route.fastest))
+}
+
+func (p *Pass) uncount() {
+	if w := p.window; p.counts {
+		p.counts, w.running, w.commands = false, max(0, w.running-p.Work), w.commands-1
 	}
-	t.steps = slices.DeleteFunc(t.steps, leaves)
-	t.fresh = slices.DeleteFunc(t.fresh, leaves)
+}
+
+// End ends a command in any state. The caller then calls Advance.
+func (g *Gate) End(now float64, p *Pass, o Outcome) {
+	w, took := p.window, now-p.began
+	if p.State == Waiting {
+		w.remove(w.flows[p.Tenant], func(other *Pass) bool { return other == p })
+	}
+	if p.State != Started {
+		return
+	}
+	p.ended = true
+	g.learn(now, p, o)
+	if !o.Failed && p.Kind != BackgroundStep {
+		w.done += p.Work
+	}
+	if rest := restFactor * g.verdict.Care * (took - g.verdict.base) * p.Hidden / p.Work; p.Hidden > 1 && rest > 0 && !o.Failed {
+		g.setUntil(p, now+min(rest, restMax))
+	} else {
+		p.uncount()
+	}
+}
+
+// learn updates the route of a command that has ended.
+func (g *Gate) learn(now float64, p *Pass, o Outcome) {
+	r, took := p.route, now-p.began
+	r.stalled = r.stalled && o.Failed && took > stallTime
+	r.cold -= r.cold / 16
+	if o.Cold {
+		r.cold += 1.0 / 16
+	}
+	switch target := g.verdict.target; {
+	case !p.isTimed(o):
+	case took <= target:
+		r.slowRounds, r.fastest = 0, 0
+	case r.slowRounds >= farRounds:
+		r.fastest = min(r.fastest, took)
+		g.distance += (r.fastest - g.distance) / 16
+	case p.began >= r.roundEnded && (took > 2*target || g.Drained()):
+		r.slowRounds, r.roundEnded, r.fastest = r.slowRounds+1, now, least(r.fastest, took)
+	}
+}
+
+// Advance starts and refuses waiting commands, and appends them to decided. While commands wait, it must be called again at
+// the time next at the latest.
+func (g *Gate) Advance(now float64, decided []*Pass) (_ []*Pass, next float64) {
+	if now >= g.nextUntil {
+		decided = g.expire(now, decided)
+	}
+	for i := range g.windows {
+		free := refillMin
+		if i == near {
+			free += (refillMax - refillMin) * g.verdict.Care
+		}
+		if w := &g.windows[i]; g.fits(w, free*w.size) {
+			decided = g.refill(now, w, decided)
+		}
+	}
+	return decided, g.nextUntil
+}
+
+func (g *Gate) refill(now float64, w *window, decided []*Pass) []*Pass {
+	for len(w.backlog) > 0 {
+		for f, run := w.first(), 0.0; run < runWork && f.waits(); {
+			p := (*f.next())[0]
+			if !g.fits(w, p.Work) {
+				return decided
+			}
+			w.pop(f)
+			g.start(now, w, f, p)
+			decided, run = append(decided, p), run+p.Work
+		}
+	}
 	return decided
 }
 
-// refuse ends a waiter that has left its queue (I5).
-func (t *Tenant) refuse(now float64, w *Waiter) {
-	w.State, t.queuedWork = Refused, t.queuedWork-w.Work
-	t.want(now, -1, -w.Work)
-}
-
-// Leave removes a waiter whose caller has given up. Its state must be Waiting.
-func (t *Tenant) Leave(now float64, w *Waiter) {
-	q := t.queueOf(w)
-	at := slices.Index(*q, w)
-	*q = slices.Delete(*q, at, at+1)
-	t.refuse(now, w)
-}
-
-// writeOff stops counting the commands in flight.
-func (t *Tenant) writeOff() {
-	t.round++
-	clear(t.ranges)
-}
-
-// SetLimit changes the tenant's limit. If commands are waiting, the caller then calls Advance.
-func (t *Tenant) SetLimit(l Limit) {
-	if l.Mode != t.limit.Mode {
-		t.writeOff()
-		t.ranges, t.stalled, t.resumeAt = nil, nil, 0
-		if l.Mode != Free {
-			t.ranges, t.stalled = map[proto.RangeID]int{}, map[proto.RangeID]float64{}
+// expire ends the rests and waits whose time is up, writes off stalled commands, and moves waiting ones to the windows of their routes.
+func (g *Gate) expire(now float64, decided []*Pass) []*Pass {
+	g.nextUntil = math.Inf(1)
+	g.counted = slices.DeleteFunc(g.counted, func(p *Pass) bool {
+		if p.counts && now >= p.until {
+			p.route.stalled = p.route.stalled || !p.ended
+			p.uncount()
+		} else if p.counts {
+			g.setUntil(p, p.until)
+		}
+		return !p.counts
+	})
+	for i := range g.windows {
+		w := &g.windows[i]
+		for _, f := range slices.Clone(w.backlog) {
+			w.remove(f, func(p *Pass) bool {
+				switch {
+				case p.until > now+jitter: // the margin saves a visit of all commands for each one
+					g.setUntil(p, p.until)
+					if to := g.windowOf(p.route); to != w {
+						to.push(p)
+					}
+					return p.window != w
+				case p.mayBeRefused():
+					p.State = Refused
+				default: // It takes no room, and its tenant's debt is bounded. Otherwise such steps could shut others out (I3).
+					p.State, p.began = Started, now
+					f.tag = max(f.tag, min(f.tag+p.Work/p.Weight, w.clock+runWork))
+				}
+				decided = append(decided, p)
+				return true
+			})
 		}
 	}
-	t.limit = l
+	return decided
 }

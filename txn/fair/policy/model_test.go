@@ -1,284 +1,237 @@
-package policy_test
+package policy
 
 import (
-	"container/heap"
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"slices"
+	"testing"
 
 	"github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/txn/fair/policy"
 )
 
-// machine describes the hardware that all stores of a model share. A command waits for a core in order of arrival, uses
-// it for its work, and then needs a round of replication.
-type machine struct {
-	cores       int
-	tenantCores int     // the cores that one load can use at a time; 0: all
-	capacity    float64 // work per second of all cores
-	roundTrip   float64
-}
+// In one slot of time, each processor does one work for the command at the head of the run queue.
+const slot, roundTrip = 0.0002, 0.002
 
-func small() machine { return machine{cores: 2, capacity: 20_000, roundTrip: 0.0009} }
-func large() machine { return machine{cores: 16, capacity: 160_000, roundTrip: 0.0009} }
-
-// model runs stores and callers in virtual time.
-type model struct {
-	machine
-	now     float64
-	events  events
-	random  *rand.Rand
-	freeAt  []float64 // by core
-	stores  []*store
-	weights map[proto.TenantID]float64
-	stalled proto.RangeID  // its commands fail after a second
-	shed    proto.TenantID // the node sheds its calls
-	debt    float64        // hidden work that compactions have still to do
-}
-
-type event struct {
-	at float64
-	do func()
-}
-
-type events []event
-
-func (e events) Len() int           { return len(e) }
-func (e events) Less(i, j int) bool { return e[i].at < e[j].at }
-func (e events) Swap(i, j int)      { e[i], e[j] = e[j], e[i] }
-func (e *events) Push(x any)        { *e = append(*e, x.(event)) }
-func (e *events) Pop() (x any)      { x, *e = (*e)[len(*e)-1], (*e)[:len(*e)-1]; return x }
-
-type store struct {
-	policy.Store
-	accounts      []*account
-	verdict       policy.Verdict
-	observing     [policy.Kinds]bool
-	runQueueDelay float64
-}
-
-type account struct {
-	policy.Tenant
-	id     proto.TenantID
-	wakeAt float64
-}
-
-func newModel(hardware machine, stores int) *model {
-	m := &model{machine: hardware, now: 1000, random: rand.New(rand.NewPCG(1, 2)), freeAt: make([]float64, hardware.cores),
-		weights: map[proto.TenantID]float64{}}
-	for range stores {
-		m.stores = append(m.stores, &store{})
-	}
-	m.tick()
-	m.compact()
-	return m
-}
-
-func (m *model) after(d float64, do func()) { heap.Push(&m.events, event{m.now + d, do}) }
-
-func (m *model) run(seconds float64) {
-	end := m.now + seconds
-	for m.events[0].at <= end {
-		e := heap.Pop(&m.events).(event)
-		m.now = e.at
-		e.do()
-	}
-	m.now = end
-}
-
-func (m *model) tick() {
-	m.after(policy.Tick, m.tick)
-	for i, s := range m.stores {
-		var usages []policy.Usage
-		for _, a := range s.accounts {
-			u := a.Sample(m.now)
-			u.Tenant, u.Weight, u.Shed = a.id, max(1, m.weights[a.id]), a.id == m.shed
-			usages = append(usages, u)
-		}
-		s.verdict = s.Tick(m.now, usages, s.runQueueDelay)
-		for j, a := range s.accounts {
-			a.SetLimit(s.LimitOf(&usages[j]))
-			m.advance(a)
-		}
-		for _, other := range m.stores {
-			if r := s.verdict.Report; r != nil && other != s {
-				m.after(0.002, func() { other.Hear(m.now, proto.StoreID(i), *r, 1) })
-			}
-		}
-	}
-}
-
-// compact does the hidden work on one core, in steps of 10 ms, once that of a second has gathered.
-func (m *model) compact() {
-	var step func()
-	step = func() {
-		if work := m.capacity / float64(m.cores) / 100; m.debt > 0 {
-			m.debt -= work
-			m.after(m.useCore(work, 0), step)
-		} else {
-			m.after(0.01, m.compact)
-		}
-	}
-	if m.debt < m.capacity/float64(m.cores) {
-		m.after(0.01, m.compact)
-	} else {
-		step()
-	}
-}
-
-// useCore gives work to the first of so many cores that becomes free, and returns the time until it is done.
-func (m *model) useCore(work float64, cores int) float64 {
-	if cores == 0 {
-		cores = m.cores
-	}
-	i := slices.Index(m.freeAt[:cores], slices.Min(m.freeAt[:cores]))
-	m.freeAt[i] = max(m.freeAt[i], m.now) + work*float64(m.cores)/m.capacity
-	return m.freeAt[i] - m.now
-}
-
-func (m *model) advance(a *account) {
-	if !a.Waits() {
-		return
-	}
-	decided, next := a.Advance(m.now, nil)
-	for _, w := range decided {
-		w.Owner.(func())()
-	}
-	if !math.IsInf(next, 1) && (a.wakeAt <= m.now || next < a.wakeAt) {
-		a.wakeAt = next
-		m.after(next-m.now+0.0005*m.random.Float64(), func() { m.advance(a) }) // timers are late
-	}
-}
-
-// load is the callers of a tenant on one store.
+// load is a tenant's commands, and what became of them in the last run.
 type load struct {
-	tenant  proto.TenantID
-	store   int
-	callers int
-	pause   float64        // between two calls of a caller
-	rate    float64        // if not 0, calls begin at this rate, however long they take
-	command policy.Command // default: a small put
-	steps   int            // commands that continue each call
+	Tenant
+	command  Command
+	weight   float64
+	callers  int     // that wait for their answers
+	rate     float64 // of commands that do not wait for each other
+	distance float64 // added to roundTrip
+	cold     bool
 
-	account *account
-	stopped bool
-	result
-}
-
-// result is what a load has achieved since since.
-type result struct {
-	since, work     float64
-	took            []float64
+	due             float64
+	done            float64 // work per second
 	waited, refused int
-	longestWait     float64
+	took            []float64
 }
-
-func (l *load) perSecond(m *model) float64 { return l.work / (m.now - l.since) }
 
 func (l *load) p99() float64 {
 	slices.Sort(l.took)
 	return l.took[len(l.took)*99/100]
 }
 
-// measure runs the model, and leaves in each load what it has achieved meanwhile.
-func (m *model) measure(seconds float64, loads ...*load) {
-	for _, l := range loads {
-		l.result = result{since: m.now}
-	}
-	m.run(seconds)
+type job struct {
+	Pass
+	load                 *load
+	arrived, began, left float64
+	gated, givesWay      bool
+	hold                 uint64
 }
 
-func (m *model) start(l load) *load {
-	s := m.stores[l.store]
-	at := slices.IndexFunc(s.accounts, func(a *account) bool { return a.id == l.tenant })
-	if at < 0 {
-		at, s.accounts = len(s.accounts), append(s.accounts, &account{id: l.tenant})
+// machine is a store with its gate, in virtual time.
+type machine struct {
+	cpus    int
+	store   Store
+	gate    Gate
+	holds   Holds
+	verdict Verdict
+	signals Signals
+	random  *rand.Rand
+
+	slots          int
+	now, holdEnds  float64
+	heldShare      float64 // of the time of the last run
+	loads          []*load
+	runnable, held []*job
+	waiting        map[*Pass]*job
+	timers         map[int][]func()
+}
+
+// onMachines runs a test on 2 and on 32 CPUs, each with a quiet tenant that has been alone for a second.
+func onMachines(t *testing.T, test func(t *testing.T, m *machine, quiet *load)) {
+	for _, p := range []Processors{2, 32} {
+		t.Run(fmt.Sprint(p, " CPUs"), func(t *testing.T) {
+			if p > 2 && testing.Short() {
+				t.Skip("needs time: simulates 160,000 commands a second")
+			}
+			m := &machine{cpus: int(p), store: Store{Processors: p}, gate: Gate{Processors: p}, holds: Holds{Processors: p},
+				random: rand.New(rand.NewPCG(1, 2)), waiting: map[*Pass]*job{}, timers: map[int][]func(){}}
+			quiet := m.add(load{rate: 100})
+			m.run(1)
+			test(t, m, quiet)
+		})
 	}
-	if l.account, l.since = s.accounts[at], m.now; l.command.Work == 0 {
-		l.command.Work, l.command.Kind = 1, policy.SmallWrite
+}
+
+func (m *machine) capacity() float64 { return float64(m.cpus) / slot }
+
+func (m *machine) add(l load) *load {
+	if l.command.Work == 0 {
+		l.command = Command{Work: 1, Kind: SmallWrite}
 	}
-	var repeat func()
-	repeat = func() {
-		switch {
-		case l.stopped:
-		case l.rate > 0:
-			m.call(&l, m.now, 0, func() {})
-			m.after(m.random.ExpFloat64()/l.rate, repeat)
-		default:
-			m.call(&l, m.now, 0, func() { m.after(l.pause+0.0001, repeat) })
-		}
-	}
-	for range max(1, l.callers) {
-		m.after(0.01*m.random.Float64(), repeat)
+	m.loads = append(m.loads, &l)
+	l.Usage.Tenant, l.Usage.Weight, l.due = proto.TenantID(100+len(m.loads)), max(1, l.weight), m.now
+	for range l.callers {
+		m.call(&l)
 	}
 	return &l
 }
 
-// call makes a step of a call that began at the given time, and then the remaining ones.
-func (m *model) call(l *load, began float64, step int, then func()) {
-	s, a, c, arrived := m.stores[l.store], l.account, l.command, m.now
-	c.Continues = step > 0
-	refused := func() {
-		l.refused++
-		m.after(0.1, then)
+// flood adds equal tenants, whose commands would queue for 77 ms.
+func (m *machine) flood(tenants int) (all []*load) {
+	for range tenants {
+		all = append(all, m.add(load{callers: 384 * m.cpus / tenants}))
 	}
-	execute := func(k policy.Ticket) {
-		l.longestWait = max(l.longestWait, m.now-arrived)
-		observed := c.Kind != policy.Other && a.Light(m.now) && !s.observing[c.Kind]
-		s.observing[c.Kind] = s.observing[c.Kind] || observed
-		fails := m.stalled != 0 && c.Range == m.stalled
-		m.after(m.duration(l, fails), func() {
-			if observed {
-				if s.observing[c.Kind] = false; !fails && a.Light(m.now) {
-					s.Observe(m.now, &a.Tenant, &k)
-				}
-			}
-			a.End(m.now, &k, policy.Outcome{Failed: fails})
-			m.advance(a)
-			switch {
-			case fails:
-				then()
-			case step < l.steps:
-				m.after(0.0001, func() { m.call(l, began, step+1, then) })
-			default:
-				l.work, l.took = l.work+c.Work*float64(1+l.steps), append(l.took, m.now-began)
-				then()
-			}
-		})
+	return all
+}
+
+// share returns the part of the capacity that the loads have used.
+func (m *machine) share(loads ...*load) (share float64) {
+	for _, l := range loads {
+		share += l.done / m.capacity()
 	}
-	switch k, w, state := a.Arrive(m.now, c, math.Inf(1)); state {
-	case policy.Started:
-		execute(k)
-	case policy.Refused:
-		refused()
-	default:
-		l.waited++
-		w.Owner = func() {
-			if w.State == policy.Started {
-				execute(w.Ticket)
-			} else {
-				refused()
-			}
+	return share
+}
+
+func (m *machine) after(d float64, f func()) {
+	at := m.slots + int(d/slot)
+	m.timers[at] = append(m.timers[at], f)
+}
+
+func (m *machine) call(l *load) {
+	j := &job{Pass: Pass{Command: l.command, Tenant: l.Usage.Tenant, Weight: l.Usage.Weight}, load: l, arrived: m.now, left: l.command.Work}
+	class, guarded := l.Arrive(m.now, &j.Command), m.verdict.Mode == Guarded
+	j.gated, j.givesWay = class == Loud && m.verdict.Mode != Open, class == Loud && guarded
+	if class == Quiet && guarded {
+		hold, begins := m.holds.Join(m.now)
+		j.hold = hold
+		if begins {
+			m.holdEnds = m.now + m.holds.Limit()
 		}
-		m.advance(a)
+	}
+	if j.gated {
+		m.gate.Arrive(m.now, &j.Pass, math.Inf(1))
+	}
+	m.follow(j)
+}
+
+func (m *machine) follow(j *job) {
+	switch l := j.load; j.State {
+	case Started:
+		j.began, m.runnable = m.now, append(m.runnable, j)
+	case Waiting:
+		m.waiting[&j.Pass], l.waited = j, l.waited+1
+	case Refused:
+		l.refused++
+		if l.Leave(m.now, &j.Command); l.callers > 0 {
+			m.after(0.1, func() { m.call(l) })
+		}
 	}
 }
 
-// duration returns how long a command takes that begins now.
-func (m *model) duration(l *load, fails bool) float64 {
-	c, cores := l.command, 0
-	switch {
-	case fails:
-		return 1
-	case c.Kind == policy.SmallRead:
-		return 0.00001 // it waits for a core before and after it is timed
-	case l.callers > 8:
-		cores = m.tenantCores
+func (m *machine) end(j *job) {
+	l, o := j.load, Outcome{Cold: j.load.cold}
+	if j.hold != 0 && m.holds.Leave(j.hold) {
+		m.holdEnds = m.now
 	}
-	m.debt += c.Hidden
-	took := m.useCore(c.Work-c.Hidden, cores) + m.roundTrip*(0.7+0.3*m.random.ExpFloat64())
-	if m.random.IntN(70) == 0 {
-		took += 0.004 * m.random.ExpFloat64() // a slow sync
+	if j.gated {
+		m.gate.End(m.now, &j.Pass, o)
 	}
-	return took
+	l.End(m.now, m.now-j.began, &j.Command, o)
+	l.done, l.took = l.done+j.Work, append(l.took, m.now-j.arrived)
+	if l.callers > 0 {
+		m.call(l)
+	}
+}
+
+func (m *machine) tick() {
+	var usages []*Usage
+	for _, l := range m.loads {
+		l.Sample(m.now)
+		usages = append(usages, &l.Usage)
+	}
+	m.signals.Drained = m.gate.Drained()
+	m.verdict = m.store.Tick(m.now, usages, m.signals)
+	m.signals.RunQueueDelay = 0
+	for _, l := range m.loads {
+		l.Apply(&m.verdict)
+	}
+	m.gate.Apply(m.now, &m.verdict)
+}
+
+// compute lets the processors work for one slot.
+func (m *machine) compute() {
+	if m.holdEnds > 0 && m.now >= m.holdEnds {
+		m.holds.End(m.now)
+		m.holdEnds, m.runnable, m.held = 0, append(m.runnable, m.held...), nil
+	}
+	m.signals.RunQueueDelay += float64(max(0, len(m.runnable)-m.cpus)) / m.capacity() * slot / Tick
+	for n, free := len(m.runnable), m.cpus; n > 0 && free > 0; n-- {
+		j := m.runnable[0]
+		m.runnable = m.runnable[1:]
+		if j.givesWay && m.holdEnds > 0 {
+			m.held = append(m.held, j)
+			continue
+		}
+		free, j.left = free-1, j.left-1
+		if j.left > 0 {
+			m.runnable = append(m.runnable, j)
+		} else {
+			m.after(roundTrip+j.load.distance, func() { m.end(j) })
+		}
+	}
+}
+
+// run lets spans of time pass, and keeps the results of the last.
+func (m *machine) run(spans ...float64) {
+	for _, span := range spans {
+		for _, l := range m.loads {
+			l.done, l.waited, l.refused, l.took = 0, 0, 0, l.took[:0]
+		}
+		m.heldShare = 0
+		for range int(span / slot) {
+			if m.step(); m.holdEnds > 0 {
+				m.heldShare += slot / span
+			}
+		}
+		for _, l := range m.loads {
+			l.done /= span
+		}
+	}
+}
+
+func (m *machine) step() {
+	m.slots, m.now = m.slots+1, m.now+slot
+	for _, f := range m.timers[m.slots] {
+		f()
+	}
+	delete(m.timers, m.slots)
+	for _, l := range m.loads {
+		for ; l.rate > 0 && l.due <= m.now; l.due += m.random.ExpFloat64() / l.rate {
+			m.call(l)
+		}
+	}
+	if m.slots%int(Tick/slot) == 0 {
+		m.tick()
+	}
+	decided, _ := m.gate.Advance(m.now, nil)
+	for _, p := range decided {
+		m.follow(m.waiting[p])
+		delete(m.waiting, p)
+	}
+	m.compute()
 }

@@ -1,218 +1,251 @@
 package policy
 
 import (
-	"maps"
+	"cmp"
 	"math"
 	"slices"
-
-	"github.com/vipkv/vipkv/proto"
 )
 
 // Tick is the time between two calls of Store.Tick on a store that is in use.
 const Tick = 0.05
 
 const (
-	// harmLife is how long light tenants count as harmed, or as uneasy, after the command that showed it.
-	harmLife = 0.3
-	// Light tenants are guarded from an activity of activeMin, which is that of about 50 fast commands a second. Guarding
-	// fewer would cost a busy tenant thousands of commands for each of theirs.
-	activeMin = 0.75
-	// A light tenant that asks for less than slightWork in a unit of time stays light when its commands pile up.
-	slightWork = lightWork / 4
-	// Rests are halved after each calmTime in which no light tenant was uneasy, and end beyond easeMax. Unease brings them
-	// back to full length. They also end after trialTime without harm, because the bursts themselves may cause the unease.
-	calmTime, easeMax, trialTime = 2.0, 8, 30.0
-	// A tenant that was heavy during harm within blameLife rests again as soon as it is heavy, without new harm.
-	blameLife = 120.0
-	// freeTime is the time constant of Store.free.
-	freeTime = 1.0
+	// A command is slow if it takes stretch times the fastest write, and a small write if it takes jitter more than that.
+	stretch, jitter = 3, 0.002
+	// usualBase stands in for the fastest write until there is one. That may rise after each baseTime.
+	usualBase, baseTime = 0.001, 2.0
+	// Writes that take distantTime at best mostly wait for the network.
+	distantTime = 0.015
+	// A store is strained if goroutines wait shortOfCPU for a processor on average, or if slowShare of the writes and at least
+	// slowMin are slow. The gate removes most of these signs, so while it is not open, 1/signFactor of them is enough.
+	shortOfCPU, slowShare, slowMin, signFactor = 0.0005, 0.1, 5, 4
+	// strainLife is how long strain is remembered, and memory how long all else is.
+	strainLife, memory = 10.0, 1.0
+	// A flood makes the commands of a quiet tenant pile up. So a tenant that does less than slightWork a second stays quiet up to
+	// slightShare of the loudest one's presence.
+	slightWork, slightShare = 250, 1.0 / 3
+	// A window holds what the store does in stretch times its fastest write, plus a queue time. The first is for quiet tenants'
+	// sake, and the others divide the rate between dominant tenants, and within a crowd.
+	guardedQueueTime, dominantQueueTime, crowdQueueTime = 0.01, 0.015, 0.04
+	// Small batches cost loud tenants the same however few calls gain from them. So protection begins at quietRateMin quiet commands
+	// a second, and is complete at quietRateFull.
+	quietRateMin, quietRateFull = 5, 60
+	// A crowd whose calls pile up is let go for reliefMin. Each time that recurs soon, the time grows fourfold, up to reliefMax.
+	reliefMin, reliefMax = 2.0, 128.0
 )
 
-// Store makes the decisions that concern all tenants of a store. The zero value is an idle store.
-type Store struct {
-	at           float64 // of the last tick
-	asked, light float64 // moving averages of all tenants; light includes the activity of busy ones
-	peers        []peer  // sorted by id
-	view         *view   // of the last tick
-	loaded       bool    // the view has a busy tenant
+func isSlow(took, base float64) bool { return took > stretch*base+jitter }
 
-	gauges                   [Kinds]gauge
-	harmedUntil, uneasyUntil float64
-	runQueueDelay            float64
-	fastest                  fastestWrite
+// Mode says what the gate does.
+type Mode uint8
 
-	// free is the work per second of the heavy tenants when they last did not rest, its hidden part, and their work in
-	// flight. It begins at 0, so that a short rush, which no compaction has slowed yet, counts for little.
-	free  struct{ work, hidden, running float64 }
-	guard struct {
-		on      bool                       // some tenant rests
-		blamed  map[proto.TenantID]float64 // until when; see blameLife
-		ease    float64                    // by which rests are divided; see calmTime
-		easedAt float64                    // when ease was last set
-		trialAt float64                    // see trialTime
-	}
-	shedUntil map[proto.TenantID]float64 // see keptShed
-	limits    bool                       // some tenant has a limit on this store
+// The modes.
+const (
+	Open    Mode = iota // all commands begin at once
+	Shared              // loud tenants share a window
+	Guarded             // they also give way to quiet ones
+)
+
+// Processors is the number of a node's CPUs.
+type Processors int
+
+// scarcity returns 1 on up to two processors, and less on more. Measures that leave the whole machine idle shrink with it.
+func (p Processors) scarcity() float64 { return 2 / float64(max(p, 2)) }
+
+// windowMin returns the size of the smallest window.
+func (p Processors) windowMin() float64 { return burstWork / p.scarcity() }
+
+// Signals is what a tick needs to know besides the tenants' usage.
+type Signals struct {
+	// RunQueueDelay is the mean time for which goroutines have waited for a processor since the last tick.
+	RunQueueDelay float64
+	// Overrun is true if calls pile up at this node, or are shed.
+	Overrun bool
+	// Indebted is true if the engine's compactions have fallen behind.
+	Indebted bool
+	// Drained is Gate.Drained.
+	Drained bool
 }
 
-// Verdict is the result of a tick, apart from the tenants' limits.
+// Verdict is the result of a tick.
 type Verdict struct {
-	// Report is for the other stores. It is nil if the store is idle.
-	Report *Report
-	// Sliced lists the tenants whose large requests should be divided, and taken one at a time: those that are held on some
-	// store, or would rest if they were heavy.
-	Sliced []proto.TenantID
-	// Guarding is true if a tenant of the view rests.
-	Guarding bool
-	// Congested is true if background work should yield.
-	Congested bool
-	// Level is the highest work per second, for each weight, of a tenant that is held on this store; 0: none is.
+	Mode Mode
+	// Care is 0 unless the mode is Guarded. It rises to 1 with the rate of quiet commands, and falls with the number of processors.
+	Care float64
+	// Slices is true if large requests should be divided.
+	Slices bool
+	// Tentative is true if a crowd is held back only as long as its calls do not pile up.
+	Tentative bool
+	// Level is the highest work per second, divided by its weight, of a loud tenant. It is 0 while the mode is Open.
 	Level float64
+	// Report is for the other stores.
+	Report Report
+
+	base, target float64 // the time of the fastest write, and that which loud commands should take
+	loudWork     float64 // per second
+	portion      float64 // see view.portion
+	dominantWork float64 // the work per second from which a tenant is dominant
 }
 
-// unit returns the time by which windows and bursts are sized: that of a small write which waits for nothing.
-func (s *Store) unit() float64 { return s.fastest.value() + slack }
+// Store decides which tenants of a store are loud, and whether they are held back.
+type Store struct {
+	Processors Processors
 
-// Tick makes the decisions for the time until the next tick. usages has a sample of each tenant that had a command since
-// the last tick, or was Active then. runQueueDelay is the mean time for which goroutines have lately waited for a processor.
-func (s *Store) Tick(now float64, usages []Usage, runQueueDelay float64) Verdict {
-	span := max(0, now-s.at)
-	s.at, s.runQueueDelay = now, runQueueDelay
-	v := s.viewOfPeers(now)
-	own, shortest, level := s.sumUp(now, span, usages, v)
-	v.addOwn(own)
-	wasCalm := !s.loaded
-	s.view, s.loaded = v, slices.ContainsFunc(v.members, func(m *member) bool { return m.Busy })
-	s.fastest.tick(now, shortest, wasCalm && !s.loaded || s.limits && s.fastest.probeUntil != 0, v.Probing)
-	own.Probing = s.fastest.probeUntil != 0
+	peers    []peer
+	mode     Mode
+	tickedAt float64
+	// base is the time of the fastest small write, and fastest that since learnedAt.
+	base, fastest, learnedAt float64
+	// A moving average, and sums that fade.
+	runQueueDelay, writes, slowWrites float64
 
-	s.noteShed(now, usages)
-	heavy := v.markHeavy()
-	if resting := s.chooseResting(now, v, heavy); len(resting) > 0 {
-		s.setBursts(now, resting)
-	} else {
-		s.noteFree(span, heavy)
-	}
-	if len(heavy) > 0 {
-		s.setWindows(v)
-	}
-	s.limits = slices.ContainsFunc(heavy, func(m *member) bool { return m.limit.Mode != Free && m.wantingHere > 0 })
-
-	verdict := Verdict{Sliced: s.sliced(v), Guarding: s.guard.on, Congested: v.Harmed || s.guard.on && v.Uneasy, Level: level}
-	if own.Asked >= 1 || len(own.Tenants) > 0 {
-		verdict.Report = own
-	}
-	return verdict
+	strainedUntil, queuedUntil, floodUntil, dominatedUntil float64
+	relievedUntil, relief                                  float64
 }
 
-// sumUp returns this store's report, its shortest small write since the last tick, and Verdict.Level.
-func (s *Store) sumUp(now, span float64, usages []Usage, peers *view) (r *Report, shortest, level float64) {
-	r = &Report{Harmed: now < s.harmedUntil, Uneasy: now < s.uneasyUntil}
-	s.asked, s.light = decay(s.asked, span, rateTime), decay(s.light, span, lightTime)
-	var noLongerLight float64
-	for i := range usages {
-		u := &usages[i]
-		s.asked, s.light = s.asked+u.asked/rateTime, s.light+u.credit/lightTime
-		if m := peers.byTenant[u.Tenant]; u.Busy || m != nil && m.Busy {
-			noLongerLight += u.light // I3
+// Tick judges the sampled usage of all active tenants, and may reorder it. The caller then passes the verdict to Tenant.Apply
+// of each, and to Gate.Apply.
+func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
+	span := now - s.tickedAt
+	s.tickedAt = now
+	s.peers = slices.DeleteFunc(s.peers, func(p peer) bool { return now > p.heardAt+memory })
+	r := s.classify(now, tenants)
+	s.measureStrain(now, span, tenants, in.RunQueueDelay)
+	if now >= s.learnedAt+baseTime {
+		if len(r.Loud) == 0 || in.Drained { // a queue must not pass for distance
+			s.base = cmp.Or(s.fastest, s.base)
 		}
-		if u.Held {
-			level = max(level, 1, u.Done/u.Weight)
-		}
-		shortest, r.Tenants = least(shortest, u.fastest), addRanked(r.Tenants, &u.Demand)
+		s.learnedAt, s.fastest = now, 0
 	}
-	s.asked = max(0, s.asked)
-	r.Asked, r.Light = s.asked, max(0, s.light-noLongerLight)
-	return r, shortest, level
+	loud, base := sum(r.Loud), cmp.Or(s.base, usualBase)
+	if loud.Presence > max(quietPresence, stretch*base*loud.Done) || loud.Presence > quietPresence && s.runQueueDelay >= shortOfCPU {
+		s.queuedUntil = now + 2*memory // by Little's law, loud commands are slow
+	}
+	if r.smallPresence > max(s.Processors.windowMin(), stretch*base*r.Work) { // many small tenants can fill a store too
+		s.queuedUntil = now + 2*memory
+	}
+	r.Strained, r.Queued, r.Overrun = now < s.strainedUntil, now < s.queuedUntil, in.Overrun
+	r.Loud = r.Loud[:min(len(r.Loud), reportedMax)]
+	v := Verdict{Report: r, base: base, loudWork: loud.Done}
+	s.decide(now, &v, in.Indebted)
+	s.mode = v.Mode
+	if v.Mode == Open {
+		return v
+	}
+	for _, d := range r.Loud {
+		v.Level = max(v.Level, d.Done/d.Weight)
+	}
+	limitQuiet(tenants, max(s.Processors.windowMin(), r.Work*v.target/2))
+	return v
 }
 
-// noteShed updates s.shedUntil.
-func (s *Store) noteShed(now float64, usages []Usage) {
-	maps.DeleteFunc(s.shedUntil, func(_ proto.TenantID, until float64) bool { return now >= until })
-	for i := range usages {
-		if usages[i].Shed {
-			if s.shedUntil == nil {
-				s.shedUntil = map[proto.TenantID]float64{}
-			}
-			s.shedUntil[usages[i].Tenant] = now + trialTime
+// classify finds the loud tenants, and returns the part of the report that describes the tenants.
+func (s *Store) classify(now float64, tenants []*Usage) (r Report) {
+	elsewhere, loudest := s.loudElsewhere()
+	for _, u := range tenants {
+		loudest = max(loudest, u.Presence)
+	}
+	for _, u := range tenants {
+		if u.Presence > quietPresence && (u.Done > slightWork || u.Presence > slightShare*loudest) {
+			u.loudUntil = now + memory
 		}
-	}
-}
-
-// chooseResting returns the heavy tenants that must rest (I2).
-func (s *Store) chooseResting(now float64, v *view, heavy []*member) (resting []*member) {
-	g := &s.guard
-	maps.DeleteFunc(g.blamed, func(_ proto.TenantID, until float64) bool { return now >= until })
-	for _, m := range heavy {
-		if _, blamed := g.blamed[m.Tenant]; v.Light >= activeMin && (blamed || v.Harmed) {
-			resting = append(resting, m)
-		}
-	}
-	switch {
-	case len(resting) == 0:
-	case v.Harmed || !g.on:
-		g.ease, g.easedAt, g.trialAt = 1, now, now+trialTime
-	case v.Uneasy:
-		g.ease, g.easedAt = 1, now
-	case now-g.easedAt >= calmTime:
-		g.ease, g.easedAt = 2*g.ease, now
-	}
-	if len(resting) > 0 && (g.ease > easeMax || now >= g.trialAt) {
-		g.blamed, resting = nil, nil
-	}
-	if g.on = len(resting) > 0; g.on && g.blamed == nil {
-		g.blamed = map[proto.TenantID]float64{}
-	}
-	for _, m := range resting {
-		if v.Harmed {
-			g.blamed[m.Tenant] = now + blameLife
+		loudHere := now < u.loudUntil && !u.reserved
+		u.loud, r.Work = loudHere || elsewhere[u.Tenant], r.Work+u.Done
+		switch {
+		case loudHere:
+			r.Loud = append(r.Loud, u.Demand)
+		case u.loud || u.Tenant == Background:
+		case u.reserved:
+			r.ReservedRate += u.rate
+		default:
+			r.QuietRate, r.smallPresence = r.QuietRate+u.rate, r.smallPresence+u.Presence
+			r.QuietWork, r.QuietWorkMax = r.QuietWork+u.Done, max(r.QuietWorkMax, u.Done)
 		}
 	}
-	return resting
+	sortByWork(r.Loud)
+	return r
 }
 
-// noteFree adds a tick in which nobody rests to s.free.
-func (s *Store) noteFree(span float64, heavy []*member) {
-	var all Demand
-	for _, m := range heavy {
-		all.add(&m.Demand, 1)
-	}
-	if all.Pressing {
-		step := 1 - math.Exp(-min(span, 2*Tick)/freeTime)
-		s.free.work += step * (all.Done - s.free.work)
-		s.free.running += step * (all.Running - s.free.running)
-		s.free.hidden += step * (all.Hidden - s.free.hidden)
-	}
-}
-
-// sliced returns Verdict.Sliced.
-func (s *Store) sliced(v *view) (tenants []proto.TenantID) {
-	if v.Light >= activeMin {
-		tenants = slices.Sorted(maps.Keys(s.guard.blamed))
-	}
-	for _, m := range v.members {
-		if m.Held && !slices.Contains(tenants, m.Tenant) {
-			tenants = append(tenants, m.Tenant)
+// limitQuiet makes the largest quiet tenants loud, until the others together have no more than the given presence.
+func limitQuiet(tenants []*Usage, presence float64) {
+	slices.SortFunc(tenants, func(a, b *Usage) int { return cmp.Compare(a.Presence, b.Presence) })
+	for _, u := range tenants {
+		if !u.loud && !u.reserved {
+			presence -= min(u.Presence, quietPresence)
+			u.loud = presence < 0
 		}
 	}
-	return tenants
 }
 
-// LimitOf returns the limit of a tenant whose usage was passed to the last Tick.
-func (s *Store) LimitOf(u *Usage) (l Limit) {
-	m := s.view.byTenant[u.Tenant]
-	if !u.Busy {
-		elsewhere := m != nil && m.busyElsewhere
-		return Limit{BusyElsewhere: elsewhere,
-			Slight: !elsewhere && u.light >= activeMin/2 && u.Asked*s.unit() < slightWork}
+// measureStrain looks for signs that the store is short of CPU or disk.
+func (s *Store) measureStrain(now, span float64, tenants []*Usage, runQueueDelay float64) {
+	keep := math.Exp(-span / rateTime)
+	s.runQueueDelay = keep*s.runQueueDelay + (1-keep)*min(runQueueDelay, 8*shortOfCPU)
+	s.writes, s.slowWrites = keep*s.writes, keep*s.slowWrites
+	fastest, writers := 0.0, 0
+	for _, u := range tenants {
+		if u.last.writes > 0 {
+			fastest, writers = least(fastest, u.last.fastest), writers+1
+		}
+		if !u.loud { // a loud tenant may be waiting for itself
+			s.writes, s.slowWrites = s.writes+u.last.writes, s.slowWrites+u.last.slowWrites
+		}
 	}
-	if m == nil || m.limit.Mode == Free {
-		return Limit{}
+	s.base, s.fastest = least(s.base, fastest), least(s.fastest, fastest)
+	if writers > 1 && isSlow(fastest, s.base) { // all stand in one queue
+		s.writes, s.slowWrites = s.writes+1, s.slowWrites+1
 	}
-	l = m.limit
-	l.StallTime = s.stallTime()
-	if s.fastest.probeUntil != 0 {
-		l.Work, l.BurstTime = min(l.Work, lightWork), 0
+	factor := 1.0
+	if s.mode != Open {
+		factor = signFactor
 	}
-	return l
+	if factor*s.runQueueDelay >= shortOfCPU || factor*s.slowWrites >= max(slowMin, slowShare*s.writes) {
+		s.strainedUntil = now + strainLife
+	}
+}
+
+// decide sets the mode, and what depends on it.
+func (s *Store) decide(now float64, v *Verdict, indebted bool) {
+	w := s.view(v.Report)
+	if !w.Strained || !w.Queued {
+		return
+	}
+	strictness := clamp((w.QuietRate+w.ReservedRate)/quietRateFull, 0.2, 1)
+	queueTime := guardedQueueTime / strictness * max(s.Processors.scarcity(), 0.3)
+	v.dominantWork, v.portion = w.dominantWork(s.mode != Open), w.portion
+	if !math.IsInf(v.dominantWork, 1) {
+		s.floodUntil, s.dominatedUntil = now+memory/2, now+memory/2
+	} else if w.isCrowd(s.mode != Open, stretch*v.base+queueTime) {
+		s.floodUntil = now + memory/2
+	}
+	dominated, promised := now < s.dominatedUntil, w.ReservedRate >= quietRateMin
+	if !dominated && w.Overrun {
+		s.relieve(now)
+	}
+	switch flood := dominated || now < s.floodUntil && now >= s.relievedUntil; {
+	case promised || flood && w.QuietRate >= quietRateMin:
+		v.Mode, v.Care = Guarded, strictness*s.Processors.scarcity()
+		v.Slices = v.base < distantTime // so many rounds of replication would outlast the callers' timeouts
+		if indebted {
+			queueTime /= 2
+		}
+	case !flood || !w.isUneven():
+		return
+	case dominated:
+		v.Mode, queueTime = Shared, dominantQueueTime
+	default:
+		v.Mode, queueTime = Shared, crowdQueueTime
+	}
+	v.target, v.Tentative = stretch*v.base+queueTime, !dominated && !promised
+}
+
+// relieve lets a crowd go. A load that arrives at its own rate would otherwise be shed, although the store could serve it (I2).
+func (s *Store) relieve(now float64) {
+	if now >= s.relievedUntil {
+		if now > s.relievedUntil+strainLife {
+			s.relief = 0
+		}
+		s.relief = clamp(4*s.relief, reliefMin, reliefMax)
+	}
+	s.relievedUntil = now + s.relief
 }

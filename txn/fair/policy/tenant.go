@@ -7,22 +7,20 @@ import (
 )
 
 const (
-	// A tenant is busy for busyFor after it had more than lightWork in flight or waiting. It is also busy at busyRate work
-	// per second, because reads from memory are too short to be in flight together.
-	lightWork = 8
-	busyFor   = 1.0
-	busyRate  = lightWork / 0.001
-	// rateTime is the time constant of the moving averages of work, and lightTime that of light tenants' activity.
-	rateTime, lightTime = 0.5, 1.0
-	// A light tenant's activity is the time that its commands take, plus commandCredit for each, per second. So one caller
-	// that never pauses is active however slow its commands are. One Sample adds at most sampleCreditMax, so that activity
-	// fades within two seconds.
-	commandCredit, sampleCreditMax = 0.015, 4 * Tick
-	// heldFor is how long a tenant counts as held after one of its commands has waited.
-	heldFor = 1.0
-	// splitAfter is how long a tenant is held before TakeSplit names its range.
+	// A tenant is quiet up to quietPresence. A command that brings it above burstWork is loud without waiting for a tick.
+	quietPresence, burstWork = 4, 32
+	// rateTime is the time constant of the moving averages.
+	rateTime = 0.5
+	// A read from memory and a step of background work take most of their time outside the gate. They count as present for so long.
+	readTime, backgroundTime = 0.005, 0.01
+	// A tenant's fastest write rises by baseDrift in each tick with writes, so that it follows a lasting change.
+	baseDrift = 1.005
+	// splitAfter is how long a tenant is held back before TakeSplit names its range.
 	splitAfter = 30.0
 )
+
+// Background is the tenant that stands for all background work. The commands of the system tenant bypass the gate.
+const Background = proto.SystemTenant
 
 // Kind says whether a command should take about as long as others of its kind.
 type Kind int
@@ -32,20 +30,19 @@ const (
 	Other Kind = iota
 	SmallRead
 	SmallWrite
-	Kinds // the number of kinds
+	BackgroundStep
 )
 
 // Command describes a command that is about to begin.
 type Command struct {
 	Range proto.RangeID
 	Work  float64 // positive
-	// Hidden is the part of Work that is not done while the command runs. Large values are flushed and compacted later,
-	// and a read from memory mostly costs its way through the network.
+	// Hidden is the part of Work that is not done while the command runs, but in later flushes and compactions.
 	Hidden float64
 	Kind   Kind
 	// OpenEnded is true if the work is known only afterwards, as for a scan.
 	OpenEnded bool
-	// Continues is true for a later step of a transaction, for which other commands may be waiting (I6).
+	// Continues is true for a later step of a transaction, for which other commands may be waiting (I5).
 	Continues bool
 }
 
@@ -55,172 +52,158 @@ type Outcome struct {
 	ExtraWork float64
 	// Failed is true if the command ended with an error. It says nothing about what the store can do.
 	Failed bool
-	// Untypical is true if the command's time does not compare with others of its kind, as for a write that needed no
-	// log entry, or a command that waited for a read of the disk.
-	Untypical bool
+	// Cold is true if the command waited for a read of the disk, and Unlogged if it is a write that needed no log entry.
+	Cold, Unlogged bool
 }
 
-// Ticket stands for a command that has begun.
-type Ticket struct {
-	Command
-	began     float64
-	surcharge float64 // the part of Work that is a guess at Outcome.ExtraWork
-	round     uint64  // gate.round if the command counts towards a limit, else 0
+// isTimed reports whether the command's time shows how long the store takes for a write.
+func (c *Command) isTimed(o Outcome) bool {
+	return c.Kind == SmallWrite && !o.Failed && !o.Cold && !o.Unlogged
 }
 
-// Tenant is the state of one tenant on one store. The zero value is an idle tenant without a limit.
+// Class says how the gate treats a command.
+type Class uint8
+
+// The classes of commands.
+const (
+	Quiet   Class = iota // it has the right of way
+	Distant              // it is quiet, but mostly waits for the network, so a hold would not help it
+	Covered              // it is within the reserved rate of a loud tenant, and passes the window
+	Loud
+)
+
+// Tenant measures one tenant on one store. The zero value is an idle, quiet tenant.
 type Tenant struct {
-	limit Limit
-	gate
+	Reservation Reservation
+	// Usage is changed only by Sample and Store.Tick. Tick needs no lock against Arrive and End, which do not use it.
+	Usage Usage
 
+	loud      bool
 	wanting   float64 // work in flight or waiting
-	running   float64 // work in flight
 	commands  int     // in flight or waiting
-	countedAt float64 // up to when wanting and running are in sums
+	countedAt float64 // up to when wanting is in sums
 	surcharge float64 // moving average of Outcome.ExtraWork
-
-	busyUntil, heldUntil float64
-	heldTime             float64       // how long the tenant was held since TakeSplit last named a range
-	heldRange            proto.RangeID // of the last command that waited
-
-	times     [Kinds]times // only Store.Observe uses them
-	usage     Usage        // from the last Sample
+	base      float64 // its fastest small write; 0: none
+	heldTime  float64 // how long it was held back since TakeSplit last named a range
+	lastRange proto.RangeID
 	sampledAt float64
 	sums      sums
 }
 
-// sums is what a tenant has done since the last Sample.
+// sums is what a tenant has done in one tick.
 type sums struct {
-	asked, done, hidden float64 // work
-	wanting, running    float64 // work times seconds
-	credit              float64 // see commandCredit
-	fastest             float64 // the shortest small write; 0: none
-	pressing            bool
+	commands, done     float64
+	presence           float64 // work times seconds
+	writes, slowWrites float64
+	fastest            float64 // the shortest small write; 0: none
+	exceeded           bool    // a command was not within the reserved rate
 }
 
-// Demand is what a tenant asks of a store, or of a view. Its figures are moving averages.
+// Demand is what a tenant asks of a store. Done is work per second. It and Presence are moving averages.
 type Demand struct {
-	Tenant proto.TenantID
-	Weight float64
-	// Work per second: of the commands that begin, of those that succeed, and the hidden part of the latter.
-	Asked, Done, Hidden float64
-	// Work in flight or waiting, and work in flight.
-	Wanting, Running float64
-	// Busy: see busyFor. Pressing is true if the tenant gave cause for that in the last tick. Held: see heldFor.
-	Busy, Pressing, Held bool
+	Tenant                 proto.TenantID
+	Weight, Done, Presence float64
 }
 
-// Usage is a tenant's part of a tick. The caller of Tenant.Sample sets Tenant, and Weight and Shed of a busy or held tenant.
+// Usage is a tenant's part of a tick. The caller sets Tenant and Weight.
 type Usage struct {
 	Demand
-	Shed          bool    // the node is shedding its calls
-	light         float64 // moving average of the tenant's activity; see commandCredit
-	asked, credit float64 // since the tick before
-	fastest       float64
-	active        bool
+	rate                   float64 // moving average of its commands per second
+	last                   sums
+	idle, reserved, loud   bool
+	loudUntil, excessUntil float64
 }
 
 // Active reports whether the tenant must take part in the next tick even if no command of it arrives until then.
-func (u *Usage) Active() bool { return u.active }
+func (u *Usage) Active() bool { return !u.idle || u.loud || u.rate > 0.5 }
 
 // want adds n commands with the given total work to those in flight or waiting. Both may be negative.
 func (t *Tenant) want(now float64, n int, work float64) {
-	t.count(now)
-	t.wanting = max(0, t.wanting+work)
-	if t.commands += n; t.commands == 0 { // rounding errors must not add up
-		t.wanting, t.running = 0, 0
-	}
-}
-
-// count brings the sums up to date. It must precede each change of wanting and running.
-func (t *Tenant) count(now float64) {
 	if span := now - t.countedAt; span > 0 {
-		t.sums.wanting += t.wanting * span
-		t.sums.running += t.running * span
-		t.countedAt = now
+		t.sums.presence, t.countedAt = t.sums.presence+t.wanting*span, now
+	}
+	t.wanting, t.commands = t.wanting+work, t.commands+n
+	if t.commands == 0 {
+		t.wanting = 0 // rounding errors must not add up
 	}
 }
 
-// checkBusy makes the tenant busy if it has too much in flight. A slow store makes the commands of a light tenant pile
-// up, so one that asks for little work may have more.
-func (t *Tenant) checkBusy(now float64) {
-	bound := float64(lightWork)
-	if t.limit.Slight {
-		bound = depthMin
+// Arrive counts a command. To the work of an open-ended one, it adds what such commands usually take. End or Leave must follow.
+func (t *Tenant) Arrive(now float64, c *Command) Class {
+	if c.OpenEnded {
+		c.Work += t.surcharge
 	}
-	if t.wanting > bound {
-		t.busyUntil, t.sums.pressing = now+busyFor, true
+	t.want(now, 1, c.Work)
+	t.sums.commands, t.lastRange = t.sums.commands+1, c.Range
+	covered := t.Reservation.Take(now, c.Work)
+	t.sums.exceeded = t.sums.exceeded || !covered
+	switch {
+	case covered && t.loud:
+		return Covered
+	case !covered && (t.loud || t.wanting > burstWork) || c.Kind == BackgroundStep:
+		return Loud
+	case t.base > distantTime:
+		return Distant
 	}
+	return Quiet
 }
 
-// Surges reports whether the tenant has no limit, and has begun more since the last Sample than a window holds, and than in
-// the half second before. If Verdict.Sliced has the tenant, the next tick should follow at once: a few milliseconds can
-// bring work for seconds.
-func (t *Tenant) Surges() bool {
-	return t.limit.Mode == Free && t.sums.asked > max(depthMin, rateTime*t.usage.Asked)
-}
+// Leave ends a command that has not begun.
+func (t *Tenant) Leave(now float64, c *Command) { t.want(now, -1, -c.Work) }
 
-// Light reports whether the tenant is light, here and on the other stores of the view.
-func (t *Tenant) Light(now float64) bool { return now >= t.busyUntil && !t.limit.BusyElsewhere }
-
-// End ends a command. If commands are waiting, the caller then calls Advance.
-func (t *Tenant) End(now float64, k *Ticket, o Outcome) {
-	t.count(now)
-	t.running = max(0, t.running-k.Work)
-	t.want(now, -1, -k.Work)
-	took, work := max(0, now-k.began), k.Work-k.surcharge+o.ExtraWork
-	if k.OpenEnded {
-		t.sums.asked += work - k.Work
-		t.surcharge += (o.ExtraWork - t.surcharge) / 8
-	}
-	if !o.Failed {
-		t.sums.done, t.sums.hidden = t.sums.done+work, t.sums.hidden+k.Hidden
-		if k.Kind == SmallWrite && !o.Untypical {
-			t.sums.fastest = least(t.sums.fastest, took)
+// End ends a command that has run for the given time.
+func (t *Tenant) End(now, took float64, c *Command, o Outcome) {
+	t.Leave(now, c)
+	t.sums.done += c.Work
+	switch {
+	case c.OpenEnded:
+		t.surcharge += (o.ExtraWork - t.surcharge) / 4
+	case c.Kind == SmallRead:
+		t.sums.presence += c.Work * readTime
+	case c.Kind == BackgroundStep:
+		t.sums.presence += c.Work * backgroundTime
+	case c.isTimed(o):
+		t.sums.writes, t.sums.fastest, t.base = t.sums.writes+1, least(t.sums.fastest, took), least(t.base, took)
+		if isSlow(took, t.base) {
+			t.sums.slowWrites++
 		}
 	}
-	if t.Light(now) || t.wanting+k.Work <= lightWork { // a busy tenant may be about to become light
-		t.sums.credit += commandCredit + took
-	}
-	t.leaveGate(now, k, o)
 }
 
-// Sample returns the tenant's usage, and begins its next tick.
-func (t *Tenant) Sample(now float64) Usage {
-	t.count(now)
-	t.checkBusy(now)
-	u, s, span := &t.usage, t.sums, max(now-t.sampledAt, 1e-9)
-	t.sums, t.sampledAt = sums{}, now
-	keep := math.Exp(-span / rateTime)
-	u.Asked = max(0, keep*u.Asked+s.asked/rateTime)
-	u.Done, u.Hidden = keep*u.Done+s.done/rateTime, keep*u.Hidden+s.hidden/rateTime
-	u.Wanting, u.Running = keep*u.Wanting+(1-keep)*s.wanting/span, keep*u.Running+(1-keep)*s.running/span
-	u.asked, u.credit, u.fastest = s.asked, min(s.credit, sampleCreditMax), s.fastest
-	u.light = decay(u.light, span, lightTime) + u.credit/lightTime
-	// Reads from memory that are held back fall below busyRate, and must not count as light for that.
-	if s.asked > 0 && !t.limit.Slight && (u.Asked > busyRate || now < t.heldUntil && u.Hidden > busyRate/20) {
-		t.busyUntil, s.pressing = now+busyFor, true
+// Sample brings t.Usage up to date, and begins the tenant's next tick.
+func (t *Tenant) Sample(now float64) {
+	t.want(now, 0, 0)
+	u, keep := &t.Usage, math.Exp((t.sampledAt-now)/rateTime)
+	u.last, t.sums, t.sampledAt = t.sums, sums{}, now
+	u.Done, u.Presence = keep*u.Done+u.last.done/rateTime, keep*u.Presence+u.last.presence/rateTime
+	u.rate = keep*u.rate + u.last.commands/rateTime
+	if u.last.exceeded {
+		u.excessUntil = now + rateTime
 	}
-	u.Busy, u.Pressing, u.Held = now < t.busyUntil, s.pressing, now < t.heldUntil
-	if u.Held {
-		t.heldTime += min(span, 2*Tick)
+	if u.last.writes > 0 {
+		t.base *= baseDrift
 	}
-	u.active = u.Busy || u.Held || t.commands > 0 || u.light > 0.1
-	return *u
+	u.idle, u.reserved = t.commands == 0, t.Reservation.Rate > 0 && now >= u.excessUntil
 }
 
-// TakeSplit returns a range on which the tenant waits, if the tenant has been held for splitAfter in total since it last
-// returned one.
+// Apply takes over what Store.Tick has found, and reports whether the tenant is loud.
+func (t *Tenant) Apply(v *Verdict) (loud bool) {
+	t.loud = t.Usage.loud
+	if t.loud && v.Mode != Open && t.Usage.Done >= v.dominantWork && t.Usage.Tenant != Background {
+		t.heldTime += Tick
+	}
+	return t.loud
+}
+
+// TakeSplit returns a range that the tenant uses, if it has been held back as a dominant tenant for splitAfter in total since
+// it last returned one.
 func (t *Tenant) TakeSplit() (id proto.RangeID, ok bool) {
 	if t.heldTime < splitAfter {
 		return 0, false
 	}
 	t.heldTime = 0
-	return t.heldRange, true
+	return t.lastRange, true
 }
-
-// decay returns what is left of a value after a span of time.
-func decay(value, span, timeConstant float64) float64 { return value * math.Exp(-span/timeConstant) }
 
 // least is min for values of which 0 means none.
 func least(a, b float64) float64 {

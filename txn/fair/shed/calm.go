@@ -4,7 +4,7 @@ package shed
 
 // CalmUntil returns until when calls for which MayPass holds need not Arrive: the next Tick, or 0 if room is getting short.
 func (n *Node) CalmUntil(now float64) float64 {
-	if n.Busy(now) || n.turns.waiting > 0 || n.crowd.limit > 0 || !n.hasRoom(0.5) {
+	if n.Busy(now) || n.turns.waiting > 0 || !n.hasRoom(0.5) {
 		return 0
 	}
 	return n.tickedAt + Tick

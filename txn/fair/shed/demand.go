@@ -17,21 +17,15 @@ const (
 	unsentMax = 1000
 	// demandMax bounds Load.Demand, for the same reason.
 	demandMax = 4
-	// Fewer shed calls than this share of the served ones do not lift the limit of a crowd.
-	noticeableShare = 0.001
-	// A tenant loses calls if lostShare of them are lost. An unsent call is. Most refused ones are sent again and served, so a small
-	// one counts as refusalLoss. A large one does not count, because a few callers that wait are enough to be refused.
-	lostShare, refusalLoss = 0.02, 0.1
 	// listedMax bounds Load.Tenants.
 	listedMax = 10
 )
 
 // demand counts the calls of a tenant, or of all.
 type demand struct {
-	started, shed, lost float64 // since the last sweep
-	// The calls that were served since the last sweep, and the sums of their times.
-	served, waited, took            float64
-	startedRate, shedRate, lostRate float64 // moving averages, per second
+	started, shed         float64 // since the last sweep
+	took                  float64 // the times of the calls that were served since then, with their waits
+	startedRate, shedRate float64 // moving averages, per second
 }
 
 // sweep ends a span of time.
@@ -41,7 +35,7 @@ func (d *demand) sweep(span float64) {
 	if d.shedRate = keep*d.shedRate + (1-keep)*d.shed/span; d.shedRate < rateMin {
 		d.shedRate = 0
 	}
-	*d = demand{startedRate: d.startedRate, shedRate: d.shedRate, lostRate: keep*d.lostRate + (1-keep)*d.lost/span}
+	*d = demand{startedRate: d.startedRate, shedRate: d.shedRate}
 }
 
 // Load describes the last few seconds of a node. It is immutable.
@@ -54,7 +48,6 @@ type Load struct {
 	Tenants []TenantLoad
 
 	demand map[proto.TenantID]float64 // of the tenants with shed calls
-	losing map[proto.TenantID]bool
 }
 
 // TenantLoad has a tenant's calls per second.
@@ -66,9 +59,6 @@ type TenantLoad struct {
 // Demand returns how many calls the tenant has made for each that was served: 1 if none was shed, and at most 4.
 func (l *Load) Demand(t proto.TenantID) float64 { return max(1, l.demand[t]) }
 
-// Loses reports whether the tenant's callers give calls up, and are not merely delayed.
-func (l *Load) Loses(t proto.TenantID) bool { return l.losing[t] }
-
 // Counts has the number of calls that have waited at a node, that it has refused, and that clients have reported as unsent.
 type Counts struct{ Queued, Refused, Unsent uint64 }
 
@@ -76,32 +66,30 @@ type Counts struct{ Queued, Refused, Unsent uint64 }
 func (n *Node) sweep(now float64) {
 	span := now - n.sweptAt
 	n.sweptAt = now
-	shedding := n.all.shed > noticeableShare*n.all.started
+	n.pile.shedding = n.all.shed > overrunShare*n.all.started
 	n.all.sweep(span)
 	load := &Load{Served: n.all.startedRate, Shed: n.all.shedRate}
-	var tenants census
 	equalShare := load.Served / float64(max(1, len(n.tenants)))
 	for id, t := range n.tenants {
 		used := t.started > 0 || t.running+t.waiting > 0
-		tenants.add(&t.demand, span)
+		t.loud = t.took > quietCalls*span
 		t.sweep(span)
 		if t.greedy = t.shedRate > 0 && t.startedRate+t.shedRate > equalShare; t.shedRate > 0 {
 			if load.demand == nil {
-				load.demand, load.losing = map[proto.TenantID]float64{}, map[proto.TenantID]bool{}
+				load.demand = map[proto.TenantID]float64{}
 			}
 			load.demand[id] = min(1+t.shedRate/max(t.startedRate, rateMin), demandMax)
-			load.losing[id] = t.lostRate > lostShare*t.startedRate
 			load.Tenants = append(load.Tenants, TenantLoad{id, t.startedRate, t.shedRate})
 		} else if !used {
 			delete(n.tenants, id)
 			continue
 		}
+		t.reservation.Rate = n.reserved(id)
 		if weight := n.weight(id); weight != t.weight {
 			n.turns.setWeight(t, weight)
 		}
 	}
 	slices.SortFunc(load.Tenants, func(a, b TenantLoad) int { return cmp.Or(cmp.Compare(b.Shed, a.Shed), cmp.Compare(a.Tenant, b.Tenant)) })
 	load.Tenants = slices.Clone(load.Tenants[:min(len(load.Tenants), listedMax)])
-	n.crowd.sweep(now, tenants, n.limit.base(), shedding)
 	load.Limit, n.load = int(n.room()), load
 }

@@ -31,7 +31,7 @@
 //   - I4. Calls that do not end cannot keep others out: each tenant may use half of its share whatever the others hold, and
 //     a call stops counting after limit.stallTime.
 //   - I5. Latency that a calm node has too, as from distance, does not lower the limit.
-//   - I6. The lower limit for a crowd of loud tenants (crowd.go) delays calls, but is lifted before it sheds any.
+//   - I6. A call within its tenant's reserved rate neither waits nor is refused, and no room is kept free for it (precedence.go).
 //   - I7. A small call never waits for the place of a large one.
 //
 // # Ownership and tests

@@ -3,7 +3,6 @@ package shed
 import (
 	"cmp"
 	"math"
-	"slices"
 )
 
 const (
@@ -67,11 +66,6 @@ func (l *limit) observe(c *Call, took float64) {
 	k.calls, k.took, k.crowd = k.calls+1, k.took+took, k.crowd+float64(c.crowd)
 	k.base, k.fastest = min(cmp.Or(k.base, took), took), min(cmp.Or(k.fastest, took), took)
 	k.wasCalm = k.wasCalm || c.crowd-c.places() < overdraft*limitMin
-}
-
-// base returns the time of a call on a calm node, for the kind that occupies the node most.
-func (l *limit) base() float64 {
-	return slices.MaxFunc(l.kinds[:], func(a, b latency) int { return cmp.Compare(a.took, b.took) }).base
 }
 
 // tick adjusts the limit. The given number of ticks have passed since the last call.

@@ -85,6 +85,7 @@ type model struct {
 	machine
 	node     *Node
 	weights  map[proto.TenantID]float64
+	reserved map[proto.TenantID]float64
 	random   *rand.Rand
 	now      float64
 	freeAt   float64 // when the resource has done what it was given
@@ -97,7 +98,7 @@ type model struct {
 func newModel(m machine) *model {
 	w := &model{machine: m, weights: map[proto.TenantID]float64{}, random: rand.New(rand.NewPCG(1, 2)), now: 100,
 		requests: map[*Call]*request{}}
-	w.node = NewNode(func(t proto.TenantID) float64 { return max(w.weights[t], 1) })
+	w.node = NewNode(func(t proto.TenantID) float64 { return max(w.weights[t], 1) }, func(t proto.TenantID) float64 { return w.reserved[t] })
 	var tick func()
 	tick = func() {
 		var runQueueDelay float64

@@ -64,6 +64,7 @@ type Call struct {
 	at         float64 // when it arrived, or started
 	until      float64 // when its wait ends
 	crowd      int     // how many places were taken when it started, with its own
+	beyond     bool    // it has started only because its tenant is quiet
 	prev, next *Call   // in Node.running; nil if it does not count
 }
 
@@ -79,13 +80,14 @@ func (c *Call) kind() int {
 
 // Node has the calls of one node. It must not be copied.
 type Node struct {
-	weight  func(proto.TenantID) float64
-	limit   limit
-	tenants map[proto.TenantID]*tenant
-	turns   turns
-	crowd   crowd
-	running Call // the head of a ring of the calls that count, in the order in which they started
-	counted int  // their number
+	weight, reserved func(proto.TenantID) float64
+	limit            limit
+	tenants          map[proto.TenantID]*tenant
+	turns            turns
+	pile             pile
+	beyond           int  // the calls with Call.beyond that count
+	running          Call // the head of a ring of the calls that count, in the order in which they started
+	counted          int  // their number
 	// The Node from NewNode has large, and is the whole of both.
 	large, whole *Node
 
@@ -103,16 +105,17 @@ type Node struct {
 	counts  Counts
 }
 
-// NewNode returns an idle node. weight returns a tenant's weight, which must be positive.
-func NewNode(weight func(proto.TenantID) float64) *Node {
-	n, large := newNode(weight), newNode(weight)
-	n.large, n.whole, large.whole, large.crowd.off = large, n, n, true
+// NewNode returns an idle node. weight returns a tenant's weight, which must be positive, and reserved its reserved
+// request units per second.
+func NewNode(weight, reserved func(proto.TenantID) float64) *Node {
+	n, large := newNode(weight, reserved), newNode(weight, reserved)
+	n.large, n.whole, large.whole = large, n, n
 	large.limit.memory, large.limit.bases = largeMemory, 1
 	return n
 }
 
-func newNode(weight func(proto.TenantID) float64) *Node {
-	n := &Node{weight: weight, limit: newLimit(), tenants: map[proto.TenantID]*tenant{}, load: &Load{Limit: limitFirst}}
+func newNode(weight, reserved func(proto.TenantID) float64) *Node {
+	n := &Node{weight: weight, reserved: reserved, limit: newLimit(), tenants: map[proto.TenantID]*tenant{}, load: &Load{Limit: limitFirst}}
 	n.running.prev, n.running.next = &n.running, &n.running
 	return n
 }
@@ -120,7 +123,7 @@ func newNode(weight func(proto.TenantID) float64) *Node {
 // Screen refuses a call that Arrive would refuse now, and reports whether it has.
 func (n *Node) Screen(now float64, c *Call) (refused bool) {
 	c.tenant = n.tenant(c.Tenant)
-	if refused = n.decide(now, c) == Refused; refused {
+	if refused = !n.account(c).reservation.Covers(now, c.units()) && n.decide(now, c) == Refused; refused {
 		n.countUnsent(now, c)
 		n.refuse(now, c)
 	}
@@ -132,8 +135,15 @@ func (n *Node) Arrive(now float64, c *Call) {
 	c.tenant = n.tenant(c.Tenant)
 	n.countUnsent(now, c)
 	c.at = now
+	if n.account(c).reservation.Take(now, c.units()) { // I6
+		n.start(now, c)
+		return
+	}
 	switch n.decide(now, c) {
 	case Running:
+		if !n.hasRoom(1) && !n.mayOverdraw(c.tenant, n.turns.starved == 0) {
+			c.beyond, n.beyond = true, n.beyond+1
+		}
 		n.start(now, c)
 	case Refused:
 		n.refuse(now, c)
@@ -161,6 +171,7 @@ func (n *Node) tenant(id proto.TenantID) *tenant {
 	t := n.tenants[id]
 	if t == nil {
 		t = &tenant{id: id, weight: n.weight(id)}
+		t.reservation.Rate = n.reserved(id)
 		n.tenants[id] = t
 	}
 	return t
@@ -178,7 +189,6 @@ func (n *Node) count(t *tenant, started, shed float64) {
 func (n *Node) countUnsent(now float64, c *Call) {
 	if unsent := min(c.Unsent, unsentMax); unsent > 0 && !n.isStalled(now) && (n.Busy(now) || c.Window != nil && c.Window.Size() > 0) {
 		n.count(c.tenant, 0, float64(unsent))
-		n.whole.tenant(c.Tenant).lost += float64(unsent)
 		n.whole.counts.Unsent += uint64(unsent)
 	}
 }
@@ -187,7 +197,7 @@ func (n *Node) decide(now float64, c *Call) State {
 	switch t := c.tenant; {
 	case n.isLate(now, c):
 		return Refused
-	case t.waiting == 0 && (n.turns.waiting == 0 && n.hasRoom(1) || n.mayOverdraw(t, n.turns.starved == 0)):
+	case t.waiting == 0 && (n.turns.waiting == 0 && n.hasRoom(1) || n.mayOverdraw(t, n.turns.starved == 0) || n.passesAsQuiet(c)):
 		return Running
 	case t.running+t.waiting == 0 && !t.greedy: // a quiet tenant, even among more loud ones than the limit
 	case n.Overloaded(now) && n.turns.ahead(c, n.room()) > n.queueMax(c): // I2, I3
@@ -228,6 +238,9 @@ func (n *Node) hasRoom(factor float64) bool {
 	return float64(n.turns.running) < factor*n.room()
 }
 
+// room returns how many calls may run.
+func (n *Node) room() float64 { return n.limit.value }
+
 // rate returns the calls that have lately started in a second.
 func (n *Node) rate() float64 { return n.starts / max(n.span, Tick) }
 
@@ -253,9 +266,7 @@ func (n *Node) refuse(now float64, c *Call) {
 		n.overloadedUntil = now + overloadLife
 	}
 	n.count(c.tenant, 0, 1)
-	if n.refusals++; !c.isLarge() {
-		c.tenant.lost += refusalLoss
-	}
+	n.refusals++
 	n.whole.counts.Refused++
 	if c.Left >= neededMax { // a smaller window would not help a call that comes late
 		c.Window.observe(now, 0, 0, true)
@@ -338,10 +349,10 @@ func (n *Node) observe(now float64, c *Call, took float64) {
 	n.progressAt = now
 	t, waited := c.tenant, min(c.Age, max(0, c.at-n.stalledAt))
 	t.usual[c.kind()] += (min(took, n.limit.stallTime) - t.usual[c.kind()]) / 8
-	t.served, t.waited, t.took = t.served+1, t.waited+waited, t.took+took
+	t.took, n.pile.calls, n.pile.took = t.took+waited+took, n.pile.calls+1, n.pile.took+waited+took
 	n.limit.observe(c, took)
-	// A crowd's calls must wait here, where their number shows. And while the limit rises fast, the wait ends by itself.
-	if n.crowd.limit > 0 || n.limit.rising {
+	// While the limit rises fast, the wait ends by itself.
+	if n.pile.shown || n.limit.rising {
 		waited = 0
 	}
 	c.Window.observe(now, waited, took, false)
@@ -352,6 +363,9 @@ func (n *Node) uncount(c *Call) {
 		c.prev.next, c.next.prev, c.prev, c.next = c.next, c.prev, nil, nil
 		n.turns.change(c.tenant, -c.places(), 0)
 		n.counted--
+		if c.beyond {
+			c.beyond, n.beyond = false, n.beyond-1
+		}
 	}
 }
 
@@ -365,6 +379,7 @@ func (n *Node) Tick(now, runQueueDelay float64) {
 	}
 	span := now - n.tickedAt
 	n.tickedAt = now
+	n.pile.tick()
 	n.limit.tick(now, span/Tick, runQueueDelay)
 	for c := n.running.next; c != &n.running && now-c.at > n.limit.stallTime; c = n.running.next {
 		n.uncount(c) // I4

@@ -52,7 +52,7 @@ func TestNothingIsShedBelowCapacity(t *testing.T) {
 		for _, clients := range []int{0, 16} {
 			w := newModel(m)
 			loud := w.addTenants(12, source{rate: 0.85 * m.capacity, deadline: 1, clients: newClients(clients)})
-			w.add(source{tenant: 1, callers: 1, deadline: 1}) // it makes the others a crowd (I6)
+			w.add(source{tenant: 1, callers: 1, deadline: 1})
 			if m == heavyCalls {
 				for _, s := range loud {
 					s.rate /= 2 // the caller takes the rest
@@ -161,54 +161,57 @@ func TestWindowsKeepTheExcessInTheClients(t *testing.T) {
 	}
 }
 
-func TestQuietTenantPassesACrowd(t *testing.T) {
-	m := machine{capacity: 8000, isCPU: true, distance: 0.004}
-	for _, tenants := range []int{12, 50} {
-		for _, guards := range []bool{true, false} {
-			w := newModel(m)
-			w.node.GuardQuiet(guards)
-			quiet := w.add(source{tenant: 1, callers: 1, deadline: 10})
-			w.run(2)
-			alone := quiet.p99()
-			loud := w.addTenants(tenants, source{callers: 768, deadline: 10, clients: newClients(1)})
-			w.run(3)
-			w.run(5)
-			growth, kept := quiet.p99()/alone, float64(total(loud).served)/5/m.capacity
-			if guards != (growth <= 4.5) || kept < 0.7 || total(loud).shed > 0 {
-				t.Errorf("%d tenants, guard %v: the p99 grew %.1f times, and the crowd kept %.2f; %d shed", tenants, guards, growth, kept, total(loud).shed)
-			}
+func TestReservedRateIsNotShedAndCostsNothingUnused(t *testing.T) {
+	w := newModel(smallMachine)
+	w.reserved = map[proto.TenantID]float64{1: w.capacity / 4}
+	vip := w.add(source{tenant: 1, rate: w.capacity / 4, deadline: 1})
+	loud := w.addTenants(50, source{rate: 2 * w.capacity, deadline: 1, clients: newClients(16)})
+	if w.run(10); vip.shed+vip.late > 0 {
+		t.Errorf("within the rate, %d calls were shed and %d ended late", vip.shed, vip.late)
+	}
+	vip.rate = w.capacity
+	if w.run(10); float64(vip.served) < 2.5*w.capacity || float64(vip.served) > 5*w.capacity {
+		t.Errorf("beyond the rate, %d calls were served", vip.served)
+	}
+	vip.rate = 0
+	if w.run(10); float64(total(loud).served) < 9.5*w.capacity {
+		t.Errorf("beside an unused reservation, %d calls were served", total(loud).served)
+	}
+}
+
+func TestQuietCallsPassALimitThatHasFallen(t *testing.T) {
+	n := newModel(smallMachine).node
+	for range limitFirst {
+		n.Arrive(100, &Call{Tenant: 1, Left: 60})
+	}
+	n.limit.value = batchMin
+	for tenant := range proto.TenantID(100) {
+		c := &Call{Tenant: 2 + tenant, Left: 60}
+		if n.Arrive(100, c); c.State == Running != (tenant < quietShare*batchMin) {
+			t.Fatalf("quiet call %d has the state %d", tenant, c.State)
 		}
 	}
 }
 
-func TestCrowdStaysLimitedWhenItsCallersGather(t *testing.T) {
-	w := newModel(machine{capacity: 8000, isCPU: true, distance: 0.004})
-	quiet := w.add(source{tenant: 1, callers: 1, deadline: 10})
-	w.run(2)
-	alone := quiet.p99()
-	for range 2 {
-		w.addTenants(12, source{callers: 384, deadline: 10, clients: newClients(1)})
-		w.run(3)
-	}
-	if w.run(5); quiet.p99() > 4*alone {
-		t.Errorf("the quiet tenant's p99 grew %.1f times", quiet.p99()/alone)
-	}
-}
-
-func TestCrowdStaysLimitedWhenTheNodeSlowsDown(t *testing.T) {
-	w := newModel(machine{capacity: 8000, isCPU: true, distance: 0.004})
-	w.add(source{tenant: 1, callers: 1, deadline: 10})
-	w.run(2)
-	loud := w.addTenants(12, source{callers: 768, deadline: 10, clients: newClients(1)})
-	w.run(3)
-	w.capacity = 5000
-	if w.run(10); w.node.room() > 768/4 || total(loud).shed > 0 {
-		t.Errorf("%.0f of the crowd's 768 calls may run, and %d were shed", w.node.room(), total(loud).shed)
+func TestPileShowsBeforeCallsAreShed(t *testing.T) {
+	for _, load := range []source{{callers: 384}, {rate: 1.3 * smallMachine.capacity}} {
+		w := newModel(smallMachine)
+		w.node.ShowPile(true)
+		load.deadline, load.clients = 1, newClients(16)
+		loud := w.addTenants(12, load)
+		for i := 0; i < 50 && !w.node.Overrun(); i++ {
+			if w.run(0.1); total(loud).shed > 0 {
+				t.Errorf("%d callers: %d calls are shed in tick %d", load.callers, total(loud).shed, i)
+			}
+		}
+		if w.node.Overrun() != (load.rate > 0) {
+			t.Errorf("%d callers: overrun is %v", load.callers, w.node.Overrun())
+		}
 	}
 }
 
 func TestHiddenDeadlineShortensTheWaitOnlyUnderOverload(t *testing.T) {
-	n := NewNode(func(proto.TenantID) float64 { return 1 })
+	n := NewNode(func(proto.TenantID) float64 { return 1 }, func(proto.TenantID) float64 { return 0 })
 	for range limitFirst {
 		n.Arrive(1, &Call{Tenant: 1, Left: 60})
 	}
@@ -254,51 +257,5 @@ func TestUnsentCallsCountWithinBounds(t *testing.T) {
 	w.node.End(w.now, c, true)
 	if w.run(1); w.node.Counts().Unsent != unsentMax || w.node.Load().Demand(1) != demandMax {
 		t.Errorf("counts %+v, demand %.1f", w.node.Counts(), w.node.Load().Demand(1))
-	}
-}
-
-// A stall, as from a compaction, makes the node refuse the calls that wait.
-func TestCrowdIsLimitedAgainSoonAfterAStall(t *testing.T) {
-	w := newModel(machine{capacity: 8000, isCPU: true, distance: 0.004})
-	quiet := w.add(source{tenant: 1, callers: 1, deadline: 1})
-	w.run(2)
-	alone := quiet.p99()
-	w.addTenants(12, source{callers: 768, deadline: 1})
-	w.run(3)
-	w.freeAt += 0.5
-	if w.run(5); w.node.Counts().Refused == 0 {
-		t.Fatal("the stall has shed nothing")
-	}
-	if w.run(5); quiet.p99() > 4.5*alone {
-		t.Errorf("the quiet tenant's p99 grew %.1f times", quiet.p99()/alone)
-	}
-}
-
-// The smaller tenant may pass for a quiet one on a node that gets few of its calls.
-func TestDominantTenantAndASmallerOneAreNoCrowd(t *testing.T) {
-	w := newModel(machine{capacity: 8000, isCPU: true, distance: 0.002})
-	w.add(source{tenant: 1, callers: 112, deadline: 1})
-	w.add(source{tenant: 2, callers: 16, deadline: 1})
-	for range 10 {
-		w.node.HearQuiet(w.now)
-		w.run(0.5)
-	}
-	if queued := w.node.Counts().Queued; queued > 0 {
-		t.Errorf("%d calls have waited for one of %.0f places", queued, w.node.room())
-	}
-}
-
-// A tenant that loses calls rests less for the sake of light ones (package policy).
-func TestWaitingCallersOfLargeValuesLoseNoCalls(t *testing.T) {
-	for _, row := range []struct {
-		source
-		loses bool
-	}{{source{callers: 100, bytes: 64 << 10}, false}, {source{rate: 200}, true}} {
-		w := newModel(heavyCalls)
-		row.tenant, row.deadline = 1, 1
-		w.add(row.source)
-		if w.run(10); w.node.Load().Demand(1) < 1.5 || w.node.Load().Loses(1) != row.loses {
-			t.Errorf("%d callers: %+v", row.callers, w.node.Load())
-		}
 	}
 }

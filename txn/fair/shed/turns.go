@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/txn/fair/policy"
 )
 
 // tenant is the state of a tenant that has had calls lately.
@@ -21,7 +22,9 @@ type tenant struct {
 
 	usual [kinds]float64 // moving averages of the times of its served calls
 	// greedy is true if it is being shed, and asks for more than an equal share of what the node serves.
-	greedy bool
+	greedy      bool
+	loud        bool // see quietCalls
+	reservation policy.Reservation
 	demand
 }
 

@@ -2377,14 +2377,20 @@ func (x *RaftMessage) GetMerge() *MergeSignal {
 // DemandReport tells what tenants ask of a store. It is a hint: without it, a store's scheduler decides by what else it
 // knows. The fields are those of Report in package txn/fair/policy.
 type DemandReport struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Asked         float32                `protobuf:"fixed32,1,opt,name=asked,proto3" json:"asked,omitempty"`
-	Light         float32                `protobuf:"fixed32,2,opt,name=light,proto3" json:"light,omitempty"`
-	Harmed        bool                   `protobuf:"varint,3,opt,name=harmed,proto3" json:"harmed,omitempty"`
-	Uneasy        bool                   `protobuf:"varint,4,opt,name=uneasy,proto3" json:"uneasy,omitempty"`
-	Probing       bool                   `protobuf:"varint,5,opt,name=probing,proto3" json:"probing,omitempty"`
-	Tenants       []*TenantDemand        `protobuf:"bytes,6,rep,name=tenants,proto3" json:"tenants,omitempty"`
-	HasQuiet      bool                   `protobuf:"varint,7,opt,name=has_quiet,json=hasQuiet,proto3" json:"has_quiet,omitempty"` // Node.HasQuiet of package txn/fair/shed
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Asked        float32                `protobuf:"fixed32,1,opt,name=asked,proto3" json:"asked,omitempty"`  // Work
+	Light        float32                `protobuf:"fixed32,2,opt,name=light,proto3" json:"light,omitempty"`  // QuietRate times 0.015
+	Harmed       bool                   `protobuf:"varint,3,opt,name=harmed,proto3" json:"harmed,omitempty"` // Strained
+	Tenants      []*TenantDemand        `protobuf:"bytes,6,rep,name=tenants,proto3" json:"tenants,omitempty"`
+	QuietWork    float32                `protobuf:"fixed32,8,opt,name=quiet_work,json=quietWork,proto3" json:"quiet_work,omitempty"`
+	QuietWorkMax float32                `protobuf:"fixed32,9,opt,name=quiet_work_max,json=quietWorkMax,proto3" json:"quiet_work_max,omitempty"`
+	ReservedRate float32                `protobuf:"fixed32,10,opt,name=reserved_rate,json=reservedRate,proto3" json:"reserved_rate,omitempty"`
+	Queued       bool                   `protobuf:"varint,11,opt,name=queued,proto3" json:"queued,omitempty"`
+	Overrun      bool                   `protobuf:"varint,12,opt,name=overrun,proto3" json:"overrun,omitempty"`
+	// Only nodes up to 0.6.0 use these.
+	Uneasy        bool `protobuf:"varint,4,opt,name=uneasy,proto3" json:"uneasy,omitempty"`
+	Probing       bool `protobuf:"varint,5,opt,name=probing,proto3" json:"probing,omitempty"`
+	HasQuiet      bool `protobuf:"varint,7,opt,name=has_quiet,json=hasQuiet,proto3" json:"has_quiet,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2440,6 +2446,48 @@ func (x *DemandReport) GetHarmed() bool {
 	return false
 }
 
+func (x *DemandReport) GetTenants() []*TenantDemand {
+	if x != nil {
+		return x.Tenants
+	}
+	return nil
+}
+
+func (x *DemandReport) GetQuietWork() float32 {
+	if x != nil {
+		return x.QuietWork
+	}
+	return 0
+}
+
+func (x *DemandReport) GetQuietWorkMax() float32 {
+	if x != nil {
+		return x.QuietWorkMax
+	}
+	return 0
+}
+
+func (x *DemandReport) GetReservedRate() float32 {
+	if x != nil {
+		return x.ReservedRate
+	}
+	return 0
+}
+
+func (x *DemandReport) GetQueued() bool {
+	if x != nil {
+		return x.Queued
+	}
+	return false
+}
+
+func (x *DemandReport) GetOverrun() bool {
+	if x != nil {
+		return x.Overrun
+	}
+	return false
+}
+
 func (x *DemandReport) GetUneasy() bool {
 	if x != nil {
 		return x.Uneasy
@@ -2454,13 +2502,6 @@ func (x *DemandReport) GetProbing() bool {
 	return false
 }
 
-func (x *DemandReport) GetTenants() []*TenantDemand {
-	if x != nil {
-		return x.Tenants
-	}
-	return nil
-}
-
 func (x *DemandReport) GetHasQuiet() bool {
 	if x != nil {
 		return x.HasQuiet
@@ -2470,17 +2511,18 @@ func (x *DemandReport) GetHasQuiet() bool {
 
 // TenantDemand is a tenant's part of a DemandReport. The fields are those of Demand in package txn/fair/policy.
 type TenantDemand struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tenant        uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	Weight        float32                `protobuf:"fixed32,2,opt,name=weight,proto3" json:"weight,omitempty"`
-	Asked         float32                `protobuf:"fixed32,3,opt,name=asked,proto3" json:"asked,omitempty"`
-	Done          float32                `protobuf:"fixed32,4,opt,name=done,proto3" json:"done,omitempty"`
-	Hidden        float32                `protobuf:"fixed32,5,opt,name=hidden,proto3" json:"hidden,omitempty"`
-	Wanting       float32                `protobuf:"fixed32,6,opt,name=wanting,proto3" json:"wanting,omitempty"`
-	Running       float32                `protobuf:"fixed32,7,opt,name=running,proto3" json:"running,omitempty"`
-	Busy          bool                   `protobuf:"varint,8,opt,name=busy,proto3" json:"busy,omitempty"`
-	Pressing      bool                   `protobuf:"varint,9,opt,name=pressing,proto3" json:"pressing,omitempty"`
-	Held          bool                   `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Tenant  uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Weight  float32                `protobuf:"fixed32,2,opt,name=weight,proto3" json:"weight,omitempty"`
+	Done    float32                `protobuf:"fixed32,4,opt,name=done,proto3" json:"done,omitempty"`
+	Wanting float32                `protobuf:"fixed32,6,opt,name=wanting,proto3" json:"wanting,omitempty"` // Presence
+	Busy    bool                   `protobuf:"varint,8,opt,name=busy,proto3" json:"busy,omitempty"`        // the tenant is loud
+	// Only nodes up to 0.6.0 use these.
+	Asked         float32 `protobuf:"fixed32,3,opt,name=asked,proto3" json:"asked,omitempty"`
+	Hidden        float32 `protobuf:"fixed32,5,opt,name=hidden,proto3" json:"hidden,omitempty"`
+	Running       float32 `protobuf:"fixed32,7,opt,name=running,proto3" json:"running,omitempty"`
+	Pressing      bool    `protobuf:"varint,9,opt,name=pressing,proto3" json:"pressing,omitempty"`
+	Held          bool    `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2529,23 +2571,9 @@ func (x *TenantDemand) GetWeight() float32 {
 	return 0
 }
 
-func (x *TenantDemand) GetAsked() float32 {
-	if x != nil {
-		return x.Asked
-	}
-	return 0
-}
-
 func (x *TenantDemand) GetDone() float32 {
 	if x != nil {
 		return x.Done
-	}
-	return 0
-}
-
-func (x *TenantDemand) GetHidden() float32 {
-	if x != nil {
-		return x.Hidden
 	}
 	return 0
 }
@@ -2557,18 +2585,32 @@ func (x *TenantDemand) GetWanting() float32 {
 	return 0
 }
 
-func (x *TenantDemand) GetRunning() float32 {
-	if x != nil {
-		return x.Running
-	}
-	return 0
-}
-
 func (x *TenantDemand) GetBusy() bool {
 	if x != nil {
 		return x.Busy
 	}
 	return false
+}
+
+func (x *TenantDemand) GetAsked() float32 {
+	if x != nil {
+		return x.Asked
+	}
+	return 0
+}
+
+func (x *TenantDemand) GetHidden() float32 {
+	if x != nil {
+		return x.Hidden
+	}
+	return 0
+}
+
+func (x *TenantDemand) GetRunning() float32 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
 }
 
 func (x *TenantDemand) GetPressing() bool {
@@ -3581,24 +3623,31 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\tneeds_log\x18\x16 \x01(\bR\bneedsLog\x12!\n" +
 	"\fsnapshot_end\x18\x17 \x01(\fR\vsnapshotEnd\x120\n" +
 	"\x14snapshot_end_version\x18\x1f \x01(\x04R\x12snapshotEndVersion\x120\n" +
-	"\x05merge\x18  \x01(\v2\x1a.vipkv.node.v1.MergeSignalR\x05mergeJ\x04\b\f\x10\r\"\xd8\x01\n" +
+	"\x05merge\x18  \x01(\v2\x1a.vipkv.node.v1.MergeSignalR\x05mergeJ\x04\b\f\x10\r\"\xf4\x02\n" +
 	"\fDemandReport\x12\x14\n" +
 	"\x05asked\x18\x01 \x01(\x02R\x05asked\x12\x14\n" +
 	"\x05light\x18\x02 \x01(\x02R\x05light\x12\x16\n" +
-	"\x06harmed\x18\x03 \x01(\bR\x06harmed\x12\x16\n" +
+	"\x06harmed\x18\x03 \x01(\bR\x06harmed\x125\n" +
+	"\atenants\x18\x06 \x03(\v2\x1b.vipkv.node.v1.TenantDemandR\atenants\x12\x1d\n" +
+	"\n" +
+	"quiet_work\x18\b \x01(\x02R\tquietWork\x12$\n" +
+	"\x0equiet_work_max\x18\t \x01(\x02R\fquietWorkMax\x12#\n" +
+	"\rreserved_rate\x18\n" +
+	" \x01(\x02R\freservedRate\x12\x16\n" +
+	"\x06queued\x18\v \x01(\bR\x06queued\x12\x18\n" +
+	"\aoverrun\x18\f \x01(\bR\aoverrun\x12\x16\n" +
 	"\x06uneasy\x18\x04 \x01(\bR\x06uneasy\x12\x18\n" +
-	"\aprobing\x18\x05 \x01(\bR\aprobing\x125\n" +
-	"\atenants\x18\x06 \x03(\v2\x1b.vipkv.node.v1.TenantDemandR\atenants\x12\x1b\n" +
+	"\aprobing\x18\x05 \x01(\bR\aprobing\x12\x1b\n" +
 	"\thas_quiet\x18\a \x01(\bR\bhasQuiet\"\xf8\x01\n" +
 	"\fTenantDemand\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x16\n" +
-	"\x06weight\x18\x02 \x01(\x02R\x06weight\x12\x14\n" +
-	"\x05asked\x18\x03 \x01(\x02R\x05asked\x12\x12\n" +
-	"\x04done\x18\x04 \x01(\x02R\x04done\x12\x16\n" +
+	"\x06weight\x18\x02 \x01(\x02R\x06weight\x12\x12\n" +
+	"\x04done\x18\x04 \x01(\x02R\x04done\x12\x18\n" +
+	"\awanting\x18\x06 \x01(\x02R\awanting\x12\x12\n" +
+	"\x04busy\x18\b \x01(\bR\x04busy\x12\x14\n" +
+	"\x05asked\x18\x03 \x01(\x02R\x05asked\x12\x16\n" +
 	"\x06hidden\x18\x05 \x01(\x02R\x06hidden\x12\x18\n" +
-	"\awanting\x18\x06 \x01(\x02R\awanting\x12\x18\n" +
-	"\arunning\x18\a \x01(\x02R\arunning\x12\x12\n" +
-	"\x04busy\x18\b \x01(\bR\x04busy\x12\x1a\n" +
+	"\arunning\x18\a \x01(\x02R\arunning\x12\x1a\n" +
 	"\bpressing\x18\t \x01(\bR\bpressing\x12\x12\n" +
 	"\x04held\x18\n" +
 	" \x01(\bR\x04held\"T\n" +
