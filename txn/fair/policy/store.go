@@ -23,7 +23,7 @@ const (
 	strainLife, memory = 10.0, 1.0
 	// A flood makes the commands of a quiet tenant pile up. So a tenant that does less than slightWork a second stays quiet up to
 	// slightShare of the loudest one's presence.
-	slightWork, slightShare = 250, 1.0 / 3
+	slightWork, slightShare = 250, 0.5
 	// A window holds what the store does in stretch times its fastest write, plus a queue time. The first is for quiet tenants'
 	// sake, and the others divide the rate between dominant tenants, and within a crowd.
 	guardedQueueTime, dominantQueueTime, crowdQueueTime = 0.01, 0.015, 0.04
