@@ -120,14 +120,14 @@ func (s *Scheduler) Admit(ctx context.Context, tenant proto.TenantID, c policy.C
 	a := s.lockAccount(tenant, now)
 	class, weight := a.state.Arrive(seconds(now), &c), a.state.Usage.Weight
 	a.mu.Unlock()
-	t, mode := Ticket{scheduler: s, account: a, command: c, began: seconds(now)}, s.verdict.Load().Mode
-	if mode == policy.Guarded {
+	t, v := Ticket{scheduler: s, account: a, command: c, began: seconds(now)}, s.verdict.Load()
+	if v.Mode == policy.Guarded {
 		t.Urgent, t.GivesWay = class == policy.Quiet || class == policy.Distant, class == policy.Loud
-		if class == policy.Quiet {
+		if class == policy.Quiet && v.Holds {
 			t.hold = s.joinHold(t.began)
 		}
 	}
-	if mode == policy.Open || class != policy.Loud {
+	if v.Mode == policy.Open || class != policy.Loud {
 		return t, nil
 	}
 	t.pass = &policy.Pass{Command: c, Tenant: tenant, Weight: weight}

@@ -19,7 +19,7 @@
 //  1. Tenant.Arrive counts it and returns its Class. While the Mode is Open, nothing else happens before Tenant.End.
 //  2. A loud command passes Gate.Arrive, which starts it, queues it or refuses it. Gate.Advance refills the windows by
 //     weighted fair queueing, and Gate.End makes room.
-//  3. A quiet command starts at once. While the Mode is Guarded, it is between Holds.Join and Holds.Leave.
+//  3. A quiet command starts at once. If Verdict.Holds is true, it is between Holds.Join and Holds.Leave.
 //  4. Every Tick, Store.Tick joins the tenants' Usage with the other stores' reports. It finds the loud tenants and the Mode.
 //
 // # Invariants

@@ -116,7 +116,7 @@ func (m *machine) call(l *load) {
 	j := &job{Pass: Pass{Command: l.command, Tenant: l.Usage.Tenant, Weight: l.Usage.Weight}, load: l, arrived: m.now, left: l.command.Work}
 	class, guarded := l.Arrive(m.now, &j.Command), m.verdict.Mode == Guarded
 	j.gated, j.givesWay = class == Loud && m.verdict.Mode != Open, class == Loud && guarded
-	if class == Quiet && guarded {
+	if class == Quiet && m.verdict.Holds {
 		hold, begins := m.holds.Join(m.now)
 		j.hold = hold
 		if begins {

@@ -30,6 +30,8 @@ const (
 	// Small batches cost loud tenants the same however few calls gain from them. So protection begins at quietRateMin quiet commands
 	// a second, and is complete at quietRateFull.
 	quietRateMin, quietRateFull = 5, 60
+	// From quietRateDense on, a quiet command is always in flight. Holds would then idle the store, and still miss a third of them.
+	quietRateDense = 1000
 	// A crowd whose calls pile up is let go for reliefMin. Each time that recurs soon, the time grows fourfold, up to reliefMax.
 	reliefMin, reliefMax = 2.0, 128.0
 )
@@ -72,6 +74,8 @@ type Verdict struct {
 	Mode Mode
 	// Care is 0 unless the mode is Guarded. It rises to 1 with the rate of quiet commands, and falls with the number of processors.
 	Care float64
+	// Holds is true if quiet commands stop loud work.
+	Holds bool
 	// Slices is true if large requests should be divided.
 	Slices bool
 	// Tentative is true if a crowd is held back only as long as its calls do not pile up.
@@ -226,7 +230,8 @@ func (s *Store) decide(now float64, v *Verdict, indebted bool) {
 	case promised || flood && w.QuietRate >= quietRateMin:
 		v.Mode, v.Care = Guarded, strictness*s.Processors.scarcity()
 		v.Slices = v.base < distantTime // so many rounds of replication would outlast the callers' timeouts
-		if indebted {
+		v.Holds = v.Report.QuietRate+v.Report.ReservedRate < quietRateDense
+		if indebted || !v.Holds {
 			queueTime /= 2
 		}
 	case !flood || !w.isUneven():

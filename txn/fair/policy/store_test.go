@@ -49,9 +49,7 @@ func TestLargeCommandsGiveWayAndUseMostProcessors(t *testing.T) {
 
 func TestHoldsIdleAboutOneProcessor(t *testing.T) {
 	onMachines(t, func(t *testing.T, m *machine, _ *load) {
-		for range m.cpus {
-			m.add(load{callers: 1}) // a quiet command is always in flight
-		}
+		m.add(load{callers: 1}) // a quiet command is always in flight
 		loud := m.flood(1)
 		m.run(1, 2)
 		if idle := m.heldShare * float64(m.cpus); idle == 0 || idle > 1.5 || m.share(loud...) < map[int]float64{2: 0.15, 32: 0.8}[m.cpus] {
@@ -138,7 +136,9 @@ func TestReservedRateGoesBeforeAnOverload(t *testing.T) {
 		loud := m.flood(50)
 		m.run(1, 1)
 		wantProtected(t, vip)
-		t.Logf("the others use %.2f", m.share(loud...))
+		if m.share(loud...) < 0.5 {
+			t.Errorf("the others use %.2f", m.share(loud...))
+		}
 		vip.rate = 0
 		if m.run(4.5, 0.5); m.share(loud...) < 0.95 {
 			t.Errorf("beside an unused reservation, the others use %.2f", m.share(loud...))
