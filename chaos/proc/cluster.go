@@ -53,6 +53,8 @@ type Options struct {
 	Args func(node int) []string
 	// Wrapper, when set, returns a command that gets a node's command line as further arguments, and replaces itself by it.
 	Wrapper func(node int) []string
+	// AdvertisePeer, when set, gets the peer address of each new node, and returns the address at which the others reach it.
+	AdvertisePeer func(listen string) string
 	// Clocks enables SetClock. Binary must be built with the tag chaos.
 	Clocks bool
 	// Site, when set, is called for each new node, and returns the network and the disk on which that node runs.
@@ -81,6 +83,7 @@ func (s Site) addresses(port int) ([]string, error) {
 // node is one node. Nodes count from 1, so node n is nodes[n-1].
 type node struct {
 	client, peer, http string // addresses
+	advertisedPeer     string // see Options.AdvertisePeer
 	site               Site
 	binary             string   // see SetBinary; empty: Options.Binary
 	process            *Process // nil before the first start
@@ -255,6 +258,9 @@ func (c *Cluster) launch(n int, extraArgs []string) (*Process, error) {
 	if n == 1 {
 		args = append(args, "--init", "--admin-credential-out", c.AdminFile)
 	}
+	if at.advertisedPeer != "" {
+		args = append(args, "--advertise-peer", at.advertisedPeer)
+	}
 	for _, s := range c.opts.Set {
 		args = append(args, "--set", s)
 	}
@@ -290,6 +296,9 @@ func (c *Cluster) AddNode(ctx context.Context) (n int, err error) {
 		return 0, err
 	}
 	c.nodes = append(c.nodes, &node{client: addrs[0], peer: addrs[1], http: addrs[2], site: site})
+	if c.opts.AdvertisePeer != nil {
+		c.nodes[n-1].advertisedPeer = c.opts.AdvertisePeer(addrs[1])
+	}
 	if err := c.Start(n); err != nil {
 		return n, err
 	}

@@ -41,10 +41,6 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "bot:", runBot(strings.Fields(arguments)))
 		os.Exit(1)
 	}
-	if arguments := os.Getenv(proberVariable); arguments != "" {
-		fmt.Fprintln(os.Stderr, "prober:", runProber(strings.Fields(arguments)))
-		os.Exit(1)
-	}
 	set = settings{
 		data:   flag.String("data", "", "file of messages to import, as vipkv import wants it; empty: made up"),
 		rounds: flag.Int("rounds", 3, "how often all nodes are killed at once"),

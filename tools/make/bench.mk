@@ -6,7 +6,7 @@ BENCH ?=
 BASE ?= HEAD~1
 LOAD ?= bin/vipkv bench put --callers 1,64,256
 
-PUBLISHED := scale ranges conversations plain chat overload crowd neighbour standby history operations
+PUBLISHED := scale ranges conversations plain chat overload isolation standby history operations
 RESULTS := $(CURDIR)/bin/results
 # save is the flag $(1) with the file for a case's report. A run with flags of its own saves none.
 save = $(if $(BENCH),,$(shell mkdir -p $(RESULTS))$(1)=$(RESULTS)/$(@F).json)
@@ -53,10 +53,13 @@ bench/contention: build ## 256 callers on one key, and on ten accounts (two minu
 
 bench/overload: build ## 1.3 times and twice the capacity, as root (35 minutes; BENCH="-rows=REGEXP -runs=1")
 	$(call bench-test,./chaos/suite/overload,TestOverload) -binary=$(CURDIR)/bin/vipkv -runs=3 $(call save,-report) $(BENCH)
-bench/crowd: build ## a quiet tenant beside 12 and 50 loud ones, as root (two minutes)
-	$(call bench-test,./chaos/suite/overload,TestCrowd) -binary=$(CURDIR)/bin/vipkv -runs=3 $(call save,-report) $(BENCH)
-bench/neighbour: build ## a quiet tenant beside a busy one (40 minutes; BENCH="-loads=REGEXP -base=/path/of/another/vipkv")
-	$(call bench-test,./chaos/proc,TestNeighbour) -vipkv=$(CURDIR)/bin/vipkv -windows=5 $(call save,-report) $(BENCH)
+ISOLATION = $(call bench-test,./chaos/suite/isolation,TestIsolation) -vipkv=$(CURDIR)/bin/vipkv
+bench/isolation: build ## quiet tenants beside loud ones, on Linux (75 minutes; BENCH="-rows=REGEXP -duration=20s -base=/path/of/another/vipkv")
+	$(ISOLATION) $(call save,-report) $(BENCH)
+bench/neighbour: bench/isolation ## another name of isolation
+	@:
+bench/crowd: build ## a short run of its rows with 12 and 50 loud tenants (two minutes)
+	$(ISOLATION) -rows='^puts-(12|50)$$' -duration=10s -runs=1 $(BENCH)
 bench/standby: build ## a standby's lag, catch-up, switch, promotion, processor time and memory (five minutes; BENCH=-rows=REGEXP)
 	$(call bench-test,./chaos/suite/twosites,TestBench) -vipkv=$(CURDIR)/bin/vipkv $(call save,-report) $(BENCH)
 bench/scale: $(if $(BENCH),,build) ## what calls cost on 3, 12 and 24 nodes, over 1,000 ranges, on 32 CPUs and between regions, in virtual time (four minutes; BENCH=-rows=REGEXP)

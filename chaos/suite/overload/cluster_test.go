@@ -26,7 +26,7 @@ var (
 	only   = flag.String("rows", "", "regular expression: the rows to measure")
 	server = flag.String("binary", "", "the vipkv to measure; empty: a build of this checkout")
 	failed = flag.Float64("failed-max", 1, "TestOverload fails if a larger share of the calls fails after an overload")
-	report = flag.String("report", "", "the file for bench -publish; select one test with it")
+	report = flag.String("report", "", "the file for bench -publish")
 )
 
 func must(t *testing.T, err error) {
@@ -80,7 +80,7 @@ func (p *programs) withFormerSDK(t *testing.T) string {
 	return p.formerSDK
 }
 
-// newCluster starts three nodes with the default settings, each held to a share of a core unless that is 0. It returns a Spec
+// newCluster starts three nodes with the default settings, each held to a share of a core. It returns a Spec
 // that has their addresses, and the credentials of new tenants.
 func (p *programs) newCluster(t *testing.T, cpu float64, loud, quiet int) (c *proc.Cluster, s offer.Spec) {
 	dir := t.TempDir()

@@ -102,13 +102,13 @@ func measureLag(t *testing.T, _, west *site, c chat) string {
 
 // measureCatchUp lets the primary write alone. The standby's time counts from its first connection afterwards.
 func measureCatchUp(t *testing.T, east, west *site, c chat) string {
-	east.relay.cut()
+	east.relay.Cut()
 	rate := c.run(t, 2**window, 0) / 2 / window.Seconds()
 	end := now(t, c.tenants[0])
-	east.relay.heal(t)
+	east.relay.Heal(t)
 	west.awaitPosition(t, end)
 	return fmt.Sprintf("%.1f times the primary's highest rate of %.0f sends a second",
-		2*window.Seconds()/time.Since(east.relay.firstConnection()).Seconds(), rate)
+		2*window.Seconds()/time.Since(east.relay.FirstConnection()).Seconds(), rate)
 }
 
 // measureSwitch measures the longest send of a caller who sends every 10 ms.

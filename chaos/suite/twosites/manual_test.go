@@ -165,8 +165,8 @@ func (o *operator) switchAndRestore() {
 
 func (o *operator) promoteAndRejoin() {
 	o.run("is identical", "standby verify bank --on east")
-	o.east.relay.cut()
-	o.west.relay.cut()
+	o.east.relay.Cut()
+	o.west.relay.Cut()
 	o.run("ok", "kv put balance 400 --context app")
 	o.run("", "conversation send room too-late --user ada --context app")
 	o.run("erased", "conversation erase-user bob --yes --context app")
@@ -176,8 +176,8 @@ func (o *operator) promoteAndRejoin() {
 	o.run("erased", "conversation erase-user cy --yes --context app")
 	o.backUp("east", "1 full")
 
-	o.east.relay.heal(o.t)
-	o.west.relay.heal(o.t)
+	o.east.relay.Heal(o.t)
+	o.west.relay.Heal(o.t)
 	for n := 1; n <= o.west.Len(); n++ {
 		must(o.t, o.west.Launch(n))
 	}

@@ -43,19 +43,19 @@ type site struct {
 	*proc.Cluster
 	link  sites.Site
 	admin *client.Admin
-	relay *relay
+	relay *proctest.Relay
 	cli   proctest.CLI
 }
 
 func newSite(t *testing.T, name string, o proc.Options) *site {
-	s := &site{Cluster: proctest.NewCluster(t, o), relay: newRelay(t)}
+	s := &site{Cluster: proctest.NewCluster(t, o), relay: proctest.NewRelay(t, *delay)}
 	var err error
 	s.admin, err = s.Admin(t.Context())
 	must(t, err)
 	s.cli = proctest.CLI{T: t, Binary: o.Binary, Endpoints: s.Endpoints(), Credential: "@" + s.AdminFile, Timeout: patience}
 	s.link = sites.Site{Name: name, Admin: s.admin}
 	for n := range s.Len() {
-		s.link.Addresses = append(s.link.Addresses, s.relay.listen(t, s.Peer(n+1)))
+		s.link.Addresses = append(s.link.Addresses, s.relay.Listen(t, s.Peer(n+1)))
 	}
 	return s
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/vipkv/vipkv/chaos/measure"
 )
 
 // Spec describes a run.
@@ -36,14 +38,23 @@ type Phase struct {
 	Factor float64
 	// QuietRate is the rate of the quiet tenants' appends, per second.
 	QuietRate float64
-	// QuietCaller adds one caller of the quiet tenants that waits for each answer.
-	QuietCaller bool
 }
 
 // Result is what became of the calls of a phase.
 type Result struct {
 	Phase
 	Loud, Quiet Tally
+}
+
+// Prepare writes the loud tenants' data, and returns their operation, for a caller that applies its own load. It ignores
+// s.Phases. The clients stay open until ctx ends.
+func Prepare(ctx context.Context, s Spec) (measure.Op, error) {
+	tenants, err := connect(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	context.AfterFunc(ctx, func() { _ = tenants.close() }) // nobody is left to report to
+	return func(ctx context.Context, c measure.Call) error { return tenants.callLoud(ctx, c.Due) }, tenants.prepare(ctx)
 }
 
 // Run prepares the tenants' data, and plays the phases.
@@ -61,11 +72,9 @@ func Run(ctx context.Context, s Spec) (results []Result, err error) {
 	var capacity float64
 	results = make([]Result, len(s.Phases))
 	for i, p := range s.Phases {
-		r, quietCallers := &results[i], 0
-		if r.Phase = p; p.QuietCaller {
-			quietCallers = 1
-		}
-		phase.Go(func() { quiet.play(ctx, p, quietCallers, p.QuietRate, &backlog, &r.Quiet) })
+		r := &results[i]
+		r.Phase = p
+		phase.Go(func() { quiet.play(ctx, p, 0, p.QuietRate, &backlog, &r.Quiet) })
 		loud.play(ctx, p, p.Callers, p.Factor*capacity, &backlog, &r.Loud)
 		if phase.Wait(); p.Callers > 0 && !p.KeepCapacity {
 			capacity = r.Loud.Served

@@ -81,7 +81,7 @@ func stages() (all []stage) {
 		{tier: explore, command: "sim", minutes: 10},
 		{tier: explore, command: "herd ROWS=kill,peak,restart", minutes: 8, root: true},
 		{tier: explore, command: "herd ROWS=sdk,values", minutes: 6, root: true},
-		{tier: explore, command: "bench/crowd BENCH=-runs=1", minutes: 2, root: true},
+		{tier: explore, command: "bench/crowd BENCH=-runs=1", minutes: 2},
 		{tier: explore, command: "bench/scrub BENCH=-rounds=1", minutes: 2},
 		{tier: explore, command: "dist", minutes: 10},
 		{tier: explore, command: "test-deploy", minutes: 14, root: true, subject: "deploy cmd/internal/deploy", needs: "dockerd podman containerd " +

@@ -1,4 +1,4 @@
-package twosites
+package proctest
 
 import (
 	"bytes"
@@ -9,46 +9,53 @@ import (
 	"time"
 )
 
-// relay carries the connections to one site's peer ports, and delays both directions.
-type relay struct {
+// Relay carries connections on loopback, and delays both directions.
+type Relay struct {
+	delay   time.Duration
 	running sync.WaitGroup
 
 	mu        sync.Mutex
 	up        context.Context // ends with a cut, and so do the connections
 	end       context.CancelFunc
-	connected time.Time // of the first connection since heal
+	connected time.Time // of the first connection since Heal
 }
 
-func newRelay(t *testing.T) *relay {
-	r := &relay{}
-	r.heal(t)
+// NewRelay returns a Relay that ends with the test. delay applies to each direction.
+func NewRelay(t *testing.T, delay time.Duration) *Relay {
+	r := &Relay{delay: delay}
+	r.Heal(t)
 	t.Cleanup(r.running.Wait)
 	return r
 }
 
-func (r *relay) heal(t *testing.T) {
+// Heal undoes Cut.
+func (r *Relay) Heal(t *testing.T) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.up, r.end = context.WithCancel(t.Context())
 	r.connected = time.Time{}
 }
 
-func (r *relay) cut() {
+// Cut closes all connections, and each new one.
+func (r *Relay) Cut() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.end()
 }
 
-func (r *relay) firstConnection() time.Time {
+// FirstConnection returns the time of the first connection since Heal.
+func (r *Relay) FirstConnection() time.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.connected
 }
 
-// listen returns an address that leads to target.
-func (r *relay) listen(t *testing.T, target string) string {
+// Listen returns an address that leads to target.
+func (r *Relay) Listen(t *testing.T, target string) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	context.AfterFunc(t.Context(), func() { l.Close() })
 	r.running.Go(func() {
 		for {
@@ -62,7 +69,7 @@ func (r *relay) listen(t *testing.T, target string) string {
 	return l.Addr().String()
 }
 
-func (r *relay) serve(near net.Conn, target string) {
+func (r *Relay) serve(near net.Conn, target string) {
 	defer near.Close()
 	r.mu.Lock()
 	ctx, cancel := context.WithCancel(r.up)
@@ -82,7 +89,7 @@ func (r *relay) serve(near net.Conn, target string) {
 }
 
 // carry starts to copy one direction. The delay does not limit the bandwidth.
-func (r *relay) carry(from, to net.Conn, end func()) {
+func (r *Relay) carry(from, to net.Conn, end func()) {
 	type chunk struct {
 		due  time.Time
 		data []byte
@@ -92,7 +99,7 @@ func (r *relay) carry(from, to net.Conn, end func()) {
 		defer close(inFlight)
 		for buffer := make([]byte, 256<<10); ; {
 			n, err := from.Read(buffer)
-			if inFlight <- (chunk{time.Now().Add(*delay), bytes.Clone(buffer[:n])}); err != nil {
+			if inFlight <- (chunk{time.Now().Add(r.delay), bytes.Clone(buffer[:n])}); err != nil {
 				return
 			}
 		}
