@@ -108,8 +108,8 @@ func (c *cluster) rateTrial(round func() (load, baseline measure.Tally)) trial {
 // requireProgress fails the test if a load was not served at all, because any tenant is fast beside such a load.
 func (c *cluster) requireProgress(loads ...measure.Tally) {
 	for _, l := range loads {
-		if l.Served == 0 {
-			c.t.Errorf("%s: none of a load's %d calls succeeded: %v", c.binary, l.Calls, l.Err)
+		if l.Completed == 0 {
+			c.t.Errorf("%s: none of a load's %d calls succeeded within its windows: %v", c.binary, l.Calls, l.Err)
 		} else if l.Served < l.Calls {
 			c.t.Logf("%s: %d of a load's %d calls failed: %v", c.binary, l.Calls-l.Served, l.Calls, l.Err)
 		}
