@@ -45,6 +45,7 @@ type Calls struct {
 	wakeSplits   chan struct{} // capacity 1; wakes RunSplits when a range is too large
 	splitBytes   atomic.Uint64 // CallsConfig.SplitBytes, or what SetSplitBytes has set
 	onCheckpoint atomic.Pointer[func(replica.Checkpoint)]
+	onResize     atomic.Pointer[func()]
 	onLeader     atomic.Pointer[func(*internalpb.Descriptor, proto.StoreID)]
 }
 
@@ -170,7 +171,10 @@ func (s *Calls) OnLeader(f func(d *internalpb.Descriptor, leader proto.StoreID))
 	s.onLeader.Store(&f)
 }
 
-// publish makes st the current status of its replica. It also reports a new leader to the OnLeader callback, and wakes
+// OnResize registers f to be called when a range that this store leads has split or merged. f must not block.
+func (s *Calls) OnResize(f func()) { s.onResize.Store(&f) }
+
+// publish makes st the current status of its replica. It also calls the callbacks of OnLeader and OnResize, and wakes
 // RunSplits if the range is too large.
 func (s *Calls) publish(st *replica.Status) {
 	if st.Removed {
@@ -193,6 +197,10 @@ func (s *Calls) publish(st *replica.Status) {
 		if f != nil && leader != 0 {
 			(*f)(st.Descriptor, leader)
 		}
+	}
+	if f := s.onResize.Load(); f != nil && st.Leads && old != nil &&
+		old.Descriptor.GetEpoch().GetVersion() != st.Descriptor.GetEpoch().GetVersion() {
+		(*f)()
 	}
 	if s.isOversized(st) {
 		wait.Signal(s.wakeSplits)

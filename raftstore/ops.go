@@ -19,6 +19,9 @@ import (
 // retryAfter is the time after which a caller may retry when a queue was full: about the duration of a few syncs.
 const retryAfter = 20 * time.Millisecond
 
+// newLeaderRetryAfter is about the time in which a new leader commits its first entry. Calls meet that state after each split.
+const newLeaderRetryAfter = 5 * time.Millisecond
+
 // changeTimeout bounds the wait for a change of a descriptor.
 const changeTimeout = 10 * time.Second
 
@@ -35,7 +38,7 @@ func (s *Calls) Begin(id proto.RangeID) (*replica.Status, error) {
 	case st.Frozen: // the caller looks the keys up again, until the range has merged or thawed
 		return nil, &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}}
 	case st.AppliedTerm != st.Term:
-		return nil, rpcerr.Throttled(fmt.Sprintf("range %d has a new leader", id), retryAfter)
+		return nil, rpcerr.Throttled(fmt.Sprintf("range %d has a new leader", id), newLeaderRetryAfter)
 	}
 	return st, nil
 }

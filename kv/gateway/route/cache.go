@@ -51,6 +51,9 @@ func (l *location) candidate() proto.StoreID {
 	return proto.StoreID(l.desc.Replicas[l.candidateIndex%len(l.desc.Replicas)].StoreId)
 }
 
+// errNoRange means that the placement driver has a gap at the key, as when only one side of a split has reported.
+var errNoRange = status.Error(codes.Unavailable, "no range is known for the key")
+
 // locate returns the location of the route's range and the store to try. On a cache miss, locate asks the placement
 // driver.
 func (r *Router) locate(ctx context.Context, route mvcc.Route) (*location, proto.StoreID, error) {
@@ -76,7 +79,7 @@ func (r *Router) locate(ctx context.Context, route mvcc.Route) (*location, proto
 		if loc, store := r.cached(route); loc != nil {
 			return loc, store, nil
 		}
-		return nil, 0, status.Error(codes.Unavailable, "no range is known for the key")
+		return nil, 0, errNoRange
 	}
 }
 
@@ -87,8 +90,8 @@ func (r *Router) Range(ctx context.Context, key []byte) (*internalpb.Descriptor,
 	if status.Code(err) == codes.Unavailable {
 		ctx, cancel := wait.EnsureTimeout(ctx, r.cfg.Wait, r.cfg.Timeout)
 		defer cancel()
-		for pause := r.cfg.BackoffMin; status.Code(err) == codes.Unavailable; pause = min(pause*2, r.cfg.BackoffMax) {
-			if r.cfg.Wait.Sleep(ctx, pause/2+r.cfg.Jitter(pause/2+1)) != nil {
+		for pauses := r.newBackoff(); status.Code(err) == codes.Unavailable; {
+			if r.cfg.Wait.Sleep(ctx, pauses.after(err)) != nil {
 				break
 			}
 			loc, _, err = r.locate(ctx, mvcc.Route{Key: key})

@@ -53,7 +53,7 @@ type Config struct {
 	AttemptTimeout time.Duration
 	// BackoffMin is the backoff before the first retry. The backoff doubles with each retry, up to BackoffMax. The
 	// actual pause is a random time between half the backoff and all of it, or longer if the last error asks for that.
-	// DefaultConfig sets 5 ms and 200 ms.
+	// The first retries after a split do not double it. DefaultConfig sets 5 ms and 200 ms.
 	BackoffMin, BackoffMax time.Duration
 	// CacheMax bounds the number of cached locations; a full cache is emptied. DefaultConfig sets 100,000.
 	CacheMax int
@@ -136,17 +136,16 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 	var lastErr error
 	maybeWritten := false // an attempt at a write may have been executed
 	timeouts := 0
-	pause := r.cfg.BackoffMin
+	pauses := r.newBackoff()
 	times := phase.From(ctx)
 	for attempt := 0; ; attempt++ {
 		began := times.Start()
 		if attempt > 0 {
-			d := max(pause/2+r.cfg.Jitter(pause/2+1), rpcerr.PauseOf(lastErr))
+			d := pauses.after(lastErr)
 			if r.tooLate(ctx, lastErr, d) || r.cfg.Wait.Sleep(ctx, d) != nil {
 				times.Stop(phase.Route, began)
 				return nil, r.deadlineError(ctx, lastErr, maybeWritten)
 			}
-			pause = min(pause*2, r.cfg.BackoffMax)
 		}
 		loc, store, err := r.locate(ctx, cmd.Route)
 		times.Stop(phase.Route, began)

@@ -95,13 +95,17 @@ func (r *reporter) run(ctx context.Context) error {
 	}
 }
 
-// announceIfNew asks for a heartbeat at once if this store has become the first leader of a range. Routers find neither
-// half of a split until the driver has that report.
+// announceIfNew asks for a heartbeat at once if this store has become the first leader of a range. Routers do not find the
+// right-hand side of a split until the driver has that report.
 func (r *reporter) announceIfNew(id proto.RangeID) {
 	if st, ok := r.store.Status(id); ok && st.Leads && st.Term == replica.InitialTerm+1 {
 		wait.Signal(r.wake)
 	}
 }
+
+// announceResize asks for a heartbeat at once. A range that has split or merged refuses all commands with its old
+// descriptor, and routers get the new one only from the driver.
+func (r *reporter) announceResize() { wait.Signal(r.wake) }
 
 // announceTimeout bounds how long a stopping node waits for the driver to acknowledge that the node is stopping.
 const announceTimeout = 300 * time.Millisecond
