@@ -111,7 +111,7 @@ func (c *copier) copyPages(ctx context.Context) error {
 // earlier pages, by which the primary notices a rollback. The follower's copies share one budget of pages.
 func (c *copier) read(ctx context.Context, at proto.Timestamp, pending spans.Pending) (pages, error) {
 	asked, began := pending[:max(1, min(c.width, len(pending), copying.jobsMax()/int(c.copies.Load())))], time.Now()
-	resp, err := c.cfg.Source.Rows(ctx,
+	resp, err := c.source().Rows(ctx,
 		&internalpb.JournalRowsRequest{Tenant: c.tenant.at(at), From: asked[0].From, Until: asked[0].Until, More: asked[1:]})
 	if err != nil {
 		return pages{}, err
@@ -166,7 +166,7 @@ func (j *job) beginCopy(ctx context.Context, t Tenant) error {
 	if err != nil {
 		return err
 	}
-	begun, err := j.cfg.Source.Begin(ctx, &internalpb.JournalBeginRequest{Tenant: t.at(0)})
+	begun, err := j.source().Begin(ctx, &internalpb.JournalBeginRequest{Tenant: t.at(0)})
 	if err != nil {
 		return err
 	}

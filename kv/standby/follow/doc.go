@@ -6,7 +6,7 @@
 //  1. job.firstCopy stores the position at which the primary's journal begins, and copies the stored rows in several spans at
 //     once, with rounds in between. Each page is from another moment. They are consistent once the rounds have passed the last.
 //  2. job.round pulls the entries after the position, stages them, and records them as received. Then it applies their net
-//     effect, and records them as applied. Tenants with nearly the same position share a round.
+//     effect, and records them as applied. Tenants of one Lane with nearly the same position share a round.
 //  3. Follower.trim deletes the applied entries on both sides.
 //  4. Follower.Open applies what is received, and ends the following.
 //

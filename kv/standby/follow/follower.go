@@ -47,6 +47,9 @@ func failureError(f *internalpb.JournalFailure) error {
 	if f.Gone {
 		return ErrJournalGone
 	}
+	if f.Reason == journal.ReasonExcess {
+		return errExcess
+	}
 	return fmt.Errorf("the primary's journal cannot be followed: %s", f.Reason)
 }
 
@@ -54,6 +57,7 @@ func failureError(f *internalpb.JournalFailure) error {
 type Tenant struct {
 	Local, Remote proto.TenantID // its ids in this cluster and in the Source
 	Journal       uint64         // proto.Pairing.Journal
+	Bounded       bool           // its primary refuses writes beyond some lag
 }
 
 // at returns a position in the primary's journal.
@@ -63,8 +67,10 @@ func (t Tenant) at(ts proto.Timestamp) *internalpb.JournalTenant {
 
 // Config configures a Follower. All fields are required.
 type Config struct {
-	Local  *journal.Journal
+	Local *journal.Journal
+	// Source gets the calls with small answers. Lane returns the same cluster, on the connection of a lane.
 	Source Source
+	Lane   func(Lane) Source
 	KV     tenant.SystemKV
 	// SafePoints returns the safe points that this cluster wants at a fresh timestamp.
 	SafePoints func(context.Context) (safepoint.Points, error)
@@ -95,6 +101,7 @@ type state struct {
 	// primary has the position up to which the new one has yet to read its journal.
 	followed proto.Timestamp
 	meter    byterate.Meter // of the first copy
+	volume
 }
 
 // New returns a Follower.

@@ -17,8 +17,10 @@ type job struct {
 	cancel  context.CancelFunc
 	done    chan struct{} // closed by end
 
-	session *session
-	failed  journal.Failures // the job goes on without these tenants
+	lane     Lane
+	bytesMax uint64 // see JournalRoundRequest
+	session  *session
+	failed   journal.Failures // the job goes on without these tenants
 
 	step     atomic.Uint64 // of its last commit
 	renewing chan struct{} // capacity 1
@@ -26,7 +28,7 @@ type job struct {
 
 // beginLocked begins a job for tenants that have none.
 func (f *Follower) beginLocked(tenants []Tenant, cancel context.CancelFunc) *job {
-	j := &job{Follower: f, tenants: tenants, cancel: cancel, done: make(chan struct{}),
+	j := &job{Follower: f, tenants: tenants, cancel: cancel, done: make(chan struct{}), lane: f.laneLocked(tenants...),
 		failed: journal.Failures{}, renewing: make(chan struct{}, 1)}
 	for _, t := range tenants {
 		f.stateLocked(t.Local).job = j

@@ -51,7 +51,7 @@ func (j *job) checkCopies(ctx context.Context) error {
 	if len(copies) == 0 {
 		return nil
 	}
-	failed, err := j.Check(ctx, copies, j.cfg.Source.Round)
+	failed, err := j.Check(ctx, copies, j.source().Round)
 	j.fail(failed)
 	return err
 }

@@ -27,6 +27,7 @@ func (j *job) round(ctx context.Context, limit proto.Timestamp) (more bool, err 
 	if err != nil {
 		return false, err
 	}
+	j.noteVolumes(round)
 	to, safe, idle := proto.Timestamp(round.To), safepoint.Decode(round.SafePoints), len(round.Entries) == 0
 	j.fail(j.cfg.Local.Stage(ctx, round.Entries, j.steps))
 	err = j.store(ctx, j.tenants, func(t Tenant, p position) position {
@@ -53,11 +54,11 @@ func (j *job) round(ctx context.Context, limit proto.Timestamp) (more bool, err 
 
 // pull reads a round of the remaining tenants from the Source, and gives its entries the ids of this cluster.
 func (j *job) pull(ctx context.Context, after func(Tenant) proto.Timestamp, limit proto.Timestamp) (*internalpb.JournalRoundResponse, error) {
-	req, byRemote := &internalpb.JournalRoundRequest{To: uint64(limit)}, map[uint32]Tenant{}
+	req, byRemote := &internalpb.JournalRoundRequest{To: uint64(limit), BytesMax: j.bytesMax}, map[uint32]Tenant{}
 	for _, t := range j.remaining(j.tenants) {
 		req.Tenants, byRemote[uint32(t.Remote)] = append(req.Tenants, t.at(after(t))), t
 	}
-	round, err := j.cfg.Source.Round(ctx, req)
+	round, err := j.source().Round(ctx, req)
 	if err != nil {
 		return nil, err
 	}

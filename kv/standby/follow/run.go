@@ -34,15 +34,15 @@ const (
 	classes
 )
 
-// jobsMax bounds the jobs of a class, and with them the memory of a follower.
+// jobsMax bounds the jobs of a class in one lane, and with them the memory of a follower.
 func (c class) jobsMax() int { return [classes]int{following: 4, retrying: 2, copying: 16}[c] }
 
 // runner is one call of Run.
 type runner struct {
 	*Follower
 	jobs    sync.WaitGroup
-	wake    chan struct{} // capacity 1; a job has ended
-	running [classes]int  // guarded by Follower.mu
+	wake    chan struct{}       // capacity 1; a job has ended
+	running [Lanes][classes]int // guarded by Follower.mu
 }
 
 // Run copies and follows the standbys that list returns, until ctx ends. It calls list often, from several goroutines. A standby
@@ -75,43 +75,53 @@ func nextTick(delay time.Duration) time.Time {
 func (r *runner) startDue(ctx context.Context, s *session, tenants []Tenant) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var due [classes][]Tenant
+	var due [Lanes][classes][]Tenant
 	all, now := s.positions(), time.Now().Add(tickSlack)
 	for _, t := range tenants {
-		c := following
+		lane, c := r.laneLocked(t), following
 		switch st, p := r.stateLocked(t.Local), all[t.Local]; {
 		case st.job != nil || st.wanted > 0 || st.due.After(now) || p.opened:
 			continue
 		case p.needsRows():
-			c = copying
+			lane, c = Loud, copying
 		case st.err != nil:
 			c = retrying
 		}
-		due[c] = append(due[c], t)
+		due[lane][c] = append(due[lane][c], t)
 	}
-	for c := range classes {
-		rest := due[c]
-		slices.SortFunc(rest, func(a, b Tenant) int { return r.states[a.Local].due.Compare(r.states[b.Local].due) })
-		for len(rest) > 0 && r.running[c] < c.jobsMax() {
-			together, at := []Tenant{rest[0]}, all[rest[0].Local].received.Physical()
-			rest = slices.DeleteFunc(rest[1:], func(t Tenant) bool {
-				apart := all[t.Local].received.Physical() - at
-				near := c != copying && max(apart, -apart) <= nearMillis
-				if near {
-					together = append(together, t)
-				}
-				return near
-			})
-			r.startLocked(ctx, s, c, together)
+	for lane := range Lanes {
+		for c := range classes {
+			r.startSharedLocked(ctx, s, lane, c, due[lane][c])
 		}
 	}
 }
 
-func (r *runner) startLocked(ctx context.Context, s *session, c class, tenants []Tenant) {
+// startSharedLocked divides the due tenants of a lane and class among as many jobs as may start.
+func (r *runner) startSharedLocked(ctx context.Context, s *session, lane Lane, c class, rest []Tenant) {
+	all := s.positions()
+	slices.SortFunc(rest, func(a, b Tenant) int { return r.states[a.Local].due.Compare(r.states[b.Local].due) })
+	for len(rest) > 0 && r.running[lane][c] < c.jobsMax() {
+		together, at := []Tenant{rest[0]}, all[rest[0].Local].received.Physical()
+		rest = slices.DeleteFunc(rest[1:], func(t Tenant) bool {
+			apart := all[t.Local].received.Physical() - at
+			near := c != copying && max(apart, -apart) <= nearMillis && r.states[t.Local].floods == r.states[together[0].Local].floods
+			if near {
+				together = append(together, t)
+			}
+			return near
+		})
+		r.startLocked(ctx, s, lane, c, together)
+	}
+}
+
+func (r *runner) startLocked(ctx context.Context, s *session, lane Lane, c class, tenants []Tenant) {
 	ctx, cancel := context.WithCancel(ctx)
 	j := r.beginLocked(tenants, cancel)
-	j.session = s
-	r.running[c]++
+	j.session, j.lane = s, lane
+	if lane == Quiet || lane == BoundedQuiet {
+		j.bytesMax = quietRoundBytes
+	}
+	r.running[lane][c]++
 	r.jobs.Go(func() {
 		defer wait.Signal(r.wake)
 		defer j.end()
@@ -132,9 +142,12 @@ func (r *runner) finish(j *job, c class, due time.Time, jobErr error, cancelled 
 	var newErr error
 	stopped, retryAt := 0, nextTick(tickSlack)
 	r.mu.Lock()
-	r.running[c]--
+	r.running[j.lane][c]--
 	for _, t := range j.tenants {
 		st, err := r.states[t.Local], cmp.Or(j.failed[t.Local], jobErr)
+		if errors.Is(err, errExcess) {
+			continue // it stays due, in a loud lane
+		}
 		if st.due = due; err != nil {
 			st.due = retryAt
 		}

@@ -207,7 +207,12 @@ func (s *site) journalBytes() int { return len(s.dump(keys.JournalSpan(nil, nil)
 func (s *site) feed() journal.Feed { return journal.Feed{Journal: s.Journal, KV: s.kv} }
 
 func (s *site) follower(source follow.Source) *follow.Follower {
+	return s.followerOn(source, func(follow.Lane) follow.Source { return source })
+}
+
+func (s *site) followerOn(source follow.Source, lane func(follow.Lane) follow.Source) *follow.Follower {
 	return follow.New(follow.Config{Local: s.Journal, Source: source, KV: s.kv, Logger: slog.New(slog.DiscardHandler), ClusterVersion: version.Fixed(s.version),
+		Lane:       lane,
 		SafePoints: func(context.Context) (safepoint.Points, error) { return s.wanted, nil },
 		Split:      func(_ context.Context, key []byte) error { s.split(key); return nil }})
 }

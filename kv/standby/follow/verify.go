@@ -64,7 +64,7 @@ func (f *Follower) Verify(ctx context.Context, t Tenant, resume []byte) (v Verdi
 
 // compare compares a page row by row, while the standby stands still.
 func (j *job) compare(ctx context.Context, t Tenant, from []byte) (v Verdict, err error) {
-	page, err := j.cfg.Source.Rows(ctx, &internalpb.JournalRowsRequest{Tenant: t.at(0), From: from})
+	page, err := j.cfg.Lane(Loud).Rows(ctx, &internalpb.JournalRowsRequest{Tenant: t.at(0), From: from})
 	if err != nil {
 		return v, err
 	}

@@ -96,7 +96,7 @@ func (f Feed) Rows(ctx context.Context, req *internalpb.JournalRowsRequest) (*in
 	return page, err
 }
 
-// Round is Journal.Round, but the journal is gone for a tenant whose position lies outside its window.
+// Round is Journal.Round, but the journal is gone for a tenant whose position lies outside its window. It also applies req.BytesMax.
 func (f Feed) Round(ctx context.Context, req *internalpb.JournalRoundRequest) (round *internalpb.JournalRoundResponse, err error) {
 	if req.To == CheckOnly {
 		round = new(internalpb.JournalRoundResponse)
@@ -124,6 +124,9 @@ func (f Feed) Round(ctx context.Context, req *internalpb.JournalRoundRequest) (r
 		}
 	})
 	LeaveOut(round, failures)
+	if req.BytesMax > 0 {
+		leaveOutExcess(round, req.BytesMax)
+	}
 	return round, err
 }
 

@@ -28,6 +28,8 @@ const (
 	dialStagger = 150 * time.Millisecond
 	// slowFailure is the time after which a failed call suggests that the node does not reach a part of its cluster.
 	slowFailure = 2 * time.Second
+	// idleMax is how long a connection without calls is used again. Its node may fail unnoticed, and the next call would hang.
+	idleMax = 3 * time.Second
 )
 
 // Dialer connects to the peer's nodes.
@@ -36,7 +38,7 @@ type Dialer struct {
 	Handshake func(ctx context.Context, raw net.Conn, admit func(*x509.Certificate) error) (net.Conn, error)
 }
 
-// Client calls any one node of the peer. It connects when it is first used, and again after a connection has ended or its node
+// Client calls any one node of the peer. It connects when it is first used, and again after a connection has ended or been idle, or its node
 // has failed a call. It implements grpc.ClientConnInterface for unary calls, and is safe for concurrent use.
 type Client struct {
 	dialer  Dialer
@@ -53,11 +55,19 @@ type connection struct {
 	net.Conn
 	calls       *grpc.ClientConn
 	used, ended atomic.Bool
-	holders     atomic.Int64  // its calls, and 1 while it is Client.current
-	received    *atomic.Int64 // Client.received
+	holders     atomic.Int64              // its calls, and 1 while it is Client.current
+	received    *atomic.Int64             // Client.received
+	releasedAt  atomic.Pointer[time.Time] // when its last call ended
+}
+
+// usable reports whether Client.current may take another call.
+func (c *connection) usable() bool {
+	idle := c.holders.Load() == 1 && time.Since(*c.releasedAt.Load()) > idleMax
+	return !idle && !c.ended.Load()
 }
 
 func (c *connection) release() {
+	c.releasedAt.Store(new(time.Now()))
 	if c.holders.Add(-1) == 0 {
 		c.shut()
 	}
@@ -120,7 +130,7 @@ func (c *Client) connect(ctx context.Context) (*connection, error) {
 	case <-ctx.Done():
 		return nil, errors.New("none of its nodes has answered in time")
 	}
-	if conn := c.current.Load(); conn != nil && !conn.ended.Load() {
+	if conn := c.current.Load(); conn != nil && conn.usable() {
 		conn.holders.Add(1)
 		return conn, nil
 	}

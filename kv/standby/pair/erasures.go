@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/kv/standby/follow"
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/event"
@@ -116,7 +117,7 @@ func (r *runner) carryPage(ctx context.Context, b branch, search *vipkvpb.Redact
 		page, err = r.cfg.Eraser().FindErasures(ctx, idOf(b.local), search)
 	} else {
 		aheadMs = r.seen.Load().aheadMs
-		page, err = internalpb.NewLinkClient(r.data).Erasures(ctx, &internalpb.ErasuresRequest{Domain: b.domain, Search: search})
+		page, err = internalpb.NewLinkClient(r.data[follow.Loud]).Erasures(ctx, &internalpb.ErasuresRequest{Domain: b.domain, Search: search})
 	}
 	if err != nil || page.Search == nil {
 		return search, cmp.Or(err, errors.New("the peer has not sent the position of its search"))

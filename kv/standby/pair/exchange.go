@@ -67,14 +67,14 @@ func (r *runner) exchangeInTurn(ctx context.Context) error {
 
 // look calls the peer, and updates r.seen.
 func (r *runner) look(ctx context.Context) sighting {
-	rowsArrive := r.data.Progress()
+	rowsArrive := r.data.progress()
 	answer, err := r.patient(answerTimeout).State(ctx, &internalpb.Empty{})
 	seen := *r.seen.Load()
 	if seen.err = err; err != nil {
 		if ctx.Err() == nil {
 			// The node may be cut off from its own cluster. But if rows arrive, they may have crowded out the answer.
 			if r.control.Reset(); !rowsArrive() {
-				r.data.Reset()
+				r.data.reset()
 			}
 			r.seen.Store(&seen)
 		}

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/standby/journal"
+	"github.com/vipkv/vipkv/kv/standby/link"
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -130,8 +131,8 @@ type source struct {
 	peer internalpb.LinkClient
 }
 
-func newSource(r *runner) source {
-	return source{r, internalpb.NewLinkClient(r.data.Patient(dataTimeout))}
+func newSource(r *runner, c *link.Client) source {
+	return source{r, internalpb.NewLinkClient(c.Patient(dataTimeout))}
 }
 
 func (s source) Begin(ctx context.Context, req *internalpb.JournalBeginRequest) (*internalpb.JournalBeginResponse, error) {
@@ -144,7 +145,7 @@ func (s source) Round(ctx context.Context, req *internalpb.JournalRoundRequest) 
 	if len(asked) == 0 {
 		return &internalpb.JournalRoundResponse{Failures: held}, nil
 	}
-	resp, err := s.peer.Round(ctx, &internalpb.JournalRoundRequest{Tenants: asked, To: req.To})
+	resp, err := s.peer.Round(ctx, &internalpb.JournalRoundRequest{Tenants: asked, To: req.To, BytesMax: req.BytesMax})
 	behind := func() bool {
 		seen := s.r.seen.Load()
 		return seen.setbacks == nil || resp.RecordsVersion > seen.copied

@@ -244,7 +244,7 @@ func (r *runner) tryAddresses(ctx context.Context, old *internalpb.PeerRecord, o
 
 func (s *Service) resetLink() {
 	s.control.Reset()
-	s.data.Reset()
+	s.data.reset()
 }
 
 // shareAuthority gives both clusters one authority for clients, which the former ones endorse. That is the peer's, unless

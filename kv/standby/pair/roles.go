@@ -106,7 +106,7 @@ func idsOf(pairs []*record) (ids []proto.TenantID) {
 
 func toFollow(pairs ...*record) (tenants []follow.Tenant) {
 	for _, p := range pairs {
-		tenants = append(tenants, follow.Tenant{Local: idOf(p), Remote: proto.TenantID(p.PeerTenant), Journal: p.Journal})
+		tenants = append(tenants, follow.Tenant{Local: idOf(p), Remote: proto.TenantID(p.PeerTenant), Journal: p.Journal, Bounded: p.MaxLagMs != 0})
 	}
 	return tenants
 }

@@ -91,7 +91,8 @@ func newRunner(term context.Context, s *Service) *runner {
 	r.seen.Store(&sighting{at: time.Now()})
 	r.id, r.inspecting, r.trying = binary.BigEndian.Uint64(random(8))|1, make(turn, 1), make(turn, 1)
 	r.trials.Store(&map[uint32]keyTrial{})
-	r.follower = follow.New(follow.Config{Local: s.cfg.Journal, Source: newSource(r), KV: s.cfg.KV, SafePoints: s.cfg.SafePoints,
+	r.follower = follow.New(follow.Config{Local: s.cfg.Journal, Source: newSource(r, s.control), KV: s.cfg.KV, SafePoints: s.cfg.SafePoints,
+		Lane:  func(l follow.Lane) follow.Source { return newSource(r, s.data[l]) },
 		Split: s.cfg.Split, Logger: s.cfg.Logger, ClusterVersion: s.cfg.ClusterVersion})
 	return r
 }

@@ -98,10 +98,11 @@ type Service struct {
 	vipkvpb.UnimplementedStandbyServer
 	cfg     Config
 	cluster string // this cluster's id
-	// Rows have a connection of their own, so that a large round delays no other call.
-	control, data *link.Client
-	peer          internalpb.LinkClient // on control
-	metrics       metrics
+	// Rows have connections of their own, so that a large round delays no other call.
+	control *link.Client
+	data    lanes
+	peer    internalpb.LinkClient // on control
+	metrics metrics
 
 	hasPeer   atomic.Bool            // as of the last readPeer
 	unchecked atomic.Uint64          // see internalpb.UncheckedSince; it only falls
@@ -114,7 +115,7 @@ type Service struct {
 // New returns a Service.
 func New(cfg Config) *Service {
 	s := &Service{cfg: cfg, cluster: hex.EncodeToString(cfg.Self.Cluster[:]), metrics: newMetrics()}
-	s.control, s.data = link.NewClient(cfg.Dialer, s.Peer), link.NewClient(cfg.Dialer, s.Peer)
+	s.control, s.data = link.NewClient(cfg.Dialer, s.Peer), newLanes(cfg.Dialer, s.Peer)
 	s.peer = internalpb.NewLinkClient(s.control)
 	s.unchecked.Store(math.MaxUint64)
 	s.confirmed.Store(new(map[proto.TenantID]proto.Timestamp))
@@ -131,7 +132,7 @@ func (s *Service) RegisterForMembers(server grpc.ServiceRegistrar) {
 // Run works until ctx ends, and then returns nil. Without a peer, it reads one record at the start and in each term.
 func (s *Service) Run(ctx context.Context) error {
 	defer s.control.Close()
-	defer s.data.Close()
+	defer s.data.close()
 	var checking sync.WaitGroup
 	defer checking.Wait()
 	checking.Go(func() { s.awaitCheck(ctx) })

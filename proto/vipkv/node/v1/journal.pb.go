@@ -437,9 +437,11 @@ func (x *JournalBeginResponse) GetTotalBytes() uint64 {
 
 // JournalRoundRequest asks for the entries after each tenant's position.
 type JournalRoundRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tenants       []*JournalTenant       `protobuf:"bytes,1,rep,name=tenants,proto3" json:"tenants,omitempty"`
-	To            uint64                 `protobuf:"fixed64,2,opt,name=to,proto3" json:"to,omitempty"` // 0: a fresh timestamp, and a tenant that is a standby fails
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Tenants []*JournalTenant       `protobuf:"bytes,1,rep,name=tenants,proto3" json:"tenants,omitempty"`
+	To      uint64                 `protobuf:"fixed64,2,opt,name=to,proto3" json:"to,omitempty"` // 0: a fresh timestamp, and a tenant that is a standby fails
+	// If not 0, the largest tenants fail until the entries of the others fit into this size. Release 0.6.0 ignores it.
+	BytesMax      uint64 `protobuf:"varint,3,opt,name=bytes_max,json=bytesMax,proto3" json:"bytes_max,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -484,6 +486,13 @@ func (x *JournalRoundRequest) GetTenants() []*JournalTenant {
 func (x *JournalRoundRequest) GetTo() uint64 {
 	if x != nil {
 		return x.To
+	}
+	return 0
+}
+
+func (x *JournalRoundRequest) GetBytesMax() uint64 {
+	if x != nil {
+		return x.BytesMax
 	}
 	return 0
 }
@@ -1340,10 +1349,11 @@ const file_vipkv_node_v1_journal_proto_rawDesc = "" +
 	"\afailure\x18\x02 \x01(\v2\x1d.vipkv.node.v1.JournalFailureR\afailure\x12\x18\n" +
 	"\aborders\x18< \x03(\fR\aborders\x12\x1f\n" +
 	"\vtotal_bytes\x18= \x01(\x04R\n" +
-	"totalBytes\"]\n" +
+	"totalBytes\"z\n" +
 	"\x13JournalRoundRequest\x126\n" +
 	"\atenants\x18\x01 \x03(\v2\x1c.vipkv.node.v1.JournalTenantR\atenants\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\x06R\x02to\"\xee\x01\n" +
+	"\x02to\x18\x02 \x01(\x06R\x02to\x12\x1b\n" +
+	"\tbytes_max\x18\x03 \x01(\x04R\bbytesMax\"\xee\x01\n" +
 	"\x14JournalRoundResponse\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\x06R\x02to\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x125\n" +
