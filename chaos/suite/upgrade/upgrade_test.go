@@ -67,12 +67,14 @@ func TestRollingUpgrade(t *testing.T) {
 	s.driveFrom(2)
 	s.operator.expect(exitConflict, "", "upgrade", "finish", "--yes") // nodes 1 and 3 are old
 	s.useOldCommands()
-	s.replace(1, s.bin.new)
-	s.driveFrom(3)
-	s.replace(2, s.bin.old)
-	s.driveFrom(2)
-	s.replace(3, s.bin.new)
-	s.replace(2, s.bin.new)
+	s.underLoudLoad(func() {
+		s.replace(1, s.bin.new)
+		s.driveFrom(3)
+		s.replace(2, s.bin.old)
+		s.driveFrom(2)
+		s.replace(3, s.bin.new)
+		s.replace(2, s.bin.new)
+	})
 	s.useOldCommands()
 
 	s.operator.expect(0, `"step":"ready"`, "--json", "upgrade", "status")
