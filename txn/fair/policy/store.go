@@ -147,7 +147,9 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 func (s *Store) classify(now float64, tenants []*Usage) (r Report) {
 	elsewhere, loudest := s.loudElsewhere()
 	for _, u := range tenants {
-		loudest = max(loudest, u.Presence)
+		if !u.reserved {
+			loudest = max(loudest, u.Presence)
+		}
 	}
 	for _, u := range tenants {
 		if u.Presence > quietPresence && (u.Done > slightWork || u.Presence > slightShare*loudest) {
@@ -175,7 +177,7 @@ func limitQuiet(tenants []*Usage, presence float64) {
 	slices.SortFunc(tenants, func(a, b *Usage) int { return cmp.Compare(a.Presence, b.Presence) })
 	for _, u := range tenants {
 		if !u.loud && !u.reserved {
-			presence -= min(u.Presence, quietPresence)
+			presence -= u.Presence
 			u.loud = presence < 0
 		}
 	}
