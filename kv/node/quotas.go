@@ -54,8 +54,10 @@ func (q *quotas) loops() []func(context.Context) error {
 	return []func(context.Context) error{q.census.Run, q.limiter.Run, q.driver.Run, q.recorder.Run}
 }
 
-// weight and onStored are passed to the member before openQuotas has run.
+// weight, reserved and onStored are passed to the member before openQuotas has run.
 func (q *quotas) weight(t proto.TenantID) float64 { return q.limiter.Weight(t) }
+
+func (q *quotas) reserved(t proto.TenantID) float64 { return q.limiter.Reserved(t) }
 
 func (q *quotas) onStored(id proto.RangeID, t proto.TenantID, delta int64) {
 	q.census.Add(id, t, delta)
