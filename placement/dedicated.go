@@ -2,11 +2,16 @@ package placement
 
 import (
 	"fmt"
+	"maps"
 	"slices"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/placement/schedule"
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // This file says whom the nodes of a pool serve, and what their tenants need from other nodes.
@@ -91,4 +96,20 @@ func (a *activation) dependencies(t proto.TenantID) (texts []string) {
 		}
 	}
 	return texts
+}
+
+// checkSystemLabels checks the next policy of the system range, which may be nil. With a mistyped label, no lost replica of
+// that range would be replaced, and it holds the keys of all tenants. So new labels need their nodes first.
+func (d *Driver) checkSystemLabels(a *activation, next *vipkvpb.PlacementPolicy) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	old := a.policies.records[proto.SystemTenant].GetPolicy()
+	if len(next.GetRequire()) == 0 || maps.Equal(next.GetRequire(), old.GetRequire()) {
+		return nil
+	}
+	policy := schedule.Policy{Replicas: int(next.GetReplicas()), Require: next.GetRequire()}
+	if missing := policy.Shortages(a.plannerInput(nil).Stores); len(missing) > 0 {
+		return status.Errorf(codes.FailedPrecondition, "the system range %s; add such nodes first", missing[0])
+	}
+	return nil
 }

@@ -158,8 +158,8 @@ func checkLabels(field string, labels map[string]string) error {
 // PlaceTenant saves a tenant's policy, or deletes it if rec has none. The next ticks move the ranges. A policy is
 // accepted even if the cluster cannot meet it now. That of the system tenant applies to the system range.
 //
-// It fails with InvalidArgument, with a *version.ClosedError, and with NotLeader. After an error from State, the change
-// may still take effect.
+// It fails with InvalidArgument, with a *version.ClosedError, with NotLeader, and with FailedPrecondition if too few nodes
+// have the labels that the system range is to require. After an error from State, the change may still take effect.
 func (d *Driver) PlaceTenant(ctx context.Context, rec *internalpb.PolicyRecord) (err error) {
 	t := proto.TenantID(rec.Tenant)
 	gate, action := version.Placement, "placing a tenant"
@@ -199,6 +199,11 @@ func (d *Driver) PlaceTenant(ctx context.Context, rec *internalpb.PolicyRecord) 
 	}
 	if rec.Policy.GetExclusive() && a.policies.poolOf(rec.Policy.Require) == "" {
 		return rpcerr.Invalid("exclusive", "needs a pool of dedicated nodes among the required labels, such as pool=vip")
+	}
+	if t == proto.SystemTenant {
+		if err := d.checkSystemLabels(a, rec.Policy); err != nil {
+			return err
+		}
 	}
 	return d.savePolicy(ctx, a, rec)
 }

@@ -183,3 +183,23 @@ func TestSystemRangeHasAPolicyBehindItsGate(t *testing.T) {
 		t.Errorf("got %q, %v; want %q", view.GetProblems(), err, want)
 	}
 }
+
+func TestSystemRangeRequiresOnlyLabelsThatNodesHave(t *testing.T) {
+	u := newPooled(t)
+	place := func(pool string) error {
+		policy := &vipkvpb.PlacementPolicy{Require: map[string]string{"pool": pool}}
+		return u.driver.PlaceTenant(t.Context(), &internalpb.PolicyRecord{Policy: policy})
+	}
+	if err := place("mian"); status.Code(err) != codes.FailedPrecondition {
+		t.Errorf("a label that no node has: %v", err)
+	}
+	if _, saved := u.state.data[policyKey(proto.SystemTenant)]; saved {
+		t.Error("the refused policy was saved")
+	}
+	if err := place("main"); err != nil {
+		t.Errorf("a label that three nodes have: %v", err)
+	}
+	if err := u.driver.PlaceTenant(t.Context(), &internalpb.PolicyRecord{}); err != nil {
+		t.Errorf("the removal of the policy: %v", err)
+	}
+}

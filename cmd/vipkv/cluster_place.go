@@ -17,7 +17,7 @@ no flag changes them. Every write gets its timestamp from that range's leader. S
 five replicas if a tenant has five, and keep its leader near the clients that write most.
 
 By default, the range lies on the shared nodes. Move it to a pool with --require, and the tenants
-in pools keep serving while the shared nodes are down or overloaded.
+in pools keep serving while the shared nodes are down or overloaded. Add the pool's nodes first.
 
 Each call replaces the whole policy. As with vipkv tenant place, it is refused if a flag that is
 left out would weaken the policy.
