@@ -201,3 +201,19 @@ func switchesOf(prefix string, values map[string]any) (flags []string) {
 	}
 	return flags
 }
+
+// The main Service leads only to the shared pods, so neither a pool's pods nor its clients may depend on it.
+func TestRenderPoolNeedsNoSharedPod(t *testing.T) {
+	objects := render(t, "--set=pools.vip.replicas=3,pools.vip.service.type=LoadBalancer,pools.vip.service.annotations.team=bank")
+	for name, wants := range map[string][]string{
+		"Service/vipkv":          {"type: ClusterIP"},
+		"Service/vipkv-pool-vip": {"type: LoadBalancer", "team: bank"},
+		"StatefulSet/vipkv-vip":  {"vipkv.db.svc:7400,", ",vipkv-vip-2.vipkv-nodes.db.svc:7400"},
+	} {
+		for _, want := range wants {
+			if !strings.Contains(objects[name], want) {
+				t.Errorf("%s lacks %q:\n%s", name, want, objects[name])
+			}
+		}
+	}
+}

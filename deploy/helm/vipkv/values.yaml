@@ -27,7 +27,7 @@ nodeSelector: {}
 tolerations: []
 
 # Further StatefulSets. Their nodes have the label pool=NAME, and hold only the tenants that require it.
-# The clients of those tenants use the Service RELEASE-pool-NAME.
+# The clients of those tenants use the Service RELEASE-pool-NAME. The pool's own "service" sets its type and annotations.
 #   vip: {replicas: 3, nodeSelector: {disk: nvme}, storage: {size: 500Gi}}
 pools: {}
 

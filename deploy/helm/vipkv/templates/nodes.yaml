@@ -123,7 +123,14 @@ spec:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/region']"}}
             - name: ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
-            - {name: VIPKV_ENDPOINTS, value: {{ include "vipkv.endpoints" $ | quote }}}
+            {{- /* The main Service leads only to the shared pods. A pool must be able to stop and join pods without them. */}}
+            {{- $endpoints := include "vipkv.endpoints" $ }}
+            {{- if $pool }}
+            {{- range until 3 }}
+            {{- $endpoints = printf "%s,%s-%d.%s:7400" $endpoints $name . (include "vipkv.domain" $) }}
+            {{- end }}
+            {{- end }}
+            - {name: VIPKV_ENDPOINTS, value: {{ quote $endpoints }}}
             # For kubectl exec. It gives no more access than the keyfile does.
             - {name: VIPKV_CREDENTIAL, value: "@/etc/vipkv/admin/credential"}
             {{- with $v.extraEnv }}

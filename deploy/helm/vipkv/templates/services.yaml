@@ -18,6 +18,8 @@ spec:
     - {name: peer, port: 7401}
     - {name: http, port: 7402}
 {{- range $pool := keys (.Values.pools | default dict) | sortAlpha | concat (list "") }}
+{{- $service := $.Values.service }}
+{{- if $pool }}{{ $service = (index $.Values.pools $pool).service | default (dict) }}{{ end }}
 ---
 # The endpoint for clients. Each pool has its own, so that other tenants' clients stay away from its pods.
 apiVersion: v1
@@ -26,11 +28,9 @@ metadata:
   name: {{ include "vipkv.name" $ }}{{ with $pool }}-pool-{{ . }}{{ end }}
   namespace: {{ $.Release.Namespace | quote }}
   labels: {{ include "vipkv.labels" $ | nindent 4 }}
-  {{- if not $pool }}
-  annotations: {{ toJson $.Values.service.annotations }}
-  {{- end }}
+  annotations: {{ $service.annotations | default (dict) | toJson }}
 spec:
-  type: {{ empty $pool | ternary $.Values.service.type "ClusterIP" }}
+  type: {{ $service.type | default "ClusterIP" }}
   selector:
     {{- include "vipkv.selector" $ | nindent 4 }}
     app.kubernetes.io/component: {{ list "node" $pool | compact | join "-" }}
