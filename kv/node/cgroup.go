@@ -23,6 +23,12 @@ func (c *Config) assuredCPUs() float64 {
 	return cpus
 }
 
+// expectedCPUs returns how many CPUs this process usually gets. Pods often request far less than they use. Judged by such a
+// request, an idle node would split ranges by load, and a starved one would count as busy. So a request counts as at least one CPU.
+func (c *Config) expectedCPUs() float64 {
+	return max(c.assuredCPUs(), withinCPUQuota(1, os.ReadFile))
+}
+
 // withinCPUQuota lowers a number of CPUs to the quotas of this process's control groups.
 func withinCPUQuota(cpus float64, read func(file string) ([]byte, error)) float64 {
 	for _, file := range limitFiles(read, cgroupHierarchy{"cgroup2", "", "/sys/fs/cgroup", []string{"cpu.max"}},

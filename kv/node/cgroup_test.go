@@ -71,12 +71,23 @@ func TestCPUQuotaIsTheLowestOfTheGroups(t *testing.T) {
 func TestCapacityFollowsTheCPURequest(t *testing.T) {
 	capacity := func(requested float64) float64 {
 		c := Config{RequestedCPUs: requested}
-		return c.loadConfig(c.assuredCPUs()).Capacity
+		return c.loadConfig(&c).Capacity
 	}
 	if got := capacity(0.125); got != loadPerProcessor/8 {
 		t.Errorf("an eighth of a CPU has the capacity %v", got)
 	}
 	if got, machine := capacity(10_000), capacity(0); got != machine || got == 0 {
 		t.Errorf("a request above the machine's CPUs has the capacity %v, and the machine %v", got, machine)
+	}
+}
+
+func TestTinyCPURequestMakesNoIdleNodeBusy(t *testing.T) {
+	busyFrom := func(requested float64) float64 {
+		c := Config{RequestedCPUs: requested}
+		c.LoadBalancePercent = 10
+		return c.loadConfig(&c).BusyFrom
+	}
+	if got, want := busyFrom(0.01), busyFrom(1); got != want || got == 0 {
+		t.Errorf("balancing begins at %v with a hundredth of a CPU, and at %v with a whole one", got, want)
 	}
 }

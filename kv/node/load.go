@@ -21,8 +21,9 @@ func processors() int { return min(runtime.GOMAXPROCS(0), runtime.NumCPU()) }
 // defaultCapacity returns the load that a node can carry on the CPUs that it may use.
 func defaultCapacity(cpus float64) float64 { return loadPerProcessor * min(cpus, writeProcessorsMax) }
 
-func (t *Tunables) loadConfig(cpus float64) member.LoadConfig {
-	capacity := cmp.Or(float64(t.LoadCapacity), defaultCapacity(cpus))
-	return member.LoadConfig{Interval: t.LoadInterval, Capacity: capacity,
-		BusyFrom: capacity * float64(t.LoadBalancePercent) / 100}
+// loadConfig returns the figures of load for the CPUs of the node that c configures.
+func (t *Tunables) loadConfig(c *Config) member.LoadConfig {
+	capacity := func(cpus float64) float64 { return cmp.Or(float64(t.LoadCapacity), defaultCapacity(cpus)) }
+	return member.LoadConfig{Interval: t.LoadInterval, Capacity: capacity(c.assuredCPUs()),
+		BusyFrom: capacity(c.expectedCPUs()) * float64(t.LoadBalancePercent) / 100}
 }

@@ -36,7 +36,7 @@ func (n *Node) applySettings(cluster map[string]string) {
 	n.events.SetKeep(t.EventsKeep)
 	n.audit.SetKeep(t.AuditKeep)
 	n.quotas.backupHoldBytes.Store(t.BackupHoldBytes)
-	n.member.SetLoadConfig(t.loadConfig(n.cfg.assuredCPUs()))
+	n.member.SetLoadConfig(t.loadConfig(&n.cfg))
 	n.member.Driver().SetMerges(t.merges())
 	n.store.SetSplitBytes(t.SplitBytes)
 	n.store.SetSnapshotRate(t.SnapshotRate)
