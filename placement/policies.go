@@ -43,6 +43,8 @@ type policies struct {
 	records map[proto.TenantID]*internalpb.PolicyRecord
 	sorted  []*schedule.Policy      // by tenant; replaced, never changed in place
 	pools   *internalpb.PoolsRecord // nil until the gate is open and the record is saved
+	// exclusive caches the results of exclusivePool until a policy changes. It is guarded by Driver.mu alone.
+	exclusive map[string]*internalpb.ExclusivePool
 
 	// Guarded by the save token alone.
 	inDoubt map[proto.TenantID]bool // the last save of the tenant's record has failed, and may still take effect
@@ -87,6 +89,7 @@ func (p *policies) find(t proto.TenantID) (int, bool) {
 // put adopts a record. One without a policy deletes the tenant's.
 func (p *policies) put(rec *internalpb.PolicyRecord) {
 	t := proto.TenantID(rec.Tenant)
+	p.exclusive = nil
 	i, found := p.find(t)
 	if found {
 		p.sorted = slices.Concat(p.sorted[:i], p.sorted[i+1:])
@@ -120,7 +123,7 @@ func poolsRecord(nodes ...*internalpb.NodeInfo) *internalpb.PoolsRecord {
 
 // checkPolicy returns the policy with its defaults, or an InvalidArgument error.
 func checkPolicy(p *vipkvpb.PlacementPolicy) (*vipkvpb.PlacementPolicy, error) {
-	p = &vipkvpb.PlacementPolicy{Replicas: cmp.Or(p.Replicas, 3), Require: p.Require, Leaders: p.Leaders}
+	p = &vipkvpb.PlacementPolicy{Replicas: cmp.Or(p.Replicas, 3), Require: p.Require, Leaders: p.Leaders, Exclusive: p.Exclusive}
 	if p.Replicas != 3 && p.Replicas != 5 {
 		return nil, rpcerr.Invalid("replicas", fmt.Sprintf("is %d, and must be 3 or 5", p.Replicas))
 	}
@@ -155,8 +158,8 @@ func checkLabels(field string, labels map[string]string) error {
 // PlaceTenant saves a tenant's policy, or deletes it if rec has none. The next ticks move the ranges. A policy is
 // accepted even if the cluster cannot meet it now. That of the system tenant applies to the system range.
 //
-// It fails with InvalidArgument, with a *version.ClosedError, and with NotLeader. After an error from State, the change
-// may still take effect.
+// It fails with InvalidArgument, with a *version.ClosedError, with NotLeader, and with FailedPrecondition if too few nodes
+// have the labels that the system range is to require. After an error from State, the change may still take effect.
 func (d *Driver) PlaceTenant(ctx context.Context, rec *internalpb.PolicyRecord) (err error) {
 	t := proto.TenantID(rec.Tenant)
 	gate, action := version.Placement, "placing a tenant"
@@ -164,7 +167,9 @@ func (d *Driver) PlaceTenant(ctx context.Context, rec *internalpb.PolicyRecord) 
 	case t >= keys.InternalTenant:
 		return rpcerr.Invalid("tenant", "the cluster's internal tenant has no policy")
 	case t == proto.SystemTenant && len(rec.Policy.GetRequire()) > 0:
-		return rpcerr.Invalid("require", "must be empty: the system range may lie on any node outside the pools")
+		gate, action = version.Guarantees, "requiring labels for the system range"
+	case rec.Policy.GetExclusive():
+		gate, action = version.Guarantees, "an exclusive pool"
 	case t == proto.SystemTenant:
 		gate, action = version.Push, "placing the system range" // an older driver would try to split it
 	}
@@ -192,6 +197,14 @@ func (d *Driver) PlaceTenant(ctx context.Context, rec *internalpb.PolicyRecord) 
 	if err := d.savePools(ctx, a); err != nil {
 		return err
 	}
+	if rec.Policy.GetExclusive() && a.policies.poolOf(rec.Policy.Require) == "" {
+		return rpcerr.Invalid("exclusive", "needs a pool of dedicated nodes among the required labels, such as pool=vip")
+	}
+	if t == proto.SystemTenant {
+		if err := d.checkSystemLabels(a, rec.Policy); err != nil {
+			return err
+		}
+	}
 	return d.savePolicy(ctx, a, rec)
 }
 
@@ -217,8 +230,12 @@ func (d *Driver) savePolicy(ctx context.Context, a *activation, rec *internalpb.
 	case p == nil:
 		d.cfg.Events.Emit(about, "%s has no placement policy any more", subjectOf(old))
 	default:
-		d.cfg.Events.Emit(about, "%s is placed with %d replicas, required labels [%s], leaders [%s]",
-			subjectOf(rec), p.Replicas, schedule.Labels(p.Require), schedule.Labels(p.Leaders))
+		exclusive := ""
+		if p.Exclusive {
+			exclusive = ", exclusive"
+		}
+		d.cfg.Events.Emit(about, "%s is placed with %d replicas, required labels [%s], leaders [%s]%s",
+			subjectOf(rec), p.Replicas, schedule.Labels(p.Require), schedule.Labels(p.Leaders), exclusive)
 	}
 	a.policies.put(rec)
 	a.needsPlan = true
@@ -251,12 +268,15 @@ func (d *Driver) savePools(ctx context.Context, a *activation) error {
 }
 
 // flushPolicies is the part of Flush for policies. It overwrites a save that is in doubt with the policy that this
-// driver follows, and deletes the policies of tenants that no longer exist.
+// driver follows, reads the reservations, and deletes the policies of tenants that no longer exist.
 func (d *Driver) flushPolicies(ctx context.Context, a *activation) error {
 	p := &a.policies
 	err := d.savePools(ctx, a)
 	for _, t := range slices.Sorted(maps.Keys(p.inDoubt)) {
 		err = errors.Join(err, d.savePolicy(ctx, a, cmp.Or(p.records[t], &internalpb.PolicyRecord{Tenant: uint32(t)})))
+	}
+	if p.flushes%reservationsEveryFlushes == 0 {
+		err = errors.Join(err, d.loadReservations(ctx, a))
 	}
 	if p.flushes++; err != nil || d.cfg.TenantKey == nil || len(p.sorted) == 0 || p.flushes%sweepEveryFlushes != 0 {
 		return err
@@ -321,7 +341,7 @@ func (d *Driver) PlacementOf(t proto.TenantID) (*internalpb.PlacementOfResponse,
 	if len(next) > 0 && bytes.Compare(next, end) < 0 {
 		out.Ranges++
 	}
-	out.Nodes = slices.Sorted(maps.Keys(nodes))
+	out.Nodes, out.DependsOn = slices.Sorted(maps.Keys(nodes)), a.dependencies(t)
 	return resp, nil
 }
 

@@ -84,6 +84,7 @@ func TestBadPolicyChangesNothing(t *testing.T) {
 		{Require: map[string]string{"": "a"}}, {Require: map[string]string{"zone": "a\n"}},
 		{Require: map[string]string{"zone": strings.Repeat("a", labelBytesMax+1)}},
 		{Require: map[string]string{"zone": "a"}, Leaders: map[string]string{"zone": "b"}},
+		{Exclusive: true}, {Exclusive: true, Require: map[string]string{"pool": "main"}},
 	} {
 		var invalid *rpcerr.InvalidArgumentError
 		if err := u.place(p); !errors.As(err, &invalid) || u.placement().Placement.Policy != nil {
@@ -164,11 +165,11 @@ func TestSystemRangeHasAPolicyBehindItsGate(t *testing.T) {
 	if err := place(u, &vipkvpb.PlacementPolicy{Replicas: 5}); !errors.As(err, &closed) {
 		t.Errorf("before the gate: %v", err)
 	}
-	u.failOver()
-	var invalid *rpcerr.InvalidArgumentError
-	if err := place(u, &vipkvpb.PlacementPolicy{Require: map[string]string{"zone": "a"}}); !errors.As(err, &invalid) {
-		t.Errorf("with required labels: %v", err)
+	u.driver.mu.act.version = &internalpb.VersionRecord{Version: uint32(version.Guarantees - 1)}
+	if err := place(u, &vipkvpb.PlacementPolicy{Require: map[string]string{"zone": "a"}}); !errors.As(err, &closed) {
+		t.Errorf("required labels before their gate: %v", err)
 	}
+	u.failOver()
 	if err := place(u, &vipkvpb.PlacementPolicy{Replicas: 5}); err != nil {
 		t.Fatal(err)
 	}
@@ -180,5 +181,25 @@ func TestSystemRangeHasAPolicyBehindItsGate(t *testing.T) {
 	view, err := u.driver.ClusterView(t.Context(), nil)
 	if want := "the system range needs 5 nodes, and the cluster has 3"; err != nil || !slices.Contains(view.Problems, want) {
 		t.Errorf("got %q, %v; want %q", view.GetProblems(), err, want)
+	}
+}
+
+func TestSystemRangeRequiresOnlyLabelsThatNodesHave(t *testing.T) {
+	u := newPooled(t)
+	place := func(pool string) error {
+		policy := &vipkvpb.PlacementPolicy{Require: map[string]string{"pool": pool}}
+		return u.driver.PlaceTenant(t.Context(), &internalpb.PolicyRecord{Policy: policy})
+	}
+	if err := place("mian"); status.Code(err) != codes.FailedPrecondition {
+		t.Errorf("a label that no node has: %v", err)
+	}
+	if _, saved := u.state.data[policyKey(proto.SystemTenant)]; saved {
+		t.Error("the refused policy was saved")
+	}
+	if err := place("main"); err != nil {
+		t.Errorf("a label that three nodes have: %v", err)
+	}
+	if err := u.driver.PlaceTenant(t.Context(), &internalpb.PolicyRecord{}); err != nil {
+		t.Errorf("the removal of the policy: %v", err)
 	}
 }

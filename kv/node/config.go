@@ -14,6 +14,7 @@ import (
 	"github.com/vipkv/vipkv/proto/settings"
 	"github.com/vipkv/vipkv/proto/version"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/txn/fair"
 )
 
 // Config configures a node.
@@ -47,6 +48,9 @@ type Config struct {
 	JoinToken string
 	// Locality is the node's location by level, for instance region, zone and rack.
 	Locality map[string]string
+	// RequestedCPUs is the share of a busy machine that the node gets, such as a pod's CPU request. It lowers the node's
+	// default capacity, but does not keep it from using idle CPUs. 0: the node has the machine to itself.
+	RequestedCPUs float64
 	// Names are additional hosts and addresses by which clients reach the node. The node's server certificate covers
 	// these names, and the names that the node discovers by itself (see serverNames).
 	Names []string
@@ -69,6 +73,8 @@ type Config struct {
 	WallMs func() int64
 	// RunQueueDelay tells the scheduler how short the process is of CPU; see fair.Config. Default: it is not told.
 	RunQueueDelay func() time.Duration
+	// OnScheduler, if set, is called with the node's scheduler once that exists.
+	OnScheduler func(*fair.Scheduler)
 	// ResealAfter is the time between a change of the root key and the start of re-encrypting the system's records.
 	// Default: 30 seconds. Tests shorten it.
 	ResealAfter time.Duration

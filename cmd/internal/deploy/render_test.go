@@ -63,10 +63,11 @@ func TestRenderEverything(t *testing.T) {
 	for name, wants := range map[string][]string{
 		"StatefulSet/vipkv": {"replicas: 5", "path: /votez", "await-stop", "--wait=580s", "--set=cache-bytes=1073741824", "--listen-api",
 			"kv.example.net", "secretName: own-keyfile", "--admin-secret=own-admin", "name: vault-token", "DoNotSchedule", "storage: 100Gi",
-			"sync-options: Prune=false,Delete=false", "--cors-origin=https://app.example.com"},
-		"StatefulSet/vipkv-vip":        {"--locality=pool=vip", "--locality=rack=7", "disk: nvme", "storage: 500Gi", "storageClassName: fast"},
+			"sync-options: Prune=false,Delete=false", "--cors-origin=https://app.example.com", "resource: requests.cpu"},
+		"StatefulSet/vipkv-vip":        {"--locality=pool=vip", "--locality=rack=7", "disk: nvme", "storage: 500Gi", "storageClassName: fast", "--names=vipkv-pool-vip,"},
 		"PodDisruptionBudget/vipkv":    {"maxUnavailable: 1"},
-		"Service/vipkv":                {"port: 7403", "type: LoadBalancer"},
+		"Service/vipkv":                {"port: 7403", "type: LoadBalancer", "component: node\n"},
+		"Service/vipkv-pool-vip":       {"port: 7403", "type: ClusterIP", "component: node-vip"},
 		"Service/vipkv-link":           {"port: 7401", "192.0.2.0/24"},
 		"Role/vipkv":                   {"own-admin"},
 		"Role/vipkv-hooks":             {"own-admin", "own-keyfile", "- patch"},
@@ -199,4 +200,20 @@ func switchesOf(prefix string, values map[string]any) (flags []string) {
 		}
 	}
 	return flags
+}
+
+// The main Service leads only to the shared pods, so neither a pool's pods nor its clients may depend on it.
+func TestRenderPoolNeedsNoSharedPod(t *testing.T) {
+	objects := render(t, "--set=pools.vip.replicas=3,pools.vip.service.type=LoadBalancer,pools.vip.service.annotations.team=bank")
+	for name, wants := range map[string][]string{
+		"Service/vipkv":          {"type: ClusterIP"},
+		"Service/vipkv-pool-vip": {"type: LoadBalancer", "team: bank"},
+		"StatefulSet/vipkv-vip":  {"vipkv.db.svc:7400,", ",vipkv-vip-2.vipkv-nodes.db.svc:7400"},
+	} {
+		for _, want := range wants {
+			if !strings.Contains(objects[name], want) {
+				t.Errorf("%s lacks %q:\n%s", name, want, objects[name])
+			}
+		}
+	}
 }

@@ -42,9 +42,10 @@ type reporter struct {
 	load        *loadReporter
 	scheduler   *fair.Scheduler
 	overload    overloadReporter
-	pace        func() *internalpb.Pace // see Config.Pace
-	starved     atomic.Bool             // the driver counts this node as slow
-	stepEnded   chan struct{}           // capacity 1: signals that a step has ended
+	pace        func() *internalpb.Pace  // see Config.Pace
+	starved     atomic.Bool              // the driver counts this node as slow
+	served      atomic.Pointer[[]uint32] // the tenants whose calls this node accepts, sorted; nil: all
+	stepEnded   chan struct{}            // capacity 1: signals that a step has ended
 
 	// stopping is set by announceStop. Heartbeats carry it in the field Draining, which is unrelated to DrainNode.
 	stopping  atomic.Bool
@@ -95,13 +96,17 @@ func (r *reporter) run(ctx context.Context) error {
 	}
 }
 
-// announceIfNew asks for a heartbeat at once if this store has become the first leader of a range. Routers find neither
-// half of a split until the driver has that report.
+// announceIfNew asks for a heartbeat at once if this store has become the first leader of a range. Routers do not find the
+// right-hand side of a split until the driver has that report.
 func (r *reporter) announceIfNew(id proto.RangeID) {
 	if st, ok := r.store.Status(id); ok && st.Leads && st.Term == replica.InitialTerm+1 {
 		wait.Signal(r.wake)
 	}
 }
+
+// announceResize asks for a heartbeat at once. A range that has split or merged refuses all commands with its old
+// descriptor, and routers get the new one only from the driver.
+func (r *reporter) announceResize() { wait.Signal(r.wake) }
 
 // announceTimeout bounds how long a stopping node waits for the driver to acknowledge that the node is stopping.
 const announceTimeout = 300 * time.Millisecond
@@ -161,6 +166,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	}
 	r.changesOnly = true
 	r.starved.Store(resp.Slow)
+	r.adoptPool(resp.Exclusive)
 	if req.Draining {
 		wait.Signal(r.announced)
 	}

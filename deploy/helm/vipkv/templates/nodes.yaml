@@ -92,7 +92,7 @@ spec:
             - --advertise=$(POD).{{ include "vipkv.domain" $ }}:7400
             - --advertise-peer=$(POD).{{ include "vipkv.domain" $ }}:7401
             - --advertise-http=$(POD).{{ include "vipkv.domain" $ }}:7402
-            {{- range list $release (print "$(POD)." $release "-nodes") }}
+            {{- range list $release (print "$(POD)." $release "-nodes") (and $pool (print $release "-pool-" $pool)) | compact }}
             - --names={{ . }},{{ . }}.{{ $namespace }},{{ . }}.{{ $namespace }}.svc,{{ . }}.{{ $namespace }}.svc.{{ $v.clusterDomain }}
             {{- end }}
             - {{ concat (list "localhost" "127.0.0.1") $v.names | join "," | print "--names=" | quote }}
@@ -115,12 +115,22 @@ spec:
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            # On a busy machine, the pod gets only its request. So the node's capacity follows that.
+            - name: VIPKV_CPU_REQUEST_MILLIS
+              valueFrom: {resourceFieldRef: {resource: requests.cpu, divisor: 1m}}
             # Kubernetes copies these labels from the pod's machine, by default from version 1.35 on.
             - name: REGION
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/region']"}}
             - name: ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
-            - {name: VIPKV_ENDPOINTS, value: {{ include "vipkv.endpoints" $ | quote }}}
+            {{- /* The main Service leads only to the shared pods. A pool must be able to stop and join pods without them. */}}
+            {{- $endpoints := include "vipkv.endpoints" $ }}
+            {{- if $pool }}
+            {{- range until 3 }}
+            {{- $endpoints = printf "%s,%s-%d.%s:7400" $endpoints $name . (include "vipkv.domain" $) }}
+            {{- end }}
+            {{- end }}
+            - {name: VIPKV_ENDPOINTS, value: {{ quote $endpoints }}}
             # For kubectl exec. It gives no more access than the keyfile does.
             - {name: VIPKV_CREDENTIAL, value: "@/etc/vipkv/admin/credential"}
             {{- with $v.extraEnv }}

@@ -3226,13 +3226,14 @@ type HeartbeatResponse struct {
 	// cluster_ms for request ids, but must not remember it.
 	ClusterMsProvisional bool `protobuf:"varint,7,opt,name=cluster_ms_provisional,json=clusterMsProvisional,proto3" json:"cluster_ms_provisional,omitempty"`
 	// The driver has ignored a heartbeat with changes_only, because it lacks the previous one.
-	WantsAll bool                 `protobuf:"varint,8,opt,name=wants_all,json=wantsAll,proto3" json:"wants_all,omitempty"`
-	LeadMs   int64                `protobuf:"varint,40,opt,name=lead_ms,json=leadMs,proto3" json:"lead_ms,omitempty"`          // cluster_ms minus the cluster's calendar
-	AheadMs  *int64               `protobuf:"varint,41,opt,name=ahead_ms,json=aheadMs,proto3,oneof" json:"ahead_ms,omitempty"` // how far cluster_ms is ahead of the nodes' clocks; absent: too few have reported
-	Health   *ClusterHealth       `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
-	Standing *Standing            `protobuf:"bytes,21,opt,name=standing,proto3" json:"standing,omitempty"` // of the sender; an older driver sends none
-	Capacity *v1.CapacityResponse `protobuf:"bytes,26,opt,name=capacity,proto3" json:"capacity,omitempty"` // only in the answer to a LoadReport
-	Slow     bool                 `protobuf:"varint,27,opt,name=slow,proto3" json:"slow,omitempty"`        // the sender counts as starved of CPU, and leads nothing
+	WantsAll  bool                 `protobuf:"varint,8,opt,name=wants_all,json=wantsAll,proto3" json:"wants_all,omitempty"`
+	LeadMs    int64                `protobuf:"varint,40,opt,name=lead_ms,json=leadMs,proto3" json:"lead_ms,omitempty"`          // cluster_ms minus the cluster's calendar
+	AheadMs   *int64               `protobuf:"varint,41,opt,name=ahead_ms,json=aheadMs,proto3,oneof" json:"ahead_ms,omitempty"` // how far cluster_ms is ahead of the nodes' clocks; absent: too few have reported
+	Health    *ClusterHealth       `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
+	Standing  *Standing            `protobuf:"bytes,21,opt,name=standing,proto3" json:"standing,omitempty"`   // of the sender; an older driver sends none
+	Capacity  *v1.CapacityResponse `protobuf:"bytes,26,opt,name=capacity,proto3" json:"capacity,omitempty"`   // only in the answer to a LoadReport
+	Slow      bool                 `protobuf:"varint,27,opt,name=slow,proto3" json:"slow,omitempty"`          // the sender counts as starved of CPU, and leads nothing
+	Exclusive *ExclusivePool       `protobuf:"bytes,50,opt,name=exclusive,proto3" json:"exclusive,omitempty"` // absent: the sender accepts the calls of all tenants
 	// If one of these is absent, the node keeps what it has. A driver of version 1 sends neither.
 	Version       *VersionRecord  `protobuf:"bytes,30,opt,name=version,proto3" json:"version,omitempty"`
 	Settings      *SettingsRecord `protobuf:"bytes,31,opt,name=settings,proto3" json:"settings,omitempty"` // only if its revision is above the sender's
@@ -3366,6 +3367,13 @@ func (x *HeartbeatResponse) GetSlow() bool {
 		return x.Slow
 	}
 	return false
+}
+
+func (x *HeartbeatResponse) GetExclusive() *ExclusivePool {
+	if x != nil {
+		return x.Exclusive
+	}
+	return nil
 }
 
 func (x *HeartbeatResponse) GetVersion() *VersionRecord {
@@ -4281,16 +4289,17 @@ func (x *RangeStatus) GetNote() string {
 }
 
 type ClusterViewResponse struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId      []byte                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	DriverNode     uint64                 `protobuf:"varint,2,opt,name=driver_node,json=driverNode,proto3" json:"driver_node,omitempty"`
-	Stores         []*StoreStatus         `protobuf:"bytes,3,rep,name=stores,proto3" json:"stores,omitempty"`
-	Ranges         []*RangeStatus         `protobuf:"bytes,4,rep,name=ranges,proto3" json:"ranges,omitempty"`
-	Problems       []string               `protobuf:"bytes,5,rep,name=problems,proto3" json:"problems,omitempty"`
-	ProblemDetails []*v1.Problem          `protobuf:"bytes,6,rep,name=problem_details,json=problemDetails,proto3" json:"problem_details,omitempty"` // as in vipkv.v1.StatusResponse; an older driver sends none
-	Health         *ClusterHealth         `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state                protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId            []byte                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	DriverNode           uint64                 `protobuf:"varint,2,opt,name=driver_node,json=driverNode,proto3" json:"driver_node,omitempty"`
+	Stores               []*StoreStatus         `protobuf:"bytes,3,rep,name=stores,proto3" json:"stores,omitempty"`
+	Ranges               []*RangeStatus         `protobuf:"bytes,4,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	Problems             []string               `protobuf:"bytes,5,rep,name=problems,proto3" json:"problems,omitempty"`
+	ProblemDetails       []*v1.Problem          `protobuf:"bytes,6,rep,name=problem_details,json=problemDetails,proto3" json:"problem_details,omitempty"`                    // as in vipkv.v1.StatusResponse; an older driver sends none
+	ReservationShortages []string               `protobuf:"bytes,30,rep,name=reservation_shortages,json=reservationShortages,proto3" json:"reservation_shortages,omitempty"` // as in vipkv.v1.PoolCapacity, of all pools
+	Health               *ClusterHealth         `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *ClusterViewResponse) Reset() {
@@ -4361,6 +4370,13 @@ func (x *ClusterViewResponse) GetProblems() []string {
 func (x *ClusterViewResponse) GetProblemDetails() []*v1.Problem {
 	if x != nil {
 		return x.ProblemDetails
+	}
+	return nil
+}
+
+func (x *ClusterViewResponse) GetReservationShortages() []string {
+	if x != nil {
+		return x.ReservationShortages
 	}
 	return nil
 }
@@ -4799,7 +4815,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
 	"\x05start\x18\x03 \x01(\fR\x05start\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\x04R\aversion\x12\x16\n" +
-	"\x06merged\x18\x05 \x01(\bR\x06merged\"\xe8\x05\n" +
+	"\x06merged\x18\x05 \x01(\bR\x06merged\"\xa4\x06\n" +
 	"\x11HeartbeatResponse\x12-\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x17.vipkv.node.v1.NodeInfoR\x05nodes\x12\"\n" +
 	"\rnode_of_store\x18\x02 \x03(\x04R\vnodeOfStore\x120\n" +
@@ -4815,7 +4831,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x06health\x18\x14 \x01(\v2\x1c.vipkv.node.v1.ClusterHealthR\x06health\x123\n" +
 	"\bstanding\x18\x15 \x01(\v2\x17.vipkv.node.v1.StandingR\bstanding\x126\n" +
 	"\bcapacity\x18\x1a \x01(\v2\x1a.vipkv.v1.CapacityResponseR\bcapacity\x12\x12\n" +
-	"\x04slow\x18\x1b \x01(\bR\x04slow\x126\n" +
+	"\x04slow\x18\x1b \x01(\bR\x04slow\x12:\n" +
+	"\texclusive\x182 \x01(\v2\x1c.vipkv.node.v1.ExclusivePoolR\texclusive\x126\n" +
 	"\aversion\x18\x1e \x01(\v2\x1c.vipkv.node.v1.VersionRecordR\aversion\x129\n" +
 	"\bsettings\x18\x1f \x01(\v2\x1d.vipkv.node.v1.SettingsRecordR\bsettingsB\v\n" +
 	"\t_ahead_ms\"D\n" +
@@ -4891,7 +4908,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\vRangeStatus\x123\n" +
 	"\x05range\x18\x01 \x01(\v2\x1d.vipkv.node.v1.RangeHeartbeatR\x05range\x12!\n" +
 	"\fleader_store\x18\x02 \x01(\x04R\vleaderStore\x12\x12\n" +
-	"\x04note\x18\x03 \x01(\tR\x04note\"\xcb\x02\n" +
+	"\x04note\x18\x03 \x01(\tR\x04note\"\x80\x03\n" +
 	"\x13ClusterViewResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x1f\n" +
@@ -4900,7 +4917,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x06stores\x18\x03 \x03(\v2\x1a.vipkv.node.v1.StoreStatusR\x06stores\x122\n" +
 	"\x06ranges\x18\x04 \x03(\v2\x1a.vipkv.node.v1.RangeStatusR\x06ranges\x12\x1a\n" +
 	"\bproblems\x18\x05 \x03(\tR\bproblems\x12:\n" +
-	"\x0fproblem_details\x18\x06 \x03(\v2\x11.vipkv.v1.ProblemR\x0eproblemDetails\x124\n" +
+	"\x0fproblem_details\x18\x06 \x03(\v2\x11.vipkv.v1.ProblemR\x0eproblemDetails\x123\n" +
+	"\x15reservation_shortages\x18\x1e \x03(\tR\x14reservationShortages\x124\n" +
 	"\x06health\x18\x14 \x01(\v2\x1c.vipkv.node.v1.ClusterHealthR\x06health\"O\n" +
 	"\x18ServerCertificateRequest\x12\x1d\n" +
 	"\n" +
@@ -4918,7 +4936,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x04Poll\x12\x1a.vipkv.node.v1.PollRequest\x1a\x1b.vipkv.node.v1.PollResponse\x12Q\n" +
 	"\n" +
 	"AdminRange\x12 .vipkv.node.v1.AdminRangeRequest\x1a!.vipkv.node.v1.AdminRangeResponse\x12E\n" +
-	"\x06Vacate\x12\x1c.vipkv.node.v1.VacateRequest\x1a\x1d.vipkv.node.v1.VacateResponse2\xcc\x10\n" +
+	"\x06Vacate\x12\x1c.vipkv.node.v1.VacateRequest\x1a\x1d.vipkv.node.v1.VacateResponse2\xb1\x11\n" +
 	"\tPlacement\x12?\n" +
 	"\x04Join\x12\x1a.vipkv.node.v1.JoinRequest\x1a\x1b.vipkv.node.v1.JoinResponse\x12N\n" +
 	"\tHeartbeat\x12\x1f.vipkv.node.v1.HeartbeatRequest\x1a .vipkv.node.v1.HeartbeatResponse\x12E\n" +
@@ -4937,7 +4955,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\tDrainNode\x12\x1a.vipkv.v1.DrainNodeRequest\x1a\x1b.vipkv.v1.DrainNodeResponse\x12D\n" +
 	"\tTopRanges\x12\x1a.vipkv.v1.TopRangesRequest\x1a\x1b.vipkv.v1.TopRangesResponse\x12A\n" +
 	"\bCapacity\x12\x19.vipkv.v1.CapacityRequest\x1a\x1a.vipkv.v1.CapacityResponse\x12N\n" +
-	"\vPlaceTenant\x12\x1b.vipkv.node.v1.PolicyRecord\x1a\".vipkv.node.v1.PlacementOfResponse\x12T\n" +
+	"\vPlaceTenant\x12\x1b.vipkv.node.v1.PolicyRecord\x1a\".vipkv.node.v1.PlacementOfResponse\x12c\n" +
+	"\x10CheckReservation\x12&.vipkv.node.v1.CheckReservationRequest\x1a'.vipkv.node.v1.CheckReservationResponse\x12T\n" +
 	"\vPlacementOf\x12!.vipkv.node.v1.PlacementOfRequest\x1a\".vipkv.node.v1.PlacementOfResponse\x12M\n" +
 	"\x10DecommissionNode\x12!.vipkv.v1.DecommissionNodeRequest\x1a\x16.vipkv.v1.Decommission\x12K\n" +
 	"\x0fGetDecommission\x12 .vipkv.v1.GetDecommissionRequest\x1a\x16.vipkv.v1.Decommission\x12M\n" +
@@ -5053,51 +5072,54 @@ var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(*v1.WorkProgress)(nil),            // 83: vipkv.v1.WorkProgress
 	(*VersionReport)(nil),              // 84: vipkv.node.v1.VersionReport
 	(*v1.CapacityResponse)(nil),        // 85: vipkv.v1.CapacityResponse
-	(*v1.Survival)(nil),                // 86: vipkv.v1.Survival
-	(v1.NodeState)(0),                  // 87: vipkv.v1.NodeState
-	(*v1.Problem)(nil),                 // 88: vipkv.v1.Problem
-	(*RaftBatch)(nil),                  // 89: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),              // 90: vipkv.node.v1.SnapshotChunk
-	(*PollRequest)(nil),                // 91: vipkv.node.v1.PollRequest
-	(*VacateRequest)(nil),              // 92: vipkv.node.v1.VacateRequest
-	(*v1.CorrectClockRequest)(nil),     // 93: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),       // 94: vipkv.v1.RemoveNodeRequest
-	(*v1.MergeRangeRequest)(nil),       // 95: vipkv.v1.MergeRangeRequest
-	(*v1.DrainNodeRequest)(nil),        // 96: vipkv.v1.DrainNodeRequest
-	(*v1.TopRangesRequest)(nil),        // 97: vipkv.v1.TopRangesRequest
-	(*v1.CapacityRequest)(nil),         // 98: vipkv.v1.CapacityRequest
-	(*PolicyRecord)(nil),               // 99: vipkv.node.v1.PolicyRecord
-	(*PlacementOfRequest)(nil),         // 100: vipkv.node.v1.PlacementOfRequest
-	(*v1.DecommissionNodeRequest)(nil), // 101: vipkv.v1.DecommissionNodeRequest
-	(*v1.GetDecommissionRequest)(nil),  // 102: vipkv.v1.GetDecommissionRequest
-	(*v1.MarkNodeDeadRequest)(nil),     // 103: vipkv.v1.MarkNodeDeadRequest
-	(*v1.ListOperatorsRequest)(nil),    // 104: vipkv.v1.ListOperatorsRequest
-	(*v1.CancelOperatorRequest)(nil),   // 105: vipkv.v1.CancelOperatorRequest
-	(*v1.MoveReplicaRequest)(nil),      // 106: vipkv.v1.MoveReplicaRequest
-	(*v1.UpgradeStatusRequest)(nil),    // 107: vipkv.v1.UpgradeStatusRequest
-	(*v1.FinishUpgradeRequest)(nil),    // 108: vipkv.v1.FinishUpgradeRequest
-	(*UseReport)(nil),                  // 109: vipkv.node.v1.UseReport
-	(*UseViewRequest)(nil),             // 110: vipkv.node.v1.UseViewRequest
-	(*v1.ListSettingsRequest)(nil),     // 111: vipkv.v1.ListSettingsRequest
-	(*v1.ChangeSettingsRequest)(nil),   // 112: vipkv.v1.ChangeSettingsRequest
-	(*SnapshotResponse)(nil),           // 113: vipkv.node.v1.SnapshotResponse
-	(*PollResponse)(nil),               // 114: vipkv.node.v1.PollResponse
-	(*VacateResponse)(nil),             // 115: vipkv.node.v1.VacateResponse
-	(*v1.CorrectClockResponse)(nil),    // 116: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),      // 117: vipkv.v1.RemoveNodeResponse
-	(*v1.MergeRangeResponse)(nil),      // 118: vipkv.v1.MergeRangeResponse
-	(*v1.DrainNodeResponse)(nil),       // 119: vipkv.v1.DrainNodeResponse
-	(*v1.TopRangesResponse)(nil),       // 120: vipkv.v1.TopRangesResponse
-	(*PlacementOfResponse)(nil),        // 121: vipkv.node.v1.PlacementOfResponse
-	(*v1.Decommission)(nil),            // 122: vipkv.v1.Decommission
-	(*v1.MarkNodeDeadResponse)(nil),    // 123: vipkv.v1.MarkNodeDeadResponse
-	(*v1.ListOperatorsResponse)(nil),   // 124: vipkv.v1.ListOperatorsResponse
-	(*v1.Operator)(nil),                // 125: vipkv.v1.Operator
-	(*v1.MoveReplicaResponse)(nil),     // 126: vipkv.v1.MoveReplicaResponse
-	(*v1.Upgrade)(nil),                 // 127: vipkv.v1.Upgrade
-	(*UseAnswer)(nil),                  // 128: vipkv.node.v1.UseAnswer
-	(*UseView)(nil),                    // 129: vipkv.node.v1.UseView
-	(*v1.Settings)(nil),                // 130: vipkv.v1.Settings
+	(*ExclusivePool)(nil),              // 86: vipkv.node.v1.ExclusivePool
+	(*v1.Survival)(nil),                // 87: vipkv.v1.Survival
+	(v1.NodeState)(0),                  // 88: vipkv.v1.NodeState
+	(*v1.Problem)(nil),                 // 89: vipkv.v1.Problem
+	(*RaftBatch)(nil),                  // 90: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),              // 91: vipkv.node.v1.SnapshotChunk
+	(*PollRequest)(nil),                // 92: vipkv.node.v1.PollRequest
+	(*VacateRequest)(nil),              // 93: vipkv.node.v1.VacateRequest
+	(*v1.CorrectClockRequest)(nil),     // 94: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),       // 95: vipkv.v1.RemoveNodeRequest
+	(*v1.MergeRangeRequest)(nil),       // 96: vipkv.v1.MergeRangeRequest
+	(*v1.DrainNodeRequest)(nil),        // 97: vipkv.v1.DrainNodeRequest
+	(*v1.TopRangesRequest)(nil),        // 98: vipkv.v1.TopRangesRequest
+	(*v1.CapacityRequest)(nil),         // 99: vipkv.v1.CapacityRequest
+	(*PolicyRecord)(nil),               // 100: vipkv.node.v1.PolicyRecord
+	(*CheckReservationRequest)(nil),    // 101: vipkv.node.v1.CheckReservationRequest
+	(*PlacementOfRequest)(nil),         // 102: vipkv.node.v1.PlacementOfRequest
+	(*v1.DecommissionNodeRequest)(nil), // 103: vipkv.v1.DecommissionNodeRequest
+	(*v1.GetDecommissionRequest)(nil),  // 104: vipkv.v1.GetDecommissionRequest
+	(*v1.MarkNodeDeadRequest)(nil),     // 105: vipkv.v1.MarkNodeDeadRequest
+	(*v1.ListOperatorsRequest)(nil),    // 106: vipkv.v1.ListOperatorsRequest
+	(*v1.CancelOperatorRequest)(nil),   // 107: vipkv.v1.CancelOperatorRequest
+	(*v1.MoveReplicaRequest)(nil),      // 108: vipkv.v1.MoveReplicaRequest
+	(*v1.UpgradeStatusRequest)(nil),    // 109: vipkv.v1.UpgradeStatusRequest
+	(*v1.FinishUpgradeRequest)(nil),    // 110: vipkv.v1.FinishUpgradeRequest
+	(*UseReport)(nil),                  // 111: vipkv.node.v1.UseReport
+	(*UseViewRequest)(nil),             // 112: vipkv.node.v1.UseViewRequest
+	(*v1.ListSettingsRequest)(nil),     // 113: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),   // 114: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),           // 115: vipkv.node.v1.SnapshotResponse
+	(*PollResponse)(nil),               // 116: vipkv.node.v1.PollResponse
+	(*VacateResponse)(nil),             // 117: vipkv.node.v1.VacateResponse
+	(*v1.CorrectClockResponse)(nil),    // 118: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),      // 119: vipkv.v1.RemoveNodeResponse
+	(*v1.MergeRangeResponse)(nil),      // 120: vipkv.v1.MergeRangeResponse
+	(*v1.DrainNodeResponse)(nil),       // 121: vipkv.v1.DrainNodeResponse
+	(*v1.TopRangesResponse)(nil),       // 122: vipkv.v1.TopRangesResponse
+	(*PlacementOfResponse)(nil),        // 123: vipkv.node.v1.PlacementOfResponse
+	(*CheckReservationResponse)(nil),   // 124: vipkv.node.v1.CheckReservationResponse
+	(*v1.Decommission)(nil),            // 125: vipkv.v1.Decommission
+	(*v1.MarkNodeDeadResponse)(nil),    // 126: vipkv.v1.MarkNodeDeadResponse
+	(*v1.ListOperatorsResponse)(nil),   // 127: vipkv.v1.ListOperatorsResponse
+	(*v1.Operator)(nil),                // 128: vipkv.v1.Operator
+	(*v1.MoveReplicaResponse)(nil),     // 129: vipkv.v1.MoveReplicaResponse
+	(*v1.Upgrade)(nil),                 // 130: vipkv.v1.Upgrade
+	(*UseAnswer)(nil),                  // 131: vipkv.node.v1.UseAnswer
+	(*UseView)(nil),                    // 132: vipkv.node.v1.UseView
+	(*v1.Settings)(nil),                // 133: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	3,   // 0: vipkv.node.v1.ExecuteAllRequest.commands:type_name -> vipkv.node.v1.ExecuteRequest
@@ -5151,97 +5173,100 @@ var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	48,  // 48: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
 	47,  // 49: vipkv.node.v1.HeartbeatResponse.standing:type_name -> vipkv.node.v1.Standing
 	85,  // 50: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
-	79,  // 51: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	80,  // 52: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	86,  // 53: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
-	78,  // 54: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
-	53,  // 55: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
-	34,  // 56: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	36,  // 57: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
-	34,  // 58: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
-	87,  // 59: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
-	82,  // 60: vipkv.node.v1.StoreStatus.overload:type_name -> vipkv.v1.Overload
-	83,  // 61: vipkv.node.v1.StoreStatus.scrub:type_name -> vipkv.v1.WorkProgress
-	41,  // 62: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
-	58,  // 63: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
-	59,  // 64: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	88,  // 65: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
-	48,  // 66: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	89,  // 67: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	90,  // 68: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
-	3,   // 69: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
-	5,   // 70: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
-	91,  // 71: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
-	27,  // 72: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	92,  // 73: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
-	37,  // 74: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	43,  // 75: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	38,  // 76: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
-	50,  // 77: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	52,  // 78: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	55,  // 79: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	57,  // 80: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	61,  // 81: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	93,  // 82: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	94,  // 83: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	95,  // 84: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	96,  // 85: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	97,  // 86: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	98,  // 87: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
-	99,  // 88: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
-	100, // 89: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
-	101, // 90: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	102, // 91: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	103, // 92: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	104, // 93: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	105, // 94: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	106, // 95: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	107, // 96: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	108, // 97: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	109, // 98: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
-	110, // 99: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
-	111, // 100: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	112, // 101: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	2,   // 102: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	113, // 103: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	4,   // 104: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	6,   // 105: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
-	114, // 106: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
-	33,  // 107: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	115, // 108: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
-	40,  // 109: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	46,  // 110: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	39,  // 111: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
-	51,  // 112: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	54,  // 113: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	56,  // 114: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	60,  // 115: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	62,  // 116: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	116, // 117: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	117, // 118: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	118, // 119: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	119, // 120: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	120, // 121: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	85,  // 122: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
-	121, // 123: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
-	121, // 124: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
-	122, // 125: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
-	122, // 126: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
-	123, // 127: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	124, // 128: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	125, // 129: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
-	126, // 130: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	127, // 131: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	127, // 132: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	128, // 133: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
-	129, // 134: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
-	130, // 135: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
-	130, // 136: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
-	102, // [102:137] is the sub-list for method output_type
-	67,  // [67:102] is the sub-list for method input_type
-	67,  // [67:67] is the sub-list for extension type_name
-	67,  // [67:67] is the sub-list for extension extendee
-	0,   // [0:67] is the sub-list for field type_name
+	86,  // 51: vipkv.node.v1.HeartbeatResponse.exclusive:type_name -> vipkv.node.v1.ExclusivePool
+	79,  // 52: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	80,  // 53: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	87,  // 54: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
+	78,  // 55: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
+	53,  // 56: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
+	34,  // 57: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	36,  // 58: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
+	34,  // 59: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
+	88,  // 60: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
+	82,  // 61: vipkv.node.v1.StoreStatus.overload:type_name -> vipkv.v1.Overload
+	83,  // 62: vipkv.node.v1.StoreStatus.scrub:type_name -> vipkv.v1.WorkProgress
+	41,  // 63: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
+	58,  // 64: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
+	59,  // 65: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
+	89,  // 66: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
+	48,  // 67: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	90,  // 68: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	91,  // 69: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	3,   // 70: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
+	5,   // 71: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
+	92,  // 72: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
+	27,  // 73: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
+	93,  // 74: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
+	37,  // 75: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
+	43,  // 76: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	38,  // 77: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
+	50,  // 78: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	52,  // 79: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	55,  // 80: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	57,  // 81: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	61,  // 82: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	94,  // 83: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	95,  // 84: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	96,  // 85: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	97,  // 86: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	98,  // 87: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	99,  // 88: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
+	100, // 89: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
+	101, // 90: vipkv.node.v1.Placement.CheckReservation:input_type -> vipkv.node.v1.CheckReservationRequest
+	102, // 91: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
+	103, // 92: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	104, // 93: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	105, // 94: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	106, // 95: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	107, // 96: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	108, // 97: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	109, // 98: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	110, // 99: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	111, // 100: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
+	112, // 101: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
+	113, // 102: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	114, // 103: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	2,   // 104: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	115, // 105: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	4,   // 106: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	6,   // 107: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
+	116, // 108: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
+	33,  // 109: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	117, // 110: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
+	40,  // 111: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	46,  // 112: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	39,  // 113: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
+	51,  // 114: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	54,  // 115: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	56,  // 116: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	60,  // 117: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	62,  // 118: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	118, // 119: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	119, // 120: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	120, // 121: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	121, // 122: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	122, // 123: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	85,  // 124: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
+	123, // 125: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
+	124, // 126: vipkv.node.v1.Placement.CheckReservation:output_type -> vipkv.node.v1.CheckReservationResponse
+	123, // 127: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
+	125, // 128: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
+	125, // 129: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
+	126, // 130: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	127, // 131: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	128, // 132: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
+	129, // 133: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	130, // 134: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	130, // 135: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	131, // 136: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
+	132, // 137: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
+	133, // 138: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	133, // 139: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	104, // [104:140] is the sub-list for method output_type
+	68,  // [68:104] is the sub-list for method input_type
+	68,  // [68:68] is the sub-list for extension type_name
+	68,  // [68:68] is the sub-list for extension extendee
+	0,   // [0:68] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_node_proto_init() }
