@@ -18,7 +18,8 @@ import (
 const doctorHelp = `Looks for faults, and gives a remedy for each. It changes nothing. Findings give exit code 12.
 
 With the admin or a viewer's credential, it checks the cluster: health, clocks, space, whether this
-machine reaches each node, certificates, versions, settings, root keys, Vault, roles and backups.
+machine reaches each node, certificates, versions, settings, root keys, Vault, roles, backups, and
+credentials that expire while they are in use.
 
 With --config, or --data and --keyfile, it checks a node on this machine, also before its first
 start: keyfile, identity, directory, space, the time of a sync, Vault, limits and ports. Run it as

@@ -49,13 +49,16 @@ func (l *credentialLimits) create(
 	return admin.CreateLimitedCredential(ctx, owner, label, l.CredentialLimits)
 }
 
-// addLimitsJSON adds the fields "role" and "expires_ms" of a credential that has them.
+// addLimitsJSON adds the fields "role", "expires_ms" and "needs_replacement" of a credential that has them.
 func addLimitsJSON(o object, c *vipkvpb.Credential) object {
 	if c.Role != "" {
 		o["role"] = c.Role
 	}
 	if c.ExpiresMs != 0 {
 		o["expires_ms"] = c.ExpiresMs
+	}
+	if c.NeedsReplacement {
+		o["needs_replacement"] = true
 	}
 	return o
 }
@@ -78,6 +81,9 @@ func addLimitsColumns(rows [][]string, list []*vipkvpb.Credential) [][]string {
 			if expires = input.FormatTime(at); at.Before(time.Now()) {
 				expires += " (expired)"
 			}
+		}
+		if c.NeedsReplacement {
+			expires += " (in use: replace it)"
 		}
 		rows[i+1] = slices.Insert(rows[i+1], last, role, expires)
 	}

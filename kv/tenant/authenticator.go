@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/singleflight"
@@ -126,6 +127,7 @@ type lookupResult struct {
 	tokenKey     *tokenKey       // set instead of secretHMAC for a token key that exists
 	principal    authz.Principal // for a token key: without the role, which each token names
 	expiresMs    int64           // 0: never
+	used         *atomic.Bool    // see TakeUsed; nil unless the credential expires
 	refusal      error           // set if the tenant is not active or the credential held; returned only if the secret matches
 	startedAt    time.Time       // when the lookup began
 }
@@ -276,6 +278,7 @@ func (a *Authenticator) verifyAndRemember(
 
 // principalOf returns the answer for a caller who has given the right secret.
 func (a *Authenticator) principalOf(result *lookupResult) (authz.Principal, error) {
+	result.noteUse()
 	if result.expiresMs != 0 && a.cfg.ClusterTime().UnixMilli() >= result.expiresMs {
 		return result.refuse(expiredCredential(result.expiresMs))
 	}
@@ -415,6 +418,9 @@ func (a *Authenticator) cacheResult(keyID string, found *lookupResult, revision 
 	defer a.mu.Unlock()
 	if a.mu.entries[keyID] == nil && len(a.mu.entries) >= a.cfg.EntriesMax {
 		a.evictLocked()
+	}
+	if found.expiresMs != 0 {
+		found.used = new(atomic.Bool)
 	}
 	a.mu.useCount++
 	a.mu.entries[keyID] = &entry{lookupResult: *found, revision: revision, lastUse: a.mu.useCount}

@@ -88,7 +88,7 @@ func noCredential() error {
 }
 
 func unknownCredential() error {
-	return &UnauthenticatedError{Reason: "the credential is not known here or was revoked; " +
+	return &UnauthenticatedError{Reason: "the credential is not known here or was revoked, or it expired over a week ago; " +
 		"check that --credential or VIPKV_CREDENTIAL is for this cluster, " +
 		"or make a new one with `vipkv tenant credential create`"}
 }

@@ -79,6 +79,11 @@ func (info CredentialInfo) record() *internalpb.CredentialRecord {
 		Role: info.Role, ExpiresMs: info.ExpiresMs}
 }
 
+func infoOf(keyID string, record *internalpb.CredentialRecord) CredentialInfo {
+	return CredentialInfo{KeyID: keyID, Label: record.Label, CreatedMs: record.CreatedMs,
+		Authority: record.Authority, Role: record.Role, ExpiresMs: record.ExpiresMs}
+}
+
 // issue generates a credential and returns it with its description. It stores nothing.
 func (r *Registry) issue(ctx context.Context, label string) (Credential, CredentialInfo, error) {
 	authority, err := r.cfg.Fingerprint(ctx)
@@ -176,8 +181,7 @@ func credentialsIn(items []Item) ([]CredentialInfo, error) {
 		if err != nil {
 			return nil, err
 		}
-		list[i] = CredentialInfo{KeyID: keyID, Label: record.Label, CreatedMs: record.CreatedMs,
-			Authority: record.Authority, Role: record.Role, ExpiresMs: record.ExpiresMs}
+		list[i] = infoOf(keyID, record)
 	}
 	return list, nil
 }

@@ -86,6 +86,7 @@ func alertInputs() map[string][]input {
 		"HeartbeatsMissed":    {{"vipkv_raftstore_support_withdrawals_total{", "0+1", "9+0"}},
 		"ClockWrong":          {{"vipkv_node_clock_offset_seconds{", "-6+0", "-1+0"}},
 		"CertificateExpiring": {{"vipkv_client_certificate_end_seconds{", "300000+0", "900000+0"}},
+		"CredentialExpiring":  {{"vipkv_credentials_expiring{", "1+0", "0+0"}},
 		"NodeOverloaded":      {{"vipkv_overload_shed_ratio{", "0.2+0", "0.02+0"}},
 		"PoolNeedsNodes": {{`vipkv_pool_nodes{pool="a",`, "3+0", "3+0"},
 			{`vipkv_pool_nodes_needed{pool="a",`, "4+0", "3+0"}},

@@ -103,6 +103,7 @@ func (r *Report) CheckCluster(ctx context.Context, c Cluster, local Member) erro
 			r.check("health")("Run the command again, with a longer --timeout.", "a check did not finish: %v", err)
 		}
 	}
+	r.checkCredentials(s.ExpiringCredentials)
 	return ctx.Err()
 }
 

@@ -128,6 +128,9 @@ func TestEachFaultOfAClusterIsNamed(t *testing.T) {
 			a.status.Problems = []string{"ahead"}
 			a.status.ProblemDetails = []*vipkvpb.Problem{problem.New(problem.NodeClock, 2, "ahead")}
 		},
+		`credentials: abc ("web") of tenant acme is still in use, but is valid only until 1970-01-01T00:00:01Z`: func(a *answers, _ *vipkvpb.Node) {
+			a.status.ExpiringCredentials = []*vipkvpb.ExpiringCredential{{Tenant: "acme", Credential: &vipkvpb.Credential{Id: "abc", Label: "web", ExpiresMs: 1000}}}
+		},
 		"key services: sealed": func(a *answers, _ *vipkvpb.Node) {
 			a.status.Problems = []string{"sealed"}
 			a.status.ProblemDetails = []*vipkvpb.Problem{problem.New(problem.KeyService, 0, "sealed")}

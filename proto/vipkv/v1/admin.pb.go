@@ -718,14 +718,15 @@ func (x *ListTenantsResponse) GetMore() bool {
 
 // Credential describes a credential without its secret, which is stored nowhere.
 type Credential struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // not secret: the second part of the credential's text
-	Label         string                 `protobuf:"bytes,2,opt,name=label,proto3" json:"label,omitempty"`
-	CreatedMs     int64                  `protobuf:"varint,3,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	Role          string                 `protobuf:"bytes,4,opt,name=role,proto3" json:"role,omitempty"`                             // empty: all rights of its owner
-	ExpiresMs     int64                  `protobuf:"varint,5,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"` // by the cluster's time; 0: never
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Id               string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // not secret: the second part of the credential's text
+	Label            string                 `protobuf:"bytes,2,opt,name=label,proto3" json:"label,omitempty"`
+	CreatedMs        int64                  `protobuf:"varint,3,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	Role             string                 `protobuf:"bytes,4,opt,name=role,proto3" json:"role,omitempty"`                                                  // empty: all rights of its owner
+	ExpiresMs        int64                  `protobuf:"varint,5,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`                      // by the cluster's time; 0: never
+	NeedsReplacement bool                   `protobuf:"varint,6,opt,name=needs_replacement,json=needsReplacement,proto3" json:"needs_replacement,omitempty"` // it is still in use, although it expires soon or has expired
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Credential) Reset() {
@@ -793,6 +794,66 @@ func (x *Credential) GetExpiresMs() int64 {
 	return 0
 }
 
+func (x *Credential) GetNeedsReplacement() bool {
+	if x != nil {
+		return x.NeedsReplacement
+	}
+	return false
+}
+
+// ExpiringCredential is a credential that needs to be replaced, with its owner.
+type ExpiringCredential struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"` // empty for an operator's credential
+	Credential    *Credential            `protobuf:"bytes,2,opt,name=credential,proto3" json:"credential,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExpiringCredential) Reset() {
+	*x = ExpiringCredential{}
+	mi := &file_vipkv_v1_admin_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpiringCredential) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpiringCredential) ProtoMessage() {}
+
+func (x *ExpiringCredential) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_admin_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpiringCredential.ProtoReflect.Descriptor instead.
+func (*ExpiringCredential) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ExpiringCredential) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *ExpiringCredential) GetCredential() *Credential {
+	if x != nil {
+		return x.Credential
+	}
+	return nil
+}
+
 type CreateCredentialRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"` // the name of a tenant, or empty
@@ -804,7 +865,7 @@ type CreateCredentialRequest struct {
 
 func (x *CreateCredentialRequest) Reset() {
 	*x = CreateCredentialRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[10]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -816,7 +877,7 @@ func (x *CreateCredentialRequest) String() string {
 func (*CreateCredentialRequest) ProtoMessage() {}
 
 func (x *CreateCredentialRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[10]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -829,7 +890,7 @@ func (x *CreateCredentialRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCredentialRequest.ProtoReflect.Descriptor instead.
 func (*CreateCredentialRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CreateCredentialRequest) GetTenant() string {
@@ -863,7 +924,7 @@ type CreateCredentialResponse struct {
 
 func (x *CreateCredentialResponse) Reset() {
 	*x = CreateCredentialResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[11]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -875,7 +936,7 @@ func (x *CreateCredentialResponse) String() string {
 func (*CreateCredentialResponse) ProtoMessage() {}
 
 func (x *CreateCredentialResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[11]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -888,7 +949,7 @@ func (x *CreateCredentialResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCredentialResponse.ProtoReflect.Descriptor instead.
 func (*CreateCredentialResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CreateCredentialResponse) GetCredential() string {
@@ -917,7 +978,7 @@ type ListCredentialsRequest struct {
 
 func (x *ListCredentialsRequest) Reset() {
 	*x = ListCredentialsRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[12]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -929,7 +990,7 @@ func (x *ListCredentialsRequest) String() string {
 func (*ListCredentialsRequest) ProtoMessage() {}
 
 func (x *ListCredentialsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[12]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -942,7 +1003,7 @@ func (x *ListCredentialsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCredentialsRequest.ProtoReflect.Descriptor instead.
 func (*ListCredentialsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListCredentialsRequest) GetTenant() string {
@@ -983,7 +1044,7 @@ type ListCredentialsResponse struct {
 
 func (x *ListCredentialsResponse) Reset() {
 	*x = ListCredentialsResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[13]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -995,7 +1056,7 @@ func (x *ListCredentialsResponse) String() string {
 func (*ListCredentialsResponse) ProtoMessage() {}
 
 func (x *ListCredentialsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[13]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1008,7 +1069,7 @@ func (x *ListCredentialsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCredentialsResponse.ProtoReflect.Descriptor instead.
 func (*ListCredentialsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListCredentialsResponse) GetCredentials() []*Credential {
@@ -1036,7 +1097,7 @@ type RevokeCredentialRequest struct {
 
 func (x *RevokeCredentialRequest) Reset() {
 	*x = RevokeCredentialRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[14]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1048,7 +1109,7 @@ func (x *RevokeCredentialRequest) String() string {
 func (*RevokeCredentialRequest) ProtoMessage() {}
 
 func (x *RevokeCredentialRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[14]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1061,7 +1122,7 @@ func (x *RevokeCredentialRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCredentialRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCredentialRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RevokeCredentialRequest) GetTenant() string {
@@ -1093,7 +1154,7 @@ type RevokeCredentialResponse struct {
 
 func (x *RevokeCredentialResponse) Reset() {
 	*x = RevokeCredentialResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[15]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1105,7 +1166,7 @@ func (x *RevokeCredentialResponse) String() string {
 func (*RevokeCredentialResponse) ProtoMessage() {}
 
 func (x *RevokeCredentialResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[15]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1118,7 +1179,7 @@ func (x *RevokeCredentialResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCredentialResponse.ProtoReflect.Descriptor instead.
 func (*RevokeCredentialResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 type SuspendTenantRequest struct {
@@ -1130,7 +1191,7 @@ type SuspendTenantRequest struct {
 
 func (x *SuspendTenantRequest) Reset() {
 	*x = SuspendTenantRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[16]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1142,7 +1203,7 @@ func (x *SuspendTenantRequest) String() string {
 func (*SuspendTenantRequest) ProtoMessage() {}
 
 func (x *SuspendTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[16]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1155,7 +1216,7 @@ func (x *SuspendTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SuspendTenantRequest.ProtoReflect.Descriptor instead.
 func (*SuspendTenantRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SuspendTenantRequest) GetName() string {
@@ -1174,7 +1235,7 @@ type ResumeTenantRequest struct {
 
 func (x *ResumeTenantRequest) Reset() {
 	*x = ResumeTenantRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[17]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1186,7 +1247,7 @@ func (x *ResumeTenantRequest) String() string {
 func (*ResumeTenantRequest) ProtoMessage() {}
 
 func (x *ResumeTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[17]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1199,7 +1260,7 @@ func (x *ResumeTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeTenantRequest.ProtoReflect.Descriptor instead.
 func (*ResumeTenantRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ResumeTenantRequest) GetName() string {
@@ -1218,7 +1279,7 @@ type DeleteTenantRequest struct {
 
 func (x *DeleteTenantRequest) Reset() {
 	*x = DeleteTenantRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[18]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1230,7 +1291,7 @@ func (x *DeleteTenantRequest) String() string {
 func (*DeleteTenantRequest) ProtoMessage() {}
 
 func (x *DeleteTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[18]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1243,7 +1304,7 @@ func (x *DeleteTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTenantRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTenantRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DeleteTenantRequest) GetName() string {
@@ -1265,7 +1326,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[19]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1277,7 +1338,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[19]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1290,7 +1351,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Authority) GetFingerprint() string {
@@ -1329,7 +1390,7 @@ type GetAuthorityRequest struct {
 
 func (x *GetAuthorityRequest) Reset() {
 	*x = GetAuthorityRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[20]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1341,7 +1402,7 @@ func (x *GetAuthorityRequest) String() string {
 func (*GetAuthorityRequest) ProtoMessage() {}
 
 func (x *GetAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[20]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1354,7 +1415,7 @@ func (x *GetAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*GetAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 type ReplaceAuthorityRequest struct {
@@ -1365,7 +1426,7 @@ type ReplaceAuthorityRequest struct {
 
 func (x *ReplaceAuthorityRequest) Reset() {
 	*x = ReplaceAuthorityRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[21]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1377,7 +1438,7 @@ func (x *ReplaceAuthorityRequest) String() string {
 func (*ReplaceAuthorityRequest) ProtoMessage() {}
 
 func (x *ReplaceAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[21]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1390,7 +1451,7 @@ func (x *ReplaceAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 type EndAuthorityRequest struct {
@@ -1401,7 +1462,7 @@ type EndAuthorityRequest struct {
 
 func (x *EndAuthorityRequest) Reset() {
 	*x = EndAuthorityRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[22]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1413,7 +1474,7 @@ func (x *EndAuthorityRequest) String() string {
 func (*EndAuthorityRequest) ProtoMessage() {}
 
 func (x *EndAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[22]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1426,7 +1487,7 @@ func (x *EndAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*EndAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 type RootKeyInfo struct {
@@ -1443,7 +1504,7 @@ type RootKeyInfo struct {
 
 func (x *RootKeyInfo) Reset() {
 	*x = RootKeyInfo{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[23]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1455,7 +1516,7 @@ func (x *RootKeyInfo) String() string {
 func (*RootKeyInfo) ProtoMessage() {}
 
 func (x *RootKeyInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[23]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1468,7 +1529,7 @@ func (x *RootKeyInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RootKeyInfo.ProtoReflect.Descriptor instead.
 func (*RootKeyInfo) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RootKeyInfo) GetId() string {
@@ -1521,7 +1582,7 @@ type ListRootKeysRequest struct {
 
 func (x *ListRootKeysRequest) Reset() {
 	*x = ListRootKeysRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[24]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1533,7 +1594,7 @@ func (x *ListRootKeysRequest) String() string {
 func (*ListRootKeysRequest) ProtoMessage() {}
 
 func (x *ListRootKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[24]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1546,7 +1607,7 @@ func (x *ListRootKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRootKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListRootKeysRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 type ListRootKeysResponse struct {
@@ -1558,7 +1619,7 @@ type ListRootKeysResponse struct {
 
 func (x *ListRootKeysResponse) Reset() {
 	*x = ListRootKeysResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[25]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1570,7 +1631,7 @@ func (x *ListRootKeysResponse) String() string {
 func (*ListRootKeysResponse) ProtoMessage() {}
 
 func (x *ListRootKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[25]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1583,7 +1644,7 @@ func (x *ListRootKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRootKeysResponse.ProtoReflect.Descriptor instead.
 func (*ListRootKeysResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListRootKeysResponse) GetKeys() []*RootKeyInfo {
@@ -1602,7 +1663,7 @@ type ActivateRootKeyRequest struct {
 
 func (x *ActivateRootKeyRequest) Reset() {
 	*x = ActivateRootKeyRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[26]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1614,7 +1675,7 @@ func (x *ActivateRootKeyRequest) String() string {
 func (*ActivateRootKeyRequest) ProtoMessage() {}
 
 func (x *ActivateRootKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[26]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1627,7 +1688,7 @@ func (x *ActivateRootKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateRootKeyRequest.ProtoReflect.Descriptor instead.
 func (*ActivateRootKeyRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ActivateRootKeyRequest) GetId() string {
@@ -1645,7 +1706,7 @@ type ActivateRootKeyResponse struct {
 
 func (x *ActivateRootKeyResponse) Reset() {
 	*x = ActivateRootKeyResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[27]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1657,7 +1718,7 @@ func (x *ActivateRootKeyResponse) String() string {
 func (*ActivateRootKeyResponse) ProtoMessage() {}
 
 func (x *ActivateRootKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[27]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1670,7 +1731,7 @@ func (x *ActivateRootKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateRootKeyResponse.ProtoReflect.Descriptor instead.
 func (*ActivateRootKeyResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 type Node struct {
@@ -1706,7 +1767,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[28]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1718,7 +1779,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[28]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1731,7 +1792,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Node) GetId() uint64 {
@@ -1917,7 +1978,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[29]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1929,7 +1990,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[29]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1942,7 +2003,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 type ListNodesResponse struct {
@@ -1954,7 +2015,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[30]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1966,7 +2027,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[30]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1979,7 +2040,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ListNodesResponse) GetNodes() []*Node {
@@ -2002,7 +2063,7 @@ type ReplicaInfo struct {
 
 func (x *ReplicaInfo) Reset() {
 	*x = ReplicaInfo{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[31]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2014,7 +2075,7 @@ func (x *ReplicaInfo) String() string {
 func (*ReplicaInfo) ProtoMessage() {}
 
 func (x *ReplicaInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[31]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2027,7 +2088,7 @@ func (x *ReplicaInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaInfo.ProtoReflect.Descriptor instead.
 func (*ReplicaInfo) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ReplicaInfo) GetStoreId() uint64 {
@@ -2084,7 +2145,7 @@ type RangeInfo struct {
 
 func (x *RangeInfo) Reset() {
 	*x = RangeInfo{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[32]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2096,7 +2157,7 @@ func (x *RangeInfo) String() string {
 func (*RangeInfo) ProtoMessage() {}
 
 func (x *RangeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[32]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2109,7 +2170,7 @@ func (x *RangeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeInfo.ProtoReflect.Descriptor instead.
 func (*RangeInfo) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RangeInfo) GetId() uint64 {
@@ -2198,7 +2259,7 @@ type GetRangeRequest struct {
 
 func (x *GetRangeRequest) Reset() {
 	*x = GetRangeRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[33]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2210,7 +2271,7 @@ func (x *GetRangeRequest) String() string {
 func (*GetRangeRequest) ProtoMessage() {}
 
 func (x *GetRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[33]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2223,7 +2284,7 @@ func (x *GetRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRangeRequest.ProtoReflect.Descriptor instead.
 func (*GetRangeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *GetRangeRequest) GetRangeId() uint64 {
@@ -2243,7 +2304,7 @@ type ListRangesRequest struct {
 
 func (x *ListRangesRequest) Reset() {
 	*x = ListRangesRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[34]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2255,7 +2316,7 @@ func (x *ListRangesRequest) String() string {
 func (*ListRangesRequest) ProtoMessage() {}
 
 func (x *ListRangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[34]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2268,7 +2329,7 @@ func (x *ListRangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRangesRequest.ProtoReflect.Descriptor instead.
 func (*ListRangesRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListRangesRequest) GetLimit() uint32 {
@@ -2295,7 +2356,7 @@ type ListRangesResponse struct {
 
 func (x *ListRangesResponse) Reset() {
 	*x = ListRangesResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[35]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2307,7 +2368,7 @@ func (x *ListRangesResponse) String() string {
 func (*ListRangesResponse) ProtoMessage() {}
 
 func (x *ListRangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[35]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2320,7 +2381,7 @@ func (x *ListRangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRangesResponse.ProtoReflect.Descriptor instead.
 func (*ListRangesResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ListRangesResponse) GetRanges() []*RangeInfo {
@@ -2345,7 +2406,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[36]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2357,7 +2418,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[36]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2370,7 +2431,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 type StatusResponse struct {
@@ -2380,27 +2441,28 @@ type StatusResponse struct {
 	AnsweringNode uint64                 `protobuf:"varint,3,opt,name=answering_node,json=answeringNode,proto3" json:"answering_node,omitempty"`
 	// placement_leader_node is 0 when the placement driver does not answer. Then the answering node reports states of
 	// nodes and problems from its own view, and all counts are 0.
-	PlacementLeaderNode uint64             `protobuf:"varint,4,opt,name=placement_leader_node,json=placementLeaderNode,proto3" json:"placement_leader_node,omitempty"`
-	Nodes               []*Node            `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	Ranges              uint32             `protobuf:"varint,6,opt,name=ranges,proto3" json:"ranges,omitempty"`
-	UnderReplicated     uint32             `protobuf:"varint,7,opt,name=under_replicated,json=underReplicated,proto3" json:"under_replicated,omitempty"` // ranges with fewer live voters than the number of nodes allows
-	WithoutLeader       uint32             `protobuf:"varint,8,opt,name=without_leader,json=withoutLeader,proto3" json:"without_leader,omitempty"`       // ranges with keys that can be neither read nor written
-	Tenants             uint32             `protobuf:"varint,9,opt,name=tenants,proto3" json:"tenants,omitempty"`
-	Problems            []string           `protobuf:"bytes,10,rep,name=problems,proto3" json:"problems,omitempty"`                                    // in words; empty: the cluster is healthy
-	WithoutQuorum       uint32             `protobuf:"varint,11,opt,name=without_quorum,json=withoutQuorum,proto3" json:"without_quorum,omitempty"`    // a part of without_leader: too few voters are live to elect one
-	Warnings            []string           `protobuf:"bytes,12,rep,name=warnings,proto3" json:"warnings,omitempty"`                                    // in words: what needs attention although the cluster is healthy
-	ProblemDetails      []*Problem         `protobuf:"bytes,50,rep,name=problem_details,json=problemDetails,proto3" json:"problem_details,omitempty"`  // one for each of problems, in the same order
-	ClusterVersion      uint32             `protobuf:"varint,40,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"` // as the answering node knows it; 0 stands for 1
-	Survival            *Survival          `protobuf:"bytes,13,opt,name=survival,proto3" json:"survival,omitempty"`                                    // absent while the placement driver does not know which nodes run
-	Ancestors           []*ClusterAncestor `protobuf:"bytes,14,rep,name=ancestors,proto3" json:"ancestors,omitempty"`                                  // the cluster's lineage, newest first
-	Standby             *StandbySummary    `protobuf:"bytes,18,opt,name=standby,proto3" json:"standby,omitempty"`                                      // absent if the cluster has no peer
+	PlacementLeaderNode uint64                `protobuf:"varint,4,opt,name=placement_leader_node,json=placementLeaderNode,proto3" json:"placement_leader_node,omitempty"`
+	Nodes               []*Node               `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	Ranges              uint32                `protobuf:"varint,6,opt,name=ranges,proto3" json:"ranges,omitempty"`
+	UnderReplicated     uint32                `protobuf:"varint,7,opt,name=under_replicated,json=underReplicated,proto3" json:"under_replicated,omitempty"` // ranges with fewer live voters than the number of nodes allows
+	WithoutLeader       uint32                `protobuf:"varint,8,opt,name=without_leader,json=withoutLeader,proto3" json:"without_leader,omitempty"`       // ranges with keys that can be neither read nor written
+	Tenants             uint32                `protobuf:"varint,9,opt,name=tenants,proto3" json:"tenants,omitempty"`
+	Problems            []string              `protobuf:"bytes,10,rep,name=problems,proto3" json:"problems,omitempty"`                                                  // in words; empty: the cluster is healthy
+	WithoutQuorum       uint32                `protobuf:"varint,11,opt,name=without_quorum,json=withoutQuorum,proto3" json:"without_quorum,omitempty"`                  // a part of without_leader: too few voters are live to elect one
+	Warnings            []string              `protobuf:"bytes,12,rep,name=warnings,proto3" json:"warnings,omitempty"`                                                  // in words: what needs attention although the cluster is healthy
+	ProblemDetails      []*Problem            `protobuf:"bytes,50,rep,name=problem_details,json=problemDetails,proto3" json:"problem_details,omitempty"`                // one for each of problems, in the same order
+	ClusterVersion      uint32                `protobuf:"varint,40,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`               // as the answering node knows it; 0 stands for 1
+	Survival            *Survival             `protobuf:"bytes,13,opt,name=survival,proto3" json:"survival,omitempty"`                                                  // absent while the placement driver does not know which nodes run
+	Ancestors           []*ClusterAncestor    `protobuf:"bytes,14,rep,name=ancestors,proto3" json:"ancestors,omitempty"`                                                // the cluster's lineage, newest first
+	Standby             *StandbySummary       `protobuf:"bytes,18,opt,name=standby,proto3" json:"standby,omitempty"`                                                    // absent if the cluster has no peer
+	ExpiringCredentials []*ExpiringCredential `protobuf:"bytes,23,rep,name=expiring_credentials,json=expiringCredentials,proto3" json:"expiring_credentials,omitempty"` // the first 100, ordered by expiry
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[37]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2412,7 +2474,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[37]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2425,7 +2487,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -2547,6 +2609,13 @@ func (x *StatusResponse) GetStandby() *StandbySummary {
 	return nil
 }
 
+func (x *StatusResponse) GetExpiringCredentials() []*ExpiringCredential {
+	if x != nil {
+		return x.ExpiringCredentials
+	}
+	return nil
+}
+
 type TransferLeaderRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
@@ -2557,7 +2626,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[38]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2569,7 +2638,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[38]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2582,7 +2651,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *TransferLeaderRequest) GetRangeId() uint64 {
@@ -2607,7 +2676,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[39]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2619,7 +2688,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[39]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2632,7 +2701,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 type SplitRangeRequest struct {
@@ -2644,7 +2713,7 @@ type SplitRangeRequest struct {
 
 func (x *SplitRangeRequest) Reset() {
 	*x = SplitRangeRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[40]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2656,7 +2725,7 @@ func (x *SplitRangeRequest) String() string {
 func (*SplitRangeRequest) ProtoMessage() {}
 
 func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[40]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2669,7 +2738,7 @@ func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeRequest.ProtoReflect.Descriptor instead.
 func (*SplitRangeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SplitRangeRequest) GetKey() []byte {
@@ -2689,7 +2758,7 @@ type SplitRangeResponse struct {
 
 func (x *SplitRangeResponse) Reset() {
 	*x = SplitRangeResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[41]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2701,7 +2770,7 @@ func (x *SplitRangeResponse) String() string {
 func (*SplitRangeResponse) ProtoMessage() {}
 
 func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[41]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2714,7 +2783,7 @@ func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeResponse.ProtoReflect.Descriptor instead.
 func (*SplitRangeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SplitRangeResponse) GetRangeId() uint64 {
@@ -2741,7 +2810,7 @@ type MergeRangeRequest struct {
 
 func (x *MergeRangeRequest) Reset() {
 	*x = MergeRangeRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[42]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2753,7 +2822,7 @@ func (x *MergeRangeRequest) String() string {
 func (*MergeRangeRequest) ProtoMessage() {}
 
 func (x *MergeRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[42]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2766,7 +2835,7 @@ func (x *MergeRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeRangeRequest.ProtoReflect.Descriptor instead.
 func (*MergeRangeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *MergeRangeRequest) GetRangeId() uint64 {
@@ -2794,7 +2863,7 @@ type MergeRangeResponse struct {
 
 func (x *MergeRangeResponse) Reset() {
 	*x = MergeRangeResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[43]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2806,7 +2875,7 @@ func (x *MergeRangeResponse) String() string {
 func (*MergeRangeResponse) ProtoMessage() {}
 
 func (x *MergeRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[43]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2819,7 +2888,7 @@ func (x *MergeRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeRangeResponse.ProtoReflect.Descriptor instead.
 func (*MergeRangeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *MergeRangeResponse) GetRightRangeId() uint64 {
@@ -2855,7 +2924,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[44]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2867,7 +2936,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[44]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2880,7 +2949,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CreateJoinTokenRequest) GetValidMs() int64 {
@@ -2908,7 +2977,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[45]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2920,7 +2989,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[45]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2933,7 +3002,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -2968,7 +3037,7 @@ type CorrectClockRequest struct {
 
 func (x *CorrectClockRequest) Reset() {
 	*x = CorrectClockRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[46]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2980,7 +3049,7 @@ func (x *CorrectClockRequest) String() string {
 func (*CorrectClockRequest) ProtoMessage() {}
 
 func (x *CorrectClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[46]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2993,7 +3062,7 @@ func (x *CorrectClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorrectClockRequest.ProtoReflect.Descriptor instead.
 func (*CorrectClockRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CorrectClockRequest) GetAdvanceToMs() int64 {
@@ -3016,7 +3085,7 @@ type CorrectClockResponse struct {
 
 func (x *CorrectClockResponse) Reset() {
 	*x = CorrectClockResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[47]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3028,7 +3097,7 @@ func (x *CorrectClockResponse) String() string {
 func (*CorrectClockResponse) ProtoMessage() {}
 
 func (x *CorrectClockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[47]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3041,7 +3110,7 @@ func (x *CorrectClockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorrectClockResponse.ProtoReflect.Descriptor instead.
 func (*CorrectClockResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CorrectClockResponse) GetFromMs() int64 {
@@ -3088,7 +3157,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[48]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3100,7 +3169,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[48]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3113,7 +3182,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RemoveNodeRequest) GetNodeId() uint64 {
@@ -3132,7 +3201,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[49]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3144,7 +3213,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[49]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3157,7 +3226,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RemoveNodeResponse) GetPeerAddress() string {
@@ -3180,7 +3249,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[50]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3192,7 +3261,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[50]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3205,7 +3274,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DrainNodeRequest) GetNodeId() uint64 {
@@ -3237,7 +3306,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[51]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3249,7 +3318,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[51]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3262,7 +3331,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 type ProfileRequest struct {
@@ -3275,7 +3344,7 @@ type ProfileRequest struct {
 
 func (x *ProfileRequest) Reset() {
 	*x = ProfileRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[52]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3287,7 +3356,7 @@ func (x *ProfileRequest) String() string {
 func (*ProfileRequest) ProtoMessage() {}
 
 func (x *ProfileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[52]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3300,7 +3369,7 @@ func (x *ProfileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileRequest.ProtoReflect.Descriptor instead.
 func (*ProfileRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ProfileRequest) GetKind() string {
@@ -3326,7 +3395,7 @@ type ProfileResponse struct {
 
 func (x *ProfileResponse) Reset() {
 	*x = ProfileResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[53]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3338,7 +3407,7 @@ func (x *ProfileResponse) String() string {
 func (*ProfileResponse) ProtoMessage() {}
 
 func (x *ProfileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[53]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3351,7 +3420,7 @@ func (x *ProfileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileResponse.ProtoReflect.Descriptor instead.
 func (*ProfileResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ProfileResponse) GetProfile() []byte {
@@ -3405,7 +3474,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\bafter_id\x18\x02 \x01(\rR\aafterId\"U\n" +
 	"\x13ListTenantsResponse\x12*\n" +
 	"\atenants\x18\x01 \x03(\v2\x10.vipkv.v1.TenantR\atenants\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"\x84\x01\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\xb1\x01\n" +
 	"\n" +
 	"Credential\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -3414,7 +3483,13 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"created_ms\x18\x03 \x01(\x03R\tcreatedMs\x12\x12\n" +
 	"\x04role\x18\x04 \x01(\tR\x04role\x12\x1d\n" +
 	"\n" +
-	"expires_ms\x18\x05 \x01(\x03R\texpiresMs\"]\n" +
+	"expires_ms\x18\x05 \x01(\x03R\texpiresMs\x12+\n" +
+	"\x11needs_replacement\x18\x06 \x01(\bR\x10needsReplacement\"b\n" +
+	"\x12ExpiringCredential\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x124\n" +
+	"\n" +
+	"credential\x18\x02 \x01(\v2\x14.vipkv.v1.CredentialR\n" +
+	"credential\"]\n" +
 	"\x17CreateCredentialRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x14\n" +
 	"\x05admin\x18\x02 \x01(\bR\x05admin\x12\x14\n" +
@@ -3532,7 +3607,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x12ListRangesResponse\x12+\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x13.vipkv.v1.RangeInfoR\x06ranges\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\fR\x04next\"\x0f\n" +
-	"\rStatusRequest\"\xaf\x05\n" +
+	"\rStatusRequest\"\x80\x06\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x18\n" +
@@ -3552,7 +3627,8 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x0fcluster_version\x18( \x01(\rR\x0eclusterVersion\x12.\n" +
 	"\bsurvival\x18\r \x01(\v2\x12.vipkv.v1.SurvivalR\bsurvival\x127\n" +
 	"\tancestors\x18\x0e \x03(\v2\x19.vipkv.v1.ClusterAncestorR\tancestors\x122\n" +
-	"\astandby\x18\x12 \x01(\v2\x18.vipkv.v1.StandbySummaryR\astandby\"M\n" +
+	"\astandby\x18\x12 \x01(\v2\x18.vipkv.v1.StandbySummaryR\astandby\x12O\n" +
+	"\x14expiring_credentials\x18\x17 \x03(\v2\x1c.vipkv.v1.ExpiringCredentialR\x13expiringCredentials\"M\n" +
 	"\x15TransferLeaderRequest\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\x04R\astoreId\"\x18\n" +
@@ -3708,7 +3784,7 @@ func file_vipkv_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_vipkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
+var file_vipkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_vipkv_v1_admin_proto_goTypes = []any{
 	(RootKeyState)(0),                      // 0: vipkv.v1.RootKeyState
 	(NodeState)(0),                         // 1: vipkv.v1.NodeState
@@ -3723,302 +3799,305 @@ var file_vipkv_v1_admin_proto_goTypes = []any{
 	(*ListTenantsRequest)(nil),             // 10: vipkv.v1.ListTenantsRequest
 	(*ListTenantsResponse)(nil),            // 11: vipkv.v1.ListTenantsResponse
 	(*Credential)(nil),                     // 12: vipkv.v1.Credential
-	(*CreateCredentialRequest)(nil),        // 13: vipkv.v1.CreateCredentialRequest
-	(*CreateCredentialResponse)(nil),       // 14: vipkv.v1.CreateCredentialResponse
-	(*ListCredentialsRequest)(nil),         // 15: vipkv.v1.ListCredentialsRequest
-	(*ListCredentialsResponse)(nil),        // 16: vipkv.v1.ListCredentialsResponse
-	(*RevokeCredentialRequest)(nil),        // 17: vipkv.v1.RevokeCredentialRequest
-	(*RevokeCredentialResponse)(nil),       // 18: vipkv.v1.RevokeCredentialResponse
-	(*SuspendTenantRequest)(nil),           // 19: vipkv.v1.SuspendTenantRequest
-	(*ResumeTenantRequest)(nil),            // 20: vipkv.v1.ResumeTenantRequest
-	(*DeleteTenantRequest)(nil),            // 21: vipkv.v1.DeleteTenantRequest
-	(*Authority)(nil),                      // 22: vipkv.v1.Authority
-	(*GetAuthorityRequest)(nil),            // 23: vipkv.v1.GetAuthorityRequest
-	(*ReplaceAuthorityRequest)(nil),        // 24: vipkv.v1.ReplaceAuthorityRequest
-	(*EndAuthorityRequest)(nil),            // 25: vipkv.v1.EndAuthorityRequest
-	(*RootKeyInfo)(nil),                    // 26: vipkv.v1.RootKeyInfo
-	(*ListRootKeysRequest)(nil),            // 27: vipkv.v1.ListRootKeysRequest
-	(*ListRootKeysResponse)(nil),           // 28: vipkv.v1.ListRootKeysResponse
-	(*ActivateRootKeyRequest)(nil),         // 29: vipkv.v1.ActivateRootKeyRequest
-	(*ActivateRootKeyResponse)(nil),        // 30: vipkv.v1.ActivateRootKeyResponse
-	(*Node)(nil),                           // 31: vipkv.v1.Node
-	(*ListNodesRequest)(nil),               // 32: vipkv.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),              // 33: vipkv.v1.ListNodesResponse
-	(*ReplicaInfo)(nil),                    // 34: vipkv.v1.ReplicaInfo
-	(*RangeInfo)(nil),                      // 35: vipkv.v1.RangeInfo
-	(*GetRangeRequest)(nil),                // 36: vipkv.v1.GetRangeRequest
-	(*ListRangesRequest)(nil),              // 37: vipkv.v1.ListRangesRequest
-	(*ListRangesResponse)(nil),             // 38: vipkv.v1.ListRangesResponse
-	(*StatusRequest)(nil),                  // 39: vipkv.v1.StatusRequest
-	(*StatusResponse)(nil),                 // 40: vipkv.v1.StatusResponse
-	(*TransferLeaderRequest)(nil),          // 41: vipkv.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),         // 42: vipkv.v1.TransferLeaderResponse
-	(*SplitRangeRequest)(nil),              // 43: vipkv.v1.SplitRangeRequest
-	(*SplitRangeResponse)(nil),             // 44: vipkv.v1.SplitRangeResponse
-	(*MergeRangeRequest)(nil),              // 45: vipkv.v1.MergeRangeRequest
-	(*MergeRangeResponse)(nil),             // 46: vipkv.v1.MergeRangeResponse
-	(*CreateJoinTokenRequest)(nil),         // 47: vipkv.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),        // 48: vipkv.v1.CreateJoinTokenResponse
-	(*CorrectClockRequest)(nil),            // 49: vipkv.v1.CorrectClockRequest
-	(*CorrectClockResponse)(nil),           // 50: vipkv.v1.CorrectClockResponse
-	(*RemoveNodeRequest)(nil),              // 51: vipkv.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),             // 52: vipkv.v1.RemoveNodeResponse
-	(*DrainNodeRequest)(nil),               // 53: vipkv.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),              // 54: vipkv.v1.DrainNodeResponse
-	(*ProfileRequest)(nil),                 // 55: vipkv.v1.ProfileRequest
-	(*ProfileResponse)(nil),                // 56: vipkv.v1.ProfileResponse
-	nil,                                    // 57: vipkv.v1.Node.LocalityEntry
-	nil,                                    // 58: vipkv.v1.Node.PinsEntry
-	(TenantPhase)(0),                       // 59: vipkv.v1.TenantPhase
-	(*TenantOrigin)(nil),                   // 60: vipkv.v1.TenantOrigin
-	(*Succession)(nil),                     // 61: vipkv.v1.Succession
-	(PairRole)(0),                          // 62: vipkv.v1.PairRole
-	(*Overload)(nil),                       // 63: vipkv.v1.Overload
-	(*WorkProgress)(nil),                   // 64: vipkv.v1.WorkProgress
-	(*Problem)(nil),                        // 65: vipkv.v1.Problem
-	(*Survival)(nil),                       // 66: vipkv.v1.Survival
-	(*ClusterAncestor)(nil),                // 67: vipkv.v1.ClusterAncestor
-	(*StandbySummary)(nil),                 // 68: vipkv.v1.StandbySummary
-	(*CreateTenantUnderRequest)(nil),       // 69: vipkv.v1.CreateTenantUnderRequest
-	(*GetTenantKeysRequest)(nil),           // 70: vipkv.v1.GetTenantKeysRequest
-	(*RotateTenantKeysRequest)(nil),        // 71: vipkv.v1.RotateTenantKeysRequest
-	(*ShredTenantRequest)(nil),             // 72: vipkv.v1.ShredTenantRequest
-	(*CreateLimitedCredentialRequest)(nil), // 73: vipkv.v1.CreateLimitedCredentialRequest
-	(*SetRoleRequest)(nil),                 // 74: vipkv.v1.SetRoleRequest
-	(*GetRoleRequest)(nil),                 // 75: vipkv.v1.GetRoleRequest
-	(*ListRolesRequest)(nil),               // 76: vipkv.v1.ListRolesRequest
-	(*DeleteRoleRequest)(nil),              // 77: vipkv.v1.DeleteRoleRequest
-	(*AddTokenKeyRequest)(nil),             // 78: vipkv.v1.AddTokenKeyRequest
-	(*ListTokenKeysRequest)(nil),           // 79: vipkv.v1.ListTokenKeysRequest
-	(*RevokeTokenKeyRequest)(nil),          // 80: vipkv.v1.RevokeTokenKeyRequest
-	(*SetQuotaRequest)(nil),                // 81: vipkv.v1.SetQuotaRequest
-	(*GetQuotaRequest)(nil),                // 82: vipkv.v1.GetQuotaRequest
-	(*TopTenantsRequest)(nil),              // 83: vipkv.v1.TopTenantsRequest
-	(*ListTenantUseRequest)(nil),           // 84: vipkv.v1.ListTenantUseRequest
-	(*ListUsageRequest)(nil),               // 85: vipkv.v1.ListUsageRequest
-	(*TenantHistory)(nil),                  // 86: vipkv.v1.TenantHistory
-	(*GetTenantHistoryRequest)(nil),        // 87: vipkv.v1.GetTenantHistoryRequest
-	(*ListTenantConsumersRequest)(nil),     // 88: vipkv.v1.ListTenantConsumersRequest
-	(*ReleaseConsumerRequest)(nil),         // 89: vipkv.v1.ReleaseConsumerRequest
-	(*TopRangesRequest)(nil),               // 90: vipkv.v1.TopRangesRequest
-	(*KeyMapRequest)(nil),                  // 91: vipkv.v1.KeyMapRequest
-	(*CapacityRequest)(nil),                // 92: vipkv.v1.CapacityRequest
-	(*VerifyRangeRequest)(nil),             // 93: vipkv.v1.VerifyRangeRequest
-	(*ListEventsRequest)(nil),              // 94: vipkv.v1.ListEventsRequest
-	(*ConfirmRecoveryRequest)(nil),         // 95: vipkv.v1.ConfirmRecoveryRequest
-	(*DecommissionNodeRequest)(nil),        // 96: vipkv.v1.DecommissionNodeRequest
-	(*GetDecommissionRequest)(nil),         // 97: vipkv.v1.GetDecommissionRequest
-	(*MarkNodeDeadRequest)(nil),            // 98: vipkv.v1.MarkNodeDeadRequest
-	(*PlaceTenantRequest)(nil),             // 99: vipkv.v1.PlaceTenantRequest
-	(*TenantPlacementRequest)(nil),         // 100: vipkv.v1.TenantPlacementRequest
-	(*PlaceSystemRangeRequest)(nil),        // 101: vipkv.v1.PlaceSystemRangeRequest
-	(*GetSystemRangePlacementRequest)(nil), // 102: vipkv.v1.GetSystemRangePlacementRequest
-	(*MoveReplicaRequest)(nil),             // 103: vipkv.v1.MoveReplicaRequest
-	(*ListOperatorsRequest)(nil),           // 104: vipkv.v1.ListOperatorsRequest
-	(*CancelOperatorRequest)(nil),          // 105: vipkv.v1.CancelOperatorRequest
-	(*UpgradeStatusRequest)(nil),           // 106: vipkv.v1.UpgradeStatusRequest
-	(*FinishUpgradeRequest)(nil),           // 107: vipkv.v1.FinishUpgradeRequest
-	(*ListSettingsRequest)(nil),            // 108: vipkv.v1.ListSettingsRequest
-	(*ChangeSettingsRequest)(nil),          // 109: vipkv.v1.ChangeSettingsRequest
-	(*TenantKeysInfo)(nil),                 // 110: vipkv.v1.TenantKeysInfo
-	(*ShredTenantResponse)(nil),            // 111: vipkv.v1.ShredTenantResponse
-	(*Role)(nil),                           // 112: vipkv.v1.Role
-	(*ListRolesResponse)(nil),              // 113: vipkv.v1.ListRolesResponse
-	(*DeleteRoleResponse)(nil),             // 114: vipkv.v1.DeleteRoleResponse
-	(*AddTokenKeyResponse)(nil),            // 115: vipkv.v1.AddTokenKeyResponse
-	(*ListTokenKeysResponse)(nil),          // 116: vipkv.v1.ListTokenKeysResponse
-	(*RevokeTokenKeyResponse)(nil),         // 117: vipkv.v1.RevokeTokenKeyResponse
-	(*Quota)(nil),                          // 118: vipkv.v1.Quota
-	(*TenantUse)(nil),                      // 119: vipkv.v1.TenantUse
-	(*TopTenantsResponse)(nil),             // 120: vipkv.v1.TopTenantsResponse
-	(*ListTenantUseResponse)(nil),          // 121: vipkv.v1.ListTenantUseResponse
-	(*ListUsageResponse)(nil),              // 122: vipkv.v1.ListUsageResponse
-	(*ListConsumersResponse)(nil),          // 123: vipkv.v1.ListConsumersResponse
-	(*ReleaseConsumerResponse)(nil),        // 124: vipkv.v1.ReleaseConsumerResponse
-	(*TopRangesResponse)(nil),              // 125: vipkv.v1.TopRangesResponse
-	(*KeyMapResponse)(nil),                 // 126: vipkv.v1.KeyMapResponse
-	(*CapacityResponse)(nil),               // 127: vipkv.v1.CapacityResponse
-	(*Verification)(nil),                   // 128: vipkv.v1.Verification
-	(*ListEventsResponse)(nil),             // 129: vipkv.v1.ListEventsResponse
-	(*ConfirmRecoveryResponse)(nil),        // 130: vipkv.v1.ConfirmRecoveryResponse
-	(*Decommission)(nil),                   // 131: vipkv.v1.Decommission
-	(*MarkNodeDeadResponse)(nil),           // 132: vipkv.v1.MarkNodeDeadResponse
-	(*TenantPlacement)(nil),                // 133: vipkv.v1.TenantPlacement
-	(*MoveReplicaResponse)(nil),            // 134: vipkv.v1.MoveReplicaResponse
-	(*ListOperatorsResponse)(nil),          // 135: vipkv.v1.ListOperatorsResponse
-	(*Operator)(nil),                       // 136: vipkv.v1.Operator
-	(*Upgrade)(nil),                        // 137: vipkv.v1.Upgrade
-	(*Settings)(nil),                       // 138: vipkv.v1.Settings
+	(*ExpiringCredential)(nil),             // 13: vipkv.v1.ExpiringCredential
+	(*CreateCredentialRequest)(nil),        // 14: vipkv.v1.CreateCredentialRequest
+	(*CreateCredentialResponse)(nil),       // 15: vipkv.v1.CreateCredentialResponse
+	(*ListCredentialsRequest)(nil),         // 16: vipkv.v1.ListCredentialsRequest
+	(*ListCredentialsResponse)(nil),        // 17: vipkv.v1.ListCredentialsResponse
+	(*RevokeCredentialRequest)(nil),        // 18: vipkv.v1.RevokeCredentialRequest
+	(*RevokeCredentialResponse)(nil),       // 19: vipkv.v1.RevokeCredentialResponse
+	(*SuspendTenantRequest)(nil),           // 20: vipkv.v1.SuspendTenantRequest
+	(*ResumeTenantRequest)(nil),            // 21: vipkv.v1.ResumeTenantRequest
+	(*DeleteTenantRequest)(nil),            // 22: vipkv.v1.DeleteTenantRequest
+	(*Authority)(nil),                      // 23: vipkv.v1.Authority
+	(*GetAuthorityRequest)(nil),            // 24: vipkv.v1.GetAuthorityRequest
+	(*ReplaceAuthorityRequest)(nil),        // 25: vipkv.v1.ReplaceAuthorityRequest
+	(*EndAuthorityRequest)(nil),            // 26: vipkv.v1.EndAuthorityRequest
+	(*RootKeyInfo)(nil),                    // 27: vipkv.v1.RootKeyInfo
+	(*ListRootKeysRequest)(nil),            // 28: vipkv.v1.ListRootKeysRequest
+	(*ListRootKeysResponse)(nil),           // 29: vipkv.v1.ListRootKeysResponse
+	(*ActivateRootKeyRequest)(nil),         // 30: vipkv.v1.ActivateRootKeyRequest
+	(*ActivateRootKeyResponse)(nil),        // 31: vipkv.v1.ActivateRootKeyResponse
+	(*Node)(nil),                           // 32: vipkv.v1.Node
+	(*ListNodesRequest)(nil),               // 33: vipkv.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),              // 34: vipkv.v1.ListNodesResponse
+	(*ReplicaInfo)(nil),                    // 35: vipkv.v1.ReplicaInfo
+	(*RangeInfo)(nil),                      // 36: vipkv.v1.RangeInfo
+	(*GetRangeRequest)(nil),                // 37: vipkv.v1.GetRangeRequest
+	(*ListRangesRequest)(nil),              // 38: vipkv.v1.ListRangesRequest
+	(*ListRangesResponse)(nil),             // 39: vipkv.v1.ListRangesResponse
+	(*StatusRequest)(nil),                  // 40: vipkv.v1.StatusRequest
+	(*StatusResponse)(nil),                 // 41: vipkv.v1.StatusResponse
+	(*TransferLeaderRequest)(nil),          // 42: vipkv.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),         // 43: vipkv.v1.TransferLeaderResponse
+	(*SplitRangeRequest)(nil),              // 44: vipkv.v1.SplitRangeRequest
+	(*SplitRangeResponse)(nil),             // 45: vipkv.v1.SplitRangeResponse
+	(*MergeRangeRequest)(nil),              // 46: vipkv.v1.MergeRangeRequest
+	(*MergeRangeResponse)(nil),             // 47: vipkv.v1.MergeRangeResponse
+	(*CreateJoinTokenRequest)(nil),         // 48: vipkv.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),        // 49: vipkv.v1.CreateJoinTokenResponse
+	(*CorrectClockRequest)(nil),            // 50: vipkv.v1.CorrectClockRequest
+	(*CorrectClockResponse)(nil),           // 51: vipkv.v1.CorrectClockResponse
+	(*RemoveNodeRequest)(nil),              // 52: vipkv.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),             // 53: vipkv.v1.RemoveNodeResponse
+	(*DrainNodeRequest)(nil),               // 54: vipkv.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),              // 55: vipkv.v1.DrainNodeResponse
+	(*ProfileRequest)(nil),                 // 56: vipkv.v1.ProfileRequest
+	(*ProfileResponse)(nil),                // 57: vipkv.v1.ProfileResponse
+	nil,                                    // 58: vipkv.v1.Node.LocalityEntry
+	nil,                                    // 59: vipkv.v1.Node.PinsEntry
+	(TenantPhase)(0),                       // 60: vipkv.v1.TenantPhase
+	(*TenantOrigin)(nil),                   // 61: vipkv.v1.TenantOrigin
+	(*Succession)(nil),                     // 62: vipkv.v1.Succession
+	(PairRole)(0),                          // 63: vipkv.v1.PairRole
+	(*Overload)(nil),                       // 64: vipkv.v1.Overload
+	(*WorkProgress)(nil),                   // 65: vipkv.v1.WorkProgress
+	(*Problem)(nil),                        // 66: vipkv.v1.Problem
+	(*Survival)(nil),                       // 67: vipkv.v1.Survival
+	(*ClusterAncestor)(nil),                // 68: vipkv.v1.ClusterAncestor
+	(*StandbySummary)(nil),                 // 69: vipkv.v1.StandbySummary
+	(*CreateTenantUnderRequest)(nil),       // 70: vipkv.v1.CreateTenantUnderRequest
+	(*GetTenantKeysRequest)(nil),           // 71: vipkv.v1.GetTenantKeysRequest
+	(*RotateTenantKeysRequest)(nil),        // 72: vipkv.v1.RotateTenantKeysRequest
+	(*ShredTenantRequest)(nil),             // 73: vipkv.v1.ShredTenantRequest
+	(*CreateLimitedCredentialRequest)(nil), // 74: vipkv.v1.CreateLimitedCredentialRequest
+	(*SetRoleRequest)(nil),                 // 75: vipkv.v1.SetRoleRequest
+	(*GetRoleRequest)(nil),                 // 76: vipkv.v1.GetRoleRequest
+	(*ListRolesRequest)(nil),               // 77: vipkv.v1.ListRolesRequest
+	(*DeleteRoleRequest)(nil),              // 78: vipkv.v1.DeleteRoleRequest
+	(*AddTokenKeyRequest)(nil),             // 79: vipkv.v1.AddTokenKeyRequest
+	(*ListTokenKeysRequest)(nil),           // 80: vipkv.v1.ListTokenKeysRequest
+	(*RevokeTokenKeyRequest)(nil),          // 81: vipkv.v1.RevokeTokenKeyRequest
+	(*SetQuotaRequest)(nil),                // 82: vipkv.v1.SetQuotaRequest
+	(*GetQuotaRequest)(nil),                // 83: vipkv.v1.GetQuotaRequest
+	(*TopTenantsRequest)(nil),              // 84: vipkv.v1.TopTenantsRequest
+	(*ListTenantUseRequest)(nil),           // 85: vipkv.v1.ListTenantUseRequest
+	(*ListUsageRequest)(nil),               // 86: vipkv.v1.ListUsageRequest
+	(*TenantHistory)(nil),                  // 87: vipkv.v1.TenantHistory
+	(*GetTenantHistoryRequest)(nil),        // 88: vipkv.v1.GetTenantHistoryRequest
+	(*ListTenantConsumersRequest)(nil),     // 89: vipkv.v1.ListTenantConsumersRequest
+	(*ReleaseConsumerRequest)(nil),         // 90: vipkv.v1.ReleaseConsumerRequest
+	(*TopRangesRequest)(nil),               // 91: vipkv.v1.TopRangesRequest
+	(*KeyMapRequest)(nil),                  // 92: vipkv.v1.KeyMapRequest
+	(*CapacityRequest)(nil),                // 93: vipkv.v1.CapacityRequest
+	(*VerifyRangeRequest)(nil),             // 94: vipkv.v1.VerifyRangeRequest
+	(*ListEventsRequest)(nil),              // 95: vipkv.v1.ListEventsRequest
+	(*ConfirmRecoveryRequest)(nil),         // 96: vipkv.v1.ConfirmRecoveryRequest
+	(*DecommissionNodeRequest)(nil),        // 97: vipkv.v1.DecommissionNodeRequest
+	(*GetDecommissionRequest)(nil),         // 98: vipkv.v1.GetDecommissionRequest
+	(*MarkNodeDeadRequest)(nil),            // 99: vipkv.v1.MarkNodeDeadRequest
+	(*PlaceTenantRequest)(nil),             // 100: vipkv.v1.PlaceTenantRequest
+	(*TenantPlacementRequest)(nil),         // 101: vipkv.v1.TenantPlacementRequest
+	(*PlaceSystemRangeRequest)(nil),        // 102: vipkv.v1.PlaceSystemRangeRequest
+	(*GetSystemRangePlacementRequest)(nil), // 103: vipkv.v1.GetSystemRangePlacementRequest
+	(*MoveReplicaRequest)(nil),             // 104: vipkv.v1.MoveReplicaRequest
+	(*ListOperatorsRequest)(nil),           // 105: vipkv.v1.ListOperatorsRequest
+	(*CancelOperatorRequest)(nil),          // 106: vipkv.v1.CancelOperatorRequest
+	(*UpgradeStatusRequest)(nil),           // 107: vipkv.v1.UpgradeStatusRequest
+	(*FinishUpgradeRequest)(nil),           // 108: vipkv.v1.FinishUpgradeRequest
+	(*ListSettingsRequest)(nil),            // 109: vipkv.v1.ListSettingsRequest
+	(*ChangeSettingsRequest)(nil),          // 110: vipkv.v1.ChangeSettingsRequest
+	(*TenantKeysInfo)(nil),                 // 111: vipkv.v1.TenantKeysInfo
+	(*ShredTenantResponse)(nil),            // 112: vipkv.v1.ShredTenantResponse
+	(*Role)(nil),                           // 113: vipkv.v1.Role
+	(*ListRolesResponse)(nil),              // 114: vipkv.v1.ListRolesResponse
+	(*DeleteRoleResponse)(nil),             // 115: vipkv.v1.DeleteRoleResponse
+	(*AddTokenKeyResponse)(nil),            // 116: vipkv.v1.AddTokenKeyResponse
+	(*ListTokenKeysResponse)(nil),          // 117: vipkv.v1.ListTokenKeysResponse
+	(*RevokeTokenKeyResponse)(nil),         // 118: vipkv.v1.RevokeTokenKeyResponse
+	(*Quota)(nil),                          // 119: vipkv.v1.Quota
+	(*TenantUse)(nil),                      // 120: vipkv.v1.TenantUse
+	(*TopTenantsResponse)(nil),             // 121: vipkv.v1.TopTenantsResponse
+	(*ListTenantUseResponse)(nil),          // 122: vipkv.v1.ListTenantUseResponse
+	(*ListUsageResponse)(nil),              // 123: vipkv.v1.ListUsageResponse
+	(*ListConsumersResponse)(nil),          // 124: vipkv.v1.ListConsumersResponse
+	(*ReleaseConsumerResponse)(nil),        // 125: vipkv.v1.ReleaseConsumerResponse
+	(*TopRangesResponse)(nil),              // 126: vipkv.v1.TopRangesResponse
+	(*KeyMapResponse)(nil),                 // 127: vipkv.v1.KeyMapResponse
+	(*CapacityResponse)(nil),               // 128: vipkv.v1.CapacityResponse
+	(*Verification)(nil),                   // 129: vipkv.v1.Verification
+	(*ListEventsResponse)(nil),             // 130: vipkv.v1.ListEventsResponse
+	(*ConfirmRecoveryResponse)(nil),        // 131: vipkv.v1.ConfirmRecoveryResponse
+	(*Decommission)(nil),                   // 132: vipkv.v1.Decommission
+	(*MarkNodeDeadResponse)(nil),           // 133: vipkv.v1.MarkNodeDeadResponse
+	(*TenantPlacement)(nil),                // 134: vipkv.v1.TenantPlacement
+	(*MoveReplicaResponse)(nil),            // 135: vipkv.v1.MoveReplicaResponse
+	(*ListOperatorsResponse)(nil),          // 136: vipkv.v1.ListOperatorsResponse
+	(*Operator)(nil),                       // 137: vipkv.v1.Operator
+	(*Upgrade)(nil),                        // 138: vipkv.v1.Upgrade
+	(*Settings)(nil),                       // 139: vipkv.v1.Settings
 }
 var file_vipkv_v1_admin_proto_depIdxs = []int32{
-	59,  // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
+	60,  // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
 	6,   // 1: vipkv.v1.Tenant.deletion:type_name -> vipkv.v1.Deletion
-	60,  // 2: vipkv.v1.Tenant.origin:type_name -> vipkv.v1.TenantOrigin
-	61,  // 3: vipkv.v1.Tenant.successions:type_name -> vipkv.v1.Succession
-	62,  // 4: vipkv.v1.Tenant.pair_role:type_name -> vipkv.v1.PairRole
+	61,  // 2: vipkv.v1.Tenant.origin:type_name -> vipkv.v1.TenantOrigin
+	62,  // 3: vipkv.v1.Tenant.successions:type_name -> vipkv.v1.Succession
+	63,  // 4: vipkv.v1.Tenant.pair_role:type_name -> vipkv.v1.PairRole
 	3,   // 5: vipkv.v1.CreateTenantResponse.tenant:type_name -> vipkv.v1.Tenant
 	3,   // 6: vipkv.v1.ListTenantsResponse.tenants:type_name -> vipkv.v1.Tenant
-	12,  // 7: vipkv.v1.CreateCredentialResponse.info:type_name -> vipkv.v1.Credential
-	12,  // 8: vipkv.v1.ListCredentialsResponse.credentials:type_name -> vipkv.v1.Credential
-	0,   // 9: vipkv.v1.RootKeyInfo.state:type_name -> vipkv.v1.RootKeyState
-	26,  // 10: vipkv.v1.ListRootKeysResponse.keys:type_name -> vipkv.v1.RootKeyInfo
-	57,  // 11: vipkv.v1.Node.locality:type_name -> vipkv.v1.Node.LocalityEntry
-	1,   // 12: vipkv.v1.Node.state:type_name -> vipkv.v1.NodeState
-	58,  // 13: vipkv.v1.Node.pins:type_name -> vipkv.v1.Node.PinsEntry
-	63,  // 14: vipkv.v1.Node.overload:type_name -> vipkv.v1.Overload
-	64,  // 15: vipkv.v1.Node.scrub:type_name -> vipkv.v1.WorkProgress
-	31,  // 16: vipkv.v1.ListNodesResponse.nodes:type_name -> vipkv.v1.Node
-	2,   // 17: vipkv.v1.ReplicaInfo.role:type_name -> vipkv.v1.ReplicaRole
-	34,  // 18: vipkv.v1.RangeInfo.replicas:type_name -> vipkv.v1.ReplicaInfo
-	35,  // 19: vipkv.v1.ListRangesResponse.ranges:type_name -> vipkv.v1.RangeInfo
-	31,  // 20: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
-	65,  // 21: vipkv.v1.StatusResponse.problem_details:type_name -> vipkv.v1.Problem
-	66,  // 22: vipkv.v1.StatusResponse.survival:type_name -> vipkv.v1.Survival
-	67,  // 23: vipkv.v1.StatusResponse.ancestors:type_name -> vipkv.v1.ClusterAncestor
-	68,  // 24: vipkv.v1.StatusResponse.standby:type_name -> vipkv.v1.StandbySummary
-	7,   // 25: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
-	69,  // 26: vipkv.v1.Admin.CreateTenantUnder:input_type -> vipkv.v1.CreateTenantUnderRequest
-	70,  // 27: vipkv.v1.Admin.GetTenantKeys:input_type -> vipkv.v1.GetTenantKeysRequest
-	71,  // 28: vipkv.v1.Admin.RotateTenantKeys:input_type -> vipkv.v1.RotateTenantKeysRequest
-	72,  // 29: vipkv.v1.Admin.ShredTenant:input_type -> vipkv.v1.ShredTenantRequest
-	9,   // 30: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
-	10,  // 31: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
-	13,  // 32: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
-	15,  // 33: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
-	17,  // 34: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
-	73,  // 35: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
-	74,  // 36: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
-	75,  // 37: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
-	76,  // 38: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
-	77,  // 39: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
-	78,  // 40: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
-	79,  // 41: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
-	80,  // 42: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
-	4,   // 43: vipkv.v1.Admin.SetTenantRetention:input_type -> vipkv.v1.SetTenantRetentionRequest
-	81,  // 44: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
-	82,  // 45: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
-	83,  // 46: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
-	84,  // 47: vipkv.v1.Admin.ListTenantUse:input_type -> vipkv.v1.ListTenantUseRequest
-	85,  // 48: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
-	19,  // 49: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
-	20,  // 50: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
-	21,  // 51: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
-	86,  // 52: vipkv.v1.Admin.SetTenantHistory:input_type -> vipkv.v1.TenantHistory
-	87,  // 53: vipkv.v1.Admin.GetTenantHistory:input_type -> vipkv.v1.GetTenantHistoryRequest
-	88,  // 54: vipkv.v1.Admin.ListTenantConsumers:input_type -> vipkv.v1.ListTenantConsumersRequest
-	89,  // 55: vipkv.v1.Admin.ReleaseConsumer:input_type -> vipkv.v1.ReleaseConsumerRequest
-	27,  // 56: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
-	29,  // 57: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
-	23,  // 58: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
-	24,  // 59: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
-	25,  // 60: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
-	32,  // 61: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
-	37,  // 62: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
-	90,  // 63: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	91,  // 64: vipkv.v1.Admin.KeyMap:input_type -> vipkv.v1.KeyMapRequest
-	92,  // 65: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
-	39,  // 66: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
-	41,  // 67: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
-	43,  // 68: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
-	45,  // 69: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	93,  // 70: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
-	94,  // 71: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
-	95,  // 72: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
-	47,  // 73: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
-	49,  // 74: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	51,  // 75: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	53,  // 76: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	96,  // 77: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	97,  // 78: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	98,  // 79: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	99,  // 80: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
-	100, // 81: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	100, // 82: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	101, // 83: vipkv.v1.Admin.PlaceSystemRange:input_type -> vipkv.v1.PlaceSystemRangeRequest
-	102, // 84: vipkv.v1.Admin.GetSystemRangePlacement:input_type -> vipkv.v1.GetSystemRangePlacementRequest
-	36,  // 85: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
-	103, // 86: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	104, // 87: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	105, // 88: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	106, // 89: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	107, // 90: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	108, // 91: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	109, // 92: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	55,  // 93: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
-	8,   // 94: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
-	8,   // 95: vipkv.v1.Admin.CreateTenantUnder:output_type -> vipkv.v1.CreateTenantResponse
-	110, // 96: vipkv.v1.Admin.GetTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
-	110, // 97: vipkv.v1.Admin.RotateTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
-	111, // 98: vipkv.v1.Admin.ShredTenant:output_type -> vipkv.v1.ShredTenantResponse
-	3,   // 99: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
-	11,  // 100: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
-	14,  // 101: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	16,  // 102: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
-	18,  // 103: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
-	14,  // 104: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	112, // 105: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
-	112, // 106: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
-	113, // 107: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
-	114, // 108: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
-	115, // 109: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
-	116, // 110: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
-	117, // 111: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
-	5,   // 112: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
-	118, // 113: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
-	119, // 114: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
-	120, // 115: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
-	121, // 116: vipkv.v1.Admin.ListTenantUse:output_type -> vipkv.v1.ListTenantUseResponse
-	122, // 117: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
-	3,   // 118: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
-	3,   // 119: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
-	3,   // 120: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
-	86,  // 121: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
-	86,  // 122: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
-	123, // 123: vipkv.v1.Admin.ListTenantConsumers:output_type -> vipkv.v1.ListConsumersResponse
-	124, // 124: vipkv.v1.Admin.ReleaseConsumer:output_type -> vipkv.v1.ReleaseConsumerResponse
-	28,  // 125: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
-	30,  // 126: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
-	22,  // 127: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
-	22,  // 128: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
-	22,  // 129: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
-	33,  // 130: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
-	38,  // 131: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
-	125, // 132: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	126, // 133: vipkv.v1.Admin.KeyMap:output_type -> vipkv.v1.KeyMapResponse
-	127, // 134: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
-	40,  // 135: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
-	42,  // 136: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
-	44,  // 137: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
-	46,  // 138: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	128, // 139: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
-	129, // 140: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
-	130, // 141: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
-	48,  // 142: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
-	50,  // 143: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	52,  // 144: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	54,  // 145: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	131, // 146: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
-	131, // 147: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
-	132, // 148: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	133, // 149: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
-	133, // 150: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	133, // 151: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	133, // 152: vipkv.v1.Admin.PlaceSystemRange:output_type -> vipkv.v1.TenantPlacement
-	133, // 153: vipkv.v1.Admin.GetSystemRangePlacement:output_type -> vipkv.v1.TenantPlacement
-	35,  // 154: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
-	134, // 155: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	135, // 156: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	136, // 157: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
-	137, // 158: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	137, // 159: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	138, // 160: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
-	138, // 161: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
-	56,  // 162: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
-	94,  // [94:163] is the sub-list for method output_type
-	25,  // [25:94] is the sub-list for method input_type
-	25,  // [25:25] is the sub-list for extension type_name
-	25,  // [25:25] is the sub-list for extension extendee
-	0,   // [0:25] is the sub-list for field type_name
+	12,  // 7: vipkv.v1.ExpiringCredential.credential:type_name -> vipkv.v1.Credential
+	12,  // 8: vipkv.v1.CreateCredentialResponse.info:type_name -> vipkv.v1.Credential
+	12,  // 9: vipkv.v1.ListCredentialsResponse.credentials:type_name -> vipkv.v1.Credential
+	0,   // 10: vipkv.v1.RootKeyInfo.state:type_name -> vipkv.v1.RootKeyState
+	27,  // 11: vipkv.v1.ListRootKeysResponse.keys:type_name -> vipkv.v1.RootKeyInfo
+	58,  // 12: vipkv.v1.Node.locality:type_name -> vipkv.v1.Node.LocalityEntry
+	1,   // 13: vipkv.v1.Node.state:type_name -> vipkv.v1.NodeState
+	59,  // 14: vipkv.v1.Node.pins:type_name -> vipkv.v1.Node.PinsEntry
+	64,  // 15: vipkv.v1.Node.overload:type_name -> vipkv.v1.Overload
+	65,  // 16: vipkv.v1.Node.scrub:type_name -> vipkv.v1.WorkProgress
+	32,  // 17: vipkv.v1.ListNodesResponse.nodes:type_name -> vipkv.v1.Node
+	2,   // 18: vipkv.v1.ReplicaInfo.role:type_name -> vipkv.v1.ReplicaRole
+	35,  // 19: vipkv.v1.RangeInfo.replicas:type_name -> vipkv.v1.ReplicaInfo
+	36,  // 20: vipkv.v1.ListRangesResponse.ranges:type_name -> vipkv.v1.RangeInfo
+	32,  // 21: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
+	66,  // 22: vipkv.v1.StatusResponse.problem_details:type_name -> vipkv.v1.Problem
+	67,  // 23: vipkv.v1.StatusResponse.survival:type_name -> vipkv.v1.Survival
+	68,  // 24: vipkv.v1.StatusResponse.ancestors:type_name -> vipkv.v1.ClusterAncestor
+	69,  // 25: vipkv.v1.StatusResponse.standby:type_name -> vipkv.v1.StandbySummary
+	13,  // 26: vipkv.v1.StatusResponse.expiring_credentials:type_name -> vipkv.v1.ExpiringCredential
+	7,   // 27: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
+	70,  // 28: vipkv.v1.Admin.CreateTenantUnder:input_type -> vipkv.v1.CreateTenantUnderRequest
+	71,  // 29: vipkv.v1.Admin.GetTenantKeys:input_type -> vipkv.v1.GetTenantKeysRequest
+	72,  // 30: vipkv.v1.Admin.RotateTenantKeys:input_type -> vipkv.v1.RotateTenantKeysRequest
+	73,  // 31: vipkv.v1.Admin.ShredTenant:input_type -> vipkv.v1.ShredTenantRequest
+	9,   // 32: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
+	10,  // 33: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
+	14,  // 34: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
+	16,  // 35: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
+	18,  // 36: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
+	74,  // 37: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
+	75,  // 38: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
+	76,  // 39: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
+	77,  // 40: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
+	78,  // 41: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
+	79,  // 42: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
+	80,  // 43: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
+	81,  // 44: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
+	4,   // 45: vipkv.v1.Admin.SetTenantRetention:input_type -> vipkv.v1.SetTenantRetentionRequest
+	82,  // 46: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
+	83,  // 47: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
+	84,  // 48: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
+	85,  // 49: vipkv.v1.Admin.ListTenantUse:input_type -> vipkv.v1.ListTenantUseRequest
+	86,  // 50: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
+	20,  // 51: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
+	21,  // 52: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
+	22,  // 53: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
+	87,  // 54: vipkv.v1.Admin.SetTenantHistory:input_type -> vipkv.v1.TenantHistory
+	88,  // 55: vipkv.v1.Admin.GetTenantHistory:input_type -> vipkv.v1.GetTenantHistoryRequest
+	89,  // 56: vipkv.v1.Admin.ListTenantConsumers:input_type -> vipkv.v1.ListTenantConsumersRequest
+	90,  // 57: vipkv.v1.Admin.ReleaseConsumer:input_type -> vipkv.v1.ReleaseConsumerRequest
+	28,  // 58: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
+	30,  // 59: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
+	24,  // 60: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
+	25,  // 61: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
+	26,  // 62: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
+	33,  // 63: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
+	38,  // 64: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
+	91,  // 65: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	92,  // 66: vipkv.v1.Admin.KeyMap:input_type -> vipkv.v1.KeyMapRequest
+	93,  // 67: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
+	40,  // 68: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
+	42,  // 69: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
+	44,  // 70: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
+	46,  // 71: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	94,  // 72: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
+	95,  // 73: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
+	96,  // 74: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
+	48,  // 75: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
+	50,  // 76: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	52,  // 77: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	54,  // 78: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	97,  // 79: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	98,  // 80: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	99,  // 81: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	100, // 82: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
+	101, // 83: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	101, // 84: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	102, // 85: vipkv.v1.Admin.PlaceSystemRange:input_type -> vipkv.v1.PlaceSystemRangeRequest
+	103, // 86: vipkv.v1.Admin.GetSystemRangePlacement:input_type -> vipkv.v1.GetSystemRangePlacementRequest
+	37,  // 87: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
+	104, // 88: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	105, // 89: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	106, // 90: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	107, // 91: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	108, // 92: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	109, // 93: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	110, // 94: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	56,  // 95: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
+	8,   // 96: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
+	8,   // 97: vipkv.v1.Admin.CreateTenantUnder:output_type -> vipkv.v1.CreateTenantResponse
+	111, // 98: vipkv.v1.Admin.GetTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
+	111, // 99: vipkv.v1.Admin.RotateTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
+	112, // 100: vipkv.v1.Admin.ShredTenant:output_type -> vipkv.v1.ShredTenantResponse
+	3,   // 101: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
+	11,  // 102: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
+	15,  // 103: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	17,  // 104: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
+	19,  // 105: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
+	15,  // 106: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	113, // 107: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
+	113, // 108: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
+	114, // 109: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
+	115, // 110: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
+	116, // 111: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
+	117, // 112: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
+	118, // 113: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
+	5,   // 114: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
+	119, // 115: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
+	120, // 116: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
+	121, // 117: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
+	122, // 118: vipkv.v1.Admin.ListTenantUse:output_type -> vipkv.v1.ListTenantUseResponse
+	123, // 119: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
+	3,   // 120: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
+	3,   // 121: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
+	3,   // 122: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
+	87,  // 123: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	87,  // 124: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	124, // 125: vipkv.v1.Admin.ListTenantConsumers:output_type -> vipkv.v1.ListConsumersResponse
+	125, // 126: vipkv.v1.Admin.ReleaseConsumer:output_type -> vipkv.v1.ReleaseConsumerResponse
+	29,  // 127: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
+	31,  // 128: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
+	23,  // 129: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
+	23,  // 130: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
+	23,  // 131: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
+	34,  // 132: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
+	39,  // 133: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
+	126, // 134: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	127, // 135: vipkv.v1.Admin.KeyMap:output_type -> vipkv.v1.KeyMapResponse
+	128, // 136: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
+	41,  // 137: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
+	43,  // 138: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
+	45,  // 139: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
+	47,  // 140: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	129, // 141: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
+	130, // 142: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
+	131, // 143: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
+	49,  // 144: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
+	51,  // 145: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	53,  // 146: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	55,  // 147: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	132, // 148: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
+	132, // 149: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
+	133, // 150: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	134, // 151: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
+	134, // 152: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	134, // 153: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	134, // 154: vipkv.v1.Admin.PlaceSystemRange:output_type -> vipkv.v1.TenantPlacement
+	134, // 155: vipkv.v1.Admin.GetSystemRangePlacement:output_type -> vipkv.v1.TenantPlacement
+	36,  // 156: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
+	135, // 157: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	136, // 158: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	137, // 159: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
+	138, // 160: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	138, // 161: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	139, // 162: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
+	139, // 163: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
+	57,  // 164: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
+	96,  // [96:165] is the sub-list for method output_type
+	27,  // [27:96] is the sub-list for method input_type
+	27,  // [27:27] is the sub-list for extension type_name
+	27,  // [27:27] is the sub-list for extension extendee
+	0,   // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_admin_proto_init() }
@@ -4048,7 +4127,7 @@ func file_vipkv_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_admin_proto_rawDesc), len(file_vipkv_v1_admin_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   56,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -153,6 +153,13 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} ends within five days."
           runbook: docs/runbooks.md#vipkvcertificateexpiring
+      - alert: VIPKVCredentialExpiring
+        expr: max by (job) (vipkv_credentials_expiring) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Credentials that are still in use expire soon, or have expired. vipkv doctor names them."
+          runbook: docs/runbooks.md#vipkvcredentialexpiring
       - alert: VIPKVNodeOverloaded
         expr: avg_over_time(vipkv_overload_shed_ratio[2m]) > 0.05
         for: 5m
