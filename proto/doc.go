@@ -2,6 +2,7 @@
 // together with its subpackages:
 //   - act: how any layer reports an act to the audit log
 //   - authz: permissions for methods and keys
+//   - backoff: the pauses of retry loops
 //   - byterate: limits on the bytes per second of background work
 //   - credential: the text format of API keys
 //   - dial: connections through slow name servers, slow links and proxies

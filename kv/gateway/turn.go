@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/vipkv/vipkv/proto/backoff"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -116,7 +117,8 @@ func (g *Gateway) awaitTurns(ctx context.Context, err error, pauses int) bool {
 	if c, _ := ctx.Value(callerKey{}).(*caller); pauses == 0 && c != nil && !c.waitForTurn() {
 		return false
 	}
-	return g.cfg.Wait.Sleep(ctx, min(lockedPauseMin<<min(pauses, 10), lockedPauseMax)) == nil
+	// The simulator never gets here, because wait.Left returns 0 there. So the jitter may be random.
+	return g.cfg.Wait.Sleep(ctx, backoff.Policy{Min: lockedPauseMin, Max: lockedPauseMax}.Pause(pauses)) == nil
 }
 
 // waitForTurn is Share.WaitForTurn. A call on a pipe never waits: it would keep its place in the pipe, and its SDK retries.

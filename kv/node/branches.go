@@ -3,11 +3,11 @@ package node
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/node/member"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/backoff"
 	"github.com/vipkv/vipkv/proto/version"
 	"github.com/vipkv/vipkv/proto/wait"
 )
@@ -58,6 +58,7 @@ func (n *Node) beginBranches(ctx context.Context) error {
 	if n.branches.at == 0 {
 		return nil
 	}
+	retry := backoff.Policy{Min: 50 * time.Millisecond, Max: 700 * time.Millisecond}
 	for failures := 1; ; failures++ {
 		attempt, cancel := context.WithTimeout(ctx, 30*time.Second)
 		_, err := n.member.Commits().Begin(attempt) // a branch must not be dated before the cluster can write
@@ -71,7 +72,7 @@ func (n *Node) beginBranches(ctx context.Context) error {
 		if failures%10 == 0 {
 			n.log.Warn("tenants are not served until their streams have new epochs", "error", err)
 		}
-		if err := (wait.Real{}).Sleep(ctx, rand.N(time.Duration(min(failures, 10))*100*time.Millisecond)); err != nil {
+		if err := (wait.Real{}).Sleep(ctx, retry.Pause(failures-1)); err != nil {
 			return err
 		}
 	}

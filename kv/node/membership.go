@@ -16,6 +16,7 @@ import (
 	"github.com/vipkv/vipkv/kv/node/peering"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/act"
+	"github.com/vipkv/vipkv/proto/backoff"
 	"github.com/vipkv/vipkv/proto/credential"
 	"github.com/vipkv/vipkv/proto/dial"
 	"github.com/vipkv/vipkv/proto/version"
@@ -148,11 +149,15 @@ func (n *Node) readSituation() (s situation, err error) {
 	return s, err
 }
 
+// joinPause returns the pause after a failed attempt to join or to check in, given the number of earlier failures.
+func joinPause(earlier int) time.Duration {
+	return backoff.Policy{Min: retryMin, Max: retryMax}.Pause(earlier)
+}
+
 // becomeMember returns when the node is a member of a cluster. It makes or joins a cluster if necessary, and waits for
 // an operator as long as it takes.
 func (n *Node) becomeMember(ctx context.Context) error {
-	backoff := retryMin
-	for {
+	for failures := 0; ; {
 		s, err := n.readSituation()
 		if err != nil {
 			return err
@@ -185,7 +190,8 @@ func (n *Node) becomeMember(ctx context.Context) error {
 		n.setWaitReason(waitReason)
 		sleep := idlePollInterval
 		if next != idle {
-			sleep, backoff = backoff, min(2*backoff, retryMax)
+			sleep = joinPause(failures)
+			failures++
 		}
 		if err := (wait.Real{}).Sleep(ctx, sleep); err != nil {
 			return err

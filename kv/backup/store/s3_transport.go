@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"strings"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"github.com/vipkv/vipkv/proto/backoff"
 	"github.com/vipkv/vipkv/proto/input"
 	"github.com/vipkv/vipkv/proto/wait"
 )
@@ -42,7 +42,7 @@ type retrier struct {
 // retry calls request until it succeeds, fails for a reason that waiting does not mend, or has failed for too long.
 func (r *retrier) retry(ctx context.Context, request func() error) error {
 	var firstFailure time.Time
-	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
+	for pauses := 0; ; pauses++ {
 		err := request()
 		if err == nil {
 			r.answered.Store(true)
@@ -66,7 +66,7 @@ func (r *retrier) retry(ctx context.Context, request func() error) error {
 		case time.Since(firstFailure) >= limit:
 			return fmt.Errorf("%w (tried for %s)", err, time.Since(firstFailure).Round(time.Second))
 		}
-		if err := (wait.Real{}).Sleep(ctx, pause/2+rand.N(pause/2)); err != nil {
+		if err := (wait.Real{}).Sleep(ctx, backoff.Policy{Min: pauseMin, Max: pauseMax}.Pause(pauses)); err != nil {
 			return err
 		}
 	}

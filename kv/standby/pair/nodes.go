@@ -8,6 +8,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/backoff"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
@@ -52,11 +53,11 @@ func (s *Service) HasPeer() bool { return s.hasPeer.Load() }
 
 // awaitCheck lowers s.unchecked until it is 0, or ctx ends.
 func (s *Service) awaitCheck(ctx context.Context) {
-	for pause := retryPause; s.unchecked.Load() != 0 && ctx.Err() == nil; pause = min(2*pause, exchangePause) {
+	for pauses := 0; s.unchecked.Load() != 0 && ctx.Err() == nil; pauses++ {
 		limited, cancel := context.WithTimeout(ctx, askTimeout)
 		s.askForCheck(limited)
 		cancel()
-		sleep(ctx, pause)
+		sleep(ctx, backoff.Policy{Min: retryPause, Max: exchangePause}.Pause(pauses))
 	}
 }
 
