@@ -36,7 +36,7 @@ func (n *Node) openQuotas() {
 	q, self := &n.quotas, n.id.Member.Node
 	nodes := func() int { return len(n.member.Peers().Others(self)) + 1 }
 	q.census = census.New(census.Config{Led: n.ledRanges, Open: n.viewRange, SafePoints: n.safePoints,
-		Send: n.member.Router().Send, Logger: n.log})
+		Send: n.member.Router().Send, Yield: n.member.Yield, Logger: n.log})
 	q.limiter = quota.NewLimiter(quota.LimiterConfig{Node: self, Nodes: nodes, Records: n.registry, Census: q.census,
 		PseudonymKey: n.keyfile.Pepper(),
 		Report:       n.member.ReportUse, ClusterVersion: n.member.Version, Logger: n.log, Registerer: n.metrics})

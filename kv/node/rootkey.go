@@ -87,5 +87,5 @@ func (n *Node) newResealer() *tenant.Resealer {
 		IsLeader:    n.member.LeadsSystemRange,
 		SkipRewrite: func(key string) bool { return key == placement.OracleKey },
 		UseRootKey:  func(rootKey string) error { return encryption.UseRootKey(n.system, rootKey) },
-		DrainDelay:  delay, Logger: n.log})
+		DrainDelay:  delay, Yield: n.member.Yield, Logger: n.log})
 }

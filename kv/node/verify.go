@@ -14,7 +14,7 @@ func (n *Node) newVerifier() *verify.Verifier {
 	return verify.New(verify.Config{Self: n.id.Member.Store, Store: n.store.Calls, Engine: n.engine,
 		Dial: n.member.Dial, Lookup: n.member.Steps().Lookup, System: n.member.SystemKV(), NowMs: n.member.ClusterMs,
 		Interval: n.cfg.VerifyInterval, RateBytes: n.cfg.VerifyRateBytes, ClusterVersion: n.member.Version,
-		Events: n.events.Record, Logger: n.log, Registerer: n.metrics})
+		Yield: n.member.Yield, Events: n.events.Record, Logger: n.log, Registerer: n.metrics})
 }
 
 func (n *Node) safeguards() admin.Safeguards {

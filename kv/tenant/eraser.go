@@ -17,7 +17,8 @@ import (
 type Data interface {
 	// EraseTenant deletes a few megabytes of a tenant's data, starting at the key `from`. It deletes all versions, on
 	// all replicas, and returns the number of bytes deleted. In the first call, `from` is empty. In each later call, it
-	// is the `next` that the previous call returned. An empty `next` means that all data is deleted.
+	// is the `next` that the previous call returned. An empty `next` means that all data is deleted. The range's leader
+	// sets the pace, by delaying its answer.
 	EraseTenant(
 		ctx context.Context, t proto.TenantID, from []byte,
 	) (next []byte, bytes uint64, err error)
@@ -132,7 +133,6 @@ func (e *Eraser) advance(ctx context.Context, d deletion) (more bool, err error)
 		return false, nil
 	}
 	for range e.cfg.StepsPerTurn {
-		began := time.Now()
 		next, bytes, err := e.cfg.Data.EraseTenant(ctx, d.tenant, d.record.Next)
 		if err != nil {
 			return false, errors.Join(fmt.Errorf("delete the tenant's data: %w", err),
@@ -143,10 +143,6 @@ func (e *Eraser) advance(ctx context.Context, d deletion) (more bool, err error)
 			return false, e.finish(ctx, d)
 		}
 		d.record.Next = next
-		// Pause for as long as the step took, so that the disks serve users' requests at least half of the time.
-		if (wait.Real{}).Sleep(ctx, max(time.Since(began), pauseMin)) != nil {
-			break
-		}
 	}
 	return true, e.saveProgress(ctx, d)
 }

@@ -101,6 +101,8 @@ type ResealerConfig struct {
 	// DrainDelay is how long the Resealer waits after calling UseRootKey. It must be long enough for all writes that
 	// were sealed with the old key to finish.
 	DrainDelay time.Duration
+	// Yield, if set, waits until the store's gate allows a step of background work.
+	Yield func(context.Context) error
 	// Interval is how often the Resealer looks for work. Default: 5 seconds.
 	Interval time.Duration
 	Logger   *slog.Logger
@@ -129,6 +131,9 @@ func NewResealer(cfg ResealerConfig) *Resealer {
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	if cfg.Yield == nil {
+		cfg.Yield = context.Context.Err
 	}
 	return &Resealer{cfg: cfg}
 }
@@ -163,6 +168,9 @@ func (s *Resealer) resealNextPage(ctx context.Context) (more bool, err error) {
 	}
 	if time.Since(s.activeSince) < s.cfg.DrainDelay {
 		return false, nil
+	}
+	if err := s.cfg.Yield(ctx); err != nil {
+		return false, err
 	}
 	keys, err := s.cfg.Records.Keys(ctx, record.Next, resealPageSize)
 	if err != nil {

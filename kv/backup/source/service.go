@@ -30,9 +30,6 @@ const (
 	// An answer of ReadBackup ends when it has answerBytes of rows, or has taken commandsMax commands.
 	answerBytes = pageBytes / 2
 	commandsMax = 16
-	// yieldsPerAnswer is how often a full answer yields to clients. It costs several times as much as a step of other
-	// background work.
-	yieldsPerAnswer = 3
 	// readsMax bounds the calls of ReadBackup that a node works on at a time.
 	readsMax = 4
 	// policyPrefix begins the keys under which package placement stores the tenants' policies.
@@ -204,10 +201,9 @@ func (s *Service) ReadBackup(ctx context.Context, req *vipkvpb.ReadBackupRequest
 			return r.resp, nil
 		}
 		if r.resp.RowBytes >= answerBytes {
-			for range yieldsPerAnswer {
-				if err := s.cfg.Yield(ctx); err != nil {
-					return nil, err
-				}
+			// This step is for sealing the frames. The ranges' leaders have yielded for the reads.
+			if err := s.cfg.Yield(ctx); err != nil {
+				return nil, err
 			}
 			break
 		}

@@ -83,15 +83,13 @@ func (v *visit) truncateAll(ctx context.Context, a *agenda, req *internalpb.Expi
 	return err
 }
 
-// ask executes a command with retries, and rests afterwards.
+// ask executes a command with retries, and yields afterwards.
 func (v *visit) ask(ctx context.Context, a *agenda, req *internalpb.ExpiryRequest) (*internalpb.ExpiryResponse, error) {
 	req.DefaultKeepMs, req.NowMaxMs = a.keepMs, v.cfg.NowMaxMs()
 	for attempt := 1; ; attempt++ {
 		resp, err := v.execute(ctx, a.policy, req)
-		if err == nil && len(resp.ResumeKey) > 0 { // it has also passed unchanged streams
-			return resp, v.rest(ctx, mvcc.BatchStreamsMax)
-		} else if err == nil {
-			return resp, v.rest(ctx, len(resp.Streams))
+		if err == nil {
+			return resp, v.cfg.Yield(ctx)
 		}
 		_, busy := errors.AsType[*rpcerr.ThrottledError](err)
 		pause := min(max(retryPause, rpcerr.PauseOf(err)), callTimeout)

@@ -23,7 +23,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/time/rate"
 
 	"github.com/vipkv/vipkv/kv/gateway/route"
 	"github.com/vipkv/vipkv/proto"
@@ -41,8 +40,6 @@ const (
 	FirstPass = 30 * time.Minute
 	PassEvery = 10 * time.Minute
 
-	// streamsPerSecond paces a node's commands. A stream that is truncated counts twice: it is read first.
-	streamsPerSecond = 10_000
 	// rangesAtOnce lets the waits for the disk and for replication overlap.
 	rangesAtOnce = 4
 	// agendaBytes bounds the memory of all agendas.
@@ -78,14 +75,13 @@ type Config struct {
 // Enforcer enforces retention on one node.
 type Enforcer struct {
 	cfg             Config
-	pace            *rate.Limiter
 	read, truncated prometheus.Counter
 	ranges          map[proto.RangeID]*ledRange // those of the latest pass
 }
 
 // New returns an Enforcer, which needs Run.
 func New(cfg Config) *Enforcer {
-	e := &Enforcer{cfg: cfg, pace: rate.NewLimiter(streamsPerSecond, mvcc.BatchStreamsMax),
+	e := &Enforcer{cfg: cfg,
 		read: prometheus.NewCounter(prometheus.CounterOpts{Name: "vipkv_retention_read_streams_total",
 			Help: "Streams that this node read in search of expired records."}),
 		truncated: prometheus.NewCounter(prometheus.CounterOpts{Name: "vipkv_retention_truncated_streams_total",
@@ -211,9 +207,4 @@ func (p *pass) confirm(ctx context.Context, of policy) error {
 		return errPolicyChanged
 	}
 	return err
-}
-
-// rest waits after the work on some streams.
-func (e *Enforcer) rest(ctx context.Context, streams int) error {
-	return cmp.Or(e.pace.WaitN(ctx, streams), e.cfg.Yield(ctx))
 }

@@ -1,9 +1,9 @@
 package retention
 
 import (
+	"context"
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
@@ -169,10 +169,11 @@ func TestManyStreamsShareACommandAndArePaced(t *testing.T) {
 		s.pass(0, work{})
 		s.keepMs = minuteMs
 		s.append(names(count)...)
-		began, applied := time.Now(), s.state().AppliedIndex
+		yields, applied := uint64(0), s.state().AppliedIndex
+		s.enforcer.cfg.Yield = func(context.Context) error { yields++; return nil }
 		s.pass(dayMs, work{count, count})
-		if rate, entries := count/time.Since(began).Seconds(), s.state().AppliedIndex-applied; rate < 2100 || rate > 6000 || entries > 10 {
-			t.Errorf("%.0f streams a second of virtual time, in %d entries", rate, entries)
+		if entries := s.state().AppliedIndex - applied; yields < entries || yields > 20 || entries > 10 {
+			t.Errorf("%d yields for %d entries", yields, entries)
 		}
 	})
 }

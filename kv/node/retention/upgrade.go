@@ -64,7 +64,7 @@ func (e *Enforcer) truncateListed(ctx context.Context, t proto.TenantID) (failed
 		for _, s := range page.Streams {
 			req.After, failed = s.Stream, cmp.Or(failed, p.truncateOne(ctx, of, s))
 		}
-		more = page.More && e.rest(ctx, len(page.Streams)) == nil
+		more = page.More && e.cfg.Yield(ctx) == nil
 	}
 	return failed
 }

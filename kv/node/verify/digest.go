@@ -192,6 +192,11 @@ func (v *Verifier) Digest(ctx context.Context, req *internalpb.DigestRequest) (*
 		v.metrics.bytes.Add(float64(bytes))
 		timer := time.NewTimer(v.pace.Charge(uint64(bytes)))
 		defer timer.Stop()
+		if bytes >= paceBytes { // the timer runs meanwhile, so the slower of the rate and the gate decides
+			if err := v.cfg.Yield(ctx); err != nil {
+				return err
+			}
+		}
 		select {
 		case <-timer.C:
 			return nil

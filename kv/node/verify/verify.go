@@ -60,9 +60,11 @@ type Config struct {
 	System tenant.SystemKV
 	// NowMs returns the cluster's time, in milliseconds since 1970.
 	NowMs func() int64
-	// Interval is the time between two checks of a range. RateBytes is how much this store hashes in a second.
+	// Interval is the time between two checks of a range. RateBytes is the most that this store hashes in a second.
 	Interval  time.Duration
 	RateBytes uint64
+	// Yield waits until the store's gate allows a step of background work.
+	Yield func(context.Context) error
 
 	ClusterVersion version.Source
 	Events         event.Sink

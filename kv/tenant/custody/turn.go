@@ -17,15 +17,12 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
-	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
 const (
 	// turnTime is how long a tenant is resealed before its progress is saved.
 	turnTime = 2 * time.Second
-	// restFactor is how many times as long as a step took its node then rests, at most for turnTime.
-	restFactor = 2
 	// spansMax bounds the pending spans, and with them the size of a rotation's record.
 	spansMax = 64
 )
@@ -129,7 +126,7 @@ func (t *turn) claim(i int) []byte {
 	return t.pieces[i].From
 }
 
-// paced runs one step at a time on a node, whichever tenants are being rotated, and then leaves the node to clients.
+// paced runs one step at a time on a node, whichever tenants are being rotated, so that the node's gate sets the pace of all.
 func (k *Keeper) paced(ctx context.Context, leader proto.StoreID, step func() error) error {
 	stored, _ := k.busy.LoadOrStore(leader, make(chan struct{}, 1))
 	busy := stored.(chan struct{})
@@ -139,9 +136,7 @@ func (k *Keeper) paced(ctx context.Context, leader proto.StoreID, step func() er
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	began := time.Now()
-	err := step()
-	return cmp.Or(err, wait.Real{}.Sleep(ctx, min(restFactor*time.Since(began), turnTime)))
+	return step()
 }
 
 // step finds the next old values of a piece, and reseals them. After a merge it may pass the piece's end, which is harmless.

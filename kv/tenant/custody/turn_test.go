@@ -26,7 +26,7 @@ import (
 
 const (
 	rowCount    = 1200
-	commandTime = 10 * time.Millisecond
+	commandTime = 30 * time.Millisecond
 )
 
 func rowKey(i int) []byte { return keys.Plain(7, binary.BigEndian.AppendUint16(nil, uint16(i))) }
@@ -75,8 +75,8 @@ func evenRanges(size, leaders int) (all spans.Ranges) {
 	return all
 }
 
-func TestPassTakesAThirdOfEachLeadersTime(t *testing.T) {
-	const serial = rowCount * commandTime * (1 + restFactor)
+func TestPassSendsOneCommandAtATimeToEachLeader(t *testing.T) {
+	const serial = rowCount * commandTime
 	for _, c := range []struct {
 		version version.Version
 		leaders int

@@ -28,6 +28,9 @@ const (
 	// After a walk that worked for the time t, a range is not walked for restFactor * t, and at least for restMin.
 	restFactor = 50
 	restMin    = time.Second
+	// With many busy ranges, one would always be due. So all walks share a budget of one part in budgetFactor of the time, and a
+	// range is not walked again until that has covered its last walk.
+	budgetFactor = 10
 	// While a range is written, its counts are always off by the writes in flight. It is then walked only after
 	// a garbage collection, for a difference of at least driftBytes, or after driftTime.
 	driftBytes = 4 << 20
@@ -54,7 +57,9 @@ type Config struct {
 	// returns nil if the bytes of holds must not be counted yet (version.Lifecycle).
 	SafePoints func(context.Context) (*hold.SafePoints, error)
 	// Send executes a command on the leader of its range, as route.Router.Send does.
-	Send   func(context.Context, *mvcc.Command) (*mvcc.Response, error)
+	Send func(context.Context, *mvcc.Command) (*mvcc.Response, error)
+	// Yield waits until the store's gate allows a step of background work.
+	Yield  func(context.Context) error
 	Logger *slog.Logger
 }
 
@@ -67,6 +72,8 @@ type Census struct {
 	ranges map[proto.RangeID]*count
 	queue  []*count // the ranges to walk
 	pass   uint64   // the number of calls of Changes
+	// coveredAt is when the budget will have covered all walks so far.
+	coveredAt time.Time
 	// points is the latest result of Config.SafePoints. Until there is one, known is false, and no range is reported.
 	points *hold.SafePoints
 	known  bool
@@ -309,7 +316,9 @@ func (c *Census) recount(ctx context.Context, r *count) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	since, now := r.sinceWalk, time.Now()
-	r.queued, r.sinceWalk, r.restUntil = false, nil, now.Add(max(restMin, restFactor*w.busy))
+	debt := max(c.coveredAt.Sub(now), 0) + budgetFactor*w.busy
+	c.coveredAt = now.Add(debt)
+	r.queued, r.sinceWalk, r.restUntil = false, nil, now.Add(max(restMin, restFactor*w.busy, debt))
 	if err != nil || !w.valid {
 		return
 	}

@@ -10,20 +10,19 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
-	"github.com/vipkv/vipkv/proto/wait"
 )
 
 const (
-	// A walk pauses after each step of stepRows rows or stepBytes bytes, for pauseFactor times the step's duration.
-	stepRows    = 2048
-	stepBytes   = 2 << 20
-	pauseFactor = 9
+	// A walk yields after each step of stepRows rows or stepBytes bytes.
+	stepRows  = 8192
+	stepBytes = 2 << 20
 	// largeBytes is the size from which a walk may skip a tenant.
 	largeBytes = 1 << 20
 )
 
 // pacer makes a walk pause, and measures its work.
 type pacer struct {
+	yield       func(context.Context) error
 	rows, bytes int           // of the current step
 	began       time.Time     // of the current step
 	busy        time.Duration // of the earlier steps
@@ -35,8 +34,8 @@ func (p *pacer) visited(ctx context.Context, n int) error {
 		return nil
 	}
 	took := time.Since(p.began)
-	err := (wait.Real{}).Sleep(ctx, pauseFactor*took)
-	*p = pacer{began: time.Now(), busy: p.busy + took}
+	err := p.yield(ctx)
+	*p = pacer{yield: p.yield, began: time.Now(), busy: p.busy + took}
 	return err
 }
 
@@ -65,7 +64,7 @@ func (c *Census) walk(ctx context.Context, job walkJob) (w walked, err error) {
 	if err != nil {
 		return w, err
 	}
-	p := &pacer{began: time.Now()}
+	p := &pacer{yield: c.cfg.Yield, began: time.Now()}
 	defer func() { w.busy, err = p.busy+time.Since(p.began), errors.Join(err, view.Close()) }()
 	if w.valid = state.GetDesc().GetEpoch().GetVersion() == job.desc.GetEpoch().GetVersion(); !w.valid {
 		return w, nil
