@@ -32,7 +32,9 @@ func (c *command) isBackground() bool {
 	case *internalpb.ResealRequest, *internalpb.EraseTenantRequest:
 		return true
 	case *internalpb.RoundRequest:
-		return r.Backup != 0
+		// A replacement or a switch searches for erasures with such rounds too, but without bodies. The tenant may be
+		// suspended until that ends, so those rounds stay its own.
+		return r.Backup != 0 && !r.KeysOnly
 	}
 	return false
 }

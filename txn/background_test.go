@@ -49,3 +49,12 @@ func TestBackgroundCommandsWaitInProportionToTheirWork(t *testing.T) {
 		t.Error("the round of a watch bypasses its tenant's share")
 	}
 }
+
+// The last pass of a replacement looks up each redacted record while the tenant is suspended.
+func TestSearchForErasuresIsNoBackgroundWork(t *testing.T) {
+	lookup := &internalpb.RoundRequest{Backup: vipkvpb.BackupSection_BACKUP_SECTION_RECORDS, Streams: true, KeysOnly: true, Limit: 1}
+	c := &command{Command: &mvcc.Command{Request: mvcc.Request{Tenant: 7, Message: lookup}}}
+	if c.isBackground() || c.exempt() {
+		t.Errorf("it is held back: %v; it bypasses its tenant's share: %v", c.isBackground(), c.exempt())
+	}
+}
