@@ -168,9 +168,18 @@ func (s *source) credentialsWidget(ctx context.Context, name string) widget {
 	})
 	t := &table{Columns: []string{"Id", "Label", "Role", "Created", "Expires"}, Brief: len(all) <= briefRows}
 	for _, c := range all[:min(len(all), rowsMax)] {
-		t.add(keyCell(c.Id), prose(c.Label), text(cmp.Or(c.Role, "all rights")), timeCell(c.CreatedMs), expiryCell(c.ExpiresMs))
+		t.add(keyCell(c.Id), prose(c.Label), text(cmp.Or(c.Role, "all rights")), timeCell(c.CreatedMs), credentialExpiryCell(c))
 	}
 	return widget{Title: "Credentials", Note: firstOf(len(t.Rows), len(all)), Width: 8, Error: failure(err), Empty: "It has no credential.", Table: t}
+}
+
+// credentialExpiryCell marks a credential that is still in use near its expiry.
+func credentialExpiryCell(c *vipkvpb.Credential) cell {
+	expires := expiryCell(c.ExpiresMs)
+	if c.NeedsReplacement {
+		expires.Tone, expires.Sub = warn, "in use: replace it"
+	}
+	return expires
 }
 
 // firstOf returns the note for a table that is cut short, or "".
