@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/vipkv/vipkv/proto/callinfo"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -67,8 +68,8 @@ func (c *Client) BatchAppend(
 	if failed == 0 {
 		return outcomes, nil
 	}
-	return outcomes, fmt.Errorf("%d of %d appends did not succeed; for example, stream %q: %w",
-		failed, len(appends), appends[example].Stream, outcomes[example].Err)
+	return outcomes, withCallID(fmt.Errorf("%d of %d appends did not succeed; for example, stream %q: %w",
+		failed, len(appends), appends[example].Stream, outcomes[example].Err), callinfo.ParseID(CallID(err)))
 }
 
 // batch is the state of a BatchAppend across its attempts.

@@ -49,6 +49,9 @@ type Options struct {
 	// OnTrace, if set, gets the phases of each attempt at a tenant's unary call, possibly from several goroutines at
 	// once. Such calls do not use a pipe, so they cost more. Nodes of the first release report nothing.
 	OnTrace func(*vipkvpb.TimedCall)
+	// TraceParent, if set, returns the W3C header traceparent for the context of a call, or "". Nodes then add their spans to
+	// the application's trace, and log failed calls with its id. docs/troubleshoot/calls.md has the function for OpenTelemetry.
+	TraceParent func(context.Context) string
 	// OnStall, if set, gets the error when a watch, a FollowInbox or a consumer has tried in vain to reconnect for the duration
 	// Timeout. These keep trying. It is called at most once in 10 s for all of them, for as long as that lasts.
 	OnStall func(error)

@@ -42,10 +42,21 @@ func (a *Admin) SlowCalls(ctx context.Context, req *vipkvpb.ListSlowCallsRequest
 	return callMonitor(ctx, a, "list slow calls", vipkvpb.MonitorClient.ListSlowCalls, req)
 }
 
+// Calls returns the failed and slow calls that the nodes have logged, the newest first. An operator gets those of all tenants.
+// A tenant gets its own, and its role needs the action read on everything. See CallID.
+func (c *Client) Calls(ctx context.Context, req *vipkvpb.ListCallsRequest) (res *vipkvpb.ListCallsResponse, err error) {
+	err = c.do(ctx, call{name: "list calls", extraTime: time.Second, // the node may wait for a silent one
+		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
+			res, err = vipkvpb.NewCallLogClient(conn).ListCalls(ctx, req, opts...)
+			return err
+		}})
+	return res, err
+}
+
 // invokeTraced makes one attempt at op, and passes its phases to Options.OnTrace if the node sends them.
-func (c *Client) invokeTraced(ctx context.Context, op call, conn connection, server, generation grpc.CallOption) error {
+func (c *Client) invokeTraced(ctx context.Context, op call, conn connection, opts ...grpc.CallOption) error {
 	var trailers metadata.MD
-	err := op.invoke(metadata.AppendToOutgoingContext(ctx, phase.Header, "1"), conn, server, generation, grpc.Trailer(&trailers))
+	err := op.invoke(metadata.AppendToOutgoingContext(ctx, phase.Header, "1"), conn, append(opts, grpc.Trailer(&trailers))...)
 	for _, encoded := range trailers.Get(phase.Trailer) {
 		if timed := new(vipkvpb.TimedCall); gproto.Unmarshal([]byte(encoded), timed) == nil {
 			c.opts.OnTrace(timed)

@@ -110,6 +110,7 @@ func costs() []cost {
 		{"Watch/RegisterConsumer", "", 1, 0, fullServed},
 		{"Watch/ListConsumers", "", 1, small, fullServed},
 
+		{"CallLog/ListCalls", "", 1, small, fullServed},
 		{"Account/GetOwnAccess", "", 1, small, fullServed},
 		{"Account/GetOwnQuota", "", 1, small, fullServed},
 		{"Account/ListOwnUsage", "", 1, small, fullServed},

@@ -11,17 +11,17 @@ import (
 	"github.com/vipkv/vipkv/proto/phase"
 )
 
-// traceOf returns the trace that the headers of a unary call ask for, or nil. inTrailer is true if the caller wants
-// the result itself.
-func traceOf(ctx context.Context) (trace *admission.Trace, inTrailer bool) {
-	inTrailer = len(metadata.ValueFromIncomingContext(ctx, phase.Header)) > 0
-	if parent := metadata.ValueFromIncomingContext(ctx, "traceparent"); len(parent) == 1 {
-		return &admission.Trace{Parent: parent[0]}, inTrailer
+// header returns the first value of a call's header, or "".
+func header(ctx context.Context, name string) string {
+	if values := metadata.ValueFromIncomingContext(ctx, name); len(values) > 0 {
+		return values[0]
 	}
-	if inTrailer {
-		return &admission.Trace{}, true
-	}
-	return nil, false
+	return ""
+}
+
+// wantsTrace reports whether the caller asks for the phases of its call in the trailers.
+func wantsTrace(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, phase.Header)) > 0
 }
 
 // sendTrace puts the result of a trace into the call's trailers.

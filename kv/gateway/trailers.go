@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/proto/callinfo"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -23,12 +24,20 @@ const (
 )
 
 // fitTrailers returns err, which is nil or has a gRPC status. If err is too long for the trailers, it returns a shortened error
-// with the same code and type.
+// with the same code, type and id.
 func fitTrailers(err error) error {
 	s := status.Convert(err)
 	if err == nil || trailerBytes(s) <= trailerBytesMax {
 		return err
 	}
+	if id := callinfo.Attached(err); id != 0 {
+		return callinfo.Attach(shorten(s), id)
+	}
+	return shorten(s)
+}
+
+func shorten(s *status.Status) error {
+	err := s.Err()
 	short := status.New(s.Code(), shortText(s.Message()))
 	var typed rpcerr.Error
 	if !errors.As(rpcerr.Decode(err), &typed) {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/vipkv/vipkv/kv/activity/monitor"
+	"github.com/vipkv/vipkv/kv/activity/monitor/calllog"
 	"github.com/vipkv/vipkv/kv/activity/monitor/otlp"
 	"github.com/vipkv/vipkv/proto"
 )
@@ -34,6 +35,8 @@ func (n *Node) openMonitor() error {
 		Shed:        n.shedCalls,
 		InProgress:  func() int { return n.admission.InProgress() },
 		OnlineUsers: func() int { return n.watches.Online.Users() }}
+	cfg.Calls = calllog.New(calllog.Config{FS: n.cfg.FS, Path: n.cfg.FS.PathJoin(n.cfg.DataDir, "calls.jsonl"), NowMs: cfg.NowMs, Logger: n.log})
+	n.monitor.loops = append(n.monitor.loops, cfg.Calls.Run)
 	if n.cfg.OTLPEndpoint != "" {
 		exporter, err := otlp.New(otlp.Config{Endpoint: n.cfg.OTLPEndpoint, Node: uint64(cfg.Node),
 			Version: n.cfg.Version, Logger: n.log, Registerer: n.metrics})

@@ -3,8 +3,9 @@ package node_test
 import (
 	"bytes"
 	"context"
-	"encoding/json"
+	"encoding/hex"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -94,8 +95,7 @@ func TestMonitor(t *testing.T) {
 		var mu sync.Mutex
 		var got []byte
 		collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-			var body json.RawMessage
-			if json.NewDecoder(r.Body).Decode(&body) == nil && r.URL.Path == "/v1/traces" {
+			if body, err := io.ReadAll(r.Body); err == nil && r.URL.Path == "/v1/traces" {
 				mu.Lock()
 				defer mu.Unlock()
 				got = append(got, body...)
@@ -119,8 +119,8 @@ func TestMonitor(t *testing.T) {
 		c.wait("the spans", func() error {
 			mu.Lock()
 			defer mu.Unlock()
-			if s := string(got); !strings.Contains(s, trace) || !strings.Contains(s, `"evaluate"`) || bytes.Contains(got, key) {
-				return fmt.Errorf("the collector has %s", got)
+			if !strings.Contains(hex.EncodeToString(got), trace) || !bytes.Contains(got, []byte("evaluate")) || bytes.Contains(got, key) {
+				return fmt.Errorf("the collector has %q", got)
 			}
 			return nil
 		})

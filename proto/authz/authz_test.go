@@ -111,6 +111,7 @@ func TestRules(t *testing.T) {
 		want["/vipkv.v1.Backup/"+m] = Rule{Writes: true, Manages: true, notViewers: true, roles: RoleAdmin | RoleBackup}
 	}
 	markForAudit(want)
+	want["/vipkv.v1.CallLog/ListCalls"] = Rule{roles: RoleTenant | RoleAdmin}
 	want["/vipkv.v1.Pipe/Connect"] = Rule{Writes: true, OpensPipe: true, roles: RoleTenant | RoleAdmin}
 	want["/vipkv.v1.Pipe/Share"] = Rule{Writes: true, OpensPipe: true, SharesPipe: true, roles: RoleTenant | RoleAdmin}
 	for _, m := range methods("grpc.health.v1") {

@@ -12,7 +12,7 @@ import (
 // principal without a policy. The parameter method is used only in the error.
 func (r Rule) CheckRequest(p Principal, method string, request any) error {
 	// Methods that operators may call too, such as the opening of a pipe, touch no data themselves.
-	if p.policy == nil || r.roles != RoleTenant {
+	if p.policy == nil || r.roles != RoleTenant && method != vipkvpb.CallLog_ListCalls_FullMethodName {
 		return nil
 	}
 	c := checker{policy: p.policy, user: p.User(), userOnly: p.subjectOnly}
@@ -39,6 +39,8 @@ func (c *checker) request(request any) {
 	case *vipkvpb.GetOwnAccessRequest: // the answer has only what the role itself defines
 	case *vipkvpb.GetRequest:
 		c.key(read, r.Key)
+	case *vipkvpb.ListCallsRequest: // it shows the calls of all users
+		c.span(read, "keys and streams", nil, nil)
 	case *vipkvpb.VersionsRequest:
 		c.key(read, r.Key)
 	case *vipkvpb.BatchGetRequest:

@@ -61,6 +61,7 @@ func Rules() map[string]Rule {
 	add(vipkvpb.File_vipkv_v1_monitor_proto, RoleAdmin)
 	add(vipkvpb.File_vipkv_v1_restore_proto, RoleAdmin)
 	add(vipkvpb.File_vipkv_v1_backup_proto, RoleAdmin)
+	add(vipkvpb.File_vipkv_v1_calllog_proto, both)
 	for _, name := range backupJobMethods() {
 		r := rules[name]
 		r.roles, r.notViewers = RoleAdmin|RoleBackup, true

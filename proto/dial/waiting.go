@@ -116,7 +116,7 @@ func (c *Conn) Invoke(ctx context.Context, method string, request, response any,
 		return err
 	}
 	defer c.leave(l)
-	return l.explain(l.conn.Invoke(ctx, method, request, response, opts...))
+	return l.explain(l.conn.Invoke(pipe.WithInfo(ctx, opts), method, request, response, opts...))
 }
 
 // NewStream implements grpc.ClientConnInterface.

@@ -19,6 +19,7 @@ type Generation struct {
 
 // invokeUnary makes an ordinary gRPC call. generation may be nil.
 func (c *Conn) invokeUnary(ctx context.Context, method string, request, response any, generation *Generation, opts []grpc.CallOption) error {
+	ctx = WithInfo(ctx, opts)
 	if generation == nil {
 		return c.ClientConn.Invoke(ctx, method, request, response, opts...)
 	}

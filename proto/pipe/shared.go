@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/vipkv/vipkv/proto/callinfo"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -42,14 +43,16 @@ func (s *Server) Share(stream vipkvpb.Pipe_ShareServer) error {
 	return s.serve(metadata.NewIncomingContext(stream.Context(), nil), stream, true)
 }
 
-// checkAuthorization returns an error if the credential of a call violates the protocol.
-func (p *serverPipe) checkAuthorization(c *vipkvpb.Call) error {
+// checkHeaders returns an error if the credential or the Info of a call violates the protocol.
+func (p *serverPipe) checkHeaders(c *vipkvpb.Call) error {
 	switch {
 	case !p.shared && c.Authorization != "":
 		return status.Errorf(codes.InvalidArgument, "call %d has its own credential, which needs a pipe from Share", c.Id)
 	case len(c.Authorization) > authorizationBytesMax:
 		return status.Errorf(codes.InvalidArgument, "the credential of call %d has more than %d bytes",
 			c.Id, authorizationBytesMax)
+	case max(len(c.Attempt), len(c.Traceparent)) > callinfo.TextBytesMax:
+		return status.Errorf(codes.InvalidArgument, "the attempt or traceparent of call %d has more than %d bytes", c.Id, callinfo.TextBytesMax)
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ func notDrawn() map[string]string {
 			Admin.ListUsage Admin.ListNodes Admin.TopRanges Admin.KeyMap Admin.Capacity Admin.Status Admin.GetRange
 			Admin.ListEvents Admin.Profile Account.GetOwnQuota Account.ListOwnUsage Monitor.GetFigures
 			Monitor.ListTenantFigures Monitor.ListSlowCalls Audit.GetAuditManifest Audit.ReadAudit Audit.ReadAuditFile
-			Audit.CheckAudit`,
+			Audit.CheckAudit CallLog.ListCalls`,
 	} {
 		for _, rpc := range strings.Fields(rpcs) {
 			reasons[rpc] = reason

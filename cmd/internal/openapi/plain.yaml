@@ -334,6 +334,7 @@ components:
         code: {type: string, description: "The code of gRPC, such as FailedPrecondition."}
         message: *text
         detail: {$ref: "#/components/schemas/ErrorDetail"}
+        callId: {type: string, description: The id by which `vipkv call show` finds the call.}
     PlainItem:
       type: object
       description: Bytes are text if they are UTF-8, and otherwise in the field with the suffix Base64.

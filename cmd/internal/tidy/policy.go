@@ -92,6 +92,7 @@ func restrictions() []restrictedImport {
 		{"go.etcd.io/raft", []string{"raftstore", "chaos"}, "Raft stays inside raftstore; the simulator drives it"},
 		{module + "/chaos", []string{"chaos", "cmd/vipkv", "cmd/bench", "cmd/internal/deploy"}, "only cmd may import the test harness"},
 		{"github.com/hashicorp/vault", []string{"encryption/vault", "chaos"}, "encryption/vault hides Vault's library"},
+		{"go.opentelemetry.io/otel", []string{"kv/activity/monitor/otlp", "kv/node"}, "the Go SDK must not require it"},
 		{"github.com/spf13/cobra", []string{"cmd"}, "only cmd parses flags: packages take a Config"},
 		{"go.yaml.in/yaml", []string{"cmd"}, "only cmd reads the configuration file"},
 		// checkImport exempts test code from this row.
@@ -134,7 +135,8 @@ func bannedCalls() []bannedCall {
 		{"log", `.`, nil, "an injected *slog.Logger"},
 		{"log/slog", `^(Debug|Info|Warn|Error|Log|Default|SetDefault)(Context|Attrs)?$`, nil, "an injected *slog.Logger"},
 		{"os", `^Exit$`, []string{"cmd/vipkv/main.go", "cmd/bench/main.go", "chaos/mutants/overlay/main.go",
-			"cmd/internal/gate/main.go", "cmd/internal/openapi/main.go", "cmd/internal/rpcpage/main.go", "cmd/chat/main.go"},
+			"cmd/internal/gate/main.go", "cmd/internal/openapi/main.go", "cmd/internal/rpcpage/main.go", "cmd/chat/main.go",
+			"tools/otlpreceiver/main.go"},
 			"a returned error, which main turns into an exit code"},
 		{"os", `^(Getenv|LookupEnv|Environ|ExpandEnv)$`, []string{"cmd", "chaos"}, "a field of Config"},
 		{"os", `^ReadFile$`, []string{"chaos", "tools", "cmd/internal", "cmd/bench", "cmd/chat", "cmd/vipkv/hugepages_linux.go",

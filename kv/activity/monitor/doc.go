@@ -1,7 +1,7 @@
 // Package monitor keeps a node's figures of the last six hours and its last slow calls, and merges those of all nodes
 // for the service Monitor.
 //
-// It keeps nothing on disk, and does not replace Prometheus for alerts or longer times.
+// Only the failed and slow calls are on disk (package calllog). It does not replace Prometheus for alerts or longer times.
 //
 //  1. Admission passes each call of a tenant to Monitor.Record, which adds it to the tallies of its method and its
 //     tenant. A sample of the calls is timed by phase (package phase).

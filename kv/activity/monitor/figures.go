@@ -25,7 +25,7 @@ type reading struct {
 }
 
 func (m *Monitor) read() reading {
-	r := reading{at: time.Now(), store: m.cfg.Store(), goroutines: runtime.NumGoroutine(), slow: m.slow.total(),
+	r := reading{at: time.Now(), store: m.cfg.Store(), goroutines: runtime.NumGoroutine(), slow: m.slow.Load(),
 		inProgress: m.cfg.InProgress(), uptime: time.Since(m.started), shed: m.cfg.Shed(),
 		onlineUsers: m.cfg.OnlineUsers(), cpuSeconds: math.NaN(), memoryBytes: math.NaN()}
 	if self, err := procfs.Self(); err == nil {

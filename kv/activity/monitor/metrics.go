@@ -21,7 +21,7 @@ func newMetrics(m *Monitor) *metrics {
 		"Time of tenants' calls to this node, by phase. A busy node estimates it from a sample.", []string{"phase"}, nil)}
 	m.cfg.Registerer.MustRegister(x, prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "vipkv_slow_calls_total", Help: "Calls of tenants that took 200 ms or longer.",
-	}, func() float64 { return float64(m.slow.total()) }))
+	}, func() float64 { return float64(m.slow.Load()) }))
 	return x
 }
 

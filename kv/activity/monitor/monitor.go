@@ -11,9 +11,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc/codes"
 
+	"github.com/vipkv/vipkv/kv/activity/monitor/calllog"
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/authz"
+	"github.com/vipkv/vipkv/proto/callinfo"
 	"github.com/vipkv/vipkv/proto/phase"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -45,8 +47,10 @@ type Config struct {
 	Shed func() uint64
 	// HashSecret is a secret that all nodes share. The hashes of keys derive from it.
 	HashSecret []byte
-	// Export receives the calls that came with a header traceparent. It must not block.
-	Export     func(traceparent string, call *vipkvpb.TimedCall)
+	// Calls keeps the failed and slow calls.
+	Calls *calllog.Log
+	// Export receives the calls that came with a sampled header traceparent. It must not block.
+	Export     func(callinfo.TraceParent, *vipkvpb.TimedCall)
 	Registerer prometheus.Registerer
 }
 
@@ -59,7 +63,7 @@ type Monitor struct {
 	started time.Time
 	history history
 	copies  copies
-	slow    slowCalls
+	slow    atomic.Uint64 // the number of slow calls
 	metrics *metrics
 }
 
@@ -156,14 +160,12 @@ func (m *Monitor) Record(e admission.Ended) {
 	s.Unlock()
 	if slow {
 		s.timeAll.Store(true)
-		call := m.describe(&e)
-		call.KeyHash = m.hashKey(e.Tenant, e.Request)
-		m.slow.add(call)
+		m.slow.Add(1)
 	}
-	if e.Trace != nil {
+	if e.Trace != nil && !e.Stream {
 		e.Trace.Result = m.describe(&e)
-		if e.Trace.Parent != "" && m.cfg.Export != nil {
-			m.cfg.Export(e.Trace.Parent, e.Trace.Result)
+		if e.TraceParent.Sampled() && m.cfg.Export != nil {
+			m.cfg.Export(e.TraceParent, e.Trace.Result)
 		}
 	}
 }

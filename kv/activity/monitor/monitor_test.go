@@ -162,23 +162,6 @@ func TestSixHoursFitIntoFourMiB(t *testing.T) {
 	}
 }
 
-func TestSlowCallsKeepTheLastThousand(t *testing.T) {
-	n := newNode(1)
-	for i := range 1500 {
-		e := get(proto.TenantID(1+i%2), slowThreshold+time.Duration(i)*time.Microsecond)
-		e.Request = &vipkvpb.GetRequest{Key: []byte("k")}
-		n.Record(e)
-	}
-	n.Record(get(1, slowThreshold-1))
-	resp, err := serverOf(n).ListSlowCalls(t.Context(), &vipkvpb.ListSlowCallsRequest{Limit: 1000})
-	if c := resp.GetCalls(); err != nil || len(c) != 1000 || c[0].TotalUs != 201_499 || c[999].TotalUs != 200_500 {
-		t.Fatalf("%d calls, %v", len(c), err)
-	}
-	if c := resp.Calls; c[0].KeyHash == "" || c[0].KeyHash != c[2].KeyHash || c[0].KeyHash == c[1].KeyHash {
-		t.Errorf("a hash must be the same for one tenant's key, and differ between tenants: %v", c[:3])
-	}
-}
-
 func TestBusyNodeTimesASampleUntilACallIsSlow(t *testing.T) {
 	n := newNode(1)
 	if allocs := testing.AllocsPerRun(10_000, func() { n.Record(get(1, time.Millisecond)) }); allocs != 0 {

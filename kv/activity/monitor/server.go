@@ -267,13 +267,6 @@ func (s *Server) ListSlowCalls(ctx context.Context, req *vipkvpb.ListSlowCallsRe
 	if err != nil {
 		return nil, err
 	}
-	var calls []*vipkvpb.TimedCall
-	for _, answer := range answers {
-		calls = append(calls, answer.Calls...)
-	}
-	slices.SortStableFunc(calls, func(a, b *vipkvpb.TimedCall) int {
-		return cmp.Or(cmp.Compare(b.TimeMs, a.TimeMs), cmp.Compare(a.NodeId, b.NodeId))
-	})
-	return &vipkvpb.ListSlowCallsResponse{Calls: calls[:min(len(calls), int(req.Limit))], Silent: silent,
+	return &vipkvpb.ListSlowCallsResponse{Calls: newestCalls(answers, req.Limit), Silent: silent,
 		ThresholdUs: uint64(slowThreshold.Microseconds())}, nil
 }

@@ -1,65 +1,58 @@
 package monitor
 
 import (
-	"context"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
-	"sync"
-	"time"
+	"errors"
 
+	"github.com/vipkv/vipkv/kv/activity/monitor/calllog"
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/phase"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-const (
-	slowThreshold = 200 * time.Millisecond
-	slowCallsMax  = 1000
-)
+const slowThreshold = admission.SlowCall
 
-// slowCalls is a ring of the last slow calls. They never change once they are added.
-type slowCalls struct {
-	mu    sync.Mutex
-	ring  [slowCallsMax]*vipkvpb.TimedCall
-	added uint64
+// seemsSlow reports whether a tenant's application has waited long, in the node or in its SDK.
+func seemsSlow(e *admission.Ended) bool {
+	return e.Tenant != 0 && !waits(e) && e.Elapsed+e.Took >= slowThreshold
 }
 
-func (s *slowCalls) add(call *vipkvpb.TimedCall) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.ring[s.added%slowCallsMax] = call
-	s.added++
-}
-
-func (s *slowCalls) total() uint64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.added
-}
-
-// SlowCalls implements internalpb.FiguresServer.
-func (m *Monitor) SlowCalls(_ context.Context, req *vipkvpb.ListSlowCallsRequest) (*vipkvpb.ListSlowCallsResponse, error) {
-	s, resp := &m.slow, &vipkvpb.ListSlowCallsResponse{}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for age := range min(s.added, slowCallsMax) {
-		call := s.ring[(s.added-1-age)%slowCallsMax]
-		if len(resp.Calls) < int(req.Limit) && (req.TenantId == 0 || req.TenantId == call.TenantId) &&
-			call.TimeMs >= req.SinceMs && call.TotalUs >= req.AtLeastUs {
-			resp.Calls = append(resp.Calls, call)
-		}
+// LogCall implements admission.Config.LogCall.
+func (m *Monitor) LogCall(e admission.Ended) bool {
+	if e.Err == nil && !seemsSlow(&e) {
+		return false
 	}
-	return resp, nil
+	return m.cfg.Calls.Add(calllog.Key{Tenant: uint32(e.Tenant), Code: e.Code.String()}, e.ID, func() *vipkvpb.TimedCall {
+		call := m.describe(&e)
+		call.KeyHash = m.hashKey(e.Tenant, e.Request)
+		return call
+	})
+}
+
+// failureReason returns TimedCall.Reason. The text of an error may quote keys or users, so it is left out (I3).
+func failureReason(err error) string {
+	typed, ok := errors.AsType[rpcerr.Error](rpcerr.Decode(err))
+	if !ok {
+		return ""
+	}
+	if throttled, ok := typed.(*rpcerr.ThrottledError); ok {
+		return "Throttled: " + throttled.Reason
+	}
+	detail := typed.Detail().ProtoReflect()
+	return string(detail.WhichOneof(detail.Descriptor().Oneofs().Get(0)).Message().Name())
 }
 
 // describe returns what may be shown of a call, to operators and to its own tenant.
 func (m *Monitor) describe(e *admission.Ended) *vipkvpb.TimedCall {
 	call := &vipkvpb.TimedCall{TimeMs: m.cfg.NowMs(), NodeId: uint64(m.cfg.Node), TenantId: uint32(e.Tenant),
 		Operation: operationOf(e.Method), Code: e.Code.String(), TotalUs: uint64(e.Took.Microseconds()),
-		RequestBytes: uint64(e.Received), ResponseBytes: uint64(e.Sent)}
+		RequestBytes: uint64(e.Received), ResponseBytes: uint64(e.Sent), CallId: e.ID.String(), TraceId: e.TraceParent.TraceID(),
+		Retries: uint32(e.Retries), ClientUs: uint64(e.Elapsed.Microseconds()), Reason: failureReason(e.Err), Slow: seemsSlow(e)}
 	if e.Times == nil {
 		return call
 	}
@@ -80,6 +73,8 @@ func (m *Monitor) hashKey(t proto.TenantID, request any) string {
 		name = r.GetKey()
 	case interface{ GetStream() []byte }:
 		name = r.GetStream()
+	case interface{ GetAppend() *vipkvpb.AppendRequest }:
+		name = r.GetAppend().GetStream()
 	default:
 		return ""
 	}

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/vipkv/vipkv/proto/authz"
+	"github.com/vipkv/vipkv/proto/callinfo"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/txn/fair"
 )
@@ -41,8 +42,8 @@ func (c *Control) RefuseEarly(call Call, deadline time.Time) error {
 		return nil
 	}
 	c.latencyOf(method, call.Method, codes.ResourceExhausted).Observe(0)
-	if c.cfg.Monitor != nil {
-		c.cfg.Monitor.Record(Ended{Method: call.Method, Tenant: p.Tenant(), Code: codes.ResourceExhausted})
+	if id := c.recordRefusal(&call, p.Tenant(), err); id != 0 {
+		return callinfo.Attach(rpcerr.Encode(err), id)
 	}
 	if !rpcerr.IsOverloaded(err) {
 		return rpcerr.Encode(err)

@@ -33,7 +33,7 @@ func (c *Control) errorForCaller(s *Share, err error) error {
 		return encoded
 	}
 	if code == codes.Internal || code == codes.Unknown {
-		c.cfg.Logger.Error("a request failed", "method", s.call.Method, "error", err)
+		c.cfg.Logger.Error("a request failed", "method", s.call.Method, "call_id", s.callID().String(), "error", err)
 	}
 	return status.Error(code, text)
 }

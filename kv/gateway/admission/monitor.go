@@ -8,6 +8,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/authz"
+	"github.com/vipkv/vipkv/proto/callinfo"
 	"github.com/vipkv/vipkv/proto/phase"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -22,13 +23,11 @@ type Monitor interface {
 
 // Trace is a caller's wish to see the phases of a unary call.
 type Trace struct {
-	// Parent is the call's W3C header traceparent, or empty.
-	Parent string
 	// Result is set when Do returns, unless the caller is not a tenant.
 	Result *vipkvpb.TimedCall
 }
 
-// Ended describes a tenant's call that has ended.
+// Ended describes a call that has ended. Only Config.LogCall gets those of operators and unknown callers, with Tenant 0.
 type Ended struct {
 	Method         string
 	Tenant         proto.TenantID
@@ -40,6 +39,13 @@ type Ended struct {
 	Times          *phase.Times // nil if the call was not timed
 	Weight         int          // the result of Monitor.Sample
 	Trace          *Trace       // Call.Trace
+
+	Err error       // nil if the call has succeeded; rpcerr.Decode finds its type
+	ID  callinfo.ID // may be 0 for Monitor.Record
+	// Elapsed is the time that the call had taken in the client before this attempt, and Retries the number of earlier attempts.
+	Elapsed     time.Duration
+	Retries     int
+	TraceParent callinfo.TraceParent
 }
 
 // endsByHangingUp reports whether it is normal for a caller to leave the call before its answer.
@@ -70,10 +76,24 @@ func (s *Share) recentTime(began time.Time) time.Time {
 }
 
 // record passes a tenant's call to the monitor.
-func (s *Share) record(code codes.Code, took time.Duration) {
+func (s *Share) record(err error, code codes.Code, took time.Duration) {
 	if m := s.control.cfg.Monitor; m != nil && s.Principal.Role() == authz.RoleTenant && !s.Rule.OpensPipe {
-		m.Record(Ended{Method: s.call.Method, Tenant: s.Principal.Tenant(), Code: code, Took: took,
-			Stream: s.call.Stream, Request: s.authorized, Received: s.receivedBytes, Sent: s.sentBytes,
-			Times: s.times, Weight: s.weight, Trace: s.call.Trace})
+		if s.call.Trace != nil {
+			s.callID() // its span and its entry in the log have the same id
+		}
+		m.Record(s.ended(err, code, took))
 	}
+}
+
+// ended describes a call that was not admitted.
+func (c *Call) ended(t proto.TenantID, err error, code codes.Code) Ended {
+	return Ended{Method: c.Method, Tenant: t, Code: code, Err: err, Stream: c.Stream,
+		ID: c.Attempt.ID, Elapsed: c.Attempt.Elapsed, Retries: c.Attempt.Retries, TraceParent: c.TraceParent}
+}
+
+func (s *Share) ended(err error, code codes.Code, took time.Duration) Ended {
+	e := s.call.ended(s.Principal.Tenant(), err, code)
+	e.ID, e.Took, e.Request, e.Received, e.Sent = s.id, took, s.authorized, s.receivedBytes, s.sentBytes
+	e.Times, e.Weight, e.Trace = s.times, s.weight, s.call.Trace
+	return e
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/vipkv/vipkv/kv/tenant/quota"
 	"github.com/vipkv/vipkv/proto/act"
 	"github.com/vipkv/vipkv/proto/authz"
+	"github.com/vipkv/vipkv/proto/callinfo"
 	"github.com/vipkv/vipkv/proto/phase"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -52,6 +53,7 @@ type Share struct {
 	authorized any
 	times      *phase.Times
 	weight     int
+	id         callinfo.ID // see callID
 
 	// lookup receives the result of the credential lookup that recheckCredential started. It is nil
 	// if no lookup is pending.

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/kv/gateway/admission"
+	"github.com/vipkv/vipkv/proto/callinfo"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
@@ -24,6 +26,8 @@ import (
 const (
 	jsonType  = "application/json"
 	bytesType = "application/octet-stream"
+	// callHeader is callinfo.Header in its canonical form. In the answer to a failed call, it holds the id.
+	callHeader = "Vipkv-Call"
 	// partBytes is the size of the parts in which an answer is written. Each shows that the client is still reading.
 	partBytes = 64 << 10
 	// skipBytesMax is the size of the largest unread body that is skipped to keep its connection open.
@@ -62,6 +66,7 @@ type exchange struct {
 	name  string // the key or the stream in the path
 
 	share    *admission.Share // of the call in progress
+	callID   callinfo.ID      // 0 until the request goes to admission
 	options  options
 	bodyRead bool
 	bounds   seqBounds // of a read of a stream: what its times stand for
@@ -210,6 +215,9 @@ func newFailure(httpStatus int, err error) *failure {
 
 func (x *exchange) sendFailure(f *failure) {
 	header := x.w.Header()
+	if x.callID != 0 {
+		header.Set(callHeader, x.callID.String())
+	}
 	if f.retryAfter != "" {
 		header.Set("Retry-After", f.retryAfter)
 	}
@@ -222,8 +230,17 @@ func (x *exchange) sendFailure(f *failure) {
 	if closes && !x.bodyRead && (x.r.ContentLength < 0 || x.r.ContentLength > skipBytesMax) {
 		header.Set("Connection", "close")
 	}
-	x.status, x.contentType, x.version, x.body = f.status, jsonType, 0, f.body
+	x.status, x.contentType, x.version, x.body = f.status, jsonType, 0, x.withCallID(f.body)
 	x.send()
+}
+
+// withCallID adds the field callId to a result of encodeError. It does not change that, because refusals share it.
+func (x *exchange) withCallID(encoded []byte) []byte {
+	if x.callID == 0 {
+		return encoded
+	}
+	end := bytes.LastIndexByte(encoded, '}')
+	return slices.Concat(encoded[:end], []byte(`,"callId":"`+x.callID.String()+`"`), encoded[end:])
 }
 
 // encodeError returns an error as one line of JSON.

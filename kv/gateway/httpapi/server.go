@@ -21,6 +21,7 @@ import (
 	"github.com/vipkv/vipkv/kv/gateway"
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/kv/gateway/handshake"
+	"github.com/vipkv/vipkv/proto/callinfo"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
@@ -197,8 +198,8 @@ func (x *exchange) admissionCall(ctx context.Context) admission.Call {
 			call.Credential = strings.TrimSpace(credential)
 		}
 	}
-	if v := x.r.Header["Traceparent"]; len(v) == 1 {
-		call.Trace = &admission.Trace{Parent: v[0]}
-	}
+	call.Describe(x.r.Header.Get(callHeader), x.r.Header.Get("Traceparent"))
+	x.callID = cmp.Or(call.Attempt.ID, x.callID, callinfo.NewID(nil))
+	call.Attempt.ID = x.callID
 	return call
 }

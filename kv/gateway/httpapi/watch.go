@@ -50,7 +50,7 @@ func (s *Server) watch(x *exchange) {
 	for flusher := http.NewResponseController(x.w); x.writeBody() == nil && flusher.Flush() == nil; {
 		if err := s.nextEvent(ctx, x); err != nil {
 			if ctx.Err() == nil {
-				_, _ = x.w.Write(failureEvent(err)) // the watch ends either way
+				_, _ = x.w.Write(x.failureEvent(err)) // the watch ends either way
 			}
 			return
 		}
@@ -78,7 +78,7 @@ func (x *exchange) refuseWatch(err error) {
 	}
 	pause := min(max(rpcerr.PauseOf(decoded), time.Second), watchWait)
 	// The id is repeated, because by the standard an event on a new connection replaces the client's id, also by none.
-	x.contentType, x.body = eventStreamType, fmt.Appendf(nil, "retry: %d\nid: %s\n%s", pause.Milliseconds(), id, failureEvent(err))
+	x.contentType, x.body = eventStreamType, fmt.Appendf(nil, "retry: %d\nid: %s\n%s", pause.Milliseconds(), id, x.failureEvent(err))
 	x.send()
 }
 
@@ -91,8 +91,8 @@ func mayPass(err error) bool {
 
 // failureEvent returns the last event of a connection. Its name is not "error", because EventSource has an event of its
 // own with that name.
-func failureEvent(err error) []byte {
-	return fmt.Appendf(nil, "event: failure\ndata: %s\n", encodeError(err))
+func (x *exchange) failureEvent(err error) []byte {
+	return fmt.Appendf(nil, "event: failure\ndata: %s\n", x.withCallID(encodeError(err)))
 }
 
 // nextEvent calls Watch.Changes, and tries again after transient errors.

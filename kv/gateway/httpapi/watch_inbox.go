@@ -40,7 +40,7 @@ func (s *Server) watchInbox(ctx context.Context, x *exchange) {
 		failure = err
 	}
 	if x.release(); x.begun {
-		_, _ = x.w.Write(failureEvent(failure)) // the watch ends either way
+		_, _ = x.w.Write(x.failureEvent(failure)) // the watch ends either way
 	} else {
 		x.refuseWatch(failure)
 	}

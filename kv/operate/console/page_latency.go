@@ -93,8 +93,12 @@ func (s *source) slowPart(ctx context.Context, _ query) []widget {
 		}
 		place := rangeCell(c.RangeId)
 		place.Sub = c.KeyHash
+		took := number(float64(c.ClientUs+c.TotalUs)/1000, millis)
+		if c.ClientUs > 0 {
+			took.Sub = millis(float64(c.ClientUs)/1000) + " before this attempt"
+		}
 		t.add(timeCell(c.TimeMs), tenantCell(c.TenantId, tenants.of(c.TenantId)), prose(c.Operation), result,
-			number(float64(c.TotalUs)/1000, millis), phasesCell(c.Phases), nodeCell(c.NodeId), place)
+			took, phasesCell(c.Phases), nodeCell(c.NodeId), place)
 	}
 	w := widget{Title: "Slow calls", Error: failure(err, slow.GetSilent()...), Empty: "No call was slow.", Table: t}
 	for p := range callphase.Count {

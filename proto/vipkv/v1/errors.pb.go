@@ -530,6 +530,53 @@ func (*ErrorDetail_NotSender) isErrorDetail_Kind() {}
 
 func (*ErrorDetail_NotPrimary) isErrorDetail_Kind() {}
 
+// CallId is the last of the status details of a failed call, unless the client has chosen the id. CallLog.ListCalls finds the call by it.
+// A client chooses or repeats an id with the header "vipkv-call: ID;retries=N;elapsed=MS". The two numbers are optional: the
+// earlier attempts, and the milliseconds since the application made the call.
+type CallId struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // 16 hexadecimal digits in lower case
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallId) Reset() {
+	*x = CallId{}
+	mi := &file_vipkv_v1_errors_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallId) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallId) ProtoMessage() {}
+
+func (x *CallId) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_errors_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallId.ProtoReflect.Descriptor instead.
+func (*CallId) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *CallId) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
 // NotLeader: the node does not lead the range. Retry at the leader if it is known, or ask for the routes again.
 type NotLeader struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -542,7 +589,7 @@ type NotLeader struct {
 
 func (x *NotLeader) Reset() {
 	*x = NotLeader{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[1]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -554,7 +601,7 @@ func (x *NotLeader) String() string {
 func (*NotLeader) ProtoMessage() {}
 
 func (x *NotLeader) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[1]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -567,7 +614,7 @@ func (x *NotLeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotLeader.ProtoReflect.Descriptor instead.
 func (*NotLeader) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{1}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *NotLeader) GetRangeId() uint64 {
@@ -602,7 +649,7 @@ type NotPrimary struct {
 
 func (x *NotPrimary) Reset() {
 	*x = NotPrimary{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[2]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -614,7 +661,7 @@ func (x *NotPrimary) String() string {
 func (*NotPrimary) ProtoMessage() {}
 
 func (x *NotPrimary) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[2]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -627,7 +674,7 @@ func (x *NotPrimary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotPrimary.ProtoReflect.Descriptor instead.
 func (*NotPrimary) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{2}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *NotPrimary) GetGeneration() uint64 {
@@ -648,7 +695,7 @@ type StaleEpoch struct {
 
 func (x *StaleEpoch) Reset() {
 	*x = StaleEpoch{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[3]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -660,7 +707,7 @@ func (x *StaleEpoch) String() string {
 func (*StaleEpoch) ProtoMessage() {}
 
 func (x *StaleEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[3]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -673,7 +720,7 @@ func (x *StaleEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StaleEpoch.ProtoReflect.Descriptor instead.
 func (*StaleEpoch) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *StaleEpoch) GetRanges() []*RangeRoute {
@@ -698,7 +745,7 @@ type RangeRoute struct {
 
 func (x *RangeRoute) Reset() {
 	*x = RangeRoute{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[4]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -710,7 +757,7 @@ func (x *RangeRoute) String() string {
 func (*RangeRoute) ProtoMessage() {}
 
 func (x *RangeRoute) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[4]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -723,7 +770,7 @@ func (x *RangeRoute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeRoute.ProtoReflect.Descriptor instead.
 func (*RangeRoute) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RangeRoute) GetRangeId() uint64 {
@@ -785,7 +832,7 @@ type Throttled struct {
 
 func (x *Throttled) Reset() {
 	*x = Throttled{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[5]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -797,7 +844,7 @@ func (x *Throttled) String() string {
 func (*Throttled) ProtoMessage() {}
 
 func (x *Throttled) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[5]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -810,7 +857,7 @@ func (x *Throttled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Throttled.ProtoReflect.Descriptor instead.
 func (*Throttled) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Throttled) GetReason() string {
@@ -859,7 +906,7 @@ type Ambiguous struct {
 
 func (x *Ambiguous) Reset() {
 	*x = Ambiguous{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[6]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -871,7 +918,7 @@ func (x *Ambiguous) String() string {
 func (*Ambiguous) ProtoMessage() {}
 
 func (x *Ambiguous) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[6]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -884,7 +931,7 @@ func (x *Ambiguous) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ambiguous.ProtoReflect.Descriptor instead.
 func (*Ambiguous) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Ambiguous) GetReason() string {
@@ -905,7 +952,7 @@ type ConditionFailed struct {
 
 func (x *ConditionFailed) Reset() {
 	*x = ConditionFailed{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[7]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -917,7 +964,7 @@ func (x *ConditionFailed) String() string {
 func (*ConditionFailed) ProtoMessage() {}
 
 func (x *ConditionFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[7]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -930,7 +977,7 @@ func (x *ConditionFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConditionFailed.ProtoReflect.Descriptor instead.
 func (*ConditionFailed) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ConditionFailed) GetIndex() uint32 {
@@ -957,7 +1004,7 @@ type NotNumber struct {
 
 func (x *NotNumber) Reset() {
 	*x = NotNumber{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[8]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -969,7 +1016,7 @@ func (x *NotNumber) String() string {
 func (*NotNumber) ProtoMessage() {}
 
 func (x *NotNumber) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[8]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -982,7 +1029,7 @@ func (x *NotNumber) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotNumber.ProtoReflect.Descriptor instead.
 func (*NotNumber) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *NotNumber) GetReason() string {
@@ -1004,7 +1051,7 @@ type Deadlock struct {
 
 func (x *Deadlock) Reset() {
 	*x = Deadlock{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[9]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1016,7 +1063,7 @@ func (x *Deadlock) String() string {
 func (*Deadlock) ProtoMessage() {}
 
 func (x *Deadlock) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[9]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1029,7 +1076,7 @@ func (x *Deadlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deadlock.ProtoReflect.Descriptor instead.
 func (*Deadlock) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Deadlock) GetCycle() []*LockWait {
@@ -1050,7 +1097,7 @@ type LockWait struct {
 
 func (x *LockWait) Reset() {
 	*x = LockWait{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[10]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1062,7 +1109,7 @@ func (x *LockWait) String() string {
 func (*LockWait) ProtoMessage() {}
 
 func (x *LockWait) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[10]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1075,7 +1122,7 @@ func (x *LockWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockWait.ProtoReflect.Descriptor instead.
 func (*LockWait) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LockWait) GetOwner() []byte {
@@ -1103,7 +1150,7 @@ type TooLarge struct {
 
 func (x *TooLarge) Reset() {
 	*x = TooLarge{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[11]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1115,7 +1162,7 @@ func (x *TooLarge) String() string {
 func (*TooLarge) ProtoMessage() {}
 
 func (x *TooLarge) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[11]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1128,7 +1175,7 @@ func (x *TooLarge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TooLarge.ProtoReflect.Descriptor instead.
 func (*TooLarge) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TooLarge) GetWhat() string {
@@ -1162,7 +1209,7 @@ type Integrity struct {
 
 func (x *Integrity) Reset() {
 	*x = Integrity{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[12]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1174,7 +1221,7 @@ func (x *Integrity) String() string {
 func (*Integrity) ProtoMessage() {}
 
 func (x *Integrity) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[12]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1187,7 +1234,7 @@ func (x *Integrity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Integrity.ProtoReflect.Descriptor instead.
 func (*Integrity) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Integrity) GetReason() string {
@@ -1213,7 +1260,7 @@ type StreamConflict struct {
 
 func (x *StreamConflict) Reset() {
 	*x = StreamConflict{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[13]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1225,7 +1272,7 @@ func (x *StreamConflict) String() string {
 func (*StreamConflict) ProtoMessage() {}
 
 func (x *StreamConflict) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[13]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1238,7 +1285,7 @@ func (x *StreamConflict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamConflict.ProtoReflect.Descriptor instead.
 func (*StreamConflict) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *StreamConflict) GetLastSeq() uint64 {
@@ -1293,7 +1340,7 @@ type RequestOutsideWindow struct {
 
 func (x *RequestOutsideWindow) Reset() {
 	*x = RequestOutsideWindow{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[14]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1305,7 +1352,7 @@ func (x *RequestOutsideWindow) String() string {
 func (*RequestOutsideWindow) ProtoMessage() {}
 
 func (x *RequestOutsideWindow) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[14]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1318,7 +1365,7 @@ func (x *RequestOutsideWindow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestOutsideWindow.ProtoReflect.Descriptor instead.
 func (*RequestOutsideWindow) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RequestOutsideWindow) GetNowMs() int64 {
@@ -1365,7 +1412,7 @@ type RequestReused struct {
 
 func (x *RequestReused) Reset() {
 	*x = RequestReused{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[15]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1377,7 +1424,7 @@ func (x *RequestReused) String() string {
 func (*RequestReused) ProtoMessage() {}
 
 func (x *RequestReused) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[15]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1390,7 +1437,7 @@ func (x *RequestReused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestReused.ProtoReflect.Descriptor instead.
 func (*RequestReused) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{16}
 }
 
 // KeyUnavailable: the tenant's data key is unavailable (key service unreachable, or key revoked).
@@ -1404,7 +1451,7 @@ type KeyUnavailable struct {
 
 func (x *KeyUnavailable) Reset() {
 	*x = KeyUnavailable{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[16]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1416,7 +1463,7 @@ func (x *KeyUnavailable) String() string {
 func (*KeyUnavailable) ProtoMessage() {}
 
 func (x *KeyUnavailable) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[16]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1429,7 +1476,7 @@ func (x *KeyUnavailable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyUnavailable.ProtoReflect.Descriptor instead.
 func (*KeyUnavailable) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *KeyUnavailable) GetReason() string {
@@ -1456,7 +1503,7 @@ type BelowFloor struct {
 
 func (x *BelowFloor) Reset() {
 	*x = BelowFloor{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[17]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1468,7 +1515,7 @@ func (x *BelowFloor) String() string {
 func (*BelowFloor) ProtoMessage() {}
 
 func (x *BelowFloor) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[17]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1481,7 +1528,7 @@ func (x *BelowFloor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BelowFloor.ProtoReflect.Descriptor instead.
 func (*BelowFloor) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *BelowFloor) GetFloorSeq() uint64 {
@@ -1503,7 +1550,7 @@ type BelowSafePoint struct {
 
 func (x *BelowSafePoint) Reset() {
 	*x = BelowSafePoint{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[18]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1515,7 +1562,7 @@ func (x *BelowSafePoint) String() string {
 func (*BelowSafePoint) ProtoMessage() {}
 
 func (x *BelowSafePoint) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[18]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1528,7 +1575,7 @@ func (x *BelowSafePoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BelowSafePoint.ProtoReflect.Descriptor instead.
 func (*BelowSafePoint) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *BelowSafePoint) GetAt() uint64 {
@@ -1555,7 +1602,7 @@ type Gap struct {
 
 func (x *Gap) Reset() {
 	*x = Gap{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[19]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1567,7 +1614,7 @@ func (x *Gap) String() string {
 func (*Gap) ProtoMessage() {}
 
 func (x *Gap) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[19]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1580,7 +1627,7 @@ func (x *Gap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gap.ProtoReflect.Descriptor instead.
 func (*Gap) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Gap) GetReason() string {
@@ -1602,7 +1649,7 @@ type TailFull struct {
 
 func (x *TailFull) Reset() {
 	*x = TailFull{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[20]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1614,7 +1661,7 @@ func (x *TailFull) String() string {
 func (*TailFull) ProtoMessage() {}
 
 func (x *TailFull) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[20]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1627,7 +1674,7 @@ func (x *TailFull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailFull.ProtoReflect.Descriptor instead.
 func (*TailFull) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TailFull) GetBytes() uint64 {
@@ -1661,7 +1708,7 @@ type TenantState struct {
 
 func (x *TenantState) Reset() {
 	*x = TenantState{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[21]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1673,7 +1720,7 @@ func (x *TenantState) String() string {
 func (*TenantState) ProtoMessage() {}
 
 func (x *TenantState) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[21]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1686,7 +1733,7 @@ func (x *TenantState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantState.ProtoReflect.Descriptor instead.
 func (*TenantState) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TenantState) GetPhase() TenantPhase {
@@ -1714,7 +1761,7 @@ type DiskFull struct {
 
 func (x *DiskFull) Reset() {
 	*x = DiskFull{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[22]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1726,7 +1773,7 @@ func (x *DiskFull) String() string {
 func (*DiskFull) ProtoMessage() {}
 
 func (x *DiskFull) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[22]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1739,7 +1786,7 @@ func (x *DiskFull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFull.ProtoReflect.Descriptor instead.
 func (*DiskFull) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DiskFull) GetStoreIds() []uint64 {
@@ -1760,7 +1807,7 @@ type QuotaFull struct {
 
 func (x *QuotaFull) Reset() {
 	*x = QuotaFull{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[23]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1772,7 +1819,7 @@ func (x *QuotaFull) String() string {
 func (*QuotaFull) ProtoMessage() {}
 
 func (x *QuotaFull) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[23]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1785,7 +1832,7 @@ func (x *QuotaFull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaFull.ProtoReflect.Descriptor instead.
 func (*QuotaFull) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *QuotaFull) GetStoredBytes() uint64 {
@@ -1811,7 +1858,7 @@ type NotMember struct {
 
 func (x *NotMember) Reset() {
 	*x = NotMember{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[24]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1823,7 +1870,7 @@ func (x *NotMember) String() string {
 func (*NotMember) ProtoMessage() {}
 
 func (x *NotMember) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[24]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1836,7 +1883,7 @@ func (x *NotMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotMember.ProtoReflect.Descriptor instead.
 func (*NotMember) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{25}
 }
 
 // ReadOnly: the member may not send or replace records. Nothing was written.
@@ -1848,7 +1895,7 @@ type ReadOnly struct {
 
 func (x *ReadOnly) Reset() {
 	*x = ReadOnly{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[25]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1860,7 +1907,7 @@ func (x *ReadOnly) String() string {
 func (*ReadOnly) ProtoMessage() {}
 
 func (x *ReadOnly) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[25]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1873,7 +1920,7 @@ func (x *ReadOnly) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOnly.ProtoReflect.Descriptor instead.
 func (*ReadOnly) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{26}
 }
 
 // NotSender: the record is not one that the user has sent. Nothing was written.
@@ -1885,7 +1932,7 @@ type NotSender struct {
 
 func (x *NotSender) Reset() {
 	*x = NotSender{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[26]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1897,7 +1944,7 @@ func (x *NotSender) String() string {
 func (*NotSender) ProtoMessage() {}
 
 func (x *NotSender) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[26]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1910,7 +1957,7 @@ func (x *NotSender) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotSender.ProtoReflect.Descriptor instead.
 func (*NotSender) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{27}
 }
 
 type InvalidArgument struct {
@@ -1923,7 +1970,7 @@ type InvalidArgument struct {
 
 func (x *InvalidArgument) Reset() {
 	*x = InvalidArgument{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[27]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1935,7 +1982,7 @@ func (x *InvalidArgument) String() string {
 func (*InvalidArgument) ProtoMessage() {}
 
 func (x *InvalidArgument) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[27]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1948,7 +1995,7 @@ func (x *InvalidArgument) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidArgument.ProtoReflect.Descriptor instead.
 func (*InvalidArgument) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *InvalidArgument) GetField() string {
@@ -2005,7 +2052,9 @@ const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"not_sender\x18\x19 \x01(\v2\x13.vipkv.v1.NotSenderH\x00R\tnotSender\x127\n" +
 	"\vnot_primary\x18\x1d \x01(\v2\x14.vipkv.v1.NotPrimaryH\x00R\n" +
 	"notPrimaryB\x06\n" +
-	"\x04kindJ\x04\b\x0e\x10\x0fR\vmulti_range\"r\n" +
+	"\x04kindJ\x04\b\x0e\x10\x0fR\vmulti_range\"\x18\n" +
+	"\x06CallId\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"r\n" +
 	"\tNotLeader\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12'\n" +
 	"\x0fleader_endpoint\x18\x02 \x01(\tR\x0eleaderEndpoint\x12!\n" +
@@ -2120,66 +2169,67 @@ func file_vipkv_v1_errors_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_errors_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_errors_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_vipkv_v1_errors_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_vipkv_v1_errors_proto_goTypes = []any{
 	(TenantPhase)(0),             // 0: vipkv.v1.TenantPhase
 	(*ErrorDetail)(nil),          // 1: vipkv.v1.ErrorDetail
-	(*NotLeader)(nil),            // 2: vipkv.v1.NotLeader
-	(*NotPrimary)(nil),           // 3: vipkv.v1.NotPrimary
-	(*StaleEpoch)(nil),           // 4: vipkv.v1.StaleEpoch
-	(*RangeRoute)(nil),           // 5: vipkv.v1.RangeRoute
-	(*Throttled)(nil),            // 6: vipkv.v1.Throttled
-	(*Ambiguous)(nil),            // 7: vipkv.v1.Ambiguous
-	(*ConditionFailed)(nil),      // 8: vipkv.v1.ConditionFailed
-	(*NotNumber)(nil),            // 9: vipkv.v1.NotNumber
-	(*Deadlock)(nil),             // 10: vipkv.v1.Deadlock
-	(*LockWait)(nil),             // 11: vipkv.v1.LockWait
-	(*TooLarge)(nil),             // 12: vipkv.v1.TooLarge
-	(*Integrity)(nil),            // 13: vipkv.v1.Integrity
-	(*StreamConflict)(nil),       // 14: vipkv.v1.StreamConflict
-	(*RequestOutsideWindow)(nil), // 15: vipkv.v1.RequestOutsideWindow
-	(*RequestReused)(nil),        // 16: vipkv.v1.RequestReused
-	(*KeyUnavailable)(nil),       // 17: vipkv.v1.KeyUnavailable
-	(*BelowFloor)(nil),           // 18: vipkv.v1.BelowFloor
-	(*BelowSafePoint)(nil),       // 19: vipkv.v1.BelowSafePoint
-	(*Gap)(nil),                  // 20: vipkv.v1.Gap
-	(*TailFull)(nil),             // 21: vipkv.v1.TailFull
-	(*TenantState)(nil),          // 22: vipkv.v1.TenantState
-	(*DiskFull)(nil),             // 23: vipkv.v1.DiskFull
-	(*QuotaFull)(nil),            // 24: vipkv.v1.QuotaFull
-	(*NotMember)(nil),            // 25: vipkv.v1.NotMember
-	(*ReadOnly)(nil),             // 26: vipkv.v1.ReadOnly
-	(*NotSender)(nil),            // 27: vipkv.v1.NotSender
-	(*InvalidArgument)(nil),      // 28: vipkv.v1.InvalidArgument
+	(*CallId)(nil),               // 2: vipkv.v1.CallId
+	(*NotLeader)(nil),            // 3: vipkv.v1.NotLeader
+	(*NotPrimary)(nil),           // 4: vipkv.v1.NotPrimary
+	(*StaleEpoch)(nil),           // 5: vipkv.v1.StaleEpoch
+	(*RangeRoute)(nil),           // 6: vipkv.v1.RangeRoute
+	(*Throttled)(nil),            // 7: vipkv.v1.Throttled
+	(*Ambiguous)(nil),            // 8: vipkv.v1.Ambiguous
+	(*ConditionFailed)(nil),      // 9: vipkv.v1.ConditionFailed
+	(*NotNumber)(nil),            // 10: vipkv.v1.NotNumber
+	(*Deadlock)(nil),             // 11: vipkv.v1.Deadlock
+	(*LockWait)(nil),             // 12: vipkv.v1.LockWait
+	(*TooLarge)(nil),             // 13: vipkv.v1.TooLarge
+	(*Integrity)(nil),            // 14: vipkv.v1.Integrity
+	(*StreamConflict)(nil),       // 15: vipkv.v1.StreamConflict
+	(*RequestOutsideWindow)(nil), // 16: vipkv.v1.RequestOutsideWindow
+	(*RequestReused)(nil),        // 17: vipkv.v1.RequestReused
+	(*KeyUnavailable)(nil),       // 18: vipkv.v1.KeyUnavailable
+	(*BelowFloor)(nil),           // 19: vipkv.v1.BelowFloor
+	(*BelowSafePoint)(nil),       // 20: vipkv.v1.BelowSafePoint
+	(*Gap)(nil),                  // 21: vipkv.v1.Gap
+	(*TailFull)(nil),             // 22: vipkv.v1.TailFull
+	(*TenantState)(nil),          // 23: vipkv.v1.TenantState
+	(*DiskFull)(nil),             // 24: vipkv.v1.DiskFull
+	(*QuotaFull)(nil),            // 25: vipkv.v1.QuotaFull
+	(*NotMember)(nil),            // 26: vipkv.v1.NotMember
+	(*ReadOnly)(nil),             // 27: vipkv.v1.ReadOnly
+	(*NotSender)(nil),            // 28: vipkv.v1.NotSender
+	(*InvalidArgument)(nil),      // 29: vipkv.v1.InvalidArgument
 }
 var file_vipkv_v1_errors_proto_depIdxs = []int32{
-	2,  // 0: vipkv.v1.ErrorDetail.not_leader:type_name -> vipkv.v1.NotLeader
-	4,  // 1: vipkv.v1.ErrorDetail.stale_epoch:type_name -> vipkv.v1.StaleEpoch
-	6,  // 2: vipkv.v1.ErrorDetail.throttled:type_name -> vipkv.v1.Throttled
-	7,  // 3: vipkv.v1.ErrorDetail.ambiguous:type_name -> vipkv.v1.Ambiguous
-	8,  // 4: vipkv.v1.ErrorDetail.condition_failed:type_name -> vipkv.v1.ConditionFailed
-	12, // 5: vipkv.v1.ErrorDetail.too_large:type_name -> vipkv.v1.TooLarge
-	13, // 6: vipkv.v1.ErrorDetail.integrity:type_name -> vipkv.v1.Integrity
-	14, // 7: vipkv.v1.ErrorDetail.stream_conflict:type_name -> vipkv.v1.StreamConflict
-	15, // 8: vipkv.v1.ErrorDetail.request_outside_window:type_name -> vipkv.v1.RequestOutsideWindow
-	16, // 9: vipkv.v1.ErrorDetail.request_reused:type_name -> vipkv.v1.RequestReused
-	17, // 10: vipkv.v1.ErrorDetail.key_unavailable:type_name -> vipkv.v1.KeyUnavailable
-	18, // 11: vipkv.v1.ErrorDetail.below_floor:type_name -> vipkv.v1.BelowFloor
-	21, // 12: vipkv.v1.ErrorDetail.tail_full:type_name -> vipkv.v1.TailFull
-	22, // 13: vipkv.v1.ErrorDetail.tenant_state:type_name -> vipkv.v1.TenantState
-	23, // 14: vipkv.v1.ErrorDetail.disk_full:type_name -> vipkv.v1.DiskFull
-	28, // 15: vipkv.v1.ErrorDetail.invalid_argument:type_name -> vipkv.v1.InvalidArgument
-	19, // 16: vipkv.v1.ErrorDetail.below_safe_point:type_name -> vipkv.v1.BelowSafePoint
-	9,  // 17: vipkv.v1.ErrorDetail.not_number:type_name -> vipkv.v1.NotNumber
-	10, // 18: vipkv.v1.ErrorDetail.deadlock:type_name -> vipkv.v1.Deadlock
-	20, // 19: vipkv.v1.ErrorDetail.gap:type_name -> vipkv.v1.Gap
-	24, // 20: vipkv.v1.ErrorDetail.quota_full:type_name -> vipkv.v1.QuotaFull
-	25, // 21: vipkv.v1.ErrorDetail.not_member:type_name -> vipkv.v1.NotMember
-	26, // 22: vipkv.v1.ErrorDetail.read_only:type_name -> vipkv.v1.ReadOnly
-	27, // 23: vipkv.v1.ErrorDetail.not_sender:type_name -> vipkv.v1.NotSender
-	3,  // 24: vipkv.v1.ErrorDetail.not_primary:type_name -> vipkv.v1.NotPrimary
-	5,  // 25: vipkv.v1.StaleEpoch.ranges:type_name -> vipkv.v1.RangeRoute
-	11, // 26: vipkv.v1.Deadlock.cycle:type_name -> vipkv.v1.LockWait
+	3,  // 0: vipkv.v1.ErrorDetail.not_leader:type_name -> vipkv.v1.NotLeader
+	5,  // 1: vipkv.v1.ErrorDetail.stale_epoch:type_name -> vipkv.v1.StaleEpoch
+	7,  // 2: vipkv.v1.ErrorDetail.throttled:type_name -> vipkv.v1.Throttled
+	8,  // 3: vipkv.v1.ErrorDetail.ambiguous:type_name -> vipkv.v1.Ambiguous
+	9,  // 4: vipkv.v1.ErrorDetail.condition_failed:type_name -> vipkv.v1.ConditionFailed
+	13, // 5: vipkv.v1.ErrorDetail.too_large:type_name -> vipkv.v1.TooLarge
+	14, // 6: vipkv.v1.ErrorDetail.integrity:type_name -> vipkv.v1.Integrity
+	15, // 7: vipkv.v1.ErrorDetail.stream_conflict:type_name -> vipkv.v1.StreamConflict
+	16, // 8: vipkv.v1.ErrorDetail.request_outside_window:type_name -> vipkv.v1.RequestOutsideWindow
+	17, // 9: vipkv.v1.ErrorDetail.request_reused:type_name -> vipkv.v1.RequestReused
+	18, // 10: vipkv.v1.ErrorDetail.key_unavailable:type_name -> vipkv.v1.KeyUnavailable
+	19, // 11: vipkv.v1.ErrorDetail.below_floor:type_name -> vipkv.v1.BelowFloor
+	22, // 12: vipkv.v1.ErrorDetail.tail_full:type_name -> vipkv.v1.TailFull
+	23, // 13: vipkv.v1.ErrorDetail.tenant_state:type_name -> vipkv.v1.TenantState
+	24, // 14: vipkv.v1.ErrorDetail.disk_full:type_name -> vipkv.v1.DiskFull
+	29, // 15: vipkv.v1.ErrorDetail.invalid_argument:type_name -> vipkv.v1.InvalidArgument
+	20, // 16: vipkv.v1.ErrorDetail.below_safe_point:type_name -> vipkv.v1.BelowSafePoint
+	10, // 17: vipkv.v1.ErrorDetail.not_number:type_name -> vipkv.v1.NotNumber
+	11, // 18: vipkv.v1.ErrorDetail.deadlock:type_name -> vipkv.v1.Deadlock
+	21, // 19: vipkv.v1.ErrorDetail.gap:type_name -> vipkv.v1.Gap
+	25, // 20: vipkv.v1.ErrorDetail.quota_full:type_name -> vipkv.v1.QuotaFull
+	26, // 21: vipkv.v1.ErrorDetail.not_member:type_name -> vipkv.v1.NotMember
+	27, // 22: vipkv.v1.ErrorDetail.read_only:type_name -> vipkv.v1.ReadOnly
+	28, // 23: vipkv.v1.ErrorDetail.not_sender:type_name -> vipkv.v1.NotSender
+	4,  // 24: vipkv.v1.ErrorDetail.not_primary:type_name -> vipkv.v1.NotPrimary
+	6,  // 25: vipkv.v1.StaleEpoch.ranges:type_name -> vipkv.v1.RangeRoute
+	12, // 26: vipkv.v1.Deadlock.cycle:type_name -> vipkv.v1.LockWait
 	0,  // 27: vipkv.v1.TenantState.phase:type_name -> vipkv.v1.TenantPhase
 	28, // [28:28] is the sub-list for method output_type
 	28, // [28:28] is the sub-list for method input_type
@@ -2226,7 +2276,7 @@ func file_vipkv_v1_errors_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_errors_proto_rawDesc), len(file_vipkv_v1_errors_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -915,6 +915,14 @@ type TimedCall struct {
 	LeaderStore   uint64       `protobuf:"varint,10,opt,name=leader_store,json=leaderStore,proto3" json:"leader_store,omitempty"` // where that command went; 0: unknown
 	RequestBytes  uint64       `protobuf:"varint,11,opt,name=request_bytes,json=requestBytes,proto3" json:"request_bytes,omitempty"`
 	ResponseBytes uint64       `protobuf:"varint,12,opt,name=response_bytes,json=responseBytes,proto3" json:"response_bytes,omitempty"`
+	CallId        string       `protobuf:"bytes,13,opt,name=call_id,json=callId,proto3" json:"call_id,omitempty"`        // see CallId
+	TraceId       string       `protobuf:"bytes,14,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`     // from its header "traceparent"
+	Retries       uint32       `protobuf:"varint,15,opt,name=retries,proto3" json:"retries,omitempty"`                   // the earlier attempts, as the client reports
+	ClientUs      uint64       `protobuf:"varint,16,opt,name=client_us,json=clientUs,proto3" json:"client_us,omitempty"` // the time before this attempt, as the client reports; not a part of total_us
+	Reason        string       `protobuf:"bytes,17,opt,name=reason,proto3" json:"reason,omitempty"`                      // the kind of its ErrorDetail, such as "NotMember"; for "Throttled", also the limit
+	Slow          bool         `protobuf:"varint,18,opt,name=slow,proto3" json:"slow,omitempty"`                         // client_us and total_us add up to 200 ms or more, and the call does not wait by design
+	// How many attempts with this tenant and code the node has left out of its log since the previous one, for lack of budget.
+	Skipped       uint64 `protobuf:"varint,19,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1029,6 +1037,55 @@ func (x *TimedCall) GetRequestBytes() uint64 {
 func (x *TimedCall) GetResponseBytes() uint64 {
 	if x != nil {
 		return x.ResponseBytes
+	}
+	return 0
+}
+
+func (x *TimedCall) GetCallId() string {
+	if x != nil {
+		return x.CallId
+	}
+	return ""
+}
+
+func (x *TimedCall) GetTraceId() string {
+	if x != nil {
+		return x.TraceId
+	}
+	return ""
+}
+
+func (x *TimedCall) GetRetries() uint32 {
+	if x != nil {
+		return x.Retries
+	}
+	return 0
+}
+
+func (x *TimedCall) GetClientUs() uint64 {
+	if x != nil {
+		return x.ClientUs
+	}
+	return 0
+}
+
+func (x *TimedCall) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *TimedCall) GetSlow() bool {
+	if x != nil {
+		return x.Slow
+	}
+	return false
+}
+
+func (x *TimedCall) GetSkipped() uint64 {
+	if x != nil {
+		return x.Skipped
 	}
 	return 0
 }
@@ -1159,7 +1216,7 @@ const file_vipkv_v1_monitor_proto_rawDesc = "" +
 	"\x15ListSlowCallsResponse\x12)\n" +
 	"\x05calls\x18\x01 \x03(\v2\x13.vipkv.v1.TimedCallR\x05calls\x12!\n" +
 	"\fthreshold_us\x18\x02 \x01(\x04R\vthresholdUs\x12,\n" +
-	"\x06silent\x18\x03 \x03(\v2\x14.vipkv.v1.SilentNodeR\x06silent\"\xf9\x02\n" +
+	"\x06silent\x18\x03 \x03(\v2\x14.vipkv.v1.SilentNodeR\x06silent\"\xaa\x04\n" +
 	"\tTimedCall\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x1b\n" +
@@ -1173,7 +1230,14 @@ const file_vipkv_v1_monitor_proto_rawDesc = "" +
 	"\fleader_store\x18\n" +
 	" \x01(\x04R\vleaderStore\x12#\n" +
 	"\rrequest_bytes\x18\v \x01(\x04R\frequestBytes\x12%\n" +
-	"\x0eresponse_bytes\x18\f \x01(\x04R\rresponseBytes\"/\n" +
+	"\x0eresponse_bytes\x18\f \x01(\x04R\rresponseBytes\x12\x17\n" +
+	"\acall_id\x18\r \x01(\tR\x06callId\x12\x19\n" +
+	"\btrace_id\x18\x0e \x01(\tR\atraceId\x12\x18\n" +
+	"\aretries\x18\x0f \x01(\rR\aretries\x12\x1b\n" +
+	"\tclient_us\x18\x10 \x01(\x04R\bclientUs\x12\x16\n" +
+	"\x06reason\x18\x11 \x01(\tR\x06reason\x12\x12\n" +
+	"\x04slow\x18\x12 \x01(\bR\x04slow\x12\x18\n" +
+	"\askipped\x18\x13 \x01(\x04R\askipped\"/\n" +
 	"\tCallPhase\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02us\x18\x02 \x01(\x04R\x02us2\x91\x02\n" +

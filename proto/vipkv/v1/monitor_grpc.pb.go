@@ -36,7 +36,7 @@ type MonitorClient interface {
 	GetFigures(ctx context.Context, in *GetFiguresRequest, opts ...grpc.CallOption) (*GetFiguresResponse, error)
 	// ListTenantFigures returns the calls, errors and latency of the tenants that were active, the busiest first.
 	ListTenantFigures(ctx context.Context, in *ListTenantFiguresRequest, opts ...grpc.CallOption) (*ListTenantFiguresResponse, error)
-	// ListSlowCalls returns the slow calls of tenants, the newest first. Each node keeps its last 1,000.
+	// ListSlowCalls returns the slow calls of tenants, the newest first. They are a part of the CallLog.
 	ListSlowCalls(ctx context.Context, in *ListSlowCallsRequest, opts ...grpc.CallOption) (*ListSlowCallsResponse, error)
 }
 
@@ -90,7 +90,7 @@ type MonitorServer interface {
 	GetFigures(context.Context, *GetFiguresRequest) (*GetFiguresResponse, error)
 	// ListTenantFigures returns the calls, errors and latency of the tenants that were active, the busiest first.
 	ListTenantFigures(context.Context, *ListTenantFiguresRequest) (*ListTenantFiguresResponse, error)
-	// ListSlowCalls returns the slow calls of tenants, the newest first. Each node keeps its last 1,000.
+	// ListSlowCalls returns the slow calls of tenants, the newest first. They are a part of the CallLog.
 	ListSlowCalls(context.Context, *ListSlowCallsRequest) (*ListSlowCallsResponse, error)
 	mustEmbedUnimplementedMonitorServer()
 }

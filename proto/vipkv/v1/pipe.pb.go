@@ -89,7 +89,10 @@ type Call struct {
 	Authorization string `protobuf:"bytes,5,opt,name=authorization,proto3" json:"authorization,omitempty"`
 	// How many calls with this credential the client has shed since it last reported any, because they found no room in
 	// Answers.window. The node counts them as demand.
-	Unsent        uint32 `protobuf:"varint,6,opt,name=unsent,proto3" json:"unsent,omitempty"`
+	Unsent uint32 `protobuf:"varint,6,opt,name=unsent,proto3" json:"unsent,omitempty"`
+	// What the headers "vipkv-call" (see CallId) and "traceparent" of a unary call would hold. At most 128 bytes each.
+	Attempt       string `protobuf:"bytes,7,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Traceparent   string `protobuf:"bytes,8,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -164,6 +167,20 @@ func (x *Call) GetUnsent() uint32 {
 		return x.Unsent
 	}
 	return 0
+}
+
+func (x *Call) GetAttempt() string {
+	if x != nil {
+		return x.Attempt
+	}
+	return ""
+}
+
+func (x *Call) GetTraceparent() string {
+	if x != nil {
+		return x.Traceparent
+	}
+	return ""
 }
 
 type Answers struct {
@@ -313,7 +330,7 @@ const file_vipkv_v1_pipe_proto_rawDesc = "" +
 	"\x13vipkv/v1/pipe.proto\x12\bvipkv.v1\"D\n" +
 	"\x05Calls\x12$\n" +
 	"\x05calls\x18\x01 \x03(\v2\x0e.vipkv.v1.CallR\x05calls\x12\x15\n" +
-	"\x06gap_ns\x18\x02 \x01(\x04R\x05gapNs\"\xa5\x01\n" +
+	"\x06gap_ns\x18\x02 \x01(\x04R\x05gapNs\"\xe1\x01\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x1d\n" +
@@ -321,7 +338,9 @@ const file_vipkv_v1_pipe_proto_rawDesc = "" +
 	"timeout_ms\x18\x03 \x01(\rR\ttimeoutMs\x12\x18\n" +
 	"\arequest\x18\x04 \x01(\fR\arequest\x12$\n" +
 	"\rauthorization\x18\x05 \x01(\tR\rauthorization\x12\x16\n" +
-	"\x06unsent\x18\x06 \x01(\rR\x06unsent\"g\n" +
+	"\x06unsent\x18\x06 \x01(\rR\x06unsent\x12\x18\n" +
+	"\aattempt\x18\a \x01(\tR\aattempt\x12 \n" +
+	"\vtraceparent\x18\b \x01(\tR\vtraceparent\"g\n" +
 	"\aAnswers\x12*\n" +
 	"\aanswers\x18\x01 \x03(\v2\x10.vipkv.v1.AnswerR\aanswers\x12\x18\n" +
 	"\aclosing\x18\x02 \x01(\bR\aclosing\x12\x16\n" +

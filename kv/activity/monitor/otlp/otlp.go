@@ -1,32 +1,37 @@
-// Package otlp sends the phases of traced calls to an OpenTelemetry collector, as OTLP over HTTP with JSON. It connects
+// Package otlp sends the phases of traced calls to a collector, with OpenTelemetry's SDK and OTLP over HTTP. It connects
 // only to the endpoint that it is given: it has no default, follows no redirect and uses no proxy. Export is best
 // effort and never delays a call.
 package otlp
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
+	"go.opentelemetry.io/otel/sdk/resource"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/trace"
 
+	"github.com/vipkv/vipkv/proto/callinfo"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
-	"github.com/vipkv/vipkv/proto/wait"
 )
 
 const (
-	// Once in each interval, the exporter sends the waiting calls. Calls that find callsMax waiting are dropped.
-	interval    = time.Second
-	callsMax    = 10
-	sendTimeout = 5 * time.Second
+	// Clients decide which calls are sampled. So the calls of a second are bounded, for each tenant and for the node.
+	tenantCallsMax = 10
+	nodeCallsMax   = 200
+	sendTimeout    = 5 * time.Second // for a batch, with its retries
+	flushTimeout   = time.Second     // when the node stops
 )
 
 // ParseEndpoint checks a collector's URL. To one without a path, it adds the standard path /v1/traces.
@@ -57,8 +62,15 @@ type Config struct {
 type Exporter struct {
 	cfg      Config
 	client   *http.Client
-	waiting  chan []span
+	waiting  chan tracedCall // calls that find it full are dropped
 	outcomes *prometheus.CounterVec
+
+	mu struct {
+		sync.Mutex
+		since    time.Time // the start of the second that the others count
+		calls    int
+		byTenant map[uint32]int
+	}
 }
 
 // New returns an exporter. It fails if the endpoint is not valid.
@@ -66,7 +78,7 @@ func New(cfg Config) (_ *Exporter, err error) {
 	if cfg.Endpoint, err = ParseEndpoint(cfg.Endpoint); err != nil {
 		return nil, fmt.Errorf("the OTLP endpoint %w", err)
 	}
-	e := &Exporter{cfg: cfg, waiting: make(chan []span, callsMax),
+	e := &Exporter{cfg: cfg, waiting: make(chan tracedCall, nodeCallsMax),
 		client: &http.Client{Transport: &http.Transport{}, Timeout: sendTimeout,
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
 		outcomes: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "vipkv_otlp_calls_total",
@@ -75,15 +87,11 @@ func New(cfg Config) (_ *Exporter, err error) {
 	return e, nil
 }
 
-// Export queues a call that has just ended, if its header traceparent is valid and says that it is sampled.
-func (e *Exporter) Export(traceparent string, call *vipkvpb.TimedCall) {
-	trace, parent, sampled := parseParent(traceparent)
-	if !sampled {
-		return
-	}
-	if len(e.waiting) < callsMax { // spares the work for a call that would be dropped
+// Export queues a sampled call that has just ended.
+func (e *Exporter) Export(parent callinfo.TraceParent, call *vipkvpb.TimedCall) {
+	if now := time.Now(); e.allow(call.TenantId, now) {
 		select {
-		case e.waiting <- spansOf(trace, parent, call, time.Now()):
+		case e.waiting <- tracedCall{call, parent, now}:
 			return
 		default:
 		}
@@ -91,50 +99,67 @@ func (e *Exporter) Export(traceparent string, call *vipkvpb.TimedCall) {
 	e.outcomes.WithLabelValues("dropped").Inc()
 }
 
-// Run sends the queued calls until ctx ends. It logs only the first of consecutive failures.
-func (e *Exporter) Run(ctx context.Context) error {
-	defer e.client.CloseIdleConnections()
-	failing := false
-	for (wait.Real{}).Sleep(ctx, interval) == nil {
-		calls := len(e.waiting)
-		if calls == 0 {
-			continue
-		}
-		var spans []span
-		for range calls {
-			spans = append(spans, <-e.waiting...)
-		}
-		outcome, err := "sent", e.send(ctx, spans)
-		if err != nil {
-			outcome = "failed"
-			if !failing && ctx.Err() == nil {
-				e.cfg.Logger.Warn("cannot export traces; check otlp-endpoint and the collector", "error", err)
-			}
-		}
-		failing = err != nil
-		e.outcomes.WithLabelValues(outcome).Add(float64(calls))
+func (e *Exporter) allow(tenant uint32, now time.Time) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if now.Sub(e.mu.since) >= time.Second {
+		e.mu.since, e.mu.calls, e.mu.byTenant = now, 0, map[uint32]int{}
 	}
-	return nil
+	if e.mu.calls >= nodeCallsMax || e.mu.byTenant[tenant] >= tenantCallsMax {
+		return false
+	}
+	e.mu.calls++
+	e.mu.byTenant[tenant]++
+	return true
 }
 
-func (e *Exporter) send(ctx context.Context, spans []span) error {
-	body, err := json.Marshal(requestOf(e.cfg, spans))
+// Run sends the queued calls until ctx ends.
+func (e *Exporter) Run(ctx context.Context) error {
+	defer e.client.CloseIdleConnections()
+	lasting := context.WithoutCancel(ctx)
+	sender, err := otlptracehttp.New(lasting, otlptracehttp.WithEndpointURL(e.cfg.Endpoint), otlptracehttp.WithHTTPClient(e.client),
+		otlptracehttp.WithRetry(otlptracehttp.RetryConfig{Enabled: true, InitialInterval: time.Second, MaxInterval: sendTimeout,
+			MaxElapsedTime: sendTimeout}))
 	if err != nil {
-		return err
+		return fmt.Errorf("start the OTLP exporter: %w", err)
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.cfg.Endpoint, bytes.NewReader(body))
+	// A collector that hangs must not delay the node's stop. Shutdown cancels the requests in progress, and all later ones.
+	context.AfterFunc(ctx, func() { time.AfterFunc(flushTimeout, func() { _ = sender.Shutdown(lasting) }) })
+	provider := sdktrace.NewTracerProvider(sdktrace.WithSampler(sdktrace.AlwaysSample()),
+		sdktrace.WithBatcher(&countingSender{SpanExporter: sender, of: e}, sdktrace.WithBlocking(),
+			sdktrace.WithBatchTimeout(time.Second), sdktrace.WithExportTimeout(sendTimeout)),
+		sdktrace.WithResource(resource.NewSchemaless(attribute.String("service.name", "vipkv"),
+			attribute.String("service.version", e.cfg.Version), attribute.String("service.instance.id", strconv.FormatUint(e.cfg.Node, 10)))))
+	for tracer := provider.Tracer("vipkv"); ; {
+		select {
+		case call := <-e.waiting:
+			call.record(ctx, tracer)
+		case <-ctx.Done():
+			return provider.Shutdown(lasting)
+		}
+	}
+}
+
+// countingSender counts the outcomes of calls, and logs the first of consecutive failures. The SDK would print them all.
+type countingSender struct {
+	sdktrace.SpanExporter
+	of      *Exporter
+	failing bool // the SDK exports one batch at a time
+}
+
+// ExportSpans implements sdktrace.SpanExporter.
+func (s *countingSender) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {
+	outcome, err := "sent", s.SpanExporter.ExportSpans(ctx, spans)
 	if err != nil {
-		return err
+		if outcome = "failed"; !s.failing {
+			s.of.cfg.Logger.Warn("cannot export traces; check otlp-endpoint and the collector", "error", err)
+		}
 	}
-	req.Header.Set("Content-Type", "application/json")
-	resp, err := e.client.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, 64<<10)) // lets the connection be used again
-	if resp.StatusCode/100 != 2 {
-		return fmt.Errorf("the collector answered %s", resp.Status)
+	s.failing = err != nil
+	for _, span := range spans {
+		if span.SpanKind() == trace.SpanKindServer {
+			s.of.outcomes.WithLabelValues(outcome).Inc()
+		}
 	}
 	return nil
 }

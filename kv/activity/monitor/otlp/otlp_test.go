@@ -1,14 +1,14 @@
 package otlp
 
 import (
-	"encoding/hex"
-	"encoding/json"
+	"context"
+	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -21,11 +21,9 @@ const (
 	sampled  = "00-" + traceID + "-" + parentID + "-01"
 )
 
-func exporterFor(t *testing.T, collector http.HandlerFunc) *Exporter {
+func exporterFor(t *testing.T, endpoint string) *Exporter {
 	t.Helper()
-	server := httptest.NewServer(collector)
-	t.Cleanup(server.Close)
-	e, err := New(Config{Endpoint: server.URL, Node: 2, Version: "test", Logger: slog.New(slog.DiscardHandler),
+	e, err := New(Config{Endpoint: endpoint, Node: 2, Version: "test", Logger: slog.New(slog.DiscardHandler),
 		Registerer: prometheus.NewRegistry()})
 	if err != nil {
 		t.Fatal(err)
@@ -33,49 +31,43 @@ func exporterFor(t *testing.T, collector http.HandlerFunc) *Exporter {
 	return e
 }
 
-func TestSendsTenSampledCalls(t *testing.T) {
-	got := make(chan []span, 1)
-	e := exporterFor(t, func(_ http.ResponseWriter, r *http.Request) {
-		var body struct {
-			ResourceSpans []struct{ ScopeSpans []struct{ Spans []span } }
-		}
-		if err := json.NewDecoder(r.Body).Decode(&body); err != nil || r.URL.Path != "/v1/traces" ||
-			r.Header.Get("Content-Type") != "application/json" {
-			t.Errorf("%s: %v", r.URL, err)
-		}
-		got <- body.ResourceSpans[0].ScopeSpans[0].Spans
-	})
-	call := &vipkvpb.TimedCall{Operation: "KV/Put", Code: "OK", TotalUs: 900,
-		Phases: []*vipkvpb.CallPhase{{Name: "latch", Us: 200}, {Name: "replicate", Us: 700}}}
-	for _, header := range []string{"", "x", sampled[:54] + "0", sampled + "-x", "ff" + sampled[2:], strings.ToUpper(sampled),
-		"00-" + strings.Repeat("0", 32) + "-" + parentID + "-01"} {
-		if e.Export(header, call); len(e.waiting) > 0 {
-			t.Fatalf("a call with traceparent %q is exported", header)
+func TestEachTenantHasABudget(t *testing.T) {
+	e, now := &Exporter{}, time.Now()
+	for tenant := range uint32(30) {
+		for i := range 50 {
+			if want := i < tenantCallsMax && tenant < nodeCallsMax/tenantCallsMax; e.allow(tenant, now) != want {
+				t.Fatalf("call %d of tenant %d: want %v", i, tenant, want)
+			}
 		}
 	}
-	for range 50 {
-		e.Export(sampled, call)
-	}
-	go func() { _ = e.Run(t.Context()) }()
-	spans := <-got
-	if len(spans) != 3*callsMax {
-		t.Fatalf("%d spans", len(spans))
-	}
-	root, last := spans[0], spans[2]
-	if root.TraceID != traceID || root.ParentSpanID != parentID || root.End-root.Start != 900_000 ||
-		last.Name != "replicate" || last.ParentSpanID != root.SpanID || last.End != root.End {
-		t.Errorf("%+v", spans[:3])
+	if !e.allow(0, now.Add(time.Second)) {
+		t.Error("the budget is not renewed")
 	}
 }
 
-func TestFollowsNoRedirect(t *testing.T) {
-	var requests atomic.Int32
-	e := exporterFor(t, func(w http.ResponseWriter, r *http.Request) {
-		requests.Add(1)
-		http.Redirect(w, r, "/elsewhere", http.StatusTemporaryRedirect)
-	})
-	if err := e.send(t.Context(), nil); err == nil || requests.Load() != 1 {
-		t.Errorf("%d requests, %v", requests.Load(), err)
+func TestBadCollector(t *testing.T) {
+	for name, answer := range map[string]http.HandlerFunc{
+		"redirects": http.RedirectHandler("/elsewhere", http.StatusTemporaryRedirect).ServeHTTP,
+		"hangs":     func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			var requests atomic.Int32
+			collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				_, _ = io.Copy(io.Discard, r.Body)
+				requests.Add(1)
+				stop()
+				answer(w, r)
+			}))
+			defer collector.Close()
+			e := exporterFor(t, collector.URL)
+			e.Export(sampled, &vipkvpb.TimedCall{})
+			if err := e.Run(ctx); err != nil || requests.Load() != 1 || !e.outcomes.DeleteLabelValues("failed") {
+				t.Errorf("want one request, which counts as failed; got %d, %v", requests.Load(), err)
+			}
+		})
 	}
 }
 
@@ -88,15 +80,4 @@ func TestParseEndpoint(t *testing.T) {
 			t.Errorf("%q: %q, %v", text, got, err)
 		}
 	}
-}
-
-func FuzzParseParent(f *testing.F) {
-	f.Add(sampled)
-	f.Fuzz(func(t *testing.T, header string) {
-		if trace, parent, ok := parseParent(header); ok {
-			if ids, err := hex.DecodeString(trace + parent); err != nil || len(ids) != 24 {
-				t.Errorf("%q was accepted", header)
-			}
-		}
-	})
 }

@@ -443,7 +443,7 @@ var File_vipkv_node_v1_figures_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_figures_proto_rawDesc = "" +
 	"\n" +
-	"\x1bvipkv/node/v1/figures.proto\x12\rvipkv.node.v1\x1a\x16vipkv/v1/monitor.proto\"\xc7\x01\n" +
+	"\x1bvipkv/node/v1/figures.proto\x12\rvipkv.node.v1\x1a\x16vipkv/v1/calllog.proto\x1a\x16vipkv/v1/monitor.proto\"\xc7\x01\n" +
 	"\fStepsRequest\x12\x19\n" +
 	"\bstart_ms\x18\x01 \x01(\x03R\astartMs\x12\x17\n" +
 	"\astep_ms\x18\x02 \x01(\x03R\x06stepMs\x12\x14\n" +
@@ -481,11 +481,12 @@ const file_vipkv_node_v1_figures_proto_rawDesc = "" +
 	"\bstart_ms\x18\x01 \x01(\x03R\astartMs\x12-\n" +
 	"\x04node\x18\x02 \x01(\v2\x19.vipkv.node.v1.FigureStepR\x04node\x12\x18\n" +
 	"\atenants\x18\x03 \x01(\fR\atenants\x12\x18\n" +
-	"\apartial\x18\x04 \x01(\bR\apartial2\xe5\x01\n" +
+	"\apartial\x18\x04 \x01(\bR\apartial2\xad\x02\n" +
 	"\aFigures\x12B\n" +
 	"\x05Steps\x12\x1b.vipkv.node.v1.StepsRequest\x1a\x1c.vipkv.node.v1.StepsResponse\x12H\n" +
 	"\aHistory\x12\x1d.vipkv.node.v1.HistoryRequest\x1a\x1e.vipkv.node.v1.HistoryResponse\x12L\n" +
-	"\tSlowCalls\x12\x1e.vipkv.v1.ListSlowCallsRequest\x1a\x1f.vipkv.v1.ListSlowCallsResponseB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\tSlowCalls\x12\x1e.vipkv.v1.ListSlowCallsRequest\x1a\x1f.vipkv.v1.ListSlowCallsResponse\x12F\n" +
+	"\vLoggedCalls\x12\x1a.vipkv.v1.ListCallsRequest\x1a\x1b.vipkv.v1.ListCallsResponseB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_figures_proto_rawDescOnce sync.Once
@@ -509,25 +510,29 @@ var file_vipkv_node_v1_figures_proto_goTypes = []any{
 	(*StoredStep)(nil),               // 5: vipkv.node.v1.StoredStep
 	nil,                              // 6: vipkv.node.v1.StepsResponse.CopiesEntry
 	(*v1.ListSlowCallsRequest)(nil),  // 7: vipkv.v1.ListSlowCallsRequest
-	(*v1.ListSlowCallsResponse)(nil), // 8: vipkv.v1.ListSlowCallsResponse
+	(*v1.ListCallsRequest)(nil),      // 8: vipkv.v1.ListCallsRequest
+	(*v1.ListSlowCallsResponse)(nil), // 9: vipkv.v1.ListSlowCallsResponse
+	(*v1.ListCallsResponse)(nil),     // 10: vipkv.v1.ListCallsResponse
 }
 var file_vipkv_node_v1_figures_proto_depIdxs = []int32{
-	2, // 0: vipkv.node.v1.StepsResponse.steps:type_name -> vipkv.node.v1.FigureStep
-	6, // 1: vipkv.node.v1.StepsResponse.copies:type_name -> vipkv.node.v1.StepsResponse.CopiesEntry
-	5, // 2: vipkv.node.v1.HistoryResponse.minutes:type_name -> vipkv.node.v1.StoredStep
-	5, // 3: vipkv.node.v1.HistoryResponse.recent:type_name -> vipkv.node.v1.StoredStep
-	2, // 4: vipkv.node.v1.StoredStep.node:type_name -> vipkv.node.v1.FigureStep
-	0, // 5: vipkv.node.v1.Figures.Steps:input_type -> vipkv.node.v1.StepsRequest
-	3, // 6: vipkv.node.v1.Figures.History:input_type -> vipkv.node.v1.HistoryRequest
-	7, // 7: vipkv.node.v1.Figures.SlowCalls:input_type -> vipkv.v1.ListSlowCallsRequest
-	1, // 8: vipkv.node.v1.Figures.Steps:output_type -> vipkv.node.v1.StepsResponse
-	4, // 9: vipkv.node.v1.Figures.History:output_type -> vipkv.node.v1.HistoryResponse
-	8, // 10: vipkv.node.v1.Figures.SlowCalls:output_type -> vipkv.v1.ListSlowCallsResponse
-	8, // [8:11] is the sub-list for method output_type
-	5, // [5:8] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	2,  // 0: vipkv.node.v1.StepsResponse.steps:type_name -> vipkv.node.v1.FigureStep
+	6,  // 1: vipkv.node.v1.StepsResponse.copies:type_name -> vipkv.node.v1.StepsResponse.CopiesEntry
+	5,  // 2: vipkv.node.v1.HistoryResponse.minutes:type_name -> vipkv.node.v1.StoredStep
+	5,  // 3: vipkv.node.v1.HistoryResponse.recent:type_name -> vipkv.node.v1.StoredStep
+	2,  // 4: vipkv.node.v1.StoredStep.node:type_name -> vipkv.node.v1.FigureStep
+	0,  // 5: vipkv.node.v1.Figures.Steps:input_type -> vipkv.node.v1.StepsRequest
+	3,  // 6: vipkv.node.v1.Figures.History:input_type -> vipkv.node.v1.HistoryRequest
+	7,  // 7: vipkv.node.v1.Figures.SlowCalls:input_type -> vipkv.v1.ListSlowCallsRequest
+	8,  // 8: vipkv.node.v1.Figures.LoggedCalls:input_type -> vipkv.v1.ListCallsRequest
+	1,  // 9: vipkv.node.v1.Figures.Steps:output_type -> vipkv.node.v1.StepsResponse
+	4,  // 10: vipkv.node.v1.Figures.History:output_type -> vipkv.node.v1.HistoryResponse
+	9,  // 11: vipkv.node.v1.Figures.SlowCalls:output_type -> vipkv.v1.ListSlowCallsResponse
+	10, // 12: vipkv.node.v1.Figures.LoggedCalls:output_type -> vipkv.v1.ListCallsResponse
+	9,  // [9:13] is the sub-list for method output_type
+	5,  // [5:9] is the sub-list for method input_type
+	5,  // [5:5] is the sub-list for extension type_name
+	5,  // [5:5] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_figures_proto_init() }

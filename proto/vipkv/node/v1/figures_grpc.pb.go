@@ -20,9 +20,10 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Figures_Steps_FullMethodName     = "/vipkv.node.v1.Figures/Steps"
-	Figures_History_FullMethodName   = "/vipkv.node.v1.Figures/History"
-	Figures_SlowCalls_FullMethodName = "/vipkv.node.v1.Figures/SlowCalls"
+	Figures_Steps_FullMethodName       = "/vipkv.node.v1.Figures/Steps"
+	Figures_History_FullMethodName     = "/vipkv.node.v1.Figures/History"
+	Figures_SlowCalls_FullMethodName   = "/vipkv.node.v1.Figures/SlowCalls"
+	Figures_LoggedCalls_FullMethodName = "/vipkv.node.v1.Figures/LoggedCalls"
 )
 
 // FiguresClient is the client API for Figures service.
@@ -35,6 +36,7 @@ type FiguresClient interface {
 	// History returns stored steps, so that another node can keep a copy, or get its own back after a restart.
 	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error)
 	SlowCalls(ctx context.Context, in *v1.ListSlowCallsRequest, opts ...grpc.CallOption) (*v1.ListSlowCallsResponse, error)
+	LoggedCalls(ctx context.Context, in *v1.ListCallsRequest, opts ...grpc.CallOption) (*v1.ListCallsResponse, error)
 }
 
 type figuresClient struct {
@@ -75,6 +77,16 @@ func (c *figuresClient) SlowCalls(ctx context.Context, in *v1.ListSlowCallsReque
 	return out, nil
 }
 
+func (c *figuresClient) LoggedCalls(ctx context.Context, in *v1.ListCallsRequest, opts ...grpc.CallOption) (*v1.ListCallsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.ListCallsResponse)
+	err := c.cc.Invoke(ctx, Figures_LoggedCalls_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // FiguresServer is the server API for Figures service.
 // All implementations must embed UnimplementedFiguresServer
 // for forward compatibility.
@@ -85,6 +97,7 @@ type FiguresServer interface {
 	// History returns stored steps, so that another node can keep a copy, or get its own back after a restart.
 	History(context.Context, *HistoryRequest) (*HistoryResponse, error)
 	SlowCalls(context.Context, *v1.ListSlowCallsRequest) (*v1.ListSlowCallsResponse, error)
+	LoggedCalls(context.Context, *v1.ListCallsRequest) (*v1.ListCallsResponse, error)
 	mustEmbedUnimplementedFiguresServer()
 }
 
@@ -103,6 +116,9 @@ func (UnimplementedFiguresServer) History(context.Context, *HistoryRequest) (*Hi
 }
 func (UnimplementedFiguresServer) SlowCalls(context.Context, *v1.ListSlowCallsRequest) (*v1.ListSlowCallsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SlowCalls not implemented")
+}
+func (UnimplementedFiguresServer) LoggedCalls(context.Context, *v1.ListCallsRequest) (*v1.ListCallsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method LoggedCalls not implemented")
 }
 func (UnimplementedFiguresServer) mustEmbedUnimplementedFiguresServer() {}
 func (UnimplementedFiguresServer) testEmbeddedByValue()                 {}
@@ -179,6 +195,24 @@ func _Figures_SlowCalls_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Figures_LoggedCalls_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.ListCallsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(FiguresServer).LoggedCalls(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Figures_LoggedCalls_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(FiguresServer).LoggedCalls(ctx, req.(*v1.ListCallsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Figures_ServiceDesc is the grpc.ServiceDesc for Figures service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -197,6 +231,10 @@ var Figures_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SlowCalls",
 			Handler:    _Figures_SlowCalls_Handler,
+		},
+		{
+			MethodName: "LoggedCalls",
+			Handler:    _Figures_LoggedCalls_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -1,0 +1,29 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/vipkv/vipkv/proto/pipe"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+func TestOnlyALateOrRepeatedAttemptIsDescribed(t *testing.T) {
+	now := time.Now()
+	c := &Client{opts: Options{World: &World{Now: func() time.Time { return now }}}}
+	op := call{request: &vipkvpb.PutRequest{RequestId: &vipkvpb.RequestId{Id: []byte("0123456701234567")}}}
+	state := &callState{called: now}
+	if info := c.describeAttempt(op, state); info != (pipe.Info{}) || CallID(state.identify(errClosed)) != "" {
+		t.Errorf("a first attempt has %v", info)
+	}
+	now = now.Add(time.Second)
+	if info := c.describeAttempt(op, state); info.Attempt != "3031323334353637;retries=0;elapsed=1000" {
+		t.Errorf("after a wait: %v", info)
+	}
+	state.noteSent(op, context.DeadlineExceeded)
+	if err := state.identify(errClosed); CallID(err) != "3031323334353637" || !errors.Is(err, errClosed) || err.Error() != errClosed.Error() {
+		t.Errorf("without an answer: %v with the id %q", err, CallID(err))
+	}
+}
