@@ -75,7 +75,7 @@ func TestFailedCallsCanBeFound(t *testing.T) {
 		t.Error("a tenant may name another one")
 	}
 	must(admin.SetRole(ctx, "acme", &vipkvpb.Role{Name: "some",
-		Allow: []*vipkvpb.Grant{{Prefix: []byte("b"), Actions: []vipkvpb.Action{vipkvpb.Action_ACTION_READ}}}}))
+		Allow: []*vipkvpb.Grant{{Prefix: []byte("b"), Action: vipkvpb.Action_ACTION_READ}}}))
 	created, err := admin.CreateLimitedCredential(ctx, client.Owner{Tenant: "acme"}, "", client.CredentialLimits{Role: "some"})
 	must(err)
 	limited := c.open(created.Credential)

@@ -191,14 +191,14 @@ func (l *Log) shrinkLocked() {
 	}
 }
 
-// expire drops the calls that are older than keepMs, and the queues that are then empty.
+// expire drops the calls that are older than keepMs, and the empty queues whose budget is whole.
 func (l *Log) expire() {
 	sinceMs := l.cfg.NowMs() - keepMs
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for key, q := range l.mu.queues {
 		l.setLocked(q, slices.DeleteFunc(slices.Clone(q.entries), func(e *Entry) bool { return e.TimeMs < sinceMs }))
-		if len(q.entries) == 0 {
+		if len(q.entries) == 0 && q.paidUntil.Before(time.Now()) {
 			delete(l.mu.queues, key)
 		}
 	}
