@@ -5,8 +5,8 @@ floor=$cache/python-floor
 # python_tools sets $python to an interpreter with the libraries and the tools, which lie beside it or on PATH. It takes the
 # one on PATH if that has them all, and otherwise installs them with micromamba, or else with pip.
 python_tools() {
-	local modules='build, cryptography, grpc_tools, hatchling, mypy, pip, pytest' env=$cache/python-env
-	local packages=(types-protobuf cryptography mypy=1.20 ruff=0.16 pytest hatchling)
+	local modules='build, cryptography, grpc_tools, hatchling, mypy, opentelemetry.trace, pip, pytest' env=$cache/python-env
+	local packages=(types-protobuf cryptography mypy=1.20 ruff=0.16 pytest hatchling opentelemetry-api)
 	if command -v ruff >/dev/null && python3 -c "import $modules" 2>/dev/null; then
 		python=python3
 		return

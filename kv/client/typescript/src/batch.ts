@@ -1,6 +1,6 @@
 import { create } from '@bufbuild/protobuf'
 import { type Attempt, type Caller, invoke, type RunOptions } from './caller.js'
-import { AmbiguousError, fromDetail, RequestOutsideWindowError, TailFullError, VipkvError } from './errors.js'
+import { AmbiguousError, fromDetail, RequestOutsideWindowError, TailFullError, VipkvError, withCallersStack } from './errors.js'
 import { RequestIdSchema } from './gen/vipkv/v1/request_pb.js'
 import { type AppendRequest, BatchAppendRequestSchema, Streams } from './gen/vipkv/v1/streams_pb.js'
 import { streamTarget } from './order-targets.js'
@@ -80,11 +80,13 @@ export async function batchAppend(
   } catch (err) {
     failure = err
   }
+  const callId = failure instanceof VipkvError ? failure.callId : undefined
   // Whether an append is in doubt is decided for each one.
   if (failure instanceof AmbiguousError) failure = failure.cause ?? failure
   return entries.map((e) => {
     if (e.appended) return { status: 'fulfilled', value: e.appended }
     const err = e.error ?? failure
-    return { status: 'rejected', reason: e.maybeDone && !provesNoEffect(err, e.request) ? ambiguous(err) : err }
+    const reason = e.maybeDone && !provesNoEffect(err, e.request) ? ambiguous(err) : err
+    return { status: 'rejected', reason: callId ? withCallersStack(reason, signal, callId) : reason }
   })
 }

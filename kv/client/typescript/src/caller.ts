@@ -6,6 +6,7 @@
 import { create, type DescMethod, fromBinary, type Message, type MessageInitShape, type MessageShape, toBinary } from '@bufbuild/protobuf'
 import { MethodOptions_IdempotencyLevel } from '@bufbuild/protobuf/wkt'
 import { jitter } from './backoff.js'
+import { CallInfo } from './call-info.js'
 import { type AnswerBounds, type Connection, pathOf } from './connection.js'
 import { Bearer, type Credential } from './credential.js'
 import * as errors from './errors.js'
@@ -129,6 +130,7 @@ class Progress {
   /** The budget of which the attempt in progress holds a token. */
   token: RetryBudget | undefined
   readonly began = performance.now()
+  readonly info = new CallInfo()
   #sendBy: number | undefined
 
   constructor(public maybeDone: boolean, readonly ownId: boolean) {}
@@ -239,6 +241,7 @@ export class Caller {
         p.endAttempt('answered')
         return answer
       } catch (err) {
+        if (p.sent) p.info.noteSent(err instanceof errors.VipkvError ? err.callId : undefined, op.id?.id)
         const retry = this.#judge(op, p, err)
         p.endAttempt(p.sent ? outcomeOf(err) : 'failed') // only now, so that the next call at the gate avoids a bad node
         const again = retry && await this.#pause(op, p, bounds, err).catch((reason: unknown) => { throw finalError(op, p, reason) })
@@ -291,6 +294,7 @@ export class Caller {
     op.signal?.throwIfAborted()
     pool.closed.throwIfAborted()
     p.sent = true
+    attempt.info = p.info.describe(performance.now() - (op.spentMs ? op.start?.at ?? p.began : p.began), op.id?.id)
     const answer = await op.send(attempt)
     node.answered(attempt.connection)
     node.avoidUntil = 0
@@ -457,5 +461,5 @@ function finalError(op: Operation<unknown>, p: Progress, last: unknown): unknown
   const err = last instanceof errors.TimeoutError ? p.keyError ?? last : last
   // Only the node's answer proves anything. An error that arose here says nothing about an earlier attempt.
   const inDoubt = p.maybeDone && op.write && !(p.sent && provesNoEffect(err, op.write))
-  return errors.withCallersStack(inDoubt ? ambiguous(err) : err, op.signal)
+  return errors.withCallersStack(inDoubt ? ambiguous(err) : err, op.signal, p.info.sentId)
 }

@@ -1,7 +1,7 @@
 import { create } from '@bufbuild/protobuf'
 import * as args from './args.js'
 import type { Caller, CallStart } from './caller.js'
-import { AmbiguousError, invalid } from './errors.js'
+import { AmbiguousError, invalid, withCallId } from './errors.js'
 import * as pb from './gen/vipkv/v1/kv_pb.js'
 import { rangeOf, type Span, spanChecks } from './reads.js'
 import { type Append, type Appended, appendedOf, newAppend } from './records.js'
@@ -45,6 +45,7 @@ export class UnresolvedError extends AmbiguousError {
   constructor(err: AmbiguousError, again: (signal: AbortSignal | undefined) => Promise<Committed>) {
     super(err.message, { cause: err.cause })
     this.#again = again
+    withCallId(this, err.callId)
   }
 
   /**

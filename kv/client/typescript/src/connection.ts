@@ -2,6 +2,7 @@ import { isIP } from 'node:net'
 import { checkServerIdentity } from 'node:tls'
 import { create, type DescMethod, fromBinary, type MessageInitShape, type MessageShape, toBinary } from '@bufbuild/protobuf'
 import * as grpc from '@grpc/grpc-js'
+import type { AttemptInfo } from './call-info.js'
 import { OneSocketClient } from './dial.js'
 import { fromCode, fromStatus, UnavailableError, UntrustedServerError, type VipkvError } from './errors.js'
 import { generationHeader } from './sites.js'
@@ -29,6 +30,8 @@ const channelOptions: grpc.ChannelOptions = {
 export interface AnswerBounds extends Bounds {
   /** If set, the wait goes on past the deadline while answers arrive, with no gap longer than `gapMs`. */
   patience?: { until: number, gapMs: number } | undefined
+  /** Is sent with the request, like the deadline. */
+  info?: AttemptInfo | undefined
 }
 
 /** The client's end of a streaming call. */
@@ -140,7 +143,7 @@ export class Connection {
     const latest = bounds.patience?.until ?? bounds.deadline, extended = () => begun ? latest : this.arrivingUntil(bounds)
     return within({ deadline: bounds.deadline, signal: bounds.signal, extended }, (resolve, reject) => {
       const deadline = Date.now() + latest - performance.now()
-      const call = this.#client.makeUnaryRequest(path, asBuffer, (answer) => answer, request, headers(authorization), { deadline }, (err, answer) => {
+      const call = this.#client.makeUnaryRequest(path, asBuffer, (answer) => answer, request, headers(authorization, bounds.info), { deadline }, (err, answer) => {
         this.#calls.delete(end)
         this.#closeIfDrained()
         this.received(answer?.length ?? 0)
@@ -199,9 +202,11 @@ function asBuffer(bytes: Uint8Array): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 
-function headers(authorization: string): grpc.Metadata {
+function headers(authorization: string, info?: AttemptInfo): grpc.Metadata {
   const metadata = new grpc.Metadata()
   metadata.set('authorization', authorization)
+  if (info?.attempt) metadata.set('vipkv-call', info.attempt)
+  if (info?.traceparent) metadata.set('traceparent', info.traceparent)
   return metadata
 }
 

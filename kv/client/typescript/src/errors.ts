@@ -1,6 +1,6 @@
 import { fromBinary } from '@bufbuild/protobuf'
 import { status } from '@grpc/grpc-js'
-import { type ErrorDetail, ErrorDetailSchema, TenantPhase } from './gen/vipkv/v1/errors_pb.js'
+import { CallIdSchema, type ErrorDetail, ErrorDetailSchema, TenantPhase } from './gen/vipkv/v1/errors_pb.js'
 import { StatusSchema } from './gen/vipkv/v1/status_pb.js'
 
 /** The name of a gRPC status code, such as 'UNAVAILABLE'. */
@@ -12,6 +12,8 @@ export type Code = keyof typeof status
  */
 export class VipkvError extends Error {
   readonly code: Code = 'UNKNOWN'
+  /** The id by which `vipkv call show` finds the call. It is missing if the call was never sent. */
+  declare readonly callId?: string
 
   constructor(message: string, options?: ErrorOptions) {
     super(message, options)
@@ -192,7 +194,9 @@ export function fromStatus(encoded: Uint8Array): VipkvError {
   try {
     const { code, message, details } = fromBinary(StatusSchema, encoded)
     const detail = details.find((d) => d.typeUrl.endsWith('/vipkv.v1.ErrorDetail'))
-    return fromDetail(detail && fromBinary(ErrorDetailSchema, detail.value), message) ?? fromCode(code, message)
+    const id = details.find((d) => d.typeUrl.endsWith('/vipkv.v1.CallId'))
+    const err = fromDetail(detail && fromBinary(ErrorDetailSchema, detail.value), message) ?? fromCode(code, message)
+    return withCallId(err, id && fromBinary(CallIdSchema, id.value).id)
   } catch (err) {
     return fromCode(status.INTERNAL, `the node's error cannot be decoded: ${String(err)}`)
   }
@@ -202,11 +206,16 @@ export function fromStatus(encoded: Uint8Array): VipkvError {
  * @internal Returns a copy of an error, whose stack has the functions that await the running one. The original comes from
  * an event of a connection, and several calls may share it.
  */
-export function withCallersStack(err: unknown, signal: AbortSignal | undefined): unknown {
+export function withCallersStack(err: unknown, signal: AbortSignal | undefined, callId?: string): unknown {
   if (!(err instanceof VipkvError) || err === signal?.reason) return err
   const copy = Object.assign(new (err.constructor as typeof VipkvError)(err.message, 'cause' in err ? { cause: err.cause } : {}), err)
   Error.captureStackTrace(copy, withCallersStack)
-  return copy
+  return withCallId(copy, callId)
+}
+
+/** @internal Sets the id of an error that no other call shares. */
+export function withCallId<E extends VipkvError>(err: E, callId: string | undefined): E {
+  return callId ? Object.assign(err, { callId }) : err
 }
 
 /** @internal */

@@ -1,7 +1,8 @@
 // A pipe carries many small calls on one gRPC stream, at a fraction of the cost of unary calls. See pipe.proto.
 import type { MessageInitShape } from '@bufbuild/protobuf'
+import type { AttemptInfo } from './call-info.js'
 import type { AnswerBounds, Connection, Duplex } from './connection.js'
-import { ClosedError, fromStatus, TimeoutError, UnavailableError, type VipkvError } from './errors.js'
+import { ClosedError, fromStatus, TimeoutError, UnavailableError, type VipkvError, withCallId } from './errors.js'
 import type { Gate } from './gate.js'
 import { type Answers, type CallSchema, type CallsSchema, Pipe as Service } from './gen/vipkv/v1/pipe_pb.js'
 import { isUnreachable } from './retry.js'
@@ -20,6 +21,7 @@ interface Call {
   method: string
   request: Uint8Array
   authorization: string
+  info: AttemptInfo | undefined
   deadline: number
   sent: boolean
   parts: Uint8Array[]
@@ -30,7 +32,7 @@ interface Call {
 /** The node gives a call up at its deadline. That is a timeout, also if the client has waited for longer. */
 function errorOf(call: Call, status: Uint8Array): VipkvError {
   const err = fromStatus(status)
-  return isUnreachable(err) && performance.now() >= call.deadline ? new TimeoutError('no answer in time') : err
+  return isUnreachable(err) && performance.now() >= call.deadline ? withCallId(new TimeoutError('no answer in time'), err.callId) : err
 }
 
 export class Pipe {
@@ -65,7 +67,7 @@ export class Pipe {
   call(method: string, request: Uint8Array, authorization: string, bounds: AnswerBounds): Promise<Uint8Array> {
     const extended = () => this.connection.arrivingUntil(bounds)
     return within({ deadline: bounds.deadline, signal: bounds.signal, extended }, (resolve, reject) => {
-      const call: Call = { id: ++this.#lastId, method, request, authorization, deadline: bounds.deadline, sent: false, parts: [], resolve, reject }
+      const call: Call = { id: ++this.#lastId, method, request, authorization, info: bounds.info, deadline: bounds.deadline, sent: false, parts: [], resolve, reject }
       this.#schedule()
       this.#calls.set(call.id, call)
       this.#unsent.push(call)
@@ -99,7 +101,7 @@ export class Pipe {
     for (const call of unsent) {
       const { id, method, request, authorization } = call
       call.sent = true
-      calls.push({ id, method, request, authorization, timeoutMs: Math.max(1, Math.ceil(call.deadline - now)), unsent: this.gate.takeUnsent(authorization) })
+      calls.push({ id, method, request, authorization, timeoutMs: Math.max(1, Math.ceil(call.deadline - now)), unsent: this.gate.takeUnsent(authorization), ...call.info })
       if ((bytes += request.length + authorization.length) >= batchBytes) write()
     }
     if (calls.length > 0) write()

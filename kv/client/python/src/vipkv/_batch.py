@@ -4,6 +4,7 @@ import time
 from dataclasses import dataclass
 
 from vipkv import errors
+from vipkv._call_info import AttemptInfo, with_call_id
 from vipkv._caller import Call, Caller, CallStart
 from vipkv._order import not_sent
 from vipkv._order_targets import stream_target
@@ -62,12 +63,12 @@ async def batch_append(caller: Caller, appends: list[pb.AppendRequest], request_
     entries = [_Entry(request) for request in appends]
     pending, whole = entries[:], pb.BatchAppendRequest(appends=appends)
 
-    async def send(_: Node, connection: Connection, header: str, deadline: float) -> None:
+    async def send(_: Node, connection: Connection, header: str, deadline: float, info: AttemptInfo | None) -> None:
         # The node gets three quarters of the time, so that the outcomes that it has can arrive before the deadline.
         timeout_ms = max(1, int((deadline - time.monotonic()) * 750))
         request = pb.BatchAppendRequest(appends=[e.request for e in pending], request_id=request_id, timeout_ms=timeout_ms)
         try:
-            answer = await connection.call(_BATCH_APPEND, request, header, deadline)
+            answer = await connection.call(_BATCH_APPEND, request, header, deadline, info=info)
             outcomes = list(zip(pending, answer.outcomes, strict=True))
         except Exception as err:
             for entry in pending:
@@ -96,7 +97,9 @@ async def batch_append(caller: Caller, appends: list[pb.AppendRequest], request_
         failure = await caller.in_order(whole, run) if entries else None
     except Exception as err:
         failure = err
+    call_id = failure.call_id if isinstance(failure, errors.VipkvError) else None
     # Whether an append is in doubt is decided for each one.
     if isinstance(failure, errors.AmbiguousError) and isinstance(failure.__cause__, Exception):
         failure = failure.__cause__
-    return [entry.result(failure or errors.VipkvError("the append has no outcome")) for entry in entries]
+    results = [entry.result(failure or errors.VipkvError("the append has no outcome")) for entry in entries]
+    return [with_call_id(result, call_id) if isinstance(result, errors.VipkvError) else result for result in results]

@@ -18,6 +18,7 @@ from google.protobuf.message import Message
 from vipkv import errors
 from vipkv._arrival import Patience
 from vipkv._backoff import jitter
+from vipkv._call_info import WAIT_MIN_SECONDS, AttemptInfo, active_traceparent, new_call_id, with_call_id
 from vipkv._credential import Bearer, Credential
 from vipkv._gate import Outcome, Turn
 from vipkv._order import WriteOrder
@@ -67,7 +68,7 @@ class Settings:
 class Call(Generic[T]):
     """One call, with its state across the attempts."""
 
-    send: Callable[[Node, Connection, str, float], Awaitable[T]]  # makes an attempt, with a header and a deadline
+    send: Callable[[Node, Connection, str, float, AttemptInfo | None], Awaitable[T]]  # makes an attempt, with a header and a deadline
     write: Message | None = None  # the request, if it is a write
     id: RequestId | None = None  # the request's id; if it is empty, the first attempt fills it in
     extra: float = 0  # extends the timeouts of the call and of each attempt
@@ -79,6 +80,8 @@ class Call(Generic[T]):
     size: int = 0  # of the request, if it is a write
 
     began: float = field(default_factory=time.monotonic)
+    call_id: str | None = None  # None until it is needed
+    attempts: int = 0  # failed attempts that may have reached a node
     own_id: bool = False  # the client has made the id
     node: Node | None = None  # of the newest attempt
     connection: Connection | None = None
@@ -116,6 +119,20 @@ class Call(Generic[T]):
         age = now - (self.start.at if self.start else self.began)
         self.id.call_ms = 1 + min(int(age * 1000), 1 << 31) if self.own_id else 0
 
+    def describe(self, now: float) -> AttemptInfo | None:
+        """Describe the attempt that begins now, or return None if there is nothing to tell."""
+        elapsed = now - (self.start.at if self.start and self.spent else self.began)
+        attempt, traceparent = "", active_traceparent()
+        if self.attempts or elapsed >= WAIT_MIN_SECONDS:
+            self.call_id = self.call_id or new_call_id(self.id)
+            attempt = f"{self.call_id};retries={self.attempts};elapsed={int(elapsed * 1000)}"
+        return AttemptInfo(attempt, traceparent) if attempt or traceparent else None
+
+    def note_sent(self, err: errors.VipkvError) -> None:
+        """Count a failed attempt that may have reached a node, and adopt the id that the node has chosen."""
+        self.attempts += 1
+        self.call_id = err.call_id or self.call_id or new_call_id(self.id)
+
     def next_pause(self, err: Exception) -> float:
         if self.at_once:
             return 0
@@ -143,7 +160,8 @@ class Call(Generic[T]):
         """Return the error for the caller (I2). Only the node's answer proves anything about earlier attempts."""
         err = (self.key_error or last) if isinstance(last, errors.DeadlineExceededError) else last
         in_doubt = self.maybe_done and self.write is not None and not (self.sent and proves_no_effect(err, self.write))
-        return ambiguous(err) if in_doubt else err
+        final = ambiguous(err) if in_doubt else err
+        return with_call_id(final, self.call_id) if self.attempts and isinstance(final, errors.VipkvError) else final
 
 
 def _outcome_of(err: Exception) -> Outcome:
@@ -181,8 +199,8 @@ class Caller:
     async def read(self, method: Method[M], request: Message, wait_ms: int = 0, *, gated: bool = True) -> M:
         """Make a call that can be repeated at will."""
 
-        def send(_: Node, connection: Connection, header: str, deadline: float) -> Awaitable[M]:
-            return connection.call(method, request, header, deadline, patience, wait_ms > 0)
+        def send(_: Node, connection: Connection, header: str, deadline: float, info: AttemptInfo | None) -> Awaitable[M]:
+            return connection.call(method, request, header, deadline, patience, wait_ms > 0, info)
 
         extra = min(wait_ms / 1000, 60)
         patience = Patience(time.monotonic() + self._settings.timeout + extra, self._settings.attempt_timeout)
@@ -213,8 +231,8 @@ class Caller:
         """
         request_id = getattr(getattr(request, "append", request), "request_id", None)
 
-        def send(_: Node, connection: Connection, header: str, deadline: float) -> Awaitable[M]:
-            return connection.call(method, request, header, deadline)
+        def send(_: Node, connection: Connection, header: str, deadline: float, info: AttemptInfo | None) -> Awaitable[M]:
+            return connection.call(method, request, header, deadline, info=info)
 
         def run(start: CallStart | None, spent: float) -> Awaitable[M]:
             return self.run(Call(send, write=request, id=request_id, extra=extra, maybe_done=resumed, start=start, spent=spent))
@@ -288,7 +306,7 @@ class Caller:
             limit += max(shared, call.size / _UPLOAD_BYTES_PER_SECOND if len(pool.nodes) == 1 else 0)
             call.sent = True
             try:
-                answer = await call.send(node, connection, header, min(deadline, now + limit))
+                answer = await call.send(node, connection, header, min(deadline, now + limit), call.describe(now))
             finally:
                 connection.uploads -= upload
             node.answered(connection)
@@ -310,6 +328,7 @@ class Caller:
         except errors.VipkvError as err:
             if call.sent:
                 outcome = _outcome_of(err)
+                call.note_sent(err)
             raise
         finally:
             call.end_attempt(outcome)  # the next call at the gate runs only after _judge, so it avoids a bad node

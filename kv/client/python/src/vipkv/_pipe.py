@@ -11,6 +11,7 @@ from typing import Any, Literal
 import grpc
 
 from vipkv._arrival import AnswerTimer, Arrivals, Patience
+from vipkv._call_info import AttemptInfo, with_call_id
 from vipkv._gate import Gate
 from vipkv._retry import is_unreachable
 from vipkv._status import from_status
@@ -37,6 +38,7 @@ class _Call:
     request: bytes
     header: str
     deadline: float
+    info: AttemptInfo | None
     answer: asyncio.Future[bytes]
     sent: bool = False
     parts: tuple[bytes, ...] = ()
@@ -45,8 +47,8 @@ class _Call:
         if not self.answer.done():
             self.answer.set_exception(err)
 
-    def expire(self) -> None:
-        self.fail(DeadlineExceededError("no answer in time"))
+    def expire(self, call_id: str | None = None) -> None:
+        self.fail(with_call_id(DeadlineExceededError("no answer in time"), call_id))
 
 
 class Pipe:
@@ -78,9 +80,11 @@ class Pipe:
     def accepts(self, request: bytes) -> bool:
         return self._state == "open" and len(self._calls) < _CALLS_MAX and len(request) <= _REQUEST_BYTES_MAX
 
-    async def call(self, method: str, request: bytes, header: str, deadline: float, patience: Patience | None) -> bytes:
+    async def call(
+        self, method: str, request: bytes, header: str, deadline: float, patience: Patience | None, info: AttemptInfo | None
+    ) -> bytes:
         self._last_id += 1
-        call = self._calls[self._last_id] = _Call(self._last_id, method, request, header, deadline, self._loop.create_future())
+        call = self._calls[self._last_id] = _Call(self._last_id, method, request, header, deadline, info, self._loop.create_future())
         self._unsent.append(call)
         if 2 * len(self._unsent) >= len(self._calls):
             self._wake.set()
@@ -131,6 +135,8 @@ class Pipe:
                 added = add(id=call.id, method=call.method, timeout_ms=timeout_ms, request=call.request, authorization=call.header)
                 if shed := self._gate.take_unsent(call.header):
                     added.unsent = shed
+                if call.info:
+                    added.attempt, added.traceparent = call.info
                 call.sent = True
                 size += len(call.request) + len(call.header)
         return message
@@ -168,7 +174,7 @@ class Pipe:
         if answer.status:
             # The node gives a call up at its deadline. That is a timeout, also if the client has waited for longer.
             if is_unreachable(err := from_status(answer.status)) and time.monotonic() >= call.deadline:
-                call.expire()
+                call.expire(err.call_id)
             else:
                 call.fail(err)
         elif not call.answer.done():

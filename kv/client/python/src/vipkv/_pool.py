@@ -18,6 +18,7 @@ from google.protobuf.message import Message
 from vipkv._addresses import Addresses
 from vipkv._arrival import AnswerTimer, Arrivals, Patience
 from vipkv._backoff import Backoff, Outage, SpareBudget, jitter
+from vipkv._call_info import AttemptInfo
 from vipkv._fork import claim_process
 from vipkv._gate import Gate
 from vipkv._pipe import Pipe
@@ -102,13 +103,20 @@ class Connection:
             self._pool.spawn(self.close())
 
     async def call(
-        self, method: Method[M], request: Message, header: str, deadline: float, patience: Patience | None = None, waits: bool = False
+        self,
+        method: Method[M],
+        request: Message,
+        header: str,
+        deadline: float,
+        patience: Patience | None = None,
+        waits: bool = False,
+        info: AttemptInfo | None = None,
     ) -> M:
         """Use the pipe if that accepts the call. One that waits at the node would take a place there for too long."""
         encoded = request.SerializeToString()
         if self._pipe and not waits and self._pipe.accepts(encoded):
-            return method.response.FromString(await self._pipe.call(method.path, encoded, header, deadline, patience))
-        response = await self._unary(method.path, encoded, header, deadline, patience)
+            return method.response.FromString(await self._pipe.call(method.path, encoded, header, deadline, patience, info))
+        response = await self._unary(method.path, encoded, header, deadline, patience, info)
         # A pipe pays only while calls overlap.
         if self.calls and not waits and (not self._pipe or time.monotonic() >= self._pipe.replace_at) and self.has_room():
             self._pipe = Pipe(self.channel, header, self._arrivals, self._gate, self._pool.spawn, self.leave, self._served)
@@ -118,7 +126,9 @@ class Connection:
     def has_room(self) -> bool:
         return self.calls < _CALLS_MAX and self.is_ready()
 
-    async def _unary(self, path: str, request: bytes, header: str, deadline: float, patience: Patience | None) -> bytes:
+    async def _unary(
+        self, path: str, request: bytes, header: str, deadline: float, patience: Patience | None, info: AttemptInfo | None
+    ) -> bytes:
         stub = self._stubs.get(key := (path, patience is None))
         if stub is None:
             # Both are the same on the wire, but gRPC reports the headers of a stream before its first message is complete.
@@ -126,7 +136,7 @@ class Connection:
         self.calls += 1
         try:
             timeout = max((patience.until if patience else deadline) - time.monotonic(), 0.001)
-            call = stub(request, timeout=timeout, metadata=(("authorization", header),))
+            call = stub(request, timeout=timeout, metadata=(("authorization", header), *(info.headers() if info else ())))
             response: bytes = await (self._read_answer(call, deadline, patience) if patience else call)
             if generation := generation_in(await call.initial_metadata()):
                 self._served(header, generation)

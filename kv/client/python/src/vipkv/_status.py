@@ -6,6 +6,7 @@ import grpc
 from google.protobuf.message import DecodeError
 
 from vipkv import errors
+from vipkv._call_info import with_call_id
 from vipkv.v1 import errors_pb2, status_pb2
 
 E = TypeVar("E", bound=errors.VipkvError)
@@ -53,13 +54,12 @@ def from_status(encoded: bytes) -> errors.VipkvError:
     """Decode a google.rpc.Status."""
     try:
         status = status_pb2.Status.FromString(encoded)
-        for packed in status.details:
-            is_ours = packed.type_url.endswith("/vipkv.v1.ErrorDetail")
-            if is_ours and (typed := from_detail(errors_pb2.ErrorDetail.FromString(packed.value), status.message)):
-                return typed
+        details = {packed.type_url.rpartition("/")[2]: packed.value for packed in status.details}
+        typed = from_detail(errors_pb2.ErrorDetail.FromString(details.get("vipkv.v1.ErrorDetail", b"")), status.message)
+        call_id = errors_pb2.CallId.FromString(details.get("vipkv.v1.CallId", b"")).id
     except DecodeError as cause:
         return with_fields(errors.VipkvError(f"the node's error cannot be decoded: {cause}"), code="INTERNAL")
-    return from_code(status.code, status.message)
+    return with_call_id(typed or from_code(status.code, status.message), call_id or None)
 
 
 def from_rpc(err: grpc.aio.AioRpcError) -> errors.VipkvError:

@@ -12,6 +12,7 @@ from typing import Generic, NamedTuple, TypeVar
 from vipkv import _args as args
 from vipkv import errors
 from vipkv._args import Data, Duration
+from vipkv._call_info import with_call_id
 from vipkv._caller import Caller, CallStart
 from vipkv._pool import Method
 from vipkv._status import invalid, with_fields
@@ -69,7 +70,8 @@ async def send_commit(
     try:
         answer = await caller.write(_COMMIT, request, extra=extra, resumed=resumed, start=start, ordered=ordered)
     except errors.AmbiguousError as err:
-        raise with_fields(errors.UnresolvedError(*err.args), _again=lambda: send_commit(caller, request, True)) from err.__cause__
+        unresolved = with_call_id(errors.UnresolvedError(*err.args), err.call_id)
+        raise with_fields(unresolved, _again=lambda: send_commit(caller, request, True)) from err.__cause__
     return Committed(answer.version, answer.duplicate, [Appended._of(a) for a in answer.appended])
 
 

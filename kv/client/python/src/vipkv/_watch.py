@@ -15,6 +15,7 @@ from typing import Any
 import grpc
 
 from vipkv import errors
+from vipkv._call_info import AttemptInfo
 from vipkv._caller import Call, Caller
 from vipkv._changes import Batch, Change
 from vipkv._pool import Connection, Node, Pool
@@ -198,7 +199,7 @@ async def start_feed(caller: Caller, start: pb.WatchStart) -> tuple[Feed, pb.Wat
         err = errors.TooLargeError(f"target and token have {size} bytes, and the limit is {_START_BYTES_MAX}")
         raise with_fields(err, what="target and token", size=size, limit=_START_BYTES_MAX)
 
-    async def send(node: Node, connection: Connection, header: str, deadline: float) -> tuple[Feed, pb.WatchEvent]:
+    async def send(node: Node, connection: Connection, header: str, deadline: float, _: AttemptInfo | None) -> tuple[Feed, pb.WatchEvent]:
         shared = (s for s in caller.pool.subscriptions.get((connection, header), ()) if len(s.feeds) < _WATCHES_MAX)
         feed: Feed = (next(shared, None) or _Subscription(caller.pool, node, connection, header)).add(start)
         try:

@@ -10,6 +10,9 @@ class VipkvError(Exception):
     code = "UNKNOWN"
     """The name of the gRPC status code."""
 
+    call_id: str | None = None
+    """The id by which `vipkv call show` finds the call. It is None if the call was never sent."""
+
 
 class AmbiguousError(VipkvError):
     """The write may have taken effect. `__cause__` is the error of the last attempt."""
