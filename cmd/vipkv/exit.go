@@ -111,11 +111,14 @@ func messageOf(err error) string {
 // report prints err and returns its exit code.
 func report(w io.Writer, err error, asJSON bool) int {
 	code, hint := explain(err)
-	message := messageOf(err)
+	message, callID := messageOf(err), client.CallID(err)
 	if asJSON {
 		e := map[string]any{"code": exitCodes()[code].name, "exit": code, "message": message}
 		if hint != "" {
 			e["hint"] = hint
+		}
+		if callID != "" {
+			e["call_id"] = callID
 		}
 		if encodeErr := json.NewEncoder(w).Encode(map[string]any{"error": e}); encodeErr == nil {
 			return code
@@ -124,6 +127,9 @@ func report(w io.Writer, err error, asJSON bool) int {
 	fmt.Fprintf(w, "vipkv: %s\n", strings.ReplaceAll(printable.Text(message), "\n", "\n  "))
 	if hint != "" {
 		fmt.Fprintf(w, "hint: %s\n", printable.Text(hint))
+	}
+	if callID != "" {
+		fmt.Fprintf(w, "details: vipkv call show %s\n", callID)
 	}
 	return code
 }

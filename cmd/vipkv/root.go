@@ -117,7 +117,7 @@ func addCommands(a *app, root *cobra.Command) {
 	section("Run a cluster", newStart(a), newKeyfile(a), newCluster(a), newNode(a), newRange(a), newOperator(a),
 		newConfig(a), newCapacity(a), newUpgrade(a), newMigrate(a), newKubernetes(a))
 	section("Monitor and troubleshoot", withWatch(a, newStatus(a)), newDoctor(a), newEvents(a), newSlow(a), newAudit(a),
-		newDebug(a))
+		newCall(a), newDebug(a))
 	section("Test a cluster", newBench(a), newChaos(a))
 	root.AddCommand(newVersion(a), newExitCodes())
 }

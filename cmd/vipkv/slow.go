@@ -16,7 +16,7 @@ import (
 )
 
 const slowHelp = `Shows the tenants' calls that took 200 ms or longer, newest first, with the phases that took
-the most time. Each node keeps its last 1,000 until it restarts. A key is shown as a hash,
+the most time. "client" is the time of earlier attempts and waits in the SDK. A key is shown as a hash,
 which is the same for all its calls. It needs the admin or a viewer's credential.
 
   vipkv slow
@@ -76,7 +76,7 @@ func newSlow(a *app) *cobra.Command {
 }
 
 func (a *app) printSlow(resp *vipkvpb.ListSlowCallsResponse) error {
-	calls, silent := []object{}, []object{}
+	calls, silent := []object{}, a.noteMissingCalls(resp.Silent)
 	rows := [][]string{{"TIME", "NODE", "TENANT ID", "OPERATION", "CODE", "TOOK", "RANGE", "KEY HASH", "MOSTLY"}}
 	for _, call := range resp.Calls {
 		calls = append(calls, timedCallJSON(call))
@@ -84,15 +84,9 @@ func (a *app) printSlow(resp *vipkvpb.ListSlowCallsResponse) error {
 		if call.RangeId != 0 {
 			rangeID = u64(call.RangeId)
 		}
-		rows = append(rows, []string{time.UnixMilli(call.TimeMs).UTC().Format("2006-01-02T15:04:05.000Z"),
-			u64(call.NodeId), u64(uint64(call.TenantId)), call.Operation, call.Code, microsText(call.TotalUs), rangeID,
+		rows = append(rows, []string{callTime(call),
+			u64(call.NodeId), u64(uint64(call.TenantId)), call.Operation, call.Code, microsText(call.ClientUs + call.TotalUs), rangeID,
 			cmp.Or(call.KeyHash, "-"), longestPhases(call)})
-	}
-	for _, n := range resp.Silent {
-		silent = append(silent, object{"node": n.NodeId, "reason": n.Reason})
-		if !a.json {
-			a.note(fmt.Sprintf("the calls of node %d are missing: %s", n.NodeId, n.Reason))
-		}
 	}
 	if len(calls) == 0 && !a.json {
 		a.note(fmt.Sprintf("no call of %d ms or longer matches", resp.ThresholdUs/1000))
@@ -105,8 +99,9 @@ func (a *app) printSlow(resp *vipkvpb.ListSlowCallsResponse) error {
 func longestPhases(call *vipkvpb.TimedCall) string {
 	var texts []string
 	longestFirst := func(a, b *vipkvpb.CallPhase) int { return cmp.Compare(b.Us, a.Us) }
-	for _, p := range slices.SortedStableFunc(slices.Values(call.Phases), longestFirst) {
-		if p.Us >= call.TotalUs/10 {
+	phases := append([]*vipkvpb.CallPhase{{Name: "client", Us: call.ClientUs}}, call.Phases...)
+	for _, p := range slices.SortedStableFunc(slices.Values(phases), longestFirst) {
+		if p.Us >= (call.ClientUs+call.TotalUs)/10 {
 			texts = append(texts, p.Name+" "+microsText(p.Us))
 		}
 	}

@@ -51,5 +51,7 @@ func timedCallJSON(call *vipkvpb.TimedCall) object {
 	}
 	return object{"time_ms": call.TimeMs, "node": call.NodeId, "tenant_id": call.TenantId, "operation": call.Operation,
 		"code": call.Code, "total_us": call.TotalUs, "phases": phases, "key_hash": call.KeyHash, "range": call.RangeId,
-		"leader_store": call.LeaderStore, "request_bytes": call.RequestBytes, "response_bytes": call.ResponseBytes}
+		"leader_store": call.LeaderStore, "request_bytes": call.RequestBytes, "response_bytes": call.ResponseBytes,
+		"call_id": call.CallId, "trace_id": call.TraceId, "retries": call.Retries, "client_us": call.ClientUs, "reason": call.Reason,
+		"slow": call.Slow, "skipped": call.Skipped}
 }
