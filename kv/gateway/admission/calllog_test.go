@@ -17,7 +17,7 @@ func TestNodeAndClientAgreeOnTheID(t *testing.T) {
 	request := &vipkvpb.RequestId{Id: []byte("0123456789abcdef")}
 	call := Call{Method: vipkvpb.Conversations_Send_FullMethodName, Credential: "tenant 1"}
 	fail := func(_ context.Context, s *Share) error {
-		if err := s.Authorize(&vipkvpb.SendRequest{Append: &vipkvpb.AppendRequest{RequestId: request}}); err != nil {
+		if err := s.Authorize(&vipkvpb.SendRequest{RequestId: request}); err != nil {
 			t.Error(err)
 		}
 		return rpcerr.NotMember()
