@@ -215,7 +215,8 @@ export function withCallersStack(err: unknown, signal: AbortSignal | undefined, 
 
 /** @internal Sets the id of an error that no other call shares. */
 export function withCallId<E extends VipkvError>(err: E, callId: string | undefined): E {
-  return callId ? Object.assign(err, { callId }) : err
+  if (callId) Object.assign(err, { callId })
+  return err
 }
 
 /** @internal */
