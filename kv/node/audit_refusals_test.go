@@ -185,7 +185,9 @@ func TestEveryRefusalIsInTheAuditLog(t *testing.T) {
 				m := service.Methods().Get(j)
 				method, unary := fmt.Sprintf("/%s/%s", service.FullName(), m.Name()), !m.IsStreamingClient() && !m.IsStreamingServer()
 				wrongRole := user
-				if rules[method].Check(asUser, method) == nil {
+				if method == vipkvpb.CallLog_ListCalls_FullMethodName { // both tenants and viewers may call it
+					wrongRole = limited
+				} else if rules[method].Check(asUser, method) == nil {
 					wrongRole = viewer
 				}
 				callers := []refusedCaller{stranger, suspended, wrongRole}

@@ -13,6 +13,7 @@ import (
 
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -103,6 +104,11 @@ func TestFailedCallsCanBeFound(t *testing.T) {
 	})
 
 	t.Log("a write that gets no answer is found, also after a restart")
+	// Without a quorum, node 1 can tell the tenant only from a credential that it has checked recently.
+	c.traced(0, credential, func(ctx context.Context, kv vipkvpb.KVClient, opt grpc.CallOption) error {
+		_, err := kv.Put(ctx, &vipkvpb.PutRequest{Key: key}, opt)
+		return err
+	})
 	c.stop(3)
 	c.stop(2)
 	short, cancel := context.WithTimeout(ctx, 3*time.Second)

@@ -54,10 +54,13 @@ func (m rpc) opensPipe() bool {
 	return m.path() == vipkvpb.Pipe_Connect_FullMethodName || m.path() == vipkvpb.Pipe_Share_FullMethodName
 }
 
-// ofTenants reports whether the method is for tenants. Except for the pipe, all others must be for operators only.
+// ofTenants reports whether tenants may call the method.
 func (m rpc) ofTenants() bool {
-	return slices.Contains([]protoreflect.Name{"Account", "KV", "Streams", "Conversations", "Watch"}, m.Parent().Name())
+	return slices.Contains([]protoreflect.Name{"Account", "CallLog", "KV", "Streams", "Conversations", "Watch"}, m.Parent().Name())
 }
+
+// ofOperators reports whether operators may call the method. They share only the pipe and the log of calls with tenants.
+func (m rpc) ofOperators() bool { return !m.ofTenants() || m.Parent().Name() == "CallLog" }
 
 func (m rpc) readOnly() bool {
 	options, _ := m.Options().(*descriptorpb.MethodOptions)
@@ -253,7 +256,7 @@ func TestEveryRPCWithEveryCredential(t *testing.T) {
 		return m.ofTenants() && m.readOnly() && m.Name() != "Progress" && (m.Parent().Name() != "Watch" || m.Name() == "ListConsumers")
 	})
 	views := func(m rpc) bool {
-		return !m.ofTenants() && m.readOnly() && m.Name() != "ReadBackup" && m.Name() != "ListBackupTenants" && m.Name() != "ReadClusterRecords"
+		return m.ofOperators() && m.readOnly() && m.Name() != "ReadBackup" && m.Name() != "ListBackupTenants" && m.Name() != "ReadClusterRecords"
 	}
 	viewer := only(func(m rpc, _ bool) bool { return views(m) })
 	backup := only(func(m rpc, _ bool) bool { return views(m) || m.Parent().Name() == "Backup" })
@@ -284,7 +287,7 @@ func TestEveryRPCWithEveryCredential(t *testing.T) {
 		{"full", c.limited(acme, "", 0), "open/a", tenant},
 		{"viewer", c.limited(operator, "viewer", 0), "secret/a", viewer},
 		{"backup", c.limited(operator, "backup", time.Hour), "secret/a", backup},
-		{"admin", c.limited(operator, "admin", 0), "secret/a", only(func(m rpc, _ bool) bool { return !m.ofTenants() })},
+		{"admin", c.limited(operator, "admin", 0), "secret/a", only(func(m rpc, _ bool) bool { return m.ofOperators() })},
 	}
 
 	// The revoked credentials use pipes that were opened before the revocation, one for each method.
