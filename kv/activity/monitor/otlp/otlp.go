@@ -78,8 +78,10 @@ func New(cfg Config) (_ *Exporter, err error) {
 	if cfg.Endpoint, err = ParseEndpoint(cfg.Endpoint); err != nil {
 		return nil, fmt.Errorf("the OTLP endpoint %w", err)
 	}
+	target, _, _ := strings.Cut(cfg.Endpoint, "#")
+	_, query, _ := strings.Cut(target, "?")
 	e := &Exporter{cfg: cfg, waiting: make(chan tracedCall, nodeCallsMax),
-		client: &http.Client{Transport: &http.Transport{}, Timeout: sendTimeout,
+		client: &http.Client{Transport: &queryTransport{query: query}, Timeout: sendTimeout,
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
 		outcomes: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "vipkv_otlp_calls_total",
 			Help: "Sampled calls for the OpenTelemetry collector, by outcome: sent, failed or dropped."}, []string{"outcome"})}
@@ -118,6 +120,7 @@ func (e *Exporter) Run(ctx context.Context) error {
 	defer e.client.CloseIdleConnections()
 	lasting := context.WithoutCancel(ctx)
 	sender, err := otlptracehttp.New(lasting, otlptracehttp.WithEndpointURL(e.cfg.Endpoint), otlptracehttp.WithHTTPClient(e.client),
+		otlptracehttp.WithTLSClientConfig(nil), // with an http endpoint, a certificate from the environment would fail the start
 		otlptracehttp.WithRetry(otlptracehttp.RetryConfig{Enabled: true, InitialInterval: time.Second, MaxInterval: sendTimeout,
 			MaxElapsedTime: sendTimeout}))
 	if err != nil {
@@ -162,4 +165,17 @@ func (s *countingSender) ExportSpans(ctx context.Context, spans []sdktrace.ReadO
 		}
 	}
 	return nil
+}
+
+// queryTransport adds the query of the endpoint's URL to each request, because the SDK drops it.
+type queryTransport struct {
+	http.Transport
+	query string
+}
+
+// RoundTrip implements http.RoundTripper.
+func (t *queryTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	req = req.Clone(req.Context())
+	req.URL.RawQuery = t.query
+	return t.Transport.RoundTrip(req)
 }

@@ -2,10 +2,13 @@ package otlp
 
 import (
 	"context"
+	"encoding/pem"
 	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -79,5 +82,28 @@ func TestParseEndpoint(t *testing.T) {
 		if got, err := ParseEndpoint(text); got != want || (err != nil) != (want == "") {
 			t.Errorf("%q: %q, %v", text, got, err)
 		}
+	}
+}
+
+// The URL keeps its query, and a certificate that the environment names for other programs does not stop the node.
+func TestEndpointIsUsedAsGiven(t *testing.T) {
+	other, certificate := httptest.NewTLSServer(http.NotFoundHandler()), filepath.Join(t.TempDir(), "ca.crt")
+	defer other.Close()
+	if err := os.WriteFile(certificate, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: other.Certificate().Raw}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("OTEL_EXPORTER_OTLP_CERTIFICATE", certificate)
+	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	defer stop()
+	var got atomic.Value
+	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		got.Store(r.RequestURI)
+		stop()
+	}))
+	defer collector.Close()
+	e := exporterFor(t, collector.URL+"/in?team=chat")
+	e.Export(sampled, &vipkvpb.TimedCall{})
+	if err := e.Run(ctx); err != nil || got.Load() != "/in?team=chat" {
+		t.Errorf("the collector got %v; %v", got.Load(), err)
 	}
 }
