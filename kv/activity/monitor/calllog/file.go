@@ -133,7 +133,7 @@ func (l *Log) save(f *file) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.append(out, entries), out.Close())
+	return errors.Join(f.append(io.NewOffsetWriter(out, f.bytes), entries), out.Close())
 }
 
 // replace writes a new file. A crash leaves the old one or the new one.
@@ -143,6 +143,7 @@ func (l *Log) replace(f *file, entries []*Entry) error {
 	if err != nil {
 		return err
 	}
+	out = engine.SyncGradually(out)
 	*f = file{oldestMs: math.MaxInt64}
 	if err := errors.Join(f.append(out, entries), out.Sync(), out.Close()); err != nil {
 		return errors.Join(err, l.cfg.FS.Remove(temporary))
@@ -150,8 +151,8 @@ func (l *Log) replace(f *file, entries []*Entry) error {
 	return l.cfg.FS.Rename(temporary, l.cfg.Path)
 }
 
-func (f *file) append(out io.WriterAt, entries []*Entry) error {
-	w := bufio.NewWriter(io.NewOffsetWriter(out, f.bytes))
+func (f *file) append(out io.Writer, entries []*Entry) error {
+	w := bufio.NewWriter(out)
 	for _, e := range entries {
 		line, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(e.decode())
 		if err == nil {
