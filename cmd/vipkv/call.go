@@ -20,7 +20,7 @@ error, or the id of an OpenTelemetry trace. Operators find all calls, and a tena
   vipkv call show 9f3c2a7be1d04c55
 
 Nodes log failed and slow calls for a week, within a budget for each tenant. Of the attempts
-that end with the same code on one node, only the first is logged.`
+that end with the same code on one node, only the first and the first slow one are logged.`
 
 const callListHelp = `Lists the failed and slow calls that the nodes have logged, newest first. Operators see all
 calls, and a tenant sees its own.

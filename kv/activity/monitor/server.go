@@ -95,7 +95,7 @@ func ask[T any](
 func reasonOf(err error) string {
 	switch status.Code(err) {
 	case codes.Unimplemented:
-		return "it runs an older build, which keeps no figures"
+		return "it runs an older build"
 	case codes.DeadlineExceeded:
 		return fmt.Sprintf("it did not answer within %v", answerTimeout)
 	}

@@ -27,7 +27,8 @@ func (m *Monitor) LogCall(e admission.Ended) bool {
 	if e.Err == nil && !seemsSlow(&e) {
 		return false
 	}
-	return m.cfg.Calls.Add(calllog.Key{Tenant: uint32(e.Tenant), Code: e.Code.String()}, e.ID, func() *vipkvpb.TimedCall {
+	slowHere := seemsSlow(&e) && e.Took >= slowThreshold
+	return m.cfg.Calls.Add(calllog.Key{Tenant: uint32(e.Tenant), Code: e.Code.String()}, e.ID, slowHere, func() *vipkvpb.TimedCall {
 		call := m.describe(&e)
 		call.KeyHash = m.hashKey(e.Tenant, e.Request)
 		return call

@@ -5,6 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/vipkv/vipkv/kv/activity/monitor/calllog"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/callinfo"
@@ -28,5 +31,17 @@ func TestSlowCallsIncludeTheClientsTime(t *testing.T) {
 	}
 	if c[0].KeyHash == "" || c[0].KeyHash != c[2].KeyHash || c[0].KeyHash == c[1].KeyHash {
 		t.Errorf("a hash must be the same for one tenant's key, and differ between tenants: %v", c)
+	}
+}
+
+func TestQuickFailureDoesNotHideASlowRetry(t *testing.T) {
+	n := newNode(1)
+	n.cfg.Calls = calllog.New(calllog.Config{FS: engine.MemFS(), Path: "calls", NowMs: n.cfg.NowMs, Logger: slog.New(slog.DiscardHandler)})
+	for i, took := range []time.Duration{time.Millisecond, time.Millisecond, time.Second, time.Second} {
+		e := get(1, took)
+		e.ID, e.Code, e.Err = 1, codes.Unavailable, status.Error(codes.Unavailable, "no leader")
+		if want := i%2 == 0; n.LogCall(e) != want {
+			t.Errorf("attempt %d: want logged: %v", i+1, want)
+		}
 	}
 }

@@ -103,9 +103,9 @@ func New(cfg Config) *Log {
 }
 
 // Add logs the result of describe, and reports whether it has. It does not if the budget is spent, or if a recent attempt of the
-// same call has ended with the same code. That case allocates nothing.
-func (l *Log) Add(key Key, id callinfo.ID, describe func() *vipkvpb.TimedCall) bool {
-	skipped, ok := l.spend(key, id)
+// same call has ended with the same code. That case allocates nothing. If slow is set, only a slow attempt counts as such.
+func (l *Log) Add(key Key, id callinfo.ID, slow bool, describe func() *vipkvpb.TimedCall) bool {
+	skipped, ok := l.spend(key, id, slow)
 	if !ok {
 		return false
 	}
@@ -125,7 +125,7 @@ func (l *Log) Add(key Key, id callinfo.ID, describe func() *vipkvpb.TimedCall) b
 }
 
 // spend takes one call from a queue's budget, and returns how many it has refused since the last one.
-func (l *Log) spend(key Key, id callinfo.ID) (skipped uint64, ok bool) {
+func (l *Log) spend(key Key, id callinfo.ID, slow bool) (skipped uint64, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	q, now := l.queueLocked(key), time.Now()
@@ -137,7 +137,7 @@ func (l *Log) spend(key Key, id callinfo.ID) (skipped uint64, ok bool) {
 		q.skipped++
 		return 0, false
 	}
-	if slices.ContainsFunc(newest(q.entries, burst), func(e *Entry) bool { return e.ID == id }) {
+	if slices.ContainsFunc(newest(q.entries, burst), func(e *Entry) bool { return e.ID == id && (e.Slow || !slow) }) {
 		return 0, false
 	}
 	skipped, q.skipped, q.paidUntil = q.skipped, 0, q.paidUntil.Add(price)

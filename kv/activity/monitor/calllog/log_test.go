@@ -27,7 +27,7 @@ func start(t *testing.T, fs engine.FS, path string) (l *Log, stop func()) {
 }
 
 func (l *Log) offer(tenant uint32, code string, id callinfo.ID) bool {
-	return l.Add(Key{tenant, code}, id, func() *vipkvpb.TimedCall {
+	return l.Add(Key{tenant, code}, id, false, func() *vipkvpb.TimedCall {
 		return &vipkvpb.TimedCall{TenantId: tenant, Code: code, CallId: id.String(), TimeMs: l.cfg.NowMs()}
 	})
 }
