@@ -95,7 +95,7 @@ func ask[T any](
 func reasonOf(err error) string {
 	switch status.Code(err) {
 	case codes.Unimplemented:
-		return "it runs an older build, which keeps no figures"
+		return "it runs an older build"
 	case codes.DeadlineExceeded:
 		return fmt.Sprintf("it did not answer within %v", answerTimeout)
 	}
@@ -267,13 +267,6 @@ func (s *Server) ListSlowCalls(ctx context.Context, req *vipkvpb.ListSlowCallsRe
 	if err != nil {
 		return nil, err
 	}
-	var calls []*vipkvpb.TimedCall
-	for _, answer := range answers {
-		calls = append(calls, answer.Calls...)
-	}
-	slices.SortStableFunc(calls, func(a, b *vipkvpb.TimedCall) int {
-		return cmp.Or(cmp.Compare(b.TimeMs, a.TimeMs), cmp.Compare(a.NodeId, b.NodeId))
-	})
-	return &vipkvpb.ListSlowCallsResponse{Calls: calls[:min(len(calls), int(req.Limit))], Silent: silent,
+	return &vipkvpb.ListSlowCallsResponse{Calls: newestCalls(answers, req.Limit), Silent: silent,
 		ThresholdUs: uint64(slowThreshold.Microseconds())}, nil
 }
