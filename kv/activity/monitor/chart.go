@@ -117,10 +117,10 @@ func (c *chart) appendTo(resp *vipkvpb.GetFiguresResponse, node uint64) {
 		for i, p := range points(c, c.latencies, name) {
 			window.add(&p.tally)
 			series.PerSecond = append(series.PerSecond, c.orGap(i, p.perSecond))
-			series.P50Ms, series.P99Ms = append(series.P50Ms, p.quantileMs(0.5)), append(series.P99Ms, p.quantileMs(0.99))
-			series.MeanMs = append(series.MeanMs, float64(p.sumNs)/float64(p.count())/1e6) // NaN without a call
+			series.P50Ms, series.P99Ms = append(series.P50Ms, p.QuantileMs(0.5)), append(series.P99Ms, p.QuantileMs(0.99))
+			series.MeanMs = append(series.MeanMs, float64(p.SumNs)/float64(p.Count())/1e6) // NaN without a call
 		}
-		series.Window = window.summary(true)
+		series.Window = window.Summary(true)
 		resp.Latencies = append(resp.Latencies, series)
 	}
 }

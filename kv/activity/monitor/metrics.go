@@ -34,22 +34,12 @@ func (x *metrics) addPhase(p phase.Phase, t *tally) {
 // Describe implements prometheus.Collector.
 func (x *metrics) Describe(out chan<- *prometheus.Desc) { out <- x.desc }
 
-// Collect implements prometheus.Collector. The bounds double from 16 µs to 8 s.
+// Collect implements prometheus.Collector.
 func (x *metrics) Collect(out chan<- prometheus.Metric) {
 	var all []prometheus.Metric
 	x.mu.Lock()
 	for p := range phase.Count {
-		t, below := &x.phases[p], map[float64]uint64{}
-		for bound := uint8(12); bound <= 88; bound += 4 {
-			var n uint64
-			for _, b := range t.buckets {
-				if b.index < bound {
-					n += b.count
-				}
-			}
-			below[float64(uint64(2)<<(bound/4))/1e6] = n
-		}
-		all = append(all, prometheus.MustNewConstHistogram(x.desc, t.count(), float64(t.sumNs)/1e9, below, p.String()))
+		all = append(all, x.phases[p].Metric(x.desc, p.String()))
 	}
 	x.mu.Unlock()
 	for _, metric := range all {

@@ -126,7 +126,7 @@ func (t *tally) addCall(e *admission.Ended, timed bool) {
 		t.throttled++
 	}
 	if timed {
-		t.observe(e.Took, 1)
+		t.Observe(e.Took, 1)
 	}
 }
 
@@ -149,7 +149,7 @@ func (m *Monitor) Record(e admission.Ended) {
 		for p, ns := range phasesOf(&e) {
 			if ns > 0 {
 				s.phases[p].calls += uint64(e.Weight)
-				s.phases[p].observe(time.Duration(ns), uint64(e.Weight))
+				s.phases[p].Observe(time.Duration(ns), uint64(e.Weight))
 			}
 		}
 	}
@@ -220,7 +220,7 @@ func (m *Monitor) endStep(previous reading) reading {
 	}
 	for method, t := range methods {
 		now.all.add(t)
-		if len(t.buckets) == 0 {
+		if len(t.Buckets) == 0 {
 			continue
 		}
 		kind := "total reads"

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/kv/activity/histogram"
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/phase"
@@ -81,15 +82,6 @@ func (d direct) Invoke(ctx context.Context, method string, req, reply any, _ ...
 }
 
 func near(got, want, tolerance float64) bool { return math.Abs(got-want) <= want*tolerance }
-
-func TestBucketsHoldTheirDurations(t *testing.T) {
-	for d := time.Duration(0); d < 2*time.Minute; d += d/50 + 300 {
-		b, ms := bucketOf(d), float64(d)/1e6
-		if low, high := bucketStartMs(b), bucketStartMs(b+1); ms < low || ms >= high || b >= 4 && high > low*1.2501 {
-			t.Fatalf("%v is in bucket %d, from %v to %v ms", d, b, low, high)
-		}
-	}
-}
 
 // An average of the nodes' percentiles would give about 50 ms for both.
 func TestPercentilesComeFromMergedHistograms(t *testing.T) {
@@ -199,11 +191,12 @@ func TestBusyNodeTimesASampleUntilACallIsSlow(t *testing.T) {
 }
 
 func FuzzEachTally(f *testing.F) {
-	f.Add(appendTally(nil, 7, &tally{calls: 2, sumNs: 5, buckets: []bucket{{3, 1}, {40, 1}}}))
+	f.Add(appendTally(nil, 7, &tally{calls: 2, Histogram: histogram.Histogram{SumNs: 5,
+		Buckets: []histogram.Bucket{{Index: 3, Count: 1}, {Index: 40, Count: 1}}}}))
 	f.Fuzz(func(_ *testing.T, in []byte) {
 		var sum tally
 		_ = eachTally(in, func(_ uint32, t *tally) { sum.add(t) })
-		sum.summary(true)
+		sum.Summary(true)
 	})
 }
 

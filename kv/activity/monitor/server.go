@@ -246,7 +246,7 @@ func (s *Server) ListTenantFigures(
 	resp.Active = uint32(len(ids))
 	for _, id := range ids[:min(len(ids), int(cmp.Or(req.Limit, 100)))] {
 		t := tenants[id]
-		resp.Tenants = append(resp.Tenants, &vipkvpb.TenantFigures{TenantId: id, Latency: t.summary(false),
+		resp.Tenants = append(resp.Tenants, &vipkvpb.TenantFigures{TenantId: id, Latency: t.Summary(false),
 			CallsPerSecond: rate(t.calls, measuredMs), ErrorsPerSecond: rate(t.errors, measuredMs),
 			ThrottledPerSecond: rate(t.throttled, measuredMs)})
 	}
