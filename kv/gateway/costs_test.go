@@ -112,6 +112,7 @@ func costs() []cost {
 
 		{"CallLog/ListCalls", "", 1, small, fullServed},
 		{"Account/GetOwnAccess", "", 1, small, fullServed},
+		{"Account/GetOwnReport", "", 10, small, fullServed},
 		{"Account/GetOwnQuota", "", 1, small, fullServed},
 		{"Account/ListOwnUsage", "", 1, small, fullServed},
 	}

@@ -12,13 +12,15 @@ import (
 	"github.com/vipkv/vipkv/kv/activity/monitor"
 	"github.com/vipkv/vipkv/kv/activity/monitor/calllog"
 	"github.com/vipkv/vipkv/kv/activity/monitor/otlp"
+	"github.com/vipkv/vipkv/kv/activity/report"
 	"github.com/vipkv/vipkv/proto"
 )
 
 // monitoring holds the node's figures and the exporter of its traces.
 type monitoring struct {
-	server *monitor.Server
-	loops  []func(context.Context) error
+	server  *monitor.Server
+	reports *report.Recorder
+	loops   []func(context.Context) error
 }
 
 // openMonitor sets n.monitor. It starts nothing.
@@ -45,8 +47,12 @@ func (n *Node) openMonitor() error {
 		}
 		cfg.Export, n.monitor.loops = exporter.Export, append(n.monitor.loops, exporter.Run)
 	}
+	reports := n.reportConfig()
+	cfg.Reports = report.NewRecorder(reports)
+	cfg.Reports.ExportTenants(n.cfg.MetricsTenants.List())
 	n.monitor.server = &monitor.Server{Local: monitor.New(cfg), Others: n.otherMembers}
-	n.monitor.loops = append(n.monitor.loops, n.monitor.server.Local.Run, n.monitor.server.KeepCopies)
+	n.monitor.reports, n.monitor.server.Reports = cfg.Reports, report.NewReader(reports, n.monitor.server.GatherReports)
+	n.monitor.loops = append(n.monitor.loops, n.monitor.server.Local.Run, n.monitor.server.KeepCopies, cfg.Reports.Run)
 	return nil
 }
 

@@ -61,11 +61,11 @@ func (q *quotas) onStored(id proto.RangeID, t proto.TenantID, delta int64) {
 	q.census.Add(id, t, delta)
 }
 
-// flushUsage writes the usage of a node that is stopping.
+// flushUsage writes the usage and the reports of a node that is stopping.
 func (n *Node) flushUsage(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, usageFlushTimeout)
 	defer cancel()
-	return n.quotas.recorder.Flush(ctx)
+	return errors.Join(n.quotas.recorder.Flush(ctx), n.monitor.reports.Flush(ctx))
 }
 
 // stopServing ends the calls of clients, and then writes their usage.

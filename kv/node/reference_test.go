@@ -104,6 +104,7 @@ func startFullNode(t *testing.T) (*Node, *client.Client) {
 		AdminCredentialOut: filepath.Join(dir, "admin"), Tunables: DefaultTunables(), Logger: slog.New(slog.DiscardHandler),
 		OTLPEndpoint: absent.URL, Vaults: []vault.Config{{Name: "v", Address: absent.URL, TokenFile: filepath.Join(dir, "token")}},
 	}
+	cfg.MetricsTenants = "acme"
 	mustSucceed(t, encryption.CreateKeyfile(cfg.Keyfile))
 	mustSucceed(t, os.WriteFile(cfg.Vaults[0].TokenFile, []byte("token"), 0o600))
 	mustSucceed(t, cfg.Validate())

@@ -33,6 +33,7 @@ func (n *Node) applySettings(cluster map[string]string) {
 	t := Tunables(v)
 	n.member.Driver().SetTimeouts(t.unreachableAfter(placement.DefaultConfig().UnreachableAfter), t.LostAfter)
 	n.verifier.SetPace(t.VerifyInterval, t.VerifyRateBytes)
+	n.monitor.reports.ExportTenants(t.MetricsTenants.List())
 	n.events.SetKeep(t.EventsKeep)
 	n.audit.SetKeep(t.AuditKeep)
 	n.quotas.backupHoldBytes.Store(t.BackupHoldBytes)

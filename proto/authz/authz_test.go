@@ -88,10 +88,10 @@ func TestRules(t *testing.T) {
 	for _, m := range strings.Fields("BeginRestore Load FinishRestore EraseTenantUser EraseTenantUserBefore ReplaceTenant OpenFrame LoadClusterRecords") {
 		want["/vipkv.v1.Restore/"+m] = Rule{Writes: true, Manages: true, roles: RoleAdmin}
 	}
-	for _, m := range strings.Fields("GetOwnAccess GetOwnQuota ListOwnUsage") {
+	for _, m := range strings.Fields("GetOwnAccess GetOwnQuota ListOwnUsage GetOwnReport") {
 		want["/vipkv.v1.Account/"+m] = Rule{roles: RoleTenant}
 	}
-	for _, m := range strings.Fields("GetFigures ListTenantFigures ListSlowCalls") {
+	for _, m := range strings.Fields("GetFigures ListTenantFigures ListSlowCalls GetTenantReport") {
 		want["/vipkv.v1.Monitor/"+m] = Rule{roles: RoleAdmin}
 	}
 	for _, m := range strings.Fields("GetAuditManifest ReadAudit ReadAuditFile CheckAudit") {

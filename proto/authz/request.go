@@ -84,7 +84,8 @@ func (c *checker) request(request any) {
 		if len(p[write])+len(p[remove])+len(p[appendTo]) == 0 {
 			c.refuse("ask for the progress of a commit, because it may commit nothing")
 		}
-	case *vipkvpb.LocksRequest, *vipkvpb.BarriersRequest, *vipkvpb.GetOwnQuotaRequest, *vipkvpb.ListOwnUsageRequest:
+	case *vipkvpb.LocksRequest, *vipkvpb.BarriersRequest, *vipkvpb.GetOwnQuotaRequest, *vipkvpb.ListOwnUsageRequest,
+		*vipkvpb.GetOwnReportRequest:
 		c.span(read, "keys and streams", nil, nil)
 	case *vipkvpb.SetBarrierRequest, *vipkvpb.ReleaseBarrierRequest: // a barrier affects all keys
 		c.span(read, "keys", nil, nil)

@@ -38,6 +38,11 @@ func TestValuesForTheCluster(t *testing.T) {
 		{"tick-interval", "100s", "", "at most 2s"},
 		{"requests-max", "", "", "requests-max"},
 		{"requests-max", strings.Repeat("0", 200) + "8", "", "more than 100 bytes"},
+		{"metrics-tenants", "globex, acme,acme", "acme,globex", ""},
+		{"metrics-tenants", "none", "none", ""},
+		{"metrics-tenants", "none,", "none,", ""},
+		{"metrics-tenants", "", "", "want none"},
+		{"metrics-tenants", "acme;globex", "", "cannot be the name"},
 		{"cache-bytes", "1GiB", "", "vipkv start --set"},
 	} {
 		s, err := settings.Find(c.name)

@@ -62,6 +62,8 @@ type Values struct {
 	// Merge says whether small ranges merge, and MergeAfter how long they must have been cold (see placement.Merges).
 	Merge      Switch
 	MergeAfter time.Duration
+	// MetricsTenants are the tenants whose latency and errors Prometheus gets by name.
+	MetricsTenants Names
 	// AdmissionControl says whether busy tenants wait for the sake of others (package txn/fair). Auto means On.
 	AdmissionControl Switch
 	// Workers is the number of the store's workers. 0 derives it from the CPUs (see raftstore.WorkersFor).
@@ -143,6 +145,8 @@ func Table() []Setting {
 			toggle(func(v *Values) *Switch { return &v.Merge })},
 		{"merge-after", Live, version.Merges, "how long two neighbours must have been cold before they merge",
 			duration(func(v *Values) *time.Duration { return &v.MergeAfter }, time.Second, 365*day)},
+		{"metrics-tenants", Live, version.Guarantees, "tenants whose latency and errors Prometheus gets by name, such as acme,globex",
+			value{names: func(v *Values) *Names { return &v.MetricsTenants }}},
 		// One tenant may use only half of the requests, which must be at least 1.
 		{"requests-max", Live, version.Settings, "client requests that a node works on at a time",
 			count(func(v *Values) *int { return &v.RequestsMax }, 2, 0)},

@@ -20,6 +20,16 @@ type value struct {
 	parse    func(string) (int64, error)
 	format   func(int64) string
 	min, max int64
+
+	names func(*Values) *Names // for a list, in place of the other fields
+}
+
+// text returns the value in its usual spelling.
+func (x value) text(v *Values) string {
+	if x.names != nil {
+		return x.names(v).String()
+	}
+	return x.format(x.get(v))
 }
 
 func number[T ~int | ~int64 | ~uint64](
@@ -116,6 +126,13 @@ func (s Setting) ForCluster(text string) (string, error) {
 	if s.Effect == Own {
 		return "", fmt.Errorf("setting %s is each node's own: give it to vipkv start --set", s.Name)
 	}
+	if s.names != nil {
+		var v Values
+		if err := s.setNames(&v, text); err != nil {
+			return "", err
+		}
+		return s.text(&v), nil
+	}
 	n, err := s.read(text)
 	if err != nil {
 		return "", err
@@ -129,8 +146,8 @@ func (s Setting) ForCluster(text string) (string, error) {
 // Default returns the default value as text. It is "auto" if each node derives the value from its machine.
 func (s Setting) Default() string {
 	defaults := Defaults()
-	if n := s.get(&defaults); n >= s.min {
-		return s.format(n)
+	if s.names != nil || s.get(&defaults) >= s.min {
+		return s.text(&defaults)
 	}
 	return "auto"
 }
@@ -140,6 +157,9 @@ func (v *Values) Set(name, text string) error {
 	s, err := Find(name)
 	if err != nil {
 		return err
+	}
+	if s.names != nil {
+		return s.setNames(v, text)
 	}
 	n, err := s.read(text)
 	if err == nil {
@@ -152,8 +172,8 @@ func (v *Values) Set(name, text string) error {
 func (v Values) Pins(named []string) map[string]string {
 	pins, defaults := map[string]string{}, Defaults()
 	for _, s := range Table() {
-		if s.get(&v) != s.get(&defaults) || slices.Contains(named, s.Name) {
-			pins[s.Name] = s.format(s.get(&v))
+		if s.text(&v) != s.text(&defaults) || slices.Contains(named, s.Name) {
+			pins[s.Name] = s.text(&v)
 		}
 	}
 	return pins
@@ -191,6 +211,12 @@ func Resolve(layers ...map[string]string) (Values, error) {
 		for _, layer := range layers {
 			text, ok := layer[s.Name]
 			if !ok {
+				continue
+			}
+			if s.names != nil {
+				if err := s.setNames(&v, text); err != nil {
+					return v, err
+				}
 				continue
 			}
 			n, err := s.parse(text)

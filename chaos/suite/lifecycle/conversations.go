@@ -201,9 +201,11 @@ func (s *sequence) eraseUser() bool {
 	t := s.drawActive()
 	_, _, user := s.drawMember(t)
 	if len(t.erasures)%2 == 0 { // an operator and the tenant take turns
-		return s.eraseWith(t, user, s.now(), func() (client.Erased, error) {
+		found := s.eraseWith(t, user, s.now(), func() (client.Erased, error) {
 			return s.admin.EraseUser(s.ctx, t.name, user, client.EraseOptions{})
 		})
+		s.checkReports(t, user)
+		return found
 	}
 	return s.erase(t, user, s.now())
 }

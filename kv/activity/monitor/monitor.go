@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/vipkv/vipkv/kv/activity/monitor/calllog"
+	"github.com/vipkv/vipkv/kv/activity/report"
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/authz"
@@ -43,6 +44,8 @@ type Config struct {
 	OnlineUsers func() int
 	// InProgress returns the number of tenants' calls that have not ended, except those that wait by design.
 	InProgress func() int
+	// Reports gets each call.
+	Reports *report.Recorder
 	// Shed returns the number of calls that were shed since the node started.
 	Shed func() uint64
 	// HashSecret is a secret that all nodes share. The hashes of keys derive from it.
@@ -121,7 +124,8 @@ func phasesOf(e *admission.Ended) [phase.Count]int64 {
 	return ns
 }
 
-func (t *tally) addCall(e *admission.Ended, timed bool) {
+// addCall counts a call. A refusal takes next to no time, and would hide the latency of the calls that were served.
+func (t *tally) addCall(e *admission.Ended, took time.Duration, timed bool) {
 	t.calls++
 	switch e.Code {
 	case codes.Unknown, codes.Unavailable, codes.DeadlineExceeded, codes.Internal, codes.DataLoss:
@@ -129,23 +133,24 @@ func (t *tally) addCall(e *admission.Ended, timed bool) {
 	case codes.ResourceExhausted:
 		t.throttled++
 	}
-	if timed {
-		t.Observe(e.Took, 1)
+	if timed && e.Code != codes.ResourceExhausted && !e.OverQuota {
+		t.Observe(took, 1)
 	}
 }
 
 // Record implements admission.Monitor.
 func (m *Monitor) Record(e admission.Ended) {
 	timed := !waits(&e)
+	m.cfg.Reports.Record(&e, !timed)
 	slow := timed && e.Took >= slowThreshold
 	s := &m.shards[e.Tenant%shardCount]
 	s.Lock()
 	s.slow = s.slow || slow
 	s.received += uint64(e.Received)
 	s.sent += uint64(e.Sent)
-	s.methods.of(e.Method).addCall(&e, timed)
+	s.methods.of(e.Method).addCall(&e, e.Took, timed)
 	if len(s.tenants) < shardTenantsMax || s.tenants[uint32(e.Tenant)] != nil {
-		s.tenants.of(uint32(e.Tenant)).addCall(&e, timed)
+		s.tenants.of(uint32(e.Tenant)).addCall(&e, e.Elapsed+e.Took, timed)
 	} else {
 		s.full = true
 	}

@@ -15,7 +15,9 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/kv/activity/histogram"
+	"github.com/vipkv/vipkv/kv/activity/report"
 	"github.com/vipkv/vipkv/kv/gateway/admission"
+	"github.com/vipkv/vipkv/kv/tenant/quota"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/phase"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -33,6 +35,8 @@ type node struct {
 func newNode(id proto.NodeID) *node {
 	n := &node{nowMs: 30_000_000 * minuteMs}
 	n.Monitor = New(Config{Node: id, NowMs: func() int64 { return n.nowMs + settleMs }, HashSecret: []byte("secret"),
+		Reports: report.NewRecorder(report.Config{NowMs: func() int64 { return 0 }, Registerer: prometheus.NewRegistry(),
+			Customer: func(proto.TenantID) quota.Customer { return quota.Customer{} }}),
 		InProgress:  func() int { return 0 },
 		OnlineUsers: func() int { return 0 },
 		Shed:        func() uint64 { return 0 },

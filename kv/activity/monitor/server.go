@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/kv/activity/report"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -32,7 +33,8 @@ const (
 // Server merges the figures of all nodes. It implements vipkvpb.MonitorServer.
 type Server struct {
 	vipkvpb.UnimplementedMonitorServer
-	Local *Monitor
+	Local   *Monitor
+	Reports *report.Reader
 	// Others returns the other members, each with a function that connects to it.
 	Others func() map[proto.NodeID]func() (grpc.ClientConnInterface, error)
 }

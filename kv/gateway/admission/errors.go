@@ -15,6 +15,9 @@ import (
 // genericText). The reason is that the original text could name other tenants' ranges or the addresses of nodes.
 // Internal errors are logged.
 func (c *Control) errorForCaller(s *Share, err error) error {
+	if !s.call.Stream { // a stream reports errors from several goroutines
+		s.cause = err
+	}
 	var typed rpcerr.Error
 	switch {
 	case s.Principal.Role().IsOperator():

@@ -40,6 +40,11 @@ type Ended struct {
 	Weight         int          // the result of Monitor.Sample
 	Trace          *Trace       // Call.Trace
 
+	Cause     error  // Err before it was encoded, which is cheaper to inspect; nil for a stream
+	User      string // of the caller's token
+	Units     uint64 // the price
+	OverQuota bool   // the tenant's quota has refused the call
+
 	Err error       // nil if the call has succeeded; rpcerr.Decode finds its type
 	ID  callinfo.ID // may be 0 for Monitor.Record
 	// Elapsed is the time that the call had taken in the client before this attempt, and Retries the number of earlier attempts.
@@ -87,7 +92,7 @@ func (s *Share) record(err error, code codes.Code, took time.Duration) {
 
 // ended describes a call that was not admitted.
 func (c *Call) ended(t proto.TenantID, err error, code codes.Code) Ended {
-	return Ended{Method: c.Method, Tenant: t, Code: code, Err: err, Stream: c.Stream,
+	return Ended{Method: c.Method, Tenant: t, Code: code, Err: err, Cause: err, Stream: c.Stream,
 		ID: c.Attempt.ID, Elapsed: c.Attempt.Elapsed, Retries: c.Attempt.Retries, TraceParent: c.TraceParent}
 }
 
@@ -95,5 +100,6 @@ func (s *Share) ended(err error, code codes.Code, took time.Duration) Ended {
 	e := s.call.ended(s.Principal.Tenant(), err, code)
 	e.ID, e.Took, e.Request, e.Received, e.Sent = s.id, took, s.authorized, s.receivedBytes, s.sentBytes
 	e.Times, e.Weight, e.Trace = s.times, s.weight, s.call.Trace
+	e.Cause, e.User, e.Units, e.OverQuota = s.cause, s.Principal.User(), s.bill.Units(), s.bill.Refused()
 	return e
 }

@@ -50,6 +50,7 @@ type Share struct {
 	refused authz.Principal
 
 	// For Config.Monitor; see Ended.
+	cause      error
 	authorized any
 	times      *phase.Times
 	weight     int

@@ -47,6 +47,8 @@ func (c *Counts) add(more Counts) {
 type terms struct {
 	name  string
 	quota *vipkvpb.Quota
+
+	customer Customer
 }
 
 // account is the state of one tenant on one node.

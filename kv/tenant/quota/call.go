@@ -160,3 +160,9 @@ func (c *Call) End(outcome codes.Code, receivedBytes, sentBytes int) {
 	}
 	a.mu.Unlock()
 }
+
+// Units returns the price of the call's requests and answer.
+func (c *Call) Units() uint64 { return uint64(max(c.units+c.surcharge, 0)) }
+
+// Refused reports whether the tenant's quota has refused the call.
+func (c *Call) Refused() bool { return c.refused }

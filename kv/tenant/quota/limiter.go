@@ -46,7 +46,7 @@ func loadTerms(ctx context.Context, records Records, t proto.TenantID) (*terms, 
 	if _, gone := errors.AsType[*tenant.NotFoundError](err); err != nil && !gone {
 		return nil, err
 	}
-	return &terms{name: record.GetName(), quota: record.GetQuota()}, nil
+	return &terms{name: record.GetName(), quota: record.GetQuota(), customer: CustomerOf(record)}, nil
 }
 
 // Census counts the bytes of tenants in the ranges that a node leads. *census.Census implements it.

@@ -18,6 +18,7 @@ const (
 	itemBytes              = 64  // what each item of a page counts besides its own bytes
 	seekUnits              = 10  // a Seek reads one record for each doubling of the stream
 	eraseUnits             = 10  // an EraseUser also reads the records of other users
+	reportUnits            = 10  // a report adds up many rows
 	watchIDBytes           = 16  // what each further watch that gets an event counts
 	turnUnitKeys           = 64  // keys and spans of a turn
 	inboxUnitConversations = 10  // an Inbox reads all of the user's conversations
@@ -102,6 +103,8 @@ func priceOf(request any) (p price) {
 		p.units, p.answer = int64(len(r.Keys)), pageAnswer
 	case *vipkvpb.AppendRememberedRequest:
 		p.units, p.addsData = appendUnits(r.Append)+int64(len(r.Append.GetRecords())), true
+	case *vipkvpb.GetOwnReportRequest:
+		p.units = reportUnits
 	case *vipkvpb.SeekRequest:
 		p.units = seekUnits
 	case *vipkvpb.BatchLastRequest:

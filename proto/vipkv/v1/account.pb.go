@@ -280,7 +280,7 @@ var File_vipkv_v1_account_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_account_proto_rawDesc = "" +
 	"\n" +
-	"\x16vipkv/v1/account.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/quotas.proto\"\x15\n" +
+	"\x16vipkv/v1/account.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/quotas.proto\x1a\x15vipkv/v1/report.proto\"\x15\n" +
 	"\x13GetOwnAccessRequest\"d\n" +
 	"\x06Access\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
@@ -295,11 +295,12 @@ const file_vipkv_v1_account_proto_rawDesc = "" +
 	"\afrom_ms\x18\x01 \x01(\x03R\x06fromMs\x12\x13\n" +
 	"\x05to_ms\x18\x02 \x01(\x03R\x04toMs\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x03 \x01(\fR\tpageToken2\xe7\x01\n" +
+	"page_token\x18\x03 \x01(\fR\tpageToken2\xb3\x02\n" +
 	"\aAccount\x12D\n" +
 	"\fGetOwnAccess\x12\x1d.vipkv.v1.GetOwnAccessRequest\x1a\x10.vipkv.v1.Access\"\x03\x90\x02\x01\x12E\n" +
 	"\vGetOwnQuota\x12\x1c.vipkv.v1.GetOwnQuotaRequest\x1a\x13.vipkv.v1.TenantUse\"\x03\x90\x02\x01\x12O\n" +
-	"\fListOwnUsage\x12\x1d.vipkv.v1.ListOwnUsageRequest\x1a\x1b.vipkv.v1.ListUsageResponse\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\fListOwnUsage\x12\x1d.vipkv.v1.ListOwnUsageRequest\x1a\x1b.vipkv.v1.ListUsageResponse\"\x03\x90\x02\x01\x12J\n" +
+	"\fGetOwnReport\x12\x1d.vipkv.v1.GetOwnReportRequest\x1a\x16.vipkv.v1.TenantReport\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_account_proto_rawDescOnce sync.Once
@@ -320,19 +321,23 @@ var file_vipkv_v1_account_proto_goTypes = []any{
 	(*NameSpan)(nil),            // 2: vipkv.v1.NameSpan
 	(*GetOwnQuotaRequest)(nil),  // 3: vipkv.v1.GetOwnQuotaRequest
 	(*ListOwnUsageRequest)(nil), // 4: vipkv.v1.ListOwnUsageRequest
-	(*TenantUse)(nil),           // 5: vipkv.v1.TenantUse
-	(*ListUsageResponse)(nil),   // 6: vipkv.v1.ListUsageResponse
+	(*GetOwnReportRequest)(nil), // 5: vipkv.v1.GetOwnReportRequest
+	(*TenantUse)(nil),           // 6: vipkv.v1.TenantUse
+	(*ListUsageResponse)(nil),   // 7: vipkv.v1.ListUsageResponse
+	(*TenantReport)(nil),        // 8: vipkv.v1.TenantReport
 }
 var file_vipkv_v1_account_proto_depIdxs = []int32{
 	2, // 0: vipkv.v1.Access.readable:type_name -> vipkv.v1.NameSpan
 	0, // 1: vipkv.v1.Account.GetOwnAccess:input_type -> vipkv.v1.GetOwnAccessRequest
 	3, // 2: vipkv.v1.Account.GetOwnQuota:input_type -> vipkv.v1.GetOwnQuotaRequest
 	4, // 3: vipkv.v1.Account.ListOwnUsage:input_type -> vipkv.v1.ListOwnUsageRequest
-	1, // 4: vipkv.v1.Account.GetOwnAccess:output_type -> vipkv.v1.Access
-	5, // 5: vipkv.v1.Account.GetOwnQuota:output_type -> vipkv.v1.TenantUse
-	6, // 6: vipkv.v1.Account.ListOwnUsage:output_type -> vipkv.v1.ListUsageResponse
-	4, // [4:7] is the sub-list for method output_type
-	1, // [1:4] is the sub-list for method input_type
+	5, // 4: vipkv.v1.Account.GetOwnReport:input_type -> vipkv.v1.GetOwnReportRequest
+	1, // 5: vipkv.v1.Account.GetOwnAccess:output_type -> vipkv.v1.Access
+	6, // 6: vipkv.v1.Account.GetOwnQuota:output_type -> vipkv.v1.TenantUse
+	7, // 7: vipkv.v1.Account.ListOwnUsage:output_type -> vipkv.v1.ListUsageResponse
+	8, // 8: vipkv.v1.Account.GetOwnReport:output_type -> vipkv.v1.TenantReport
+	5, // [5:9] is the sub-list for method output_type
+	1, // [1:5] is the sub-list for method input_type
 	1, // [1:1] is the sub-list for extension type_name
 	1, // [1:1] is the sub-list for extension extendee
 	0, // [0:1] is the sub-list for field type_name
@@ -344,6 +349,7 @@ func file_vipkv_v1_account_proto_init() {
 		return
 	}
 	file_vipkv_v1_quotas_proto_init()
+	file_vipkv_v1_report_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

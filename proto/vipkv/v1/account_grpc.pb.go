@@ -22,13 +22,14 @@ const (
 	Account_GetOwnAccess_FullMethodName = "/vipkv.v1.Account/GetOwnAccess"
 	Account_GetOwnQuota_FullMethodName  = "/vipkv.v1.Account/GetOwnQuota"
 	Account_ListOwnUsage_FullMethodName = "/vipkv.v1.Account/ListOwnUsage"
+	Account_GetOwnReport_FullMethodName = "/vipkv.v1.Account/GetOwnReport"
 )
 
 // AccountClient is the client API for Account service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Account shows a tenant its own access, quota and usage. For the last two, a role needs the action read on everything.
+// Account shows a tenant its own access, quota, usage and report. For the last three, a role needs the action read on everything.
 type AccountClient interface {
 	// GetOwnAccess returns the caller's tenant and role, and the names that it may read. Any role may call it.
 	GetOwnAccess(ctx context.Context, in *GetOwnAccessRequest, opts ...grpc.CallOption) (*Access, error)
@@ -36,6 +37,8 @@ type AccountClient interface {
 	GetOwnQuota(ctx context.Context, in *GetOwnQuotaRequest, opts ...grpc.CallOption) (*TenantUse, error)
 	// ListOwnUsage returns a page of the tenant's usage by hour.
 	ListOwnUsage(ctx context.Context, in *ListOwnUsageRequest, opts ...grpc.CallOption) (*ListUsageResponse, error)
+	// GetOwnReport returns the tenant's availability, latency and refusals, and names its busiest users and conversations.
+	GetOwnReport(ctx context.Context, in *GetOwnReportRequest, opts ...grpc.CallOption) (*TenantReport, error)
 }
 
 type accountClient struct {
@@ -76,11 +79,21 @@ func (c *accountClient) ListOwnUsage(ctx context.Context, in *ListOwnUsageReques
 	return out, nil
 }
 
+func (c *accountClient) GetOwnReport(ctx context.Context, in *GetOwnReportRequest, opts ...grpc.CallOption) (*TenantReport, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TenantReport)
+	err := c.cc.Invoke(ctx, Account_GetOwnReport_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AccountServer is the server API for Account service.
 // All implementations must embed UnimplementedAccountServer
 // for forward compatibility.
 //
-// Account shows a tenant its own access, quota and usage. For the last two, a role needs the action read on everything.
+// Account shows a tenant its own access, quota, usage and report. For the last three, a role needs the action read on everything.
 type AccountServer interface {
 	// GetOwnAccess returns the caller's tenant and role, and the names that it may read. Any role may call it.
 	GetOwnAccess(context.Context, *GetOwnAccessRequest) (*Access, error)
@@ -88,6 +101,8 @@ type AccountServer interface {
 	GetOwnQuota(context.Context, *GetOwnQuotaRequest) (*TenantUse, error)
 	// ListOwnUsage returns a page of the tenant's usage by hour.
 	ListOwnUsage(context.Context, *ListOwnUsageRequest) (*ListUsageResponse, error)
+	// GetOwnReport returns the tenant's availability, latency and refusals, and names its busiest users and conversations.
+	GetOwnReport(context.Context, *GetOwnReportRequest) (*TenantReport, error)
 	mustEmbedUnimplementedAccountServer()
 }
 
@@ -106,6 +121,9 @@ func (UnimplementedAccountServer) GetOwnQuota(context.Context, *GetOwnQuotaReque
 }
 func (UnimplementedAccountServer) ListOwnUsage(context.Context, *ListOwnUsageRequest) (*ListUsageResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListOwnUsage not implemented")
+}
+func (UnimplementedAccountServer) GetOwnReport(context.Context, *GetOwnReportRequest) (*TenantReport, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetOwnReport not implemented")
 }
 func (UnimplementedAccountServer) mustEmbedUnimplementedAccountServer() {}
 func (UnimplementedAccountServer) testEmbeddedByValue()                 {}
@@ -182,6 +200,24 @@ func _Account_ListOwnUsage_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Account_GetOwnReport_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetOwnReportRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccountServer).GetOwnReport(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Account_GetOwnReport_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccountServer).GetOwnReport(ctx, req.(*GetOwnReportRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Account_ServiceDesc is the grpc.ServiceDesc for Account service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -200,6 +236,10 @@ var Account_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListOwnUsage",
 			Handler:    _Account_ListOwnUsage_Handler,
+		},
+		{
+			MethodName: "GetOwnReport",
+			Handler:    _Account_GetOwnReport_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

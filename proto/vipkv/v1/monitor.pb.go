@@ -1147,7 +1147,7 @@ var File_vipkv_v1_monitor_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_monitor_proto_rawDesc = "" +
 	"\n" +
-	"\x16vipkv/v1/monitor.proto\x12\bvipkv.v1\"=\n" +
+	"\x16vipkv/v1/monitor.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/report.proto\"=\n" +
 	"\n" +
 	"SilentNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x16\n" +
@@ -1240,12 +1240,13 @@ const file_vipkv_v1_monitor_proto_rawDesc = "" +
 	"\askipped\x18\x13 \x01(\x04R\askipped\"/\n" +
 	"\tCallPhase\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02us\x18\x02 \x01(\x04R\x02us2\x91\x02\n" +
+	"\x02us\x18\x02 \x01(\x04R\x02us2\xe3\x02\n" +
 	"\aMonitor\x12L\n" +
 	"\n" +
 	"GetFigures\x12\x1b.vipkv.v1.GetFiguresRequest\x1a\x1c.vipkv.v1.GetFiguresResponse\"\x03\x90\x02\x01\x12a\n" +
 	"\x11ListTenantFigures\x12\".vipkv.v1.ListTenantFiguresRequest\x1a#.vipkv.v1.ListTenantFiguresResponse\"\x03\x90\x02\x01\x12U\n" +
-	"\rListSlowCalls\x12\x1e.vipkv.v1.ListSlowCallsRequest\x1a\x1f.vipkv.v1.ListSlowCallsResponse\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\rListSlowCalls\x12\x1e.vipkv.v1.ListSlowCallsRequest\x1a\x1f.vipkv.v1.ListSlowCallsResponse\"\x03\x90\x02\x01\x12P\n" +
+	"\x0fGetTenantReport\x12 .vipkv.v1.GetTenantReportRequest\x1a\x16.vipkv.v1.TenantReport\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_monitor_proto_rawDescOnce sync.Once
@@ -1275,6 +1276,8 @@ var file_vipkv_v1_monitor_proto_goTypes = []any{
 	(*ListSlowCallsResponse)(nil),     // 11: vipkv.v1.ListSlowCallsResponse
 	(*TimedCall)(nil),                 // 12: vipkv.v1.TimedCall
 	(*CallPhase)(nil),                 // 13: vipkv.v1.CallPhase
+	(*GetTenantReportRequest)(nil),    // 14: vipkv.v1.GetTenantReportRequest
+	(*TenantReport)(nil),              // 15: vipkv.v1.TenantReport
 }
 var file_vipkv_v1_monitor_proto_depIdxs = []int32{
 	3,  // 0: vipkv.v1.GetFiguresResponse.series:type_name -> vipkv.v1.FigureSeries
@@ -1291,11 +1294,13 @@ var file_vipkv_v1_monitor_proto_depIdxs = []int32{
 	1,  // 11: vipkv.v1.Monitor.GetFigures:input_type -> vipkv.v1.GetFiguresRequest
 	7,  // 12: vipkv.v1.Monitor.ListTenantFigures:input_type -> vipkv.v1.ListTenantFiguresRequest
 	10, // 13: vipkv.v1.Monitor.ListSlowCalls:input_type -> vipkv.v1.ListSlowCallsRequest
-	2,  // 14: vipkv.v1.Monitor.GetFigures:output_type -> vipkv.v1.GetFiguresResponse
-	8,  // 15: vipkv.v1.Monitor.ListTenantFigures:output_type -> vipkv.v1.ListTenantFiguresResponse
-	11, // 16: vipkv.v1.Monitor.ListSlowCalls:output_type -> vipkv.v1.ListSlowCallsResponse
-	14, // [14:17] is the sub-list for method output_type
-	11, // [11:14] is the sub-list for method input_type
+	14, // 14: vipkv.v1.Monitor.GetTenantReport:input_type -> vipkv.v1.GetTenantReportRequest
+	2,  // 15: vipkv.v1.Monitor.GetFigures:output_type -> vipkv.v1.GetFiguresResponse
+	8,  // 16: vipkv.v1.Monitor.ListTenantFigures:output_type -> vipkv.v1.ListTenantFiguresResponse
+	11, // 17: vipkv.v1.Monitor.ListSlowCalls:output_type -> vipkv.v1.ListSlowCallsResponse
+	15, // 18: vipkv.v1.Monitor.GetTenantReport:output_type -> vipkv.v1.TenantReport
+	15, // [15:19] is the sub-list for method output_type
+	11, // [11:15] is the sub-list for method input_type
 	11, // [11:11] is the sub-list for extension type_name
 	11, // [11:11] is the sub-list for extension extendee
 	0,  // [0:11] is the sub-list for field type_name
@@ -1306,6 +1311,7 @@ func file_vipkv_v1_monitor_proto_init() {
 	if File_vipkv_v1_monitor_proto != nil {
 		return
 	}
+	file_vipkv_v1_report_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

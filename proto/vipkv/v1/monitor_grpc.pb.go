@@ -22,6 +22,7 @@ const (
 	Monitor_GetFigures_FullMethodName        = "/vipkv.v1.Monitor/GetFigures"
 	Monitor_ListTenantFigures_FullMethodName = "/vipkv.v1.Monitor/ListTenantFigures"
 	Monitor_ListSlowCalls_FullMethodName     = "/vipkv.v1.Monitor/ListSlowCalls"
+	Monitor_GetTenantReport_FullMethodName   = "/vipkv.v1.Monitor/GetTenantReport"
 )
 
 // MonitorClient is the client API for Monitor service.
@@ -38,6 +39,8 @@ type MonitorClient interface {
 	ListTenantFigures(ctx context.Context, in *ListTenantFiguresRequest, opts ...grpc.CallOption) (*ListTenantFiguresResponse, error)
 	// ListSlowCalls returns the slow calls of tenants, the newest first. They are a part of the CallLog.
 	ListSlowCalls(ctx context.Context, in *ListSlowCallsRequest, opts ...grpc.CallOption) (*ListSlowCallsResponse, error)
+	// GetTenantReport returns a tenant's availability, latency and refusals in a period of the last 400 days. It needs a quorum.
+	GetTenantReport(ctx context.Context, in *GetTenantReportRequest, opts ...grpc.CallOption) (*TenantReport, error)
 }
 
 type monitorClient struct {
@@ -78,6 +81,16 @@ func (c *monitorClient) ListSlowCalls(ctx context.Context, in *ListSlowCallsRequ
 	return out, nil
 }
 
+func (c *monitorClient) GetTenantReport(ctx context.Context, in *GetTenantReportRequest, opts ...grpc.CallOption) (*TenantReport, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TenantReport)
+	err := c.cc.Invoke(ctx, Monitor_GetTenantReport_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // MonitorServer is the server API for Monitor service.
 // All implementations must embed UnimplementedMonitorServer
 // for forward compatibility.
@@ -92,6 +105,8 @@ type MonitorServer interface {
 	ListTenantFigures(context.Context, *ListTenantFiguresRequest) (*ListTenantFiguresResponse, error)
 	// ListSlowCalls returns the slow calls of tenants, the newest first. They are a part of the CallLog.
 	ListSlowCalls(context.Context, *ListSlowCallsRequest) (*ListSlowCallsResponse, error)
+	// GetTenantReport returns a tenant's availability, latency and refusals in a period of the last 400 days. It needs a quorum.
+	GetTenantReport(context.Context, *GetTenantReportRequest) (*TenantReport, error)
 	mustEmbedUnimplementedMonitorServer()
 }
 
@@ -110,6 +125,9 @@ func (UnimplementedMonitorServer) ListTenantFigures(context.Context, *ListTenant
 }
 func (UnimplementedMonitorServer) ListSlowCalls(context.Context, *ListSlowCallsRequest) (*ListSlowCallsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListSlowCalls not implemented")
+}
+func (UnimplementedMonitorServer) GetTenantReport(context.Context, *GetTenantReportRequest) (*TenantReport, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetTenantReport not implemented")
 }
 func (UnimplementedMonitorServer) mustEmbedUnimplementedMonitorServer() {}
 func (UnimplementedMonitorServer) testEmbeddedByValue()                 {}
@@ -186,6 +204,24 @@ func _Monitor_ListSlowCalls_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Monitor_GetTenantReport_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetTenantReportRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MonitorServer).GetTenantReport(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Monitor_GetTenantReport_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MonitorServer).GetTenantReport(ctx, req.(*GetTenantReportRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Monitor_ServiceDesc is the grpc.ServiceDesc for Monitor service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -204,6 +240,10 @@ var Monitor_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListSlowCalls",
 			Handler:    _Monitor_ListSlowCalls_Handler,
+		},
+		{
+			MethodName: "GetTenantReport",
+			Handler:    _Monitor_GetTenantReport_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

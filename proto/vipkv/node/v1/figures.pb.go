@@ -443,7 +443,7 @@ var File_vipkv_node_v1_figures_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_figures_proto_rawDesc = "" +
 	"\n" +
-	"\x1bvipkv/node/v1/figures.proto\x12\rvipkv.node.v1\x1a\x16vipkv/v1/calllog.proto\x1a\x16vipkv/v1/monitor.proto\"\xc7\x01\n" +
+	"\x1bvipkv/node/v1/figures.proto\x12\rvipkv.node.v1\x1a\x1avipkv/node/v1/report.proto\x1a\x16vipkv/v1/calllog.proto\x1a\x16vipkv/v1/monitor.proto\"\xc7\x01\n" +
 	"\fStepsRequest\x12\x19\n" +
 	"\bstart_ms\x18\x01 \x01(\x03R\astartMs\x12\x17\n" +
 	"\astep_ms\x18\x02 \x01(\x03R\x06stepMs\x12\x14\n" +
@@ -481,9 +481,10 @@ const file_vipkv_node_v1_figures_proto_rawDesc = "" +
 	"\bstart_ms\x18\x01 \x01(\x03R\astartMs\x12-\n" +
 	"\x04node\x18\x02 \x01(\v2\x19.vipkv.node.v1.FigureStepR\x04node\x12\x18\n" +
 	"\atenants\x18\x03 \x01(\fR\atenants\x12\x18\n" +
-	"\apartial\x18\x04 \x01(\bR\apartial2\xad\x02\n" +
+	"\apartial\x18\x04 \x01(\bR\apartial2\x92\x03\n" +
 	"\aFigures\x12B\n" +
-	"\x05Steps\x12\x1b.vipkv.node.v1.StepsRequest\x1a\x1c.vipkv.node.v1.StepsResponse\x12H\n" +
+	"\x05Steps\x12\x1b.vipkv.node.v1.StepsRequest\x1a\x1c.vipkv.node.v1.StepsResponse\x12c\n" +
+	"\x10UnwrittenReports\x12&.vipkv.node.v1.UnwrittenReportsRequest\x1a'.vipkv.node.v1.UnwrittenReportsResponse\x12H\n" +
 	"\aHistory\x12\x1d.vipkv.node.v1.HistoryRequest\x1a\x1e.vipkv.node.v1.HistoryResponse\x12L\n" +
 	"\tSlowCalls\x12\x1e.vipkv.v1.ListSlowCallsRequest\x1a\x1f.vipkv.v1.ListSlowCallsResponse\x12F\n" +
 	"\vLoggedCalls\x12\x1a.vipkv.v1.ListCallsRequest\x1a\x1b.vipkv.v1.ListCallsResponseB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
@@ -509,10 +510,12 @@ var file_vipkv_node_v1_figures_proto_goTypes = []any{
 	(*HistoryResponse)(nil),          // 4: vipkv.node.v1.HistoryResponse
 	(*StoredStep)(nil),               // 5: vipkv.node.v1.StoredStep
 	nil,                              // 6: vipkv.node.v1.StepsResponse.CopiesEntry
-	(*v1.ListSlowCallsRequest)(nil),  // 7: vipkv.v1.ListSlowCallsRequest
-	(*v1.ListCallsRequest)(nil),      // 8: vipkv.v1.ListCallsRequest
-	(*v1.ListSlowCallsResponse)(nil), // 9: vipkv.v1.ListSlowCallsResponse
-	(*v1.ListCallsResponse)(nil),     // 10: vipkv.v1.ListCallsResponse
+	(*UnwrittenReportsRequest)(nil),  // 7: vipkv.node.v1.UnwrittenReportsRequest
+	(*v1.ListSlowCallsRequest)(nil),  // 8: vipkv.v1.ListSlowCallsRequest
+	(*v1.ListCallsRequest)(nil),      // 9: vipkv.v1.ListCallsRequest
+	(*UnwrittenReportsResponse)(nil), // 10: vipkv.node.v1.UnwrittenReportsResponse
+	(*v1.ListSlowCallsResponse)(nil), // 11: vipkv.v1.ListSlowCallsResponse
+	(*v1.ListCallsResponse)(nil),     // 12: vipkv.v1.ListCallsResponse
 }
 var file_vipkv_node_v1_figures_proto_depIdxs = []int32{
 	2,  // 0: vipkv.node.v1.StepsResponse.steps:type_name -> vipkv.node.v1.FigureStep
@@ -521,15 +524,17 @@ var file_vipkv_node_v1_figures_proto_depIdxs = []int32{
 	5,  // 3: vipkv.node.v1.HistoryResponse.recent:type_name -> vipkv.node.v1.StoredStep
 	2,  // 4: vipkv.node.v1.StoredStep.node:type_name -> vipkv.node.v1.FigureStep
 	0,  // 5: vipkv.node.v1.Figures.Steps:input_type -> vipkv.node.v1.StepsRequest
-	3,  // 6: vipkv.node.v1.Figures.History:input_type -> vipkv.node.v1.HistoryRequest
-	7,  // 7: vipkv.node.v1.Figures.SlowCalls:input_type -> vipkv.v1.ListSlowCallsRequest
-	8,  // 8: vipkv.node.v1.Figures.LoggedCalls:input_type -> vipkv.v1.ListCallsRequest
-	1,  // 9: vipkv.node.v1.Figures.Steps:output_type -> vipkv.node.v1.StepsResponse
-	4,  // 10: vipkv.node.v1.Figures.History:output_type -> vipkv.node.v1.HistoryResponse
-	9,  // 11: vipkv.node.v1.Figures.SlowCalls:output_type -> vipkv.v1.ListSlowCallsResponse
-	10, // 12: vipkv.node.v1.Figures.LoggedCalls:output_type -> vipkv.v1.ListCallsResponse
-	9,  // [9:13] is the sub-list for method output_type
-	5,  // [5:9] is the sub-list for method input_type
+	7,  // 6: vipkv.node.v1.Figures.UnwrittenReports:input_type -> vipkv.node.v1.UnwrittenReportsRequest
+	3,  // 7: vipkv.node.v1.Figures.History:input_type -> vipkv.node.v1.HistoryRequest
+	8,  // 8: vipkv.node.v1.Figures.SlowCalls:input_type -> vipkv.v1.ListSlowCallsRequest
+	9,  // 9: vipkv.node.v1.Figures.LoggedCalls:input_type -> vipkv.v1.ListCallsRequest
+	1,  // 10: vipkv.node.v1.Figures.Steps:output_type -> vipkv.node.v1.StepsResponse
+	10, // 11: vipkv.node.v1.Figures.UnwrittenReports:output_type -> vipkv.node.v1.UnwrittenReportsResponse
+	4,  // 12: vipkv.node.v1.Figures.History:output_type -> vipkv.node.v1.HistoryResponse
+	11, // 13: vipkv.node.v1.Figures.SlowCalls:output_type -> vipkv.v1.ListSlowCallsResponse
+	12, // 14: vipkv.node.v1.Figures.LoggedCalls:output_type -> vipkv.v1.ListCallsResponse
+	10, // [10:15] is the sub-list for method output_type
+	5,  // [5:10] is the sub-list for method input_type
 	5,  // [5:5] is the sub-list for extension type_name
 	5,  // [5:5] is the sub-list for extension extendee
 	0,  // [0:5] is the sub-list for field type_name
@@ -540,6 +545,7 @@ func file_vipkv_node_v1_figures_proto_init() {
 	if File_vipkv_node_v1_figures_proto != nil {
 		return
 	}
+	file_vipkv_node_v1_report_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -20,10 +20,11 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Figures_Steps_FullMethodName       = "/vipkv.node.v1.Figures/Steps"
-	Figures_History_FullMethodName     = "/vipkv.node.v1.Figures/History"
-	Figures_SlowCalls_FullMethodName   = "/vipkv.node.v1.Figures/SlowCalls"
-	Figures_LoggedCalls_FullMethodName = "/vipkv.node.v1.Figures/LoggedCalls"
+	Figures_Steps_FullMethodName            = "/vipkv.node.v1.Figures/Steps"
+	Figures_UnwrittenReports_FullMethodName = "/vipkv.node.v1.Figures/UnwrittenReports"
+	Figures_History_FullMethodName          = "/vipkv.node.v1.Figures/History"
+	Figures_SlowCalls_FullMethodName        = "/vipkv.node.v1.Figures/SlowCalls"
+	Figures_LoggedCalls_FullMethodName      = "/vipkv.node.v1.Figures/LoggedCalls"
 )
 
 // FiguresClient is the client API for Figures service.
@@ -33,6 +34,8 @@ const (
 // Figures answers for one node. A node of an older build does not have the service, and is reported as silent.
 type FiguresClient interface {
 	Steps(ctx context.Context, in *StepsRequest, opts ...grpc.CallOption) (*StepsResponse, error)
+	// UnwrittenReports returns what the node has counted for a tenant's report, and not stored yet.
+	UnwrittenReports(ctx context.Context, in *UnwrittenReportsRequest, opts ...grpc.CallOption) (*UnwrittenReportsResponse, error)
 	// History returns stored steps, so that another node can keep a copy, or get its own back after a restart.
 	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error)
 	SlowCalls(ctx context.Context, in *v1.ListSlowCallsRequest, opts ...grpc.CallOption) (*v1.ListSlowCallsResponse, error)
@@ -51,6 +54,16 @@ func (c *figuresClient) Steps(ctx context.Context, in *StepsRequest, opts ...grp
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(StepsResponse)
 	err := c.cc.Invoke(ctx, Figures_Steps_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *figuresClient) UnwrittenReports(ctx context.Context, in *UnwrittenReportsRequest, opts ...grpc.CallOption) (*UnwrittenReportsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UnwrittenReportsResponse)
+	err := c.cc.Invoke(ctx, Figures_UnwrittenReports_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -94,6 +107,8 @@ func (c *figuresClient) LoggedCalls(ctx context.Context, in *v1.ListCallsRequest
 // Figures answers for one node. A node of an older build does not have the service, and is reported as silent.
 type FiguresServer interface {
 	Steps(context.Context, *StepsRequest) (*StepsResponse, error)
+	// UnwrittenReports returns what the node has counted for a tenant's report, and not stored yet.
+	UnwrittenReports(context.Context, *UnwrittenReportsRequest) (*UnwrittenReportsResponse, error)
 	// History returns stored steps, so that another node can keep a copy, or get its own back after a restart.
 	History(context.Context, *HistoryRequest) (*HistoryResponse, error)
 	SlowCalls(context.Context, *v1.ListSlowCallsRequest) (*v1.ListSlowCallsResponse, error)
@@ -110,6 +125,9 @@ type UnimplementedFiguresServer struct{}
 
 func (UnimplementedFiguresServer) Steps(context.Context, *StepsRequest) (*StepsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Steps not implemented")
+}
+func (UnimplementedFiguresServer) UnwrittenReports(context.Context, *UnwrittenReportsRequest) (*UnwrittenReportsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method UnwrittenReports not implemented")
 }
 func (UnimplementedFiguresServer) History(context.Context, *HistoryRequest) (*HistoryResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method History not implemented")
@@ -155,6 +173,24 @@ func _Figures_Steps_Handler(srv interface{}, ctx context.Context, dec func(inter
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(FiguresServer).Steps(ctx, req.(*StepsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Figures_UnwrittenReports_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UnwrittenReportsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(FiguresServer).UnwrittenReports(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Figures_UnwrittenReports_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(FiguresServer).UnwrittenReports(ctx, req.(*UnwrittenReportsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -223,6 +259,10 @@ var Figures_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Steps",
 			Handler:    _Figures_Steps_Handler,
+		},
+		{
+			MethodName: "UnwrittenReports",
+			Handler:    _Figures_UnwrittenReports_Handler,
 		},
 		{
 			MethodName: "History",

@@ -1,0 +1,108 @@
+package report
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	gproto "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/kv/tenant/usage"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// Slots, steps and days are numbered from 1970.
+const (
+	slotMs = 10_000
+	stepMs = 300_000
+	hourMs = 3_600_000
+	dayMs  = 24 * hourMs
+
+	slotsPerStep = stepMs / slotMs
+	slotsPerDay  = dayMs / slotMs
+	stepsPerDay  = dayMs / stepMs
+
+	// The rows of steps are kept for today and weekDays days before it, and those of days for keptDays before it.
+	weekDays = 7
+	keptDays = 400
+
+	// rowsPerPage keeps each read and write short, because tenants may share its range.
+	rowsPerPage = 256
+)
+
+// clusterAccount has the rows of the cluster. It sorts after the account of every tenant (I5).
+const (
+	clusterName    = "~"
+	clusterAccount = clusterName + "/0"
+)
+
+// accountOf returns the name under which a tenant's rows are stored. Both parts pass to the successor in a replacement. The name
+// alone could be that of a deleted tenant, and the id alone that of a tenant from another cluster.
+func accountOf(name string, customer uint32) string { return fmt.Sprintf("%s/%d", name, customer) }
+
+func stepsPrefix(day int64) string { return fmt.Sprintf("report/steps/%06d/", day) }
+
+// stepPrefix returns the key of a step's row without its writer. As the bound of a scan, step may lie outside day.
+func stepPrefix(day int64, account string, step int64) string {
+	return fmt.Sprintf("%s%s/%09d/", stepsPrefix(day), account, step)
+}
+
+func dayKey(account string, day int64) string {
+	return fmt.Sprintf("report/days/%s/%06d", account, day)
+}
+
+// storedRow is a row with the parts of its key.
+type storedRow struct {
+	*internalpb.ReportRow
+	key, account string
+	number       int64 // of its step or day
+}
+
+func parseRow(key string, row *internalpb.ReportRow) (storedRow, error) {
+	parts := strings.Split(key, "/")
+	if len(parts) == 7 { // a step's key also has its day and its writer
+		parts = parts[1:6]
+	}
+	if len(parts) == 5 && wellFormed(row) {
+		if number, err := strconv.ParseUint(parts[4], 10, 32); err == nil {
+			return storedRow{row, key, parts[2] + "/" + parts[3], int64(number)}, nil
+		}
+	}
+	return storedRow{}, fmt.Errorf("the row %q of a report is malformed", key)
+}
+
+// scan visits the rows from start to before end. Each page is read at its own time, so a scan may outlast the history.
+func scan(ctx context.Context, store usage.Store, start, end string, visit func(storedRow) error) error {
+	for req := (&vipkvpb.ScanRequest{Start: []byte(start), End: []byte(end), Limit: rowsPerPage}); ; {
+		resp, err := store.Scan(ctx, req)
+		if err != nil {
+			return err
+		}
+		req.ResumeToken = resp.ResumeToken
+		for _, item := range resp.Items {
+			decoded := &internalpb.ReportRow{}
+			if err := gproto.Unmarshal(item.Value, decoded); err != nil {
+				return fmt.Errorf("read %s: %w", item.Key, err)
+			}
+			row, err := parseRow(string(item.Key), decoded)
+			if err == nil {
+				err = visit(row)
+			}
+			if err != nil {
+				return err
+			}
+			req.Start, req.ResumeToken = []byte(row.key+"\x00"), nil
+		}
+		if len(resp.ResumeToken) == 0 {
+			return nil
+		}
+	}
+}
+
+// put returns the write of a row that stays readable for the given number of whole days after its own.
+func put(key string, row *internalpb.ReportRow, days int64) (*vipkvpb.Mutation, error) {
+	value, err := gproto.Marshal(row)
+	return &vipkvpb.Mutation{Key: []byte(key), Value: value, TtlMs: (days + 1) * dayMs}, err
+}
