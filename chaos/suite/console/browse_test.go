@@ -138,7 +138,7 @@ func (b tab) browseWithRole(link string) {
 	b.lacks("private", secret)
 	b.show("consumers")
 	b.lacks("cursor/search")
-	for _, page := range []string{"key?key=billing/note", "stream?stream=room/private/plans", "record?seq=2&stream=room/private/plans", "quota"} {
+	for _, page := range []string{"key?key=billing/note", "stream?stream=room/private/plans", "record?seq=2&stream=room/private/plans", "quota", "service"} {
 		b.show(page)
 		b.says(".notice", `the role "support" may not read`)
 		b.lacks(secret)

@@ -120,7 +120,8 @@ func (s *source) tenantFacts(ctx context.Context, name string) widget {
 		{"State", state}, {"Created", created}, {"Streams keep records", keepCell(time.Duration(t.KeepMs) * time.Millisecond)},
 		{"Placement", policy}, {"On nodes", nodes}, {"Encryption key", keysCell(keys)},
 		{"Backup", backup}, {"Restorable from", from}, {"Last backup", to},
-		{"More", cell{Parts: []cell{{Text: "usage", Link: link("usage", "name", name)}, {Text: "audit log", Link: link("audit", "name", name)},
+		{"More", cell{Parts: []cell{{Text: "report", Link: link("report", "tenant", fmt.Sprint(t.Id))},
+			{Text: "usage", Link: link("usage", "name", name)}, {Text: "audit log", Link: link("audit", "name", name)},
 			{Text: "heat map", Link: link("keymap", "zoom", zoomOf(proto.TenantID(t.Id)))}}}},
 	}}
 }

@@ -73,6 +73,8 @@ func layouts() map[string]layout {
 			parts: []part{s.tenantChartsPart, s.tenantsPart}},
 		"tenant": {menu: "tenants", name: s.tenantName, intro: "Its quota, access, placement, keys and backup.", windows: figures,
 			parts: []part{s.tenantPart}},
+		"report": {menu: "tenants", name: s.reportTitle, intro: "Its availability, latency and refusals.", refresh: browseInterval,
+			parts: []part{s.reportPart}},
 		"keymap": {title: "Key heat map", intro: "Where the load has been on each tenant's keys. A strong line is a hot prefix.",
 			windows: []string{"15m", "2h", "24h"}, parts: []part{s.keyMapPart}},
 		"latency": {title: "Latency", intro: "How long calls take inside the cluster, and in which phase.", windows: figures,
@@ -97,6 +99,8 @@ func layouts() map[string]layout {
 			refresh: browseInterval, parts: []part{s.inboxPart}},
 		"consumers": {ofData: true, title: "Consumers", intro: "How far each durable consumer is behind.", refresh: browseInterval,
 			parts: []part{s.consumersPart}},
+		"service": {ofData: true, title: "Report", intro: "The tenant's availability, latency and refusals.", refresh: browseInterval,
+			parts: []part{s.ownReportPart}},
 		"quota": {ofData: true, title: "Quota and usage", intro: "What the tenant may use, and what it has used.", windows: days,
 			refresh: browseInterval, parts: []part{s.ownQuotaPart}},
 	}

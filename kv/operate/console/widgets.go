@@ -108,7 +108,7 @@ type tile struct {
 }
 
 type chart struct {
-	Unit    string `json:"unit"` // a unit of vipkvpb.FigureSeries, or "ms"
+	Unit    string `json:"unit"` // a unit of vipkvpb.FigureSeries, "ms" or "%"
 	StartMs int64  `json:"startMs"`
 	StepMs  int64  `json:"stepMs"`
 	Lines   []line `json:"lines"`

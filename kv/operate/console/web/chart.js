@@ -63,7 +63,7 @@ export function chartView(root) {
       cursor: { y: false, drag: { x: false }, sync: { key: "page" } },
       scales: {
         x: { range: (_u, min, max) => [min, bars ? max + chart.stepMs : max] },
-        y: logarithmic ? { distr: 3, range: decades } : { range: (_u, _min, max) => [0, max > 0 ? max * 1.15 : 1] },
+        y: logarithmic ? { distr: 3, range: decades } : { range: (_u, _min, max) => [0, chart.unit === "%" ? 105 : max > 0 ? max * 1.15 : 1] },
       },
       bands: stacked ? chart.lines.slice(1).map((_, i) => ({ series: [i + 2, i + 1] })) : [],
       axes: [

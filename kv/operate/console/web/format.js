@@ -10,6 +10,7 @@ const year = new Intl.DateTimeFormat("en-GB", { year: "numeric" });
  */
 export function formatValue(v, unit) {
   if (v === null || v === undefined) return "–";
+  if (unit === "%") return `${v} %`;
   if (v === 0) return "0";
   if (unit === "ms" && v < 1) return `${digits.format(v * 1000)} µs`;
   if (unit === "ms") return v < 1000 ? `${digits.format(v)} ms` : `${digits.format(v / 1000)} s`;
