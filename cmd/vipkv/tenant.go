@@ -18,7 +18,7 @@ func newTenant(a *app) *cobra.Command {
 	return newGroup("tenant", "Manage tenants, with their API keys, roles and quotas (needs the admin credential)",
 		newTenantCreate(a), newTenantList(a), newTenantShow(a), newTenantSet(a), newCredentials(a, false),
 		newTenantPlace(a), newTenantRole(a), newTenantTokenKey(a),
-		newTenantQuota(a), newTenantUsage(a), newTenantTop(a), newTenantRetain(a),
+		newTenantQuota(a), newTenantUsage(a), newTenantReport(a), newTenantTop(a), newTenantRetain(a),
 		newTenantKey(a), newTenantShred(a), newTenantVerifyShred(a),
 		newTenantClone(a), newTenantReplace(a), newTenantDigest(a),
 		newTenantSuspend(a), newTenantResume(a), newTenantDelete(a))
