@@ -72,6 +72,9 @@ func (r *sendRecord) compare(t *testing.T, report *vipkvpb.TenantReport) {
 }
 
 func TestReportAgreesWithTheClient(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes in virtual time")
+	}
 	inBubble(t, func(t *testing.T) {
 		m, ctx := newMetered(t, options(t)), t.Context()
 		defer m.close()

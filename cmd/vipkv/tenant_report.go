@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -91,7 +92,11 @@ func newTenantReport(a *app) *cobra.Command {
 // permittedReport returns the report of the tenant in args, or else of the credential's tenant.
 func permittedReport(ctx context.Context, cl *client.Client, args []string, period *vipkvpb.ReportPeriod) (*vipkvpb.TenantReport, error) {
 	if len(args) == 0 {
-		return cl.Report(ctx, period)
+		r, err := cl.Report(ctx, period)
+		if status.Code(err) == codes.PermissionDenied && strings.Contains(err.Error(), "no access to tenants' data") {
+			return nil, usagef("vipkv tenant list shows the tenants", "an operator must give the tenant's NAME")
+		}
+		return r, err
 	}
 	r, err := cl.Admin().TenantReport(ctx, args[0], period)
 	if status.Code(err) != codes.PermissionDenied {
