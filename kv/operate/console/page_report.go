@@ -89,8 +89,8 @@ func (s *source) reportWidgets(ctx context.Context, q query, key string, call re
 		head.Error = "A node does not answer, so the last minute of its calls may be missing."
 	}
 	t := r.Total
-	head.Facts = []fact{{"From", timeCell(r.Period.FromMs)}, {"To", timeCell(r.Period.ToMs)}, {"Unavailable", text(report.Duration(t.UnavailableMs))},
-		{"Without data", text(report.Duration(t.NoDataMs))}, {"Idle", text(report.Duration(t.IdleMs))}}
+	head.Facts = []fact{{"From", timeCell(r.Period.FromMs)}, {"To", timeCell(r.Period.ToMs)},
+		{"Unavailable or without data", text(report.Duration(t.UnavailableMs + t.NoDataMs))}, {"Idle", text(report.Duration(t.IdleMs))}}
 	export := fmt.Sprintf("vipkv tenant report %s --from %s --to %s --json", argument(r.Tenant),
 		input.FormatTime(time.UnixMilli(r.Period.FromMs)), input.FormatTime(time.UnixMilli(r.Period.ToMs)))
 	return slices.Concat([]widget{head, reportTiles(r)}, reportCharts(r), reportTables(r),
@@ -136,6 +136,7 @@ func reportCharts(r *vipkvpb.TenantReport) []widget {
 		for _, s := range r.Steps {
 			l.Values = append(l.Values, of(s))
 		}
+		l.Values = append(l.Values, math.NaN()) // the axis must reach an outage in the last step
 		return l
 	}
 	var gaps []gap
