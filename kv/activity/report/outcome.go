@@ -49,14 +49,47 @@ func outcomeOf(e *admission.Ended, waits bool) outcome {
 		strings.HasPrefix(e.Method, "/vipkv.v1.Account/") || strings.HasPrefix(e.Method, "/vipkv.v1.CallLog/") {
 		return ignored
 	}
-	if e.Code == codes.OK {
-		return served
+	if e.Code != codes.OK {
+		typed, _ := errors.AsType[rpcerr.Error](e.Cause)
+		return outcomeOfError(e, e.Code, typed, waits)
 	}
-	interrupted := ignored
-	if !waits && e.Elapsed+e.Took >= patience {
-		interrupted = failed
+	if len(e.Appends) > 0 {
+		return outcomeOfBatch(e)
 	}
-	typed, _ := errors.AsType[rpcerr.Error](e.Cause)
+	return served
+}
+
+// outcomeOfBatch judges a BatchAppend. One append that the cluster has failed or refused decides it, as it does for the SDKs.
+func outcomeOfBatch(e *admission.Ended) outcome {
+	var seen [ignored + 1]bool
+	for _, part := range e.Appends {
+		o := served
+		if err := rpcerr.FromDetail(part.GetError()); err != nil {
+			o = outcomeOfError(e, err.Code(), err, false)
+		}
+		seen[o] = true
+	}
+	for _, o := range [...]outcome{failed, diskFull, standbyBehind, overload, busy, served, contention, storageQuota} {
+		if seen[o] {
+			return o
+		}
+	}
+	return ignored
+}
+
+// interrupted judges an attempt that was cut short after the given time.
+func interrupted(after time.Duration, waits bool) outcome {
+	if waits || after < patience {
+		return ignored
+	}
+	return failed
+}
+
+// outcomeOfError judges the error of an attempt, or of a part of it. typed may be nil.
+func outcomeOfError(e *admission.Ended, code codes.Code, typed rpcerr.Error, waits bool) outcome {
+	// A call may have spent its deadline waiting for its quota, and any caller can claim an Elapsed. So only the time on this
+	// node makes a timeout a failure. A redirection takes no time, however long the range has had no leader.
+	timedOut, redirected := interrupted(e.Took, waits), interrupted(e.Elapsed+e.Took, waits)
 	switch err := typed.(type) {
 	case *rpcerr.ThrottledError:
 		return outcomeOfThrottled(e, err)
@@ -66,8 +99,10 @@ func outcomeOf(e *admission.Ended, waits bool) outcome {
 		return contention
 	case *rpcerr.DiskFullError:
 		return diskFull
-	case *rpcerr.NotLeaderError, *rpcerr.StaleEpochError, *rpcerr.AmbiguousError:
-		return interrupted
+	case *rpcerr.NotLeaderError, *rpcerr.StaleEpochError:
+		return redirected
+	case *rpcerr.AmbiguousError:
+		return timedOut
 	case *rpcerr.NotPrimaryError:
 		return ignored
 	case *rpcerr.KeyUnavailableError:
@@ -75,16 +110,16 @@ func outcomeOf(e *admission.Ended, waits bool) outcome {
 			return ignored
 		}
 	}
-	switch e.Code {
+	switch code {
 	case codes.FailedPrecondition, codes.OutOfRange, codes.NotFound, codes.AlreadyExists:
 		return served
 	case codes.Canceled, codes.DeadlineExceeded:
-		return interrupted
+		return timedOut
 	case codes.ResourceExhausted:
 		return busy
 	case codes.Unavailable:
 		if waits || typed == nil && e.Request == nil { // a node that stops, or is dedicated to others, sends the caller elsewhere
-			return interrupted
+			return redirected
 		}
 		return failed
 	case codes.Unknown, codes.Aborted, codes.Internal, codes.DataLoss:
@@ -105,6 +140,10 @@ func outcomeOfThrottled(e *admission.Ended, err *rpcerr.ThrottledError) outcome 
 		return standbyBehind
 	case strings.Contains(err.Reason, "cannot be checked now"): // the system range does not answer
 		return failed
+	case strings.Contains(err.Reason, "not reached in time"): // an append of a batch
+		return interrupted(e.Took, false)
+	case strings.Contains(err.Reason, "bytes of client ids"), strings.Contains(err.Reason, "earlier appends conflict"):
+		return contention
 	case err.Locked, strings.Contains(err.Reason, "same keys"), strings.Contains(err.Reason, "transaction") && !strings.Contains(err.Reason, "busy"):
 		return contention
 	}

@@ -142,7 +142,7 @@ func (w *world) read(fromMs, toMs int64) *vipkvpb.TenantReport {
 func TestSlotsAreJudgedOverAllNodes(t *testing.T) {
 	broken, shed := attempt(errors.New("broken")), attempt(rpcerr.Overloaded("busy", 0))
 	limited, impatient, late := attempt(rpcerr.Throttled("quota", 0)), attempt(context.DeadlineExceeded), attempt(context.DeadlineExceeded)
-	limited.OverQuota, late.Elapsed = true, time.Second
+	limited.OverQuota, impatient.Elapsed, late.Took = true, time.Second, time.Second
 	for name, c := range map[string]struct {
 		served, others  int
 		other           *admission.Ended

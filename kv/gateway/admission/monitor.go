@@ -44,6 +44,8 @@ type Ended struct {
 	User      string // of the caller's token
 	Units     uint64 // the price
 	OverQuota bool   // the tenant's quota has refused the call
+	// Appends has the outcomes of a BatchAppend, whose Code is OK even if all of them have failed.
+	Appends []*vipkvpb.AppendOutcome
 
 	Err error       // nil if the call has succeeded; rpcerr.Decode finds its type
 	ID  callinfo.ID // may be 0 for Monitor.Record
@@ -101,5 +103,6 @@ func (s *Share) ended(err error, code codes.Code, took time.Duration) Ended {
 	e.ID, e.Took, e.Request, e.Received, e.Sent = s.id, took, s.authorized, s.receivedBytes, s.sentBytes
 	e.Times, e.Weight, e.Trace = s.times, s.weight, s.call.Trace
 	e.Cause, e.User, e.Units, e.OverQuota = s.cause, s.Principal.User(), s.bill.Units(), s.bill.Refused()
+	e.Appends = s.batch.GetOutcomes()
 	return e
 }

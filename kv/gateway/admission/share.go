@@ -51,6 +51,7 @@ type Share struct {
 
 	// For Config.Monitor; see Ended.
 	cause      error
+	batch      *vipkvpb.BatchAppendResponse
 	authorized any
 	times      *phase.Times
 	weight     int
@@ -155,6 +156,9 @@ func (s *Share) Answered(answer any) {
 		s.noteAnswer(answer)
 	}
 	s.bill.Answered(answer)
+	if batch, ok := answer.(*vipkvpb.BatchAppendResponse); ok {
+		s.batch = batch
+	}
 }
 
 // anonymousOwner returns the owner that pays for an anonymous call. The party is the caller's address, which is empty
