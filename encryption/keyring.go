@@ -223,11 +223,16 @@ func (k *Keyring) Domain(ctx context.Context, tenant proto.TenantID) (*Domain, e
 }
 
 // Holds reports whether the tenant's keys are cached. It neither loads them nor counts as a use.
-func (k *Keyring) Holds(tenant proto.TenantID) bool {
+func (k *Keyring) Holds(tenant proto.TenantID) bool { return k.Held(tenant) != nil }
+
+// Held is like Holds, and returns the keys or nil. Their owner may have revoked them since, so do not open values with them.
+func (k *Keyring) Held(tenant proto.TenantID) *Domain {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	e := k.mu.entries[tenant]
-	return e != nil && e.domain != nil
+	if e := k.mu.entries[tenant]; e != nil {
+		return e.domain
+	}
+	return nil
 }
 
 // Sync returns nil once this process seals and opens a tenant's values with keys of at least the given generation, also

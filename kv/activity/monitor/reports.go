@@ -14,8 +14,8 @@ func (s *Server) GetTenantReport(ctx context.Context, req *vipkvpb.GetTenantRepo
 }
 
 // UnwrittenReports implements internalpb.FiguresServer.
-func (m *Monitor) UnwrittenReports(ctx context.Context, req *internalpb.UnwrittenReportsRequest) (*internalpb.UnwrittenReportsResponse, error) {
-	return m.cfg.Reports.Unwritten(ctx, req), nil
+func (m *Monitor) UnwrittenReports(_ context.Context, req *internalpb.UnwrittenReportsRequest) (*internalpb.UnwrittenReportsResponse, error) {
+	return m.cfg.Reports.Unwritten(req), nil
 }
 
 // GatherReports is a report.Gather.

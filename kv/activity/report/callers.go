@@ -92,7 +92,7 @@ func namesOf(e *admission.Ended) (user string, stream []byte) {
 func namesMeta(key string) storage.Meta { return storage.Meta{Key: []byte("\xff" + key)} }
 
 // addCallers enters the users and streams into a copied row (I4). Without the tenant's keys, it enters only their pseudonyms.
-func (r *Recorder) addCallers(ctx context.Context, c rowCopy) {
+func (r *Recorder) addCallers(c rowCopy) {
 	t, names := proto.TenantID(c.encoded.Tenant), &internalpb.CallerNames{}
 	encode := func(list busiest, prefix, domain string) (out []*internalpb.CallerCounts) {
 		for _, entry := range list {
@@ -104,10 +104,10 @@ func (r *Recorder) addCallers(ctx context.Context, c rowCopy) {
 	}
 	c.encoded.Users = encode(c.users, "u-", "")
 	c.encoded.Streams = encode(c.streams, "c-", "\xff")
-	if len(names.Names) == 0 || !r.cfg.HasKeys(t) {
+	if len(names.Names) == 0 {
 		return
 	}
-	if sealer, err := r.cfg.SealerFor(ctx, t); err == nil {
+	if sealer := r.cfg.HeldSealer(t); sealer != nil {
 		plain, _ := gproto.Marshal(names)                                    // bytes always encode
 		c.encoded.SealedNames, _ = sealer.Seal(nil, namesMeta(c.key), plain) // fails if the keys have just been dropped
 	}

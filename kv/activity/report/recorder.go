@@ -40,9 +40,10 @@ type Config struct {
 	// Customer and Pseudonym are the methods of this node's quota.Limiter.
 	Customer  func(proto.TenantID) quota.Customer
 	Pseudonym func(t proto.TenantID, user string) string
-	// HasKeys reports whether SealerFor can answer without a key service.
-	HasKeys   func(proto.TenantID) bool
-	SealerFor func(context.Context, proto.TenantID) (mvcc.Sealer, error)
+	// HeldSealer returns a tenant's cached keys, or nil. SealerFor may wait for a key service, which would hold up the rows of all
+	// tenants, so only a Reader calls it.
+	HeldSealer func(proto.TenantID) mvcc.Sealer
+	SealerFor  func(context.Context, proto.TenantID) (mvcc.Sealer, error)
 	// KnowsUser reports whether a user has ever been in a conversation, and was not erased since.
 	KnowsUser func(ctx context.Context, t proto.TenantID, user string) (bool, error)
 	// AllRangesWork reports whether this node has just heard that every range has a leader and a quorum.

@@ -50,7 +50,7 @@ func newWorld(t *testing.T) *world {
 	w.must(err)
 	cfg := Config{Store: w, Records: w, Customer: func(proto.TenantID) quota.Customer { return quota.CustomerOf(w.record) },
 		Pseudonym:     quota.NewLimiter(quota.LimiterConfig{Registerer: prometheus.NewRegistry()}).Pseudonym,
-		HasKeys:       func(proto.TenantID) bool { return true },
+		HeldSealer:    func(proto.TenantID) mvcc.Sealer { return keys },
 		SealerFor:     func(context.Context, proto.TenantID) (mvcc.Sealer, error) { return keys, nil },
 		KnowsUser:     func(context.Context, proto.TenantID, string) (bool, error) { return true, nil },
 		AllRangesWork: func() bool { return !w.down }, LeadsSystemRange: func() bool { return true }, Yield: context.Context.Err,
@@ -59,9 +59,9 @@ func newWorld(t *testing.T) *world {
 		cfg.Process, cfg.Registerer = fmt.Sprintf("%016x", i), prometheus.NewRegistry()
 		w.nodes[i] = NewRecorder(cfg)
 	}
-	w.reader = NewReader(cfg, func(ctx context.Context, req *internalpb.UnwrittenReportsRequest) (map[string]*internalpb.ReportRow, bool) {
-		rows := w.nodes[0].Unwritten(ctx, req).Rows
-		maps.Copy(rows, w.nodes[1].Unwritten(ctx, req).Rows)
+	w.reader = NewReader(cfg, func(_ context.Context, req *internalpb.UnwrittenReportsRequest) (map[string]*internalpb.ReportRow, bool) {
+		rows := w.nodes[0].Unwritten(req).Rows
+		maps.Copy(rows, w.nodes[1].Unwritten(req).Rows)
 		return rows, true
 	})
 	w.pass(0)
@@ -292,6 +292,20 @@ func TestSizesOfABusyTenantsRows(t *testing.T) {
 		if t.Log(key, size); size > limit || bytes.Contains(value, []byte("user-")) || bytes.Contains(value, []byte("room-")) {
 			t.Errorf("%s has %d bytes, or a name in clear", key, size)
 		}
+	}
+}
+
+func TestWritingAsksNoKeyService(t *testing.T) {
+	w, e := newWorld(t), attempt(nil)
+	w.nodes[0].cfg.SealerFor = func(context.Context, proto.TenantID) (mvcc.Sealer, error) {
+		t.Error("the recorder has waited for keys")
+		return nil, context.DeadlineExceeded
+	}
+	e.User = "ada"
+	w.calls(0, 1, e)
+	w.write()
+	if users := w.read(0, 0).Users; len(users) != 1 || string(users[0].Name) != "ada" {
+		t.Errorf("the users are %v", users)
 	}
 }
 

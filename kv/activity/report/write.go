@@ -46,7 +46,7 @@ func (r *Recorder) locked(w *row, f func()) {
 }
 
 // copyOf encodes a row whose customer is known.
-func (r *Recorder) copyOf(ctx context.Context, w *row) (c rowCopy) {
+func (r *Recorder) copyOf(w *row) (c rowCopy) {
 	r.locked(w, func() {
 		e := w.counts.encode()
 		e.Tenant, e.ReservedUnitsPerSecond = uint32(w.tenant), w.customer.ReservedUnitsPerSecond
@@ -55,7 +55,7 @@ func (r *Recorder) copyOf(ctx context.Context, w *row) (c rowCopy) {
 		prefix := stepPrefix(w.step/stepsPerDay, accountOf(w.customer.Name, w.customer.ID), w.step)
 		c = rowCopy{w, w.changes, fmt.Sprintf("%s%s-%x", prefix, r.cfg.Process, w.serial), e, w.users.top(), w.streams.top()}
 	})
-	r.addCallers(ctx, c)
+	r.addCallers(c)
 	return c
 }
 
@@ -75,13 +75,13 @@ func (r *Recorder) unwritten(match func(*row) bool) (rows []*row) {
 }
 
 // Unwritten returns the rows of an account and of the cluster that this process has yet to write.
-func (r *Recorder) Unwritten(ctx context.Context, req *internalpb.UnwrittenReportsRequest) *internalpb.UnwrittenReportsResponse {
+func (r *Recorder) Unwritten(req *internalpb.UnwrittenReportsRequest) *internalpb.UnwrittenReportsResponse {
 	resp := &internalpb.UnwrittenReportsResponse{Rows: map[string]*internalpb.ReportRow{}}
 	name, _, _ := strings.Cut(req.Account, "/")
 	for _, w := range r.unwritten(func(w *row) bool {
 		return w.tenant == proto.SystemTenant || w.customer.Name == name && accountOf(name, w.customer.ID) == req.Account
 	}) {
-		c := r.copyOf(ctx, w)
+		c := r.copyOf(w)
 		resp.Rows[c.key] = c.encoded
 	}
 	return resp
@@ -147,7 +147,7 @@ func (r *Recorder) writePage(ctx context.Context, rows []*row) (err error) {
 	defer cancel()
 	copies, puts := make([]rowCopy, len(rows)), make([]*vipkvpb.Mutation, len(rows))
 	for i, w := range rows {
-		copies[i] = r.copyOf(ctx, w)
+		copies[i] = r.copyOf(w)
 		if puts[i], err = put(copies[i].key, copies[i].encoded, weekDays); err != nil {
 			return err
 		}
