@@ -110,7 +110,7 @@ func addAvailability(r *vipkvpb.TenantReport, p period, own, cluster map[int64]*
 			case v == unavailable:
 				step.UnavailableMs += slotMs
 				outages.extend(ms)
-			case ms < p.createdMs || ms+slotMs > p.nowMs: // the tenant did not exist yet, or the slot has not ended
+			case ms < p.createdMs || ms+slotMs > p.nowMs: // the tenant or the records did not exist yet, or the slot has not ended
 			case ofCluster.at(ms/slotMs) == available:
 				step.IdleMs += slotMs
 			default:

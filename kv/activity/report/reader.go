@@ -89,6 +89,9 @@ func (r *Reader) read(
 	// The nodes are asked first, so that a row that they write meanwhile is not missed.
 	account := accountOf(record.Name, tenant.CustomerOf(record))
 	unwritten, all := r.gather(ctx, &internalpb.UnwrittenReportsRequest{Account: account})
+	if p, err = r.cutToRecords(ctx, p, unwritten); err != nil {
+		return nil, err
+	}
 	own, cluster := newSum(account, p), newSum(clusterAccount, p)
 	for _, s := range []*sum{cluster, own} {
 		if err := s.load(ctx, r.cfg, unwritten, cluster.summed); err != nil {
