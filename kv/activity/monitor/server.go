@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/kv/activity/report"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -32,7 +33,8 @@ const (
 // Server merges the figures of all nodes. It implements vipkvpb.MonitorServer.
 type Server struct {
 	vipkvpb.UnimplementedMonitorServer
-	Local *Monitor
+	Local   *Monitor
+	Reports *report.Reader
 	// Others returns the other members, each with a function that connects to it.
 	Others func() map[proto.NodeID]func() (grpc.ClientConnInterface, error)
 }
@@ -246,7 +248,7 @@ func (s *Server) ListTenantFigures(
 	resp.Active = uint32(len(ids))
 	for _, id := range ids[:min(len(ids), int(cmp.Or(req.Limit, 100)))] {
 		t := tenants[id]
-		resp.Tenants = append(resp.Tenants, &vipkvpb.TenantFigures{TenantId: id, Latency: t.summary(false),
+		resp.Tenants = append(resp.Tenants, &vipkvpb.TenantFigures{TenantId: id, Latency: t.Summary(false),
 			CallsPerSecond: rate(t.calls, measuredMs), ErrorsPerSecond: rate(t.errors, measuredMs),
 			ThrottledPerSecond: rate(t.throttled, measuredMs)})
 	}
