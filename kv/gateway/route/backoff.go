@@ -24,7 +24,7 @@ func (r *Router) newBackoff() backoff { return backoff{&r.cfg, r.cfg.BackoffMin,
 func (b *backoff) after(err error) time.Duration {
 	pause := max(b.next/2+b.cfg.Jitter(b.next/2+1), rpcerr.PauseOf(err))
 	_, stale := errors.AsType[*rpcerr.StaleEpochError](err)
-	if b.quick > 0 && (stale || errors.Is(err, errNoRange)) {
+	if b.quick > 0 && (stale || errors.Is(err, errNoRange())) {
 		b.quick--
 	} else {
 		b.next = min(2*b.next, b.cfg.BackoffMax)

@@ -52,7 +52,7 @@ func (l *location) candidate() proto.StoreID {
 }
 
 // errNoRange means that the placement driver has a gap at the key, as when only one side of a split has reported.
-var errNoRange = status.Error(codes.Unavailable, "no range is known for the key")
+func errNoRange() error { return status.Error(codes.Unavailable, "no range is known for the key") }
 
 // locate returns the location of the route's range and the store to try. On a cache miss, locate asks the placement
 // driver.
@@ -79,7 +79,7 @@ func (r *Router) locate(ctx context.Context, route mvcc.Route) (*location, proto
 		if loc, store := r.cached(route); loc != nil {
 			return loc, store, nil
 		}
-		return nil, 0, errNoRange
+		return nil, 0, errNoRange()
 	}
 }
 

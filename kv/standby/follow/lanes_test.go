@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	gproto "google.golang.org/protobuf/proto"
@@ -74,6 +75,7 @@ func TestBacklogOnANarrowLinkDelaysNoOther(t *testing.T) {
 					p.Errorf("it must not exceed %v", c.lagMax)
 				}
 				time.Sleep(20 * time.Second)
+				synctest.Wait()
 				before := lanes[follow.Loud].rounds.Load()
 				if following.Wait(); lanes[follow.Loud].rounds.Load() != before {
 					p.Error("a tenant that has caught up stays loud")
