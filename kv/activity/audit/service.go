@@ -93,6 +93,9 @@ func (s *Service) page(ctx context.Context, req *vipkvpb.ReadAuditRequest) (*vip
 	for _, r := range page.Records {
 		out.Lines = append(out.Lines, s.Log.cfg.Key.check(r.Body, r.Seq))
 	}
+	if req.Reverse {
+		return ungroup(out)
+	}
 	return out, nil
 }
 

@@ -377,10 +377,13 @@ func (x *CheckAuditRequest) GetLines() [][]byte {
 }
 
 type AuditLine struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Line          []byte                 `protobuf:"bytes,1,opt,name=line,proto3" json:"line,omitempty"` // empty in the answer to CheckAudit
-	Authentic     bool                   `protobuf:"varint,2,opt,name=authentic,proto3" json:"authentic,omitempty"`
-	Position      uint64                 `protobuf:"varint,3,opt,name=position,proto3" json:"position,omitempty"` // in the cluster's copy, or in the file, from 1
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Line      []byte                 `protobuf:"bytes,1,opt,name=line,proto3" json:"line,omitempty"` // empty in the answer to CheckAudit
+	Authentic bool                   `protobuf:"varint,2,opt,name=authentic,proto3" json:"authentic,omitempty"`
+	Position  uint64                 `protobuf:"varint,3,opt,name=position,proto3" json:"position,omitempty"` // in the cluster's copy, or in the file, from 1
+	// The line is not stored, and has no MAC. It repeats the authentic record at its position for one of that record's tenants.
+	// Only a reverse read without a filter gets such lines, because programs before 0.7.0 do not know the field "tenants".
+	Derived       bool `protobuf:"varint,4,opt,name=derived,proto3" json:"derived,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -434,6 +437,13 @@ func (x *AuditLine) GetPosition() uint64 {
 		return x.Position
 	}
 	return 0
+}
+
+func (x *AuditLine) GetDerived() bool {
+	if x != nil {
+		return x.Derived
+	}
+	return false
 }
 
 type AuditPage struct {
@@ -567,11 +577,12 @@ const file_vipkv_v1_audit_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\")\n" +
 	"\x11CheckAuditRequest\x12\x14\n" +
-	"\x05lines\x18\x01 \x03(\fR\x05lines\"Y\n" +
+	"\x05lines\x18\x01 \x03(\fR\x05lines\"s\n" +
 	"\tAuditLine\x12\x12\n" +
 	"\x04line\x18\x01 \x01(\fR\x04line\x12\x1c\n" +
 	"\tauthentic\x18\x02 \x01(\bR\tauthentic\x12\x1a\n" +
-	"\bposition\x18\x03 \x01(\x04R\bposition\"\xe1\x01\n" +
+	"\bposition\x18\x03 \x01(\x04R\bposition\x12\x18\n" +
+	"\aderived\x18\x04 \x01(\bR\aderived\"\xe1\x01\n" +
 	"\tAuditPage\x12)\n" +
 	"\x05lines\x18\x01 \x03(\v2\x13.vipkv.v1.AuditLineR\x05lines\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x1f\n" +
