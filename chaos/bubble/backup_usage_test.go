@@ -25,7 +25,7 @@ func TestBackupsStoreUsageOnce(t *testing.T) {
 			a.backUp()
 			records, _, err := sure(a.archive.Catalog(ctx))(t).ClusterRecords(ctx)
 			must(t, err)
-			open, closed := sure(filepath.Glob(filepath.Join(a.dir, "usage-open", "*")))(t), sure(filepath.Glob(filepath.Join(a.dir, "usage", "*")))(t)
+			open, closed := sure(filepath.Glob(filepath.Join(a.dir, "usage-open", "*")))(t), sure(filepath.Glob(filepath.Join(a.dir, "usage", "*-[1-9]*")))(t)
 			if len(records[0].Usage) > 0 || len(open) != 1 || len(closed) != closedDays {
 				t.Fatalf("the run has %d pages, besides %v and %v", len(records[0].Usage), open, closed)
 			}

@@ -197,7 +197,7 @@ func TestKeptCredentialsAfterANewRootKey(t *testing.T) {
 		must(t, errors.Join(a.Start(1), a.OpenAdmin(), a.WaitHealthy(ctx, 1)))
 		a.admin = sure(a.Admin(ctx))(t)
 		a.expect("", app, "k")
-		days := func() []string { return sure(filepath.Glob(filepath.Join(a.dir, "usage", "*")))(t) }
+		days := func() []string { return sure(filepath.Glob(filepath.Join(a.dir, "usage", "*-[1-9]*")))(t) }
 		a.backUp()
 		first := sure(os.ReadFile(days()[0]))(t)
 		if a.backUp(); len(days()) != 1 || !bytes.Equal(first, sure(os.ReadFile(days()[0]))(t)) {

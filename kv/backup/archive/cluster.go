@@ -60,6 +60,10 @@ func (a *Archive) getJSON(ctx context.Context, name string, into any) error {
 
 // StoreClusterRecords adds the records to the run. It must precede Commit.
 func (w *Writer) StoreClusterRecords(ctx context.Context, records *ClusterRecords) error {
+	records, err := w.archive.guardOpenUsage(ctx, *records)
+	if err != nil {
+		return err
+	}
 	w.mu.Lock()
 	name := w.run.folder().clusterRecords()
 	w.keys, w.run.ClusterRecords = append(w.keys, name), true
@@ -114,6 +118,7 @@ func (c *Catalog) ClusterRecords(ctx context.Context) (found []*ClusterRecords, 
 		} else if err != nil {
 			return nil, nil, err
 		} else if !seen[job] || !records.Partial {
+			records.Days = slices.DeleteFunc(records.Days, func(day uint32) bool { return day == guardDay })
 			found, seen[job], complete[job] = append(found, records), true, !records.Partial
 		}
 	}
@@ -161,7 +166,7 @@ func (p *pruning) sweepUsage(ctx context.Context) error {
 	}
 	needed := map[string]bool{}
 	for _, records := range found {
-		for _, day := range records.Days {
+		for _, day := range append(records.Days, guardDay) {
 			needed[usageName(records.Generation, day)] = true
 			needed[openUsagePrefix(records.Generation, day)] = !stored[usageName(records.Generation, day)]
 		}

@@ -17,6 +17,13 @@ import (
 
 const openUsageFolder = "usage-open/"
 
+// 0.6.0 does not know these objects, and would take an open day for damage. So the stored list of days then ends with guardDay,
+// whose empty object has a format that makes it ask for a newer program. Its jobs and its Prune never read that object.
+const (
+	guardDay    = 0
+	guardFormat = 8
+)
+
 // openUsagePattern matches these objects, and what a killed process leaves of one.
 var openUsagePattern = regexp.MustCompile(`^usage-open/\.?[0-9a-f]{16}-\d+-\d+(-\d+)?$`)
 
@@ -69,6 +76,15 @@ func (a *Archive) StoreOpenUsage(ctx context.Context, records *ClusterRecords, d
 	}
 	records.Days, records.Open[day] = append(records.Days, day), versions
 	return nil
+}
+
+// guardOpenUsage returns the records as a run stores them.
+func (a *Archive) guardOpenUsage(ctx context.Context, records ClusterRecords) (*ClusterRecords, error) {
+	if len(records.Open) == 0 || slices.Contains(records.Days, guardDay) {
+		return &records, nil
+	}
+	records.Days = append(slices.Clip(records.Days), guardDay)
+	return &records, a.putOnce(ctx, usageName(records.Generation, guardDay), header(guardFormat, nil))
 }
 
 // openUsage returns the pages of an open day. With an error, it returns those before the one that it cannot read.

@@ -72,3 +72,15 @@ func TestOpenUsageLosesNoRecordInACrash(t *testing.T) {
 		}
 	}
 }
+
+// 0.6.0 reads the object of each listed day. Its restore begins with the last, and reports the first error.
+func TestOpenUsageAsksOlderProgramsForANewerOne(t *testing.T) {
+	ctx, objects, records := t.Context(), newMemoryStore(), new(ClusterRecords)
+	a := New(objects)
+	must(t, a.StoreOpenUsage(ctx, records, 5, pagesOf("ab"), nil))
+	must(t, a.NewWriter("cluster", day(5)).StoreClusterRecords(ctx, records))
+	must(t, a.getJSON(ctx, folder{to: day(5)}.clusterRecords(), records))
+	if last := objects.objects[usageName(0, records.Days[len(records.Days)-1])]; !bytes.HasPrefix(last.data, []byte("vipkv-backup 8 ")) {
+		t.Errorf("the last of the days %v has %q", records.Days, last.data)
+	}
+}
