@@ -178,7 +178,7 @@ func (c *Catalog) visitManifest(ctx context.Context, r readRun) error {
 func (a *Archive) NewestCluster(ctx context.Context) (string, error) {
 	l, err := a.listFrom(ctx, recently())
 	if err == nil && len(l.runs) == 0 {
-		l, err = a.list(ctx)
+		l, err = a.listFrom(ctx, 0)
 	}
 	if err != nil {
 		return "", err

@@ -43,13 +43,16 @@ func (c *Catalog) resolve(ctx context.Context, m *Manifest) error {
 
 // readMarks adds the finished ones among the parts to c.done, or their damage to c.Damaged.
 func (c *Catalog) readMarks(ctx context.Context, parts []*Part) error {
+	if err := c.archive.lookUpMarks(ctx, c.listing, parts); err != nil {
+		return err
+	}
 	parts = slices.DeleteFunc(slices.Clone(parts), func(p *Part) bool { return !p.Detached || c.listing.unfinished(p) || c.done[p.FullID()] != nil })
 	marks, errs := make([]*checkpoint, len(parts)), make([]error, len(parts))
 	var g errgroup.Group
 	g.SetLimit(requestsMax)
 	for i, p := range parts {
 		g.Go(func() error {
-			if marks[i], errs[i] = c.archive.readDone(ctx, p.FullID()); unusable(errs[i]) {
+			if marks[i], errs[i] = c.archive.markOf(ctx, c.listing, p.FullID()); unusable(errs[i]) {
 				return nil
 			}
 			return errs[i]

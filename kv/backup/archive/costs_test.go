@@ -88,13 +88,14 @@ func (s *meteredStore) counted(list iter.Seq2[store.Object, error]) iter.Seq2[st
 
 // generator makes the runs of a job with idle tenants, whose chains begin at different times.
 type generator struct {
-	t      *testing.T
-	store  store.Store
-	random *rand.ChaCha8
-	every  time.Duration
-	chain  int // runs
-	runs   int
-	last   []*Part // of each tenant
+	t        *testing.T
+	store    store.Store
+	random   *rand.ChaCha8
+	every    time.Duration
+	chain    int  // runs
+	detached bool // the full parts are
+	runs     int
+	last     []*Part // of each tenant
 }
 
 func newGenerator(t *testing.T, tenants, chain int, every time.Duration) *generator {
@@ -129,7 +130,12 @@ func (g *generator) commit(a *Archive) {
 				p.Keys = []KeysRef{{w.run.To, sumOfKeys(keys)}}
 				must(g.t, a.store.Put(ctx, p.Keys[0].name(p.Domain), withHeader(keys)))
 			}
-			must(g.t, w.Add(ctx, p, &vipkvpb.BackupFrame{Section: frame.Description, Sealed: sealed}))
+			description := &vipkvpb.BackupFrame{Section: frame.Description, Sealed: sealed}
+			if from == 0 && g.detached {
+				g.storeDetached(w, p, description)
+			} else {
+				must(g.t, w.Add(ctx, p, description))
+			}
 			parts, g.last[i] = append(parts, p), p
 		}
 		if add(last.To); g.runs > 0 && g.runs%g.chain == i*g.chain/len(g.last) {
@@ -139,6 +145,15 @@ func (g *generator) commit(a *Archive) {
 	_, _, err := w.Commit(ctx, parts, nil, nil)
 	must(g.t, err)
 	g.runs++
+}
+
+func (g *generator) storeDetached(w *Writer, p *Part, description *vipkvpb.BackupFrame) {
+	ctx := g.t.Context()
+	p.Detached, p.Run, p.To = true, &Run{Cluster: "cluster"}, w.run.To
+	full, err := w.archive.ResumeFull(ctx, p)
+	must(g.t, err)
+	must(g.t, full.Add(ctx, &vipkvpb.ReadBackupResponse{Frames: []*vipkvpb.BackupFrame{description}}, 0))
+	must(g.t, full.Commit(ctx, p.To))
 }
 
 // run does what a job does with the archive.
@@ -250,5 +265,37 @@ func TestCostsDoNotGrowWithAge(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// Each tenant has a detached full part each week. The costs vary within a period of the index, so the test takes the highest.
+func TestCostsOfListingDoNotGrowWithAge(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: it stores the runs of a year")
+	}
+	g, young := newGenerator(t, 10, 7, 24*time.Hour), map[string]cost{}
+	g.detached = true
+	g.commit(New(g.store))
+	for _, days := range []int{36, 360} {
+		for g.runs < days {
+			g.run(New(g.store))
+		}
+		most := map[string]cost{}
+		for range g.chain {
+			for i, name := range []string{"run", "restore"} {
+				got, was := g.measure(name, 1, []func(*Archive){g.run, g.restore}[i]), most[name]
+				most[name] = cost{requests: max(got.requests, was.requests), bytes: max(got.bytes, was.bytes), listed: max(got.listed, was.listed)}
+			}
+		}
+		for name, got := range most {
+			was := cmp.Or(young[name], got)
+			young[name] = was
+			if name == "restore" {
+				was.listed += int64(days / g.chain) // one object with keys for each of the tenant's chains
+			}
+			if 2*got.requests > 3*was.requests || 2*got.bytes > 3*was.bytes || 2*got.listed > 3*was.listed {
+				t.Errorf("a %s costs %+v after %d days, and cost %+v after a tenth", name, got, days, young[name])
+			}
+		}
 	}
 }

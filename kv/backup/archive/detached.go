@@ -139,23 +139,6 @@ func (a *Archive) readDone(ctx context.Context, id FullID) (*checkpoint, error) 
 	return c, a.wrap(id.name(doneSuffix), err)
 }
 
-// listMarks adds the marks of detached parts to a listing. It follows the list of the runs, so that no listed run builds on a
-// part that seems unfinished.
-func (a *Archive) listMarks(ctx context.Context, l *listing) error {
-	l.done, l.abandoned = map[FullID]bool{}, map[FullID]bool{}
-	for o, err := range a.store.List(ctx, fullsFolder, nil) {
-		if err != nil {
-			return err
-		}
-		if id, suffix, ok := parseFullName(o.Name); ok && suffix == doneSuffix {
-			l.done[id] = true
-		} else if ok && suffix == abandonedSuffix {
-			l.abandoned[id] = true
-		}
-	}
-	return nil
-}
-
 // unfinished reports whether a part is detached, and lacks its mark.
 func (l *listing) unfinished(p *Part) bool { return p.Detached && !l.done[p.FullID()] }
 

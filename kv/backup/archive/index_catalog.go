@@ -14,14 +14,18 @@ import (
 // Overview returns the same summaries as Catalog, but takes them from the index as far as possible. It is for display: see
 // CatalogFor for a restore.
 func (a *Archive) Overview(ctx context.Context) (*Catalog, error) {
-	return a.indexedCatalog(ctx, func(*Catalog) []Window { return nil })
+	return a.indexedCatalog(ctx, 0, func(*Catalog) []Window { return nil })
 }
 
 // indexedCatalog returns a catalog that has read the manifests of the newest run, and of the runs that needed returns for
 // it (I7). The index stands in for the others. Manifests may show that more are needed, so that takes a few rounds.
-func (a *Archive) indexedCatalog(ctx context.Context, needed func(*Catalog) []Window) (*Catalog, error) {
+// The catalog lacks the runs before from.
+func (a *Archive) indexedCatalog(ctx context.Context, from proto.Timestamp, needed func(*Catalog) []Window) (*Catalog, error) {
 	const roundsMax = 4
-	x, err := a.openIndex(ctx, 0)
+	x, err := a.openIndex(ctx, from)
+	if err == nil && from == 0 {
+		err = a.listMarks(ctx, x.listing)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -77,8 +81,8 @@ func (c *Catalog) visitSegment(ctx context.Context, s *segment) error {
 		for _, r := range st.Head.Successions {
 			replaced[r.Predecessor], replaced[r.Successor] = len(s.jobs) > 1, len(s.jobs) > 1
 		}
-		if id := st.Head.FullID(); st.Done != nil && c.listing.done[id] {
-			c.done[id] = st.Done
+		if id := st.Head.FullID(); st.Done != nil && (c.listing.done[id] || c.listing.from != 0) { // I7 covers the marks too
+			c.done[id], c.listing.done[id] = st.Done, true
 		}
 	}
 	masks := make([]big.Int, len(s.jobs)) // each job's runs, as in Summary.present
@@ -115,6 +119,8 @@ func (c *Catalog) visitSegment(ctx context.Context, s *segment) error {
 
 // addMiddle does what add would do for the parts between the ends of a stretch whose head is in the catalog's last run. It
 // returns false, and changes nothing, unless there are such parts, and they count and continue a chain.
+//
+// In a catalog of the recent runs, most tenants begin amid a chain. It drops those parts, because the ends show the same.
 func (c *Catalog) addMiddle(from *segment, st *stretch, jobRuns *big.Int) bool {
 	s, tail := c.byDomain[st.Head.Domain], from.tail(st)
 	if s == nil || len(tail) < 2 {
@@ -122,8 +128,10 @@ func (c *Catalog) addMiddle(from *segment, st *stretch, jobRuns *big.Int) bool {
 	}
 	end := tail[len(tail)-2]
 	whole := &Part{Domain: s.Domain, From: st.Head.To, To: from.runs[end].To, Awaits: st.Head.Awaits}
-	if !c.attach(whole) || !c.link(s, whole) {
+	if !c.attach(whole) {
 		return false
+	} else if !c.link(s, whole) {
+		return c.listing.from != 0
 	}
 	s.newest, c.lastRun[s.Domain], s.PartCount = from.runs[end], from.runs[end], s.PartCount+len(tail)-1
 	first, last := len(c.Runs), len(c.Runs)-1+end-st.First

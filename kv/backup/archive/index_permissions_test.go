@@ -27,7 +27,7 @@ func (s foreignIndex) Get(ctx context.Context, name string) ([]byte, error) {
 }
 
 func (s foreignIndex) List(ctx context.Context, prefix string, enter func(string) bool) iter.Seq2[store.Object, error] {
-	if s.folder && prefix == indexFolder {
+	if s.folder && strings.HasPrefix(prefix, indexFolder) {
 		return func(yield func(store.Object, error) bool) { yield(store.Object{}, fs.ErrPermission) }
 	}
 	return s.Store.List(ctx, prefix, enter)

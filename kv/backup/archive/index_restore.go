@@ -11,8 +11,14 @@ import (
 
 // CatalogFor returns a catalog for a restore of one tenant, with the arguments of Catalog.FindIn. It reads the manifests of
 // the chain and of all later runs (I7). Its Load leaves out the chains that end before the moment.
+// For the newest moment, it may lack the old runs altogether.
 func (a *Archive) CatalogFor(ctx context.Context, cluster, name string, at proto.Timestamp) (*Catalog, error) {
-	return a.indexedCatalog(ctx, func(c *Catalog) []Window { return c.focus(cluster, name, at) })
+	if at == 0 {
+		if c, err := a.recentCatalog(ctx, cluster, name); c != nil || err != nil {
+			return c, err
+		}
+	}
+	return a.indexedCatalog(ctx, 0, func(c *Catalog) []Window { return c.focus(cluster, name, at) })
 }
 
 // focus sets c.moment, and returns the runs whose manifests a restore needs.

@@ -125,3 +125,10 @@ func (s *segment) end(st *stretch) proto.Timestamp { return s.runs[st.Last].To }
 func (s *segment) fullCount() int {
 	return len(slices.DeleteFunc(slices.Clone(s.stretches), func(st *stretch) bool { return st.Head.From != 0 }))
 }
+
+func (s *segment) heads() (parts []*Part) {
+	for _, st := range s.stretches {
+		parts = append(parts, st.Head)
+	}
+	return parts
+}

@@ -22,13 +22,15 @@ import (
 // history makes random runs: of several jobs and clusters, with new, deleted, omitted, replaced, copied and forgotten
 // tenants, with forks, gaps and detached parts, and with lost or damaged objects.
 type history struct {
-	t       *testing.T
-	random  *rand.Rand
-	store   *memoryStore
-	cluster string
-	tenants []*Part // what the parts of each live tenant say about it
-	domains uint64
-	runs    []proto.Timestamp
+	t          *testing.T
+	random     *rand.Rand
+	store      *memoryStore
+	cluster    string
+	tenants    []*Part // what the parts of each live tenant say about it
+	domains    uint64
+	oneCluster bool // no other cluster takes over
+	recent     int  // the restores that have left out old runs
+	runs       []proto.Timestamp
 }
 
 func (h *history) oneIn(n int) bool { return h.random.IntN(n) == 0 }
@@ -68,7 +70,9 @@ func (h *history) disturb(to proto.Timestamp) {
 		h.tenants[i].Sources, h.tenants[i].Since = []uint64{p.Domain}, to-1
 		fallthrough
 	case 5:
-		h.cluster = fmt.Sprint("cluster", h.random.IntN(3))
+		if !h.oneCluster {
+			h.cluster = fmt.Sprint("cluster", h.random.IntN(3))
+		}
 	case 6:
 		f := folder{to: h.someRun()}
 		must(h.t, h.store.Delete(ctx, []string{f.manifest(), f.object(0)}[h.random.IntN(2)]))
@@ -219,6 +223,9 @@ func (h *history) compare() (indexed int) {
 		for _, at := range []proto.Timestamp{0, h.someRun() - proto.Timestamp(h.random.IntN(2))} {
 			c, err := New(h.store).CatalogFor(ctx, "", p.Name, at)
 			must(t, err)
+			if c.listing.from > whole.Runs[0].To {
+				h.recent++
+			}
 			expectSame(t, fmt.Sprint("a restore to ", at), restoreText(t, c, p.Name, at), restoreText(t, whole, p.Name, at))
 		}
 	}
@@ -246,14 +253,14 @@ func (h *history) prune() {
 }
 
 func TestIndexChangesNoResult(t *testing.T) {
-	seeds, indexed := 20, 0
+	seeds, indexed, recent := 28, 0, 0
 	if testing.Short() {
 		seeds = 2
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := &history{t: t, random: rand.New(rand.NewPCG(uint64(seed), 0)), store: newMemoryStore(), cluster: "cluster0",
-				runs: []proto.Timestamp{day(100)}}
+				runs: []proto.Timestamp{day(100)}, oneCluster: seed >= 20}
 			h.tenants = []*Part{h.newTenant("a"), h.newTenant("b"), h.newTenant("c")}
 			for i := 1; i <= 100; i++ {
 				if h.run(); i%45 == 0 {
@@ -263,10 +270,11 @@ func TestIndexChangesNoResult(t *testing.T) {
 					indexed += h.compare()
 				}
 			}
+			recent += h.recent
 		})
 	}
-	if indexed == 0 {
-		t.Error("the index was never used")
+	if indexed == 0 || recent == 0 && !testing.Short() {
+		t.Errorf("the index stood in for %d runs, and %d restores left out old runs", indexed, recent)
 	}
 }
 
@@ -289,7 +297,7 @@ func TestIndexThatLiesChangesNoRestoreAndNoPrune(t *testing.T) {
 			for g.commit(New(objects)); g.runs < 70; {
 				g.run(New(objects))
 			}
-			for _, name := range objects.names(indexFolder) {
+			for _, name := range objects.names(indexFolder + "20") { // the segments
 				s, err := parseSegment(objects.objects[name].data)
 				must(t, err)
 				for _, st := range s.stretches {

@@ -31,8 +31,8 @@ const (
 	updateBytesMax = 1 << 30
 )
 
-// temporarySegmentPattern matches what a killed process leaves of a segment.
-var temporarySegmentPattern = regexp.MustCompile(`^index/\.\d{8}T\d{6}Z-[.0-9a-f]+-\d+$`)
+// temporarySegmentPattern matches what a killed process leaves of a segment or a census.
+var temporarySegmentPattern = regexp.MustCompile(`^index/\.(\d{8}T\d{6}Z-|clusters)[.0-9a-f]+-\d+$`)
 
 // periodStart returns the start of a timestamp's period. A listing from there on cuts through no segment but the first run's.
 func periodStart(ts proto.Timestamp) proto.Timestamp {
@@ -84,7 +84,7 @@ func (a *Archive) UpdateIndex(ctx context.Context, since proto.Timestamp) error 
 			return err
 		}
 	}
-	return nil
+	return x.advanceCensus(ctx)
 }
 
 // IndexOptions configures Index.
@@ -122,12 +122,16 @@ func (a *Archive) Index(ctx context.Context, o IndexOptions) (Indexed, error) {
 			o.Progress(i+1, len(missing))
 		}
 	}
+	census := newestCensus(x.objects)
+	if err == nil {
+		census, err = x.storeCensus(ctx, clusterCensus{})
+	}
 	result := Indexed{Runs: len(x.listing.runs), Stored: b.stored}
 	if err != nil && !errors.Is(err, store.ErrFull) {
 		return result, err
 	}
 	for _, object := range x.objects {
-		if !x.needless(object, o.Now) {
+		if !x.needless(object, census, o.Now) {
 			continue
 		}
 		if err := a.store.Delete(ctx, object.Name); errors.Is(err, store.ErrRefused) {
@@ -141,7 +145,10 @@ func (a *Archive) Index(ctx context.Context, o IndexOptions) (Indexed, error) {
 	return result, err
 }
 
-func (x *index) needless(o store.Object, now time.Time) bool {
+func (x *index) needless(o store.Object, census clusterCensus, now time.Time) bool {
+	if c, ok := parseCensusName(o.Name); ok {
+		return c != census
+	}
 	if id, ok := parseSegmentName(o.Name); ok {
 		return !slices.Contains(x.byLast[id.last], id)
 	}
@@ -213,13 +220,13 @@ func (b *indexBuilder) copyMarks(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(requestsMax)
 	for _, st := range b.next.stretches {
-		if !st.Head.Detached || b.listing.unfinished(st.Head) {
+		if !st.Head.Detached {
 			continue
 		}
 		g.Go(func() (err error) {
 			st.Done, err = b.archive.readDone(ctx, st.Head.FullID())
 			if unusable(err) {
-				return nil // readers meet the damage themselves
+				return nil // it is unfinished, or readers meet the damage themselves
 			}
 			return err
 		})

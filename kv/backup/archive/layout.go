@@ -122,13 +122,22 @@ func parseFolder(name string) (f folder, ok bool) {
 
 // listing is the runs in the store at one time.
 type listing struct {
+	from    proto.Timestamp           // it lacks the earlier runs
 	folders map[folder][]store.Object // also those without a manifest; each is ordered by name
 	runs    [][]folder                // for each run, the oldest first: its editions with a manifest, the oldest first
 
 	done, abandoned map[FullID]bool // the marks of detached parts
+	// lookedUp has the parts that lookUpMarks has seen, with their intact marks. It is nil after listMarks.
+	lookedUp map[FullID]*checkpoint
 }
 
-func (a *Archive) list(ctx context.Context) (*listing, error) { return a.listFrom(ctx, 0) }
+func (a *Archive) list(ctx context.Context) (*listing, error) {
+	l, err := a.listFrom(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+	return l, a.listMarks(ctx, l)
+}
 
 // recently returns where a search for the newest run begins. A wrong clock only makes that search list more.
 func recently() proto.Timestamp {
@@ -143,13 +152,15 @@ func (a *Archive) objectsFrom(ctx context.Context, folder string, from proto.Tim
 	return a.store.ListFrom(ctx, folder, runID(from), enter)
 }
 
-// listFrom leaves out the runs before a timestamp.
+func isRun(name string) bool {
+	_, ok := parseFolder(name)
+	return ok
+}
+
+// listFrom leaves out the runs before a timestamp, and all marks.
 func (a *Archive) listFrom(ctx context.Context, from proto.Timestamp) (*listing, error) {
-	l := &listing{folders: map[folder][]store.Object{}}
-	isRun := func(name string) bool {
-		_, ok := parseFolder(name)
-		return ok
-	}
+	l := &listing{from: from, folders: map[folder][]store.Object{},
+		done: map[FullID]bool{}, abandoned: map[FullID]bool{}, lookedUp: map[FullID]*checkpoint{}}
 	for o, err := range a.objectsFrom(ctx, runsFolder, from, isRun) {
 		if err != nil {
 			return nil, err
@@ -169,7 +180,7 @@ func (a *Archive) listFrom(ctx context.Context, from proto.Timestamp) (*listing,
 			l.runs = append(l.runs, []folder{f})
 		}
 	}
-	return l, a.listMarks(ctx, l)
+	return l, nil
 }
 
 func (l *listing) find(f folder, name string) (store.Object, bool) {

@@ -57,7 +57,7 @@ type pruning struct {
 // the window too. A run that only ended tenants need would stay for ever, so Prune copies their parts and deletes it.
 func (a *Archive) Prune(ctx context.Context, o PruneOptions) (Pruned, error) {
 	cutoff := proto.MakeTimestamp(max(o.Now.Add(-o.Keep).UnixMilli(), 0), 0)
-	c, err := a.indexedCatalog(ctx, func(c *Catalog) []Window { return c.neededToPrune(cutoff) })
+	c, err := a.indexedCatalog(ctx, 0, func(c *Catalog) []Window { return c.neededToPrune(cutoff) })
 	if err != nil {
 		return Pruned{}, err
 	}

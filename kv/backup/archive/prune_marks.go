@@ -148,7 +148,7 @@ func (a *Archive) Superseded(ctx context.Context, tips map[uint64]Tip) (map[uint
 // follows the storing of the marks, and a run reads the marks after its commit (see Superseded). So at least one of the
 // two notices the other.
 func (p *pruning) checkNewRuns(ctx context.Context) error {
-	now, err := p.archive.list(ctx)
+	now, err := p.archive.listFrom(ctx, 0)
 	if err != nil {
 		return err
 	}

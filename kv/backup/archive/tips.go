@@ -101,12 +101,18 @@ func (s *tipSearch) walk(ctx context.Context, x *index) error {
 			if found, err := x.read(ctx, t); err != nil {
 				return err
 			} else if found != nil && s.canSkip(found) {
+				if err := s.lookUpMarks(ctx, x.archive, found.heads()); err != nil {
+					return err
+				}
 				s.skip(found)
 				run = t.first
 				continue
 			}
 		}
 		if m, err := x.archive.manifest(ctx, x.listing.runs[run]...); err == nil {
+			if err := s.lookUpMarks(ctx, x.archive, m.Parts); err != nil {
+				return err
+			}
 			s.visit(m)
 			formatKnown = true
 		} else if !unusable(err) {

@@ -24,6 +24,24 @@ type wholeFull struct {
 	checked time.Time
 }
 
+// lookUpMarks gives the listing the marks of those detached parts that the search may reach. checkDetached needs them anyway.
+func (s *tipSearch) lookUpMarks(ctx context.Context, a *Archive, parts []*Part) error {
+	var needed []*Part
+	a.fulls.Lock()
+	for _, p := range parts {
+		if _, waiting := s.waiting[p.Domain]; !p.Detached || !waiting && s.wanted[p.Domain] < p.To {
+			continue
+		}
+		if f, known := a.fulls.whole[p.FullID()]; known && time.Since(f.checked) <= recheckAfter {
+			s.listing.done[p.FullID()] = true
+		} else {
+			needed = append(needed, p)
+		}
+	}
+	a.fulls.Unlock()
+	return a.lookUpMarks(ctx, s.listing, needed)
+}
+
 // checkDetached sets FullBytes of the chains that begin with a detached part, and gives up those that lack a piece.
 func (a *Archive) checkDetached(ctx context.Context, s *tipSearch) error {
 	a.fulls.Lock()
@@ -37,7 +55,7 @@ func (a *Archive) checkDetached(ctx context.Context, s *tipSearch) error {
 		g.Go(func() (err error) {
 			f, known := a.fulls.whole[id]
 			if !known {
-				f, err = a.checkFull(ctx, id)
+				f, err = a.checkFull(ctx, s.listing, id)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -55,8 +73,8 @@ func (a *Archive) checkDetached(ctx context.Context, s *tipSearch) error {
 	return err
 }
 
-func (a *Archive) checkFull(ctx context.Context, id FullID) (wholeFull, error) {
-	done, err := a.readDone(ctx, id)
+func (a *Archive) checkFull(ctx context.Context, l *listing, id FullID) (wholeFull, error) {
+	done, err := a.markOf(ctx, l, id)
 	if err != nil {
 		return wholeFull{}, err
 	}

@@ -1,0 +1,83 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"slices"
+
+	"github.com/vipkv/vipkv/kv/backup/store"
+	"github.com/vipkv/vipkv/proto"
+)
+
+// recentCatalog is CatalogFor for a tenant's newest moment, without listing the old runs. It returns nil if those may matter.
+func (a *Archive) recentCatalog(ctx context.Context, cluster, name string) (*Catalog, error) {
+	var objects []store.Object
+	for o, err := range a.store.List(ctx, censusPrefix, nil) {
+		if errors.Is(err, fs.ErrPermission) { // I6
+			return nil, nil
+		} else if err != nil {
+			return nil, err
+		}
+		objects = append(objects, o)
+	}
+	census := newestCensus(objects)
+	for _, periods := range []int64{1, 2, 8} { // one is enough for a chain of seven days
+		back := proto.MakeTimestamp(periods<<periodBits, 0)
+		if census.before <= back || census.cluster == severalClusters {
+			break
+		}
+		c, err := a.indexedCatalog(ctx, census.before-back, func(c *Catalog) []Window {
+			if !c.hasNewestOf(name) {
+				return nil
+			}
+			return c.focus(cluster, name, 0)
+		})
+		if err != nil || len(c.Damaged) > 0 || slices.ContainsFunc(c.Runs, func(r *Run) bool {
+			return clusterHash(r.Cluster) != census.cluster || !c.listing.complete(r)
+		}) {
+			return nil, err
+		}
+		if c.hasNewestOf(name) {
+			return c, c.addUnlistedKeys(ctx, name)
+		}
+	}
+	return nil, nil
+}
+
+// hasNewestOf reports whether a catalog of the recent runs has all that a restore of a name's newest moment reads. Each tenant
+// that has had the name must end with a whole chain, and the one that has it must have no successor.
+func (c *Catalog) hasNewestOf(name string) bool {
+	named, _ := c.Named(name) // the catalog of all runs reports the error
+	moment := newestMoment(named, name)
+	return moment != 0 && len(c.waitingNamed("", name)) == 0 && !slices.ContainsFunc(named, func(s *Summary) bool {
+		windows := s.Windows()
+		return s.Forgotten || s.forks() || len(windows) == 0 || windows[len(windows)-1].Last != s.Newest() ||
+			s.answersTo(name) && len(c.Successors(s, moment)) > 0
+	})
+}
+
+// forks reports whether two jobs have continued the same part. Which chain each continues depends on the earlier runs.
+func (s *Summary) forks() bool {
+	return len(slices.CompactFunc(slices.Clone(s.spans), func(a, b Window) bool { return a.First == b.First })) < len(s.spans)
+}
+
+// addUnlistedKeys adds the objects with keys that the older runs have stored. They let an older keyfile open newer frames.
+func (c *Catalog) addUnlistedKeys(ctx context.Context, name string) error {
+	named, err := c.Named(name)
+	for _, s := range named {
+		var older []keysUse
+		for o, err := range c.archive.store.List(ctx, KeysRef{}.name(s.Domain), nil) {
+			if err != nil {
+				return err
+			}
+			if _, ref, ok := parseKeysName(o.Name); ok && !isGuard(o) && ref.run < c.listing.from {
+				older = append(older, keysUse{ref: ref})
+			}
+		}
+		slices.SortFunc(older, func(a, b keysUse) int { return cmp.Compare(a.ref.run, b.ref.run) })
+		s.keys = append(older, s.keys...)
+	}
+	return err
+}
