@@ -64,3 +64,43 @@ func TestRestoreNeedsConsentForMessagesThatVanishedInAGap(t *testing.T) {
 		must(t, restoreAs("newest", false))
 	})
 }
+
+// Eve is erased where no run sees it, and none of her messages is left to show it.
+func TestRestoreNeedsConsentForAnErasureWithoutATrace(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes in virtual time")
+	}
+	for _, has := range []string{"a membership", "an annotation", "a message that the successor lacks"} {
+		for _, erased := range []bool{false, true} {
+			t.Run(fmt.Sprint(has, " ", erased), func(t *testing.T) {
+				withRooms(t, func(t *testing.T, r rooms) {
+					ctx, replaced := t.Context(), strings.Contains(has, "successor")
+					r.change("kept", client.MemberChanges{Set: []client.Member{{User: "eve"}}})
+					joined := r.backUp()
+					if replaced {
+						r.say("kept", "eve", "secret")
+					} else if has == "an annotation" {
+						sure(r.acme.Annotate(ctx, "kept", "eve", 3, []byte("secret"), client.AnnotateOptions{}))(t)
+						r.change("kept", client.MemberChanges{Remove: []string{"eve"}})
+					}
+					moment := r.backUp()
+					if replaced {
+						must(t, r.restore(joined, "copy"))
+						r.replace("copy")
+						sure(r.admin.DeleteTenant(ctx, "copy"))(t)
+					}
+					if erased {
+						sure(r.acme.EraseUser(ctx, "eve", client.EraseOptions{}))(t)
+					}
+					time.Sleep(10 * time.Minute) // the hold ends, and the rows of the erasure are collected
+					r.backUp()
+					if err := r.restore(moment, "restored"); !erased {
+						must(t, err)
+					} else if !errors.As(err, new(*restore.MissingErasuresError)) {
+						t.Errorf("without consent: %v", err)
+					}
+				})
+			})
+		}
+	}
+}

@@ -23,8 +23,8 @@ func (n *Node) openBackups() (err error) {
 		return err
 	}
 	n.backups = source.New(source.Config{Reader: source.Reader{Send: n.member.Router().Send},
-		Standbys: follow.Reader{KV: n.member.SystemKV(), Fences: n.standby.fences},
-		KV:       n.member.SystemKV(), Registry: n.registry, Domain: n.backupDomain, ClusterRecords: n.clusterRecords(),
+		Standbys: follow.Reader{KV: n.member.SystemKV(), Fences: n.standby.fences}, HistoryMs: n.cfg.History.Milliseconds(),
+		KV: n.member.SystemKV(), Registry: n.registry, Domain: n.backupDomain, ClusterRecords: n.clusterRecords(),
 		Now: n.member.Commits().Begin, NowMs: n.member.ClusterMs, Yield: n.member.Yield, Events: n.events.Record, Use: n.member.ViewUse,
 		ClusterID: hex.EncodeToString(n.id.Member.Cluster[:]), ClusterVersion: n.member.Version, InUseSince: n.member.InUseSince})
 	return n.metrics.Register(n.backups)

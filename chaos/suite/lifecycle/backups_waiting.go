@@ -55,6 +55,12 @@ func (s *sequence) openBackup(d *destination, b restore.Backup, stored *archive.
 	waits := func(u *tenant) bool { return d.waiting[u].last > at }
 	hasGap := func(u *archive.Summary) bool {
 		w := u.Windows()
+		if len(w) == 1 && w[0].First > moment { // a successor, whose first backup may be later than the history
+			loaded, err := stored.Catalog.Load(s.ctx, u)
+			s.must(err)
+			first := loaded.Chains[0][0]
+			return first.ReadUntil().Physical()-min(first.Since, moment).Physical() >= history.Milliseconds()
+		}
 		return len(w) > 1 && w[len(w)-1].First > moment
 	}
 	opened, err := restore.FromBackup(s.ctx, b, stored, chain, moment)

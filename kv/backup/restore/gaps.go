@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -13,85 +12,146 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// No run has the changes of a gap between two recovery windows. The full part after the gap shows whether a message was erased,
-// but only if the message still exists. So a restore needs consent for a message that this part lacks, unless the part has
-// an older one of the same sender: an erasure would have reached that too.
+// No run has the changes of a gap between two recovery windows, or of the time before a successor's first backup. The full part
+// after such a gap may have no trace of an erasure in it. But an erasure always reaches the user's oldest message, membership or
+// annotation. So a restore needs consent unless that part still has the oldest one of each user.
 
-// afterGaps returns, of each tenant's parts, the full one that ends its last gap after the moment. A message that is in this
-// part has outlived the earlier gaps too.
-func (f *future) afterGaps(parts []laterPart) []laterPart {
-	return slices.DeleteFunc(slices.Clone(parts), func(p laterPart) bool {
-		if p.From != 0 || p.To <= f.at {
-			return true
+// endsGap reports whether a part is the full one that ends its tenant's last gap after the moment. What is in this part has
+// outlived the earlier gaps too.
+func (f *future) endsGap(ctx context.Context, p laterPart) (bool, error) {
+	if p.From != 0 || p.To <= f.at {
+		return false, nil
+	}
+	windows := p.reader.tenant.Windows()
+	if last := len(windows) - 1; last < 0 || windows[last].First != p.To {
+		return false, nil
+	} else if last > 0 {
+		return true, nil
+	}
+	// This is a successor's first part. It has the rows of all erasures that the cluster's history has kept until it was read.
+	d, err := p.reader.describe(ctx, p.Part)
+	if err != nil {
+		return false, f.wrap(p.reader, err)
+	}
+	return p.ReadUntil().Physical()-f.unseenSince(p).Physical() >= d.ClusterHistoryMs, nil
+}
+
+// unseenSince returns the time from which only a successor's first part can show erasures. That includes the time of earlier
+// successors that were never backed up.
+func (f *future) unseenSince(first laterPart) proto.Timestamp {
+	since := first.Since
+	for _, s := range first.Successions {
+		backedUp := func(r *backupReader) bool { return r != first.reader && r.tenant.Domain == s.Successor }
+		if s.At > f.at && !slices.ContainsFunc(f.line, backedUp) {
+			since = min(since, s.At)
 		}
-		windows := p.reader.tenant.Windows()
-		return len(windows) < 2 || windows[len(windows)-1].First != p.To
-	})
+	}
+	return since
 }
 
 // planGaps notes the parts that checkGaps must read besides the chain. If the operator has accepted the risk, it only warns.
-func (f *future) planGaps(later []laterPart, chain archive.Chain) {
+func (f *future) planGaps(ctx context.Context, later []laterPart, chain archive.Chain) error {
 	s := f.line[0].source
-	for _, full := range f.afterGaps(later) {
-		if !f.strict {
-			s.warnf("%s, so some erasures may be missing; repeat those since the restored time", gapText(full))
-			continue
-		}
-		s.afterGaps = append(s.afterGaps, full)
-		s.Frames += uint64(full.FrameCount(frame.Records))
-		for _, p := range chain {
-			s.Frames += uint64(p.FrameCount(frame.Heads, frame.Records, frame.Members))
-		}
-	}
-}
-
-func gapText(full laterPart) string {
-	return fmt.Sprintf("the backups of tenant %s have a gap before %s", full.reader.tenant.Name, archive.Clock(full.To))
-}
-
-// checkGaps returns a *MissingErasuresError if a message of the state may have been erased in a gap.
-func (f *future) checkGaps(ctx context.Context, st state) error {
-	st.broken = func(*BrokenStreamError) {} // the copy reports them
-	for _, full := range f.line[0].source.afterGaps {
-		c := gapCheck{later: newMerge([]pages{full.reader.pages(ctx, full.Part, frame.Records)}, math.MaxUint64), oldest: map[string]fate{}}
-		if err := st.copyStreams(c); err != nil {
+	for _, full := range later {
+		switch ends, err := f.endsGap(ctx, full); {
+		case err != nil:
 			return err
-		}
-		for _, message := range c.oldest {
-			if !message.kept {
-				return &MissingErasuresError{gapText(full) +
-					", and do not show whether the messages that were deleted or truncated by then were also erased"}
+		case ends && !f.strict:
+			s.warnf("%s, so some erasures may be missing; repeat those since the restored time", gapText(full))
+		case ends:
+			s.afterGaps = append(s.afterGaps, full)
+			s.Frames += uint64(full.FrameCount(frame.Records, frame.Members))
+			for _, p := range chain {
+				s.Frames += uint64(p.FrameCount(frame.Heads, frame.Records, frame.Members))
 			}
 		}
 	}
 	return nil
 }
 
-// gapCheck is a Sink that looks for each message among the records of a later full part.
-type gapCheck struct {
-	discard
-	later  *merge
-	oldest map[string]fate // by sender
+func gapText(full laterPart) string {
+	return fmt.Sprintf("the backups of tenant %s have a gap before %s", full.reader.tenant.Name, archive.Clock(full.To))
 }
 
-// fate says when a message was sent, and whether the later part has it.
+// checkGaps returns a *MissingErasuresError if a user of the state may have been erased in a gap.
+func (f *future) checkGaps(ctx context.Context, st state) error {
+	st.broken = func(*BrokenStreamError) {} // the copy reports them
+	for _, full := range f.line[0].source.afterGaps {
+		rows := func(s vipkvpb.BackupSection) *merge {
+			return newMerge([]pages{full.reader.pages(ctx, full.Part, s)}, math.MaxUint64)
+		}
+		c := gapCheck{records: rows(frame.Records), members: rows(frame.Members), byVersion: oldest{}, byOriginalTime: oldest{}}
+		if err := st.copyStreams(c); err != nil {
+			return err
+		}
+		if !c.byVersion.allKept() || !c.byOriginalTime.allKept() {
+			return &MissingErasuresError{gapText(full) +
+				", and do not show whether the messages, memberships and annotations that were gone by then were also erased"}
+		}
+	}
+	return nil
+}
+
+// oldest has the fate of each user's oldest data.
+type oldest map[string]fate
+
+// fate says when something was written, and whether the later part has it.
 type fate struct {
-	sent proto.Timestamp
-	kept bool
+	written uint64
+	kept    bool
+}
+
+func (o oldest) add(user string, written uint64, kept bool) {
+	if other, found := o[user]; user != "" && (!found || written < other.written || written == other.written && kept) {
+		o[user] = fate{written, kept}
+	}
+}
+
+func (o oldest) allKept() bool {
+	for _, f := range o {
+		if !f.kept {
+			return false
+		}
+	}
+	return true
+}
+
+// gapCheck is a Sink that looks for the users' data among the rows of a later full part.
+type gapCheck struct {
+	discard
+	records, members          *merge
+	byVersion, byOriginalTime oldest // a replay has a bound for each
+}
+
+// hasRow passes the rows up to and including a place, and reports whether one at that place matches.
+func hasRow(rows *merge, place *vipkvpb.Change, matches func(*vipkvpb.Change) bool) (found bool) {
+	for row := rows.peek(); row != nil && comparePlace(row, place) <= 0; row = rows.peek() {
+		found = found || comparePlace(row, place) == 0 && matches(row)
+		rows.skip()
+	}
+	return found
 }
 
 func (c gapCheck) Record(stream []byte, rec *vipkvpb.Record) error {
-	if rec.Sender == "" {
-		return nil
+	kept := rec.Sender != "" && hasRow(c.records, &vipkvpb.Change{Key: stream, Record: rec}, func(row *vipkvpb.Change) bool {
+		return recordHash(stream, row.Record) == recordHash(stream, rec)
+	})
+	if c.byVersion.add(rec.Sender, appendedAt(rec), kept); rec.TimeMs != 0 {
+		c.byOriginalTime.add(rec.Sender, uint64(rec.TimeMs), kept)
 	}
-	place := &vipkvpb.Change{Key: stream, Record: rec}
-	row := c.later.peek()
-	for ; row != nil && comparePlace(row, place) < 0; row = c.later.peek() {
-		c.later.skip()
+	for _, a := range rec.Annotations.GetItems() {
+		place := &vipkvpb.Change{Key: stream, Annotation: &vipkvpb.AnnotationChange{Seq: rec.Seq, User: a.User}}
+		c.byVersion.add(a.User, a.Version, hasRow(c.records, place, func(row *vipkvpb.Change) bool {
+			return !row.Annotation.Deleted && row.Version <= a.Version
+		}))
 	}
-	sent := cmp.Or(proto.MakeTimestamp(rec.TimeMs, 0), proto.Timestamp(appendedAt(rec)))
-	if other, found := c.oldest[rec.Sender]; !found || sent < other.sent {
-		c.oldest[rec.Sender] = fate{sent, row.GetRecord() != nil && recordHash(row.Key, row.Record) == recordHash(stream, rec)}
-	}
-	return c.later.err
+	return c.records.err
+}
+
+// Member also accepts an older version, which a successor from an earlier moment may have.
+func (c gapCheck) Member(stream []byte, m *vipkvpb.Member) error {
+	c.byVersion.add(m.User, m.Version, hasRow(c.members, &vipkvpb.Change{Key: stream, Member: m}, func(row *vipkvpb.Change) bool {
+		return row.Kind == vipkvpb.ChangeKind_CHANGE_KIND_MEMBER && !row.Removed && row.Member.Version <= m.Version
+	}))
+	return c.members.err
 }

@@ -129,7 +129,9 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 	later := future.toSearch(last, b.SkipLaterRuns)
 	if s.conversations {
 		s.warnOfSparedUsers(later, after.Record)
-		future.planGaps(later, needed)
+		if err := future.planGaps(ctx, later, needed); err != nil {
+			return err
+		}
 	}
 	for _, part := range later {
 		s.Frames += uint64(part.FrameCount(frame.Records, frame.Members))

@@ -59,6 +59,7 @@ type Config struct {
 	ClusterID      string
 	Events         event.Sink
 	ClusterVersion version.Source
+	HistoryMs      int64 // how long the cluster keeps old versions
 	// InUseSince returns the timestamp from which all nodes have used a gate, if that is known.
 	InUseSince func(version.Version) (proto.Timestamp, bool)
 }
@@ -311,7 +312,7 @@ func (s *Service) addRows(ctx context.Context, r *reading) error {
 }
 
 func (s *Service) addDescription(ctx context.Context, r *reading) (err error) {
-	d := &internalpb.TenantDescription{Record: gproto.CloneOf(r.record), Frames: r.cursor.Frames}
+	d := &internalpb.TenantDescription{Record: gproto.CloneOf(r.record), Frames: r.cursor.Frames, ClusterHistoryMs: s.cfg.HistoryMs}
 	for _, kek := range d.Record.Keys.GetKeks() {
 		kek.Wrapped = nil
 	}

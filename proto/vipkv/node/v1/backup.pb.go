@@ -69,16 +69,18 @@ func (x *BackupRows) GetRows() []*v1.Change {
 
 // TenantDescription is the content of a tenant's last frame in a run. It describes the tenant when the run read it.
 type TenantDescription struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Record        *TenantRecord          `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"` // its keys name their service, but lack the wrapped bytes
-	Roles         []*v1.Role             `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty"`
-	TokenKeys     []*v1.TokenKey         `protobuf:"bytes,3,rep,name=token_keys,json=tokenKeys,proto3" json:"token_keys,omitempty"`
-	Policy        *v1.PlacementPolicy    `protobuf:"bytes,4,opt,name=policy,proto3" json:"policy,omitempty"`
-	HistoryMs     int64                  `protobuf:"varint,5,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`
-	Frames        []uint32               `protobuf:"varint,6,rep,packed,name=frames,proto3" json:"frames,omitempty"` // the number of frames in each section; see frame.Counts
-	Access        *Access                `protobuf:"bytes,30,opt,name=access,proto3" json:"access,omitempty"`        // behind the gate version.Succession
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Record    *TenantRecord          `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"` // its keys name their service, but lack the wrapped bytes
+	Roles     []*v1.Role             `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty"`
+	TokenKeys []*v1.TokenKey         `protobuf:"bytes,3,rep,name=token_keys,json=tokenKeys,proto3" json:"token_keys,omitempty"`
+	Policy    *v1.PlacementPolicy    `protobuf:"bytes,4,opt,name=policy,proto3" json:"policy,omitempty"`
+	HistoryMs int64                  `protobuf:"varint,5,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`
+	Frames    []uint32               `protobuf:"varint,6,rep,packed,name=frames,proto3" json:"frames,omitempty"` // the number of frames in each section; see frame.Counts
+	Access    *Access                `protobuf:"bytes,30,opt,name=access,proto3" json:"access,omitempty"`        // behind the gate version.Succession
+	// The node's setting history, for which the rows of an erasure stay; 0: unknown, as before 0.7.0.
+	ClusterHistoryMs int64 `protobuf:"varint,70,opt,name=cluster_history_ms,json=clusterHistoryMs,proto3" json:"cluster_history_ms,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *TenantDescription) Reset() {
@@ -158,6 +160,13 @@ func (x *TenantDescription) GetAccess() *Access {
 		return x.Access
 	}
 	return nil
+}
+
+func (x *TenantDescription) GetClusterHistoryMs() int64 {
+	if x != nil {
+		return x.ClusterHistoryMs
+	}
+	return 0
 }
 
 // BackupCursor is the content of ReadBackupRequest.cursor, which is sealed with the tenant's key.
@@ -452,7 +461,7 @@ const file_vipkv_node_v1_backup_proto_rawDesc = "" +
 	"\x1avipkv/node/v1/backup.proto\x12\rvipkv.node.v1\x1a\x1avipkv/node/v1/access.proto\x1a\x1bvipkv/node/v1/records.proto\x1a\x15vipkv/v1/backup.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x18vipkv/v1/placement.proto\x1a\x14vipkv/v1/watch.proto\"2\n" +
 	"\n" +
 	"BackupRows\x12$\n" +
-	"\x04rows\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\x04rows\"\xba\x02\n" +
+	"\x04rows\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\x04rows\"\xe8\x02\n" +
 	"\x11TenantDescription\x123\n" +
 	"\x06record\x18\x01 \x01(\v2\x1b.vipkv.node.v1.TenantRecordR\x06record\x12$\n" +
 	"\x05roles\x18\x02 \x03(\v2\x0e.vipkv.v1.RoleR\x05roles\x121\n" +
@@ -462,7 +471,8 @@ const file_vipkv_node_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"history_ms\x18\x05 \x01(\x03R\thistoryMs\x12\x16\n" +
 	"\x06frames\x18\x06 \x03(\rR\x06frames\x12-\n" +
-	"\x06access\x18\x1e \x01(\v2\x15.vipkv.node.v1.AccessR\x06access\"\x9f\x01\n" +
+	"\x06access\x18\x1e \x01(\v2\x15.vipkv.node.v1.AccessR\x06access\x12,\n" +
+	"\x12cluster_history_ms\x18F \x01(\x03R\x10clusterHistoryMs\"\x9f\x01\n" +
 	"\fBackupCursor\x121\n" +
 	"\asection\x18\x01 \x01(\x0e2\x17.vipkv.v1.BackupSectionR\asection\x12\x1d\n" +
 	"\n" +
