@@ -23,8 +23,8 @@ run it again.
 
 A restore, a recovery, a promotion or an import can undo an erasure. So keep a list for each
 tenant with --log, and afterwards replay all of it with --replay. That spares what a user has
-written since the erasure, by the cluster's time. The list is a CSV file with lines such as
-` + erasureLine + `.
+written since the erasure. The list is a CSV file with lines such as ` + erasureLine + `.
+--log adds the erasure's position in the tenant's history, so that wrong clocks do no harm.
 
 With --tenant and the admin credential, it also works before vipkv cluster recover confirm.`
 
@@ -63,7 +63,7 @@ func newEraseUser(a *app) *cobra.Command {
 	}
 	c.Flags().BoolVar(&e.yes, "yes", false, "erase without confirmation")
 	c.Flags().StringVar(&e.tenant, "tenant", "", "as an administrator: the tenant of the user")
-	c.Flags().StringVar(&e.logFile, "log", "", "add the user and the time of the erasure to this file")
+	c.Flags().StringVar(&e.logFile, "log", "", "add the user, and the time and position of the erasure, to this file")
 	c.Flags().StringVar(&e.replayFile, "replay", "", "repeat the erasures in this file, each up to its time; - reads standard input")
 	return c
 }
@@ -93,19 +93,27 @@ func (e *eraseCall) eraseOne(ctx context.Context, user string) error {
 		}
 		defer log.Close()
 	}
-	done, at, err := e.erase(ctx, cl, user)
+	done, receipt, err := e.erase(ctx, cl, user)
 	if err != nil {
 		return e.failed(fmt.Errorf("user %s: %w", shown, err), done)
 	}
 	result := object{"user": user, "conversations": done.Conversations, "records": done.Records}
+	at, now := receipt.Time, time.Now()
+	if receipt.Position != "" {
+		result["position"] = receipt.Position
+		if at.Sub(now) > time.Second { // all nodes' clocks may be ahead, and the earlier time erases fewer imported messages
+			at = now
+		}
+	}
 	if !at.IsZero() {
 		result["erased_at"] = erasures.FormatTime(at)
-	} else if at = time.Now(); log != nil {
+	} else if at = now; log != nil {
 		e.note("warning: the node is too old to say the time of the erasure, so the list gets that of this machine")
 	}
 	if log != nil {
-		if err := log.Add(at); err != nil {
-			return failf(exitOther, "add the user to the list, with the time "+erasures.FormatTime(at), "user %s is erased, but not logged: %w", shown, err)
+		if err := log.Add(at, receipt.Position); err != nil {
+			return failf(exitOther, "add the user to the list, followed by "+erasures.FormatTime(at)+","+receipt.Position,
+				"user %s is erased, but not logged: %w", shown, err)
 		}
 	}
 	if done == (client.Erased{}) {
@@ -114,18 +122,18 @@ func (e *eraseCall) eraseOne(ctx context.Context, user string) error {
 	return e.result(result, "ok, user %s is erased: %s\n", shown, erasedText(done))
 }
 
-func (e *eraseCall) erase(ctx context.Context, cl *client.Client, user string) (done client.Erased, at time.Time, err error) {
+func (e *eraseCall) erase(ctx context.Context, cl *client.Client, user string) (done client.Erased, receipt client.EraseReceipt, err error) {
 	defer e.showProgress("")
 	o := client.EraseOptions{
 		Progress: func(sum client.Erased) { e.showProgress("erased " + erasedText(sum)) },
-		Done:     func(r client.EraseReceipt) { at = r.Time },
+		Done:     func(r client.EraseReceipt) { receipt = r },
 	}
 	if e.asAdmin {
 		done, err = cl.Admin().EraseUser(ctx, e.tenant, user, o)
 	} else {
 		done, err = cl.EraseUser(ctx, user, o)
 	}
-	return done, at, err
+	return done, receipt, err
 }
 
 // failed adds to an error what to do next.
@@ -135,7 +143,8 @@ func (e *eraseCall) failed(err error, done client.Erased) error {
 	_, inactive := errors.AsType[*rpcerr.TenantStateError](err)
 	switch invalid, ok := errors.AsType[*rpcerr.InvalidArgumentError](err); {
 	case ok && invalid.Field == "before":
-		hint = "correct the time in that line, and run the command again; do not wait until it has passed, " +
+		hint = "give that line the erasure's time by this cluster's clock and no position, and run the command again; " +
+			"do not wait until it has passed, " +
 			"because a replay then erases what the user writes meanwhile"
 	case ambiguous || done != (client.Erased{}):
 		hint = "the user may be erased in part; run the command again"
@@ -145,7 +154,7 @@ func (e *eraseCall) failed(err error, done client.Erased) error {
 	return failf(code, hint, "%w", err)
 }
 
-func (e *eraseCall) readList() ([]erasures.Entry, error) {
+func (e *eraseCall) readList() ([][]erasures.Entry, error) {
 	in := e.in
 	if e.replayFile != "-" {
 		f, err := os.Open(e.replayFile)
@@ -159,7 +168,7 @@ func (e *eraseCall) readList() ([]erasures.Entry, error) {
 	}
 	entries, err := erasures.Read(in)
 	if err != nil {
-		return nil, usagef("each line must be like "+erasureLine+", or the header user,time", "nobody was erased: %s: %v", e.replayFile, err)
+		return nil, usagef("each line must be like "+erasureLine+", or as --log has written it", "nobody was erased: %s: %v", e.replayFile, err)
 	}
 	if len(entries) == 0 && !e.json {
 		e.note("warning: the list has no users")
@@ -201,7 +210,7 @@ func sparedText(users []string) string {
 	if len(users) == 0 {
 		return ""
 	}
-	text := "kept the newer data of " + plural(len(users), "user") + ":"
+	text := "kept data that may be newer, of " + plural(len(users), "user") + ":"
 	for _, user := range users[:min(len(users), sparedShownMax)] {
 		text += " " + quote([]byte(user))
 	}

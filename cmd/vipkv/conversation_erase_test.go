@@ -23,13 +23,13 @@ func TestReplayOfErasures(t *testing.T) {
 		want(exitOK, ``, "conversation send room old --user "+user)
 	}
 	want(exitOK, reminder+"copy", "tenant clone demo --as copy")
-	want(exitOK, `"erased_at":"20`, erase+"ada --tenant demo --yes --json --log "+list)
+	want(exitOK, `"erased_at":"20.*"position":"p1`, erase+"ada --tenant demo --yes --json --log "+list)
 	want(exitOther, `bob was not erased`, erase+"bob --yes --log "+dir)
 	want(exitOK, `1 message`, erase+"bob --yes --log "+list)
 	want(exitOK, ``, "conversation add room bob")
 	want(exitOK, ``, "conversation send room new --user bob")
 	want(exitUsage, `nobody was erased`, erase+"--replay "+list)
-	want(exitOK, `replayed 2 users: erased 0 messages in 0 conversations\nkept the newer data of 1 user: bob\n`, erase+"--yes --replay "+list)
+	want(exitOK, `replayed 2 users: erased 0 messages in 0 conversations\nkept data that may be newer, of 1 user: bob\n`, erase+"--yes --replay "+list)
 	want(exitOK, `bob +new\n`, "conversation history room --user cy")
 
 	want(exitUsage, `either a user or --replay`, erase+"--yes")

@@ -145,8 +145,10 @@ const eraseStepTime = 10 * time.Second
 // EraseOptions holds the options for EraseUser.
 type EraseOptions struct {
 	Progress func(Erased) // if not nil, it is called after each step with the totals so far
-	// Done, if not nil, is called when the user is erased. Keep the receipt's time, to repeat the erasure after a restore.
+	// Done, if not nil, is called when the user is erased. Keep the receipt's time and position, to repeat the erasure after a restore.
 	Done func(EraseReceipt)
+	// Position is EraseReceipt.Position of the erasure that EraseUserBefore repeats, if it is known. EraseUser ignores it.
+	Position string
 }
 
 // Erased counts what EraseUser has done. The numbers may be too low if a step was retried.
@@ -179,7 +181,7 @@ func eraseInSteps(o EraseOptions, step func(token []byte) (*vipkvpb.EraseUserRes
 		}
 		if token = res.ResumeToken; len(token) == 0 {
 			if o.Done != nil {
-				o.Done(EraseReceipt{Time: erasureTime(res.At), Spared: spared})
+				o.Done(EraseReceipt{Time: erasureTime(res.At), Position: res.Position, Spared: spared})
 			}
 			return total, nil
 		}

@@ -11,10 +11,13 @@ import (
 
 // EraseReceipt describes a finished erasure.
 type EraseReceipt struct {
-	// Time is the argument with which EraseUserBefore repeats the erasure. It comes from the cluster's clock, and its nanoseconds
+	// Time is the argument with which EraseUserBefore repeats the erasure. It comes from the cluster's calendar, and its nanoseconds
 	// order it among the writes of its millisecond. It is zero if a node of 0.6.0 or older has answered.
 	Time time.Time
-	// Spared is true if EraseUserBefore has found newer data of the user.
+	// Position is the erasure's place in the tenant's history, for EraseOptions.Position. With it, a repetition does not depend on
+	// the clusters' clocks. It is empty if Time is zero.
+	Position string
+	// Spared is true if EraseUserBefore has found data of the user that is newer, or may be.
 	Spared bool
 }
 
@@ -43,7 +46,7 @@ func eraseBefore(
 	logical := min(int64(before.Nanosecond())%int64(time.Millisecond), 1<<proto.TimestampLogicalBits-1)
 	ts := uint64(proto.MakeTimestamp(before.UnixMilli(), logical))
 	return eraseInSteps(o, func(token []byte) (*vipkvpb.EraseUserResponse, error) {
-		return send(&vipkvpb.EraseUserBeforeRequest{User: user, ResumeToken: token, Before: ts},
+		return send(&vipkvpb.EraseUserBeforeRequest{User: user, ResumeToken: token, Before: ts, Position: o.Position},
 			call{name: "erase user", writes: true, extraTime: eraseStepTime})
 	})
 }

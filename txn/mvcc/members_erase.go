@@ -158,7 +158,7 @@ func (e *eval) eraseRecords(
 // spares reports whether a record of the user was sent after the erasure.
 func spares(r *internalpb.EraseSenderRequest, rec *storedRecord) bool {
 	at := proto.Timestamp(r.ErasedAt)
-	writtenBefore := r.OriginalTimes && rec.timeMs != 0 && rec.timeMs < at.Physical()
+	writtenBefore := rec.timeMs != 0 && rec.timeMs < r.OriginalBeforeMs
 	return at != 0 && rec.appended >= at && !writtenBefore
 }
 

@@ -21,11 +21,11 @@ import (
 // Repetition repeats an EraseUser from an earlier time, or from another copy of the tenant. It erases the memberships, records
 // and annotations from before that time. It keeps newer ones, because the user may have come back.
 type Repetition struct {
-	User           string
-	Before         uint64 // a timestamp
-	OriginalTimes  bool   // imported records count as sent at their original times (gate version.Corrections)
-	ClusterVersion version.Source
-	Remove         Remover
+	User             string
+	Before           uint64 // a timestamp
+	OriginalBeforeMs int64  // imported records with an earlier original time are erased too (gate version.Corrections)
+	ClusterVersion   version.Source
+	Remove           Remover
 }
 
 // The streams with newer data stay in the user's lists. So a repetition cannot work until these are empty, as EraseUser does.
@@ -60,17 +60,20 @@ func (s *Service) RepeatErasure(ctx context.Context, of Repetition) (records uin
 	return r.resp.Records, err
 }
 
-// EraseUserBefore carries out Conversations.EraseUserBefore. The gate version.Corrections must be open.
-func (s *Service) EraseUserBefore(ctx context.Context, req *vipkvpb.EraseUserBeforeRequest, remove Remover) (*vipkvpb.EraseUserResponse, error) {
+// EraseUserBefore carries out Conversations.EraseUserBefore. The gate version.Corrections must be open. before is the
+// bound for versions that follows from the request's position, or else req.Before.
+func (s *Service) EraseUserBefore(
+	ctx context.Context, req *vipkvpb.EraseUserBeforeRequest, before uint64, remove Remover,
+) (*vipkvpb.EraseUserResponse, error) {
 	if err := mvcc.ValidUser("user", req.User); err != nil {
 		return nil, err
 	}
-	r, err := s.newRepeater(ctx, Repetition{User: req.User, Before: req.Before, OriginalTimes: true,
+	r, err := s.newRepeater(ctx, Repetition{User: req.User, Before: before, OriginalBeforeMs: proto.Timestamp(req.Before).Physical(),
 		ClusterVersion: version.Fixed(version.Corrections), Remove: remove})
 	if err == nil {
-		err = r.checkTime()
+		err = r.checkTime(req)
 	}
-	t := token{kind: tokenRepeat, user: hashOf(req.User), at: req.Before}
+	t := token{kind: tokenRepeat, user: hashOf(req.User), at: before}
 	if err == nil && len(req.ResumeToken) > 0 {
 		err = r.resume(t, req.ResumeToken)
 	}
@@ -78,7 +81,7 @@ func (s *Service) EraseUserBefore(ctx context.Context, req *vipkvpb.EraseUserBef
 		err = r.advance(ctx)
 	}
 	if err != nil || r.at.Pass >= passes {
-		r.resp.At = req.Before
+		r.resp.At, r.resp.Position = req.Before, req.Position
 		return r.resp, err
 	}
 	t.stream, err = gproto.Marshal(r.at)
@@ -90,9 +93,9 @@ func (s *Service) EraseUserBefore(ctx context.Context, req *vipkvpb.EraseUserBef
 const beforeMin = 1e16
 
 // checkTime refuses a time in the future, because restores would later erase what the user writes until then.
-func (r *repeater) checkTime() error {
+func (r *repeater) checkTime(req *vipkvpb.EraseUserBeforeRequest) error {
 	switch now := proto.Timestamp(r.at.Began); {
-	case r.Before < beforeMin:
+	case req.Before < beforeMin:
 		return rpcerr.Invalid("before", "must be a timestamp: the milliseconds since 1970, times 262144")
 	case r.Before > uint64(now):
 		return rpcerr.Invalid("before", "lies in the future; the cluster's time is "+input.FormatTime(time.UnixMilli(now.Physical())))
@@ -172,7 +175,7 @@ func (r *repeater) visit(ctx context.Context, entry *internalpb.IndexEntry) erro
 // eraseStream erases the user's older data in a stream. If there is no newer data, it then deletes the entry (I3).
 func (r *repeater) eraseStream(ctx context.Context, entry *internalpb.IndexEntry) error {
 	p := mvcc.NewErasePlan(r.Tenant, &internalpb.EraseSenderRequest{Stream: entry.Stream, User: r.User, FromSeq: max(r.at.NextSeq, 1),
-		ErasedAt: r.Before, Repeated: r.ClusterVersion.Open(version.Corrections), OriginalTimes: r.OriginalTimes}, r.stepsLeft)
+		ErasedAt: r.Before, Repeated: r.ClusterVersion.Open(version.Corrections), OriginalBeforeMs: r.OriginalBeforeMs}, r.stepsLeft)
 	err := r.Router.Run(ctx, p, route.AllowAll)
 	total, stepsLeft := p.Response()
 	r.stepsLeft, r.resp.Records = stepsLeft, r.resp.Records+total.Records

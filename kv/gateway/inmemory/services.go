@@ -122,7 +122,7 @@ func (s *Services) openGateway(auth *access, log *slog.Logger) {
 		ClusterVersion: newestVersion, Logger: log})
 	s.watches = &gateway.Watches{Hub: hub, Consumers: consumers, Control: control}
 	s.gateway = gateway.New(gateway.Config{Router: router, Commits: commits, NowMs: s.clock.timestampMs,
-		ClusterVersion: newestVersion, CheckCursor: s.watches.CheckCursor})
+		ClusterVersion: newestVersion, CheckCursor: s.watches.CheckCursor, Tenant: s.registry.ByID})
 	s.watches.Online = s.gateway.NewOnline(hub, metrics)
 	s.admin = &admin.Admin{Registry: s.registry, Router: router, Consumers: consumers, Cluster: s.topology, Custody: s.topology,
 		ID: buildName, Version: buildName, ClusterVersion: newestVersion}

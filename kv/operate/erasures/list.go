@@ -9,10 +9,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
 
+	"github.com/vipkv/vipkv/kv/tenant/position"
 	"github.com/vipkv/vipkv/proto/input"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
@@ -20,15 +22,20 @@ import (
 // listBytesMax is enough for several million users.
 const listBytesMax = 256 << 20
 
+const header = "user,time,position"
+
 // Entry says that a user was erased at a time.
 type Entry struct {
-	User string
-	Time time.Time
-	Line int
+	User     string
+	Time     time.Time
+	Position string // see client.EraseReceipt; may be empty
+	Line     int
 }
 
-// Read returns the latest erasure of each user in a list. It fails at the first line that it does not understand.
-func Read(r io.Reader) ([]Entry, error) {
+// Read returns the erasures of each user in a list. It fails at the first line that it does not understand.
+//
+// Of a user's entries without a position, only the latest counts. The others all do, because they may be from different copies.
+func Read(r io.Reader) ([][]Entry, error) {
 	in, err := input.NewReader(r)
 	if err != nil {
 		return nil, err
@@ -38,15 +45,22 @@ func Read(r io.Reader) ([]Entry, error) {
 		return nil, err
 	}
 	all, err := parse(content)
-	latest, places := all[:0], map[string]int{}
+	var users [][]Entry
+	userAt, entryAt := map[string]int{}, map[[2]string]int{}
 	for _, e := range all {
-		if i, seen := places[e.User]; !seen {
-			places[e.User], latest = len(latest), append(latest, e)
-		} else if e.Time.After(latest[i].Time) {
-			latest[i] = e
+		u, seen := userAt[e.User]
+		if !seen {
+			u = len(users)
+			userAt[e.User], users = u, append(users, nil)
+		}
+		key := [2]string{e.User, e.Position}
+		if i, seen := entryAt[key]; !seen {
+			entryAt[key], users[u] = len(users[u]), append(users[u], e)
+		} else if e.Time.After(users[u][i].Time) {
+			users[u][i] = e
 		}
 	}
-	return latest, err
+	return users, err
 }
 
 // separatorOf returns the last comma, semicolon or tab of the first line, because the user's id may have the others.
@@ -89,14 +103,16 @@ func parse(content []byte) (entries []Entry, err error) {
 }
 
 func isHeader(fields []string) bool {
-	return len(fields) == 2 && strings.EqualFold(strings.TrimSpace(fields[0]), "user") && strings.EqualFold(strings.TrimSpace(fields[1]), "time")
+	names := strings.Split(header, ",")
+	same := func(field, name string) bool { return strings.EqualFold(strings.TrimSpace(field), name) }
+	return slices.EqualFunc(fields, names, same) || slices.EqualFunc(fields, names[:2], same)
 }
 
 // parseEntry refuses relative times, which would erase more with each replay. It also refuses stray characters, with which a replay
 // would succeed without finding the user.
 func parseEntry(fields []string, quoted bool) (Entry, error) {
-	if len(fields) != 2 {
-		return Entry{}, fmt.Errorf("the columns must be user and time, but the line has %d", len(fields))
+	if len(fields) != 2 && len(fields) != 3 {
+		return Entry{}, fmt.Errorf("the columns must be user and time, and optionally position, but the line has %d", len(fields))
 	}
 	user := fields[0]
 	if !quoted && strings.Trim(strings.TrimSpace(user), "\ufeff\u200b") != user {
@@ -106,5 +122,10 @@ func parseEntry(fields []string, quoted bool) (Entry, error) {
 		return Entry{}, fmt.Errorf("the user %+.140q has a control character; remove it, or put the id in quotes", user)
 	}
 	at, err := input.ParseTimeIn(fields[1], nil)
-	return Entry{User: user, Time: at}, cmp.Or(mvcc.ValidUser("user", user), err)
+	e := Entry{User: user, Time: at}
+	if len(fields) == 3 && err == nil {
+		e.Position = strings.TrimSpace(fields[2])
+		_, err = position.Parse(user, e.Position)
+	}
+	return e, cmp.Or(mvcc.ValidUser("user", user), err)
 }

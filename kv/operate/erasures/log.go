@@ -18,8 +18,9 @@ import (
 
 // Log adds one user to a list. Several processes may add to the same local file at once.
 type Log struct {
-	file  *os.File
-	start string // what precedes the time
+	file      *os.File
+	start     string // what precedes the time
+	separator string
 }
 
 // OpenLog opens or creates a list. It fails unless the list will be readable with the user in it, so call it before the erasure.
@@ -31,6 +32,7 @@ func OpenLog(path, user string) (*Log, error) {
 	l := &Log{file: f}
 	content, err := io.ReadAll(input.Limit(f, listBytesMax))
 	if err == nil {
+		l.separator = string(separatorOf(content))
 		l.start, err = startOfLine(content, user)
 	}
 	if err != nil {
@@ -42,7 +44,7 @@ func OpenLog(path, user string) (*Log, error) {
 // startOfLine returns the text that adds a user to a list if a time follows.
 func startOfLine(content []byte, user string) (start string, err error) {
 	if len(content) == 0 {
-		start = "user,time\n"
+		start = header + "\n"
 	} else if !bytes.HasSuffix(content, []byte("\n")) {
 		start = "\n"
 	}
@@ -62,9 +64,9 @@ func startOfLine(content []byte, user string) (start string, err error) {
 // FormatTime returns a time as a list has it.
 func FormatTime(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 
-// Add appends the user with the time of the erasure, and syncs the file.
-func (l *Log) Add(at time.Time) error {
-	_, err := l.file.WriteString(l.start + FormatTime(at) + "\n")
+// Add appends the user with the time and the position of the erasure, and syncs the file. position may be empty.
+func (l *Log) Add(at time.Time, position string) error {
+	_, err := l.file.WriteString(l.start + FormatTime(at) + l.separator + position + "\n")
 	if err = cmp.Or(err, l.file.Sync()); err != nil || runtime.GOOS == "windows" { // which cannot sync a directory
 		return err
 	}

@@ -24,36 +24,34 @@ type Eraser func(ctx context.Context, user string, before time.Time, o client.Er
 type Result struct {
 	client.Erased
 	Users  int      // who are finished
-	Spared []string // those of them who have newer data, in order
+	Spared []string // those of them who have data that is or may be newer, in order
 }
 
-// Replay repeats erasures, and calls progress after each. If the cluster refuses an entry's time, Replay finishes the other
-// entries before it fails. Any other error ends it at once.
-func Replay(ctx context.Context, entries []Entry, erase Eraser, progress func(Result)) (Result, error) {
+// Replay repeats the erasures of users, and calls progress after each user. If the cluster refuses an entry's time, Replay finishes the other
+// users before it fails. Any other error ends it at once.
+func Replay(ctx context.Context, users [][]Entry, erase Eraser, progress func(Result)) (Result, error) {
 	var mu sync.Mutex // guards total and refused
 	var refused error
 	total := Result{Spared: []string{}}
 	g, running := errgroup.WithContext(ctx)
 	g.SetLimit(usersAtOnce)
-	for _, e := range entries {
+	for _, entries := range users {
 		if running.Err() != nil {
 			break
 		}
 		g.Go(func() error {
-			var receipt client.EraseReceipt
-			done, err := erase(running, e.User, e.Time, client.EraseOptions{Done: func(r client.EraseReceipt) { receipt = r }})
+			done, spared, err := replayUser(running, entries, erase)
 			mu.Lock()
 			defer mu.Unlock()
 			total.Conversations, total.Records = total.Conversations+done.Conversations, total.Records+done.Records
 			if err != nil {
-				err = fmt.Errorf("line %d, user %q: %w", e.Line, e.User, err)
 				if invalid, ok := errors.AsType[*rpcerr.InvalidArgumentError](err); ok && invalid.Field == "before" {
 					refused, err = cmp.Or(refused, err), nil
 				}
 				return err
 			}
-			if receipt.Spared {
-				total.Spared = append(total.Spared, e.User)
+			if spared {
+				total.Spared = append(total.Spared, entries[0].User)
 			}
 			total.Users++
 			progress(total)
@@ -63,4 +61,16 @@ func Replay(ctx context.Context, entries []Entry, erase Eraser, progress func(Re
 	err := cmp.Or(g.Wait(), ctx.Err())
 	slices.Sort(total.Spared)
 	return total, cmp.Or(err, refused)
+}
+
+// replayUser repeats one user's erasures in turn, so that the last one sees whether any data is left.
+func replayUser(ctx context.Context, entries []Entry, erase Eraser) (total client.Erased, spared bool, err error) {
+	for _, e := range entries {
+		done, err := erase(ctx, e.User, e.Time, client.EraseOptions{Position: e.Position, Done: func(r client.EraseReceipt) { spared = r.Spared }})
+		total.Conversations, total.Records = total.Conversations+done.Conversations, total.Records+done.Records
+		if err != nil {
+			return total, false, fmt.Errorf("line %d, user %q: %w", e.Line, e.User, err)
+		}
+	}
+	return total, spared, nil
 }

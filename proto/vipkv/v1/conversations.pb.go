@@ -1835,10 +1835,14 @@ func (x *EraseUserRequest) GetResumeToken() []byte {
 }
 
 type EraseUserBeforeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	User          string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
-	ResumeToken   []byte                 `protobuf:"bytes,2,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"` // as in EraseUserRequest
-	Before        uint64                 `protobuf:"varint,3,opt,name=before,proto3" json:"before,omitempty"`                             // EraseUserResponse.at, or milliseconds since 1970 times 262,144; it must not lie in the future
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	User        string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	ResumeToken []byte                 `protobuf:"bytes,2,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"` // as in EraseUserRequest
+	Before      uint64                 `protobuf:"varint,3,opt,name=before,proto3" json:"before,omitempty"`                             // EraseUserResponse.at, or milliseconds since 1970 times 262,144; it must not lie in the future
+	// EraseUserResponse.position. With it, no clocks are compared: the call erases what precedes the erasure in the tenant's
+	// history, and spares what a restored or promoted copy has written itself. before then bounds only the original times of
+	// imported records, and may lie in the future.
+	Position      string `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1894,13 +1898,21 @@ func (x *EraseUserBeforeRequest) GetBefore() uint64 {
 	return 0
 }
 
+func (x *EraseUserBeforeRequest) GetPosition() string {
+	if x != nil {
+		return x.Position
+	}
+	return ""
+}
+
 type EraseUserResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ResumeToken   []byte                 `protobuf:"bytes,1,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"` // empty: the user is erased. Otherwise call again with it
 	Conversations uint32                 `protobuf:"varint,2,opt,name=conversations,proto3" json:"conversations,omitempty"`               // that this call has finished
 	Records       uint64                 `protobuf:"varint,3,opt,name=records,proto3" json:"records,omitempty"`                           // that this call has erased
-	At            uint64                 `protobuf:"varint,4,opt,name=at,proto3" json:"at,omitempty"`                                     // in the last answer: the timestamp with which EraseUserBefore repeats this erasure
-	Spared        bool                   `protobuf:"varint,5,opt,name=spared,proto3" json:"spared,omitempty"`                             // this call of EraseUserBefore has found newer data of the user
+	At            uint64                 `protobuf:"varint,4,opt,name=at,proto3" json:"at,omitempty"`                                     // in the last answer: the erasure's time by the cluster's calendar, as a timestamp for EraseUserBefore
+	Spared        bool                   `protobuf:"varint,5,opt,name=spared,proto3" json:"spared,omitempty"`                             // this call of EraseUserBefore has found data of the user that is or may be newer
+	Position      string                 `protobuf:"bytes,6,opt,name=position,proto3" json:"position,omitempty"`                          // in the last answer: the erasure's place in the tenant's history, for EraseUserBefore
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1968,6 +1980,13 @@ func (x *EraseUserResponse) GetSpared() bool {
 		return x.Spared
 	}
 	return false
+}
+
+func (x *EraseUserResponse) GetPosition() string {
+	if x != nil {
+		return x.Position
+	}
+	return ""
 }
 
 type ImportRequest struct {
@@ -2189,17 +2208,19 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x04seqs\x18\x03 \x03(\x04R\x04seqs\"I\n" +
 	"\x10EraseUserRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12!\n" +
-	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\"g\n" +
+	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\"\x83\x01\n" +
 	"\x16EraseUserBeforeRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12!\n" +
 	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\x12\x16\n" +
-	"\x06before\x18\x03 \x01(\x04R\x06before\"\x9e\x01\n" +
+	"\x06before\x18\x03 \x01(\x04R\x06before\x12\x1a\n" +
+	"\bposition\x18\x04 \x01(\tR\bposition\"\xba\x01\n" +
 	"\x11EraseUserResponse\x12!\n" +
 	"\fresume_token\x18\x01 \x01(\fR\vresumeToken\x12$\n" +
 	"\rconversations\x18\x02 \x01(\rR\rconversations\x12\x18\n" +
 	"\arecords\x18\x03 \x01(\x04R\arecords\x12\x0e\n" +
 	"\x02at\x18\x04 \x01(\x04R\x02at\x12\x16\n" +
-	"\x06spared\x18\x05 \x01(\bR\x06spared\"@\n" +
+	"\x06spared\x18\x05 \x01(\bR\x06spared\x12\x1a\n" +
+	"\bposition\x18\x06 \x01(\tR\bposition\"@\n" +
 	"\rImportRequest\x12/\n" +
 	"\x06append\x18\x01 \x01(\v2\x17.vipkv.v1.AppendRequestR\x06append2\xba\x06\n" +
 	"\rConversations\x12G\n" +

@@ -873,10 +873,10 @@ type EraseSenderRequest struct {
 	LeaseMs int64  `protobuf:"varint,5,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"` // if not 0, the request goes to the range of the tail, and only takes a lease of this length
 	Until   uint64 `protobuf:"varint,6,opt,name=until,proto3" json:"until,omitempty"`                    // the end of that lease
 	// The next two are behind the gate version.Corrections.
-	Repeated      bool `protobuf:"varint,7,opt,name=repeated,proto3" json:"repeated,omitempty"`                                // the erased records keep erased_at, because their versions are later; see Record.erased_before
-	OriginalTimes bool `protobuf:"varint,8,opt,name=original_times,json=originalTimes,proto3" json:"original_times,omitempty"` // an imported record counts as sent at its original time
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Repeated         bool  `protobuf:"varint,7,opt,name=repeated,proto3" json:"repeated,omitempty"`                                           // the erased records keep erased_at, because their versions are later; see Record.erased_before
+	OriginalBeforeMs int64 `protobuf:"varint,8,opt,name=original_before_ms,json=originalBeforeMs,proto3" json:"original_before_ms,omitempty"` // the imported records with an earlier original time are erased too
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *EraseSenderRequest) Reset() {
@@ -958,11 +958,11 @@ func (x *EraseSenderRequest) GetRepeated() bool {
 	return false
 }
 
-func (x *EraseSenderRequest) GetOriginalTimes() bool {
+func (x *EraseSenderRequest) GetOriginalBeforeMs() int64 {
 	if x != nil {
-		return x.OriginalTimes
+		return x.OriginalBeforeMs
 	}
-	return false
+	return 0
 }
 
 // ErasureProgress says how far an EraseUserBefore has come. It travels in the resume token.
@@ -1387,7 +1387,7 @@ const file_vipkv_node_v1_conversations_proto_rawDesc = "" +
 	"findAnswer\x12\x1e\n" +
 	"\n" +
 	"unanswered\x18\x06 \x01(\bR\n" +
-	"unanswered\"\xec\x01\n" +
+	"unanswered\"\xf3\x01\n" +
 	"\x12EraseSenderRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x19\n" +
@@ -1395,8 +1395,8 @@ const file_vipkv_node_v1_conversations_proto_rawDesc = "" +
 	"\terased_at\x18\x04 \x01(\x04R\berasedAt\x12\x19\n" +
 	"\blease_ms\x18\x05 \x01(\x03R\aleaseMs\x12\x14\n" +
 	"\x05until\x18\x06 \x01(\x04R\x05until\x12\x1a\n" +
-	"\brepeated\x18\a \x01(\bR\brepeated\x12%\n" +
-	"\x0eoriginal_times\x18\b \x01(\bR\roriginalTimes\"\xb3\x01\n" +
+	"\brepeated\x18\a \x01(\bR\brepeated\x12,\n" +
+	"\x12original_before_ms\x18\b \x01(\x03R\x10originalBeforeMs\"\xb3\x01\n" +
 	"\x0fErasureProgress\x12\x14\n" +
 	"\x05began\x18\x01 \x01(\x04R\x05began\x12\x12\n" +
 	"\x04pass\x18\x02 \x01(\rR\x04pass\x12/\n" +

@@ -1,0 +1,64 @@
+package bubble_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/vipkv/vipkv/kv/client"
+)
+
+// The lost primary was ahead, so what Ada writes after her return has lower versions than her erasure.
+func TestReplaySparesAReturnedUserOnASiteThatLags(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		p, ctx := newPaired(t, 1), t.Context()
+		signUp := func(s *pairSite, text string) {
+			c := sure(s.Open(p.credential))(t)
+			sure(c.SetMembers(ctx, "room", client.MemberChanges{Set: []client.Member{{User: "ada"}}, Record: &client.Record{Body: []byte("in")}}))(t)
+			sure(c.Send(ctx, "room", "ada", client.Record{Body: []byte(text)}, client.SendOptions{}))(t)
+		}
+		signUp(p.east, "old")
+		p.cut()
+		p.east.SetClock(1, time.Minute)
+		p.east.restart()
+		p.east.resume(false)
+		var erased, replayed client.EraseReceipt
+		sure(p.east.admin.EraseUser(ctx, "bank", "ada", client.EraseOptions{Done: func(r client.EraseReceipt) { erased = r }}))(t)
+		must(t, p.west.promote("bank"))
+		if signUp(p.west, "new"); !time.Now().Before(erased.Time) {
+			t.Fatalf("the erasure of %v is not ahead", erased.Time)
+		}
+		for _, pause := range []time.Duration{0, time.Minute} { // the erasure's time lies in the future, and then in the past
+			time.Sleep(pause)
+			o := client.EraseOptions{Position: erased.Position, Done: func(r client.EraseReceipt) { replayed = r }}
+			sure(p.west.admin.EraseUserBefore(ctx, "bank", "ada", erased.Time, o))(t)
+			if p.west.awaitContents("bank", ":in : :in ada:new +ada]"); !replayed.Spared {
+				t.Error("the replay does not name the user")
+			}
+		}
+	})
+}
+
+// Versions lead the calendar by a day. Ada's own messages count by their versions, and her imported ones by the calendar.
+func TestReplayComparesOriginalTimesWithTheCalendar(t *testing.T) {
+	withRooms(t, func(t *testing.T, r rooms) {
+		ctx := t.Context()
+		sure(r.admin.AdvanceClock(ctx, time.Now().Add(24*time.Hour)))(t)
+		time.Sleep(5 * time.Second)
+		r.say("kept", "ada", "ahead")
+		r.clone("copy")
+		var erased client.EraseReceipt
+		sure(r.acme.EraseUser(ctx, "ada", client.EraseOptions{Done: func(got client.EraseReceipt) { erased = got }}))(t)
+		time.Sleep(10 * time.Second)
+		sure(r.acme.Import(ctx, "imported", []client.Record{
+			{Sender: "ada", Body: []byte("old"), OriginalTime: time.Now().Add(-20 * time.Second)},
+			{Sender: "ada", Body: []byte("new"), OriginalTime: time.Now()}}, client.AppendOptions{}))(t)
+		r.clone("successor")
+		for _, tenant := range []string{"acme", "copy"} {
+			sure(r.admin.EraseUserBefore(ctx, tenant, "ada", erased.Time, client.EraseOptions{Position: erased.Position}))(t)
+		}
+		r.expect("copy", withoutAda+" :", "kept")
+		r.expect("acme", "| : ada:new", "imported")
+		r.replace("successor")
+		r.expect("acme", "| : ada:new", "imported")
+	})
+}
