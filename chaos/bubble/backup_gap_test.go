@@ -80,7 +80,8 @@ func TestRestoreNeedsConsentForAnErasureWithoutATrace(t *testing.T) {
 					if replaced {
 						r.say("kept", "eve", "secret")
 					} else if has == "an annotation" {
-						sure(r.acme.Annotate(ctx, "kept", "eve", 3, []byte("secret"), client.AnnotateOptions{}))(t)
+						r.say("kept", "bob", "welcome")
+						sure(r.acme.Annotate(ctx, "kept", "eve", 4, []byte("secret"), client.AnnotateOptions{}))(t)
 						r.change("kept", client.MemberChanges{Remove: []string{"eve"}})
 					}
 					moment := r.backUp()
