@@ -62,3 +62,35 @@ func TestReplayComparesOriginalTimesWithTheCalendar(t *testing.T) {
 		r.expect("acme", "| : ada:new", "imported")
 	})
 }
+
+// The image is from before the time jumped ahead, and a start from it begins no era.
+func TestReplaySparesAReturnedUserAfterAStartFromAnImage(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		p, ctx := newPaired(t, 1), t.Context()
+		signUp := func(text string) {
+			c := sure(p.east.Open(p.credential))(t)
+			sure(c.SetMembers(ctx, "room", client.MemberChanges{Set: []client.Member{{User: "ada"}}, Record: &client.Record{Body: []byte("in")}}))(t)
+			sure(c.Send(ctx, "room", "ada", client.Record{Body: []byte(text)}, client.SendOptions{}))(t)
+		}
+		signUp("old")
+		p.cut()
+		rollBack := p.east.image()
+		p.east.SetClock(1, time.Minute)
+		p.east.restart()
+		p.east.resume(false)
+		time.Sleep(10 * time.Second)
+		var erased client.EraseReceipt
+		sure(p.east.admin.EraseUser(ctx, "bank", "ada", client.EraseOptions{Done: func(r client.EraseReceipt) { erased = r }}))(t)
+		logged := time.Now() // as erase-user --log does when the cluster is ahead
+		time.Sleep(time.Second)
+		p.east.SetClock(1, 0)
+		rollBack()
+		p.east.resume(false)
+		if signUp("new"); !time.Now().Before(erased.Time) {
+			t.Fatalf("the erasure of %v is not ahead", erased.Time)
+		}
+		time.Sleep(time.Minute)
+		sure(p.east.admin.EraseUserBefore(ctx, "bank", "ada", logged, client.EraseOptions{Position: erased.Position}))(t)
+		p.east.awaitContents("bank", ":in : :in ada:new +ada]")
+	})
+}

@@ -47,7 +47,7 @@ func (g *Gateway) versionsBefore(ctx context.Context, t proto.TenantID, req *vip
 	if err != nil {
 		return 0, err
 	}
-	return p.Before(record), nil
+	return p.Before(record, req.Before), nil
 }
 
 func (g *Gateway) recordOf(ctx context.Context, t proto.TenantID) (*internalpb.TenantRecord, error) {

@@ -66,10 +66,15 @@ func knownUntil(record *internalpb.TenantRecord, era, next *vipkvpb.Era) uint64 
 	return until
 }
 
-// Before returns the timestamp before which the writes of a tenant precede the erasure.
-func (p Position) Before(record *internalpb.TenantRecord) uint64 {
-	end := uint64(math.MaxUint64)
-	for _, era := range slices.Backward(tenant.ErasOf(record)) {
+// Before returns the timestamp before which the writes of a tenant precede the erasure. date is the erasure's time by the calendar.
+func (p Position) Before(record *internalpb.TenantRecord, date uint64) uint64 {
+	eras, end := tenant.ErasOf(record), uint64(math.MaxUint64)
+	// A start from disk images begins no era, and may undo a jump of the time, so later writes can get lower timestamps than the
+	// erasure. Nothing else undoes an erasure within its era. So the date is a bound there too, and at worst spares too much.
+	if idOf(eras[len(eras)-1]) == p[0].era {
+		end = date
+	}
+	for _, era := range slices.Backward(eras) {
 		if i := slices.IndexFunc(p, func(b bound) bool { return b.era == idOf(era) }); i >= 0 {
 			return max(min(p[i].before, end), beforeAll)
 		}

@@ -38,9 +38,18 @@ func TestBefore(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := p.Before(c.replayed); got != c.want {
+		if got := p.Before(c.replayed, 500); got != c.want {
 			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
+	}
+}
+
+func TestTheDateBoundsOnlyTheErasingEra(t *testing.T) {
+	first := copyOf(nil, 1, 0, 0)
+	p := Of(first, 500)
+	got := []uint64{p.Before(first, 300), p.Before(first, 700), p.Before(copyOf(first, 2, 0, 400), 300), p.Before(copyOf(first, 1, 64, 600), 300)}
+	if want := []uint64{300, 500, 401, 500}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 
@@ -52,7 +61,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if _, err := Parse("bob", text); err == nil || p.Before(copyOf(nil, 1, 0, 0)) < beforeAll {
+		if _, err := Parse("bob", text); err == nil || p.Before(copyOf(nil, 1, 0, 0), 0) < beforeAll {
 			t.Errorf("%v passes for another user, or stands for the present", p)
 		}
 	})
