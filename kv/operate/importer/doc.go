@@ -9,6 +9,7 @@
 //     members. importer.file finds its conversation. reader.pass checks each message against the earlier ones.
 //     With Config.Sort, the messages of JSON and CSV first wait in a sorter until the file ends.
 //  3. importer.dispatch creates the tenant if necessary, and passes the message to the worker of its conversation.
+//     Those of JSON and CSV wait there in a backlog for others of their conversation.
 //  4. stream.add collects a batch. stream.settle removes the messages that the stream already has.
 //  5. stream.flush appends the rest, on condition that the stream has not grown since settle. If it has, or if the
 //     outcome is unknown, flush settles again.

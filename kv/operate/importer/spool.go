@@ -43,18 +43,14 @@ func (s *spool) write(m message) (offset int64, err error) {
 			return 0, err
 		}
 	}
-	be := binary.BigEndian
-	b := be.AppendUint64(be.AppendUint64(nil, uint64(m.line)), uint64(m.sentMs))
-	for _, part := range [][]byte{[]byte(m.tenant), []byte(m.conversation), []byte(m.clientID), []byte(m.sender), m.body, m.verbatim} {
-		b = append(be.AppendUint32(b, uint32(len(part))), part...)
-	}
+	be, b := binary.BigEndian, m.pack()
 	offset = s.bytes
 	n, err := s.out.Write(s.aead.Seal(be.AppendUint32(nil, uint32(len(b)+s.aead.Overhead())), spoolNonce(offset), b, nil))
 	s.bytes += int64(n)
 	return offset, err
 }
 
-// read returns the message at an offset, without the name of its file.
+// read returns the message at an offset.
 func (s *spool) read(offset int64) (m message, err error) {
 	be, b := binary.BigEndian, make([]byte, 4)
 	if err = s.out.Flush(); err == nil {
@@ -70,15 +66,7 @@ func (s *spool) read(offset int64) (m message, err error) {
 	if err != nil {
 		return m, err
 	}
-	m.line, m.sentMs, b = int(be.Uint64(b)), int64(be.Uint64(b[8:])), b[16:]
-	next := func() (part []byte) {
-		end := 4 + be.Uint32(b)
-		part, b = append(part, b[4:end]...), b[end:] // nil if it is empty
-		return part
-	}
-	m.tenant, m.conversation, m.clientID, m.sender = string(next()), string(next()), string(next()), string(next())
-	m.body, m.verbatim = next(), next()
-	return m, nil
+	return unpack(b), nil
 }
 
 func (s *spool) close() {

@@ -12,6 +12,8 @@ type job struct {
 	tenantState
 }
 
+func (j *job) streamID() string { return j.tenant + "\x00" + j.conversation }
+
 // worker imports the conversations that are assigned to it by hash. It collects each conversation's messages into
 // batches. A message is pending from the time it enters a batch until the batch is appended.
 type worker struct {
@@ -20,6 +22,7 @@ type worker struct {
 	streams   map[string]*stream // by tenant and conversation
 	heldBytes int64              // bytes of importer.memory that the next flush releases
 	unflushed map[*stream]bool   // streams with pending messages
+	backlog   backlog
 
 	conversations int   // that it has met
 	parked        tally // of the streams that are no longer in streams
@@ -51,9 +54,9 @@ func (w *worker) run(ctx context.Context) error {
 	}
 }
 
-// continuePatience is how long a worker waits for further messages before it appends a short batch with Config.Continue. An
-// erased message is recognized by the messages after it, so the end of a batch should not depend on the scheduler.
-const continuePatience = 250 * time.Millisecond
+// patience is how long a worker waits for further messages before it appends its backlog, or a short batch with Config.Continue.
+// An erased message is recognized by the messages after it, so the end of a batch should not depend on the scheduler.
+const patience = 250 * time.Millisecond
 
 // poll returns the next job. ok is false if the queue is closed or idle.
 func (w *worker) poll() (j job, ok, idle bool) {
@@ -62,19 +65,25 @@ func (w *worker) poll() (j job, ok, idle bool) {
 		return j, ok, false
 	default:
 	}
-	if w.im.Continue && len(w.unflushed) > 0 {
+	if w.im.Continue && len(w.unflushed) > 0 || w.backlog.bytes > 0 {
 		select {
 		case j, ok = <-w.jobs:
 			return j, ok, false
-		case <-time.After(continuePatience):
+		case <-time.After(patience):
 		}
 	}
 	return j, false, true
 }
 
-// process passes a message to the stream of its conversation. It flushes if the worker holds too much memory. It
+// process passes a message to the backlog, or to its stream. It flushes if the worker holds too much memory. It
 // also flushes if no messages are pending, to release the memory of the messages that are already done.
 func (w *worker) process(ctx context.Context, j job) error {
+	if j.packable() && !w.im.DryRun {
+		return w.collect(ctx, j)
+	}
+	if err := w.appendBacklog(ctx); err != nil {
+		return err
+	}
 	s, err := w.streamOf(j)
 	if err != nil {
 		return err
@@ -101,7 +110,7 @@ func (w *worker) process(ctx context.Context, j job) error {
 
 // streamOf returns the stream of a job. Before it makes one, it parks the idle ones if there are too many (I4).
 func (w *worker) streamOf(j job) (*stream, error) {
-	id := j.tenant + "\x00" + j.conversation
+	id := j.streamID()
 	if s := w.streams[id]; s != nil {
 		return s, nil
 	}
@@ -125,8 +134,11 @@ func (w *worker) streamOf(j job) (*stream, error) {
 	return s, err
 }
 
-// flush appends all pending messages and releases their memory.
+// flush appends the backlog and all pending messages, and releases their memory.
 func (w *worker) flush(ctx context.Context) error {
+	if err := w.appendBacklog(ctx); err != nil {
+		return err
+	}
 	for s := range w.unflushed {
 		before := s.done()
 		err := s.flush(ctx)

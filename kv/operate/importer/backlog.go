@@ -1,0 +1,88 @@
+package importer
+
+import (
+	"context"
+	"time"
+)
+
+// A file in the order of time interleaves its conversations, and an append serves only one. Few parsed messages fit into memory,
+// so most appends would carry a single record. A worker therefore keeps many more in a packed form, grouped by conversation.
+
+const (
+	backlogBytesMax = 48 << 20         // of all workers together
+	backlogAgeMax   = 10 * time.Second // for a pipe that is slow, but never silent
+
+	// The memory that a group and a message need besides their names and content.
+	groupOverheadBytes, packedOverheadBytes = 192, 48
+)
+
+// backlog holds the messages that a worker has not passed to their streams yet.
+type backlog struct {
+	groups map[string]*group // by tenant and conversation
+	order  []*group          // by their first message
+	bytes  int
+	since  time.Time
+}
+
+// group has consecutive messages of one conversation.
+type group struct {
+	tenantState
+	packed [][]byte
+}
+
+// collect adds a message to the backlog. It appends the conversation's messages if they fill a batch, and all if the backlog is full.
+func (w *worker) collect(ctx context.Context, j job) error {
+	b, id := &w.backlog, j.streamID()
+	if b.groups == nil {
+		b.groups, b.since = make(map[string]*group), time.Now()
+	}
+	g := b.groups[id]
+	if g == nil {
+		g = &group{tenantState: j.tenantState}
+		b.groups[id], b.order, b.bytes = g, append(b.order, g), b.bytes+len(id)+groupOverheadBytes
+	}
+	packed := j.pack()
+	g.packed, b.bytes = append(g.packed, packed), b.bytes+len(packed)+packedOverheadBytes
+	w.im.memory.Release(j.memoryBytes())
+	switch {
+	case b.bytes >= backlogBytesMax/w.im.Parallel || time.Since(b.since) > backlogAgeMax:
+		return w.appendBacklog(ctx)
+	case len(g.packed) >= w.im.Batch:
+		return w.appendGroup(ctx, g)
+	}
+	return nil
+}
+
+func (w *worker) appendBacklog(ctx context.Context) error {
+	for _, g := range w.backlog.order {
+		if err := w.appendGroup(ctx, g); err != nil {
+			return err
+		}
+	}
+	w.backlog = backlog{}
+	return nil
+}
+
+// appendGroup appends the messages of a group, and empties it.
+func (w *worker) appendGroup(ctx context.Context, g *group) error {
+	if len(g.packed) == 0 {
+		return nil
+	}
+	s, err := w.streamOf(job{unpack(g.packed[0]), g.tenantState})
+	if err != nil {
+		return err
+	}
+	before := s.done()
+	defer func() { w.im.Progress.Add(s.done() - before) }()
+	for _, packed := range g.packed {
+		if err := s.add(ctx, unpack(packed)); err != nil {
+			return err
+		}
+		w.backlog.bytes -= len(packed) + packedOverheadBytes
+	}
+	g.packed = nil
+	if len(s.pending) == 0 {
+		return nil
+	}
+	return s.flush(ctx)
+}
