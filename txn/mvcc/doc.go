@@ -251,7 +251,8 @@
 //	    replaces the summary, which counts those that are not deleted. Before the first value there is no summary, but
 //	    there may be tombstones.
 //	I17. If a head has hints and members, no record above hints.redactedUpTo is redacted. A redaction raises that number in its
-//	    own command or with its lease. The first members raise it to the last record.
+//	    own command or with its lease. The first members raise it to the last record. With hints.newestIntact, the last
+//	    record is not redacted either.
 //
 // To test: go test ./txn/mvcc. The tests compare plain keys and streams with models, under random splits and garbage
 // collection, and recount the stored bytes after each command. testdata holds data-driven tests of garbage collection.

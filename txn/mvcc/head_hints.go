@@ -16,11 +16,15 @@ type hints struct {
 	// streams' records are redacted without a note in the head.
 	redactedUpTo uint64
 	lastTimeMs   int64 // the original time of the newest record; 0 if it has none
+	// An import or a load cannot vouch for older records, so redactedUpTo covers all. newestIntact exempts the newest one, which
+	// is all that the badge of a read conversation needs. That record lies in the tail range, so its redaction reaches the head.
+	newestIntact bool
 }
 
 // Flags in the state of a head. The last two say which numbers end the row, in this order.
 const (
 	headIsHinted        = 0x08
+	headNewestIsIntact  = 0x01
 	headHasRedactedUpTo = 0x04
 	headHasLastTime     = 0x02
 )
@@ -34,6 +38,9 @@ func (h *hints) flags() (flags byte) {
 	}
 	if h.lastTimeMs != 0 {
 		flags |= headHasLastTime
+	}
+	if h.newestIntact {
+		flags |= headNewestIsIntact
 	}
 	return flags | headIsHinted
 }
@@ -58,7 +65,7 @@ func cutHints(b []byte) (h hints, rest []byte) {
 	if b[0]&headHasRedactedUpTo != 0 {
 		h.redactedUpTo, b = binary.BigEndian.Uint64(b[len(b)-8:]), b[:len(b)-8]
 	}
-	h.hinted = true
+	h.hinted, h.newestIntact = true, b[0]&headNewestIsIntact != 0
 	return h, b
 }
 
@@ -68,14 +75,58 @@ func (e *eval) noteNewest(h *headRow, timeMs int64) {
 	if !h.hinted && e.Corrections && (h.members > 0 || h.originalTimes) {
 		h.hinted, h.redactedUpTo = true, h.last
 	}
-	h.lastTimeMs = timeMs
+	h.lastTimeMs, h.newestIntact = timeMs, false
+}
+
+// noteFirstMembers gives hints to a head that has just got its first members. newest has the stream's newest record, if known.
+func (e *eval) noteFirstMembers(h *headRow, newest *storedRecord) {
+	h.noteRedaction(h.last)
+	if newest != nil {
+		e.noteNewest(h, newest.timeMs)
+		h.newestIntact = h.hinted && newest.state != recordRedacted
+	}
+}
+
+// noteLoaded updates the hints of a head that a load has made, or meets again.
+func (l *loader) noteLoaded(k streamKeys, s *vipkvpb.LoadedStream, h *headRow) error {
+	n := len(s.Records)
+	switch {
+	case s.Head == nil:
+	case n == 0 || s.Records[n-1].State == recordRedacted: // a repeated load may have redacted it
+		h.newestIntact = false
+	case h.version == 0 && h.members > 0:
+		earlier, err := l.stored(k.record(h.last))
+		if err != nil || earlier.ts != 0 {
+			return err
+		}
+		l.noteFirstMembers(h, &storedRecord{timeMs: s.Records[n-1].TimeMs})
+	}
+	return nil
+}
+
+// storedNewest returns the newest record, or nil if it is truncated.
+func (e *eval) storedNewest(s streamKeys, h *headRow) (*storedRecord, error) {
+	if h.last < max(h.floor, 1) {
+		return nil, nil
+	}
+	f, err := e.lookup(s.record(h.last), 0) // in the tail range (I5)
+	if err != nil || f.ts == 0 || f.kind != kindRecord {
+		return nil, err
+	}
+	rec, err := recordOf(&f)
+	return &rec, err
 }
 
 // noteRedaction notes that records up to seq are redacted, or may be from now on.
-func (h *hints) noteRedaction(seq uint64) { h.redactedUpTo = max(h.redactedUpTo, seq) }
+func (h *headRow) noteRedaction(seq uint64) {
+	h.redactedUpTo, h.newestIntact = max(h.redactedUpTo, seq), h.newestIntact && seq < h.last
+}
 
 // maybeRedacted returns Conversation.maybe_redacted.
 func maybeRedacted(h *headRow, m *vipkvpb.Member) bool {
+	if h.newestIntact && unread(h, m) <= 1 {
+		return false
+	}
 	return h.last > hiddenUpTo(h, m) && (!h.hinted || h.redactedUpTo > h.last-max(unread(h, m), 1))
 }
 
@@ -87,13 +138,10 @@ func (e *eval) lastTime(s streamKeys, h *headRow) (int64, error) {
 	if !h.lacksLastTime() {
 		return h.lastTimeMs, nil
 	}
-	f, err := e.lookup(s.record(h.last), 0) // in the tail range (I5)
-	if err != nil {
-		return 0, err
-	} else if f.ts == 0 {
-		return 0, errMissingRecord(h.last)
+	rec, err := e.storedNewest(s, h)
+	if rec == nil {
+		return 0, cmp.Or(err, errMissingRecord(h.last))
 	}
-	rec, err := recordOf(&f)
 	return rec.timeMs, err
 }
 

@@ -260,7 +260,12 @@ func (l *loader) stream(s *vipkvpb.LoadedStream) error {
 	if err != nil {
 		return err
 	}
-	if wrote, err := l.members(k, s, &h); err != nil || !wrote && !annotated && f.ts != 0 {
+	wrote, err := l.members(k, s, &h)
+	if err != nil {
+		return err
+	}
+	former := h.hints
+	if err := l.noteLoaded(k, s, &h); err != nil || !wrote && !annotated && h.hints == former && f.ts != 0 {
 		return err
 	}
 	return l.writeHead(k, &h)

@@ -112,3 +112,37 @@ func TestAnInboxHasTheLastOriginalTimeWithOrWithoutHints(t *testing.T) {
 		}
 	}
 }
+
+func TestReadConversationsCostNoScanAfterAnImportOrALoad(t *testing.T) {
+	s, ann := []byte("s"), []*vipkvpb.Member{{User: "ann", FirstSeq: 1, ReadSeq: 2}}
+	load := func(c *cluster, state vipkvpb.RecordState) {
+		_, err := ask[*vipkvpb.LoadResponse](c, &vipkvpb.LoadRequest{Streams: []*vipkvpb.LoadedStream{{Name: s, Members: ann,
+			Head: &vipkvpb.HeadResponse{FloorSeq: 1, LastSeq: 2}, Records: []*vipkvpb.Record{{Seq: 1}, {Seq: 2, State: state}}}}})
+		must(t, err)
+	}
+	for _, loaded := range []bool{false, true} {
+		c := newCluster()
+		c.lifecycle, c.corrections = true, true
+		if loaded {
+			load(c, vipkvpb.RecordState_RECORD_APPENDED)
+		} else {
+			_, err := ask[*internalpb.ImportRecordsResponse](c, importing("", 1000, 2000))
+			must(t, err)
+			must(t, c.setMembers(&vipkvpb.SetMembersRequest{Stream: s, Set: ann}))
+			_, err = ask[gproto.Message](c, &vipkvpb.MarkReadRequest{Stream: s, User: "ann", Seq: 2})
+			must(t, err)
+		}
+		if b, work := c.badge(t, "ann", "s"); b.Count != 0 || b.Preview.GetSeq() != 2 || work != 0 {
+			t.Errorf("loaded %t: got %v for the work %d", loaded, b, work)
+		}
+		if loaded {
+			load(c, vipkvpb.RecordState_RECORD_REDACTED)
+		} else {
+			_, err := c.redact(&vipkvpb.RedactRequest{Stream: s, Seq: 2})
+			must(t, err)
+		}
+		if b, _ := c.badge(t, "ann", "s"); b.Preview.GetSeq() != 1 {
+			t.Errorf("loaded %t: after a redaction, got %v", loaded, b)
+		}
+	}
+}

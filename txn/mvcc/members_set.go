@@ -260,9 +260,12 @@ func (a *appender) publishMembers(p *pendingMembers, commit proto.Timestamp) err
 		}
 		a.set(keys.Version(a.keys.ofUser(user, keys.OfMember), commit), stored)
 	}
-	if a.h.members == 0 {
-		a.h.noteRedaction(a.h.last) // (I17)
-	}
+	hadMembers := a.h.members > 0
 	a.h.members, a.h.memberBytes, a.h.membersVersion = p.count, p.bytes, commit
-	return nil
+	if hadMembers {
+		return nil
+	}
+	newest, err := a.storedNewest(a.keys, &a.h)
+	a.noteFirstMembers(&a.h, newest) // (I17)
+	return err
 }
