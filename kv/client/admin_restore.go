@@ -38,6 +38,17 @@ func (a *Admin) Load(ctx context.Context, req *vipkvpb.LoadRequest) (written int
 	return int(res.GetWritten()), err
 }
 
+// PrepareLoad gives the rows of some calls of Load a range of their own, unless MarkLoaded has recorded them.
+func (a *Admin) PrepareLoad(ctx context.Context, req *vipkvpb.PrepareLoadRequest) (*vipkvpb.PrepareLoadResponse, error) {
+	return callRestore(ctx, a, vipkvpb.RestoreClient.PrepareLoad, req, call{name: "prepare a range", extraTime: 20 * time.Second})
+}
+
+// MarkLoaded records that some rows are stored, until FinishRestore.
+func (a *Admin) MarkLoaded(ctx context.Context, req *vipkvpb.MarkLoadedRequest) error {
+	_, err := callRestore(ctx, a, vipkvpb.RestoreClient.MarkLoaded, req, call{name: "mark rows as loaded", extraTime: 20 * time.Second})
+	return err
+}
+
 // FinishRestore makes a tenant from BeginRestore active. It has no credential until CreateCredential makes one.
 func (a *Admin) FinishRestore(ctx context.Context, t *vipkvpb.Tenant) (*vipkvpb.Tenant, error) {
 	return a.FinishRestoreWith(ctx, &vipkvpb.FinishRestoreRequest{Name: t.GetName(), Id: t.GetId()})

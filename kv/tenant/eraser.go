@@ -171,6 +171,7 @@ func (e *Eraser) finish(ctx context.Context, d deletion) error {
 		{credentialPrefixOf(d.tenant), apiKeyPrefix},
 		{tokenKeyListPrefixOf(d.tenant), tokenKeyPrefix},
 		{rolePrefixOf(d.tenant), ""},
+		{loadMarkPrefix(d.tenant), ""},
 	} {
 		if err := e.deleteList(ctx, list.prefix, list.twinPrefix); err != nil {
 			return fmt.Errorf("delete the records under %s: %w", list.prefix, err)

@@ -88,6 +88,9 @@ func (r *Registry) FinishRestore(
 		if record.Phase != restoring {
 			return nil
 		}
+		if err := deleteLoadMarks(ctx, r.cfg.KV, id); err != nil { // first, because nobody repeats the call for an active tenant
+			return err
+		}
 		record.Phase, record.HistoryFrom = active, uint64(now)
 		if len(record.Eras) > 0 || r.cfg.ClusterVersion.Open(version.Branches) { // before a replacement moves HistoryFrom
 			record.Eras = ErasOf(record)

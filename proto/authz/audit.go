@@ -12,7 +12,9 @@ func bulkMethods() []string {
 		vipkvpb.Restore_EraseTenantUserBefore_FullMethodName,
 		vipkvpb.Restore_Load_FullMethodName,
 		vipkvpb.Restore_LoadClusterRecords_FullMethodName,
+		vipkvpb.Restore_MarkLoaded_FullMethodName,
 		vipkvpb.Restore_OpenFrame_FullMethodName,
+		vipkvpb.Restore_PrepareLoad_FullMethodName,
 		vipkvpb.Standby_VerifyStandby_FullMethodName,
 	}
 }

@@ -85,7 +85,8 @@ func TestRules(t *testing.T) {
 			want["/vipkv.v1."+service+"/"+m] = Rule{Writes: true, Manages: admin, roles: role}
 		}
 	}
-	for _, m := range strings.Fields("BeginRestore Load FinishRestore EraseTenantUser EraseTenantUserBefore ReplaceTenant OpenFrame LoadClusterRecords") {
+	for _, m := range strings.Fields("BeginRestore Load PrepareLoad MarkLoaded FinishRestore " +
+		"EraseTenantUser EraseTenantUserBefore ReplaceTenant OpenFrame LoadClusterRecords") {
 		want["/vipkv.v1.Restore/"+m] = Rule{Writes: true, Manages: true, roles: RoleAdmin}
 	}
 	for _, m := range strings.Fields("GetOwnAccess GetOwnQuota ListOwnUsage") {

@@ -10,6 +10,8 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/proto"
+
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // generated is a message with generated methods.
@@ -98,7 +100,8 @@ const requestBytesMax = 64 << 10
 
 // UnmarshalKnown is like Unmarshal, but discards unknown fields. It is meant for the requests of clients.
 func UnmarshalKnown(b []byte, m proto.Message) error {
-	if len(b) <= requestBytesMax && unmarshalGenerated(b, m, false) {
+	_, loads := m.(*vipkvpb.LoadRequest) // only administrators may send it
+	if (loads || len(b) <= requestBytesMax) && unmarshalGenerated(b, m, false) {
 		return nil
 	}
 	return proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(b, m)

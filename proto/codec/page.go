@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -34,6 +35,13 @@ const (
 // cutPage decodes the records at the beginning of b if m is a page, and returns the rest of b. m must be empty. If aliases is
 // true, the bodies are parts of b.
 func cutPage(b []byte, m generated, aliases bool) (rest []byte, ok bool) {
+	switch rows := m.(type) {
+	case *internalpb.BackupRows:
+		rows.Rows, b, ok = cutChanges(b, aliases)
+		return b, ok
+	case *vipkvpb.LoadRequest:
+		return nil, decodeLoad(b, rows, aliases)
+	}
 	if len(b) > pageBytesMax {
 		return b, true
 	}

@@ -18,7 +18,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// hot lists the messages that are encoded or decoded for each small call. A field that holds any other message is cold:
+// hot lists the messages that are encoded or decoded for each small call, or for each row of a load.
+// A field that holds any other message is cold:
 // if it is set, the library handles the whole message. The generated methods of a public message are a part of the API,
 // so a message of vipkv.v1 cannot leave the list.
 func hot() []protoreflect.FullName {
@@ -28,10 +29,11 @@ func hot() []protoreflect.FullName {
 		"Member", "SendRequest", "SendResponse", "HistoryRequest", "HistoryResponse", "InboxRequest", "InboxResponse", "Conversation",
 		"SubscribeResponse", "WatchEvent", "Change", "Badge",
 		"Annotation", "AnnotationSet", "AnnotationChange", "AnnotateRequest", "AnnotateResponse",
+		"LoadRequest", "LoadedStream", "Item",
 	), names("vipkv.node.v1",
 		"ExecuteRequest", "ExecuteResponse", "ExecuteAllRequest", "ExecuteAllResponse", "InboxPartResponse", "InboxEntry",
 		"InboxPartRequest", "IndexRequest", "IndexResponse", "IndexEntry", "LedInboxRequest", "LedInbox",
-		"RaftBatch", "RaftMessage", "PollRequest", "PollResponse", "ChangePush",
+		"RaftBatch", "RaftMessage", "PollRequest", "PollResponse", "ChangePush", "BackupRows",
 	))
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/codec"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -43,6 +44,19 @@ func OpenRows(d *encryption.Domain, p Position, sealed []byte) ([]*vipkvpb.Chang
 	return content.Rows, nil
 }
 
+// OpenEncoded is OpenRows for a caller that only passes the rows on to DecodeRows.
+func OpenEncoded(d *encryption.Domain, p Position, sealed []byte) ([]byte, error) {
+	plain, err := d.Open(nil, p.meta(), sealed)
+	return plain, p.wrap(err)
+}
+
+// DecodeRows decodes a result of OpenEncoded, which the rows then share.
+func DecodeRows(p Position, encoded []byte) ([]*vipkvpb.Change, error) {
+	content := new(internalpb.BackupRows)
+	err := codec.UnmarshalOwned(encoded, content)
+	return content.Rows, p.wrap(err)
+}
+
 // SealDescription returns a tenant's last frame in a run.
 func SealDescription(d *encryption.Domain, from, to proto.Timestamp, t *internalpb.TenantDescription) ([]byte, error) {
 	return seal(d, Position{From: from, To: to, Section: Description}, t)
@@ -58,7 +72,7 @@ func OpenDescription(d *encryption.Domain, from, to proto.Timestamp, sealed []by
 }
 
 func seal(d *encryption.Domain, p Position, content gproto.Message) ([]byte, error) {
-	plain, err := gproto.Marshal(content)
+	plain, err := codec.Marshal(content)
 	if err != nil {
 		return nil, fmt.Errorf("encode a frame: %w", err)
 	}
@@ -69,8 +83,12 @@ func seal(d *encryption.Domain, p Position, content gproto.Message) ([]byte, err
 func open(d *encryption.Domain, p Position, sealed []byte, into gproto.Message) error {
 	plain, err := d.Open(nil, p.meta(), sealed)
 	if err == nil {
-		err = gproto.Unmarshal(plain, into)
+		err = codec.UnmarshalOwned(plain, into)
 	}
+	return p.wrap(err)
+}
+
+func (p Position) wrap(err error) error {
 	if err != nil {
 		return fmt.Errorf("open frame %d of the section %s: %w", p.Index, proto.Word(p.Section), err)
 	}

@@ -137,18 +137,23 @@ func (a *Admin) SplitRange(ctx context.Context, req *vipkvpb.SplitRangeRequest) 
 	if len(req.Key) > splitKeyBytesMax {
 		return nil, rpcerr.TooLarge("key", len(req.Key), splitKeyBytesMax)
 	}
+	return a.split(ctx, req.Key, internalpb.Border_BORDER_MANUAL)
+}
+
+// split makes a range begin at a key, or at the next one where that is possible.
+func (a *Admin) split(ctx context.Context, key []byte, reason internalpb.Border) (*vipkvpb.SplitRangeResponse, error) {
 	find := func(ctx context.Context) (proto.StoreID, *internalpb.AdminRangeRequest, error) {
-		found, err := a.Steps.Lookup(ctx, req.Key, 1)
+		found, err := a.Steps.Lookup(ctx, key, 1)
 		if err != nil {
 			return 0, nil, fmt.Errorf("split a range: %w", err)
 		}
-		if len(found) == 0 || !keys.Within(req.Key, found[0].Desc.Start, found[0].Desc.End) {
+		if len(found) == 0 || !keys.Within(key, found[0].Desc.Start, found[0].Desc.End) {
 			// A new range has not reported to the placement driver yet.
 			return 0, &internalpb.AdminRangeRequest{}, nil
 		}
 		step := &internalpb.AdminRangeRequest{RangeId: found[0].Desc.GetRangeId(),
 			Step: &internalpb.AdminRangeRequest_Split{Split: &internalpb.SplitStep{
-				Key: req.Key, Border: internalpb.Border_BORDER_MANUAL}}}
+				Key: key, Border: reason}}}
 		return proto.StoreID(found[0].LeaderStore), step, nil
 	}
 	resp, err := a.runStep(ctx, find)
@@ -157,8 +162,8 @@ func (a *Admin) SplitRange(ctx context.Context, req *vipkvpb.SplitRangeRequest) 
 	}
 	// resp.Desc is the current descriptor of the range that ran the step. Unless that range already began at the key,
 	// it is now the left side of the split, and ends at the split key.
-	if d := resp.Desc; !bytes.Equal(d.GetStart(), req.Key) {
+	if d := resp.Desc; !bytes.Equal(d.GetStart(), key) {
 		return &vipkvpb.SplitRangeResponse{RangeId: d.GetRangeId(), Key: d.GetEnd()}, nil
 	}
-	return &vipkvpb.SplitRangeResponse{Key: req.Key}, nil // the range already began at the key
+	return &vipkvpb.SplitRangeResponse{Key: key}, nil // the range already began at the key
 }

@@ -2,6 +2,7 @@ package conversation
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/coordinator"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
@@ -89,16 +91,33 @@ func (s *Service) Edit(ctx context.Context, r *vipkvpb.AmendRequest) (*vipkvpb.A
 // loadKeysMax is the number of keys that one command of LoadIndex writes at most.
 const loadKeysMax = 2048
 
+// loadRangesMax is the number of ranges that one call of LoadIndex writes at a time.
+const loadRangesMax = 16
+
 // LoadIndex writes keys of the index (mvcc.IndexOfLoad) into a tenant that is being restored. It can be repeated.
 func (s *Service) LoadIndex(ctx context.Context, entries [][]byte) error {
 	key := func(entry []byte) []byte { return keys.Index(s.Tenant, entry) }
-	return coordinator.PerRange(ctx, s.Router, entries, key, func(part [][]byte) error {
-		for ; len(part) > 0; part = part[min(len(part), loadKeysMax):] {
-			r := &internalpb.LoadIndexRequest{Keys: part[:min(len(part), loadKeysMax)]}
-			if _, err := send[*internalpb.Empty](ctx, s, r); err != nil {
+	parts, err := coordinator.DivideByRange(ctx, s.Router, entries, key)
+	if err != nil {
+		return err
+	}
+	write := func(part [][]byte) error {
+		for chunk := range slices.Chunk(part, loadKeysMax) {
+			if _, err := send[*internalpb.Empty](ctx, s, &internalpb.LoadIndexRequest{Keys: chunk}); err != nil {
 				return err
 			}
 		}
 		return nil
-	})
+	}
+	for some := range slices.Chunk(parts, loadRangesMax) {
+		errs, work := make([]error, len(some)), make([]func(), len(some))
+		for i, part := range some {
+			work[i] = func() { errs[i] = coordinator.PerRange(ctx, s.Router, part, key, write) } // the range may split
+		}
+		wait.All(wait.Real{}, work...)
+		if err := cmp.Or(errs...); err != nil {
+			return err
+		}
+	}
+	return nil
 }

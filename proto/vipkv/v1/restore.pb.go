@@ -437,6 +437,239 @@ func (x *LoadResponse) GetWritten() uint32 {
 	return 0
 }
 
+// PrepareLoadRequest has keys in the form of SplitRangeRequest, which must belong to the tenant.
+type PrepareLoadRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TenantId      uint32                 `protobuf:"varint,1,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`
+	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`          // of the first row
+	Start         []byte                 `protobuf:"bytes,3,opt,name=start,proto3" json:"start,omitempty"`      // if set, a range begins here; unlike after SplitRange, it may merge later
+	End           []byte                 `protobuf:"bytes,4,opt,name=end,proto3" json:"end,omitempty"`          // likewise
+	Digest        []byte                 `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`    // optional; see MarkLoadedRequest
+	Scatter       bool                   `protobuf:"varint,6,opt,name=scatter,proto3" json:"scatter,omitempty"` // begin to move a replica of the range, if that is empty, to a node with fewer replicas
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PrepareLoadRequest) Reset() {
+	*x = PrepareLoadRequest{}
+	mi := &file_vipkv_v1_restore_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PrepareLoadRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PrepareLoadRequest) ProtoMessage() {}
+
+func (x *PrepareLoadRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_restore_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PrepareLoadRequest.ProtoReflect.Descriptor instead.
+func (*PrepareLoadRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *PrepareLoadRequest) GetTenantId() uint32 {
+	if x != nil {
+		return x.TenantId
+	}
+	return 0
+}
+
+func (x *PrepareLoadRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *PrepareLoadRequest) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *PrepareLoadRequest) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *PrepareLoadRequest) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+func (x *PrepareLoadRequest) GetScatter() bool {
+	if x != nil {
+		return x.Scatter
+	}
+	return false
+}
+
+type PrepareLoadResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Loaded        bool                   `protobuf:"varint,1,opt,name=loaded,proto3" json:"loaded,omitempty"`                              // the digest is marked, so the call has done nothing
+	LeaderStore   uint64                 `protobuf:"varint,2,opt,name=leader_store,json=leaderStore,proto3" json:"leader_store,omitempty"` // 0: unknown
+	Scattering    bool                   `protobuf:"varint,3,opt,name=scattering,proto3" json:"scattering,omitempty"`                      // another call with scatter may move another replica
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PrepareLoadResponse) Reset() {
+	*x = PrepareLoadResponse{}
+	mi := &file_vipkv_v1_restore_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PrepareLoadResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PrepareLoadResponse) ProtoMessage() {}
+
+func (x *PrepareLoadResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_restore_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PrepareLoadResponse.ProtoReflect.Descriptor instead.
+func (*PrepareLoadResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *PrepareLoadResponse) GetLoaded() bool {
+	if x != nil {
+		return x.Loaded
+	}
+	return false
+}
+
+func (x *PrepareLoadResponse) GetLeaderStore() uint64 {
+	if x != nil {
+		return x.LeaderStore
+	}
+	return 0
+}
+
+func (x *PrepareLoadResponse) GetScattering() bool {
+	if x != nil {
+		return x.Scattering
+	}
+	return false
+}
+
+type MarkLoadedRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TenantId      uint32                 `protobuf:"varint,1,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`
+	Digest        []byte                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"` // 32 bytes by which the client identifies the rows and their content
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MarkLoadedRequest) Reset() {
+	*x = MarkLoadedRequest{}
+	mi := &file_vipkv_v1_restore_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MarkLoadedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MarkLoadedRequest) ProtoMessage() {}
+
+func (x *MarkLoadedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_restore_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MarkLoadedRequest.ProtoReflect.Descriptor instead.
+func (*MarkLoadedRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *MarkLoadedRequest) GetTenantId() uint32 {
+	if x != nil {
+		return x.TenantId
+	}
+	return 0
+}
+
+func (x *MarkLoadedRequest) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+type MarkLoadedResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MarkLoadedResponse) Reset() {
+	*x = MarkLoadedResponse{}
+	mi := &file_vipkv_v1_restore_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MarkLoadedResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MarkLoadedResponse) ProtoMessage() {}
+
+func (x *MarkLoadedResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_restore_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MarkLoadedResponse.ProtoReflect.Descriptor instead.
+func (*MarkLoadedResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{9}
+}
+
 type FinishRestoreRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -450,7 +683,7 @@ type FinishRestoreRequest struct {
 
 func (x *FinishRestoreRequest) Reset() {
 	*x = FinishRestoreRequest{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[6]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -462,7 +695,7 @@ func (x *FinishRestoreRequest) String() string {
 func (*FinishRestoreRequest) ProtoMessage() {}
 
 func (x *FinishRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[6]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -475,7 +708,7 @@ func (x *FinishRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishRestoreRequest.ProtoReflect.Descriptor instead.
 func (*FinishRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FinishRestoreRequest) GetName() string {
@@ -516,7 +749,7 @@ type ReplaceTenantRequest struct {
 
 func (x *ReplaceTenantRequest) Reset() {
 	*x = ReplaceTenantRequest{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[7]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -528,7 +761,7 @@ func (x *ReplaceTenantRequest) String() string {
 func (*ReplaceTenantRequest) ProtoMessage() {}
 
 func (x *ReplaceTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[7]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -541,7 +774,7 @@ func (x *ReplaceTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceTenantRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceTenantRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReplaceTenantRequest) GetName() string {
@@ -613,7 +846,7 @@ type RedactionSearch struct {
 
 func (x *RedactionSearch) Reset() {
 	*x = RedactionSearch{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[8]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -625,7 +858,7 @@ func (x *RedactionSearch) String() string {
 func (*RedactionSearch) ProtoMessage() {}
 
 func (x *RedactionSearch) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[8]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -638,7 +871,7 @@ func (x *RedactionSearch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactionSearch.ProtoReflect.Descriptor instead.
 func (*RedactionSearch) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RedactionSearch) GetRepeated() uint64 {
@@ -715,7 +948,7 @@ type ReplaceTenantResponse struct {
 
 func (x *ReplaceTenantResponse) Reset() {
 	*x = ReplaceTenantResponse{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[9]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -727,7 +960,7 @@ func (x *ReplaceTenantResponse) String() string {
 func (*ReplaceTenantResponse) ProtoMessage() {}
 
 func (x *ReplaceTenantResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[9]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -740,7 +973,7 @@ func (x *ReplaceTenantResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceTenantResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceTenantResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReplaceTenantResponse) GetCurrent() *Tenant {
@@ -770,13 +1003,14 @@ type OpenFrameRequest struct {
 	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"` // of the run, as in ReadBackupRequest
 	To            uint64                 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`
 	Frame         *BackupFrame           `protobuf:"bytes,4,opt,name=frame,proto3" json:"frame,omitempty"`
+	Encoded       bool                   `protobuf:"varint,5,opt,name=encoded,proto3" json:"encoded,omitempty"` // answer with encoded_rows, which costs the node less; a node of 0.6.0 answers with rows
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *OpenFrameRequest) Reset() {
 	*x = OpenFrameRequest{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[10]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -788,7 +1022,7 @@ func (x *OpenFrameRequest) String() string {
 func (*OpenFrameRequest) ProtoMessage() {}
 
 func (x *OpenFrameRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[10]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -801,7 +1035,7 @@ func (x *OpenFrameRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenFrameRequest.ProtoReflect.Descriptor instead.
 func (*OpenFrameRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *OpenFrameRequest) GetKeys() []byte {
@@ -832,17 +1066,25 @@ func (x *OpenFrameRequest) GetFrame() *BackupFrame {
 	return nil
 }
 
+func (x *OpenFrameRequest) GetEncoded() bool {
+	if x != nil {
+		return x.Encoded
+	}
+	return false
+}
+
 type OpenFrameResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Rows          []*Change              `protobuf:"bytes,1,rep,name=rows,proto3" json:"rows,omitempty"`
-	Description   []byte                 `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"` // for the section DESCRIPTION
+	Description   []byte                 `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`                    // for the section DESCRIPTION
+	EncodedRows   []byte                 `protobuf:"bytes,3,opt,name=encoded_rows,json=encodedRows,proto3" json:"encoded_rows,omitempty"` // an encoded OpenFrameResponse that has only rows
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *OpenFrameResponse) Reset() {
 	*x = OpenFrameResponse{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[11]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -854,7 +1096,7 @@ func (x *OpenFrameResponse) String() string {
 func (*OpenFrameResponse) ProtoMessage() {}
 
 func (x *OpenFrameResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[11]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -867,7 +1109,7 @@ func (x *OpenFrameResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenFrameResponse.ProtoReflect.Descriptor instead.
 func (*OpenFrameResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *OpenFrameResponse) GetRows() []*Change {
@@ -884,6 +1126,13 @@ func (x *OpenFrameResponse) GetDescription() []byte {
 	return nil
 }
 
+func (x *OpenFrameResponse) GetEncodedRows() []byte {
+	if x != nil {
+		return x.EncodedRows
+	}
+	return nil
+}
+
 type LoadClusterRecordsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Sealed        []byte                 `protobuf:"bytes,1,opt,name=sealed,proto3" json:"sealed,omitempty"`
@@ -896,7 +1145,7 @@ type LoadClusterRecordsRequest struct {
 
 func (x *LoadClusterRecordsRequest) Reset() {
 	*x = LoadClusterRecordsRequest{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[12]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -908,7 +1157,7 @@ func (x *LoadClusterRecordsRequest) String() string {
 func (*LoadClusterRecordsRequest) ProtoMessage() {}
 
 func (x *LoadClusterRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[12]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -921,7 +1170,7 @@ func (x *LoadClusterRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadClusterRecordsRequest.ProtoReflect.Descriptor instead.
 func (*LoadClusterRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LoadClusterRecordsRequest) GetSealed() []byte {
@@ -964,7 +1213,7 @@ type LoadClusterRecordsResponse struct {
 
 func (x *LoadClusterRecordsResponse) Reset() {
 	*x = LoadClusterRecordsResponse{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[13]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -976,7 +1225,7 @@ func (x *LoadClusterRecordsResponse) String() string {
 func (*LoadClusterRecordsResponse) ProtoMessage() {}
 
 func (x *LoadClusterRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[13]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -989,7 +1238,7 @@ func (x *LoadClusterRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadClusterRecordsResponse.ProtoReflect.Descriptor instead.
 func (*LoadClusterRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LoadClusterRecordsResponse) GetOperators() uint32 {
@@ -1051,7 +1300,24 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"annotation\x18\x05 \x01(\v2\x14.vipkv.v1.AnnotationR\n" +
 	"annotation\"(\n" +
 	"\fLoadResponse\x12\x18\n" +
-	"\awritten\x18\x01 \x01(\rR\awritten\"R\n" +
+	"\awritten\x18\x01 \x01(\rR\awritten\"\x9d\x01\n" +
+	"\x12PrepareLoadRequest\x12\x1b\n" +
+	"\ttenant_id\x18\x01 \x01(\rR\btenantId\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
+	"\x05start\x18\x03 \x01(\fR\x05start\x12\x10\n" +
+	"\x03end\x18\x04 \x01(\fR\x03end\x12\x16\n" +
+	"\x06digest\x18\x05 \x01(\fR\x06digest\x12\x18\n" +
+	"\ascatter\x18\x06 \x01(\bR\ascatter\"p\n" +
+	"\x13PrepareLoadResponse\x12\x16\n" +
+	"\x06loaded\x18\x01 \x01(\bR\x06loaded\x12!\n" +
+	"\fleader_store\x18\x02 \x01(\x04R\vleaderStore\x12\x1e\n" +
+	"\n" +
+	"scattering\x18\x03 \x01(\bR\n" +
+	"scattering\"H\n" +
+	"\x11MarkLoadedRequest\x12\x1b\n" +
+	"\ttenant_id\x18\x01 \x01(\rR\btenantId\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\fR\x06digest\"\x14\n" +
+	"\x12MarkLoadedResponse\"R\n" +
 	"\x14FinishRestoreRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x16\n" +
@@ -1079,15 +1345,17 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\x15ReplaceTenantResponse\x12*\n" +
 	"\acurrent\x18\x01 \x01(\v2\x10.vipkv.v1.TenantR\acurrent\x12,\n" +
 	"\breplaced\x18\x02 \x01(\v2\x10.vipkv.v1.TenantR\breplaced\x121\n" +
-	"\x06search\x18\x03 \x01(\v2\x19.vipkv.v1.RedactionSearchR\x06search\"w\n" +
+	"\x06search\x18\x03 \x01(\v2\x19.vipkv.v1.RedactionSearchR\x06search\"\x91\x01\n" +
 	"\x10OpenFrameRequest\x12\x12\n" +
 	"\x04keys\x18\x01 \x01(\fR\x04keys\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x03 \x01(\x04R\x02to\x12+\n" +
-	"\x05frame\x18\x04 \x01(\v2\x15.vipkv.v1.BackupFrameR\x05frame\"[\n" +
+	"\x05frame\x18\x04 \x01(\v2\x15.vipkv.v1.BackupFrameR\x05frame\x12\x18\n" +
+	"\aencoded\x18\x05 \x01(\bR\aencoded\"~\n" +
 	"\x11OpenFrameResponse\x12$\n" +
 	"\x04rows\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\x04rows\x12 \n" +
-	"\vdescription\x18\x02 \x01(\fR\vdescription\"\x90\x01\n" +
+	"\vdescription\x18\x02 \x01(\fR\vdescription\x12!\n" +
+	"\fencoded_rows\x18\x03 \x01(\fR\vencodedRows\"\x90\x01\n" +
 	"\x19LoadClusterRecordsRequest\x12\x16\n" +
 	"\x06sealed\x18\x01 \x01(\fR\x06sealed\x12\x1d\n" +
 	"\n" +
@@ -1104,10 +1372,13 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\x10ReplaceRetention\x12!\n" +
 	"\x1dREPLACE_RETENTION_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19REPLACE_RETENTION_CURRENT\x10\x01\x12\x1b\n" +
-	"\x17REPLACE_RETENTION_OTHER\x10\x022\xed\x04\n" +
+	"\x17REPLACE_RETENTION_OTHER\x10\x022\x82\x06\n" +
 	"\aRestore\x12?\n" +
 	"\fBeginRestore\x12\x1d.vipkv.v1.BeginRestoreRequest\x1a\x10.vipkv.v1.Tenant\x125\n" +
-	"\x04Load\x12\x15.vipkv.v1.LoadRequest\x1a\x16.vipkv.v1.LoadResponse\x12A\n" +
+	"\x04Load\x12\x15.vipkv.v1.LoadRequest\x1a\x16.vipkv.v1.LoadResponse\x12J\n" +
+	"\vPrepareLoad\x12\x1c.vipkv.v1.PrepareLoadRequest\x1a\x1d.vipkv.v1.PrepareLoadResponse\x12G\n" +
+	"\n" +
+	"MarkLoaded\x12\x1b.vipkv.v1.MarkLoadedRequest\x1a\x1c.vipkv.v1.MarkLoadedResponse\x12A\n" +
 	"\rFinishRestore\x12\x1e.vipkv.v1.FinishRestoreRequest\x1a\x10.vipkv.v1.Tenant\x12P\n" +
 	"\rReplaceTenant\x12\x1e.vipkv.v1.ReplaceTenantRequest\x1a\x1f.vipkv.v1.ReplaceTenantResponse\x12P\n" +
 	"\x0fEraseTenantUser\x12 .vipkv.v1.EraseTenantUserRequest\x1a\x1b.vipkv.v1.EraseUserResponse\x12\\\n" +
@@ -1128,7 +1399,7 @@ func file_vipkv_v1_restore_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_restore_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_restore_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_vipkv_v1_restore_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_vipkv_v1_restore_proto_goTypes = []any{
 	(ReplaceRetention)(0),                // 0: vipkv.v1.ReplaceRetention
 	(*BeginRestoreRequest)(nil),          // 1: vipkv.v1.BeginRestoreRequest
@@ -1137,62 +1408,70 @@ var file_vipkv_v1_restore_proto_goTypes = []any{
 	(*LoadRequest)(nil),                  // 4: vipkv.v1.LoadRequest
 	(*LoadedStream)(nil),                 // 5: vipkv.v1.LoadedStream
 	(*LoadResponse)(nil),                 // 6: vipkv.v1.LoadResponse
-	(*FinishRestoreRequest)(nil),         // 7: vipkv.v1.FinishRestoreRequest
-	(*ReplaceTenantRequest)(nil),         // 8: vipkv.v1.ReplaceTenantRequest
-	(*RedactionSearch)(nil),              // 9: vipkv.v1.RedactionSearch
-	(*ReplaceTenantResponse)(nil),        // 10: vipkv.v1.ReplaceTenantResponse
-	(*OpenFrameRequest)(nil),             // 11: vipkv.v1.OpenFrameRequest
-	(*OpenFrameResponse)(nil),            // 12: vipkv.v1.OpenFrameResponse
-	(*LoadClusterRecordsRequest)(nil),    // 13: vipkv.v1.LoadClusterRecordsRequest
-	(*LoadClusterRecordsResponse)(nil),   // 14: vipkv.v1.LoadClusterRecordsResponse
-	(*TenantOrigin)(nil),                 // 15: vipkv.v1.TenantOrigin
-	(*Era)(nil),                          // 16: vipkv.v1.Era
-	(*EraseUserBeforeRequest)(nil),       // 17: vipkv.v1.EraseUserBeforeRequest
-	(*Item)(nil),                         // 18: vipkv.v1.Item
-	(*Record)(nil),                       // 19: vipkv.v1.Record
-	(*HeadResponse)(nil),                 // 20: vipkv.v1.HeadResponse
-	(*Member)(nil),                       // 21: vipkv.v1.Member
-	(*Annotation)(nil),                   // 22: vipkv.v1.Annotation
-	(*Tenant)(nil),                       // 23: vipkv.v1.Tenant
-	(*BackupFrame)(nil),                  // 24: vipkv.v1.BackupFrame
-	(*Change)(nil),                       // 25: vipkv.v1.Change
-	(*EraseUserResponse)(nil),            // 26: vipkv.v1.EraseUserResponse
+	(*PrepareLoadRequest)(nil),           // 7: vipkv.v1.PrepareLoadRequest
+	(*PrepareLoadResponse)(nil),          // 8: vipkv.v1.PrepareLoadResponse
+	(*MarkLoadedRequest)(nil),            // 9: vipkv.v1.MarkLoadedRequest
+	(*MarkLoadedResponse)(nil),           // 10: vipkv.v1.MarkLoadedResponse
+	(*FinishRestoreRequest)(nil),         // 11: vipkv.v1.FinishRestoreRequest
+	(*ReplaceTenantRequest)(nil),         // 12: vipkv.v1.ReplaceTenantRequest
+	(*RedactionSearch)(nil),              // 13: vipkv.v1.RedactionSearch
+	(*ReplaceTenantResponse)(nil),        // 14: vipkv.v1.ReplaceTenantResponse
+	(*OpenFrameRequest)(nil),             // 15: vipkv.v1.OpenFrameRequest
+	(*OpenFrameResponse)(nil),            // 16: vipkv.v1.OpenFrameResponse
+	(*LoadClusterRecordsRequest)(nil),    // 17: vipkv.v1.LoadClusterRecordsRequest
+	(*LoadClusterRecordsResponse)(nil),   // 18: vipkv.v1.LoadClusterRecordsResponse
+	(*TenantOrigin)(nil),                 // 19: vipkv.v1.TenantOrigin
+	(*Era)(nil),                          // 20: vipkv.v1.Era
+	(*EraseUserBeforeRequest)(nil),       // 21: vipkv.v1.EraseUserBeforeRequest
+	(*Item)(nil),                         // 22: vipkv.v1.Item
+	(*Record)(nil),                       // 23: vipkv.v1.Record
+	(*HeadResponse)(nil),                 // 24: vipkv.v1.HeadResponse
+	(*Member)(nil),                       // 25: vipkv.v1.Member
+	(*Annotation)(nil),                   // 26: vipkv.v1.Annotation
+	(*Tenant)(nil),                       // 27: vipkv.v1.Tenant
+	(*BackupFrame)(nil),                  // 28: vipkv.v1.BackupFrame
+	(*Change)(nil),                       // 29: vipkv.v1.Change
+	(*EraseUserResponse)(nil),            // 30: vipkv.v1.EraseUserResponse
 }
 var file_vipkv_v1_restore_proto_depIdxs = []int32{
-	15, // 0: vipkv.v1.BeginRestoreRequest.origin:type_name -> vipkv.v1.TenantOrigin
-	16, // 1: vipkv.v1.BeginRestoreRequest.eras:type_name -> vipkv.v1.Era
-	17, // 2: vipkv.v1.EraseTenantUserBeforeRequest.erasure:type_name -> vipkv.v1.EraseUserBeforeRequest
-	18, // 3: vipkv.v1.LoadRequest.items:type_name -> vipkv.v1.Item
+	19, // 0: vipkv.v1.BeginRestoreRequest.origin:type_name -> vipkv.v1.TenantOrigin
+	20, // 1: vipkv.v1.BeginRestoreRequest.eras:type_name -> vipkv.v1.Era
+	21, // 2: vipkv.v1.EraseTenantUserBeforeRequest.erasure:type_name -> vipkv.v1.EraseUserBeforeRequest
+	22, // 3: vipkv.v1.LoadRequest.items:type_name -> vipkv.v1.Item
 	5,  // 4: vipkv.v1.LoadRequest.streams:type_name -> vipkv.v1.LoadedStream
-	19, // 5: vipkv.v1.LoadedStream.records:type_name -> vipkv.v1.Record
-	20, // 6: vipkv.v1.LoadedStream.head:type_name -> vipkv.v1.HeadResponse
-	21, // 7: vipkv.v1.LoadedStream.members:type_name -> vipkv.v1.Member
-	22, // 8: vipkv.v1.LoadedStream.annotation:type_name -> vipkv.v1.Annotation
+	23, // 5: vipkv.v1.LoadedStream.records:type_name -> vipkv.v1.Record
+	24, // 6: vipkv.v1.LoadedStream.head:type_name -> vipkv.v1.HeadResponse
+	25, // 7: vipkv.v1.LoadedStream.members:type_name -> vipkv.v1.Member
+	26, // 8: vipkv.v1.LoadedStream.annotation:type_name -> vipkv.v1.Annotation
 	0,  // 9: vipkv.v1.ReplaceTenantRequest.retention:type_name -> vipkv.v1.ReplaceRetention
-	9,  // 10: vipkv.v1.ReplaceTenantRequest.search:type_name -> vipkv.v1.RedactionSearch
-	23, // 11: vipkv.v1.ReplaceTenantResponse.current:type_name -> vipkv.v1.Tenant
-	23, // 12: vipkv.v1.ReplaceTenantResponse.replaced:type_name -> vipkv.v1.Tenant
-	9,  // 13: vipkv.v1.ReplaceTenantResponse.search:type_name -> vipkv.v1.RedactionSearch
-	24, // 14: vipkv.v1.OpenFrameRequest.frame:type_name -> vipkv.v1.BackupFrame
-	25, // 15: vipkv.v1.OpenFrameResponse.rows:type_name -> vipkv.v1.Change
+	13, // 10: vipkv.v1.ReplaceTenantRequest.search:type_name -> vipkv.v1.RedactionSearch
+	27, // 11: vipkv.v1.ReplaceTenantResponse.current:type_name -> vipkv.v1.Tenant
+	27, // 12: vipkv.v1.ReplaceTenantResponse.replaced:type_name -> vipkv.v1.Tenant
+	13, // 13: vipkv.v1.ReplaceTenantResponse.search:type_name -> vipkv.v1.RedactionSearch
+	28, // 14: vipkv.v1.OpenFrameRequest.frame:type_name -> vipkv.v1.BackupFrame
+	29, // 15: vipkv.v1.OpenFrameResponse.rows:type_name -> vipkv.v1.Change
 	1,  // 16: vipkv.v1.Restore.BeginRestore:input_type -> vipkv.v1.BeginRestoreRequest
 	4,  // 17: vipkv.v1.Restore.Load:input_type -> vipkv.v1.LoadRequest
-	7,  // 18: vipkv.v1.Restore.FinishRestore:input_type -> vipkv.v1.FinishRestoreRequest
-	8,  // 19: vipkv.v1.Restore.ReplaceTenant:input_type -> vipkv.v1.ReplaceTenantRequest
-	2,  // 20: vipkv.v1.Restore.EraseTenantUser:input_type -> vipkv.v1.EraseTenantUserRequest
-	3,  // 21: vipkv.v1.Restore.EraseTenantUserBefore:input_type -> vipkv.v1.EraseTenantUserBeforeRequest
-	11, // 22: vipkv.v1.Restore.OpenFrame:input_type -> vipkv.v1.OpenFrameRequest
-	13, // 23: vipkv.v1.Restore.LoadClusterRecords:input_type -> vipkv.v1.LoadClusterRecordsRequest
-	23, // 24: vipkv.v1.Restore.BeginRestore:output_type -> vipkv.v1.Tenant
-	6,  // 25: vipkv.v1.Restore.Load:output_type -> vipkv.v1.LoadResponse
-	23, // 26: vipkv.v1.Restore.FinishRestore:output_type -> vipkv.v1.Tenant
-	10, // 27: vipkv.v1.Restore.ReplaceTenant:output_type -> vipkv.v1.ReplaceTenantResponse
-	26, // 28: vipkv.v1.Restore.EraseTenantUser:output_type -> vipkv.v1.EraseUserResponse
-	26, // 29: vipkv.v1.Restore.EraseTenantUserBefore:output_type -> vipkv.v1.EraseUserResponse
-	12, // 30: vipkv.v1.Restore.OpenFrame:output_type -> vipkv.v1.OpenFrameResponse
-	14, // 31: vipkv.v1.Restore.LoadClusterRecords:output_type -> vipkv.v1.LoadClusterRecordsResponse
-	24, // [24:32] is the sub-list for method output_type
-	16, // [16:24] is the sub-list for method input_type
+	7,  // 18: vipkv.v1.Restore.PrepareLoad:input_type -> vipkv.v1.PrepareLoadRequest
+	9,  // 19: vipkv.v1.Restore.MarkLoaded:input_type -> vipkv.v1.MarkLoadedRequest
+	11, // 20: vipkv.v1.Restore.FinishRestore:input_type -> vipkv.v1.FinishRestoreRequest
+	12, // 21: vipkv.v1.Restore.ReplaceTenant:input_type -> vipkv.v1.ReplaceTenantRequest
+	2,  // 22: vipkv.v1.Restore.EraseTenantUser:input_type -> vipkv.v1.EraseTenantUserRequest
+	3,  // 23: vipkv.v1.Restore.EraseTenantUserBefore:input_type -> vipkv.v1.EraseTenantUserBeforeRequest
+	15, // 24: vipkv.v1.Restore.OpenFrame:input_type -> vipkv.v1.OpenFrameRequest
+	17, // 25: vipkv.v1.Restore.LoadClusterRecords:input_type -> vipkv.v1.LoadClusterRecordsRequest
+	27, // 26: vipkv.v1.Restore.BeginRestore:output_type -> vipkv.v1.Tenant
+	6,  // 27: vipkv.v1.Restore.Load:output_type -> vipkv.v1.LoadResponse
+	8,  // 28: vipkv.v1.Restore.PrepareLoad:output_type -> vipkv.v1.PrepareLoadResponse
+	10, // 29: vipkv.v1.Restore.MarkLoaded:output_type -> vipkv.v1.MarkLoadedResponse
+	27, // 30: vipkv.v1.Restore.FinishRestore:output_type -> vipkv.v1.Tenant
+	14, // 31: vipkv.v1.Restore.ReplaceTenant:output_type -> vipkv.v1.ReplaceTenantResponse
+	30, // 32: vipkv.v1.Restore.EraseTenantUser:output_type -> vipkv.v1.EraseUserResponse
+	30, // 33: vipkv.v1.Restore.EraseTenantUserBefore:output_type -> vipkv.v1.EraseUserResponse
+	16, // 34: vipkv.v1.Restore.OpenFrame:output_type -> vipkv.v1.OpenFrameResponse
+	18, // 35: vipkv.v1.Restore.LoadClusterRecords:output_type -> vipkv.v1.LoadClusterRecordsResponse
+	26, // [26:36] is the sub-list for method output_type
+	16, // [16:26] is the sub-list for method input_type
 	16, // [16:16] is the sub-list for extension type_name
 	16, // [16:16] is the sub-list for extension extendee
 	0,  // [0:16] is the sub-list for field type_name
@@ -1216,7 +1495,7 @@ func file_vipkv_v1_restore_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_restore_proto_rawDesc), len(file_vipkv_v1_restore_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

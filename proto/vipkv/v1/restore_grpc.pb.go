@@ -21,6 +21,8 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Restore_BeginRestore_FullMethodName          = "/vipkv.v1.Restore/BeginRestore"
 	Restore_Load_FullMethodName                  = "/vipkv.v1.Restore/Load"
+	Restore_PrepareLoad_FullMethodName           = "/vipkv.v1.Restore/PrepareLoad"
+	Restore_MarkLoaded_FullMethodName            = "/vipkv.v1.Restore/MarkLoaded"
 	Restore_FinishRestore_FullMethodName         = "/vipkv.v1.Restore/FinishRestore"
 	Restore_ReplaceTenant_FullMethodName         = "/vipkv.v1.Restore/ReplaceTenant"
 	Restore_EraseTenantUser_FullMethodName       = "/vipkv.v1.Restore/EraseTenantUser"
@@ -41,6 +43,11 @@ type RestoreClient interface {
 	// Load writes rows into a tenant in the phase RESTORING. It skips the rows that exist, and values that have expired.
 	// It is not atomic.
 	Load(ctx context.Context, in *LoadRequest, opts ...grpc.CallOption) (*LoadResponse, error)
+	// PrepareLoad gives the rows of some calls of Load a range of their own, and says which node leads it. So a client can
+	// fill many ranges at once. Load works without it.
+	PrepareLoad(ctx context.Context, in *PrepareLoadRequest, opts ...grpc.CallOption) (*PrepareLoadResponse, error)
+	// MarkLoaded records that some rows are stored, so that PrepareLoad lets a repeated load skip them.
+	MarkLoaded(ctx context.Context, in *MarkLoadedRequest, opts ...grpc.CallOption) (*MarkLoadedResponse, error)
 	// FinishRestore makes the tenant active. Reads at earlier timestamps are refused.
 	FinishRestore(ctx context.Context, in *FinishRestoreRequest, opts ...grpc.CallOption) (*Tenant, error)
 	// ReplaceTenant suspends a tenant, and waits until all nodes refuse its calls. In one commit, it then swaps the names,
@@ -84,6 +91,26 @@ func (c *restoreClient) Load(ctx context.Context, in *LoadRequest, opts ...grpc.
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(LoadResponse)
 	err := c.cc.Invoke(ctx, Restore_Load_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *restoreClient) PrepareLoad(ctx context.Context, in *PrepareLoadRequest, opts ...grpc.CallOption) (*PrepareLoadResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PrepareLoadResponse)
+	err := c.cc.Invoke(ctx, Restore_PrepareLoad_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *restoreClient) MarkLoaded(ctx context.Context, in *MarkLoadedRequest, opts ...grpc.CallOption) (*MarkLoadedResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MarkLoadedResponse)
+	err := c.cc.Invoke(ctx, Restore_MarkLoaded_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -162,6 +189,11 @@ type RestoreServer interface {
 	// Load writes rows into a tenant in the phase RESTORING. It skips the rows that exist, and values that have expired.
 	// It is not atomic.
 	Load(context.Context, *LoadRequest) (*LoadResponse, error)
+	// PrepareLoad gives the rows of some calls of Load a range of their own, and says which node leads it. So a client can
+	// fill many ranges at once. Load works without it.
+	PrepareLoad(context.Context, *PrepareLoadRequest) (*PrepareLoadResponse, error)
+	// MarkLoaded records that some rows are stored, so that PrepareLoad lets a repeated load skip them.
+	MarkLoaded(context.Context, *MarkLoadedRequest) (*MarkLoadedResponse, error)
 	// FinishRestore makes the tenant active. Reads at earlier timestamps are refused.
 	FinishRestore(context.Context, *FinishRestoreRequest) (*Tenant, error)
 	// ReplaceTenant suspends a tenant, and waits until all nodes refuse its calls. In one commit, it then swaps the names,
@@ -196,6 +228,12 @@ func (UnimplementedRestoreServer) BeginRestore(context.Context, *BeginRestoreReq
 }
 func (UnimplementedRestoreServer) Load(context.Context, *LoadRequest) (*LoadResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Load not implemented")
+}
+func (UnimplementedRestoreServer) PrepareLoad(context.Context, *PrepareLoadRequest) (*PrepareLoadResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PrepareLoad not implemented")
+}
+func (UnimplementedRestoreServer) MarkLoaded(context.Context, *MarkLoadedRequest) (*MarkLoadedResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method MarkLoaded not implemented")
 }
 func (UnimplementedRestoreServer) FinishRestore(context.Context, *FinishRestoreRequest) (*Tenant, error) {
 	return nil, status.Error(codes.Unimplemented, "method FinishRestore not implemented")
@@ -268,6 +306,42 @@ func _Restore_Load_Handler(srv interface{}, ctx context.Context, dec func(interf
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(RestoreServer).Load(ctx, req.(*LoadRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Restore_PrepareLoad_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PrepareLoadRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RestoreServer).PrepareLoad(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Restore_PrepareLoad_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RestoreServer).PrepareLoad(ctx, req.(*PrepareLoadRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Restore_MarkLoaded_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MarkLoadedRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RestoreServer).MarkLoaded(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Restore_MarkLoaded_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RestoreServer).MarkLoaded(ctx, req.(*MarkLoadedRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -394,6 +468,14 @@ var Restore_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Load",
 			Handler:    _Restore_Load_Handler,
+		},
+		{
+			MethodName: "PrepareLoad",
+			Handler:    _Restore_PrepareLoad_Handler,
+		},
+		{
+			MethodName: "MarkLoaded",
+			Handler:    _Restore_MarkLoaded_Handler,
 		},
 		{
 			MethodName: "FinishRestore",

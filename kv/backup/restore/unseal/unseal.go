@@ -47,9 +47,13 @@ func (o Opener) OpenFrame(ctx context.Context, req *vipkvpb.OpenFrameRequest) (*
 	}
 	defer d.Close()
 	resp, from, to := &vipkvpb.OpenFrameResponse{}, proto.Timestamp(req.From), proto.Timestamp(req.To)
-	if f := req.Frame; f.Section != vipkvpb.BackupSection_BACKUP_SECTION_DESCRIPTION {
-		resp.Rows, err = frame.OpenRows(d, frame.Position{From: from, To: to, Section: f.Section, Index: f.Index}, f.Sealed)
-	} else {
+	f := req.Frame
+	switch at := (frame.Position{From: from, To: to, Section: f.Section, Index: f.Index}); {
+	case f.Section != frame.Description && req.Encoded:
+		resp.EncodedRows, err = frame.OpenEncoded(d, at, f.Sealed)
+	case f.Section != frame.Description:
+		resp.Rows, err = frame.OpenRows(d, at, f.Sealed)
+	default:
 		var description *internalpb.TenantDescription
 		if description, err = frame.OpenDescription(d, from, to, f.Sealed); err == nil {
 			resp.Description, err = gproto.Marshal(description)

@@ -443,6 +443,7 @@ const (
 	Placement_ListOperators_FullMethodName     = "/vipkv.node.v1.Placement/ListOperators"
 	Placement_CancelOperator_FullMethodName    = "/vipkv.node.v1.Placement/CancelOperator"
 	Placement_MoveReplica_FullMethodName       = "/vipkv.node.v1.Placement/MoveReplica"
+	Placement_ScatterRange_FullMethodName      = "/vipkv.node.v1.Placement/ScatterRange"
 	Placement_UpgradeStatus_FullMethodName     = "/vipkv.node.v1.Placement/UpgradeStatus"
 	Placement_FinishUpgrade_FullMethodName     = "/vipkv.node.v1.Placement/FinishUpgrade"
 	Placement_ReportUse_FullMethodName         = "/vipkv.node.v1.Placement/ReportUse"
@@ -482,6 +483,8 @@ type PlacementClient interface {
 	ListOperators(ctx context.Context, in *v1.ListOperatorsRequest, opts ...grpc.CallOption) (*v1.ListOperatorsResponse, error)
 	CancelOperator(ctx context.Context, in *v1.CancelOperatorRequest, opts ...grpc.CallOption) (*v1.Operator, error)
 	MoveReplica(ctx context.Context, in *v1.MoveReplicaRequest, opts ...grpc.CallOption) (*v1.MoveReplicaResponse, error)
+	// ScatterRange begins to move a replica of an empty range to a store with fewer replicas.
+	ScatterRange(ctx context.Context, in *ScatterRangeRequest, opts ...grpc.CallOption) (*ScatterRangeResponse, error)
 	UpgradeStatus(ctx context.Context, in *v1.UpgradeStatusRequest, opts ...grpc.CallOption) (*v1.Upgrade, error)
 	FinishUpgrade(ctx context.Context, in *v1.FinishUpgradeRequest, opts ...grpc.CallOption) (*v1.Upgrade, error)
 	ReportUse(ctx context.Context, in *UseReport, opts ...grpc.CallOption) (*UseAnswer, error)
@@ -718,6 +721,16 @@ func (c *placementClient) MoveReplica(ctx context.Context, in *v1.MoveReplicaReq
 	return out, nil
 }
 
+func (c *placementClient) ScatterRange(ctx context.Context, in *ScatterRangeRequest, opts ...grpc.CallOption) (*ScatterRangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ScatterRangeResponse)
+	err := c.cc.Invoke(ctx, Placement_ScatterRange_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *placementClient) UpgradeStatus(ctx context.Context, in *v1.UpgradeStatusRequest, opts ...grpc.CallOption) (*v1.Upgrade, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(v1.Upgrade)
@@ -809,6 +822,8 @@ type PlacementServer interface {
 	ListOperators(context.Context, *v1.ListOperatorsRequest) (*v1.ListOperatorsResponse, error)
 	CancelOperator(context.Context, *v1.CancelOperatorRequest) (*v1.Operator, error)
 	MoveReplica(context.Context, *v1.MoveReplicaRequest) (*v1.MoveReplicaResponse, error)
+	// ScatterRange begins to move a replica of an empty range to a store with fewer replicas.
+	ScatterRange(context.Context, *ScatterRangeRequest) (*ScatterRangeResponse, error)
 	UpgradeStatus(context.Context, *v1.UpgradeStatusRequest) (*v1.Upgrade, error)
 	FinishUpgrade(context.Context, *v1.FinishUpgradeRequest) (*v1.Upgrade, error)
 	ReportUse(context.Context, *UseReport) (*UseAnswer, error)
@@ -890,6 +905,9 @@ func (UnimplementedPlacementServer) CancelOperator(context.Context, *v1.CancelOp
 }
 func (UnimplementedPlacementServer) MoveReplica(context.Context, *v1.MoveReplicaRequest) (*v1.MoveReplicaResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method MoveReplica not implemented")
+}
+func (UnimplementedPlacementServer) ScatterRange(context.Context, *ScatterRangeRequest) (*ScatterRangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ScatterRange not implemented")
 }
 func (UnimplementedPlacementServer) UpgradeStatus(context.Context, *v1.UpgradeStatusRequest) (*v1.Upgrade, error) {
 	return nil, status.Error(codes.Unimplemented, "method UpgradeStatus not implemented")
@@ -1326,6 +1344,24 @@ func _Placement_MoveReplica_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Placement_ScatterRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ScatterRangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).ScatterRange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_ScatterRange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).ScatterRange(ctx, req.(*ScatterRangeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Placement_UpgradeStatus_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(v1.UpgradeStatusRequest)
 	if err := dec(in); err != nil {
@@ -1528,6 +1564,10 @@ var Placement_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "MoveReplica",
 			Handler:    _Placement_MoveReplica_Handler,
+		},
+		{
+			MethodName: "ScatterRange",
+			Handler:    _Placement_ScatterRange_Handler,
 		},
 		{
 			MethodName: "UpgradeStatus",
