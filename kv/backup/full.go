@@ -9,13 +9,10 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -123,13 +120,17 @@ func (j *Job) copyFull(ctx context.Context, f *full) (*archive.FullWriter, error
 	if err != nil {
 		return nil, err
 	}
+	var reader *fullReader
+	if cursor, more := w.Cursor(); more {
+		reader = j.readFull(ctx, f.part, cursor)
+		defer reader.stop()
+	}
 	for last := time.Now(); ; {
 		f.update(func() { f.progress, f.state.Running = w.Progress(), true })
-		cursor, more := w.Cursor()
-		if !more {
+		if _, more := w.Cursor(); !more {
 			return w, nil
 		}
-		resp, err := j.readFull(ctx, w, cursor)
+		resp, err := reader.next(ctx, w)
 		if err != nil {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpTimeout)
 			defer cancel()
@@ -142,18 +143,4 @@ func (j *Job) copyFull(ctx context.Context, f *full) (*archive.FullWriter, error
 		last = now
 		f.update(func() { f.state.Error = "" })
 	}
-}
-
-// readFull returns the answer after a cursor, at the job's rate, and stores its keys.
-func (j *Job) readFull(ctx context.Context, w *archive.FullWriter, cursor []byte) (*vipkvpb.ReadBackupResponse, error) {
-	resp, err := j.read(ctx, &vipkvpb.ReadBackupRequest{Tenant: w.Part.ID, To: uint64(w.Part.To), Cursor: cursor})
-	if _, gone := errors.AsType[*rpcerr.BelowSafePointError](err); gone || status.Code(err) == codes.InvalidArgument {
-		return nil, hopelessError{err}
-	} else if err != nil {
-		return nil, err
-	}
-	if err := storeKeys(ctx, w.Keys, w.Part, resp); err != nil {
-		return nil, err
-	}
-	return resp, j.fullRate.Wait(ctx, resp.RowBytes)
 }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/backup/archive"
+	"github.com/vipkv/vipkv/kv/backup/fanout"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/byterate"
@@ -78,6 +79,9 @@ type Job struct {
 
 	fulls    atomic.Pointer[[]*full] // those that the last run has left unfinished, the oldest first
 	fullRate byterate.Limiter        // for these; the runs use it up without waiting for it
+
+	nodes      *fanout.Nodes
+	fullsBegun atomic.Uint32 // chooses the node of each
 }
 
 // NewJob returns a job.
@@ -92,7 +96,7 @@ func NewJob(cfg Config) *Job {
 		former = ""
 	}
 	host, _ := os.Hostname() // only for people to read
-	j := &Job{cfg: cfg, former: former, owner: fmt.Sprintf("%d@%.64s/%.6s", os.Getpid(), host, rand.Text())}
+	j := &Job{cfg: cfg, former: former, nodes: fanout.New(cfg.Admin), owner: fmt.Sprintf("%d@%.64s/%.6s", os.Getpid(), host, rand.Text())}
 	j.fulls.Store(new([]*full))
 	j.fullRate.Set(uint64(cfg.BytesPerSecond))
 	return j
