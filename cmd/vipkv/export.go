@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/vipkv/vipkv/kv/backup/restore/load"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/operate/export"
 	"github.com/vipkv/vipkv/kv/operate/importer"
@@ -104,6 +105,9 @@ func (a *app) importExport(c *cobra.Command, flags importFlags, dryRun bool) err
 	if err := checkKeyServiceFlag(c, flags.keyService); err != nil {
 		return err
 	}
+	if err := flags.memory.check(); err != nil {
+		return err
+	}
 	in := a.in
 	if flags.file != "-" {
 		f, err := os.Open(flags.file)
@@ -140,7 +144,9 @@ func (a *app) loadExport(ctx context.Context, r *export.Reader, flags importFlag
 		return err
 	}
 	defer cl.Close()
-	counts, before, err := r.Import(ctx, cl.Admin(), flags.as, flags.keyService)
+	pool := load.NewPool(ctx, cl.Admin(), flags.memory.config())
+	defer a.limitMemory(pool.MemoryBytes())()
+	counts, before, err := r.ImportWith(ctx, cl.Admin(), flags.as, flags.keyService, pool)
 	if stopProgress(); errors.Is(err, export.ErrMalformed) {
 		return failf(exitOther, "import the complete file to finish the tenant, or remove it: vipkv tenant delete "+flags.as,
 			"%s: %w", inputName(flags.file), err)

@@ -17,6 +17,7 @@ type importFlags struct {
 	extra, zone, encoding, timeFormat, times  string
 	sameName                                  string
 	columns                                   []string
+	memory                                    loadMemory
 }
 
 // messageFlags returns the flags that do not apply to --format export.
@@ -33,6 +34,7 @@ func (flags *importFlags) register(f *pflag.FlagSet, cfg *importer.Config) {
 	f.StringVar(&flags.format, "format", "auto", "what the file has: messages, slack, telegram or export; auto recognises the first three")
 	f.StringVar(&flags.as, "as", "", "with --format export: the name of the new tenant")
 	f.StringVar(&flags.keyService, "key-service", "", "with --format export: the service for the new tenant's keys (default: keyfile)")
+	flags.memory.add(f, "with --format export: ")
 	f.StringVar(&cfg.Tenant, "tenant", "", "the tenant of messages that name none")
 	f.StringVar(&cfg.Conversation, "conversation", "", "the conversation of messages that name none")
 	f.StringArrayVar(&flags.columns, "map", nil, "the file's names for the fields, such as 'from=Author,client_id=Message ID'")
@@ -81,6 +83,9 @@ func (flags *importFlags) apply(cfg *importer.Config, changed func(string) bool)
 	}
 	if flags.keyService != "" && flags.format != "export" {
 		return usagef("create the tenants first, with vipkv tenant create --key-service", "--key-service needs --format export")
+	}
+	if changed("memory") && flags.format != "export" {
+		return usagef("", "--memory needs --format export")
 	}
 	if flags.as != "" && flags.format != "export" {
 		return usagef("--tenant names the tenant of other files", "--as needs --format export")

@@ -1,10 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -32,27 +32,26 @@ the tenant to get the newest data, or give --resume to keep the time of the firs
 
 With --all, it fills an empty cluster with all tenants of the backup, under their own names. It
 names and skips those that were deleted, or did not exist at the time of --at. A tenant that
-all backups have omitted counts as failed.`
+all backups have omitted counts as failed. The tenants of --first come back first, then those with
+a reserved rate, and then the smallest. Each can serve while the others load.`
 
 const restoreExample = `  vipkv restore --from dir:/backups --tenant acme --at 2026-12-27T09:30:00Z --as acme-restored
   vipkv tenant replace acme --by acme-restored
 
   # after the loss of a cluster
-  vipkv restore --from s3://backups/prod --all --keep-credentials
+  vipkv restore --from s3://backups/prod --all --keep-credentials --first acme,globex
 
   # the same with new credentials, in a cluster with another keyfile
   vipkv restore --from s3://backups/prod --all --source-keyfile old-keyfile --credentials-out tenants.json`
 
 const skipBrokenHelp = "leave out the streams that lack records, and name them"
 
-// restoreMemoryBytes is the soft limit of the command's memory, unless GOMEMLIMIT sets another.
-const restoreMemoryBytes = 192 << 20
-
 type restoreFlags struct {
 	from                             *destinationFlags
 	tenant                           string
 	to                               restore.Target
 	at                               readTime
+	memory                           loadMemory
 	options                          restore.AllOptions
 	all, keep, skipLater             bool
 	allowMissing                     bool
@@ -85,6 +84,8 @@ func newRestore(a *app) *cobra.Command {
 	flags.BoolVar(&f.options.Resume, "resume", false, "keep the time of an earlier attempt, although the backup has a newer one")
 	flags.BoolVar(&f.options.IncludeDeleted, "include-deleted", false, "with --all: also restore the tenants that were deleted or shredded")
 	flags.IntVar(&f.options.Parallel, "parallel", restore.DefaultParallel, "with --all: the most tenants that are restored at a time")
+	flags.StringSliceVar(&f.options.First, "first", nil, "with --all: restore the tenants with these `NAMES` first, in this order")
+	f.memory.add(flags, "")
 	return c
 }
 
@@ -105,6 +106,8 @@ func (f *restoreFlags) check() error {
 		return usagef(hint, "--at cannot be combined with --resume or --include-deleted")
 	case f.options.IncludeDeleted && !f.all:
 		return usagef("--tenant also restores a deleted tenant", "--include-deleted needs --all")
+	case len(f.options.First) > 0 && !f.all:
+		return usagef(hint, "--first needs --all")
 	case f.all:
 		return nil
 	case f.tenant == "" || f.to.Name == "":
@@ -121,12 +124,10 @@ func checkNewName(name string) error {
 }
 
 func (a *app) restore(ctx context.Context, f *restoreFlags) (err error) {
-	if err := f.check(); err != nil {
+	if err := cmp.Or(f.check(), f.memory.check()); err != nil {
 		return err
 	}
-	if a.env("GOMEMLIMIT") == "" {
-		defer debug.SetMemoryLimit(debug.SetMemoryLimit(restoreMemoryBytes))
-	}
+	defer a.limitMemory(0)()
 	b := restore.Backup{SkipLaterRuns: f.skipLater, AllowMissingErasures: f.allowMissing}
 	if f.keyfile != "" {
 		keyfile, err := encryption.LoadKeyfile(f.keyfile)
@@ -162,7 +163,7 @@ func (a *app) restore(ctx context.Context, f *restoreFlags) (err error) {
 		return err
 	}
 	defer source.Close()
-	return a.makeTenant(ctx, b.Admin, source, f.to)
+	return a.makeTenant(ctx, b.Admin, source, f.to, f.memory)
 }
 
 func (a *app) noteDamage(catalog *archive.Catalog) { a.noteWarnings(errorTexts(catalog.Damaged)) }
@@ -192,7 +193,9 @@ func (a *app) cloneMoment(ctx context.Context, admin *client.Admin, name string,
 }
 
 // makeTenant fills a new tenant, and prints its credential.
-func (a *app) makeTenant(ctx context.Context, admin *client.Admin, source *restore.Source, to restore.Target) error {
+func (a *app) makeTenant(ctx context.Context, admin *client.Admin, source *restore.Source, to restore.Target, memory loadMemory) error {
+	to.Pool = load.NewPool(ctx, admin, memory.config())
+	defer a.limitMemory(source.MemoryBytes(to.Pool))()
 	r, err := a.fill(ctx, admin, source, to)
 	if err != nil {
 		return err
@@ -236,7 +239,7 @@ func restoredJSON(r restore.Result, warnings []string) object {
 	o["warnings"] = append([]string{}, warnings...)
 	if !r.Earlier {
 		o["keys"], o["streams"], o["records"], o["members"], o["bytes"] = r.Keys, r.Streams, r.Records, r.Members, r.Bytes
-		o["annotations"] = r.Annotations
+		o["annotations"], o["skipped_ranges"] = r.Annotations, r.SkippedRanges
 	}
 	return withBrokenStreams(o, r.BrokenStreams)
 }
@@ -258,6 +261,16 @@ func (a *app) noteBrokenStreams(name string, broken []*restore.BrokenStreamError
 	}
 }
 
+// noteRanges says why a tenant was loaded faster or more slowly than usual.
+func (a *app) noteRanges(r restore.Result) {
+	if r.SkippedRanges > 0 && !a.json {
+		a.note(fmt.Sprintf("an earlier attempt had finished %s of tenant %s", plural(uint64(r.SkippedRanges), "range"), r.Tenant.Name))
+	}
+	if r.Unprepared && !a.json {
+		a.note("note: tenant " + r.Tenant.Name + " was loaded into few ranges at a time; nodes from 0.7.0 on load faster")
+	}
+}
+
 // fill calls source.Into. If that leaves an incomplete tenant, the error says so.
 func (a *app) fill(ctx context.Context, admin *client.Admin, source *restore.Source, to restore.Target) (restore.Result, error) {
 	a.noteWarnings(source.Warnings)
@@ -266,6 +279,7 @@ func (a *app) fill(ctx context.Context, admin *client.Admin, source *restore.Sou
 	stop()
 	if err == nil {
 		a.noteBrokenStreams(to.Name, r.BrokenStreams)
+		a.noteRanges(r)
 		return r, nil
 	}
 	code, hint := explain(explainFill(to.Name, err))
@@ -292,13 +306,12 @@ func explainFill(name string, err error) error {
 
 // showFrames shows how much of a source is read, until stop is called.
 func (a *app) showFrames(source *restore.Source, label string) (stop func()) {
-	began := time.Now()
+	began, f := time.Now(), new(forecast)
 	return a.showEvery(func() string {
-		read := source.FramesRead.Load()
-		text := fmt.Sprintf("%s%s: %d frames, %v", progressBar(read, source.Frames), label, read, time.Since(began).Round(time.Second))
-		if 0 < read && read < source.Frames {
-			text += fmt.Sprintf(", %v left", (time.Since(began) / time.Duration(read) * time.Duration(source.Frames-read)).Round(time.Second))
+		text := fmt.Sprintf("%s: %d frames, %v", label, source.FramesRead.Load(), time.Since(began).Round(time.Second))
+		if source.Frames == 0 {
+			return text
 		}
-		return text
+		return f.line(source.Done(), text)
 	})
 }

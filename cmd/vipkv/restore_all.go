@@ -29,8 +29,12 @@ func (a *app) restoreAll(ctx context.Context, b restore.Backup, f *restoreFlags)
 	stop := a.showEvery(func() string {
 		return fmt.Sprintf("reading the list of backups, %v", time.Since(began).Round(time.Second))
 	})
+	f.options.Load = f.memory.config()
 	plan, err := restore.PlanAll(ctx, b, f.options)
-	if stop(); err != nil {
+	stop()
+	if _, unknown := errors.AsType[*restore.NotPlannedError](err); unknown {
+		return failf(exitNotFound, "vipkv backup list shows what a destination holds", "%w", err)
+	} else if err != nil {
 		return err
 	}
 	a.noteDamage(plan.Catalog)
@@ -49,10 +53,12 @@ func (a *app) restoreAll(ctx context.Context, b restore.Backup, f *restoreFlags)
 			a.note("tenant " + s.Name + " is skipped: " + s.Reason)
 		}
 	}
+	defer a.limitMemory(plan.MemoryBytes())()
+	plan.OnUrgent = a.urgentNotes(f)
+	left := new(forecast)
 	stop = a.showEvery(func() string {
-		done := plan.Progress.TenantsDone.Load()
-		return fmt.Sprintf("%s%d of %d tenants, %d frames, %v", progressBar(done, uint64(len(plan.Names))), done, len(plan.Names),
-			plan.Progress.FramesRead.Load(), time.Since(began).Round(time.Second))
+		return left.line(plan.Progress.Done(),
+			fmt.Sprintf("%d of %d tenants, %v", plan.Progress.TenantsDone.Load(), len(plan.Names), time.Since(began).Round(time.Second)))
 	})
 	outcomes, err := plan.Run(ctx, admit)
 	if stop(); err != nil {
@@ -72,6 +78,29 @@ func (a *app) restoreAll(ctx context.Context, b restore.Backup, f *restoreFlags)
 		return err
 	}
 	return a.printf("their credentials are in %s\n", f.credential)
+}
+
+// urgentNotes returns a restore.Plan.OnUrgent that tells the operator how the tenant can serve while the others load.
+func (a *app) urgentNotes(f *restoreFlags) func(restore.Outcome) {
+	var mu sync.Mutex
+	return func(o restore.Outcome) {
+		if a.json || o.Earlier {
+			return
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		a.showProgress("")
+		a.noteWarnings(o.Warnings)
+		switch {
+		case o.Err != nil:
+			a.note("tenant " + o.Name + " has failed: " + messageOf(o.Err))
+		case f.keep:
+			a.note(fmt.Sprintf("tenant %s is complete; repeat its revocations and erasures since %s, then run: vipkv tenant resume %[1]s",
+				o.Name, restore.TimeText(o.Tenant.Origin.At)))
+		default:
+			a.note("tenant " + o.Name + " is complete, and its credential is in " + f.credential)
+		}
+	}
 }
 
 // printRestoredTenants adds the outcomes to a result, and prints it. It returns an error if a tenant has failed.
@@ -102,6 +131,7 @@ func (a *app) printRestoredTenants(outcomes []restore.Outcome, absent []restore.
 		if o.Err == nil {
 			a.noteWarnings(o.Warnings)
 			a.noteBrokenStreams(o.Name, o.BrokenStreams)
+			a.noteRanges(o.Result)
 		} else if !a.json {
 			a.note("tenant " + o.Name + ": " + messageOf(o.Err))
 		}

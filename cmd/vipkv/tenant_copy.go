@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,6 +51,7 @@ following, and the primary serves as before.`
 func newTenantClone(a *app) *cobra.Command {
 	var at readTime
 	var to restore.Target
+	var memory loadMemory
 	var skipBroken bool
 	c := &cobra.Command{
 		Use: "clone NAME --as NAME", Short: "Copy a tenant as it is, or as it was a short time ago",
@@ -59,7 +61,7 @@ func newTenantClone(a *app) *cobra.Command {
 			if to.Name == "" {
 				return usagef("usage: "+c.UseLine(), "give the clone's name with --as")
 			}
-			if err := checkNewName(to.Name); err != nil {
+			if err := cmp.Or(checkNewName(to.Name), memory.check()); err != nil {
 				return err
 			}
 			return a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -75,12 +77,13 @@ func newTenantClone(a *app) *cobra.Command {
 				defer source.Close()
 				a.noteBeforeCreation(c.Context(), cl.Admin(), args[0], moment)
 				source.SkipBrokenStreams = skipBroken
-				return a.makeTenant(c.Context(), cl.Admin(), source, to)
+				return a.makeTenant(c.Context(), cl.Admin(), source, to, memory)
 			})(c, args)
 		},
 	}
 	c.Flags().StringVar(&to.Name, "as", "", "the name of the new tenant")
 	c.Flags().Var(&at, "at", liveMomentHelp)
+	memory.add(c.Flags(), "")
 	c.Flags().BoolVar(&to.NoRetention, "no-retention", false, "remove the retention of streams in the clone")
 	c.Flags().BoolVar(&skipBroken, "skip-broken-streams", false, skipBrokenHelp)
 	return c

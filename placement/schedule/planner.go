@@ -48,6 +48,8 @@ type Planner struct {
 	samples           uint64       // see sample
 	effort            int          // what is left of effortPerTick
 	tried, triedBytes map[proto.StoreID]bool
+
+	awaitingRows map[proto.RangeID]uint64 // the tick until which each range is scattered; see Scatter
 }
 
 // New returns a planner without operators. It panics if Validate refuses the config.
@@ -89,6 +91,7 @@ func (p *Planner) Tick(c *Cluster) []Event {
 	p.balanceLoad(c)
 	p.endDivisions(groups)
 	p.gather(c, groups)
+	p.scatter(c)
 	p.balance(c)
 	p.balanceGroups(c, groups)
 	p.merge(c)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/kv/backup/restore"
+	"github.com/vipkv/vipkv/kv/backup/restore/load"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/operate/export"
 	"github.com/vipkv/vipkv/proto"
@@ -203,6 +204,7 @@ func (s *sequence) restore() bool {
 func (s *sequence) fill(from source) *tenant {
 	to := restore.Target{Name: s.unique("copy")}
 	if s.oneIn(4) {
+		to.Pool = load.NewPool(s.ctx, s.admin, load.Config{SpanBytes: 1 << 10}) // so that even this tenant gets several ranges
 		ctx, cancel := context.WithTimeout(s.ctx, s.between(0, 10*time.Millisecond))
 		_, err := from.Into(ctx, s.admin, to)
 		cancel()

@@ -4,29 +4,14 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sync/semaphore"
 
-	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/client"
 )
 
-const (
-	// DefaultParallel is the default of AllOptions.Parallel.
-	DefaultParallel = 32
-	// loadingBytesMax bounds the estimated memory of the tenants that are loaded at a time. A larger one is loaded alone.
-	loadingBytesMax = 64 << 20
-	// piecesBytesMax is the usual size of the pieces of a detached part that a load holds. Those of the records dominate.
-	piecesBytesMax = 16 << 20
-)
-
-// Progress counts the work of Plan.Run. It may be read meanwhile.
-type Progress struct {
-	TenantsDone atomic.Uint64 // of Plan.Names, including those that have failed
-	FramesRead  atomic.Uint64
-}
+// DefaultParallel is the default of AllOptions.Parallel.
+const DefaultParallel = 32
 
 // Outcome is what has become of one tenant of a plan.
 type Outcome struct {
@@ -43,18 +28,25 @@ type Admit func(context.Context, *Source, *Result) error
 // Run restores the tenants side by side, and returns their outcomes, ordered by name. One that fails does not stop the
 // others. A tenant that all backups have omitted counts as failed. admit may be nil. The error is that of ctx.
 func (p *Plan) Run(ctx context.Context, admit Admit) ([]Outcome, error) {
-	outcomes, memory := make([]Outcome, len(p.Names)), semaphore.NewWeighted(loadingBytesMax)
+	outcomes := make([]Outcome, len(p.Names))
 	var g errgroup.Group
 	g.SetLimit(cmp.Or(p.options.Parallel, DefaultParallel))
 	for i, name := range p.Names {
-		if ctx.Err() != nil {
+		e := p.estimates[name]
+		release, err := p.Target.Pool.ReserveReader(ctx, e.readingBytes)
+		if err != nil || ctx.Err() != nil {
+			release()
 			break
 		}
 		g.Go(func() error {
+			defer release()
 			o := &outcomes[i]
 			o.Name = name
-			o.Err = p.restore(ctx, o, memory, admit)
-			p.Progress.TenantsDone.Add(1)
+			o.Err = p.restore(ctx, o, i, admit)
+			p.Progress.end(e)
+			if p.OnUrgent != nil && ctx.Err() == nil && (e.reserved || e.place < len(p.options.First)) {
+				p.OnUrgent(*o)
+			}
 			return nil
 		})
 	}
@@ -66,41 +58,21 @@ func (p *Plan) Run(ctx context.Context, admit Admit) ([]Outcome, error) {
 	return outcomes, nil
 }
 
-func (p *Plan) restore(ctx context.Context, o *Outcome, memory *semaphore.Weighted, admit Admit) error {
+func (p *Plan) restore(ctx context.Context, o *Outcome, rank int, admit Admit) error {
 	s, err := open(ctx, p.backup, p.Catalog, cmp.Or(p.domains[o.Name], o.Name), p.existing[o.Name], p.options.Options)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
-	weight := min(s.loadingBytes, loadingBytesMax)
-	if err := memory.Acquire(ctx, weight); err != nil {
-		return err
-	}
+	p.Progress.begin(p.estimates[o.Name], s)
 	to := p.Target
-	to.Name, s.progress = o.Name, &p.Progress
+	to.Name, to.rank = o.Name, rank
 	o.Result, err = s.Into(ctx, p.backup.Admin, to)
-	memory.Release(weight)
 	if err == nil && admit != nil {
 		err = admit(ctx, s, &o.Result)
 	}
 	o.Warnings = s.Warnings
 	return err
-}
-
-// loadingBytes estimates the memory for loading a chain: some decoded frames of each part, and the requests in flight.
-// These count several times, so that the requests of all tenants fit into a node's room for administrators.
-func loadingBytes(chain archive.Chain) int64 {
-	const inflation, rowBytes, partBytesMax, inFlightMax, inFlightWeight = 8, 256, 4 << 20, 2 << 20, 12
-	var frames, pieces int64
-	if chain[0].Detached {
-		pieces = min(chain[0].Bytes(), piecesBytesMax)
-	}
-	for _, p := range chain {
-		if p.Rows > 0 {
-			frames += min(inflation*p.Bytes()+rowBytes*int64(min(p.Rows, partBytesMax)), partBytesMax)
-		}
-	}
-	return pieces + frames + inFlightWeight*min(frames, inFlightMax)
 }
 
 // Keeper stores one credential for each tenant. Calls are concurrent.

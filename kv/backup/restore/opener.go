@@ -118,12 +118,15 @@ type clusterOpener struct {
 }
 
 func (o clusterOpener) open(ctx context.Context, p frame.Position, sealed []byte) (*vipkvpb.OpenFrameResponse, error) {
-	return o.admin.OpenFrame(ctx, &vipkvpb.OpenFrameRequest{Keys: o.keys, From: uint64(p.From), To: uint64(p.To),
+	return o.admin.OpenFrame(ctx, &vipkvpb.OpenFrameRequest{Keys: o.keys, From: uint64(p.From), To: uint64(p.To), Encoded: true,
 		Frame: &vipkvpb.BackupFrame{Section: p.Section, Index: p.Index, Sealed: sealed}})
 }
 
 func (o clusterOpener) rows(ctx context.Context, p frame.Position, sealed []byte) ([]*vipkvpb.Change, error) {
 	resp, err := o.open(ctx, p, sealed)
+	if len(resp.GetEncodedRows()) > 0 {
+		return frame.DecodeRows(p, resp.EncodedRows)
+	}
 	return resp.GetRows(), err
 }
 

@@ -70,7 +70,11 @@ func inShares(frames, shareBytes int, passed func(), read func(frame int) ([]*vi
 // pages returns a section of a part, a frame at a time.
 func (r *backupReader) pages(ctx context.Context, part *archive.Part, s vipkvpb.BackupSection) pages {
 	frames, count, index := r.archive.Frames(part, s), part.FrameCount(s), -1
-	next := func() ([]*vipkvpb.Change, error) {
+	depth := 0 // a chain may have thousands of incremental parts
+	if part.From == 0 {
+		depth = min(count, r.source.depth(s))
+	}
+	return r.source.readAhead(depth, func() (pages, error) {
 		if index++; index >= count {
 			return nil, io.EOF
 		}
@@ -78,53 +82,18 @@ func (r *backupReader) pages(ctx context.Context, part *archive.Part, s vipkvpb.
 		if err != nil {
 			return nil, partError(part, err)
 		}
-		defer r.countFrame()
-		return r.open(ctx, part, s, index, sealed)
-	}
-	if part.Detached {
-		return r.source.readAhead(next)
-	}
-	return next
+		index := index
+		return func() ([]*vipkvpb.Change, error) { return r.open(ctx, part, s, index, sealed) }, nil
+	})
 }
 
 func (r *backupReader) open(ctx context.Context, part *archive.Part, s vipkvpb.BackupSection, index int, sealed []byte) ([]*vipkvpb.Change, error) {
 	at := frame.Position{From: part.From, To: part.To, Section: s, Index: uint32(index)}
-	rows, err := load.Patiently(ctx, r.began, func() ([]*vipkvpb.Change, error) { return r.opener.rows(ctx, at, sealed) })
+	rows, err := load.Patiently(ctx, r.began, func() ([]*vipkvpb.Change, error) { return r.source.openRows(ctx, r.opener, at, sealed) })
 	if err != nil {
 		return nil, partError(part, err)
 	}
 	return rows, nil
 }
 
-func (r *backupReader) countFrame() {
-	if r.source.FramesRead.Add(1); r.source.progress != nil {
-		r.source.progress.FramesRead.Add(1)
-	}
-}
-
-// readAhead reads each page while the caller works on the previous one. Close waits for that read.
-func (s *Source) readAhead(next pages) pages {
-	ahead := next
-	return func() ([]*vipkvpb.Change, error) {
-		rows, err := ahead()
-		if err == nil {
-			ahead = s.startReading(next)
-		}
-		return rows, err
-	}
-}
-
-// startReading begins to read one page, and returns a function that waits for it.
-func (s *Source) startReading(next pages) pages {
-	var rows []*vipkvpb.Change
-	var err error
-	done := make(chan struct{})
-	s.reading.Go(func() {
-		defer close(done)
-		rows, err = next()
-	})
-	return func() ([]*vipkvpb.Change, error) {
-		<-done
-		return rows, err
-	}
-}
+func (r *backupReader) countFrame() { r.source.FramesRead.Add(1) }

@@ -9,7 +9,9 @@ import (
 	"slices"
 
 	"github.com/vipkv/vipkv/kv/backup/archive"
+	"github.com/vipkv/vipkv/kv/backup/restore/load"
 	"github.com/vipkv/vipkv/proto"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -23,6 +25,9 @@ type AllOptions struct {
 	// IncludeDeleted also restores the tenants that later backups lack, unless another has their name. At must be 0.
 	IncludeDeleted bool
 	Parallel       int // the most tenants that are restored at a time; 0: DefaultParallel
+	// First has the tenants that are restored before all others, in this order.
+	First []string
+	Load  load.Config
 }
 
 // Skipped is a tenant of an archive that a plan leaves out.
@@ -31,29 +36,32 @@ type Skipped struct{ Name, Reason string }
 // Plan is a restore of all tenants of an archive, each under its name at the moment.
 type Plan struct {
 	Catalog *archive.Catalog // see Archive.CatalogSince
-	// Names has the tenants in the order of their data. One that existed at the moment is among them even if the archive
-	// lacks that moment of it.
+	// Names has the tenants in the order of their restores: those of AllOptions.First, those with a reserved rate, and then the
+	// smallest first. One that existed at the moment is among them even if the archive lacks that moment of it.
 	Names   []string
 	Skipped []Skipped
 	// Target is the template for all tenants. It may be changed before Run.
 	Target   Target
 	Progress Progress
+	// OnUrgent, if set, gets the outcome of each tenant that is named or has a reserved rate, as soon as it is known. Calls are concurrent.
+	OnUrgent func(Outcome)
 
-	backup   Backup
-	options  AllOptions
-	existing map[string]*vipkvpb.Tenant // the cluster's tenants, by name
-	domains  map[string]string          // for the names whose newest backup is that of a skipped tenant
-	absent   []Outcome
+	backup    Backup
+	options   AllOptions
+	existing  map[string]*vipkvpb.Tenant // the cluster's tenants, by name
+	domains   map[string]string          // for the names whose newest backup is that of a skipped tenant
+	absent    []Outcome
+	estimates map[string]*estimate
 }
 
-// PlanAll decides which tenants to restore. It changes nothing. Errors include *AmbiguousError.
+// PlanAll decides which tenants to restore. It changes nothing. Errors include *AmbiguousError and *NotPlannedError.
 func PlanAll(ctx context.Context, b Backup, o AllOptions) (*Plan, error) {
 	tenants, err := b.Admin.ListTenants(ctx)
 	if err != nil {
 		return nil, err
 	}
 	p := &Plan{Target: Target{NoRetention: o.NoRetention}, backup: b, options: o, existing: map[string]*vipkvpb.Tenant{},
-		domains: map[string]string{}}
+		domains: map[string]string{}, estimates: map[string]*estimate{}}
 	since := o.At
 	for _, t := range tenants {
 		p.existing[t.Name] = t
@@ -71,7 +79,8 @@ func PlanAll(ctx context.Context, b Backup, o AllOptions) (*Plan, error) {
 	if err := p.choose(ctx); err != nil {
 		return nil, err
 	}
-	return p, ctx.Err()
+	p.Target.Pool = load.NewPool(ctx, b.Admin, o.Load)
+	return p, p.order(ctx)
 }
 
 func (p *Plan) choose(ctx context.Context) error {
@@ -155,12 +164,17 @@ func createdAfter(ctx context.Context, b Backup, catalog *archive.Catalog, s *ar
 	if err != nil || len(t.Chains) == 0 {
 		return false
 	}
+	d, err := describePart(ctx, b, t, t.Chains[0][0])
+	return err == nil && (d.Record.GetCreatedMs() > at.Physical() || d.Record.GetOrigin() != nil && d.Record.HistoryFrom > uint64(at))
+}
+
+// describePart opens the description in one part of a tenant.
+func describePart(ctx context.Context, b Backup, t *archive.Tenant, part *archive.Part) (*internalpb.TenantDescription, error) {
 	source := &Source{}
 	defer source.Close()
 	r, err := openReader(ctx, b, t, source)
 	if err != nil {
-		return false
+		return nil, err
 	}
-	d, err := r.describe(ctx, t.Chains[0][0])
-	return err == nil && (d.Record.GetCreatedMs() > at.Physical() || d.Record.GetOrigin() != nil && d.Record.HistoryFrom > uint64(at))
+	return r.describe(ctx, part)
 }

@@ -54,8 +54,10 @@ type Source struct {
 	// conversations is false if the state has neither members nor senders.
 	conversations bool
 	afterGaps     []laterPart // see planGaps
-	loadingBytes  int64       // an estimate of the memory that Into needs
-	progress      *Progress   // of the plan that restores it; may be nil
+
+	// Into sets these.
+	share  load.Share
+	loader atomic.Pointer[load.Loader]
 }
 
 func originOf(kind string, record *internalpb.TenantRecord, at uint64) *vipkvpb.TenantOrigin {
@@ -100,6 +102,10 @@ type Target struct {
 	NoRetention bool
 	// Keep, if set, gives the tenant its former credentials, and leaves it suspended. Name must be its former name.
 	Keep *AccessKeeper
+	// Pool has the memory and the nodes for the load. Default: one of its own.
+	Pool *load.Pool
+
+	rank int // see load.Share
 }
 
 // Result describes the tenant that Into has made.
@@ -108,6 +114,9 @@ type Result struct {
 	load.Counts
 	// Earlier is true if an earlier call had completed the tenant. The counts are then 0.
 	Earlier bool
+	// SkippedRanges were finished by an earlier call. The counts include their rows.
+	SkippedRanges int
+	Unprepared    bool // see load.Loader.Unprepared
 	// BrokenStreams were left out; see Source.SkipBrokenStreams.
 	BrokenStreams []*BrokenStreamError
 }
@@ -134,6 +143,11 @@ func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Resu
 		}
 		inputs = append(inputs, "with credentials")
 	}
+	if to.Pool == nil {
+		to.Pool = load.NewPool(ctx, admin, load.Config{})
+	}
+	s.share = load.Share{Pool: to.Pool, Rank: to.rank, Require: settings.Policy.GetRequire()}
+	defer s.reading.Wait()
 	open := sync.OnceValues(func() (state, error) { return s.state(ctx) })
 	erased, err := s.laterErasures(ctx, open)
 	if err != nil {
@@ -143,8 +157,8 @@ func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Resu
 		inputs = append(inputs, fmt.Sprintf("without %d erased users", len(erased)))
 	}
 	s.Origin.Input = strings.Join(inputs, ", ")
-	l, err := load.Begin(ctx, admin, &vipkvpb.BeginRestoreRequest{Name: to.Name, Origin: s.Origin, Eras: tenant.ErasOf(s.then.Record),
-		KeyService: encryption.ServiceOf(s.newest.Record.GetKeys())}, settings)
+	l, err := load.BeginShared(ctx, admin, &vipkvpb.BeginRestoreRequest{Name: to.Name, Origin: s.Origin, Eras: tenant.ErasOf(s.then.Record),
+		KeyService: encryption.ServiceOf(s.newest.Record.GetKeys())}, settings, s.share)
 	if len(erased) > 0 && status.Code(err) == codes.AlreadyExists {
 		if t, _ := admin.GetTenant(ctx, to.Name); t.GetOrigin().GetAt() == s.Origin.At { // otherwise err says enough
 			err = fmt.Errorf("an attempt from before a user's erasure cannot be continued: %w", err)
@@ -154,6 +168,7 @@ func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Resu
 		return Result{}, err
 	}
 	defer l.Close()
+	s.loader.Store(l)
 	if l.Finished() {
 		if to.Keep != nil {
 			to.Keep.keptEarlier(s)
@@ -172,7 +187,7 @@ func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Resu
 		return Result{}, err
 	}
 	t, err := l.Finish(ctx)
-	return Result{Tenant: t, Counts: l.Counts(), BrokenStreams: s.BrokenStreams}, err
+	return Result{Tenant: t, Counts: l.Counts(), SkippedRanges: l.Skipped(), Unprepared: l.Unprepared(), BrokenStreams: s.BrokenStreams}, err
 }
 
 // laterErasures returns the users who were erased after the moment. open returns the source's state.

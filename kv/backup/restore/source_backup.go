@@ -116,7 +116,7 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 	if s.newest, err = future.newest(ctx, b.SkipLaterRuns); err != nil {
 		return err
 	}
-	s.newest, s.loadingBytes = cmp.Or(s.newest, after), loadingBytes(needed)
+	s.newest = cmp.Or(s.newest, after)
 	if slices.ContainsFunc(needed, func(p *archive.Part) bool { return p.FrameCount(frame.Records, frame.Members) > 0 }) {
 		if err := future.checkErasuresKnown(); err != nil {
 			return err

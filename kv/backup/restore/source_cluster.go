@@ -128,7 +128,11 @@ func (r *clusterReader) describe(ctx context.Context) (*internalpb.TenantDescrip
 
 func (r *clusterReader) pages(ctx context.Context, s vipkvpb.BackupSection) pages {
 	var resp *vipkvpb.ReadBackupResponse // the last answer, with the frames that are not yet returned
-	return func() (_ []*vipkvpb.Change, err error) {
+	depth := 0
+	if r.source.share.Pool != nil {
+		depth = r.source.depth(s)
+	}
+	return r.source.readAhead(depth, func() (_ pages, err error) {
 		for len(resp.GetFrames()) == 0 {
 			if resp != nil && len(resp.Cursor) == 0 {
 				return nil, io.EOF
@@ -141,7 +145,7 @@ func (r *clusterReader) pages(ctx context.Context, s vipkvpb.BackupSection) page
 		}
 		f := resp.Frames[0]
 		resp.Frames = resp.Frames[1:]
-		r.source.FramesRead.Add(1)
-		return clusterOpener{r.admin, resp.Keys}.rows(ctx, frame.Position{From: r.from, To: r.at, Section: s, Index: f.Index}, f.Sealed)
-	}
+		o, at := clusterOpener{r.admin, resp.Keys}, frame.Position{From: r.from, To: r.at, Section: s, Index: f.Index}
+		return func() ([]*vipkvpb.Change, error) { return r.source.openRows(ctx, o, at, f.Sealed) }, nil
+	})
 }

@@ -11,6 +11,11 @@ import (
 // Import loads the rows into a new tenant, which serves only once the whole file is loaded. A repeated call with the
 // same file completes the tenant. before is true if it was complete already. An empty keyService means the keyfile.
 func (r *Reader) Import(ctx context.Context, admin *client.Admin, tenant, keyService string) (counts Counts, before bool, err error) {
+	return r.ImportWith(ctx, admin, tenant, keyService, nil)
+}
+
+// ImportWith is Import with the memory of a pool, unless that is nil.
+func (r *Reader) ImportWith(ctx context.Context, admin *client.Admin, tenant, keyService string, pool *load.Pool) (counts Counts, before bool, err error) {
 	origin := &vipkvpb.TenantOrigin{Kind: "import", At: r.Header.At, Input: r.Header.ID}
 	if keyService != "" { // a tenant that was begun under another service must not be continued
 		origin.Input += " in " + keyService
@@ -19,7 +24,7 @@ func (r *Reader) Import(ctx context.Context, admin *client.Admin, tenant, keySer
 	for _, e := range r.Header.Eras {
 		req.Eras = append(req.Eras, &vipkvpb.Era{Domain: e.Domain, Branch: e.Branch, After: e.After})
 	}
-	l, err := load.Begin(ctx, admin, req, load.Settings{})
+	l, err := load.BeginShared(ctx, admin, req, load.Settings{}, load.Share{Pool: pool})
 	if err != nil {
 		return Counts{}, false, err
 	}

@@ -3,6 +3,13 @@
 //
 // The tenant serves nobody until Finish. Rows that it has already are skipped, so an interrupted load is completed by
 // repeating it with the same origin.
+//
+// A Loader divides the rows into spans, and stores many spans at once:
+//  1. It collects a span's requests within the memory of its Pool, which several loads may share (span.go).
+//  2. The cluster splits off an empty range for the span, unless it has a mark with the span's digest (fill.prepare).
+//  3. While the span waits for its turn, the range moves to nodes with fewer replicas (fill.scatterUntil).
+//  4. The rows go to the range's leader (fill.send). No other step depends on how they reach the replicas.
+//  5. Once all rows are acknowledged, the cluster stores the mark.
 package load
 
 import (
@@ -16,15 +23,15 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// The calls in flight must leave room in the 8 MiB that a node has for the requests of administrators.
 const (
-	requestBytes = 512 << 10 // a request is sent once its rows cost this much
+	requestBytes = 512 << 10 // a request ends once its rows cost this much
 	rowOverhead  = 64
-	callsMax     = 4
 )
 
 // Counts says how much was passed to a Loader.
@@ -40,10 +47,18 @@ type Loader struct {
 	tenant *vipkvpb.Tenant
 	access []byte // see Settings
 
+	share Share
+	began time.Time
+	span  *span // which the caller is filling
+
 	calls   *errgroup.Group
-	send    func(*vipkvpb.LoadRequest) error // starts a call, or returns the error of an earlier one
+	reserve func(bytes int) (*claim, error) // waits for the memory of a span
+	start   func(*span) error               // begins to store a span, and returns the error of an earlier one
 	cancel  context.CancelFunc
-	written atomic.Uint64
+
+	passed, stored atomic.Int64 // the cost of the requests that are encoded, and of those that the cluster has
+	skipped        atomic.Int64
+	unprepared     atomic.Bool
 
 	requireConversations, requireOriginalTimes, requireAnnotations func() error // see gateCheck
 	originalTimes, annotated                                       bool         // the open stream has such a record
@@ -62,11 +77,16 @@ type Loader struct {
 // settings, and waits until the tenant's ranges are where its policy requires. ctx bounds the whole load. The caller
 // must call Close.
 func Begin(ctx context.Context, admin *client.Admin, req *vipkvpb.BeginRestoreRequest, s Settings) (*Loader, error) {
+	return BeginShared(ctx, admin, req, s, Share{})
+}
+
+// BeginShared is Begin for a load that uses a given Pool. Without one, it gets its own.
+func BeginShared(ctx context.Context, admin *client.Admin, req *vipkvpb.BeginRestoreRequest, s Settings, share Share) (*Loader, error) {
 	t, err := admin.BeginRestore(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	l := &Loader{admin: admin, tenant: t, access: s.Access, pending: &vipkvpb.LoadRequest{TenantId: t.Id}}
+	l := &Loader{admin: admin, tenant: t, access: s.Access, share: share, pending: &vipkvpb.LoadRequest{TenantId: t.Id}}
 	if !l.Finished() {
 		if err := s.apply(ctx, admin, t.Name); err != nil {
 			return nil, err
@@ -74,21 +94,23 @@ func Begin(ctx context.Context, admin *client.Admin, req *vipkvpb.BeginRestoreRe
 	}
 	ctx, l.cancel = context.WithCancel(ctx)
 	l.calls, ctx = errgroup.WithContext(ctx)
-	l.calls.SetLimit(callsMax)
+	if l.share.Pool == nil {
+		l.share.Pool = NewPool(ctx, admin, Config{})
+	}
+	l.began, l.span = time.Now(), &span{start: keys.TenantPrefix(proto.TenantID(t.Id))}
 	l.requireConversations = gateCheck(ctx, admin, version.Members, "a conversation")
 	l.requireOriginalTimes = gateCheck(ctx, admin, version.Push, "records with original times")
 	l.requireAnnotations = gateCheck(ctx, admin, version.Annotations, "annotations")
-	began := time.Now()
-	l.send = func(req *vipkvpb.LoadRequest) error {
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
+	l.reserve = func(bytes int) (*claim, error) { return l.share.Pool.spans.acquire(ctx, share.Rank, bytes) }
+	l.start = func(s *span) error {
 		l.calls.Go(func() error {
-			n, err := Patiently(ctx, began, func() (int, error) { return admin.Load(ctx, req) })
-			l.written.Add(uint64(n))
+			err := l.store(ctx, s)
+			if err == nil {
+				close(s.stored)
+			}
 			return err
 		})
-		return nil
+		return context.Cause(ctx)
 	}
 	return l, nil
 }
@@ -102,11 +124,20 @@ func (l *Loader) Finished() bool { return l.tenant.Phase != vipkvpb.TenantPhase_
 // Counts returns how much was passed to the Loader so far.
 func (l *Loader) Counts() Counts { return l.counts }
 
-// Written returns the number of keys, records, heads, members and annotations that the cluster has written, and not skipped.
-func (l *Loader) Written() uint64 { return l.written.Load() }
+// Stored returns the share of the rows so far that the cluster has, from 0 to 1. Any goroutine may call it.
+func (l *Loader) Stored() float64 { return float64(l.stored.Load()) / float64(max(l.passed.Load(), 1)) }
+
+// Skipped returns the number of spans that were not sent, because an earlier attempt had finished them.
+func (l *Loader) Skipped() int { return int(l.skipped.Load()) }
+
+// Unprepared reports whether some rows got no range of their own, because only nodes of 0.6.0 or older were reached.
+func (l *Loader) Unprepared() bool { return l.unprepared.Load() }
 
 // Key loads a plain key. Each key may be passed once.
 func (l *Loader) Key(item *vipkvpb.Item) error {
+	if err := l.mayCut(keys.Plain, item.Key); err != nil {
+		return err
+	}
 	items := l.pending.Items
 	if len(l.pending.Streams) > 0 || len(items) > 0 && bytes.Compare(items[len(items)-1].Key, item.Key) >= 0 {
 		if err := l.flush(); err != nil {
@@ -120,7 +151,7 @@ func (l *Loader) Key(item *vipkvpb.Item) error {
 
 // Record loads the next record of a stream. After a stream's records, call Head.
 func (l *Loader) Record(stream []byte, rec *vipkvpb.Record) error {
-	if err := l.checkOpen(stream); err != nil {
+	if err := l.enter(stream); err != nil {
 		return err
 	}
 	if rec.Sender != "" {
@@ -153,7 +184,7 @@ func (l *Loader) Record(stream []byte, rec *vipkvpb.Record) error {
 
 // Head ends a stream. The stream's records must have been those from the head's floor to its last number.
 func (l *Loader) Head(stream []byte, head *vipkvpb.HeadResponse) error {
-	switch err := l.checkOpen(stream); {
+	switch err := l.enter(stream); {
 	case err != nil:
 		return err
 	case l.open == nil && head.FloorSeq != head.LastSeq+1:
@@ -171,6 +202,14 @@ func (l *Loader) Head(stream []byte, head *vipkvpb.HeadResponse) error {
 	l.open, l.ended, part.Head = nil, part, head
 	l.counts.Streams++
 	return l.added(0, len(stream)+rowOverhead)
+}
+
+// enter precedes each record and head.
+func (l *Loader) enter(stream []byte) error {
+	if l.open == nil {
+		return l.mayCut(keys.StreamPrefix, stream)
+	}
+	return l.checkOpen(stream)
 }
 
 // checkOpen fails if another stream still lacks its head.
@@ -213,22 +252,13 @@ func (l *Loader) partWithHead(stream []byte, what string) (*vipkvpb.LoadedStream
 	return l.ended, nil
 }
 
-// added counts a row with the given bytes of data and of its stream's name, and sends the request if it is full.
+// added counts a row with the given bytes of data and of its stream's name, and ends the request if it is full.
 func (l *Loader) added(data, name int) error {
 	l.counts.Bytes += uint64(data)
-	if l.cost += data + name + rowOverhead; l.cost < requestBytes {
+	if l.cost += data + name + rowOverhead; l.cost < min(requestBytes, l.share.Pool.cfg.SpanBytes/8) {
 		return nil
 	}
 	return l.flush()
-}
-
-func (l *Loader) flush() error {
-	if l.cost == 0 {
-		return nil
-	}
-	req := l.pending
-	l.pending, l.cost = &vipkvpb.LoadRequest{TenantId: l.tenant.Id}, 0
-	return l.send(req)
 }
 
 // Finish waits until all rows are stored, and makes the tenant active. The tenant has no credential yet.
@@ -236,15 +266,17 @@ func (l *Loader) Finish(ctx context.Context) (*vipkvpb.Tenant, error) {
 	if err := l.checkOpen(nil); err != nil {
 		return nil, err
 	}
-	flushErr := l.flush()
+	flushErr := l.cut(nil)
 	if err := l.calls.Wait(); err != nil || flushErr != nil {
 		return nil, cmp.Or(err, flushErr)
 	}
+	ctx = l.preferNewNode(ctx) // an older one would leave the marks
 	return l.admin.FinishRestoreWith(ctx, &vipkvpb.FinishRestoreRequest{Name: l.tenant.Name, Id: l.tenant.Id, Access: l.access})
 }
 
 // Close ends the calls in flight. Without Finish, the tenant stays in the phase RESTORING.
 func (l *Loader) Close() {
 	l.cancel()
+	l.span.memory.release()
 	_ = l.calls.Wait() // Finish reports errors
 }

@@ -1,0 +1,167 @@
+package load
+
+import (
+	"cmp"
+	"context"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/version"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+const (
+	callsPerSpan = 4
+	// prepareEvery is how often a waiting span asks for the next move of a replica, and one that is being sent for its leader.
+	prepareEvery = time.Second
+)
+
+// fill stores one span.
+type fill struct {
+	*Loader
+	span   *span
+	digest []byte
+	// place is the latest answer about the span's range. It is nil if the span gets no range of its own.
+	place    *vipkvpb.PrepareLoadResponse
+	prepared time.Time
+}
+
+// store gives a span its range, sends its rows, and marks it as loaded.
+func (l *Loader) store(ctx context.Context, s *span) error {
+	defer s.memory.release()
+	f := &fill{Loader: l, span: s}
+	if s.number == 0 && s.cost < l.share.Pool.cfg.SpanBytes/2 { // small tenants share ranges
+		return f.send(ctx)
+	}
+	f.digest = s.digest()
+	if err := f.prepare(ctx, &vipkvpb.PrepareLoadRequest{Start: s.start, End: s.end, Digest: f.digest}); err != nil {
+		return err
+	}
+	if s.after != nil {
+		select {
+		case <-s.after:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	if f.place.GetLoaded() {
+		l.stored.Add(int64(s.cost))
+		l.skipped.Add(1)
+		return nil
+	}
+	turn := l.share.Pool.fills.request(l.share.Rank, 1)
+	err := f.scatterUntil(ctx, turn.granted)
+	if err == nil {
+		err = f.send(ctx)
+	}
+	if turn.release(); err != nil || f.place == nil {
+		return err
+	}
+	return l.onNewNode(ctx, func(ctx context.Context) error {
+		return l.admin.MarkLoaded(ctx, &vipkvpb.MarkLoadedRequest{TenantId: l.tenant.Id, Digest: f.digest})
+	})
+}
+
+func (f *fill) prepare(ctx context.Context, req *vipkvpb.PrepareLoadRequest) error {
+	req.TenantId, req.Key = f.tenant.Id, f.span.first
+	return f.onNewNode(ctx, func(ctx context.Context) (err error) {
+		f.place, err = f.admin.PrepareLoad(ctx, req)
+		f.prepared = time.Now()
+		return err
+	})
+}
+
+// scatterUntil waits for the span's turn. A new range lies on the nodes of the one from which it was split, so these would store
+// all rows. A move takes seconds even without data, so it uses only the time for which the span has to wait anyway.
+func (f *fill) scatterUntil(ctx context.Context, turn <-chan struct{}) error {
+	var next <-chan time.Time
+	if f.place != nil && f.span.start != nil && f.span.end != nil { // otherwise other spans use the range
+		next = time.After(prepareEvery / 10)
+	}
+	for {
+		select {
+		case <-turn:
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-next:
+		}
+		if err := f.prepare(ctx, &vipkvpb.PrepareLoadRequest{Scatter: true}); err != nil {
+			return err
+		}
+		if f.place.GetScattering() {
+			next = time.After(prepareEvery)
+		}
+	}
+}
+
+// send writes the rows through the log of their range, and frees their memory as it goes.
+func (f *fill) send(ctx context.Context) error {
+	calls, working := errgroup.WithContext(ctx)
+	calls.SetLimit(callsPerSpan)
+	var sent atomic.Int64
+	for i, r := range f.span.requests {
+		err := context.Cause(working)
+		if err == nil && f.place != nil && time.Since(f.prepared) > prepareEvery {
+			err = f.prepare(working, &vipkvpb.PrepareLoadRequest{})
+		}
+		if err != nil {
+			return cmp.Or(calls.Wait(), err)
+		}
+		f.span.requests[i] = request{}
+		leader := f.share.Pool.nodes.AddressOf(working, f.place.GetLeaderStore())
+		calls.Go(func() error {
+			err := f.sendTo(working, leader, r)
+			f.span.memory.shrink(f.span.bytes - int(sent.Add(int64(len(r.encoded)))))
+			return err
+		})
+	}
+	return calls.Wait()
+}
+
+// sendTo sends a request to a node, or to any node if the address is empty.
+func (l *Loader) sendTo(ctx context.Context, address string, r request) error {
+	if address == "" {
+		address = l.share.nextNode(ctx)
+	}
+	return l.share.onNode(ctx, address, r.cost, func(ctx context.Context) error {
+		_, err := Patiently(ctx, l.began, func() (int, error) { return l.admin.Load(ctx, r.message()) })
+		if err == nil {
+			l.stored.Add(int64(r.cost))
+		}
+		return err
+	})
+}
+
+// onNewNode makes a call that nodes of 0.6.0 lack. If it reaches no newer node, it records that for Unprepared and returns nil,
+// because a load is complete without such calls.
+func (l *Loader) onNewNode(ctx context.Context, call func(context.Context) error) error {
+	_, err := Patiently(ctx, l.began, func() (struct{}, error) { return struct{}{}, call(l.preferNewNode(ctx)) })
+	if status.Code(err) == codes.Unimplemented {
+		l.unprepared.Store(true)
+		return nil
+	}
+	return err
+}
+
+// preferNewNode keeps calls away from nodes of 0.6.0, if the cluster has any.
+func (l *Loader) preferNewNode(ctx context.Context) context.Context {
+	var newer []string
+	live := l.share.Pool.nodes.Live(ctx)
+	for _, node := range live {
+		if version.Of(node.NewestVersion) >= version.Guarantees {
+			newer = append(newer, node.ClientAddress)
+		}
+	}
+	for _, address := range newer {
+		if len(newer) < len(live) && l.admin.Connected(address) {
+			return client.PreferNode(ctx, address)
+		}
+	}
+	return ctx
+}
