@@ -234,6 +234,7 @@ func TestLoadSkipsNothingAfterARecovery(t *testing.T) {
 		w.PowerLoss(1, 2, 3)
 		w.Cluster = sure(w.RecoverBeside(t.Context(), false, w.Dirs(1)))(t)
 		defer func() { must(t, w.Close()) }()
+		time.Sleep(10 * time.Second) // until the node has a certificate for its new address
 		w.admin = sure(w.Admin(t.Context()))(t)
 		l := w.begin(t.Context())
 		if must(t, w.finish(t.Context(), l)); l.Skipped() != 0 {

@@ -103,7 +103,7 @@ func (p *Plan) estimate(ctx context.Context, name string, e *estimate) error {
 	}
 	chain = chain.UpTo(cmp.Or(p.options.At, chain.Last()))
 	for _, part := range chain {
-		e.work += part.Bytes() + rowWork*int64(part.Rows)
+		e.work += max(part.Bytes(), fullFrames(part)*frameBytes/inflation) + rowWork*int64(part.Rows)
 	}
 	e.readingBytes = readingBytes(chain, aheadFrames(p.Target.Pool))
 	if len(p.Names) == 1 || e.place < len(p.options.First) {
@@ -114,6 +114,14 @@ func (p *Plan) estimate(ctx context.Context, name string, e *estimate) error {
 	d, err := describePart(ctx, p.backup, t, chain[len(chain)-1])
 	e.reserved = d.GetRecord().GetQuota().GetReservedUnitsPerSecond() > 0
 	return err
+}
+
+// fullFrames returns about how many frames of a part are full. It shows the size of rows that compress very well.
+func fullFrames(p *archive.Part) int64 {
+	if p.From != 0 { // each range with a change has a frame
+		return 0
+	}
+	return int64(max(p.FrameCount(frame.Keys, frame.Records)-2, 0))
 }
 
 // readingBytes estimates the memory for reading a chain: a decoded frame of each part, and those that are read ahead.
@@ -129,7 +137,7 @@ func readingBytes(chain archive.Chain, ahead int) int {
 			frames += int64(min(ahead, p.FrameCount(frame.Keys, frame.Records)))
 		}
 		if p.Rows > 0 {
-			total += min(inflation*p.Bytes()+rowBytes*int64(min(p.Rows, decodedFrameBytes)), frames*decodedFrameBytes)
+			total += min(max(inflation*p.Bytes(), fullFrames(p)*frameBytes)+rowBytes*int64(min(p.Rows, decodedFrameBytes)), frames*decodedFrameBytes)
 		}
 	}
 	return int(total)
