@@ -122,7 +122,7 @@ func (j *Job) copyFull(ctx context.Context, f *full) (*archive.FullWriter, error
 	}
 	var reader *fullReader
 	if cursor, more := w.Cursor(); more {
-		reader = j.readFull(ctx, f.part, cursor)
+		reader = j.readFull(ctx, f, cursor)
 		defer reader.stop()
 	}
 	for last := time.Now(); ; {
