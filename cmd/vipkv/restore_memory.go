@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/vipkv/vipkv/kv/backup/restore/load"
+	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/proto/input"
 )
 
@@ -17,7 +18,7 @@ const restoreMemoryBytes = 192 << 20
 type loadMemory struct{ bytes int64 }
 
 func (m *loadMemory) add(f *pflag.FlagSet, condition string) {
-	f.Var(input.SizeFlag(&m.bytes), "memory", condition+"memory for rows on their way; 0: 96MiB for each node, up to 1GiB")
+	f.Var(input.SizeFlag(&m.bytes), "memory", condition+"memory for rows on their way; 0: by the nodes and this machine")
 }
 
 func (m loadMemory) check() error {
@@ -28,7 +29,7 @@ func (m loadMemory) check() error {
 }
 
 func (m loadMemory) config() load.Config {
-	return load.Config{MemoryBytes: int(min(m.bytes, math.MaxInt/2))}
+	return load.Config{MemoryBytes: int(min(m.bytes, math.MaxInt/2)), DefaultBytesMax: int(min(node.MemoryBytes()/4, math.MaxInt/2))}
 }
 
 // limitMemory sets the soft limit of the command's memory, unless GOMEMLIMIT sets another. Without it, the garbage collector

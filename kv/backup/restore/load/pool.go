@@ -26,9 +26,16 @@ const (
 type Config struct {
 	// MemoryBytes bounds the rows that all loads hold. Default: 96 MiB for each live node, and at most 1 GiB.
 	MemoryBytes int
+	// DefaultBytesMax, if set, lowers the default of MemoryBytes.
+	DefaultBytesMax int
 	// SpanBytes is the size of a tenant's first spans (see spanBytes). Default: 8 MiB. A repeated load skips only the spans of
 	// an attempt with the same size.
 	SpanBytes int
+}
+
+func (c Config) memoryBytes(nodes int) int {
+	most := max(cmp.Or(c.DefaultBytesMax, defaultMemoryBytesMax), MemoryBytesMin)
+	return cmp.Or(c.MemoryBytes, min(nodes*memoryBytesPerNode, defaultMemoryBytesMax, most))
 }
 
 // Pool is the memory and the nodes that the loads of one command share. It is safe for concurrent use.
@@ -49,7 +56,7 @@ type Pool struct {
 func NewPool(ctx context.Context, admin *client.Admin, cfg Config) *Pool {
 	p := &Pool{admin: admin, nodes: fanout.New(admin), lanes: map[string]*ranked{}}
 	nodes := max(len(p.nodes.Live(ctx)), 1)
-	p.cfg = Config{MemoryBytes: cmp.Or(cfg.MemoryBytes, min(nodes*memoryBytesPerNode, defaultMemoryBytesMax)),
+	p.cfg = Config{MemoryBytes: cfg.memoryBytes(nodes),
 		SpanBytes: cmp.Or(cfg.SpanBytes, defaultSpanBytes)}
 	p.readers.capacity, p.spans.capacity, p.fills.capacity = p.cfg.MemoryBytes/3, p.cfg.MemoryBytes/3*2, nodes+1
 	return p
