@@ -35,7 +35,8 @@ type fill struct {
 func (l *Loader) store(ctx context.Context, s *span) error {
 	defer s.memory.release()
 	f := &fill{Loader: l, span: s}
-	if s.number == 0 && s.cost < l.share.Pool.cfg.SpanBytes/2 { // small tenants share ranges
+	small := s.cost < l.share.Pool.cfg.SpanBytes/2
+	if s.number == 0 && small { // small tenants share ranges
 		return f.send(ctx)
 	}
 	f.digest = s.digest()
@@ -59,7 +60,8 @@ func (l *Loader) store(ctx context.Context, s *span) error {
 	if err == nil {
 		err = f.send(ctx)
 	}
-	if turn.release(); err != nil || f.place == nil {
+	// The tenant's keys do not protect a mark, and the few rows of a last span could be guessed from their digest.
+	if turn.release(); err != nil || f.place == nil || small {
 		return err
 	}
 	return l.onNewNode(ctx, func(ctx context.Context) error {
