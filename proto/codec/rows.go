@@ -1,6 +1,8 @@
 package codec
 
 import (
+	"strings"
+
 	"google.golang.org/protobuf/encoding/protowire"
 
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -64,7 +66,10 @@ func cutChanges(b []byte, aliases bool) (list []*vipkvpb.Change, rest []byte, ok
 					records = make([]vipkvpb.Record, count)
 				}
 				c.Record = &records[i]
-				return d.decode(value, c.Record)
+				decoded := d.decode(value, c.Record)
+				// A restore has maps by sender, whose keys would keep the texts of all frames in memory.
+				c.Record.Sender = strings.Clone(c.Record.Sender)
+				return decoded
 			}
 			return c.UnmarshalVT(whole) == nil
 		})
