@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/vipkv/vipkv/proto/backoff"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
@@ -11,23 +12,24 @@ import (
 // serves after an election of a few milliseconds, and growing pauses would double the time that its tenants wait.
 const splitRetries = 10
 
-// backoff computes the pauses between the attempts of one command.
-type backoff struct {
-	cfg   *Config
-	next  time.Duration
-	quick int // what is left of splitRetries
+// retries computes the pauses between the attempts of one command.
+type retries struct {
+	cfg       *Config
+	doublings int
+	quick     int // what is left of splitRetries
 }
 
-func (r *Router) newBackoff() backoff { return backoff{&r.cfg, r.cfg.BackoffMin, splitRetries} }
+func (r *Router) newBackoff() retries { return retries{cfg: &r.cfg, quick: splitRetries} }
 
 // after returns the pause that follows an error.
-func (b *backoff) after(err error) time.Duration {
-	pause := max(b.next/2+b.cfg.Jitter(b.next/2+1), rpcerr.PauseOf(err))
+func (b *retries) after(err error) time.Duration {
+	policy := backoff.Policy{Min: b.cfg.BackoffMin, Max: b.cfg.BackoffMax, Jitter: b.cfg.Jitter}
+	pause := max(policy.Pause(b.doublings), rpcerr.PauseOf(err))
 	_, stale := errors.AsType[*rpcerr.StaleEpochError](err)
 	if b.quick > 0 && (stale || errors.Is(err, errNoRange())) {
 		b.quick--
 	} else {
-		b.next = min(2*b.next, b.cfg.BackoffMax)
+		b.doublings++
 	}
 	return pause
 }

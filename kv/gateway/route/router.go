@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -101,9 +100,6 @@ func New(cfg Config) *Router {
 	if cfg.MonotonicMs == nil {
 		began := time.Now()
 		cfg.MonotonicMs = func() int64 { return time.Since(began).Milliseconds() }
-	}
-	if cfg.Jitter == nil {
-		cfg.Jitter = func(d time.Duration) time.Duration { return rand.N(d) }
 	}
 	byStart := func(a, b cacheItem) bool { return bytes.Compare(a.start, b.start) < 0 }
 	r := &Router{cfg: cfg, lookups: map[string]chan struct{}{}, cache: btree.NewG(16, byStart)}
