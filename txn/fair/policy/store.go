@@ -233,7 +233,9 @@ func (s *Store) decide(now float64, v *Verdict, indebted bool) {
 		v.Mode, v.Care = Guarded, strictness*s.Processors.scarcity()
 		v.Slices = v.base < distantTime // so many rounds of replication would outlast the callers' timeouts
 		v.Holds = v.Report.QuietRate+v.Report.ReservedRate < quietRateDense
-		if indebted || !v.Holds {
+		if !v.Holds { // the window is the only protection
+			queueTime /= 3
+		} else if indebted {
 			queueTime /= 2
 		}
 	case !flood || !w.isUneven():
