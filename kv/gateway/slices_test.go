@@ -12,7 +12,7 @@ import (
 )
 
 func TestCommitInOneRangeIsSlicedWhileItsTenantIsHeld(t *testing.T) {
-	for held, want := range map[bool]int{false: 3000, true: 1024} {
+	for held, want := range map[bool]int{false: 3000, true: 256} {
 		synctest.Test(t, func(t *testing.T) {
 			s, cc := newOneStore(t), coordinator.DefaultConfig()
 			cc.Ranges, cc.Oracle, cc.Slices = s.cfg.Router, s, func(proto.TenantID) bool { return held }

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// flushPacedMax bounds the time for which a flush is slowed, because an ingestion may be waiting for it.
+	// flushPacedMax bounds the time for which a flush is slowed, because a caller may be waiting for it.
 	flushPacedMax = 2 * time.Second
 	// Compactions are behind if level 0 has debtSublevels, or if they have to rewrite debtBytes and a quarter of the store.
 	debtSublevels, debtBytes = 10, 1 << 30
@@ -29,6 +29,7 @@ type Foreground interface {
 type tablePace struct {
 	foreground func() Foreground
 	isBehind   func() bool
+	ingesting  atomic.Int32 // an ingestion may wait for flushes while it stops all reads
 
 	flushBegan atomic.Pointer[time.Time] // nil if the current flush must not be slowed
 	checkedAt  atomic.Pointer[time.Time]
@@ -47,7 +48,7 @@ func (p *tablePace) hurryFlush() { p.flushBegan.Store(nil) }
 
 // step is called before each write of a flush or a compaction.
 func (p *tablePace) step(flush bool) {
-	if p.foreground == nil {
+	if p.foreground == nil || p.ingesting.Load() > 0 {
 		return
 	}
 	f := p.foreground()

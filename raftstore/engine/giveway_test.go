@@ -26,6 +26,9 @@ func TestTablesGiveWayOnlyWhileTheyKeepUp(t *testing.T) {
 		}
 		p.beginFlush(pebble.FlushInfo{InputBytes: 100}, 100)
 		want("a flush", true, 1, 0)
+		p.ingesting.Add(1)
+		want("a flush during an ingestion", true, 0, 0)
+		p.ingesting.Add(-1)
 		p.hurryFlush()
 		want("a flush with a full memtable behind it", true, 0, 0)
 		p.beginFlush(pebble.FlushInfo{InputBytes: 200}, 100)

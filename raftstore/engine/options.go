@@ -166,6 +166,7 @@ func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	e.synced.FS = &fence{FS: pacedFS{FS: fs, pacer: &e.pacer, closing: e.closing},
 		fail: &e.fail, ballast: e.ballast, closing: e.closing}
 	tables := &bufferedFS{FS: &e.synced, pace: tablePace{foreground: e.opts.Foreground, isBehind: e.compactionsAreBehind}}
+	e.tablePace = &tables.pace
 	p := tableOptions(tables)
 	// Values are ciphertext, so compression saves only on keys and headers. That pays in the last level, which has most of
 	// the data and is rewritten least.

@@ -30,7 +30,7 @@ const (
 func (t *transaction) makeBatches(sizes []int) (batches [][]int) {
 	keysMax, bytesMax := batchKeys, batchBytes
 	if t.sliced = t.c.slices(t.tenant, len(t.locks), t.bytes); t.sliced {
-		keysMax, bytesMax = sliceKeys, sliceBytes
+		keysMax, bytesMax = keysPerSlice(len(t.locks)), sliceBytes
 	}
 	if fault.Buggify("small-batches") {
 		keysMax = 1

@@ -62,10 +62,10 @@ func (s *settler) settle(
 	merged := &internalpb.SettleResponse{}
 	key := func(k []byte) []byte { return keys.FromRouting(s.tenant, k) }
 	send := func(part [][]byte) error {
-		for len(part) > 0 {
+		for slice := keysPerSlice(len(part)); len(part) > 0; {
 			batch := part[:min(len(part), batchKeys)]
 			if s.c.slices(s.tenant, len(batch), 0) {
-				batch = batch[:sliceKeys]
+				batch = batch[:min(len(batch), slice)]
 			}
 			resp, err := s.send(ctx, mvcc.Request{Message: &internalpb.SettleRequest{
 				Step: r.Step, Start: uint64(s.start), Version: r.Version,

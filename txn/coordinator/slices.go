@@ -16,6 +16,8 @@ const (
 	// turn between them. With still smaller ones, the rounds of replication would outlast the callers' timeouts.
 	sliceKeys  = 256
 	sliceBytes = 256 << 10
+	// A transaction that would need more than slicesMax has larger slices, of up to sliceKeysMax.
+	slicesMax, sliceKeysMax = 80, 1024
 	// A transaction's pace is known after so many slices. The first does not count, because it waits longest.
 	paceSlices = 4
 	// slicedRetryAfter is the pause that is asked of a transaction which cannot end in time.
@@ -37,6 +39,9 @@ func (c *Coordinator) Divides(cmd *mvcc.Command) bool {
 func (c *Coordinator) slices(tenant proto.TenantID, keys, bytes int) bool {
 	return (keys > sliceKeys || bytes > sliceBytes) && c.cfg.Slices != nil && c.cfg.Slices(tenant)
 }
+
+// keysPerSlice returns the size of the slices for so many keys.
+func keysPerSlice(keys int) int { return min(max(keys/slicesMax, sliceKeys), sliceKeysMax) }
 
 // checkPace returns a *rpcerr.ThrottledError if a sliced transaction, which has sent the given number of its batches, cannot
 // send the others before its deadline. Otherwise the caller would get an unknown outcome, and only after much wasted work.

@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// A step of background work counts as stepWork. With all of policy.Verdict.Care, it also pauses for stepPause.
-	stepWork, stepPause = 32, 4 * time.Millisecond
-	// With all of it, flushes and compactions pause for tablePause after each tableRun.
+	// A step of background work counts as stepWork. With all of policy.Verdict.BackgroundCare, it also pauses for stepPause.
+	stepWork, stepPause = 32, 8 * time.Millisecond
+	// With all of policy.Verdict.Care, flushes and compactions pause for tablePause after each tableRun.
 	tableRun, tablePause = 250 * time.Microsecond, time.Millisecond
 	// debtLife is how long a call of ReportDebt counts.
 	debtLife = time.Second
@@ -22,7 +22,7 @@ func (s *Scheduler) Yield(ctx context.Context) error {
 	if s.Shedding() {
 		return s.cfg.Wait.Sleep(ctx, duration(policy.BackgroundWaitMax))
 	}
-	if care := s.current().Care; care > 0 {
+	if care := s.current().BackgroundCare; care > 0 {
 		if err := s.cfg.Wait.Sleep(ctx, time.Duration(care*float64(stepPause))); err != nil {
 			return err
 		}

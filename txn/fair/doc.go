@@ -23,7 +23,7 @@
 // lost, late or missing, as they are from nodes of 0.3.0.
 //
 // One goroutine runs while commands wait, one while calls wait, and one during a hold. Scheduler.mu is taken before all
-// other mutexes, and none is held while waiting.
+// other mutexes, and account.mu before holds.mu. None is held while waiting.
 //
 // To test: go test ./txn/fair/... runs tenants against models of a store, in virtual time. make bench CASE=isolation measures real
 // processes. Decided in ADR 0075 and 0091.

@@ -25,7 +25,20 @@ func TestLoudWorkStopsUntilTheQuietCommandEndsOrTheHoldExpires(t *testing.T) {
 	}
 }
 
-func TestBackgroundWorkAloneGivesWayToo(t *testing.T) {
+func TestHoldDoesNotWaitForItsOwnTenant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := resting(t)
+		small, _ := p.Admit(t.Context(), quiet, policy.Command{Work: 1})
+		defer small.Done(policy.Outcome{})
+		large, err := p.Admit(t.Context(), quiet, policy.Command{Work: 40})
+		defer large.Done(policy.Outcome{})
+		if err != nil || large.GivesWay {
+			t.Errorf("%v, or the large command gives way to the small one", err)
+		}
+	})
+}
+
+func TestBackgroundWorkPausesButClosesNoGate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, began := newModel().scheduler(), time.Now()
 		for range 1000 {
@@ -35,7 +48,7 @@ func TestBackgroundWorkAloneGivesWayToo(t *testing.T) {
 			}
 			time.Sleep(time.Millisecond)
 		}
-		if took := time.Since(began); !p.Guarding() || took < 3*time.Second || took > 10*time.Second {
+		if took := time.Since(began); p.Guarding() || took < 3*time.Second || took > 10*time.Second {
 			t.Errorf("a second of work takes %v", took)
 		}
 	})

@@ -70,6 +70,9 @@ type account struct {
 	used    bool // a command has arrived since it was last sampled
 	dropped bool // it is no longer in Scheduler.accounts
 	lastUse time.Duration
+	// Its commands that are part of a hold, and those that give way. One of the numbers is 0, because the commands share latches
+	// and groups, so that a hold would wait for itself.
+	holding, givingWay int
 }
 
 // New returns a Scheduler that delays nobody yet.
@@ -119,14 +122,15 @@ func (s *Scheduler) Admit(ctx context.Context, tenant proto.TenantID, c policy.C
 	s.tickIfDue(now)
 	a := s.lockAccount(tenant, now)
 	class, weight := a.state.Arrive(seconds(now), &c), a.state.Usage.Weight
-	a.mu.Unlock()
 	t, v := Ticket{scheduler: s, account: a, command: c, began: seconds(now)}, s.verdict.Load()
 	if v.Mode == policy.Guarded {
-		t.Urgent, t.GivesWay = class == policy.Quiet || class == policy.Distant, class == policy.Loud
-		if class == policy.Quiet && v.Holds {
+		t.Urgent, t.GivesWay = class != policy.Loud, class == policy.Loud && a.holding == 0
+		if class == policy.Quiet && v.Holds && a.givingWay == 0 {
 			t.hold = s.joinHold(t.began)
 		}
+		t.countLocked(1)
 	}
+	a.mu.Unlock()
 	if v.Mode == policy.Open || class != policy.Loud {
 		return t, nil
 	}
@@ -134,6 +138,7 @@ func (s *Scheduler) Admit(ctx context.Context, tenant proto.TenantID, c policy.C
 	if err := s.enterGate(ctx, t.began, t.pass); err != nil {
 		a.mu.Lock()
 		defer a.mu.Unlock()
+		t.countLocked(-1)
 		a.state.Leave(s.now(), &c)
 		return Ticket{}, err
 	}
@@ -156,6 +161,15 @@ func claim(next *atomic.Int64, now, d time.Duration) bool {
 	return int64(now) >= due && next.CompareAndSwap(due, int64(now+d))
 }
 
+// countLocked adds the command to those of its account, or takes it out if sign is -1.
+func (t *Ticket) countLocked(sign int) {
+	if t.hold != 0 {
+		t.account.holding += sign
+	} else if t.GivesWay {
+		t.account.givingWay += sign
+	}
+}
+
 // Done ends a command.
 func (t *Ticket) Done(o policy.Outcome) {
 	s, a := t.scheduler, t.account
@@ -171,6 +185,7 @@ func (t *Ticket) Done(o policy.Outcome) {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	t.countLocked(-1)
 	a.state.End(now, now-t.began, &t.command, o)
 }
 

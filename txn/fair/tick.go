@@ -47,7 +47,7 @@ func (s *Scheduler) tickLocked() {
 	}
 	v := &verdict{Verdict: s.mu.store.Tick(seconds(now), usages, policy.Signals{RunQueueDelay: seconds(s.runQueue.delay(now)),
 		Overrun: s.overrun(), Indebted: int64(now) < s.indebtedUntil.Load(), Drained: s.mu.drained})}
-	v.report = encodeReport(&v.Report)
+	v.report = encodeReport(&v.Verdict)
 	if v.Mode == policy.Guarded {
 		v.givesWay = map[proto.TenantID]bool{}
 	}
@@ -120,9 +120,12 @@ func (s *Scheduler) current() *verdict {
 	return s.verdict.Load()
 }
 
-// Slices reports whether a tenant's large requests should be divided, and taken one at a time. That holds for all tenants alike,
-// because such a request makes any of them loud.
-func (s *Scheduler) Slices(proto.TenantID) bool { return s.current().Slices }
+// Slices reports whether a tenant's large requests should be divided, and taken one at a time. Such a request makes any tenant loud,
+// unless it keeps to a reserved rate.
+func (s *Scheduler) Slices(t proto.TenantID) bool {
+	v := s.current()
+	return v.Slices && (v.givesWay[t] || s.cfg.Reserved(t) == 0)
+}
 
 // Limit returns the highest work per second, divided by its weight, of a tenant that is held back on this store, or 0 if none is.
 func (s *Scheduler) Limit() float64 { return s.current().Level }

@@ -13,7 +13,7 @@ const (
 	waitMax = 0.7
 	// stepWaitMax is the longest wait of a command that continues a transaction. The SDK allows a commit a second for
 	// each 4,096 keys, which are 16 slices to write and 16 to settle.
-	stepWaitMax = 0.025
+	stepWaitMax = 0.015
 	// BackgroundWaitMax is the longest wait of a step of background work.
 	BackgroundWaitMax = 0.1
 	// Commands that start together share entries, syncs and messages. So a window is refilled only when a part of it is free:
@@ -23,7 +23,7 @@ const (
 	restFactor, restMax = 3, 0.2
 	// A command has stalled after stallTime, stallTimePerWork for each work, and stretch times what it should take.
 	stallTime, stallTimePerWork = 0.1, 0.0002
-	// A range is far after farRounds rounds in which all its small writes were too slow for the window.
+	// A range is far after farRounds rounds in which all its writes were too slow for the window.
 	farRounds = 8
 	// A range is cold if coldShare of its commands wait for the disk.
 	coldShare = 0.25
@@ -108,7 +108,7 @@ func (g *Gate) Apply(now float64, v *Verdict) {
 		} else if i == far {
 			target += 1.5 * g.distance
 		}
-		w.size, w.done = max(g.Processors.windowMin(), max(w.rate, w.done/span)*target*v.portion), 0
+		w.size, w.done = max(g.Processors.windowMin()*clamp(v.portion, 0.5, 1), max(w.rate, w.done/span)*target*v.portion), 0
 		maps.DeleteFunc(w.flows, func(_ proto.TenantID, f *flow) bool {
 			return !f.waits() && (f.tag <= w.clock-runWork || v.Mode == Open)
 		})
@@ -225,8 +225,12 @@ func (g *Gate) learn(now float64, p *Pass, o Outcome) {
 	if o.Cold {
 		r.cold += 1.0 / 16
 	}
-	switch target := g.verdict.target; {
-	case !p.isTimed(o):
+	target, large := g.verdict.target, p.Hidden > 0 && !o.Failed && !o.Cold && !o.Unlogged
+	if large {
+		target += 4 * stallTimePerWork * p.Work
+	}
+	switch {
+	case !p.isTimed(o) && !large:
 	case took <= target:
 		r.slowRounds, r.fastest = 0, 0
 	case r.slowRounds >= farRounds:

@@ -14,6 +14,9 @@ const (
 	stretch, jitter = 3, 0.002
 	// usualBase stands in for the fastest write until there is one. That may rise after each baseTime.
 	usualBase, baseTime = 0.001, 2.0
+	// A store that has only ever been busy would take its queue for distance. So unless its writes are fast, it has half of the
+	// smallest windows for probeTime in each probeInterval.
+	probeTime, probeInterval = 0.3, 20.0
 	// Writes that take distantTime at best mostly wait for the network.
 	distantTime = 0.015
 	// A store is strained if goroutines wait shortOfCPU for a processor on average, or if slowShare of the writes and at least
@@ -26,7 +29,7 @@ const (
 	slightWork, slightShare = 250, 0.5
 	// A window holds what the store does in stretch times its fastest write, plus a queue time. The first is for quiet tenants'
 	// sake, and the others divide the rate between dominant tenants, and within a crowd.
-	guardedQueueTime, dominantQueueTime, crowdQueueTime = 0.01, 0.015, 0.04
+	guardedQueueTime, dominantQueueTime, crowdQueueTime = 0.01, 0.02, 0.04
 	// Small batches cost loud tenants the same however few calls gain from them. So protection begins at quietRateMin quiet commands
 	// a second, and is complete at quietRateFull.
 	quietRateMin, quietRateFull = 5, 60
@@ -54,8 +57,8 @@ type Processors int
 // scarcity returns 1 on up to two processors, and less on more. Measures that leave the whole machine idle shrink with it.
 func (p Processors) scarcity() float64 { return 2 / float64(max(p, 2)) }
 
-// windowMin returns the size of the smallest window.
-func (p Processors) windowMin() float64 { return burstWork / p.scarcity() }
+// windowMin returns the size of the smallest window. Smaller batches would lower the rate, and so the window, further.
+func (p Processors) windowMin() float64 { return 2 * burstWork / p.scarcity() }
 
 // Signals is what a tick needs to know besides the tenants' usage.
 type Signals struct {
@@ -74,6 +77,8 @@ type Verdict struct {
 	Mode Mode
 	// Care is 0 unless the mode is Guarded. It rises to 1 with the rate of quiet commands, and falls with the number of processors.
 	Care float64
+	// BackgroundCare is Care for background work, which gives way on a strained store in any mode.
+	BackgroundCare float64
 	// Holds is true if quiet commands stop loud work.
 	Holds bool
 	// Slices is true if large requests should be divided.
@@ -102,6 +107,8 @@ type Store struct {
 	base, fastest, learnedAt float64
 	// A moving average, and sums that fade.
 	runQueueDelay, writes, slowWrites float64
+	calmShare                         float64 // moving average of the share of slow writes without loud work
+	probeAt                           float64 // see probeTime
 
 	strainedUntil, queuedUntil, floodUntil, dominatedUntil float64
 	relievedUntil, relief                                  float64
@@ -114,9 +121,10 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 	s.tickedAt = now
 	s.peers = slices.DeleteFunc(s.peers, func(p peer) bool { return now > p.heardAt+memory })
 	r := s.classify(now, tenants)
-	s.measureStrain(now, span, tenants, in.RunQueueDelay)
+	calm := len(r.Loud) == 0 && r.background < slightWork && !slices.ContainsFunc(s.peers, func(p peer) bool { return len(p.Loud) > 0 })
+	s.measureStrain(now, span, tenants, in.RunQueueDelay, calm)
 	if now >= s.learnedAt+baseTime {
-		if len(r.Loud) == 0 || in.Drained { // a queue must not pass for distance
+		if len(r.Loud) == 0 || in.Drained && s.runQueueDelay < shortOfCPU { // a queue must not pass for distance
 			s.base = cmp.Or(s.fastest, s.base)
 		}
 		s.learnedAt, s.fastest = now, 0
@@ -125,21 +133,28 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 	if loud.Presence > max(quietPresence, stretch*base*loud.Done) || loud.Presence > quietPresence && s.runQueueDelay >= shortOfCPU {
 		s.queuedUntil = now + 2*memory // by Little's law, loud commands are slow
 	}
-	if r.smallPresence > max(s.Processors.windowMin(), stretch*base*r.Work) { // many small tenants can fill a store too
+	if r.smallPresence > max(s.Processors.windowMin()/2, stretch*base*r.Work) { // many small tenants can fill a store too
 		s.queuedUntil = now + 2*memory
 	}
 	r.Strained, r.Queued, r.Overrun = now < s.strainedUntil, now < s.queuedUntil, in.Overrun
+	r.Distant = base > distantTime
 	r.Loud = r.Loud[:min(len(r.Loud), reportedMax)]
 	v := Verdict{Report: r, base: base, loudWork: loud.Done}
 	s.decide(now, &v, in.Indebted)
 	s.mode = v.Mode
 	if v.Mode == Open {
+		s.probeAt = max(s.probeAt, now+memory/2)
 		return v
+	}
+	if now > s.probeAt+probeTime {
+		s.probeAt = now + probeInterval
+	} else if now > s.probeAt && isSlow(base, usualBase) {
+		v.portion = 0
 	}
 	for _, d := range r.Loud {
 		v.Level = max(v.Level, d.Done/d.Weight)
 	}
-	limitQuiet(tenants, max(s.Processors.windowMin(), r.Work*v.target/2))
+	limitQuiet(tenants, max(s.Processors.windowMin()/2, r.Work*v.target/2))
 	return v
 }
 
@@ -152,6 +167,10 @@ func (s *Store) classify(now float64, tenants []*Usage) (r Report) {
 		}
 	}
 	for _, u := range tenants {
+		if u.Tenant == Background { // it must not close the gate on tenants (I2)
+			r.background = u.Done
+			continue
+		}
 		if u.Presence > quietPresence && (u.Done > slightWork || u.Presence > slightShare*loudest) {
 			u.loudUntil = now + memory
 		}
@@ -160,7 +179,7 @@ func (s *Store) classify(now float64, tenants []*Usage) (r Report) {
 		switch {
 		case loudHere:
 			r.Loud = append(r.Loud, u.Demand)
-		case u.loud || u.Tenant == Background:
+		case u.loud:
 		case u.reserved:
 			r.ReservedRate += u.rate
 		default:
@@ -176,15 +195,15 @@ func (s *Store) classify(now float64, tenants []*Usage) (r Report) {
 func limitQuiet(tenants []*Usage, presence float64) {
 	slices.SortFunc(tenants, func(a, b *Usage) int { return cmp.Compare(a.Presence, b.Presence) })
 	for _, u := range tenants {
-		if !u.loud && !u.reserved {
+		if !u.loud && !u.reserved && u.Tenant != Background {
 			presence -= u.Presence
 			u.loud = presence < 0
 		}
 	}
 }
 
-// measureStrain looks for signs that the store is short of CPU or disk.
-func (s *Store) measureStrain(now, span float64, tenants []*Usage, runQueueDelay float64) {
+// measureStrain looks for signs that the store is short of CPU or disk. calm is true if there is no loud work.
+func (s *Store) measureStrain(now, span float64, tenants []*Usage, runQueueDelay float64, calm bool) {
 	keep := math.Exp(-span / rateTime)
 	s.runQueueDelay = keep*s.runQueueDelay + (1-keep)*min(runQueueDelay, 8*shortOfCPU)
 	s.writes, s.slowWrites = keep*s.writes, keep*s.slowWrites
@@ -201,11 +220,14 @@ func (s *Store) measureStrain(now, span float64, tenants []*Usage, runQueueDelay
 	if writers > 1 && isSlow(fastest, s.base) { // all stand in one queue
 		s.writes, s.slowWrites = s.writes+1, s.slowWrites+1
 	}
+	if calm && s.writes > 1 { // some disks are often slow without any load
+		s.calmShare += (s.slowWrites/s.writes - s.calmShare) / 32
+	}
 	factor := 1.0
 	if s.mode != Open {
 		factor = signFactor
 	}
-	if factor*s.runQueueDelay >= shortOfCPU || factor*s.slowWrites >= max(slowMin, slowShare*s.writes) {
+	if factor*s.runQueueDelay >= shortOfCPU || !calm && factor*s.slowWrites >= max(slowMin, min(slowShare+3*s.calmShare, 0.6)*s.writes) {
 		s.strainedUntil = now + strainLife
 	}
 }
@@ -213,10 +235,13 @@ func (s *Store) measureStrain(now, span float64, tenants []*Usage, runQueueDelay
 // decide sets the mode, and what depends on it.
 func (s *Store) decide(now float64, v *Verdict, indebted bool) {
 	w := s.view(v.Report)
+	strictness := clamp((w.QuietRate+w.ReservedRate)/quietRateFull, 0.2, 1)
+	if w.Strained && w.QuietRate+w.ReservedRate >= quietRateMin {
+		v.BackgroundCare = strictness * s.Processors.scarcity()
+	}
 	if !w.Strained || !w.Queued {
 		return
 	}
-	strictness := clamp((w.QuietRate+w.ReservedRate)/quietRateFull, 0.2, 1)
 	queueTime := guardedQueueTime / strictness * max(s.Processors.scarcity(), 0.3)
 	v.dominantWork, v.portion = w.dominantWork(s.mode != Open), w.portion
 	if !math.IsInf(v.dominantWork, 1) {
@@ -231,10 +256,10 @@ func (s *Store) decide(now float64, v *Verdict, indebted bool) {
 	switch flood := dominated || now < s.floodUntil && now >= s.relievedUntil; {
 	case promised || flood && w.QuietRate >= quietRateMin:
 		v.Mode, v.Care = Guarded, strictness*s.Processors.scarcity()
-		v.Slices = v.base < distantTime // so many rounds of replication would outlast the callers' timeouts
+		v.Slices = !w.Distant // so many rounds of replication would outlast the callers' timeouts
 		v.Holds = v.Report.QuietRate+v.Report.ReservedRate < quietRateDense
 		if !v.Holds { // the window is the only protection
-			queueTime /= 3
+			queueTime /= 4
 		} else if indebted {
 			queueTime /= 2
 		}

@@ -114,6 +114,18 @@ func TestWeightsAndNotCallersDivideTheRate(t *testing.T) {
 	})
 }
 
+func TestQueueDoesNotPassForDistance(t *testing.T) {
+	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
+		quiet.rate = 0
+		heavy, light := m.add(load{callers: 128 * m.cpus, weight: 4}), m.add(load{callers: 128 * m.cpus})
+		m.run(0.2)
+		m.store.base, m.store.fastest = 0.05, 0
+		if m.run(2, 1); heavy.done < 3*light.done {
+			t.Errorf("the shares are %.2f and %.2f", m.share(heavy), m.share(light))
+		}
+	})
+}
+
 func TestSlowRangesFillNoOtherWindow(t *testing.T) {
 	for name, slow := range map[string]load{"far": {distance: 0.08}, "cold": {distance: 0.05, cold: true}, "stalled": {distance: 100}} {
 		onMachines(t, func(t *testing.T, m *machine, _ *load) {

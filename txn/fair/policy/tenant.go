@@ -11,8 +11,8 @@ const (
 	quietPresence, burstWork = 4, 32
 	// rateTime is the time constant of the moving averages.
 	rateTime = 0.5
-	// A read from memory and a step of background work take most of their time outside the gate. They count as present for so long.
-	readTime, backgroundTime = 0.005, 0.01
+	// A read from memory takes most of its time outside the gate. It counts as present for readTime.
+	readTime = 0.005
 	// A tenant's fastest write rises by baseDrift in each tick with writes, so that it follows a lasting change.
 	baseDrift = 1.005
 	// splitAfter is how long a tenant is held back before TakeSplit names its range.
@@ -160,8 +160,6 @@ func (t *Tenant) End(now, took float64, c *Command, o Outcome) {
 		t.surcharge += (o.ExtraWork - t.surcharge) / 4
 	case c.Kind == SmallRead:
 		t.sums.presence += c.Work * readTime
-	case c.Kind == BackgroundStep:
-		t.sums.presence += c.Work * backgroundTime
 	case c.isTimed(o):
 		t.sums.writes, t.sums.fastest, t.base = t.sums.writes+1, least(t.sums.fastest, took), least(t.base, took)
 		if isSlow(took, t.base) {
@@ -189,7 +187,7 @@ func (t *Tenant) Sample(now float64) {
 // Apply takes over what Store.Tick has found, and reports whether the tenant is loud.
 func (t *Tenant) Apply(v *Verdict) (loud bool) {
 	t.loud = t.Usage.loud
-	if t.loud && v.Mode != Open && t.Usage.Done >= v.dominantWork && t.Usage.Tenant != Background {
+	if t.loud && v.Mode != Open && t.Usage.Done >= v.dominantWork {
 		t.heldTime += Tick
 	}
 	return t.loud

@@ -31,10 +31,13 @@ type Report struct {
 	QuietRate, ReservedRate float64
 	// Queued is true if loud commands are slow. For Overrun, see Signals.
 	Strained, Queued, Overrun bool
+	// Distant is true if even the fastest write mostly waits for the network.
+	Distant bool
 	// Loud has the loud tenants with the most work.
 	Loud []Demand
 
-	smallPresence float64 // of the quiet tenants; it is not sent
+	// The presence of the quiet tenants, and the background work per second. They are not sent.
+	smallPresence, background float64
 }
 
 type peer struct {
@@ -75,10 +78,11 @@ func (s *Store) view(own Report) view {
 	rivals := here
 	for i, p := range s.peers {
 		w.QuietRate, w.ReservedRate = w.QuietRate+p.QuietRate, w.ReservedRate+p.ReservedRate
-		w.Strained, w.Queued, w.Overrun = w.Strained || p.Strained, w.Queued || p.Queued, w.Overrun || p.Overrun
+		w.Strained, w.Overrun = w.Strained || p.Strained, w.Overrun || p.Overrun
 		if i >= viewPeers {
 			continue
 		}
+		w.Queued, w.Distant = w.Queued || p.Queued, w.Distant || p.Distant
 		w.Work, w.QuietWork, w.QuietWorkMax = w.Work+p.Work, w.QuietWork+p.QuietWork, max(w.QuietWorkMax, p.QuietWorkMax)
 		for _, d := range p.Loud {
 			if at := slices.IndexFunc(w.Loud, func(o Demand) bool { return o.Tenant == d.Tenant }); at >= 0 {
@@ -132,9 +136,7 @@ func (w *view) isCrowd(held bool, target float64) bool {
 func (w *view) isUneven() bool {
 	low, high := math.Inf(1), 0.0
 	for _, d := range w.Loud {
-		if d.Tenant != Background {
-			low, high = min(low, d.Presence/d.Weight), max(high, d.Presence/d.Weight)
-		}
+		low, high = min(low, d.Presence/d.Weight), max(high, d.Presence/d.Weight)
 	}
 	return high > unevenFactor*low
 }

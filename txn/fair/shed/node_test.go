@@ -194,10 +194,10 @@ func TestQuietCallsPassALimitThatHasFallen(t *testing.T) {
 }
 
 func TestPileShowsBeforeCallsAreShed(t *testing.T) {
-	for _, load := range []source{{callers: 384}, {rate: 1.3 * smallMachine.capacity}} {
+	for _, load := range []source{{callers: 900, deadline: 10}, {rate: 1.3 * smallMachine.capacity, deadline: 1}} {
 		w := newModel(smallMachine)
 		w.node.ShowPile(true)
-		load.deadline, load.clients = 1, newClients(16)
+		load.clients = newClients(16)
 		loud := w.addTenants(12, load)
 		for i := 0; i < 50 && !w.node.Overrun(); i++ {
 			if w.run(0.1); total(loud).shed > 0 {

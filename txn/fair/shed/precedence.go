@@ -6,11 +6,11 @@ const (
 	quietCalls, quietShare = 2, 0.125
 	// unitBytes is the size of a write that costs one request unit.
 	unitBytes = 1 << 10
-	// A node is overrun if its calls have taken overrunTime on average in overrunTicks ticks in a row, which one stall does not
-	// cause, or if it sheds overrunShare of them.
-	overrunTime, overrunTicks, overrunShare = 0.3, 3, 0.02
-	// It is overrun from queueTime on if that time has grown by growthMin in each of growthTicks ticks.
-	growthMin, growthTicks = 0.008, 6
+	// A node is overrun if its calls take queueTime, and their number has reached a new peak in growthTicks ticks in a row. Callers
+	// that wait for their answers cause no such growth, however slow the node is. A peak fades by peakFade in each tick.
+	growthTicks, peakFade = 5, 0.998
+	// It is also overrun if it has shed overrunShare of its calls in two sweeps in a row, which one stall does not cause.
+	overrunShare = 0.02
 )
 
 func (c *Call) units() float64 { return max(1, float64(c.Bytes)/unitBytes) }
@@ -31,17 +31,16 @@ func (n *Node) passesAsQuiet(c *Call) bool {
 
 // pile measures whether calls pile up.
 type pile struct {
-	calls, took             float64 // of the calls that were served since the last tick, with their waits
-	mean                    float64 // the time of a call in the last tick
-	slowTicks, growingTicks int
-	shedding                bool // in the last sweep
-	shown                   bool // see Node.ShowPile
+	calls, took                  float64 // of the calls that were served since the last tick, with their waits
+	mean                         float64 // the time of a call in the last tick
+	peak                         float64 // of the calls that run or wait
+	growingTicks, sheddingSweeps int
+	shown                        bool // see Node.ShowPile
 }
 
-func (p *pile) tick() {
-	mean := p.took / max(p.calls, 1)
-	p.slowTicks, p.growingTicks = streak(p.slowTicks, mean > overrunTime), streak(p.growingTicks, mean > p.mean+growthMin)
-	p.calls, p.took, p.mean = 0, 0, mean
+func (p *pile) tick(present float64) {
+	p.growingTicks, p.peak = streak(p.growingTicks, present > 1.01*p.peak), max(peakFade*p.peak, present)
+	p.calls, p.took, p.mean = 0, 0, p.took/max(p.calls, 1)
 }
 
 func streak(length int, continues bool) int {
@@ -54,8 +53,13 @@ func streak(length int, continues bool) int {
 // Overrun reports whether small calls pile up at the node, or calls are shed.
 func (n *Node) Overrun() bool {
 	p := &n.pile
-	return p.shedding || p.slowTicks >= overrunTicks || p.growingTicks >= growthTicks && p.mean > queueTime
+	return p.sheddingSweeps > 1 || p.growingTicks >= growthTicks && p.mean > queueTime
 }
 
 // ShowPile says whether excess calls must wait at the node, where Overrun sees them before any is shed, and not in their clients.
-func (n *Node) ShowPile(on bool) { n.pile.shown = on }
+func (n *Node) ShowPile(on bool) {
+	if on && !n.pile.shown {
+		n.pile.peak = 0
+	}
+	n.pile.shown = on
+}

@@ -2378,16 +2378,18 @@ func (x *RaftMessage) GetMerge() *MergeSignal {
 // knows. The fields are those of Report in package txn/fair/policy.
 type DemandReport struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
-	Asked        float32                `protobuf:"fixed32,1,opt,name=asked,proto3" json:"asked,omitempty"`  // Work
-	Light        float32                `protobuf:"fixed32,2,opt,name=light,proto3" json:"light,omitempty"`  // QuietRate times 0.015
-	Harmed       bool                   `protobuf:"varint,3,opt,name=harmed,proto3" json:"harmed,omitempty"` // Strained
+	Asked        float32                `protobuf:"fixed32,1,opt,name=asked,proto3" json:"asked,omitempty"` // Work
+	Light        float32                `protobuf:"fixed32,2,opt,name=light,proto3" json:"light,omitempty"` // QuietRate times 0.015
 	Tenants      []*TenantDemand        `protobuf:"bytes,6,rep,name=tenants,proto3" json:"tenants,omitempty"`
 	QuietWork    float32                `protobuf:"fixed32,8,opt,name=quiet_work,json=quietWork,proto3" json:"quiet_work,omitempty"`
 	QuietWorkMax float32                `protobuf:"fixed32,9,opt,name=quiet_work_max,json=quietWorkMax,proto3" json:"quiet_work_max,omitempty"`
 	ReservedRate float32                `protobuf:"fixed32,10,opt,name=reserved_rate,json=reservedRate,proto3" json:"reserved_rate,omitempty"`
 	Queued       bool                   `protobuf:"varint,11,opt,name=queued,proto3" json:"queued,omitempty"`
 	Overrun      bool                   `protobuf:"varint,12,opt,name=overrun,proto3" json:"overrun,omitempty"`
-	// Only nodes up to 0.6.0 use these.
+	Strained     bool                   `protobuf:"varint,13,opt,name=strained,proto3" json:"strained,omitempty"`
+	Distant      bool                   `protobuf:"varint,14,opt,name=distant,proto3" json:"distant,omitempty"`
+	// Only nodes up to 0.6.0 need these.
+	Harmed        bool `protobuf:"varint,3,opt,name=harmed,proto3" json:"harmed,omitempty"`
 	Uneasy        bool `protobuf:"varint,4,opt,name=uneasy,proto3" json:"uneasy,omitempty"`
 	Probing       bool `protobuf:"varint,5,opt,name=probing,proto3" json:"probing,omitempty"`
 	HasQuiet      bool `protobuf:"varint,7,opt,name=has_quiet,json=hasQuiet,proto3" json:"has_quiet,omitempty"`
@@ -2439,13 +2441,6 @@ func (x *DemandReport) GetLight() float32 {
 	return 0
 }
 
-func (x *DemandReport) GetHarmed() bool {
-	if x != nil {
-		return x.Harmed
-	}
-	return false
-}
-
 func (x *DemandReport) GetTenants() []*TenantDemand {
 	if x != nil {
 		return x.Tenants
@@ -2488,6 +2483,27 @@ func (x *DemandReport) GetOverrun() bool {
 	return false
 }
 
+func (x *DemandReport) GetStrained() bool {
+	if x != nil {
+		return x.Strained
+	}
+	return false
+}
+
+func (x *DemandReport) GetDistant() bool {
+	if x != nil {
+		return x.Distant
+	}
+	return false
+}
+
+func (x *DemandReport) GetHarmed() bool {
+	if x != nil {
+		return x.Harmed
+	}
+	return false
+}
+
 func (x *DemandReport) GetUneasy() bool {
 	if x != nil {
 		return x.Uneasy
@@ -2517,7 +2533,7 @@ type TenantDemand struct {
 	Done    float32                `protobuf:"fixed32,4,opt,name=done,proto3" json:"done,omitempty"`
 	Wanting float32                `protobuf:"fixed32,6,opt,name=wanting,proto3" json:"wanting,omitempty"` // Presence
 	Busy    bool                   `protobuf:"varint,8,opt,name=busy,proto3" json:"busy,omitempty"`        // the tenant is loud
-	// Only nodes up to 0.6.0 use these.
+	// Only nodes up to 0.6.0 need these.
 	Asked         float32 `protobuf:"fixed32,3,opt,name=asked,proto3" json:"asked,omitempty"`
 	Hidden        float32 `protobuf:"fixed32,5,opt,name=hidden,proto3" json:"hidden,omitempty"`
 	Running       float32 `protobuf:"fixed32,7,opt,name=running,proto3" json:"running,omitempty"`
@@ -3623,11 +3639,10 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\tneeds_log\x18\x16 \x01(\bR\bneedsLog\x12!\n" +
 	"\fsnapshot_end\x18\x17 \x01(\fR\vsnapshotEnd\x120\n" +
 	"\x14snapshot_end_version\x18\x1f \x01(\x04R\x12snapshotEndVersion\x120\n" +
-	"\x05merge\x18  \x01(\v2\x1a.vipkv.node.v1.MergeSignalR\x05mergeJ\x04\b\f\x10\r\"\xf4\x02\n" +
+	"\x05merge\x18  \x01(\v2\x1a.vipkv.node.v1.MergeSignalR\x05mergeJ\x04\b\f\x10\r\"\xaa\x03\n" +
 	"\fDemandReport\x12\x14\n" +
 	"\x05asked\x18\x01 \x01(\x02R\x05asked\x12\x14\n" +
-	"\x05light\x18\x02 \x01(\x02R\x05light\x12\x16\n" +
-	"\x06harmed\x18\x03 \x01(\bR\x06harmed\x125\n" +
+	"\x05light\x18\x02 \x01(\x02R\x05light\x125\n" +
 	"\atenants\x18\x06 \x03(\v2\x1b.vipkv.node.v1.TenantDemandR\atenants\x12\x1d\n" +
 	"\n" +
 	"quiet_work\x18\b \x01(\x02R\tquietWork\x12$\n" +
@@ -3635,7 +3650,10 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\rreserved_rate\x18\n" +
 	" \x01(\x02R\freservedRate\x12\x16\n" +
 	"\x06queued\x18\v \x01(\bR\x06queued\x12\x18\n" +
-	"\aoverrun\x18\f \x01(\bR\aoverrun\x12\x16\n" +
+	"\aoverrun\x18\f \x01(\bR\aoverrun\x12\x1a\n" +
+	"\bstrained\x18\r \x01(\bR\bstrained\x12\x18\n" +
+	"\adistant\x18\x0e \x01(\bR\adistant\x12\x16\n" +
+	"\x06harmed\x18\x03 \x01(\bR\x06harmed\x12\x16\n" +
 	"\x06uneasy\x18\x04 \x01(\bR\x06uneasy\x12\x18\n" +
 	"\aprobing\x18\x05 \x01(\bR\aprobing\x12\x1b\n" +
 	"\thas_quiet\x18\a \x01(\bR\bhasQuiet\"\xf8\x01\n" +
