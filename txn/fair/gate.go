@@ -12,7 +12,7 @@ import (
 )
 
 // A command waits for at most patienceShare of the time until its deadline. The rest is for the command itself.
-const patienceShare = 0.75
+const patienceShare = 0.5
 
 // gate is the part of a Scheduler at which loud commands wait. Commands do not touch it while it is open, and quiet ones never do.
 type gate struct {

@@ -368,7 +368,7 @@ func TestShortDeadlineGetsThrottledInTime(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
 		_, err := p.Admit(ctx, busy, policy.Command{Work: 10})
-		if _, refused := p.Counts(); rpcerr.PauseOf(err) == 0 || time.Since(began) > 76*time.Millisecond || refused != 1 {
+		if _, refused := p.Counts(); rpcerr.PauseOf(err) == 0 || time.Since(began) > 51*time.Millisecond || refused != 1 {
 			t.Errorf("%v after %v, and %d refusals are counted", err, time.Since(began), refused)
 		}
 	})

@@ -29,7 +29,7 @@ const (
 	slightWork, slightShare = 250, 0.5
 	// A window holds what the store does in stretch times its fastest write, plus a queue time. The first is for quiet tenants'
 	// sake, and the others divide the rate between dominant tenants, and within a crowd.
-	guardedQueueTime, dominantQueueTime, crowdQueueTime = 0.01, 0.02, 0.04
+	guardedQueueTime, dominantQueueTime, crowdQueueTime = 0.01, 0.01, 0.04
 	// Small batches cost loud tenants the same however few calls gain from them. So protection begins at quietRateMin quiet commands
 	// a second, and is complete at quietRateFull.
 	quietRateMin, quietRateFull = 5, 60
@@ -37,6 +37,8 @@ const (
 	quietRateDense = 1000
 	// A crowd whose calls pile up is let go for reliefMin. Each time that recurs soon, the time grows fourfold, up to reliefMax.
 	reliefMin, reliefMax = 2.0, 128.0
+	// Fewer than quietRateFew quiet commands a second are not worth the shed calls of any flood, which is then let go for spareTime.
+	quietRateFew, spareTime = 40, 30.0
 )
 
 func isSlow(took, base float64) bool { return took > stretch*base+jitter }
@@ -111,7 +113,7 @@ type Store struct {
 	probeAt                           float64 // see probeTime
 
 	strainedUntil, queuedUntil, floodUntil, dominatedUntil float64
-	relievedUntil, relief                                  float64
+	relievedUntil, relief, sparedUntil                     float64
 }
 
 // Tick judges the sampled usage of all active tenants, and may reorder it. The caller then passes the verdict to Tenant.Apply
@@ -250,10 +252,15 @@ func (s *Store) decide(now float64, v *Verdict, indebted bool) {
 		s.floodUntil = now + memory/2
 	}
 	dominated, promised := now < s.dominatedUntil, w.ReservedRate >= quietRateMin
-	if !dominated && w.Overrun {
+	few := w.QuietRate >= quietRateMin && w.QuietRate < quietRateFew
+	if w.Overrun && few {
+		s.sparedUntil = now + spareTime
+	}
+	if w.Overrun && !dominated {
 		s.relieve(now)
 	}
-	switch flood := dominated || now < s.floodUntil && now >= s.relievedUntil; {
+	flood := dominated || now < s.floodUntil && now >= s.relievedUntil
+	switch flood = flood && (now >= s.sparedUntil || w.QuietRate >= quietRateFull); {
 	case promised || flood && w.QuietRate >= quietRateMin:
 		v.Mode, v.Care = Guarded, strictness*s.Processors.scarcity()
 		v.Slices = !w.Distant // so many rounds of replication would outlast the callers' timeouts

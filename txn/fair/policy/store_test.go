@@ -104,6 +104,15 @@ func TestOverrunFreesACrowdButNoDominantTenant(t *testing.T) {
 	}
 }
 
+func TestNoFloodIsShedForFewQuietCommands(t *testing.T) {
+	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
+		quiet.rate, m.signals.Overrun = 20, true
+		m.flood(1)
+		m.run(2, 1)
+		wantOpen(t, m)
+	})
+}
+
 func TestWeightsAndNotCallersDivideTheRate(t *testing.T) {
 	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
 		quiet.rate = 0
