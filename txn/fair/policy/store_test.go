@@ -104,11 +104,32 @@ func TestOverrunFreesACrowdButNoDominantTenant(t *testing.T) {
 	}
 }
 
+func TestNoFloodIsShedForFewQuietCommands(t *testing.T) {
+	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
+		quiet.rate, m.signals.Overrun = 20, true
+		m.flood(1)
+		m.run(2, 1)
+		wantOpen(t, m)
+	})
+}
+
 func TestWeightsAndNotCallersDivideTheRate(t *testing.T) {
 	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
 		quiet.rate = 0
 		heavy, light := m.add(load{callers: 128 * m.cpus, weight: 4}), m.add(load{callers: 256 * m.cpus})
 		if m.run(2, 1); math.Abs(heavy.done/light.done-4) > 0.4 || m.share(heavy, light) < 0.95 {
+			t.Errorf("the shares are %.2f and %.2f", m.share(heavy), m.share(light))
+		}
+	})
+}
+
+func TestQueueDoesNotPassForDistance(t *testing.T) {
+	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
+		quiet.rate = 0
+		heavy, light := m.add(load{callers: 128 * m.cpus, weight: 4}), m.add(load{callers: 128 * m.cpus})
+		m.run(0.2)
+		m.store.base, m.store.fastest = 0.05, 0
+		if m.run(2, 1); heavy.done < 3*light.done {
 			t.Errorf("the shares are %.2f and %.2f", m.share(heavy), m.share(light))
 		}
 	})
