@@ -219,8 +219,7 @@ type AdminClient interface {
 	// ConfirmTenantPlacement is like GetTenantPlacement. When all ranges are placed, it also makes the nodes that the
 	// policy excludes compact their deleted copies. Call it until the answer is confirmed.
 	ConfirmTenantPlacement(ctx context.Context, in *TenantPlacementRequest, opts ...grpc.CallOption) (*TenantPlacement, error)
-	// PlaceSystemRange is PlaceTenant for the system range, whose leader hands out the timestamps of all writes. Its
-	// policy cannot require labels.
+	// PlaceSystemRange is PlaceTenant for the system range, whose leader hands out the timestamps of all writes.
 	PlaceSystemRange(ctx context.Context, in *PlaceSystemRangeRequest, opts ...grpc.CallOption) (*TenantPlacement, error)
 	GetSystemRangePlacement(ctx context.Context, in *GetSystemRangePlacementRequest, opts ...grpc.CallOption) (*TenantPlacement, error)
 	GetRange(ctx context.Context, in *GetRangeRequest, opts ...grpc.CallOption) (*RangeInfo, error)
@@ -1072,8 +1071,7 @@ type AdminServer interface {
 	// ConfirmTenantPlacement is like GetTenantPlacement. When all ranges are placed, it also makes the nodes that the
 	// policy excludes compact their deleted copies. Call it until the answer is confirmed.
 	ConfirmTenantPlacement(context.Context, *TenantPlacementRequest) (*TenantPlacement, error)
-	// PlaceSystemRange is PlaceTenant for the system range, whose leader hands out the timestamps of all writes. Its
-	// policy cannot require labels.
+	// PlaceSystemRange is PlaceTenant for the system range, whose leader hands out the timestamps of all writes.
 	PlaceSystemRange(context.Context, *PlaceSystemRangeRequest) (*TenantPlacement, error)
 	GetSystemRangePlacement(context.Context, *GetSystemRangePlacementRequest) (*TenantPlacement, error)
 	GetRange(context.Context, *GetRangeRequest) (*RangeInfo, error)

@@ -1840,8 +1840,8 @@ type EraseUserBeforeRequest struct {
 	ResumeToken []byte                 `protobuf:"bytes,2,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"` // as in EraseUserRequest
 	Before      uint64                 `protobuf:"varint,3,opt,name=before,proto3" json:"before,omitempty"`                             // EraseUserResponse.at, or milliseconds since 1970 times 262,144; it must not lie in the future
 	// EraseUserResponse.position. With it, no clocks are compared: the call erases what precedes the erasure in the tenant's
-	// history, and spares what a restored or promoted copy has written itself. before then bounds only the original times of
-	// imported records, and may lie in the future.
+	// history, and spares what a restored or promoted copy has written itself. before may then lie in the future. It bounds the
+	// original times of imported records, and all writes while the tenant is still in the erasure's era.
 	Position      string `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4484,6 +4484,94 @@ func (x *ServerCertificateResponse) GetChain() [][]byte {
 	return nil
 }
 
+type ScatterRangeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScatterRangeRequest) Reset() {
+	*x = ScatterRangeRequest{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScatterRangeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScatterRangeRequest) ProtoMessage() {}
+
+func (x *ScatterRangeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScatterRangeRequest.ProtoReflect.Descriptor instead.
+func (*ScatterRangeRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *ScatterRangeRequest) GetRangeId() uint64 {
+	if x != nil {
+		return x.RangeId
+	}
+	return 0
+}
+
+type ScatterRangeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Unfinished    bool                   `protobuf:"varint,1,opt,name=unfinished,proto3" json:"unfinished,omitempty"` // another call may move another replica
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScatterRangeResponse) Reset() {
+	*x = ScatterRangeResponse{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScatterRangeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScatterRangeResponse) ProtoMessage() {}
+
+func (x *ScatterRangeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScatterRangeResponse.ProtoReflect.Descriptor instead.
+func (*ScatterRangeResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *ScatterRangeResponse) GetUnfinished() bool {
+	if x != nil {
+		return x.Unfinished
+	}
+	return false
+}
+
 type ForgetRequest_Transaction struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Primary       []byte                 `protobuf:"bytes,1,opt,name=primary,proto3" json:"primary,omitempty"` // in routing form
@@ -4494,7 +4582,7 @@ type ForgetRequest_Transaction struct {
 
 func (x *ForgetRequest_Transaction) Reset() {
 	*x = ForgetRequest_Transaction{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[61]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4506,7 +4594,7 @@ func (x *ForgetRequest_Transaction) String() string {
 func (*ForgetRequest_Transaction) ProtoMessage() {}
 
 func (x *ForgetRequest_Transaction) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[61]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4925,7 +5013,13 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"public_key\x18\x01 \x01(\fR\tpublicKey\x12\x14\n" +
 	"\x05names\x18\x02 \x03(\tR\x05names\"1\n" +
 	"\x19ServerCertificateResponse\x12\x14\n" +
-	"\x05chain\x18\x01 \x03(\fR\x05chain2\x93\x01\n" +
+	"\x05chain\x18\x01 \x03(\fR\x05chain\"0\n" +
+	"\x13ScatterRangeRequest\x12\x19\n" +
+	"\brange_id\x18\x01 \x01(\x04R\arangeId\"6\n" +
+	"\x14ScatterRangeResponse\x12\x1e\n" +
+	"\n" +
+	"unfinished\x18\x01 \x01(\bR\n" +
+	"unfinished2\x93\x01\n" +
 	"\x04Raft\x12<\n" +
 	"\bMessages\x12\x18.vipkv.node.v1.RaftBatch\x1a\x14.vipkv.node.v1.Empty(\x01\x12M\n" +
 	"\bSnapshot\x12\x1c.vipkv.node.v1.SnapshotChunk\x1a\x1f.vipkv.node.v1.SnapshotResponse(\x010\x012\x80\x03\n" +
@@ -4936,7 +5030,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x04Poll\x12\x1a.vipkv.node.v1.PollRequest\x1a\x1b.vipkv.node.v1.PollResponse\x12Q\n" +
 	"\n" +
 	"AdminRange\x12 .vipkv.node.v1.AdminRangeRequest\x1a!.vipkv.node.v1.AdminRangeResponse\x12E\n" +
-	"\x06Vacate\x12\x1c.vipkv.node.v1.VacateRequest\x1a\x1d.vipkv.node.v1.VacateResponse2\xb1\x11\n" +
+	"\x06Vacate\x12\x1c.vipkv.node.v1.VacateRequest\x1a\x1d.vipkv.node.v1.VacateResponse2\x8a\x12\n" +
 	"\tPlacement\x12?\n" +
 	"\x04Join\x12\x1a.vipkv.node.v1.JoinRequest\x1a\x1b.vipkv.node.v1.JoinResponse\x12N\n" +
 	"\tHeartbeat\x12\x1f.vipkv.node.v1.HeartbeatRequest\x1a .vipkv.node.v1.HeartbeatResponse\x12E\n" +
@@ -4963,7 +5057,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\fMarkNodeDead\x12\x1d.vipkv.v1.MarkNodeDeadRequest\x1a\x1e.vipkv.v1.MarkNodeDeadResponse\x12P\n" +
 	"\rListOperators\x12\x1e.vipkv.v1.ListOperatorsRequest\x1a\x1f.vipkv.v1.ListOperatorsResponse\x12E\n" +
 	"\x0eCancelOperator\x12\x1f.vipkv.v1.CancelOperatorRequest\x1a\x12.vipkv.v1.Operator\x12J\n" +
-	"\vMoveReplica\x12\x1c.vipkv.v1.MoveReplicaRequest\x1a\x1d.vipkv.v1.MoveReplicaResponse\x12B\n" +
+	"\vMoveReplica\x12\x1c.vipkv.v1.MoveReplicaRequest\x1a\x1d.vipkv.v1.MoveReplicaResponse\x12W\n" +
+	"\fScatterRange\x12\".vipkv.node.v1.ScatterRangeRequest\x1a#.vipkv.node.v1.ScatterRangeResponse\x12B\n" +
 	"\rUpgradeStatus\x12\x1e.vipkv.v1.UpgradeStatusRequest\x1a\x11.vipkv.v1.Upgrade\x12B\n" +
 	"\rFinishUpgrade\x12\x1e.vipkv.v1.FinishUpgradeRequest\x1a\x11.vipkv.v1.Upgrade\x12?\n" +
 	"\tReportUse\x12\x18.vipkv.node.v1.UseReport\x1a\x18.vipkv.node.v1.UseAnswer\x12@\n" +
@@ -4984,7 +5079,7 @@ func file_vipkv_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
+var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
 var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(SettleRequest_Step)(0),            // 0: vipkv.node.v1.SettleRequest.Step
 	(TurnRequest_Step)(0),              // 1: vipkv.node.v1.TurnRequest.Step
@@ -5049,154 +5144,156 @@ var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(*ClusterViewResponse)(nil),        // 60: vipkv.node.v1.ClusterViewResponse
 	(*ServerCertificateRequest)(nil),   // 61: vipkv.node.v1.ServerCertificateRequest
 	(*ServerCertificateResponse)(nil),  // 62: vipkv.node.v1.ServerCertificateResponse
-	(*ForgetRequest_Transaction)(nil),  // 63: vipkv.node.v1.ForgetRequest.Transaction
-	nil,                                // 64: vipkv.node.v1.NodeInfo.LocalityEntry
-	nil,                                // 65: vipkv.node.v1.NodeInfo.PinsEntry
-	nil,                                // 66: vipkv.node.v1.NodeInfo.StartedWithEntry
-	(*v1.CommitRequest)(nil),           // 67: vipkv.v1.CommitRequest
-	(*v1.SetMembersRequest)(nil),       // 68: vipkv.v1.SetMembersRequest
-	(*v1.MemberCondition)(nil),         // 69: vipkv.v1.MemberCondition
-	(*v1.AppendResponse)(nil),          // 70: vipkv.v1.AppendResponse
-	(*v1.AppendRequest)(nil),           // 71: vipkv.v1.AppendRequest
-	(*v1.LockWait)(nil),                // 72: vipkv.v1.LockWait
-	(*v1.Turn)(nil),                    // 73: vipkv.v1.Turn
-	(*v1.Condition)(nil),               // 74: vipkv.v1.Condition
-	(*v1.Unchanged)(nil),               // 75: vipkv.v1.Unchanged
-	(*Epoch)(nil),                      // 76: vipkv.node.v1.Epoch
-	(Border)(0),                        // 77: vipkv.node.v1.Border
-	(*Descriptor)(nil),                 // 78: vipkv.node.v1.Descriptor
-	(*VersionRecord)(nil),              // 79: vipkv.node.v1.VersionRecord
-	(*SettingsRecord)(nil),             // 80: vipkv.node.v1.SettingsRecord
-	(*LoadReport)(nil),                 // 81: vipkv.node.v1.LoadReport
-	(*v1.Overload)(nil),                // 82: vipkv.v1.Overload
-	(*v1.WorkProgress)(nil),            // 83: vipkv.v1.WorkProgress
-	(*VersionReport)(nil),              // 84: vipkv.node.v1.VersionReport
-	(*v1.CapacityResponse)(nil),        // 85: vipkv.v1.CapacityResponse
-	(*ExclusivePool)(nil),              // 86: vipkv.node.v1.ExclusivePool
-	(*v1.Survival)(nil),                // 87: vipkv.v1.Survival
-	(v1.NodeState)(0),                  // 88: vipkv.v1.NodeState
-	(*v1.Problem)(nil),                 // 89: vipkv.v1.Problem
-	(*RaftBatch)(nil),                  // 90: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),              // 91: vipkv.node.v1.SnapshotChunk
-	(*PollRequest)(nil),                // 92: vipkv.node.v1.PollRequest
-	(*VacateRequest)(nil),              // 93: vipkv.node.v1.VacateRequest
-	(*v1.CorrectClockRequest)(nil),     // 94: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),       // 95: vipkv.v1.RemoveNodeRequest
-	(*v1.MergeRangeRequest)(nil),       // 96: vipkv.v1.MergeRangeRequest
-	(*v1.DrainNodeRequest)(nil),        // 97: vipkv.v1.DrainNodeRequest
-	(*v1.TopRangesRequest)(nil),        // 98: vipkv.v1.TopRangesRequest
-	(*v1.CapacityRequest)(nil),         // 99: vipkv.v1.CapacityRequest
-	(*PolicyRecord)(nil),               // 100: vipkv.node.v1.PolicyRecord
-	(*CheckReservationRequest)(nil),    // 101: vipkv.node.v1.CheckReservationRequest
-	(*PlacementOfRequest)(nil),         // 102: vipkv.node.v1.PlacementOfRequest
-	(*v1.DecommissionNodeRequest)(nil), // 103: vipkv.v1.DecommissionNodeRequest
-	(*v1.GetDecommissionRequest)(nil),  // 104: vipkv.v1.GetDecommissionRequest
-	(*v1.MarkNodeDeadRequest)(nil),     // 105: vipkv.v1.MarkNodeDeadRequest
-	(*v1.ListOperatorsRequest)(nil),    // 106: vipkv.v1.ListOperatorsRequest
-	(*v1.CancelOperatorRequest)(nil),   // 107: vipkv.v1.CancelOperatorRequest
-	(*v1.MoveReplicaRequest)(nil),      // 108: vipkv.v1.MoveReplicaRequest
-	(*v1.UpgradeStatusRequest)(nil),    // 109: vipkv.v1.UpgradeStatusRequest
-	(*v1.FinishUpgradeRequest)(nil),    // 110: vipkv.v1.FinishUpgradeRequest
-	(*UseReport)(nil),                  // 111: vipkv.node.v1.UseReport
-	(*UseViewRequest)(nil),             // 112: vipkv.node.v1.UseViewRequest
-	(*v1.ListSettingsRequest)(nil),     // 113: vipkv.v1.ListSettingsRequest
-	(*v1.ChangeSettingsRequest)(nil),   // 114: vipkv.v1.ChangeSettingsRequest
-	(*SnapshotResponse)(nil),           // 115: vipkv.node.v1.SnapshotResponse
-	(*PollResponse)(nil),               // 116: vipkv.node.v1.PollResponse
-	(*VacateResponse)(nil),             // 117: vipkv.node.v1.VacateResponse
-	(*v1.CorrectClockResponse)(nil),    // 118: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),      // 119: vipkv.v1.RemoveNodeResponse
-	(*v1.MergeRangeResponse)(nil),      // 120: vipkv.v1.MergeRangeResponse
-	(*v1.DrainNodeResponse)(nil),       // 121: vipkv.v1.DrainNodeResponse
-	(*v1.TopRangesResponse)(nil),       // 122: vipkv.v1.TopRangesResponse
-	(*PlacementOfResponse)(nil),        // 123: vipkv.node.v1.PlacementOfResponse
-	(*CheckReservationResponse)(nil),   // 124: vipkv.node.v1.CheckReservationResponse
-	(*v1.Decommission)(nil),            // 125: vipkv.v1.Decommission
-	(*v1.MarkNodeDeadResponse)(nil),    // 126: vipkv.v1.MarkNodeDeadResponse
-	(*v1.ListOperatorsResponse)(nil),   // 127: vipkv.v1.ListOperatorsResponse
-	(*v1.Operator)(nil),                // 128: vipkv.v1.Operator
-	(*v1.MoveReplicaResponse)(nil),     // 129: vipkv.v1.MoveReplicaResponse
-	(*v1.Upgrade)(nil),                 // 130: vipkv.v1.Upgrade
-	(*UseAnswer)(nil),                  // 131: vipkv.node.v1.UseAnswer
-	(*UseView)(nil),                    // 132: vipkv.node.v1.UseView
-	(*v1.Settings)(nil),                // 133: vipkv.v1.Settings
+	(*ScatterRangeRequest)(nil),        // 63: vipkv.node.v1.ScatterRangeRequest
+	(*ScatterRangeResponse)(nil),       // 64: vipkv.node.v1.ScatterRangeResponse
+	(*ForgetRequest_Transaction)(nil),  // 65: vipkv.node.v1.ForgetRequest.Transaction
+	nil,                                // 66: vipkv.node.v1.NodeInfo.LocalityEntry
+	nil,                                // 67: vipkv.node.v1.NodeInfo.PinsEntry
+	nil,                                // 68: vipkv.node.v1.NodeInfo.StartedWithEntry
+	(*v1.CommitRequest)(nil),           // 69: vipkv.v1.CommitRequest
+	(*v1.SetMembersRequest)(nil),       // 70: vipkv.v1.SetMembersRequest
+	(*v1.MemberCondition)(nil),         // 71: vipkv.v1.MemberCondition
+	(*v1.AppendResponse)(nil),          // 72: vipkv.v1.AppendResponse
+	(*v1.AppendRequest)(nil),           // 73: vipkv.v1.AppendRequest
+	(*v1.LockWait)(nil),                // 74: vipkv.v1.LockWait
+	(*v1.Turn)(nil),                    // 75: vipkv.v1.Turn
+	(*v1.Condition)(nil),               // 76: vipkv.v1.Condition
+	(*v1.Unchanged)(nil),               // 77: vipkv.v1.Unchanged
+	(*Epoch)(nil),                      // 78: vipkv.node.v1.Epoch
+	(Border)(0),                        // 79: vipkv.node.v1.Border
+	(*Descriptor)(nil),                 // 80: vipkv.node.v1.Descriptor
+	(*VersionRecord)(nil),              // 81: vipkv.node.v1.VersionRecord
+	(*SettingsRecord)(nil),             // 82: vipkv.node.v1.SettingsRecord
+	(*LoadReport)(nil),                 // 83: vipkv.node.v1.LoadReport
+	(*v1.Overload)(nil),                // 84: vipkv.v1.Overload
+	(*v1.WorkProgress)(nil),            // 85: vipkv.v1.WorkProgress
+	(*VersionReport)(nil),              // 86: vipkv.node.v1.VersionReport
+	(*v1.CapacityResponse)(nil),        // 87: vipkv.v1.CapacityResponse
+	(*ExclusivePool)(nil),              // 88: vipkv.node.v1.ExclusivePool
+	(*v1.Survival)(nil),                // 89: vipkv.v1.Survival
+	(v1.NodeState)(0),                  // 90: vipkv.v1.NodeState
+	(*v1.Problem)(nil),                 // 91: vipkv.v1.Problem
+	(*RaftBatch)(nil),                  // 92: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),              // 93: vipkv.node.v1.SnapshotChunk
+	(*PollRequest)(nil),                // 94: vipkv.node.v1.PollRequest
+	(*VacateRequest)(nil),              // 95: vipkv.node.v1.VacateRequest
+	(*v1.CorrectClockRequest)(nil),     // 96: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),       // 97: vipkv.v1.RemoveNodeRequest
+	(*v1.MergeRangeRequest)(nil),       // 98: vipkv.v1.MergeRangeRequest
+	(*v1.DrainNodeRequest)(nil),        // 99: vipkv.v1.DrainNodeRequest
+	(*v1.TopRangesRequest)(nil),        // 100: vipkv.v1.TopRangesRequest
+	(*v1.CapacityRequest)(nil),         // 101: vipkv.v1.CapacityRequest
+	(*PolicyRecord)(nil),               // 102: vipkv.node.v1.PolicyRecord
+	(*CheckReservationRequest)(nil),    // 103: vipkv.node.v1.CheckReservationRequest
+	(*PlacementOfRequest)(nil),         // 104: vipkv.node.v1.PlacementOfRequest
+	(*v1.DecommissionNodeRequest)(nil), // 105: vipkv.v1.DecommissionNodeRequest
+	(*v1.GetDecommissionRequest)(nil),  // 106: vipkv.v1.GetDecommissionRequest
+	(*v1.MarkNodeDeadRequest)(nil),     // 107: vipkv.v1.MarkNodeDeadRequest
+	(*v1.ListOperatorsRequest)(nil),    // 108: vipkv.v1.ListOperatorsRequest
+	(*v1.CancelOperatorRequest)(nil),   // 109: vipkv.v1.CancelOperatorRequest
+	(*v1.MoveReplicaRequest)(nil),      // 110: vipkv.v1.MoveReplicaRequest
+	(*v1.UpgradeStatusRequest)(nil),    // 111: vipkv.v1.UpgradeStatusRequest
+	(*v1.FinishUpgradeRequest)(nil),    // 112: vipkv.v1.FinishUpgradeRequest
+	(*UseReport)(nil),                  // 113: vipkv.node.v1.UseReport
+	(*UseViewRequest)(nil),             // 114: vipkv.node.v1.UseViewRequest
+	(*v1.ListSettingsRequest)(nil),     // 115: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),   // 116: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),           // 117: vipkv.node.v1.SnapshotResponse
+	(*PollResponse)(nil),               // 118: vipkv.node.v1.PollResponse
+	(*VacateResponse)(nil),             // 119: vipkv.node.v1.VacateResponse
+	(*v1.CorrectClockResponse)(nil),    // 120: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),      // 121: vipkv.v1.RemoveNodeResponse
+	(*v1.MergeRangeResponse)(nil),      // 122: vipkv.v1.MergeRangeResponse
+	(*v1.DrainNodeResponse)(nil),       // 123: vipkv.v1.DrainNodeResponse
+	(*v1.TopRangesResponse)(nil),       // 124: vipkv.v1.TopRangesResponse
+	(*PlacementOfResponse)(nil),        // 125: vipkv.node.v1.PlacementOfResponse
+	(*CheckReservationResponse)(nil),   // 126: vipkv.node.v1.CheckReservationResponse
+	(*v1.Decommission)(nil),            // 127: vipkv.v1.Decommission
+	(*v1.MarkNodeDeadResponse)(nil),    // 128: vipkv.v1.MarkNodeDeadResponse
+	(*v1.ListOperatorsResponse)(nil),   // 129: vipkv.v1.ListOperatorsResponse
+	(*v1.Operator)(nil),                // 130: vipkv.v1.Operator
+	(*v1.MoveReplicaResponse)(nil),     // 131: vipkv.v1.MoveReplicaResponse
+	(*v1.Upgrade)(nil),                 // 132: vipkv.v1.Upgrade
+	(*UseAnswer)(nil),                  // 133: vipkv.node.v1.UseAnswer
+	(*UseView)(nil),                    // 134: vipkv.node.v1.UseView
+	(*v1.Settings)(nil),                // 135: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	3,   // 0: vipkv.node.v1.ExecuteAllRequest.commands:type_name -> vipkv.node.v1.ExecuteRequest
 	4,   // 1: vipkv.node.v1.ExecuteAllResponse.answers:type_name -> vipkv.node.v1.ExecuteResponse
-	67,  // 2: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
-	68,  // 3: vipkv.node.v1.PrewriteRequest.members:type_name -> vipkv.v1.SetMembersRequest
-	69,  // 4: vipkv.node.v1.PrewriteRequest.member_conditions:type_name -> vipkv.v1.MemberCondition
-	70,  // 5: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
-	71,  // 6: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
-	70,  // 7: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
+	69,  // 2: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
+	70,  // 3: vipkv.node.v1.PrewriteRequest.members:type_name -> vipkv.v1.SetMembersRequest
+	71,  // 4: vipkv.node.v1.PrewriteRequest.member_conditions:type_name -> vipkv.v1.MemberCondition
+	72,  // 5: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
+	73,  // 6: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
+	72,  // 7: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
 	0,   // 8: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
-	63,  // 9: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
-	72,  // 10: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
-	72,  // 11: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
+	65,  // 9: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
+	74,  // 10: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
+	74,  // 11: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
 	1,   // 12: vipkv.node.v1.TurnRequest.step:type_name -> vipkv.node.v1.TurnRequest.Step
-	73,  // 13: vipkv.node.v1.TurnRequest.part:type_name -> vipkv.v1.Turn
-	74,  // 14: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
-	75,  // 15: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	76,  // 16: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
+	75,  // 13: vipkv.node.v1.TurnRequest.part:type_name -> vipkv.v1.Turn
+	76,  // 14: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
+	77,  // 15: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	78,  // 16: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
 	28,  // 17: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
 	30,  // 18: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
 	31,  // 19: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
 	32,  // 20: vipkv.node.v1.AdminRangeRequest.merge:type_name -> vipkv.node.v1.MergeStep
 	29,  // 21: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
-	77,  // 22: vipkv.node.v1.SplitStep.border:type_name -> vipkv.node.v1.Border
-	78,  // 23: vipkv.node.v1.MergeStep.right:type_name -> vipkv.node.v1.Descriptor
-	78,  // 24: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
-	64,  // 25: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
+	79,  // 22: vipkv.node.v1.SplitStep.border:type_name -> vipkv.node.v1.Border
+	80,  // 23: vipkv.node.v1.MergeStep.right:type_name -> vipkv.node.v1.Descriptor
+	80,  // 24: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
+	66,  // 25: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
 	35,  // 26: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
-	65,  // 27: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
-	66,  // 28: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
+	67,  // 27: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
+	68,  // 28: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
 	34,  // 29: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
 	34,  // 30: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	79,  // 31: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	80,  // 32: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	78,  // 33: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
+	81,  // 31: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	82,  // 32: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	80,  // 33: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
 	42,  // 34: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
 	34,  // 35: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
 	36,  // 36: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
 	41,  // 37: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
 	45,  // 38: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
-	81,  // 39: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
-	82,  // 40: vipkv.node.v1.HeartbeatRequest.overload:type_name -> vipkv.v1.Overload
+	83,  // 39: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
+	84,  // 40: vipkv.node.v1.HeartbeatRequest.overload:type_name -> vipkv.v1.Overload
 	44,  // 41: vipkv.node.v1.HeartbeatRequest.pace:type_name -> vipkv.node.v1.Pace
-	83,  // 42: vipkv.node.v1.HeartbeatRequest.scrub:type_name -> vipkv.v1.WorkProgress
-	84,  // 43: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
+	85,  // 42: vipkv.node.v1.HeartbeatRequest.scrub:type_name -> vipkv.v1.WorkProgress
+	86,  // 43: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
 	34,  // 44: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
 	45,  // 45: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
 	27,  // 46: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
 	49,  // 47: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
 	48,  // 48: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
 	47,  // 49: vipkv.node.v1.HeartbeatResponse.standing:type_name -> vipkv.node.v1.Standing
-	85,  // 50: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
-	86,  // 51: vipkv.node.v1.HeartbeatResponse.exclusive:type_name -> vipkv.node.v1.ExclusivePool
-	79,  // 52: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	80,  // 53: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	87,  // 54: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
-	78,  // 55: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
+	87,  // 50: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
+	88,  // 51: vipkv.node.v1.HeartbeatResponse.exclusive:type_name -> vipkv.node.v1.ExclusivePool
+	81,  // 52: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	82,  // 53: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	89,  // 54: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
+	80,  // 55: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
 	53,  // 56: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
 	34,  // 57: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
 	36,  // 58: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
 	34,  // 59: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
-	88,  // 60: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
-	82,  // 61: vipkv.node.v1.StoreStatus.overload:type_name -> vipkv.v1.Overload
-	83,  // 62: vipkv.node.v1.StoreStatus.scrub:type_name -> vipkv.v1.WorkProgress
+	90,  // 60: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
+	84,  // 61: vipkv.node.v1.StoreStatus.overload:type_name -> vipkv.v1.Overload
+	85,  // 62: vipkv.node.v1.StoreStatus.scrub:type_name -> vipkv.v1.WorkProgress
 	41,  // 63: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
 	58,  // 64: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
 	59,  // 65: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	89,  // 66: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
+	91,  // 66: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
 	48,  // 67: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	90,  // 68: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	91,  // 69: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	92,  // 68: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	93,  // 69: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
 	3,   // 70: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
 	5,   // 71: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
-	92,  // 72: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
+	94,  // 72: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
 	27,  // 73: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	93,  // 74: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
+	95,  // 74: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
 	37,  // 75: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
 	43,  // 76: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
 	38,  // 77: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
@@ -5205,65 +5302,67 @@ var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	55,  // 80: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
 	57,  // 81: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
 	61,  // 82: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	94,  // 83: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	95,  // 84: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	96,  // 85: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	97,  // 86: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	98,  // 87: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	99,  // 88: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
-	100, // 89: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
-	101, // 90: vipkv.node.v1.Placement.CheckReservation:input_type -> vipkv.node.v1.CheckReservationRequest
-	102, // 91: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
-	103, // 92: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	104, // 93: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	105, // 94: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	106, // 95: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	107, // 96: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	108, // 97: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	109, // 98: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	110, // 99: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	111, // 100: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
-	112, // 101: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
-	113, // 102: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	114, // 103: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	2,   // 104: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	115, // 105: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	4,   // 106: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	6,   // 107: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
-	116, // 108: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
-	33,  // 109: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	117, // 110: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
-	40,  // 111: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	46,  // 112: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	39,  // 113: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
-	51,  // 114: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	54,  // 115: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	56,  // 116: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	60,  // 117: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	62,  // 118: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	118, // 119: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	119, // 120: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	120, // 121: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	121, // 122: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	122, // 123: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	85,  // 124: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
-	123, // 125: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
-	124, // 126: vipkv.node.v1.Placement.CheckReservation:output_type -> vipkv.node.v1.CheckReservationResponse
-	123, // 127: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
-	125, // 128: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
-	125, // 129: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
-	126, // 130: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	127, // 131: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	128, // 132: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
-	129, // 133: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	130, // 134: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	130, // 135: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	131, // 136: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
-	132, // 137: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
-	133, // 138: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
-	133, // 139: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
-	104, // [104:140] is the sub-list for method output_type
-	68,  // [68:104] is the sub-list for method input_type
+	96,  // 83: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	97,  // 84: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	98,  // 85: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	99,  // 86: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	100, // 87: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	101, // 88: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
+	102, // 89: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
+	103, // 90: vipkv.node.v1.Placement.CheckReservation:input_type -> vipkv.node.v1.CheckReservationRequest
+	104, // 91: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
+	105, // 92: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	106, // 93: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	107, // 94: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	108, // 95: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	109, // 96: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	110, // 97: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	63,  // 98: vipkv.node.v1.Placement.ScatterRange:input_type -> vipkv.node.v1.ScatterRangeRequest
+	111, // 99: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	112, // 100: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	113, // 101: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
+	114, // 102: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
+	115, // 103: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	116, // 104: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	2,   // 105: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	117, // 106: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	4,   // 107: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	6,   // 108: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
+	118, // 109: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
+	33,  // 110: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	119, // 111: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
+	40,  // 112: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	46,  // 113: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	39,  // 114: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
+	51,  // 115: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	54,  // 116: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	56,  // 117: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	60,  // 118: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	62,  // 119: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	120, // 120: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	121, // 121: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	122, // 122: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	123, // 123: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	124, // 124: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	87,  // 125: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
+	125, // 126: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
+	126, // 127: vipkv.node.v1.Placement.CheckReservation:output_type -> vipkv.node.v1.CheckReservationResponse
+	125, // 128: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
+	127, // 129: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
+	127, // 130: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
+	128, // 131: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	129, // 132: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	130, // 133: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
+	131, // 134: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	64,  // 135: vipkv.node.v1.Placement.ScatterRange:output_type -> vipkv.node.v1.ScatterRangeResponse
+	132, // 136: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	132, // 137: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	133, // 138: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
+	134, // 139: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
+	135, // 140: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	135, // 141: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	105, // [105:142] is the sub-list for method output_type
+	68,  // [68:105] is the sub-list for method input_type
 	68,  // [68:68] is the sub-list for extension type_name
 	68,  // [68:68] is the sub-list for extension extendee
 	0,   // [0:68] is the sub-list for field type_name
@@ -5293,7 +5392,7 @@ func file_vipkv_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_node_proto_rawDesc), len(file_vipkv_node_v1_node_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   65,
+			NumMessages:   67,
 			NumExtensions: 0,
 			NumServices:   3,
 		},
