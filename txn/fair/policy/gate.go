@@ -236,7 +236,7 @@ func (g *Gate) learn(now float64, p *Pass, o Outcome) {
 	case r.slowRounds >= farRounds:
 		r.fastest = min(r.fastest, took)
 		g.distance += (r.fastest - g.distance) / 16
-	case p.began >= r.roundEnded && (took > 2*target || g.Drained()):
+	case p.began >= r.roundEnded && (took > 4*target || g.Drained() && !g.verdict.shortOfCPU):
 		r.slowRounds, r.roundEnded, r.fastest = r.slowRounds+1, now, least(r.fastest, took)
 	}
 }

@@ -60,7 +60,7 @@ type Processors int
 func (p Processors) scarcity() float64 { return 2 / float64(max(p, 2)) }
 
 // windowMin returns the size of the smallest window. Smaller batches would lower the rate, and so the window, further.
-func (p Processors) windowMin() float64 { return 2 * burstWork / p.scarcity() }
+func (p Processors) windowMin() float64 { return max(2*burstWork, burstWork/p.scarcity()) }
 
 // Signals is what a tick needs to know besides the tenants' usage.
 type Signals struct {
@@ -93,6 +93,7 @@ type Verdict struct {
 	Report Report
 
 	base, target float64 // the time of the fastest write, and that which loud commands should take
+	shortOfCPU   bool    // slow writes are then a weak sign of distance
 	loudWork     float64 // per second
 	portion      float64 // see view.portion
 	dominantWork float64 // the work per second from which a tenant is dominant
@@ -141,7 +142,7 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 	r.Strained, r.Queued, r.Overrun = now < s.strainedUntil, now < s.queuedUntil, in.Overrun
 	r.Distant = base > distantTime
 	r.Loud = r.Loud[:min(len(r.Loud), reportedMax)]
-	v := Verdict{Report: r, base: base, loudWork: loud.Done}
+	v := Verdict{Report: r, base: base, loudWork: loud.Done, shortOfCPU: s.runQueueDelay >= shortOfCPU}
 	s.decide(now, &v, in.Indebted)
 	s.mode = v.Mode
 	if v.Mode == Open {
