@@ -34,8 +34,6 @@ func (s *Share) callID() callinfo.ID {
 		request = r.GetRequestId()
 	case interface{ GetAppend() *vipkvpb.AppendRequest }:
 		request = r.GetAppend().GetRequestId()
-	case *vipkvpb.SetMembersIfRequest:
-		request = r.GetChange().GetRequestId()
 	}
 	s.id = callinfo.NewID(request)
 	return s.id
