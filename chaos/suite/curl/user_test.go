@@ -4,6 +4,7 @@ package curl
 
 import (
 	"encoding/base64"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -59,8 +60,10 @@ func TestIntegrationUsersTokenReachesOnlyHerRooms(t *testing.T) {
 		return []string{"GET /v1/messages/" + name + "?" + query, "POST /v1/messages/" + name + "?" + query + " hi",
 			"DELETE /v1/messages/" + name + "?seq=2&" + query, "PUT /v1/cursors/" + name + "?" + query, "GET /v1/members/" + name + "?" + query}
 	}
+	callID := regexp.MustCompile(`"callId":"[0-9a-f]{16}"`) // each call has another
 	for i, request := range memberCalls("room/bobs", "") {
-		if existing, missing := expect("403", "notMember", request), expect("403", "notMember", memberCalls("room/none", "")[i]); existing != missing {
+		existing, missing := expect("403", "notMember", request), expect("403", "notMember", memberCalls("room/none", "")[i])
+		if callID.ReplaceAllString(existing, "id") != callID.ReplaceAllString(missing, "id") {
 			t.Errorf("%s tells whether the room exists: %s, %s", request, existing, missing)
 		}
 		expect("403", "may not", memberCalls("room/bobs", "user=bob")[i])
