@@ -127,7 +127,12 @@ func (s *sequence) judgeRepeatedRedactions(t, by *tenant, search *vipkvpb.Redact
 			must := slices.ContainsFunc(former.readable(), redacted) ||
 				slices.ContainsFunc(t.changes, func(e event) bool { return e.name == name && redacted(e.record) && e.by > search.CompleteFrom })
 			i := slices.IndexFunc(got.streams[name].records, redacted)
+			ours, theirs := by.writerOf(id), t.writerOf(id)
 			switch {
+			case ours != nil && theirs != nil && ours != theirs:
+				if i >= 0 {
+					s.failf("the replacement has redacted record %d of %s for another one with its number and time", r.seq, name)
+				}
 			case i < 0 && must:
 				s.failf("record %d of %s is readable again", r.seq, name)
 			case i >= 0 && !must && !slices.ContainsFunc(s.tenants, func(o *tenant) bool { return o.redactions[id] != 0 }):
@@ -144,4 +149,14 @@ func (s *sequence) judgeRepeatedRedactions(t, by *tenant, search *vipkvpb.Redact
 		by.amend(c.name, c.record)
 		by.settle(c.record.version)
 	}
+}
+
+// writerOf returns the tenant that has appended a record of t, or nil if that is unknown. The cluster's time stands still for a
+// moment after a failover, so two copies may give one recordID to different records.
+func (t *tenant) writerOf(id recordID) *tenant {
+	appended := func(e event) bool { return e.kind == client.ChangeAppend && e.record.id(e.name) == id }
+	for t != nil && !slices.ContainsFunc(t.changes, appended) {
+		t = cmp.Or(t.movedFrom, t.source)
+	}
+	return t
 }
