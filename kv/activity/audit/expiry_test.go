@@ -72,12 +72,12 @@ func TestExpiryIsNoTampering(t *testing.T) {
 			reads    int
 		}{{0, 5, 0}, {5, 9, 0}, {0, batchMax + 50, 1}, {0, all, 0}, {5, all, 1}} {
 			if c.from == 0 && c.to == all {
+				n.stop() // it would copy the lost records again, and the next cases bring the first copies back
 				report, err := VerifyCluster(t.Context(), expiring(0, all, 0), n.files())
 				if err != nil {
 					t.Fatal(err)
 				}
 				want(t, "records that are too new to expire", report, "cut-off: the node shows")
-				n.stop()
 				pass(keepMin)
 			}
 			report, err := VerifyCluster(t.Context(), expiring(c.from, c.to, c.reads), n.files())
