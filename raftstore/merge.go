@@ -8,6 +8,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/safepoint"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
@@ -16,9 +17,13 @@ import (
 const mergePoll = 20 * time.Millisecond
 
 // Merge merges a range that this store leads with its right-hand neighbour, and returns the merged range's descriptor.
-// It fails with *rpcerr.ThrottledError if the attempt was aborted. An attempt that has begun continues under any
-// leader, even if Merge returns an AmbiguousError. The caller must have checked the gate version.Merges.
+// It fails with *rpcerr.ThrottledError if the attempt was aborted, or would be. An attempt that has begun continues under
+// any leader, even if Merge returns an AmbiguousError. The caller must have checked the gate version.Merges.
 func (s *Calls) Merge(ctx context.Context, id proto.RangeID, m replica.Merge) (*internalpb.Descriptor, error) {
+	if s.safePointsForbid(id, m) {
+		return nil, rpcerr.Throttled(fmt.Sprintf("ranges %d and %d cannot merge yet: "+
+			"one of them keeps history that the other has collected", id, m.Right.RangeId), time.Minute)
+	}
 	ctx, cancel := s.cfg.Wait.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	_, err := s.propose(ctx, id, func(c *replica.Core, proposal uint64) { c.ProposeMerge(id, proposal, m) })
@@ -41,6 +46,19 @@ func (s *Calls) Merge(ctx context.Context, id proto.RangeID, m replica.Merge) (*
 			return nil, rpcerr.Ambiguous("the call ended while the ranges were merging")
 		}
 	}
+}
+
+// safePointsForbid predicts from this store's two replicas that COMMIT would abort. An attempt freezes the right-hand range
+// before it finds that out, and the cause can last as long as a barrier. A wrong prediction is safe, since COMMIT checks again.
+func (s *Calls) safePointsForbid(id proto.RangeID, m replica.Merge) bool {
+	left, hasLeft := s.Status(id)
+	right, hasRight := s.Status(proto.RangeID(m.Right.GetRangeId()))
+	if !hasLeft || !hasRight || left.Descriptor == nil || right.Descriptor == nil {
+		return false
+	}
+	_, ok := safepoint.Merge(&internalpb.RangeState{Desc: left.Descriptor, Past: left.Past},
+		&internalpb.Merge{Right: right.Descriptor, SafePointMax: uint64(m.SafePointMax), ByTenant: m.ByTenant}, right.Past)
+	return !ok
 }
 
 // SetBorder records why a range that this store leads begins at its first key, and returns the new descriptor. The

@@ -2,6 +2,7 @@ package schedule
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
@@ -17,6 +18,13 @@ const (
 // mergesMax bounds the operators for merges that run at the same time.
 const mergesMax = 16
 
+// mergePauseMax bounds the pause between two automatic attempts at one border, in multiples of Config.RetryTicks.
+const mergePauseMax = 512
+
+// mergeRetry spaces the attempts to remove one border. A merge may fail for days, and each attempt takes one of mergesMax
+// places and may freeze a range. So the pause doubles with each.
+type mergeRetry struct{ pause, next uint64 }
+
 // Neighbours are two adjacent ranges that may merge, as far as their sizes, borders and tenants are concerned.
 type Neighbours struct {
 	Left, Right *Range
@@ -27,13 +35,15 @@ type Neighbours struct {
 // stores of the other, one at a time. A range takes part in one merge at a time, and earlier pairs go first.
 func (p *Planner) merge(c *Cluster) {
 	taken, running := p.watchMerges(c)
+	pauseMax := mergePauseMax * p.cfg.RetryTicks
+	maps.DeleteFunc(p.mergeRetries, func(_ proto.RangeID, r mergeRetry) bool { return r.next+pauseMax < p.tick })
 	for _, n := range c.Neighbours {
 		left, right := n.Left.ID(), n.Right.ID()
 		if _, ok := p.PolicyOf(n.Left.Desc.GetStart(), n.Right.Desc.GetEnd()); !ok {
 			continue
 		}
 		cold := n.ColdTicks == 0 || min(p.ColdTicks(n.Left), p.ColdTicks(n.Right)) >= n.ColdTicks
-		if !cold || taken[left] || taken[right] || n.ColdTicks > 0 && chains(n.Left, n.Right) {
+		if !cold || taken[left] || taken[right] || n.ColdTicks > 0 && (chains(n.Left, n.Right) || p.tick < p.mergeRetries[right].next) {
 			continue
 		}
 		why := "too many other merges are in progress"
@@ -133,6 +143,8 @@ func (p *Planner) beginMerge(n Neighbours) (why string) {
 		delete(p.held, left.ID()) // the merged range may be balanced at once
 		delete(p.apart, left.ID())
 		delete(p.divisions, left.ID())
+		pause := min(max(2*p.mergeRetries[right.ID()].pause, p.cfg.RetryTicks), mergePauseMax*p.cfg.RetryTicks)
+		p.mergeRetries[right.ID()] = mergeRetry{pause, p.tick + pause}
 		p.begin(newOperator(left, MergeRange, reason, step{action: merge, right: right.Desc}), left)
 		return ""
 	}

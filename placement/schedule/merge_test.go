@@ -2,6 +2,7 @@ package schedule
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/vipkv/vipkv/proto"
@@ -42,5 +43,32 @@ func TestSmallClustersMerge(t *testing.T) {
 		if slices.ContainsFunc(events, func(e Event) bool { return e.Kind == MergeRange }) != tc.want {
 			t.Errorf("%+v: %v", tc, events)
 		}
+	}
+}
+
+func TestFailingMergeIsRetriedEverMoreRarely(t *testing.T) {
+	c, p := &Cluster{Stores: []Store{{ID: 1, State: Live}}}, New(DefaultConfig())
+	for i := range byte(2) {
+		c.Ranges = append(c.Ranges, &Range{Reported: true, Leader: 1, Desc: &internalpb.Descriptor{RangeId: uint64(2 + i),
+			Start: keys.Plain(9, []byte{'a' + i}), End: keys.Plain(9, []byte{'b' + i}), Replicas: []*internalpb.Replica{{StoreId: 1, ReplicaId: 1}}}})
+	}
+	attempts := func(coldTicks, ticks uint64) (count int) {
+		c.Neighbours = []Neighbours{{Left: c.Ranges[0], Right: c.Ranges[1], ColdTicks: coldTicks}}
+		for range ticks {
+			p.ReportLoad(1, &internalpb.LoadReport{Capacity: 1}, 1, c.rangeByID)
+			for _, e := range p.Tick(c) {
+				if e.Kind == MergeRange && strings.HasPrefix(e.Text, "begun") {
+					count++
+				}
+			}
+		}
+		return count
+	}
+	pauseMax := mergePauseMax * p.cfg.RetryTicks
+	if first, later := attempts(1, pauseMax), attempts(1, 2*pauseMax); first < 5 || first > 10 || later != 2 {
+		t.Errorf("%d attempts and then %d, want 5 to 10 and then 2", first, later)
+	}
+	if attempts(0, 1) != 1 {
+		t.Error("an administrator's merge has to wait")
 	}
 }

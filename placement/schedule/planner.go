@@ -36,7 +36,8 @@ type Planner struct {
 	apart  map[proto.RangeID]uint64 // likewise for gather
 	rounds int                      // number of calls of Tick
 
-	divisions map[proto.RangeID]*division
+	divisions    map[proto.RangeID]*division
+	mergeRetries map[proto.RangeID]mergeRetry // by the right-hand range
 
 	respreadFrom int // the position in Cluster.Ranges at which respread continues
 
@@ -61,7 +62,7 @@ func New(cfg Config) *Planner {
 		cfg: cfg, backoff: map[proto.RangeID]uint64{}, notes: map[proto.RangeID]string{},
 		view: newView(&cfg, &Cluster{}, nil), held: map[proto.RangeID]uint64{}, pinned: map[proto.RangeID]uint64{},
 		apart: map[proto.RangeID]uint64{}, tried: map[proto.StoreID]bool{}, triedBytes: map[proto.StoreID]bool{},
-		divisions: map[proto.RangeID]*division{},
+		divisions: map[proto.RangeID]*division{}, mergeRetries: map[proto.RangeID]mergeRetry{},
 	}
 }
 

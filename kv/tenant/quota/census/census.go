@@ -12,6 +12,7 @@ package census
 import (
 	"bytes"
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"time"
@@ -310,7 +311,7 @@ func (c *Census) recount(ctx context.Context, r *count) {
 		return
 	}
 	w, err := c.walk(ctx, job)
-	if err != nil && ctx.Err() == nil {
+	if err != nil && ctx.Err() == nil && !errors.Is(err, storage.ErrNotFound) { // not found: the range has merged or moved
 		c.cfg.Logger.Warn("cannot count the bytes of tenants", "range", job.desc.RangeId, "error", err)
 	}
 	c.mu.Lock()
