@@ -175,14 +175,18 @@ func (g *generator) run(a *Archive) {
 	must(g.t, a.UpdateIndex(ctx, horizon))
 }
 
-func (g *generator) restore(a *Archive) {
+func (g *generator) restore(a *Archive) { g.restoreTo(a, 0) }
+
+func (g *generator) restoreEarlier(a *Archive) { g.restoreTo(a, g.at(g.runs-4)-1) }
+
+func (g *generator) restoreTo(a *Archive, at proto.Timestamp) {
 	ctx, name := g.t.Context(), g.last[0].Name
-	c, err := a.CatalogFor(ctx, "", name, 0)
+	c, err := a.CatalogFor(ctx, "", name, at)
 	must(g.t, err)
-	tenant, chain, err := c.Find(ctx, name, 0)
+	tenant, chain, err := c.Find(ctx, name, at)
 	must(g.t, err)
 	problems, err := (&Verifier{Archive: a}).checkParts(ctx, tenant.Summary, chain)
-	if err != nil || len(problems) > 0 || chain.Last() != g.at(g.runs-1) {
+	if err != nil || len(problems) > 0 || chain.Last() < cmp.Or(at, g.at(g.runs-1)) {
 		g.t.Fatal(chain, problems, err)
 	}
 }
@@ -282,19 +286,56 @@ func TestCostsOfListingDoNotGrowWithAge(t *testing.T) {
 		}
 		most := map[string]cost{}
 		for range g.chain {
-			for i, name := range []string{"run", "restore"} {
-				got, was := g.measure(name, 1, []func(*Archive){g.run, g.restore}[i]), most[name]
+			for i, name := range []string{"run", "restore", "restore --at"} {
+				got, was := g.measure(name, 1, []func(*Archive){g.run, g.restore, g.restoreEarlier}[i]), most[name]
 				most[name] = cost{requests: max(got.requests, was.requests), bytes: max(got.bytes, was.bytes), listed: max(got.listed, was.listed)}
 			}
 		}
 		for name, got := range most {
 			was := cmp.Or(young[name], got)
 			young[name] = was
-			if name == "restore" {
+			if name != "run" {
 				was.listed += int64(days / g.chain) // one object with keys for each of the tenant's chains
 			}
 			if 2*got.requests > 3*was.requests || 2*got.bytes > 3*was.bytes || 2*got.listed > 3*was.listed {
 				t.Errorf("a %s costs %+v after %d days, and cost %+v after a tenth", name, got, days, young[name])
+			}
+		}
+	}
+}
+
+// The commands that speak for the whole archive list all its runs. Nothing that a pruned run leaves behind may add to that.
+func TestCostsOfAPrunedArchiveDoNotGrowWithAge(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: it stores the runs of three years")
+	}
+	g, young := newGenerator(t, 10, 7, 24*time.Hour), map[string]cost{}
+	g.detached = true
+	g.commit(New(g.store))
+	prune := func(a *Archive) {
+		_, err := a.Prune(t.Context(), PruneOptions{Now: time.UnixMilli(g.at(g.runs).Physical()), Keep: 30 * g.every})
+		must(t, err)
+	}
+	read := func(catalog func(*Archive, context.Context) (*Catalog, error)) func(*Archive) {
+		return func(a *Archive) {
+			if c, err := catalog(a, t.Context()); err != nil || len(c.Tenants) != len(g.last) {
+				t.Fatal(c, err)
+			}
+		}
+	}
+	for _, days := range []int{15 * g.chain, 156 * g.chain} {
+		for g.runs < days {
+			if g.runs%g.chain == 0 {
+				prune(New(g.store))
+			}
+			g.run(New(g.store))
+		}
+		for i, name := range []string{"prune", "list", "whole catalog"} {
+			got := g.measure(name, 1, []func(*Archive){prune, read((*Archive).Overview), read((*Archive).Catalog)}[i])
+			was := cmp.Or(young[name], got)
+			young[name] = was
+			if 2*got.requests > 3*was.requests || 2*got.bytes > 3*was.bytes || 2*got.listed > 3*was.listed {
+				t.Errorf("a %s costs %+v after %d days, and cost %+v after a tenth", name, got, days, was)
 			}
 		}
 	}

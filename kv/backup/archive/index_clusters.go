@@ -11,7 +11,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 )
 
-// A restore of the newest state needs the old runs only to find the tenant's namesakes in other clusters. Most archives have just
+// A restore needs the runs before its chain only to find the tenant's namesakes in other clusters. Most archives have just
 // one cluster. The index records that once in each period, in the name of an empty object. Deleting runs cannot falsify it.
 
 const (

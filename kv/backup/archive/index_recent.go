@@ -11,8 +11,8 @@ import (
 	"github.com/vipkv/vipkv/proto"
 )
 
-// recentCatalog is CatalogFor for a tenant's newest moment, without listing the old runs. It returns nil if those may matter.
-func (a *Archive) recentCatalog(ctx context.Context, cluster, name string) (*Catalog, error) {
+// recentCatalog is CatalogFor without listing the runs long before the moment. It returns nil if those may matter.
+func (a *Archive) recentCatalog(ctx context.Context, cluster, name string, at proto.Timestamp) (*Catalog, error) {
 	var objects []store.Object
 	for o, err := range a.store.List(ctx, censusPrefix, nil) {
 		if errors.Is(err, fs.ErrPermission) { // I6
@@ -23,27 +23,41 @@ func (a *Archive) recentCatalog(ctx context.Context, cluster, name string) (*Cat
 		objects = append(objects, o)
 	}
 	census := newestCensus(objects)
+	start := min(census.before, periodStart(cmp.Or(at, census.before)))
 	for _, periods := range []int64{1, 2, 8} { // one is enough for a chain of seven days
 		back := proto.MakeTimestamp(periods<<periodBits, 0)
-		if census.before <= back || census.cluster == severalClusters {
+		if start <= back || census.cluster == severalClusters {
 			break
 		}
-		c, err := a.indexedCatalog(ctx, census.before-back, func(c *Catalog) []Window {
-			if !c.hasNewestOf(name) {
+		c, err := a.indexedCatalog(ctx, start-back, func(c *Catalog) []Window {
+			if !c.hasMomentOf(name, at) {
 				return nil
 			}
-			return c.focus(cluster, name, 0)
+			return c.focus(cluster, name, at)
 		})
 		if err != nil || len(c.Damaged) > 0 || slices.ContainsFunc(c.Runs, func(r *Run) bool {
 			return clusterHash(r.Cluster) != census.cluster || !c.listing.complete(r)
 		}) {
 			return nil, err
 		}
-		if c.hasNewestOf(name) {
+		if c.hasMomentOf(name, at) {
 			return c, c.addUnlistedKeys(ctx, name)
 		}
 	}
 	return nil, nil
+}
+
+// hasMomentOf is hasNewestOf for any moment; 0 is the newest. Each tenant that has had the name and has outlived the moment
+// must have chains without a gap from then on, and no successor.
+func (c *Catalog) hasMomentOf(name string, at proto.Timestamp) bool {
+	if whole := c.hasNewestOf(name); !whole || at == 0 {
+		return whole
+	}
+	named, _ := c.Named(name) // hasNewestOf has found some
+	return at <= newestMoment(named, name) && !slices.ContainsFunc(named, func(s *Summary) bool {
+		windows := s.Windows()
+		return s.Newest() >= at && (windows[len(windows)-1].First >= at || c.hasOrphanFrom(s, at) || len(c.Successors(s, at)) > 0)
+	})
 }
 
 // hasNewestOf reports whether a catalog of the recent runs has all that a restore of a name's newest moment reads. Each tenant

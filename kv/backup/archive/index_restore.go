@@ -11,12 +11,10 @@ import (
 
 // CatalogFor returns a catalog for a restore of one tenant, with the arguments of Catalog.FindIn. It reads the manifests of
 // the chain and of all later runs (I7). Its Load leaves out the chains that end before the moment.
-// For the newest moment, it may lack the old runs altogether.
+// It may lack the runs before that chain altogether.
 func (a *Archive) CatalogFor(ctx context.Context, cluster, name string, at proto.Timestamp) (*Catalog, error) {
-	if at == 0 {
-		if c, err := a.recentCatalog(ctx, cluster, name); c != nil || err != nil {
-			return c, err
-		}
+	if c, err := a.recentCatalog(ctx, cluster, name, at); c != nil || err != nil {
+		return c, err
 	}
 	return a.indexedCatalog(ctx, 0, func(c *Catalog) []Window { return c.focus(cluster, name, at) })
 }

@@ -220,7 +220,11 @@ func (h *history) compare() (indexed int) {
 	got, want := h.tips(h.store), h.tips(plain)
 	for _, p := range h.tenants {
 		expectSame(t, "a tip", tipText(got[p.Domain]), tipText(want[p.Domain]))
-		for _, at := range []proto.Timestamp{0, h.someRun() - proto.Timestamp(h.random.IntN(2))} {
+		moments := []proto.Timestamp{0, h.someRun() - proto.Timestamp(h.random.IntN(2))}
+		if lately := h.runs[len(h.runs)-2-int(p.Domain%8)]; h.oneCluster {
+			moments = append(moments, lately, lately-1)
+		}
+		for _, at := range moments {
 			c, err := New(h.store).CatalogFor(ctx, "", p.Name, at)
 			must(t, err)
 			if c.listing.from > whole.Runs[0].To {
