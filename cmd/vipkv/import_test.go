@@ -86,7 +86,7 @@ func TestImportDayByDay(t *testing.T) {
 	line := func(tenant, id, text string) string {
 		return fmt.Sprintf(`{"tenant":%q,"conversation":"c","from":"ada","client_id":%q,"ts":1700000000,"text":"%s"}`+"\n", tenant, id, text)
 	}
-	day1, day2 := line("acme", "1", "hi"), line("acme", "2", "next day")
+	day1, day2 := strings.Replace(line("acme", "1", "hi"), "1700000000", "1699913600", 1), line("acme", "2", "next day")
 	expect(t, exitOK, "not compared with the cluster: 1", day1, "import", "--file", "-", "--dry-run")
 	step(day1+line("acme.", "1", "hi"), "--dry-run", exitOK, "tenants to create: acme acme.\n")
 	if _, err := os.Stat(keys); err == nil || len(cluster.Calls("CreateTenant"))+len(cluster.Calls("Import")) > 0 {
@@ -106,6 +106,7 @@ func TestImportDayByDay(t *testing.T) {
 	expect(t, exitOK, "", "", append(acme, "truncate", "c", "--before", "2")...)
 	step(day2, "", exitConflict, "the record was truncated")
 	step(day1, "--assume-imported", exitOK, "taken as imported without a comparison: 1")
+	step(day1, "--continue", exitConflict, "the record was truncated")
 	step(day2, "--continue", exitOK, "appended: 1, imported before: 0")
 	step(day2, "--continue", exitOK, "appended: 0, imported before: 1")
 	step(line("acme", "3", `\ud83d`), "--continue", exitOK, "warning: standard input: line 1: half of a character")

@@ -25,6 +25,7 @@ const (
 	userPrefix         = "vipkv-import/user/"         // by the user's id: the name
 	unfinishedPrefix   = "vipkv-import/unfinished/"   // by the conversation's name; see annotate.go
 	statePrefix        = "vipkv-import/state/"        // by the conversation's name; see state.go
+	reachPrefix        = "vipkv-import/stream/"       // by the stream's name; see reach.go
 )
 
 // chatEntry describes an imported chat, as its latest import had it.

@@ -18,8 +18,8 @@ func (s *stream) checkDeleted(ctx context.Context, first message) error {
 	if s.lastSeq > 0 || s.isNew {
 		return nil
 	}
-	st, err := s.readState(ctx)
-	if err != nil || st.seq == 0 {
+	earlier, versions, err := s.readReach(ctx)
+	if err != nil || earlier.seq == 0 {
 		return err
 	}
 	if err := s.readHead(ctx); err != nil || s.lastSeq > 0 { // a concurrent import may have made both since
@@ -32,12 +32,14 @@ func (s *stream) checkDeleted(ctx context.Context, first message) error {
 	if s.shared.warn(first, "the conversation was deleted after an earlier import, and is made anew"); s.cfg.DryRun {
 		return nil
 	}
-	_, err = s.cl.Put(ctx, s.stateKey(), emptyState().encode(), client.PutOptions{IfVersion: st.stored.Version})
-	if isDenied(err) {
-		return &Error{Denied, fmt.Sprintf("%s: the saved credential may not reset the key %q", s.where(first), s.stateKey()), removeSaved}
-	}
-	if _, changed := errors.AsType[*rpcerr.ConditionFailedError](err); err != nil && !changed {
-		return s.wrapError(fmt.Errorf("reset the key %q: %w", s.stateKey(), err))
+	for key, version := range versions {
+		_, err = s.cl.Put(ctx, []byte(key), emptyState().encode(), client.PutOptions{IfVersion: version})
+		if isDenied(err) {
+			return &Error{Denied, fmt.Sprintf("%s: the saved credential may not reset the key %q", s.where(first), key), removeSaved}
+		}
+		if _, changed := errors.AsType[*rpcerr.ConditionFailedError](err); err != nil && !changed {
+			return s.wrapError(fmt.Errorf("reset the key %q: %w", key, err))
+		}
 	}
 	return nil
 }
@@ -63,11 +65,11 @@ func (s *stream) wasTruncated(ctx context.Context, m message) (bool, error) {
 		return second <= first, nil
 	}
 	if s.earlier == nil {
-		st, err := s.readState(ctx)
+		earlier, _, err := s.readReach(ctx)
 		if err != nil {
 			return false, err
 		}
-		s.earlier = new(st.reach)
+		s.earlier = &earlier
 	}
 	if s.earlier.seq == 0 {
 		s.shared.warn(m, "the stream was truncated, and does not show whether it had this message and the next ones; they are appended")

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/vipkv/vipkv/kv/client"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -56,7 +57,9 @@ func TestRoleThatCannotWriteTheState(t *testing.T) {
 func TestTruncatedMessagesStayAwayWithoutAState(t *testing.T) {
 	c := newExportCase(t)
 	c.cfg.Batch = 1
+	forget := func() { must(c.client("acme").Delete(t.Context(), []byte(reachPrefix+"c"), client.DeleteOptions{})) }
 	c.load(rowsBy(1, "a a a"), "[]")
+	forget()
 	must(c.client("acme").Truncate(t.Context(), "c", 3))
 	c.expect(rowsBy(1, "a a a a")["m.csv"], 1, 3, 2)
 	c.load(rowsBy(5, "a"), "[]")
@@ -68,6 +71,7 @@ func TestTruncatedMessagesStayAwayWithoutAState(t *testing.T) {
 
 	c.cfg.ReimportDeleted = false
 	must(c.client("acme").Truncate(t.Context(), "c", 7))
+	forget()
 	c.load(rowsBy(6, "a"), "does not show whether it had this message")
 }
 
@@ -77,4 +81,29 @@ func TestLateMessageIsNotTakenForTruncated(t *testing.T) {
 	c.load(rowsBy(4, "a"), "[]")
 	must(c.client("acme").Truncate(t.Context(), "c", 2))
 	c.expect(rowsBy(3, "a a a")["m.csv"], 2, 1, 0)
+}
+
+func TestImportWithoutMembersUndoesNoDeletion(t *testing.T) {
+	c := newExportCase(t)
+	c.cfg.streamsMax, c.cfg.Parallel, c.cfg.Batch = 1, 1, 1
+	file := rowsBy(1, "a a")["m.csv"] + "acme,parks-c,a,1,1700000000,hi\nacme,c,a,3,1700000003,hi\n"
+	c.expect(file, 4, 0, 0)
+	must(c.client("acme").Truncate(t.Context(), "c", 4))
+	c.expectMismatch(file, "truncated")
+	c.cfg.AssumeImported = true
+	c.expect(rowsBy(1, "a a a a")["m.csv"], 1, 3, 3)
+
+	for _, name := range []string{"c", "parks-c"} {
+		must(c.client("acme").DeleteStream(t.Context(), name, nil))
+	}
+	for i := range 4 {
+		c.cfg.Members, c.cfg.Continue = i < 2, i%2 == 0
+		if got := c.load(files{"m.csv": file}, "[]"); got.Skipped != 4 || got.Appended != 0 || len(got.Deleted.List) != 2 {
+			t.Errorf("%+v", got)
+		}
+	}
+	c.cfg.ReimportDeleted = true
+	c.expect(file, 4, 0, 0)
+	c.cfg.ReimportDeleted, c.cfg.Members = false, true
+	c.expectMembers(files{"m.csv": file}, "a:0")
 }

@@ -34,7 +34,7 @@
 //	    Config.KeepQuotes waives this.
 //	I9. A message that is stored with neither a text nor a known kind of content causes a warning.
 //	I10. An import adds no member whom a finished import has known, unless Config.Readmit is set. It restores no deleted title, and
-//	    moves no existing member's cursor past an unread message of the application. A deleted conversation that has a state
+//	    moves no existing member's cursor past an unread message of the application. A deleted stream that an import has finished
 //	    stays deleted, unless Config.ReimportDeleted is set.
 //
 // Goroutines: Run owns one reader and Config.Parallel workers. Each stream belongs to one worker. The only lock guards the

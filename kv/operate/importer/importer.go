@@ -193,17 +193,17 @@ func run(ctx context.Context, cfg Config, preview, read func(context.Context, *r
 	im.shared.onWarning = cfg.OnWarning
 	defer im.shared.close()
 	defer im.filed.close()
-	g, ctx := errgroup.WithContext(ctx)
+	g, running := errgroup.WithContext(ctx)
 	for range cfg.Parallel {
 		w := &worker{im: im, jobs: make(chan job, queueLength), streams: make(map[string]*stream)}
 		im.workers = append(im.workers, w)
-		g.Go(func() error { return w.run(ctx) })
+		g.Go(func() error { return w.run(running) })
 	}
-	r := im.newReader(ctx)
+	r := im.newReader(running)
 	defer r.seen.close()
 	g.Go(func() error {
-		if err := read(ctx, r); err != nil {
-			return err // the end of ctx stops the workers
+		if err := read(running, r); err != nil {
+			return err // the end of running stops the workers
 		}
 		for _, w := range im.workers {
 			close(w.jobs)
@@ -213,6 +213,9 @@ func run(ctx context.Context, cfg Config, preview, read func(context.Context, *r
 	err := g.Wait()
 	if err == nil {
 		err = im.shared.checkParked()
+	}
+	if err == nil {
+		err = im.saveReaches(ctx)
 	}
 	s := im.summary(r)
 	if len(r.problems) > 0 {

@@ -145,7 +145,7 @@ func TestImportAfterTheStreamWasDeleted(t *testing.T) {
 	}
 	for _, continues := range []bool{false, true} {
 		c := newImportCase(t)
-		c.cfg.Continue = continues
+		c.cfg.Continue, c.cfg.ReimportDeleted = continues, true
 		file := conversation(50)
 		deleteStream := func() {
 			if _, err := c.client("acme").DeleteStream(t.Context(), "c", nil); err != nil {

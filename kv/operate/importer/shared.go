@@ -13,6 +13,9 @@ type shared struct {
 	erased   digestTable // the senders whose records were erased, by stream; see stream.noteErased
 	example  Example
 
+	reaches    digestTable // by stream; see reach.go
+	reachNames nameLists
+
 	// By stream: the senders of the messages that this run appends to an existing one, and with Config.Continue those of the
 	// records that no import has appended.
 	newSenders, liveSenders         digestTable
@@ -45,6 +48,8 @@ func (s *shared) put(t *digestTable, key digest, words ...uint64) error {
 func (s *shared) close() {
 	s.parked.close()
 	s.index.close()
+	s.reaches.close()
+	s.reachNames.close()
 	s.erased.close()
 	s.newSenders.close()
 	s.liveSenders.close()

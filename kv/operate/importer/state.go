@@ -95,12 +95,16 @@ func (s *stream) stateKey() []byte { return []byte(statePrefix + s.name) }
 
 func emptyState() *importState { return &importState{users: make(map[userHash]bool)} }
 
-// readState returns an empty state if there is none, or if the credential may not read it.
 func (s *stream) readState(ctx context.Context) (*importState, error) {
+	return s.readStateAt(ctx, s.stateKey())
+}
+
+// readStateAt returns an empty state if there is none, or if the credential may not read it.
+func (s *stream) readStateAt(ctx context.Context, key []byte) (*importState, error) {
 	if s.cl == nil || s.stateDenied.Load() {
 		return emptyState(), nil
 	}
-	item, err := s.cl.Get(ctx, s.stateKey())
+	item, err := s.cl.Get(ctx, key)
 	if isDenied(err) {
 		s.stateDenied.Store(true)
 	}
@@ -111,37 +115,44 @@ func (s *stream) readState(ctx context.Context) (*importState, error) {
 	}
 	st := parseState(item.Value)
 	if st == nil {
-		return nil, &Error{Mismatch, fmt.Sprintf("the key %q was not written by an import, or by one of a later release", s.stateKey()),
+		return nil, &Error{Mismatch, fmt.Sprintf("the key %q was not written by an import, or by one of a later release", key),
 			"use that release, or delete the key and import again"}
 	}
 	st.stored = item
 	return st, nil
 }
 
-// saveState writes the state if it has changed. It keeps what a concurrent import has added.
 func (s *stream) saveState(ctx context.Context, end message, st *importState) error {
+	denied, err := s.saveStateAt(ctx, s.stateKey(), st)
+	if denied {
+		s.shared.warn(end, "the saved credential may not write the keys under vipkv-import/, so later imports may not know who was removed")
+	}
+	return err
+}
+
+// saveStateAt writes a state if it has changed. It keeps what a concurrent import has added.
+func (s *stream) saveStateAt(ctx context.Context, key []byte, st *importState) (denied bool, _ error) {
 	for attempts := 1; !s.cfg.DryRun && !bytes.Equal(st.encode(), st.stored.Value); attempts++ {
-		_, err := s.cl.Put(ctx, s.stateKey(), st.encode(), client.PutOptions{IfAbsent: st.stored.Version == 0, IfVersion: st.stored.Version})
+		_, err := s.cl.Put(ctx, key, st.encode(), client.PutOptions{IfAbsent: st.stored.Version == 0, IfVersion: st.stored.Version})
 		_, changed := errors.AsType[*rpcerr.ConditionFailedError](err)
 		switch _, ambiguous := errors.AsType[*rpcerr.AmbiguousError](err); {
 		case err == nil:
-			return nil
+			return false, nil
 		case isDenied(err), changed && s.stateDenied.Load():
-			s.shared.warn(end, "the saved credential may not write the keys under vipkv-import/, so later imports may not know who was removed")
-			return nil
+			return true, nil
 		case !changed && !ambiguous || attempts == attemptsMax:
-			return s.wrapError(err)
+			return false, s.wrapError(err)
 		}
-		other, err := s.readState(ctx)
+		other, err := s.readStateAt(ctx, key)
 		if err != nil {
-			return err
+			return false, err
 		}
 		for user, imported := range other.users {
 			st.remember(user, imported)
 		}
 		st.reach, st.titled, st.stored = st.extended(other.reach), st.titled || other.titled, other.stored
 	}
-	return nil
+	return false, nil
 }
 
 func (r reach) extended(o reach) reach { return reach{max(r.seq, o.seq), max(r.sentMs, o.sentMs)} }

@@ -30,7 +30,10 @@ type stream struct {
 	tenant string
 	name   string
 	tenantState
+	file string // of one of its messages, for warnings
+	line int
 
+	ended    bool   // the state has the reach of all messages so far
 	headRead bool   // true once readHead has succeeded
 	deleted  bool   // the application has deleted the conversation, so its messages are skipped
 	position uint64 // position of the last message passed to add
@@ -118,6 +121,7 @@ func (s *stream) add(ctx context.Context, m message) error {
 			return err
 		}
 	}
+	s.ended = false
 	s.position++
 	s.messages++
 	m.position, s.newestMs = s.position, max(s.newestMs, uint64(max(m.sentMs, 0)))
@@ -317,7 +321,7 @@ func (s *stream) end(ctx context.Context, end message) error {
 	if err := s.setMembers(ctx, end, st); err != nil {
 		return s.wrapError(err)
 	}
-	st.reach = st.extended(reach{s.messageSeq, s.newestMs})
+	st.reach, s.ended = st.extended(reach{s.messageSeq, s.newestMs}), true
 	return s.saveState(ctx, end, st)
 }
 

@@ -119,14 +119,15 @@ func (w *worker) streamOf(j job) (*stream, error) {
 			if w.unflushed[s] {
 				continue
 			}
-			if err := s.park(); err != nil {
+			if err := cmp.Or(s.park(), s.noteReach()); err != nil {
 				return nil, err
 			}
 			w.parked.add(s.tally)
 			delete(w.streams, id)
 		}
 	}
-	s := &stream{tenant: j.tenant, name: j.conversation, tenantState: j.tenantState, cfg: &w.im.Config, shared: &w.im.shared}
+	s := &stream{tenant: j.tenant, name: j.conversation, tenantState: j.tenantState, cfg: &w.im.Config, shared: &w.im.shared,
+		file: j.file, line: j.line}
 	known, err := s.unpark()
 	if w.streams[id] = s; !known {
 		w.conversations++
@@ -159,6 +160,9 @@ func (w *worker) finish(ctx context.Context) error {
 	}
 	for _, s := range w.streams {
 		if err := s.finish(ctx); err != nil {
+			return err
+		}
+		if err := s.noteReach(); err != nil {
 			return err
 		}
 		s.offerExample("", false)
