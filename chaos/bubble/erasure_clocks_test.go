@@ -1,9 +1,11 @@
 package bubble_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/kv/backup/restore"
 	"github.com/vipkv/vipkv/kv/client"
 )
 
@@ -27,10 +29,10 @@ func TestReplaySparesAReturnedUserOnASiteThatLags(t *testing.T) {
 		if signUp(p.west, "new"); !time.Now().Before(erased.Time) {
 			t.Fatalf("the erasure of %v is not ahead", erased.Time)
 		}
-		for _, pause := range []time.Duration{0, time.Minute} { // the erasure's time lies in the future, and then in the past
-			time.Sleep(pause)
+		for _, date := range []time.Time{time.Now(), erased.Time} { // a corrected time, and the wrong one once it has passed
+			time.Sleep(time.Until(date) + time.Second)
 			o := client.EraseOptions{Position: erased.Position, Done: func(r client.EraseReceipt) { replayed = r }}
-			sure(p.west.admin.EraseUserBefore(ctx, "bank", "ada", erased.Time, o))(t)
+			sure(p.west.admin.EraseUserBefore(ctx, "bank", "ada", date, o))(t)
 			if p.west.awaitContents("bank", ":in : :in ada:new +ada]"); !replayed.Spared {
 				t.Error("the replay does not name the user")
 			}
@@ -38,7 +40,8 @@ func TestReplaySparesAReturnedUserOnASiteThatLags(t *testing.T) {
 	})
 }
 
-// Versions lead the calendar by a day. Ada's own messages count by their versions, and her imported ones by the calendar.
+// Versions lead the calendar by a day. Ada's imported messages count by the calendar. One whose version is later than the
+// erasure's date may be newer.
 func TestReplayComparesOriginalTimesWithTheCalendar(t *testing.T) {
 	withRooms(t, func(t *testing.T, r rooms) {
 		ctx := t.Context()
@@ -54,9 +57,13 @@ func TestReplayComparesOriginalTimesWithTheCalendar(t *testing.T) {
 			{Sender: "ada", Body: []byte("new"), OriginalTime: time.Now()}}, client.AppendOptions{}))(t)
 		r.clone("successor")
 		for _, tenant := range []string{"acme", "copy"} {
-			sure(r.admin.EraseUserBefore(ctx, tenant, "ada", erased.Time, client.EraseOptions{Position: erased.Position}))(t)
+			spared := false
+			o := client.EraseOptions{Position: erased.Position, Done: func(got client.EraseReceipt) { spared = got.Spared }}
+			if sure(r.admin.EraseUserBefore(ctx, tenant, "ada", erased.Time, o))(t); !spared {
+				t.Errorf("the replay in %s does not name the user", tenant)
+			}
 		}
-		r.expect("copy", withoutAda+" :", "kept")
+		r.expect("copy", withoutAda+" ada:ahead", "kept")
 		r.expect("acme", "| : ada:new", "imported")
 		r.replace("successor")
 		r.expect("acme", "| : ada:new", "imported")
@@ -89,8 +96,21 @@ func TestReplaySparesAReturnedUserAfterAStartFromAnImage(t *testing.T) {
 		if signUp("new"); !time.Now().Before(erased.Time) {
 			t.Fatalf("the erasure of %v is not ahead", erased.Time)
 		}
+		clone := func(name string) {
+			source := sure(restore.FromCluster(ctx, p.east.admin, "bank", 0))(t)
+			defer source.Close()
+			sure(source.Into(ctx, p.east.admin, restore.Target{Name: name}))(t)
+		}
+		clone("early")
+		o := client.EraseOptions{Position: erased.Position}
+		if _, err := p.east.admin.EraseUserBefore(ctx, "early", "ada", erased.Time, o); err == nil || !strings.Contains(err.Error(), "future") {
+			t.Errorf("a replay with the time of the wrong clock: %v", err)
+		}
 		time.Sleep(time.Minute)
-		sure(p.east.admin.EraseUserBefore(ctx, "bank", "ada", logged, client.EraseOptions{Position: erased.Position}))(t)
-		p.east.awaitContents("bank", ":in : :in ada:new +ada]")
+		clone("late")
+		for _, tenant := range []string{"bank", "early", "late"} {
+			sure(p.east.admin.EraseUserBefore(ctx, tenant, "ada", logged, o))(t)
+			p.east.awaitContents(tenant, ":in : :in ada:new +ada]")
+		}
 	})
 }

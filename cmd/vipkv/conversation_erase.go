@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,7 +25,8 @@ run it again.
 A restore, a recovery, a promotion or an import can undo an erasure. So keep a list for each
 tenant with --log, and afterwards replay all of it with --replay. That spares what a user has
 written since the erasure. The list is a CSV file with lines such as ` + erasureLine + `.
---log adds the erasure's position in the tenant's history, so that wrong clocks do no harm.
+--log adds the erasure's position in the tenant's history, which guards against wrong clocks.
+A line without a position needs --trust-times. A time in the future is always refused.
 
 With --tenant and the admin credential, it also works before vipkv cluster recover confirm.`
 
@@ -37,7 +39,7 @@ const sparedShownMax = 20
 type eraseCall struct {
 	*app
 	tenant, logFile, replayFile string
-	asAdmin, yes                bool
+	asAdmin, yes, trustTimes    bool
 }
 
 func newEraseUser(a *app) *cobra.Command {
@@ -53,6 +55,8 @@ func newEraseUser(a *app) *cobra.Command {
 				return usagef("usage: "+c.UseLine(), "give either a user or --replay")
 			case logs && replays:
 				return usagef("", "--log needs a user, and does not go with --replay")
+			case e.trustTimes && !replays:
+				return usagef("", "--trust-times needs --replay")
 			case logs && (e.logFile == "" || e.logFile == "-") || replays && e.replayFile == "":
 				return usagef("", "the list of erased users needs the name of a file")
 			case replays:
@@ -65,6 +69,7 @@ func newEraseUser(a *app) *cobra.Command {
 	c.Flags().StringVar(&e.tenant, "tenant", "", "as an administrator: the tenant of the user")
 	c.Flags().StringVar(&e.logFile, "log", "", "add the user, and the time and position of the erasure, to this file")
 	c.Flags().StringVar(&e.replayFile, "replay", "", "repeat the erasures in this file, each up to its time; - reads standard input")
+	c.Flags().BoolVar(&e.trustTimes, "trust-times", false, "also replay lines without a position; a time that is too late erases newer data")
 	return c
 }
 
@@ -141,11 +146,7 @@ func (e *eraseCall) failed(err error, done client.Erased) error {
 	code, hint := explain(err)
 	_, ambiguous := errors.AsType[*rpcerr.AmbiguousError](err)
 	_, inactive := errors.AsType[*rpcerr.TenantStateError](err)
-	switch invalid, ok := errors.AsType[*rpcerr.InvalidArgumentError](err); {
-	case ok && invalid.Field == "before":
-		hint = "give that line the erasure's time by this cluster's clock and no position, and run the command again; " +
-			"do not wait until it has passed, " +
-			"because a replay then erases what the user writes meanwhile"
+	switch {
 	case ambiguous || done != (client.Erased{}):
 		hint = "the user may be erased in part; run the command again"
 	case inactive && !e.asAdmin:
@@ -196,14 +197,49 @@ func (e *eraseCall) replay(ctx context.Context) error {
 			return cl.Admin().EraseUserBefore(ctx, e.tenant, user, before, o)
 		}
 	}
+	if !e.trustTimes {
+		erase = erasures.RequirePosition(erase)
+	}
 	done, err := erasures.Replay(ctx, entries, erase, func(r erasures.Result) {
 		e.showProgress(fmt.Sprintf("%s%d of %s", progressBar(uint64(r.Users), uint64(len(entries))), r.Users, users))
 	})
 	if e.showProgress(""); err != nil {
 		return e.failed(fmt.Errorf("replayed %d of %s: %w", done.Users, users, err), done.Erased)
 	}
+	if len(done.Refused) > 0 {
+		return e.refused(done, users)
+	}
 	return e.result(object{"users": done.Users, "conversations": done.Conversations, "records": done.Records, "spared": done.Spared},
 		"ok, replayed %s: erased %s\n%s", users, erasedText(done.Erased), sparedText(done.Spared))
+}
+
+// refused returns the error of a replay that has left lines out. It names each wrong time, because one that lies in the
+// future shows only until it has passed.
+func (e *eraseCall) refused(done erasures.Result, users string) error {
+	var reasons, hints []string
+	bare := 0 // lines without a position
+	for _, r := range done.Refused {
+		if errors.Is(r.Err, erasures.ErrNoPosition) {
+			if bare++; bare > 1 {
+				continue
+			}
+		}
+		reasons = append(reasons, fmt.Sprintf("line %d, user %q: %v", r.Line, r.User, r.Err))
+	}
+	if bare < len(done.Refused) {
+		hints = append(hints, "replace each wrong time by the erasure's true time or an earlier one, and run the command again; "+
+			"do not wait until it has passed, because a replay may then erase what the user writes meanwhile")
+	}
+	if bare > 0 {
+		hints = append(hints, "to replay "+plural(bare, "line")+" without a position, "+
+			"check that no time is later than its erasure by this cluster's clock, and give --trust-times")
+	}
+	if !e.json {
+		for line := range strings.Lines(sparedText(done.Spared)) {
+			e.note(strings.TrimSpace(line))
+		}
+	}
+	return failf(exitUsage, strings.Join(hints, "; "), "replayed %d of %s: %s", done.Users, users, strings.Join(reasons, "; "))
 }
 
 func sparedText(users []string) string {

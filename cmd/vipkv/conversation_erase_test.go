@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
+	"time"
 )
 
 func TestReplayOfErasures(t *testing.T) {
@@ -35,7 +36,13 @@ func TestReplayOfErasures(t *testing.T) {
 	want(exitUsage, `either a user or --replay`, erase+"--yes")
 	want(exitUsage, `either a user or --replay`, erase+"cy --yes --replay "+list)
 	want(exitUsage, `nobody was erased: .*: line 2`, erase+"--yes --replay", writeFile(t, "list", "cy,2001-12-27T09:29:34Z\ncy,now\n"))
-	want(exitUsage, `replayed 1 of 2 users: line 1, user "cy".*in the future(?s).*do not wait`, erase+"--yes --replay", writeFile(t, "list", "cy,2999-01-01T00:00Z\nbob,2001-12-27T09:29:34Z\n"))
+	want(exitUsage, `replayed 1 of 2 users: line 1, user "cy".*in the future(?s).*do not wait`, erase+"--yes --trust-times --replay", writeFile(t, "list", "cy,2999-01-01T00:00Z\nbob,2001-12-27T09:29:34Z\n"))
+	want(exitUsage, `line 1, user "cy".*line 2, user "bob"`, erase+"--yes --trust-times --replay",
+		writeFile(t, "list", "cy,2999-01-01T00:00Z\nbob,2999-01-01T00:00Z\n"))
+	late := time.Now().Format(time.RFC3339Nano) // as from a clock that was ahead at Bob's erasure
+	want(exitUsage, `line 1, user "bob": it has no position(?s).*2 lines without a position.*--trust-times`, erase+"--yes --replay",
+		writeFile(t, "list", "bob,"+late+"\ncy,"+late))
+	want(exitOK, `bob +new\n`, "conversation history room --user cy")
 	want(exitOK, `cy +old\n`, "conversation history room --user cy")
 
 	want(exitOK, `"records":2,"spared":\[\],"users":2`, erase+"--tenant copy --yes --json --replay "+list)

@@ -14,8 +14,8 @@ type EraseReceipt struct {
 	// Time is the argument with which EraseUserBefore repeats the erasure. It comes from the cluster's calendar, and its nanoseconds
 	// order it among the writes of its millisecond. It is zero if a node of 0.6.0 or older has answered.
 	Time time.Time
-	// Position is the erasure's place in the tenant's history, for EraseOptions.Position. With it, a repetition does not depend on
-	// the clusters' clocks. It is empty if Time is zero.
+	// Position is the erasure's place in the tenant's history, for EraseOptions.Position. With it, a repetition spares all that a
+	// restored or promoted copy has written itself, whatever its clocks say. It is empty if Time is zero.
 	Position string
 	// Spared is true if EraseUserBefore has found data of the user that is newer, or may be.
 	Spared bool

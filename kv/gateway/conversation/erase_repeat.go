@@ -92,12 +92,13 @@ func (s *Service) EraseUserBefore(
 // beforeMin is above any count of milliseconds or microseconds since 1970, and below the timestamps from 1972 on.
 const beforeMin = 1e16
 
-// checkTime refuses a time in the future, because restores would later erase what the user writes until then.
+// checkTime refuses a time in the future, because restores would later erase what the user writes until then. A position
+// does not excuse it: the clock that was ahead has made the position too, and disk images may have undone that jump.
 func (r *repeater) checkTime(req *vipkvpb.EraseUserBeforeRequest) error {
 	switch now := proto.Timestamp(r.at.Began); {
 	case req.Before < beforeMin:
 		return rpcerr.Invalid("before", "must be a timestamp: the milliseconds since 1970, times 262144")
-	case r.Before > uint64(now):
+	case req.Before > uint64(now):
 		return rpcerr.Invalid("before", "lies in the future; the cluster's time is "+input.FormatTime(time.UnixMilli(now.Physical())))
 	}
 	return nil

@@ -23,15 +23,35 @@ type Eraser func(ctx context.Context, user string, before time.Time, o client.Er
 // Result counts what a replay has done.
 type Result struct {
 	client.Erased
-	Users  int      // who are finished
-	Spared []string // those of them who have data that is or may be newer, in order
+	Users   int       // who are finished
+	Spared  []string  // those of them who have data that is or may be newer, in order
+	Refused []Refusal // ordered by line; their users are not finished
 }
 
-// Replay repeats the erasures of users, and calls progress after each user. If the cluster refuses an entry's time, Replay finishes the other
-// users before it fails. Any other error ends it at once.
+// ErrNoPosition is the reason for which RequirePosition refuses an entry.
+var ErrNoPosition = errors.New("it has no position, so nothing proves that the user's data is older than the erasure")
+
+// RequirePosition returns an Eraser that refuses a time alone. If that time was ahead of the cluster's, it covers what the user
+// wrote after the erasure, and once it has passed, nothing shows that.
+func RequirePosition(erase Eraser) Eraser {
+	return func(ctx context.Context, user string, before time.Time, o client.EraseOptions) (client.Erased, error) {
+		if o.Position == "" {
+			return client.Erased{}, ErrNoPosition
+		}
+		return erase(ctx, user, before, o)
+	}
+}
+
+// Refusal is an entry that has erased nothing, because its time cannot be trusted.
+type Refusal struct {
+	Entry
+	Err error
+}
+
+// Replay repeats the erasures of users, and calls progress after each user. It goes on after a Refusal, so the caller must
+// check Result.Refused. Any other error ends it at once.
 func Replay(ctx context.Context, users [][]Entry, erase Eraser, progress func(Result)) (Result, error) {
-	var mu sync.Mutex // guards total and refused
-	var refused error
+	var mu sync.Mutex // guards total
 	total := Result{Spared: []string{}}
 	g, running := errgroup.WithContext(ctx)
 	g.SetLimit(usersAtOnce)
@@ -44,10 +64,8 @@ func Replay(ctx context.Context, users [][]Entry, erase Eraser, progress func(Re
 			mu.Lock()
 			defer mu.Unlock()
 			total.Conversations, total.Records = total.Conversations+done.Conversations, total.Records+done.Records
-			if err != nil {
-				if invalid, ok := errors.AsType[*rpcerr.InvalidArgumentError](err); ok && invalid.Field == "before" {
-					refused, err = cmp.Or(refused, err), nil
-				}
+			total.Refused = append(total.Refused, done.Refused...)
+			if err != nil || len(done.Refused) > 0 {
 				return err
 			}
 			if spared {
@@ -60,15 +78,18 @@ func Replay(ctx context.Context, users [][]Entry, erase Eraser, progress func(Re
 	}
 	err := cmp.Or(g.Wait(), ctx.Err())
 	slices.Sort(total.Spared)
-	return total, cmp.Or(err, refused)
+	slices.SortFunc(total.Refused, func(a, b Refusal) int { return cmp.Compare(a.Line, b.Line) })
+	return total, err
 }
 
 // replayUser repeats one user's erasures in turn, so that the last one sees whether any data is left.
-func replayUser(ctx context.Context, entries []Entry, erase Eraser) (total client.Erased, spared bool, err error) {
+func replayUser(ctx context.Context, entries []Entry, erase Eraser) (total Result, spared bool, err error) {
 	for _, e := range entries {
 		done, err := erase(ctx, e.User, e.Time, client.EraseOptions{Position: e.Position, Done: func(r client.EraseReceipt) { spared = r.Spared }})
 		total.Conversations, total.Records = total.Conversations+done.Conversations, total.Records+done.Records
-		if err != nil {
+		if invalid, ok := errors.AsType[*rpcerr.InvalidArgumentError](err); ok && invalid.Field == "before" || errors.Is(err, ErrNoPosition) {
+			total.Refused = append(total.Refused, Refusal{e, err})
+		} else if err != nil {
 			return total, false, fmt.Errorf("line %d, user %q: %w", e.Line, e.User, err)
 		}
 	}

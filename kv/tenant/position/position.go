@@ -10,7 +10,6 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"hash/crc32"
-	"math"
 	"slices"
 	"strings"
 
@@ -67,18 +66,16 @@ func knownUntil(record *internalpb.TenantRecord, era, next *vipkvpb.Era) uint64 
 }
 
 // Before returns the timestamp before which the writes of a tenant precede the erasure. date is the erasure's time by the calendar.
+//
+// A start from disk images begins no era, and may undo a jump of the time. Later writes then get lower timestamps than the
+// erasure, and each copy of the tenant inherits them. So the date is always a bound too, which at worst spares too much.
 func (p Position) Before(record *internalpb.TenantRecord, date uint64) uint64 {
-	eras, end := tenant.ErasOf(record), uint64(math.MaxUint64)
-	// A start from disk images begins no era, and may undo a jump of the time, so later writes can get lower timestamps than the
-	// erasure. Nothing else undoes an erasure within its era. So the date is a bound there too, and at worst spares too much.
-	if idOf(eras[len(eras)-1]) == p[0].era {
-		end = date
-	}
-	for _, era := range slices.Backward(eras) {
+	end := date
+	for _, era := range slices.Backward(tenant.ErasOf(record)) {
 		if i := slices.IndexFunc(p, func(b bound) bool { return b.era == idOf(era) }); i >= 0 {
 			return max(min(p[i].before, end), beforeAll)
 		}
-		end = era.After + 1
+		end = min(era.After+1, date)
 	}
 	// The writes before the first era come from a release that had no eras, and so no positions either.
 	return max(min(p[0].before, end), beforeAll)

@@ -44,11 +44,11 @@ func TestBefore(t *testing.T) {
 	}
 }
 
-func TestTheDateBoundsOnlyTheErasingEra(t *testing.T) {
+func TestTheDateBoundsEachCopy(t *testing.T) {
 	first := copyOf(nil, 1, 0, 0)
 	p := Of(first, 500)
 	got := []uint64{p.Before(first, 300), p.Before(first, 700), p.Before(copyOf(first, 2, 0, 400), 300), p.Before(copyOf(first, 1, 64, 600), 300)}
-	if want := []uint64{300, 500, 401, 500}; !slices.Equal(got, want) {
+	if want := []uint64{300, 500, 300, 300}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

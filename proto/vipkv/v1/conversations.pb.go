@@ -1839,9 +1839,9 @@ type EraseUserBeforeRequest struct {
 	User        string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
 	ResumeToken []byte                 `protobuf:"bytes,2,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"` // as in EraseUserRequest
 	Before      uint64                 `protobuf:"varint,3,opt,name=before,proto3" json:"before,omitempty"`                             // EraseUserResponse.at, or milliseconds since 1970 times 262,144; it must not lie in the future
-	// EraseUserResponse.position. With it, no clocks are compared: the call erases what precedes the erasure in the tenant's
-	// history, and spares what a restored or promoted copy has written itself. before may then lie in the future. It bounds the
-	// original times of imported records, and all writes while the tenant is still in the erasure's era.
+	// EraseUserResponse.position. With it, the call erases only what also precedes the erasure in the tenant's
+	// history, and spares what a restored or promoted copy has written itself. It does not bound the
+	// original times of imported records. Without it, a time that is later than the erasure erases newer data.
 	Position      string `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
