@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/vipkv/vipkv/proto/callinfo"
@@ -11,24 +12,41 @@ import (
 // CallID returns the id of the call that has failed with err, for `vipkv call show` and Client.Calls. It returns "" if the
 // call was never sent. The error's text does not contain the id, so that equal failures have equal texts.
 func CallID(err error) string {
-	if e, ok := errors.AsType[*callError](err); ok {
-		return e.id.String()
+	if e, ok := errors.AsType[identified](err); ok {
+		return e.callID().String()
 	}
 	return ""
 }
 
-// callError is the error of a call that was sent.
+type identified interface {
+	error
+	callID() callinfo.ID
+}
+
+// callError is the error of a call that was sent. Programs may unwrap an error once to get its cause. So callError and
+// joinedCallError take the place of the outermost wrapper, instead of adding one.
 type callError struct {
 	error
 	id callinfo.ID
 }
 
-func (e *callError) Unwrap() error { return e.error }
+func (e *callError) callID() callinfo.ID { return e.id }
+func (e *callError) Unwrap() error       { return cmp.Or(errors.Unwrap(e.error), e.error) }
 
-// withCallID returns err with the id, unless that is 0.
+type joinedCallError struct {
+	callError
+	causes []error
+}
+
+func (e *joinedCallError) Unwrap() []error { return e.causes }
+
+// withCallID returns a result of fmt.Errorf with the id, unless that is 0.
 func withCallID(err error, id callinfo.ID) error {
 	if id == 0 {
 		return err
+	}
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		return &joinedCallError{callError{err, id}, joined.Unwrap()}
 	}
 	return &callError{err, id}
 }
