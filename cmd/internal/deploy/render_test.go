@@ -202,7 +202,14 @@ func switchesOf(prefix string, values map[string]any) (flags []string) {
 	return flags
 }
 
-// The main Service leads only to the shared pods, so neither a pool's pods nor its clients may depend on it.
+// An upgrade must not send the clients of large pools through a few shared pods.
+func TestRenderMainServiceHasAllPodsByDefault(t *testing.T) {
+	if service := render(t, "--set=pools.vip.replicas=3")["Service/vipkv"]; service == "" || strings.Contains(service, "component:") {
+		t.Errorf("the main Service is:\n%s", service)
+	}
+}
+
+// The main Service may lead only to the shared pods, so neither a pool's pods nor its clients may depend on it.
 func TestRenderPoolNeedsNoSharedPod(t *testing.T) {
 	objects := render(t, "--set=pools.vip.replicas=3,pools.vip.service.type=LoadBalancer,pools.vip.service.annotations.team=bank")
 	for name, wants := range map[string][]string{

@@ -30,6 +30,8 @@ tolerations: []
 # The clients of those tenants use the Service RELEASE-pool-NAME. The pool's own "service" sets its type and annotations.
 #   vip: {replicas: 3, nodeSelector: {disk: nvme}, storage: {size: 500Gi}}
 pools: {}
+# Take the pods of all pools out of the main Service. Set it before you place a tenant or the system range with --exclusive.
+exclusivePools: false
 
 # Whether each pod needs a machine of its own: required or preferred.
 antiAffinity: required

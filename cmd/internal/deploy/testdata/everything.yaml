@@ -25,3 +25,4 @@ extraEnv: [{name: TZ, value: UTC}]
 extraVolumes: [{name: shared, emptyDir: {}}]
 extraVolumeMounts: [{name: shared, mountPath: /shared}]
 link: {enabled: true, sourceRanges: [192.0.2.0/24]}
+exclusivePools: true

@@ -123,7 +123,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/region']"}}
             - name: ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
-            {{- /* The main Service leads only to the shared pods. A pool must be able to stop and join pods without them. */}}
+            {{- /* The main Service may lead only to the shared pods. A pool must be able to stop and join pods without them. */}}
             {{- $endpoints := include "vipkv.endpoints" $ }}
             {{- if $pool }}
             {{- range until 3 }}

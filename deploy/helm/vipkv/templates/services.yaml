@@ -21,7 +21,7 @@ spec:
 {{- $service := $.Values.service }}
 {{- if $pool }}{{ $service = (index $.Values.pools $pool).service | default (dict) }}{{ end }}
 ---
-# The endpoint for clients. Each pool has its own, so that other tenants' clients stay away from its pods.
+# The endpoint for clients. Each pool has its own. The main one leads to all pods, unless exclusivePools is set.
 apiVersion: v1
 kind: Service
 metadata:
@@ -33,7 +33,9 @@ spec:
   type: {{ $service.type | default "ClusterIP" }}
   selector:
     {{- include "vipkv.selector" $ | nindent 4 }}
+    {{- if or $pool $.Values.exclusivePools }}
     app.kubernetes.io/component: {{ list "node" $pool | compact | join "-" }}
+    {{- end }}
   ports:
     - {name: client, port: 7400}
     {{- if $.Values.http.enabled }}
