@@ -61,7 +61,8 @@ func (r *Registry) suspendedByOperator(ctx context.Context, record *internalpb.T
 
 func (r *Registry) readAccess(ctx context.Context, of *internalpb.TenantRecord) (*internalpb.Access, error) {
 	a, owner := &internalpb.Access{ClusterId: r.cfg.Cluster, Name: of.Name, Customer: CustomerOf(of)}, proto.TenantID(of.Id)
-	list, err := r.Credentials(ctx, owner)
+	// The calendar may be ahead after wrong clocks, and an expired credential in a copy does no harm.
+	list, err := r.unexpiredCredentials(ctx, owner, r.cfg.EarliestMs())
 	if err == nil {
 		a.TokenKeys, err = r.TokenKeys(ctx, owner)
 	}
@@ -70,12 +71,8 @@ func (r *Registry) readAccess(ctx context.Context, of *internalpb.TenantRecord) 
 	}
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(hashReadsMax)
-	// The calendar may be ahead after wrong clocks, and an expired credential in a copy does no harm.
-	size, nowMs := 0, min(r.cfg.Calendar().UnixMilli(), r.cfg.Now().UnixMilli())
+	size := 0
 	for _, info := range list {
-		if info.ExpiresMs != 0 && info.ExpiresMs <= nowMs {
-			continue
-		}
 		c := &internalpb.HashedCredential{KeyId: info.KeyID, Record: info.record()}
 		if size += pb.Size(c) + sha256.Size; size > accessBytesMax {
 			a.Omitted++

@@ -175,7 +175,7 @@ func (e *Eraser) finish(ctx context.Context, d deletion) error {
 	}
 	err := e.cfg.KV.Commit(ctx, []Condition{{deletionKey(d.tenant), d.version}}, []Mutation{
 		{Key: deletionKey(d.tenant), Delete: true}, {Key: idKey(d.tenant), Delete: true},
-		{Key: nameKey(d.record.Name), Delete: true},
+		{Key: nameKey(d.record.Name), Delete: true}, {Key: stampKey(d.tenant), Delete: true},
 	})
 	if _, failed := failedCondition(err); failed {
 		return nil // another node's Eraser has changed the DeletionRecord

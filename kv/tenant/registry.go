@@ -49,6 +49,8 @@ type RegistryConfig struct {
 	ClusterTime func() time.Time
 	// Calendar returns the date by which credentials expire. Default: ClusterTime.
 	Calendar func() time.Time
+	// EarliestMs returns the calendar, or the time of most nodes' clocks if that is earlier. Default: the earlier of Calendar and Now.
+	EarliestMs func() int64
 	// Timestamp returns a fresh timestamp. Default: that of ClusterTime.
 	Timestamp func(context.Context) (proto.Timestamp, error)
 	// Cluster is the cluster's id in hexadecimal. It is stored with the keys that the cluster makes in key services.
@@ -69,6 +71,7 @@ type Registry struct {
 	unguarded SystemKV // cfg.KV without its pairGuard
 	creations creationQueue
 	census    census
+	unexpired unexpiredCache
 }
 
 // NewRegistry returns a Registry, or an error when the configuration is incomplete.
@@ -87,12 +90,15 @@ func NewRegistry(cfg RegistryConfig) (*Registry, error) {
 	if cfg.Calendar == nil {
 		cfg.Calendar = cfg.ClusterTime
 	}
+	if cfg.EarliestMs == nil {
+		cfg.EarliestMs = func() int64 { return min(cfg.Calendar().UnixMilli(), cfg.Now().UnixMilli()) }
+	}
 	if cfg.Timestamp == nil {
 		cfg.Timestamp = func(context.Context) (proto.Timestamp, error) {
 			return proto.MakeTimestamp(cfg.ClusterTime().UnixMilli(), 0), nil
 		}
 	}
-	unguarded := revisionKV{reservationsKV{cfg.KV}, cfg.ClusterVersion}
+	unguarded := revisionKV{reservationsKV{stampsKV{cfg.KV}}, cfg.ClusterVersion}
 	cfg.KV = pairGuard{unguarded, cfg.ClusterVersion}
 	return &Registry{cfg: cfg, unguarded: unguarded, census: census{turn: make(chan struct{}, 1)}}, nil
 }
