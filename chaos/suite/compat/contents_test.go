@@ -32,6 +32,8 @@ type contents struct {
 
 	Consumers string `json:",omitempty"` // the credential of the tenant from addConsumers
 
+	Guaranteed bool `json:",omitempty"` // see addGuarantees
+
 	Rooms *conversations `json:",omitempty"`
 
 	Files *userFiles `json:",omitempty"` // only in testdata/files-N.tar.gz

@@ -59,6 +59,9 @@ func openSample(t *testing.T, archive string) {
 		if c.Format >= version.Corrections {
 			checkLead(t, admin)
 		}
+		if c.Guaranteed {
+			checkGuarantees(t, admin, c.Stopped.UnixMilli())
+		}
 		if c.Watched != nil {
 			checkPast(t, c.reader(t, c.Tenants[0]).c, c.Watched)
 		}

@@ -124,6 +124,10 @@ func TestWriteSample(t *testing.T) {
 	if format >= version.Placement {
 		sample.DeadNode = addDeadNode(t, c, admin)
 	}
+	if format >= version.Guarantees {
+		addGuarantees(t, admin)
+		sample.Guaranteed = true
+	}
 	must(t, c.WaitCaughtUp(ctx))
 	must(t, c.Stop(1, 2, 3))
 	for n := 1; n <= 3; n++ {
