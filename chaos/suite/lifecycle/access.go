@@ -32,6 +32,8 @@ type pass struct {
 	credential       string
 	signer           *token.Signer
 	limited, revoked bool
+	expiresMs        int64 // 0: never
+	expired          bool
 	stranded         bool // it names a CA that has ended
 }
 
@@ -111,10 +113,11 @@ func (s *sequence) grantAccess() bool {
 		s.setRole(t)
 		time.Sleep(spread)
 	}
-	for _, role := range []string{"", roleName} {
-		made, err := s.admin.CreateLimitedCredential(s.ctx, client.Owner{Tenant: t.name}, "pass", client.CredentialLimits{Role: role})
+	for _, limits := range []client.CredentialLimits{{}, {Role: roleName, ValidFor: passLifetime}} {
+		made, err := s.admin.CreateLimitedCredential(s.ctx, client.Owner{Tenant: t.name}, "pass", limits)
 		s.must(err)
-		s.passes[t.client] = append(s.passes[t.client], &pass{id: made.Info.Id, credential: made.Credential, limited: role != ""})
+		s.passes[t.client] = append(s.passes[t.client], &pass{id: made.Info.Id, credential: made.Credential, limited: limits.Role != "",
+			expiresMs: made.Info.ExpiresMs})
 	}
 	public, private, err := ed25519.GenerateKey(nil)
 	s.must(err)
@@ -173,8 +176,9 @@ func (s *sequence) judgeAccess(t *tenant) bool {
 	s.must(err)
 	equal(s, fmt.Sprint("the role of ", t), s.readRole(t), t.role)
 	for _, p := range s.passes[t.client] {
-		listed := slices.ContainsFunc(credentials, func(c *vipkvpb.Credential) bool { return c.Id == p.id && c.Label == "pass" }) ||
-			slices.ContainsFunc(signers, func(k *vipkvpb.TokenKey) bool { return k.Id == p.id && k.Label == "pass" })
+		listed := slices.ContainsFunc(credentials, func(c *vipkvpb.Credential) bool {
+			return c.Id == p.id && c.Label == "pass" && c.ExpiresMs == p.expiresMs
+		}) || slices.ContainsFunc(signers, func(k *vipkvpb.TokenKey) bool { return k.Id == p.id && k.Label == "pass" })
 		equal(s, fmt.Sprintf("whether %v lists %s", t, p.id), listed, !p.revoked)
 		s.tryPass(t, p)
 	}
@@ -198,7 +202,7 @@ func (s *sequence) tryPass(t *tenant, p *pass) {
 		switch _, err := c.Get(s.ctx, []byte(key)); {
 		case p.stranded:
 			equal(s, fmt.Sprintf("whether %s (%v) is about the CA", what, err), strings.Contains(fmt.Sprint(err), "not in the cluster"), true)
-		case p.revoked:
+		case p.revoked || p.expired:
 			equal(s, what, status.Code(err), codes.Unauthenticated)
 		case t.phase != active:
 			equal(s, what, refusalOf(err), notActive)

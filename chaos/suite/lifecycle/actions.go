@@ -150,6 +150,7 @@ func finale() []action {
 		{"last: backups", 1, (*sequence).checkAllBackups},
 		{"last: wrong clocks", 1, (*sequence).bootWithWrongClocks},
 		{"last: replicas", 1, (*sequence).verifyRanges},
+		{"last: expiry", 1, (*sequence).expireCredential},
 	}
 }
 

@@ -12,6 +12,8 @@ func (s *sequence) bootWithWrongClocks() bool {
 	s.grantAccess()
 	nodes, ahead := []int{1, 2, 3}[:s.cluster.Len()], pick(s, 20*time.Minute, 8*time.Hour)
 	s.logf("%v ahead", ahead)
+	owner := s.inPhase(active)[0]
+	brief := s.briefPass(owner, 15*time.Minute) // expired by the wrong clocks
 	before := s.now()
 	s.cluster.PowerLoss(nodes...)
 	for _, n := range nodes {
@@ -31,6 +33,7 @@ func (s *sequence) bootWithWrongClocks() bool {
 	time.Sleep(spread)
 	equal(s, "whether the timestamps have stayed ahead", millis(s.now())-millis(before) > (ahead-time.Minute).Milliseconds(), true)
 	s.checkAccess()
+	s.tryPass(owner, brief)
 	s.put()
 	s.send()
 	s.closeSecondSite()
