@@ -98,6 +98,53 @@ func TestPoolBesideASystemPoolServesWithoutSharedNodes(t *testing.T) {
 	inBubble(t, func(t *testing.T) { servesWithoutSharedNodes(t, 5*time.Second, "vip", "system") })
 }
 
+// Virtual time knows no lack of CPU. To other nodes, an overloaded one is one that stays connected and answers late.
+func TestPoolDoesNotWaitForOverloadedSharedNodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: six nodes, and minutes in virtual time")
+	}
+	inBubble(t, func(t *testing.T) {
+		c, credential := newDedicated(t, "vip")
+		old := c.clientOfNodes(credential, 4, 6)
+		for shared := 1; shared <= 3; shared++ {
+			for to := 1; to <= 6; to++ {
+				c.Net.Delay(c.Addr(shared), c.Addr(to), 700*time.Millisecond)
+			}
+		}
+		defer c.Net.HealAll()
+		for range 10 {
+			time.Sleep(3 * time.Second)
+			if took := max(chatOnce(t, old), chatOnce(t, c.clientOfNodes(credential, 4, 6))); took > 300*time.Millisecond {
+				t.Errorf("the calls took %v", took)
+			}
+		}
+	})
+}
+
+func TestPoolErasesAndStaysIdleWithoutSharedNodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes in virtual time")
+	}
+	inBubble(t, func(t *testing.T) {
+		c, credential := newDedicated(t, "vip")
+		ctx, bank := t.Context(), c.clientOfNodes(credential, 4, 6)
+		sure(c.NewTenant(ctx, "shop"))(t)
+		chatOnce(t, bank)
+		time.Sleep(20 * time.Second)
+		c.PowerLoss(1, 2, 3)
+		sure(bank.EraseUser(ctx, "bob", client.EraseOptions{}))(t)
+		time.Sleep(90 * time.Second)
+		for n := 1; n <= 3; n++ {
+			must(t, c.Start(n))
+		}
+		time.Sleep(40 * time.Second)
+		own, shared := sure(bank.Report(ctx, nil))(t), sure(c.admin.TenantReport(ctx, "shop", nil))(t)
+		if own.Total.NoDataMs > 0 || shared.Total.NoDataMs < 60_000 || len(own.Users) != 1 {
+			t.Errorf("the pool's tenant has %v and the users %v, and the other %v", own.Total, own.Users, shared.Total)
+		}
+	})
+}
+
 func TestExclusivePoolSendsOtherTenantsAway(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c, credential := newDedicated(t, "vip")

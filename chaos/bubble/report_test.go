@@ -131,6 +131,9 @@ func TestReportAgreesWithTheClient(t *testing.T) {
 		sure(cl.SetMembers(ctx, "spam", client.MemberChanges{Remove: []string{"mallory"}}))(t)
 		wantNames(sure(cl.Report(ctx, nil))(t), "mallory,ada,spam")
 		sure(m.admin.EraseUser(ctx, "acme", "mallory", client.EraseOptions{}))(t)
-		wantNames(sure(cl.Report(ctx, nil))(t), ",ada,spam")
+		sure(cl.SetMembers(ctx, "spam", client.MemberChanges{Set: []client.Member{{User: "mallory"}}}))(t)
+		if users := sure(cl.Report(ctx, nil))(t).Users; len(users) != 1 || string(users[0].Name) != "ada" {
+			t.Errorf("after an erased user has signed up again, the users are %v", users)
+		}
 	})
 }

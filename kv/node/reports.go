@@ -15,11 +15,17 @@ func (n *Node) reportConfig() report.Config {
 		Customer: n.quotas.limiter.Customer, Pseudonym: n.quotas.limiter.Pseudonym,
 		HeldSealer: n.heldSealer, SealerFor: n.sealerFor, KnowsUser: n.knowsUser,
 		AllRangesWork: n.member.AllRangesWork, LeadsSystemRange: n.member.LeadsSystemRange, Yield: n.member.Yield,
-		NowMs: n.member.ClusterMs, ClusterVersion: n.member.Version, Logger: n.log, Registerer: n.metrics}
+		TenantsDown: n.member.TenantsDown,
+		NowMs:       n.member.ClusterMs, ClusterVersion: n.member.Version, Logger: n.log, Registerer: n.metrics}
 }
 
 func (n *Node) knowsUser(ctx context.Context, t proto.TenantID, user string) (bool, error) {
 	return (&conversation.Service{Tenant: t, Router: n.member.Router(), Commits: n.member.Commits()}).KnowsUser(ctx, user)
+}
+
+// eraseFromReports may be passed on before the monitor is open.
+func (n *Node) eraseFromReports(ctx context.Context, t proto.TenantID, user string, beforeMs int64) error {
+	return n.monitor.reports.Erase(ctx, t, user, beforeMs)
 }
 
 func (n *Node) heldSealer(t proto.TenantID) mvcc.Sealer {

@@ -104,13 +104,31 @@ func (r *Recorder) addCallers(c rowCopy) {
 	}
 	c.encoded.Users = encode(c.users, "u-", "")
 	c.encoded.Streams = encode(c.streams, "c-", "\xff")
-	if len(names.Names) == 0 {
-		return
+	if len(names.Names) > 0 {
+		c.encoded.SealedNames = sealNames(r.cfg.HeldSealer(t), c.key, names.Names)
 	}
-	if sealer := r.cfg.HeldSealer(t); sealer != nil {
-		plain, _ := gproto.Marshal(names)                                    // bytes always encode
-		c.encoded.SealedNames, _ = sealer.Seal(nil, namesMeta(c.key), plain) // fails if the keys have just been dropped
+}
+
+// sealNames returns nil without names or keys.
+func sealNames(sealer mvcc.Sealer, key string, names [][]byte) []byte {
+	if sealer == nil || len(names) == 0 {
+		return nil
 	}
+	plain, _ := gproto.Marshal(&internalpb.CallerNames{Names: names}) // bytes always encode
+	sealed, _ := sealer.Seal(nil, namesMeta(key), plain)              // fails if the keys have just been dropped
+	return sealed
+}
+
+// openNames returns nil without the right key. A rotation or a replacement takes away that of older names.
+func openNames(sealer mvcc.Sealer, key string, sealed []byte) [][]byte {
+	if sealer == nil || len(sealed) == 0 {
+		return nil
+	}
+	names := new(internalpb.CallerNames)
+	if plain, err := sealer.Open(nil, namesMeta(key), sealed); err != nil || gproto.Unmarshal(plain, names) != nil {
+		return nil
+	}
+	return names.Names
 }
 
 // callerSums adds up the users or the streams of many rows, by pseudonym.
@@ -125,8 +143,11 @@ type callerSum struct {
 }
 
 // add adds one list of a row. The names of that list begin at the place first.
-func (s callerSums) add(row storedRow, list []*internalpb.CallerCounts, first int) {
+func (s callerSums) add(row storedRow, list []*internalpb.CallerCounts, first int, gone erased) {
 	for i, c := range list {
+		if gone.covers(c, row.number) {
+			continue
+		}
 		sum := s[c.Pseudonym]
 		if sum == nil {
 			sum = &callerSum{ReportCaller: &vipkvpb.ReportCaller{Pseudonym: c.Pseudonym}}
@@ -147,19 +168,14 @@ func (s callerSums) top(sealer mvcc.Sealer) (top []*vipkvpb.ReportCaller) {
 	})
 	for _, sum := range sums[:min(len(sums), callersShown)] {
 		top = append(top, sum.ReportCaller)
-		if sealer == nil || sum.sealed == nil {
-			continue
-		}
-		// A rotation or a replacement takes away the key of older names. Their pseudonyms remain.
-		plain, err := sealer.Open(nil, namesMeta(sum.key), sum.sealed)
-		if names := new(internalpb.CallerNames); err == nil && gproto.Unmarshal(plain, names) == nil && sum.place < len(names.Names) {
-			sum.Name = names.Names[sum.place]
+		if names := openNames(sealer, sum.key, sum.sealed); sum.place < len(names) {
+			sum.Name = names[sum.place]
 		}
 	}
 	return top
 }
 
-// hideErased removes the names that the tenant's data no longer has (I4).
+// hideErased removes the names that the tenant's data no longer has. An erasure at the other site of a pair leaves no mark here (I4).
 func (r *Reader) hideErased(ctx context.Context, t proto.TenantID, users []*vipkvpb.ReportCaller) error {
 	for _, user := range users {
 		if len(user.Name) == 0 {

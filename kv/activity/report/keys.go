@@ -3,12 +3,14 @@ package report
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/kv/tenant/usage"
+	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -42,6 +44,22 @@ const (
 // alone could be that of a deleted tenant, and the id alone that of a tenant from another cluster.
 func accountOf(name string, customer uint32) string { return fmt.Sprintf("%s/%d", name, customer) }
 
+// idsOf returns a tenant's id, and then those that its account may have had before a replacement.
+func idsOf(record *internalpb.TenantRecord) []proto.TenantID {
+	ids := []proto.TenantID{proto.TenantID(record.Id)}
+	for _, s := range record.Successions {
+		for _, id := range []proto.TenantID{proto.TenantID(s.PredecessorId), proto.TenantID(s.SuccessorId)} {
+			if !slices.Contains(ids, id) {
+				ids = append(ids, id)
+			}
+		}
+	}
+	return ids
+}
+
+// stepExpiryMs returns when the rows of a step are no longer needed.
+func stepExpiryMs(step int64) int64 { return (step+1)*stepMs + (weekDays+1)*dayMs }
+
 func stepsPrefix(day int64) string { return fmt.Sprintf("report/steps/%06d/", day) }
 
 // stepPrefix returns the key of a step's row without its writer. As the bound of a scan, step may lie outside day.
@@ -64,6 +82,8 @@ func parseRow(key string, row *internalpb.ReportRow) (storedRow, error) {
 	parts := strings.Split(key, "/")
 	if len(parts) == 7 { // a step's key also has its day and its writer
 		parts = parts[1:6]
+	} else if len(parts) == 6 { // a mark's key also has a pseudonym
+		parts = parts[:5]
 	}
 	if len(parts) == 5 && wellFormed(row) {
 		if number, err := strconv.ParseUint(parts[4], 10, 32); err == nil {
@@ -73,8 +93,23 @@ func parseRow(key string, row *internalpb.ReportRow) (storedRow, error) {
 	return storedRow{}, fmt.Errorf("the row %q of a report is malformed", key)
 }
 
-// scan visits the rows from start to before end. Each page is read at its own time, so a scan may outlast the history.
+// scan visits the rows from start to before end.
 func scan(ctx context.Context, store usage.Store, start, end string, visit func(storedRow) error) error {
+	return scanItems(ctx, store, start, end, func(item *vipkvpb.Item) error {
+		decoded := &internalpb.ReportRow{}
+		if err := gproto.Unmarshal(item.Value, decoded); err != nil {
+			return fmt.Errorf("read %s: %w", item.Key, err)
+		}
+		row, err := parseRow(string(item.Key), decoded)
+		if err != nil {
+			return err
+		}
+		return visit(row)
+	})
+}
+
+// scanItems reads each page at its own time, so a scan may outlast the history.
+func scanItems(ctx context.Context, store usage.Store, start, end string, visit func(*vipkvpb.Item) error) error {
 	for req := (&vipkvpb.ScanRequest{Start: []byte(start), End: []byte(end), Limit: rowsPerPage}); ; {
 		resp, err := store.Scan(ctx, req)
 		if err != nil {
@@ -82,23 +117,25 @@ func scan(ctx context.Context, store usage.Store, start, end string, visit func(
 		}
 		req.ResumeToken = resp.ResumeToken
 		for _, item := range resp.Items {
-			decoded := &internalpb.ReportRow{}
-			if err := gproto.Unmarshal(item.Value, decoded); err != nil {
-				return fmt.Errorf("read %s: %w", item.Key, err)
-			}
-			row, err := parseRow(string(item.Key), decoded)
-			if err == nil {
-				err = visit(row)
-			}
-			if err != nil {
+			if err := visit(item); err != nil {
 				return err
 			}
-			req.Start, req.ResumeToken = []byte(row.key+"\x00"), nil
+			req.Start, req.ResumeToken = append(slices.Clip(item.Key), 0), nil
 		}
 		if len(resp.ResumeToken) == 0 {
 			return nil
 		}
 	}
+}
+
+// distinct keeps the first write of each key.
+func distinct(writes []*vipkvpb.Mutation) []*vipkvpb.Mutation {
+	seen := map[string]bool{}
+	return slices.DeleteFunc(writes, func(m *vipkvpb.Mutation) bool {
+		repeated := seen[string(m.Key)]
+		seen[string(m.Key)] = true
+		return repeated
+	})
 }
 
 // put returns the write of a row that stays readable for the given number of whole days after its own.

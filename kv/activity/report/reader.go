@@ -98,6 +98,9 @@ func (r *Reader) read(
 			return nil, fmt.Errorf("read the report of tenant %s: %w", record.Name, err)
 		}
 	}
+	if err := addSpared(ctx, r.cfg.Store, p, idsOf(record), cluster.verdicts); err != nil {
+		return nil, fmt.Errorf("read the outages for the report of tenant %s: %w", record.Name, err)
+	}
 	report := &vipkvpb.TenantReport{Tenant: record.Name, ReservedUnitsPerSecond: record.Quota.GetReservedUnitsPerSecond(),
 		Period: &vipkvpb.ReportPeriod{FromMs: p.fromMs, ToMs: p.toMs, StepMs: p.stepMs}, Incomplete: !all && p.inWeek(p.toMs),
 		Total: own.total.step(p.fromMs), Operations: own.total.byOperation(), SlowCalls: own.total.slow, SlowPhases: own.total.slowPhases(),
@@ -135,6 +138,7 @@ type sum struct {
 	verdicts       map[int64]*verdicts // by day
 	summed         map[int64]bool      // the days whose own rows were used
 	users, streams callerSums
+	erased         erased
 }
 
 func newSum(account string, p period) *sum {
@@ -147,6 +151,8 @@ func (s *sum) load(ctx context.Context, cfg Config, unwritten map[string]*intern
 	p := s.period
 	if !p.inWeek(p.fromMs) {
 		err = scan(ctx, cfg.Store, dayKey(s.account, p.fromMs/dayMs), dayKey(s.account, p.toMs/dayMs), s.addDay)
+	} else if s.account != clusterAccount {
+		s.erased, err = readErased(ctx, cfg.Store, s.account)
 	}
 	for day := p.fromMs / dayMs; day*dayMs < p.toMs && err == nil; day++ {
 		if p.inWeek(day*dayMs) && !s.summed[day] && !complete[day] {
@@ -173,8 +179,8 @@ func (s *sum) loadSteps(ctx context.Context, store usage.Store, day int64, unwri
 		s.total.addRow(row)
 		s.steps[p.index(row.number*stepMs)].addRow(row)
 		if p.inWeek(p.fromMs) {
-			s.users.add(row, row.Users, 0)
-			s.streams.add(row, row.Streams, len(row.Users))
+			s.users.add(row, row.Users, 0, s.erased)
+			s.streams.add(row, row.Streams, len(row.Users), nil)
 		}
 	}
 	start, end := stepPrefix(day, s.account, p.fromMs/stepMs), stepPrefix(day, s.account, roundUp(p.toMs, stepMs)/stepMs)

@@ -41,13 +41,15 @@ type Config struct {
 	Customer  func(proto.TenantID) quota.Customer
 	Pseudonym func(t proto.TenantID, user string) string
 	// HeldSealer returns a tenant's cached keys, or nil. SealerFor may wait for a key service, which would hold up the rows of all
-	// tenants, so only a Reader calls it.
+	// tenants, so only readers and scrubs call it.
 	HeldSealer func(proto.TenantID) mvcc.Sealer
 	SealerFor  func(context.Context, proto.TenantID) (mvcc.Sealer, error)
 	// KnowsUser reports whether a user has ever been in a conversation, and was not erased since.
 	KnowsUser func(ctx context.Context, t proto.TenantID, user string) (bool, error)
 	// AllRangesWork reports whether this node has just heard that every range has a leader and a quorum.
-	AllRangesWork    func() bool
+	AllRangesWork func() bool
+	// TenantsDown returns the ids of the tenants that have a range without a leader, as the first and last of ascending spans.
+	TenantsDown      func(context.Context) ([][2]proto.TenantID, error)
 	LeadsSystemRange func() bool
 	// Yield pauses background work while tenants need the node.
 	Yield func(context.Context) error
@@ -65,11 +67,14 @@ type Recorder struct {
 	serials atomic.Uint64
 	shards  [shardCount]shard
 	metrics *metrics
+	marks   marks
+	partial partialOutages
 
 	turn      chan struct{} // capacity 1; its holder writes rows, and owns writtenAt
 	writtenAt time.Time
 
 	summedUpTo string // owned by sumDays: the key at which an interrupted day continues
+	scrubFrom  string // owned by scrub: the key at which the next round begins
 }
 
 // shard guards the rows of some tenants. Those of the cluster belong to the system tenant.
@@ -144,7 +149,7 @@ func (r *Recorder) openLocked(s *shard, t proto.TenantID, slot int64, customer q
 	return w
 }
 
-// Run follows the cluster's time, writes rows and adds up days, until ctx ends.
+// Run follows the cluster's time, writes and scrubs rows, and adds up days, until ctx ends.
 func (r *Recorder) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
 	defer loops.Wait()
@@ -152,8 +157,14 @@ func (r *Recorder) Run(ctx context.Context) error {
 		r.repeat(ctx, writeFewEvery, r.writeDue, "the tenants' reports are kept in memory until they can be written")
 	})
 	loops.Go(func() { r.repeat(ctx, sumEvery, r.sumDays, "a day of the tenants' reports could not be added up yet") })
-	for r.tick(); (wait.Real{}).Sleep(ctx, time.Duration(tickMs-r.cfg.NowMs()%tickMs)*time.Millisecond) == nil; {
-		r.tick()
+	loops.Go(func() {
+		r.repeat(ctx, sumEvery, r.scrub, "erased users stay in the stored rows of the tenants' reports for now")
+	})
+	for worked := r.tick(); (wait.Real{}).Sleep(ctx, time.Duration(tickMs-r.cfg.NowMs()%tickMs)*time.Millisecond) == nil; {
+		before := worked
+		if worked = r.tick(); !worked && !before { // a short election is not worth a list of all ranges
+			r.lookAtOutage(ctx, r.slot.Load())
+		}
 	}
 	return nil
 }
@@ -170,11 +181,11 @@ func (r *Recorder) repeat(ctx context.Context, pause time.Duration, work func(co
 }
 
 // tick moves on to the present slot, and marks it in the cluster's row if all ranges work.
-func (r *Recorder) tick() {
+func (r *Recorder) tick() (marked bool) {
 	slot := r.cfg.NowMs() / slotMs
 	r.slot.Store(slot)
 	if !r.cfg.ClusterVersion.Open(version.Guarantees) || !r.cfg.AllRangesWork() { // older nodes record no calls
-		return
+		return false
 	}
 	s := &r.shards[proto.SystemTenant%shardCount]
 	s.Lock()
@@ -182,4 +193,5 @@ func (r *Recorder) tick() {
 	w := r.openLocked(s, proto.SystemTenant, slot, quota.Customer{Name: clusterName})
 	w.changes++
 	w.slots.served[slot%slotsPerStep] = 1
+	return true
 }

@@ -32,7 +32,7 @@ const (
 type rowCopy struct {
 	of             *row
 	changes        uint64
-	key            string
+	key, account   string
 	encoded        *internalpb.ReportRow
 	users, streams busiest
 }
@@ -52,8 +52,9 @@ func (r *Recorder) copyOf(w *row) (c rowCopy) {
 		e.Tenant, e.ReservedUnitsPerSecond = uint32(w.tenant), w.customer.ReservedUnitsPerSecond
 		e.Served, e.Failed = trimmed(w.slots.served[:]), trimmed(w.slots.failed[:])
 		e.Shed, e.Units = trimmed(w.slots.shed[:]), trimmed(w.slots.units[:])
-		prefix := stepPrefix(w.step/stepsPerDay, accountOf(w.customer.Name, w.customer.ID), w.step)
-		c = rowCopy{w, w.changes, fmt.Sprintf("%s%s-%x", prefix, r.cfg.Process, w.serial), e, w.users.top(), w.streams.top()}
+		account := accountOf(w.customer.Name, w.customer.ID)
+		prefix := stepPrefix(w.step/stepsPerDay, account, w.step)
+		c = rowCopy{w, w.changes, fmt.Sprintf("%s%s-%x", prefix, r.cfg.Process, w.serial), account, e, w.users.top(), w.streams.top()}
 	})
 	r.addCallers(c)
 	return c
@@ -106,9 +107,12 @@ func (r *Recorder) write(ctx context.Context, manyAfter, idleAfter time.Duration
 	if !r.cfg.ClusterVersion.Open(version.Guarantees) {
 		return nil
 	}
-	lookupErr := r.lookUpCustomers(ctx)
+	if err := r.writeWaitingMarks(ctx); err != nil {
+		return err
+	}
+	outages, lookupErr := r.partial.unwritten(), r.lookUpCustomers(ctx)
 	rows := r.unwritten(func(w *row) bool { return w.customer.Name != "" && w.tenant != proto.SystemTenant })
-	if age := time.Since(r.writtenAt); len(rows) == 0 && age < idleAfter || len(rows) > rowsPerPage && age < manyAfter {
+	if age := time.Since(r.writtenAt); len(rows)+len(outages) == 0 && age < idleAfter || len(rows) > rowsPerPage && age < manyAfter {
 		return lookupErr
 	}
 	// The cluster's rows come last, or a crash could make a tenant with unwritten calls look idle.
@@ -119,7 +123,7 @@ func (r *Recorder) write(ctx context.Context, manyAfter, idleAfter time.Duration
 		}
 	}
 	r.writtenAt = time.Now()
-	return lookupErr
+	return errors.Join(lookupErr, r.writePartial(ctx, outages))
 }
 
 // lookUpCustomers reads the records of the tenants whose calls have all ended before the limiter knew them.
@@ -151,8 +155,11 @@ func (r *Recorder) writePage(ctx context.Context, rows []*row) (err error) {
 		if puts[i], err = put(copies[i].key, copies[i].encoded, weekDays); err != nil {
 			return err
 		}
+		if len(copies[i].users) > 0 && r.cfg.NowMs() > (w.step+1)*stepMs+lateMs {
+			puts = append(puts, r.scrubRequest(copies[i].account))
+		}
 	}
-	if err := r.cfg.Store.Write(ctx, puts...); err != nil {
+	if err := r.cfg.Store.Write(ctx, distinct(puts)...); err != nil {
 		return err
 	}
 	for _, c := range copies {
