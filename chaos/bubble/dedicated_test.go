@@ -150,6 +150,9 @@ func TestExclusivePoolSendsOtherTenantsAway(t *testing.T) {
 		c, credential := newDedicated(t, "vip")
 		ctx, shop := t.Context(), sure(c.NewTenant(t.Context(), "shop"))(t)
 		put := func(cl *client.Client) error { return errorOf(cl.Put(ctx, []byte("k"), nil, client.PutOptions{})) }
+		if got := fmt.Sprint(sure(c.admin.TenantPlacement(ctx, "bank"))(t).DependsOn); got != "[the shared nodes, only to store its usage, reports and events]" {
+			t.Errorf("the tenant depends on %s", got)
+		}
 		stranger := c.clientOfNodes(shop, 4, 6)
 		fails(t, put(stranger), "this node is dedicated to other tenants")
 		for range 10 { // each begins at a random endpoint
