@@ -23,11 +23,6 @@ func (n *Node) knowsUser(ctx context.Context, t proto.TenantID, user string) (bo
 	return (&conversation.Service{Tenant: t, Router: n.member.Router(), Commits: n.member.Commits()}).KnowsUser(ctx, user)
 }
 
-// eraseFromReports may be passed on before the monitor is open.
-func (n *Node) eraseFromReports(ctx context.Context, t proto.TenantID, user string, beforeMs int64) error {
-	return n.monitor.reports.Erase(ctx, t, user, beforeMs)
-}
-
 func (n *Node) heldSealer(t proto.TenantID) mvcc.Sealer {
 	if d := n.keyring.Held(t); d != nil {
 		return d

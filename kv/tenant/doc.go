@@ -50,6 +50,7 @@
 //	tenant/id/<10 digits>            TenantRecord
 //	tenant/name/<name>               TenantRecord with id and name only
 //	tenant/cred/<10 digits>/<key id> CredentialRecord, used to list credentials; tenant 0 has the admin credentials
+//	tenant/stamp/<10 digits>         validates cached lists of credentials; each change of the list deletes it
 //	tenant/deletion/<10 digits>      DeletionRecord: a tenant that is being deleted
 //	tenant/fence/<10 digits>         exists while the tenant is suspended; tenant/fences is written with each change
 //	tenant/held/<10 digits>          a recovery or a restore has suspended the tenant until ConfirmRecovery

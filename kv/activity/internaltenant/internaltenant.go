@@ -114,6 +114,13 @@ func (s *Store) Write(ctx context.Context, mutations ...*vipkvpb.Mutation) error
 	return nil
 }
 
+// WriteIf makes one mutation if its key has the given version. Otherwise it returns a *rpcerr.ConditionFailedError.
+func (s *Store) WriteIf(ctx context.Context, m *vipkvpb.Mutation, version uint64) error {
+	_, err := send[*vipkvpb.CommitResponse](ctx, s, &vipkvpb.CommitRequest{
+		Conditions: []*vipkvpb.Condition{{Key: m.Key, Version: version}}, Mutations: []*vipkvpb.Mutation{m}})
+	return err
+}
+
 // Scan returns one page of keys, as KV.Scan does.
 func (s *Store) Scan(ctx context.Context, req *vipkvpb.ScanRequest) (*vipkvpb.ScanResponse, error) {
 	plan, err := mvcc.NewScanPlan(keys.InternalTenant, req)

@@ -108,3 +108,20 @@ func TestNothingIsWrittenBehindTheGate(t *testing.T) {
 		t.Errorf("error %v, available %t, %d creations", err, s.Available(), r.creates)
 	}
 }
+
+func TestWriteIfNeedsTheScannedVersion(t *testing.T) {
+	s, _ := open(version.Newest)
+	m := &vipkvpb.Mutation{Key: []byte("k")}
+	if err := s.Write(t.Context(), m); err != nil {
+		t.Fatal(err)
+	}
+	page, err := s.Scan(t.Context(), &vipkvpb.ScanRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, current := range []bool{true, false} {
+		if err := s.WriteIf(t.Context(), m, page.Items[0].Version); (err == nil) != current {
+			t.Errorf("the version is current: %t; error %v", current, err)
+		}
+	}
+}

@@ -12,7 +12,7 @@
 //
 // Invariants:
 //   - I1: A row has one writer and holds totals, so writing it again does no harm. A crash loses at most a minute.
-//     Only a scrub changes the rows of other processes, minutes after their step.
+//     Only a scrub changes the rows of other processes, and only in the version that it has read.
 //   - I2: Only served calls make a slot available. A lost row can never add available time to a slot without other rows.
 //   - I3: A tenant without calls has no row, in memory or stored. All rows expire.
 //   - I4: Names are stored only under the tenant's keys, and only in the rows of steps. A user's name is shown only while

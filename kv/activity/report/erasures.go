@@ -32,7 +32,8 @@ const (
 type marks struct {
 	sync.Mutex
 	day     int64
-	today   map[proto.TenantID]int
+	today   map[string]int   // by account
+	cleared map[string]int64 // by account: the latest step of today's marks for everyone
 	waiting []mark
 }
 
@@ -52,7 +53,11 @@ func (r *Recorder) Erase(ctx context.Context, t proto.TenantID, user string, bef
 	if err != nil {
 		return err
 	}
-	count, waiting := r.marks.count(t, nowMs/dayMs)
+	account, step := accountOf(record.Name, tenant.CustomerOf(record)), beforeMs/stepMs
+	count, cleared := r.marks.count(account, nowMs/dayMs)
+	if step <= cleared { // or a long replay would write one key for each user again, and fill the queue of all tenants
+		return nil
+	}
 	row := &internalpb.ReportRow{}
 	for _, id := range idsOf(record) {
 		row.Users = append(row.Users, &internalpb.CallerCounts{Pseudonym: r.cfg.Pseudonym(id, user)})
@@ -60,31 +65,42 @@ func (r *Recorder) Erase(ctx context.Context, t proto.TenantID, user string, bef
 	if count > marksMax {
 		row.Users = []*internalpb.CallerCounts{{Pseudonym: everyone}}
 	}
-	account := accountOf(record.Name, tenant.CustomerOf(record))
-	write, err := put(fmt.Sprintf("%s%s/%09d/%s", erasedPrefix, account, beforeMs/stepMs, row.Users[0].Pseudonym), row, weekDays)
-	if err != nil {
-		return err
+	write, err := put(fmt.Sprintf("%s%s/%09d/%s", erasedPrefix, account, step, row.Users[0].Pseudonym), row, weekDays)
+	if err == nil {
+		err = r.writeOrQueue(ctx, mark{account, write})
 	}
-	if waiting >= marksWaitingMax {
-		return r.writeMarks(ctx, pageTimeout, mark{account, write})
-	}
-	if waiting > 0 || r.writeMarks(ctx, markTimeout, mark{account, write}) != nil { // writeDue logs a lasting failure
+	if err == nil && count > marksMax {
 		r.marks.Lock()
 		defer r.marks.Unlock()
-		r.marks.waiting = append(r.marks.waiting, mark{account, write})
+		r.marks.cleared[account] = max(r.marks.cleared[account], step)
 	}
-	return nil
+	return err
 }
 
-// count counts an erasure. It returns the number of the tenant's in that day, and that of all waiting marks.
-func (m *marks) count(t proto.TenantID, day int64) (today, waiting int) {
+// count counts an erasure. It returns the number of the account's in that day, and the step up to which everyone is marked.
+func (m *marks) count(account string, day int64) (today int, cleared int64) {
 	m.Lock()
 	defer m.Unlock()
-	if m.day != day {
-		m.day, m.today = day, map[proto.TenantID]int{}
+	if m.today == nil || m.day != day {
+		m.day, m.today, m.cleared = day, map[string]int{}, map[string]int64{}
 	}
-	m.today[t]++
-	return m.today[t], len(m.waiting)
+	m.today[account]++
+	return m.today[account], m.cleared[account]
+}
+
+func (r *Recorder) writeOrQueue(ctx context.Context, m mark) error {
+	r.marks.Lock()
+	waiting := len(r.marks.waiting)
+	r.marks.Unlock()
+	if waiting >= marksWaitingMax {
+		return r.writeMarks(ctx, pageTimeout, m)
+	}
+	if waiting > 0 || r.writeMarks(ctx, markTimeout, m) != nil { // writeDue logs a lasting failure
+		r.marks.Lock()
+		defer r.marks.Unlock()
+		r.marks.waiting = append(r.marks.waiting, m)
+	}
+	return nil
 }
 
 func (r *Recorder) writeMarks(ctx context.Context, timeout time.Duration, list ...mark) error {

@@ -2,11 +2,15 @@ package report
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
 func (w *world) send(node, n int, user string) {
@@ -65,18 +69,43 @@ func TestErasureRemovesAUserFromTheStoredRows(t *testing.T) {
 	}
 }
 
+func TestScrubKeepsFailuresThatAreWrittenLate(t *testing.T) {
+	w := newWorld(t)
+	w.send(1, 1, "bob")
+	w.write()
+	w.must(w.nodes[0].Erase(t.Context(), 1, "bob", w.nowMs))
+	w.calls(1, 9, attempt(errors.New("no quorum")))
+	w.pass(settleSteps * stepMs)
+	w.nodes[0].cfg.SealerFor = func(ctx context.Context, id proto.TenantID) (mvcc.Sealer, error) {
+		w.write() // between the scrub's read and its write
+		return w.reader.cfg.SealerFor(ctx, id)
+	}
+	if w.nodes[0].scrub(t.Context()) == nil {
+		t.Error("the scrub has not noticed the change")
+	}
+	for range 2 { // the other accounts have their turn first
+		w.settleAndScrub()
+	}
+	w.wantUsers("", "room")
+	if s := w.read(0, 0).Total; s.AvailableMs != 0 || s.UnavailableMs != slotMs {
+		t.Error(s)
+	}
+}
+
 func TestMarksWaitForTheStoreAndAreBounded(t *testing.T) {
 	w := newWorld(t)
 	w.send(0, 1, "bob")
 	w.refuses = "report"
-	for i := range 2 * marksMax {
+	for i := range 2 * marksWaitingMax {
 		w.must(w.nodes[0].Erase(t.Context(), 1, fmt.Sprint(i), w.nowMs))
 	}
+	w.pass(stepMs)
+	w.send(0, 1, "bob")
 	w.must(w.nodes[0].Erase(t.Context(), 1, "bob", w.nowMs))
 	w.refuses = ""
 	w.write()
 	w.settleAndScrub()
-	if w.wantUsers("", "room"); len(w.values) > marksMax+10 {
+	if w.wantUsers("", "room room"); len(w.values) > marksMax+10 {
 		t.Errorf("%d rows are stored", len(w.values))
 	}
 }

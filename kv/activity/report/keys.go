@@ -75,7 +75,8 @@ func dayKey(account string, day int64) string {
 type storedRow struct {
 	*internalpb.ReportRow
 	key, account string
-	number       int64 // of its step or day
+	number       int64  // of its step or day
+	version      uint64 // 0 if it is unwritten
 }
 
 func parseRow(key string, row *internalpb.ReportRow) (storedRow, error) {
@@ -87,7 +88,7 @@ func parseRow(key string, row *internalpb.ReportRow) (storedRow, error) {
 	}
 	if len(parts) == 5 && wellFormed(row) {
 		if number, err := strconv.ParseUint(parts[4], 10, 32); err == nil {
-			return storedRow{row, key, parts[2] + "/" + parts[3], int64(number)}, nil
+			return storedRow{row, key, parts[2] + "/" + parts[3], int64(number), 0}, nil
 		}
 	}
 	return storedRow{}, fmt.Errorf("the row %q of a report is malformed", key)
@@ -104,6 +105,7 @@ func scan(ctx context.Context, store usage.Store, start, end string, visit func(
 		if err != nil {
 			return err
 		}
+		row.version = item.Version
 		return visit(row)
 	})
 }

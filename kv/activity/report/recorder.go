@@ -15,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
@@ -31,9 +32,15 @@ type Records interface {
 	Get(ctx context.Context, name string) (*internalpb.TenantRecord, error)
 }
 
+// Store keeps the rows. *internaltenant.Store implements it.
+type Store interface {
+	usage.Store
+	WriteIf(ctx context.Context, m *vipkvpb.Mutation, version uint64) error
+}
+
 // Config configures a Recorder and a Reader. All fields are required.
 type Config struct {
-	Store   usage.Store
+	Store   Store
 	Records Records
 	// Process is a random name of this process, without a slash.
 	Process string

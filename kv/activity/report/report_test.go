@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"log/slog"
 	"maps"
 	"slices"
@@ -90,11 +91,20 @@ func (w *world) Write(_ context.Context, mutations ...*vipkvpb.Mutation) error {
 	return nil
 }
 
+func (w *world) versionOf(key string) uint64 { return uint64(crc32.ChecksumIEEE(w.values[key])) }
+
+func (w *world) WriteIf(ctx context.Context, m *vipkvpb.Mutation, version uint64) error {
+	if version != w.versionOf(string(m.Key)) {
+		return errors.New("the key has changed")
+	}
+	return w.Write(ctx, m)
+}
+
 func (w *world) Scan(_ context.Context, req *vipkvpb.ScanRequest) (*vipkvpb.ScanResponse, error) {
 	resp := &vipkvpb.ScanResponse{}
 	for key, value := range w.values {
 		if key >= string(req.Start) && key < string(req.End) && w.expiry[key] > w.nowMs {
-			resp.Items = append(resp.Items, &vipkvpb.Item{Key: []byte(key), Value: value})
+			resp.Items = append(resp.Items, &vipkvpb.Item{Key: []byte(key), Value: value, Version: w.versionOf(key)})
 		}
 	}
 	slices.SortFunc(resp.Items, func(a, b *vipkvpb.Item) int { return bytes.Compare(a.Key, b.Key) })

@@ -124,11 +124,13 @@ func removeErased(row storedRow, gone erased, sealer mvcc.Sealer) {
 	row.SealedNames = sealNames(sealer, row.key, names)
 }
 
-// rewrite stores a step's row again, without extending its life.
+// rewrite stores a step's row again, without extending its life. After an outage, its process may just have added the failed calls.
+// rewrite then fails, and a later round reads the row again.
 func (r *Recorder) rewrite(ctx context.Context, row storedRow) error {
 	value, err := gproto.Marshal(row.ReportRow)
 	if err != nil {
 		return err
 	}
-	return r.cfg.Store.Write(ctx, &vipkvpb.Mutation{Key: []byte(row.key), Value: value, TtlMs: max(stepExpiryMs(row.number)-r.cfg.NowMs(), slotMs)})
+	ttlMs := max(stepExpiryMs(row.number)-r.cfg.NowMs(), slotMs)
+	return r.cfg.Store.WriteIf(ctx, &vipkvpb.Mutation{Key: []byte(row.key), Value: value, TtlMs: ttlMs}, row.version)
 }
