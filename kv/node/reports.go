@@ -15,7 +15,8 @@ func (n *Node) reportConfig() report.Config {
 		Customer: n.quotas.limiter.Customer, Pseudonym: n.quotas.limiter.Pseudonym,
 		HeldSealer: n.heldSealer, SealerFor: n.sealerFor, KnowsUser: n.knowsUser,
 		AllRangesWork: n.member.AllRangesWork, LeadsSystemRange: n.member.LeadsSystemRange, Yield: n.member.Yield,
-		NowMs: n.member.ClusterMs, ClusterVersion: n.member.Version, Logger: n.log, Registerer: n.metrics}
+		TenantsDown: n.member.TenantsDown,
+		NowMs:       n.member.ClusterMs, ClusterVersion: n.member.Version, Logger: n.log, Registerer: n.metrics}
 }
 
 func (n *Node) knowsUser(ctx context.Context, t proto.TenantID, user string) (bool, error) {
