@@ -37,6 +37,7 @@ type group struct {
 	rate    float64 // instead of callers: the calls a second, at random moments
 	weight  uint32  // of each tenant; 0: the default
 	quota   uint64  // of each tenant, in units a second; 0: none
+	nice    bool    // its process leaves the CPU to the other clients, whose latency is measured
 }
 
 // assignment is the first input of serveCallers.
@@ -91,6 +92,9 @@ func (c *cluster) startCallers(g group, credentials []string) *callers {
 	self, err := os.Executable()
 	must(c.t, err)
 	line := slices.Concat(c.pinClients, []string{self})
+	if g.nice {
+		line = append([]string{"nice"}, line...)
+	}
 	cmd := exec.CommandContext(c.t.Context(), line[0], line[1:]...)
 	cmd.Env, cmd.Stderr = append(os.Environ(), callersVariable+"=1"), os.Stderr
 	in, inErr := cmd.StdinPipe()

@@ -78,11 +78,13 @@ func divideCPUs(t *testing.T) (nodes, clients []string) {
 	return []string{"taskset", "-c", strings.Join(cpus[:*nodeCPUs], ",")}, []string{"taskset", "-c", strings.Join(cpus[*nodeCPUs:], ",")}
 }
 
+func tenantName(n int) string { return fmt.Sprint("tenant", n) }
+
 // newTenants creates n tenants of a group, and returns their credentials.
 func (c *cluster) newTenants(g group, n int) (credentials []string) {
 	for range n {
 		c.tenants++
-		name := fmt.Sprint("tenant", c.tenants)
+		name := tenantName(c.tenants)
 		credential, err := c.NewTenant(c.t.Context(), name)
 		must(c.t, err)
 		credentials = append(credentials, credential)

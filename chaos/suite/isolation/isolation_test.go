@@ -79,6 +79,7 @@ func rateRows() []row {
 		{"mix", "the chat mix of 200 tenants | `admission-control off`", layout{}, againstNoControl(mixOf200())},
 		{"weights", "a tenant with weight 4 | one beside it with weight 1", layout{}, together(heavy, puts(1, 256))},
 		{"callers", "a tenant with 640 callers | one beside it with 128", layout{}, together(puts(1, 640), puts(1, 128))},
+		{"reserved-unused", "an overload beside an unused reservation | no reservation", layout{}, unusedReservation},
 	}
 }
 
@@ -114,6 +115,7 @@ func TestIsolation(t *testing.T) {
 		}
 	}
 	measureRows(latencyHead, latencyRows())
+	measureRows(reservedHead, []row{{"reserved-used", "a quarter of the capacity", layout{}, usedReservation}})
 	measureRows(rateHead, rateRows())
 	if len(tables) == 0 && !t.Failed() {
 		t.Fatalf("-rows matches none of %s", strings.Join(names, ", "))

@@ -67,18 +67,23 @@ func (c *cluster) latencyTrial(quietGroup, loudGroup group, rounds int, joint ti
 // againstNoControl compares the rates of a load with admission control on and off.
 func againstNoControl(g group) func(*cluster) trial {
 	return func(c *cluster) trial {
-		load, order := c.startGroup(g), []string{"on", "off"}
-		return c.rateTrial(func() (on, off measure.Tally) {
-			with := map[string]measure.Tally{}
-			for _, value := range order {
-				c.set("admission-control", value)
-				with[value] = load.run(window())
-				c.awaitIdle()
-			}
-			slices.Reverse(order)
-			return with["on"], with["off"]
-		})
+		return c.switchedTrial(c.startGroup(g), func(on bool) { c.set("admission-control", map[bool]string{true: "on", false: "off"}[on]) })
 	}
+}
+
+// switchedTrial compares the rates of a load with something turned on and off.
+func (c *cluster) switchedTrial(load *callers, turn func(on bool)) trial {
+	order := []bool{true, false}
+	return c.rateTrial(func() (_, _ measure.Tally) {
+		with := map[bool]measure.Tally{}
+		for _, on := range order {
+			turn(on)
+			with[on] = load.run(window())
+			c.awaitIdle()
+		}
+		slices.Reverse(order)
+		return with[true], with[false]
+	})
 }
 
 // together compares the rates of two loads that run at the same time.

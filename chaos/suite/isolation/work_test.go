@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -26,7 +27,8 @@ import (
 type work int
 
 const (
-	smallPuts work = iota
+	smallPuts   work = iota
+	hurriedPuts      // small puts that are given up a second after they were due
 	largeValues
 	hotKey
 	hotValue
@@ -67,6 +69,8 @@ func (a assignment) prepare(ctx context.Context) (measure.Op, error) {
 	switch a.Work {
 	case smallPuts:
 		return t.put(100_000, 256), nil
+	case hurriedPuts:
+		return hurried(t.put(100_000, 256)), nil
 	case largeValues:
 		return t.put(1000, 256<<10), nil
 	case hotKey:
@@ -88,6 +92,23 @@ func (a assignment) prepare(ctx context.Context) (measure.Op, error) {
 		return openChat(ctx, t)
 	}
 	return nil, fmt.Errorf("unknown work %d", a.Work)
+}
+
+// hurried gives each call a second. Thousands of calls that wait in the SDK would use up the clients' CPU, and the nodes would get
+// no load. So a call fails at once if more are pending than a connection takes.
+func hurried(op measure.Op) measure.Op {
+	const pendingMax = 1500
+	var pending atomic.Int32
+	full := errors.New("too many calls are pending")
+	return func(ctx context.Context, c measure.Call) error {
+		defer pending.Add(-1)
+		if pending.Add(1) > pendingMax {
+			return full
+		}
+		ctx, cancel := context.WithDeadline(ctx, c.Due.Add(time.Second))
+		defer cancel()
+		return op(ctx, c)
+	}
 }
 
 // of returns the client for a call. The tenants take turns.

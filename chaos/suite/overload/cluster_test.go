@@ -26,6 +26,7 @@ var (
 	only   = flag.String("rows", "", "regular expression: the rows to measure")
 	server = flag.String("binary", "", "the vipkv to measure; empty: a build of this checkout")
 	failed = flag.Float64("failed-max", 1, "TestOverload fails if a larger share of the calls fails after an overload")
+	warmUp = flag.Duration("warm-up", fullWarmUp, "the time before the capacity is measured; a short one leaves all load on one leader")
 	report = flag.String("report", "", "the file for bench -publish")
 )
 
@@ -63,7 +64,7 @@ func newPrograms(t *testing.T) *programs {
 }
 
 func (p *programs) report(t *testing.T, text, chart string) {
-	proctest.Report(t, *report, *only == "" && *runs >= 3, measure.Report{Commit: measure.CommitOf(p.server), Text: text, Chart: chart})
+	proctest.Report(t, *report, *only == "" && *runs >= 3 && *warmUp >= fullWarmUp, measure.Report{Commit: measure.CommitOf(p.server), Text: text, Chart: chart})
 }
 
 // withFormerSDK returns the load program, built with the SDK of release 0.4.0.

@@ -18,8 +18,8 @@ const (
 	quarterCore = 0.25
 	// The capacity is the rate of this many callers that wait for their answers.
 	capacityCallers = 256
-	// A new cluster has one leader. Within warmUp, it splits its busy range and spreads the parts, which raises its capacity.
-	warmUp = 90 * time.Second
+	// A new cluster has one leader. Within fullWarmUp, it splits its busy range and spreads the parts, which raises its capacity.
+	fullWarmUp = 90 * time.Second
 	// The quiet tenants together make quietRate appends a second, so that each asks for far less than an equal share.
 	quietTenants, quietRate = 10, 20
 )
@@ -62,7 +62,7 @@ func (r row) String() string {
 // that stays slow after a run gains nothing.
 func (r row) phases() []offer.Phase {
 	const second = time.Second
-	phases := []offer.Phase{{Name: "capacity", Duration: warmUp + 20*second, Settle: warmUp, Callers: capacityCallers}}
+	phases := []offer.Phase{{Name: "capacity", Duration: *warmUp + min(*warmUp, 20*second), Settle: *warmUp, Callers: capacityCallers}}
 	for range *runs {
 		phases = append(phases,
 			offer.Phase{Name: "1.3", Duration: 8 * second, Settle: second, Factor: 1.3},
