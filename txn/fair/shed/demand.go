@@ -66,7 +66,7 @@ type Counts struct{ Queued, Refused, Unsent uint64 }
 func (n *Node) sweep(now float64) {
 	span := now - n.sweptAt
 	n.sweptAt = now
-	n.pile.sheddingSweeps = streak(n.pile.sheddingSweeps, n.all.shed > overrunShare*n.all.started)
+	n.pile.sheddingSweeps, n.pile.lost = streak(n.pile.sheddingSweeps, n.pile.lost > overrunShare*n.all.started), 0
 	n.all.sweep(span)
 	load := &Load{Served: n.all.startedRate, Shed: n.all.shedRate}
 	equalShare := load.Served / float64(max(1, len(n.tenants)))

@@ -65,6 +65,7 @@ type Call struct {
 	until      float64 // when its wait ends
 	crowd      int     // how many places were taken when it started, with its own
 	beyond     bool    // it has started only because its tenant is quiet
+	reserved   bool    // it is within its tenant's reserved rate
 	prev, next *Call   // in Node.running; nil if it does not count
 }
 
@@ -135,7 +136,8 @@ func (n *Node) Arrive(now float64, c *Call) {
 	c.tenant = n.tenant(c.Tenant)
 	n.countUnsent(now, c)
 	c.at = now
-	if n.account(c).reservation.Take(now, c.units()) { // I6
+	c.reserved = n.account(c).reservation.Take(now, c.units())
+	if c.reserved { // I6
 		n.start(now, c)
 		return
 	}
@@ -189,6 +191,7 @@ func (n *Node) count(t *tenant, started, shed float64) {
 func (n *Node) countUnsent(now float64, c *Call) {
 	if unsent := min(c.Unsent, unsentMax); unsent > 0 && !n.isStalled(now) && (n.Busy(now) || c.Window != nil && c.Window.Size() > 0) {
 		n.count(c.tenant, 0, float64(unsent))
+		n.whole.pile.lost += float64(unsent)
 		n.whole.counts.Unsent += uint64(unsent)
 	}
 }
@@ -267,6 +270,7 @@ func (n *Node) refuse(now float64, c *Call) {
 	}
 	n.count(c.tenant, 0, 1)
 	n.refusals++
+	n.whole.pile.countRefusal(c)
 	n.whole.counts.Refused++
 	if c.Left >= neededMax { // a smaller window would not help a call that comes late
 		c.Window.observe(now, 0, 0, true)
@@ -350,7 +354,9 @@ func (n *Node) observe(now float64, c *Call, took float64) {
 	t, waited := c.tenant, min(c.Age, max(0, c.at-n.stalledAt))
 	t.usual[c.kind()] += (min(took, n.limit.stallTime) - t.usual[c.kind()]) / 8
 	t.took, n.pile.calls, n.pile.took = t.took+waited+took, n.pile.calls+1, n.pile.took+waited+took
-	n.limit.observe(c, took)
+	if !c.reserved || !n.limit.gated {
+		n.limit.observe(c, took)
+	}
 	// While the limit rises fast, the wait ends by itself.
 	if n.pile.shown || n.limit.rising {
 		waited = 0

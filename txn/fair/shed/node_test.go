@@ -260,3 +260,40 @@ func TestUnsentCallsCountWithinBounds(t *testing.T) {
 		t.Errorf("counts %+v, demand %.1f", w.node.Counts(), w.node.Load().Demand(1))
 	}
 }
+
+// An overrun ends the protection from a crowd (package policy).
+func TestOnlyLostCallsAreAnOverrun(t *testing.T) {
+	for _, row := range []struct {
+		call Call
+		lost bool
+	}{{Call{Left: 1, Window: &Window{}}, false}, {Call{Left: 0.1, Window: &Window{}}, true}, {Call{Left: 1}, true}} {
+		w := newModel(smallMachine)
+		w.addTenants(12, source{callers: 600, deadline: 10})
+		for range 1000 { // a tenth of the calls
+			w.run(10 / w.capacity)
+			row.call.tenant = w.node.tenant(100)
+			w.node.refuse(w.now, &row.call)
+		}
+		if w.node.Overrun() != row.lost {
+			t.Errorf("%+v: overrun is %v", row.call, w.node.Overrun())
+		}
+	}
+}
+
+func TestDominantTenantAndASmallerOneDoNotQueue(t *testing.T) {
+	w := newModel(machine{capacity: 8000, isCPU: true, distance: 0.002})
+	w.add(source{tenant: 1, callers: 112, deadline: 1})
+	w.add(source{tenant: 2, callers: 16, deadline: 1})
+	if w.run(5); w.node.Counts().Queued > 0 {
+		t.Errorf("%d calls have waited for one of %.0f places", w.node.Counts().Queued, w.node.room())
+	}
+}
+
+func TestExcessDoesNotWaitBehindAClosedGate(t *testing.T) {
+	w := newModel(machine{capacity: 2000, distance: 0.002})
+	w.node.SetGated(true)
+	w.addTenants(50, source{rate: 2 * w.capacity, deadline: 1, clients: newClients(1)})
+	if w.run(5); w.node.room() > 1.5*shortTime*w.capacity {
+		t.Errorf("%.0f calls may run", w.node.room())
+	}
+}

@@ -6,11 +6,12 @@ const (
 	quietCalls, quietShare = 2, 0.125
 	// unitBytes is the size of a write that costs one request unit.
 	unitBytes = 1 << 10
-	// A node is overrun if its calls take queueTime, and their number has reached a new peak in growthTicks ticks in a row. Callers
+	// A node is overrun if its calls take queueTime, and their number has passed growthMin times its peak in growthTicks ticks in a row. Callers
 	// that wait for their answers cause no such growth, however slow the node is. A peak fades by peakFade in each tick.
-	growthTicks, peakFade = 5, 0.998
-	// It is also overrun if it has shed overrunShare of its calls in two sweeps in a row, which one stall does not cause.
-	overrunShare = 0.02
+	growthMin, growthTicks, peakFade = 1.03, 5, 0.998
+	// It is also overrun if it has lost overrunShare of its calls in two sweeps in a row, which one stall does not cause. An SDK
+	// sends a refused call again, and reports those that it gives up unsent. So a refusal on a pipe counts only as retriedLoss.
+	overrunShare, retriedLoss = 0.02, 0.05
 )
 
 func (c *Call) units() float64 { return max(1, float64(c.Bytes)/unitBytes) }
@@ -34,13 +35,22 @@ type pile struct {
 	calls, took                  float64 // of the calls that were served since the last tick, with their waits
 	mean                         float64 // the time of a call in the last tick
 	peak                         float64 // of the calls that run or wait
+	lost                         float64 // calls since the last sweep
 	growingTicks, sheddingSweeps int
 	shown                        bool // see Node.ShowPile
 }
 
 func (p *pile) tick(present float64) {
-	p.growingTicks, p.peak = streak(p.growingTicks, present > 1.01*p.peak), max(peakFade*p.peak, present)
+	p.growingTicks, p.peak = streak(p.growingTicks, present > growthMin*p.peak), max(peakFade*p.peak, present)
 	p.calls, p.took, p.mean = 0, 0, p.took/max(p.calls, 1)
+}
+
+func (p *pile) countRefusal(c *Call) {
+	if c.Window != nil && c.Left >= neededMax {
+		p.lost += retriedLoss
+	} else {
+		p.lost++
+	}
 }
 
 func streak(length int, continues bool) int {
@@ -50,7 +60,7 @@ func streak(length int, continues bool) int {
 	return 0
 }
 
-// Overrun reports whether small calls pile up at the node, or calls are shed.
+// Overrun reports whether small calls pile up at the node, or calls are lost.
 func (n *Node) Overrun() bool {
 	p := &n.pile
 	return p.sheddingSweeps > 1 || p.growingTicks >= growthTicks && p.mean > queueTime
@@ -63,3 +73,7 @@ func (n *Node) ShowPile(on bool) {
 	}
 	n.pile.shown = on
 }
+
+// SetGated says whether commands wait at the leaders for the sake of a reservation. That hides a shortage of CPU, and the fast
+// reserved calls hide the wait of the others. The limit allows for both, or it would start calls that the leaders then refuse.
+func (n *Node) SetGated(on bool) { n.limit.gated = on }
