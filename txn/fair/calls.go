@@ -184,7 +184,9 @@ func (s *Scheduler) lockCalls() float64 {
 		for i := range s.calls.stripes.All {
 			s.calls.collectLocked(now, &s.calls.stripes.All[i])
 		}
-		node.ShowPile(s.verdict.Load().Tentative)
+		v := s.verdict.Load()
+		node.ShowPile(v.Tentative)
+		node.SetGated(v.Promised)
 		node.Tick(now, seconds(s.runQueue.delay(clock)))
 		s.calls.load.Store(node.Load())
 		s.calls.busy.Store(node.Busy(now) || node.Large().Busy(now))

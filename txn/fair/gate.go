@@ -11,9 +11,6 @@ import (
 	"github.com/vipkv/vipkv/txn/fair/policy"
 )
 
-// A command waits for at most patienceShare of the time until its deadline. The rest is for the command itself.
-const patienceShare = 0.5
-
 // gate is the part of a Scheduler at which loud commands wait. Commands do not touch it while it is open, and quiet ones never do.
 type gate struct {
 	mu      sync.Mutex
@@ -26,12 +23,12 @@ type gate struct {
 
 // enterGate waits until a loud command has room. Unless it fails, the caller then calls gate.leave.
 func (s *Scheduler) enterGate(ctx context.Context, now float64, p *policy.Pass) error {
-	g, patience := &s.gate, math.Inf(1)
-	if left, ok := wait.Left(ctx, s.cfg.Wait); ok {
-		patience = patienceShare * left.Seconds()
+	g, left := &s.gate, math.Inf(1)
+	if d, ok := wait.Left(ctx, s.cfg.Wait); ok {
+		left = d.Seconds()
 	}
 	g.mu.Lock()
-	g.state.Arrive(now, p, patience)
+	g.state.Arrive(now, p, left)
 	waits := p.State == policy.Waiting
 	if waits {
 		if g.wake == nil {

@@ -2,6 +2,7 @@ package fair
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -123,6 +124,11 @@ func (s *Scheduler) Admit(ctx context.Context, tenant proto.TenantID, c policy.C
 	a := s.lockAccount(tenant, now)
 	class, weight := a.state.Arrive(seconds(now), &c), a.state.Usage.Weight
 	t, v := Ticket{scheduler: s, account: a, command: c, began: seconds(now)}, s.verdict.Load()
+	if class == policy.Loud && slices.Contains(v.Suspects, tenant) {
+		a.mu.Unlock() // the command keeps the account listed
+		v = s.relapse(tenant)
+		a.mu.Lock()
+	}
 	if v.Mode == policy.Guarded {
 		t.Urgent, t.GivesWay = class != policy.Loud, class == policy.Loud && a.holding == 0
 		if class == policy.Quiet && v.Holds && a.givingWay == 0 {

@@ -141,7 +141,8 @@ func TestNobodyIsPacedOnAStoreWithRoom(t *testing.T) {
 	})
 }
 
-// Without a scheduler, each of the quiet tenant's commands would wait 51 ms.
+// Without a scheduler, each of the quiet tenant's commands would wait 51 ms. A hold cannot stop work that is already in the
+// model's log, so they still wait for a part of the window.
 func TestQuietTenantIsSpared(t *testing.T) {
 	for name, apart := range map[string]bool{"one leader": false, "two leaders": true} {
 		t.Run(name, func(t *testing.T) {
@@ -362,13 +363,13 @@ func resting(t *testing.T) *fair.Scheduler {
 	return p
 }
 
-func TestShortDeadlineGetsThrottledInTime(t *testing.T) {
+func TestShortDeadlineGetsThrottledAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, began := resting(t), time.Now()
-		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
 		_, err := p.Admit(ctx, busy, policy.Command{Work: 10})
-		if _, refused := p.Counts(); rpcerr.PauseOf(err) == 0 || time.Since(began) > 51*time.Millisecond || refused != 1 {
+		if _, refused := p.Counts(); rpcerr.PauseOf(err) == 0 || time.Since(began) > 0 || refused != 1 {
 			t.Errorf("%v after %v, and %d refusals are counted", err, time.Since(began), refused)
 		}
 	})
@@ -428,4 +429,29 @@ func TestRunQueueSeesGoroutinesThatWait(t *testing.T) {
 	if d := delay(); d <= 0 {
 		t.Errorf("the delay is %v", d)
 	}
+}
+
+// All of the returning tenant's callers arrive between two ticks.
+func TestATenantThatDidHarmCannotRushIn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel()
+		p := m.scheduler()
+		light := callers{p, quiet, 4, 1, 10 * time.Millisecond}
+		m.run(t, 0, light)
+		m.run(t, measured, light, callers{p, busy, 32, 200, 0})
+		if m.run(t, 0, light); !p.Slices(busy) {
+			t.Fatal("the busy tenant is not blamed")
+		}
+		began := 0
+		for range 32 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond/2)
+			if _, err := p.Admit(ctx, busy, policy.Command{Range: 7, Work: 200}); err == nil {
+				began++
+			}
+			cancel()
+		}
+		if began > 4 {
+			t.Errorf("%d commands have begun", began)
+		}
+	})
 }

@@ -1,6 +1,7 @@
 package fair
 
 import (
+	"slices"
 	"time"
 
 	"github.com/vipkv/vipkv/proto"
@@ -29,6 +30,16 @@ func (s *Scheduler) tickIfDue(now time.Duration) {
 		defer s.mu.Unlock()
 		s.tickLocked()
 	}
+}
+
+// relapse returns the verdict for a loud command of a suspect.
+func (s *Scheduler) relapse(t proto.TenantID) *verdict {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.store.Relapse(s.now(), t) {
+		s.tickLocked()
+	}
+	return s.verdict.Load()
 }
 
 // tickLocked samples the listed accounts, and makes a new verdict.
@@ -124,7 +135,7 @@ func (s *Scheduler) current() *verdict {
 // unless it keeps to a reserved rate.
 func (s *Scheduler) Slices(t proto.TenantID) bool {
 	v := s.current()
-	return v.Slices && (v.givesWay[t] || s.cfg.Reserved(t) == 0)
+	return v.Slices && (v.Mode == policy.Guarded || slices.Contains(v.Suspects, t)) && (v.givesWay[t] || s.cfg.Reserved(t) == 0)
 }
 
 // Limit returns the highest work per second, divided by its weight, of a tenant that is held back on this store, or 0 if none is.

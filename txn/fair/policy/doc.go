@@ -24,7 +24,7 @@
 //
 // # Invariants
 //
-//   - I1. Nobody waits unless a store is strained, and no tenant waits for its own sake.
+//   - I1. Nobody waits unless a store is strained or a recent flood returns, and no tenant waits for its own sake.
 //   - I2. Ordinary traffic waits only for a tenant that uses its reservation. So does a crowd whose calls pile up.
 //   - I3. No tenant starves: an empty window takes any command, and tenants take turns by weight.
 //   - I4. A command waits for at most waitMax. A refused or cancelled command has no effect, and costs its tenant nothing.

@@ -11,6 +11,9 @@ import (
 const (
 	// waitMax is the longest wait. It is below the time after which a router or an SDK gives up an attempt.
 	waitMax = 0.7
+	// A write that starts too late ends with an unknown outcome. So a command waits for at most patienceShare of the time until its
+	// deadline, and keeps neededFactor times the longest recent time of its route, up to neededMax.
+	patienceShare, neededFactor, neededMax = 0.5, 3, 0.4
 	// stepWaitMax is the longest wait of a command that continues a transaction. The SDK allows a commit a second for
 	// each 4,096 keys, which are 16 slices to write and 16 to settle.
 	stepWaitMax = 0.015
@@ -82,6 +85,7 @@ type route struct {
 	slowRounds int     // see farRounds
 	// roundEnded is when the last of these rounds has ended, and fastest is their fastest write.
 	roundEnded, fastest float64
+	slowest             float64 // the longest time of a command; it fades
 }
 
 // Gate keeps the commands of loud tenants within windows. It is open until Apply is called.
@@ -108,12 +112,16 @@ func (g *Gate) Apply(now float64, v *Verdict) {
 		} else if i == far {
 			target += 1.5 * g.distance
 		}
-		w.size, w.done = max(g.Processors.windowMin()*clamp(v.portion, 0.5, 1), max(w.rate, w.done/span)*target*v.portion), 0
+		w.size, w.done = max(v.floor*clamp(v.portion, 0.5, 1), max(w.rate, w.done/span)*target*v.portion), 0
 		maps.DeleteFunc(w.flows, func(_ proto.TenantID, f *flow) bool {
 			return !f.waits() && (f.tag <= w.clock-runWork || v.Mode == Open)
 		})
 	}
-	maps.DeleteFunc(g.routes, func(_ routeKey, r *route) bool { return now > r.since+routeLife })
+	fade := math.Exp(-span / memory)
+	maps.DeleteFunc(g.routes, func(_ routeKey, r *route) bool {
+		r.slowest *= fade
+		return now > r.since+routeLife
+	})
 	g.verdict, g.appliedAt, g.nextUntil = *v, now, now
 }
 
@@ -148,8 +156,8 @@ func (g *Gate) fits(w *window, work float64) bool {
 	return g.verdict.Mode == Open || w.commands < commandsMin || w.running+work <= w.size
 }
 
-// Arrive sets the state of a command, whose caller can wait for the given time. If it is Waiting, the caller then calls Advance.
-func (g *Gate) Arrive(now float64, p *Pass, patience float64) {
+// Arrive sets the state of a command, given the time until its deadline. If it is Waiting, the caller then calls Advance.
+func (g *Gate) Arrive(now float64, p *Pass, left float64) {
 	key := routeKey{p.Tenant, p.Range}
 	if g.routes == nil {
 		g.routes = map[routeKey]*route{}
@@ -161,10 +169,13 @@ func (g *Gate) Arrive(now float64, p *Pass, patience float64) {
 	}
 	w := g.windowOf(p.route)
 	f := w.flow(p.Tenant)
-	if patience = min(patience, waitMax); p.Continues {
+	patience := min(patienceShare*left, waitMax)
+	if p.Continues {
 		patience = min(patience, stepWaitMax)
 	} else if p.Kind == BackgroundStep {
 		patience = BackgroundWaitMax
+	} else {
+		patience = min(patience, left-min(neededFactor*p.route.slowest, neededMax))
 	}
 	switch {
 	case len(w.backlog) == 0 && g.fits(w, p.Work):
@@ -221,11 +232,12 @@ func (g *Gate) End(now float64, p *Pass, o Outcome) {
 func (g *Gate) learn(now float64, p *Pass, o Outcome) {
 	r, took := p.route, now-p.began
 	r.stalled = r.stalled && o.Failed && took > stallTime
+	r.slowest = max(r.slowest, min(took, neededMax))
 	r.cold -= r.cold / 16
 	if o.Cold {
 		r.cold += 1.0 / 16
 	}
-	target, large := g.verdict.target, p.Hidden > 0 && !o.Failed && !o.Cold && !o.Unlogged
+	target, large := max(g.verdict.target, g.verdict.nearTime), p.Hidden > 0 && !o.Failed && !o.Cold && !o.Unlogged
 	if large {
 		target += 4 * stallTimePerWork * p.Work
 	}

@@ -16,12 +16,13 @@ const slot, roundTrip = 0.0002, 0.002
 // load is a tenant's commands, and what became of them in the last run.
 type load struct {
 	Tenant
-	command  Command
-	weight   float64
-	callers  int     // that wait for their answers
-	rate     float64 // of commands that do not wait for each other
-	distance float64 // added to roundTrip
-	cold     bool
+	command   Command
+	weight    float64
+	callers   int     // that wait for their answers
+	rate      float64 // of commands that do not wait for each other
+	distance  float64 // added to roundTrip
+	cold      bool
+	extraWork float64 // of each command, which its price does not show
 
 	due             float64
 	done            float64 // work per second
@@ -45,6 +46,7 @@ type job struct {
 // machine is a store with its gate, in virtual time.
 type machine struct {
 	cpus    int
+	stalled bool // its processors do nothing
 	store   Store
 	gate    Gate
 	holds   Holds
@@ -113,7 +115,7 @@ func (m *machine) after(d float64, f func()) {
 }
 
 func (m *machine) call(l *load) {
-	j := &job{Pass: Pass{Command: l.command, Tenant: l.Usage.Tenant, Weight: l.Usage.Weight}, load: l, arrived: m.now, left: l.command.Work}
+	j := &job{Pass: Pass{Command: l.command, Tenant: l.Usage.Tenant, Weight: l.Usage.Weight}, load: l, arrived: m.now, left: l.command.Work + l.extraWork}
 	class, guarded := l.Arrive(m.now, &j.Command), m.verdict.Mode == Guarded
 	j.gated, j.givesWay = class == Loud && m.verdict.Mode != Open, class == Loud && guarded
 	if class == Quiet && m.verdict.Holds {
@@ -180,7 +182,7 @@ func (m *machine) compute() {
 		m.holdEnds, m.runnable, m.held = 0, append(m.runnable, m.held...), nil
 	}
 	m.signals.RunQueueDelay += float64(max(0, len(m.runnable)-m.cpus)) / m.capacity() * slot / Tick
-	for n, free := len(m.runnable), m.cpus; n > 0 && free > 0; n-- {
+	for n, free := len(m.runnable), m.cpus; n > 0 && free > 0 && !m.stalled; n-- {
 		j := m.runnable[0]
 		m.runnable = m.runnable[1:]
 		if j.givesWay && m.holdEnds > 0 {

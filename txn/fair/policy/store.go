@@ -2,8 +2,11 @@ package policy
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"slices"
+
+	"github.com/vipkv/vipkv/proto"
 )
 
 // Tick is the time between two calls of Store.Tick on a store that is in use.
@@ -14,6 +17,8 @@ const (
 	stretch, jitter = 3, 0.002
 	// usualBase stands in for the fastest write until there is one. That may rise after each baseTime.
 	usualBase, baseTime = 0.001, 2.0
+	// Load slows even the fastest writes. Their recent time rises by at most recentDrift in a tick.
+	recentDrift = 1.1
 	// A store that has only ever been busy would take its queue for distance. So unless its writes are fast, it has half of the
 	// smallest windows for probeTime in each probeInterval.
 	probeTime, probeInterval = 0.3, 20.0
@@ -27,6 +32,8 @@ const (
 	// A flood makes the commands of a quiet tenant pile up. So a tenant that does less than slightWork a second stays quiet up to
 	// slightShare of the loudest one's presence.
 	slightWork, slightShare = 250, 0.5
+	// A dominant tenant's next burst would begin before a tick sees it. So that tenant is a suspect for suspectLife.
+	suspectLife = 120.0
 	// A window holds what the store does in stretch times its fastest write, plus a queue time. The first is for quiet tenants'
 	// sake, and the others divide the rate between dominant tenants, and within a crowd.
 	guardedQueueTime, dominantQueueTime, crowdQueueTime = 0.01, 0.01, 0.04
@@ -34,11 +41,15 @@ const (
 	// a second, and is complete at quietRateFull.
 	quietRateMin, quietRateFull = 5, 60
 	// From quietRateDense on, a quiet command is always in flight. Holds would then idle the store, and still miss a third of them.
-	quietRateDense = 1000
+	quietRateDense = 600
 	// A crowd whose calls pile up is let go for reliefMin. Each time that recurs soon, the time grows fourfold, up to reliefMax.
 	reliefMin, reliefMax = 2.0, 128.0
 	// Fewer than quietRateFew quiet commands a second are not worth the shed calls of any flood, which is then let go for spareTime.
+	// Nor do they hold back a crowd, which may be ordinary traffic.
 	quietRateFew, spareTime = 40, 30.0
+	// A caller that waits for its answers makes few calls only because of the flood. So a quiet tenant counts as quietRateFew once
+	// it has had callerPresence for callerTime.
+	callerPresence, callerTime = 0.7, 1.5
 )
 
 func isSlow(took, base float64) bool { return took > stretch*base+jitter }
@@ -83,17 +94,23 @@ type Verdict struct {
 	BackgroundCare float64
 	// Holds is true if quiet commands stop loud work.
 	Holds bool
-	// Slices is true if large requests should be divided.
+	// Slices is true if large requests should be divided. Unless the mode is Guarded, that holds only for the Suspects.
 	Slices bool
 	// Tentative is true if a crowd is held back only as long as its calls do not pile up.
 	Tentative bool
+	// Promised is true if loud tenants are held back for a reservation, however many of their calls are shed.
+	Promised bool
+	// Suspects are the tenants whose next loud command must be preceded by Store.Relapse and a tick.
+	Suspects []proto.TenantID
 	// Level is the highest work per second, divided by its weight, of a loud tenant. It is 0 while the mode is Open.
 	Level float64
 	// Report is for the other stores.
 	Report Report
 
 	base, target float64 // the time of the fastest write, and that which loud commands should take
+	nearTime     float64 // load alone explains a write that takes so long
 	shortOfCPU   bool    // slow writes are then a weak sign of distance
+	floor        float64 // the size of the smallest window
 	loudWork     float64 // per second
 	portion      float64 // see view.portion
 	dominantWork float64 // the work per second from which a tenant is dominant
@@ -104,17 +121,49 @@ type Store struct {
 	Processors Processors
 
 	peers    []peer
+	crowd    crowd
 	mode     Mode
 	tickedAt float64
 	// base is the time of the fastest small write, and fastest that since learnedAt.
 	base, fastest, learnedAt float64
+	recent                   float64 // see recentDrift
 	// A moving average, and sums that fade.
 	runQueueDelay, writes, slowWrites float64
 	calmShare                         float64 // moving average of the share of slow writes without loud work
 	probeAt                           float64 // see probeTime
 
 	strainedUntil, queuedUntil, floodUntil, dominatedUntil float64
-	relievedUntil, relief, sparedUntil                     float64
+	relievedUntil, relief, sparedUntil, relapsedUntil      float64
+	suspects                                               map[proto.TenantID]float64 // until when
+}
+
+// Relapse makes the next ticks assume that a suspect floods the store again. It reports whether the tenant was still a suspect.
+func (s *Store) Relapse(now float64, t proto.TenantID) bool {
+	_, suspect := s.suspects[t]
+	if suspect {
+		delete(s.suspects, t)
+		s.relapsedUntil = now + memory/2
+	}
+	return suspect
+}
+
+// updateSuspects remembers the dominant tenants that give way, and names them while the gate is open and quiet tenants are active.
+func (s *Store) updateSuspects(now float64, v *Verdict, w *view) {
+	maps.DeleteFunc(s.suspects, func(_ proto.TenantID, until float64) bool { return now >= until })
+	if v.Mode == Open && w.QuietRate >= quietRateFew && len(s.suspects) > 0 {
+		v.Suspects, v.Slices = slices.Sorted(maps.Keys(s.suspects)), !w.Distant
+	}
+	if v.Mode != Guarded || !w.Strained || !w.Queued {
+		return
+	}
+	if s.suspects == nil {
+		s.suspects = map[proto.TenantID]float64{}
+	}
+	for _, d := range w.Loud {
+		if d.Done >= v.dominantWork {
+			s.suspects[d.Tenant] = now + suspectLife
+		}
+	}
 }
 
 // Tick judges the sampled usage of all active tenants, and may reorder it. The caller then passes the verdict to Tenant.Apply
@@ -123,7 +172,7 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 	span := now - s.tickedAt
 	s.tickedAt = now
 	s.peers = slices.DeleteFunc(s.peers, func(p peer) bool { return now > p.heardAt+memory })
-	r := s.classify(now, tenants)
+	r := s.classify(now, tenants, in.Overrun)
 	calm := len(r.Loud) == 0 && r.background < slightWork && !slices.ContainsFunc(s.peers, func(p peer) bool { return len(p.Loud) > 0 })
 	s.measureStrain(now, span, tenants, in.RunQueueDelay, calm)
 	if now >= s.learnedAt+baseTime {
@@ -143,7 +192,10 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 	r.Distant = base > distantTime
 	r.Loud = r.Loud[:min(len(r.Loud), reportedMax)]
 	v := Verdict{Report: r, base: base, loudWork: loud.Done, shortOfCPU: s.runQueueDelay >= shortOfCPU}
-	s.decide(now, &v, in.Indebted)
+	v.nearTime, v.floor = stretch*s.recent+guardedQueueTime, s.Processors.windowMin()
+	w := s.view(r)
+	s.decide(now, &v, &w, in.Indebted)
+	s.updateSuspects(now, &v, &w)
 	s.mode = v.Mode
 	if v.Mode == Open {
 		s.probeAt = max(s.probeAt, now+memory/2)
@@ -162,8 +214,10 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 }
 
 // classify finds the loud tenants, and returns the part of the report that describes the tenants.
-func (s *Store) classify(now float64, tenants []*Usage) (r Report) {
+func (s *Store) classify(now float64, tenants []*Usage, overrun bool) (r Report) {
 	elsewhere, loudest := s.loudElsewhere()
+	s.crowd.update(now, tenants)
+	waitedFor := false
 	for _, u := range tenants {
 		if !u.reserved {
 			loudest = max(loudest, u.Presence)
@@ -174,7 +228,8 @@ func (s *Store) classify(now float64, tenants []*Usage) (r Report) {
 			r.background = u.Done
 			continue
 		}
-		if u.Presence > quietPresence && (u.Done > slightWork || u.Presence > slightShare*loudest) {
+		queues := u.Presence > quietPresence && (u.Done > slightWork || u.Presence > s.crowd.slightShare()*loudest)
+		if queues || s.crowd.includes(now, u, overrun) {
 			u.loudUntil = now + memory
 		}
 		loudHere := now < u.loudUntil && !u.reserved
@@ -188,7 +243,11 @@ func (s *Store) classify(now float64, tenants []*Usage) (r Report) {
 		default:
 			r.QuietRate, r.smallPresence = r.QuietRate+u.rate, r.smallPresence+u.Presence
 			r.QuietWork, r.QuietWorkMax = r.QuietWork+u.Done, max(r.QuietWorkMax, u.Done)
+			waitedFor = waitedFor || u.waitingTime > callerTime
 		}
+	}
+	if waitedFor && !overrun {
+		r.QuietRate = max(r.QuietRate, quietRateFew)
 	}
 	sortByWork(r.Loud)
 	return r
@@ -220,6 +279,9 @@ func (s *Store) measureStrain(now, span float64, tenants []*Usage, runQueueDelay
 		}
 	}
 	s.base, s.fastest = least(s.base, fastest), least(s.fastest, fastest)
+	if writers > 0 {
+		s.recent = least(recentDrift*s.recent, fastest)
+	}
 	if writers > 1 && isSlow(fastest, s.base) { // all stand in one queue
 		s.writes, s.slowWrites = s.writes+1, s.slowWrites+1
 	}
@@ -236,13 +298,13 @@ func (s *Store) measureStrain(now, span float64, tenants []*Usage, runQueueDelay
 }
 
 // decide sets the mode, and what depends on it.
-func (s *Store) decide(now float64, v *Verdict, indebted bool) {
-	w := s.view(v.Report)
+func (s *Store) decide(now float64, v *Verdict, w *view, indebted bool) {
 	strictness := clamp((w.QuietRate+w.ReservedRate)/quietRateFull, 0.2, 1)
 	if w.Strained && w.QuietRate+w.ReservedRate >= quietRateMin {
 		v.BackgroundCare = strictness * s.Processors.scarcity()
 	}
-	if !w.Strained || !w.Queued {
+	relapsed := now < s.relapsedUntil
+	if !relapsed && (!w.Strained || !w.Queued) {
 		return
 	}
 	queueTime := guardedQueueTime / strictness * max(s.Processors.scarcity(), 0.3)
@@ -252,7 +314,7 @@ func (s *Store) decide(now float64, v *Verdict, indebted bool) {
 	} else if w.isCrowd(s.mode != Open, stretch*v.base+queueTime) {
 		s.floodUntil = now + memory/2
 	}
-	dominated, promised := now < s.dominatedUntil, w.ReservedRate >= quietRateMin
+	dominated, promised := now < s.dominatedUntil || relapsed, w.ReservedRate >= quietRateMin
 	few := w.QuietRate >= quietRateMin && w.QuietRate < quietRateFew
 	if w.Overrun && few {
 		s.sparedUntil = now + spareTime
@@ -262,16 +324,16 @@ func (s *Store) decide(now float64, v *Verdict, indebted bool) {
 	}
 	flood := dominated || now < s.floodUntil && now >= s.relievedUntil
 	switch flood = flood && (now >= s.sparedUntil || w.QuietRate >= quietRateFull); {
-	case promised || flood && w.QuietRate >= quietRateMin:
-		v.Mode, v.Care = Guarded, strictness*s.Processors.scarcity()
+	case promised || flood && w.QuietRate >= quietRateMin && (dominated || !few):
+		v.Mode, v.Care, v.Promised = Guarded, strictness*s.Processors.scarcity(), promised
 		v.Slices = !w.Distant // so many rounds of replication would outlast the callers' timeouts
 		v.Holds = v.Report.QuietRate+v.Report.ReservedRate < quietRateDense
 		if !v.Holds { // the window is the only protection
-			queueTime /= 4
+			queueTime, v.floor = queueTime/4, v.floor*(1-v.Care/2)
 		} else if indebted {
 			queueTime /= 2
 		}
-	case !flood || !w.isUneven():
+	case !flood || !w.isUneven(dominated):
 		return
 	case dominated:
 		v.Mode, queueTime = Shared, dominantQueueTime

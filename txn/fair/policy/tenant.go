@@ -109,6 +109,7 @@ type Demand struct {
 type Usage struct {
 	Demand
 	rate                   float64 // moving average of its commands per second
+	waitingTime            float64 // for how long it has had callerPresence
 	last                   sums
 	idle, reserved, loud   bool
 	loudUntil, excessUntil float64
@@ -175,6 +176,10 @@ func (t *Tenant) Sample(now float64) {
 	u.last, t.sums, t.sampledAt = t.sums, sums{}, now
 	u.Done, u.Presence = keep*u.Done+u.last.done/rateTime, keep*u.Presence+u.last.presence/rateTime
 	u.rate = keep*u.rate + u.last.commands/rateTime
+	u.waitingTime += Tick
+	if u.Presence < callerPresence {
+		u.waitingTime = 0
+	}
 	if u.last.exceeded {
 		u.excessUntil = now + rateTime
 	}

@@ -132,18 +132,26 @@ func (w *view) isCrowd(held bool, target float64) bool {
 	return w.Work-w.QuietWork >= discounted(crowdShare, held)*w.Work && loud.Presence > target*loud.Done
 }
 
-// isUneven reports whether some loud tenant has far more callers for its weight than another.
-func (w *view) isUneven() bool {
-	low, high := math.Inf(1), 0.0
+// isUneven reports whether some loud tenant has far more callers for its weight than another. Within a crowd, presences also
+// differ by chance.
+func (w *view) isUneven(dominated bool) bool {
+	low, high, chance := math.Inf(1), 0.0, float64(burstWork)
+	if dominated {
+		chance = 0
+	}
 	for _, d := range w.Loud {
-		low, high = min(low, d.Presence/d.Weight), max(high, d.Presence/d.Weight)
+		low, high = min(low, d.Presence/d.Weight), max(high, (d.Presence-chance)/d.Weight)
 	}
 	return high > unevenFactor*low
 }
 
+func (d *Demand) add(o Demand) {
+	d.Weight, d.Done, d.Presence = d.Weight+o.Weight, d.Done+o.Done, d.Presence+o.Presence
+}
+
 func sum(tenants []Demand) (all Demand) {
 	for _, d := range tenants {
-		all.Weight, all.Done, all.Presence = all.Weight+d.Weight, all.Done+d.Done, all.Presence+d.Presence
+		all.add(d)
 	}
 	return all
 }

@@ -1,0 +1,55 @@
+package policy
+
+import "math"
+
+// A member of a crowd whose queue happens to be short would pass for quiet. It would then never queue again, and the others would
+// give way to it. So members are known by their work.
+
+const (
+	// A member does at least memberWork of the average one's work for its weight.
+	memberWork = 0.75
+	// To become one, a tenant also needs memberShare of the average presence, and memberPresence, which no single caller has.
+	memberShare, memberPresence = 0.65, 1.5
+	// While the store stalls, members do as little as quiet tenants. So a new one also needs peakShare of the most that they have
+	// done in about peakLife.
+	peakShare, peakLife = 0.4, 30.0
+)
+
+// crowd is the sum of a store's loud tenants. It is empty unless they are many, and their commands queue.
+type crowd struct {
+	Demand
+	members      float64
+	peak, peakAt float64 // the work per second for each weight; see peakShare
+}
+
+func (c *crowd) update(now float64, tenants []*Usage) {
+	*c = crowd{peak: c.peak * math.Exp((c.peakAt-now)/peakLife), peakAt: now}
+	for _, u := range tenants {
+		if now < u.loudUntil && !u.reserved {
+			c.add(u.Demand)
+			c.members++
+		}
+	}
+	if c.members <= dominantMax || c.Presence < c.members*memberPresence {
+		c.Demand, c.members = Demand{}, 0
+		return
+	}
+	c.peak = max(c.peak, c.Done/c.Weight)
+}
+
+// includes reports whether a tenant is a member. On an overrun node, its presence does not matter.
+func (c *crowd) includes(now float64, u *Usage, overrun bool) bool {
+	if u.Done*c.Weight <= memberWork*c.Done*u.Weight {
+		return false
+	}
+	queues := overrun || u.Presence > max(memberPresence, memberShare*c.Presence/c.members)
+	return now < u.loudUntil || queues && u.Done > peakShare*c.peak*u.Weight
+}
+
+// slightShare returns the share of the loudest tenant's presence up to which a small one stays quiet, unless it is a member.
+func (c *crowd) slightShare() float64 {
+	if c.members > 0 {
+		return memberWork
+	}
+	return slightShare
+}

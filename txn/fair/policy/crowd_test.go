@@ -1,0 +1,68 @@
+package policy
+
+import "testing"
+
+func TestMemberOfACrowdDoesNotPassForQuiet(t *testing.T) {
+	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
+		loud := m.flood(50)
+		member := m.add(load{rate: m.capacity() / 25})
+		m.run(1, 1)
+		member.rate = 0.9 * m.share(loud...) * m.capacity() / 50 // its queue runs empty
+		m.run(4, 1)
+		if wantProtected(t, quiet); m.verdict.Report.QuietRate > 1.5*quiet.rate {
+			t.Errorf("%.0f commands a second count as quiet", m.verdict.Report.QuietRate)
+		}
+	})
+}
+
+// The tenants' presences lie on both sides of quietPresence.
+func TestCrowdDoesNotGiveWayToItsOwnMembers(t *testing.T) {
+	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
+		quiet.rate = 20
+		m.run(2)
+		for i := range 50 {
+			m.add(load{callers: min(5, 4+i/4)})
+		}
+		m.run(2, 1)
+		wantOpen(t, m)
+	})
+}
+
+func TestCrowdStaysHeld(t *testing.T) {
+	for name, event := range map[string]func(*machine, []*load){
+		"when its callers gather": func(m *machine, _ []*load) { m.flood(12) },
+		"when the node slows down": func(_ *machine, loud []*load) {
+			for _, l := range loud {
+				l.extraWork = 1
+			}
+		},
+		"after a stall": func(m *machine, _ []*load) {
+			m.stalled = true
+			m.run(0.5)
+			m.stalled = false
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onMachines(t, func(t *testing.T, m *machine, quiet *load) {
+				loud := m.flood(12)
+				m.run(1)
+				event(m, loud)
+				m.run(3, 2)
+				wantProtected(t, quiet)
+			})
+		})
+	}
+}
+
+func TestLoadDoesNotPassForDistance(t *testing.T) {
+	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
+		loud := m.flood(12)
+		m.run(1)
+		for _, l := range append(loud, quiet) {
+			l.distance = 0.02 // as if the followers were short of CPU
+		}
+		if m.run(2); m.gate.windows[far].rate > 0 {
+			t.Errorf("%.0f commands a second pass the window for far ranges", m.gate.windows[far].rate)
+		}
+	})
+}
