@@ -13,6 +13,8 @@ const (
 	// While the store stalls, members do as little as quiet tenants. So a new one also needs peakShare of the most that they have
 	// done in about peakLife.
 	peakShare, peakLife = 0.4, 30.0
+	// Some members always fall short of these by chance. So the gate does not close for a tenant with likeShare of the average.
+	likeShare = 0.55
 )
 
 // crowd is the sum of a store's loud tenants. It is empty unless they are many, and their commands queue.
@@ -44,6 +46,11 @@ func (c *crowd) includes(now float64, u *Usage, overrun bool) bool {
 	}
 	queues := overrun || u.Presence > max(memberPresence, memberShare*c.Presence/c.members)
 	return now < u.loudUntil || queues && u.Done > peakShare*c.peak*u.Weight
+}
+
+// resembles reports whether a tenant may be a member.
+func (c *crowd) resembles(u *Usage) bool {
+	return u.Done*c.members > likeShare*c.Done && u.Presence*c.members > likeShare*c.Presence
 }
 
 // slightShare returns the share of the loudest tenant's presence up to which a small one stays quiet, unless it is a member.

@@ -21,7 +21,7 @@ func TestCrowdDoesNotGiveWayToItsOwnMembers(t *testing.T) {
 		quiet.rate = 20
 		m.run(2)
 		for i := range 50 {
-			m.add(load{callers: min(5, 4+i/4)})
+			m.add(load{callers: min(5, 3+i/2)})
 		}
 		m.run(2, 1)
 		wantOpen(t, m)

@@ -241,9 +241,11 @@ func (s *Store) classify(now float64, tenants []*Usage, overrun bool) (r Report)
 		case u.reserved:
 			r.ReservedRate += u.rate
 		default:
-			r.QuietRate, r.smallPresence = r.QuietRate+u.rate, r.smallPresence+u.Presence
+			r.smallPresence += u.Presence
 			r.QuietWork, r.QuietWorkMax = r.QuietWork+u.Done, max(r.QuietWorkMax, u.Done)
-			waitedFor = waitedFor || u.waitingTime > callerTime
+			if s.mode == Guarded || !s.crowd.resembles(u) {
+				r.QuietRate, waitedFor = r.QuietRate+u.rate, waitedFor || u.waitingTime > callerTime
+			}
 		}
 	}
 	if waitedFor && !overrun {
