@@ -213,24 +213,32 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 	return v
 }
 
-// classify finds the loud tenants, and returns the part of the report that describes the tenants.
-func (s *Store) classify(now float64, tenants []*Usage, overrun bool) (r Report) {
-	elsewhere, loudest := s.loudElsewhere()
+// markLoud finds the tenants that are loud on this store, and the crowd that they form. loudest is the highest presence elsewhere.
+func (s *Store) markLoud(now float64, tenants []*Usage, loudest float64, overrun bool) {
 	s.crowd.update(now, tenants)
-	waitedFor := false
 	for _, u := range tenants {
 		if !u.reserved {
 			loudest = max(loudest, u.Presence)
 		}
 	}
 	for _, u := range tenants {
+		queues := u.Presence > quietPresence && (u.Done > slightWork || u.Presence > s.crowd.slightShare()*loudest)
+		if u.Tenant != Background && (queues || s.crowd.includes(now, u, overrun)) {
+			u.loudUntil = now + memory
+		}
+	}
+	s.crowd.update(now, tenants)
+}
+
+// classify finds the loud tenants, and returns the part of the report that describes the tenants.
+func (s *Store) classify(now float64, tenants []*Usage, overrun bool) (r Report) {
+	elsewhere, loudest := s.loudElsewhere()
+	s.markLoud(now, tenants, loudest, overrun)
+	waitedFor := false
+	for _, u := range tenants {
 		if u.Tenant == Background { // it must not close the gate on tenants (I2)
 			r.background = u.Done
 			continue
-		}
-		queues := u.Presence > quietPresence && (u.Done > slightWork || u.Presence > s.crowd.slightShare()*loudest)
-		if queues || s.crowd.includes(now, u, overrun) {
-			u.loudUntil = now + memory
 		}
 		loudHere := now < u.loudUntil && !u.reserved
 		u.loud, r.Work = loudHere || elsewhere[u.Tenant], r.Work+u.Done
