@@ -1,7 +1,10 @@
 package main
 
 import (
+	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/prometheus/procfs"
 )
@@ -18,4 +21,22 @@ func TestHeapIsFoundAcrossMappings(t *testing.T) {
 			t.Errorf("around %d: %d to %d, want %v", address, start, end, want)
 		}
 	}
+}
+
+func TestHeapMovesOneHugePageAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const mib = 1 << 20
+		var moved [][2]uintptr
+		began, busy := time.Now(), time.Duration(0)
+		moveGradually(t.Context(), 3*mib, 9*mib, func(from, to uintptr) {
+			time.Sleep(4 * time.Millisecond)
+			moved, busy = append(moved, [2]uintptr{from / mib, to / mib}), busy+4*time.Millisecond
+		})
+		if want := [][2]uintptr{{3, 4}, {4, 6}, {6, 8}, {8, 9}}; !slices.Equal(moved, want) {
+			t.Errorf("moved %v MiB, want %v", moved, want)
+		}
+		if took := time.Since(began); busy > took/20 {
+			t.Errorf("the moves took %v of %v", busy, took)
+		}
+	})
 }

@@ -2,5 +2,7 @@
 
 package main
 
+import "context"
+
 // useHugePages does nothing on this system.
-func useHugePages() {}
+func useHugePages(context.Context) {}
