@@ -127,9 +127,8 @@ func (s *sequence) judgeRepeatedRedactions(t, by *tenant, search *vipkvpb.Redact
 			must := slices.ContainsFunc(former.readable(), redacted) ||
 				slices.ContainsFunc(t.changes, func(e event) bool { return e.name == name && redacted(e.record) && e.by > search.CompleteFrom })
 			i := slices.IndexFunc(got.streams[name].records, redacted)
-			ours, theirs := by.writerOf(id), t.writerOf(id)
 			switch {
-			case ours != nil && theirs != nil && ours != theirs:
+			case writersDiffer(by, t, id):
 				if i >= 0 {
 					s.failf("the replacement has redacted record %d of %s for another one with its number and time", r.seq, name)
 				}
@@ -149,6 +148,12 @@ func (s *sequence) judgeRepeatedRedactions(t, by *tenant, search *vipkvpb.Redact
 		by.amend(c.name, c.record)
 		by.settle(c.record.version)
 	}
+}
+
+// writersDiffer reports whether an id is known to name different records in two tenants.
+func writersDiffer(a, b *tenant, id recordID) bool {
+	ours, theirs := a.writerOf(id), b.writerOf(id)
+	return ours != nil && theirs != nil && ours != theirs
 }
 
 // writerOf returns the tenant that has appended a record of t, or nil if that is unknown. The cluster's time stands still for a

@@ -137,7 +137,7 @@ func (p promises) knowsRedacted(t *tenant, at uint64, id recordID) bool {
 			hasState := w != p.waiting[u]
 			w.first = max(w.first, at)
 			return hasState && w.last > at && redacted(u.at(w.first)) || w.has(u.redactions[id]) && redacted(u.at(u.redactions[id]))
-		})
+		}) && !writersDiffer(t, u, id)
 	})
 }
 
