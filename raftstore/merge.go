@@ -20,7 +20,7 @@ const mergePoll = 20 * time.Millisecond
 // It fails with *rpcerr.ThrottledError if the attempt was aborted, or would be. An attempt that has begun continues under
 // any leader, even if Merge returns an AmbiguousError. The caller must have checked the gate version.Merges.
 func (s *Calls) Merge(ctx context.Context, id proto.RangeID, m replica.Merge) (*internalpb.Descriptor, error) {
-	if s.safePointsForbid(id, m) {
+	if s.SafePointsForbid(id, m) {
 		return nil, rpcerr.Throttled(fmt.Sprintf("ranges %d and %d cannot merge yet: "+
 			"one of them keeps history that the other has collected", id, m.Right.RangeId), time.Minute)
 	}
@@ -48,9 +48,9 @@ func (s *Calls) Merge(ctx context.Context, id proto.RangeID, m replica.Merge) (*
 	}
 }
 
-// safePointsForbid predicts from this store's two replicas that COMMIT would abort. An attempt freezes the right-hand range
+// SafePointsForbid predicts from this store's two replicas that COMMIT would abort. An attempt freezes the right-hand range
 // before it finds that out, and the cause can last as long as a barrier. A wrong prediction is safe, since COMMIT checks again.
-func (s *Calls) safePointsForbid(id proto.RangeID, m replica.Merge) bool {
+func (s *Calls) SafePointsForbid(id proto.RangeID, m replica.Merge) bool {
 	left, hasLeft := s.Status(id)
 	right, hasRight := s.Status(proto.RangeID(m.Right.GetRangeId()))
 	if !hasLeft || !hasRight || left.Descriptor == nil || right.Descriptor == nil {
