@@ -48,6 +48,7 @@ func TestIntegrationReportPage(t *testing.T) {
 	_, err = cl.EraseUser(ctx, script, client.EraseOptions{})
 	must(t, err)
 	b.Wait(slow, "!"+named)
-	b.says("td", "u-")
+	b.says("td", "room/sales")
+	b.Wait(slow, `![...document.querySelectorAll("td")].some(e => e.innerText.startsWith("u-"))`)
 	b.checkFaults()
 }
