@@ -64,7 +64,7 @@ func TestCopiesKeepWhatAReplayHasSpared(t *testing.T) {
 					{Sender: "ada", Body: []byte("new"), OriginalTime: erased}}, client.AppendOptions{}))(t)
 				r.change("imported", ada)
 				time.Sleep(time.Second)
-				scenario(r, func() { sure(r.acme.EraseUserBefore(ctx, "ada", erased, client.EraseOptions{}))(t) })
+				scenario(r, func() { sure(r.acme.EraseUserBefore(ctx, "ada", erased, client.EraseOptions{TrustTime: true}))(t) })
 				r.expect("result", replayed, "kept", "deleted")
 				r.expect("result", "ada | : ada:new", "imported")
 			})
@@ -95,7 +95,7 @@ func TestBackupOfAReplayIsMarkedAgainstOlderPrograms(t *testing.T) {
 		if marked(0) || marked(from) {
 			t.Error("a part with a plain erasure is marked")
 		}
-		sure(r.acme.EraseUserBefore(ctx, "ada", receipt.Time, client.EraseOptions{}))(t)
+		sure(r.acme.EraseUserBefore(ctx, "ada", receipt.Time, client.EraseOptions{TrustTime: true}))(t)
 		if !marked(0) || !marked(from) {
 			t.Error("a part with a replay is not marked")
 		}
@@ -114,7 +114,7 @@ func TestReplayInManyCalls(t *testing.T) {
 		}
 		r.clone("copy")
 		var receipt client.EraseReceipt
-		o := client.EraseOptions{Done: func(got client.EraseReceipt) { receipt = got }}
+		o := client.EraseOptions{TrustTime: true, Done: func(got client.EraseReceipt) { receipt = got }}
 		sure(r.admin.EraseUser(ctx, "copy", "ada", o))(t)
 		for i := 0; i < count; i += 2 {
 			r.change(room(i), join)

@@ -25,8 +25,9 @@ run it again.
 A restore, a recovery, a promotion or an import can undo an erasure. So keep a list for each
 tenant with --log, and afterwards replay all of it with --replay. That spares what a user has
 written since the erasure. The list is a CSV file with lines such as ` + erasureLine + `.
---log adds the erasure's position in the tenant's history, which guards against wrong clocks.
-A line without a position needs --trust-times. A time in the future is always refused.
+--log adds the erasure's position in the tenant's history. A replay erases only what provably
+precedes it, and names the users who have other data. Lines without a position, and messages
+that were imported after the erasure, need --trust-times.
 
 With --tenant and the admin credential, it also works before vipkv cluster recover confirm.`
 
@@ -68,8 +69,8 @@ func newEraseUser(a *app) *cobra.Command {
 	c.Flags().BoolVar(&e.yes, "yes", false, "erase without confirmation")
 	c.Flags().StringVar(&e.tenant, "tenant", "", "as an administrator: the tenant of the user")
 	c.Flags().StringVar(&e.logFile, "log", "", "add the user, and the time and position of the erasure, to this file")
-	c.Flags().StringVar(&e.replayFile, "replay", "", "repeat the erasures in this file, each up to its time; - reads standard input")
-	c.Flags().BoolVar(&e.trustTimes, "trust-times", false, "also replay lines without a position; a time that is too late erases newer data")
+	c.Flags().StringVar(&e.replayFile, "replay", "", "repeat the erasures in this file, but spare newer data; - reads standard input")
+	c.Flags().BoolVar(&e.trustTimes, "trust-times", false, "also erase by the lines' times; a time that is too late erases newer data")
 	return c
 }
 
@@ -106,7 +107,7 @@ func (e *eraseCall) eraseOne(ctx context.Context, user string) error {
 	at, now := receipt.Time, time.Now()
 	if receipt.Position != "" {
 		result["position"] = receipt.Position
-		if at.Sub(now) > time.Second { // all nodes' clocks may be ahead, and the earlier time erases fewer imported messages
+		if at.Sub(now) > time.Second { // all nodes' clocks may be ahead, and the earlier time erases less if it is trusted
 			at = now
 		}
 	}
@@ -188,7 +189,7 @@ func (e *eraseCall) replay(ctx context.Context) error {
 	}
 	defer cl.Close()
 	users := plural(len(entries), "user")
-	if !e.yes && !e.confirm(ctx, "Permanently delete what "+users+" had written before the times in "+e.replayFile+"?") {
+	if !e.yes && !e.confirm(ctx, "Permanently delete what "+users+" had written before the erasures in "+e.replayFile+"?") {
 		return usagef("answer yes, or give --yes", "nobody was erased")
 	}
 	erase := cl.EraseUserBefore
@@ -197,10 +198,7 @@ func (e *eraseCall) replay(ctx context.Context) error {
 			return cl.Admin().EraseUserBefore(ctx, e.tenant, user, before, o)
 		}
 	}
-	if !e.trustTimes {
-		erase = erasures.RequirePosition(erase)
-	}
-	done, err := erasures.Replay(ctx, entries, erase, func(r erasures.Result) {
+	done, err := erasures.Replay(ctx, entries, e.trustTimes, erase, func(r erasures.Result) {
 		e.showProgress(fmt.Sprintf("%s%d of %s", progressBar(uint64(r.Users), uint64(len(entries))), r.Users, users))
 	})
 	if e.showProgress(""); err != nil {
@@ -257,8 +255,9 @@ func sparedText(users []string) string {
 }
 
 // noteReplay is for each command that can undo an erasure. tenant is "NAME" if there are several.
-func (a *app) noteReplay(tenant string) {
+func (a *app) noteReplay(tenant string, flags ...string) {
 	if !a.json {
-		a.note("note: this can undo erasures; replay your list with vipkv conversation erase-user --replay FILE --tenant " + tenant)
+		a.note("note: this can undo erasures; replay your list with vipkv conversation erase-user --replay FILE --tenant " +
+			strings.Join(append([]string{tenant}, flags...), " "))
 	}
 }

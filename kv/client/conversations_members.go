@@ -147,8 +147,12 @@ type EraseOptions struct {
 	Progress func(Erased) // if not nil, it is called after each step with the totals so far
 	// Done, if not nil, is called when the user is erased. Keep the receipt's time and position, to repeat the erasure after a restore.
 	Done func(EraseReceipt)
-	// Position is EraseReceipt.Position of the erasure that EraseUserBefore repeats, if it is known. EraseUser ignores it.
+	// Position is EraseReceipt.Position of the erasure that EraseUserBefore repeats. It is required without TrustTime.
+	// EraseUser ignores both.
 	Position string
+	// TrustTime makes EraseUserBefore also erase all that has an earlier time, and imported records by their original times. If
+	// the time is later than the erasure, that erases newer data.
+	TrustTime bool
 }
 
 // Erased counts what EraseUser has done. The numbers may be too low if a step was retried.

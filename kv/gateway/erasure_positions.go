@@ -34,9 +34,12 @@ func (g *Gateway) addReceipt(ctx context.Context, t proto.TenantID, user string,
 
 // versionsBefore returns the timestamp before which a tenant's writes precede the erasure that a request repeats.
 func (g *Gateway) versionsBefore(ctx context.Context, t proto.TenantID, req *vipkvpb.EraseUserBeforeRequest) (uint64, error) {
-	if req.Position == "" {
+	switch {
+	case req.Position == "" && req.TrustTime:
 		return req.Before, nil
-	} else if g.cfg.Tenant == nil {
+	case req.Position == "":
+		return 0, rpcerr.Invalid("position", "is required unless the time is trusted, because nothing else proves that data is older than the erasure")
+	case g.cfg.Tenant == nil:
 		return 0, rpcerr.Invalid("position", "needs a server that has the tenant's eras")
 	}
 	p, err := position.Parse(req.User, req.Position)
@@ -47,7 +50,11 @@ func (g *Gateway) versionsBefore(ctx context.Context, t proto.TenantID, req *vip
 	if err != nil {
 		return 0, err
 	}
-	return p.Before(record, req.Before), nil
+	before := p.Before(record, req.Before)
+	if req.TrustTime {
+		before = max(before, req.Before)
+	}
+	return before, nil
 }
 
 func (g *Gateway) recordOf(ctx context.Context, t proto.TenantID) (*internalpb.TenantRecord, error) {

@@ -66,7 +66,8 @@ func (r *Registry) BranchAll(ctx context.Context, cluster [16]byte, at proto.Tim
 	unfinished := []Condition{{branchedKey, stored}}
 	records, err1 := r.cfg.KV.Scan(ctx, idPrefix)
 	marks, err2 := r.cfg.KV.Scan(ctx, heldPrefix)
-	if err := cmp.Or(err1, err2); err != nil {
+	started, err3 := r.Starts(ctx)
+	if err := cmp.Or(err1, err2, err3); err != nil {
 		return fmt.Errorf("list the tenants: %w", err)
 	}
 	held := map[string]Item{}
@@ -75,7 +76,7 @@ func (r *Registry) BranchAll(ctx context.Context, cluster [16]byte, at proto.Tim
 	}
 	perCommit := pairsPerCommit
 	for _, item := range records { // a Commit of the system range must fit one log entry
-		perCommit = min(perCommit, 1+(1<<20)/(1+len(item.Value)))
+		perCommit = min(perCommit, 1+(1<<20)/(1+len(item.Value)+len(started)*startBytes))
 	}
 	for chunk := range slices.Chunk(records, perCommit) {
 		w := writes{conditions: slices.Clone(unfinished)}
@@ -89,6 +90,7 @@ func (r *Registry) BranchAll(ctx context.Context, cluster [16]byte, at proto.Tim
 				continue
 			}
 			record.Branch = next
+			addStarts(record, started, 0)
 			beginEra(record, uint64(at))
 			w.require(item.Key, item.Version)
 			w.put(item.Key, record)

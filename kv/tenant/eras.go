@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/starts"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -63,6 +64,9 @@ func (e Eras) at(ts uint64) *vipkvpb.Era {
 func (e Eras) validate() error {
 	if len(e) > erasMax || !slices.IsSortedFunc(e, func(a, b *vipkvpb.Era) int { return cmp.Compare(a.After, b.After) }) {
 		return rpcerr.Invalid("eras", fmt.Sprintf("must be at most %d, the oldest first", erasMax))
+	}
+	if slices.ContainsFunc(e, func(era *vipkvpb.Era) bool { return !starts.List(era.Starts).Valid() }) {
+		return rpcerr.Invalid("eras", fmt.Sprintf("must each have at most %d starts, the oldest first", starts.Max+1))
 	}
 	return nil
 }

@@ -114,6 +114,10 @@ func (r *Registry) tryChangePairs(ctx context.Context, pairs []*internalpb.PairR
 			stored[item.Key] = item
 		}
 	}
+	started, err := r.Starts(ctx)
+	if err != nil {
+		return err
+	}
 	var w writes
 	for _, from := range pairs {
 		key, recordKey := numbered(pairPrefix, from.Tenant), numbered(idPrefix, from.Tenant)
@@ -132,6 +136,7 @@ func (r *Registry) tryChangePairs(ctx context.Context, pairs []*internalpb.PairR
 		if w.put(key, to); to.Role == from.Role && to.Generation == from.Generation {
 			continue
 		}
+		addStartsOfRole(record, started, from, to)
 		r.branchIfPromoted(record, from, to)
 		if err := r.changeRole(ctx, &w, record, to); err != nil {
 			return err

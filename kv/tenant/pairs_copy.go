@@ -216,7 +216,7 @@ func (r *Registry) adoptRoles(ctx context.Context, w *writes, t proto.TenantID, 
 // RecordsFor returns what a standby needs of a tenant, except its mark and barriers.
 func (r *Registry) RecordsFor(ctx context.Context, t proto.TenantID) (c *internalpb.CopiedRecords, err error) {
 	c = &internalpb.CopiedRecords{Pair: new(internalpb.PairRecord)}
-	if c.Tenant, err = r.ByID(ctx, t); err != nil {
+	if c.Tenant, err = r.WithStarts(ctx, t); err != nil {
 		return nil, err
 	}
 	if c.Access, err = r.readAccess(ctx, c.Tenant); err != nil {

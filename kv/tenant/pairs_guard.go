@@ -1,6 +1,7 @@
 package tenant
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -87,10 +88,11 @@ func CheckServedHere(record *internalpb.TenantRecord) error {
 	return nil
 }
 
-// MarksVersion returns a number that grows with each change of a primary's records.
+// MarksVersion returns a number that grows with each change of a primary's records. A start of the cluster is one.
 func (r *Registry) MarksVersion(ctx context.Context) (uint64, error) {
-	_, stored, _, err := r.cfg.KV.Get(ctx, marksKey)
-	return stored, err
+	_, stored, _, err1 := r.cfg.KV.Get(ctx, marksKey)
+	started, err2 := r.Starts(ctx)
+	return max(stored, started.Last().GetAfter()), cmp.Or(err1, err2)
 }
 
 // Mark is the stored mark of a paired tenant; see markPrefix.

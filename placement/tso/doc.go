@@ -56,6 +56,8 @@
 //	I9. Nodes never remember an uncertain time (see Oracle.Time).
 //	I10. The calendar is never ahead of the time. Only an administrator's request parts the two, so clocks that are
 //	    behind revive no expired token.
+//	I11. An incarnation on a node that remembers no time saves a new start (package starts) with its first bound. So no
+//	    timestamp is handed out twice under one start, even if the disks were rolled back.
 //
 // Correctness across leaders also depends on the contract of Saver.
 //

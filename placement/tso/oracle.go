@@ -12,6 +12,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/starts"
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
@@ -31,6 +32,7 @@ type Bound struct {
 	// placement driver. They are saved here too, because the next oracle may start before its node's driver is active.
 	Members []proto.NodeID
 	LeadMs  int64 // how far the cluster's time is ahead of the calendar
+	Starts  starts.List
 }
 
 // Saver keeps the bound. Both methods fail without effect unless this node leads the system range in the given term.
@@ -69,6 +71,10 @@ type Config struct {
 	Confirm func(ctx context.Context, system proto.RangeID, term uint64) error
 	// KeepsCalendar reports whether all nodes know the calendar. If it is nil or false, that stays equal to the time.
 	KeepsCalendar func() bool
+	// Random draws the id of a start. If it is nil, no starts are recorded.
+	Random func() uint64
+	// KeepsStarts reports whether all nodes know Bound.Starts. It is required with Random.
+	KeepsStarts func() bool
 	// Logger receives failed saves and jumps of the time. If it is nil, nothing is logged.
 	Logger *slog.Logger
 	// Wait provides the timers and blocking operations, so that a simulator can control them. Default wait.Real.
@@ -112,6 +118,7 @@ type Oracle struct {
 		core         *Core
 		time         timekeeper
 		savedMembers []proto.NodeID // members in the saved bound
+		starts       starts.List    // for the next save
 		jumps        uint64         // calls of Correct and Advance; each forces a save
 		savedJumps   uint64         // those that the saved bound includes
 		waiters      int            // requests that wait for a higher bound
@@ -166,6 +173,7 @@ func (o *Oracle) loadAndSaveFirst(ctx context.Context, term, generation uint64) 
 	if bound.Ms > math.MaxInt64>>proto.TimestampLogicalBits {
 		return fmt.Errorf("load the bound: %d ms is too large for a timestamp", bound.Ms)
 	}
+	bound = o.withStart(bound)
 	s, members, err := o.prepareFirstSave(generation, bound)
 	if err != nil {
 		return err
@@ -174,7 +182,7 @@ func (o *Oracle) loadAndSaveFirst(ctx context.Context, term, generation uint64) 
 	if bound.Ms != 0 && o.cfg.Self().ClusterMs == 0 { // otherwise the time has run on
 		o.logJump(int64(bound.Ms), date.Ms)
 	}
-	err = o.saver.SaveBound(ctx, term, Bound{uint64(s.BoundMs), members, date.LeadMs}, s.Version)
+	err = o.saver.SaveBound(ctx, term, Bound{uint64(s.BoundMs), members, date.LeadMs, bound.Starts}, s.Version)
 	if err != nil {
 		return fmt.Errorf("save the first bound: %w", err)
 	}
@@ -208,6 +216,7 @@ func (o *Oracle) prepareFirstSave(
 	if o.mu.core.generation != generation {
 		return PendingSave{}, nil, ErrSuperseded
 	}
+	o.mu.starts = bound.Starts
 	mono := o.mono()
 	// A bound normally lies one window ahead of the time at which it was saved. So the previous oracle's time had
 	// reached at least the bound minus the window.
@@ -324,16 +333,21 @@ func (o *Oracle) Run(ctx context.Context) error {
 
 // extend saves a new bound if one is due. It logs and returns the error of a failed save.
 func (o *Oracle) extend(ctx context.Context) error {
+	first := o.firstStartID()
 	o.mu.Lock()
 	mono := o.mono()
 	members, leadMs, jumps := o.mu.time.members, o.mu.time.lead(mono)/usPerMs, o.mu.jumps
-	s, due := o.mu.core.Extend(o.nowLocked(mono), jumps > o.mu.savedJumps || !slices.Equal(members, o.mu.savedMembers))
+	s, due := o.mu.core.Extend(o.nowLocked(mono), first != 0 || jumps > o.mu.savedJumps || !slices.Equal(members, o.mu.savedMembers))
+	if due && first != 0 {
+		o.mu.starts = o.mu.starts.With(first, uint64(s.Version))
+	}
+	bound := Bound{uint64(s.BoundMs), members, leadMs, o.mu.starts}
 	o.mu.Unlock()
 	if !due {
 		return nil
 	}
 	saveCtx, cancel := o.cfg.Wait.WithTimeout(ctx, o.cfg.SaveTimeout)
-	err := o.saver.SaveBound(saveCtx, s.Term, Bound{uint64(s.BoundMs), members, leadMs}, s.Version)
+	err := o.saver.SaveBound(saveCtx, s.Term, bound, s.Version)
 	cancel()
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/starts"
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
@@ -26,6 +27,7 @@ type memSaver struct {
 
 	members []proto.NodeID
 	leadMs  int64
+	starts  starts.List
 }
 
 var errNotLeader = errors.New("not leader")
@@ -37,7 +39,7 @@ func (m *memSaver) LoadBound(_ context.Context, term uint64) (Bound, error) {
 		return Bound{}, errNotLeader
 	}
 	m.term, m.rec.term = term, term
-	return Bound{uint64(m.rec.bound), m.members, m.leadMs}, nil
+	return Bound{uint64(m.rec.bound), m.members, m.leadMs, m.starts}, nil
 }
 
 func (m *memSaver) SaveBound(_ context.Context, term uint64, b Bound, at proto.Timestamp) error {
@@ -52,7 +54,7 @@ func (m *memSaver) SaveBound(_ context.Context, term uint64, b Bound, at proto.T
 	}
 	m.saves++
 	m.rec.apply(PendingSave{Term: term, BoundMs: int64(b.Ms), Version: at})
-	m.members, m.leadMs = b.Members, b.LeadMs
+	m.members, m.leadMs, m.starts = b.Members, b.LeadMs, b.Starts
 	gate := m.gate
 	m.mu.Unlock()
 	if gate != nil {

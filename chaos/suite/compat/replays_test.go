@@ -15,7 +15,7 @@ func addReplayed(t *testing.T, user *client.Client) {
 		{Body: []byte("erased"), Sender: "returned", OriginalTime: time.Unix(1_500_000_000, 0)},
 		{Body: []byte("spared"), Sender: "returned", OriginalTime: time.Unix(1_600_000_000, 0)}}, client.AppendOptions{})
 	must(t, err)
-	_, err = user.EraseUserBefore(t.Context(), "returned", time.Unix(1_550_000_000, 0), client.EraseOptions{})
+	_, err = user.EraseUserBefore(t.Context(), "returned", time.Unix(1_550_000_000, 0), client.EraseOptions{TrustTime: true})
 	must(t, err)
 }
 

@@ -201,8 +201,8 @@ func (s *sequence) eraseUser() bool {
 	t := s.drawActive()
 	_, _, user := s.drawMember(t)
 	if len(t.erasures)%2 == 0 { // an operator and the tenant take turns
-		found := s.eraseWith(t, user, s.now(), func() (client.Erased, error) {
-			return s.admin.EraseUser(s.ctx, t.name, user, client.EraseOptions{})
+		found := s.eraseWith(t, user, s.now(), func(o client.EraseOptions) (client.Erased, error) {
+			return s.admin.EraseUser(s.ctx, t.name, user, o)
 		})
 		s.checkReports(t, user)
 		return found
@@ -212,14 +212,14 @@ func (s *sequence) eraseUser() bool {
 
 // erase carries out or completes an erasure that has begun after a timestamp.
 func (s *sequence) erase(t *tenant, user string, began uint64) bool {
-	return s.eraseWith(t, user, began, func() (client.Erased, error) { return t.client.EraseUser(s.ctx, user, client.EraseOptions{}) })
+	return s.eraseWith(t, user, began, func(o client.EraseOptions) (client.Erased, error) { return t.client.EraseUser(s.ctx, user, o) })
 }
 
 // eraseWith is erase with any call, after which the tenant must serve.
-func (s *sequence) eraseWith(t *tenant, user string, began uint64, call func() (client.Erased, error)) bool {
+func (s *sequence) eraseWith(t *tenant, user string, began uint64, call func(client.EraseOptions) (client.Erased, error)) bool {
 	s.logf("%v %q", t, user)
 	e := erasure{user: user, call: window{first: began}, traced: len(t.conversationsOf(user)) > 0}
-	done, err := call()
+	done, err := call(client.EraseOptions{Done: func(r client.EraseReceipt) { e.receipt = r }})
 	s.must(err)
 	e.call.last, e.traced = s.now(), e.traced || done.Conversations > 0
 	t.erasures = append(t.erasures, e)

@@ -29,10 +29,12 @@ func memberOf(m client.Member) member {
 
 // erasure is a call of EraseUser or EraseUserBefore.
 type erasure struct {
-	user   string
-	call   window
-	before uint64 // of EraseUserBefore; otherwise 0
-	traced bool   // the tenant knew the user, so backups and replacements can learn of the call
+	user    string
+	call    window
+	before  uint64              // of EraseUserBefore; otherwise 0
+	proven  bool                // the replay goes by a position, and trusts no time
+	receipt client.EraseReceipt // of EraseUser
+	traced  bool                // the tenant knew the user, so backups and replacements can learn of the call
 }
 
 // setMember adds or changes a member.

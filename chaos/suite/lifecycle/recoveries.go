@@ -101,8 +101,8 @@ func (s *sequence) loseMajority() bool {
 	s.must(err)
 	s.expectRefused(t)
 	_, _, user := s.drawMember(t)
-	s.eraseWith(t, user, s.now(), func() (client.Erased, error) {
-		done, err := s.admin.EraseUser(s.ctx, t.name, user, client.EraseOptions{})
+	s.eraseWith(t, user, s.now(), func(o client.EraseOptions) (client.Erased, error) {
+		done, err := s.admin.EraseUser(s.ctx, t.name, user, o)
 		s.expectRefused(t)
 		s.confirm(len(s.inPhase(active)))
 		for _, t := range s.inPhase(active, suspended) {

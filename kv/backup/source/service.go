@@ -315,6 +315,9 @@ func (s *Service) addDescription(ctx context.Context, r *reading) (err error) {
 	for _, dek := range d.Record.Keys.GetDeks() {
 		dek.Wrapped = nil
 	}
+	if err := s.cfg.Registry.AddStarts(ctx, d.Record); err != nil {
+		return err
+	}
 	if d.Roles, err = s.cfg.Registry.Roles(ctx, r.Tenant); err != nil {
 		return err
 	}

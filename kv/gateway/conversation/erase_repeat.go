@@ -61,15 +61,17 @@ func (s *Service) RepeatErasure(ctx context.Context, of Repetition) (records uin
 }
 
 // EraseUserBefore carries out Conversations.EraseUserBefore. The gate version.Corrections must be open. before is the
-// bound for versions that follows from the request's position, or else req.Before.
+// bound for versions that follows from the request's position, and from its time if that is trusted.
 func (s *Service) EraseUserBefore(
 	ctx context.Context, req *vipkvpb.EraseUserBeforeRequest, before uint64, remove Remover,
 ) (*vipkvpb.EraseUserResponse, error) {
 	if err := mvcc.ValidUser("user", req.User); err != nil {
 		return nil, err
 	}
-	r, err := s.newRepeater(ctx, Repetition{User: req.User, Before: before, OriginalBeforeMs: proto.Timestamp(req.Before).Physical(),
-		ClusterVersion: version.Fixed(version.Corrections), Remove: remove})
+	r, err := s.newRepeater(ctx, Repetition{User: req.User, Before: before, ClusterVersion: version.Fixed(version.Corrections), Remove: remove})
+	if req.TrustTime {
+		r.OriginalBeforeMs = proto.Timestamp(req.Before).Physical()
+	}
 	if err == nil {
 		err = r.checkTime(req)
 	}
@@ -92,13 +94,12 @@ func (s *Service) EraseUserBefore(
 // beforeMin is above any count of milliseconds or microseconds since 1970, and below the timestamps from 1972 on.
 const beforeMin = 1e16
 
-// checkTime refuses a time in the future, because restores would later erase what the user writes until then. A position
-// does not excuse it: the clock that was ahead has made the position too, and disk images may have undone that jump.
+// checkTime refuses a bound in the future, because restores would later erase what the user writes until then.
 func (r *repeater) checkTime(req *vipkvpb.EraseUserBeforeRequest) error {
 	switch now := proto.Timestamp(r.at.Began); {
 	case req.Before < beforeMin:
 		return rpcerr.Invalid("before", "must be a timestamp: the milliseconds since 1970, times 262144")
-	case req.Before > uint64(now):
+	case r.Before > uint64(now):
 		return rpcerr.Invalid("before", "lies in the future; the cluster's time is "+input.FormatTime(time.UnixMilli(now.Physical())))
 	}
 	return nil

@@ -425,7 +425,7 @@ func (o oracleState) LoadBound(ctx context.Context, term uint64) (tso.Bound, err
 	if err := gproto.Unmarshal(v, rec); err != nil {
 		return tso.Bound{}, fmt.Errorf("decode the oracle's bound: %w", err)
 	}
-	b := tso.Bound{Ms: rec.UpperBoundMs, LeadMs: rec.LeadMs}
+	b := tso.Bound{Ms: rec.UpperBoundMs, LeadMs: rec.LeadMs, Starts: rec.Starts}
 	for _, id := range rec.Nodes {
 		b.Members = append(b.Members, proto.NodeID(id))
 	}
@@ -436,7 +436,7 @@ func (o oracleState) LoadBound(ctx context.Context, term uint64) (tso.Bound, err
 func (o oracleState) SaveBound(
 	ctx context.Context, term uint64, b tso.Bound, at proto.Timestamp,
 ) error {
-	rec := &internalpb.OracleRecord{UpperBoundMs: b.Ms, LeadMs: b.LeadMs}
+	rec := &internalpb.OracleRecord{UpperBoundMs: b.Ms, LeadMs: b.LeadMs, Starts: b.Starts}
 	for _, id := range b.Members {
 		rec.Nodes = append(rec.Nodes, uint64(id))
 	}

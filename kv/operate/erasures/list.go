@@ -19,8 +19,8 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// listBytesMax is enough for several million users.
-const listBytesMax = 256 << 20
+// listBytesMax is enough for a million users with the longest positions.
+const listBytesMax = 1 << 30
 
 const header = "user,time,position"
 

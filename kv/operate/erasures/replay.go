@@ -28,19 +28,8 @@ type Result struct {
 	Refused []Refusal // ordered by line; their users are not finished
 }
 
-// ErrNoPosition is the reason for which RequirePosition refuses an entry.
+// ErrNoPosition is the reason for refusing a time alone, unless times are trusted.
 var ErrNoPosition = errors.New("it has no position, so nothing proves that the user's data is older than the erasure")
-
-// RequirePosition returns an Eraser that refuses a time alone. If that time was ahead of the cluster's, it covers what the user
-// wrote after the erasure, and once it has passed, nothing shows that.
-func RequirePosition(erase Eraser) Eraser {
-	return func(ctx context.Context, user string, before time.Time, o client.EraseOptions) (client.Erased, error) {
-		if o.Position == "" {
-			return client.Erased{}, ErrNoPosition
-		}
-		return erase(ctx, user, before, o)
-	}
-}
 
 // Refusal is an entry that has erased nothing, because its time cannot be trusted.
 type Refusal struct {
@@ -49,8 +38,8 @@ type Refusal struct {
 }
 
 // Replay repeats the erasures of users, and calls progress after each user. It goes on after a Refusal, so the caller must
-// check Result.Refused. Any other error ends it at once.
-func Replay(ctx context.Context, users [][]Entry, erase Eraser, progress func(Result)) (Result, error) {
+// check Result.Refused. Any other error ends it at once. trustTimes is client.EraseOptions.TrustTime.
+func Replay(ctx context.Context, users [][]Entry, trustTimes bool, erase Eraser, progress func(Result)) (Result, error) {
 	var mu sync.Mutex // guards total
 	total := Result{Spared: []string{}}
 	g, running := errgroup.WithContext(ctx)
@@ -60,7 +49,7 @@ func Replay(ctx context.Context, users [][]Entry, erase Eraser, progress func(Re
 			break
 		}
 		g.Go(func() error {
-			done, spared, err := replayUser(running, entries, erase)
+			done, spared, err := replayUser(running, entries, trustTimes, erase)
 			mu.Lock()
 			defer mu.Unlock()
 			total.Conversations, total.Records = total.Conversations+done.Conversations, total.Records+done.Records
@@ -83,11 +72,16 @@ func Replay(ctx context.Context, users [][]Entry, erase Eraser, progress func(Re
 }
 
 // replayUser repeats one user's erasures in turn, so that the last one sees whether any data is left.
-func replayUser(ctx context.Context, entries []Entry, erase Eraser) (total Result, spared bool, err error) {
+func replayUser(ctx context.Context, entries []Entry, trustTimes bool, erase Eraser) (total Result, spared bool, err error) {
 	for _, e := range entries {
-		done, err := erase(ctx, e.User, e.Time, client.EraseOptions{Position: e.Position, Done: func(r client.EraseReceipt) { spared = r.Spared }})
+		if e.Position == "" && !trustTimes {
+			total.Refused = append(total.Refused, Refusal{e, ErrNoPosition})
+			continue
+		}
+		done, err := erase(ctx, e.User, e.Time, client.EraseOptions{Position: e.Position, TrustTime: trustTimes,
+			Done: func(r client.EraseReceipt) { spared = r.Spared }})
 		total.Conversations, total.Records = total.Conversations+done.Conversations, total.Records+done.Records
-		if invalid, ok := errors.AsType[*rpcerr.InvalidArgumentError](err); ok && invalid.Field == "before" || errors.Is(err, ErrNoPosition) {
+		if invalid, ok := errors.AsType[*rpcerr.InvalidArgumentError](err); ok && invalid.Field == "before" {
 			total.Refused = append(total.Refused, Refusal{e, err})
 		} else if err != nil {
 			return total, false, fmt.Errorf("line %d, user %q: %w", e.Line, e.User, err)

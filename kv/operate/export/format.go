@@ -58,13 +58,6 @@ type Header struct {
 	Eras   []Era  `json:"eras,omitempty"`
 }
 
-// Era is a vipkvpb.Era of the exported tenant.
-type Era struct {
-	Domain uint64 `json:"domain,string"`
-	Branch uint64 `json:"branch,omitempty,string"`
-	After  uint64 `json:"after,omitempty,string"`
-}
-
 // row is a line after the header. Timestamps are strings, because jq and JavaScript round large numbers.
 type row struct {
 	Type string `json:"type"` // key, record, stream, annotation, member or end

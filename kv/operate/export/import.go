@@ -22,7 +22,7 @@ func (r *Reader) ImportWith(ctx context.Context, admin *client.Admin, tenant, ke
 	}
 	req := &vipkvpb.BeginRestoreRequest{Name: tenant, Origin: origin, KeyService: keyService}
 	for _, e := range r.Header.Eras {
-		req.Eras = append(req.Eras, &vipkvpb.Era{Domain: e.Domain, Branch: e.Branch, After: e.After})
+		req.Eras = append(req.Eras, e.message())
 	}
 	l, err := load.BeginShared(ctx, admin, req, load.Settings{}, load.Share{Pool: pool})
 	if err != nil {

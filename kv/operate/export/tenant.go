@@ -62,7 +62,7 @@ func Tenant(ctx context.Context, cl *client.Client, out io.Writer) (Result, erro
 	}
 	if now, err := erasOf(ctx, cl); err != nil {
 		return Result{}, err
-	} else if len(now) > 0 && len(eras) > 0 && now[len(now)-1] != eras[len(eras)-1] {
+	} else if len(now) > 0 && len(eras) > 0 && !now[len(now)-1].is(eras[len(eras)-1]) {
 		return Result{}, errors.New("the tenant was promoted or replaced during the export; repeat it")
 	}
 	counts, err := w.End()
@@ -75,7 +75,7 @@ func erasOf(ctx context.Context, cl *client.Client) (eras []Era, _ error) {
 		return nil, fmt.Errorf("ask for the tenant's eras: %w", err)
 	}
 	for _, e := range all {
-		eras = append(eras, Era{e.Domain, e.Branch, e.After})
+		eras = append(eras, eraOf(e))
 	}
 	return eras, nil
 }

@@ -46,16 +46,17 @@ func (s *Service) stamps(ctx context.Context) (func(*record) *internalpb.Records
 	span.KeysOnly = true
 	marks, err1 := s.cfg.Registry.Marks(ctx)
 	items, err2 := s.cfg.KV.ScanSpan(ctx, span)
+	started, err3 := s.cfg.Registry.Starts(ctx) // the copied records include them
 	barriers := make(map[string]uint64, len(items))
 	for _, item := range items {
 		barriers[item.Key] = item.Version
 	}
 	return func(p *record) *internalpb.RecordsStamp {
 		if isSource(p) {
-			return &internalpb.RecordsStamp{Records: marks[p.Tenant].Version, Barriers: barriers[barriersKey(p.Tenant)]}
+			return &internalpb.RecordsStamp{Records: marks[p.Tenant].Version, Barriers: barriers[barriersKey(p.Tenant)], Start: started.Last().GetId()}
 		}
 		return marks[p.Tenant].GetStamp()
-	}, cmp.Or(err1, err2)
+	}, cmp.Or(err1, err2, err3)
 }
 
 // readRecords returns the records of the first few of some primaries.

@@ -1,8 +1,15 @@
 // Package position says which writes of a tenant precede the erasure of a user, also in another copy of the tenant.
 //
-// A timestamp alone cannot say that. A promoted or restored copy has clocks of its own, so what the user writes there after
-// signing up again may get a lower timestamp than the erasure had. A position therefore names the eras (tenant.Eras) that the
-// erasing copy knew, and covers no write of any other era.
+// A timestamp alone cannot say that. A promoted or restored copy has clocks of its own, and disk images can set the time back. So
+// what the user writes after signing up again may get a lower timestamp than the erasure had.
+//
+// A period is the part of an era (tenant.Eras) under one start of a cluster (package starts). A position names the periods in
+// the erasure's past, each with a timestamp that it had reached. That covers only earlier writes, for two reasons:
+//
+//	I1. Within a period, timestamps are ordered like the writes themselves.
+//	I2. All copies that have a period share the history before it.
+//
+// A period that either side has forgotten proves nothing, so forgetting can only spare more.
 package position
 
 import (
@@ -10,11 +17,13 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"hash/crc32"
+	"math"
 	"slices"
 	"strings"
 
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/starts"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -22,63 +31,98 @@ import (
 const (
 	// prefix names the format, and keeps spreadsheets from taking the text for a number or a formula.
 	prefix = "p1"
-	// boundsMax keeps the text short. A copy that has parted from the tenant before that many eras counts as unrelated.
-	boundsMax  = 16
+	// boundsMax keeps the text short. A copy that has parted from the tenant before that many periods counts as unrelated.
+	boundsMax  = 32
 	boundBytes = 16
 	// beforeAll precedes all writes. It is not lower, because erasures and the versions just before them take 0 for "none".
 	beforeAll = 2
 )
 
-// Position has a bound for each of the newest eras, the newest first. The first bound is the erasure's own timestamp.
+// Position has a bound for each of the newest periods, the newest first.
 type Position []bound
 
-// bound says that an era's writes before a timestamp precede the erasure.
-type bound struct{ era, before uint64 }
+// bound says that a period's writes before a timestamp precede the erasure.
+type bound struct{ period, before uint64 }
 
-// idOf identifies an era. Domains and the ids of branches are random.
-func idOf(era *vipkvpb.Era) uint64 { return era.Domain ^ era.Branch }
+// period has the timestamps of an era that lie before end, and after those of earlier periods.
+type period struct{ start, end uint64 }
 
-// Of returns the position of an erasure that a tenant has finished at a timestamp.
+// unrecorded is period.start for the time before the cluster recorded its starts.
+const unrecorded = 0
+
+// id identifies the period in an era. Domains and the ids of branches and starts are random.
+func (p period) id(era *vipkvpb.Era) uint64 { return era.Domain ^ era.Branch ^ p.start }
+
+// periodsOf returns the known periods that an era has before a timestamp, the newest first.
+func periodsOf(era *vipkvpb.Era, end uint64) (periods []period) {
+	for _, s := range slices.Backward(era.Starts) {
+		if s.Id != starts.Forgotten && s.After+1 < end {
+			periods = append(periods, period{s.Id, end})
+		}
+		end = min(end, s.After+1)
+	}
+	if era.After+1 < end {
+		periods = append(periods, period{unrecorded, end})
+	}
+	return periods
+}
+
+// Of returns the position of an erasure that a tenant has finished at a timestamp. The record must have its cluster's starts.
 func Of(record *internalpb.TenantRecord, at uint64) (p Position) {
-	eras := tenant.ErasOf(record)
-	p = Position{{idOf(eras[len(eras)-1]), at}}
-	for i := len(eras) - 2; i >= 0 && len(p) < boundsMax; i-- {
-		p = append(p, bound{idOf(eras[i]), min(knownUntil(record, eras[i], eras[i+1])+1, at)})
+	eras, end := tenant.ErasOf(record), at
+	for i, era := range slices.Backward(eras) {
+		p = p.with(era, periodsOf(era, end))
+		if i > 0 && eras[i-1].Domain != era.Domain { // a replaced source has served beside its copy, under the same starts
+			p = p.with(eras[i-1], periodsOf(era, min(end, replacedAt(record, eras[i-1].Domain)+1)))
+		}
+		end = min(end, cmp.Or(era.CopiedAt, era.After)+1)
+	}
+	return p[:min(len(p), boundsMax)]
+}
+
+// with adds the bounds of older periods. A period can come twice, as after a switch and back. Its newer bound covers both.
+func (p Position) with(era *vipkvpb.Era, periods []period) Position {
+	for _, older := range periods {
+		if p.boundOf(older.id(era)) == 0 {
+			p = append(p, bound{older.id(era), older.end})
+		}
 	}
 	return p
 }
 
-// knownUntil returns the timestamp up to which the writes of an era lie in a tenant's past. next is the era after it.
-func knownUntil(record *internalpb.TenantRecord, era, next *vipkvpb.Era) uint64 {
-	until := next.After
-	if era.Domain == next.Domain {
-		return until
+// boundOf returns 0 if the position lacks the period.
+func (p Position) boundOf(id uint64) uint64 {
+	if i := slices.IndexFunc(p, func(b bound) bool { return b.period == id }); i >= 0 {
+		return p[i].before
 	}
-	if next.Domain == record.Keys.GetDomainId() { // the era of an imported tenant begins by the importing cluster's clock
-		until = min(until, cmp.Or(record.Origin.GetAt(), until))
-	}
-	for _, s := range record.Successions { // the source has served until it was replaced
-		if s.PredecessorDomain == era.Domain {
-			until = max(until, s.At)
-		}
-	}
-	return until
+	return 0
 }
 
-// Before returns the timestamp before which the writes of a tenant precede the erasure. date is the erasure's time by the calendar.
-//
-// A start from disk images begins no era, and may undo a jump of the time. Later writes then get lower timestamps than the
-// erasure, and each copy of the tenant inherits them. So the date is always a bound too, which at worst spares too much.
-func (p Position) Before(record *internalpb.TenantRecord, date uint64) uint64 {
-	end := date
-	for _, era := range slices.Backward(tenant.ErasOf(record)) {
-		if i := slices.IndexFunc(p, func(b bound) bool { return b.era == idOf(era) }); i >= 0 {
-			return max(min(p[i].before, end), beforeAll)
+// replacedAt returns when a predecessor of the tenant was last replaced, or 0 for another domain.
+func replacedAt(record *internalpb.TenantRecord, domain uint64) (at uint64) {
+	for _, s := range record.Successions {
+		if s.PredecessorDomain == domain {
+			at = max(at, s.At)
 		}
-		end = min(era.After+1, date)
 	}
-	// The writes before the first era come from a release that had no eras, and so no positions either.
-	return max(min(p[0].before, end), beforeAll)
+	return at
+}
+
+// Before returns the timestamp before which the writes of a tenant precede the erasure. The record must have its cluster's starts.
+//
+// An unrecorded period may hide a start from disk images, which breaks I1. So the erasure's date bounds such a period too.
+func (p Position) Before(record *internalpb.TenantRecord, date uint64) uint64 {
+	before, end := uint64(beforeAll), uint64(math.MaxUint64)
+	for _, era := range slices.Backward(tenant.ErasOf(record)) {
+		for _, own := range periodsOf(era, end) {
+			if own.start == unrecorded {
+				own.end = min(own.end, date)
+			}
+			before = max(before, min(own.end, p.boundOf(own.id(era))))
+		}
+		end = era.After + 1
+	}
+	return before
 }
 
 // checksum covers the user, because a later erasure's position in the wrong line of a list would erase too much.
@@ -90,7 +134,7 @@ func checksum(user string, bounds []byte) uint32 {
 func (p Position) Format(user string) string {
 	var b []byte
 	for _, next := range p {
-		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, next.era), next.before)
+		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, next.period), next.before)
 	}
 	return prefix + base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(b, checksum(user, b)))
 }
@@ -100,7 +144,7 @@ func Parse(user, text string) (p Position, err error) {
 	digits, known := strings.CutPrefix(text, prefix)
 	b, err := base64.RawURLEncoding.DecodeString(digits)
 	n := len(b) - crc32.Size
-	if !known || err != nil || n <= 0 || n > boundsMax*boundBytes || n%boundBytes != 0 || checksum(user, b[:n]) != binary.BigEndian.Uint32(b[n:]) {
+	if !known || err != nil || n < 0 || n > boundsMax*boundBytes || n%boundBytes != 0 || checksum(user, b[:n]) != binary.BigEndian.Uint32(b[n:]) {
 		return nil, rpcerr.Invalid("position", "is not from an erasure of this user, or is damaged")
 	}
 	for next := range slices.Chunk(b[:n], boundBytes) {

@@ -18,7 +18,7 @@ func TestBefore(t *testing.T) {
 	first := copyOf(nil, 1, 0, 0)
 	promoted, restored, successor, imported := copyOf(first, 1, 64, 100), copyOf(first, 2, 0, 200), copyOf(first, 3, 0, 200), copyOf(first, 4, 0, 400)
 	successor.Successions = []*vipkvpb.Succession{{PredecessorDomain: 1, SuccessorDomain: 3, At: 300}}
-	imported.Origin = &vipkvpb.TenantOrigin{At: 150}
+	imported.Eras[1].CopiedAt = 150
 	for name, c := range map[string]struct {
 		erased, replayed *internalpb.TenantRecord
 		want             uint64
@@ -30,9 +30,10 @@ func TestBefore(t *testing.T) {
 		"another copy of the source": {restored, promoted, 101},
 		"the source of a move":       {restored, first, 201},
 		"the source of an import":    {imported, first, 151},
+		"that of its clone":          {copyOf(imported, 5, 0, 450), first, 151},
 		"the predecessor":            {successor, first, 301},
 		"an unrelated tenant":        {first, copyOf(nil, 5, 0, 0), beforeAll},
-		"a copy without eras":        {first, copyOf(nil, 5, 0, 50), 51},
+		"a copy without eras":        {first, copyOf(nil, 5, 0, 50), beforeAll},
 	} {
 		p, err := Parse("ada", Of(c.erased, 500).Format("ada"))
 		if err != nil {
@@ -44,12 +45,21 @@ func TestBefore(t *testing.T) {
 	}
 }
 
-func TestTheDateBoundsEachCopy(t *testing.T) {
+func TestTheDateBoundsAnUnrecordedPeriod(t *testing.T) {
 	first := copyOf(nil, 1, 0, 0)
 	p := Of(first, 500)
 	got := []uint64{p.Before(first, 300), p.Before(first, 700), p.Before(copyOf(first, 2, 0, 400), 300), p.Before(copyOf(first, 1, 64, 600), 300)}
 	if want := []uint64{300, 500, 300, 300}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+// Lists keep positions for years.
+func TestTextStaysTheSame(t *testing.T) {
+	record := copyOf(nil, 1, 0, 0)
+	record.Eras[0].Starts = []*vipkvpb.ClusterStart{{Id: 64, After: 100}}
+	if got := Of(record, 500).Format("ada"); got != "p1AAAAAAAAAEEAAAAAAAAB9AAAAAAAAAABAAAAAAAAAGULC0Nc" {
+		t.Error(got)
 	}
 }
 

@@ -1838,11 +1838,13 @@ type EraseUserBeforeRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	User        string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
 	ResumeToken []byte                 `protobuf:"bytes,2,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"` // as in EraseUserRequest
-	Before      uint64                 `protobuf:"varint,3,opt,name=before,proto3" json:"before,omitempty"`                             // EraseUserResponse.at, or milliseconds since 1970 times 262,144; it must not lie in the future
-	// EraseUserResponse.position. With it, the call erases only what also precedes the erasure in the tenant's
-	// history, and spares what a restored or promoted copy has written itself. It does not bound the
-	// original times of imported records. Without it, a time that is later than the erasure erases newer data.
-	Position      string `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
+	Before      uint64                 `protobuf:"varint,3,opt,name=before,proto3" json:"before,omitempty"`                             // EraseUserResponse.at, or milliseconds since 1970 times 262,144
+	// EraseUserResponse.position. The call erases what provably precedes it, whatever the clocks have said. It is required
+	// without trust_time.
+	Position string `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
+	// Also erase all that has an earlier time than `before`, which must not lie in the future. An imported record counts by its
+	// original time. A time that is later than the erasure erases newer data.
+	TrustTime     bool `protobuf:"varint,5,opt,name=trust_time,json=trustTime,proto3" json:"trust_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1903,6 +1905,13 @@ func (x *EraseUserBeforeRequest) GetPosition() string {
 		return x.Position
 	}
 	return ""
+}
+
+func (x *EraseUserBeforeRequest) GetTrustTime() bool {
+	if x != nil {
+		return x.TrustTime
+	}
+	return false
 }
 
 type EraseUserResponse struct {
@@ -2208,12 +2217,14 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x04seqs\x18\x03 \x03(\x04R\x04seqs\"I\n" +
 	"\x10EraseUserRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12!\n" +
-	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\"\x83\x01\n" +
+	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\"\xa2\x01\n" +
 	"\x16EraseUserBeforeRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12!\n" +
 	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\x12\x16\n" +
 	"\x06before\x18\x03 \x01(\x04R\x06before\x12\x1a\n" +
-	"\bposition\x18\x04 \x01(\tR\bposition\"\xba\x01\n" +
+	"\bposition\x18\x04 \x01(\tR\bposition\x12\x1d\n" +
+	"\n" +
+	"trust_time\x18\x05 \x01(\bR\ttrustTime\"\xba\x01\n" +
 	"\x11EraseUserResponse\x12!\n" +
 	"\fresume_token\x18\x01 \x01(\fR\vresumeToken\x12$\n" +
 	"\rconversations\x18\x02 \x01(\rR\rconversations\x12\x18\n" +

@@ -102,8 +102,8 @@ type ConversationsClient interface {
 	// sync. One call does a part of the work, and any call can be repeated. It needs read, amend and delete on all streams.
 	EraseUser(ctx context.Context, in *EraseUserRequest, opts ...grpc.CallOption) (*EraseUserResponse, error)
 	// EraseUserBefore repeats an erasure that a restore, a promotion or an import may have undone. It is EraseUser for the
-	// records that were sent, and the memberships and annotations that were last set, before a timestamp. So it spares what a
-	// user has written after signing up again. An imported record counts by its original time.
+	// records that were sent, and the memberships and annotations that were last set, before that erasure. So it spares what a
+	// user has written after signing up again.
 	EraseUserBefore(ctx context.Context, in *EraseUserBeforeRequest, opts ...grpc.CallOption) (*EraseUserResponse, error)
 	// Import is Streams.Append for history from another system: each record may have a sender and an original time
 	// (time_ms). A sender need not be a member, and no read cursor moves. A client id identifies a record among those of its
@@ -311,8 +311,8 @@ type ConversationsServer interface {
 	// sync. One call does a part of the work, and any call can be repeated. It needs read, amend and delete on all streams.
 	EraseUser(context.Context, *EraseUserRequest) (*EraseUserResponse, error)
 	// EraseUserBefore repeats an erasure that a restore, a promotion or an import may have undone. It is EraseUser for the
-	// records that were sent, and the memberships and annotations that were last set, before a timestamp. So it spares what a
-	// user has written after signing up again. An imported record counts by its original time.
+	// records that were sent, and the memberships and annotations that were last set, before that erasure. So it spares what a
+	// user has written after signing up again.
 	EraseUserBefore(context.Context, *EraseUserBeforeRequest) (*EraseUserResponse, error)
 	// Import is Streams.Append for history from another system: each record may have a sender and an original time
 	// (time_ms). A sender need not be a member, and no read cursor moves. A client id identifies a record among those of its

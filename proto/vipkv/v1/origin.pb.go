@@ -135,9 +135,11 @@ func (x *TenantOrigin) GetLostUntil() uint64 {
 // Era is a time in which one copy of a tenant has appended its records. A clone, restore, import, promotion or recovery begins one.
 type Era struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Domain        uint64                 `protobuf:"fixed64,1,opt,name=domain,proto3" json:"domain,omitempty"` // of that copy's keys
-	Branch        uint64                 `protobuf:"fixed64,2,opt,name=branch,proto3" json:"branch,omitempty"` // random for a promotion or a recovery; otherwise 0
-	After         uint64                 `protobuf:"fixed64,3,opt,name=after,proto3" json:"after,omitempty"`   // its appends are later than this timestamp, and those of earlier eras are not
+	Domain        uint64                 `protobuf:"fixed64,1,opt,name=domain,proto3" json:"domain,omitempty"`                     // of that copy's keys
+	Branch        uint64                 `protobuf:"fixed64,2,opt,name=branch,proto3" json:"branch,omitempty"`                     // random for a promotion or a recovery; otherwise 0
+	After         uint64                 `protobuf:"fixed64,3,opt,name=after,proto3" json:"after,omitempty"`                       // its appends are later than this timestamp, and those of earlier eras are not
+	Starts        []*ClusterStart        `protobuf:"bytes,4,rep,name=starts,proto3" json:"starts,omitempty"`                       // under which the era has got its timestamps, the oldest first
+	CopiedAt      uint64                 `protobuf:"fixed64,5,opt,name=copied_at,json=copiedAt,proto3" json:"copied_at,omitempty"` // for an import: the export's timestamp, since `after` is by the importing cluster's clock
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -193,6 +195,73 @@ func (x *Era) GetAfter() uint64 {
 	return 0
 }
 
+func (x *Era) GetStarts() []*ClusterStart {
+	if x != nil {
+		return x.Starts
+	}
+	return nil
+}
+
+func (x *Era) GetCopiedAt() uint64 {
+	if x != nil {
+		return x.CopiedAt
+	}
+	return 0
+}
+
+// ClusterStart is a start of a whole cluster, which may have been from disk images.
+type ClusterStart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`       // random; 0 stands for starts that are forgotten
+	After         uint64                 `protobuf:"fixed64,2,opt,name=after,proto3" json:"after,omitempty"` // its timestamps are later than this one, and those of earlier starts are not
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterStart) Reset() {
+	*x = ClusterStart{}
+	mi := &file_vipkv_v1_origin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterStart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterStart) ProtoMessage() {}
+
+func (x *ClusterStart) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_origin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterStart.ProtoReflect.Descriptor instead.
+func (*ClusterStart) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_origin_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ClusterStart) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *ClusterStart) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
 // Succession is one replacement: the successor took the predecessor's name, credentials and customer.
 type Succession struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
@@ -209,7 +278,7 @@ type Succession struct {
 
 func (x *Succession) Reset() {
 	*x = Succession{}
-	mi := &file_vipkv_v1_origin_proto_msgTypes[2]
+	mi := &file_vipkv_v1_origin_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -221,7 +290,7 @@ func (x *Succession) String() string {
 func (*Succession) ProtoMessage() {}
 
 func (x *Succession) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_origin_proto_msgTypes[2]
+	mi := &file_vipkv_v1_origin_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -234,7 +303,7 @@ func (x *Succession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Succession.ProtoReflect.Descriptor instead.
 func (*Succession) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_origin_proto_rawDescGZIP(), []int{2}
+	return file_vipkv_v1_origin_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Succession) GetPredecessorId() uint32 {
@@ -304,7 +373,7 @@ type ClusterAncestor struct {
 
 func (x *ClusterAncestor) Reset() {
 	*x = ClusterAncestor{}
-	mi := &file_vipkv_v1_origin_proto_msgTypes[3]
+	mi := &file_vipkv_v1_origin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -316,7 +385,7 @@ func (x *ClusterAncestor) String() string {
 func (*ClusterAncestor) ProtoMessage() {}
 
 func (x *ClusterAncestor) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_origin_proto_msgTypes[3]
+	mi := &file_vipkv_v1_origin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -329,7 +398,7 @@ func (x *ClusterAncestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterAncestor.ProtoReflect.Descriptor instead.
 func (*ClusterAncestor) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_origin_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_v1_origin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ClusterAncestor) GetClusterId() string {
@@ -385,11 +454,16 @@ const file_vipkv_v1_origin_proto_rawDesc = "" +
 	"\n" +
 	"lost_after\x18( \x01(\x04R\tlostAfter\x12\x1d\n" +
 	"\n" +
-	"lost_until\x18< \x01(\x04R\tlostUntil\"K\n" +
+	"lost_until\x18< \x01(\x04R\tlostUntil\"\x98\x01\n" +
 	"\x03Era\x12\x16\n" +
 	"\x06domain\x18\x01 \x01(\x06R\x06domain\x12\x16\n" +
 	"\x06branch\x18\x02 \x01(\x06R\x06branch\x12\x14\n" +
-	"\x05after\x18\x03 \x01(\x06R\x05after\"\xf3\x01\n" +
+	"\x05after\x18\x03 \x01(\x06R\x05after\x12.\n" +
+	"\x06starts\x18\x04 \x03(\v2\x16.vipkv.v1.ClusterStartR\x06starts\x12\x1b\n" +
+	"\tcopied_at\x18\x05 \x01(\x06R\bcopiedAt\"4\n" +
+	"\fClusterStart\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x14\n" +
+	"\x05after\x18\x02 \x01(\x06R\x05after\"\xf3\x01\n" +
 	"\n" +
 	"Succession\x12%\n" +
 	"\x0epredecessor_id\x18\x01 \x01(\rR\rpredecessorId\x12-\n" +
@@ -420,19 +494,21 @@ func file_vipkv_v1_origin_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_origin_proto_rawDescData
 }
 
-var file_vipkv_v1_origin_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_vipkv_v1_origin_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_vipkv_v1_origin_proto_goTypes = []any{
 	(*TenantOrigin)(nil),    // 0: vipkv.v1.TenantOrigin
 	(*Era)(nil),             // 1: vipkv.v1.Era
-	(*Succession)(nil),      // 2: vipkv.v1.Succession
-	(*ClusterAncestor)(nil), // 3: vipkv.v1.ClusterAncestor
+	(*ClusterStart)(nil),    // 2: vipkv.v1.ClusterStart
+	(*Succession)(nil),      // 3: vipkv.v1.Succession
+	(*ClusterAncestor)(nil), // 4: vipkv.v1.ClusterAncestor
 }
 var file_vipkv_v1_origin_proto_depIdxs = []int32{
-	0, // [0:0] is the sub-list for method output_type
-	0, // [0:0] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	2, // 0: vipkv.v1.Era.starts:type_name -> vipkv.v1.ClusterStart
+	1, // [1:1] is the sub-list for method output_type
+	1, // [1:1] is the sub-list for method input_type
+	1, // [1:1] is the sub-list for extension type_name
+	1, // [1:1] is the sub-list for extension extendee
+	0, // [0:1] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_origin_proto_init() }
@@ -446,7 +522,7 @@ func file_vipkv_v1_origin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_origin_proto_rawDesc), len(file_vipkv_v1_origin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

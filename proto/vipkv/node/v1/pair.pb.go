@@ -596,6 +596,7 @@ type RecordsStamp struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Records       uint64                 `protobuf:"fixed64,1,opt,name=records,proto3" json:"records,omitempty"`
 	Barriers      uint64                 `protobuf:"fixed64,2,opt,name=barriers,proto3" json:"barriers,omitempty"`
+	Start         uint64                 `protobuf:"fixed64,3,opt,name=start,proto3" json:"start,omitempty"` // the id of the cluster's newest start
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -640,6 +641,13 @@ func (x *RecordsStamp) GetRecords() uint64 {
 func (x *RecordsStamp) GetBarriers() uint64 {
 	if x != nil {
 		return x.Barriers
+	}
+	return 0
+}
+
+func (x *RecordsStamp) GetStart() uint64 {
+	if x != nil {
+		return x.Start
 	}
 	return 0
 }
@@ -1393,10 +1401,11 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\x0eReleaseRequest\x12/\n" +
 	"\x05pairs\x18\x01 \x03(\v2\x19.vipkv.node.v1.PairRecordR\x05pairs\x12\x14\n" +
 	"\x05again\x18\x02 \x01(\bR\x05again\x12\x10\n" +
-	"\x03all\x18\x03 \x01(\bR\x03all\"D\n" +
+	"\x03all\x18\x03 \x01(\bR\x03all\"Z\n" +
 	"\fRecordsStamp\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x06R\arecords\x12\x1a\n" +
-	"\bbarriers\x18\x02 \x01(\x06R\bbarriers\"M\n" +
+	"\bbarriers\x18\x02 \x01(\x06R\bbarriers\x12\x14\n" +
+	"\x05start\x18\x03 \x01(\x06R\x05start\"M\n" +
 	"\bCopyMark\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\x06R\x02at\x121\n" +
 	"\x05stamp\x18\x02 \x01(\v2\x1b.vipkv.node.v1.RecordsStampR\x05stamp\"\xb0\x02\n" +

@@ -1431,6 +1431,7 @@ type OracleRecord struct {
 	UpperBoundMs  uint64                 `protobuf:"varint,1,opt,name=upper_bound_ms,json=upperBoundMs,proto3" json:"upper_bound_ms,omitempty"`
 	Nodes         []uint64               `protobuf:"varint,2,rep,packed,name=nodes,proto3" json:"nodes,omitempty"`          // the members with clocks that count
 	LeadMs        int64                  `protobuf:"varint,3,opt,name=lead_ms,json=leadMs,proto3" json:"lead_ms,omitempty"` // how far the cluster's time is ahead of its calendar (gate version.Corrections)
+	Starts        []*v1.ClusterStart     `protobuf:"bytes,4,rep,name=starts,proto3" json:"starts,omitempty"`                // the oldest first (gate version.Guarantees)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1484,6 +1485,13 @@ func (x *OracleRecord) GetLeadMs() int64 {
 		return x.LeadMs
 	}
 	return 0
+}
+
+func (x *OracleRecord) GetStarts() []*v1.ClusterStart {
+	if x != nil {
+		return x.Starts
+	}
+	return nil
 }
 
 type AllocatorRecord struct {
@@ -1779,11 +1787,12 @@ const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\aleaving\x18\x14 \x01(\bR\aleaving\x12\x12\n" +
 	"\x04dead\x18\x15 \x01(\bR\x04dead\"<\n" +
 	"\vRangeRecord\x12-\n" +
-	"\x04desc\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04desc\"c\n" +
+	"\x04desc\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04desc\"\x93\x01\n" +
 	"\fOracleRecord\x12$\n" +
 	"\x0eupper_bound_ms\x18\x01 \x01(\x04R\fupperBoundMs\x12\x14\n" +
 	"\x05nodes\x18\x02 \x03(\x04R\x05nodes\x12\x17\n" +
-	"\alead_ms\x18\x03 \x01(\x03R\x06leadMs\"%\n" +
+	"\alead_ms\x18\x03 \x01(\x03R\x06leadMs\x12.\n" +
+	"\x06starts\x18\x04 \x03(\v2\x16.vipkv.v1.ClusterStartR\x06starts\"%\n" +
 	"\x0fAllocatorRecord\x12\x12\n" +
 	"\x04next\x18\x01 \x01(\x04R\x04next\"\x96\x01\n" +
 	"\vAddressBook\x12-\n" +
@@ -1836,7 +1845,8 @@ var file_vipkv_node_v1_records_proto_goTypes = []any{
 	(*v1.TokenKey)(nil),             // 28: vipkv.v1.TokenKey
 	(*NodeInfo)(nil),                // 29: vipkv.node.v1.NodeInfo
 	(*Descriptor)(nil),              // 30: vipkv.node.v1.Descriptor
-	(*MemberState)(nil),             // 31: vipkv.node.v1.MemberState
+	(*v1.ClusterStart)(nil),         // 31: vipkv.v1.ClusterStart
+	(*MemberState)(nil),             // 32: vipkv.node.v1.MemberState
 }
 var file_vipkv_node_v1_records_proto_depIdxs = []int32{
 	22, // 0: vipkv.node.v1.TenantRecord.phase:type_name -> vipkv.v1.TenantPhase
@@ -1856,13 +1866,14 @@ var file_vipkv_node_v1_records_proto_depIdxs = []int32{
 	21, // 14: vipkv.node.v1.RevisionRecord.changes:type_name -> vipkv.node.v1.RevisionRecord.Change
 	29, // 15: vipkv.node.v1.NodeRecord.node:type_name -> vipkv.node.v1.NodeInfo
 	30, // 16: vipkv.node.v1.RangeRecord.desc:type_name -> vipkv.node.v1.Descriptor
-	29, // 17: vipkv.node.v1.AddressBook.nodes:type_name -> vipkv.node.v1.NodeInfo
-	31, // 18: vipkv.node.v1.AddressBook.members:type_name -> vipkv.node.v1.MemberState
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	31, // 17: vipkv.node.v1.OracleRecord.starts:type_name -> vipkv.v1.ClusterStart
+	29, // 18: vipkv.node.v1.AddressBook.nodes:type_name -> vipkv.node.v1.NodeInfo
+	32, // 19: vipkv.node.v1.AddressBook.members:type_name -> vipkv.node.v1.MemberState
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_records_proto_init() }

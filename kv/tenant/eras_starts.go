@@ -1,0 +1,78 @@
+package tenant
+
+import (
+	"context"
+	"slices"
+
+	pb "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/starts"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+)
+
+// A start cannot rewrite the records of all tenants. So a stored record lacks the starts of the cluster that serves it. They
+// are added to each copy of the record, and stored only when the tenant changes sides or begins an era.
+
+const (
+	// oracleKey is the key under which package placement stores the OracleRecord.
+	oracleKey = "oracle"
+	// startBytes is the stored size of one start.
+	startBytes = 20
+)
+
+// Starts returns the cluster's starts. There are none before the gate version.Guarantees.
+func (r *Registry) Starts(ctx context.Context) (starts.List, error) {
+	oracle := new(internalpb.OracleRecord)
+	_, err := getRecord(ctx, r.cfg.KV, oracleKey, oracle)
+	return oracle.Starts, err
+}
+
+// AddStarts completes the eras of a record that was read from the registry.
+func (r *Registry) AddStarts(ctx context.Context, record *internalpb.TenantRecord) error {
+	cluster, err := r.Starts(ctx)
+	if err == nil && !Elsewhere(record.PairRole) {
+		addStarts(record, cluster, 0)
+	}
+	return err
+}
+
+// WithStarts is ByID and AddStarts.
+func (r *Registry) WithStarts(ctx context.Context, t proto.TenantID) (*internalpb.TenantRecord, error) {
+	record, err := r.ByID(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	return record, r.AddStarts(ctx, record)
+}
+
+// addStarts adds a cluster's starts to the newest era. The tenant's timestamps up to since are from elsewhere.
+func addStarts(record *internalpb.TenantRecord, cluster starts.List, since uint64) {
+	if len(cluster) == 0 {
+		return
+	}
+	eras := slices.Clone(ErasOf(record))
+	for i, era := range eras {
+		eras[i] = pb.CloneOf(era)
+	}
+	own, left := eras[len(eras)-1], starts.Max
+	own.Starts = starts.List(own.Starts).Continue(cluster, max(since, own.After))
+	if at := record.Origin.GetAt(); own.Branch == 0 && at < own.After {
+		own.CopiedAt = at
+	}
+	for _, era := range slices.Backward(eras[:len(eras)-1]) {
+		era.Starts = starts.List(era.Starts).Newest(left)
+		left = max(0, left-len(era.Starts))
+	}
+	record.Eras = eras
+}
+
+// addStartsOfRole records which cluster's timestamps a tenant has on either side of a change of its role.
+func addStartsOfRole(record *internalpb.TenantRecord, cluster starts.List, from, to *internalpb.PairRecord) {
+	switch {
+	case !Elsewhere(from.Role) && Elsewhere(to.Role):
+		addStarts(record, cluster, 0)
+	case Elsewhere(from.Role) && to.Role == primary:
+		addStarts(record, cluster, to.At)
+	}
+}
