@@ -140,6 +140,9 @@ func TestReplaySparesAReturnedUserAfterAStartFromAnImage(t *testing.T) {
 
 // The clocks are right. Both clusters restart between all steps, and the tenant changes sides.
 func TestReplayErasesAllOldDataAcrossRestarts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes of two clusters in virtual time")
+	}
 	inBubble(t, func(t *testing.T) {
 		const want = ":in : :in : :in :]"
 		p := newPaired(t, 1)
@@ -172,6 +175,9 @@ func TestReplayErasesAllOldDataAcrossRestarts(t *testing.T) {
 
 // The promoted site is ahead, and the former primary goes on serving.
 func TestReplaySparesWhatAFormerPrimaryWritesLater(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes of two clusters in virtual time")
+	}
 	inBubble(t, func(t *testing.T) {
 		p := newPaired(t, 1)
 		p.east.adaSays(p, "old")
