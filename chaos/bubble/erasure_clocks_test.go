@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/kv/backup"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/operate/export"
 )
@@ -204,5 +205,27 @@ func TestReplaySparesLaterImports(t *testing.T) {
 		p.east.replays(erased, "ada:new]", "bank")
 		_, err := p.bank.EraseUserBefore(ctx, "ada", erased.Time, client.EraseOptions{})
 		fails(t, err, "unless the time is trusted")
+	})
+}
+
+// The lost history's last backup looks later than the one that has Ada's return.
+func TestRestoreSparesAReturnedUserAfterAStartFromAnImage(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		p, destination := newPaired(t, 1), newDestination(t)
+		p.east.adaSays(p, "old")
+		p.cut()
+		p.east.backUp(destination)
+		rollBack := p.east.image()
+		p.east.SetClock(1, time.Minute)
+		p.east.restart()
+		p.east.resume(false)
+		p.east.eraseAda("bank")
+		p.east.backUp(destination)
+		p.east.SetClock(1, 0)
+		rollBack()
+		p.east.resume(false)
+		p.east.adaSays(p, "new")
+		job := backup.NewJob(backup.Config{Admin: p.east.admin, Archive: destination, Name: "job", Hold: time.Hour})
+		p.east.restores(destination, uint64(sure(job.Run(t.Context(), true))(t).To), "[k=first :in : :in ada:new +ada]")
 	})
 }

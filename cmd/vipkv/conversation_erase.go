@@ -26,8 +26,8 @@ A restore, a recovery, a promotion or an import can undo an erasure. So keep a l
 tenant with --log, and afterwards replay all of it with --replay. That spares what a user has
 written since the erasure. The list is a CSV file with lines such as ` + erasureLine + `.
 --log adds the erasure's position in the tenant's history. A replay erases only what provably
-precedes it, and names the users who have other data. Lines without a position, and messages
-that were imported after the erasure, need --trust-times.
+precedes it, and names the users who have other data. Lines without a position need
+--trust-times. Messages that were imported after the erasure need --trust-all-times.
 
 With --tenant and the admin credential, it also works before vipkv cluster recover confirm.`
 
@@ -40,7 +40,8 @@ const sparedShownMax = 20
 type eraseCall struct {
 	*app
 	tenant, logFile, replayFile string
-	asAdmin, yes, trustTimes    bool
+	asAdmin, yes                bool
+	trustTimes, trustAllTimes   bool
 }
 
 func newEraseUser(a *app) *cobra.Command {
@@ -58,6 +59,8 @@ func newEraseUser(a *app) *cobra.Command {
 				return usagef("", "--log needs a user, and does not go with --replay")
 			case e.trustTimes && !replays:
 				return usagef("", "--trust-times needs --replay")
+			case e.trustAllTimes && !replays:
+				return usagef("", "--trust-all-times needs --replay")
 			case logs && (e.logFile == "" || e.logFile == "-") || replays && e.replayFile == "":
 				return usagef("", "the list of erased users needs the name of a file")
 			case replays:
@@ -70,7 +73,8 @@ func newEraseUser(a *app) *cobra.Command {
 	c.Flags().StringVar(&e.tenant, "tenant", "", "as an administrator: the tenant of the user")
 	c.Flags().StringVar(&e.logFile, "log", "", "add the user, and the time and position of the erasure, to this file")
 	c.Flags().StringVar(&e.replayFile, "replay", "", "repeat the erasures in this file, but spare newer data; - reads standard input")
-	c.Flags().BoolVar(&e.trustTimes, "trust-times", false, "also erase by the lines' times; a time that is too late erases newer data")
+	c.Flags().BoolVar(&e.trustTimes, "trust-times", false, "also replay lines without a position; a time that is too late erases newer data")
+	c.Flags().BoolVar(&e.trustAllTimes, "trust-all-times", false, "like --trust-times, but lines with a position erase by their times too")
 	return c
 }
 
@@ -198,7 +202,13 @@ func (e *eraseCall) replay(ctx context.Context) error {
 			return cl.Admin().EraseUserBefore(ctx, e.tenant, user, before, o)
 		}
 	}
-	done, err := erasures.Replay(ctx, entries, e.trustTimes, erase, func(r erasures.Result) {
+	trust := erasures.TrustNone
+	if e.trustAllTimes {
+		trust = erasures.TrustAll
+	} else if e.trustTimes {
+		trust = erasures.TrustBare
+	}
+	done, err := erasures.Replay(ctx, entries, trust, erase, func(r erasures.Result) {
 		e.showProgress(fmt.Sprintf("%s%d of %s", progressBar(uint64(r.Users), uint64(len(entries))), r.Users, users))
 	})
 	if e.showProgress(""); err != nil {

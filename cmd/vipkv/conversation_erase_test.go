@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"path/filepath"
 	"regexp"
 	"testing"
@@ -50,4 +51,13 @@ func TestReplayOfErasures(t *testing.T) {
 	want(exitOK, `^TIME.*\n.*EraseUserBefore +InvalidArgument.*\n$`, "audit list --outcome INVALID_ARGUMENT")
 	want(exitOK, `no record matches`, "audit list --until -1h")
 	want(exitUsage, `is not one of`, "audit list --outcome fine")
+
+	logged, err := os.ReadFile(list)
+	if err != nil {
+		t.Fatal(err)
+	}
+	mixed := writeFile(t, "list", regexp.MustCompile(`bob,[^,]*`).ReplaceAllString(string(logged), "bob,"+late)+"cy,"+late)
+	time.Sleep(time.Second) // the cluster's time may lag
+	want(exitOK, `"records":1,"spared":\["bob"\]`, erase+"--yes --json --trust-times --replay", mixed)
+	want(exitOK, `"records":1,"spared":\[\]`, erase+"--yes --json --trust-all-times --replay", mixed)
 }

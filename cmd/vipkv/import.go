@@ -131,7 +131,7 @@ func (a *app) runImport(ctx context.Context, flags importFlags, cfg importer.Con
 		a.note("warning: " + name + " has no messages")
 	}
 	if !cfg.DryRun && summary.Appended+summary.Members+summary.Annotations > 0 {
-		defer a.noteReplay("NAME", "--trust-times")
+		defer a.noteReplay("NAME", "--trust-all-times")
 	}
 	return a.result(summary, "%s", importText(summary)+a.openingCommands(summary.Example, flags.credentials))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/starts"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // A start cannot rewrite the records of all tenants. So a stored record lacks the starts of the cluster that serves it. They
@@ -75,4 +76,26 @@ func addStartsOfRole(record *internalpb.TenantRecord, cluster starts.List, from,
 	case Elsewhere(from.Role) && to.Role == primary:
 		addStarts(record, cluster, to.At)
 	}
+}
+
+// SharedUntil limits the timestamp of an erasure in another copy, which has the eras source. Both must include their starts.
+//
+// Disk images can give one era two histories, whose clocks say nothing about each other. So the erasure does not reach past the
+// first start that only the tenant with the eras e has.
+func (e Eras) SharedUntil(ts uint64, source Eras) uint64 {
+	theirs := source.at(ts)
+	i := slices.IndexFunc(e, func(own *vipkvpb.Era) bool {
+		return theirs != nil && own.Domain == theirs.Domain && own.Branch == theirs.Branch
+	})
+	if i < 0 {
+		return ts
+	}
+	until := ts
+	for _, own := range slices.Backward(e[i].Starts) {
+		if own.Id != starts.Forgotten && slices.ContainsFunc(theirs.Starts, func(s *vipkvpb.ClusterStart) bool { return s.Id == own.Id }) {
+			return until
+		}
+		until = min(ts, own.After+1)
+	}
+	return ts // without a common start, the other copy may just have forgotten these
 }

@@ -31,6 +31,7 @@ type future struct {
 	at     proto.Timestamp
 	line   []*backupReader // the tenant's, then those of its successors that can be read
 	strict bool            // the operator has not accepted that erasures are missing
+	forked bool            // search has met rows of another history, which a start from disk images has left
 }
 
 // openFuture opens the successors of own's tenant. Unless b.SkipLaterRuns is set, it fails if any run is unusable.
@@ -213,6 +214,10 @@ func (f *future) search(ctx context.Context, parts []laterPart, last *archive.Pa
 			return err
 		}
 	}
+	if s := f.line[0].source; conversations && f.forked {
+		s.warnf("some backups of tenant %s are from another history, as after a start from disk images. Users who were erased there keep "+
+			"what they have written only in this one; erase them again, unless they have signed up again", s.Origin.Tenant)
+	}
 	if !conversations || len(st.redacted) == 0 || !haveGap(parts) {
 		return nil
 	}
@@ -230,7 +235,13 @@ func (f *future) translated(later pages, restored, other *internalpb.TenantRecor
 	return func() ([]*vipkvpb.Change, error) {
 		rows, err := later()
 		own.Backdate(rows, theirs, f.line[0].source.newest.Record.GetSuccessions()) // the run may precede the swap
-		return own.Translate(rows, theirs), err
+		rows = own.Translate(rows, theirs)
+		tenant.Redate(rows, func(ts uint64) uint64 {
+			shared := own.SharedUntil(ts, theirs)
+			f.forked = f.forked || shared < ts && shared <= uint64(f.at)
+			return shared
+		})
+		return rows, err
 	}
 }
 

@@ -20,6 +20,16 @@ const usersAtOnce = 8
 // Eraser is client.Client.EraseUserBefore.
 type Eraser func(ctx context.Context, user string, before time.Time, o client.EraseOptions) (client.Erased, error)
 
+// Trust says which entries erase by their times; see client.EraseOptions.TrustTime.
+type Trust int
+
+// The values of Trust.
+const (
+	TrustNone Trust = iota
+	TrustBare       // those without a position
+	TrustAll
+)
+
 // Result counts what a replay has done.
 type Result struct {
 	client.Erased
@@ -38,8 +48,8 @@ type Refusal struct {
 }
 
 // Replay repeats the erasures of users, and calls progress after each user. It goes on after a Refusal, so the caller must
-// check Result.Refused. Any other error ends it at once. trustTimes is client.EraseOptions.TrustTime.
-func Replay(ctx context.Context, users [][]Entry, trustTimes bool, erase Eraser, progress func(Result)) (Result, error) {
+// check Result.Refused. Any other error ends it at once.
+func Replay(ctx context.Context, users [][]Entry, trust Trust, erase Eraser, progress func(Result)) (Result, error) {
 	var mu sync.Mutex // guards total
 	total := Result{Spared: []string{}}
 	g, running := errgroup.WithContext(ctx)
@@ -49,7 +59,7 @@ func Replay(ctx context.Context, users [][]Entry, trustTimes bool, erase Eraser,
 			break
 		}
 		g.Go(func() error {
-			done, spared, err := replayUser(running, entries, trustTimes, erase)
+			done, spared, err := replayUser(running, entries, trust, erase)
 			mu.Lock()
 			defer mu.Unlock()
 			total.Conversations, total.Records = total.Conversations+done.Conversations, total.Records+done.Records
@@ -72,13 +82,13 @@ func Replay(ctx context.Context, users [][]Entry, trustTimes bool, erase Eraser,
 }
 
 // replayUser repeats one user's erasures in turn, so that the last one sees whether any data is left.
-func replayUser(ctx context.Context, entries []Entry, trustTimes bool, erase Eraser) (total Result, spared bool, err error) {
+func replayUser(ctx context.Context, entries []Entry, trust Trust, erase Eraser) (total Result, spared bool, err error) {
 	for _, e := range entries {
-		if e.Position == "" && !trustTimes {
+		if e.Position == "" && trust == TrustNone {
 			total.Refused = append(total.Refused, Refusal{e, ErrNoPosition})
 			continue
 		}
-		done, err := erase(ctx, e.User, e.Time, client.EraseOptions{Position: e.Position, TrustTime: trustTimes,
+		done, err := erase(ctx, e.User, e.Time, client.EraseOptions{Position: e.Position, TrustTime: e.Position == "" || trust == TrustAll,
 			Done: func(r client.EraseReceipt) { spared = r.Spared }})
 		total.Conversations, total.Records = total.Conversations+done.Conversations, total.Records+done.Records
 		if invalid, ok := errors.AsType[*rpcerr.InvalidArgumentError](err); ok && invalid.Field == "before" {

@@ -17,7 +17,7 @@ func TestRefusedLinesStopNoOthers(t *testing.T) {
 		return client.Erased{Records: 1}, nil
 	}
 	users := [][]Entry{{{Line: 1}, {Line: 2, Position: "ahead"}, {Line: 3, Position: "right"}}, {{Line: 4, Position: "right"}}}
-	got, err := Replay(t.Context(), users, false, erase, func(Result) {})
+	got, err := Replay(t.Context(), users, TrustNone, erase, func(Result) {})
 	if err != nil || got.Records != 2 || got.Users != 1 || len(got.Refused) != 2 || got.Refused[1].Line != 2 {
 		t.Errorf("%+v, %v", got, err)
 	}

@@ -110,12 +110,17 @@ func replacedAt(record *internalpb.TenantRecord, domain uint64) (at uint64) {
 
 // Before returns the timestamp before which the writes of a tenant precede the erasure. The record must have its cluster's starts.
 //
-// An unrecorded period may hide a start from disk images, which breaks I1. So the erasure's date bounds such a period too.
+// An unrecorded period may hide a start from disk images, which breaks I1. If the era goes on after that period, only
+// a start that both sides know rules this out, and its bound covers the period. A copy from before the upgrade can have no such
+// proof, but must still lose the user. There the erasure's date bounds the period too.
 func (p Position) Before(record *internalpb.TenantRecord, date uint64) uint64 {
 	before, end := uint64(beforeAll), uint64(math.MaxUint64)
 	for _, era := range slices.Backward(tenant.ErasOf(record)) {
 		for _, own := range periodsOf(era, end) {
 			if own.start == unrecorded {
+				if copied := own.end == end && end != math.MaxUint64; !copied {
+					continue
+				}
 				own.end = min(own.end, date)
 			}
 			before = max(before, min(own.end, p.boundOf(own.id(era))))

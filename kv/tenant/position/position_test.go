@@ -14,7 +14,16 @@ func copyOf(source *internalpb.TenantRecord, domain, branch, after uint64) *inte
 		Eras: append(slices.Clone(source.GetEras()), &vipkvpb.Era{Domain: domain, Branch: branch, After: after})}
 }
 
+// started gives the newest era its first start.
+func started(record *internalpb.TenantRecord, id, after uint64) *internalpb.TenantRecord {
+	record.Eras[len(record.Eras)-1].Starts = []*vipkvpb.ClusterStart{{Id: id, After: after}}
+	return record
+}
+
 func TestBefore(t *testing.T) {
+	copyOf := func(source *internalpb.TenantRecord, domain, branch, after uint64) *internalpb.TenantRecord {
+		return started(copyOf(source, domain, branch, after), 1024, after)
+	}
 	first := copyOf(nil, 1, 0, 0)
 	promoted, restored, successor, imported := copyOf(first, 1, 64, 100), copyOf(first, 2, 0, 200), copyOf(first, 3, 0, 200), copyOf(first, 4, 0, 400)
 	successor.Successions = []*vipkvpb.Succession{{PredecessorDomain: 1, SuccessorDomain: 3, At: 300}}
@@ -48,9 +57,30 @@ func TestBefore(t *testing.T) {
 func TestTheDateBoundsAnUnrecordedPeriod(t *testing.T) {
 	first := copyOf(nil, 1, 0, 0)
 	p := Of(first, 500)
-	got := []uint64{p.Before(first, 300), p.Before(first, 700), p.Before(copyOf(first, 2, 0, 400), 300), p.Before(copyOf(first, 1, 64, 600), 300)}
-	if want := []uint64{300, 500, 300, 300}; !slices.Equal(got, want) {
+	got := []uint64{p.Before(copyOf(first, 2, 0, 900), 700), p.Before(copyOf(first, 2, 0, 400), 300), p.Before(copyOf(first, 1, 64, 600), 300)}
+	if want := []uint64{500, 300, 300}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+// The clocks were ahead at the upgrade and at the erasure. What the image writes afterwards has lower timestamps than both.
+func TestImagesFromBeforeTheUpgradeProveNothing(t *testing.T) {
+	old, upgraded, image := copyOf(nil, 1, 0, 0), started(copyOf(nil, 1, 0, 0), 64, 400), started(copyOf(nil, 1, 0, 0), 128, 200)
+	for name, c := range map[string]struct {
+		replayed *internalpb.TenantRecord
+		want     uint64
+	}{
+		"the image":                      {old, beforeAll},
+		"the image after its upgrade":    {image, beforeAll},
+		"a copy of that":                 {copyOf(image, 2, 0, 300), beforeAll},
+		"an old backup":                  {started(copyOf(old, 2, 0, 100), 64, 400), 101},
+		"an old moment of a newer chain": {copyOf(upgraded, 2, 0, 100), 101},
+	} {
+		for _, erased := range []*internalpb.TenantRecord{old, upgraded} {
+			if got := Of(erased, 500).Before(c.replayed, 500); got != c.want {
+				t.Errorf("%s: got %d, want %d", name, got, c.want)
+			}
+		}
 	}
 }
 
