@@ -199,7 +199,7 @@ func (a *Authenticator) AuthenticateCached(text string) (p authz.Principal, err 
 	// The key id is the second field of the text, between the first two underscores.
 	_, rest, _ := strings.Cut(text, "_")
 	keyID, _, _ := strings.Cut(rest, "_")
-	cached, skipLookup := a.findCached(keyID)
+	cached, skipLookup := a.findCached(keyID, new(lookupResult))
 	if skipLookup && cached.verifiedHash == sum {
 		p, err = a.principalOf(cached)
 		return p, err, true
@@ -240,7 +240,7 @@ func (a *Authenticator) Authenticate(ctx context.Context, text string) (authz.Pr
 
 // findOrLookUp returns the result for a key of the cache. If a lookup is needed and fails, the result may be stale.
 func (a *Authenticator) findOrLookUp(ctx context.Context, id string) (*lookupResult, error) {
-	fallback, skipLookup := a.findCached(id)
+	fallback, skipLookup := a.findCached(id, new(lookupResult))
 	if skipLookup {
 		return fallback, nil
 	}
@@ -295,11 +295,11 @@ func (r *lookupResult) refuse(err error) (authz.Principal, error) {
 
 // findCached returns a copy of the cached result for a key id, or nil if no usable result is cached. If skipLookup is
 // true, the caller uses the result at once. Otherwise the caller must look up the key id, and may fall back to the
-// result only if that lookup fails or takes longer than GraceWait.
-func (a *Authenticator) findCached(keyID string) (cached *lookupResult, skipLookup bool) {
+// result only if that lookup fails or takes longer than GraceWait. The copy lies in *into, which can be on the caller's stack.
+func (a *Authenticator) findCached(keyID string, into *lookupResult) (cached *lookupResult, skipLookup bool) {
 	now := a.cfg.Now()
-	if result := a.findCurrent(keyID, now); result != nil {
-		return result, true
+	if a.findCurrent(keyID, now, into) {
+		return into, true
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -309,10 +309,11 @@ func (a *Authenticator) findCached(keyID string) (cached *lookupResult, skipLook
 	}
 	a.mu.useCount++
 	e.lastUse = a.mu.useCount
-	result, staleMax := e.lookupResult, 2*a.cfg.Poll+a.cfg.PollTimeout
+	*into = e.lookupResult
+	staleMax := 2*a.cfg.Poll + a.cfg.PollTimeout
 	if e.isRefusal() {
 		if now.Sub(e.startedAt) < a.cfg.NegativeTTL {
-			return &result, true
+			return into, true
 		}
 		return nil, false
 	}
@@ -323,29 +324,29 @@ func (a *Authenticator) findCached(keyID string) (cached *lookupResult, skipLook
 		case e.revision >= last.validFrom && now.Sub(last.confirmedAt) < staleMax:
 			// The tenant has changed, so this credential may have been revoked. It needs a new lookup, unless one has
 			// just failed. Grace does not apply, because this node has reached the system range since (I4).
-			return &result, now.Before(e.retryAt)
+			return into, now.Before(e.retryAt)
 		default:
 			return nil, false
 		}
 	}
 	if now.Sub(a.mu.latest.confirmedAt) < a.cfg.Grace {
-		return &result, true
+		return into, true
 	}
 	return nil, false
 }
 
 // findCurrent is the usual case of findCached, which changes nothing: the entry is valid at the latest revision, and so recently
-// used that it is far from eviction. Otherwise it returns nil.
-func (a *Authenticator) findCurrent(keyID string, now time.Time) *lookupResult {
+// used that it is far from eviction. Otherwise it returns false.
+func (a *Authenticator) findCurrent(keyID string, now time.Time, into *lookupResult) bool {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
 	e := a.mu.entries[keyID]
 	if e == nil || e.isRefusal() || e.revision != a.mu.latest.version || now.Sub(a.mu.latest.confirmedAt) >= a.cfg.Grace ||
 		a.mu.useCount-e.lastUse > uint64(a.cfg.EntriesMax/4) {
-		return nil
+		return false
 	}
-	result := e.lookupResult
-	return &result
+	*into = e.lookupResult
+	return true
 }
 
 // isRefusal reports whether the credential is refused even with the right secret, because it does not exist or its

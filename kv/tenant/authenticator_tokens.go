@@ -70,7 +70,7 @@ func (a *Authenticator) cachedToken(text string) (p authz.Principal, err error, 
 	if !ok {
 		return authz.Principal{}, nil, false
 	}
-	cached, skipLookup := a.findCached(t.entryID)
+	cached, skipLookup := a.findCached(t.entryID, new(lookupResult))
 	if !skipLookup {
 		return authz.Principal{}, nil, false
 	}
