@@ -18,6 +18,7 @@
 //   - problem: the kinds of problems that status reports, with their remedies
 //   - readiness: what a node tells callers without a credential
 //   - reqid: request ids
+//   - reuse: pools of buffers, and the wiping of reused memory
 //   - rpcerr: the typed errors of the API
 //   - settings: the table of settings
 //   - storage: write batches and readers

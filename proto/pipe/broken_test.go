@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/proto/reuse"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -109,7 +110,7 @@ func (f *fake) Recv() (*vipkvpb.Calls, error) {
 }
 
 func (f *fake) Send(a *vipkvpb.Answers) error {
-	f.answers = append(f.answers, a.Answers...)
+	f.answers = append(f.answers, proto.CloneOf(a).Answers...)
 	return nil
 }
 
@@ -204,6 +205,28 @@ func TestChargesEndWithTheStream(t *testing.T) {
 	}
 	if charge.gone != 1 {
 		t.Errorf("the charge ended %d times", charge.gone)
+	}
+}
+
+// The buffer of an answer in two parts lasts until the second is sent, and is freed once even if the first one fails.
+func TestBuffersOutlastTheirAnswers(t *testing.T) {
+	want := bytes.Repeat([]byte("s"), answerBatchBytes+100)
+	var held []byte
+	s := NewServer(func(context.Context, *Request) (Response, error) {
+		b, owner := new(reuse.Buffers).Get(len(want))
+		held = append(b, want...)
+		return Response{Bytes: held, Buffer: owner}, nil
+	})
+	defer s.Drain()
+	one := []*vipkvpb.Calls{{Calls: []*vipkvpb.Call{{Id: 1, Method: "x"}}}}
+	f := &fake{ctx: t.Context(), calls: one}
+	for _, stream := range []vipkvpb.Pipe_ConnectServer{f, failing{&fake{ctx: t.Context(), calls: one}}} {
+		if err := s.Connect(stream); err != nil || bytes.Contains(held, want[:1]) {
+			t.Errorf("%T leaves %.8q in the buffer: %v", stream, held, err)
+		}
+	}
+	if len(f.answers) != 2 || !bytes.Equal(slices.Concat(f.answers[0].Response, f.answers[1].Response), want) {
+		t.Errorf("the %d parts differ from the answer", len(f.answers))
 	}
 }
 

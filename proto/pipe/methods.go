@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto/codec"
+	"github.com/vipkv/vipkv/proto/reuse"
 )
 
 // Methods is a registry of unary gRPC methods, in which a Handler looks up the method of a call. It implements
@@ -44,6 +45,7 @@ func (m *Methods) Find(name string) (Method, error) {
 // Handler returns a Handler that calls the methods through the interceptor i. The Handler does not count requests or
 // answers against any memory limit.
 func (m *Methods) Handler(i grpc.UnaryServerInterceptor) Handler {
+	var buffers reuse.Buffers
 	return func(ctx context.Context, r *Request) (Response, error) {
 		method, err := m.Find(r.Method)
 		if err != nil {
@@ -59,7 +61,10 @@ func (m *Methods) Handler(i grpc.UnaryServerInterceptor) Handler {
 		if err != nil {
 			return Response{}, err
 		}
-		encoded, err := codec.Marshal(answer.(proto.Message))
-		return Response{Bytes: encoded}, err
+		message := answer.(proto.Message)
+		size := codec.Size(message)
+		encoded, buffer := buffers.Get(size)
+		encoded, err = codec.AppendSized(encoded, message, size)
+		return Response{Bytes: encoded, Buffer: buffer}, err
 	}
 }
