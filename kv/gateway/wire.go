@@ -43,6 +43,8 @@ type wire struct {
 	share     *admission.Share
 	shapes    shapes
 	arrived   time.Time // when readMessage read the newest header; see pipe.WithArrival
+
+	idleTimer, bodyTimer *time.Timer // of RecvMsg and readMessage; nil before the first message
 }
 
 func newWire(
@@ -67,7 +69,7 @@ func (w *wire) Context() context.Context { return w.ctx }
 // receiveSingle reads the only message of a call. It fails if another message follows, or if the client has not closed
 // its side of the stream within admission.ReceiveTimeout.
 func (w *wire) receiveSingle(into any) error {
-	timer := w.endAfter(admission.ReceiveTimeout, "the request did not arrive")
+	timer := w.endAfter(nil, admission.ReceiveTimeout, "the request did not arrive")
 	defer timer.Stop()
 	encoded, err := w.readMessage()
 	if errors.Is(err, io.EOF) {
@@ -92,7 +94,8 @@ func (w *wire) receiveSingle(into any) error {
 func (w *wire) RecvMsg(into any) error {
 	w.share.ReleaseRequest()
 	if w.share.Rule.OpensPipe {
-		defer w.endAfter(admission.PipeIdleMax, "no call arrived").Stop()
+		w.idleTimer = w.endAfter(w.idleTimer, admission.PipeIdleMax, "no call arrived")
+		defer w.idleTimer.Stop()
 	}
 	encoded, err := w.readMessage()
 	if err != nil {
@@ -127,7 +130,8 @@ func (w *wire) readMessage() (mem.Buffer, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer w.endAfter(admission.ReceiveTimeout, "the request did not arrive").Stop()
+	w.bodyTimer = w.endAfter(w.bodyTimer, admission.ReceiveTimeout, "the request did not arrive")
+	defer w.bodyTimer.Stop()
 	// Despite its name, ReadMessageHeader can read any bytes, and it fills a single buffer. gRPC's Read would keep each
 	// frame separately, and a frame of one byte takes about 40 bytes of memory.
 	body := buffers{}.Get(size)
@@ -178,8 +182,12 @@ func accept(s *admission.Share, message gproto.Message) error {
 }
 
 // endAfter returns a timer that ends the call with DeadlineExceeded after d, unless the timer is stopped. The error
-// message starts with the text in the parameter why.
-func (w *wire) endAfter(d time.Duration, why string) *time.Timer {
+// message starts with the text in the parameter why. stopped is nil, or an earlier result for the same d and why.
+func (w *wire) endAfter(stopped *time.Timer, d time.Duration, why string) *time.Timer {
+	if stopped != nil {
+		stopped.Reset(d)
+		return stopped
+	}
 	return time.AfterFunc(d, func() {
 		late := status.Newf(codes.DeadlineExceeded, "%s within %s", why, d)
 		_ = w.transport.WriteStatus(late) // fails when the call has ended
