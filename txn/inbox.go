@@ -43,8 +43,9 @@ type passedRange struct {
 
 // CachedInbox returns the streams that a user has joined and for which sees returns true, in order, each with its entry or nil.
 // ok is false if the store cannot tell the streams from memory. Each result is current at some moment of the call.
+// The entries lie in memory, unless that is nil.
 func (e *Executor) CachedInbox(
-	ctx context.Context, tenant proto.TenantID, user string, sees func(stream []byte) bool,
+	ctx context.Context, tenant proto.TenantID, user string, sees func(stream []byte) bool, memory *mvcc.AnswerMemory,
 ) (streams [][]byte, entries []*internalpb.InboxEntry, ok bool) {
 	p := e.passes.Get().(*inboxPass)
 	p.e, p.tenant = e, tenant
@@ -68,7 +69,7 @@ func (e *Executor) CachedInbox(
 		defer ticket.Done(policy.Outcome{})
 	}
 	p.count(stamp, list, wideReadWork)
-	answers, entries := mvcc.NewInboxAnswers(len(streams)), make([]*internalpb.InboxEntry, len(streams))
+	answers, entries := memory.Inbox(len(streams)), make([]*internalpb.InboxEntry, len(streams))
 	for i, name := range streams {
 		prefix := keys.AppendStreamPrefix(p.key[:0], tenant, name)
 		p.key = keys.AppendMemberRow(prefix, user, keys.OfMember)

@@ -34,6 +34,7 @@ type latches struct {
 		holders      []*guard              // guards that hold write latches, in any order
 		waiters      int                   // number of waiting guards and callers of Wait
 		waitingSpans int                   // total number of spans of all waiting guards
+		probe        point                 // see findLocked
 	}
 }
 
@@ -244,7 +245,7 @@ func (l *latches) releasesLocked(spans []mvcc.Span, at uint64) (releases []chan 
 					add(writer)
 				}
 			}
-		} else if p, ok := l.mu.points.Get(&point{key: s.Start}); ok && p.holder != nil {
+		} else if p, ok := l.findLocked(s.Start); ok && p.holder != nil {
 			add(p.holder)
 		}
 		for _, writer := range l.mu.multiKey {
@@ -254,6 +255,14 @@ func (l *latches) releasesLocked(spans []mvcc.Span, at uint64) (releases []chan 
 		}
 	}
 	return releases
+}
+
+// findLocked returns the latch on a single key. The tree's argument escapes to the heap, so all searches share one.
+func (l *latches) findLocked(key []byte) (p *point, ok bool) {
+	l.mu.probe.key = key
+	p, ok = l.mu.points.Get(&l.mu.probe)
+	l.mu.probe.key = nil
+	return p, ok
 }
 
 // blockedLocked reports whether a guard with these spans would have to wait.

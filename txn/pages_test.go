@@ -26,7 +26,9 @@ import (
 func (r *room) answerOf(e *txn.Executor, m gproto.Message, encoded bool) string {
 	req := request(1)
 	req.Message, req.NoWait, req.Encoded = m, true, encoded
-	resp, err := execute(r.t.Context(), e, req)
+	loan := new(txn.Lender).Lend(r.t.Context())
+	defer loan.End() // would spoil a cache that refers to its memory
+	resp, err := execute(loan, e, req)
 	if err != nil {
 		return err.Error()
 	}
@@ -111,7 +113,7 @@ func TestCachedPagesAndMembersEqualTheStore(t *testing.T) {
 			},
 			"inbox from memory": func(*rapid.T) {
 				part := &internalpb.InboxPartRequest{User: user(), Streams: [][]byte{roomName()}}
-				streams, entries, ok := r.exec.CachedInbox(t.Context(), tenant, part.User, func([]byte) bool { return true })
+				streams, entries, ok := r.exec.CachedInbox(t.Context(), tenant, part.User, func([]byte) bool { return true }, new(mvcc.AnswerMemory))
 				if ok && len(streams) != r.joined(part.User) {
 					rt.Fatalf("the list has %q", streams)
 				}
@@ -194,7 +196,7 @@ func (w *warmRoom) shows(user string) bool {
 }
 
 func (w *warmRoom) hasInbox() bool {
-	_, entries, _ := w.exec.CachedInbox(w.t.Context(), tenant, "u1", func([]byte) bool { return true })
+	_, entries, _ := w.exec.CachedInbox(w.t.Context(), tenant, "u1", func([]byte) bool { return true }, nil)
 	return len(entries) == 1 && entries[0] != nil
 }
 

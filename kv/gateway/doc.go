@@ -33,6 +33,8 @@
 //	I2. A write takes effect at most once under its request id (package route). execute retries under a new id only if
 //	    the gateway generated the old id, and it is certain that no attempt under the old id was executed.
 //	I3. If one page of a scan's results spans several ranges, all of them are read at the same timestamp.
+//	I4. Reused memory has one owner, who wipes it. A call owns its loan until its answer is encoded, and a pipe owns the
+//	    encoding until gRPC has a copy. No cache refers to either.
 //
 // Goroutines and locks: BatchAppend starts goroutines, and waits for them before it returns. The package has
 // no mutexes.

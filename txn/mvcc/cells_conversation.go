@@ -100,9 +100,6 @@ type EntryRows struct {
 // InboxAnswers is the memory for the entries of an inbox.
 type InboxAnswers struct{ all []inboxAnswer }
 
-// NewInboxAnswers returns the memory for n entries.
-func NewInboxAnswers(n int) InboxAnswers { return InboxAnswers{make([]inboxAnswer, n)} }
-
 // Entry returns entry i as an InboxPartRequest would, without a reference to the rows. It returns nil if a row is malformed,
 // which such a request then reports, or if the entry needs a record.
 func (in InboxAnswers) Entry(i int, sealer Sealer, memberKey []byte, user string, rows EntryRows) *internalpb.InboxEntry {

@@ -146,13 +146,14 @@ func (e *eval) decryptNewest(s streamKeys, p pageCell) (_ pageCell, err error) {
 		end := 8 + 2 + int(binary.LittleEndian.Uint16(rest[8:]))
 		starts[i], rest = rest[:end], rest[end:]
 	}
-	value, key, rec := p.appendHeader(e.pageRoom[:0]), s.record(0), new(vipkvpb.Record)
+	value, key := p.appendHeader(e.pageRoom[:0]), s.record(0)
 	for i := range p.sealedCount {
 		sealed := starts[p.sealedCount-1-i]
 		f, err := parseStored(proto.Timestamp(binary.LittleEndian.Uint64(sealed)), sealed[8+2:])
 		binary.BigEndian.PutUint64(key[len(key)-seqBytes:], p.seqs.hi-1-uint64(i))
-		if rec.Reset(); err == nil {
-			err = e.convertRecord(rec, key, &f, false)
+		var rec *vipkvpb.Record
+		if err == nil {
+			rec, err = e.recordToEncode(key, &f)
 		}
 		if err == nil {
 			value, err = codec.AppendRecord(value, rec)

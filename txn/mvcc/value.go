@@ -213,7 +213,11 @@ func (e *eval) open(h *header, key, envelope []byte) (digest, value []byte, err 
 	if e.Pacer != nil {
 		e.Pacer.Step()
 	}
-	plain, err := e.Sealer.Open(e.alloc(len(envelope)), h.meta(key), envelope)
+	into := e.openInto
+	if into == nil {
+		into = e.alloc(len(envelope))
+	}
+	plain, err := e.Sealer.Open(into, h.meta(key), envelope)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open a value: %w", err)
 	}

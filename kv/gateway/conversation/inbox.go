@@ -46,6 +46,8 @@ type Caller struct {
 	Resume func(context.Context) error
 	// Budgets are charged with the memory of the wait.
 	Budgets online.Budgets
+	// Memory, if not nil, may hold the conversations of the answer. Nothing else refers to it after the call.
+	Memory *mvcc.AnswerMemory
 }
 
 // inbox is one call of Inbox.

@@ -138,7 +138,7 @@ func (in *inbox) readAll(ctx context.Context, at, since proto.Timestamp) ([]*int
 		in.reads += reads
 		return all, err
 	}
-	names, all, ok := in.Router.CachedInbox(ctx, in.Tenant, in.req.User, in.Sees)
+	names, all, ok := in.Router.CachedInbox(ctx, in.Tenant, in.req.User, in.Sees, in.Memory)
 	havePreviews := false // the cache has none
 	if !ok {
 		var err error

@@ -8,13 +8,16 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
 // chargedFromMemory reads an inbox of n conversations that the leader has cached. It returns for how many the quota is charged.
 func chargedFromMemory(t *testing.T, n byte) uint32 {
 	t.Helper()
 	cfg := route.DefaultConfig()
-	cfg.CachedInbox = func(context.Context, proto.TenantID, string, func([]byte) bool) (names [][]byte, all []*internalpb.InboxEntry, ok bool) {
+	cfg.CachedInbox = func(
+		context.Context, proto.TenantID, string, func([]byte) bool, *mvcc.AnswerMemory,
+	) (names [][]byte, all []*internalpb.InboxEntry, ok bool) {
 		for i := range n {
 			c := &vipkvpb.Conversation{Stream: []byte{i}, Head: &vipkvpb.HeadResponse{}}
 			names, all = append(names, c.Stream), append(all, &internalpb.InboxEntry{Conversation: c})

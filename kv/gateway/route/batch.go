@@ -86,10 +86,10 @@ func (r *Router) attemptAll(ctx context.Context, b *storeBatch) []*mvcc.Response
 
 // CachedInbox reads as much of an inbox as this node has in memory, without a command (txn.Executor.CachedInbox).
 func (r *Router) CachedInbox(
-	ctx context.Context, t proto.TenantID, user string, sees func(stream []byte) bool,
+	ctx context.Context, t proto.TenantID, user string, sees func(stream []byte) bool, memory *mvcc.AnswerMemory,
 ) (streams [][]byte, entries []*internalpb.InboxEntry, ok bool) {
 	if r.cfg.CachedInbox == nil {
 		return nil, nil, false
 	}
-	return r.cfg.CachedInbox(ctx, t, user, sees)
+	return r.cfg.CachedInbox(ctx, t, user, sees, memory)
 }

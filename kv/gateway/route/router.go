@@ -40,7 +40,7 @@ type Config struct {
 	// for each.
 	ExecuteAll func(ctx context.Context, store proto.StoreID, cmds []*mvcc.Command) []*mvcc.Response
 	// CachedInbox, if set, is txn.Executor.CachedInbox of this node.
-	CachedInbox func(context.Context, proto.TenantID, string, func([]byte) bool) ([][]byte, []*internalpb.InboxEntry, bool)
+	CachedInbox func(context.Context, proto.TenantID, string, func([]byte) bool, *mvcc.AnswerMemory) ([][]byte, []*internalpb.InboxEntry, bool)
 	// Self is the store of this node.
 	Self proto.StoreID
 	// Timeout bounds one command with all its attempts, if the caller's context has no deadline. DefaultConfig sets 10
