@@ -35,7 +35,11 @@ func TestReusedMemoryKeepsTenantsApart(t *testing.T) {
 // chatAlone sends a body to the user's own conversation again and again, and checks the page and the inbox each time.
 func chatAlone(ctx context.Context, cl *client.Client, user string, body []byte) error {
 	const sends = 40
-	if _, err := cl.SetMembers(ctx, user, client.MemberChanges{Set: []client.Member{{User: user, Data: body[:8]}}}); err != nil {
+	// The first record creates the stream, and the user does not see it.
+	if _, err := cl.Append(ctx, user, make([]client.Record, 1), client.AppendOptions{}); err != nil {
+		return err
+	}
+	if _, err := cl.SetMembers(ctx, user, client.MemberChanges{Set: []client.Member{{User: user, FirstSeq: 2, Data: body[:8]}}}); err != nil {
 		return err
 	}
 	var abandoned sync.WaitGroup
@@ -50,7 +54,7 @@ func chatAlone(ctx context.Context, cl *client.Client, user string, body []byte)
 		if cancel(); err != nil {
 			return err
 		}
-		if c := inbox.Conversations; len(c) != 1 || c[0].Head.LastSeq != uint64(n) || !bytes.Equal(c[0].Member.Data, body[:8]) {
+		if c := inbox.Conversations; len(c) != 1 || c[0].Head.LastSeq != uint64(1+n) || !bytes.Equal(c[0].Member.Data, body[:8]) {
 			return fmt.Errorf("inbox %d is %+v", n, c)
 		}
 		page, err := cl.HistoryPage(ctx, user, user, client.HistoryOptions{Reverse: n%2 == 0, Limit: sends})
