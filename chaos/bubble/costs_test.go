@@ -47,6 +47,7 @@ type cost struct {
 	Rows        float64 `json:"rows"`        // written to the three engines
 	Seeks       float64 `json:"seeks"`       // in the three engines
 	Allocations float64 `json:"allocations"` // objects on the heap
+	Bytes       float64 `json:"bytes"`       // of these objects
 }
 
 // odometer reads what a cluster has done since its start.
@@ -75,30 +76,26 @@ func (o *odometer) read() (c cost) {
 	return c
 }
 
-// quietest returns the fewest seeks and the fewest allocations during any of the parts of a period. Background work, such as
+// quietest returns the fewest seeks, allocations and bytes during any of the parts of a period. Background work, such as
 // the walks of garbage collection, comes in bursts that would distort a mean.
-func (o *odometer) quietest(run func(part int)) (seeks, allocations float64) {
+func (o *odometer) quietest(run func(part int)) (seeks, allocations, bytes float64) {
 	o.t.Helper()
 	read := func() float64 {
 		metrics, err := o.Metrics(o.t.Context())
 		must(o.t, err)
 		return metrics[seeksMetric]
 	}
-	seeks, allocations = math.Inf(1), math.Inf(1)
+	seeks, allocations, bytes = math.Inf(1), math.Inf(1), math.Inf(1)
 	for part, before := 0, read(); part < parts; part++ {
-		from := mallocs()
+		var from, to runtime.MemStats
+		runtime.ReadMemStats(&from)
 		run(part)
-		allocations = min(allocations, mallocs()-from)
+		runtime.ReadMemStats(&to)
+		allocations, bytes = min(allocations, float64(to.Mallocs-from.Mallocs)), min(bytes, float64(to.TotalAlloc-from.TotalAlloc))
 		after := read()
 		seeks, before = min(seeks, after-before), after
 	}
-	return seeks, allocations
-}
-
-func mallocs() float64 {
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return float64(m.Mallocs)
+	return seeks, allocations, bytes
 }
 
 // measure returns the cost of one run of do, without what the cluster does anyway in the same time.
@@ -106,7 +103,7 @@ func (o *odometer) measure(do func(i int) error) cost {
 	o.t.Helper()
 	took := make([]time.Duration, runs)
 	began, before := time.Now(), o.read()
-	busySeeks, busyAllocations := o.quietest(func(part int) {
+	busySeeks, busyAllocations, busyBytes := o.quietest(func(part int) {
 		for i := part * runs / parts; i < (part+1)*runs/parts; i++ {
 			from := time.Now()
 			must(o.t, do(i))
@@ -116,7 +113,7 @@ func (o *odometer) measure(do func(i int) error) cost {
 	time.Sleep(100 * time.Millisecond) // followers and background work finish
 	busy := time.Since(began)
 	between := o.read()
-	idleSeeks, idleAllocations := o.quietest(func(int) { time.Sleep(busy / parts) })
+	idleSeeks, idleAllocations, idleBytes := o.quietest(func(int) { time.Sleep(busy / parts) })
 	after := o.read()
 	slices.Sort(took)
 	each := func(a, b, c float64) float64 { return max(0, math.Round(((b-a)-(c-b))*10/runs)/10) }
@@ -128,6 +125,7 @@ func (o *odometer) measure(do func(i int) error) cost {
 		Rows:        each(before.Rows, between.Rows, after.Rows),
 		Seeks:       max(0, math.Round((busySeeks-idleSeeks)*10*parts/runs)/10),
 		Allocations: math.Round((busyAllocations - idleAllocations) * parts / runs),
+		Bytes:       math.Round((busyBytes - idleBytes) * parts / runs),
 	}
 }
 
@@ -337,7 +335,7 @@ func compare(t *testing.T, got map[string]cost) {
 		a, ok := allowed[name]
 		if !ok || c.RoundTrips > a.RoundTrips || above(c.Entries, a.Entries) || above(c.Syncs, a.Syncs) ||
 			above(c.Messages, a.Messages) || above(c.Rows, a.Rows) || above(c.Seeks, a.Seeks) ||
-			above(c.Allocations, a.Allocations) {
+			above(c.Allocations, a.Allocations) || above(c.Bytes, a.Bytes) {
 			t.Errorf("%s costs %+v, but %s allows %+v", name, c, costsFile, a)
 		}
 	}

@@ -69,7 +69,7 @@ no-faults: build ## check that the release binary has no code that injects fault
 	$(TEST) ./proto/fault
 	$(TEST) -tags chaos ./proto/fault
 
-costs: ## compare what each operation costs (round trips, log entries, syncs, messages, rows, seeks, allocations) with the allowed figures (WRITE=1 sets them)
+costs: ## compare what each operation costs (round trips, log entries, syncs, messages, rows, seeks, allocations, bytes) with the allowed figures (WRITE=1 sets them)
 	$(if $(WRITE),VIPKV_WRITE_COSTS=1) go test ./chaos/bubble ./kv/backup/archive -run TestCosts -count=1 -v -timeout=60m
 
 scale-small: ## the benchmark scale with few nodes and little load, for its checks
