@@ -55,6 +55,8 @@
 //     and are dropped within a minute after that, also without a request.
 //   - I8. A process has at most one open Domain for a live tenant, which adopts new DEKs in place. So once Keyring.Sync
 //     has returned, no command seals with an older DEK. Package kv/tenant/custody builds the rotation on that.
+//   - I9. The tenants of a Keyring share KeyringConfig.SubkeyBytes. A tenant loses a cached subkey only to one that has
+//     fewer. A closed Domain has none.
 //
 // An External service may wrap a tenant's KEK in place of the root key. Each stored KEK names its service (Services).
 //
@@ -66,7 +68,8 @@
 // that the cluster wraps the KEKs again (Rewrap) and seals the values of the system domain again. Finally remove the
 // old key (RemoveRootKey).
 //
-// Goroutines and locks. A Domain has one mutex, for its cache of subkeys. Keyring.mu guards the cache of domains. Each
+// Goroutines and locks. Domain.mu guards the DEKs. A hit in the cache of subkeys takes only that domain's subkeyCache.mu,
+// and a reader derives a missing subkey without any lock. Keyring.mu guards the cache of domains. Each
 // load of a tenant's keys runs in its own goroutine, which ends within KeyringConfig.LoadTimeout. Keyring.Run refreshes
 // cached keys in the background, and drops expired ones.
 //

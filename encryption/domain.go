@@ -36,19 +36,25 @@ type Options struct {
 	// Codec should be shared by all domains of a process. Default: a new one.
 	Codec *Codec
 	// SealsPerSubkey is the maximum number of values that one subkey seals. Default and maximum: 2^28, which keeps the
-	// probability that two random nonces collide below 2^-40.
+	// probability that two random nonces collide below 2^-40. A value counts once more for each full 4 KiB, so a subkey
+	// encrypts at most about 1 TiB.
 	SealsPerSubkey int64
-	// SubkeyAge is how long a subkey is used for sealing. Default: 1 hour.
+	// SubkeyAge is how long a subkey is used for sealing. Readers must derive and cache each subkey, so a short time makes
+	// old data slow. The cipher's limits rest on SealsPerSubkey alone. Default: 30 days.
 	SubkeyAge time.Duration
-	// CachedSubkeys is how many subkeys are cached for opening, 0.8 KiB each. A miss costs about 2 microseconds.
-	// Default: 32.
+	// CachedSubkeys is how many subkeys are cached for opening, 0.9 KiB each. A miss costs up to 10 microseconds.
+	// Default: 128, but 65,536 for the domains of a Keyring, which KeyringConfig.SubkeyBytes bounds together.
 	CachedSubkeys int
 
-	budget *subkeyBudget // shared by the domains of a Keyring; nil: only CachedSubkeys applies
+	pool *subkeyPool // shared by the domains of a Keyring; nil: only CachedSubkeys applies
 }
 
-// maxSeals is the default and the maximum of Options.SealsPerSubkey.
-const maxSeals = 1 << 28
+const (
+	// maxSeals is the default and the maximum of Options.SealsPerSubkey.
+	maxSeals = 1 << 28
+	// sealBytes is the length that counts as one more seal.
+	sealBytes = 4 << 10
+)
 
 func (o Options) withDefaults() (Options, error) {
 	if o.Now == nil {
@@ -58,10 +64,10 @@ func (o Options) withDefaults() (Options, error) {
 		o.SealsPerSubkey = maxSeals
 	}
 	if o.SubkeyAge <= 0 {
-		o.SubkeyAge = time.Hour
+		o.SubkeyAge = 30 * 24 * time.Hour
 	}
 	if o.CachedSubkeys <= 0 {
-		o.CachedSubkeys = 32
+		o.CachedSubkeys = 128
 	}
 	if o.Codec == nil {
 		c, err := NewCodec()
@@ -76,36 +82,32 @@ func (o Options) withDefaults() (Options, error) {
 // Domain holds one tenant's unwrapped keys. It seals and opens the tenant's values. Safe for concurrent use.
 type Domain struct {
 	// Immutable after NewDomain.
-	id   uint64
-	opts Options
+	id      uint64
+	opts    Options
+	subkeys *subkeyCache
 
 	active  atomic.Uint32          // id of the DEK that seals; changed under mu
 	sealing atomic.Pointer[subkey] // the subkey that seals; nil until Seal derives one
 
 	mu struct { // never held across I/O
 		sync.Mutex
-		closed  bool
-		keys    *secrets
-		subkeys map[subkeyID]*subkey // cache, at most Options.CachedSubkeys
-		tick    uint64               // counts uses of the cache, to find the least recently used subkey
+		closed bool
+		keys   *secrets
 	}
 }
 
 // secrets holds the DEKs by id. It is separate from Domain, so that runtime.AddCleanup can zero the keys once the
 // Domain is unreachable.
 type secrets struct {
-	keys map[uint32]*[KeyLength]byte
-	// borrowed is the number of subkeys that the domain has taken from budget. wipe gives them back.
-	borrowed int
-	budget   *subkeyBudget
+	keys    map[uint32]*[KeyLength]byte
+	subkeys *subkeyCache // Domain.subkeys
 }
 
 func (s *secrets) wipe() {
 	for _, k := range s.keys {
 		clear(k[:])
 	}
-	s.budget.giveBack(s.borrowed)
-	s.borrowed = 0
+	s.subkeys.close()
 }
 
 // subkeyID holds the fields of an envelope's header from which its subkey is derived.
@@ -115,15 +117,13 @@ type subkeyID struct {
 	salt  [saltLength]byte
 }
 
-// subkey is a key that is derived from a DEK and encrypts values. The fields header, sealingSince and seals are used
-// for sealing; they are zero in a subkey that was derived only to open envelopes.
+// subkey is the key that a domain seals with. It is derived from a DEK.
 type subkey struct {
 	id           subkeyID
 	aead         cipher.AEAD
 	header       [headerLength]byte // the header for its envelopes, without flagZstd
 	sealingSince time.Time          // when it began to seal
-	seals        atomic.Int64       // how many values it has sealed
-	lastUsed     uint64             // Domain.mu.tick at the last use; guarded by Domain.mu
+	seals        atomic.Int64       // how much of Options.SealsPerSubkey it has used
 }
 
 // NewDomain makes a domain from unwrapped keys, which it copies. At least one of them must be active.
@@ -135,8 +135,11 @@ func NewDomain(domainID uint64, deks []DEK, o Options) (*Domain, error) {
 	if domainID == 0 {
 		return nil, errors.New("key domain: the id must not be 0")
 	}
-	d := &Domain{id: domainID, opts: o}
-	keys := &secrets{keys: make(map[uint32]*[KeyLength]byte, len(deks)), budget: o.budget}
+	if o.pool == nil {
+		o.pool = &subkeyPool{limit: o.CachedSubkeys}
+	}
+	d := &Domain{id: domainID, opts: o, subkeys: &subkeyCache{pool: o.pool, limit: o.CachedSubkeys}}
+	keys := &secrets{keys: make(map[uint32]*[KeyLength]byte, len(deks)), subkeys: d.subkeys}
 	for _, dek := range deks {
 		if err := keys.add(dek); err != nil {
 			keys.wipe()
@@ -151,7 +154,6 @@ func NewDomain(domainID uint64, deks []DEK, o Options) (*Domain, error) {
 		return nil, fmt.Errorf("key domain %016x: no active data key", domainID)
 	}
 	d.mu.keys = keys
-	d.mu.subkeys = make(map[subkeyID]*subkey)
 	runtime.AddCleanup(d, (*secrets).wipe, keys)
 	return d, nil
 }
@@ -198,18 +200,17 @@ func (d *Domain) Close() {
 	defer d.mu.Unlock()
 	d.mu.closed = true
 	d.mu.keys.wipe()
-	d.mu.subkeys = nil
 	d.sealing.Store(nil)
 }
 
-// sealingKey returns the subkey for one call of Seal, and counts the call against the subkey's limit. If the current
+// sealingKey returns the subkey for a value of the given length, and counts the value against the subkey's limit. If the current
 // subkey is too old or has reached that limit, sealingKey first replaces it (I3).
-func (d *Domain) sealingKey() (*subkey, error) {
-	now := d.opts.Now()
+func (d *Domain) sealingKey(length int) (*subkey, error) {
+	now, seals := d.opts.Now(), min(1+int64(length/sealBytes), d.opts.SealsPerSubkey)
 	for {
 		k := d.sealing.Load()
 		if k != nil && now.Sub(k.sealingSince) < d.opts.SubkeyAge &&
-			k.seals.Add(1) <= d.opts.SealsPerSubkey {
+			k.seals.Add(seals) <= d.opts.SealsPerSubkey {
 			return k, nil
 		}
 		if err := d.rotateSubkey(k, now); err != nil {
@@ -230,80 +231,70 @@ func (d *Domain) rotateSubkey(old *subkey, now time.Time) error {
 	}
 	id := subkeyID{suite: sealSuite, dek: d.active.Load()}
 	rand.Read(id.salt[:])
-	k, err := d.deriveLocked(id)
+	aead, err := d.derive(id, d.mu.keys.keys[id.dek])
 	if err != nil {
 		return err
 	}
-	k.sealingSince = now
+	k := &subkey{id: id, aead: aead, sealingSince: now}
 	h := header{suite: id.suite, flags: flagStartTS, dek: id.dek, salt: id.salt}
 	h.encode(&k.header)
-	d.cacheLocked(k)
+	d.subkeys.add(id, aead)
 	d.sealing.Store(k)
 	return nil
 }
 
 // openingKey returns the subkey for opening an envelope. It derives and caches the subkey if necessary.
-func (d *Domain) openingKey(id subkeyID) (*subkey, error) {
+func (d *Domain) openingKey(id subkeyID) (cipher.AEAD, error) {
 	if k := d.sealing.Load(); k != nil && k.id == id {
-		return k, nil
+		return k.aead, nil
 	}
+	if aead := d.subkeys.get(id); aead != nil {
+		return aead, nil
+	}
+	dek, err := d.copyDEK(id.dek)
+	if err != nil {
+		return nil, err
+	}
+	defer clear(dek[:])
+	aead, err := d.derive(id, dek)
+	if err != nil {
+		return nil, err
+	}
+	d.subkeys.add(id, aead)
+	return aead, nil
+}
+
+// copyDEK lets a reader derive a subkey without the lock, for which Close would wait. The caller must zero the copy.
+func (d *Domain) copyDEK(id uint32) (*[KeyLength]byte, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.mu.closed {
 		return nil, closedError()
 	}
-	if k := d.mu.subkeys[id]; k != nil {
-		d.mu.tick++
-		k.lastUsed = d.mu.tick
-		return k, nil
+	dek := d.mu.keys.keys[id]
+	if dek == nil {
+		return nil, &IntegrityError{Domain: d.id, DEK: id, UnknownDEK: true, Reason: "unknown data key"}
 	}
-	if d.mu.keys.keys[id.dek] == nil {
-		return nil, &IntegrityError{
-			Domain: d.id, DEK: id.dek, UnknownDEK: true, Reason: "unknown data key",
-		}
-	}
-	k, err := d.deriveLocked(id)
-	if err != nil {
-		return nil, err
-	}
-	d.cacheLocked(k)
-	return k, nil
+	return new(*dek), nil
 }
 
-// deriveLocked derives a subkey. The HKDF info string binds it to the suite, domain and DEK.
-func (d *Domain) deriveLocked(id subkeyID) (*subkey, error) {
+// derive derives a subkey. The HKDF info string binds it to the suite, domain and DEK.
+func (d *Domain) derive(id subkeyID, dek *[KeyLength]byte) (cipher.AEAD, error) {
 	if id.suite != suiteGCM {
 		aead, err := otherSuite(id.suite)
 		if err != nil {
 			return nil, &IntegrityError{Domain: d.id, DEK: id.dek, Reason: err.Error()}
 		}
-		return &subkey{id: id, aead: aead}, nil
+		return aead, nil
 	}
 	info := append([]byte(subkeyInfo), id.suite)
 	info = binary.BigEndian.AppendUint64(info, d.id)
 	info = binary.BigEndian.AppendUint32(info, id.dek)
-	aead, err := deriveAEAD(d.mu.keys.keys[id.dek][:], id.salt[:], string(info))
+	aead, err := deriveAEAD(dek[:], id.salt[:], string(info))
 	if err != nil {
 		return nil, fmt.Errorf("derive subkey of data key %d: %w", id.dek, err)
 	}
-	return &subkey{id: id, aead: aead}, nil
-}
-
-// cacheLocked caches k and evicts the least recently used subkey when the cache is full. The cache is small, so the
-// linear search costs little compared with deriving a subkey.
-func (d *Domain) cacheLocked(k *subkey) {
-	for !d.roomForSubkeyLocked() {
-		var oldest *subkey
-		for _, o := range d.mu.subkeys {
-			if oldest == nil || o.lastUsed < oldest.lastUsed {
-				oldest = o
-			}
-		}
-		delete(d.mu.subkeys, oldest.id)
-	}
-	d.mu.tick++
-	k.lastUsed = d.mu.tick
-	d.mu.subkeys[k.id] = k
+	return aead, nil
 }
 
 // deriveAEAD returns AES-256-GCM under the key HKDF-SHA256(secret, salt, info). The cipher generates a random nonce for

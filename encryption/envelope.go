@@ -89,7 +89,7 @@ func appendField[T ~string | ~[]byte](dst []byte, field T) []byte {
 // Seal appends the envelope of plaintext to dst and returns the result. The capacity of dst must not overlap plaintext
 // or m.Key. Seal fails only when the domain is closed.
 func (d *Domain) Seal(dst []byte, m Meta, plaintext []byte) ([]byte, error) {
-	key, err := d.sealingKey()
+	key, err := d.sealingKey(len(plaintext))
 	if err != nil {
 		return nil, err
 	}
@@ -122,13 +122,13 @@ func (d *Domain) Open(dst []byte, m Meta, envelope []byte) ([]byte, error) {
 	defer d.opts.Codec.put(s)
 	s.aad = appendAAD(s.aad[:0], d.id, m, envelope[:headerLength])
 	if h.flags&flagZstd == 0 {
-		out, err := key.aead.Open(dst, nil, envelope[headerLength:], s.aad)
+		out, err := key.Open(dst, nil, envelope[headerLength:], s.aad)
 		if err != nil {
 			return nil, &IntegrityError{Domain: d.id, DEK: h.dek, Reason: "the tag does not match"}
 		}
 		return out, nil
 	}
-	s.compressed, err = key.aead.Open(s.compressed[:0], nil, envelope[headerLength:], s.aad)
+	s.compressed, err = key.Open(s.compressed[:0], nil, envelope[headerLength:], s.aad)
 	if err != nil {
 		return nil, &IntegrityError{Domain: d.id, DEK: h.dek, Reason: "the tag does not match"}
 	}

@@ -256,7 +256,7 @@ func TestSubkeyRotation(t *testing.T) {
 			t.Fatalf("value %d: %v, %v", i, got, err)
 		}
 	}
-	if n := len(d.mu.subkeys); n > 3 {
+	if n := len(d.subkeys.keys); n > 3 {
 		t.Errorf("%d subkeys are kept", n)
 	}
 }
@@ -335,7 +335,7 @@ func TestNewDomainRefuses(t *testing.T) {
 // sealRaw seals content as if it were the codec's output.
 func sealRaw(t *testing.T, d *Domain, m Meta, content []byte) []byte {
 	t.Helper()
-	key, err := d.sealingKey()
+	key, err := d.sealingKey(0)
 	if err != nil {
 		t.Fatal(err)
 	}

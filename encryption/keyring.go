@@ -61,9 +61,10 @@ type KeyringConfig struct {
 	RetryDelay time.Duration
 	// LoadTimeout bounds one load, including the unwrapping of the keys. Default: 5 seconds.
 	LoadTimeout time.Duration
-	// TenantsMax is the maximum number of tenants in the cache. Each takes up to about 3 KiB, and 1 KiB more for
-	// each subkey that it gets from the common budget (see subkeyBudget). Default: 131,072.
+	// TenantsMax is the maximum number of tenants in the cache. Each takes up to about 3 KiB. Default: 131,072.
 	TenantsMax int
+	// SubkeyBytes bounds the memory of all tenants' cached subkeys (I9), except that each tenant may have two. Default: 32 MiB.
+	SubkeyBytes int64
 	// RefreshQueue is how many background refreshes may wait. When the queue is full, the refresh is skipped, and the
 	// tenant's next request queues it again. Default: 256.
 	RefreshQueue int
@@ -96,9 +97,15 @@ func (c KeyringConfig) withDefaults() (KeyringConfig, error) {
 	if c.RefreshQueue <= 0 {
 		c.RefreshQueue = 256
 	}
+	if c.SubkeyBytes <= 0 {
+		c.SubkeyBytes = 32 << 20
+	}
+	if c.Domain.CachedSubkeys <= 0 {
+		c.Domain.CachedSubkeys = 1 << 16
+	}
 	o, err := c.Domain.withDefaults()
 	c.Domain = o
-	c.Domain.budget = newSubkeyBudget(spareSubkeys)
+	c.Domain.pool = &subkeyPool{limit: int(c.SubkeyBytes / subkeyBytes)}
 	return c, err
 }
 

@@ -122,14 +122,14 @@ func (d *Domain) Reseal(dst []byte, m Meta, envelope []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	to, err := d.sealingKey()
+	to, err := d.sealingKey(len(envelope) - Overhead)
 	if err != nil {
 		return nil, err
 	}
 	s := d.opts.Codec.get()
 	defer d.opts.Codec.put(s)
 	s.aad = appendAAD(s.aad[:0], d.id, m, envelope[:headerLength])
-	if s.compressed, err = from.aead.Open(s.compressed[:0], nil, envelope[headerLength:], s.aad); err != nil {
+	if s.compressed, err = from.Open(s.compressed[:0], nil, envelope[headerLength:], s.aad); err != nil {
 		return nil, &IntegrityError{Domain: d.id, DEK: h.dek, Reason: "the tag does not match"}
 	}
 	header := to.header
