@@ -72,8 +72,8 @@ type Config struct {
 	// CacheBytesMax bounds the log entries of all ranges of the core that stay in memory: see logCache. A larger cache
 	// saves reads from disk for followers that are behind. Default 8 MiB.
 	CacheBytesMax int
-	// TruncateEntries is the usual threshold for truncating the log: a leader truncates once its log holds this many
-	// applied entries that every replica has stored. Default 512.
+	// TruncateEntries is the threshold for truncating a log of tiny entries: a leader truncates once its log holds this many
+	// applied entries that every replica has stored. Larger entries go sooner (see shortLogBytes). Default 512.
 	TruncateEntries uint64
 	// LogBytesMax and LogEntriesMax bound the log. Above them, a leader truncates even entries that a follower still
 	// needs. That follower then needs a range snapshot. While no store is low on disk space, the log may grow to the

@@ -17,6 +17,11 @@ const (
 	// While any store is low on disk space, the threshold is lowDiskTruncateBytes.
 	truncateBytes        = 4 << 20
 	lowDiskTruncateBytes = 1 << 20
+	// If many ranges share the writes, none reaches that size between two flushes. So a leader also truncates once it can free
+	// both shortLogEntries and shortLogBytes. Less is not worth it: a truncation is an entry itself, and makes the engine
+	// index all range deletions of its memtable again.
+	shortLogEntries = 64
+	shortLogBytes   = 32 << 10
 )
 
 // maybeTruncate proposes a log truncation if enough entries or bytes can be deleted, or if the log is over its limit.
@@ -37,7 +42,9 @@ func (r *replica) maybeTruncate() {
 		return
 	}
 	minBytes := uint64(truncateBytes)
-	if len(r.c.lowDisks) > 0 {
+	if to-first >= shortLogEntries {
+		minBytes = shortLogBytes
+	} else if len(r.c.lowDisks) > 0 {
 		minBytes = lowDiskTruncateBytes
 	}
 	freed := r.log.bytes / (r.log.last + 1 - first) * (to + 1 - first)
