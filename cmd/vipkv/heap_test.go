@@ -18,16 +18,25 @@ func TestCachesDoNotDoubleTheHeap(t *testing.T) {
 		liveMiB, scannedMiB uint64
 		want                int
 	}{{0, 0, 100}, {40, 5, 100}, {192, 10, 25}, {400, 300, 75}, {1000, 200, 20}, {4000, 50, 10}} {
-		if got := gcPercent(c.liveMiB<<20, c.scannedMiB<<20, heapHeadroom(32<<20)); got != c.want {
+		if got := gcPercent(c.liveMiB<<20, c.scannedMiB<<20, heapHeadroom(48<<20)); got != c.want {
 			t.Errorf("%+v: got %d", c, got)
 		}
 	}
 }
 
 func TestHeadroomFollowsTheCache(t *testing.T) {
-	for cacheMiB, wantMiB := range map[int64]uint64{1: 48, 64: 64, 4096: 256} {
+	for cacheMiB, wantMiB := range map[int64]uint64{1: 24, 32: 32, 64: 64, 4096: 256} {
 		if got := heapHeadroom(cacheMiB << 20); got != wantMiB<<20 {
 			t.Errorf("a cache of %d MiB gives a headroom of %d bytes", cacheMiB, got)
+		}
+	}
+}
+
+func TestSmallCacheKeepsTheHeadroomOfQuietTenants(t *testing.T) {
+	p := heapPlan{headroom: heapHeadroom(1 << 20), memory: 16 << 30}
+	for guarding, wantMiB := range map[bool]int{false: 24, true: 240} {
+		if got := p.percent(100<<20, 10<<20, guarding); got != wantMiB {
+			t.Errorf("guarding %v: a heap of 100 MiB may grow by %d MiB", guarding, got)
 		}
 	}
 }

@@ -46,7 +46,8 @@ func newBallast(fs FS, dir string, log *slog.Logger) (*ballast, error) {
 		return b, nil
 	}
 	// Pebble may have to flush all memtables during recovery, also those of a process that had more memory.
-	b.diskBytes, b.size = u.TotalBytes, min(memTablesMax*memTableBytesFor(roomyMemoryBytes, u.TotalBytes), u.TotalBytes/8)
+	largest := memTableBytesFor(largeMemTableBytes, roomyMemoryBytes, u.TotalBytes)
+	b.diskBytes, b.size = u.TotalBytes, min(memTablesMax*largest, u.TotalBytes/8)
 	if err := fs.Remove(b.path()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("remove the ballast: %w", err)
 	}

@@ -25,7 +25,7 @@ type Options struct {
 	// memory use and recovery time grow. Default 16 MiB.
 	MemTableBytes uint64
 	// MemoryBytes is the memory that the process may use. If both it and the disk are roomy, the default of MemTableBytes
-	// doubles, which halves the compactions out of level 0.
+	// follows CacheBytes up to 32 MiB, which halves the compactions out of level 0.
 	MemoryBytes uint64
 	// WALBytesPerSync is the number of bytes of the write-ahead log after which Pebble starts a sync in the background.
 	// A sync that a commit waits for then has less to write, so its latency varies less. Default 512 KiB.
@@ -64,6 +64,7 @@ const (
 	defaultRecordInterval  = time.Second
 	defaultScrubDelay      = 5 * time.Second
 	defaultScrubAtStart    = 512 << 20
+	largeMemTableBytes     = 32 << 20
 	memTablesMax           = 4
 	roomyMemoryBytes       = 7 << 30  // what is usable of 8 GiB
 	roomyDiskBytes         = 16 << 30 // its reserve has room for the larger ballast
@@ -112,10 +113,10 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// memTableBytesFor returns the default size of a memtable.
-func memTableBytesFor(memoryBytes, diskBytes uint64) uint64 {
+// memTableBytesFor returns the default size of a memtable. Two large ones would be most of a node with a small cache.
+func memTableBytesFor(cacheBytes int64, memoryBytes, diskBytes uint64) uint64 {
 	if memoryBytes >= roomyMemoryBytes && diskBytes >= roomyDiskBytes {
-		return 2 * defaultMemTableBytes
+		return uint64(min(max(cacheBytes, defaultMemTableBytes), largeMemTableBytes))
 	}
 	return defaultMemTableBytes
 }
