@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"context"
 	"sync/atomic"
 	"time"
 
@@ -15,14 +16,26 @@ const (
 	debtInterval             = 250 * time.Millisecond
 )
 
-// Foreground is the work to which flushes and compactions give way.
+// Foreground is the work to which flushes, compactions and scrubs give way.
 type Foreground interface {
-	// Guarding reports whether they should. It must be cheap.
+	// Guarding reports whether flushes and compactions should. It must be cheap.
 	Guarding() bool
 	// PaceTable is called before each block of a table, and may pause for some milliseconds.
 	PaceTable()
 	// ReportDebt is called instead while compactions are behind.
 	ReportDebt()
+	// Yield is called before each read of a scrub, and may pause for about 0.1 s. It fails only with the context's error.
+	Yield(ctx context.Context) error
+}
+
+// yield waits until a step of background work may begin.
+func (e *pebbleEngine) yield() error {
+	if e.opts.Foreground != nil {
+		if f := e.opts.Foreground(); f != nil {
+			return f.Yield(context.Background())
+		}
+	}
+	return nil
 }
 
 // tablePace slows flushes and compactions for Options.Foreground, but only while they keep up. So it never causes a write stall.

@@ -8,7 +8,10 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-type countedForeground struct{ paced, debts int }
+type countedForeground struct {
+	Foreground
+	paced, debts int
+}
 
 func (f *countedForeground) Guarding() bool { return true }
 func (f *countedForeground) PaceTable()     { f.paced++ }
@@ -20,7 +23,7 @@ func TestTablesGiveWayOnlyWhileTheyKeepUp(t *testing.T) {
 		p := tablePace{foreground: func() Foreground { return f }, isBehind: func() bool { return behind }}
 		want := func(what string, flush bool, paced, debts int) {
 			*f = countedForeground{}
-			if p.step(flush); *f != (countedForeground{paced, debts}) {
+			if p.step(flush); *f != (countedForeground{paced: paced, debts: debts}) {
 				t.Errorf("%s: %+v", what, *f)
 			}
 		}

@@ -45,7 +45,7 @@ type Options struct {
 	// ScrubAtStartBytes is the size up to which a store is scrubbed after each start. A larger one continues its scrub, or
 	// its rest. Default 512 MiB, which take about a minute.
 	ScrubAtStartBytes int64
-	// Foreground, if set, returns the work to which flushes and compactions give way, or nil while there is none.
+	// Foreground, if set, returns the work to which flushes, compactions and scrubs give way, or nil while there is none.
 	Foreground func() Foreground
 	// Logger receives Pebble's messages. Default: they are discarded.
 	Logger *slog.Logger

@@ -20,7 +20,8 @@ const (
 	scrubInterval = 7 * 24 * time.Hour
 	// scrubRetry replaces scrubInterval after a scrub that has left a table out, for instance for lack of descriptors.
 	scrubRetry = time.Hour
-	// A scrub pauses for scrubPause after every deviceReadBytes, so it reads at most 8 MiB a second.
+	// A scrub pauses for scrubPause after every deviceReadBytes, so it reads at most 8 MiB a second. Foreground.Yield cannot
+	// replace that limit, because it does not notice a disk that is slow only for reads.
 	scrubPause = time.Second / 32
 	// scrubSaveBytes is how much a scrub verifies between two saves of its progress, in whole tables.
 	scrubSaveBytes = 64 << 20
@@ -107,7 +108,7 @@ func (e *pebbleEngine) verifyTable(name string) error {
 		if e.closed.Load() {
 			return os.ErrClosed
 		}
-		return nil
+		return e.yield()
 	})
 }
 

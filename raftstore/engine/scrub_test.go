@@ -1,11 +1,13 @@
 package engine_test
 
 import (
+	"context"
 	"errors"
 	"math/rand/v2"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/vipkv/vipkv/proto/keys"
@@ -36,6 +38,33 @@ func TestScrubFindsDamageThatNobodyReads(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Error("the damage was not found")
 	}
+}
+
+// busyForeground delays each step of background work for as long as a scheduler may.
+type busyForeground struct{ engine.Foreground }
+
+func (busyForeground) Guarding() bool { return false }
+
+func (busyForeground) Yield(context.Context) error {
+	time.Sleep(100 * time.Millisecond)
+	return nil
+}
+
+func TestScrubGivesWay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := storeOfKiBs(t, 2048)
+		beside := func(f engine.Foreground) time.Duration {
+			e, err := engine.OpenPebble(storeDir, engine.Options{FS: fs, ScrubDelay: time.Hour, Foreground: func() engine.Foreground { return f }})
+			must(t, err)
+			defer e.Close()
+			began := time.Now()
+			engine.Scrub(e)
+			return time.Since(began)
+		}
+		if idle, busy := beside(nil), beside(busyForeground{}); busy <= 3*idle || busy > 6*idle {
+			t.Errorf("a scrub takes %v on an idle store, and %v on a busy one", idle, busy)
+		}
+	})
 }
 
 // Tables of flushes, compactions and range snapshots pass, also if they are excised or removed during the scrub.
