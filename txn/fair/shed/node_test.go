@@ -280,6 +280,18 @@ func TestOnlyLostCallsAreAnOverrun(t *testing.T) {
 	}
 }
 
+// An overrun can end the protection of quiet tenants (package policy).
+func TestWaitingCallersOfLargeValuesLoseNoCalls(t *testing.T) {
+	for _, load := range []source{{callers: 100, bytes: 64 << 10}, {rate: 200}} {
+		w := newModel(heavyCalls)
+		load.tenant, load.deadline = 1, 1
+		w.add(load)
+		if w.run(10); w.node.Load().Demand(1) < 1.5 || w.node.Overrun() != (load.rate > 0) {
+			t.Errorf("%d callers: overrun is %v with %+v", load.callers, w.node.Overrun(), w.node.Load())
+		}
+	}
+}
+
 func TestDominantTenantAndASmallerOneDoNotQueue(t *testing.T) {
 	w := newModel(machine{capacity: 8000, isCPU: true, distance: 0.002})
 	w.add(source{tenant: 1, callers: 112, deadline: 1})

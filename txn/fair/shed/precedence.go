@@ -46,9 +46,11 @@ func (p *pile) tick(present float64) {
 }
 
 func (p *pile) countRefusal(c *Call) {
-	if c.Window != nil && c.Left >= neededMax {
+	switch {
+	case c.isLarge(): // so few of them fit that even callers who wait for their answers are refused
+	case c.Window != nil && c.Left >= neededMax:
 		p.lost += retriedLoss
-	} else {
+	default:
 		p.lost++
 	}
 }
