@@ -1,6 +1,10 @@
 package policy
 
-import "math"
+import (
+	"math"
+
+	"github.com/vipkv/vipkv/proto"
+)
 
 // A member of a crowd whose queue happens to be short would pass for quiet. It would then never queue again, and the others would
 // give way to it. So members are known by their work.
@@ -15,6 +19,11 @@ const (
 	peakShare, peakLife = 0.4, 30.0
 	// Some members always fall short of these by chance. So the gate does not close for a tenant with likeShare of the average.
 	likeShare = 0.55
+	// Members that are held back may do less than a quiet tenant. A tenant is then like them only if it does about the same.
+	heldLikeMin, heldLikeMax = 0.85, 1.5
+	// Among many members, one always looks different. So a tenant saves up the time in which it is like the members, up to
+	// likeTimeMax, and spends it while it is not. With more than likeTimeMin, it neither closes the gate nor keeps it closed.
+	likeTimeMin, likeTimeMax = 1.0, 6.0
 )
 
 // crowd is the sum of a store's loud tenants. It is empty unless they are many, and their commands queue.
@@ -48,9 +57,38 @@ func (c *crowd) includes(now float64, u *Usage, overrun bool) bool {
 	return now < u.loudUntil || queues && u.Done > peakShare*c.peak*u.Weight
 }
 
-// resembles reports whether a tenant may be a member.
-func (c *crowd) resembles(u *Usage) bool {
-	return u.Done*c.members > likeShare*c.Done && u.Presence*c.members > likeShare*c.Presence
+// usualWork returns the mean work per second of the loud tenants of this store and its peers, or 0 if they are too few for a crowd.
+// The peers count because a crowd's callers gather at the slowest leader, so that its members look quiet at the others.
+func (s *Store) usualWork(now float64, tenants []*Usage, elsewhere map[proto.TenantID]bool) float64 {
+	work, count := 0.0, len(elsewhere)
+	for _, p := range s.peers {
+		work += sum(p.Loud).Done
+	}
+	for _, u := range tenants {
+		if now < u.loudUntil && !u.reserved {
+			if work += u.Done; !elsewhere[u.Tenant] {
+				count++
+			}
+		}
+	}
+	if count <= dominantMax {
+		return 0
+	}
+	return work / float64(count)
+}
+
+// resembles reports whether a tenant may belong to a crowd whose members do the usual work. It is called once in each tick.
+func (c *crowd) resembles(u *Usage, usual float64, held bool) bool {
+	alike := u.Done > likeShare*usual && u.Presence*c.members >= likeShare*c.Presence
+	if held {
+		alike = u.Done > heldLikeMin*usual && u.Done < heldLikeMax*usual
+	}
+	if alike = usual > 0 && (alike || u.loud); alike {
+		u.likeTime = min(u.likeTime+Tick, likeTimeMax)
+	} else {
+		u.likeTime = max(u.likeTime-Tick, 0)
+	}
+	return alike && !held || u.likeTime > likeTimeMin
 }
 
 // slightShare returns the share of the loudest tenant's presence up to which a small one stays quiet, unless it is a member.

@@ -1,6 +1,10 @@
 package policy
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/vipkv/vipkv/proto"
+)
 
 func TestMemberOfACrowdDoesNotPassForQuiet(t *testing.T) {
 	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
@@ -9,7 +13,7 @@ func TestMemberOfACrowdDoesNotPassForQuiet(t *testing.T) {
 		m.run(1, 1)
 		member.rate = 0.9 * m.share(loud...) * m.capacity() / 50 // its queue runs empty
 		m.run(4, 1)
-		if wantProtected(t, quiet); m.verdict.Report.QuietRate > 1.5*quiet.rate {
+		if wantProtected(t, m, quiet); m.verdict.Report.QuietRate > 1.5*quiet.rate {
 			t.Errorf("%.0f commands a second count as quiet", m.verdict.Report.QuietRate)
 		}
 	})
@@ -26,6 +30,35 @@ func TestCrowdDoesNotGiveWayToItsOwnMembers(t *testing.T) {
 		m.run(2, 1)
 		wantOpen(t, m)
 	})
+}
+
+// Each tenant makes only 25 calls a second, so at any moment some have done far less than the others.
+func TestChanceMakesNoMemberQuiet(t *testing.T) {
+	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
+		quiet.rate = 20
+		m.run(2)
+		group := make([]*load, 50)
+		for i := range group {
+			group[i] = m.add(load{callers: 5, extraWork: float64(4*m.cpus - 1), group: group})
+		}
+		m.run(4, 20)
+		wantOpen(t, m)
+	})
+}
+
+func TestCrowdDoesNotGiveWayToItsMembersOnAnotherStore(t *testing.T) {
+	for work, want := range map[float64]Mode{100: Open, 400: Guarded} {
+		onMachines(t, func(t *testing.T, m *machine, _ *load) {
+			r := Report{Work: 40 * work, Strained: true, Queued: true}
+			for id := range proto.TenantID(40) {
+				r.Loud = append(r.Loud, Demand{1000 + id, 1, work, 15})
+			}
+			m.store.Hear(m.now, 2, r)
+			if m.run(0.5); m.verdict.Mode != want {
+				t.Errorf("beside tenants that do %v a second, the mode is %d", work, m.verdict.Mode)
+			}
+		})
+	}
 }
 
 func TestCrowdStaysHeld(t *testing.T) {
@@ -48,7 +81,7 @@ func TestCrowdStaysHeld(t *testing.T) {
 				m.run(1)
 				event(m, loud)
 				m.run(3, 2)
-				wantProtected(t, quiet)
+				wantProtected(t, m, quiet)
 			})
 		})
 	}

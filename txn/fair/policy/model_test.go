@@ -23,6 +23,7 @@ type load struct {
 	distance  float64 // added to roundTrip
 	cold      bool
 	extraWork float64 // of each command, which its price does not show
+	group     []*load // if set, a caller makes its next call for a random one of these
 
 	due             float64
 	done            float64 // work per second
@@ -155,7 +156,9 @@ func (m *machine) end(j *job) {
 	}
 	l.End(m.now, m.now-j.began, &j.Command, o)
 	l.done, l.took = l.done+j.Work, append(l.took, m.now-j.arrived)
-	if l.callers > 0 {
+	if l.group != nil {
+		m.call(l.group[m.random.IntN(len(l.group))])
+	} else if l.callers > 0 {
 		m.call(l)
 	}
 }

@@ -234,7 +234,7 @@ func (s *Store) markLoud(now float64, tenants []*Usage, loudest float64, overrun
 func (s *Store) classify(now float64, tenants []*Usage, overrun bool) (r Report) {
 	elsewhere, loudest := s.loudElsewhere()
 	s.markLoud(now, tenants, loudest, overrun)
-	waitedFor := false
+	usual, waitedFor := s.usualWork(now, tenants, elsewhere), false
 	for _, u := range tenants {
 		if u.Tenant == Background { // it must not close the gate on tenants (I2)
 			r.background = u.Done
@@ -242,16 +242,16 @@ func (s *Store) classify(now float64, tenants []*Usage, overrun bool) (r Report)
 		}
 		loudHere := now < u.loudUntil && !u.reserved
 		u.loud, r.Work = loudHere || elsewhere[u.Tenant], r.Work+u.Done
-		switch {
+		switch alike := s.crowd.resembles(u, usual, s.mode == Guarded); {
 		case loudHere:
 			r.Loud = append(r.Loud, u.Demand)
 		case u.loud:
 		case u.reserved:
-			r.ReservedRate += u.rate
+			r.ReservedRate, r.reservedPresence = r.ReservedRate+u.rate, r.reservedPresence+u.Presence
 		default:
 			r.smallPresence += u.Presence
 			r.QuietWork, r.QuietWorkMax = r.QuietWork+u.Done, max(r.QuietWorkMax, u.Done)
-			if s.mode == Guarded || !s.crowd.resembles(u) {
+			if !alike {
 				r.QuietRate, waitedFor = r.QuietRate+u.rate, waitedFor || u.waitingTime > callerTime
 			}
 		}

@@ -5,10 +5,11 @@ import (
 	"testing"
 )
 
-// wantProtected checks that a tenant's p99 is within five times that of an idle machine.
-func wantProtected(t *testing.T, l *load) {
+// wantProtected checks that a tenant's p99 is within four times that of an idle machine, or 4.5 times on a large one, whose
+// holds are shorter.
+func wantProtected(t *testing.T, m *machine, l *load) {
 	t.Helper()
-	if l.p99() > 5*(roundTrip+slot) || l.waited+l.refused > 0 {
+	if l.p99() > map[int]float64{2: 4, 32: 4.5}[m.cpus]*(roundTrip+slot) || l.waited+l.refused > 0 {
 		t.Errorf("the p99 is %.1f ms; %d commands have waited, and %d were refused", 1000*l.p99(), l.waited, l.refused)
 	}
 }
@@ -27,7 +28,7 @@ func TestQuietTenantIsProtectedFromFloods(t *testing.T) {
 		onMachines(t, func(t *testing.T, m *machine, quiet *load) {
 			loud := m.flood(tenants)
 			m.run(1, 2)
-			wantProtected(t, quiet)
+			wantProtected(t, m, quiet)
 			for _, l := range loud {
 				if share := m.share(l) * float64(tenants); share < 0.5 || l.refused > 0 {
 					t.Fatalf("one of %d tenants keeps %.2f of its rate, with %d refusals", tenants, share, l.refused)
@@ -41,7 +42,7 @@ func TestLargeCommandsGiveWayAndUseMostProcessors(t *testing.T) {
 	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
 		scans := m.add(load{callers: 4 * m.cpus, command: Command{Work: 200}})
 		m.run(1, 2)
-		if wantProtected(t, quiet); m.share(scans) < map[int]float64{2: 0.3, 32: 0.65}[m.cpus] {
+		if wantProtected(t, m, quiet); m.share(scans) < map[int]float64{2: 0.3, 32: 0.65}[m.cpus] {
 			t.Errorf("they use %.2f of the machine", m.share(scans))
 		}
 	})
@@ -65,6 +66,28 @@ func TestMachineWithFreeProcessorsHoldsNobodyBack(t *testing.T) {
 		m.run(2)
 		wantOpen(t, m)
 	})
+}
+
+func TestOnlyRepeatedSlowReadsRaiseThePrice(t *testing.T) {
+	for _, row := range []struct {
+		every     int
+		low, high float64
+	}{{100, 8, 10}, {5, 90, 110}, {1, 450, 500}} {
+		var tenant Tenant
+		mean := 0.0
+		for i := range 1000 {
+			c, o := Command{Work: 0.2, OpenEnded: true}, Outcome{ExtraWork: 8, Estimated: true}
+			if i%row.every == 0 {
+				o.ExtraWork = 500
+			}
+			tenant.Arrive(0, &c)
+			tenant.End(0, 0, &c, o)
+			mean += c.Work / 1000
+		}
+		if mean < row.low || mean > row.high {
+			t.Errorf("if one read in %d is slow, a read costs %.1f", row.every, mean)
+		}
+	}
 }
 
 func TestGateOpensWhenQuietTenantsLeave(t *testing.T) {
@@ -156,7 +179,7 @@ func TestReservedRateGoesBeforeAnOverload(t *testing.T) {
 		vip.Reservation.Rate, m.signals.Overrun = vip.rate, true
 		loud := m.flood(50)
 		m.run(1, 1)
-		wantProtected(t, vip)
+		wantProtected(t, m, vip)
 		if m.share(loud...) < 0.5 {
 			t.Errorf("the others use %.2f", m.share(loud...))
 		}
@@ -171,7 +194,7 @@ func TestSmallReservationExcusesNoFlood(t *testing.T) {
 	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
 		m.flood(1)[0].Reservation.Rate = 100
 		m.run(1, 1)
-		wantProtected(t, quiet)
+		wantProtected(t, m, quiet)
 	})
 }
 

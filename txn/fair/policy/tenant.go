@@ -15,6 +15,9 @@ const (
 	readTime = 0.005
 	// A tenant's fastest write rises by baseDrift in each tick with writes, so that it follows a lasting change.
 	baseDrift = 1.005
+	// One read during which the process was stopped would make its tenant look like a flood. So an estimate counts as burstWork at
+	// most, or as twice the tenant's highest. That falls by estimateFade with each further one.
+	estimateFade = 0.95
 	// splitAfter is how long a tenant is held back before TakeSplit names its range.
 	splitAfter = 30.0
 )
@@ -50,6 +53,8 @@ type Command struct {
 type Outcome struct {
 	// ExtraWork is the work of an open-ended command beyond Command.Work.
 	ExtraWork float64
+	// Estimated is true if ExtraWork is derived from the command's time.
+	Estimated bool
 	// Failed is true if the command ended with an error. It says nothing about what the store can do.
 	Failed bool
 	// Cold is true if the command waited for a read of the disk, and Unlogged if it is a write that needed no log entry.
@@ -83,6 +88,7 @@ type Tenant struct {
 	commands  int     // in flight or waiting
 	countedAt float64 // up to when wanting is in sums
 	surcharge float64 // moving average of Outcome.ExtraWork
+	estimate  float64 // see estimateFade
 	base      float64 // its fastest small write; 0: none
 	heldTime  float64 // how long it was held back since TakeSplit last named a range
 	lastRange proto.RangeID
@@ -110,6 +116,7 @@ type Usage struct {
 	Demand
 	rate                   float64 // moving average of its commands per second
 	waitingTime            float64 // for how long it has had callerPresence
+	likeTime               float64 // see likeTimeMin
 	last                   sums
 	idle, reserved, loud   bool
 	loudUntil, excessUntil float64
@@ -158,6 +165,10 @@ func (t *Tenant) End(now, took float64, c *Command, o Outcome) {
 	t.sums.done += c.Work
 	switch {
 	case c.OpenEnded:
+		if o.Estimated {
+			o.ExtraWork = min(o.ExtraWork, max(burstWork, 2*t.estimate))
+			t.estimate = max(o.ExtraWork, estimateFade*t.estimate)
+		}
 		t.surcharge += (o.ExtraWork - t.surcharge) / 4
 	case c.Kind == SmallRead:
 		t.sums.presence += c.Work * readTime

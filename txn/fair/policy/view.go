@@ -36,8 +36,8 @@ type Report struct {
 	// Loud has the loud tenants with the most work.
 	Loud []Demand
 
-	// The presence of the quiet tenants, and the background work per second. They are not sent.
-	smallPresence, background float64
+	// The presence of the quiet and the reserved tenants, and the background work per second. They are not sent.
+	smallPresence, reservedPresence, background float64
 }
 
 type peer struct {
@@ -116,7 +116,7 @@ func (w *view) dominantWork(held bool) float64 {
 		work += d.Done
 		next := w.QuietWorkMax
 		if i+1 < len(w.Loud) {
-			next = w.Loud[i+1].Done
+			next = max(next, w.Loud[i+1].Done)
 		}
 		standsOut := d.Done >= dominantGap*next || work >= discounted(crowdShare, held)*w.Work && i+1 == len(w.Loud)
 		if standsOut && work >= discounted(dominantShare, held)*w.Work {
