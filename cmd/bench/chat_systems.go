@@ -79,15 +79,11 @@ func findBuilt(name, path string) (string, error) {
 // startChatVIPKV starts the nodes. Unless s.isLoaded, it creates the tenants and the ranges.
 func startChatVIPKV(ctx context.Context, s *chatServers) error {
 	s.Note = "TLS, credentials and encryption"
-	start := proc.New
-	if s.isLoaded {
-		start = proc.Reopen
-	}
-	nodes, err := start(ctx, proc.Options{Binary: s.binary, Dir: s.dir, Nodes: 3, Set: []string{fmt.Sprint("cache-bytes=", s.cacheBytes)}})
+	c, nodes, err := startVIPKV(ctx, proc.Options{Binary: s.binary, Dir: s.dir, Nodes: 3, Set: []string{fmt.Sprint("cache-bytes=", s.cacheBytes)}})
 	if err != nil {
 		return err
 	}
-	s.cluster, s.vipkv, s.stopCleanly = clusterOf(nodes), nodes, func() error { return nodes.Stop(1, 2, 3) }
+	s.cluster, s.vipkv, s.stopCleanly = c, nodes, func() error { return nodes.Stop(1, 2, 3) }
 	credential, err := nodes.AdminCredential()
 	if err != nil {
 		return err

@@ -41,7 +41,7 @@ func (s *chatServers) measure(ctx context.Context, w chatWindow) (f figures, err
 		f, err = s.measureWithCounters(ctx, w)
 		return err
 	}
-	var delays []time.Duration
+	var delays []float64
 	if w.live {
 		delays, err = s.run.Follow(ctx, work)
 	} else {
@@ -51,7 +51,7 @@ func (s *chatServers) measure(ctx context.Context, w chatWindow) (f figures, err
 		return nil, fmt.Errorf("%s: %w", w.name, err)
 	}
 	if len(delays) > 0 {
-		f[deliveryP99] = measure.Quantile(delays, .99).Seconds() * 1000
+		f[deliveryP99] = measure.Quantile(delays, .99)
 	}
 	f[staleReads] = float64(s.run.TakeStale())
 	return f, nil

@@ -65,7 +65,7 @@ func conversationTargets() []conversationTarget {
 
 // measureConversations measures the cells of conversationTargets by turns, on one cluster.
 func (b *bench) measureConversations(ctx context.Context, dir string, r *report) (err error) {
-	if b.vipkv, b.nodes, err = startVIPKV(ctx, b.vipkvBinary, dir, 3); err != nil {
+	if b.vipkv, b.nodes, err = b.startWithTenant(ctx, dir, 3); err != nil {
 		return err
 	}
 	fmt.Printf("Adding %d members to one conversation, and one user to %d.\n", manyMembers, largeInbox)

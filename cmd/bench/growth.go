@@ -36,7 +36,7 @@ func (b *bench) startFilled(ctx context.Context, dir string, into **cluster, key
 	if dir, err = os.MkdirTemp(dir, "vipkv-"); err != nil {
 		return err
 	}
-	if *into, b.nodes, err = startVIPKV(ctx, b.vipkvBinary, dir, 3, settings...); err != nil {
+	if *into, b.nodes, err = b.startWithTenant(ctx, dir, 3, settings...); err != nil {
 		return err
 	}
 	if err := (*into).connect(ctx); err != nil {

@@ -51,7 +51,7 @@ type onlineRun struct {
 
 // measureOnline measures one tenant and one client with nobody, with a few and with all users online.
 func (b *bench) measureOnline(ctx context.Context, dir string, r *report) (err error) {
-	if b.vipkv, b.nodes, err = startVIPKV(ctx, b.vipkvBinary, dir, 3); err != nil {
+	if b.vipkv, b.nodes, err = b.startWithTenant(ctx, dir, 3); err != nil {
 		return err
 	}
 	o := &onlineRun{bench: b, meter: meter{servers: b.vipkv.pids, all: b.vipkv.pids}}
@@ -240,8 +240,8 @@ func (o *onlineRun) measureKill(ctx context.Context, g *gateway) (result, error)
 			err = g.awaitCatchUps(ctx, before+int64(lost))
 		}
 	})
-	_, wrong := g.takeDeliveries(ctx, sends)
+	_, wrong, undelivered := g.takeDeliveries(ctx, sends)
 	return result{Cell: fmt.Sprint("after a kill, until ", lost, " users are live again, against their first start"),
 		VIPKV: []figures{{liveSeconds: sends.Elapsed.Seconds(), failures: float64(wrong)}},
-		Peer:  []figures{{liveSeconds: o.firstStart.Seconds() * float64(lost) / float64(g.users)}}}, errors.Join(err, profiled())
+		Peer:  []figures{{liveSeconds: o.firstStart.Seconds() * float64(lost) / float64(g.users)}}}, errors.Join(err, undelivered, profiled())
 }

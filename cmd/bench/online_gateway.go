@@ -12,6 +12,7 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/observe"
+	"github.com/vipkv/vipkv/chaos/workload/ledger"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/wait"
 )
@@ -24,10 +25,10 @@ type gateway struct {
 	client   *client.Client
 	users    int
 	catchUps atomic.Int64
+	ledger   ledger.Ledger[[2]string] // by user and conversation
 
-	mu        sync.Mutex
-	latencies []float64 // of the deliveries of the current window, in milliseconds
-	failure   error     // of a loop
+	mu      sync.Mutex
+	failure error // of a loop
 }
 
 // whileOnline brings the first users online, calls f, and returns when the nodes have noticed that they have left.
@@ -59,15 +60,14 @@ func (o *onlineRun) whileOnline(ctx context.Context, users int, f func(*gateway)
 func (g *gateway) follow(ctx context.Context, user string) {
 	o := client.FollowOptions{FromNow: true, OnLive: func() { g.catchUps.Add(1) }}
 	for u, err := range g.client.FollowInbox(ctx, user, &client.FollowState{}, o) {
-		now := time.Now()
-		g.mu.Lock()
 		if err != nil && ctx.Err() == nil {
+			g.mu.Lock()
 			g.failure = fmt.Errorf("follow %s: %w", user, err)
+			g.mu.Unlock()
 		}
 		for _, r := range u.Records {
-			g.latencies = append(g.latencies, now.Sub(time.Unix(0, int64(binary.BigEndian.Uint64(r.Body)))).Seconds()*1000)
+			g.ledger.Received([2]string{user, u.Stream}, r.Seq, r.Body)
 		}
-		g.mu.Unlock()
 	}
 }
 
@@ -88,14 +88,20 @@ func (g *gateway) awaitCatchUps(ctx context.Context, n int64) (err error) {
 func (g *gateway) send(ctx context.Context, call measure.Call) error {
 	room, body := rand.IntN(g.users), make([]byte, messageBytes)
 	binary.BigEndian.PutUint64(body, uint64(call.Due.UnixNano()))
-	_, err := g.client.Send(ctx, roomName(room), roomMember(room, rand.IntN(roomSize)), client.Record{Body: body}, client.SendOptions{})
+	sent, err := g.client.Send(ctx, roomName(room), roomMember(room, rand.IntN(roomSize)), client.Record{Body: body}, client.SendOptions{})
+	for n := 0; n < roomSize && err == nil; n++ {
+		g.ledger.Acknowledged([2]string{roomMember(room, n), roomName(room)}, sent.Seq, body, call.Due)
+	}
 	return err
 }
 
 // measureDelivery measures the time from each send to each of its deliveries. The first window only warms up.
 func (g *gateway) measureDelivery(ctx context.Context, windows int, d time.Duration) (all []figures, _ error) {
 	for range 1 + windows {
-		got, wrong := g.takeDeliveries(ctx, measure.Load{Rate: sendRate}.Run(ctx, d, g.send))
+		got, wrong, err := g.takeDeliveries(ctx, measure.Load{Rate: sendRate}.Run(ctx, d, g.send))
+		if err != nil {
+			return nil, err
+		}
 		if len(got) == 0 || ctx.Err() != nil {
 			return nil, errors.Join(ctx.Err(), errors.New("no message was delivered"))
 		}
@@ -106,16 +112,9 @@ func (g *gateway) measureDelivery(ctx context.Context, windows int, d time.Durat
 }
 
 // takeDeliveries waits for the deliveries of the messages that were sent since its last call. It returns their latencies, and
-// the number of failed sends and of deliveries that are missing or too many.
-func (g *gateway) takeDeliveries(ctx context.Context, sends measure.Tally) (latencies []float64, wrong int) {
-	sent := sends.Served
-	observe.Poll(ctx, hangTimeout, func() bool {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		return len(g.latencies) >= sent*roomSize
-	})
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	latencies, g.latencies = g.latencies, nil
-	return latencies, sends.Calls - sent + max(sent*roomSize-len(latencies), len(latencies)-sent*roomSize)
+// the number of failed sends and of deliveries that are too many.
+func (g *gateway) takeDeliveries(ctx context.Context, sends measure.Tally) (millis []float64, wrong int, _ error) {
+	observe.Poll(ctx, hangTimeout, g.ledger.Complete) // Take names what is missing
+	r, err := g.ledger.Take()
+	return r.Millis(time.Time{}), sends.Calls - sends.Served + r.Surplus, err
 }

@@ -27,7 +27,7 @@ const (
 // restart fills a cluster of one node, and then kills and restarts the node. -windows sets the number of restarts. It
 // fails if a start takes longer than readyWithin.
 func (b *bench) restart(ctx context.Context, dir string) (err error) {
-	if b.vipkv, b.nodes, err = startVIPKV(ctx, b.vipkvBinary, dir, 1); err != nil {
+	if b.vipkv, b.nodes, err = b.startWithTenant(ctx, dir, 1); err != nil {
 		return err
 	}
 	if err := b.vipkv.connect(ctx); err != nil {

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
+	"path/filepath"
 	"strconv"
 
 	"github.com/vipkv/vipkv/chaos/proc"
@@ -15,25 +17,34 @@ import (
 
 const tenant = "bench"
 
-// startVIPKV starts n nodes in dir, which must exist. Apart from settings, as KEY=VALUE, they have their defaults.
-func startVIPKV(ctx context.Context, binary, dir string, n int, settings ...string) (*cluster, *proc.Cluster, error) {
-	return startNodesOfVIPKV(ctx, proc.Options{Binary: binary, Dir: dir, Nodes: n, Set: settings}, false)
+// startVIPKV starts the nodes whose files are in o.Dir, or a new cluster if it has none.
+func startVIPKV(ctx context.Context, o proc.Options) (*cluster, *proc.Cluster, error) {
+	start := proc.New
+	if _, err := os.Stat(filepath.Join(o.Dir, "node1")); err == nil {
+		start = proc.Reopen
+	}
+	nodes, err := start(ctx, o)
+	if err != nil {
+		return nil, nil, err
+	}
+	return clusterOf(nodes), nodes, nil
 }
 
-// startNodesOfVIPKV starts a cluster with one tenant. If api is true, the nodes also serve HTTP/JSON.
-func startNodesOfVIPKV(ctx context.Context, o proc.Options, api bool) (_ *cluster, _ *proc.Cluster, err error) {
+// startWithTenant starts n new nodes with one tenant in dir, which must exist. Apart from settings, as KEY=VALUE, they have
+// their defaults. With -http, they also serve HTTP/JSON.
+func (b *bench) startWithTenant(ctx context.Context, dir string, n int, settings ...string) (_ *cluster, _ *proc.Cluster, err error) {
+	o := proc.Options{Binary: b.vipkvBinary, Dir: dir, Nodes: n, Set: settings}
 	var apis []string
-	if api {
+	if b.http {
 		if apis, err = proc.FreeAddresses(o.Nodes); err != nil {
 			return nil, nil, err
 		}
 		o.Args = func(node int) []string { return []string{"--listen-api", apis[node-1]} }
 	}
-	nodes, err := proc.New(ctx, o)
+	c, nodes, err := startVIPKV(ctx, o)
 	if err != nil {
 		return nil, nil, err
 	}
-	c := clusterOf(nodes)
 	credential, err := nodes.NewTenant(ctx, tenant)
 	if err != nil {
 		return nil, nil, errors.Join(err, nodes.Close())

@@ -66,11 +66,11 @@ func (c *Cluster) Inbox(ctx context.Context, _ measure.Call) error {
 
 // Send sends a message to a random conversation.
 func (c *Cluster) Send(ctx context.Context, call measure.Call) error {
-	i, body := rand.IntN(c.cfg.Rooms), newBody(call.Due)
+	i, body := rand.IntN(c.cfg.Rooms), random(bodyBytes)
 	sent, err := c.client.Send(ctx, room(i), user(c.member(i, 0)), client.Record{Body: body}, client.SendOptions{})
 	if err == nil && c.online != nil {
 		for n := range roomMembers {
-			c.online.expect(copyOf{user(c.member(i, n)), room(i)}, messageOf(sent.Seq, body))
+			c.online.ledger.Acknowledged(copyOf{user(c.member(i, n)), room(i)}, sent.Seq, body, call.Due)
 		}
 	}
 	return err

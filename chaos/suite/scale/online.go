@@ -10,13 +10,18 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/observe"
+	"github.com/vipkv/vipkv/chaos/workload/ledger"
 	"github.com/vipkv/vipkv/kv/client"
 )
 
+// copyOf names a user's copy of a conversation.
+type copyOf struct{ user, room string }
+
 // online is the users who follow their inboxes.
 type online struct {
-	ledger
+	ledger   ledger.Ledger[copyOf]
 	gateways []*client.Client // one for each node
 	users    errgroup.Group   // their goroutines, which cancel ends
 	cancel   context.CancelFunc
@@ -57,17 +62,26 @@ func (o *online) follow(ctx context.Context, gateway *client.Client, user string
 			return fmt.Errorf("follow the inbox of %s: %w", user, err)
 		}
 		for _, r := range u.Records {
-			o.receive(copyOf{user, u.Stream}, messageOf(r.Seq, r.Body), time.Now())
+			o.ledger.Received(copyOf{user, u.Stream}, r.Seq, r.Body)
 		}
 	}
 	return nil
 }
 
-// await waits for the messages in flight, and then does what check does.
+// await waits for the messages in flight, and fails unless each has arrived once and in order. It returns the mean delay of
+// those that were sent from a time on.
 func (o *online) await(ctx context.Context, from time.Time) (time.Duration, error) {
-	observe.Poll(ctx, 10*time.Second, o.complete) // check names what is missing
-	time.Sleep(100 * time.Millisecond)            // duplicates arrive
-	return o.check(from)
+	observe.Poll(ctx, 10*time.Second, o.ledger.Complete) // Take names what is missing
+	time.Sleep(100 * time.Millisecond)                   // duplicates arrive
+	r, err := o.ledger.Take()
+	if r.Surplus > 0 {
+		err = errors.Join(err, fmt.Errorf("%d messages were delivered twice, or never sent", r.Surplus))
+	}
+	delays := r.Millis(from)
+	if err != nil || len(delays) == 0 {
+		return 0, err
+	}
+	return time.Duration(measure.Mean(delays, func(ms float64) float64 { return ms * 1e6 })), nil
 }
 
 func (o *online) close() error {
