@@ -75,12 +75,14 @@ func (b *bench) delivery(c *scale.Cluster, cfg scale.Config) {
 	}
 	b.set("delivered send: bytes", n, "%.0f", send.Bytes)
 	if b.sendBytes > 0 {
-		b.set("the same against three nodes", n, "%.2f", send.Bytes/b.sendBytes)
+		b.set("delivered send: bytes against three nodes", n, "%.2f", send.Bytes/b.sendBytes)
 	}
-	b.set("its packets; pushed changes", n, "%.2f; %.1f", send.Packets, send.Pushed)
-	b.set("its time to deliver, ms", n, "%.1f", send.Delivery.Seconds()*1000)
-	b.set("its CPU time, µs", n, "%d", send.CPU.Microseconds())
-	b.set("inbox of ten conversations: packets; µs of CPU time", n, "%.1f; %d", inbox.Packets, inbox.CPU.Microseconds())
+	b.set("delivered send: packets", n, "%.2f", send.Packets)
+	b.set("delivered send: pushed changes", n, "%.1f", send.Pushed)
+	b.set("delivered send: time to deliver, ms", n, "%.1f", send.Delivery.Seconds()*1000)
+	b.set("delivered send: CPU time, µs", n, "%d", send.CPU.Microseconds())
+	b.set("inbox of ten conversations: packets", n, "%.1f", inbox.Packets)
+	b.set("inbox of ten conversations: CPU time, µs", n, "%d", inbox.CPU.Microseconds())
 }
 
 func (b *bench) keys(c *scale.Cluster, cfg scale.Config) {
@@ -89,10 +91,14 @@ func (b *bench) keys(c *scale.Cluster, cfg scale.Config) {
 	idle := b.measure(c, "idle", scale.Window{Length: 1500 * time.Millisecond})
 	get := b.measure(c, "get", steady(c.Get, n, getRate, 30*time.Millisecond))
 	put := b.measure(c, "put", steady(c.Put, n, writeRate, cycle))
-	b.set("put: bytes; packets; µs of CPU time", n, "%.0f; %.2f; %d", put.Bytes, put.Packets, put.CPU.Microseconds())
+	b.set("put: bytes", n, "%.0f", put.Bytes)
+	b.set("put: packets", n, "%.2f", put.Packets)
+	b.set("put: CPU time, µs", n, "%d", put.CPU.Microseconds())
 	b.set("the busiest node's packets against the mean, during puts", n, "%.1f", put.Busiest)
-	b.set("get: packets; µs of CPU time", n, "%.2f; %d", get.Packets, get.CPU.Microseconds())
-	b.set("an idle node's second: bytes; packets", n, "%.0f; %.0f", idle.Bytes, idle.Packets)
+	b.set("get: packets", n, "%.2f", get.Packets)
+	b.set("get: CPU time, µs", n, "%d", get.CPU.Microseconds())
+	b.set("idle node: bytes a second", n, "%.0f", idle.Bytes)
+	b.set("idle node: packets a second", n, "%.0f", idle.Packets)
 }
 
 func (b *bench) ranges(c *scale.Cluster, cfg scale.Config) {
@@ -144,10 +150,9 @@ func (b *bench) regions(c *scale.Cluster, cfg scale.Config) {
 		name, op = "send", c.Send
 		must(b.t, c.LeadApart(b.t.Context()))
 	}
-	var trips []any
 	for _, callers := range []int{1, 32} {
 		w := scale.Window{Op: op, Length: 5 * time.Second, Load: measure.Load{Callers: callers, WarmUp: 2 * time.Second}}
-		trips = append(trips, b.measure(c, fmt.Sprint(name, ", ", callers), w).RoundTrips)
+		trips := b.measure(c, fmt.Sprint(name, ", ", callers), w).RoundTrips
+		b.single.Addf("round trips of %d ms for a %s, %d at a time | %.2f", regionTrip.Milliseconds(), name, callers, trips)
 	}
-	b.single.Addf("round trips of %d ms for a %s: one caller; 32 callers | %.2f; %.2f", regionTrip.Milliseconds(), name, trips[0], trips[1])
 }

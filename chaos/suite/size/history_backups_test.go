@@ -45,8 +45,8 @@ func (h *history) backupAge() {
 		}).Err)
 	})
 	must(h.t, sends.Err)
-	h.reportf("a slow full backup with `--every 2s`, seconds: its length; the newest backup's highest age", "%.0f; %.1f",
-		sends.Elapsed.Seconds(), float64(oldestMs)/1000)
+	h.reportf("length of a slow full backup with `--every 2s`, s", "%.0f", sends.Elapsed.Seconds())
+	h.reportf("the newest backup's highest age meanwhile, s", "%.1f", float64(oldestMs)/1000)
 }
 
 func (h *history) restore() {

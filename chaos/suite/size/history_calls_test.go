@@ -35,7 +35,9 @@ func (h *history) cold() {
 		}
 		run()
 		w, n := h.during(run), float64(calls)
-		h.reportf("cold "+c.name+": kB; reads; rows", "%.0f; %.1f; %.0f", w.bytes/n/1000, w.reads/n, w.rows/n)
+		h.reportf("cold "+c.name+": kB read", "%.0f", w.bytes/n/1000)
+		h.reportf("cold "+c.name+": reads of the disk", "%.1f", w.reads/n)
+		h.reportf("cold "+c.name+": rows read", "%.0f", w.rows/n)
 	}
 }
 
@@ -57,8 +59,8 @@ func (h *history) slow() {
 			w = h.during(func() { time.Sleep(*window) })
 		})
 		must(h.t, calls.Err)
-		h.reportf(fmt.Sprintf("%s a second with %d callers and %v a read; reads in flight", c.name, slowCallers, *delay),
-			"%.0f; %.1f", calls.Rate(), w.readSeconds/w.seconds)
+		h.reportf(fmt.Sprintf("%s a second with %d callers and %v a read", c.name, slowCallers, *delay), "%.0f", calls.Rate())
+		h.reportf("reads in flight during those "+c.name, "%.1f", w.readSeconds/w.seconds)
 	}
 }
 
@@ -76,7 +78,9 @@ func (h *history) neighbour() {
 	loud := measure.Load{Callers: slowCallers}.During(ctx, cold(h.large.send), func() { probe(&beside.pages, &beside.sends, *window) })
 	must(h.t, loud.Err)
 	probe(&alone.pages, &alone.sends, *window/4)
-	h.reportf("p99 of a cached tenant's pages, ms: alone; beside those sends", "%.1f; %.1f", alone.pages.Millis(0.99), beside.pages.Millis(0.99))
-	h.reportf("p99 of its sends", "%.1f; %.1f", alone.sends.Millis(0.99), beside.sends.Millis(0.99))
+	h.reportf("p99 of a cached tenant's pages alone, ms", "%.1f", alone.pages.Millis(0.99))
+	h.reportf("p99 of its pages beside cold sends, ms", "%.1f", beside.pages.Millis(0.99))
+	h.reportf("p99 of its sends alone, ms", "%.1f", alone.sends.Millis(0.99))
+	h.reportf("p99 of its sends beside cold sends, ms", "%.1f", beside.sends.Millis(0.99))
 	h.reportf("cold sends a second meanwhile", "%.0f", loud.Rate())
 }

@@ -27,7 +27,8 @@ func (h *history) space() {
 
 func (h *history) idle() {
 	w := h.during(func() { time.Sleep(*window) })
-	h.reportf("idle, with a second between the rounds of garbage collection: rows; kB, each second", "%.0f; %.0f", w.rows/w.seconds, w.bytes/w.seconds/1000)
+	h.reportf("idle, collecting garbage each second: rows read a second", "%.0f", w.rows/w.seconds)
+	h.reportf("idle, collecting garbage each second: kB read a second", "%.0f", w.bytes/w.seconds/1000)
 }
 
 // retention counts the reads of a pass after the first, and then lets the first message of each conversation expire.
@@ -36,7 +37,9 @@ func (h *history) retention() {
 	time.Sleep(retentionEvery)
 	h.awaitQuiet(time.Second)
 	w := h.during(func() { time.Sleep(retentionEvery) })
-	h.reportf(fmt.Sprintf("idle, %v with a pass of retention, none set: rows; kB", retentionEvery), "%.0f; %.0f", w.rows, w.bytes/1000)
+	idle := fmt.Sprintf("idle for %v, with a pass that finds no retention set", retentionEvery)
+	h.reportf(idle+": rows read", "%.0f", w.rows)
+	h.reportf(idle+": kB read", "%.0f", w.bytes/1000)
 
 	watched := []string{c.room(c.rooms - 1)}
 	for i := range 100 {

@@ -69,7 +69,7 @@ func TestOperations(t *testing.T) {
 	o.load(dir)
 	t.Logf("peak memory until now: %d MiB", o.takePeak()>>20)
 
-	o.table.Addf("during | MiB | seconds | MiB a second | sends, ms: median; p99 | pages | inboxes | a node's peak memory, MiB")
+	o.table.Addf("during | MiB | seconds | MiB a second | send p50 | send p99 | page p50 | page p99 | inbox p50 | inbox p99 | a node's peak memory, MiB")
 	o.underLoad("the chat alone", func() int64 { time.Sleep(3 * *window); return 0 })
 	o.underLoad("full backups", o.backUpAll)
 	o.underLoad("the replacement of a node", o.replaceNode)
@@ -84,7 +84,7 @@ func TestOperations(t *testing.T) {
 	must(t, o.Stop(1, 2, 3)) // fails if one has ended before
 	text := fmt.Sprintf("Each node stores at least %.1f GB, and has %d MiB of memory with its page cache. %d tenants have %d small messages, "+
 		"and %d random ones of 64 KiB. The chat makes %.0f calls a second, and backups run with `--rate %s`. Peak memory is without page cache.\n\n%s\n"+
-		"All loaded messages and %d acknowledged sends were read back. %s", stored/1e9, memory, tenants, *smallCount,
+		"Latencies are in ms. All loaded messages and %d acknowledged sends were read back. %s", stored/1e9, memory, tenants, *smallCount,
 		tenants*largeRooms*largeLength, *callRate, *backupRate, o.table, o.ledger.count, textsNote())
 	proctest.Report(t, *reportFile, unchanged("node-mib", "memory-mib", "small", "rate", "backup-rate"),
 		measure.Report{Commit: measure.CommitOf(*binary), Text: text})
@@ -137,7 +137,7 @@ func (o *operations) underLoad(name string, work func() int64) {
 		if calls.Err != nil {
 			o.t.Errorf("during %s, %d of %d calls were served: %v", name, calls.Served, calls.Calls, calls.Err)
 		}
-		return fmt.Sprintf("%.1f; %.0f", calls.Millis(0.5), calls.Millis(0.99))
+		return fmt.Sprintf("%.1f | %.0f", calls.Millis(0.5), calls.Millis(0.99))
 	}
 	var moved, pages, inboxes string
 	timed := func() {

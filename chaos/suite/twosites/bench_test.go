@@ -27,10 +27,10 @@ var (
 	reportFile  = flag.String("report", "", "the file for bench -publish")
 )
 
-// row is a measurement on a pair of clusters whose standby has caught up. It returns its figures as text.
+// row is a measurement on a pair of clusters whose standby has caught up. It returns a label and a value for each figure.
 type row struct {
 	name    string
-	measure func(t *testing.T, east, west *site, c chat) string
+	measure func(t *testing.T, east, west *site, c chat) measure.Table
 }
 
 // TestBench prints figures. It fails only if a call does.
@@ -40,10 +40,14 @@ func TestBench(t *testing.T) {
 	}
 	selected, err := regexp.Compile(*rows)
 	must(t, err)
-	table := measure.Table{{"row", "tenants", "result"}}
-	report := func(name string, tenants int, figures string) {
-		t.Log(name, figures)
-		table.Addf("`%s` | %d | %s", name, tenants, figures)
+	table := measure.Table{{"row", "tenants", "figure", "result"}}
+	report := func(name string, tenants int, figures measure.Table) {
+		first := fmt.Sprintf("`%s` | %d", name, tenants)
+		for _, f := range figures {
+			t.Log(name, f)
+			table.Addf("%s | %s | %s", first, f[0], f[1])
+			first = " | "
+		}
 	}
 	onPair := func(tenants int, all ...row) {
 		if all = slices.DeleteFunc(all, func(r row) bool { return !selected.MatchString(r.name) }); len(all) == 0 {
@@ -85,7 +89,7 @@ func sampleDuring(t *testing.T, pause time.Duration, sample func() error, work f
 }
 
 // measureLag samples the largest lag of all tenants, at half of the rate at which sends arrive on both sites.
-func measureLag(t *testing.T, _, west *site, c chat) string {
+func measureLag(t *testing.T, _, west *site, c chat) (figures measure.Table) {
 	began := time.Now()
 	sent := c.run(t, *window, 0)
 	west.awaitPosition(t, now(t, c.tenants[0]))
@@ -96,23 +100,28 @@ func measureLag(t *testing.T, _, west *site, c chat) string {
 		lags = append(lags, float64(status.GetSummary().GetLagMs())/1000)
 		return err
 	}, func() { sent = c.run(t, 3**window, capacity/2) })
-	return fmt.Sprintf("p99 %.2f s, median %.2f s in %d samples, at %.0f of %.0f sends a second",
-		measure.Quantile(lags, 0.99), measure.Quantile(lags, 0.5), len(lags), sent/3/window.Seconds(), capacity)
+	figures.Addf("p99 of the lag, s | %.2f", measure.Quantile(lags, 0.99))
+	figures.Addf("median lag, s | %.2f", measure.Quantile(lags, 0.5))
+	figures.Addf("samples | %d", len(lags))
+	figures.Addf("sends a second meanwhile | %.0f", sent/3/window.Seconds())
+	figures.Addf("highest rate of sends a second | %.0f", capacity)
+	return figures
 }
 
 // measureCatchUp lets the primary write alone. The standby's time counts from its first connection afterwards.
-func measureCatchUp(t *testing.T, east, west *site, c chat) string {
+func measureCatchUp(t *testing.T, east, west *site, c chat) (figures measure.Table) {
 	east.relay.Cut()
 	rate := c.run(t, 2**window, 0) / 2 / window.Seconds()
 	end := now(t, c.tenants[0])
 	east.relay.Heal(t)
 	west.awaitPosition(t, end)
-	return fmt.Sprintf("%.1f times the primary's highest rate of %.0f sends a second",
-		2*window.Seconds()/time.Since(east.relay.FirstConnection()).Seconds(), rate)
+	figures.Addf("the standby's rate divided by the primary's highest | %.1f", 2*window.Seconds()/time.Since(east.relay.FirstConnection()).Seconds())
+	figures.Addf("the primary's highest rate of sends a second | %.0f", rate)
+	return figures
 }
 
 // measureSwitch measures the longest send of a caller who sends every 10 ms.
-func measureSwitch(t *testing.T, east, west *site, c chat) string {
+func measureSwitch(t *testing.T, east, west *site, c chat) (figures measure.Table) {
 	pauses := make([]float64, 5)
 	for i := range pauses {
 		pauses[i] = sampleDuring(t, 10*time.Millisecond, func() error { return c.send(t.Context(), 0) }, func() {
@@ -121,17 +130,22 @@ func measureSwitch(t *testing.T, east, west *site, c chat) string {
 			time.Sleep(time.Second)
 		}).Latency(1).Seconds()
 	}
-	return fmt.Sprintf("writes pause for %.2f s, and at most %.2f s in %d switches", measure.Quantile(pauses, 0.5), slices.Max(pauses), len(pauses))
+	figures.Addf("median pause of writes, s | %.2f", measure.Quantile(pauses, 0.5))
+	figures.Addf("longest pause, s | %.2f", slices.Max(pauses))
+	figures.Addf("switches | %d", len(pauses))
+	return figures
 }
 
-func measurePromotion(t *testing.T, east, west *site, c chat) string {
+func measurePromotion(t *testing.T, east, west *site, c chat) (figures measure.Table) {
 	c.run(t, time.Second, 0)
 	must(t, east.KillAll())
 	began := time.Now()
 	west.cli.Expect(0, "are lost", "standby", "promote", "--all", "--accept-loss")
 	took := time.Since(began)
 	inParallel(t, len(c.tenants), callers, func(i int) error { return c.send(t.Context(), i) })
-	return fmt.Sprintf("%d tenants in %.1f s; each has sent a message after %.1f s", len(c.tenants), took.Seconds(), time.Since(began).Seconds())
+	figures.Addf("time to promote all tenants, s | %.1f", took.Seconds())
+	figures.Addf("time until each has sent a message, s | %.1f", time.Since(began).Seconds())
+	return figures
 }
 
 // metric returns the sum of a metric without labels over the site's nodes.
@@ -145,7 +159,7 @@ func (s *site) metric(ctx context.Context, name string) (float64, error) {
 
 // measureCPU compares the nodes' processor time for a send in a cluster without a peer with that of an unpaired and a paired
 // tenant of a primary. All three get the same rate in turn, because the cost of a send depends on the rate.
-func measureCPU(t *testing.T) string {
+func measureCPU(t *testing.T) (figures measure.Table) {
 	alone := newSite(t, "alone", proc.Options{Binary: cmp.Or(*base, *binary)})
 	east, west := newPair(t, 3)
 	plain, unpaired, paired := newChat(t, "t", 1, alone), newChat(t, "unpaired", 1, east), newChat(t, "paired", 1, east)
@@ -165,12 +179,15 @@ func measureCPU(t *testing.T) string {
 		seconds[i] += after - before
 	}
 	cost := func(i int) float64 { return seconds[i] / sent[i] }
-	return fmt.Sprintf("paired %+.0f %%, not paired %+.0f %%, against %.0f µs a send without a peer, at %.0f sends a second",
-		100*(cost(2)/cost(0)-1), 100*(cost(1)/cost(0)-1), 1e6*cost(0), rate)
+	figures.Addf("extra CPU time of a paired tenant's send, %% | %+.0f", 100*(cost(2)/cost(0)-1))
+	figures.Addf("extra CPU time of an unpaired tenant's send, %% | %+.0f", 100*(cost(1)/cost(0)-1))
+	figures.Addf("CPU time of a send without a peer, µs | %.0f", 1e6*cost(0))
+	figures.Addf("sends a second meanwhile | %.0f", rate)
+	return figures
 }
 
 // measureMemory samples the resident memory during a first copy. Each site has one node, with a small block cache.
-func measureMemory(t *testing.T, mib int) string {
+func measureMemory(t *testing.T, mib int) (figures measure.Table) {
 	east, west := newPair(t, 1, "cache-bytes=16MiB")
 	credential, err := east.NewTenant(t.Context(), "large")
 	must(t, err)
@@ -199,6 +216,9 @@ func measureMemory(t *testing.T, mib int) string {
 		}
 		return nil
 	}, func() { east.add(t, &vipkvpb.TenantChoice{All: true}) })
-	return fmt.Sprintf("a first copy of %d MiB in %.1f s: at most %.0f MiB on the primary, %.0f MiB on the standby",
-		mib, time.Since(began).Seconds(), peaks[0], peaks[1])
+	figures.Addf("size of a first copy, MiB | %d", mib)
+	figures.Addf("its duration, s | %.1f", time.Since(began).Seconds())
+	figures.Addf("the primary's peak memory, MiB | %.0f", peaks[0])
+	figures.Addf("the standby's peak memory, MiB | %.0f", peaks[1])
+	return figures
 }
