@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/vipkv/vipkv/cmd/bench/age"
 	"github.com/vipkv/vipkv/cmd/bench/chat"
 )
 
@@ -46,6 +47,12 @@ func (c contents) String() string {
 // open starts the servers with the history in them. If keep is not empty and the system can be reopened, they start from
 // a copy of the data in keep. If that data does not exist yet, open loads it first.
 func (s *chatServers) open(ctx context.Context, keep string) error {
+	if keep == "" && s.subkeyAge > 0 { // only stopped nodes can be aged, and two systems may share a load
+		keep = filepath.Join(filepath.Dir(s.dir), "kept")
+		if err := os.MkdirAll(keep, 0o700); err != nil {
+			return err
+		}
+	}
 	if keep == "" || s.keptAs == "" {
 		return s.load(ctx)
 	}
@@ -64,12 +71,34 @@ func (s *chatServers) open(ctx context.Context, keep string) error {
 	if err := copyTree(ctx, kept, s.dir); err != nil {
 		return err
 	}
+	if err := s.ageData(ctx); err != nil {
+		return fmt.Errorf("age the data: %w", err)
+	}
 	s.isLoaded = true
 	if err := s.start(ctx, s); err != nil {
 		return err
 	}
 	fmt.Printf("%s: started from a copy of %s in %.0f s\n", s.title, kept, time.Since(began).Seconds())
 	return nil
+}
+
+// ageData gives the data of a stopped VIPKV the subkeys of a year.
+func (s *chatServers) ageData(ctx context.Context) error {
+	if s.subkeyAge == 0 {
+		return nil
+	}
+	in := func(name string) string { return filepath.Join(s.dir, name) }
+	c := age.Config{Keyfile: in("keyfile"), Stores: []string{in("node1"), in("node2"), in("node3")}, Length: s.data.StreamLength, SubkeyAge: s.subkeyAge}
+	for _, t := range s.Tenants {
+		c.Tenants = append(c.Tenants, t.ID)
+	}
+	defer showProgress(func() string { return s.title + ": encrypting the history again" })()
+	r, err := age.Rewrite(ctx, c)
+	if err == nil && r.Records != s.data.Messages {
+		err = fmt.Errorf("found %d of %d messages", r.Records, s.data.Messages)
+	}
+	s.result.Subkeys = r.Subkeys
+	return err
 }
 
 // readManifest reads the manifest of the kept data in dir. It fails unless the data has the wanted contents.

@@ -13,10 +13,14 @@ import (
 
 // The names of the figures that only the chat workload has.
 const (
-	deliveryP99   = "delivery p99 ms"  // from the start of a send to its delivery
-	staleReads    = "stale"            // numbers that were out of date when they were read
-	compacted     = "compacted MB"     // by the nodes of VIPKV
-	backgroundCPU = "background us/op" // the part of serverCPU that was used after the window
+	deliveryP99    = "delivery p99 ms" // from the start of a send to its delivery
+	staleReads     = "stale"           // numbers that were out of date when they were read
+	compacted      = "compacted MB"    // by the nodes of VIPKV
+	compactedPerOp = "compacted B/op"
+	allocated      = "allocated B/op"   // on the heaps of VIPKV's nodes
+	attempted      = "all operations"   // with those of the lead-in
+	poolSize       = "connections"      // in PostgreSQL's pool
+	backgroundCPU  = "background us/op" // the part of serverCPU that was used after the window
 	// forwarded is the number of calls between VIPKV's nodes for 100 inboxes. It is an upper bound of the percentage of inboxes
 	// that needed another node: an inbox may take several calls, and the calls of other operations count too.
 	forwarded = "forwarded % of inboxes"
@@ -32,6 +36,7 @@ type chatReport struct {
 	DataBytes      int64         `json:"data_bytes"`
 	CacheBytes     int64         `json:"cache_bytes"`
 	GeneratedTexts bool          `json:"generated_texts"`
+	SubkeyHours    float64       `json:"subkey_hours"` // see -subkey-age
 	Callers        int           `json:"callers"`
 	Windows        int           `json:"windows"`
 	Restarts       int           `json:"restarts"`
@@ -44,20 +49,21 @@ type chatReport struct {
 type chatResult struct {
 	System      string               `json:"system"`
 	Note        string               `json:"note"`
-	Ranges      int                  `json:"ranges,omitempty"` // of VIPKV, at the end
+	Ranges      int                  `json:"ranges,omitempty"`  // of VIPKV, at the end
+	Subkeys     uint64               `json:"subkeys,omitempty"` // of VIPKV's history
 	LoadSeconds float64              `json:"load_seconds"`
 	Cells       map[string][]figures `json:"cells"`           // the windows of each, by name; those with the same index are of one round
 	Error       string               `json:"error,omitempty"` // if set, cells may be missing
 }
 
-// isVariant reports whether the system is VIPKV with other ranges or another binary.
+// isVariant reports whether the system is VIPKV with other ranges, other data or another binary.
 func (s *chatResult) isVariant() bool {
-	return s.System == chatFewRanges || s.System == chatBase
+	return isVIPKV(s.System) && s.System != chatSubject
 }
 
 func (r *chatReport) subtitle() string {
-	return fmt.Sprintf("%d tenants, %d conversations, %.1f MB of messages, %.1f MB of cache, %d callers, %d windows of %g s",
-		r.Tenants, r.Conversations, float64(r.DataBytes)/1e6, float64(r.CacheBytes)/1e6, r.Callers, r.Windows, r.WindowSeconds)
+	return fmt.Sprintf("%d tenants, %d conversations, %.1f MB of messages, %.1f MB of cache",
+		r.Tenants, r.Conversations, float64(r.DataBytes)/1e6, float64(r.CacheBytes)/1e6)
 }
 
 // save writes the report as JSON and as a chart. It skips a file whose name is empty. A report without results is not
@@ -69,7 +75,7 @@ func (r *chatReport) save(jsonFile, svgFile string) (err error) {
 	if jsonFile != "" {
 		err = writeJSON(jsonFile, r)
 	}
-	if svgFile != "" {
+	if svgFile != "" && len(r.curve()) > 0 {
 		err = errors.Join(err, os.WriteFile(svgFile, r.chart(), 0o644))
 	}
 	return err
@@ -77,7 +83,7 @@ func (r *chatReport) save(jsonFile, svgFile string) (err error) {
 
 // cells returns the cells that have a result, the headline first.
 func (r *chatReport) cells() (cells []chatCell) {
-	for _, c := range chatCells() {
+	for _, c := range chatCells(r.Callers) {
 		switch {
 		case len(r.measured(c)) == 0:
 		case c.name == chatHeadline:
@@ -87,6 +93,11 @@ func (r *chatReport) cells() (cells []chatCell) {
 		}
 	}
 	return cells
+}
+
+// curve returns the points of the curve that have a result, by their number of callers.
+func (r *chatReport) curve() []chatCell {
+	return slices.SortedFunc(slices.Values(curveOf(r.cells())), func(a, b chatCell) int { return a.callers - b.callers })
 }
 
 // measured returns the systems that have a result for c.
@@ -123,7 +134,8 @@ func (r *chatReport) windows(system, cell string) []figures {
 // figuresTable has the figures of each cell and system.
 func (r *chatReport) figuresTable() table {
 	spread := []string{rate, p99, serverCPU, clientCPU}
-	names := slices.Concat(spread, []string{backgroundCPU, p50, deliveryP99, memory, deviceIO, compacted, forwarded, otherCores, staleReads})
+	names := slices.Concat(spread, []string{backgroundCPU, p50, deliveryP99, memory, deviceIO, allocated, compacted, compactedPerOp,
+		poolSize, forwarded, otherCores, staleReads})
 	t := table{append([]string{"cell", "system"}, names...)}
 	for _, c := range r.cells() {
 		for _, s := range r.measured(c) {
@@ -144,19 +156,23 @@ func (r *chatReport) figuresTable() table {
 	return t
 }
 
-// ratiosTable has VIPKV's ratios to each other system.
-func (r *chatReport) ratiosTable() table {
-	names := []string{rate, p99, serverCPU, clientCPU, memory}
-	t := table{append([]string{"cell", "VIPKV divided by"}, names...)}
+// ratiosTable has the ratios of one system to some others. It leaves out a figure that the other lacks.
+func (r *chatReport) ratiosTable(system string, include func(other string) bool) table {
+	names := []string{rate, p99, serverCPU, clientCPU, memory, allocated, compactedPerOp}
+	t := table{append([]string{"cell", system + " divided by"}, names...)}
 	for _, c := range r.cells() {
-		ours := r.windows(chatSubject, c.name)
+		ours := r.windows(system, c.name)
 		for _, s := range r.measured(c) {
-			if ours == nil || s.System == chatSubject {
+			if ours == nil || !include(s.System) {
 				continue
 			}
 			row := []string{c.name, s.System}
 			for _, name := range names {
-				row = append(row, readable(ratioOf(ours, s.Cells[c.name], name)))
+				text := ""
+				if overall(s.Cells[c.name], name) > 0 {
+					text = readable(ratioOf(ours, s.Cells[c.name], name))
+				}
+				row = append(row, text)
 			}
 			t = append(t, row)
 		}
@@ -164,17 +180,25 @@ func (r *chatReport) ratiosTable() table {
 	return t
 }
 
-// print prints all figures, and then VIPKV's ratios.
+// print prints all figures, and then the ratios.
 func (r *chatReport) print(w io.Writer) {
-	for _, t := range []table{r.figuresTable(), r.ratiosTable()} {
+	for _, t := range []table{
+		r.figuresTable(),
+		r.ratiosTable(chatSubject, func(other string) bool { return other != chatSubject && other != chatBase+newData }),
+		r.ratiosTable(chatBase, func(other string) bool { return other == chatBase+newData }),
+		append(r.head(""), r.highestRows()...),
+	} {
 		if len(t) > 1 {
 			fmt.Fprintf(w, "\n%s", aligned(t))
 		}
 	}
-	fmt.Fprintln(w, "\n"+spanNote)
+	fmt.Fprintln(w, "\n"+rateNote, "The lowest and the highest window are in parentheses.")
 	for _, s := range r.Systems {
 		if s.Ranges > 0 {
 			fmt.Fprintf(w, "%s had %d ranges at the end.\n", s.System, s.Ranges)
+		}
+		if s.Subkeys > 0 {
+			fmt.Fprintf(w, "%s had %d subkeys in its history.\n", s.System, s.Subkeys)
 		}
 		if s.Note != "" {
 			fmt.Fprintf(w, "%s: %s.\n", s.System, s.Note)

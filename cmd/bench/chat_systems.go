@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"strings"
+	"time"
 
 	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/cmd/bench/age"
 	"github.com/vipkv/vipkv/cmd/bench/chat"
 )
 
@@ -14,6 +17,7 @@ import (
 const (
 	chatSubject           = "VIPKV"                   // with conversations
 	chatBase              = "VIPKV base"              // the same, with the binary of -vipkv-base
+	newData               = ", new data"              // follows the name of a VIPKV whose data has as few subkeys as new data
 	chatFewRanges         = "VIPKV, 3 ranges"         // with conversations, in fewRanges ranges
 	chatPostgresLive      = "PostgreSQL, interleaved" // with its history in the order of time
 	chatPostgresClustered = "PostgreSQL, clustered"   // with its history conversation by conversation
@@ -21,12 +25,15 @@ const (
 
 const fewRanges = 3
 
+func isVIPKV(system string) bool { return strings.HasPrefix(system, chatSubject) }
+
 // chatSystem is a system on which the chat workload can run.
 type chatSystem struct {
 	flag, title string // its names in -systems, and in the report
 	// keptAs names the directory of its data below -keep. It is empty if the bench cannot reopen the system.
-	keptAs string
-	ranges int // of VIPKV, before the load
+	keptAs    string
+	ranges    int           // of VIPKV, before the load
+	subkeyAge time.Duration // see age.Config; 0: the data stays as it was loaded
 	// find returns the path of the server's program, or an error that says how to install it.
 	find func() (string, error)
 	// start starts the servers in s.dir, and creates the schema unless s.isLoaded. It sets the fields of s as far as it gets.
@@ -40,7 +47,8 @@ type chatServers struct {
 	binary, dir string
 	data        *chat.Data
 	cacheBytes  int64
-	isLoaded    bool // dir holds the history
+	isLoaded    bool        // dir holds the history
+	pools       map[int]int // the best size of PostgreSQL's pool for the mix, by the number of callers
 	run         *chat.Run
 	result      *chatResult
 
@@ -56,14 +64,17 @@ func (o *options) chatSystems() []chatSystem {
 		return func() (string, error) { return findBuilt(name, path) }
 	}
 	vipkv, postgres := built("vipkv", o.vipkvBinary), func() (string, error) { return findPostgres(o.postgresDir) }
+	base := built("vipkv-base", o.chat.baseBinary)
 	return []chatSystem{
-		{"vipkv", chatSubject, "vipkv", o.chat.ranges, vipkv, startChatVIPKV},
-		{"vipkv-base", chatBase, "vipkv", o.chat.ranges, built("vipkv-base", o.chat.baseBinary), startChatVIPKV},
-		{"vipkv-3", chatFewRanges, "vipkv-3", fewRanges, vipkv, startChatVIPKV},
-		{"etcd", "etcd", "", 0, built("etcd", o.etcdBinary), startChatEtcd},
-		{"nats", "NATS", "", 0, built("nats", o.natsBinary), o.startChatNATS},
-		{"postgres", chatPostgresClustered, "postgres", 0, postgres, startChatPostgres},
-		{"postgres-live", chatPostgresLive, "postgres-live", 0, postgres, startChatPostgres},
+		{"vipkv", chatSubject, "vipkv", o.chat.ranges, o.chat.subkeyAge, vipkv, startChatVIPKV},
+		{"vipkv-new", chatSubject + newData, "vipkv", o.chat.ranges, age.Year, vipkv, startChatVIPKV},
+		{"vipkv-base", chatBase, "vipkv-base", o.chat.ranges, o.chat.subkeyAge, base, startChatVIPKV},
+		{"vipkv-base-new", chatBase + newData, "vipkv-base", o.chat.ranges, age.Year, base, startChatVIPKV},
+		{"vipkv-3", chatFewRanges, "vipkv-3", fewRanges, o.chat.subkeyAge, vipkv, startChatVIPKV},
+		{"etcd", "etcd", "", 0, 0, built("etcd", o.etcdBinary), startChatEtcd},
+		{"nats", "NATS", "", 0, 0, built("nats", o.natsBinary), o.startChatNATS},
+		{"postgres", chatPostgresClustered, "postgres", 0, 0, postgres, startChatPostgres},
+		{"postgres-live", chatPostgresLive, "postgres-live", 0, 0, postgres, startChatPostgres},
 	}
 }
 

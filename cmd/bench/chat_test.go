@@ -25,6 +25,22 @@ func TestBackgroundWorkIsAwaitedAndCharged(t *testing.T) {
 	})
 }
 
+func TestBestPoolIsFoundDespiteOneSlowTrial(t *testing.T) {
+	for callers, want := range map[int]int{1: 1, 4: 4, 24: 24, 64: 32, 1024: 32} {
+		stall := 30.0
+		got, err := fastest(poolSizes(callers), func(size int) (float64, error) {
+			rate := 100 - 20*math.Abs(math.Log2(float64(size)/32))
+			if size == 32 {
+				rate, stall = rate-stall, 0
+			}
+			return rate, nil
+		})
+		if got != want || err != nil {
+			t.Errorf("%d callers: got %d connections (%v), want %d", callers, got, err, want)
+		}
+	}
+}
+
 func TestKeptDataOfOtherContentsIsRefused(t *testing.T) {
 	dir, kept := t.TempDir(), contents{chat.Size{Tenants: 5, Conversations: 500, History: 20}, "0123", 64}
 	if err := writeJSON(filepath.Join(dir, manifestFile), manifest{Contents: kept}); err != nil {

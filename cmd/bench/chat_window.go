@@ -12,10 +12,14 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/vipkv/vipkv/chaos/measure"
+	"github.com/vipkv/vipkv/cmd/bench/chat"
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-const compactedMetric = "vipkv_store_compacted_bytes_total"
+const (
+	compactedMetric = "vipkv_store_compacted_bytes_total"
+	allocatedMetric = "go_memstats_alloc_bytes_total"
+)
 
 // Servers are idle once they have used less than idleBusyMax of processor time in idleProbes probes in a row.
 const (
@@ -28,7 +32,7 @@ const (
 // chatWindow describes one measurement of a cell on one system.
 type chatWindow struct {
 	chatCell
-	callers  int
+	pool     int           // the number of PostgreSQL's connections
 	leadIn   time.Duration // of load before the measured time
 	length   time.Duration
 	all      []int  // the process ids of all systems' servers
@@ -37,6 +41,15 @@ type chatWindow struct {
 
 // measure runs a window, with live delivery if the cell has it. It returns when the servers are idle again.
 func (s *chatServers) measure(ctx context.Context, w chatWindow) (f figures, err error) {
+	postgres, pooled := s.store.(*chat.Postgres)
+	if pooled && postgres.Connections() != w.pool {
+		if err := postgres.SetConnections(ctx, w.pool); err != nil {
+			return nil, err
+		}
+		if w.kind != restartCell {
+			w.leadIn += time.Duration(w.pool) * leadInPerConnection
+		}
+	}
 	work := func(ctx context.Context) (err error) {
 		f, err = s.measureWithCounters(ctx, w)
 		return err
@@ -53,6 +66,9 @@ func (s *chatServers) measure(ctx context.Context, w chatWindow) (f figures, err
 	if len(delays) > 0 {
 		f[deliveryP99] = measure.Quantile(delays, .99)
 	}
+	if pooled {
+		f[poolSize] = float64(w.pool)
+	}
 	f[staleReads] = float64(s.run.TakeStale())
 	return f, nil
 }
@@ -62,24 +78,29 @@ func (s *chatServers) measureWithCounters(ctx context.Context, w chatWindow) (fi
 	if s.vipkv == nil {
 		return s.measureWork(ctx, w)
 	}
-	read := func() (compactedBytes, calls int, err error) {
-		if compactedBytes, err = s.sumMetric(ctx, compactedMetric); err == nil {
-			calls, err = s.sumMetric(ctx, forwardedMetric)
+	grown := map[string]float64{}
+	add := func(sign float64) error {
+		for _, name := range []string{allocatedMetric, compactedMetric, forwardedMetric} {
+			sum, err := measure.Metric(ctx, name, s.metrics...)
+			if err != nil {
+				return err
+			}
+			grown[name] += sign * sum
 		}
-		return compactedBytes, calls, err
+		return nil
 	}
-	bytesBefore, callsBefore, err := read()
-	if err != nil {
+	if err := add(-1); err != nil {
 		return nil, err
 	}
 	f, err := s.measureWork(ctx, w)
 	if err != nil {
 		return nil, err
 	}
-	bytes, calls, err := read()
-	f[compacted] = float64(bytes-bytesBefore) / 1e6
+	err = add(1)
+	f[compacted] = grown[compactedMetric] / 1e6
+	f[compactedPerOp], f[allocated] = grown[compactedMetric]/f[attempted], grown[allocatedMetric]/f[attempted]
 	if inboxes := s.run.TakeInboxes(); inboxes > 0 {
-		f[forwarded] = 100 * float64(calls-callsBefore) / float64(inboxes)
+		f[forwarded] = 100 * grown[forwardedMetric] / float64(inboxes)
 	}
 	return f, err
 }
@@ -110,6 +131,7 @@ func (s *chatServers) measureWork(ctx context.Context, w chatWindow) (figures, e
 		return nil, err
 	}
 	n := float64(operations.Load())
+	f[attempted] = n
 	f.charge(background.Seconds()/n, runtime.NumCPU())
 	f[deviceIO] = float64(syncedDeviceBytes(s.dir)-writtenBefore) / n
 	return f, nil

@@ -24,6 +24,9 @@ func TestCheckOutputs(t *testing.T) {
 		"-chat -systems etcd -profile profiles":  "-profile needs vipkv",
 		"-chat -vipkv-base old":                  "",
 		"-chat -systems vipkv-base":              "-vipkv-base and the system",
+		"-chat -subkey-age 1s":                   "-subkey-age must",
+		"-chat -only send -svg new.svg":          "-svg draws",
+		"-chat -only curve-64 -svg new.svg":      "",
 		"-chat -restarts 0":                      "-warm-up must",
 		"-chat -keep old.json":                   "-keep: ",
 	} {

@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/vipkv/vipkv/chaos/measure"
 )
@@ -45,9 +46,7 @@ func readReport(file, name string) (block measure.Report, headline string, _ err
 		if err := cmp.Or(readJSON(file, &chat), chat.checkPublishable()); err != nil {
 			return block, "", err
 		}
-		block.Text = "![Rate and p99 of the chat workload](chat.svg)\n\n" + chat.subtitle() + ".\n\n" + chat.table() +
-			map[bool]string{true: "The texts are generated.\n", false: "The texts are from `MESSAGES=FILE`.\n"}[chat.GeneratedTexts]
-		block.Chart, headline = string(chat.chart()), chat.headline()
+		block.Text, block.Chart, headline = chat.text(), string(chat.chart()), chat.headline()
 	case isPair:
 		if err := cmp.Or(readJSON(file, &pairs), pairs.checkPublishable(name == "conversations")); err != nil {
 			return block, "", err
@@ -86,20 +85,28 @@ func (r *chatReport) checkPublishable() error {
 			return fmt.Errorf("it lacks results of %s", name)
 		}
 	}
+	if r.SubkeyHours == 0 {
+		return errors.New("its history was not encrypted as over a year")
+	}
+	window := time.Duration(r.WindowSeconds * float64(time.Second))
 	for _, s := range r.Systems {
-		for _, c := range chatCells() {
+		for _, c := range chatCells(r.Callers) {
 			switch n := len(s.Cells[c.name]); {
-			case !c.appliesTo(s.System):
+			case !c.appliesTo(s.System), c.kind == ageCell:
 			case n == 0:
 				return fmt.Errorf("it lacks results of %s", s.System)
-			case n < publishedWindowsMin && c.name != chatRestart:
+			case n < publishedWindowsMin && c.kind != restartCell:
 				return fmt.Errorf("it has %d windows of %s, and needs %d", n, c.name, publishedWindowsMin)
-			case float64(n)*r.WindowSeconds < publishedSecondsMin && c.name != chatRestart:
+			case float64(n)*c.length(window).Seconds() < publishedSecondsMin && c.kind != restartCell:
 				return errTooShort
+			case c.kind == curveCell && overall(s.Cells[c.name], otherCores) > disturbedCores:
+				return errDisturbed
+			case c.compacts() && s.System == chatSubject && overall(s.Cells[c.name], compacted) == 0:
+				return fmt.Errorf("no compaction ran with %d callers", c.callers)
 			}
 		}
 		all := slices.Concat(slices.Collect(maps.Values(s.Cells))...)
-		if overall(all, otherCores) > disturbedCores || overall(s.Cells[chatHeadline], otherCores) > disturbedCores {
+		if overall(all, otherCores) > disturbedCores {
 			return errDisturbed
 		}
 	}

@@ -22,15 +22,16 @@ func writeResults(t *testing.T, change func(*results)) (dir string) {
 		return report{Commit: "0123abcd", Seconds: 60, Cells: []result{{Cell: cell,
 			VIPKV: []figures{{completed: 1, rate: 12345, p99: 7}}, Peer: []figures{{completed: 1, rate: 4115, p99: 21}}}}}
 	}
-	r := &results{chat: chatReport{Commit: "0123abcd", WindowSeconds: 20}, suite: measure.Report{Commit: "0123abcd", Text: "figures\n"},
+	r := &results{chat: chatReport{Commit: "0123abcd", WindowSeconds: 24, Callers: 64, SubkeyHours: 720}, suite: measure.Report{Commit: "0123abcd", Text: "figures\n"},
 		plain: pair("put, 64"), ranges: pair("put, 64"), conversations: pair("send against append")}
 	for i, name := range []string{chatSubject, chatFewRanges, chatBase, chatPostgresLive, chatPostgresClustered} {
 		s := &chatResult{System: name, Cells: map[string][]figures{}}
-		for _, c := range chatCells() {
+		for _, c := range chatCells(64) {
 			for round := 0; round < publishedWindowsMin && c.appliesTo(name); round++ {
-				s.Cells[c.name] = append(s.Cells[c.name], figures{completed: float64(800 + 100*round), rate: float64((800 + 100*round) * (i + 1)), p99: 50})
+				s.Cells[c.name] = append(s.Cells[c.name], figures{completed: float64(800 + 100*round), rate: float64((800 + 100*round) * (i + 1)), p99: 50, compacted: 9})
 			}
 		}
+		s.Cells["curve-256"] = slices.Repeat([]figures{{completed: 1, rate: 4500, p99: 90, compacted: 7, poolSize: 32}}, 5)
 		r.chat.Systems = append(r.chat.Systems, s)
 	}
 	change(r)
@@ -74,9 +75,10 @@ func TestPublish(t *testing.T) {
 	first := read()
 	for _, want := range []string{
 		"standby -->\n\nfigures\n\nMeasured at commit 0123abcd",
-		"| chat: all together | ops/s | 1,000 (800-1,200) | 2,000 (1,600-2,400) |", "| put, 64 | 12,345 | 4,115 | 3.00 | 7.00 | 21.0 |",
+		"| chat: all together | VIPKV | 1,000 | 800 | 1,200 |  | 50.0 |", "| put, 64 | 12,345 | 4,115 | 3.00 | 7.00 | 21.0 |",
 		"| VIPKV | PostgreSQL, interleaved | PostgreSQL, clustered |", "by it |  | 0.25 | 0.20 |", "| send | append | 12,345 |",
-		"| operations a second | 1,000 | 4,000 | 5,000 |", "| put |\n|---|\n| 3.0 |",
+		"](chat.svg)", "](docs/reference/chat.svg)", "| 256 | VIPKV | 4,500 |", "clustered | 4,500 | 1.00 | 90.0 | 32 |", "highest rate divided by it |  | 1.00 | 0.90 |",
+		"| operations a second with 64 callers | 1,000 | 4,000 | 5,000 |", "| put |\n|---|\n| 3.0 |",
 	} {
 		if !strings.Contains(first, want) {
 			t.Errorf("the documents lack %q", want)
@@ -110,8 +112,11 @@ func TestPublishRefusesDoubtfulResults(t *testing.T) {
 		"chat.json: it was": func(r *results) {
 			r.chat.Systems[0].Cells[chatHeadline] = slices.Repeat([]figures{{otherCores: .25}}, 5)
 		},
-		"has 1 windows": func(r *results) { r.chat.Systems[0].Cells["send"] = []figures{{}} },
-		"has failures":  func(r *results) { r.chat.Systems[0].Cells["send"][0][failures] = 1 },
+		"as over a year":              func(r *results) { r.chat.SubkeyHours = 0 },
+		"no compaction ran with 256":  func(r *results) { r.chat.Systems[0].Cells["curve-256"][0][compacted] = 0 },
+		"lacks results of PostgreSQL": func(r *results) { delete(r.chat.Systems[3].Cells, "curve-1024") },
+		"has 1 windows":               func(r *results) { r.chat.Systems[0].Cells["send"] = []figures{{}} },
+		"has failures":                func(r *results) { r.chat.Systems[0].Cells["send"][0][failures] = 1 },
 	} {
 		root, read := copyDocuments(t)
 		before := read()

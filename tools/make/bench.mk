@@ -20,8 +20,14 @@ bench/%:
 bench/publish: bench-program ## rewrite the performance page and the README from bin/results (BENCH=-partial: some may be missing)
 	bin/bench -publish $(RESULTS) $(BENCH)
 
-bench/chat: build build-bench ## a chat workload against PostgreSQL (an hour; MESSAGES=FILE: its texts; KEEP=DIR: keep the loaded data)
-	bin/bench -chat -messages '$(MESSAGES)' -keep '$(KEEP)' $(call save,-json) $(BENCH)
+CHAT = bin/bench -chat -messages '$(MESSAGES)' -keep '$(KEEP)'
+bench/chat: build build-bench ## a chat workload against PostgreSQL, with 1 to 1,024 callers (70 minutes; MESSAGES=FILE: its texts; KEEP=DIR: keep the loaded data)
+	$(CHAT) $(call save,-json) $(BENCH)
+SMALL_CHAT = $(CHAT) -tenants 120 -conversations 20000
+bench/chat-costs: build bench-program ## the CPU time, memory, allocations and compactions of a smaller chat against another build's (eight minutes; OTHER=/path/of/vipkv)
+	$(SMALL_CHAT) -only mix -vipkv-base '$(or $(OTHER),$(error give OTHER=/path/of/another/vipkv))' $(BENCH)
+bench/chat-age: build bench-program ## inboxes and pages of a year's messages against new ones (seven minutes; BENCH=-subkey-age=1h: as 0.6.0 wrote them)
+	$(SMALL_CHAT) -only 'previews|older' -systems vipkv,vipkv-new $(BENCH)
 bench/plain: build build-bench ## single operations against an etcd without TLS and authentication (20 minutes)
 	bin/bench -peer etcd-plain -only '^(put|get|scan|transfer), (64|256)$$' -windows 6 -window 10s $(call save,-json) $(BENCH)
 bench/etcd: build build-bench ## the same with both (BENCH=-all: more cells; BENCH=-help: all flags)

@@ -3,6 +3,7 @@ package chat
 import (
 	"bytes"
 	"context"
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -76,12 +77,29 @@ func (s *memory) Latest(_ context.Context, c *Conversation, _ uint64) ([]Message
 
 func (s *memory) Unread(_ context.Context, u *User) (positions []Position, _ error) {
 	for _, c := range u.Conversations {
-		positions = append(positions, Position{c.ID, uint64(len(s.messages[c])), s.cursors[[2]any{u, c}]})
+		positions = append(positions, Position{c.ID, uint64(len(s.messages[c])), s.cursors[[2]any{u, c}], nil})
 	}
 	if s.defect == "missing conversation" {
 		positions = positions[1:]
 	}
 	return positions, nil
+}
+
+func (s *memory) Previews(ctx context.Context, u *User) ([]Position, error) {
+	positions, err := s.Unread(ctx, u)
+	for i := range positions {
+		if all := s.messages[u.Conversations[i]]; s.defect != "no preview" {
+			positions[i].Preview = all[len(all)-1].Body
+		}
+	}
+	return positions, err
+}
+
+func (s *memory) Before(_ context.Context, c *Conversation, _ *User, number uint64) ([]Message, error) {
+	if s.defect == "other page" {
+		number++
+	}
+	return lastPage(s.messages[c][:number-1]), nil
 }
 
 func (s *memory) Follow(_ context.Context, _ *errgroup.Group, deliver func(Message)) error {
@@ -92,7 +110,7 @@ func (s *memory) Follow(_ context.Context, _ *errgroup.Group, deliver func(Messa
 func TestDefectsOfAStoreAreFound(t *testing.T) {
 	d := NewData(Size{Tenants: 3, Conversations: 40, History: 20}, corpus.Generate())
 	defects := []string{"", "lost message", "lost cursor", "other cursor", "no delivery", "short page", "changed text", "missing conversation",
-		"open to strangers"}
+		"open to strangers", "no preview", "other page"}
 	for i, defect := range slices.Concat(defects, defects) {
 		synctest.Test(t, func(t *testing.T) {
 			run, random := NewRun(newMemory(d, defect, i < len(defects)), d), rand.New(rand.NewPCG(1, 2))
@@ -101,7 +119,7 @@ func TestDefectsOfAStoreAreFound(t *testing.T) {
 				for i := 0; i < 1000 && err == nil; i++ {
 					err = run.Mix(ctx, random)
 				}
-				return err
+				return errors.Join(err, run.Previews(ctx, random), run.Older(ctx, random))
 			})
 			if found := err != nil || run.Wrong() != nil; found != (defect != "") {
 				t.Errorf("defect %q: error %v, wrong answer %v", defect, err, run.Wrong())

@@ -40,6 +40,14 @@ type MemberStore interface {
 	History(ctx context.Context, c *Conversation, u *User) ([]Message, error)
 }
 
+// PastStore is a Store with the reads that decrypt the most old messages.
+type PastStore interface {
+	// Previews is like Store.Unread, but also sets Position.Preview.
+	Previews(ctx context.Context, u *User) ([]Position, error)
+	// Before returns to a member the PageMessages messages before a number, the oldest first.
+	Before(ctx context.Context, c *Conversation, u *User, number uint64) ([]Message, error)
+}
+
 // ErrNotMember is the error of a send to a conversation of others.
 var ErrNotMember = errors.New("the sender is no member of the conversation")
 
@@ -62,6 +70,7 @@ type Message struct {
 type Position struct {
 	Conversation int
 	Last, Cursor uint64
+	Preview      []byte // the body of the last message
 }
 
 const (
