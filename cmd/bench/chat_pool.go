@@ -12,7 +12,7 @@ import (
 
 const (
 	trialsPerWindow = 6 // a trial of a pool is this many times shorter than -window
-	// leadInPerConnection lengthens the lead-in of a new pool, whose connections have to start, and to plan their statements.
+	// leadInPerConnection lengthens the lead-in of a new pool, whose connections have to plan their statements.
 	leadInPerConnection = 15 * time.Millisecond
 )
 

@@ -47,6 +47,9 @@ func (s *chatServers) measure(ctx context.Context, w chatWindow) (f figures, err
 			return nil, err
 		}
 		if w.kind != restartCell {
+			if err := postgres.Connect(ctx); err != nil {
+				return nil, err
+			}
 			w.leadIn += time.Duration(w.pool) * leadInPerConnection
 		}
 	}
