@@ -22,11 +22,20 @@ type Relay struct {
 
 // NewRelay returns a Relay that ends with the test. delay applies to each direction.
 func NewRelay(t *testing.T, delay time.Duration) *Relay {
-	r := &Relay{delay: delay}
-	r.Heal(t)
-	t.Cleanup(r.running.Wait)
+	r := StartRelay(t.Context(), delay)
+	t.Cleanup(r.Wait)
 	return r
 }
+
+// StartRelay is NewRelay for a program. The Relay ends with ctx.
+func StartRelay(ctx context.Context, delay time.Duration) *Relay {
+	r := &Relay{delay: delay}
+	r.up, r.end = context.WithCancel(ctx)
+	return r
+}
+
+// Wait returns once the Relay has ended.
+func (r *Relay) Wait() { r.running.Wait() }
 
 // Heal undoes Cut.
 func (r *Relay) Heal(t *testing.T) {
@@ -52,11 +61,20 @@ func (r *Relay) FirstConnection() time.Time {
 
 // Listen returns an address that leads to target.
 func (r *Relay) Listen(t *testing.T, target string) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	address, err := r.Forward(t.Context(), target)
 	if err != nil {
 		t.Fatal(err)
 	}
-	context.AfterFunc(t.Context(), func() { l.Close() })
+	return address
+}
+
+// Forward is Listen for a program. It listens until ctx ends.
+func (r *Relay) Forward(ctx context.Context, target string) (string, error) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return "", err
+	}
+	context.AfterFunc(ctx, func() { l.Close() })
 	r.running.Go(func() {
 		for {
 			near, err := l.Accept()
@@ -66,7 +84,7 @@ func (r *Relay) Listen(t *testing.T, target string) string {
 			r.running.Go(func() { r.serve(near, target) })
 		}
 	})
-	return l.Addr().String()
+	return l.Addr().String(), nil
 }
 
 func (r *Relay) serve(near net.Conn, target string) {
