@@ -199,6 +199,11 @@ func TestAnotherFullBackupFollowsAMishap(t *testing.T) {
 	for name, mishap := range map[string]func(*jobWorld){
 		// A running node still opens the cursor with the retired key. So the backup ends, with frames under both keys.
 		"rotation": func(w *jobWorld) { sure(w.cfg.Admin.RotateTenantKeys(w.t.Context(), "acme", ""))(w.t) },
+		"retired key": func(w *jobWorld) {
+			sure(w.cfg.Admin.RotateTenantKeys(w.t.Context(), "acme", ""))(w.t)
+			time.Sleep(3 * time.Minute)
+			must(w.t, errors.Join(w.Stop(1), w.Start(1)))
+		},
 		"damage": func(w *jobWorld) {
 			pieces := sure(filepath.Glob(filepath.Join(w.dir, "fulls", "*", "*")))(w.t)
 			must(w.t, os.Truncate(pieces[len(pieces)-1], 100))
@@ -224,7 +229,7 @@ func TestAnotherFullBackupFollowsAMishap(t *testing.T) {
 				mishap(w)
 				time.Sleep(3 * time.Minute)
 				after := time.Now().Add(-time.Minute)
-				if err := w.serve(false, time.Hour); (err != nil) != (name == "damage") {
+				if err := w.serve(false, time.Hour); (err != nil) != (name == "damage" || name == "retired key") {
 					t.Error(err)
 				}
 				w.restoresPresent(0)

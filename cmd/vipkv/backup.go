@@ -67,6 +67,7 @@ func newBackupRun(a *app) *cobra.Command {
 			defer cl.Close()
 			cfg.Admin, cfg.InlineBytes = cl.Admin(), backup.InlineBytesAt(cfg.BytesPerSecond)
 			cfg.FullBySize = !c.Flags().Changed("full-after") && !c.Flags().Changed("full-after-size")
+			cfg.RatePerNode = !c.Flags().Changed("rate")
 			cfg.OnWait = func(error) { a.note("another process has this job; waiting up to 20 s for it to end") }
 			return a.runBackups(c.Context(), backup.NewJob(cfg), full, every)
 		},
@@ -86,7 +87,8 @@ func newBackupRun(a *app) *cobra.Command {
 	f.DurationVar(&cfg.Hold, "hold", 25*time.Hour, "how long the cluster keeps old versions for the next backup")
 	f.StringVar(&cfg.Name, "job", "", "the job's name in status and metrics (default: from destination and tenants)")
 	f.StringVar(&cfg.Region, "region", "", "the region of the destination; needed for tenants whose placement requires one")
-	f.Var(input.SizeFlag(&cfg.BytesPerSecond), "rate", "bytes of rows to read a second, before compression; 0: no limit")
+	f.Var(input.SizeFlag(&cfg.BytesPerSecond), "rate",
+		"bytes of rows to read a second, before compression; 0: no limit. Without it, large full backups read the default from each node")
 	f.IntVar(&cfg.Parallel, "parallel", 4, "the number of tenants that are read at a time")
 	return c
 }

@@ -13,7 +13,8 @@
 //  6. Archive.UpdateIndex adds the run to the index, which keeps step 2 cheap.
 //
 // Step 3 only announces a large full part, which is then detached: Job.Serve reads it beside the later runs (finishFull). Each
-// run finds the unfinished parts in the archive, and has the cluster hold their versions.
+// run finds the unfinished parts in the archive, and has the cluster hold their versions. The cluster divides a tenant with
+// several ranges into spans, which their leaders read and seal at the same time (copyFull).
 //
 // Invariants:
 //
@@ -25,9 +26,11 @@
 //	I6. A paired cluster continues the chains of its peer, but never from a part with writes that a promotion has lost.
 //	I7. A tenant has one full backup in progress at most. If that cannot be finished, its next run begins another.
 //	I8. The lease on a detached part only saves work. Two processes that write the same part do not damage it.
+//	I9. A section is read only after the previous one has ended in all spans. An erasure may overtake the reading, and a restore
+//	    learns of it from the members, so these must be read after all records.
 //
 // Job.Run owns its goroutines: one renews the hold, and Config.Parallel others read tenants. Job.Serve has as many
-// again for the detached parts.
+// again for the detached parts, and one for each span that is being read.
 //
 // To test: go test ./kv/backup/... and go test ./chaos/bubble -run BackupJob; with MinIO, make test-integration.
 package backup

@@ -1,12 +1,10 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 	gproto "google.golang.org/protobuf/proto"
@@ -112,35 +110,4 @@ func (j *Job) copyLeased(ctx context.Context, f *full) error {
 		_ = j.cfg.Admin.ReleaseBackup(ctx, &vipkvpb.ReleaseBackupRequest{Job: lease.Job}) // it also ends by itself
 	}
 	return err
-}
-
-// copyFull stores the frames that the part still lacks. If the reading ends early, it saves what it has.
-func (j *Job) copyFull(ctx context.Context, f *full) (*archive.FullWriter, error) {
-	w, err := j.cfg.Archive.ResumeFull(ctx, f.part)
-	if err != nil {
-		return nil, err
-	}
-	var reader *fullReader
-	if cursor, more := w.Cursor(); more {
-		reader = j.readFull(ctx, f, cursor)
-		defer reader.stop()
-	}
-	for last := time.Now(); ; {
-		f.update(func() { f.progress, f.state.Running = w.Progress(), true })
-		if _, more := w.Cursor(); !more {
-			return w, nil
-		}
-		resp, err := reader.next(ctx, w)
-		if err != nil {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpTimeout)
-			defer cancel()
-			return nil, cmp.Or(err, w.Flush(ctx))
-		}
-		now := time.Now()
-		if err := w.Add(ctx, resp, now.Sub(last)); err != nil {
-			return nil, err
-		}
-		last = now
-		f.update(func() { f.state.Error = "" })
-	}
 }

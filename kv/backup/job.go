@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -17,7 +18,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/backup/archive"
-	"github.com/vipkv/vipkv/kv/backup/fanout"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/byterate"
@@ -61,6 +61,8 @@ type Config struct {
 	Hold time.Duration
 	// BytesPerSecond limits the rows that are read, before compression. 0: no limit.
 	BytesPerSecond int64
+	// RatePerNode lets the detached full parts read BytesPerSecond from each node, and not from all together.
+	RatePerNode bool
 	// Parallel is the number of tenants that are read at a time; at least 1.
 	Parallel int
 	// OnWait, if not nil, is called once when a run waits for another process.
@@ -80,8 +82,9 @@ type Job struct {
 	fulls    atomic.Pointer[[]*full] // those that the last run has left unfinished, the oldest first
 	fullRate byterate.Limiter        // for these; the runs use it up without waiting for it
 
-	nodes      *fanout.Nodes
-	fullsBegun atomic.Uint32 // chooses the node of each
+	nodeRates sync.Map            // with Config.RatePerNode: a *byterate.Limiter for each leader's address
+	nodeReads *wait.Turns[string] // the full parts' calls in flight, by address; "": to the client's endpoints
+	spanSlots chan struct{}       // has an element for each of sharedSpans that is in use
 }
 
 // NewJob returns a job.
@@ -96,7 +99,8 @@ func NewJob(cfg Config) *Job {
 		former = ""
 	}
 	host, _ := os.Hostname() // only for people to read
-	j := &Job{cfg: cfg, former: former, nodes: fanout.New(cfg.Admin), owner: fmt.Sprintf("%d@%.64s/%.6s", os.Getpid(), host, rand.Text())}
+	j := &Job{cfg: cfg, former: former, owner: fmt.Sprintf("%d@%.64s/%.6s", os.Getpid(), host, rand.Text())}
+	j.nodeReads, j.spanSlots = wait.NewTurns[string](nodeReadsMax, wait.Real{}), make(chan struct{}, sharedSpans)
 	j.fulls.Store(new([]*full))
 	j.fullRate.Set(uint64(cfg.BytesPerSecond))
 	return j

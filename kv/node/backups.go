@@ -26,6 +26,7 @@ func (n *Node) openBackups() (err error) {
 		Standbys: follow.Reader{KV: n.member.SystemKV(), Fences: n.standby.fences}, HistoryMs: n.cfg.History.Milliseconds(),
 		KV: n.member.SystemKV(), Registry: n.registry, Domain: n.backupDomain, ClusterRecords: n.clusterRecords(),
 		Now: n.member.Commits().Begin, NowMs: n.member.ClusterMs, Yield: n.member.Yield, Events: n.events.Record, Use: n.member.ViewUse,
+		Ranges: n.tenantRanges(), LeaderAddress: n.member.Router().LeaderEndpoint,
 		ClusterID: hex.EncodeToString(n.id.Member.Cluster[:]), ClusterVersion: n.member.Version, InUseSince: n.member.InUseSince})
 	return n.metrics.Register(n.backups)
 }

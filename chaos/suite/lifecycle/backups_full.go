@@ -8,7 +8,11 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/kv/backup"
+	"github.com/vipkv/vipkv/kv/backup/archive"
+	"github.com/vipkv/vipkv/kv/backup/frame"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -53,7 +57,7 @@ func (s *sequence) finishFulls(d *destination, job *backup.Job) {
 }
 
 // longFullBackup makes long full backups, mostly just after the deletion of a conversation. Garbage collection then removes that
-// before they read it. The job's later full backups are detached too.
+// before they read it. The job's later full backups are detached too. It takes effect only if one was read in spans.
 func (s *sequence) longFullBackup() bool {
 	t, d := s.drawActive(), s.destinations[0]
 	if s.say(t); !s.oneIn(4) {
@@ -63,8 +67,28 @@ func (s *sequence) longFullBackup() bool {
 		s.backUpTo(other)
 	}
 	d.detaches = true
+	s.splitAt(t, keys.StreamPrefix(proto.TenantID(t.id), []byte(branchStream)))
 	outlasted, _ := s.runBesideFulls(d, t)
-	return outlasted
+	return outlasted && s.hasSpans(d)
+}
+
+// hasSpans reports whether a destination has a finished full backup with records that only a span can have numbered.
+func (s *sequence) hasSpans(d *destination) bool {
+	catalog, err := d.archive.Catalog(s.ctx)
+	s.must(err)
+	for _, summary := range filter(catalog.Tenants, func(t *archive.Summary) bool { return !t.Forgotten }) {
+		t, err := catalog.Load(s.ctx, summary)
+		s.must(err)
+		for _, p := range filter(t.Parts(), func(p *archive.Part) bool { return p.Detached && p.FrameCount(frame.Records) > 0 }) {
+			frames := d.archive.Frames(p, frame.Records)
+			_, err := frames.Next(s.ctx)
+			if s.must(err); frames.Index() >= frame.SpanIndex(1, 0) {
+				s.logf("the full backup of %s at %d has spans", p.Name, p.To)
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func (s *sequence) deleteConversation(t *tenant, name string) {

@@ -57,7 +57,7 @@ type FullProgress struct {
 }
 
 // checkpoint describes a detached part up to one of its pieces. Each piece begins with one, and the mark doneSuffix has the
-// last. Its size does not depend on that of the part.
+// last. Its size is bounded, however large the part is.
 type checkpoint struct {
 	FullID
 	FullProgress
@@ -69,6 +69,13 @@ type checkpoint struct {
 	Cursor []byte `json:"cursor,omitempty"`
 	// Finished is, in the mark, a timestamp from after the last read.
 	Finished proto.Timestamp `json:"finished,string,omitempty"`
+
+	// The rest is for a part with spans (detached_spans.go).
+	Plan  []plannedSpan `json:"plan,omitempty"`  // in the part's first piece
+	Spans []storedSpan  `json:"spans,omitempty"` // in its last piece and its mark, whose sizes include theirs
+	// Span is set in the pieces of a span, which describe only that span.
+	Span  *spanID `json:"span,omitempty"`
+	Ended bool    `json:"ended,omitempty"` // in the last piece of a span
 }
 
 // extent counts the consecutive pieces that hold a section, and their frames.
@@ -97,8 +104,12 @@ func parseCheckpoint(text []byte, id FullID) (*checkpoint, error) {
 }
 
 func (c *checkpoint) describes(id FullID) bool {
-	return c.FullID == id && len(c.Attempts) > 0 && c.Attempts[0].First == 0 && len(c.Keys) > 0 && c.pieces() > 0
+	return c.FullID == id && coverAll(c.Attempts) && len(c.Keys) > 0 && c.pieces() > 0 && max(len(c.Plan), len(c.Spans)) <= frame.SpansMax &&
+		!slices.ContainsFunc(c.Spans, func(s storedSpan) bool { return !coverAll(s.Attempts) })
 }
+
+// coverAll reports whether each piece has one of the attempts.
+func coverAll(attempts []attempt) bool { return len(attempts) > 0 && attempts[0].First == 0 }
 
 func (c *checkpoint) pieces() (n int) {
 	for _, e := range c.Sections {
@@ -123,7 +134,17 @@ func (c *checkpoint) piece(n int) string {
 	for c.Attempts[i].First > n {
 		i--
 	}
-	return c.name(fmt.Sprintf("/%08d-%016x", n, c.Attempts[i].ID))
+	return c.piecePrefix() + pieceName(n, c.Attempts[i].ID)
+}
+
+func pieceName(n int, attempt uint64) string { return fmt.Sprintf("%08d-%016x", n, attempt) }
+
+// piecePrefix returns what precedes pieceName. The pieces of spans sort between the part's first piece and its last.
+func (c *checkpoint) piecePrefix() string {
+	if c.Span == nil {
+		return c.name("/")
+	}
+	return c.name(fmt.Sprintf("/%s-%03d-", pieceName(0, c.Span.Plan), c.Span.Number))
 }
 
 // readDone returns the last checkpoint of a finished part.
@@ -144,7 +165,7 @@ func (l *listing) unfinished(p *Part) bool { return p.Detached && !l.done[p.Full
 
 // Abandon records that a detached part cannot be finished. The next run begins another, and Prune deletes the pieces.
 func (a *Archive) Abandon(ctx context.Context, id FullID) error {
-	return a.putOnce(ctx, id.name(abandonedSuffix), header(Format, nil))
+	return a.putOnce(ctx, id.name(abandonedSuffix), header(detachedFormat, nil))
 }
 
 // putOnce stores an object unless it exists.

@@ -65,11 +65,18 @@ func (a *Archive) checkPieces(ctx context.Context, c *checkpoint) error {
 	if err != nil {
 		return err
 	}
+	return a.checkListed(c, sizes)
+}
+
+// checkListed is checkPieces for a result of listPieces.
+func (a *Archive) checkListed(c *checkpoint, sizes map[string]int64) error {
 	var stored int64
-	for n := range c.pieces() {
-		size, exists := sizes[c.piece(n)]
-		if stored += size; !exists {
-			return a.wrap(c.piece(n), store.ErrMissing)
+	for _, series := range c.series() {
+		for n := range series.pieces() {
+			size, exists := sizes[series.piece(n)]
+			if stored += size; !exists {
+				return a.wrap(series.piece(n), store.ErrMissing)
+			}
 		}
 	}
 	if stored != c.Stored {

@@ -37,19 +37,19 @@ func (f *fixture) resume(domain uint64) *FullWriter {
 // addPiece stores the next piece of a part that has two with a row each, and one with the description. The last commits the part.
 func (f *fixture) addPiece(w *FullWriter) (finished bool) {
 	ctx, t := f.t.Context(), f.t
-	d, err := encryption.Unlock(ctx, f.keyfile, w.Keys.previous, encryption.Options{})
+	d, err := encryption.Unlock(ctx, f.keyfile, w.keys.previous, encryption.Options{})
 	must(t, err)
 	cursor, _ := w.Cursor()
 	next := &vipkvpb.BackupFrame{Section: frame.Keys}
 	resp := &vipkvpb.ReadBackupResponse{Frames: []*vipkvpb.BackupFrame{next}}
 	if len(cursor) == 2 {
 		next.Section = frame.Description
-		next.Sealed, err = frame.SealDescription(d, 0, w.Part.To, &internalpb.TenantDescription{Frames: frame.Counts{2, 0, 0}})
-		must(t, errors.Join(err, w.Add(ctx, resp, 0), w.Commit(ctx, w.Part.To+1)))
+		next.Sealed, err = frame.SealDescription(d, 0, w.part.To, &internalpb.TenantDescription{Frames: frame.Counts{2, 0, 0}})
+		must(t, errors.Join(err, w.Add(ctx, resp, 0), w.Commit(ctx, w.part.To+1)))
 		return true
 	}
 	resp.Cursor, resp.Rows = append(cursor, 'k'), 1
-	next.Sealed, err = frame.SealRows(d, frame.Position{To: w.Part.To, Section: frame.Keys, Index: uint32(len(cursor))},
+	next.Sealed, err = frame.SealRows(d, frame.Position{To: w.part.To, Section: frame.Keys, Index: uint32(len(cursor))},
 		[]*vipkvpb.Change{{Kind: vipkvpb.ChangeKind_CHANGE_KIND_PUT, Key: resp.Cursor}})
 	must(t, errors.Join(err, w.Add(ctx, resp, pieceAgeMax)))
 	return false
@@ -217,14 +217,18 @@ func TestDamageOfADetachedPartIsNoticed(t *testing.T) {
 func FuzzPiece(f *testing.F) {
 	f.Add([]byte(`{"domain":"1","to":"2","keys":["0000000000000002-0000000000000000"],"sections":[{"section":1,"pieces":2}],` +
 		`"attempts":[{"id":"3"},{"first":1,"id":"4"}]}` + "\n\x01x"))
+	f.Add([]byte(`{"domain":"1","to":"2","keys":["0000000000000002-0000000000000000"],"sections":[{"section":1,"pieces":1}],` +
+		`"attempts":[{"id":"3"}],"spans":[{"section":1,"pieces":1,"attempts":[{"id":"4"}]}]}`))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		p, err := parsePiece(body, FullID{1, 2})
 		if errors.Is(err, ErrDamaged) {
 			return
 		}
 		must(t, err)
-		if id, _, ok := parseFullName(p.piece(p.pieces() - 1)); !ok || id != p.FullID {
-			t.Fatal(id, ok)
+		for _, c := range p.series() {
+			if id, _, ok := parseFullName(c.piece(max(c.pieces()-1, 0))); !ok || id != p.FullID {
+				t.Fatal(id, ok)
+			}
 		}
 	})
 }

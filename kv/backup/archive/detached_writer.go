@@ -6,6 +6,8 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -18,23 +20,33 @@ import (
 // pieceAgeMax is the most work that the crash of a slow backup loses.
 const pieceAgeMax = 10 * time.Second
 
-// FullWriter stores the frames of a detached part. It must not be used after an error of Add or Flush.
+// FullWriter stores the frames of a detached part, or of one of its spans. It must not be used after an error of Add or Flush.
+// The writers of different spans may be used at the same time.
 type FullWriter struct {
-	// Keys stores the keys of each answer for Part, before Add.
-	Keys *KeysWriter
-	Part *Part
-
-	archive *Archive
+	*fullShared
 	state   checkpoint // includes the pending frames, but not their piece
 	pending []byte
 	unsaved time.Duration // the work since the last piece
+	spans   []*FullWriter
+}
+
+// fullShared is what the writers of one part have in common.
+type fullShared struct {
+	archive *Archive
+
+	mu      sync.Mutex // held while new keys are stored
+	keys    *KeysWriter
+	part    *Part
+	total   FullProgress
+	counted time.Time // total has the spans' time up to here
 }
 
 // ResumeFull returns a writer that continues a detached part from its last piece, if it has any. If the error is Unusable,
 // the part cannot be finished.
 func (a *Archive) ResumeFull(ctx context.Context, p *Part) (_ *FullWriter, err error) {
 	id := p.FullID()
-	w := &FullWriter{archive: a, Part: new(*p), state: checkpoint{FullID: id, Keys: p.Keys, Sections: []extent{{Section: frame.Keys}}}}
+	w := &FullWriter{fullShared: &fullShared{archive: a, part: new(*p)},
+		state: checkpoint{FullID: id, Keys: p.Keys, Sections: []extent{{Section: frame.Keys}}}}
 	if done, err := a.store.Has(ctx, id.name(doneSuffix)); err != nil {
 		return nil, err
 	} else if done {
@@ -42,52 +54,96 @@ func (a *Archive) ResumeFull(ctx context.Context, p *Part) (_ *FullWriter, err e
 		if err != nil {
 			return nil, err
 		}
-		w.state = *last
+		w.state, w.total = *last, last.FullProgress
 		return w, nil
 	}
-	if err := w.findCheckpoint(ctx); err != nil {
+	sizes, err := a.listPieces(ctx, id)
+	if err != nil {
 		return nil, err
 	}
-	w.state.Attempts = append(w.state.Attempts, attempt{w.state.pieces(), rand.Uint64()})
-	w.Part.Keys = slices.Clone(w.state.Keys)
-	if w.Keys, err = a.NewWriter(p.Run.Cluster, p.To).Keys(ctx, Tip{Newest: w.Part}); err != nil {
+	names := slices.Sorted(maps.Keys(sizes))
+	if err := w.resume(ctx, names, sizes); err != nil {
 		return nil, err
 	}
-	w.Keys.stored = slices.Clone(w.Part.Keys)
-	return w, w.Keys.Damage
+	w.part.Keys, w.total = slices.Clone(w.state.Keys), w.state.FullProgress
+	if err := w.resumeSpans(ctx, names, sizes); err != nil {
+		return nil, err
+	}
+	if w.keys, err = a.NewWriter(p.Run.Cluster, p.To).Keys(ctx, Tip{Newest: w.part}); err != nil {
+		return nil, err
+	}
+	w.keys.stored = slices.Clone(w.part.Keys)
+	return w, w.keys.Damage
 }
 
-// findCheckpoint takes the state from the last piece that has a cursor.
-func (w *FullWriter) findCheckpoint(ctx context.Context) error {
-	sizes, err := w.archive.listPieces(ctx, w.state.FullID)
-	if err != nil {
-		return err
-	}
-	for _, name := range slices.Backward(slices.Sorted(maps.Keys(sizes))) {
+// resume begins an attempt after the writer's last piece that has a cursor or a plan. names has the sorted keys of sizes.
+func (w *FullWriter) resume(ctx context.Context, names []string, sizes map[string]int64) error {
+	prefix := w.state.piecePrefix()
+	for _, name := range slices.Backward(names) {
+		if rest, ok := strings.CutPrefix(name, prefix); !ok || strings.Count(rest, "-") > 1 { // of another span
+			continue
+		}
 		if p, err := w.archive.readPiece(ctx, w.state.FullID, name); err != nil {
 			return err
-		} else if len(p.Cursor) > 0 {
+		} else if len(p.Cursor) > 0 || len(p.Plan) > 0 {
 			w.state = *p.checkpoint
 			w.state.Stored += sizes[name]
-			return w.archive.checkPieces(ctx, &w.state)
+			break
 		}
 	}
-	return nil
+	if !w.state.Ended {
+		w.state.Attempts = append(w.state.Attempts, attempt{w.state.pieces(), rand.Uint64()})
+	}
+	return w.archive.checkListed(&w.state, sizes)
 }
 
-// Cursor returns the cursor for the next read. more is false once the part has all its frames.
+// StoreKeys lets a function store the keys of an answer, before Add.
+func (w *FullWriter) StoreKeys(store func(*KeysWriter, *Part) error) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return store(w.keys, w.part)
+}
+
+// Cursor returns the cursor for the next read. more is false once the part or span has all its frames.
 func (w *FullWriter) Cursor() (cursor []byte, more bool) {
-	return w.state.Cursor, w.section().Section != frame.Description
+	return w.state.Cursor, w.section().Section != frame.Description && !w.state.Ended
 }
 
-// Progress returns the work of all attempts so far.
-func (w *FullWriter) Progress() FullProgress { return w.state.FullProgress }
+// Progress returns the work of all attempts so far, on the whole part.
+func (w *FullWriter) Progress() FullProgress {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.total
+}
+
+// count adds an answer to the progress. Spans work at the same time, so each counts only the time that no other has counted.
+func (w *FullWriter) count(resp *vipkvpb.ReadBackupResponse, took time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.state.Span != nil {
+		took = time.Since(w.counted).Truncate(time.Millisecond)
+		w.counted = w.counted.Add(took)
+	}
+	work := FullProgress{Rows: resp.Rows, RowBytes: resp.RowBytes, TookMs: took.Round(time.Millisecond).Milliseconds()}
+	for _, f := range resp.Frames {
+		work.Bytes += int64(len(f.Sealed))
+	}
+	w.state.add(work)
+	w.total.add(work)
+}
+
+func (p *FullProgress) add(o FullProgress) {
+	*p = FullProgress{p.Rows + o.Rows, p.RowBytes + o.RowBytes, p.Bytes + o.Bytes, p.TookMs + o.TookMs}
+}
 
 func (w *FullWriter) section() *extent { return &w.state.Sections[len(w.state.Sections)-1] }
 
 // Add appends the frames of an answer. took is the time since the previous one.
 func (w *FullWriter) Add(ctx context.Context, resp *vipkvpb.ReadBackupResponse, took time.Duration) error {
-	s := &w.state
+	s, pieceBytes := &w.state, objectBytes
+	if s.Span != nil {
+		pieceBytes = spanPieceBytes
+	}
 	for _, f := range resp.Frames {
 		if f.Section != w.section().Section {
 			if err := w.Flush(ctx); err != nil {
@@ -95,12 +151,12 @@ func (w *FullWriter) Add(ctx context.Context, resp *vipkvpb.ReadBackupResponse, 
 			}
 			s.Sections = append(s.Sections, extent{Section: f.Section})
 		}
-		w.pending, s.Bytes, s.Cursor = protowire.AppendBytes(w.pending, f.Sealed), s.Bytes+int64(len(f.Sealed)), nil
+		w.pending, s.Cursor = protowire.AppendBytes(w.pending, f.Sealed), nil
 		w.section().Frames++
 	}
-	s.Rows, s.RowBytes, s.Cursor = s.Rows+resp.Rows, s.RowBytes+resp.RowBytes, resp.Cursor
-	s.TookMs += took.Round(time.Millisecond).Milliseconds()
-	if w.unsaved += took; len(w.pending) < objectBytes && w.unsaved < pieceAgeMax {
+	s.Cursor, s.Ended = resp.Cursor, resp.SpanEnded
+	w.count(resp, took)
+	if w.unsaved += took; len(w.pending) < pieceBytes && w.unsaved < pieceAgeMax && !s.Ended {
 		return nil
 	}
 	return w.storePiece(ctx) // also without frames, because a long search may find no rows
@@ -122,15 +178,20 @@ func (w *FullWriter) storePiece(ctx context.Context) error {
 		return err
 	}
 	w.state.Stored, w.pending, w.unsaved = w.state.Stored+int64(len(content)), content[:0], 0
+	if w.state.Ended {
+		w.pending = nil // or the job would keep a buffer for each span
+	}
 	return w.archive.store.Put(ctx, name, content)
 }
 
 // encode returns an object with the state and the pending frames. It overwrites w.pending.
 func (w *FullWriter) encode() ([]byte, error) {
-	w.state.Keys = w.Part.Keys
+	w.mu.Lock()
+	w.state.Keys = w.part.Keys
+	w.mu.Unlock()
 	line, err := json.Marshal(&w.state)
 	content := slices.Insert(w.pending, 0, slices.Concat(make([]byte, headerBytes), line, []byte("\n"))...)
-	copy(content, header(Format, content[headerBytes:]))
+	copy(content, header(w.state.format(), content[headerBytes:]))
 	return content, err
 }
 

@@ -21,9 +21,10 @@ import (
 
 // One archive may have objects of several formats.
 const (
-	// Format is the newest version that this binary reads. It writes that only for detached parts, and for the manifests
-	// that announce or await one.
-	Format = 7
+	// Format is the newest version that this binary reads. It writes that only for the detached parts that have spans, and for guardDay.
+	Format = 8
+	// detachedFormat is the version of other detached parts, and of the manifests that announce or await any.
+	detachedFormat = 7
 	// pairsFormat is the version of any other manifest with a paired cluster's tenants.
 	pairsFormat = 6
 	// annotationsFormat is the version of any other manifest with annotations.

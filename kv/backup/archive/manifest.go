@@ -122,7 +122,7 @@ func (p *Part) Section(s vipkvpb.BackupSection) (refs []FrameRef) {
 }
 
 // CheckCounts fails unless the manifest lists as many frames as the part's description, which is encrypted, has counted.
-func (p *Part) CheckCounts(written frame.Counts) error {
+func (p *Part) CheckCounts(written frame.Counts, ofSpans []uint32) error {
 	if !written.Valid() {
 		return fmt.Errorf("the description counts the frames of %d sections; use a newer vipkv", len(written))
 	}
@@ -130,6 +130,9 @@ func (p *Part) CheckCounts(written frame.Counts) error {
 		if got, want := p.FrameCount(s), written.Of(s); got != int(want) {
 			return fmt.Errorf("the manifest lists %d frames of %s, but there were %d", got, proto.Word(s), want)
 		}
+	}
+	if got := p.spanFrames(); !slices.Equal(got, ofSpans) {
+		return fmt.Errorf("the spans of the full backup list %d frames, but there were %d", got, ofSpans)
 	}
 	return nil
 }

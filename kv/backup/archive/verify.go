@@ -152,7 +152,7 @@ func (v *Verifier) part(ctx context.Context, p *Part, deks map[KeysRef][]uint32,
 	var locked error // the sums of the remaining frames are still checked
 	for _, section := range frame.Sections() {
 		frames := v.Archive.Frames(p, section)
-		for i := range p.FrameCount(section) {
+		for range p.FrameCount(section) {
 			sealed, err := frames.Next(ctx)
 			if err != nil {
 				return err
@@ -162,7 +162,7 @@ func (v *Verifier) part(ctx context.Context, p *Part, deks map[KeysRef][]uint32,
 				return v.Archive.wrap(refs[0].name(p.Domain), fmt.Errorf("%w: it lacks data key %d", ErrDamaged, dek))
 			}
 			if keys != nil && locked == nil {
-				at := frame.Position{From: p.From, To: p.To, Section: section, Index: uint32(i)}
+				at := frame.Position{From: p.From, To: p.To, Section: section, Index: frames.Index()}
 				err := keys.Open(sealed, func(d *encryption.Domain) error { return openFrame(d, at, sealed, p) })
 				if errors.Is(err, ErrLocked) || unusable(err) {
 					locked = err
@@ -174,6 +174,9 @@ func (v *Verifier) part(ctx context.Context, p *Part, deks map[KeysRef][]uint32,
 				v.Progress(int64(len(sealed)))
 			}
 		}
+	}
+	if p.done != nil && locked == nil { // a restore also requires the pieces without frames
+		return v.Archive.checkPieces(ctx, p.done)
 	}
 	return locked
 }
@@ -188,5 +191,5 @@ func openFrame(d *encryption.Domain, at frame.Position, sealed []byte, p *Part) 
 	if err != nil {
 		return err
 	}
-	return p.CheckCounts(description.Frames)
+	return p.CheckCounts(description.Frames, description.SpanFrames)
 }

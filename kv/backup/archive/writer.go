@@ -75,7 +75,7 @@ func (w *Writer) Commit(ctx context.Context, parts []*Part, only []string, omitt
 	for _, p := range parts {
 		switch p.Run, p.To = m.Run, m.To; {
 		case p.FullID().To != 0:
-			format = Format
+			format = detachedFormat
 		case p.Annotations:
 			format = max(format, annotationsFormat)
 		case p.OriginalTimes:

@@ -1,5 +1,5 @@
-// Package fanout spreads the calls of backups and restores over the nodes of a cluster. A client would send them all to one
-// node, which would then compress and encrypt everything.
+// Package fanout spreads the calls of restores over the nodes of a cluster. A client would send them all to one
+// node, which would then decrypt and encrypt everything.
 package fanout
 
 import (

@@ -22,8 +22,17 @@ const space = 'b'
 type Position struct {
 	From, To proto.Timestamp // the interval of the run; From is 0 for the state at To
 	Section  vipkvpb.BackupSection
-	Index    uint32 // within the section, from 0
+	Index    uint32 // within the section, from 0; see also SpanIndex
 }
+
+// The spans of a full backup are read at the same time, so none knows how many frames precede it. Each has indexes of its own.
+const (
+	SpansMax      = 1 << 8
+	SpanFramesMax = 1 << 24
+)
+
+// SpanIndex returns the Position.Index of frame n of a span.
+func SpanIndex(span, n uint32) uint32 { return span*SpanFramesMax + n }
 
 func (p Position) meta() encryption.Meta {
 	key := binary.BigEndian.AppendUint64([]byte{space, byte(p.Section)}, uint64(p.From))

@@ -50,6 +50,15 @@ func (c Counts) WithAnnotations() Counts { return c.extended(int(Members) + 2) }
 // WithErasureTimes returns c for a part that has records with ErasedBefore.
 func (c Counts) WithErasureTimes() Counts { return c.extended(int(Members) + 3) }
 
+// Plus returns the counts of a part that has the frames of both.
+func (c Counts) Plus(other Counts) Counts {
+	sum := c.extended(len(other))
+	for i, n := range other {
+		sum[i] += n
+	}
+	return sum
+}
+
 func (c Counts) extended(length int) Counts {
 	return slices.Concat(c, make(Counts, max(length-len(c), 0)))
 }

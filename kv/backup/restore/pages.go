@@ -82,7 +82,7 @@ func (r *backupReader) pages(ctx context.Context, part *archive.Part, s vipkvpb.
 		if err != nil {
 			return nil, partError(part, err)
 		}
-		index := index
+		index := int(frames.Index())
 		return func() ([]*vipkvpb.Change, error) { return r.open(ctx, part, s, index, sealed) }, nil
 	})
 }

@@ -184,7 +184,7 @@ func (r *backupReader) describe(ctx context.Context, part *archive.Part) (*inter
 	}
 	d, err := r.opener.description(ctx, frame.Position{From: part.From, To: part.To, Section: section}, sealed)
 	if err == nil {
-		err = part.CheckCounts(d.Frames)
+		err = part.CheckCounts(d.Frames, d.SpanFrames)
 	}
 	if err != nil {
 		return nil, partError(part, err)

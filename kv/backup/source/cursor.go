@@ -38,16 +38,17 @@ func (s *Service) encodeCursor(r *reading) ([]byte, error) {
 	return r.domain.Seal([]byte{sealedCursor}, r.cursorMeta(), plain)
 }
 
-// decodeCursor sets r.cursor from a cursor that is not empty.
+// decodeCursor sets r.cursor.
 func (s *Service) decodeCursor(r *reading, encoded []byte) (err error) {
 	refusal := rpcerr.Invalid("cursor", "does not come from ReadBackup for this tenant and interval, or its key has been retired")
-	if encoded[0] == sealedCursor {
+	sealed := len(encoded) > 0 && encoded[0] == sealedCursor
+	if sealed {
 		encoded, err = r.domain.Open(nil, r.cursorMeta(), encoded[1:])
 	} else if since, ok := s.cfg.InUseSince(version.Lifecycle); ok && s.cfg.NowMs() > since.Physical()+plainCursorMillis {
 		return refusal
 	}
 	r.cursor = new(internalpb.BackupCursor)
-	if err != nil || gproto.Unmarshal(encoded, r.cursor) != nil || !frame.Counts(r.cursor.Frames).Valid() {
+	if err != nil || gproto.Unmarshal(encoded, r.cursor) != nil || !frame.Counts(r.cursor.Frames).Valid() || r.cursor.Span != nil && !sealed {
 		return refusal
 	}
 	return nil

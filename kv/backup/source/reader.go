@@ -33,6 +33,8 @@ type Query struct {
 	Tenant   proto.TenantID
 	Section  vipkvpb.BackupSection
 	From, To proto.Timestamp
+	// Start and End bound the keys, or the names of the streams. An empty End is no bound.
+	Start, End []byte
 }
 
 // Cursor is a position in the rows of a query. The zero value is the start.
@@ -50,7 +52,7 @@ func (r Reader) Page(ctx context.Context, q Query, at Cursor) (rows []*vipkvpb.C
 	}
 	page, err := r.round(ctx, q.Tenant, &internalpb.RoundRequest{
 		Backup: q.Section, Streams: q.Section != frame.Keys, From: uint64(q.From), To: uint64(q.To),
-		ResumeKey: at.Key, ResumeVersion: at.Version, Limit: pageRows, MaxBytes: pageBytes})
+		Start: q.Start, End: q.End, ResumeKey: at.Key, ResumeVersion: at.Version, Limit: pageRows, MaxBytes: pageBytes})
 	if err != nil {
 		return nil, at, err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/kv/backup/clusterrecords"
 	"github.com/vipkv/vipkv/kv/backup/frame"
 	"github.com/vipkv/vipkv/kv/tenant"
+	"github.com/vipkv/vipkv/kv/tenant/spans"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/event"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -51,6 +52,9 @@ type Config struct {
 	NowMs func() int64
 	// Use returns what tenants use, which includes their sizes.
 	Use func(context.Context, *internalpb.UseViewRequest) (*internalpb.UseView, error)
+	// Ranges lists a tenant's ranges. LeaderAddress returns the client address of the leader for a replicated key, or "".
+	Ranges        spans.Lister
+	LeaderAddress func(context.Context, []byte) string
 	// Yield waits while the node's clients need its time.
 	Yield          func(context.Context) error
 	ClusterID      string
@@ -171,6 +175,8 @@ type reading struct {
 	domain *encryption.Domain
 	cursor *internalpb.BackupCursor
 	resp   *vipkvpb.ReadBackupResponse
+
+	spanFrames []uint32 // for the description
 }
 
 // ReadBackup implements vipkvpb.BackupServer.
@@ -183,6 +189,9 @@ func (s *Service) ReadBackup(ctx context.Context, req *vipkvpb.ReadBackupRequest
 		return nil, err
 	}
 	defer s.turns.Release(struct{}{})
+	if req.Divide {
+		return r.resp, s.divide(ctx, r)
+	}
 	if req.Section == frame.Description {
 		if err := s.announceMembers(ctx, r, req.KnowsMembers); err != nil {
 			return nil, err
@@ -208,6 +217,12 @@ func (s *Service) ReadBackup(ctx context.Context, req *vipkvpb.ReadBackupRequest
 			}
 			break
 		}
+		if r.resp.SpanEnded {
+			break
+		}
+	}
+	if r.From == 0 && !r.resp.SpanEnded {
+		r.resp.NextAddress = s.addressFor(ctx, r)
 	}
 	r.resp.Cursor, err = s.encodeCursor(r)
 	return r.resp, err
@@ -255,6 +270,9 @@ func (s *Service) startReading(ctx context.Context, req *vipkvpb.ReadBackupReque
 			return nil, err
 		}
 	}
+	if err := s.enterSpans(r, req); err != nil {
+		return nil, err
+	}
 	r.resp.Keys, err = gproto.Marshal(r.record.Keys)
 	return r, err
 }
@@ -278,7 +296,9 @@ func (s *Service) addRows(ctx context.Context, r *reading) error {
 	if err != nil {
 		return err
 	}
-	if c.ResumeKey, c.ResumeVersion = next.Key, next.Version; next.Done {
+	if c.ResumeKey, c.ResumeVersion = next.Key, next.Version; next.Done && c.Span != nil {
+		c.Span.Start, c.Span.End, c.Span.Ended, r.resp.SpanEnded = nil, nil, true, true
+	} else if next.Done {
 		c.Section, err = s.sectionAfter(ctx, c.Section)
 	}
 	if err != nil || len(rows) == 0 {
@@ -297,8 +317,12 @@ func (s *Service) addRows(ctx context.Context, r *reading) error {
 		c.Frames = frame.Counts(c.Frames).WithErasureTimes()
 	}
 	count := &c.Frames[r.Section-frame.Keys]
-	sealed, err := frame.SealRows(r.domain, frame.Position{From: r.From, To: r.To, Section: r.Section, Index: *count}, rows)
-	r.resp.Frames = append(r.resp.Frames, &vipkvpb.BackupFrame{Section: r.Section, Index: *count, Sealed: sealed})
+	if c.Span != nil && *count == frame.SpanFramesMax {
+		return rpcerr.TooLarge("number of frames in a span", frame.SpanFramesMax+1, frame.SpanFramesMax)
+	}
+	index := frame.SpanIndex(c.Span.GetNumber(), *count)
+	sealed, err := frame.SealRows(r.domain, frame.Position{From: r.From, To: r.To, Section: r.Section, Index: index}, rows)
+	r.resp.Frames = append(r.resp.Frames, &vipkvpb.BackupFrame{Section: r.Section, Index: index, Sealed: sealed})
 	*count++
 	r.resp.Rows += uint64(len(rows))
 	for _, row := range rows {
@@ -308,7 +332,8 @@ func (s *Service) addRows(ctx context.Context, r *reading) error {
 }
 
 func (s *Service) addDescription(ctx context.Context, r *reading) (err error) {
-	d := &internalpb.TenantDescription{Record: gproto.CloneOf(r.record), Frames: r.cursor.Frames, ClusterHistoryMs: s.cfg.HistoryMs}
+	d := &internalpb.TenantDescription{Record: gproto.CloneOf(r.record), Frames: r.cursor.Frames, SpanFrames: r.spanFrames,
+		ClusterHistoryMs: s.cfg.HistoryMs}
 	for _, kek := range d.Record.Keys.GetKeks() {
 		kek.Wrapped = nil
 	}

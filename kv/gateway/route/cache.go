@@ -276,6 +276,15 @@ func (r *Router) LeaderChanged(d *internalpb.Descriptor, leader proto.StoreID) {
 	})
 }
 
+// LeaderEndpoint returns the client address of the probable leader of the range that holds key, or "" if none is known.
+func (r *Router) LeaderEndpoint(ctx context.Context, key []byte) string {
+	loc, _, err := r.locate(ctx, mvcc.Route{Key: key})
+	if err != nil {
+		return ""
+	}
+	return r.cfg.Ranges.Endpoint(loc.leader())
+}
+
 // Leads reports whether the cache has this node as the leader of the range that holds key.
 func (r *Router) Leads(key []byte) bool {
 	loc, _ := r.cached(mvcc.Route{Key: key})

@@ -91,7 +91,7 @@ func (BackupSection) EnumDescriptor() ([]byte, []int) {
 type BackupFrame struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Section       BackupSection          `protobuf:"varint,1,opt,name=section,proto3,enum=vipkv.v1.BackupSection" json:"section,omitempty"`
-	Index         uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"` // within the section, from 0
+	Index         uint32                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"` // within the section, from 0. In a span, the highest byte is the span's number, and the rest counts from 0.
 	Sealed        []byte                 `protobuf:"bytes,3,opt,name=sealed,proto3" json:"sealed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1492,8 +1492,13 @@ type ReadBackupRequest struct {
 	KnowsMembers bool `protobuf:"varint,6,opt,name=knows_members,json=knowsMembers,proto3" json:"knows_members,omitempty"`
 	// The caller knows annotations. It matters only to a request for one section, whose caller reads the rows itself.
 	KnowsAnnotations bool `protobuf:"varint,7,opt,name=knows_annotations,json=knowsAnnotations,proto3" json:"knows_annotations,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Asks how to read a full backup from many nodes at once. The answer then has spans and next_address instead of frames.
+	// Nodes of 0.6.0 ignore it.
+	Divide bool `protobuf:"varint,70,opt,name=divide,proto3" json:"divide,omitempty"`
+	// In place of a cursor: the last cursors of all spans, in their order. The answer has the DESCRIPTION.
+	EndedSpans    [][]byte `protobuf:"bytes,71,rep,name=ended_spans,json=endedSpans,proto3" json:"ended_spans,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadBackupRequest) Reset() {
@@ -1575,6 +1580,20 @@ func (x *ReadBackupRequest) GetKnowsAnnotations() bool {
 	return false
 }
 
+func (x *ReadBackupRequest) GetDivide() bool {
+	if x != nil {
+		return x.Divide
+	}
+	return false
+}
+
+func (x *ReadBackupRequest) GetEndedSpans() [][]byte {
+	if x != nil {
+		return x.EndedSpans
+	}
+	return nil
+}
+
 type ReadBackupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Frames        []*BackupFrame         `protobuf:"bytes,1,rep,name=frames,proto3" json:"frames,omitempty"`                                     // may be empty before the end
@@ -1585,6 +1604,11 @@ type ReadBackupResponse struct {
 	Conversations bool                   `protobuf:"varint,6,opt,name=conversations,proto3" json:"conversations,omitempty"`                      // these frames have members or senders
 	OriginalTimes bool                   `protobuf:"varint,7,opt,name=original_times,json=originalTimes,proto3" json:"original_times,omitempty"` // these frames have records with a time_ms
 	Annotations   bool                   `protobuf:"varint,8,opt,name=annotations,proto3" json:"annotations,omitempty"`                          // a frame of this answer has annotations
+	// For divide: at most 256 spans, ordered like the backup's rows. Empty: read the tenant with one cursor.
+	Spans     []*BackupSpan `protobuf:"bytes,70,rep,name=spans,proto3" json:"spans,omitempty"`
+	SpanEnded bool          `protobuf:"varint,71,opt,name=span_ended,json=spanEnded,proto3" json:"span_ended,omitempty"` // these are the last frames of a span, and the cursor is for ended_spans
+	// In a full backup: the client address of the node that leads the range of the next rows; empty: unknown. Any node answers.
+	NextAddress   string `protobuf:"bytes,72,opt,name=next_address,json=nextAddress,proto3" json:"next_address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1675,6 +1699,89 @@ func (x *ReadBackupResponse) GetAnnotations() bool {
 	return false
 }
 
+func (x *ReadBackupResponse) GetSpans() []*BackupSpan {
+	if x != nil {
+		return x.Spans
+	}
+	return nil
+}
+
+func (x *ReadBackupResponse) GetSpanEnded() bool {
+	if x != nil {
+		return x.SpanEnded
+	}
+	return false
+}
+
+func (x *ReadBackupResponse) GetNextAddress() string {
+	if x != nil {
+		return x.NextAddress
+	}
+	return ""
+}
+
+// BackupSpan has consecutive rows of one section of a full backup. The spans of a section can be read at the same time, but only
+// after those of the previous section have ended. Otherwise the backup could have half of an erasure.
+type BackupSpan struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Section       BackupSection          `protobuf:"varint,1,opt,name=section,proto3,enum=vipkv.v1.BackupSection" json:"section,omitempty"`
+	Cursor        []byte                 `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`   // for the first read
+	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"` // see ReadBackupResponse.next_address
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupSpan) Reset() {
+	*x = BackupSpan{}
+	mi := &file_vipkv_v1_backup_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupSpan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupSpan) ProtoMessage() {}
+
+func (x *BackupSpan) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_backup_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupSpan.ProtoReflect.Descriptor instead.
+func (*BackupSpan) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *BackupSpan) GetSection() BackupSection {
+	if x != nil {
+		return x.Section
+	}
+	return BackupSection_BACKUP_SECTION_UNSPECIFIED
+}
+
+func (x *BackupSpan) GetCursor() []byte {
+	if x != nil {
+		return x.Cursor
+	}
+	return nil
+}
+
+func (x *BackupSpan) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
 type ReadClusterRecordsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	UsageDay      uint32                 `protobuf:"varint,1,opt,name=usage_day,json=usageDay,proto3" json:"usage_day,omitempty"` // in days since 1970, UTC; 0: the authority and the credentials instead of usage
@@ -1686,7 +1793,7 @@ type ReadClusterRecordsRequest struct {
 
 func (x *ReadClusterRecordsRequest) Reset() {
 	*x = ReadClusterRecordsRequest{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[19]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1698,7 +1805,7 @@ func (x *ReadClusterRecordsRequest) String() string {
 func (*ReadClusterRecordsRequest) ProtoMessage() {}
 
 func (x *ReadClusterRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[19]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1711,7 +1818,7 @@ func (x *ReadClusterRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadClusterRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ReadClusterRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReadClusterRecordsRequest) GetUsageDay() uint32 {
@@ -1750,7 +1857,7 @@ type ReadClusterRecordsResponse struct {
 
 func (x *ReadClusterRecordsResponse) Reset() {
 	*x = ReadClusterRecordsResponse{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[20]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1762,7 +1869,7 @@ func (x *ReadClusterRecordsResponse) String() string {
 func (*ReadClusterRecordsResponse) ProtoMessage() {}
 
 func (x *ReadClusterRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[20]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1775,7 +1882,7 @@ func (x *ReadClusterRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadClusterRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ReadClusterRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ReadClusterRecordsResponse) GetSealed() []byte {
@@ -1944,7 +2051,7 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\rformer_branch\x18* \x01(\tR\fformerBranch\x12\x1f\n" +
 	"\vbranched_at\x18+ \x01(\x04R\n" +
 	"branchedAt\x12!\n" +
-	"\fstored_bytes\x182 \x01(\x04R\vstoredBytes\"\xec\x01\n" +
+	"\fstored_bytes\x182 \x01(\x04R\vstoredBytes\"\xa5\x02\n" +
 	"\x11ReadBackupRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -1952,7 +2059,10 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\asection\x18\x04 \x01(\x0e2\x17.vipkv.v1.BackupSectionR\asection\x12\x16\n" +
 	"\x06cursor\x18\x05 \x01(\fR\x06cursor\x12#\n" +
 	"\rknows_members\x18\x06 \x01(\bR\fknowsMembers\x12+\n" +
-	"\x11knows_annotations\x18\a \x01(\bR\x10knowsAnnotations\"\x8f\x02\n" +
+	"\x11knows_annotations\x18\a \x01(\bR\x10knowsAnnotations\x12\x16\n" +
+	"\x06divide\x18F \x01(\bR\x06divide\x12\x1f\n" +
+	"\vended_spans\x18G \x03(\fR\n" +
+	"endedSpans\"\xfd\x02\n" +
 	"\x12ReadBackupResponse\x12-\n" +
 	"\x06frames\x18\x01 \x03(\v2\x15.vipkv.v1.BackupFrameR\x06frames\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12\x12\n" +
@@ -1961,7 +2071,16 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\trow_bytes\x18\x05 \x01(\x04R\browBytes\x12$\n" +
 	"\rconversations\x18\x06 \x01(\bR\rconversations\x12%\n" +
 	"\x0eoriginal_times\x18\a \x01(\bR\roriginalTimes\x12 \n" +
-	"\vannotations\x18\b \x01(\bR\vannotations\"j\n" +
+	"\vannotations\x18\b \x01(\bR\vannotations\x12*\n" +
+	"\x05spans\x18F \x03(\v2\x14.vipkv.v1.BackupSpanR\x05spans\x12\x1d\n" +
+	"\n" +
+	"span_ended\x18G \x01(\bR\tspanEnded\x12!\n" +
+	"\fnext_address\x18H \x01(\tR\vnextAddress\"q\n" +
+	"\n" +
+	"BackupSpan\x121\n" +
+	"\asection\x18\x01 \x01(\x0e2\x17.vipkv.v1.BackupSectionR\asection\x12\x16\n" +
+	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12\x18\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\"j\n" +
 	"\x19ReadClusterRecordsRequest\x12\x1b\n" +
 	"\tusage_day\x18\x01 \x01(\rR\busageDay\x12\x18\n" +
 	"\atenants\x18\x02 \x03(\tR\atenants\x12\x16\n" +
@@ -2004,7 +2123,7 @@ func file_vipkv_v1_backup_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_vipkv_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_vipkv_v1_backup_proto_goTypes = []any{
 	(BackupSection)(0),                 // 0: vipkv.v1.BackupSection
 	(*BackupFrame)(nil),                // 1: vipkv.v1.BackupFrame
@@ -2026,10 +2145,11 @@ var file_vipkv_v1_backup_proto_goTypes = []any{
 	(*BackupTenant)(nil),               // 17: vipkv.v1.BackupTenant
 	(*ReadBackupRequest)(nil),          // 18: vipkv.v1.ReadBackupRequest
 	(*ReadBackupResponse)(nil),         // 19: vipkv.v1.ReadBackupResponse
-	(*ReadClusterRecordsRequest)(nil),  // 20: vipkv.v1.ReadClusterRecordsRequest
-	(*ReadClusterRecordsResponse)(nil), // 21: vipkv.v1.ReadClusterRecordsResponse
-	(TenantPhase)(0),                   // 22: vipkv.v1.TenantPhase
-	(*Succession)(nil),                 // 23: vipkv.v1.Succession
+	(*BackupSpan)(nil),                 // 20: vipkv.v1.BackupSpan
+	(*ReadClusterRecordsRequest)(nil),  // 21: vipkv.v1.ReadClusterRecordsRequest
+	(*ReadClusterRecordsResponse)(nil), // 22: vipkv.v1.ReadClusterRecordsResponse
+	(TenantPhase)(0),                   // 23: vipkv.v1.TenantPhase
+	(*Succession)(nil),                 // 24: vipkv.v1.Succession
 }
 var file_vipkv_v1_backup_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.BackupFrame.section:type_name -> vipkv.v1.BackupSection
@@ -2041,31 +2161,33 @@ var file_vipkv_v1_backup_proto_depIdxs = []int32{
 	7,  // 6: vipkv.v1.BackupJob.unfinished:type_name -> vipkv.v1.UnfinishedBackup
 	17, // 7: vipkv.v1.ListBackupTenantsResponse.tenants:type_name -> vipkv.v1.BackupTenant
 	8,  // 8: vipkv.v1.ListBackupTenantsResponse.failed:type_name -> vipkv.v1.BackupFailure
-	22, // 9: vipkv.v1.BackupTenant.phase:type_name -> vipkv.v1.TenantPhase
-	23, // 10: vipkv.v1.BackupTenant.successions:type_name -> vipkv.v1.Succession
+	23, // 9: vipkv.v1.BackupTenant.phase:type_name -> vipkv.v1.TenantPhase
+	24, // 10: vipkv.v1.BackupTenant.successions:type_name -> vipkv.v1.Succession
 	0,  // 11: vipkv.v1.ReadBackupRequest.section:type_name -> vipkv.v1.BackupSection
 	1,  // 12: vipkv.v1.ReadBackupResponse.frames:type_name -> vipkv.v1.BackupFrame
-	2,  // 13: vipkv.v1.Backup.BeginBackup:input_type -> vipkv.v1.BeginBackupRequest
-	4,  // 14: vipkv.v1.Backup.RenewBackup:input_type -> vipkv.v1.RenewBackupRequest
-	6,  // 15: vipkv.v1.Backup.FinishBackup:input_type -> vipkv.v1.FinishBackupRequest
-	10, // 16: vipkv.v1.Backup.ReleaseBackup:input_type -> vipkv.v1.ReleaseBackupRequest
-	12, // 17: vipkv.v1.Backup.ListBackups:input_type -> vipkv.v1.ListBackupsRequest
-	15, // 18: vipkv.v1.Backup.ListBackupTenants:input_type -> vipkv.v1.ListBackupTenantsRequest
-	18, // 19: vipkv.v1.Backup.ReadBackup:input_type -> vipkv.v1.ReadBackupRequest
-	20, // 20: vipkv.v1.Backup.ReadClusterRecords:input_type -> vipkv.v1.ReadClusterRecordsRequest
-	3,  // 21: vipkv.v1.Backup.BeginBackup:output_type -> vipkv.v1.BeginBackupResponse
-	5,  // 22: vipkv.v1.Backup.RenewBackup:output_type -> vipkv.v1.RenewBackupResponse
-	9,  // 23: vipkv.v1.Backup.FinishBackup:output_type -> vipkv.v1.FinishBackupResponse
-	11, // 24: vipkv.v1.Backup.ReleaseBackup:output_type -> vipkv.v1.ReleaseBackupResponse
-	13, // 25: vipkv.v1.Backup.ListBackups:output_type -> vipkv.v1.ListBackupsResponse
-	16, // 26: vipkv.v1.Backup.ListBackupTenants:output_type -> vipkv.v1.ListBackupTenantsResponse
-	19, // 27: vipkv.v1.Backup.ReadBackup:output_type -> vipkv.v1.ReadBackupResponse
-	21, // 28: vipkv.v1.Backup.ReadClusterRecords:output_type -> vipkv.v1.ReadClusterRecordsResponse
-	21, // [21:29] is the sub-list for method output_type
-	13, // [13:21] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	20, // 13: vipkv.v1.ReadBackupResponse.spans:type_name -> vipkv.v1.BackupSpan
+	0,  // 14: vipkv.v1.BackupSpan.section:type_name -> vipkv.v1.BackupSection
+	2,  // 15: vipkv.v1.Backup.BeginBackup:input_type -> vipkv.v1.BeginBackupRequest
+	4,  // 16: vipkv.v1.Backup.RenewBackup:input_type -> vipkv.v1.RenewBackupRequest
+	6,  // 17: vipkv.v1.Backup.FinishBackup:input_type -> vipkv.v1.FinishBackupRequest
+	10, // 18: vipkv.v1.Backup.ReleaseBackup:input_type -> vipkv.v1.ReleaseBackupRequest
+	12, // 19: vipkv.v1.Backup.ListBackups:input_type -> vipkv.v1.ListBackupsRequest
+	15, // 20: vipkv.v1.Backup.ListBackupTenants:input_type -> vipkv.v1.ListBackupTenantsRequest
+	18, // 21: vipkv.v1.Backup.ReadBackup:input_type -> vipkv.v1.ReadBackupRequest
+	21, // 22: vipkv.v1.Backup.ReadClusterRecords:input_type -> vipkv.v1.ReadClusterRecordsRequest
+	3,  // 23: vipkv.v1.Backup.BeginBackup:output_type -> vipkv.v1.BeginBackupResponse
+	5,  // 24: vipkv.v1.Backup.RenewBackup:output_type -> vipkv.v1.RenewBackupResponse
+	9,  // 25: vipkv.v1.Backup.FinishBackup:output_type -> vipkv.v1.FinishBackupResponse
+	11, // 26: vipkv.v1.Backup.ReleaseBackup:output_type -> vipkv.v1.ReleaseBackupResponse
+	13, // 27: vipkv.v1.Backup.ListBackups:output_type -> vipkv.v1.ListBackupsResponse
+	16, // 28: vipkv.v1.Backup.ListBackupTenants:output_type -> vipkv.v1.ListBackupTenantsResponse
+	19, // 29: vipkv.v1.Backup.ReadBackup:output_type -> vipkv.v1.ReadBackupResponse
+	22, // 30: vipkv.v1.Backup.ReadClusterRecords:output_type -> vipkv.v1.ReadClusterRecordsResponse
+	23, // [23:31] is the sub-list for method output_type
+	15, // [15:23] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_backup_proto_init() }
@@ -2081,7 +2203,7 @@ func file_vipkv_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_backup_proto_rawDesc), len(file_vipkv_v1_backup_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

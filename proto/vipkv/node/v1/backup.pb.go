@@ -78,7 +78,8 @@ type TenantDescription struct {
 	Frames    []uint32               `protobuf:"varint,6,rep,packed,name=frames,proto3" json:"frames,omitempty"` // the number of frames in each section; see frame.Counts
 	Access    *Access                `protobuf:"bytes,30,opt,name=access,proto3" json:"access,omitempty"`        // behind the gate version.Succession
 	// The node's setting history, for which the rows of an erasure stay; 0: unknown, as before 0.7.0.
-	ClusterHistoryMs int64 `protobuf:"varint,70,opt,name=cluster_history_ms,json=clusterHistoryMs,proto3" json:"cluster_history_ms,omitempty"`
+	ClusterHistoryMs int64    `protobuf:"varint,70,opt,name=cluster_history_ms,json=clusterHistoryMs,proto3" json:"cluster_history_ms,omitempty"`
+	SpanFrames       []uint32 `protobuf:"varint,75,rep,packed,name=span_frames,json=spanFrames,proto3" json:"span_frames,omitempty"` // of a full part that was read in spans: the frames of each. Behind the gate version.Guarantees.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -169,6 +170,13 @@ func (x *TenantDescription) GetClusterHistoryMs() int64 {
 	return 0
 }
 
+func (x *TenantDescription) GetSpanFrames() []uint32 {
+	if x != nil {
+		return x.SpanFrames
+	}
+	return nil
+}
+
 // BackupCursor is the content of ReadBackupRequest.cursor, which is sealed with the tenant's key.
 type BackupCursor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -176,6 +184,7 @@ type BackupCursor struct {
 	ResumeKey     []byte                 `protobuf:"bytes,2,opt,name=resume_key,json=resumeKey,proto3" json:"resume_key,omitempty"` // see RoundRequest
 	ResumeVersion uint64                 `protobuf:"varint,3,opt,name=resume_version,json=resumeVersion,proto3" json:"resume_version,omitempty"`
 	Frames        []uint32               `protobuf:"varint,4,rep,packed,name=frames,proto3" json:"frames,omitempty"` // see TenantDescription
+	Span          *CursorSpan            `protobuf:"bytes,70,opt,name=span,proto3" json:"span,omitempty"`            // behind the gate version.Guarantees; frames then counts only its frames
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -238,6 +247,98 @@ func (x *BackupCursor) GetFrames() []uint32 {
 	return nil
 }
 
+func (x *BackupCursor) GetSpan() *CursorSpan {
+	if x != nil {
+		return x.Span
+	}
+	return nil
+}
+
+// CursorSpan limits a BackupCursor to a vipkv.v1.BackupSpan.
+type CursorSpan struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Division      uint64                 `protobuf:"fixed64,1,opt,name=division,proto3" json:"division,omitempty"` // random, and the same for the spans that cover a tenant together
+	Number        uint32                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`      // from 0
+	Count         uint32                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`        // of the division's spans
+	Start         []byte                 `protobuf:"bytes,4,opt,name=start,proto3" json:"start,omitempty"`         // see RoundRequest
+	End           []byte                 `protobuf:"bytes,5,opt,name=end,proto3" json:"end,omitempty"`
+	Ended         bool                   `protobuf:"varint,6,opt,name=ended,proto3" json:"ended,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CursorSpan) Reset() {
+	*x = CursorSpan{}
+	mi := &file_vipkv_node_v1_backup_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CursorSpan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CursorSpan) ProtoMessage() {}
+
+func (x *CursorSpan) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_backup_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CursorSpan.ProtoReflect.Descriptor instead.
+func (*CursorSpan) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_backup_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *CursorSpan) GetDivision() uint64 {
+	if x != nil {
+		return x.Division
+	}
+	return 0
+}
+
+func (x *CursorSpan) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *CursorSpan) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *CursorSpan) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *CursorSpan) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *CursorSpan) GetEnded() bool {
+	if x != nil {
+		return x.Ended
+	}
+	return false
+}
+
 // HoldRecord is a backup job with its hold, which keeps garbage collection below a timestamp.
 type HoldRecord struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -272,7 +373,7 @@ type HoldRecord struct {
 
 func (x *HoldRecord) Reset() {
 	*x = HoldRecord{}
-	mi := &file_vipkv_node_v1_backup_proto_msgTypes[3]
+	mi := &file_vipkv_node_v1_backup_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -284,7 +385,7 @@ func (x *HoldRecord) String() string {
 func (*HoldRecord) ProtoMessage() {}
 
 func (x *HoldRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_backup_proto_msgTypes[3]
+	mi := &file_vipkv_node_v1_backup_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -297,7 +398,7 @@ func (x *HoldRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldRecord.ProtoReflect.Descriptor instead.
 func (*HoldRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_backup_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_node_v1_backup_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *HoldRecord) GetJob() string {
@@ -461,7 +562,7 @@ const file_vipkv_node_v1_backup_proto_rawDesc = "" +
 	"\x1avipkv/node/v1/backup.proto\x12\rvipkv.node.v1\x1a\x1avipkv/node/v1/access.proto\x1a\x1bvipkv/node/v1/records.proto\x1a\x15vipkv/v1/backup.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x18vipkv/v1/placement.proto\x1a\x14vipkv/v1/watch.proto\"2\n" +
 	"\n" +
 	"BackupRows\x12$\n" +
-	"\x04rows\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\x04rows\"\xe8\x02\n" +
+	"\x04rows\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\x04rows\"\x89\x03\n" +
 	"\x11TenantDescription\x123\n" +
 	"\x06record\x18\x01 \x01(\v2\x1b.vipkv.node.v1.TenantRecordR\x06record\x12$\n" +
 	"\x05roles\x18\x02 \x03(\v2\x0e.vipkv.v1.RoleR\x05roles\x121\n" +
@@ -472,13 +573,24 @@ const file_vipkv_node_v1_backup_proto_rawDesc = "" +
 	"history_ms\x18\x05 \x01(\x03R\thistoryMs\x12\x16\n" +
 	"\x06frames\x18\x06 \x03(\rR\x06frames\x12-\n" +
 	"\x06access\x18\x1e \x01(\v2\x15.vipkv.node.v1.AccessR\x06access\x12,\n" +
-	"\x12cluster_history_ms\x18F \x01(\x03R\x10clusterHistoryMs\"\x9f\x01\n" +
+	"\x12cluster_history_ms\x18F \x01(\x03R\x10clusterHistoryMs\x12\x1f\n" +
+	"\vspan_frames\x18K \x03(\rR\n" +
+	"spanFrames\"\xce\x01\n" +
 	"\fBackupCursor\x121\n" +
 	"\asection\x18\x01 \x01(\x0e2\x17.vipkv.v1.BackupSectionR\asection\x12\x1d\n" +
 	"\n" +
 	"resume_key\x18\x02 \x01(\fR\tresumeKey\x12%\n" +
 	"\x0eresume_version\x18\x03 \x01(\x04R\rresumeVersion\x12\x16\n" +
-	"\x06frames\x18\x04 \x03(\rR\x06frames\"\xc6\x05\n" +
+	"\x06frames\x18\x04 \x03(\rR\x06frames\x12-\n" +
+	"\x04span\x18F \x01(\v2\x19.vipkv.node.v1.CursorSpanR\x04span\"\x94\x01\n" +
+	"\n" +
+	"CursorSpan\x12\x1a\n" +
+	"\bdivision\x18\x01 \x01(\x06R\bdivision\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\rR\x06number\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\rR\x05count\x12\x14\n" +
+	"\x05start\x18\x04 \x01(\fR\x05start\x12\x10\n" +
+	"\x03end\x18\x05 \x01(\fR\x03end\x12\x14\n" +
+	"\x05ended\x18\x06 \x01(\bR\x05ended\"\xc6\x05\n" +
 	"\n" +
 	"HoldRecord\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x18\n" +
@@ -525,37 +637,39 @@ func file_vipkv_node_v1_backup_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_backup_proto_rawDescData
 }
 
-var file_vipkv_node_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_vipkv_node_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_vipkv_node_v1_backup_proto_goTypes = []any{
 	(*BackupRows)(nil),          // 0: vipkv.node.v1.BackupRows
 	(*TenantDescription)(nil),   // 1: vipkv.node.v1.TenantDescription
 	(*BackupCursor)(nil),        // 2: vipkv.node.v1.BackupCursor
-	(*HoldRecord)(nil),          // 3: vipkv.node.v1.HoldRecord
-	(*v1.Change)(nil),           // 4: vipkv.v1.Change
-	(*TenantRecord)(nil),        // 5: vipkv.node.v1.TenantRecord
-	(*v1.Role)(nil),             // 6: vipkv.v1.Role
-	(*v1.TokenKey)(nil),         // 7: vipkv.v1.TokenKey
-	(*v1.PlacementPolicy)(nil),  // 8: vipkv.v1.PlacementPolicy
-	(*Access)(nil),              // 9: vipkv.node.v1.Access
-	(v1.BackupSection)(0),       // 10: vipkv.v1.BackupSection
-	(*v1.BackupFailure)(nil),    // 11: vipkv.v1.BackupFailure
-	(*v1.UnfinishedBackup)(nil), // 12: vipkv.v1.UnfinishedBackup
+	(*CursorSpan)(nil),          // 3: vipkv.node.v1.CursorSpan
+	(*HoldRecord)(nil),          // 4: vipkv.node.v1.HoldRecord
+	(*v1.Change)(nil),           // 5: vipkv.v1.Change
+	(*TenantRecord)(nil),        // 6: vipkv.node.v1.TenantRecord
+	(*v1.Role)(nil),             // 7: vipkv.v1.Role
+	(*v1.TokenKey)(nil),         // 8: vipkv.v1.TokenKey
+	(*v1.PlacementPolicy)(nil),  // 9: vipkv.v1.PlacementPolicy
+	(*Access)(nil),              // 10: vipkv.node.v1.Access
+	(v1.BackupSection)(0),       // 11: vipkv.v1.BackupSection
+	(*v1.BackupFailure)(nil),    // 12: vipkv.v1.BackupFailure
+	(*v1.UnfinishedBackup)(nil), // 13: vipkv.v1.UnfinishedBackup
 }
 var file_vipkv_node_v1_backup_proto_depIdxs = []int32{
-	4,  // 0: vipkv.node.v1.BackupRows.rows:type_name -> vipkv.v1.Change
-	5,  // 1: vipkv.node.v1.TenantDescription.record:type_name -> vipkv.node.v1.TenantRecord
-	6,  // 2: vipkv.node.v1.TenantDescription.roles:type_name -> vipkv.v1.Role
-	7,  // 3: vipkv.node.v1.TenantDescription.token_keys:type_name -> vipkv.v1.TokenKey
-	8,  // 4: vipkv.node.v1.TenantDescription.policy:type_name -> vipkv.v1.PlacementPolicy
-	9,  // 5: vipkv.node.v1.TenantDescription.access:type_name -> vipkv.node.v1.Access
-	10, // 6: vipkv.node.v1.BackupCursor.section:type_name -> vipkv.v1.BackupSection
-	11, // 7: vipkv.node.v1.HoldRecord.failed:type_name -> vipkv.v1.BackupFailure
-	12, // 8: vipkv.node.v1.HoldRecord.unfinished:type_name -> vipkv.v1.UnfinishedBackup
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	5,  // 0: vipkv.node.v1.BackupRows.rows:type_name -> vipkv.v1.Change
+	6,  // 1: vipkv.node.v1.TenantDescription.record:type_name -> vipkv.node.v1.TenantRecord
+	7,  // 2: vipkv.node.v1.TenantDescription.roles:type_name -> vipkv.v1.Role
+	8,  // 3: vipkv.node.v1.TenantDescription.token_keys:type_name -> vipkv.v1.TokenKey
+	9,  // 4: vipkv.node.v1.TenantDescription.policy:type_name -> vipkv.v1.PlacementPolicy
+	10, // 5: vipkv.node.v1.TenantDescription.access:type_name -> vipkv.node.v1.Access
+	11, // 6: vipkv.node.v1.BackupCursor.section:type_name -> vipkv.v1.BackupSection
+	3,  // 7: vipkv.node.v1.BackupCursor.span:type_name -> vipkv.node.v1.CursorSpan
+	12, // 8: vipkv.node.v1.HoldRecord.failed:type_name -> vipkv.v1.BackupFailure
+	13, // 9: vipkv.node.v1.HoldRecord.unfinished:type_name -> vipkv.v1.UnfinishedBackup
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_backup_proto_init() }
@@ -571,7 +685,7 @@ func file_vipkv_node_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_backup_proto_rawDesc), len(file_vipkv_node_v1_backup_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
