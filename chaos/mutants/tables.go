@@ -9,8 +9,8 @@ func tableMutants() []Mutant {
 			Breaks:  "I24: every member has the table of an accepted entry",
 			Killers: []string{ownTest},
 			Edits: []Edit{
-				{"raftstore.Importer.finishTable", "f.Sync()",
-					"func() error { if MUTANT && t.prefix[len(t.prefix)-4:] == `.sst` { return nil }; return f.Sync() }()"},
+				{"raftstore.Importer.finishTable", "errors.Join(f.Sync(), f.Close())", // Close syncs too
+					"func() error { if MUTANT && t.prefix[len(t.prefix)-4:] == `.sst` { return nil }; return errors.Join(f.Sync(), f.Close()) }()"},
 			},
 		},
 		{
