@@ -247,7 +247,7 @@ func (s *Store) classify(now float64, tenants []*Usage, overrun bool) (r Report)
 			r.Loud = append(r.Loud, u.Demand)
 		case u.loud:
 		case u.reserved:
-			r.ReservedRate, r.reservedPresence = r.ReservedRate+u.rate, r.reservedPresence+u.Presence
+			r.ReservedRate += u.rate
 		default:
 			r.smallPresence += u.Presence
 			r.QuietWork, r.QuietWorkMax = r.QuietWork+u.Done, max(r.QuietWorkMax, u.Done)
@@ -342,6 +342,8 @@ func (s *Store) decide(now float64, v *Verdict, w *view, indebted bool) {
 			queueTime, v.floor = queueTime/4, v.floor*(1-v.Care/2)
 		} else if indebted {
 			queueTime /= 2
+		} else if v.shortOfCPU { // holds clear the processors' queue, so larger batches cost quiet commands little
+			v.floor *= 1 + v.Care
 		}
 	case !flood || !w.isUneven(dominated):
 		return

@@ -36,8 +36,8 @@ type Report struct {
 	// Loud has the loud tenants with the most work.
 	Loud []Demand
 
-	// The presence of the quiet and the reserved tenants, and the background work per second. They are not sent.
-	smallPresence, reservedPresence, background float64
+	// The presence of the quiet tenants, and the background work per second. They are not sent.
+	smallPresence, background float64
 }
 
 type peer struct {
