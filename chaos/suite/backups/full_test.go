@@ -34,8 +34,8 @@ func TestFullBackupContinuesAfterAnInterruption(t *testing.T) {
 	c.expect(3, "an unfinished full backup", "backup", "list", "--from", to)
 	c.expect(3, "is not finished", "restore", "--credential=@"+c.AdminFile, "--from", to, "--tenant", "acme", "--as", "copy")
 
-	run := c.backUp(to)
-	if first, err := filepath.Glob(filepath.Join(dir, "fulls", "*", "00000000-*")); len(first) != 1 || run.Full != 1 || run.Rows != 128 {
+	run, firstPiece := c.backUp(to), "00000000-"+strings.Repeat("?", 16)
+	if first, err := filepath.Glob(filepath.Join(dir, "fulls", "*", firstPiece)); len(first) != 1 || run.Full != 1 || run.Rows != 128 {
 		t.Errorf("the backup is %+v, and has begun with %v, %v", run, first, err)
 	}
 	c.expect(0, "ok", "backup", "verify", "--from", to, "--keyfile", c.Keyfile())

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -175,8 +176,8 @@ func (v *Verifier) part(ctx context.Context, p *Part, deks map[KeysRef][]uint32,
 			}
 		}
 	}
-	if p.done != nil && locked == nil { // a restore also requires the pieces without frames
-		return v.Archive.checkPieces(ctx, p.done)
+	if p.done != nil { // a restore also requires the pieces without frames
+		return cmp.Or(v.Archive.checkPieces(ctx, p.done), locked)
 	}
 	return locked
 }
