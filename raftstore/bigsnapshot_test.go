@@ -152,6 +152,7 @@ func playStore(role, dir string) error {
 	tr := transport.New(cfg)
 	store := raftstore.DefaultConfig()
 	store.Store, store.Engine, store.FS, store.SnapshotDir = id, e, engine.DefaultFS(), dir+"/incoming"
+	store.StagedDir = dir + "/staged"
 	store.Transport, store.SplitBytes, store.SnapshotBytesPerSecond = tr, 0, 1<<30
 	store.TickInterval = 20 * time.Millisecond
 	store.AllocateRange = func(context.Context) (proto.RangeID, error) { return 0, errors.New("no splits") }

@@ -90,6 +90,8 @@ type CallsConfig struct {
 	Logger *slog.Logger
 	// Events, if set, receives the splits.
 	Events clusterevent.Sink
+	// ProposeTable, if set, carries out Propose for a write with AsTable.
+	ProposeTable func(context.Context, proto.RangeID, *internalpb.Command) error
 	// OnQueueFull is called for each proposal that a full queue refuses, OnSplit for each split. Both can be nil.
 	OnQueueFull, OnSplit func()
 }

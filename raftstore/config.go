@@ -33,7 +33,9 @@ type Config struct {
 	// they are installed. Open removes the files that a crash has left in that directory.
 	FS          engine.FS
 	SnapshotDir string
-	Transport   Transport
+	// StagedDir is a directory in FS for tables that wait for their log entries. Its files are as vital as the log.
+	StagedDir string
+	Transport Transport
 	// Demands, if set, exchanges reports on the tenants' load with other stores.
 	Demands Demands
 	// AllocateRange returns a range id that is unique in the cluster.
@@ -84,6 +86,9 @@ type Config struct {
 	SnapshotTableBytes int64
 	// SnapshotTimeout bounds the duration of one range snapshot. Default 10 min.
 	SnapshotTimeout time.Duration
+	// EngineTablesMax is the number of the engine's files from which the store stages no tables. Those are far smaller than the
+	// results of compactions, and each file costs memory. From a fifth of that on, it merges them. Default 50,000.
+	EngineTablesMax uint64
 }
 
 // WorkersFor returns the number of workers for a node that can keep the given number of CPUs busy. Under writes, the rest
@@ -137,6 +142,7 @@ func defaultsOfWorker() Config {
 		SnapshotBytesPerSecond: 128 << 20,
 		SnapshotTableBytes:     16 << 20,
 		SnapshotTimeout:        10 * time.Minute,
+		EngineTablesMax:        50_000,
 	}
 }
 
@@ -151,8 +157,8 @@ func (c *Config) Validate() error {
 	switch {
 	case c.Store == 0:
 		return errors.New("raftstore: a store needs an id")
-	case c.Engine == nil || c.FS == nil || c.SnapshotDir == "" || c.Transport == nil || c.AllocateRange == nil:
-		return errors.New("raftstore: Engine, FS, SnapshotDir, Transport and AllocateRange are required")
+	case c.Engine == nil || c.FS == nil || c.SnapshotDir == "" || c.StagedDir == "" || c.Transport == nil || c.AllocateRange == nil:
+		return errors.New("raftstore: Engine, FS, SnapshotDir, StagedDir, Transport and AllocateRange are required")
 	case c.Workers < 1 || c.InboxMax < 16 || c.SendSlots < 1 || c.ReceiveSlots < 1:
 		return errors.New("raftstore: workers and snapshot slots must be positive, InboxMax at least 16")
 	case c.UnsyncedBytesMax < 1:

@@ -54,6 +54,13 @@
 //     Then ReceiveSnapshot writes the tables to files, checks them (Importer), and calls Core.SnapshotReceived.
 //  3. The log writer ingests the tables, in order with the other log steps (install).
 //
+// # The life of a staged table
+//
+//  1. For a write with AsTable, the leader builds one table, and sends it to the stores of all replicas (proposeTable).
+//  2. Each makes it durable in Config.StagedDir (stage). If one does not, the rows go through the log.
+//  3. The leader proposes an entry that names the table. Each store ingests it when that entry is next (runIngests).
+//  4. runSweeps removes the tables that no entry can need any more.
+//
 // # Invariants
 //
 // The order of the Core's effects guarantees invariants I1 to I4 of package replica. This package preserves that order:
@@ -92,7 +99,7 @@
 // # Goroutines, locks, queues
 //
 // Run starts all goroutines and waits for them to exit. They are the workers and their appliers (Config.Workers), the
-// snapshot senders (Config.SendSlots), the log writer, and one goroutine each for heartbeats, disk space and splits. No
+// snapshot senders (Config.SendSlots), the log writer, and one goroutine each for heartbeats, disk space, splits and three jobs for staged tables. No
 // range has a goroutine of its own. ReceiveSnapshot runs on its caller's goroutine. In a CPU profile, the label
 // "raftstore" names the workers, the appliers and the log writer: go tool pprof -tags FILE.
 //
@@ -111,5 +118,5 @@
 // ranges under load. They compare disks and replicas with the acknowledged writes. BenchmarkPropose measures the write
 // path. Run the tests with `go test -race ./raftstore/...`.
 //
-// Decided in ADR 0004 (workers and handoffs), 0007 (leases), 0011 (slow disks).
+// Decided in ADR 0004 (workers and handoffs), 0007 (leases), 0011 (slow disks), 0099 (staged tables).
 package raftstore

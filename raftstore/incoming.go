@@ -118,11 +118,14 @@ func (in *incoming) takeSlot(bytes uint64) (refusal string) {
 
 // ReceiveSnapshot receives one range snapshot. It answers the sender twice: first to accept or refuse the snapshot,
 // before any data is sent, and again once the snapshot is installed or discarded. It writes the data to files as it
-// arrives, so it holds only one chunk in memory.
+// arrives, so it holds only one chunk in memory. The stream may carry a table to stage instead.
 func (s *Store) ReceiveSnapshot(stream snapshotStream) error {
 	first, err := stream.Recv()
 	if err != nil {
 		return fmt.Errorf("receive a range snapshot: %w", err)
+	}
+	if h := first.GetStage(); h != nil {
+		return s.receiveStaged(stream, h)
 	}
 	h := first.GetHeader()
 	if h.GetMessage() == nil || h.GetState().GetDesc() == nil {

@@ -11,6 +11,7 @@ type metrics struct {
 	logWrites, logSteps, applyWrites, splits, queueFull, messagesDropped prometheus.Counter
 	slowDisk, entriesDropped, messagesReceived                           prometheus.Counter
 	snapshotsSent, snapshotsFailed, snapshotsInstalled, snapshotBytes    prometheus.Counter
+	tablesIngested, tablesLogged                                         prometheus.Counter
 	logSync, apply                                                       prometheus.Histogram
 }
 
@@ -44,12 +45,18 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		snapshotsSent:      counter("snapshots_sent", "Range snapshots sent and installed by the receiver."),
 		snapshotsFailed:    counter("snapshots_failed", "Range snapshots that were refused or failed."),
 		snapshotsInstalled: counter("snapshots_installed", "Range snapshots installed here."),
+		tablesIngested:     counter("tables_ingested", "Tables with loaded rows that have reached a replica here outside the log."),
+		tablesLogged:       counter("tables_logged", "Writes of loads that this leader has sent through the log, because it could not stage a table."),
 		snapshotBytes:      counter("snapshot_sent_bytes", "Bytes of tables sent in range snapshots, uncompressed."),
 	}
 }
 
 // registerGauges exports the metrics that are read from the store's state.
 func (s *Store) registerGauges(r prometheus.Registerer) {
+	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "vipkv_raftstore_staged_tables",
+		Help: "Tables with loaded rows that this store keeps for their log entries.",
+	}, func() float64 { return float64(len(s.staged.Tables())) }))
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_raftstore_workers",
 		Help: "Workers among which the store divides its replicas.",

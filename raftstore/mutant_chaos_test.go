@@ -29,6 +29,15 @@ func TestMutants(t *testing.T) {
 	}
 	for mutant, test := range map[string]string{
 		"skip-log-sync": "TestCrashUnderLoad",
+
+		"stage-unsynced-table": "TestTableSurvivesAPowerLossOfAll",
+		"stage-unsynced-name":  "TestTableSurvivesAPowerLossOfAll",
+		"stage-on-some":        "TestTableThatAStoreRefusesIsLogged",
+		"table-for-new-member": "TestTableIsRejectedAfterAReplicaHasJoined",
+		"go-on-without-table":  "TestTableThatIsLostStopsTheStore",
+		"ingest-only-once":     "TestTableSurvivesAPowerLossAtEachSync",
+		"sweep-before-sync":    "TestTableSurvivesAPowerLossAtEachSync",
+		"ingest-yielded-keys":  "TestTableSparesYieldedKeys",
 	} {
 		if err := errors.Join(fault.Enable(mutant), fault.Enable("")); err != nil {
 			t.Fatal(err)

@@ -100,6 +100,14 @@ func (s *Calls) Confirm(ctx context.Context, id proto.RangeID, term uint64) erro
 // ThrottledError mean that the command has no effect. AmbiguousError means that it may have taken effect. The caller
 // must not use cmd afterwards.
 func (s *Calls) Propose(ctx context.Context, id proto.RangeID, cmd *internalpb.Command) error {
+	if cmd.GetWrite().GetAsTable() && s.cfg.ProposeTable != nil {
+		return s.cfg.ProposeTable(ctx, id, cmd)
+	}
+	return s.proposeEntry(ctx, id, cmd)
+}
+
+// proposeEntry is Propose for a command that enters the log as it is.
+func (s *Calls) proposeEntry(ctx context.Context, id proto.RangeID, cmd *internalpb.Command) error {
 	_, err := s.propose(ctx, id, func(c *replica.Core, proposal uint64) { c.Propose(id, proposal, cmd) })
 	return err
 }

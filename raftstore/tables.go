@@ -172,6 +172,9 @@ func (t *Importer) Add(chunk *internalpb.SnapshotChunk) (complete bool, err erro
 			return false, fmt.Errorf("decompress a chunk: %w", err)
 		}
 		return false, t.write(t.buf)
+	case *internalpb.SnapshotChunk_PlainData:
+		t.buf = append(t.buf[:0], k.PlainData...) // a file may change what it writes
+		return false, t.write(t.buf)
 	case *internalpb.SnapshotChunk_TableEnd:
 		return false, t.finishTable(k.TableEnd)
 	case *internalpb.SnapshotChunk_End:

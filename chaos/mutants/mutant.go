@@ -35,7 +35,7 @@ type Edit struct {
 func All() []Mutant {
 	return slices.Concat(kvMutants(), evaluationMutants(), transactionMutants(), pastReadMutants(), watchMutants(),
 		placementMutants(), replicaMutants(), leaseMutants(), engineMutants(), mergeMutants(), conversationMutants(), cacheMutants(),
-		standbyMutants(), Lifecycle())
+		standbyMutants(), tableMutants(), Lifecycle())
 }
 
 // Simulated lists the mutants that chaos/sim must find.

@@ -27,6 +27,11 @@ type Engine interface {
 	// in in.Excise and adds in.Tables and in.Local. On success, the files in.Tables have been removed. Reads that start
 	// during the atomic step wait for its end. A malformed ingest has no effect.
 	IngestAndExcise(ctx context.Context, in Ingest) error
+	// AddTable first makes every earlier batch durable. Then it adds the keys of a synced table from a TableWriter, atomically
+	// and durably, as a batch would. Reads do not wait for it. The file stays, but must never change.
+	AddTable(ctx context.Context, path string) error
+	// MergeSmallTables rewrites runs of small tables, such as those of AddTable, as larger ones. It changes no key.
+	MergeSmallTables(ctx context.Context) error
 	// Compact rewrites the tables of a span, so that deleted data there leaves the disk. While it runs, it needs space for
 	// another copy of the remaining data in the span. It returns early when ctx ends.
 	//
@@ -71,6 +76,7 @@ type Metrics struct {
 	DiskFreeBytes  uint64 // free space of the file system; 0: not reported
 	DiskTotalBytes uint64 // size of the file system; 0: not reported
 	TableBytes     uint64 // the tables of the current state, without obsolete ones
+	Tables         uint64 // their number
 	JournalBytes   uint64 // an estimate of their part in keys.JournalSpan
 	Ingests        uint64 // the number of ingests
 

@@ -235,3 +235,6 @@ func syncDir(fs FS, dir string) error {
 	}
 	return err
 }
+
+// SyncDir makes the entries of a directory durable.
+func SyncDir(fs FS, dir string) error { return syncDir(fs, dir) }

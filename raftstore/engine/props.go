@@ -37,7 +37,7 @@ func (timeMapper) MapPointKey(key pebble.InternalKey, _ []byte) (sstable.BlockIn
 }
 
 func (timeMapper) MapRangeKeys(sstable.Span) (sstable.BlockInterval, error) {
-	return sstable.BlockInterval{Lower: 0, Upper: math.MaxUint64}, nil // unused: no range keys exist
+	return sstable.BlockInterval{Lower: 0, Upper: math.MaxUint64}, nil // only for the deletion in rewrite
 }
 
 // clampTime limits ts, so that ts+1, the exclusive upper bound of an interval, does not overflow.

@@ -23,6 +23,9 @@ import (
 // Dir is the directory of a store on its file system.
 const Dir = "/store"
 
+// StagedDir is the directory of its staged tables.
+const StagedDir = "/staged"
+
 // UserStart is the first key of range 2, the first user range. Range 1, the system range, has all keys before it.
 var UserStart = []byte{0, 0, 0, 1}
 
@@ -171,6 +174,7 @@ func (n *Node) openEngine() (engine.Engine, engine.FS, error) {
 func Config(id proto.StoreID, e engine.Engine, fs engine.FS) raftstore.Config {
 	cfg := raftstore.DefaultConfig()
 	cfg.Store, cfg.Engine, cfg.FS, cfg.SnapshotDir = id, e, fs, "/incoming"
+	cfg.StagedDir = StagedDir
 	cfg.TickInterval = 20 * time.Millisecond
 	cfg.SplitInterval = 50 * time.Millisecond
 	cfg.SplitBytes = 0

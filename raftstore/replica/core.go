@@ -117,6 +117,7 @@ type applyAck struct {
 	checkpoint uint64                 // not 0: the last entry of this part is the checkpoint with this id
 	removed    bool                   // the batch removes the replica
 	split      *splitAck              // set when the last entry of this part is a split
+	ingest     *Ingest                // set when the batch announces the table of the next entry
 	yielded    bool                   // the batch deletes the data from state.HeldEnd on
 	absorbed   proto.RangeID          // the range whose retired replica the batch removes; 0: none
 }
@@ -372,6 +373,9 @@ func (c *Core) finishApply(a applyAck) {
 	c.cache.noteApplied(r.log, a.state.AppliedIndex)
 	r.deliver(a.responses)
 	r.answerReads()
+	if a.ingest != nil {
+		c.eff.Ingests = append(c.eff.Ingests, *a.ingest)
+	}
 	if a.checkpoint != 0 {
 		r.leaveCheckpoint(a.checkpoint)
 	}

@@ -178,6 +178,9 @@
 //     after a split, at HandoffPrepared and HandoffRetired for the records of the right-hand side of a split or a merge,
 //     and through Config.Spans after a removal or a yield. Whatever else a core learns about another core's ranges, it
 //     reads from the engine.
+//   - I24. An entry that names a staged table takes effect only for the members that have staged it (applyTable). As the one
+//     exception to I1, its rows reach the engine before its applied index. The stored state says so meanwhile (IsIngesting),
+//     and the replica writes no other data. A table stays staged until a durable state has made it obsolete (TableIsObsolete).
 //
 // # Ownership
 //
@@ -195,5 +198,5 @@
 // find are in package chaos/mutants.
 //
 // Decided in ADR 0004 (workers and handoffs), 0007 (leases, elections), 0011 (slow disks), 0041 (membership
-// during elections), 0042 (the data of a new range), 0050 (merges), 0073 (spare followers).
+// during elections), 0042 (the data of a new range), 0050 (merges), 0073 (spare followers), 0099 (staged tables).
 package replica

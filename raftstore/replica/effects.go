@@ -19,6 +19,8 @@ type Effects struct {
 	// Apply holds the effects of committed entries, and is empty if its token is 0. The driver commits the Apply steps
 	// of this core in the order of Ready, as Write describes. They have no order with those of other cores (I23).
 	Apply ApplyStep
+	// Ingests have no order with the other effects. The driver reports the end of each with Ingested.
+	Ingests []Ingest
 	// Snapshots are range snapshots to create and send. The driver reports the end of each with SnapshotSent.
 	Snapshots []SendSnapshot
 	// Reservations answer ReserveSnapshot.

@@ -57,9 +57,9 @@ func CopyWithoutData(b *storage.Batch, r storage.Reader, id proto.RangeID) error
 
 // Replay applies the committed entries of all replicas in an engine. For the ranges in whole, all entries count as
 // committed, as they would under a new leader with this log. No replica applies its own removal, so each keeps its data.
-// cfg.Reader reads the engine, and commit writes to it. survivors read all stores that are left, including this one.
+// cfg.Reader reads the engine, and commit and ingest write to it. survivors read all stores that are left, including this one.
 func Replay(
-	cfg Config, survivors []storage.Reader, whole map[proto.RangeID]bool, commit func(*storage.Batch) error,
+	cfg Config, survivors []storage.Reader, whole map[proto.RangeID]bool, commit func(*storage.Batch) error, ingest func(Ingest) error,
 ) error {
 	ids, err := Ranges(cfg.Reader)
 	if err != nil {
@@ -88,7 +88,7 @@ func Replay(
 		if e.Apply.Token != 0 {
 			steps = append(steps, LogStep{Token: e.Apply.Token, Batch: e.Apply.Batch})
 		}
-		if len(steps)+len(e.Handoffs) == 0 {
+		if len(steps)+len(e.Handoffs)+len(e.Ingests) == 0 {
 			return nil
 		}
 		for i := range steps {
@@ -96,6 +96,12 @@ func Replay(
 				return err
 			}
 			c.Done(steps[i].Token)
+		}
+		for _, in := range e.Ingests {
+			if err := ingest(in); err != nil {
+				return err
+			}
+			c.Ingested(in)
 		}
 		for _, h := range e.Handoffs {
 			h.Campaign = false

@@ -34,7 +34,7 @@ func (s *site) rebuild(ctx context.Context, copies []node.Copy, result *Result) 
 			return openErr
 		}
 		defer func() { err = errors.Join(err, e.Close()) }()
-		stores = append(stores, &store{id: s.stores[i].id, e: e})
+		stores = append(stores, &store{id: s.stores[i].id, dir: s.stores[i].dir, e: e})
 	}
 	pieces, err := s.survey(ctx, stores)
 	if err != nil {

@@ -113,6 +113,8 @@ func (c *Config) report(step string, done, total int64) {
 // store is a survivor's store.
 type store struct {
 	id engine.Identity
+	// dir is the survivor's own data directory. A copy lacks its staged tables.
+	dir string
 	// e is a copy of the store. In Examine it is in memory, and has only the system range's data and what the
 	// replay writes.
 	e engine.Engine
@@ -160,7 +162,7 @@ func (s *site) open() error {
 			return err
 		}
 		s.closers = append(s.closers, e.Close)
-		st := &store{e: e, original: original}
+		st := &store{dir: c.DataDir, e: e, original: original}
 		if err = copyWithoutData(e, original); err == nil {
 			st.id, err = engine.ReadIdentity(original)
 		}

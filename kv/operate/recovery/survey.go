@@ -109,7 +109,7 @@ func replayAll(ctx context.Context, stores []*store, current bool) ([]*held, err
 		for _, st := range stores {
 			err := ctx.Err()
 			if err == nil && (round == 0 || forced[st] != nil) {
-				err = raftstore.Replay(st.e, st.id.StoreID, survivors, forced[st])
+				err = raftstore.Replay(ctx, st.e, st.dir, st.id.StoreID, survivors, forced[st])
 			}
 			if err == nil {
 				tombstones[st.id.StoreID], err = replica.Tombstones(st.e)

@@ -255,8 +255,11 @@ type LoadRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	TenantId uint32                 `protobuf:"varint,1,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`
 	// Ordered by key. An item keeps its version, unless that is 0 or the item expires.
-	Items         []*Item         `protobuf:"bytes,2,rep,name=items,proto3" json:"items,omitempty"`
-	Streams       []*LoadedStream `protobuf:"bytes,3,rep,name=streams,proto3" json:"streams,omitempty"` // ordered by name
+	Items   []*Item         `protobuf:"bytes,2,rep,name=items,proto3" json:"items,omitempty"`
+	Streams []*LoadedStream `protobuf:"bytes,3,rep,name=streams,proto3" json:"streams,omitempty"` // ordered by name
+	// Lets the rows bypass the Raft log as one file, if their range holds no other tenant. Set it only for large requests, and
+	// compare the replicas of their ranges with Admin.VerifyRange before MarkLoaded and FinishRestore.
+	AsTable       bool `protobuf:"varint,4,opt,name=as_table,json=asTable,proto3" json:"as_table,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -310,6 +313,13 @@ func (x *LoadRequest) GetStreams() []*LoadedStream {
 		return x.Streams
 	}
 	return nil
+}
+
+func (x *LoadRequest) GetAsTable() bool {
+	if x != nil {
+		return x.AsTable
+	}
+	return false
 }
 
 // LoadedStream is a part of a stream. All its parts together must have the records from the floor to the last one.
@@ -443,7 +453,7 @@ type PrepareLoadRequest struct {
 	TenantId      uint32                 `protobuf:"varint,1,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`
 	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`          // of the first row
 	Start         []byte                 `protobuf:"bytes,3,opt,name=start,proto3" json:"start,omitempty"`      // if set, a range begins here; unlike after SplitRange, it may merge later
-	End           []byte                 `protobuf:"bytes,4,opt,name=end,proto3" json:"end,omitempty"`          // likewise
+	End           []byte                 `protobuf:"bytes,4,opt,name=end,proto3" json:"end,omitempty"`          // likewise; with a start, the default is the end of the tenant
 	Digest        []byte                 `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`    // optional; see MarkLoadedRequest
 	Scatter       bool                   `protobuf:"varint,6,opt,name=scatter,proto3" json:"scatter,omitempty"` // begin to move a replica of the range, if that is empty, to a node with fewer replicas
 	unknownFields protoimpl.UnknownFields
@@ -527,6 +537,7 @@ type PrepareLoadResponse struct {
 	Loaded        bool                   `protobuf:"varint,1,opt,name=loaded,proto3" json:"loaded,omitempty"`                              // the digest is marked, so the call has done nothing
 	LeaderStore   uint64                 `protobuf:"varint,2,opt,name=leader_store,json=leaderStore,proto3" json:"leader_store,omitempty"` // 0: unknown
 	Scattering    bool                   `protobuf:"varint,3,opt,name=scattering,proto3" json:"scattering,omitempty"`                      // another call with scatter may move another replica
+	TakesTables   bool                   `protobuf:"varint,4,opt,name=takes_tables,json=takesTables,proto3" json:"takes_tables,omitempty"` // the cluster's version allows LoadRequest.as_table
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -578,6 +589,13 @@ func (x *PrepareLoadResponse) GetLeaderStore() uint64 {
 func (x *PrepareLoadResponse) GetScattering() bool {
 	if x != nil {
 		return x.Scattering
+	}
+	return false
+}
+
+func (x *PrepareLoadResponse) GetTakesTables() bool {
+	if x != nil {
+		return x.TakesTables
 	}
 	return false
 }
@@ -1286,11 +1304,12 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\fresume_token\x18\x03 \x01(\fR\vresumeToken\"r\n" +
 	"\x1cEraseTenantUserBeforeRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12:\n" +
-	"\aerasure\x18\x02 \x01(\v2 .vipkv.v1.EraseUserBeforeRequestR\aerasure\"\x82\x01\n" +
+	"\aerasure\x18\x02 \x01(\v2 .vipkv.v1.EraseUserBeforeRequestR\aerasure\"\x9d\x01\n" +
 	"\vLoadRequest\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\rR\btenantId\x12$\n" +
 	"\x05items\x18\x02 \x03(\v2\x0e.vipkv.v1.ItemR\x05items\x120\n" +
-	"\astreams\x18\x03 \x03(\v2\x16.vipkv.v1.LoadedStreamR\astreams\"\xdc\x01\n" +
+	"\astreams\x18\x03 \x03(\v2\x16.vipkv.v1.LoadedStreamR\astreams\x12\x19\n" +
+	"\bas_table\x18\x04 \x01(\bR\aasTable\"\xdc\x01\n" +
 	"\fLoadedStream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12*\n" +
 	"\arecords\x18\x02 \x03(\v2\x10.vipkv.v1.RecordR\arecords\x12*\n" +
@@ -1307,13 +1326,14 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\x05start\x18\x03 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x04 \x01(\fR\x03end\x12\x16\n" +
 	"\x06digest\x18\x05 \x01(\fR\x06digest\x12\x18\n" +
-	"\ascatter\x18\x06 \x01(\bR\ascatter\"p\n" +
+	"\ascatter\x18\x06 \x01(\bR\ascatter\"\x93\x01\n" +
 	"\x13PrepareLoadResponse\x12\x16\n" +
 	"\x06loaded\x18\x01 \x01(\bR\x06loaded\x12!\n" +
 	"\fleader_store\x18\x02 \x01(\x04R\vleaderStore\x12\x1e\n" +
 	"\n" +
 	"scattering\x18\x03 \x01(\bR\n" +
-	"scattering\"H\n" +
+	"scattering\x12!\n" +
+	"\ftakes_tables\x18\x04 \x01(\bR\vtakesTables\"H\n" +
 	"\x11MarkLoadedRequest\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\rR\btenantId\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\"\x14\n" +

@@ -81,8 +81,11 @@ func (VerificationResult) EnumDescriptor() ([]byte, []int) {
 }
 
 type VerifyRangeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // a key of the range, with its tenant's prefix, as in RangeInfo.start
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // a key of the range, with its tenant's prefix, as in RangeInfo.start
+	// The key's tenant is restoring, and waits for the result. The comparison still yields to other tenants, but the setting
+	// verify-rate-bytes does not limit it.
+	ForLoad       bool `protobuf:"varint,2,opt,name=for_load,json=forLoad,proto3" json:"for_load,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -122,6 +125,13 @@ func (x *VerifyRangeRequest) GetKey() []byte {
 		return x.Key
 	}
 	return nil
+}
+
+func (x *VerifyRangeRequest) GetForLoad() bool {
+	if x != nil {
+		return x.ForLoad
+	}
+	return false
 }
 
 // Verification is the result of comparing the replicas of a range.
@@ -393,9 +403,10 @@ var File_vipkv_v1_verify_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_verify_proto_rawDesc = "" +
 	"\n" +
-	"\x15vipkv/v1/verify.proto\x12\bvipkv.v1\"&\n" +
+	"\x15vipkv/v1/verify.proto\x12\bvipkv.v1\"A\n" +
 	"\x12VerifyRangeRequest\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\fR\x03key\"\xd4\x01\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x19\n" +
+	"\bfor_load\x18\x02 \x01(\bR\aforLoad\"\xd4\x01\n" +
 	"\fVerification\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +

@@ -287,7 +287,7 @@ func (x MergeCommand_Step) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MergeCommand_Step.Descriptor instead.
 func (MergeCommand_Step) EnumDescriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{19, 0}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{21, 0}
 }
 
 type Replica struct {
@@ -594,6 +594,9 @@ type RangeState struct {
 	MergedVersion uint64       `protobuf:"varint,22,opt,name=merged_version,json=mergedVersion,proto3" json:"merged_version,omitempty"`
 	OpenedAt      uint64       `protobuf:"fixed64,26,opt,name=opened_at,json=openedAt,proto3" json:"opened_at,omitempty"`                                            // of the last CollectCommand that had one
 	OwnRetention  OwnRetention `protobuf:"varint,27,opt,name=own_retention,json=ownRetention,proto3,enum=vipkv.node.v1.OwnRetention" json:"own_retention,omitempty"` // a split copies it, and a merge takes the lower value
+	// The index of the last accepted TableCommand. If it is above applied_index, that entry is the next, and the data may
+	// have its rows already.
+	TableIndex    uint64 `protobuf:"varint,28,opt,name=table_index,json=tableIndex,proto3" json:"table_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -738,6 +741,13 @@ func (x *RangeState) GetOwnRetention() OwnRetention {
 		return x.OwnRetention
 	}
 	return OwnRetention_OWN_RETENTION_POSSIBLE
+}
+
+func (x *RangeState) GetTableIndex() uint64 {
+	if x != nil {
+		return x.TableIndex
+	}
+	return 0
 }
 
 // Merge is an attempt to merge a range with its right-hand neighbour.
@@ -1318,6 +1328,7 @@ type Command struct {
 	//	*Command_Merge
 	//	*Command_Journal
 	//	*Command_OwnRetention
+	//	*Command_Table
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1478,6 +1489,15 @@ func (x *Command) GetOwnRetention() OwnRetention {
 	return OwnRetention_OWN_RETENTION_POSSIBLE
 }
 
+func (x *Command) GetTable() *TableCommand {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_Table); ok {
+			return x.Table
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -1523,6 +1543,10 @@ type Command_OwnRetention struct {
 	OwnRetention OwnRetention `protobuf:"varint,27,opt,name=own_retention,json=ownRetention,proto3,enum=vipkv.node.v1.OwnRetention,oneof"` // takes effect if the range has the preceding value; behind the gate version.Expiry
 }
 
+type Command_Table struct {
+	Table *TableCommand `protobuf:"bytes,28,opt,name=table,proto3,oneof"` // behind the gate version.Guarantees
+}
+
 func (*Command_Write) isCommand_Kind() {}
 
 func (*Command_Split) isCommand_Kind() {}
@@ -1543,6 +1567,8 @@ func (*Command_Journal) isCommand_Kind() {}
 
 func (*Command_OwnRetention) isCommand_Kind() {}
 
+func (*Command_Table) isCommand_Kind() {}
+
 type WriteCommand struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Tenant     uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"` // all keys of the batch have its prefix
@@ -1551,7 +1577,8 @@ type WriteCommand struct {
 	Removal    uint64                 `protobuf:"varint,4,opt,name=removal,proto3" json:"removal,omitempty"` // if the batch deletes versions of plain keys: the new value of Past.removals; else 0
 	// If not 0, the batch is also stored in the journal, at this timestamp. Behind the gate version.Standby.
 	JournalAt     uint64 `protobuf:"fixed64,8,opt,name=journal_at,json=journalAt,proto3" json:"journal_at,omitempty"`
-	Retains       bool   `protobuf:"varint,9,opt,name=retains,proto3" json:"retains,omitempty"` // the batch may give a stream a retention, so RangeState.own_retention becomes POSSIBLE
+	Retains       bool   `protobuf:"varint,9,opt,name=retains,proto3" json:"retains,omitempty"`                 // the batch may give a stream a retention, so RangeState.own_retention becomes POSSIBLE
+	AsTable       bool   `protobuf:"varint,10,opt,name=as_table,json=asTable,proto3" json:"as_table,omitempty"` // asks the proposing store to make a TableCommand of it; apply ignores it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1628,6 +1655,168 @@ func (x *WriteCommand) GetRetains() bool {
 	return false
 }
 
+func (x *WriteCommand) GetAsTable() bool {
+	if x != nil {
+		return x.AsTable
+	}
+	return false
+}
+
+// TableCommand adds the rows of a table that the stores of all replicas have staged. It also makes all other tables obsolete
+// that were staged before. An empty one does only that.
+type TableCommand struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Table         *StagedTable           `protobuf:"bytes,1,opt,name=table,proto3" json:"table,omitempty"`
+	Write         *WriteCommand          `protobuf:"bytes,2,opt,name=write,proto3" json:"write,omitempty"`                       // without a batch
+	FirstKey      []byte                 `protobuf:"bytes,3,opt,name=first_key,json=firstKey,proto3" json:"first_key,omitempty"` // the table's first and last engine key
+	LastKey       []byte                 `protobuf:"bytes,4,opt,name=last_key,json=lastKey,proto3" json:"last_key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TableCommand) Reset() {
+	*x = TableCommand{}
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TableCommand) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TableCommand) ProtoMessage() {}
+
+func (x *TableCommand) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TableCommand.ProtoReflect.Descriptor instead.
+func (*TableCommand) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *TableCommand) GetTable() *StagedTable {
+	if x != nil {
+		return x.Table
+	}
+	return nil
+}
+
+func (x *TableCommand) GetWrite() *WriteCommand {
+	if x != nil {
+		return x.Write
+	}
+	return nil
+}
+
+func (x *TableCommand) GetFirstKey() []byte {
+	if x != nil {
+		return x.FirstKey
+	}
+	return nil
+}
+
+func (x *TableCommand) GetLastKey() []byte {
+	if x != nil {
+		return x.LastKey
+	}
+	return nil
+}
+
+// StagedTable names a table, and the state of the range for which its leader has made it.
+type StagedTable struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	EpochVersion  uint64                 `protobuf:"varint,3,opt,name=epoch_version,json=epochVersion,proto3" json:"epoch_version,omitempty"`
+	EpochConf     uint64                 `protobuf:"varint,4,opt,name=epoch_conf,json=epochConf,proto3" json:"epoch_conf,omitempty"`
+	AppliedIndex  uint64                 `protobuf:"varint,5,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
+	Id            uint64                 `protobuf:"fixed64,6,opt,name=id,proto3" json:"id,omitempty"` // random
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StagedTable) Reset() {
+	*x = StagedTable{}
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StagedTable) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StagedTable) ProtoMessage() {}
+
+func (x *StagedTable) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StagedTable.ProtoReflect.Descriptor instead.
+func (*StagedTable) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *StagedTable) GetRangeId() uint64 {
+	if x != nil {
+		return x.RangeId
+	}
+	return 0
+}
+
+func (x *StagedTable) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *StagedTable) GetEpochVersion() uint64 {
+	if x != nil {
+		return x.EpochVersion
+	}
+	return 0
+}
+
+func (x *StagedTable) GetEpochConf() uint64 {
+	if x != nil {
+		return x.EpochConf
+	}
+	return 0
+}
+
+func (x *StagedTable) GetAppliedIndex() uint64 {
+	if x != nil {
+		return x.AppliedIndex
+	}
+	return 0
+}
+
+func (x *StagedTable) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
 // WritesCommand has writes of any tenants to different keys. All of them take effect, or none. None has a removal.
 type WritesCommand struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1638,7 +1827,7 @@ type WritesCommand struct {
 
 func (x *WritesCommand) Reset() {
 	*x = WritesCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1650,7 +1839,7 @@ func (x *WritesCommand) String() string {
 func (*WritesCommand) ProtoMessage() {}
 
 func (x *WritesCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1663,7 +1852,7 @@ func (x *WritesCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WritesCommand.ProtoReflect.Descriptor instead.
 func (*WritesCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *WritesCommand) GetWrites() []*WriteCommand {
@@ -1688,7 +1877,7 @@ type CollectCommand struct {
 
 func (x *CollectCommand) Reset() {
 	*x = CollectCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1700,7 +1889,7 @@ func (x *CollectCommand) String() string {
 func (*CollectCommand) ProtoMessage() {}
 
 func (x *CollectCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1713,7 +1902,7 @@ func (x *CollectCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCommand.ProtoReflect.Descriptor instead.
 func (*CollectCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CollectCommand) GetBatch() []byte {
@@ -1763,7 +1952,7 @@ type SplitCommand struct {
 
 func (x *SplitCommand) Reset() {
 	*x = SplitCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1775,7 +1964,7 @@ func (x *SplitCommand) String() string {
 func (*SplitCommand) ProtoMessage() {}
 
 func (x *SplitCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1788,7 +1977,7 @@ func (x *SplitCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitCommand.ProtoReflect.Descriptor instead.
 func (*SplitCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SplitCommand) GetLeft() *Descriptor {
@@ -1836,7 +2025,7 @@ type MergeCommand struct {
 
 func (x *MergeCommand) Reset() {
 	*x = MergeCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1848,7 +2037,7 @@ func (x *MergeCommand) String() string {
 func (*MergeCommand) ProtoMessage() {}
 
 func (x *MergeCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1861,7 +2050,7 @@ func (x *MergeCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeCommand.ProtoReflect.Descriptor instead.
 func (*MergeCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *MergeCommand) GetStep() MergeCommand_Step {
@@ -1937,7 +2126,7 @@ type MergeSignal struct {
 
 func (x *MergeSignal) Reset() {
 	*x = MergeSignal{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1949,7 +2138,7 @@ func (x *MergeSignal) String() string {
 func (*MergeSignal) ProtoMessage() {}
 
 func (x *MergeSignal) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1962,7 +2151,7 @@ func (x *MergeSignal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeSignal.ProtoReflect.Descriptor instead.
 func (*MergeSignal) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *MergeSignal) GetLeftRangeId() uint64 {
@@ -2023,7 +2212,7 @@ type TruncateCommand struct {
 
 func (x *TruncateCommand) Reset() {
 	*x = TruncateCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2035,7 +2224,7 @@ func (x *TruncateCommand) String() string {
 func (*TruncateCommand) ProtoMessage() {}
 
 func (x *TruncateCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2048,7 +2237,7 @@ func (x *TruncateCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateCommand.ProtoReflect.Descriptor instead.
 func (*TruncateCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TruncateCommand) GetIndex() uint64 {
@@ -2068,7 +2257,7 @@ type ChangeReplicasCommand struct {
 
 func (x *ChangeReplicasCommand) Reset() {
 	*x = ChangeReplicasCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2080,7 +2269,7 @@ func (x *ChangeReplicasCommand) String() string {
 func (*ChangeReplicasCommand) ProtoMessage() {}
 
 func (x *ChangeReplicasCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2093,7 +2282,7 @@ func (x *ChangeReplicasCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasCommand.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ChangeReplicasCommand) GetAfter() *Descriptor {
@@ -2157,7 +2346,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2169,7 +2358,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2182,7 +2371,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RaftMessage) GetRangeId() uint64 {
@@ -2399,7 +2588,7 @@ type DemandReport struct {
 
 func (x *DemandReport) Reset() {
 	*x = DemandReport{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2411,7 +2600,7 @@ func (x *DemandReport) String() string {
 func (*DemandReport) ProtoMessage() {}
 
 func (x *DemandReport) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2424,7 +2613,7 @@ func (x *DemandReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandReport.ProtoReflect.Descriptor instead.
 func (*DemandReport) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DemandReport) GetAsked() float32 {
@@ -2545,7 +2734,7 @@ type TenantDemand struct {
 
 func (x *TenantDemand) Reset() {
 	*x = TenantDemand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2557,7 +2746,7 @@ func (x *TenantDemand) String() string {
 func (*TenantDemand) ProtoMessage() {}
 
 func (x *TenantDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2570,7 +2759,7 @@ func (x *TenantDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantDemand.ProtoReflect.Descriptor instead.
 func (*TenantDemand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TenantDemand) GetTenant() uint32 {
@@ -2655,7 +2844,7 @@ type Strain struct {
 
 func (x *Strain) Reset() {
 	*x = Strain{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2667,7 +2856,7 @@ func (x *Strain) String() string {
 func (*Strain) ProtoMessage() {}
 
 func (x *Strain) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2680,7 +2869,7 @@ func (x *Strain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Strain.ProtoReflect.Descriptor instead.
 func (*Strain) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Strain) GetTenant() uint32 {
@@ -2717,7 +2906,7 @@ type Support struct {
 
 func (x *Support) Reset() {
 	*x = Support{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2729,7 +2918,7 @@ func (x *Support) String() string {
 func (*Support) ProtoMessage() {}
 
 func (x *Support) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2742,7 +2931,7 @@ func (x *Support) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Support.ProtoReflect.Descriptor instead.
 func (*Support) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Support) GetBoot() uint64 {
@@ -2783,7 +2972,7 @@ type SupportAnswer struct {
 
 func (x *SupportAnswer) Reset() {
 	*x = SupportAnswer{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2795,7 +2984,7 @@ func (x *SupportAnswer) String() string {
 func (*SupportAnswer) ProtoMessage() {}
 
 func (x *SupportAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2808,7 +2997,7 @@ func (x *SupportAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupportAnswer.ProtoReflect.Descriptor instead.
 func (*SupportAnswer) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SupportAnswer) GetEpoch() uint64 {
@@ -2837,7 +3026,7 @@ type LastApplied struct {
 
 func (x *LastApplied) Reset() {
 	*x = LastApplied{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2849,7 +3038,7 @@ func (x *LastApplied) String() string {
 func (*LastApplied) ProtoMessage() {}
 
 func (x *LastApplied) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2862,7 +3051,7 @@ func (x *LastApplied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastApplied.ProtoReflect.Descriptor instead.
 func (*LastApplied) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LastApplied) GetTerm() uint64 {
@@ -2897,7 +3086,7 @@ type Rest struct {
 
 func (x *Rest) Reset() {
 	*x = Rest{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2909,7 +3098,7 @@ func (x *Rest) String() string {
 func (*Rest) ProtoMessage() {}
 
 func (x *Rest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2922,7 +3111,7 @@ func (x *Rest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rest.ProtoReflect.Descriptor instead.
 func (*Rest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Rest) GetTerm() uint64 {
@@ -2950,7 +3139,7 @@ type Promise struct {
 
 func (x *Promise) Reset() {
 	*x = Promise{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2962,7 +3151,7 @@ func (x *Promise) String() string {
 func (*Promise) ProtoMessage() {}
 
 func (x *Promise) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2975,7 +3164,7 @@ func (x *Promise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promise.ProtoReflect.Descriptor instead.
 func (*Promise) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Promise) GetTerm() uint64 {
@@ -3002,7 +3191,7 @@ type Gone struct {
 
 func (x *Gone) Reset() {
 	*x = Gone{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3014,7 +3203,7 @@ func (x *Gone) String() string {
 func (*Gone) ProtoMessage() {}
 
 func (x *Gone) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3027,7 +3216,7 @@ func (x *Gone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gone.ProtoReflect.Descriptor instead.
 func (*Gone) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Gone) GetNextReplicaId() uint64 {
@@ -3046,7 +3235,7 @@ type RaftBatch struct {
 
 func (x *RaftBatch) Reset() {
 	*x = RaftBatch{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3058,7 +3247,7 @@ func (x *RaftBatch) String() string {
 func (*RaftBatch) ProtoMessage() {}
 
 func (x *RaftBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3071,7 +3260,7 @@ func (x *RaftBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftBatch.ProtoReflect.Descriptor instead.
 func (*RaftBatch) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RaftBatch) GetMessages() []*RaftMessage {
@@ -3094,7 +3283,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3106,7 +3295,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3119,7 +3308,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{34}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SnapshotHeader) GetMessage() *RaftMessage {
@@ -3158,6 +3347,8 @@ type SnapshotChunk struct {
 	//	*SnapshotChunk_Data
 	//	*SnapshotChunk_TableEnd
 	//	*SnapshotChunk_End
+	//	*SnapshotChunk_Stage
+	//	*SnapshotChunk_PlainData
 	Kind          isSnapshotChunk_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3165,7 +3356,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3177,7 +3368,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3190,7 +3381,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{35}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SnapshotChunk) GetKind() isSnapshotChunk_Kind {
@@ -3236,6 +3427,24 @@ func (x *SnapshotChunk) GetEnd() *SnapshotEnd {
 	return nil
 }
 
+func (x *SnapshotChunk) GetStage() *StageHeader {
+	if x != nil {
+		if x, ok := x.Kind.(*SnapshotChunk_Stage); ok {
+			return x.Stage
+		}
+	}
+	return nil
+}
+
+func (x *SnapshotChunk) GetPlainData() []byte {
+	if x != nil {
+		if x, ok := x.Kind.(*SnapshotChunk_PlainData); ok {
+			return x.PlainData
+		}
+	}
+	return nil
+}
+
 type isSnapshotChunk_Kind interface {
 	isSnapshotChunk_Kind()
 }
@@ -3256,6 +3465,15 @@ type SnapshotChunk_End struct {
 	End *SnapshotEnd `protobuf:"bytes,4,opt,name=end,proto3,oneof"`
 }
 
+type SnapshotChunk_Stage struct {
+	// These lie behind the gate version.Guarantees.
+	Stage *StageHeader `protobuf:"bytes,5,opt,name=stage,proto3,oneof"`
+}
+
+type SnapshotChunk_PlainData struct {
+	PlainData []byte `protobuf:"bytes,6,opt,name=plain_data,json=plainData,proto3,oneof"` // as data, but not compressed
+}
+
 func (*SnapshotChunk_Header) isSnapshotChunk_Kind() {}
 
 func (*SnapshotChunk_Data) isSnapshotChunk_Kind() {}
@@ -3263,6 +3481,71 @@ func (*SnapshotChunk_Data) isSnapshotChunk_Kind() {}
 func (*SnapshotChunk_TableEnd) isSnapshotChunk_Kind() {}
 
 func (*SnapshotChunk_End) isSnapshotChunk_Kind() {}
+
+func (*SnapshotChunk_Stage) isSnapshotChunk_Kind() {}
+
+func (*SnapshotChunk_PlainData) isSnapshotChunk_Kind() {}
+
+// StageHeader begins a stream with one table to stage. The only answer follows SnapshotEnd, unless it is a refusal.
+type StageHeader struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Table         *StagedTable           `protobuf:"bytes,1,opt,name=table,proto3" json:"table,omitempty"`
+	ReplicaId     uint64                 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"` // the receiver's
+	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StageHeader) Reset() {
+	*x = StageHeader{}
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StageHeader) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StageHeader) ProtoMessage() {}
+
+func (x *StageHeader) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StageHeader.ProtoReflect.Descriptor instead.
+func (*StageHeader) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *StageHeader) GetTable() *StagedTable {
+	if x != nil {
+		return x.Table
+	}
+	return nil
+}
+
+func (x *StageHeader) GetReplicaId() uint64 {
+	if x != nil {
+		return x.ReplicaId
+	}
+	return 0
+}
+
+func (x *StageHeader) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
 
 type TableEnd struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3274,7 +3557,7 @@ type TableEnd struct {
 
 func (x *TableEnd) Reset() {
 	*x = TableEnd{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[36]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3286,7 +3569,7 @@ func (x *TableEnd) String() string {
 func (*TableEnd) ProtoMessage() {}
 
 func (x *TableEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[36]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3299,7 +3582,7 @@ func (x *TableEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableEnd.ProtoReflect.Descriptor instead.
 func (*TableEnd) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{36}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *TableEnd) GetBytes() uint64 {
@@ -3325,7 +3608,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[37]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3337,7 +3620,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[37]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3350,7 +3633,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{37}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SnapshotEnd) GetTables() uint32 {
@@ -3372,7 +3655,7 @@ type SnapshotResponse struct {
 
 func (x *SnapshotResponse) Reset() {
 	*x = SnapshotResponse{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[38]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3384,7 +3667,7 @@ func (x *SnapshotResponse) String() string {
 func (*SnapshotResponse) ProtoMessage() {}
 
 func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[38]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3397,7 +3680,7 @@ func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{38}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SnapshotResponse) GetAccepted() bool {
@@ -3455,7 +3738,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x04vote\x18\x02 \x01(\x04R\x04vote\x12\x16\n" +
 	"\x06commit\x18\x03 \x01(\x04R\x06commit\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x04 \x01(\x04R\treplicaId\"\x8c\x05\n" +
+	"replica_id\x18\x04 \x01(\x04R\treplicaId\"\xad\x05\n" +
 	"\n" +
 	"RangeState\x12-\n" +
 	"\x04desc\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04desc\x12#\n" +
@@ -3476,7 +3759,9 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x06freeze\x18\x15 \x01(\v2\x15.vipkv.node.v1.FreezeR\x06freeze\x12%\n" +
 	"\x0emerged_version\x18\x16 \x01(\x04R\rmergedVersion\x12\x1b\n" +
 	"\topened_at\x18\x1a \x01(\x06R\bopenedAt\x12@\n" +
-	"\rown_retention\x18\x1b \x01(\x0e2\x1b.vipkv.node.v1.OwnRetentionR\fownRetention\"\x8f\x02\n" +
+	"\rown_retention\x18\x1b \x01(\x0e2\x1b.vipkv.node.v1.OwnRetentionR\fownRetention\x12\x1f\n" +
+	"\vtable_index\x18\x1c \x01(\x04R\n" +
+	"tableIndex\"\x8f\x02\n" +
 	"\x05Merge\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\x04R\aattempt\x120\n" +
 	"\x05phase\x18\x02 \x01(\x0e2\x1a.vipkv.node.v1.Merge.PhaseR\x05phase\x12/\n" +
@@ -3521,7 +3806,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\tTombstone\x12&\n" +
 	"\x0fnext_replica_id\x18\x01 \x01(\x04R\rnextReplicaId\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x04R\aversion\"\xbe\x05\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"\xf3\x05\n" +
 	"\aCommand\x12\x1f\n" +
 	"\vproposal_id\x18\x01 \x01(\x04R\n" +
 	"proposalId\x12%\n" +
@@ -3540,8 +3825,9 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x06writes\x18\x0f \x01(\v2\x1c.vipkv.node.v1.WritesCommandH\x00R\x06writes\x123\n" +
 	"\x05merge\x18\x14 \x01(\v2\x1b.vipkv.node.v1.MergeCommandH\x00R\x05merge\x12\x1a\n" +
 	"\ajournal\x18\x18 \x01(\fH\x00R\ajournal\x12B\n" +
-	"\rown_retention\x18\x1b \x01(\x0e2\x1b.vipkv.node.v1.OwnRetentionH\x00R\fownRetentionB\x06\n" +
-	"\x04kind\"\xb0\x01\n" +
+	"\rown_retention\x18\x1b \x01(\x0e2\x1b.vipkv.node.v1.OwnRetentionH\x00R\fownRetention\x123\n" +
+	"\x05table\x18\x1c \x01(\v2\x1b.vipkv.node.v1.TableCommandH\x00R\x05tableB\x06\n" +
+	"\x04kind\"\xcb\x01\n" +
 	"\fWriteCommand\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x14\n" +
 	"\x05batch\x18\x02 \x01(\fR\x05batch\x12\x1f\n" +
@@ -3550,7 +3836,22 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\aremoval\x18\x04 \x01(\x04R\aremoval\x12\x1d\n" +
 	"\n" +
 	"journal_at\x18\b \x01(\x06R\tjournalAt\x12\x18\n" +
-	"\aretains\x18\t \x01(\bR\aretains\"D\n" +
+	"\aretains\x18\t \x01(\bR\aretains\x12\x19\n" +
+	"\bas_table\x18\n" +
+	" \x01(\bR\aasTable\"\xab\x01\n" +
+	"\fTableCommand\x120\n" +
+	"\x05table\x18\x01 \x01(\v2\x1a.vipkv.node.v1.StagedTableR\x05table\x121\n" +
+	"\x05write\x18\x02 \x01(\v2\x1b.vipkv.node.v1.WriteCommandR\x05write\x12\x1b\n" +
+	"\tfirst_key\x18\x03 \x01(\fR\bfirstKey\x12\x19\n" +
+	"\blast_key\x18\x04 \x01(\fR\alastKey\"\xb5\x01\n" +
+	"\vStagedTable\x12\x19\n" +
+	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x12\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\x12#\n" +
+	"\repoch_version\x18\x03 \x01(\x04R\fepochVersion\x12\x1d\n" +
+	"\n" +
+	"epoch_conf\x18\x04 \x01(\x04R\tepochConf\x12#\n" +
+	"\rapplied_index\x18\x05 \x01(\x04R\fappliedIndex\x12\x0e\n" +
+	"\x02id\x18\x06 \x01(\x06R\x02id\"D\n" +
 	"\rWritesCommand\x123\n" +
 	"\x06writes\x18\x01 \x03(\v2\x1b.vipkv.node.v1.WriteCommandR\x06writes\"\xa7\x01\n" +
 	"\x0eCollectCommand\x12\x14\n" +
@@ -3700,13 +4001,21 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\amessage\x18\x01 \x01(\v2\x1a.vipkv.node.v1.RaftMessageR\amessage\x12/\n" +
 	"\x05state\x18\x02 \x01(\v2\x19.vipkv.node.v1.RangeStateR\x05state\x12;\n" +
 	"\ttruncated\x18\x03 \x01(\v2\x1d.vipkv.node.v1.TruncatedStateR\ttruncated\x12+\n" +
-	"\x11approximate_bytes\x18\x04 \x01(\x04R\x10approximateBytes\"\xce\x01\n" +
+	"\x11approximate_bytes\x18\x04 \x01(\x04R\x10approximateBytes\"\xa3\x02\n" +
 	"\rSnapshotChunk\x127\n" +
 	"\x06header\x18\x01 \x01(\v2\x1d.vipkv.node.v1.SnapshotHeaderH\x00R\x06header\x12\x14\n" +
 	"\x04data\x18\x02 \x01(\fH\x00R\x04data\x126\n" +
 	"\ttable_end\x18\x03 \x01(\v2\x17.vipkv.node.v1.TableEndH\x00R\btableEnd\x12.\n" +
-	"\x03end\x18\x04 \x01(\v2\x1a.vipkv.node.v1.SnapshotEndH\x00R\x03endB\x06\n" +
-	"\x04kind\"<\n" +
+	"\x03end\x18\x04 \x01(\v2\x1a.vipkv.node.v1.SnapshotEndH\x00R\x03end\x122\n" +
+	"\x05stage\x18\x05 \x01(\v2\x1a.vipkv.node.v1.StageHeaderH\x00R\x05stage\x12\x1f\n" +
+	"\n" +
+	"plain_data\x18\x06 \x01(\fH\x00R\tplainDataB\x06\n" +
+	"\x04kind\"t\n" +
+	"\vStageHeader\x120\n" +
+	"\x05table\x18\x01 \x01(\v2\x1a.vipkv.node.v1.StagedTableR\x05table\x12\x1d\n" +
+	"\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"<\n" +
 	"\bTableEnd\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x12\x1a\n" +
 	"\bxxhash64\x18\x02 \x01(\x04R\bxxhash64\"%\n" +
@@ -3744,7 +4053,7 @@ func file_vipkv_node_v1_raftstore_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_raftstore_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_vipkv_node_v1_raftstore_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_vipkv_node_v1_raftstore_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_vipkv_node_v1_raftstore_proto_goTypes = []any{
 	(ReplicaRole)(0),              // 0: vipkv.node.v1.ReplicaRole
 	(Border)(0),                   // 1: vipkv.node.v1.Border
@@ -3767,29 +4076,32 @@ var file_vipkv_node_v1_raftstore_proto_goTypes = []any{
 	(*Tombstone)(nil),             // 18: vipkv.node.v1.Tombstone
 	(*Command)(nil),               // 19: vipkv.node.v1.Command
 	(*WriteCommand)(nil),          // 20: vipkv.node.v1.WriteCommand
-	(*WritesCommand)(nil),         // 21: vipkv.node.v1.WritesCommand
-	(*CollectCommand)(nil),        // 22: vipkv.node.v1.CollectCommand
-	(*SplitCommand)(nil),          // 23: vipkv.node.v1.SplitCommand
-	(*MergeCommand)(nil),          // 24: vipkv.node.v1.MergeCommand
-	(*MergeSignal)(nil),           // 25: vipkv.node.v1.MergeSignal
-	(*TruncateCommand)(nil),       // 26: vipkv.node.v1.TruncateCommand
-	(*ChangeReplicasCommand)(nil), // 27: vipkv.node.v1.ChangeReplicasCommand
-	(*RaftMessage)(nil),           // 28: vipkv.node.v1.RaftMessage
-	(*DemandReport)(nil),          // 29: vipkv.node.v1.DemandReport
-	(*TenantDemand)(nil),          // 30: vipkv.node.v1.TenantDemand
-	(*Strain)(nil),                // 31: vipkv.node.v1.Strain
-	(*Support)(nil),               // 32: vipkv.node.v1.Support
-	(*SupportAnswer)(nil),         // 33: vipkv.node.v1.SupportAnswer
-	(*LastApplied)(nil),           // 34: vipkv.node.v1.LastApplied
-	(*Rest)(nil),                  // 35: vipkv.node.v1.Rest
-	(*Promise)(nil),               // 36: vipkv.node.v1.Promise
-	(*Gone)(nil),                  // 37: vipkv.node.v1.Gone
-	(*RaftBatch)(nil),             // 38: vipkv.node.v1.RaftBatch
-	(*SnapshotHeader)(nil),        // 39: vipkv.node.v1.SnapshotHeader
-	(*SnapshotChunk)(nil),         // 40: vipkv.node.v1.SnapshotChunk
-	(*TableEnd)(nil),              // 41: vipkv.node.v1.TableEnd
-	(*SnapshotEnd)(nil),           // 42: vipkv.node.v1.SnapshotEnd
-	(*SnapshotResponse)(nil),      // 43: vipkv.node.v1.SnapshotResponse
+	(*TableCommand)(nil),          // 21: vipkv.node.v1.TableCommand
+	(*StagedTable)(nil),           // 22: vipkv.node.v1.StagedTable
+	(*WritesCommand)(nil),         // 23: vipkv.node.v1.WritesCommand
+	(*CollectCommand)(nil),        // 24: vipkv.node.v1.CollectCommand
+	(*SplitCommand)(nil),          // 25: vipkv.node.v1.SplitCommand
+	(*MergeCommand)(nil),          // 26: vipkv.node.v1.MergeCommand
+	(*MergeSignal)(nil),           // 27: vipkv.node.v1.MergeSignal
+	(*TruncateCommand)(nil),       // 28: vipkv.node.v1.TruncateCommand
+	(*ChangeReplicasCommand)(nil), // 29: vipkv.node.v1.ChangeReplicasCommand
+	(*RaftMessage)(nil),           // 30: vipkv.node.v1.RaftMessage
+	(*DemandReport)(nil),          // 31: vipkv.node.v1.DemandReport
+	(*TenantDemand)(nil),          // 32: vipkv.node.v1.TenantDemand
+	(*Strain)(nil),                // 33: vipkv.node.v1.Strain
+	(*Support)(nil),               // 34: vipkv.node.v1.Support
+	(*SupportAnswer)(nil),         // 35: vipkv.node.v1.SupportAnswer
+	(*LastApplied)(nil),           // 36: vipkv.node.v1.LastApplied
+	(*Rest)(nil),                  // 37: vipkv.node.v1.Rest
+	(*Promise)(nil),               // 38: vipkv.node.v1.Promise
+	(*Gone)(nil),                  // 39: vipkv.node.v1.Gone
+	(*RaftBatch)(nil),             // 40: vipkv.node.v1.RaftBatch
+	(*SnapshotHeader)(nil),        // 41: vipkv.node.v1.SnapshotHeader
+	(*SnapshotChunk)(nil),         // 42: vipkv.node.v1.SnapshotChunk
+	(*StageHeader)(nil),           // 43: vipkv.node.v1.StageHeader
+	(*TableEnd)(nil),              // 44: vipkv.node.v1.TableEnd
+	(*SnapshotEnd)(nil),           // 45: vipkv.node.v1.SnapshotEnd
+	(*SnapshotResponse)(nil),      // 46: vipkv.node.v1.SnapshotResponse
 }
 var file_vipkv_node_v1_raftstore_proto_depIdxs = []int32{
 	0,  // 0: vipkv.node.v1.Replica.role:type_name -> vipkv.node.v1.ReplicaRole
@@ -3805,54 +4117,59 @@ var file_vipkv_node_v1_raftstore_proto_depIdxs = []int32{
 	2,  // 10: vipkv.node.v1.RangeState.own_retention:type_name -> vipkv.node.v1.OwnRetention
 	3,  // 11: vipkv.node.v1.Merge.phase:type_name -> vipkv.node.v1.Merge.Phase
 	7,  // 12: vipkv.node.v1.Merge.right:type_name -> vipkv.node.v1.Descriptor
-	34, // 13: vipkv.node.v1.Origin.split:type_name -> vipkv.node.v1.LastApplied
+	36, // 13: vipkv.node.v1.Origin.split:type_name -> vipkv.node.v1.LastApplied
 	16, // 14: vipkv.node.v1.Past.expiring:type_name -> vipkv.node.v1.Expiring
 	15, // 15: vipkv.node.v1.Past.tenants:type_name -> vipkv.node.v1.TenantsPast
 	16, // 16: vipkv.node.v1.TenantsPast.expiring:type_name -> vipkv.node.v1.Expiring
 	20, // 17: vipkv.node.v1.Command.write:type_name -> vipkv.node.v1.WriteCommand
-	23, // 18: vipkv.node.v1.Command.split:type_name -> vipkv.node.v1.SplitCommand
-	26, // 19: vipkv.node.v1.Command.truncate:type_name -> vipkv.node.v1.TruncateCommand
-	27, // 20: vipkv.node.v1.Command.change_replicas:type_name -> vipkv.node.v1.ChangeReplicasCommand
-	22, // 21: vipkv.node.v1.Command.collect:type_name -> vipkv.node.v1.CollectCommand
-	21, // 22: vipkv.node.v1.Command.writes:type_name -> vipkv.node.v1.WritesCommand
-	24, // 23: vipkv.node.v1.Command.merge:type_name -> vipkv.node.v1.MergeCommand
+	25, // 18: vipkv.node.v1.Command.split:type_name -> vipkv.node.v1.SplitCommand
+	28, // 19: vipkv.node.v1.Command.truncate:type_name -> vipkv.node.v1.TruncateCommand
+	29, // 20: vipkv.node.v1.Command.change_replicas:type_name -> vipkv.node.v1.ChangeReplicasCommand
+	24, // 21: vipkv.node.v1.Command.collect:type_name -> vipkv.node.v1.CollectCommand
+	23, // 22: vipkv.node.v1.Command.writes:type_name -> vipkv.node.v1.WritesCommand
+	26, // 23: vipkv.node.v1.Command.merge:type_name -> vipkv.node.v1.MergeCommand
 	2,  // 24: vipkv.node.v1.Command.own_retention:type_name -> vipkv.node.v1.OwnRetention
-	20, // 25: vipkv.node.v1.WritesCommand.writes:type_name -> vipkv.node.v1.WriteCommand
-	14, // 26: vipkv.node.v1.CollectCommand.past:type_name -> vipkv.node.v1.Past
-	7,  // 27: vipkv.node.v1.SplitCommand.left:type_name -> vipkv.node.v1.Descriptor
-	7,  // 28: vipkv.node.v1.SplitCommand.right:type_name -> vipkv.node.v1.Descriptor
-	4,  // 29: vipkv.node.v1.MergeCommand.step:type_name -> vipkv.node.v1.MergeCommand.Step
-	10, // 30: vipkv.node.v1.MergeCommand.merge:type_name -> vipkv.node.v1.Merge
-	14, // 31: vipkv.node.v1.MergeCommand.right_past:type_name -> vipkv.node.v1.Past
-	1,  // 32: vipkv.node.v1.MergeCommand.border:type_name -> vipkv.node.v1.Border
-	2,  // 33: vipkv.node.v1.MergeCommand.right_own_retention:type_name -> vipkv.node.v1.OwnRetention
-	10, // 34: vipkv.node.v1.MergeSignal.merge:type_name -> vipkv.node.v1.Merge
-	14, // 35: vipkv.node.v1.MergeSignal.past:type_name -> vipkv.node.v1.Past
-	2,  // 36: vipkv.node.v1.MergeSignal.own_retention:type_name -> vipkv.node.v1.OwnRetention
-	7,  // 37: vipkv.node.v1.ChangeReplicasCommand.after:type_name -> vipkv.node.v1.Descriptor
-	37, // 38: vipkv.node.v1.RaftMessage.gone:type_name -> vipkv.node.v1.Gone
-	34, // 39: vipkv.node.v1.RaftMessage.last_applied:type_name -> vipkv.node.v1.LastApplied
-	31, // 40: vipkv.node.v1.RaftMessage.strain:type_name -> vipkv.node.v1.Strain
-	29, // 41: vipkv.node.v1.RaftMessage.demand:type_name -> vipkv.node.v1.DemandReport
-	32, // 42: vipkv.node.v1.RaftMessage.support:type_name -> vipkv.node.v1.Support
-	35, // 43: vipkv.node.v1.RaftMessage.rest:type_name -> vipkv.node.v1.Rest
-	36, // 44: vipkv.node.v1.RaftMessage.inquiry:type_name -> vipkv.node.v1.Promise
-	36, // 45: vipkv.node.v1.RaftMessage.release:type_name -> vipkv.node.v1.Promise
-	25, // 46: vipkv.node.v1.RaftMessage.merge:type_name -> vipkv.node.v1.MergeSignal
-	30, // 47: vipkv.node.v1.DemandReport.tenants:type_name -> vipkv.node.v1.TenantDemand
-	33, // 48: vipkv.node.v1.Support.answer:type_name -> vipkv.node.v1.SupportAnswer
-	28, // 49: vipkv.node.v1.RaftBatch.messages:type_name -> vipkv.node.v1.RaftMessage
-	28, // 50: vipkv.node.v1.SnapshotHeader.message:type_name -> vipkv.node.v1.RaftMessage
-	9,  // 51: vipkv.node.v1.SnapshotHeader.state:type_name -> vipkv.node.v1.RangeState
-	17, // 52: vipkv.node.v1.SnapshotHeader.truncated:type_name -> vipkv.node.v1.TruncatedState
-	39, // 53: vipkv.node.v1.SnapshotChunk.header:type_name -> vipkv.node.v1.SnapshotHeader
-	41, // 54: vipkv.node.v1.SnapshotChunk.table_end:type_name -> vipkv.node.v1.TableEnd
-	42, // 55: vipkv.node.v1.SnapshotChunk.end:type_name -> vipkv.node.v1.SnapshotEnd
-	56, // [56:56] is the sub-list for method output_type
-	56, // [56:56] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	21, // 25: vipkv.node.v1.Command.table:type_name -> vipkv.node.v1.TableCommand
+	22, // 26: vipkv.node.v1.TableCommand.table:type_name -> vipkv.node.v1.StagedTable
+	20, // 27: vipkv.node.v1.TableCommand.write:type_name -> vipkv.node.v1.WriteCommand
+	20, // 28: vipkv.node.v1.WritesCommand.writes:type_name -> vipkv.node.v1.WriteCommand
+	14, // 29: vipkv.node.v1.CollectCommand.past:type_name -> vipkv.node.v1.Past
+	7,  // 30: vipkv.node.v1.SplitCommand.left:type_name -> vipkv.node.v1.Descriptor
+	7,  // 31: vipkv.node.v1.SplitCommand.right:type_name -> vipkv.node.v1.Descriptor
+	4,  // 32: vipkv.node.v1.MergeCommand.step:type_name -> vipkv.node.v1.MergeCommand.Step
+	10, // 33: vipkv.node.v1.MergeCommand.merge:type_name -> vipkv.node.v1.Merge
+	14, // 34: vipkv.node.v1.MergeCommand.right_past:type_name -> vipkv.node.v1.Past
+	1,  // 35: vipkv.node.v1.MergeCommand.border:type_name -> vipkv.node.v1.Border
+	2,  // 36: vipkv.node.v1.MergeCommand.right_own_retention:type_name -> vipkv.node.v1.OwnRetention
+	10, // 37: vipkv.node.v1.MergeSignal.merge:type_name -> vipkv.node.v1.Merge
+	14, // 38: vipkv.node.v1.MergeSignal.past:type_name -> vipkv.node.v1.Past
+	2,  // 39: vipkv.node.v1.MergeSignal.own_retention:type_name -> vipkv.node.v1.OwnRetention
+	7,  // 40: vipkv.node.v1.ChangeReplicasCommand.after:type_name -> vipkv.node.v1.Descriptor
+	39, // 41: vipkv.node.v1.RaftMessage.gone:type_name -> vipkv.node.v1.Gone
+	36, // 42: vipkv.node.v1.RaftMessage.last_applied:type_name -> vipkv.node.v1.LastApplied
+	33, // 43: vipkv.node.v1.RaftMessage.strain:type_name -> vipkv.node.v1.Strain
+	31, // 44: vipkv.node.v1.RaftMessage.demand:type_name -> vipkv.node.v1.DemandReport
+	34, // 45: vipkv.node.v1.RaftMessage.support:type_name -> vipkv.node.v1.Support
+	37, // 46: vipkv.node.v1.RaftMessage.rest:type_name -> vipkv.node.v1.Rest
+	38, // 47: vipkv.node.v1.RaftMessage.inquiry:type_name -> vipkv.node.v1.Promise
+	38, // 48: vipkv.node.v1.RaftMessage.release:type_name -> vipkv.node.v1.Promise
+	27, // 49: vipkv.node.v1.RaftMessage.merge:type_name -> vipkv.node.v1.MergeSignal
+	32, // 50: vipkv.node.v1.DemandReport.tenants:type_name -> vipkv.node.v1.TenantDemand
+	35, // 51: vipkv.node.v1.Support.answer:type_name -> vipkv.node.v1.SupportAnswer
+	30, // 52: vipkv.node.v1.RaftBatch.messages:type_name -> vipkv.node.v1.RaftMessage
+	30, // 53: vipkv.node.v1.SnapshotHeader.message:type_name -> vipkv.node.v1.RaftMessage
+	9,  // 54: vipkv.node.v1.SnapshotHeader.state:type_name -> vipkv.node.v1.RangeState
+	17, // 55: vipkv.node.v1.SnapshotHeader.truncated:type_name -> vipkv.node.v1.TruncatedState
+	41, // 56: vipkv.node.v1.SnapshotChunk.header:type_name -> vipkv.node.v1.SnapshotHeader
+	44, // 57: vipkv.node.v1.SnapshotChunk.table_end:type_name -> vipkv.node.v1.TableEnd
+	45, // 58: vipkv.node.v1.SnapshotChunk.end:type_name -> vipkv.node.v1.SnapshotEnd
+	43, // 59: vipkv.node.v1.SnapshotChunk.stage:type_name -> vipkv.node.v1.StageHeader
+	22, // 60: vipkv.node.v1.StageHeader.table:type_name -> vipkv.node.v1.StagedTable
+	61, // [61:61] is the sub-list for method output_type
+	61, // [61:61] is the sub-list for method input_type
+	61, // [61:61] is the sub-list for extension type_name
+	61, // [61:61] is the sub-list for extension extendee
+	0,  // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_raftstore_proto_init() }
@@ -3871,12 +4188,15 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 		(*Command_Merge)(nil),
 		(*Command_Journal)(nil),
 		(*Command_OwnRetention)(nil),
+		(*Command_Table)(nil),
 	}
-	file_vipkv_node_v1_raftstore_proto_msgTypes[35].OneofWrappers = []any{
+	file_vipkv_node_v1_raftstore_proto_msgTypes[37].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Data)(nil),
 		(*SnapshotChunk_TableEnd)(nil),
 		(*SnapshotChunk_End)(nil),
+		(*SnapshotChunk_Stage)(nil),
+		(*SnapshotChunk_PlainData)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3884,7 +4204,7 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_raftstore_proto_rawDesc), len(file_vipkv_node_v1_raftstore_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   39,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -202,6 +202,16 @@ func (m *WriteCommand) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.AsTable {
+		i--
+		if m.AsTable {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x50
+	}
 	if m.Retains {
 		i--
 		if m.Retains {
@@ -538,6 +548,9 @@ func (m *Command) PlainVT() bool {
 	if m.GetOwnRetention() < 0 {
 		return false
 	}
+	if _, ok := m.Kind.(*Command_Table); ok {
+		return false
+	}
 	return len(m.unknownFields) == 0
 }
 
@@ -562,7 +575,7 @@ func (m *WriteCommand) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *WriteCommand) {
-	_ = &WriteCommand{protoimpl.MessageState{}, m.Tenant, m.Batch, m.DeltaBytes, m.Removal, m.JournalAt, m.Retains, nil, 0}
+	_ = &WriteCommand{protoimpl.MessageState{}, m.Tenant, m.Batch, m.DeltaBytes, m.Removal, m.JournalAt, m.Retains, m.AsTable, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -775,6 +788,9 @@ func (m *WriteCommand) SizeVT() (n int) {
 		n += 9
 	}
 	if m.Retains {
+		n += 2
+	}
+	if m.AsTable {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -1305,6 +1321,26 @@ func (m *WriteCommand) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Retains = bool(v != 0)
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field AsTable", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.AsTable = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

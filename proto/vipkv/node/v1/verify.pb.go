@@ -26,6 +26,7 @@ type ReplicaRef struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
 	ReplicaId     uint64                 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	ForLoad       bool                   `protobuf:"varint,3,opt,name=for_load,json=forLoad,proto3" json:"for_load,omitempty"` // in Check and Pin: see vipkv.v1.VerifyRangeRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -72,6 +73,13 @@ func (x *ReplicaRef) GetReplicaId() uint64 {
 		return x.ReplicaId
 	}
 	return 0
+}
+
+func (x *ReplicaRef) GetForLoad() bool {
+	if x != nil {
+		return x.ForLoad
+	}
+	return false
 }
 
 type PinRequest struct {
@@ -130,6 +138,7 @@ type PinResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`             // the applied index in the view
 	Quarantined   bool                   `protobuf:"varint,2,opt,name=quarantined,proto3" json:"quarantined,omitempty"` // nothing was pinned
+	Ingesting     bool                   `protobuf:"varint,3,opt,name=ingesting,proto3" json:"ingesting,omitempty"`     // the view may have rows of the next entry, so the check needs a checkpoint
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -174,6 +183,13 @@ func (x *PinResponse) GetIndex() uint64 {
 func (x *PinResponse) GetQuarantined() bool {
 	if x != nil {
 		return x.Quarantined
+	}
+	return false
+}
+
+func (x *PinResponse) GetIngesting() bool {
+	if x != nil {
+		return x.Ingesting
 	}
 	return false
 }
@@ -370,19 +386,21 @@ var File_vipkv_node_v1_verify_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_verify_proto_rawDesc = "" +
 	"\n" +
-	"\x1avipkv/node/v1/verify.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/node.proto\x1a\x15vipkv/v1/verify.proto\"F\n" +
+	"\x1avipkv/node/v1/verify.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/node.proto\x1a\x15vipkv/v1/verify.proto\"a\n" +
 	"\n" +
 	"ReplicaRef\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x02 \x01(\x04R\treplicaId\"W\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x19\n" +
+	"\bfor_load\x18\x03 \x01(\bR\aforLoad\"W\n" +
 	"\n" +
 	"PinRequest\x12\x14\n" +
 	"\x05check\x18\x01 \x01(\x06R\x05check\x123\n" +
-	"\areplica\x18\x02 \x01(\v2\x19.vipkv.node.v1.ReplicaRefR\areplica\"E\n" +
+	"\areplica\x18\x02 \x01(\v2\x19.vipkv.node.v1.ReplicaRefR\areplica\"c\n" +
 	"\vPinResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12 \n" +
-	"\vquarantined\x18\x02 \x01(\bR\vquarantined\"J\n" +
+	"\vquarantined\x18\x02 \x01(\bR\vquarantined\x12\x1c\n" +
+	"\tingesting\x18\x03 \x01(\bR\tingesting\"J\n" +
 	"\rDigestRequest\x12\x14\n" +
 	"\x05check\x18\x01 \x01(\x06R\x05check\x12#\n" +
 	"\rat_checkpoint\x18\x02 \x01(\bR\fatCheckpoint\"|\n" +

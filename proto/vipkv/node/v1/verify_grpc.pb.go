@@ -33,7 +33,7 @@ const (
 //
 // Verifier compares the replicas of ranges (package kv/node/verify). It is behind the gate version.Checks.
 type VerifierClient interface {
-	// Check compares the replicas of a range that the called store leads. Only range_id is set.
+	// Check compares the replicas of a range that the called store leads. replica_id is not set.
 	Check(ctx context.Context, in *ReplicaRef, opts ...grpc.CallOption) (*v1.Verification, error)
 	// Pin keeps a view of a replica for a short while. The checkpoint with the same id, if one follows, replaces the view.
 	Pin(ctx context.Context, in *PinRequest, opts ...grpc.CallOption) (*PinResponse, error)
@@ -109,7 +109,7 @@ func (c *verifierClient) Evict(ctx context.Context, in *ReplicaRef, opts ...grpc
 //
 // Verifier compares the replicas of ranges (package kv/node/verify). It is behind the gate version.Checks.
 type VerifierServer interface {
-	// Check compares the replicas of a range that the called store leads. Only range_id is set.
+	// Check compares the replicas of a range that the called store leads. replica_id is not set.
 	Check(context.Context, *ReplicaRef) (*v1.Verification, error)
 	// Pin keeps a view of a replica for a short while. The checkpoint with the same id, if one follows, replaces the view.
 	Pin(context.Context, *PinRequest) (*PinResponse, error)
