@@ -13,5 +13,5 @@ if [ $# -gt 0 ]; then
 fi
 go build -C "$source" -o "$work/vipkv" ./cmd/vipkv
 VERSION=0.0.0 make -C "$source" dist-clients
-go test ./chaos/suite/compat -count=1 -v -run '^TestWrite(Sample|SampleOfAPair|SampleOfAPromotion|SampleOfRestoredClusters|SampleOfUnfinishedWork|UserFiles)$' -writer="$work/vipkv" -sdks="$source/bin/.clients"
+go test ./chaos/suite/compat -count=1 -v -run '^TestWrite(Sample|SampleOfAPair|SampleOfAPromotion|SampleOfRestoredClusters|SampleOfUnfinishedWork|SampleOfAStagedTable|UserFiles)$' -writer="$work/vipkv" -sdks="$source/bin/.clients"
 go test ./chaos/suite/compat -count=1

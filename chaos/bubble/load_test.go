@@ -39,10 +39,13 @@ func (w *loadWorld) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-func withLoadWorld(t *testing.T, nodes int, scenario func(*testing.T, *loadWorld)) {
+func withLoadWorld(t *testing.T, nodes int, scenario func(*testing.T, *loadWorld), amend ...func(*bubble.Options)) {
 	inBubble(t, func(t *testing.T) {
 		w, o := &loadWorld{t: t}, options(t)
 		o.Log = io.MultiWriter(w, cmp.Or(o.Log, io.Discard))
+		for _, f := range amend {
+			f(&o)
+		}
 		c := sure(bubble.New(t.Context(), nodes, o))(t)
 		defer func() { must(t, c.Close()) }()
 		must(t, c.OpenAdmin())
@@ -150,14 +153,15 @@ func TestLoadSkipsOnlyUnchangedRanges(t *testing.T) {
 	})
 }
 
-func withLongLoad(t *testing.T, nodes int, scenario func(*testing.T, *loadWorld)) {
+func withLongLoad(t *testing.T, nodes int, scenario func(*testing.T, *loadWorld), amend ...func(*bubble.Options)) {
 	if testing.Short() {
 		t.Skip("needs time: a slow load on several nodes")
 	}
 	withLoadWorld(t, nodes, func(t *testing.T, w *loadWorld) {
 		scenario(t, w)
+		w.checkTables()
 		w.check()
-	})
+	}, amend...)
 }
 
 func TestLoadUsesAllNodes(t *testing.T) {

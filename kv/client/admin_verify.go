@@ -11,7 +11,11 @@ import (
 // RangeInfo.Start does. A replica that differs from a majority is quarantined and replaced. To compare all ranges, begin
 // with an empty key, and continue with the result's End until that is empty. Repeating the call is harmless.
 func (a *Admin) VerifyRange(ctx context.Context, key []byte) (*vipkvpb.Verification, error) {
-	req := &vipkvpb.VerifyRangeRequest{Key: key}
+	return a.VerifyRangeWith(ctx, &vipkvpb.VerifyRangeRequest{Key: key})
+}
+
+// VerifyRangeWith is VerifyRange for a request.
+func (a *Admin) VerifyRangeWith(ctx context.Context, req *vipkvpb.VerifyRangeRequest) (*vipkvpb.Verification, error) {
 	return callAdmin(ctx, a, vipkvpb.AdminClient.VerifyRange, req, call{name: "verify range", extraTime: time.Minute})
 }
 

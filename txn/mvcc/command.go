@@ -79,6 +79,8 @@ type Command struct {
 	// OwnEntry is true if the command needs a log entry of its own. Writes in one entry see each other's effects
 	// through a storage.Overlay, which cannot represent the span deletions that this command makes.
 	OwnEntry bool
+	// AsTable is true if the command's rows may bypass the log. It implies OwnEntry.
+	AsTable bool
 	// NeedsNoSealer is true if the command neither encrypts nor decrypts values. Such a command works even after the
 	// tenant's encryption keys were destroyed.
 	NeedsNoSealer bool

@@ -39,6 +39,7 @@ func (c *Command) parseLoad() error {
 	whole := loadSpan(c.Tenant, r)
 	c.Kind, c.Spans, c.Price = KindWrite, []Span{whole}, price
 	c.OneRange, c.AddsData = true, true
+	c.AsTable, c.OwnEntry = r.AsTable, r.AsTable
 	c.run = func(e *eval) (gproto.Message, error) { return e.load(r, whole) }
 	return nil
 }

@@ -78,11 +78,14 @@ func (p pairSample) client(port int, credentialFile string) *client.Client {
 }
 
 // start runs a site, and returns a client with its admin credential.
-func (p pairSample) start(name string, port int, found bool) (_ *client.Client, stop func()) {
+func (p pairSample) start(name string, port int, found bool, amend ...func(*node.Config)) (_ *client.Client, stop func()) {
 	addr := func(n int) string { return fmt.Sprint("127.0.0.1:", port+n) }
 	result := make(chan error, 2)
 	cfg := node.Config{DataDir: p.path(name), Keyfile: p.path("keyfile"), Listen: addr(0), ListenPeer: addr(1), ListenHTTP: addr(2),
 		Net: p.host, Tunables: node.DefaultTunables(), Logger: slog.New(p.log), Ready: func(node.Addresses) { result <- nil }}
+	for _, f := range amend {
+		f(&cfg)
+	}
 	if cfg.Init = found; found {
 		cfg.AdminCredentialOut = p.path(name + ".admin")
 	}

@@ -181,6 +181,7 @@ func (p played) check(t *testing.T) {
 type totals struct {
 	sequences, steps      int
 	drawn, effects, calls counts
+	tables                bool
 }
 
 type counts map[string]int
@@ -201,6 +202,7 @@ func (s *totals) add(t *testing.T, p played) {
 	s.drawn.add(p.Drawn)
 	s.effects.add(p.Effects)
 	s.calls.add(p.Calls)
+	s.tables = s.tables || p.Tables
 }
 
 // missing lists the actions that never took effect, and the RPCs that were neither called nor excused.
@@ -214,6 +216,9 @@ func (s *totals) missing() (missing []string) {
 		if _, excused := notDrawn()[rpc]; !excused && s.calls[rpc] == 0 {
 			missing = append(missing, "no action has called "+rpc+": add one, or give a reason in notDrawn")
 		}
+	}
+	if !s.tables {
+		missing = append(missing, "no load has bypassed the log")
 	}
 	return missing
 }

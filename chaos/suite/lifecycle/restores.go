@@ -212,6 +212,11 @@ func (s *sequence) fill(from source) *tenant {
 	}
 	result, err := from.Into(s.ctx, s.admin, to)
 	s.must(err)
+	if to.Pool != nil && !s.result.Tables {
+		metrics, err := s.cluster.Metrics(s.ctx)
+		s.must(err)
+		s.result.Tables = metrics["vipkv_raftstore_tables_ingested_total"] > 0
+	}
 	t := s.adoptCopy(to.Name, from.original)
 	t.source, t.sourceAt, t.imported = from.tenant, from.at, from.tenant.imported
 	use, err := s.admin.GetQuota(s.ctx, t.name)

@@ -44,6 +44,7 @@ type Result struct {
 	Drawn   map[string]int // by action
 	Effects map[string]int // by action: how often it took effect
 	Calls   map[string]int // by RPC, such as "KV.Get": how often it succeeded
+	Tables  bool           // loaded rows have bypassed the log
 	Failure string         // the first difference between the cluster and the model; empty: none
 }
 

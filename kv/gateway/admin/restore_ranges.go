@@ -12,6 +12,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -43,7 +44,11 @@ func (r *Restores) PrepareLoad(ctx context.Context, req *vipkvpb.PrepareLoadRequ
 			return &vipkvpb.PrepareLoadResponse{Loaded: true}, nil
 		}
 	}
-	for _, border := range [][]byte{req.End, req.Start} { // the call for the previous rows splits at the start meanwhile
+	end := req.End
+	if len(end) == 0 && len(req.Start) > 0 { // a range takes tables only if it holds no other tenant
+		_, end = keys.TenantSpan(t)
+	}
+	for _, border := range [][]byte{end, req.Start} { // the call for the previous rows splits at the start meanwhile
 		if len(border) == 0 {
 			continue
 		}
@@ -67,7 +72,7 @@ func checkKeyOf(t proto.TenantID, field string, key []byte) error {
 
 // placeOfLoad finds the leader of the request's range, and scatters the range if the request says so.
 func (r *Restores) placeOfLoad(ctx context.Context, req *vipkvpb.PrepareLoadRequest) (*vipkvpb.PrepareLoadResponse, error) {
-	resp := &vipkvpb.PrepareLoadResponse{Scattering: req.Scatter}
+	resp := &vipkvpb.PrepareLoadResponse{Scattering: req.Scatter, TakesTables: r.Admin.ClusterVersion.Open(version.Guarantees)}
 	for range leaderWaitMax / stepRetryPause {
 		ranges, err := r.Admin.Steps.Lookup(ctx, req.Key, 1)
 		if err != nil {

@@ -134,7 +134,7 @@ func (v *Verifier) countAlarms(ctx context.Context) {
 			bytes.Compare(found[0].Desc.Start, a.Start) > 0 {
 			continue
 		}
-		if now, err := v.askLeader(ctx, a.Start); err == nil && now.Result != incomplete {
+		if now, err := v.askLeader(ctx, a.Start, false); err == nil && now.Result != incomplete {
 			_ = v.endAlarm(ctx, proto.RangeID(a.RangeId), // the next round tries again
 				fmt.Sprintf("its keys belong to range %d now, which was compared", now.RangeId))
 		}

@@ -33,13 +33,14 @@ const (
 // plain returns an error whose text reaches the caller, and which is not retried.
 func plain(err error) error { return status.Error(codes.FailedPrecondition, err.Error()) }
 
-// Verify has the leader of the range that holds key compare its replicas. It retries until ctx ends.
-func (v *Verifier) Verify(ctx context.Context, key []byte) (*vipkvpb.Verification, error) {
+// Verify has the leader of the range that holds key compare its replicas. It retries until ctx ends. With forLoad,
+// Config.RateBytes does not apply.
+func (v *Verifier) Verify(ctx context.Context, key []byte, forLoad bool) (*vipkvpb.Verification, error) {
 	if err := v.cfg.ClusterVersion.Require(version.Checks, "comparing replicas"); err != nil {
 		return nil, err
 	}
 	for {
-		result, err := v.askLeader(ctx, key)
+		result, err := v.askLeader(ctx, key, forLoad)
 		if retry := rpcerr.RetryOf(err); err == nil ||
 			retry != rpcerr.Elsewhere && retry != rpcerr.Later && status.Code(err) != codes.Unavailable {
 			return result, err
@@ -50,7 +51,7 @@ func (v *Verifier) Verify(ctx context.Context, key []byte) (*vipkvpb.Verificatio
 	}
 }
 
-func (v *Verifier) askLeader(ctx context.Context, key []byte) (*vipkvpb.Verification, error) {
+func (v *Verifier) askLeader(ctx context.Context, key []byte, forLoad bool) (*vipkvpb.Verification, error) {
 	found, err := v.cfg.Lookup(ctx, key, 1)
 	if err != nil {
 		return nil, err
@@ -59,7 +60,7 @@ func (v *Verifier) askLeader(ctx context.Context, key []byte) (*vipkvpb.Verifica
 		return nil, rpcerr.Throttled("the range has no known leader", retryPause)
 	}
 	result, err := ask(ctx, v, proto.StoreID(found[0].LeaderStore), internalpb.VerifierClient.Check, v.Check,
-		&internalpb.ReplicaRef{RangeId: found[0].Desc.RangeId})
+		&internalpb.ReplicaRef{RangeId: found[0].Desc.RangeId, ForLoad: forLoad})
 	if err == nil && !keys.Within(key, result.Start, result.End) && result.Result != diverged {
 		return nil, rpcerr.Throttled("the range was split", retryPause)
 	}
@@ -68,12 +69,12 @@ func (v *Verifier) askLeader(ctx context.Context, key []byte) (*vipkvpb.Verifica
 
 // Check implements internalpb.VerifierServer.
 func (v *Verifier) Check(ctx context.Context, req *internalpb.ReplicaRef) (*vipkvpb.Verification, error) {
-	result, err := v.check(ctx, proto.RangeID(req.RangeId))
+	result, err := v.check(ctx, proto.RangeID(req.RangeId), req.ForLoad)
 	return result, rpcerr.Encode(err)
 }
 
 // check compares the replicas of a range that this store leads, and acts on the result.
-func (v *Verifier) check(ctx context.Context, id proto.RangeID) (*vipkvpb.Verification, error) {
+func (v *Verifier) check(ctx context.Context, id proto.RangeID, forLoad bool) (*vipkvpb.Verification, error) {
 	if !v.cfg.ClusterVersion.Open(version.Checks) { // the caller may have learned of the version first
 		return nil, rpcerr.Throttled("the node does not use the cluster's version yet", retryPause)
 	}
@@ -86,7 +87,7 @@ func (v *Verifier) check(ctx context.Context, id proto.RangeID) (*vipkvpb.Verifi
 		result.Replicas = append(result.Replicas, &vipkvpb.VerifiedReplica{
 			StoreId: p.StoreId, ReplicaId: p.ReplicaId, Voter: p.Role != internalpb.ReplicaRole_LEARNER})
 	}
-	if err := v.collect(ctx, result); err != nil {
+	if err := v.collect(ctx, result, forLoad); err != nil {
 		return nil, err
 	}
 	outvoted := judge(result)
@@ -121,22 +122,22 @@ func (v *Verifier) forEach(result *vipkvpb.Verification, f func(i int, store pro
 }
 
 // collect fills in the digests of the replicas, all of one index (I1).
-func (v *Verifier) collect(ctx context.Context, result *vipkvpb.Verification) error {
+func (v *Verifier) collect(ctx context.Context, result *vipkvpb.Verification, forLoad bool) error {
 	check := rand.Uint64() | 1
-	indexes := make([]uint64, len(result.Replicas))
+	indexes, ingesting := make([]uint64, len(result.Replicas)), make([]bool, len(result.Replicas))
 	v.forEach(result, func(i int, store proto.StoreID) error {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
 		r := result.Replicas[i]
 		pinned, err := ask(ctx, v, store, internalpb.VerifierClient.Pin, v.Pin, &internalpb.PinRequest{
-			Check: check, Replica: &internalpb.ReplicaRef{RangeId: result.RangeId, ReplicaId: r.ReplicaId}})
+			Check: check, Replica: &internalpb.ReplicaRef{RangeId: result.RangeId, ReplicaId: r.ReplicaId, ForLoad: forLoad}})
 		if r.Diverged = pinned.GetQuarantined(); !r.Diverged {
-			indexes[i] = pinned.GetIndex()
+			indexes[i], ingesting[i] = pinned.GetIndex(), pinned.GetIngesting()
 		}
 		return err
 	})
 	indexes = slices.DeleteFunc(indexes, func(index uint64) bool { return index == 0 })
-	busy := len(slices.Compact(indexes)) > 1
+	busy := len(slices.Compact(indexes)) > 1 || slices.Contains(ingesting, true)
 	if busy {
 		limited, cancel := context.WithTimeout(ctx, callTimeout)
 		err := v.cfg.Store.Checkpoint(limited, proto.RangeID(result.RangeId), check)

@@ -155,7 +155,7 @@ func (v *Verifier) Pin(_ context.Context, req *internalpb.PinRequest) (*internal
 	if stateErr != nil {
 		return nil, plain(stateErr)
 	}
-	return &internalpb.PinResponse{Index: state.AppliedIndex, Quarantined: state.Quarantined}, nil
+	return &internalpb.PinResponse{Index: state.AppliedIndex, Quarantined: state.Quarantined, Ingesting: replica.IsIngesting(state)}, nil
 }
 
 // comparableState reads the state of a replica that holds all keys of its range (I2).
@@ -190,7 +190,11 @@ func (v *Verifier) Digest(ctx context.Context, req *internalpb.DigestRequest) (*
 	}
 	resp, err := digest(p.view, p.replica, func(bytes int) error {
 		v.metrics.bytes.Add(float64(bytes))
-		timer := time.NewTimer(v.pace.Charge(uint64(bytes)))
+		var pause time.Duration
+		if !p.replica.ForLoad {
+			pause = v.pace.Charge(uint64(bytes))
+		}
+		timer := time.NewTimer(pause)
 		defer timer.Stop()
 		if bytes >= paceBytes { // the timer runs meanwhile, so the slower of the rate and the gate decides
 			if err := v.cfg.Yield(ctx); err != nil {

@@ -121,7 +121,7 @@ func (v *Verifier) runChecks(ctx context.Context) {
 				continue
 			}
 			limited, cancel := context.WithTimeout(ctx, checkTimeout)
-			_, err := v.check(limited, id)
+			_, err := v.check(limited, id, false)
 			cancel()
 			if ctx.Err() != nil {
 				return

@@ -5,7 +5,7 @@
 // The life of one check, which the range's leader runs (Verifier.check):
 //
 //  1. Each replica's store pins a view (Pin). That wakes no replica.
-//  2. If the views have different applied indexes, the leader logs a checkpoint. Each store replaces its view by one
+//  2. If the views have different applied indexes, or a replica is ingesting a table, the leader logs a checkpoint. Each store replaces its view by one
 //     that ends at this entry.
 //  3. Each store hashes the range's data and replicated state in its view, at a limited rate (Digest).
 //  4. judge compares the digests. A replica that differs from a majority of the voters is marked (Quarantine), and an

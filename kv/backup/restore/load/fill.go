@@ -17,6 +17,8 @@ import (
 
 const (
 	callsPerSpan = 4
+	// A request with less than this share of Config.SpanBytes is not worth a file.
+	tablesPerSpanMax = 32
 	// prepareEvery is how often a waiting span asks for the next move of a replica, and one that is being sent for its leader.
 	prepareEvery = time.Second
 )
@@ -29,9 +31,10 @@ type fill struct {
 	// place is the latest answer about the span's range. It is nil if the span gets no range of its own.
 	place    *vipkvpb.PrepareLoadResponse
 	prepared time.Time
+	tables   bool // some rows were offered as a table
 }
 
-// store gives a span its range, sends its rows, and marks it as loaded.
+// store gives a span its range, sends its rows, compares their replicas, and marks it as loaded.
 func (l *Loader) store(ctx context.Context, s *span) error {
 	defer s.memory.release()
 	f := &fill{Loader: l, span: s}
@@ -59,6 +62,9 @@ func (l *Loader) store(ctx context.Context, s *span) error {
 	err := f.scatterUntil(ctx, turn.granted)
 	if err == nil {
 		err = f.send(ctx)
+	}
+	if err == nil && f.tables {
+		err = f.compare(ctx, turn)
 	}
 	// The tenant's keys do not protect a mark, and the few rows of a last span could be guessed from their digest.
 	if turn.release(); err != nil || f.place == nil || small {
@@ -102,7 +108,7 @@ func (f *fill) scatterUntil(ctx context.Context, turn <-chan struct{}) error {
 	}
 }
 
-// send writes the rows through the log of their range, and frees their memory as it goes.
+// send passes the rows to the leader of their range, and frees their memory as it goes.
 func (f *fill) send(ctx context.Context) error {
 	calls, working := errgroup.WithContext(ctx)
 	calls.SetLimit(callsPerSpan)
@@ -117,8 +123,10 @@ func (f *fill) send(ctx context.Context) error {
 		}
 		f.span.requests[i] = request{}
 		leader := f.share.Pool.nodes.AddressOf(working, f.place.GetLeaderStore())
+		asTable := f.place.GetTakesTables() && r.cost >= f.share.Pool.cfg.SpanBytes/tablesPerSpanMax
+		f.tables = f.tables || asTable
 		calls.Go(func() error {
-			err := f.sendTo(working, leader, r)
+			err := f.sendTo(working, leader, r, asTable)
 			f.span.memory.shrink(f.span.bytes - int(sent.Add(int64(len(r.encoded)))))
 			return err
 		})
@@ -127,12 +135,12 @@ func (f *fill) send(ctx context.Context) error {
 }
 
 // sendTo sends a request to a node, or to any node if the address is empty.
-func (l *Loader) sendTo(ctx context.Context, address string, r request) error {
+func (l *Loader) sendTo(ctx context.Context, address string, r request, asTable bool) error {
 	if address == "" {
 		address = l.share.nextNode(ctx)
 	}
 	return l.share.onNode(ctx, address, r.cost, func(ctx context.Context) error {
-		_, err := Patiently(ctx, l.began, func() (int, error) { return l.admin.Load(ctx, r.message()) })
+		_, err := Patiently(ctx, l.began, func() (int, error) { return l.admin.Load(ctx, r.message(asTable)) })
 		if err == nil {
 			l.stored.Add(int64(r.cost))
 		}

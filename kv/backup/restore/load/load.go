@@ -8,8 +8,8 @@
 //  1. It collects a span's requests within the memory of its Pool, which several loads may share (span.go).
 //  2. The cluster splits off an empty range for the span, unless it has a mark with the span's digest (fill.prepare).
 //  3. While the span waits for its turn, the range moves to nodes with fewer replicas (fill.scatterUntil).
-//  4. The rows go to the range's leader (fill.send). No other step depends on how they reach the replicas.
-//  5. Once all rows are acknowledged, the cluster stores the mark.
+//  4. The rows go to the range's leader (fill.send). Each large request reaches the replicas as a table, outside the log.
+//  5. Once all rows are acknowledged, the cluster compares the replicas (fill.compare), and then stores the mark.
 package load
 
 import (
@@ -30,8 +30,10 @@ import (
 )
 
 const (
-	requestBytes = 512 << 10 // a request ends once its rows cost this much
-	rowOverhead  = 64
+	// A request ends once its rows cost this much (see requestBytes). With its last row, it must stay below 4 MiB.
+	smallRequestBytes, largeRequestBytes = 512 << 10, 2 << 20
+
+	rowOverhead = 64
 )
 
 // Counts says how much was passed to a Loader.
@@ -255,7 +257,7 @@ func (l *Loader) partWithHead(stream []byte, what string) (*vipkvpb.LoadedStream
 // added counts a row with the given bytes of data and of its stream's name, and ends the request if it is full.
 func (l *Loader) added(data, name int) error {
 	l.counts.Bytes += uint64(data)
-	if l.cost += data + name + rowOverhead; l.cost < min(requestBytes, l.share.Pool.cfg.SpanBytes/8) {
+	if l.cost += data + name + rowOverhead; l.cost < l.requestBytes() {
 		return nil
 	}
 	return l.flush()

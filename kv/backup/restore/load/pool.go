@@ -46,6 +46,7 @@ type Pool struct {
 	// A reader holds its memory while it waits for that of a span, so each has its own part of the budget.
 	readers, spans ranked
 	fills          ranked // counts the spans that are being sent
+	comparisons    ranked // counts those whose replicas are being compared
 	turn           atomic.Uint32
 
 	mu    sync.Mutex
@@ -59,6 +60,7 @@ func NewPool(ctx context.Context, admin *client.Admin, cfg Config) *Pool {
 	p.cfg = Config{MemoryBytes: cfg.memoryBytes(nodes),
 		SpanBytes: cmp.Or(cfg.SpanBytes, defaultSpanBytes)}
 	p.readers.capacity, p.spans.capacity, p.fills.capacity = p.cfg.MemoryBytes/3, p.cfg.MemoryBytes/3*2, nodes+1
+	p.comparisons.capacity = p.fills.capacity
 	return p
 }
 

@@ -1,6 +1,7 @@
 package load
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
@@ -17,6 +18,7 @@ type span struct {
 	// first is the replicated key of the first row. start and end are the borders of the range. They are nil inside a stream,
 	// which cannot be split before it has its records, and after the tenant's last row.
 	first, start, end []byte
+	lowest, highest   []byte // of the rows' replicated keys, which may come in any order
 	requests          []request
 	cost, bytes       int    // of all requests
 	memory            *claim // nil for a span of one request, which is no more than any Loader holds
@@ -32,8 +34,8 @@ type request struct {
 }
 
 // message returns a request that is sent as the encoded one.
-func (r request) message() *vipkvpb.LoadRequest {
-	m := new(vipkvpb.LoadRequest)
+func (r request) message(asTable bool) *vipkvpb.LoadRequest {
+	m := &vipkvpb.LoadRequest{AsTable: asTable}
 	m.ProtoReflect().SetUnknown(r.encoded)
 	return m
 }
@@ -55,6 +57,16 @@ func (l *Loader) spanBytes() (enough, most int) {
 	const spansPerSize, doublings = 16, 2
 	enough = l.share.Pool.cfg.SpanBytes << min(l.span.number/spansPerSize, doublings)
 	return enough, enough + enough/4
+}
+
+// requestBytes returns the cost at which the pending request ends. Each table is a file, so requests should be large. But the first
+// ones are small, because those of a small tenant go through the log, and many such tenants load at once.
+func (l *Loader) requestBytes() int {
+	spanBytes := l.share.Pool.cfg.SpanBytes
+	if l.span.number == 0 && l.span.cost < spanBytes/2 {
+		return min(smallRequestBytes, spanBytes/8)
+	}
+	return min(largeRequestBytes, spanBytes/4)
 }
 
 // mayCut ends the span before a plain key or a stream, if it is large enough.
@@ -89,13 +101,36 @@ func (l *Loader) encode() error {
 		return fmt.Errorf("encode rows: %w", err)
 	}
 	s := l.span
-	if s.first == nil {
-		s.first = firstKey(l.pending)
-	}
+	s.cover(firstKey(l.pending), lastKey(l.pending))
 	s.requests, s.cost, s.bytes = append(s.requests, request{encoded, l.cost}), s.cost+l.cost, s.bytes+len(encoded)
 	l.passed.Add(int64(l.cost))
 	l.pending, l.cost = &vipkvpb.LoadRequest{TenantId: l.tenant.Id}, 0
 	return nil
+}
+
+// cover notes the first and the last key of a request.
+func (s *span) cover(first, last []byte) {
+	if s.first == nil {
+		s.first = first
+	}
+	if s.lowest == nil || bytes.Compare(first, s.lowest) < 0 {
+		s.lowest = first
+	}
+	if bytes.Compare(last, s.highest) > 0 {
+		s.highest = last
+	}
+}
+
+func lastKey(r *vipkvpb.LoadRequest) []byte {
+	t := proto.TenantID(r.TenantId)
+	if len(r.Streams) == 0 {
+		return keys.Plain(t, r.Items[len(r.Items)-1].Key)
+	}
+	s := r.Streams[len(r.Streams)-1]
+	if s.Head == nil {
+		return keys.StreamRecord(t, s.Name, s.Records[len(s.Records)-1].Seq)
+	}
+	return keys.StreamHead(t, s.Name)
 }
 
 func firstKey(r *vipkvpb.LoadRequest) []byte {
