@@ -221,7 +221,7 @@ func (s *site) copyFiles(ctx context.Context, from, to string) error {
 		return err
 	}
 	// Closing any descriptor of the lock file would end this process's lock. Apart from the audit log, the directories
-	// hold only unfinished range snapshots.
+	// hold only unfinished range snapshots, and staged tables, which the replay reads from the original.
 	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool {
 		return e.IsDir() || e.Name() == "LOCK" || e.Name() == engine.Ballast
 	})
