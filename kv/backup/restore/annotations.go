@@ -37,7 +37,7 @@ func (s state) annotationsOf(name []byte, seq, deletedAt uint64, rows *merge) *v
 // earlier stream of the same name, which ended at deletedAt.
 func (s state) annotationOf(row *vipkvpb.Change, deletedAt uint64) *vipkvpb.Annotation {
 	a := row.GetAnnotation()
-	if a == nil || a.Deleted || row.Version <= deletedAt || s.erased.covers(a.User, row.Version) {
+	if a == nil || a.Deleted || row.Version <= deletedAt || s.erases(a.User, row.Version) {
 		return nil
 	}
 	return &vipkvpb.Annotation{User: a.User, Value: a.Value, Version: row.Version}

@@ -53,7 +53,7 @@ func (s state) inferErasures() (backdated bool, err error) {
 // applyLater removes from a record what a later redaction or erasure has removed.
 func (s state) applyLater(stream []byte, rec *vipkvpb.Record) {
 	redacted, anonymousAt := s.redacted.find(stream, rec)
-	if rec.Sender != "" && (anonymousAt != 0 || s.erased.covers(rec.Sender, appendedAt(rec))) {
+	if rec.Sender != "" && (anonymousAt != 0 || s.erases(rec.Sender, appendedAt(rec))) {
 		if before := max(anonymousAt+1, s.erased[rec.Sender]); before <= rec.Version { // its version would date the erasure too late
 			rec.ErasedBefore = &before
 		}

@@ -32,6 +32,7 @@ type future struct {
 	line   []*backupReader // the tenant's, then those of its successors that can be read
 	strict bool            // the operator has not accepted that erasures are missing
 	forked bool            // search has met rows of another history, which a start from disk images has left
+	doubts doubts          // of the last search
 }
 
 // openFuture opens the successors of own's tenant. Unless b.SkipLaterRuns is set, it fails if any run is unusable.
@@ -192,7 +193,8 @@ func (f *future) startOfChain(t *archive.Tenant) []*archive.Part {
 // search fills in st.redacted and st.erased from the parts. A successor that was restored or cloned has the same records,
 // with their numbers and times. conversations is true if the state may have members or senders. own is the record in last.
 func (f *future) search(ctx context.Context, parts []laterPart, last *archive.Part, own *internalpb.TenantRecord, st *state, conversations bool) error {
-	st.redacted, st.erased = redactions{}, erasures{}
+	f.doubts = doubts{map[uint64]uint64{}, map[string]bool{}}
+	st.redacted, st.erased, st.doubts = redactions{}, erasures{}, f.doubts
 	for _, p := range parts {
 		after := st.at // the state has the tenant's own earlier erasures
 		if p.reader != f.line[0] {
@@ -241,6 +243,7 @@ func (f *future) translated(later pages, restored, other *internalpb.TenantRecor
 			f.forked = f.forked || shared < ts && shared <= uint64(f.at)
 			return shared
 		})
+		f.doubts.collect(rows, restored, other, uint64(f.at))
 		return rows, err
 	}
 }

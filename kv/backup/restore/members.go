@@ -14,7 +14,7 @@ func (s state) copyMembers(name []byte, lastSeq uint64, rows *merge, sink Sink) 
 	}
 	for rows.isAt(name) {
 		m := s.nextMember(rows)
-		if m == nil || rows.err != nil || s.erased.covers(m.User, m.Version) {
+		if m == nil || rows.err != nil || s.erases(m.User, m.Version) {
 			continue
 		}
 		m.ReadSeq = min(m.ReadSeq, lastSeq)

@@ -84,6 +84,7 @@ func (s *Source) copyState(st state, sink Sink) (err error) {
 	if err != nil {
 		return err
 	}
+	defer s.warnOfDoubts(st.doubts)
 	return st.copyTo(sink)
 }
 

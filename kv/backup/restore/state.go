@@ -31,6 +31,7 @@ type state struct {
 	runs     func(vipkvpb.BackupSection) []pages
 	redacted redactions
 	erased   erasures
+	doubts   doubts
 	// broken, if set, gets each stream that lacks records. Otherwise such a stream is an error.
 	broken func(*BrokenStreamError)
 	// skipped has the names of the streams that the sink does not get.

@@ -49,6 +49,7 @@ type branch struct {
 	shared uint64  // they share no record that was appended after this; 0: unknown
 	opened uint64  // of a promoted tenant: when it began to serve
 	idle   bool    // see isIdle
+	lost   bool    // it has the lost writes of a former primary
 }
 
 func (b branch) key() string { return fmt.Sprintf("%s%010d/%d", searchPrefix, b.tenant, b.from) }
@@ -91,9 +92,10 @@ func (r *runner) carry(ctx context.Context, b branch) (done bool, err error) {
 	if finished() {
 		return true, nil
 	}
+	met, err := r.meet(ctx, b)
 	before := search
 	for began := time.Now(); err == nil && search.Passes == before.Passes && time.Since(began) < searchTime; {
-		search, err = r.carryPage(ctx, b, search)
+		search, err = r.carryPage(ctx, b, met, search)
 	}
 	if search == before {
 		return false, err
@@ -110,7 +112,7 @@ func (r *runner) carry(ctx context.Context, b branch) (done bool, err error) {
 }
 
 // carryPage repeats the erasures of one page, and returns the search from which to continue.
-func (r *runner) carryPage(ctx context.Context, b branch, search *vipkvpb.RedactionSearch) (_ *vipkvpb.RedactionSearch, err error) {
+func (r *runner) carryPage(ctx context.Context, b branch, met meeting, search *vipkvpb.RedactionSearch) (_ *vipkvpb.RedactionSearch, err error) {
 	var page *internalpb.ErasuresResponse
 	var aheadMs int64
 	if b.local != nil {
@@ -133,7 +135,7 @@ func (r *runner) carryPage(ctx context.Context, b branch, search *vipkvpb.Redact
 		return search, err
 	}
 	rows := tenant.ErasOf(own).Translate(slices.DeleteFunc(page.Rows, b.neverHad), page.Eras)
-	tenant.Redate(rows, func(at uint64) uint64 { return b.ownTime(at, aheadMs) })
+	tenant.Redate(rows, func(at uint64) uint64 { return met.ownTime(b, at, aheadMs) })
 	records, err := r.cfg.Eraser().RepeatErasures(ctx, proto.TenantID(b.tenant), rows)
 	if err != nil {
 		return search, err

@@ -44,8 +44,8 @@ type Position []bound
 // bound says that a period's writes before a timestamp precede the erasure.
 type bound struct{ period, before uint64 }
 
-// period has the timestamps of an era that lie before end, and after those of earlier periods.
-type period struct{ start, end uint64 }
+// period has the timestamps of an era from begin on that lie before end.
+type period struct{ start, begin, end uint64 }
 
 // unrecorded is period.start for the time before the cluster recorded its starts.
 const unrecorded = 0
@@ -57,12 +57,12 @@ func (p period) id(era *vipkvpb.Era) uint64 { return era.Domain ^ era.Branch ^ p
 func periodsOf(era *vipkvpb.Era, end uint64) (periods []period) {
 	for _, s := range slices.Backward(era.Starts) {
 		if s.Id != starts.Forgotten && s.After+1 < end {
-			periods = append(periods, period{s.Id, end})
+			periods = append(periods, period{s.Id, s.After + 1, end})
 		}
 		end = min(end, s.After+1)
 	}
 	if era.After+1 < end {
-		periods = append(periods, period{unrecorded, end})
+		periods = append(periods, period{unrecorded, era.After + 1, end})
 	}
 	return periods
 }
