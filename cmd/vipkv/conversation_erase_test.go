@@ -56,8 +56,9 @@ func TestReplayOfErasures(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// The cluster's time may lag, and a trusted time must not be later.
+	late = regexp.MustCompile(`"erased_at":"(.*?)"`).FindStringSubmatch(shell.want(exitOK, "", erase+"nobody --yes --json"))[1]
 	mixed := writeFile(t, "list", regexp.MustCompile(`bob,[^,]*`).ReplaceAllString(string(logged), "bob,"+late)+"cy,"+late)
-	time.Sleep(time.Second) // the cluster's time may lag
 	want(exitOK, `"records":1,"spared":\["bob"\]`, erase+"--yes --json --trust-times --replay", mixed)
 	want(exitOK, `"records":1,"spared":\[\]`, erase+"--yes --json --trust-all-times --replay", mixed)
 }
