@@ -80,7 +80,7 @@ func (s *rangesServer) holds(t proto.TenantID) (holds bool, err error) {
 	return false, nil
 }
 
-// runVacancies compacts the keys of the tenants that Vacate was asked about, until ctx ends. It also compacts the Raft
+// runVacancies purges the keys of the tenants that Vacate was asked about, until ctx ends. It also purges the Raft
 // logs, which include those of the removed replicas.
 func (m *Member) runVacancies(ctx context.Context) error {
 	v := m.ranges.vacancies
@@ -93,12 +93,12 @@ func (m *Member) runVacancies(ctx context.Context) error {
 			journal.Start, journal.End = keys.JournalSpan(keys.TenantSpan(t))
 			data.Start, data.End = keys.DataSpan(keys.TenantSpan(t))
 			logs.Start, logs.End = keys.AllLocal()
-			_, err := m.cfg.Engine.Compact(ctx, data, false)
+			err := m.cfg.Engine.Purge(ctx, data)
 			if err == nil {
-				_, err = m.cfg.Engine.Compact(ctx, journal, false)
+				err = m.cfg.Engine.Purge(ctx, journal)
 			}
 			if err == nil {
-				_, err = m.cfg.Engine.Compact(ctx, logs, false)
+				err = m.cfg.Engine.Purge(ctx, logs)
 			}
 			if err != nil && ctx.Err() == nil {
 				m.cfg.Logger.Warn("the tables of a tenant that has left were not compacted", "tenant", uint32(t), "error", err)
