@@ -9,9 +9,19 @@ import (
 	"github.com/vipkv/vipkv/kv/backup/restore"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/operate/sites"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 const onlyNewAda = "[k=first :in : :in : :in ada:new +ada]"
+
+// warned requires whether an event has a text.
+func (s *pairSite) warned(text string, want bool) {
+	s.t.Helper()
+	time.Sleep(15 * time.Second)
+	if got := sure(s.admin.ListEvents(s.t.Context(), &vipkvpb.ListEventsRequest{}))(s.t).String(); strings.Contains(got, text) != want {
+		s.t.Errorf("want %q among the events: %t; got %s", text, want, got)
+	}
+}
 
 // eraseAhead erases Ada and Bob in the promoted west, which is a minute ahead. Ada then signs up again in east.
 func (p *paired) eraseAhead() (ada client.EraseReceipt) {
@@ -55,15 +65,17 @@ func TestErasureAheadIsNamedByARestoreAndLimitedByAReplacement(t *testing.T) {
 		must(t, p.west.remove("bank", true))
 		sure(p.west.admin.ReplaceTenant(ctx, "bank", "successor"))(t)
 		p.west.has("bank", onlyNewAda)
+		p.west.warned("not provably newer than all data of successor", true)
 
 		// This erasure follows the load of the other copy, under the same oracle.
 		p.west.erase("ada")
 		sure(p.west.admin.ReplaceTenant(ctx, "bank", "early"))(t)
 		p.west.has("bank", "[k=first :in : :in : :in :]")
+		p.west.warned("all data of early", false)
 	})
 }
 
-// The two clusters have the same time again when the clone is made.
+// The two clusters have the same time again before they meet.
 func TestErasureAheadSparesTheCloneWithLostWrites(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs time: minutes of two clusters in virtual time")
@@ -71,18 +83,57 @@ func TestErasureAheadSparesTheCloneWithLostWrites(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		p, ctx := newPaired(t, 1), t.Context()
 		p.eraseAhead()
+		p.east.SetClock(1, time.Minute)
+		p.east.restart()
 		p.heal()
 		p.east.await("bank", "superseded")
 		p.east.awaitContents("bank", onlyNewAda)
-		p.east.SetClock(1, time.Minute)
-		p.east.restart()
+		p.east.warned("bank: it keeps lost writes", true)
 		sure(sites.KeepLost(ctx, p.east.admin, p.east.await("bank", "superseded")))(t)
 		must(t, p.east.rejoin("bank", false))
-		time.Sleep(20 * time.Second)
+		p.east.warned("bank-lost: it keeps lost writes", true)
 		p.east.has("bank-lost", onlyNewAda)
 
 		p.west.adaSays(p, "again")
 		p.west.erase("ada")
 		p.east.awaitContents("bank-lost", "[k=first :in : :in : :in :]")
+	})
+}
+
+func TestErasureReachesLostWritesOnlyAfterTheirOwnMeeting(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes of two clusters in virtual time")
+	}
+	inBubble(t, func(t *testing.T) {
+		p, ctx := newPaired(t, 1), t.Context()
+		for _, user := range []string{"ada", "bob", "cy"} {
+			p.east.signUp(p.bank, user, "old")
+		}
+		p.cut()
+		p.east.signUp(p.bank, "cy", "lost")
+		must(t, p.west.promote("bank"))
+		p.west.erase("bob") // he has no lost writes
+		p.heal()
+		p.east.awaitContents("bank", "[k=first :in ada:old :in : :in cy:old :in cy:lost +ada +cy]")
+		sure(sites.KeepLost(ctx, p.east.admin, p.east.await("bank", "superseded")))(t)
+		p.west.erase("cy")
+		p.east.warned("it keeps lost writes", false)
+		for _, name := range []string{"bank", "bank-lost"} {
+			p.east.has(name, "[k=first :in ada:old :in : :in : :in : +ada]")
+		}
+
+		// East serves and loses again, so the first meeting says nothing about its new writes.
+		p.cut()
+		must(t, p.east.force())
+		p.heal()
+		p.west.await("bank", "superseded")
+		p.cut()
+		must(t, p.west.force())
+		p.east.signUp(sure(p.east.Open(p.credential))(t), "ada", "new")
+		time.Sleep(10 * time.Second)
+		p.west.erase("ada")
+		p.heal()
+		p.east.awaitContents("bank", "[k=first :in : :in : :in : :in : :in ada:new +ada]")
+		p.east.warned("bank: it keeps lost writes", true)
 	})
 }

@@ -1,7 +1,9 @@
 package lifecycle
 
 import (
+	"cmp"
 	"fmt"
+	"math"
 	"slices"
 
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -55,10 +57,30 @@ func (s *sequence) judgeCursors(want state, name string, copied stream, of origi
 	}
 }
 
+// unseenFrom returns the timestamp from which t has writes of a lost cluster that are later than all that other has from that
+// cluster, or math.MaxUint64.
+func (t *tenant) unseenFrom(other *tenant) uint64 {
+	seen, from := map[int]uint64{other.losses: math.MaxUint64}, uint64(math.MaxUint64) // seen is by cluster
+	for of := other.copyOf; of.tenant != nil; of = of.tenant.copyOf {
+		seen[of.tenant.losses] = max(seen[of.tenant.losses], of.at)
+	}
+	for of := t.copyOf; of.tenant != nil; of = of.tenant.copyOf {
+		if until := seen[of.tenant.losses]; until < of.at {
+			from = max(until, of.tenant.copyOf.at) + 1
+		}
+	}
+	return from
+}
+
 // judgeRepeatedErasures checks whom the replacement of t has erased in by, which now has the state got, and adds that to the
-// model. It must include the users whom t has erased within its history.
+// model. It must include the users whom t has erased within its history, as far as their data provably precedes that.
 func (s *sequence) judgeRepeatedErasures(t, by *tenant, got state, search *vipkvpb.RedactionSearch) {
 	must := filter(t.erasures, func(e erasure) bool { return e.traced && e.call.first > search.CompleteFrom })
+	for i, e := range must {
+		if e.call.first <= by.since { // a later erasure follows all that by was filled with
+			must[i].before = min(cmp.Or(e.before, math.MaxUint64), by.unseenFrom(t))
+		}
+	}
 	var repeated []erasure
 	for _, name := range by.streamNames() {
 		before := by.streams[name].readable()

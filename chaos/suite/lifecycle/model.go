@@ -41,6 +41,8 @@ type tenant struct {
 	taken       []string // the names that it has taken by replacing another
 	predecessor *tenant  // the one that it has replaced last
 
+	copyOf original // of a clone, a restore, an import or a moved tenant
+
 	recovered  bool                // its streams have epochs that learnEpochs has yet to read
 	rotated    bool                // its keys have been rotated
 	redactions map[recordID]uint64 // with the timestamp of each

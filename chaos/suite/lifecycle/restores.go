@@ -260,6 +260,7 @@ func (s *sequence) adoptCopy(name string, of original) *tenant {
 	got, readAt := s.dump(s.root.WithCredential(created.Credential))
 	s.judgeCopy(got, readAt, of)
 	t := s.adopt(made, created.Credential, got)
+	t.copyOf = of
 	s.logf("%v has the data of %v at %d", t, of.tenant, of.at)
 	for _, user := range users() {
 		s.judgeInbox(t, user, client.InboxOptions{LastRecords: true})

@@ -51,13 +51,13 @@ func (s *Service) newRepeater(ctx context.Context, of Repetition) (*repeater, er
 	return &repeater{Service: s, Repetition: of, at: &internalpb.ErasureProgress{Began: uint64(now)}, resp: &vipkvpb.EraseUserResponse{}}, err
 }
 
-// RepeatErasure carries out a whole repetition. It returns the number of records that it has erased, and can be repeated.
-func (s *Service) RepeatErasure(ctx context.Context, of Repetition) (records uint64, err error) {
+// RepeatErasure carries out a whole repetition. It can be repeated. spared is true if the user keeps newer data.
+func (s *Service) RepeatErasure(ctx context.Context, of Repetition) (records uint64, spared bool, err error) {
 	r, err := s.newRepeater(ctx, of)
 	for err == nil && r.at.Pass < passes {
 		err = r.advance(ctx)
 	}
-	return r.resp.Records, err
+	return r.resp.Records, r.resp.Spared, err
 }
 
 // EraseUserBefore carries out Conversations.EraseUserBefore. The gate version.Corrections must be open. before is the

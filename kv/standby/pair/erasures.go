@@ -35,7 +35,7 @@ const (
 // Eraser finds the redactions and erasures of one tenant, and repeats them in another. admin.Restores implements it.
 type Eraser interface {
 	FindErasures(context.Context, proto.TenantID, *vipkvpb.RedactionSearch) (*internalpb.ErasuresResponse, error)
-	RepeatErasures(context.Context, proto.TenantID, []*vipkvpb.Change) (records uint64, err error)
+	RepeatErasures(context.Context, proto.TenantID, []*vipkvpb.Change) (records uint64, spared bool, err error)
 }
 
 // branch is a tenant of this cluster that must get the erasures of another copy.
@@ -49,7 +49,8 @@ type branch struct {
 	shared uint64  // they share no record that was appended after this; 0: unknown
 	opened uint64  // of a promoted tenant: when it began to serve
 	idle   bool    // see isIdle
-	lost   bool    // it has the lost writes of a former primary
+
+	lostUntil uint64 // if it has the lost writes of a former primary: a timestamp after them
 }
 
 func (b branch) key() string { return fmt.Sprintf("%s%010d/%d", searchPrefix, b.tenant, b.from) }
@@ -112,7 +113,7 @@ func (r *runner) carry(ctx context.Context, b branch) (done bool, err error) {
 }
 
 // carryPage repeats the erasures of one page, and returns the search from which to continue.
-func (r *runner) carryPage(ctx context.Context, b branch, met meeting, search *vipkvpb.RedactionSearch) (_ *vipkvpb.RedactionSearch, err error) {
+func (r *runner) carryPage(ctx context.Context, b branch, met uint64, search *vipkvpb.RedactionSearch) (_ *vipkvpb.RedactionSearch, err error) {
 	var page *internalpb.ErasuresResponse
 	var aheadMs int64
 	if b.local != nil {
@@ -135,10 +136,18 @@ func (r *runner) carryPage(ctx context.Context, b branch, met meeting, search *v
 		return search, err
 	}
 	rows := tenant.ErasOf(own).Translate(slices.DeleteFunc(page.Rows, b.neverHad), page.Eras)
-	tenant.Redate(rows, func(at uint64) uint64 { return met.ownTime(b, at, aheadMs) })
-	records, err := r.cfg.Eraser().RepeatErasures(ctx, proto.TenantID(b.tenant), rows)
+	tenant.Redate(rows, func(at uint64) uint64 {
+		if at <= met {
+			return min(at, b.from+1)
+		}
+		return b.ownTime(at, aheadMs)
+	})
+	records, spared, err := r.cfg.Eraser().RepeatErasures(ctx, proto.TenantID(b.tenant), rows)
 	if err != nil {
 		return search, err
+	}
+	if spared && b.lostUntil != 0 {
+		r.announce(event.Warning, []*record{{Tenant: b.tenant, Name: b.name}}, sparedNotice)
 	}
 	page.Search.Repeated += records
 	return page.Search, nil

@@ -27,7 +27,7 @@ func isIdle(p *record) bool {
 func idleBranch(p *record, position follow.Status) (b branch, ok bool) {
 	b = branch{tenant: p.Tenant, name: p.Name, domain: p.Domain, from: uint64(position.Received), idle: true}
 	if p.Role == superseded {
-		b.from, b.shared, b.lost = p.At, p.At, true
+		b.from, b.shared, b.lostUntil = p.At, p.At, p.Since
 	}
 	return b, p.Role == superseded || position.Consistent
 }

@@ -103,8 +103,9 @@ func (r *runner) branches(clones []lostClone, positions map[proto.TenantID]follo
 	}
 	served := byDomain(filter(pairs, serves))
 	for _, c := range clones {
-		b := branch{tenant: c.Id, name: c.Name, domain: c.loser.Domain, local: served[c.loser.Domain], from: c.loser.At, lost: true,
-			shared: tenant.SharedUntil(c.Origin, r.cfg.Fences.Pair(proto.TenantID(c.Origin.TenantId)))}
+		b := branch{tenant: c.Id, name: c.Name, domain: c.loser.Domain, local: served[c.loser.Domain], from: c.loser.At,
+			lostUntil: cmp.Or(c.loser.Since, c.Origin.At),
+			shared:    tenant.SharedUntil(c.Origin, r.cfg.Fences.Pair(proto.TenantID(c.Origin.TenantId)))}
 		if searches[b.key()], searches[b.meetingKey()] = true, true; b.local != nil || seen.connected() && serves(seen.pairOf(c.loser)) {
 			due[b.tenant] = b
 		}

@@ -1,65 +1,51 @@
 package pair
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"time"
+	"math"
 
-	"github.com/vipkv/vipkv/kv/tenant"
-	"github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/proto/event"
-	"github.com/vipkv/vipkv/proto/version"
+	gproto "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/kv/standby/follow"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Only the clocks order a former primary's lost writes and the erasures that the peer has made meanwhile. A clone with those writes
-// searches the same erasures again, perhaps after the clocks were corrected. So the first difference of the clocks is stored.
+// Nothing orders a former primary's lost writes and the erasures that the peer has made meanwhile. The clocks may have differed.
+// Durations prove nothing either, because a cluster's time misses an outage if it restarts with clocks that are behind.
+//
+// So once its writes have ended, the former primary asks the peer for a timestamp: the meeting. Only later erasures reach the
+// lost writes. The meeting is stored as the empty search that has fetched it. If an older node drops that, the next one spares more.
 
-// meeting is what a former primary first saw of the peer's time. Its zero value changes no erasure.
-type meeting struct {
-	until   uint64 // the peer's later timestamps follow all lost writes
-	aheadMs int64
-}
+// sparedNotice is the event of a copy in which an erased user keeps data.
+const sparedNotice = "it keeps lost writes of erased users, who may have signed up again; in the clone that `vipkv standby rejoin` makes, " +
+	"`vipkv conversation erase-user --replay` names them; erase those there who have not"
 
-// meetingFormat is the stored form of a meeting.
-const meetingFormat = "%d %d"
-
-// meetingKey is the same for a superseded copy and its clones.
+// meetingKey is the same for a superseded copy and its clones, but changes if that copy serves again.
 func (b branch) meetingKey() string {
-	return fmt.Sprintf("%smet/%d/%d", searchPrefix, b.domain, b.from)
+	return fmt.Sprintf("%smet/%d/%d", searchPrefix, b.domain, b.lostUntil)
 }
 
-// wrongClock reports whether the lead is so large that it says nothing about the lead at an earlier time.
-func (m meeting) wrongClock() bool { return m.aheadMs > behindMax.Milliseconds() }
-
-// ownTime is branch.ownTime for an erasure that may precede the meeting.
-func (m meeting) ownTime(b branch, at uint64, aheadMs int64) uint64 {
-	switch {
-	case at > m.until:
-		return b.ownTime(at, aheadMs)
-	case m.wrongClock():
-		return min(at, b.from+1)
-	}
-	return b.ownTime(at, max(aheadMs, m.aheadMs))
-}
-
-// meet returns the meeting of a branch with lost writes, and stores it if it is the first.
-func (r *runner) meet(ctx context.Context, b branch) (m meeting, err error) {
-	if !b.lost || !r.cfg.ClusterVersion.Open(version.Guarantees) {
-		return m, nil
+// meet returns the other copy's timestamp up to which its erasures must spare a branch's lost writes.
+func (r *runner) meet(ctx context.Context, b branch) (uint64, error) {
+	if b.lostUntil == 0 {
+		return 0, nil
 	}
 	value, _, found, err := r.cfg.KV.Get(ctx, b.meetingKey())
-	if err == nil && found {
-		_, err = fmt.Sscanf(string(value), meetingFormat, &m.until, &m.aheadMs)
+	met := new(vipkvpb.RedactionSearch)
+	switch err := cmp.Or(err, gproto.Unmarshal(value, met)); {
+	case b.local != nil: // since it serves here, it shares an oracle with the lost writes
+		return min(cmp.Or(met.Began, math.MaxUint64), cmp.Or(b.local.Since, math.MaxUint64)), err
+	case err != nil || found:
+		return met.Began, err
 	}
-	seen := r.seen.Load()
-	if err != nil || found || b.local != nil || seen.answer == nil {
-		return m, err
+	page, err := internalpb.NewLinkClient(r.data[follow.Loud]).Erasures(ctx,
+		&internalpb.ErasuresRequest{Domain: b.domain, Search: &vipkvpb.RedactionSearch{Since: math.MaxUint64}})
+	if met = page.GetSearch(); met.GetBegan() == 0 {
+		return 0, cmp.Or(err, errors.New("the peer has not sent its time"))
 	}
-	age := time.Since(seen.at) + answerTimeout // the answer may precede the last write
-	m = meeting{seen.answer.Now + uint64(proto.MakeTimestamp(age.Milliseconds(), 0)), seen.aheadMs}
-	if m.wrongClock() {
-		r.announce(event.Warning, []*record{{Tenant: b.tenant, Name: b.name}}, fmt.Sprintf("the peer's time is %d s ahead, so its erasures until now "+
-			"spare the lost writes; in their clone, vipkv conversation erase-user --replay names the users", m.aheadMs/1000))
-	}
-	return m, r.cfg.KV.Commit(ctx, nil, []tenant.Mutation{{Key: b.meetingKey(), Value: fmt.Appendf(nil, meetingFormat, m.until, m.aheadMs)}})
+	return met.Began, r.putRecord(ctx, b.meetingKey(), met)
 }
