@@ -65,19 +65,20 @@ func newTenantClone(a *app) *cobra.Command {
 				return err
 			}
 			return a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-				a.noteLead(c.Context(), cl.Admin(), at)
-				moment, err := a.cloneMoment(c.Context(), cl.Admin(), to.Name, at.timestamp)
+				admin := cl.Admin()
+				a.noteLead(c.Context(), admin, at)
+				moment, err := a.cloneMoment(c.Context(), admin, to.Name, at.timestamp)
 				if err != nil {
 					return err
 				}
-				source, err := restore.FromCluster(c.Context(), cl.Admin(), args[0], moment)
+				source, err := restore.FromCluster(c.Context(), admin, args[0], moment)
 				if err != nil {
 					return liveError(args[0], err)
 				}
 				defer source.Close()
-				a.noteBeforeCreation(c.Context(), cl.Admin(), args[0], moment)
+				a.noteBeforeCreation(c.Context(), admin, args[0], moment)
 				source.SkipBrokenStreams = skipBroken
-				return a.makeTenant(c.Context(), cl.Admin(), source, to, memory)
+				return a.makeTenant(c.Context(), admin, source, to, memory)
 			})(c, args)
 		},
 	}

@@ -146,6 +146,9 @@ func (r *clusterReader) pages(ctx context.Context, s vipkvpb.BackupSection) page
 		f := resp.Frames[0]
 		resp.Frames = resp.Frames[1:]
 		o, at := clusterOpener{r.admin, resp.Keys}, frame.Position{From: r.from, To: r.at, Section: s, Index: f.Index}
+		if pool := r.source.share.Pool; pool != nil && !pool.Uses(r.admin) { // the load's nodes may be those of another cluster
+			return func() ([]*vipkvpb.Change, error) { return o.rows(ctx, at, f.Sealed) }, nil
+		}
 		return func() ([]*vipkvpb.Change, error) { return r.source.openRows(ctx, o, at, f.Sealed) }, nil
 	})
 }

@@ -106,6 +106,9 @@ func (s Share) onNode(ctx context.Context, address string, bytes int, call func(
 	return call(client.PreferNode(ctx, address))
 }
 
+// Uses reports whether the pool calls its nodes through admin.
+func (p *Pool) Uses(admin *client.Admin) bool { return p.admin == admin }
+
 func (p *Pool) lane(address string) *ranked {
 	p.mu.Lock()
 	defer p.mu.Unlock()
