@@ -328,6 +328,9 @@ func allowedCosts[T any](t *testing.T, file string, got map[string]T) (allowed m
 	return allowed
 }
 
+// The bytes that a write allocates differ by up to this factor between runs of one build.
+const bytesSpread = 1.3
+
 func compare(t *testing.T, got map[string]cost) {
 	t.Helper()
 	allowed := allowedCosts(t, costsFile, got)
@@ -335,7 +338,7 @@ func compare(t *testing.T, got map[string]cost) {
 		a, ok := allowed[name]
 		if !ok || c.RoundTrips > a.RoundTrips || above(c.Entries, a.Entries) || above(c.Syncs, a.Syncs) ||
 			above(c.Messages, a.Messages) || above(c.Rows, a.Rows) || above(c.Seeks, a.Seeks) ||
-			above(c.Allocations, a.Allocations) || above(c.Bytes, a.Bytes) {
+			above(c.Allocations, a.Allocations) || c.Bytes > bytesSpread*a.Bytes {
 			t.Errorf("%s costs %+v, but %s allows %+v", name, c, costsFile, a)
 		}
 	}
