@@ -431,6 +431,20 @@ func TestRunQueueSeesGoroutinesThatWait(t *testing.T) {
 	}
 }
 
+// Behind the flood, each quiet write takes 640 ms, so only a few end in a second. The processors are free.
+func TestAFewVerySlowWritesCloseTheGate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel()
+		p := m.scheduler()
+		light := callers{p, quiet, 2, 1, 10 * time.Millisecond}
+		m.run(t, 0, light)
+		m.run(t, measured, light, callers{p, busy, 32, 200, 0})
+		if p90 := m.quantile(quiet, 0.9); p90 > 50*time.Millisecond {
+			t.Errorf("the quiet tenant's p90 is %v", p90)
+		}
+	})
+}
+
 // All of the returning tenant's callers arrive between two ticks.
 func TestATenantThatDidHarmCannotRushIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -173,9 +173,11 @@ func (t *Tenant) End(now, took float64, c *Command, o Outcome) {
 	case c.Kind == SmallRead:
 		t.sums.presence += c.Work * readTime
 	case c.isTimed(o):
-		t.sums.writes, t.sums.fastest, t.base = t.sums.writes+1, least(t.sums.fastest, took), least(t.base, took)
-		if isSlow(took, t.base) {
-			t.sums.slowWrites++
+		t.sums.fastest, t.base = least(t.sums.fastest, took), least(t.base, took)
+		// Behind a long queue, too few writes end to reach slowMin. So a very slow one counts as several.
+		count := clamp(took/(stallTime+stretch*t.base), 1, slowMin-1)
+		if t.sums.writes += count; isSlow(took, t.base) {
+			t.sums.slowWrites += count
 		}
 	}
 }
