@@ -228,6 +228,60 @@ func TestTableIsRejectedAfterAReplicaHasJoined(t *testing.T) {
 	})
 }
 
+// mergeRight merges the range on the right of the user range into it.
+func (c tableCluster) mergeRight(right proto.RangeID) {
+	c.WaitNil("merge", func() error {
+		s, _ := c.WaitLeader(userRange)
+		st, _ := s.Status(right)
+		_, err := s.Merge(c.T.Context(), userRange, replica.Merge{Epoch: c.status().Descriptor.Epoch, Right: st.Descriptor})
+		return err
+	})
+}
+
+// Store 3 has the tables of both ranges, but ingests them only after the merge has begun.
+func TestTablesSurviveAMergeOfTheirRanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTableCluster(t, raftstoretest.Options{WrapFS: onStore(3, engine.FaultRule{Ops: engine.FaultOpen,
+			Path: raftstoretest.StagedDir, Active: func() bool { time.Sleep(100 * time.Millisecond); return false }})}, 1, 2, 3)
+		right := splitAt(c.Cluster, userRange, "m")
+		time.Sleep(5 * time.Second)
+		c.withholdEntries(3)
+		c.must(errors.Join(c.offer(nil, "a"), c.offer(nil, "x")))
+		c.expectLogged(false)
+		time.AfterFunc(100*time.Millisecond, func() { c.Net.Filter(nil) })
+		c.mergeRight(right)
+		c.Crash(1, 2, 3)
+		for _, n := range c.Nodes() {
+			n.Start()
+		}
+		c.check("a", "x")
+	})
+}
+
+func TestTableIsRejectedAfterAMerge(t *testing.T) {
+	for _, name := range []string{"left", "right"} {
+		run(t, name, func(t *testing.T) {
+			merged, result := make(chan struct{}), make(chan error)
+			c := newTableCluster(t, raftstoretest.Options{WrapFS: onStore(2,
+				engine.FaultRule{Ops: engine.FaultRename, Path: "/incoming/r", Active: func() bool { <-merged; return false }})}, 1, 2, 3)
+			right := splitAt(c.Cluster, userRange, "m")
+			time.Sleep(5 * time.Second)
+			go func() { result <- c.offer(nil, name) }()
+			synctest.Wait()
+			c.mergeRight(right)
+			close(merged)
+			if err := <-result; err == nil || !raftstoretest.HadNoEffect(err) {
+				t.Errorf("a table for a range that has changed: %v", err)
+			}
+			if _, found := c.MustGet(raftstoretest.Key(name)); found {
+				t.Error("the rejected table has taken effect")
+			}
+			c.must(c.offer(nil, "a", "x"))
+			c.check("a", "x")
+		})
+	}
+}
+
 func TestTableThatIsLostStopsTheStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTableCluster(t, raftstoretest.Options{}, 1, 2, 3)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/backup/frame"
+	"github.com/vipkv/vipkv/kv/backup/store"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -94,6 +95,31 @@ func TestSampleOfFormat8(t *testing.T) {
 		f.expectChains("a1-2 a2-2", 16)
 		f.prune(0)
 		f.expectChains("a2-2", 8)
+	}
+}
+
+// The span without frames has a piece too, which only the list of pieces misses.
+func TestALockedKeyHidesNoMissingPiece(t *testing.T) {
+	f, domain := announce(t, t.TempDir())
+	f.finishSpans(domain)
+	ctx := t.Context()
+	tenant, _, err := f.catalog().Find(ctx, "a", 0)
+	must(t, err)
+	keys, err := f.Keys(ctx, tenant.Summary)
+	must(t, err)
+	part, locked := tenant.Parts()[0], &Unlocked{keys: keys, locked: map[uint32]error{f.keys["a"].Deks[0].Id: ErrLocked}}
+	expect := func(want error) {
+		if err := (&Verifier{Archive: f.Archive}).part(ctx, part, nil, locked); !errors.Is(err, want) {
+			t.Errorf("got %v, want %v", err, want)
+		}
+	}
+	expect(ErrLocked)
+	files := f.files()
+	for _, series := range part.done.series() {
+		name := series.piece(0)
+		must(t, f.store.Delete(ctx, name))
+		expect(store.ErrMissing)
+		must(t, f.store.Put(ctx, name, []byte(files[name])))
 	}
 }
 
