@@ -5,10 +5,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/bubble"
 	"github.com/vipkv/vipkv/kv/backup"
 	"github.com/vipkv/vipkv/kv/backup/restore"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/kv/operate/sites"
+	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -37,22 +40,28 @@ func (p *paired) eraseAhead() (ada client.EraseReceipt) {
 	return ada
 }
 
+// backUpBoth backs up both sites into one destination. Its result restores east's state in west, and returns the warnings.
+func (p *paired) backUpBoth() func(name string, skip bool) string {
+	t, ctx, to := p.t, p.t.Context(), newDestination(p.t)
+	moment := sure(backup.NewJob(backup.Config{Admin: p.east.admin, Archive: to, Name: "job", Hold: time.Hour}).Run(ctx, false))(t).To
+	sure(backup.NewJob(backup.Config{Admin: p.west.admin, Archive: to, Name: "job", Hold: time.Hour}).Run(ctx, false))(t)
+	return func(name string, skip bool) string {
+		b := restore.Backup{Archive: to, Admin: p.west.admin, AllowMissingErasures: true, SkipLaterRuns: skip}
+		source := sure(restore.Open(ctx, b, sure(to.Catalog(ctx))(t), "bank", name, restore.Options{At: moment}))(t)
+		defer source.Close()
+		sure(source.Into(ctx, p.west.admin, restore.Target{Name: name}))(t)
+		return strings.Join(source.Warnings, "\n")
+	}
+}
+
 func TestErasureAheadIsNamedByARestoreAndLimitedByAReplacement(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs time: minutes of two clusters in virtual time")
 	}
 	inBubble(t, func(t *testing.T) {
-		p, ctx, to := newPaired(t, 1), t.Context(), newDestination(t)
+		p, ctx := newPaired(t, 1), t.Context()
 		erased := p.eraseAhead()
-		moment := sure(backup.NewJob(backup.Config{Admin: p.east.admin, Archive: to, Name: "job", Hold: time.Hour}).Run(ctx, false))(t).To
-		sure(backup.NewJob(backup.Config{Admin: p.west.admin, Archive: to, Name: "job", Hold: time.Hour}).Run(ctx, false))(t)
-		restoreAs := func(name string, skip bool) string {
-			b := restore.Backup{Archive: to, Admin: p.west.admin, AllowMissingErasures: true, SkipLaterRuns: skip}
-			source := sure(restore.Open(ctx, b, sure(to.Catalog(ctx))(t), "bank", name, restore.Options{At: moment}))(t)
-			defer source.Close()
-			sure(source.Into(ctx, p.west.admin, restore.Target{Name: name}))(t)
-			return strings.Join(source.Warnings, "\n")
-		}
+		restoreAs := p.backUpBoth()
 		if got := restoreAs("without", false); !strings.Contains(got, `users ["ada"]`) || !strings.Contains(got, "--skip-later-runs") {
 			t.Errorf("the warnings are %q", got)
 		}
@@ -72,6 +81,28 @@ func TestErasureAheadIsNamedByARestoreAndLimitedByAReplacement(t *testing.T) {
 		sure(p.west.admin.ReplaceTenant(ctx, "bank", "early"))(t)
 		p.west.has("bank", "[k=first :in : :in : :in :]")
 		p.west.warned("all data of early", false)
+	})
+}
+
+// Clusters record no starts until the upgrade is finished.
+func TestErasureAheadIsLimitedWithoutStarts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes of two clusters in virtual time")
+	}
+	inBubble(t, func(t *testing.T) {
+		p := newPaired(t, 1, func(_ string, o *bubble.Options) {
+			o.Amend = func(_ int, cfg *node.Config) { cfg.OlderBinary = version.Corrections - 1 }
+		})
+		p.eraseAhead()
+		restoreAs := p.backUpBoth()
+		if got := restoreAs("without", false); !strings.Contains(got, `users ["ada"]`) {
+			t.Errorf("the warnings are %q", got)
+		}
+		restoreAs("successor", true)
+		must(t, p.west.remove("bank", true))
+		sure(p.west.admin.ReplaceTenant(t.Context(), "bank", "successor"))(t)
+		p.west.has("bank", onlyNewAda)
+		p.west.warned("not provably newer than all data of successor", true)
 	})
 }
 

@@ -75,9 +75,27 @@ func Of(record *internalpb.TenantRecord, at uint64) (p Position) {
 		if i > 0 && eras[i-1].Domain != era.Domain { // a replaced source has served beside its copy, under the same starts
 			p = p.with(eras[i-1], periodsOf(era, min(end, replacedAt(record, eras[i-1].Domain)+1)))
 		}
-		end = min(end, cmp.Or(era.CopiedAt, era.After)+1)
+		end = inherited(record, eras[:i+1], end)
 	}
 	return p[:min(len(p), boundsMax)]
+}
+
+// inherited limits a timestamp to the part of the earlier eras that the last one has received. eras are the first ones of the record.
+func inherited(record *internalpb.TenantRecord, eras tenant.Eras, end uint64) uint64 {
+	era := eras[len(eras)-1]
+	own, until := era.Domain == record.GetKeys().GetDomainId(), cmp.Or(era.CopiedAt, era.After)+1
+	switch {
+	case era.Branch == 0 && own: // only a record with starts has CopiedAt
+		until = min(until, cmp.Or(record.GetOrigin().GetAt(), until)+1)
+	case era.Branch != 0 && end > until && len(eras) > 1 && len(eras[len(eras)-2].Starts) == 0:
+		// A promoted era begins by its own cluster's clock, and no start marks the last write from the other one.
+		parted := eras[len(eras)-2].After + 1
+		if own {
+			parted = max(parted, record.GetBranch().GetAt())
+		}
+		until = min(until, parted)
+	}
+	return min(end, until)
 }
 
 // with adds the bounds of older periods. A period can come twice, as after a switch and back. Its newer bound covers both.

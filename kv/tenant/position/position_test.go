@@ -63,6 +63,15 @@ func TestTheDateBoundsAnUnrecordedPeriod(t *testing.T) {
 	}
 }
 
+func TestAPromotionWithoutStartsProvesOnlyWhatItHasReceived(t *testing.T) {
+	first := copyOf(nil, 1, 0, 0)
+	promoted := copyOf(first, 1, 64, 400)
+	promoted.Branch = &internalpb.Branch{At: 101}
+	if got := Of(promoted, 500).Before(copyOf(first, 2, 0, 300), 500); got != 101 {
+		t.Errorf("got %d", got)
+	}
+}
+
 // The clocks were ahead at the upgrade and at the erasure. What the image writes afterwards has lower timestamps than both.
 func TestImagesFromBeforeTheUpgradeProveNothing(t *testing.T) {
 	old, upgraded, image := copyOf(nil, 1, 0, 0), started(copyOf(nil, 1, 0, 0), 64, 400), started(copyOf(nil, 1, 0, 0), 128, 200)

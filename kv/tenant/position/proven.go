@@ -7,37 +7,83 @@ import (
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // Proven returns the timestamp before which a tenant's writes provably precede an erasure that another copy has made at the
 // timestamp at. Both records must have their clusters' starts.
 //
-// It proves more than a Position does, because all tenants under one start share an oracle. A time without a known start cannot be
-// attributed to any clock, so there the timestamps count as they are.
+// It proves more than a Position does, because all tenants under one start share an oracle. Where a start is unrecorded or
+// forgotten, only the eras that both copies have are proof.
 func Proven(record, other *internalpb.TenantRecord, at uint64) uint64 {
 	reached, known := startsReached(other, at)
-	if !known {
-		return at
-	}
 	shared, before, end := Of(other, at), at, at
 	for _, era := range slices.Backward(tenant.ErasOf(record)) {
-		for _, own := range periodsOf(era, end) {
+		for _, own := range withGaps(periodsOf(era, end), era.After+1, end) {
 			unborn := own.end <= record.HistoryFrom && era.Domain == record.Keys.GetDomainId() && proto.Timestamp(own.end).Physical() < record.CreatedMs
-			if own.start == unrecorded || unborn {
+			if unborn {
 				continue
 			}
-			until := reached[own.start]
+			until, common := reached[own.start], shared.boundOf(own.id(era))
+			if !known || own.start == unrecorded {
+				until = eraReached(other, era, at)
+				common = until
+			}
 			if until < own.end {
-				before = max(until, own.begin)
+				before = max(until, own.begin, beforeAll)
 			}
 			// An era begins at the copied moment, but the copied writes may not have existed until the load had ended.
-			if until > max(own.begin, record.HistoryFrom) || shared.boundOf(own.id(era)) > own.begin {
+			if until > max(own.begin, record.HistoryFrom) || common > own.begin {
 				return before
+			}
+			if until > own.begin {
+				break // the era's own earlier writes precede this period
 			}
 		}
 		end = min(end, era.After+1)
 	}
 	return before
+}
+
+// ProvenInCluster is Proven for two tenants of one cluster. If both were already there at the erasure, they need no start.
+func ProvenInCluster(record, other *internalpb.TenantRecord, at uint64) uint64 {
+	wasHere := func(r *internalpb.TenantRecord) bool {
+		eras := tenant.ErasOf(r)
+		return !changedSides(r) && at > max(eras[len(eras)-1].After+1, r.HistoryFrom)
+	}
+	if wasHere(record) && wasHere(other) {
+		return at
+	}
+	return Proven(record, other, at)
+}
+
+// withGaps adds an unrecorded period for each part of the time from begin to end that periods lacks.
+func withGaps(periods []period, begin, end uint64) (all []period) {
+	for _, p := range periods {
+		all, end = append(all, period{unrecorded, p.end, end}, p), p.begin
+	}
+	return slices.DeleteFunc(append(all, period{unrecorded, begin, end}), func(p period) bool { return p.begin >= p.end })
+}
+
+// changedSides reports whether a tenant or its predecessor may have served in the other cluster of a pair.
+func changedSides(record *internalpb.TenantRecord) bool { return record.GetGeneration() > 1 }
+
+// eraReached returns a timestamp that an era had reached when a tenant got the timestamp at. It needs no starts.
+func eraReached(record *internalpb.TenantRecord, era *vipkvpb.Era, at uint64) (reached uint64) {
+	if replaced := replacedAt(record, era.Domain); replaced < at && era.Branch == 0 && !changedSides(record) {
+		reached = replaced + 1 // a succession does not say which branch was replaced
+	}
+	eras, end := tenant.ErasOf(record), at
+	for i, own := range slices.Backward(eras) {
+		if own.Domain == era.Domain && own.Branch == era.Branch {
+			break
+		}
+		promoted := own.Branch != 0 && i > 0 && end > own.After+1
+		if end = inherited(record, eras[:i+1], end); promoted && len(eras[i-1].Starts) > 0 {
+			end = min(end, eras[i-1].Starts[0].After+1) // any of these starts may be of the promoted cluster
+		}
+	}
+	return max(reached, end) // any era may be the unknown writer before the first one
 }
 
 // startsReached returns, by start, a timestamp that its oracle had reached when a tenant got the timestamp at. known is false if
