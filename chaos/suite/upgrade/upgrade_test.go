@@ -170,15 +170,21 @@ func (s *scenario) stop(n int) {
 	must(s.t, s.c.Stop(n))
 }
 
-// replace restarts a node with another binary.
-func (s *scenario) replace(n int, binary string) {
+// restart restarts a node with another binary.
+func (s *scenario) restart(n int, binary string) {
 	s.t.Helper()
-	from := s.run.Now()
 	s.stop(n)
 	s.operator.expect(exitConflict, fmt.Sprintf("node %d is down", n), "node", "ok-to-stop", strconv.Itoa(n%3+1))
 	s.c.SetBinary(n, binary)
 	must(s.t, s.c.Start(n))
 	must(s.t, s.c.WaitHealthy(s.t.Context(), 3))
+}
+
+// replace is restart, and lets the cluster work afterwards.
+func (s *scenario) replace(n int, binary string) {
+	s.t.Helper()
+	from := s.run.Now()
+	s.restart(n, binary)
 	s.work()
 	s.t.Logf("node %d runs %s after %v: %v", n, filepath.Base(binary),
 		time.Duration(s.run.Now()-from).Round(100*time.Millisecond), s.run.Since(from))
@@ -186,6 +192,12 @@ func (s *scenario) replace(n int, binary string) {
 
 // driveFrom moves the placement driver and the timestamp oracle to a node, and lets them work there.
 func (s *scenario) driveFrom(n int) {
+	s.t.Helper()
+	s.moveDriver(n)
+	s.work()
+}
+
+func (s *scenario) moveDriver(n int) {
 	s.t.Helper()
 	ctx := s.t.Context()
 	admin, err := s.c.Admin(ctx)
@@ -196,7 +208,6 @@ func (s *scenario) driveFrom(n int) {
 		}
 		return fmt.Sprintf("the last transfer returned %v", admin.TransferLeader(ctx, uint64(proto.SystemRange), uint64(n))), nil
 	}))
-	s.work()
 }
 
 // useOldCommands runs the release's command line. Each call of it knows only one node, and the nodes take turns.
