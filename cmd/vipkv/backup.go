@@ -88,7 +88,7 @@ func newBackupRun(a *app) *cobra.Command {
 	f.StringVar(&cfg.Name, "job", "", "the job's name in status and metrics (default: from destination and tenants)")
 	f.StringVar(&cfg.Region, "region", "", "the region of the destination; needed for tenants whose placement requires one")
 	f.Var(input.SizeFlag(&cfg.BytesPerSecond), "rate",
-		"bytes of rows to read a second, before compression; 0: no limit. Without it, large full backups read the default from each node")
+		"uncompressed bytes that the whole job reads a second; 0: no limit. If omitted, large full backups apply the default to each node")
 	f.IntVar(&cfg.Parallel, "parallel", 4, "the number of tenants that are read at a time")
 	return c
 }

@@ -73,7 +73,7 @@ To replace a root key, for instance because a machine was stolen:
   3. On one machine, run vipkv keyfile remove FILE ID with the id of the old key. Copy the file
      to all nodes, and restart the nodes one after the other.
 
-Keep the old keyfile as long as you keep copies of data directories from before the change.`
+Keep the old keyfile as long as you keep earlier backups or copies of data directories.`
 
 // keyfileHint is printed after a change of the keyfile. It gives the user's next step.
 const keyfileHint = "copy the file to all nodes and restart them one after the other\n"

@@ -14,7 +14,8 @@ const keepCredentialsHelp = `
 With --all --keep-credentials, the applications need no new secrets. It brings back the credentials,
 JWT signing keys, roles, the clients' certificate authority, the operators' credentials and the
 usage, as of the newest backup. The nodes must run with the lost cluster's keyfile. The tenants
-stay suspended: repeat the revocations since that backup, then run vipkv cluster recover confirm.`
+stay suspended: repeat the revocations, changes of roles, suspensions and deletions since that
+backup, and replay the erasures. Then run vipkv cluster recover confirm.`
 
 const keptText = `kept %d credentials of tenants, %d JWT signing keys, %d credentials of operators and %d usage records
 These credentials are refused until you confirm. Repeat the revocations, changes of roles, suspensions, deletions and
