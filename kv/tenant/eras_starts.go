@@ -74,6 +74,10 @@ func addStartsOfRole(record *internalpb.TenantRecord, cluster starts.List, from,
 	case !Elsewhere(from.Role) && Elsewhere(to.Role):
 		addStarts(record, cluster, 0)
 	case Elsewhere(from.Role) && to.Role == primary:
+		if from.Role == standby && len(cluster) > 0 && cluster[0].After > to.At {
+			// The time until this cluster's first start would count for the peer, whose writes in it have not arrived.
+			cluster = append(starts.List{{Id: cluster[0].Id, After: to.At}}, cluster[1:]...)
+		}
 		addStarts(record, cluster, to.At)
 	}
 }

@@ -24,6 +24,12 @@ func servedApart(a, b *archive.Part, ofA, ofB *internalpb.TenantRecord) uint64 {
 	return uint64(b.PrimarySince)
 }
 
+// promotedApart reports whether a promotion without an era lies between two sites' parts. Each change of sides adds 1 to the
+// generation, except that a promotion adds 2.
+func promotedApart(a, b *archive.Part, ofA, ofB *internalpb.TenantRecord) bool {
+	return servedApart(a, b, ofA, ofB) != 0 && ofA.GetGeneration()%2 == ofB.GetGeneration()%2
+}
+
 // appendedUntil leaves out the records that were appended after a timestamp, unless that is 0.
 func appendedUntil(records pages, at uint64) pages {
 	return func() ([]*vipkvpb.Change, error) {

@@ -19,7 +19,8 @@ type doubts struct {
 }
 
 // collect notes the erasures among the rows of another copy that may be older than some of the writes up to a moment.
-func (d doubts) collect(rows []*vipkvpb.Change, restored, other *internalpb.TenantRecord, moment uint64) {
+// If apart is true (see promotedApart), no backup says which writes both copies had, so all are in doubt.
+func (d doubts) collect(rows []*vipkvpb.Change, restored, other *internalpb.TenantRecord, moment uint64, apart bool) {
 	for _, row := range rows {
 		at := row.Member.GetVersion()
 		if rec := row.Record; rec.GetState() == vipkvpb.RecordState_RECORD_REDACTED && rec.Sender == "" {
@@ -27,7 +28,9 @@ func (d doubts) collect(rows []*vipkvpb.Change, restored, other *internalpb.Tena
 		} else if !row.Erased {
 			continue
 		}
-		if proven := position.Proven(restored, other, at); proven < at && proven <= moment {
+		if apart {
+			d.proven[at] = 0
+		} else if proven := position.Proven(restored, other, at); proven < at && proven <= moment {
 			d.proven[at] = proven
 		}
 	}

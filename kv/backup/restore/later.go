@@ -201,13 +201,14 @@ func (f *future) search(ctx context.Context, parts []laterPart, last *archive.Pa
 			after = 0
 		}
 		d, err := p.reader.describe(ctx, p.Part)
+		apart := err == nil && promotedApart(last, p.Part, own, d.Record)
 		if err == nil {
-			records := f.translated(p.reader.pages(ctx, p.Part, frame.Records), own, d.Record)
+			records := f.translated(p.reader.pages(ctx, p.Part, frame.Records), own, d.Record, apart)
 			records = appendedUntil(records, servedApart(last, p.Part, own, d.Record))
 			err = st.redacted.collect(records, st.at, tenant.SameSource(d.Record, p.reader.source.then.Record))
 		}
 		if err == nil {
-			err = st.erased.collect(f.translated(p.reader.pages(ctx, p.Part, frame.Members), own, d.Record), after)
+			err = st.erased.collect(f.translated(p.reader.pages(ctx, p.Part, frame.Members), own, d.Record, apart), after)
 		}
 		if err != nil && p.Part != last {
 			err = f.wrap(p.reader, err)
@@ -232,7 +233,7 @@ func (f *future) search(ctx context.Context, parts []laterPart, last *archive.Pa
 }
 
 // translated limits the rows of a later run, whose tenant had the record other, to what they prove about the restored tenant.
-func (f *future) translated(later pages, restored, other *internalpb.TenantRecord) pages {
+func (f *future) translated(later pages, restored, other *internalpb.TenantRecord, apart bool) pages {
 	own, theirs := tenant.ErasOf(restored), tenant.ErasOf(other)
 	return func() ([]*vipkvpb.Change, error) {
 		rows, err := later()
@@ -243,7 +244,7 @@ func (f *future) translated(later pages, restored, other *internalpb.TenantRecor
 			f.forked = f.forked || shared < ts && shared <= uint64(f.at)
 			return shared
 		})
-		f.doubts.collect(rows, restored, other, uint64(f.at))
+		f.doubts.collect(rows, restored, other, uint64(f.at), apart)
 		return rows, err
 	}
 }

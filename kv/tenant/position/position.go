@@ -75,27 +75,42 @@ func Of(record *internalpb.TenantRecord, at uint64) (p Position) {
 		if i > 0 && eras[i-1].Domain != era.Domain { // a replaced source has served beside its copy, under the same starts
 			p = p.with(eras[i-1], periodsOf(era, min(end, replacedAt(record, eras[i-1].Domain)+1)))
 		}
-		end = inherited(record, eras[:i+1], end)
+		end = min(end, inherited(record, eras[:i+1], at))
 	}
 	return p[:min(len(p), boundsMax)]
 }
 
-// inherited limits a timestamp to the part of the earlier eras that the last one has received. eras are the first ones of the record.
-func inherited(record *internalpb.TenantRecord, eras tenant.Eras, end uint64) uint64 {
-	era := eras[len(eras)-1]
+// inherited returns the end of the part of the earlier eras that the last one has received, for an erasure at a timestamp. eras are
+// the first ones of the record.
+func inherited(record *internalpb.TenantRecord, eras tenant.Eras, at uint64) uint64 {
+	era, previous := eras[len(eras)-1], (*vipkvpb.Era)(nil)
+	if len(eras) > 1 {
+		previous = eras[len(eras)-2]
+	}
 	own, until := era.Domain == record.GetKeys().GetDomainId(), cmp.Or(era.CopiedAt, era.After)+1
 	switch {
 	case era.Branch == 0 && own: // only a record with starts has CopiedAt
-		until = min(until, cmp.Or(record.GetOrigin().GetAt(), until)+1)
-	case era.Branch != 0 && end > until && len(eras) > 1 && len(eras[len(eras)-2].Starts) == 0:
-		// A promoted era begins by its own cluster's clock, and no start marks the last write from the other one.
-		parted := eras[len(eras)-2].After + 1
+		return min(until, cmp.Or(record.GetOrigin().GetAt(), until)+1)
+	case at <= until: // an earlier era has dated the erasure
+	case era.Branch == 0 && len(era.Starts) == 0 && era.CopiedAt == 0 && mayBeImport(record.GetOrigin(), era):
+		// An import's era begins by its own cluster's clock, and only its own record has the time of the export.
+		return min(until, previous.GetAfter()+1)
+	case era.Branch != 0 && previous != nil && (len(previous.Starts) == 0 || len(era.Starts) == 0 || era.Starts[0].After > era.After):
+		// A promoted era begins by its own cluster's clock. That had no start yet, so none marks the last write from the other one.
+		parted := previous.After + 1
 		if own {
 			parted = max(parted, record.GetBranch().GetAt())
 		}
-		until = min(until, parted)
+		return min(until, parted)
 	}
-	return min(end, until)
+	return until
+}
+
+// mayBeImport reports whether an import may have begun an era of a copy's ancestor. An origin lists the source of each clone and
+// restore, but not that of an import.
+func mayBeImport(origin *vipkvpb.TenantOrigin, era *vipkvpb.Era) bool {
+	i := slices.Index(origin.GetDomainIds(), era.Domain)
+	return origin != nil && (i < 0 || i == len(origin.DomainIds)-1)
 }
 
 // with adds the bounds of older periods. A period can come twice, as after a switch and back. Its newer bound covers both.

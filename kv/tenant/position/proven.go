@@ -1,7 +1,7 @@
 package position
 
 import (
-	"cmp"
+	"math"
 	"slices"
 
 	"github.com/vipkv/vipkv/kv/tenant"
@@ -46,7 +46,9 @@ func Proven(record, other *internalpb.TenantRecord, at uint64) uint64 {
 }
 
 // ProvenInCluster is Proven for two tenants of one cluster. If both were already there at the erasure, they need no start.
-func ProvenInCluster(record, other *internalpb.TenantRecord, at uint64) uint64 {
+//
+// A promotion before the gate version.Branches has begun no era. parted, from tenant.Registry.PartedAt, stands in for it.
+func ProvenInCluster(record, other *internalpb.TenantRecord, at, parted uint64) uint64 {
 	wasHere := func(r *internalpb.TenantRecord) bool {
 		eras := tenant.ErasOf(r)
 		return !changedSides(r) && at > max(eras[len(eras)-1].After+1, r.HistoryFrom)
@@ -54,7 +56,12 @@ func ProvenInCluster(record, other *internalpb.TenantRecord, at uint64) uint64 {
 	if wasHere(record) && wasHere(other) {
 		return at
 	}
-	return Proven(record, other, at)
+	proven := Proven(record, other, at)
+	branched := tenant.ErasOf(record).BranchedBefore(math.MaxUint64) || tenant.ErasOf(other).BranchedBefore(math.MaxUint64)
+	if afterLoad := proven > record.HistoryFrom+1; parted == 0 || branched || afterLoad {
+		return proven
+	}
+	return min(proven, parted+1)
 }
 
 // withGaps adds an unrecorded period for each part of the time from begin to end that periods lacks.
@@ -78,8 +85,8 @@ func eraReached(record *internalpb.TenantRecord, era *vipkvpb.Era, at uint64) (r
 		if own.Domain == era.Domain && own.Branch == era.Branch {
 			break
 		}
-		promoted := own.Branch != 0 && i > 0 && end > own.After+1
-		if end = inherited(record, eras[:i+1], end); promoted && len(eras[i-1].Starts) > 0 {
+		promoted := own.Branch != 0 && i > 0 && at > own.After+1
+		if end = min(end, inherited(record, eras[:i+1], at)); promoted && len(eras[i-1].Starts) > 0 {
 			end = min(end, eras[i-1].Starts[0].After+1) // any of these starts may be of the promoted cluster
 		}
 	}
@@ -89,12 +96,12 @@ func eraReached(record *internalpb.TenantRecord, era *vipkvpb.Era, at uint64) (r
 // startsReached returns, by start, a timestamp that its oracle had reached when a tenant got the timestamp at. known is false if
 // the start of that timestamp is unknown.
 func startsReached(record *internalpb.TenantRecord, at uint64) (reached map[uint64]uint64, known bool) {
-	reached, end := map[uint64]uint64{}, at
-	for _, era := range slices.Backward(tenant.ErasOf(record)) {
+	reached, eras, end := map[uint64]uint64{}, tenant.ErasOf(record), at
+	for i, era := range slices.Backward(eras) {
 		for _, p := range periodsOf(era, end) {
 			reached[p.start], known = max(reached[p.start], p.end), known || p.end == at && p.start != unrecorded
 		}
-		end = min(end, cmp.Or(era.CopiedAt, era.After)+1)
+		end = min(end, inherited(record, eras[:i+1], at))
 	}
 	return reached, known
 }

@@ -45,8 +45,51 @@ func TestProvenWithoutStarts(t *testing.T) {
 		"a site that was upgraded first":      {early, copyOf(first, 2, 0, 900), 101, 101},
 		"a copy of the promoted tenant":       {copyOf(promoted, 3, 0, 400), copyOf(first, 2, 0, 900), beforeAll, beforeAll},
 	} {
-		if got, inCluster := Proven(c.kept, c.erased, 500), ProvenInCluster(c.kept, c.erased, 500); got != c.want || inCluster != c.inCluster {
+		if got, inCluster := Proven(c.kept, c.erased, 500), ProvenInCluster(c.kept, c.erased, 500, 0); got != c.want || inCluster != c.inCluster {
 			t.Errorf("%s: got %d and %d, want %d and %d", name, got, inCluster, c.want, c.inCluster)
+		}
+	}
+}
+
+// The source goes on serving with clocks that are behind. So what it dates after 100 may be newer than the erasure.
+func TestAnErasureStopsWhereItsCopyHasParted(t *testing.T) {
+	old, upgraded := copyOf(nil, 1, 0, 0), started(copyOf(nil, 1, 0, 0), 256, 50)
+	branched := func(record *internalpb.TenantRecord) *internalpb.TenantRecord {
+		record.Branch = &internalpb.Branch{At: 101}
+		return record
+	}
+	copied := func(source *internalpb.TenantRecord, ancestors ...uint64) *internalpb.TenantRecord {
+		record := copyOf(source, 5, 0, 450)
+		record.Origin = &vipkvpb.TenantOrigin{At: 450, DomainIds: ancestors}
+		return record
+	}
+	imported := started(copyOf(old, 4, 0, 400), 128, 400)
+	imported.Eras[1].CopiedAt = 100
+	for name, c := range map[string]struct {
+		erased, source   *internalpb.TenantRecord
+		proven, replayed uint64
+	}{
+		"promoted, then recovered":         {branched(copyOf(copyOf(old, 1, 64, 250), 1, 32, 400)), old, 101, 101},
+		"promoted before its own upgrade":  {branched(copyOf(upgraded, 1, 64, 250)), upgraded, 51, 101},
+		"promoted, then upgraded":          {branched(started(copyOf(upgraded, 1, 64, 250), 128, 300)), upgraded, 101, 101},
+		"a clone of an old import":         {copied(copyOf(old, 4, 0, 400), 4), old, beforeAll, beforeAll},
+		"an import of an old import":       {copied(copyOf(old, 4, 0, 400)), old, beforeAll, beforeAll},
+		"a clone of an import with starts": {copied(imported, 4), old, 101, 101},
+		"a clone of an old clone":          {copied(copyOf(old, 4, 0, 100), 4, 1), old, 101, 101},
+	} {
+		kept := copyOf(c.source, 2, 0, 900)
+		if proven, replayed := Proven(kept, c.erased, 500), Of(c.erased, 500).Before(kept, 500); proven != c.proven || replayed != c.replayed {
+			t.Errorf("%s: got %d and %d, want %d and %d", name, proven, replayed, c.proven, c.replayed)
+		}
+	}
+}
+
+func TestAPromotionWithoutAnEraSparesTheLostWrites(t *testing.T) {
+	promoted, lost := started(copyOf(nil, 1, 0, 0), 128, 800), started(copyOf(copyOf(nil, 1, 0, 0), 2, 0, 600), 128, 800)
+	promoted.Generation, lost.HistoryFrom = 4, 700
+	for at, want := range map[uint64]uint64{50: 50, 500: 101, 750: 101, 900: 900} {
+		if got := ProvenInCluster(lost, promoted, at, 100); got != want {
+			t.Errorf("an erasure at %d reaches %d, want %d", at, got, want)
 		}
 	}
 }
