@@ -19,7 +19,8 @@ const (
 	peakShare, peakLife = 0.4, 30.0
 	// Some members always fall short of these by chance. So the gate does not close for a tenant with likeShare of the average.
 	likeShare = 0.55
-	// Members that are held back may do less than a quiet tenant. A tenant is then like them only if it does about the same.
+	// Members that are held back may do less than a quiet tenant. A tenant then stays like them only if it does about the same.
+	// It cannot become so, or the gate would open as soon as it has slowed them to the rate of the tenant that it protects.
 	heldLikeMin, heldLikeMax = 0.85, 1.5
 	// Among many members, one always looks different. So a tenant saves up the time in which it is like the members, up to
 	// likeTimeMax, and spends it while it is not. With more than likeTimeMin, it neither closes the gate nor keeps it closed.
@@ -81,7 +82,7 @@ func (s *Store) usualWork(now float64, tenants []*Usage, elsewhere map[proto.Ten
 func (c *crowd) resembles(u *Usage, usual float64, held bool) bool {
 	alike := u.Done > likeShare*usual && u.Presence*c.members >= likeShare*c.Presence
 	if held {
-		alike = u.Done > heldLikeMin*usual && u.Done < heldLikeMax*usual
+		alike = u.Done > heldLikeMin*usual && u.Done < heldLikeMax*usual && u.likeTime > 0
 	}
 	if alike = usual > 0 && (alike || u.loud); alike {
 		u.likeTime = min(u.likeTime+Tick, likeTimeMax)

@@ -99,3 +99,19 @@ func TestLoadDoesNotPassForDistance(t *testing.T) {
 		}
 	})
 }
+
+func TestHeldCrowdThatSlowsToAQuietTenantsRateDoesNotAbsorbIt(t *testing.T) {
+	var c crowd
+	quiet, member := &Usage{Demand: Demand{Done: 100}}, &Usage{Demand: Demand{Done: 200}}
+	c.resembles(quiet, 200, false)
+	c.resembles(member, 200, false)
+	member.Done = 100
+	for tick := range int(likeTimeMax / Tick) {
+		if c.resembles(member, 100, true); c.resembles(quiet, 100, true) {
+			t.Fatalf("the quiet tenant counts as a member in tick %d", tick)
+		}
+	}
+	if !c.resembles(member, 100, true) {
+		t.Error("the member passes for quiet")
+	}
+}
