@@ -115,7 +115,7 @@ func (b *Batch) Set(key, value []byte) { b.add(OpSet, key, value) }
 // Reserve is Set for a value of size bytes that the caller is yet to encode. It returns an empty slice with that
 // capacity, which the caller must fill before it uses the batch again.
 func (b *Batch) Reserve(key []byte, size int) []byte {
-	b.grow(1 + 2*binary.MaxVarintLen32 + len(key) + size)
+	b.Grow(1 + 2*binary.MaxVarintLen32 + len(key) + size)
 	b.data = binary.AppendUvarint(append(b.data, byte(OpSet)), uint64(len(key)))
 	b.data = binary.AppendUvarint(append(b.data, key...), uint64(size))
 	start := len(b.data)
@@ -133,7 +133,7 @@ func (b *Batch) DeleteRange(start, end []byte) { b.add(OpDeleteRange, start, end
 func (b *Batch) Add(op Op) { b.add(op.Kind, op.Key, op.Value) }
 
 func (b *Batch) add(kind OpKind, key, value []byte) {
-	b.grow(1 + 2*binary.MaxVarintLen32 + len(key) + len(value))
+	b.Grow(1 + 2*binary.MaxVarintLen32 + len(key) + len(value))
 	b.data = append(b.data, byte(kind))
 	b.data = binary.AppendUvarint(b.data, uint64(len(key)))
 	b.data = append(b.data, key...)
@@ -143,10 +143,10 @@ func (b *Batch) add(kind OpKind, key, value []byte) {
 	}
 }
 
-// grow makes room for n more bytes, and at least doubles the capacity if it has to allocate. Plain append would
+// Grow makes room for n more bytes, and at least doubles the capacity if it has to allocate. Plain append would
 // allocate more: it grows a large slice by only a quarter at a time, so the discarded buffers would add up to four
 // times the batch's size.
-func (b *Batch) grow(n int) {
+func (b *Batch) Grow(n int) {
 	if len(b.data)+n > cap(b.data) {
 		b.data = slices.Grow(b.data, max(n, 2*cap(b.data)-len(b.data)))
 	}
@@ -154,7 +154,7 @@ func (b *Batch) grow(n int) {
 
 // Append adds all of o's writes after b's.
 func (b *Batch) Append(o *Batch) {
-	b.grow(len(o.data))
+	b.Grow(len(o.data))
 	b.data = append(b.data, o.data...)
 }
 

@@ -40,7 +40,10 @@ func (c *Command) parseLoad() error {
 	c.Kind, c.Spans, c.Price = KindWrite, []Span{whole}, price
 	c.OneRange, c.AddsData = true, true
 	c.AsTable, c.OwnEntry = r.AsTable, r.AsTable
-	c.run = func(e *eval) (gproto.Message, error) { return e.load(r, whole) }
+	c.run = func(e *eval) (gproto.Message, error) {
+		e.batch.Grow(price)
+		return e.load(r, whole)
+	}
 	return nil
 }
 

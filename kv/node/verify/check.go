@@ -87,6 +87,8 @@ func (v *Verifier) check(ctx context.Context, id proto.RangeID, forLoad bool) (*
 		result.Replicas = append(result.Replicas, &vipkvpb.VerifiedReplica{
 			StoreId: p.StoreId, ReplicaId: p.ReplicaId, Voter: p.Role != internalpb.ReplicaRole_LEARNER})
 	}
+	// An older node would answer with another kind of digest, and be outvoted.
+	forLoad = forLoad && v.cfg.ClusterVersion.Open(version.Guarantees)
 	if err := v.collect(ctx, result, forLoad); err != nil {
 		return nil, err
 	}

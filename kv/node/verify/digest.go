@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
@@ -231,6 +232,9 @@ func digest(
 		return nil, fmt.Errorf("encode the state of range %d: %w", ref.RangeId, err)
 	}
 	h := sha256.New()
+	if ref.ForLoad { // SHA-256 would be a large part of a load's work, and nobody can choose the differences between replicas
+		h = xxhash.New()
+	}
 	var length []byte
 	add := func(b []byte) {
 		length = binary.AppendUvarint(length[:0], uint64(len(b)))

@@ -84,7 +84,7 @@ type VerifyRangeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // a key of the range, with its tenant's prefix, as in RangeInfo.start
 	// The key's tenant is restoring, and waits for the result. The comparison still yields to other tenants, but the setting
-	// verify-rate-bytes does not limit it.
+	// verify-rate-bytes does not limit it. From the cluster version 31 on, its digests are XXH64.
 	ForLoad       bool `protobuf:"varint,2,opt,name=for_load,json=forLoad,proto3" json:"for_load,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -224,7 +224,7 @@ type VerifiedReplica struct {
 	StoreId       uint64                 `protobuf:"varint,1,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
 	ReplicaId     uint64                 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
 	Voter         bool                   `protobuf:"varint,3,opt,name=voter,proto3" json:"voter,omitempty"`
-	Digest        []byte                 `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`      // SHA-256 of its state and data; empty if it was not compared
+	Digest        []byte                 `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`      // SHA-256 of its state and data, except with for_load; empty if it was not compared
 	Bytes         uint64                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`       // how much was read
 	Diverged      bool                   `protobuf:"varint,6,opt,name=diverged,proto3" json:"diverged,omitempty"` // it differs from the majority, or an earlier comparison has quarantined it
 	Error         string                 `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`        // why it was not compared, or not quarantined
