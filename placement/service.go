@@ -96,6 +96,7 @@ func (d *Driver) Heartbeat(
 			}
 		}
 	}
+	resp.Hurry = a.loadAwaits(m.store())
 	resp.Gone = a.removedOrphans(req.GetOrphans())
 	return resp, nil
 }

@@ -79,7 +79,7 @@ func (p *Planner) sample(l *load) iter.Seq[*Range] {
 
 // balanceable reports whether balancing by numbers or bytes may move the range's leader or one of its replicas (I9).
 func (p *Planner) balanceable(r *Range) bool {
-	return !r.Hot && !p.awaitsLoad(r) && p.held[r.ID()] <= p.tick && p.movable(r)
+	return !r.Hot && !p.awaitsLoad(r) && !p.filling(r) && p.held[r.ID()] <= p.tick && p.movable(r)
 }
 
 // hold keeps balancing by numbers and bytes, and gathering, away from a range for holdTicks.

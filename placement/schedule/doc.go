@@ -19,7 +19,8 @@
 //  3. It moves leaders off draining stores (drainLeaders), and voters out of failure domains that they need not
 //     share (respread).
 //  4. Within each pool, it splits and moves ranges by load (balanceLoad), gives the ranges of a small tenant one leader
-//     (gather), and then balances leaders, free space, replicas and bytes (balance, balanceGroups).
+//     (gather), places the empty ranges of loads (scatter), and then balances leaders,
+//     free space, replicas and bytes (balance, balanceGroups).
 //  5. Planner.Step returns the request that a range's leader should carry out now. It returns the same request until
 //     the leader's report shows that the step is done. Steps are idempotent, so resending is safe.
 //
@@ -46,7 +47,7 @@
 //	I7. When a range needs a change that cannot be made now, Planner.Note says why.
 //	I8. A new replica goes only to a store that the range's policy admits. A voter on another store is replaced, and
 //	    stays while there is no replacement.
-//	I9. Balancing by numbers or bytes moves no range that is Hot, or that an administrator has just moved.
+//	I9. Balancing by numbers or bytes moves no range that is Hot, that a load fills, or that an administrator has just moved.
 //	I10. A range's voters come to share as few failure domains as its policy and the available stores allow. No move
 //	    for balance, load or a merge makes them share more.
 //	I11. The ranges of a small tenant form a group, whose leaders are gathered on one store and move together. Balancing

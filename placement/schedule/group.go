@@ -236,7 +236,7 @@ func (p *Planner) mayLeadGroup(c *Cluster, g *group, to *load) bool {
 		return false
 	}
 	for _, r := range g.ranges {
-		if !p.view.healthy(r) || !p.movable(r) || r.Merging || p.awaitsLoad(r) || p.view.load(r.Leader).Pool != to.Pool {
+		if !p.view.healthy(r) || !p.movable(r) || r.Merging || p.awaitsLoad(r) || p.filling(r) || p.view.load(r.Leader).Pool != to.Pool {
 			return false
 		}
 		if rep := r.replicaOn(to.ID); r.Leader != to.ID && (rep == nil || r.ID() == proto.SystemRange || !p.view.mayLead(r, rep)) {

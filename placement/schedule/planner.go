@@ -50,7 +50,7 @@ type Planner struct {
 	effort            int          // what is left of effortPerTick
 	tried, triedBytes map[proto.StoreID]bool
 
-	awaitingRows map[proto.RangeID]uint64 // the tick until which each range is scattered; see Scatter
+	fills map[proto.RangeID]*fill // see Scatter
 }
 
 // New returns a planner without operators. It panics if Validate refuses the config.
@@ -62,7 +62,7 @@ func New(cfg Config) *Planner {
 		cfg: cfg, backoff: map[proto.RangeID]uint64{}, notes: map[proto.RangeID]string{},
 		view: newView(&cfg, &Cluster{}, nil), held: map[proto.RangeID]uint64{}, pinned: map[proto.RangeID]uint64{},
 		apart: map[proto.RangeID]uint64{}, tried: map[proto.StoreID]bool{}, triedBytes: map[proto.StoreID]bool{},
-		divisions: map[proto.RangeID]*division{}, mergeRetries: map[proto.RangeID]mergeRetry{},
+		divisions: map[proto.RangeID]*division{}, mergeRetries: map[proto.RangeID]mergeRetry{}, fills: map[proto.RangeID]*fill{},
 	}
 }
 

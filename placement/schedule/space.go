@@ -81,7 +81,7 @@ func (p *Planner) relieveDisks() {
 
 // balanceBytes moves large replicas until the bytes of all stores of a pool are within their band.
 func (p *Planner) balanceBytes(stores []*load) {
-	b := p.view.bandOf(stores)
+	b, slack := p.view.bandOf(stores), int64(p.fillSlack())*p.view.largest
 	slices.SortFunc(stores, func(x, y *load) int {
 		return cmp.Or(cmp.Compare(y.bytes, x.bytes), cmp.Compare(x.ID, y.ID))
 	})
@@ -94,7 +94,7 @@ func (p *Planner) balanceBytes(stores []*load) {
 		}
 		p.triedBytes[from.ID] = true
 		for _, to := range slices.Backward(stores) {
-			if to.bytes >= from.bytes || from.bytes <= b.high && to.bytes >= b.low {
+			if to.bytes >= from.bytes || from.bytes <= b.high+slack && to.bytes >= b.low-slack {
 				break
 			}
 			if r := p.largestMovable(from, to, b); r != nil {

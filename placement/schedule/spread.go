@@ -133,7 +133,7 @@ func (s *spreading) add(t *rangeTraffic) {
 		if report := s.p.reportOf(l.ID); report != nil && split && t.ofLeader() >= splitMin*s.mean {
 			report.unsureUntil = s.p.tick + s.interval*8/5
 		}
-		if t.version == t.last.EpochVersion && t.r.ID() != proto.SystemRange {
+		if t.version == t.last.EpochVersion && t.r.ID() != proto.SystemRange && !s.p.filling(t.r) {
 			s.held[l.index] = append(s.held[l.index], t)
 		}
 	}

@@ -137,7 +137,9 @@ func (v *view) countOperator(o *operator, r *Range) {
 				v.countRemoval(r, id)
 			}
 		case removeLearner:
-			v.countRemoval(r, s.remove[0])
+			if r.replica(s.remove[0]).GetRole() == internalpb.ReplicaRole_LEARNER { // otherwise its joint step counts
+				v.countRemoval(r, s.remove[0])
+			}
 		case transfer:
 			if from, to := v.load(r.Leader), v.load(s.store); from != nil && to != nil {
 				from.leaders--

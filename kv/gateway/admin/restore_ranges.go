@@ -80,7 +80,7 @@ func (r *Restores) placeOfLoad(ctx context.Context, req *vipkvpb.PrepareLoadRequ
 		}
 		for _, found := range ranges {
 			d := found.Desc
-			stale := bytes.Compare(d.GetStart(), req.Start) < 0
+			stale := bytes.Compare(d.GetStart(), req.Start) < 0 || len(req.End) > 0 && (len(d.GetEnd()) == 0 || bytes.Compare(d.GetEnd(), req.End) > 0)
 			if stale || found.LeaderStore == 0 || !keys.Within(req.Key, d.GetStart(), d.GetEnd()) {
 				continue
 			}

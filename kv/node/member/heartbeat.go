@@ -22,6 +22,9 @@ import (
 // because of this limit.
 const stepsMax = 16
 
+// hurryFactor is how many times as often a node reports while a load waits for its steps. Each step of a move takes a heartbeat.
+const hurryFactor = 4
+
 // reporter sends heartbeats to the placement driver and carries out the scheduling steps in the answers.
 type reporter struct {
 	store       *raftstore.Calls
@@ -44,6 +47,7 @@ type reporter struct {
 	overload    overloadReporter
 	pace        func() *internalpb.Pace  // see Config.Pace
 	starved     atomic.Bool              // the driver counts this node as slow
+	hurried     atomic.Bool              // see hurryFactor
 	served      atomic.Pointer[[]uint32] // the tenants whose calls this node accepts, sorted; nil: all
 	stepEnded   chan struct{}            // capacity 1: signals that a step has ended
 
@@ -87,7 +91,11 @@ func (r *reporter) run(ctx context.Context) error {
 		case err == nil && before != nil:
 			r.log.Info("the placement driver answers again")
 		}
-		pause, cancel := r.wait.WithTimeout(ctx, r.interval)
+		interval := r.interval
+		if err == nil && r.hurried.Load() {
+			interval /= hurryFactor
+		}
+		pause, cancel := r.wait.WithTimeout(ctx, interval)
 		_ = r.wait.Await(pause, r.wake) // ends early when a heartbeat is requested
 		cancel()
 		if ctx.Err() != nil {
@@ -166,6 +174,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	}
 	r.changesOnly = true
 	r.starved.Store(resp.Slow)
+	r.hurried.Store(resp.Hurry)
 	r.adoptPool(resp.Exclusive)
 	if req.Draining {
 		wait.Signal(r.announced)
@@ -256,6 +265,8 @@ func (r *reporter) startStep(ctx context.Context, step *internalpb.AdminRangeReq
 	r.beginLocked(id, func() { // the step has its own timeouts
 		if _, err := r.ranges.step(ctx, step); err != nil && ctx.Err() == nil {
 			r.log.Info("a step was not carried out", "range", uint64(id), "error", err)
+		} else if r.hurried.Load() {
+			wait.Signal(r.wake)
 		}
 	})
 }

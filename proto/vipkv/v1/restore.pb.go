@@ -455,7 +455,7 @@ type PrepareLoadRequest struct {
 	Start         []byte                 `protobuf:"bytes,3,opt,name=start,proto3" json:"start,omitempty"`      // if set, a range begins here; unlike after SplitRange, it may merge later
 	End           []byte                 `protobuf:"bytes,4,opt,name=end,proto3" json:"end,omitempty"`          // likewise; with a start, the default is the end of the tenant
 	Digest        []byte                 `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`    // optional; see MarkLoadedRequest
-	Scatter       bool                   `protobuf:"varint,6,opt,name=scatter,proto3" json:"scatter,omitempty"` // begin to move a replica of the range, if that is empty, to a node with fewer replicas
+	Scatter       bool                   `protobuf:"varint,6,opt,name=scatter,proto3" json:"scatter,omitempty"` // move the range, if it is empty, to the nodes with the fewest replicas; balancing then spares it for 30 s
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -536,7 +536,7 @@ type PrepareLoadResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Loaded        bool                   `protobuf:"varint,1,opt,name=loaded,proto3" json:"loaded,omitempty"`                              // the digest is marked, so the call has done nothing
 	LeaderStore   uint64                 `protobuf:"varint,2,opt,name=leader_store,json=leaderStore,proto3" json:"leader_store,omitempty"` // 0: unknown
-	Scattering    bool                   `protobuf:"varint,3,opt,name=scattering,proto3" json:"scattering,omitempty"`                      // another call with scatter may move another replica
+	Scattering    bool                   `protobuf:"varint,3,opt,name=scattering,proto3" json:"scattering,omitempty"`                      // the range is still moving, so repeat the call before sending rows
 	TakesTables   bool                   `protobuf:"varint,4,opt,name=takes_tables,json=takesTables,proto3" json:"takes_tables,omitempty"` // the cluster's version allows LoadRequest.as_table
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

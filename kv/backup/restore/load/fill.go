@@ -13,14 +13,17 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 const (
 	callsPerSpan = 4
 	// A request with less than this share of Config.SpanBytes is not worth a file.
 	tablesPerSpanMax = 32
-	// prepareEvery is how often a waiting span asks for the next move of a replica, and one that is being sent for its leader.
+	// prepareEvery is how often a span that is being sent asks for its leader.
 	prepareEvery = time.Second
+	// A span asks every scatterPoll whether its range has moved, for at most scatterWaitMax.
+	scatterPoll, scatterWaitMax = 200 * time.Millisecond, 20 * time.Second
 )
 
 // fill stores one span.
@@ -58,12 +61,14 @@ func (l *Loader) store(ctx context.Context, s *span) error {
 		l.skipped.Add(1)
 		return nil
 	}
-	turn := l.share.Pool.fills.request(l.share.Rank, 1)
-	err := f.scatterUntil(ctx, turn.granted)
-	if err == nil {
-		err = f.send(ctx)
+	if err := f.scatter(ctx); err != nil {
+		return err
 	}
-	if err == nil && f.tables {
+	turn, err := l.share.Pool.fills.acquire(ctx, l.share.Rank, 1)
+	if err != nil {
+		return err
+	}
+	if err = f.send(ctx); err == nil && f.tables {
 		err = f.compare(ctx, turn)
 	}
 	// The tenant's keys do not protect a mark, and the few rows of a last span could be guessed from their digest.
@@ -77,6 +82,7 @@ func (l *Loader) store(ctx context.Context, s *span) error {
 
 func (f *fill) prepare(ctx context.Context, req *vipkvpb.PrepareLoadRequest) error {
 	req.TenantId, req.Key = f.tenant.Id, f.span.first
+	req.Scatter = f.span.start != nil && f.span.end != nil // otherwise other spans use the range
 	return f.onNewNode(ctx, func(ctx context.Context) (err error) {
 		f.place, err = f.admin.PrepareLoad(ctx, req)
 		f.prepared = time.Now()
@@ -84,28 +90,18 @@ func (f *fill) prepare(ctx context.Context, req *vipkvpb.PrepareLoadRequest) err
 	})
 }
 
-// scatterUntil waits for the span's turn. A new range lies on the nodes of the one from which it was split, so these would store
-// all rows. A move takes seconds even without data, so it uses only the time for which the span has to wait anyway.
-func (f *fill) scatterUntil(ctx context.Context, turn <-chan struct{}) error {
-	var next <-chan time.Time
-	if f.place != nil && f.span.start != nil && f.span.end != nil { // otherwise other spans use the range
-		next = time.After(prepareEvery / 10)
-	}
-	for {
-		select {
-		case <-turn:
-			return nil
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-next:
-		}
-		if err := f.prepare(ctx, &vipkvpb.PrepareLoadRequest{Scatter: true}); err != nil {
+// scatter waits until the span's empty range has its final nodes. A new range lies on the nodes of the one from which it was split,
+// so these would store all rows, and then copy most of them to the others.
+func (f *fill) scatter(ctx context.Context) error {
+	for began := time.Now(); f.place.GetScattering() && time.Since(began) < scatterWaitMax; {
+		if err := (wait.Real{}).Sleep(ctx, scatterPoll); err != nil {
 			return err
 		}
-		if f.place.GetScattering() {
-			next = time.After(prepareEvery)
+		if err := f.prepare(ctx, &vipkvpb.PrepareLoadRequest{}); err != nil {
+			return err
 		}
 	}
+	return nil
 }
 
 // send passes the rows to the leader of their range, and frees their memory as it goes.
@@ -123,7 +119,8 @@ func (f *fill) send(ctx context.Context) error {
 		}
 		f.span.requests[i] = request{}
 		leader := f.share.Pool.nodes.AddressOf(working, f.place.GetLeaderStore())
-		asTable := f.place.GetTakesTables() && r.cost >= f.share.Pool.cfg.SpanBytes/tablesPerSpanMax
+		// A few logged rows between the tables would make a compaction rewrite them all.
+		asTable := f.place.GetTakesTables() && (f.tables && i == len(f.span.requests)-1 || r.cost >= f.share.Pool.cfg.SpanBytes/tablesPerSpanMax)
 		f.tables = f.tables || asTable
 		calls.Go(func() error {
 			err := f.sendTo(working, leader, r, asTable)

@@ -7,7 +7,7 @@
 // A Loader divides the rows into spans, and stores many spans at once:
 //  1. It collects a span's requests within the memory of its Pool, which several loads may share (span.go).
 //  2. The cluster splits off an empty range for the span, unless it has a mark with the span's digest (fill.prepare).
-//  3. While the span waits for its turn, the range moves to nodes with fewer replicas (fill.scatterUntil).
+//  3. The empty range moves to the nodes with the fewest replicas (fill.scatter).
 //  4. The rows go to the range's leader (fill.send). Each large request reaches the replicas as a table, outside the log.
 //  5. Once all rows are acknowledged, the cluster compares the replicas (fill.compare), and then stores the mark.
 package load

@@ -69,9 +69,10 @@ func (l *Loader) requestBytes() int {
 	return min(largeRequestBytes, spanBytes/4)
 }
 
-// mayCut ends the span before a plain key or a stream, if it is large enough.
+// mayCut ends the span before a plain key or a stream, if it is large enough. It ends a little early, because the rest of a
+// stream would otherwise make a tiny last request.
 func (l *Loader) mayCut(key func(proto.TenantID, []byte) []byte, name []byte) error {
-	if enough, _ := l.spanBytes(); l.span.cost+l.cost < enough {
+	if enough, _ := l.spanBytes(); l.span.cost+l.cost < enough-l.requestBytes()/8 {
 		return nil
 	}
 	return l.cut(key(proto.TenantID(l.tenant.Id), name))

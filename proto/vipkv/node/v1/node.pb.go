@@ -3234,6 +3234,7 @@ type HeartbeatResponse struct {
 	Capacity  *v1.CapacityResponse `protobuf:"bytes,26,opt,name=capacity,proto3" json:"capacity,omitempty"`   // only in the answer to a LoadReport
 	Slow      bool                 `protobuf:"varint,27,opt,name=slow,proto3" json:"slow,omitempty"`          // the sender counts as starved of CPU, and leads nothing
 	Exclusive *ExclusivePool       `protobuf:"bytes,50,opt,name=exclusive,proto3" json:"exclusive,omitempty"` // absent: the sender accepts the calls of all tenants
+	Hurry     bool                 `protobuf:"varint,51,opt,name=hurry,proto3" json:"hurry,omitempty"`        // a load waits for steps, so the next heartbeat should come early
 	// If one of these is absent, the node keeps what it has. A driver of version 1 sends neither.
 	Version       *VersionRecord  `protobuf:"bytes,30,opt,name=version,proto3" json:"version,omitempty"`
 	Settings      *SettingsRecord `protobuf:"bytes,31,opt,name=settings,proto3" json:"settings,omitempty"` // only if its revision is above the sender's
@@ -3374,6 +3375,13 @@ func (x *HeartbeatResponse) GetExclusive() *ExclusivePool {
 		return x.Exclusive
 	}
 	return nil
+}
+
+func (x *HeartbeatResponse) GetHurry() bool {
+	if x != nil {
+		return x.Hurry
+	}
+	return false
 }
 
 func (x *HeartbeatResponse) GetVersion() *VersionRecord {
@@ -4530,7 +4538,7 @@ func (x *ScatterRangeRequest) GetRangeId() uint64 {
 
 type ScatterRangeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Unfinished    bool                   `protobuf:"varint,1,opt,name=unfinished,proto3" json:"unfinished,omitempty"` // another call may move another replica
+	Unfinished    bool                   `protobuf:"varint,1,opt,name=unfinished,proto3" json:"unfinished,omitempty"` // the range has not reached its stores yet
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4903,7 +4911,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
 	"\x05start\x18\x03 \x01(\fR\x05start\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\x04R\aversion\x12\x16\n" +
-	"\x06merged\x18\x05 \x01(\bR\x06merged\"\xa4\x06\n" +
+	"\x06merged\x18\x05 \x01(\bR\x06merged\"\xba\x06\n" +
 	"\x11HeartbeatResponse\x12-\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x17.vipkv.node.v1.NodeInfoR\x05nodes\x12\"\n" +
 	"\rnode_of_store\x18\x02 \x03(\x04R\vnodeOfStore\x120\n" +
@@ -4920,7 +4928,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\bstanding\x18\x15 \x01(\v2\x17.vipkv.node.v1.StandingR\bstanding\x126\n" +
 	"\bcapacity\x18\x1a \x01(\v2\x1a.vipkv.v1.CapacityResponseR\bcapacity\x12\x12\n" +
 	"\x04slow\x18\x1b \x01(\bR\x04slow\x12:\n" +
-	"\texclusive\x182 \x01(\v2\x1c.vipkv.node.v1.ExclusivePoolR\texclusive\x126\n" +
+	"\texclusive\x182 \x01(\v2\x1c.vipkv.node.v1.ExclusivePoolR\texclusive\x12\x14\n" +
+	"\x05hurry\x183 \x01(\bR\x05hurry\x126\n" +
 	"\aversion\x18\x1e \x01(\v2\x1c.vipkv.node.v1.VersionRecordR\aversion\x129\n" +
 	"\bsettings\x18\x1f \x01(\v2\x1d.vipkv.node.v1.SettingsRecordR\bsettingsB\v\n" +
 	"\t_ahead_ms\"D\n" +

@@ -485,7 +485,7 @@ type PlacementClient interface {
 	ListOperators(ctx context.Context, in *v1.ListOperatorsRequest, opts ...grpc.CallOption) (*v1.ListOperatorsResponse, error)
 	CancelOperator(ctx context.Context, in *v1.CancelOperatorRequest, opts ...grpc.CallOption) (*v1.Operator, error)
 	MoveReplica(ctx context.Context, in *v1.MoveReplicaRequest, opts ...grpc.CallOption) (*v1.MoveReplicaResponse, error)
-	// ScatterRange begins to move a replica of an empty range to a store with fewer replicas.
+	// ScatterRange moves an empty range to the stores with the fewest replicas, and keeps balancing away while a load fills it.
 	ScatterRange(ctx context.Context, in *ScatterRangeRequest, opts ...grpc.CallOption) (*ScatterRangeResponse, error)
 	UpgradeStatus(ctx context.Context, in *v1.UpgradeStatusRequest, opts ...grpc.CallOption) (*v1.Upgrade, error)
 	FinishUpgrade(ctx context.Context, in *v1.FinishUpgradeRequest, opts ...grpc.CallOption) (*v1.Upgrade, error)
@@ -835,7 +835,7 @@ type PlacementServer interface {
 	ListOperators(context.Context, *v1.ListOperatorsRequest) (*v1.ListOperatorsResponse, error)
 	CancelOperator(context.Context, *v1.CancelOperatorRequest) (*v1.Operator, error)
 	MoveReplica(context.Context, *v1.MoveReplicaRequest) (*v1.MoveReplicaResponse, error)
-	// ScatterRange begins to move a replica of an empty range to a store with fewer replicas.
+	// ScatterRange moves an empty range to the stores with the fewest replicas, and keeps balancing away while a load fills it.
 	ScatterRange(context.Context, *ScatterRangeRequest) (*ScatterRangeResponse, error)
 	UpgradeStatus(context.Context, *v1.UpgradeStatusRequest) (*v1.Upgrade, error)
 	FinishUpgrade(context.Context, *v1.FinishUpgradeRequest) (*v1.Upgrade, error)

@@ -1,0 +1,94 @@
+package schedule
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+)
+
+// splitOff adds an empty range on the first three stores, as a load's split does.
+func (s *sim) splitOff(t *testing.T) *simRange {
+	s.addRange(uint64(len(s.ranges) + 2))
+	r := s.ranges[len(s.ranges)-1]
+	parseWord(t, r, "2v")
+	parseWord(t, r, "3v")
+	return r
+}
+
+// loadRanges fills n ranges, of which up to four wait for their stores. It fails if a replica moves once its range has rows.
+func (s *sim) loadRanges(t *testing.T, n int) {
+	var waiting []*simRange
+	filled := map[*simRange]*internalpb.Descriptor{}
+	for round := range 20*n + 2*fillTicks {
+		if len(waiting) < 4 && len(s.ranges) < n {
+			waiting = append(waiting, s.splitOff(t))
+		}
+		waiting = slices.DeleteFunc(waiting, func(r *simRange) bool {
+			if s.planner.Scatter(&r.Range) {
+				return false
+			}
+			r.Bytes, filled[r] = 32<<20, r.Desc
+			return true
+		})
+		if err := s.round(); err != nil {
+			t.Fatal(err)
+		}
+		for r, desc := range filled {
+			if r.Desc != desc {
+				t.Fatalf("round %d: range %d moves with its rows:\n%s", round, r.ID(), strings.Join(s.trace, "\n"))
+			}
+		}
+	}
+	if len(filled) != n || len(s.planner.fills) > 0 {
+		t.Fatalf("%d of %d ranges are filled, and the planner remembers %d", len(filled), n, len(s.planner.fills))
+	}
+}
+
+func TestALoadedRangeIsWrittenWhereItStays(t *testing.T) {
+	for _, stores := range []int{3, 4, 6, 12} {
+		t.Run(fmt.Sprint(stores), func(t *testing.T) {
+			s := newSim(1, stores, 0)
+			s.loadRanges(t, 48)
+			if why := s.unsettled(); why != "" {
+				t.Error(why)
+			}
+		})
+	}
+}
+
+func TestScatteringKeepsAReplicaInEachZone(t *testing.T) {
+	s := newSim(1, 0, 0)
+	for i := range 9 {
+		s.join([]string{fmt.Sprint("zone", i%3)})
+	}
+	s.loadRanges(t, 18)
+	used := map[uint64]bool{}
+	for _, r := range s.ranges {
+		zones := map[uint64]bool{}
+		for _, rep := range r.Desc.Replicas {
+			zones[rep.StoreId%3], used[rep.StoreId] = true, true
+		}
+		if len(zones) != 3 {
+			t.Errorf("range %d is on %v", r.ID(), r.storesExcept(0))
+		}
+	}
+	if len(used) != 9 {
+		t.Errorf("only %d stores have replicas", len(used))
+	}
+}
+
+func TestALoadDoesNotWaitForAStuckMove(t *testing.T) {
+	s := newSim(1, 6, 0)
+	s.planner = New(DefaultConfig())
+	s.planner.Scatter(&s.splitOff(t).Range)
+	r, ticks := s.splitOff(t), 0
+	for ; s.planner.Scatter(&r.Range) && ticks <= scatterHurryTicks; ticks++ {
+		s.decide() // no step is carried out
+	}
+	if ticks != scatterHurryTicks || len(s.planner.Scattering()) > 0 {
+		t.Errorf("the load waited for %d ticks, and nodes still hurry for %v", ticks, s.planner.Scattering())
+	}
+}
