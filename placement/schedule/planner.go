@@ -187,7 +187,7 @@ func (p *Planner) advance(c *Cluster) {
 func (p *Planner) advanceOne(o *operator, r *Range) bool {
 	finished, cancelReason := o.advance(r, p.tick)
 	if cancelReason == "" && !finished {
-		cancelReason = cmp.Or(p.view.transferBlocked(o, r), p.view.needlessRepair(o, r))
+		cancelReason = cmp.Or(p.view.transferBlocked(o, r), p.view.needlessRepair(o, r), p.view.scatterBlocked(o, r))
 		for _, store := range o.targets() {
 			if p.view.state(store) == Lost {
 				cancelReason = fmt.Sprintf("store %d is lost", store)

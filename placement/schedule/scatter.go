@@ -2,6 +2,7 @@ package schedule
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -20,6 +21,8 @@ const (
 	scatterHurryTicks = 75
 	// fillTicks is how long balancing leaves a range alone after a call of Scatter. It outlasts the reports of the load's writes.
 	fillTicks = 150
+
+	scatterReason = "a load will fill it"
 )
 
 // fill is the state of a range that a load fills.
@@ -131,9 +134,25 @@ func (p *Planner) place(r *Range, led map[*load]int, mayWait bool) (placed bool)
 		steps = append(steps, step{action: transfer, store: leader.ID})
 	}
 	if len(steps) > 0 {
-		p.begin(newOperator(r, kind, "a load will fill it", steps...), r)
+		p.begin(newOperator(r, kind, scatterReason, steps...), r)
 	}
 	return true
+}
+
+// scatterBlocked explains why an operator of place must be cancelled, or returns "". It depends on all its learners, and may depend
+// on one successor. While it waited for them, the range would get no repair, and its other targets fewer new replicas.
+func (v *view) scatterBlocked(o *operator, r *Range) string {
+	s := &o.steps[o.current]
+	if o.reason != scatterReason || s.action != enterJoint {
+		return ""
+	}
+	noSuccessor := slices.Contains(s.remove, r.replicaOn(r.Leader).GetReplicaId()) && v.successor(r, s.remove) == nil
+	for _, l := range v.loadsOf(r.storesExcept(0)) {
+		if l.State != Live || l.Draining && noSuccessor {
+			return fmt.Sprintf("store %d is not available", l.ID)
+		}
+	}
+	return ""
 }
 
 // scatterMove returns the move that evens out the numbers of replicas most, or nil. goal is r after the moves so far.

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
@@ -90,5 +91,26 @@ func TestALoadDoesNotWaitForAStuckMove(t *testing.T) {
 	}
 	if ticks != scatterHurryTicks || len(s.planner.Scattering()) > 0 {
 		t.Errorf("the load waited for %d ticks, and nodes still hurry for %v", ticks, s.planner.Scattering())
+	}
+}
+
+func TestScatteringEndsWhenItNeedsAStoreThatHasFailed(t *testing.T) {
+	for name, fail := range map[string]func(*view){
+		"":                          func(*view) {},
+		"the only successor dies":   func(v *view) { v.load(3).State = Lost },
+		"the only successor drains": func(v *view) { v.load(3).Draining = true },
+		"a target is silent":        func(v *view) { v.load(5).State = Unreachable },
+	} {
+		s := newSim(1, 5, 0)
+		r := s.splitOff(t)
+		s.decide()
+		parseWord(t, r, "4l")
+		parseWord(t, r, "5l")
+		o := newOperator(&r.Range, MoveReplica, scatterReason, step{action: enterJoint,
+			promote: []proto.StoreID{4, 5}, remove: []uint64{r.replicaOn(1).ReplicaId, r.replicaOn(2).ReplicaId}})
+		fail(s.planner.view)
+		if runs := s.planner.advanceOne(o, &r.Range); runs != (name == "") {
+			t.Errorf("after the failure %q, the operator runs: %v", name, runs)
+		}
 	}
 }

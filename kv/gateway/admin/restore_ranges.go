@@ -80,8 +80,7 @@ func (r *Restores) placeOfLoad(ctx context.Context, req *vipkvpb.PrepareLoadRequ
 		}
 		for _, found := range ranges {
 			d := found.Desc
-			stale := bytes.Compare(d.GetStart(), req.Start) < 0 || len(req.End) > 0 && (len(d.GetEnd()) == 0 || bytes.Compare(d.GetEnd(), req.End) > 0)
-			if stale || found.LeaderStore == 0 || !keys.Within(req.Key, d.GetStart(), d.GetEnd()) {
+			if crosses(d, req.Start) || crosses(d, req.End) || found.LeaderStore == 0 || !keys.Within(req.Key, d.GetStart(), d.GetEnd()) {
 				continue
 			}
 			resp.LeaderStore = found.LeaderStore
@@ -96,6 +95,12 @@ func (r *Restores) placeOfLoad(ctx context.Context, req *vipkvpb.PrepareLoadRequ
 		}
 	}
 	return resp, nil
+}
+
+// crosses reports whether a descriptor is from before the split at a border, which may be empty. Rows may come in any order, so
+// a load's borders may lie on either side of its key.
+func crosses(d *internalpb.Descriptor, border []byte) bool {
+	return bytes.Compare(d.GetStart(), border) < 0 && keys.Within(border, d.GetStart(), d.GetEnd())
 }
 
 // MarkLoaded implements vipkvpb.RestoreServer.

@@ -265,7 +265,7 @@ func (r *reporter) startStep(ctx context.Context, step *internalpb.AdminRangeReq
 	r.beginLocked(id, func() { // the step has its own timeouts
 		if _, err := r.ranges.step(ctx, step); err != nil && ctx.Err() == nil {
 			r.log.Info("a step was not carried out", "range", uint64(id), "error", err)
-		} else if r.hurried.Load() {
+		} else if r.hurried.Load() && step.GetSplit() == nil { // a split may succeed without effect, and would be repeated at once
 			wait.Signal(r.wake)
 		}
 	})
