@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"time"
 )
@@ -21,34 +22,52 @@ type backlog struct {
 	groups map[string]*group // by tenant and conversation
 	order  []*group          // by their first message
 	bytes  int
-	since  time.Time
+	since  time.Duration // by the inputClock
 }
 
 // group has consecutive messages of one conversation.
 type group struct {
 	tenantState
+	id     string
 	packed [][]byte
 }
 
-// collect adds a message to the backlog. It appends the conversation's messages if they fill a batch, and all if the backlog is full.
+// collect adds a message to the backlog. It appends the conversation's messages if they fill a batch, and makes room if the backlog is full.
 func (w *worker) collect(ctx context.Context, j job) error {
 	b, id := &w.backlog, j.streamID()
 	if b.groups == nil {
-		b.groups, b.since = make(map[string]*group), time.Now()
+		b.groups, b.since = make(map[string]*group), w.im.input.now()
 	}
 	g := b.groups[id]
 	if g == nil {
-		g = &group{tenantState: j.tenantState}
+		g = &group{tenantState: j.tenantState, id: id}
 		b.groups[id], b.order, b.bytes = g, append(b.order, g), b.bytes+len(id)+groupOverheadBytes
 	}
 	packed := j.pack()
 	g.packed, b.bytes = append(g.packed, packed), b.bytes+len(packed)+packedOverheadBytes
 	w.im.memory.Release(j.memoryBytes())
 	switch {
-	case b.bytes >= backlogBytesMax/w.im.Parallel || time.Since(b.since) > backlogAgeMax:
+	case w.im.input.now()-b.since > backlogAgeMax:
 		return w.appendBacklog(ctx)
 	case len(g.packed) >= w.im.Batch:
-		return w.appendGroup(ctx, g)
+		if err := w.appendGroup(ctx, g); err != nil {
+			return err
+		}
+	}
+	return w.makeRoom(ctx)
+}
+
+// makeRoom appends the oldest groups of a full backlog. Appending all would hold up the reader, and with it the other workers.
+// It would also leave half of the memory unused on average.
+func (w *worker) makeRoom(ctx context.Context) error {
+	for b := &w.backlog; b.bytes > cmp.Or(w.im.backlogBytesMax, backlogBytesMax)/w.im.Parallel; {
+		g := b.order[0]
+		if err := w.appendGroup(ctx, g); err != nil {
+			return err
+		}
+		delete(b.groups, g.id)
+		b.order[0] = nil
+		b.order, b.bytes = b.order[1:], b.bytes-len(g.id)-groupOverheadBytes
 	}
 	return nil
 }

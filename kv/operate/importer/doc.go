@@ -37,8 +37,8 @@
 //	    moves no existing member's cursor past an unread message of the application. A deleted stream that an import has finished
 //	    stays deleted, unless Config.ReimportDeleted is set.
 //
-// Goroutines: Run owns one reader and Config.Parallel workers. Each stream belongs to one worker. The only lock guards the
-// type shared.
+// Goroutines: Run owns one reader and Config.Parallel workers. Each stream belongs to one worker. The only locks guard the
+// types shared and inputClock.
 //
 // How to test it: go test ./kv/operate/importer.
 package importer

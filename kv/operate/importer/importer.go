@@ -114,8 +114,9 @@ type Config struct {
 
 	Progress *atomic.Uint64 // optional; counts the messages that are done
 
-	streamsMax     int    // for tests; 0: the constant of that name
-	clusterVersion uint32 // for tests; 0: what the cluster says
+	streamsMax      int    // for tests; 0: the constant of that name
+	backlogBytesMax int    // likewise
+	clusterVersion  uint32 // for tests; 0: what the cluster says
 }
 
 // Counts are the totals of an import.
@@ -161,6 +162,7 @@ type importer struct {
 	workers []*worker
 	memory  *semaphore.Weighted // enforces memoryBytesMax
 	shared  shared
+	input   inputClock
 
 	// Only the reader uses these fields.
 	tenants map[string]tenantState
@@ -176,7 +178,9 @@ func Run(ctx context.Context, cfg Config, file io.Reader) (Summary, error) {
 	if cfg.Preview != nil {
 		preview = func(ctx context.Context, r *reader) error { return r.read(interruptible(ctx, cfg.Preview)) }
 	}
-	return run(ctx, cfg, preview, func(ctx context.Context, r *reader) error { return r.read(interruptible(ctx, file)) })
+	return run(ctx, cfg, preview, func(ctx context.Context, r *reader) error {
+		return r.read(interruptible(ctx, clockedInput{file, r.clock}))
+	})
 }
 
 func run(ctx context.Context, cfg Config, preview, read func(context.Context, *reader) error) (Summary, error) {
@@ -233,7 +237,7 @@ func run(ctx context.Context, cfg Config, preview, read func(context.Context, *r
 func (im *importer) newReader(ctx context.Context) *reader {
 	r := &reader{format: im.Format, tenant: im.Tenant, conversation: im.Conversation, columns: im.Columns, encoding: im.Encoding,
 		extra: im.Extra, zone: im.Zone, timeFormat: im.TimeFormat, times: im.Times, uniqueIDs: im.DryRun || im.Continue,
-		members: im.Members, keepQuotes: im.KeepQuotes, sort: im.Sort, makeIDs: im.MakeIDs, dryRun: im.DryRun,
+		members: im.Members, keepQuotes: im.KeepQuotes, sort: im.Sort, makeIDs: im.MakeIDs, dryRun: im.DryRun, clock: &im.input,
 		emit: func(m message) error { return im.dispatch(ctx, m) }}
 	r.fileChat = func(c *chat, first message) (string, error) { return im.file(ctx, c, first) }
 	if im.DryRun {

@@ -34,6 +34,7 @@ type reader struct {
 	problemsMax          int
 	uniqueIDs            bool                // look for client ids that repeat anywhere in a conversation
 	emit                 func(message) error // receives the messages, in order
+	clock                *inputClock         // for an input that may be a pipe
 	// fileChat and storeUserNames are optional; see importer.file and importer.storeUserNames.
 	fileChat       func(c *chat, first message) (conversation string, err error)
 	storeUserNames func(byUser map[string]string) error

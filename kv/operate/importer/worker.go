@@ -34,7 +34,7 @@ type worker struct {
 func (w *worker) run(ctx context.Context) error {
 	w.unflushed = make(map[*stream]bool)
 	for {
-		j, ok, idle := w.poll()
+		j, ok, idle := w.poll(ctx)
 		if idle {
 			if err := w.flush(ctx); err != nil {
 				return err
@@ -58,18 +58,21 @@ func (w *worker) run(ctx context.Context) error {
 // An erased message is recognized by the messages after it, so the end of a batch should not depend on the scheduler.
 const patience = 250 * time.Millisecond
 
-// poll returns the next job. ok is false if the queue is closed or idle.
-func (w *worker) poll() (j job, ok, idle bool) {
+// poll returns the next job. ok is false if the queue is closed or idle. A backlog holds none of importer.memory, so it can
+// wait until the input itself is silent.
+func (w *worker) poll(ctx context.Context) (j job, ok, idle bool) {
 	select {
 	case j, ok = <-w.jobs:
 		return j, ok, false
 	default:
 	}
-	if w.im.Continue && len(w.unflushed) > 0 || w.backlog.bytes > 0 {
+	waits := w.im.Continue && len(w.unflushed) > 0 || w.backlog.bytes > 0
+	for since := w.im.input.now(); waits; {
 		select {
 		case j, ok = <-w.jobs:
 			return j, ok, false
 		case <-time.After(patience):
+			waits = len(w.unflushed) == 0 && w.im.input.now()-since < patience && ctx.Err() == nil
 		}
 	}
 	return j, false, true
