@@ -60,7 +60,7 @@ func (p *Planner) Scattering() (ids []proto.RangeID) {
 func (p *Planner) filling(r *Range) bool { return p.fills[r.ID()] != nil }
 
 // fillSlack returns by how many ranges the stores may differ beyond the usual tolerance. Loads make them uneven all the time, and
-// even that out with their next ranges, which copies no data.
+// even that out with their next ranges, which copies no data and disturbs no other tenant.
 func (p *Planner) fillSlack() int { return len(p.fills) }
 
 // scatter places the new ranges from Scatter, the oldest first.

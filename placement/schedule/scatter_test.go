@@ -60,6 +60,17 @@ func TestALoadedRangeIsWrittenWhereItStays(t *testing.T) {
 	}
 }
 
+func TestALoadMovesNoLeaderOfOtherTenants(t *testing.T) {
+	s := newSim(1, 3, 0)
+	other := s.splitOff(t)
+	for range 30 {
+		s.planner.Scatter(&s.splitOff(t).Range)
+		if err := s.round(); err != nil || other.Leader != 1 {
+			t.Fatalf("store %d leads the other range (%v):\n%s", other.Leader, err, strings.Join(s.trace, "\n"))
+		}
+	}
+}
+
 func TestScatteringKeepsAReplicaInEachZone(t *testing.T) {
 	s := newSim(1, 0, 0)
 	for i := range 9 {
