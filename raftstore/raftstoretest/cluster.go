@@ -317,9 +317,9 @@ func (c *Cluster) Crash(ids ...proto.StoreID) {
 	for _, id := range ids {
 		c.Net.SetIsolated(id, true)
 	}
-	disks := make([]*engine.CrashableFS, len(ids))
+	disks, fatal := make([]*engine.CrashableFS, len(ids)), make([][]error, len(ids))
 	for i, id := range ids {
-		disks[i] = c.Node(id).Disk().CrashClone()
+		disks[i], fatal[i] = c.Node(id).Disk().CrashClone(), c.Node(id).FatalErrors()
 		if c.opts.Mem {
 			c.Node(id).memDisk.Crash(0)
 		}
@@ -333,8 +333,12 @@ func (c *Cluster) Crash(ids ...proto.StoreID) {
 		c.acks.crashes++
 	}()
 	for i, id := range ids {
-		_ = c.Node(id).Stop() // errors do not matter: the disk is replaced by its copy
-		c.Node(id).SetDisk(disks[i])
+		n := c.Node(id)
+		_ = n.Stop() // errors do not matter: the disk is replaced by its copy
+		n.SetDisk(disks[i])
+		n.mu.Lock()
+		n.fatal = fatal[i] // the store runs on for a moment without power, and its writes then fail
+		n.mu.Unlock()
 	}
 	for _, id := range ids {
 		c.Net.SetIsolated(id, false)
