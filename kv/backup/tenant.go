@@ -103,6 +103,9 @@ func (c *tenantCopy) newPart(from proto.Timestamp) *archive.Part {
 func (c *tenantCopy) copyPart(ctx context.Context, from proto.Timestamp) (*archive.Part, error) {
 	r, t, part := c.run, c.tenant, c.newPart(from)
 	req := &vipkvpb.ReadBackupRequest{Tenant: t.Id, From: uint64(part.From), To: uint64(r.result.To)}
+	if from != 0 {
+		req.KnownStartsSum = c.tip.Part.StartsSum
+	}
 	for {
 		resp, err := r.read(ctx, req)
 		if err != nil {
@@ -112,6 +115,7 @@ func (c *tenantCopy) copyPart(ctx context.Context, from proto.Timestamp) (*archi
 			return nil, err
 		}
 		if req.Cursor = resp.Cursor; len(req.Cursor) == 0 {
+			part.StartsSum = resp.StartsSum
 			return part, nil
 		}
 	}

@@ -56,7 +56,7 @@ func (s *segment) addManifest(m *Manifest) {
 	s.addRun(m.Run)
 	for _, p := range m.Parts {
 		s.addStretch(&stretch{Head: p, First: run, Last: run, HeadBytes: p.Bytes()})
-		p.Frames, p.Rows = nil, 0
+		p.Frames, p.Rows, p.StartsSum = nil, 0, 0
 	}
 }
 

@@ -85,6 +85,8 @@ type Part struct {
 	Detached bool `json:"detached,omitempty"`
 	// Awaits is the timestamp of an unfinished detached part, if this part continues that one and no other chain.
 	Awaits proto.Timestamp `json:"awaits,string,omitempty"`
+	// StartsSum is the result of frame.OmitKnownStarts; 0: unknown.
+	StartsSum uint64 `json:"starts,string,omitempty"`
 	// Keys names the wrapped keys that open the frames, the newest last. It is empty in format 1.
 	Keys   []KeysRef  `json:"keys,omitempty"`
 	Frames []FrameRef `json:"frames"` // ordered by section, as in frame.Sections, and by index

@@ -98,6 +98,7 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 		}
 		for i, part := range parts {
 			before, after = after, descriptions[i]
+			frame.InheritStarts(after, before)
 			s.Frames += uint64(part.FrameCount(frame.Sections()...) - 1)
 			s.conversations = s.conversations || frame.Counts(after.Frames).HasConversations()
 		}

@@ -176,7 +176,8 @@ type reading struct {
 	cursor *internalpb.BackupCursor
 	resp   *vipkvpb.ReadBackupResponse
 
-	spanFrames []uint32 // for the description
+	spanFrames  []uint32 // for the description
+	knownStarts uint64   // likewise
 }
 
 // ReadBackup implements vipkvpb.BackupServer.
@@ -235,6 +236,9 @@ func (s *Service) startReading(ctx context.Context, req *vipkvpb.ReadBackupReque
 	r = &reading{Query: Query{Tenant: proto.TenantID(req.Tenant), From: proto.Timestamp(req.From), To: proto.Timestamp(req.To)},
 		cursor: &internalpb.BackupCursor{Section: max(req.Section, frame.Keys), Frames: frame.NewCounts()},
 		resp:   &vipkvpb.ReadBackupResponse{}}
+	if req.From != 0 {
+		r.knownStarts = req.KnownStartsSum
+	}
 	if r.To <= r.From {
 		return nil, rpcerr.Invalid("to", "must be after from")
 	}
@@ -362,6 +366,7 @@ func (s *Service) addDescription(ctx context.Context, r *reading) (err error) {
 		return fmt.Errorf("decode the barriers of tenant %d: %w", r.Tenant, err)
 	}
 	d.Policy, d.HistoryMs = policies[r.record.Id], barriers.HistoryMs
+	r.resp.StartsSum = frame.OmitKnownStarts(d, r.knownStarts)
 	sealed, err := frame.SealDescription(r.domain, r.From, r.To, d)
 	r.resp.Frames = append(r.resp.Frames, &vipkvpb.BackupFrame{Section: frame.Description, Sealed: sealed})
 	return err

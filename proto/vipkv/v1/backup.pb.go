@@ -1496,9 +1496,11 @@ type ReadBackupRequest struct {
 	// Nodes of 0.6.0 ignore it.
 	Divide bool `protobuf:"varint,70,opt,name=divide,proto3" json:"divide,omitempty"`
 	// In place of a cursor: the last cursors of all spans, in their order. The answer has the DESCRIPTION.
-	EndedSpans    [][]byte `protobuf:"bytes,71,rep,name=ended_spans,json=endedSpans,proto3" json:"ended_spans,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	EndedSpans [][]byte `protobuf:"bytes,71,rep,name=ended_spans,json=endedSpans,proto3" json:"ended_spans,omitempty"`
+	// With from: the starts_sum of the backup that this one continues. The DESCRIPTION may then rely on that one.
+	KnownStartsSum uint64 `protobuf:"fixed64,72,opt,name=known_starts_sum,json=knownStartsSum,proto3" json:"known_starts_sum,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ReadBackupRequest) Reset() {
@@ -1594,6 +1596,13 @@ func (x *ReadBackupRequest) GetEndedSpans() [][]byte {
 	return nil
 }
 
+func (x *ReadBackupRequest) GetKnownStartsSum() uint64 {
+	if x != nil {
+		return x.KnownStartsSum
+	}
+	return 0
+}
+
 type ReadBackupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Frames        []*BackupFrame         `protobuf:"bytes,1,rep,name=frames,proto3" json:"frames,omitempty"`                                     // may be empty before the end
@@ -1609,6 +1618,7 @@ type ReadBackupResponse struct {
 	SpanEnded bool          `protobuf:"varint,71,opt,name=span_ended,json=spanEnded,proto3" json:"span_ended,omitempty"` // these are the last frames of a span, and the cursor is for ended_spans
 	// In a full backup: the client address of the node that leads the range of the next rows; empty: unknown. Any node answers.
 	NextAddress   string `protobuf:"bytes,72,opt,name=next_address,json=nextAddress,proto3" json:"next_address,omitempty"`
+	StartsSum     uint64 `protobuf:"fixed64,73,opt,name=starts_sum,json=startsSum,proto3" json:"starts_sum,omitempty"` // with the DESCRIPTION: a checksum of the clusters' starts in it, or 0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1718,6 +1728,13 @@ func (x *ReadBackupResponse) GetNextAddress() string {
 		return x.NextAddress
 	}
 	return ""
+}
+
+func (x *ReadBackupResponse) GetStartsSum() uint64 {
+	if x != nil {
+		return x.StartsSum
+	}
+	return 0
 }
 
 // BackupSpan has consecutive rows of one section of a full backup. The spans of a section can be read at the same time, but only
@@ -2051,7 +2068,7 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\rformer_branch\x18* \x01(\tR\fformerBranch\x12\x1f\n" +
 	"\vbranched_at\x18+ \x01(\x04R\n" +
 	"branchedAt\x12!\n" +
-	"\fstored_bytes\x182 \x01(\x04R\vstoredBytes\"\xa5\x02\n" +
+	"\fstored_bytes\x182 \x01(\x04R\vstoredBytes\"\xcf\x02\n" +
 	"\x11ReadBackupRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -2062,7 +2079,8 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x11knows_annotations\x18\a \x01(\bR\x10knowsAnnotations\x12\x16\n" +
 	"\x06divide\x18F \x01(\bR\x06divide\x12\x1f\n" +
 	"\vended_spans\x18G \x03(\fR\n" +
-	"endedSpans\"\xfd\x02\n" +
+	"endedSpans\x12(\n" +
+	"\x10known_starts_sum\x18H \x01(\x06R\x0eknownStartsSum\"\x9c\x03\n" +
 	"\x12ReadBackupResponse\x12-\n" +
 	"\x06frames\x18\x01 \x03(\v2\x15.vipkv.v1.BackupFrameR\x06frames\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12\x12\n" +
@@ -2075,7 +2093,9 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x05spans\x18F \x03(\v2\x14.vipkv.v1.BackupSpanR\x05spans\x12\x1d\n" +
 	"\n" +
 	"span_ended\x18G \x01(\bR\tspanEnded\x12!\n" +
-	"\fnext_address\x18H \x01(\tR\vnextAddress\"q\n" +
+	"\fnext_address\x18H \x01(\tR\vnextAddress\x12\x1d\n" +
+	"\n" +
+	"starts_sum\x18I \x01(\x06R\tstartsSum\"q\n" +
 	"\n" +
 	"BackupSpan\x121\n" +
 	"\asection\x18\x01 \x01(\x0e2\x17.vipkv.v1.BackupSectionR\asection\x12\x16\n" +

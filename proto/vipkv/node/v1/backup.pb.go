@@ -79,7 +79,8 @@ type TenantDescription struct {
 	Access    *Access                `protobuf:"bytes,30,opt,name=access,proto3" json:"access,omitempty"`        // behind the gate version.Succession
 	// The node's setting history, for which the rows of an erasure stay; 0: unknown, as before 0.7.0.
 	ClusterHistoryMs int64    `protobuf:"varint,70,opt,name=cluster_history_ms,json=clusterHistoryMs,proto3" json:"cluster_history_ms,omitempty"`
-	SpanFrames       []uint32 `protobuf:"varint,75,rep,packed,name=span_frames,json=spanFrames,proto3" json:"span_frames,omitempty"` // of a full part that was read in spans: the frames of each. Behind the gate version.Guarantees.
+	SpanFrames       []uint32 `protobuf:"varint,75,rep,packed,name=span_frames,json=spanFrames,proto3" json:"span_frames,omitempty"`   // of a full part that was read in spans: the frames of each. Behind the gate version.Guarantees.
+	StartsOmitted    bool     `protobuf:"varint,76,opt,name=starts_omitted,json=startsOmitted,proto3" json:"starts_omitted,omitempty"` // the eras have the starts of the previous part. Likewise.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -175,6 +176,13 @@ func (x *TenantDescription) GetSpanFrames() []uint32 {
 		return x.SpanFrames
 	}
 	return nil
+}
+
+func (x *TenantDescription) GetStartsOmitted() bool {
+	if x != nil {
+		return x.StartsOmitted
+	}
+	return false
 }
 
 // BackupCursor is the content of ReadBackupRequest.cursor, which is sealed with the tenant's key.
@@ -562,7 +570,7 @@ const file_vipkv_node_v1_backup_proto_rawDesc = "" +
 	"\x1avipkv/node/v1/backup.proto\x12\rvipkv.node.v1\x1a\x1avipkv/node/v1/access.proto\x1a\x1bvipkv/node/v1/records.proto\x1a\x15vipkv/v1/backup.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x18vipkv/v1/placement.proto\x1a\x14vipkv/v1/watch.proto\"2\n" +
 	"\n" +
 	"BackupRows\x12$\n" +
-	"\x04rows\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\x04rows\"\x89\x03\n" +
+	"\x04rows\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\x04rows\"\xb0\x03\n" +
 	"\x11TenantDescription\x123\n" +
 	"\x06record\x18\x01 \x01(\v2\x1b.vipkv.node.v1.TenantRecordR\x06record\x12$\n" +
 	"\x05roles\x18\x02 \x03(\v2\x0e.vipkv.v1.RoleR\x05roles\x121\n" +
@@ -575,7 +583,8 @@ const file_vipkv_node_v1_backup_proto_rawDesc = "" +
 	"\x06access\x18\x1e \x01(\v2\x15.vipkv.node.v1.AccessR\x06access\x12,\n" +
 	"\x12cluster_history_ms\x18F \x01(\x03R\x10clusterHistoryMs\x12\x1f\n" +
 	"\vspan_frames\x18K \x03(\rR\n" +
-	"spanFrames\"\xce\x01\n" +
+	"spanFrames\x12%\n" +
+	"\x0estarts_omitted\x18L \x01(\bR\rstartsOmitted\"\xce\x01\n" +
 	"\fBackupCursor\x121\n" +
 	"\asection\x18\x01 \x01(\x0e2\x17.vipkv.v1.BackupSectionR\asection\x12\x1d\n" +
 	"\n" +
