@@ -115,7 +115,9 @@ func (c *tenantCopy) copyPart(ctx context.Context, from proto.Timestamp) (*archi
 			return nil, err
 		}
 		if req.Cursor = resp.Cursor; len(req.Cursor) == 0 {
-			part.StartsSum = resp.StartsSum
+			if from != 0 { // a fork may continue the incremental part before a full one, which may lack a start
+				part.StartsSum = resp.StartsSum
+			}
 			return part, nil
 		}
 	}

@@ -95,7 +95,7 @@ func (p *Part) traits() *Part {
 		t.Sources, t.SourceAt, t.SourceName = nil, 0, ""
 	}
 	t.Run, t.From, t.To, t.Rows, t.Frames, t.indexedBytes, t.OldestKey = nil, 0, 0, 0, nil, 0, 0
-	t.Conversations, t.OriginalTimes, t.Annotations = false, false, false
+	t.Conversations, t.OriginalTimes, t.Annotations, t.StartsSum = false, false, false, 0
 	return &t
 }
 
