@@ -36,6 +36,11 @@ func TestWriteUserFiles(t *testing.T) {
 	must(t, err)
 	sample.Files.Credential, err = c.NewTenant(ctx, filesTenant)
 	must(t, err)
+	for range 3 { // so many starts that a backup omits them
+		must(t, c.Stop(1))
+		must(t, c.Start(1))
+		must(t, c.WaitHealthy(ctx, 1))
+	}
 	admin := proctest.CLI{T: t, Binary: *writer, Endpoints: c.Endpoints(), Credential: sample.Admin, Dir: dir}
 	user := admin
 	user.Credential = sample.Files.Credential
@@ -75,6 +80,7 @@ func TestWriteUserFiles(t *testing.T) {
 	mark("stream truncate chat --before 2", "stream delete gone")
 	backUp()
 	mark("kv put colour red")
+	backUp() // without records
 	run(admin, "tenant key rotate "+filesTenant)
 	mark("stream append chat five")
 	// This ends the first chain, and begins the second. At this rate, its full part is detached.
