@@ -20,6 +20,8 @@ const (
 	// nodeBytes bounds the cost of the calls in flight to one node. Once they are decoded, they must still leave room in the 8 MiB
 	// that a node has for the requests of administrators.
 	nodeBytes = 3 << 20
+	// passedNodesMax bounds the search for a node with room.
+	passedNodesMax = 8
 )
 
 // Config configures a Pool. The zero value has the defaults.
@@ -86,8 +88,16 @@ type Share struct {
 }
 
 // OnAnyNode runs a call with a request of the given size on the next node in turn, once that node has room for it.
+//
+// Frames are used in their order. One that waited behind the rows of a span would keep the next span from being read, and the load
+// would fill one range at a time. So the call passes over busy nodes, and goes ahead of its load's rows.
 func (s Share) OnAnyNode(ctx context.Context, bytes int, call func(context.Context) error) error {
-	return s.onNode(ctx, s.nextNode(ctx), bytes, call)
+	address := s.nextNode(ctx)
+	for passed := 1; passed < min(s.Pool.Width(), passedNodesMax) && !s.Pool.lane(address).hasRoom(bytes); passed++ {
+		address = s.nextNode(ctx)
+	}
+	s.Rank--
+	return s.onNode(ctx, address, bytes, call)
 }
 
 func (s Share) nextNode(ctx context.Context) string {

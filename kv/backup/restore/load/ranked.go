@@ -46,6 +46,13 @@ func (r *ranked) acquire(ctx context.Context, rank, weight int) (*claim, error) 
 	}
 }
 
+// hasRoom reports whether nobody waits, and a claim of this weight would be granted at once.
+func (r *ranked) hasRoom(weight int) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.waiting) == 0 && r.used+weight <= r.capacity
+}
+
 func (r *ranked) grantLocked() {
 	for len(r.waiting) > 0 && r.used+r.waiting[0].weight <= r.capacity {
 		r.used += r.waiting[0].weight
