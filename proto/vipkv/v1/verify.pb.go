@@ -83,8 +83,8 @@ func (VerificationResult) EnumDescriptor() ([]byte, []int) {
 type VerifyRangeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // a key of the range, with its tenant's prefix, as in RangeInfo.start
-	// The key's tenant is restoring, and waits for the result. The comparison still yields to other tenants, but the setting
-	// verify-rate-bytes does not limit it. From the cluster version 31 on, its digests are XXH64.
+	// The key's tenant is restoring, and waits for the result. From the cluster version 31 on, the setting verify-rate-bytes then
+	// does not limit the comparison, and its digests are XXH64. It still yields to other tenants.
 	ForLoad       bool `protobuf:"varint,2,opt,name=for_load,json=forLoad,proto3" json:"for_load,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

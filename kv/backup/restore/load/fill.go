@@ -136,7 +136,7 @@ func (l *Loader) sendTo(ctx context.Context, address string, r request, asTable 
 	if address == "" {
 		address = l.share.nextNode(ctx)
 	}
-	return l.share.onNode(ctx, address, r.cost, func(ctx context.Context) error {
+	return l.share.onNode(ctx, l.share.Pool.reached(address), r.cost, func(ctx context.Context) error {
 		_, err := Patiently(ctx, l.began, func() (int, error) { return l.admin.Load(ctx, r.message(asTable)) })
 		if err == nil {
 			l.stored.Add(int64(r.cost))

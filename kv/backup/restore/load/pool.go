@@ -92,9 +92,13 @@ type Share struct {
 // Frames are used in their order. One that waited behind the rows of a span would keep the next span from being read, and the load
 // would fill one range at a time. So the call passes over busy nodes, and goes ahead of its load's rows.
 func (s Share) OnAnyNode(ctx context.Context, bytes int, call func(context.Context) error) error {
-	address := s.nextNode(ctx)
+	return s.onNodeWithRoom(ctx, func() string { return s.Pool.reached(s.nextNode(ctx)) }, bytes, call)
+}
+
+func (s Share) onNodeWithRoom(ctx context.Context, next func() string, bytes int, call func(context.Context) error) error {
+	address := next()
 	for passed := 1; passed < min(s.Pool.Width(), passedNodesMax) && !s.Pool.lane(address).hasRoom(bytes); passed++ {
-		address = s.nextNode(ctx)
+		address = next()
 	}
 	s.Rank--
 	return s.onNode(ctx, address, bytes, call)
@@ -104,10 +108,16 @@ func (s Share) nextNode(ctx context.Context) string {
 	return s.Pool.nodes.Pick(ctx, s.Pool.turn.Add(1), s.Require)
 }
 
-func (s Share) onNode(ctx context.Context, address string, bytes int, call func(context.Context) error) error {
-	if !s.Pool.admin.Connected(address) {
-		address = ""
+// reached returns a node's address, or "" if calls for that node go to the client's endpoints.
+func (p *Pool) reached(address string) string {
+	if !p.admin.Connected(address) {
+		return ""
 	}
+	return address
+}
+
+// onNode runs a call once there is room at an address from Pool.reached.
+func (s Share) onNode(ctx context.Context, address string, bytes int, call func(context.Context) error) error {
 	room, err := s.Pool.lane(address).acquire(ctx, s.Rank, bytes)
 	if err != nil {
 		return err
