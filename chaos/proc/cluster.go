@@ -305,9 +305,12 @@ func (c *Cluster) AddNode(ctx context.Context) (n int, err error) {
 	if err := c.OpenAdmin(); err != nil {
 		return n, err
 	}
+	ctx, giveUp := context.WithCancel(ctx)
+	defer giveUp()
 	label := fmt.Sprintf("wait for node %d to join", n)
 	return n, c.WaitStatus(ctx, waitTimeout, label, func(s *vipkvpb.StatusResponse) string {
 		if !c.Running(n) {
+			giveUp()
 			return fmt.Sprintf("node %d has ended", n)
 		}
 		if !slices.Contains(observe.LiveNodes(s), n) {
