@@ -70,7 +70,7 @@ release: ## qualify a commit that has passed CI for a release (up to two hours, 
 test-all: ## all stages of CI, the release and the exploration (hours, as root; STAGES='A B': only these)
 	@$(GATE) record $(STAGES)
 
-bench: ## measure, and rewrite the performance page: three hours, as root (CASE=NAME: only this benchmark; CASE=list prints them)
+bench: ## measure, and rewrite the performance page: six hours, as root (CASE=NAME: only this benchmark; CASE=list prints them)
 	@$(MAKE) --no-print-directory -j1 -k $(addprefix bench/,$(or $(CASE),$(if $(BENCH),etcd,$(PUBLISHED) publish)))
 
 lint: ## go vet, staticcheck, and the rules of this repository (cmd/internal/tidy)

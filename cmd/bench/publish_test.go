@@ -37,7 +37,8 @@ func writeResults(t *testing.T, change func(*results)) (dir string) {
 	change(r)
 	dir = t.TempDir()
 	for name, report := range map[string]any{"chat": r.chat, "plain": r.plain, "ranges": r.ranges, "conversations": r.conversations,
-		"scale": r.suite, "overload": r.suite, "isolation": r.suite, "standby": r.suite, "history": r.suite, "operations": r.suite} {
+		"scale": r.suite, "overload": r.suite, "isolation": r.suite, "standby": r.suite, "history": r.suite, "operations": r.suite,
+		"bulk": r.suite} {
 		if err := writeJSON(filepath.Join(dir, name+".json"), report); err != nil {
 			t.Fatal(err)
 		}
@@ -95,7 +96,7 @@ func TestTableWithoutReportStaysOnlyOnRequest(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, "chat.json")); err != nil || publish(dir, root, false) == nil || publish(t.TempDir(), root, true) == nil {
 		t.Errorf("incomplete results were published (%v)", err)
 	}
-	if err := publish(dir, root, true); err != nil || strings.Count(read(), "0123abcd") != 10 {
+	if err := publish(dir, root, true); err != nil || strings.Count(read(), "0123abcd") != 11 {
 		t.Errorf("%d tables name the new commit: %v", strings.Count(read(), "0123abcd"), err)
 	}
 }

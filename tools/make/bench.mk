@@ -6,7 +6,7 @@ BENCH ?=
 BASE ?= HEAD~1
 LOAD ?= bin/vipkv bench put --callers 1,64,256
 
-PUBLISHED := scale ranges conversations plain chat overload isolation standby history operations
+PUBLISHED := scale ranges conversations plain chat overload isolation standby history operations bulk
 RESULTS := $(CURDIR)/bin/results
 # save is the flag $(1) with the file for a case's report. A run with flags of its own saves none.
 save = $(if $(BENCH),,$(shell mkdir -p $(RESULTS))$(1)=$(RESULTS)/$(@F).json)
@@ -87,7 +87,7 @@ bench/backup-memory: ## the memory of run, list, prune and restore with 10,000 t
 	$(call bench-test,./chaos/suite/backups,TestMemory) -tenants=10000 $(BENCH)
 bench/restore: ## a restore of 1,000,000 messages against their import
 	$(call bench-test,./chaos/proc,TestRestoreRate) -restore-messages=1000000 $(BENCH)
-bench/bulk: build bench-program ## import, full backup and restore beside PostgreSQL, on capped and distant nodes, and beside a chat, as root (about 70 minutes, 35 GB of disk; MESSAGES; OTHER=/path/of/vipkv; BENCH=-rows=A,B)
+bench/bulk: build bench-program ## import, full backup and restore beside PostgreSQL, on capped and distant nodes, and beside a chat, as root (50 minutes, and 20 for OTHER; 35 GB of disk; MESSAGES; OTHER=/path/of/vipkv; BENCH=-rows=A,B)
 	bin/bench -bulk 500000 -messages '$(MESSAGES)' -vipkv-base '$(OTHER)' $(call save,-json) $(BENCH)
 bench/restore-all: ## restore --all of 1,000 small tenants (needs minio)
 	$(call bench-test,-tags integration ./chaos/suite/backups,TestRestoreAllTime) -tenants=1000 $(BENCH)
