@@ -164,6 +164,10 @@ func (o *operator) move(l leaderStatus, source proto.StoreID) {
 		return
 	}
 	to := oneOf(o.r, free...).id
+	// A corrupted store will be lost, and only a range with three voters can bear that (see whyCannotLose).
+	if o.c.store(to).corrupted && countVoters(l.Descriptor.Replicas, incoming) < 3 {
+		return
+	}
 	f := l.store.front
 	f.proc.Go(func() {
 		d := o.reconfigure(l, l.Descriptor, &internalpb.ChangeReplicasStep{AddLearnerStore: uint64(to)})
