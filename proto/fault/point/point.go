@@ -5,7 +5,7 @@ package point
 // Name is the name of a point.
 type Name string
 
-// The points. Each is reached after a Put or an Append has been executed, and before its answer is sent.
+// The points. Each is reached after a customer's Put or Append has been executed, and before its answer is sent.
 const (
 	AnswerPut    Name = "answer-put"
 	AnswerAppend Name = "answer-append"
