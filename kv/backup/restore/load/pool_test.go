@@ -40,7 +40,7 @@ func startFrame(t *testing.T, p *Pool) <-chan struct{} {
 		if err := (Share{Pool: p}).onNodeWithRoom(t.Context(), next, 1<<20, func(context.Context) error {
 			close(opened)
 			return nil
-		}); err != nil {
+		}); err != nil && t.Context().Err() == nil { // a frame that still waits ends with the test
 			t.Error(err)
 		}
 	}()
