@@ -46,7 +46,7 @@
 // greater than those it has locked. So there is no deadlock.
 //
 // A large transaction writes and settles its intents in batches, so that log entries stay small (large.go). It takes
-// two rounds, and is settled before Commit returns, unless a range stalls (transaction.commitLarge). Until its primary
+// two rounds, and is usually settled before Commit returns (transaction.commitLarge has the exceptions). Until its primary
 // key has an intent, reads can ignore its other intents (Coordinator.Push). While the scheduler holds a tenant back, its
 // batches are smaller, and its large Commits come here even if they lie in one range (slices.go).
 //

@@ -104,10 +104,10 @@ func (t *transaction) sentOthers() (others [][]byte) {
 // commitLarge turns the other intents of a large transaction into versions, after the commit of its primary key. It
 // waits for this work to finish, so that a caller cannot write intents faster than they are settled. If the work stalls
 // (see stallTime), commitLarge returns and leaves it running in the background, because the caller must learn of the
-// commit even if a range has become unavailable.
-func (t *transaction) commitLarge(ctx context.Context, commit proto.Timestamp) {
+// commit even if a range has become unavailable. It does the same if slices would outlast the call's deadline.
+func (t *transaction) commitLarge(call context.Context, commit proto.Timestamp) {
 	c, s, others := t.c, t.settler, t.others // the goroutine must not keep t and its values in memory
-	ctx, cancel := c.detach(ctx)
+	ctx, cancel := c.detach(call)
 	done := make(chan struct{})
 	var ended, stalled bool // guarded by c.mu
 	c.goroutines.Add(1)
@@ -127,8 +127,9 @@ func (t *transaction) commitLarge(ctx context.Context, commit proto.Timestamp) {
 		pause, stop := c.cfg.Wait.WithTimeout(context.WithoutCancel(ctx), stallTime)
 		_ = c.cfg.Wait.Await(pause, done) // completion is checked below, under c.mu
 		stop()
+		late := t.mustAnswer(call)
 		c.mu.Lock()
-		if !ended && s.progress.committed.Load() == before && c.mu.stalled < stalledMax {
+		if !ended && (late || s.progress.committed.Load() == before) && c.mu.stalled < stalledMax {
 			c.mu.stalled++
 			stalled = true
 		}

@@ -58,3 +58,10 @@ func (t *transaction) checkPace(ctx context.Context, sent int, firstDoneMs int64
 	return rpcerr.Throttled("at the tenant's share of a busy node, the transaction cannot end before its deadline; "+
 		"allow it more time, or make it smaller", slicedRetryAfter)
 }
+
+// mustAnswer reports whether a sliced transaction that is committed has no time left to settle further intents before its answer.
+// checkPace allows only for the prewrites, so the caller would otherwise get an unknown outcome.
+func (t *transaction) mustAnswer(ctx context.Context) bool {
+	left, known := wait.Left(ctx, t.c.cfg.Wait)
+	return t.sliced && known && left < 2*stallTime
+}

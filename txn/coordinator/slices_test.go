@@ -109,3 +109,21 @@ func TestSlicedCommitThatCannotEndInTimeIsThrottledEarly(t *testing.T) {
 		w.checkClean()
 	})
 }
+
+// Twelve slices take 1.2 s to write, and as long to settle. The caller learns of the commit before its deadline.
+func TestSlicedCommitIsAnsweredBeforeItsDeadline(t *testing.T) {
+	for deadline, waits := range map[time.Duration]bool{2 * time.Second: false, 4 * time.Second: true} {
+		synctest.Test(t, func(t *testing.T) {
+			w, began := newWorld(t), time.Now()
+			c := w.slicing(100*time.Millisecond, func(*mvcc.Command) {})
+			ctx, cancel := context.WithTimeout(t.Context(), deadline)
+			defer cancel()
+			_, err := c.Commit(ctx, tenant, manyKeys(12*256))
+			if took := time.Since(began); err != nil || ctx.Err() != nil || waits != (took > 2400*time.Millisecond) {
+				t.Errorf("with a deadline of %v: %v after %v", deadline, err, took)
+			}
+			time.Sleep(2 * time.Second)
+			w.checkClean()
+		})
+	}
+}
