@@ -37,7 +37,8 @@ func (n *Node) openMonitor() error {
 		Shed:        n.shedCalls,
 		InProgress:  func() int { return n.admission.InProgress() },
 		OnlineUsers: func() int { return n.watches.Online.Users() }}
-	cfg.Calls = calllog.New(calllog.Config{FS: n.cfg.FS, Path: n.cfg.FS.PathJoin(n.cfg.DataDir, "calls.jsonl"), NowMs: cfg.NowMs, Logger: n.log})
+	cfg.Calls = calllog.New(calllog.Config{FS: n.cfg.FS, Path: n.cfg.FS.PathJoin(n.cfg.DataDir, "calls.jsonl"), NowMs: cfg.NowMs, Logger: n.log,
+		Overloaded: func() bool { return n.admission.Overloaded() }})
 	n.monitor.loops = append(n.monitor.loops, cfg.Calls.Run)
 	if n.cfg.OTLPEndpoint != "" {
 		exporter, err := otlp.New(otlp.Config{Endpoint: n.cfg.OTLPEndpoint, Node: uint64(cfg.Node),

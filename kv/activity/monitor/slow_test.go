@@ -15,9 +15,14 @@ import (
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
+func newCallLog(nowMs func() int64) *calllog.Log {
+	return calllog.New(calllog.Config{FS: engine.MemFS(), Path: "calls", NowMs: nowMs, Logger: slog.New(slog.DiscardHandler),
+		Overloaded: func() bool { return false }})
+}
+
 func TestSlowCallsIncludeTheClientsTime(t *testing.T) {
 	n := newNode(1)
-	n.cfg.Calls = calllog.New(calllog.Config{FS: engine.MemFS(), Path: "calls", NowMs: n.cfg.NowMs, Logger: slog.New(slog.DiscardHandler)})
+	n.cfg.Calls = newCallLog(n.cfg.NowMs)
 	go func() { _ = n.cfg.Calls.Run(t.Context()) }()
 	for i := range 4 {
 		e := get(proto.TenantID(1+i%2), time.Duration(i)*time.Millisecond)
@@ -36,7 +41,7 @@ func TestSlowCallsIncludeTheClientsTime(t *testing.T) {
 
 func TestQuickFailureDoesNotHideASlowRetry(t *testing.T) {
 	n := newNode(1)
-	n.cfg.Calls = calllog.New(calllog.Config{FS: engine.MemFS(), Path: "calls", NowMs: n.cfg.NowMs, Logger: slog.New(slog.DiscardHandler)})
+	n.cfg.Calls = newCallLog(n.cfg.NowMs)
 	for i, took := range []time.Duration{time.Millisecond, time.Millisecond, time.Second, time.Second} {
 		e := get(1, took)
 		e.ID, e.Code, e.Err = 1, codes.Unavailable, status.Error(codes.Unavailable, "no leader")

@@ -29,6 +29,9 @@ const (
 	// budget of that many equally.
 	burst     = 200
 	activeMax = 500
+	// Logging a call costs a good part of what refusing it does, and an overload fails the calls of all tenants at once. So the
+	// queues of an overloaded node share overloadRate calls a second, of which each gets at least one.
+	overloadRate = 100
 
 	queueCallsMax = 1000
 	nodeCallsMax  = 100_000
@@ -42,6 +45,8 @@ type Config struct {
 	Path   string
 	NowMs  func() int64 // the clock of TimedCall.TimeMs
 	Logger *slog.Logger
+	// Overloaded reports whether the node sheds calls. It must be cheap.
+	Overloaded func() bool
 }
 
 // Key names a queue.
@@ -75,6 +80,7 @@ type queue struct {
 	entries   []*Entry  // the oldest first; elements are never overwritten, so a copy of the slice needs no lock
 	paidUntil time.Time // when the budget will be whole again
 	second    int64     // the last one in which the queue was offered a call
+	taken     int       // the calls that it took in that second
 	skipped   uint64    // since the last entry
 }
 
@@ -132,15 +138,16 @@ func (l *Log) spend(key Key, id callinfo.ID, slow bool) (skipped uint64, ok bool
 	if q.paidUntil.Before(now) {
 		q.paidUntil = now
 	}
-	price := time.Second * time.Duration(max(l.countActiveLocked(q, now.Unix()), activeMax)) / activeMax
-	if q.paidUntil.Sub(now) > (burst-1)*time.Second {
+	active := l.countActiveLocked(q, now.Unix())
+	if q.paidUntil.Sub(now) > (burst-1)*time.Second || q.taken*active >= overloadRate && l.cfg.Overloaded() {
 		q.skipped++
 		return 0, false
 	}
 	if slices.ContainsFunc(newest(q.entries, burst), func(e *Entry) bool { return e.ID == id && (e.Slow || !slow) }) {
 		return 0, false
 	}
-	skipped, q.skipped, q.paidUntil = q.skipped, 0, q.paidUntil.Add(price)
+	price := time.Second * time.Duration(max(active, activeMax)) / activeMax
+	skipped, q.skipped, q.taken, q.paidUntil = q.skipped, 0, q.taken+1, q.paidUntil.Add(price)
 	return skipped, true
 }
 
@@ -153,7 +160,7 @@ func (l *Log) countActiveLocked(q *queue, second int64) int {
 		m.activeBefore, m.active = 0, 0
 	}
 	if q.second != second {
-		m.active++
+		m.active, q.taken = m.active+1, 0
 	}
 	m.second, q.second = second, second
 	return max(m.active, m.activeBefore)

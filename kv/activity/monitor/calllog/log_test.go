@@ -14,7 +14,8 @@ import (
 )
 
 func newLog(fs engine.FS, path string) *Log {
-	return New(Config{FS: fs, Path: path, NowMs: func() int64 { return time.Now().UnixMilli() }, Logger: slog.New(slog.DiscardHandler)})
+	return New(Config{FS: fs, Path: path, NowMs: func() int64 { return time.Now().UnixMilli() }, Logger: slog.New(slog.DiscardHandler),
+		Overloaded: func() bool { return false }})
 }
 
 func start(t *testing.T, fs engine.FS, path string) (l *Log, stop func()) {
@@ -77,6 +78,34 @@ func TestFloodOfAllTenantsIsBoundedAndSparesTheQuietOne(t *testing.T) {
 			t.Errorf("%d calls are kept, and %d were logged in 20 s", l.mu.total, logged)
 		}
 	})
+}
+
+func TestQueuesOfAnOverloadedNodeShareOneRate(t *testing.T) {
+	for _, test := range []struct {
+		overloaded bool
+		tenants    uint32
+		want       int
+	}{{true, 1, overloadRate}, {true, 10, overloadRate}, {true, 3 * overloadRate, 3 * overloadRate}, {false, 10, 10 * burst}} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newLog(nil, "")
+			l.cfg.Overloaded = func() bool { return test.overloaded }
+			flood := func() (logged int) {
+				for range burst {
+					for tenant := range test.tenants {
+						if l.offer(1+tenant, "ResourceExhausted", callinfo.NewID(nil)) {
+							logged++
+						}
+					}
+				}
+				return logged
+			}
+			first := flood()
+			time.Sleep(time.Second)
+			if next := flood(); first != test.want || next > first || next < int(test.tenants) {
+				t.Errorf("%+v: %d calls were logged in the first second, and %d in the next", test, first, next)
+			}
+		})
+	}
 }
 
 func TestFileIsBoundedOutlastsARestartAndExpires(t *testing.T) {
