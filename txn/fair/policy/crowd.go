@@ -58,24 +58,32 @@ func (c *crowd) includes(now float64, u *Usage, overrun bool) bool {
 	return now < u.loudUntil || queues && u.Done > peakShare*c.peak*u.Weight
 }
 
-// usualWork returns the mean work per second of the loud tenants of this store and its peers, or 0 if they are too few for a crowd.
+// usualDemand returns the mean work and presence of the loud tenants of this store and its peers, or 0 if they are too few for a crowd.
 // The peers count because a crowd's callers gather at the slowest leader, so that its members look quiet at the others.
-func (s *Store) usualWork(now float64, tenants []*Usage, elsewhere map[proto.TenantID]bool) float64 {
-	work, count := 0.0, len(elsewhere)
+func (s *Store) usualDemand(now float64, tenants []*Usage, elsewhere map[proto.TenantID]float64) Demand {
+	all, count := Demand{}, float64(len(elsewhere))
 	for _, p := range s.peers {
-		work += sum(p.Loud).Done
+		all.add(sum(p.Loud))
 	}
 	for _, u := range tenants {
 		if now < u.loudUntil && !u.reserved {
-			if work += u.Done; !elsewhere[u.Tenant] {
+			all.add(u.Demand)
+			if _, counted := elsewhere[u.Tenant]; !counted {
 				count++
 			}
 		}
 	}
 	if count <= dominantMax {
-		return 0
+		return Demand{}
 	}
-	return work / float64(count)
+	return Demand{Done: all.Done / count, Presence: all.Presence / count}
+}
+
+// staysInCrowd reports whether a loud tenant still does the usual work, together with its work elsewhere, while the others queue.
+// A crowd that is spread over several stores may have too few members on each to be one there, and their leaders move.
+func staysInCrowd(now float64, u *Usage, elsewhere float64, usual Demand) bool {
+	return usual.Presence > quietPresence && (now < u.loudUntil || elsewhere > 0) &&
+		u.Done > (1-memberWork)*usual.Done && u.Done+elsewhere > memberWork*usual.Done
 }
 
 // resembles reports whether a tenant may belong to a crowd whose members do the usual work. It is called once in each tick.

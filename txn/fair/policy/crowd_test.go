@@ -61,6 +61,46 @@ func TestCrowdDoesNotGiveWayToItsMembersOnAnotherStore(t *testing.T) {
 	}
 }
 
+// beside runs the machine while two other stores each report five loud tenants.
+func (m *machine) beside(work, presence, span float64) {
+	for range int(span / Tick) {
+		for store := range proto.TenantID(2) {
+			r := Report{Work: 5 * work, Strained: true, Queued: true}
+			for id := range proto.TenantID(5) {
+				r.Loud = append(r.Loud, Demand{1000 + 10*store + id, 1, work, presence})
+			}
+			m.store.Hear(m.now, proto.StoreID(2+store), r)
+		}
+		m.run(Tick)
+	}
+}
+
+func TestMemberOfASpreadCrowdStaysLoudWhileTheOthersQueue(t *testing.T) {
+	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
+		member := m.add(load{rate: 200})
+		m.store.Hear(m.now, 4, Report{Loud: []Demand{{member.Usage.Tenant, 1, 200, 60}}}) // its former leader
+		if m.beside(200, 60, 4); !member.loud || quiet.loud {
+			t.Errorf("loud are the member: %t, the quiet tenant: %t", member.loud, quiet.loud)
+		}
+		if m.beside(200, 2, 3); member.loud {
+			t.Error("the member stays loud although nobody queues")
+		}
+	})
+}
+
+func TestLeadersShareTheSmallestWindow(t *testing.T) {
+	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
+		for _, l := range append(m.flood(5), quiet) {
+			l.distance = 0.004 // the followers lead loud tenants too
+		}
+		m.beside(m.capacity()/15, 60, 6)
+		share := m.verdict.floor / m.store.Processors.windowMin()
+		if m.verdict.Mode != Guarded || share > map[int]float64{2: 0.6, 32: 1}[m.cpus] || m.store.base > 2*roundTrip {
+			t.Errorf("mode %d, with %.2f of the window; the fastest write counts as %.1f ms", m.verdict.Mode, share, 1000*m.store.base)
+		}
+	})
+}
+
 func TestCrowdStaysHeld(t *testing.T) {
 	for name, event := range map[string]func(*machine, []*load){
 		"when its callers gather": func(m *machine, _ []*load) { m.flood(12) },

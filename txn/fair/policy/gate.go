@@ -127,7 +127,7 @@ func (g *Gate) Apply(now float64, v *Verdict) {
 
 // Drained reports whether so little is in flight that the time of a write includes no queue.
 func (g *Gate) Drained() bool {
-	return g.verdict.Mode != Open && g.windows[near].size <= g.Processors.windowMin()
+	return g.verdict.Mode != Open && g.windows[near].size <= g.verdict.smallest
 }
 
 // Waits reports whether commands are waiting.

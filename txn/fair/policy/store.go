@@ -110,7 +110,8 @@ type Verdict struct {
 	base, target float64 // the time of the fastest write, and that which loud commands should take
 	nearTime     float64 // load alone explains a write that takes so long
 	shortOfCPU   bool    // slow writes are then a weak sign of distance
-	floor        float64 // the size of the smallest window
+	smallest     float64 // this store's part of Processors.windowMin
+	floor        float64 // the size below which no window falls now
 	loudWork     float64 // per second
 	portion      float64 // see view.portion
 	dominantWork float64 // the work per second from which a tenant is dominant
@@ -173,10 +174,13 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 	s.tickedAt = now
 	s.peers = slices.DeleteFunc(s.peers, func(p peer) bool { return now > p.heardAt+memory })
 	r := s.classify(now, tenants, in.Overrun)
-	calm := len(r.Loud) == 0 && r.background < slightWork && !slices.ContainsFunc(s.peers, func(p peer) bool { return len(p.Loud) > 0 })
+	loudPeers := slices.ContainsFunc(s.peers, func(p peer) bool { return len(p.Loud) > 0 })
+	calm := len(r.Loud) == 0 && r.background < slightWork && !loudPeers
 	s.measureStrain(now, span, tenants, in.RunQueueDelay, calm)
 	if now >= s.learnedAt+baseTime {
-		if len(r.Loud) == 0 || in.Drained && s.runQueueDelay < shortOfCPU { // a queue must not pass for distance
+		// A queue must not pass for distance. A drained store's writes may still queue at followers that lead loud tenants themselves.
+		drained := in.Drained && s.runQueueDelay < shortOfCPU && (!loudPeers || s.fastest > distantTime)
+		if len(r.Loud) == 0 || drained {
 			s.base = cmp.Or(s.fastest, s.base)
 		}
 		s.learnedAt, s.fastest = now, 0
@@ -192,7 +196,7 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 	r.Distant = base > distantTime
 	r.Loud = r.Loud[:min(len(r.Loud), reportedMax)]
 	v := Verdict{Report: r, base: base, loudWork: loud.Done, shortOfCPU: s.runQueueDelay >= shortOfCPU}
-	v.nearTime, v.floor = stretch*s.recent+guardedQueueTime, s.Processors.windowMin()
+	v.nearTime, v.smallest, v.floor = stretch*s.recent+guardedQueueTime, s.Processors.windowMin(), s.Processors.windowMin()
 	w := s.view(r)
 	s.decide(now, &v, &w, in.Indebted)
 	s.updateSuspects(now, &v, &w)
@@ -214,8 +218,9 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 }
 
 // markLoud finds the tenants that are loud on this store, and the crowd that they form. loudest is the highest presence elsewhere.
-func (s *Store) markLoud(now float64, tenants []*Usage, loudest float64, overrun bool) {
+func (s *Store) markLoud(now float64, tenants []*Usage, elsewhere map[proto.TenantID]float64, loudest float64, overrun bool) {
 	s.crowd.update(now, tenants)
+	usual := s.usualDemand(now, tenants, elsewhere)
 	for _, u := range tenants {
 		if !u.reserved {
 			loudest = max(loudest, u.Presence)
@@ -223,7 +228,7 @@ func (s *Store) markLoud(now float64, tenants []*Usage, loudest float64, overrun
 	}
 	for _, u := range tenants {
 		queues := u.Presence > quietPresence && (u.Done > slightWork || u.Presence > s.crowd.slightShare()*loudest)
-		if u.Tenant != Background && (queues || s.crowd.includes(now, u, overrun)) {
+		if u.Tenant != Background && (queues || s.crowd.includes(now, u, overrun) || staysInCrowd(now, u, elsewhere[u.Tenant], usual)) {
 			u.loudUntil = now + memory
 		}
 	}
@@ -233,15 +238,16 @@ func (s *Store) markLoud(now float64, tenants []*Usage, loudest float64, overrun
 // classify finds the loud tenants, and returns the part of the report that describes the tenants.
 func (s *Store) classify(now float64, tenants []*Usage, overrun bool) (r Report) {
 	elsewhere, loudest := s.loudElsewhere()
-	s.markLoud(now, tenants, loudest, overrun)
-	usual, waitedFor := s.usualWork(now, tenants, elsewhere), false
+	s.markLoud(now, tenants, elsewhere, loudest, overrun)
+	usual, waitedFor := s.usualDemand(now, tenants, elsewhere).Done, false
 	for _, u := range tenants {
 		if u.Tenant == Background { // it must not close the gate on tenants (I2)
 			r.background = u.Done
 			continue
 		}
 		loudHere := now < u.loudUntil && !u.reserved
-		u.loud, r.Work = loudHere || elsewhere[u.Tenant], r.Work+u.Done
+		_, loudThere := elsewhere[u.Tenant]
+		u.loud, r.Work = loudHere || loudThere, r.Work+u.Done
 		switch alike := s.crowd.resembles(u, usual, s.mode == Guarded); {
 		case loudHere:
 			r.Loud = append(r.Loud, u.Demand)
@@ -337,13 +343,16 @@ func (s *Store) decide(now float64, v *Verdict, w *view, indebted bool) {
 	case promised || flood && w.QuietRate >= quietRateMin && (dominated || !few):
 		v.Mode, v.Care, v.Promised = Guarded, strictness*s.Processors.scarcity(), promised
 		v.Slices = !w.Distant // so many rounds of replication would outlast the callers' timeouts
+		// A store also replicates what the others have in flight, so leaders share the smallest window.
+		v.smallest /= 1 + v.Care*(w.leaders-1)
+		v.floor = v.smallest
 		v.Holds = v.Report.QuietRate+v.Report.ReservedRate < quietRateDense
 		if !v.Holds { // the window is the only protection
-			queueTime, v.floor = queueTime/4, v.floor*(1-v.Care/2)
+			queueTime, v.floor = queueTime/4, max(runWork, v.floor*(1-v.Care/2))
 		} else if indebted {
 			queueTime /= 2
-		} else if v.shortOfCPU { // holds clear the processors' queue, so larger batches cost quiet commands little
-			v.floor *= 1 + v.Care
+		} else if v.shortOfCPU { // holds clear a sole leader's processors, so larger batches cost quiet commands little
+			v.floor *= 1 + v.Care*max(0, 2-w.leaders)
 		}
 	case !flood || !w.isUneven(dominated):
 		return

@@ -51,16 +51,16 @@ func (s *Store) Hear(now float64, from proto.StoreID, r Report) {
 	s.peers = append(slices.DeleteFunc(s.peers, func(p peer) bool { return p.id == from }), peer{r, from, now})
 }
 
-// loudElsewhere returns the loud tenants of the other stores, and their highest presence. These are loud here too, or a tenant
-// would give way to itself (I1).
-func (s *Store) loudElsewhere() (loud map[proto.TenantID]bool, presence float64) {
-	loud = map[proto.TenantID]bool{}
+// loudElsewhere returns the work per second of the other stores' loud tenants, and their highest presence. These are loud here too,
+// or a tenant would give way to itself (I1).
+func (s *Store) loudElsewhere() (work map[proto.TenantID]float64, presence float64) {
+	work = map[proto.TenantID]float64{}
 	for _, p := range s.peers {
 		for _, d := range p.Loud {
-			loud[d.Tenant], presence = true, max(presence, d.Presence)
+			work[d.Tenant], presence = work[d.Tenant]+d.Done, max(presence, d.Presence)
 		}
 	}
-	return loud, presence
+	return work, presence
 }
 
 // view is the sum of a store's own report and those of others.
@@ -69,11 +69,13 @@ type view struct {
 	// portion is the work that is due to this store's loud tenants by their weights, divided by what they do. It scales the
 	// window, so that weights also hold between tenants with different leaders.
 	portion float64
+	// leaders counts this store, and the others that have loud work. One with too little to fill a window counts only in part.
+	leaders float64
 }
 
 func (s *Store) view(own Report) view {
 	slices.SortStableFunc(s.peers, func(a, b peer) int { return cmp.Compare(b.Work, a.Work) })
-	w, here := view{own, 1}, sum(own.Loud)
+	w, here := view{own, 1, 1}, sum(own.Loud)
 	w.Loud = slices.Clone(own.Loud)
 	rivals := here
 	for i, p := range s.peers {
@@ -82,6 +84,7 @@ func (s *Store) view(own Report) view {
 		if i >= viewPeers {
 			continue
 		}
+		w.leaders += min(1, sum(p.Loud).Presence/s.Processors.windowMin())
 		w.Queued, w.Distant = w.Queued || p.Queued, w.Distant || p.Distant
 		w.Work, w.QuietWork, w.QuietWorkMax = w.Work+p.Work, w.QuietWork+p.QuietWork, max(w.QuietWorkMax, p.QuietWorkMax)
 		for _, d := range p.Loud {
