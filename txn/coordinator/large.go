@@ -20,7 +20,7 @@ const (
 	batchBytes = 1 << 20
 	// A committed transaction has stalled if none of its intents has become a version for stallTime. Up to stalledMax
 	// such transactions continue in the background after their calls have returned. Each holds up to 4 MiB of keys, for
-	// which no tenant is charged.
+	// which no tenant is charged. Transactions that are merely late (see mustAnswer) may fill half of these places.
 	stallTime  = 250 * time.Millisecond
 	stalledMax = 8
 )
@@ -104,7 +104,7 @@ func (t *transaction) sentOthers() (others [][]byte) {
 // commitLarge turns the other intents of a large transaction into versions, after the commit of its primary key. It
 // waits for this work to finish, so that a caller cannot write intents faster than they are settled. If the work stalls
 // (see stallTime), commitLarge returns and leaves it running in the background, because the caller must learn of the
-// commit even if a range has become unavailable. It does the same if slices would outlast the call's deadline.
+// commit even if a range has become unavailable. It also tries that if slices would outlast the call's deadline.
 func (t *transaction) commitLarge(call context.Context, commit proto.Timestamp) {
 	c, s, others := t.c, t.settler, t.others // the goroutine must not keep t and its values in memory
 	ctx, cancel := c.detach(call)
@@ -122,19 +122,22 @@ func (t *transaction) commitLarge(call context.Context, commit proto.Timestamp) 
 			c.mu.stalled--
 		}
 	})
-	for waiting := true; waiting; {
-		before := s.progress.committed.Load()
-		pause, stop := c.cfg.Wait.WithTimeout(context.WithoutCancel(ctx), stallTime)
-		_ = c.cfg.Wait.Await(pause, done) // completion is checked below, under c.mu
-		stop()
+	mayReturn := func(isStuck bool) bool {
 		late := t.mustAnswer(call)
 		c.mu.Lock()
-		if !ended && (late || s.progress.committed.Load() == before) && c.mu.stalled < stalledMax {
+		defer c.mu.Unlock()
+		if !ended && (isStuck && c.mu.stalled < stalledMax || late && c.mu.stalled < stalledMax/2) {
 			c.mu.stalled++
 			stalled = true
 		}
-		waiting = !ended && !stalled
-		c.mu.Unlock()
+		return ended || stalled
+	}
+	for isStuck := false; !mayReturn(isStuck); {
+		before := s.progress.committed.Load()
+		pause, stop := c.cfg.Wait.WithTimeout(context.WithoutCancel(ctx), stallTime)
+		_ = c.cfg.Wait.Await(pause, done) // mayReturn checks for completion, under c.mu
+		stop()
+		isStuck = s.progress.committed.Load() == before
 	}
 }
 

@@ -112,7 +112,7 @@ func TestSlicedCommitThatCannotEndInTimeIsThrottledEarly(t *testing.T) {
 
 // Twelve slices take 1.2 s to write, and as long to settle. The caller learns of the commit before its deadline.
 func TestSlicedCommitIsAnsweredBeforeItsDeadline(t *testing.T) {
-	for deadline, waits := range map[time.Duration]bool{2 * time.Second: false, 4 * time.Second: true} {
+	for deadline, waits := range map[time.Duration]bool{1450 * time.Millisecond: false, 2 * time.Second: false, 4 * time.Second: true} {
 		synctest.Test(t, func(t *testing.T) {
 			w, began := newWorld(t), time.Now()
 			c := w.slicing(100*time.Millisecond, func(*mvcc.Command) {})
