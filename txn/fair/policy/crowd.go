@@ -58,7 +58,7 @@ func (c *crowd) includes(now float64, u *Usage, overrun bool) bool {
 	return now < u.loudUntil || queues && u.Done > peakShare*c.peak*u.Weight
 }
 
-// usualDemand returns the mean work and presence of the loud tenants of this store and its peers, or 0 if they are too few for a crowd.
+// usualDemand returns the mean demand of the loud tenants of this store and its peers, or 0 if they are too few for a crowd.
 // The peers count because a crowd's callers gather at the slowest leader, so that its members look quiet at the others.
 func (s *Store) usualDemand(now float64, tenants []*Usage, elsewhere map[proto.TenantID]float64) Demand {
 	all, count := Demand{}, float64(len(elsewhere))
@@ -76,14 +76,17 @@ func (s *Store) usualDemand(now float64, tenants []*Usage, elsewhere map[proto.T
 	if count <= dominantMax {
 		return Demand{}
 	}
-	return Demand{Done: all.Done / count, Presence: all.Presence / count}
+	return Demand{Weight: all.Weight / count, Done: all.Done / count, Presence: all.Presence / count}
 }
 
 // staysInCrowd reports whether a loud tenant still does the usual work, together with its work elsewhere, while the others queue.
 // A crowd that is spread over several stores may have too few members on each to be one there, and their leaders move.
 func staysInCrowd(now float64, u *Usage, elsewhere float64, usual Demand) bool {
-	return usual.Presence > quietPresence && (now < u.loudUntil || elsewhere > 0) &&
-		u.Done > (1-memberWork)*usual.Done && u.Done+elsewhere > memberWork*usual.Done
+	if usual.Presence <= quietPresence || u.Presence <= memberPresence || now >= u.loudUntil && elsewhere == 0 {
+		return false
+	}
+	work, due := u.Done+elsewhere, usual.Done*u.Weight/usual.Weight
+	return work > memberWork*due && work < heldLikeMax*due
 }
 
 // resembles reports whether a tenant may belong to a crowd whose members do the usual work. It is called once in each tick.

@@ -111,7 +111,7 @@ type Verdict struct {
 	nearTime     float64 // load alone explains a write that takes so long
 	shortOfCPU   bool    // slow writes are then a weak sign of distance
 	smallest     float64 // this store's part of Processors.windowMin
-	floor        float64 // the size below which no window falls now
+	floor        float64 // the least size of a window, before the portion
 	loudWork     float64 // per second
 	portion      float64 // see view.portion
 	dominantWork float64 // the work per second from which a tenant is dominant
@@ -178,10 +178,11 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 	calm := len(r.Loud) == 0 && r.background < slightWork && !loudPeers
 	s.measureStrain(now, span, tenants, in.RunQueueDelay, calm)
 	if now >= s.learnedAt+baseTime {
-		// A queue must not pass for distance. A drained store's writes may still queue at followers that lead loud tenants themselves.
-		drained := in.Drained && s.runQueueDelay < shortOfCPU && (!loudPeers || s.fastest > distantTime)
-		if len(r.Loud) == 0 || drained {
+		drained := in.Drained && s.runQueueDelay < shortOfCPU // a queue must not pass for distance
+		if len(r.Loud) == 0 || drained && (!loudPeers || s.fastest > distantTime) {
 			s.base = cmp.Or(s.fastest, s.base)
+		} else if drained { // its writes may still queue at followers that lead loud tenants themselves
+			s.base = least(s.fastest, recentDrift*s.base)
 		}
 		s.learnedAt, s.fastest = now, 0
 	}
@@ -343,8 +344,10 @@ func (s *Store) decide(now float64, v *Verdict, w *view, indebted bool) {
 	case promised || flood && w.QuietRate >= quietRateMin && (dominated || !few):
 		v.Mode, v.Care, v.Promised = Guarded, strictness*s.Processors.scarcity(), promised
 		v.Slices = !w.Distant // so many rounds of replication would outlast the callers' timeouts
-		// A store also replicates what the others have in flight, so leaders share the smallest window.
-		v.smallest /= 1 + v.Care*(w.leaders-1)
+		if !flood {           // ordinary traffic keeps its batches
+			w.leaders = 1
+		}
+		v.smallest /= 1 + v.Care*(w.leaders-1) // each store also replicates what the others have in flight
 		v.floor = v.smallest
 		v.Holds = v.Report.QuietRate+v.Report.ReservedRate < quietRateDense
 		if !v.Holds { // the window is the only protection
