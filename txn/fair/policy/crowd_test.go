@@ -104,6 +104,20 @@ func TestLeadersShareTheSmallestWindow(t *testing.T) {
 	})
 }
 
+func TestFastestWriteRisesOnlySlowlyBesideOtherLeaders(t *testing.T) {
+	s, now := Store{Processors: 2, base: 0.001}, 0.0
+	loud := &Usage{Demand: Demand{7, 1, 1000, 60}, last: sums{writes: 50, fastest: 0.007}}
+	for _, step := range []struct{ until, low, high float64 }{{5, 0.0011, 0.0014}, {60, 0.007, 0.007}} {
+		for ; now < step.until; now += Tick {
+			s.Hear(now, 2, Report{Loud: []Demand{{8, 1, 1000, 60}}})
+			s.Tick(now, []*Usage{loud}, Signals{Drained: true})
+		}
+		if s.base < step.low || s.base > step.high {
+			t.Errorf("after %v s, the fastest write counts as %.2f ms", step.until, 1000*s.base)
+		}
+	}
+}
+
 func TestCrowdStaysHeld(t *testing.T) {
 	for name, event := range map[string]func(*machine, []*load){
 		"when its callers gather": func(m *machine, _ []*load) { m.flood(12) },
