@@ -29,7 +29,7 @@ const (
 	// budget of that many equally.
 	burst     = 200
 	activeMax = 500
-	// Logging a call costs a good part of what refusing it does, and an overload fails the calls of all tenants at once. So the
+	// Logging a call takes CPU time that an overloaded node lacks, and an overload fails the calls of all tenants at once. So the
 	// queues of an overloaded node share overloadRate calls a second, of which each gets at least one.
 	overloadRate = 100
 
