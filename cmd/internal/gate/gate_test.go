@@ -171,6 +171,20 @@ func TestOutputHasPackagesAsTheyEnd(t *testing.T) {
 	}
 }
 
+func TestErrorIsRepeatedAfterLongLogs(t *testing.T) {
+	const failure, end = "    a_test.go:7: wrong\n", "--- FAIL: A\n"
+	for logLines, want := range map[int]int{1: 1, screenLines: 2} {
+		var printed strings.Builder
+		o := &output{to: &printed, events: map[string][]event{}}
+		for _, line := range slices.Concat([]string{failure}, slices.Repeat([]string{"        a log\n"}, logLines), []string{end}) {
+			o.events["p"] = append(o.events["p"], event{Action: "output", Package: "p", Test: "A", Output: line})
+		}
+		if o.endPackage("p", false); strings.Count(printed.String(), failure) != want || !strings.HasSuffix(printed.String(), end) {
+			t.Errorf("with %d lines of logs, it printed %q", logLines, &printed)
+		}
+	}
+}
+
 func FuzzOutput(f *testing.F) {
 	f.Add([]byte(events))
 	f.Fuzz(func(t *testing.T, text []byte) {

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 )
@@ -58,15 +60,34 @@ func (o *output) endPackage(name string, ok bool) {
 			quiet[e.Test], seen[e.Action] = true, true
 		}
 	}
+	printed := map[string][]string{} // by test
 	for _, e := range o.events[name] {
 		if !quiet[e.Test] && !strings.HasPrefix(e.Output, "=== ") && (!ok || strings.HasPrefix(e.Output, "ok ")) {
+			if strings.HasPrefix(strings.TrimSpace(e.Output), "--- FAIL") {
+				o.repeatMessages(printed[e.Test])
+			}
 			o.print(e.Output)
+			printed[e.Test] = append(printed[e.Test], e.Output)
 		}
 	}
 	if ok && seen["skip"] && !seen["pass"] {
 		o.skipped = append(o.skipped, name)
 	}
 	delete(o.events, name)
+}
+
+// The nodes' logs follow a test's errors, and push them out of sight. So after more than screenLines, the first lines of the
+// test's last repeatedMessages messages are printed again.
+const screenLines, repeatedMessages = 20, 5
+
+var message = regexp.MustCompile(`^ +\w+\.go:\d+: `)
+
+func (o *output) repeatMessages(lines []string) {
+	if len(lines) <= screenLines {
+		return
+	}
+	messages := slices.DeleteFunc(slices.Clone(lines), func(line string) bool { return !message.MatchString(line) || strings.HasSuffix(line, ".log:\n") })
+	fmt.Fprint(o.to, "    the test's last messages began with:\n", strings.Join(messages[max(0, len(messages)-repeatedMessages):], ""))
 }
 
 // close prints what is left. It fails if a package has passed only by skipping.
