@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -31,7 +32,18 @@ type health struct {
 	checkedMs int64
 }
 
+type pageHealthKey struct{}
+
+// withOneHealth returns the context for the parts of one page. If each asked the cache itself, one could get the answer from before
+// an outage and the next that from after it, and the page would contradict itself.
+func (s *source) withOneHealth(ctx context.Context) context.Context {
+	return context.WithValue(ctx, pageHealthKey{}, sync.OnceValue(func() health { return s.health(ctx) }))
+}
+
 func (s *source) health(ctx context.Context) health {
+	if ofPage, ok := ctx.Value(pageHealthKey{}).(func() health); ok {
+		return ofPage()
+	}
 	h, err := fetch(ctx, &s.cache, "health", func(ctx context.Context, h health) (health, time.Duration, error) {
 		limited, cancel := context.WithTimeout(ctx, statusTimeout)
 		defer cancel()

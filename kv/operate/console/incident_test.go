@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/vipkv/vipkv/kv/activity/keymap"
 	"github.com/vipkv/vipkv/kv/backup/archive"
@@ -53,6 +54,17 @@ func TestTilesDoNotCallAnOutageQuiet(t *testing.T) {
 		if got := calls.Sub + "; " + latency.Sub; got != c.want || calls.Value != unknown {
 			t.Errorf("%+v: %q, and %s calls", c, got, calls.Value)
 		}
+	}
+}
+
+func TestAllPartsOfAPageSeeOneHealth(t *testing.T) {
+	cached := &entry{value: health{members: 3}, expires: time.Now().Add(time.Hour)}
+	s := &source{cache: cache{entries: map[string]*entry{"health": cached}}}
+	page := s.withOneHealth(t.Context())
+	first := s.health(page)
+	cached.value = health{members: 5}
+	if same, next := s.health(page), s.health(s.withOneHealth(t.Context())); first.members != 3 || same.members != 3 || next.members != 5 {
+		t.Errorf("one page saw %d and %d members, and the next %d", first.members, same.members, next.members)
 	}
 }
 

@@ -95,7 +95,7 @@ func (s *source) slowPart(ctx context.Context, _ query) []widget {
 		place.Sub = c.KeyHash
 		took := number(float64(c.ClientUs+c.TotalUs)/1000, millis)
 		if c.ClientUs > 0 {
-			took.Sub = millis(float64(c.ClientUs)/1000) + " before this attempt"
+			took.Sub = millis(float64(c.ClientUs)/1000) + " earlier" // than this attempt
 		}
 		t.add(timeCell(c.TimeMs), tenantCell(c.TenantId, tenants.of(c.TenantId)), prose(c.Operation), result,
 			took, phasesCell(c.Phases), nodeCell(c.NodeId), place)

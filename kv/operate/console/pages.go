@@ -123,6 +123,7 @@ func (s *source) page(ctx context.Context, name string, params url.Values) (p pa
 		l = layouts()[name]
 	}
 	p.Name, p.Menu, p.Title, p.Intro, p.Windows = name, cmp.Or(l.menu, name), l.title, l.intro, l.windows
+	ctx = s.withOneHealth(ctx)
 	q := query{Values: params, page: name}
 	if len(l.windows) > 0 {
 		p.Window = l.windows[max(0, slices.Index(l.windows, params.Get("window")))]

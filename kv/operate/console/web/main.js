@@ -80,9 +80,10 @@ async function refresh() {
   request = new AbortController();
   const { signal } = request;
   const { name, params } = route();
+  const address = location.hash; // it changes before the event that aborts this request
   /** @type {Page|undefined} */
   const page = await fetch(`pages/${name}?${params}`, { signal }).then(decode).catch(() => undefined);
-  if (signal.aborted) return;
+  if (signal.aborted || address !== location.hash) return;
   if (!paused && !document.hidden) timer = setTimeout(refresh, page?.refreshMs ?? 2000);
   byId("offline").hidden = Boolean(page);
   if (page) return show(page);
