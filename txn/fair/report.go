@@ -27,12 +27,12 @@ const formerQuietRate = 50
 
 func encodeReport(v *policy.Verdict) *internalpb.DemandReport {
 	r := &v.Report
-	if r.Work == 0 && len(r.Loud) == 0 && !r.Overrun {
+	if r.Work+r.Calls == 0 && len(r.Loud) == 0 && !r.Overrun {
 		return nil
 	}
 	out := &internalpb.DemandReport{Asked: float32(r.Work), Light: float32(lightPerCommand * r.QuietRate),
 		QuietWork: float32(r.QuietWork), QuietWorkMax: float32(r.QuietWorkMax), ReservedRate: float32(r.ReservedRate),
-		Strained: r.Strained, Queued: r.Queued, Overrun: r.Overrun, Distant: r.Distant}
+		Strained: r.Strained, Queued: r.Queued, Overrun: r.Overrun, Distant: r.Distant, Calls: uint32(r.Calls)}
 	out.HasQuiet = r.QuietRate >= formerQuietRate
 	out.Harmed = out.HasQuiet && v.Mode == policy.Guarded
 	for _, d := range r.Loud {
@@ -45,7 +45,7 @@ func encodeReport(v *policy.Verdict) *internalpb.DemandReport {
 func decodeReport(r *internalpb.DemandReport) policy.Report {
 	out := policy.Report{Work: float64(r.Asked), QuietRate: float64(r.Light) / lightPerCommand,
 		QuietWork: float64(r.QuietWork), QuietWorkMax: float64(r.QuietWorkMax), ReservedRate: float64(r.ReservedRate),
-		Strained: r.Strained || r.Harmed, Distant: r.Distant, Queued: r.Queued, Overrun: r.Overrun}
+		Strained: r.Strained || r.Harmed, Distant: r.Distant, Queued: r.Queued, Overrun: r.Overrun, Calls: float64(r.Calls)}
 	for _, d := range r.Tenants {
 		if d.Busy && d.Weight > 0 && d.Done >= 0 && d.Wanting >= 0 { // false for NaN
 			out.Loud = append(out.Loud, policy.Demand{Tenant: proto.TenantID(d.Tenant), Weight: float64(d.Weight),

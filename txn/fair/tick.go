@@ -56,8 +56,9 @@ func (s *Scheduler) tickLocked() {
 		a.mu.Unlock()
 		usages = append(usages, &a.state.Usage)
 	}
+	calls, overrun := s.pile()
 	v := &verdict{Verdict: s.mu.store.Tick(seconds(now), usages, policy.Signals{RunQueueDelay: seconds(s.runQueue.delay(now)),
-		Overrun: s.overrun(), Indebted: int64(now) < s.indebtedUntil.Load(), Drained: s.mu.drained})}
+		Calls: calls, Overrun: overrun, Indebted: int64(now) < s.indebtedUntil.Load(), Drained: s.mu.drained})}
 	v.report = encodeReport(&v.Verdict)
 	if v.Mode == policy.Guarded {
 		v.givesWay = map[proto.TenantID]bool{}

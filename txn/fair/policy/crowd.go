@@ -2,6 +2,7 @@ package policy
 
 import (
 	"math"
+	"slices"
 
 	"github.com/vipkv/vipkv/proto"
 )
@@ -17,6 +18,8 @@ const (
 	// While the store stalls, members do as little as quiet tenants. So a new one also needs peakShare of the most that they have
 	// done in about peakLife.
 	peakShare, peakLife = 0.4, 30.0
+	// One slow tenant must not keep others loud after a stall. So a spread crowd queues only if queuedShare of its members do.
+	queuedShare = 0.25
 	// Some members always fall short of these by chance. So the gate does not close for a tenant with likeShare of the average.
 	likeShare = 0.55
 	// Members that are held back may do less than a quiet tenant. A tenant then stays like them only if it does about the same.
@@ -60,29 +63,31 @@ func (c *crowd) includes(now float64, u *Usage, overrun bool) bool {
 
 // usualDemand returns the mean demand of the loud tenants of this store and its peers, or 0 if they are too few for a crowd.
 // The peers count because a crowd's callers gather at the slowest leader, so that its members look quiet at the others.
-func (s *Store) usualDemand(now float64, tenants []*Usage, elsewhere map[proto.TenantID]float64) Demand {
-	all, count := Demand{}, float64(len(elsewhere))
+func (s *Store) usualDemand(now float64, tenants []*Usage, elsewhere map[proto.TenantID]float64) (_ Demand, queues bool) {
+	loud, count := []Demand(nil), float64(len(elsewhere))
 	for _, p := range s.peers {
-		all.add(sum(p.Loud))
+		loud = append(loud, p.Loud...)
 	}
 	for _, u := range tenants {
 		if now < u.loudUntil && !u.reserved {
-			all.add(u.Demand)
+			loud = append(loud, u.Demand)
 			if _, counted := elsewhere[u.Tenant]; !counted {
 				count++
 			}
 		}
 	}
 	if count <= dominantMax {
-		return Demand{}
+		return Demand{}, false
 	}
-	return Demand{Weight: all.Weight / count, Done: all.Done / count, Presence: all.Presence / count}
+	all := sum(loud)
+	queued := float64(len(slices.DeleteFunc(loud, func(d Demand) bool { return d.Presence <= quietPresence })))
+	return Demand{Weight: all.Weight / count, Done: all.Done / count}, all.Presence > quietPresence*count && queued >= queuedShare*count
 }
 
-// staysInCrowd reports whether a loud tenant still does the usual work, together with its work elsewhere, while the others queue.
+// staysInCrowd reports whether a loud tenant still does the usual work, together with its work elsewhere.
 // A crowd that is spread over several stores may have too few members on each to be one there, and their leaders move.
 func staysInCrowd(now float64, u *Usage, elsewhere float64, usual Demand) bool {
-	if usual.Presence <= quietPresence || u.Presence <= memberPresence || now >= u.loudUntil && elsewhere == 0 {
+	if now >= u.loudUntil && (elsewhere == 0 || u.Presence <= memberPresence) {
 		return false
 	}
 	work, due := u.Done+elsewhere, usual.Done*u.Weight/usual.Weight

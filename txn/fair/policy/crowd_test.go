@@ -77,7 +77,7 @@ func (m *machine) beside(work, presence, span float64) {
 
 func TestMemberOfASpreadCrowdStaysLoudWhileTheOthersQueue(t *testing.T) {
 	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
-		member, busy := m.add(load{rate: 200, distance: 0.01}), m.add(load{rate: 400, distance: 0.004})
+		member, busy := m.add(load{rate: 200, distance: 0.002}), m.add(load{rate: 400, distance: 0.004})
 		m.store.Hear(m.now, 4, Report{Loud: []Demand{{member.Usage.Tenant, 1, 200, 60}}}) // its former leader
 		m.stalled = true
 		m.beside(200, 60, 0.2) // the busy tenant's commands pile up
@@ -85,8 +85,12 @@ func TestMemberOfASpreadCrowdStaysLoudWhileTheOthersQueue(t *testing.T) {
 		if m.beside(200, 60, 6); !member.loud || quiet.loud || busy.loud {
 			t.Errorf("loud are the member: %t, the quiet tenant: %t, the busy one: %t", member.loud, quiet.loud, busy.loud)
 		}
-		if m.beside(200, 2, 3); member.loud {
-			t.Error("the member stays loud although nobody queues")
+		for range 6 {
+			m.store.Hear(m.now, 4, Report{Loud: []Demand{{999, 1, 200, 500}}})
+			m.beside(200, 2, 0.5)
+		}
+		if member.loud {
+			t.Error("the member stays loud although only one tenant queues")
 		}
 	})
 }

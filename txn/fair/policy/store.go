@@ -77,7 +77,8 @@ func (p Processors) windowMin() float64 { return max(2*burstWork, burstWork/p.sc
 type Signals struct {
 	// RunQueueDelay is the mean time for which goroutines have waited for a processor since the last tick.
 	RunQueueDelay float64
-	// Overrun is true if calls pile up at this node, or are shed.
+	// Calls run or wait at this node. Overrun is true if they pile up, or are shed.
+	Calls   float64
 	Overrun bool
 	// Indebted is true if the engine's compactions have fallen behind.
 	Indebted bool
@@ -98,6 +99,8 @@ type Verdict struct {
 	Slices bool
 	// Tentative is true if a crowd is held back only as long as its calls do not pile up.
 	Tentative bool
+	// CallsElsewhere is the sum of the other stores' Signals.Calls.
+	CallsElsewhere float64
 	// Promised is true if loud tenants are held back for a reservation, however many of their calls are shed.
 	Promised bool
 	// Suspects are the tenants whose next loud command must be preceded by Store.Relapse and a tick.
@@ -194,11 +197,12 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 		s.queuedUntil = now + 2*memory
 	}
 	r.Strained, r.Queued, r.Overrun = now < s.strainedUntil, now < s.queuedUntil, in.Overrun
-	r.Distant = base > distantTime
+	r.Distant, r.Calls = base > distantTime, in.Calls
 	r.Loud = r.Loud[:min(len(r.Loud), reportedMax)]
 	v := Verdict{Report: r, base: base, loudWork: loud.Done, shortOfCPU: s.runQueueDelay >= shortOfCPU}
 	v.nearTime, v.smallest, v.floor = stretch*s.recent+guardedQueueTime, s.Processors.windowMin(), s.Processors.windowMin()
 	w := s.view(r)
+	v.CallsElsewhere = w.Calls - r.Calls
 	s.decide(now, &v, &w, in.Indebted)
 	s.updateSuspects(now, &v, &w)
 	s.mode = v.Mode
@@ -221,7 +225,7 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 // markLoud finds the tenants that are loud on this store, and the crowd that they form. loudest is the highest presence elsewhere.
 func (s *Store) markLoud(now float64, tenants []*Usage, elsewhere map[proto.TenantID]float64, loudest float64, overrun bool) {
 	s.crowd.update(now, tenants)
-	usual := s.usualDemand(now, tenants, elsewhere)
+	usual, crowded := s.usualDemand(now, tenants, elsewhere)
 	for _, u := range tenants {
 		if !u.reserved {
 			loudest = max(loudest, u.Presence)
@@ -229,7 +233,7 @@ func (s *Store) markLoud(now float64, tenants []*Usage, elsewhere map[proto.Tena
 	}
 	for _, u := range tenants {
 		queues := u.Presence > quietPresence && (u.Done > slightWork || u.Presence > s.crowd.slightShare()*loudest)
-		if u.Tenant != Background && (queues || s.crowd.includes(now, u, overrun) || staysInCrowd(now, u, elsewhere[u.Tenant], usual)) {
+		if u.Tenant != Background && (queues || s.crowd.includes(now, u, overrun) || crowded && staysInCrowd(now, u, elsewhere[u.Tenant], usual)) {
 			u.loudUntil = now + memory
 		}
 	}
@@ -240,7 +244,8 @@ func (s *Store) markLoud(now float64, tenants []*Usage, elsewhere map[proto.Tena
 func (s *Store) classify(now float64, tenants []*Usage, overrun bool) (r Report) {
 	elsewhere, loudest := s.loudElsewhere()
 	s.markLoud(now, tenants, elsewhere, loudest, overrun)
-	usual, waitedFor := s.usualDemand(now, tenants, elsewhere).Done, false
+	usual, _ := s.usualDemand(now, tenants, elsewhere)
+	waitedFor := false
 	for _, u := range tenants {
 		if u.Tenant == Background { // it must not close the gate on tenants (I2)
 			r.background = u.Done
@@ -249,7 +254,7 @@ func (s *Store) classify(now float64, tenants []*Usage, overrun bool) (r Report)
 		loudHere := now < u.loudUntil && !u.reserved
 		_, loudThere := elsewhere[u.Tenant]
 		u.loud, r.Work = loudHere || loudThere, r.Work+u.Done
-		switch alike := s.crowd.resembles(u, usual, s.mode == Guarded); {
+		switch alike := s.crowd.resembles(u, usual.Done, s.mode == Guarded); {
 		case loudHere:
 			r.Loud = append(r.Loud, u.Demand)
 		case u.loud:

@@ -29,7 +29,8 @@ type Report struct {
 	Work, QuietWork, QuietWorkMax float64
 	// The commands per second of quiet tenants without a reservation, and of those that keep to one.
 	QuietRate, ReservedRate float64
-	// Queued is true if loud commands are slow. For Overrun, see Signals.
+	// Queued is true if loud commands are slow. For Calls and Overrun, see Signals.
+	Calls                     float64
 	Strained, Queued, Overrun bool
 	// Distant is true if even the fastest write mostly waits for the network.
 	Distant bool
@@ -80,7 +81,7 @@ func (s *Store) view(own Report) view {
 	rivals := here
 	for i, p := range s.peers {
 		w.QuietRate, w.ReservedRate = w.QuietRate+p.QuietRate, w.ReservedRate+p.ReservedRate
-		w.Strained, w.Overrun = w.Strained || p.Strained, w.Overrun || p.Overrun
+		w.Strained, w.Overrun, w.Calls = w.Strained || p.Strained, w.Overrun || p.Overrun, w.Calls+p.Calls
 		if i >= viewPeers {
 			continue
 		}

@@ -385,7 +385,7 @@ func (n *Node) Tick(now, runQueueDelay float64) {
 	}
 	span := now - n.tickedAt
 	n.tickedAt = now
-	n.pile.tick(float64(n.turns.running + n.turns.waiting))
+	n.pile.tick(span, n.Pile())
 	n.limit.tick(now, span/Tick, runQueueDelay)
 	for c := n.running.next; c != &n.running && now-c.at > n.limit.stallTime; c = n.running.next {
 		n.uncount(c) // I4

@@ -197,7 +197,7 @@ func TestQuietCallsPassALimitThatHasFallen(t *testing.T) {
 func TestPileShowsBeforeCallsAreShed(t *testing.T) {
 	for _, load := range []source{{callers: 900, deadline: 10}, {rate: 1.3 * smallMachine.capacity, deadline: 1}} {
 		w := newModel(smallMachine)
-		w.node.ShowPile(true)
+		w.node.ShowPile(true, 0)
 		load.clients = newClients(16)
 		loud := w.addTenants(12, load)
 		for i := 0; i < 50 && !w.node.Overrun(); i++ {
@@ -207,6 +207,23 @@ func TestPileShowsBeforeCallsAreShed(t *testing.T) {
 		}
 		if w.node.Overrun() != (load.rate > 0) {
 			t.Errorf("%d callers: overrun is %v", load.callers, w.node.Overrun())
+		}
+	}
+}
+
+func TestOnlyNewCallsMakeAPile(t *testing.T) {
+	// The nodes have had 700 calls for a time, and then a pause. A share of this node's calls then comes from the others.
+	for _, row := range []struct{ time, pause, moved, isNew float64 }{{0.3, 1, 0, 1}, {5, 40, 0, 1}, {5, 1, 0, 0}, {5, 0, 1, 0}} {
+		var n Node
+		n.pile.tick(row.time, 700)
+		n.pile.tick(row.pause, 0)
+		for here := 200.0; here < 700; here += 60 {
+			n.ShowPile(true, row.moved*(700-here))
+			n.pile.calls, n.pile.took = 1, 2*queueTime
+			n.pile.tick(Tick, here)
+		}
+		if n.Overrun() != (row.isNew == 1) {
+			t.Errorf("%+v: overrun is %t", row, n.Overrun())
 		}
 	}
 }
