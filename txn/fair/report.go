@@ -25,16 +25,15 @@ const lightPerCommand = 0.015
 // formerQuietRate is the rate of quiet commands from which nodes of 0.6.0 protect them.
 const formerQuietRate = 50
 
-func encodeReport(v *policy.Verdict) *internalpb.DemandReport {
-	r := &v.Report
+func encodeReport(r *policy.Report) *internalpb.DemandReport {
 	if r.Work+r.Calls == 0 && len(r.Loud) == 0 && !r.Overrun {
 		return nil
 	}
 	out := &internalpb.DemandReport{Asked: float32(r.Work), Light: float32(lightPerCommand * r.QuietRate),
 		QuietWork: float32(r.QuietWork), QuietWorkMax: float32(r.QuietWorkMax), ReservedRate: float32(r.ReservedRate),
-		Strained: r.Strained, Queued: r.Queued, Overrun: r.Overrun, Distant: r.Distant, Calls: uint32(r.Calls)}
+		Strained: r.Strained, Queued: r.Queued, Overrun: r.Overrun, Distant: r.Distant, Guarded: r.Guarded, Calls: uint32(r.Calls)}
 	out.HasQuiet = r.QuietRate >= formerQuietRate
-	out.Harmed = out.HasQuiet && v.Mode == policy.Guarded
+	out.Harmed = out.HasQuiet && r.Guarded
 	for _, d := range r.Loud {
 		out.Tenants = append(out.Tenants, &internalpb.TenantDemand{Tenant: uint32(d.Tenant), Weight: float32(d.Weight),
 			Asked: float32(d.Done), Done: float32(d.Done), Wanting: float32(d.Presence), Busy: true})
@@ -45,7 +44,7 @@ func encodeReport(v *policy.Verdict) *internalpb.DemandReport {
 func decodeReport(r *internalpb.DemandReport) policy.Report {
 	out := policy.Report{Work: float64(r.Asked), QuietRate: float64(r.Light) / lightPerCommand,
 		QuietWork: float64(r.QuietWork), QuietWorkMax: float64(r.QuietWorkMax), ReservedRate: float64(r.ReservedRate),
-		Strained: r.Strained || r.Harmed, Distant: r.Distant, Queued: r.Queued, Overrun: r.Overrun, Calls: float64(r.Calls)}
+		Strained: r.Strained || r.Harmed, Distant: r.Distant, Queued: r.Queued, Overrun: r.Overrun, Guarded: r.Guarded, Calls: float64(r.Calls)}
 	for _, d := range r.Tenants {
 		if d.Busy && d.Weight > 0 && d.Done >= 0 && d.Wanting >= 0 { // false for NaN
 			out.Loud = append(out.Loud, policy.Demand{Tenant: proto.TenantID(d.Tenant), Weight: float64(d.Weight),

@@ -59,7 +59,7 @@ func (s *Scheduler) tickLocked() {
 	calls, overrun := s.pile()
 	v := &verdict{Verdict: s.mu.store.Tick(seconds(now), usages, policy.Signals{RunQueueDelay: seconds(s.runQueue.delay(now)),
 		Calls: calls, Overrun: overrun, Indebted: int64(now) < s.indebtedUntil.Load(), Drained: s.mu.drained})}
-	v.report = encodeReport(&v.Verdict)
+	v.report = encodeReport(&v.Report)
 	if v.Mode == policy.Guarded {
 		v.givesWay = map[proto.TenantID]bool{}
 	}

@@ -46,16 +46,18 @@ func TestChanceMakesNoMemberQuiet(t *testing.T) {
 	})
 }
 
-func TestCrowdDoesNotGiveWayToItsMembersOnAnotherStore(t *testing.T) {
-	for work, want := range map[float64]Mode{100: Open, 400: Guarded} {
+// A crowd does not give way to its own members. If it causes less than crowdShare, it gives way only where it already does elsewhere.
+func TestCrowdOnAnotherStore(t *testing.T) {
+	for r, want := range map[*Report]Mode{{Work: 4000}: Open, {Work: 16000}: Guarded,
+		{Work: 20000, QuietWork: 4000}: Open, {Work: 20000, QuietWork: 4000, Guarded: true}: Guarded} {
 		onMachines(t, func(t *testing.T, m *machine, _ *load) {
-			r := Report{Work: 40 * work, Strained: true, Queued: true}
+			r.Strained, r.Queued, r.Loud = true, true, nil
 			for id := range proto.TenantID(40) {
-				r.Loud = append(r.Loud, Demand{1000 + id, 1, work, 15})
+				r.Loud = append(r.Loud, Demand{1000 + id, 1, (r.Work - r.QuietWork) / 40, 15})
 			}
-			m.store.Hear(m.now, 2, r)
+			m.store.Hear(m.now, 2, *r)
 			if m.run(0.5); m.verdict.Mode != want {
-				t.Errorf("beside tenants that do %v a second, the mode is %d", work, m.verdict.Mode)
+				t.Errorf("beside %v of work a second, of which %v are quiet, the mode is %d", r.Work, r.QuietWork, m.verdict.Mode)
 			}
 		})
 	}

@@ -205,7 +205,7 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 	v.CallsElsewhere = w.Calls - r.Calls
 	s.decide(now, &v, &w, in.Indebted)
 	s.updateSuspects(now, &v, &w)
-	s.mode = v.Mode
+	s.mode, v.Report.Guarded = v.Mode, v.Mode == Guarded
 	if v.Mode == Open {
 		s.probeAt = max(s.probeAt, now+memory/2)
 		return v
@@ -330,10 +330,11 @@ func (s *Store) decide(now float64, v *Verdict, w *view, indebted bool) {
 		return
 	}
 	queueTime := guardedQueueTime / strictness * max(s.Processors.scarcity(), 0.3)
-	v.dominantWork, v.portion = w.dominantWork(s.mode != Open), w.portion
+	held := s.mode != Open || w.Guarded // a flood that one leader holds back also does less at the others
+	v.dominantWork, v.portion = w.dominantWork(held), w.portion
 	if !math.IsInf(v.dominantWork, 1) {
 		s.floodUntil, s.dominatedUntil = now+memory/2, now+memory/2
-	} else if w.isCrowd(s.mode != Open, stretch*v.base+queueTime) {
+	} else if w.isCrowd(held, stretch*v.base+queueTime) {
 		s.floodUntil = now + memory/2
 	}
 	dominated, promised := now < s.dominatedUntil || relapsed, w.ReservedRate >= quietRateMin

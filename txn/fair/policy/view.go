@@ -32,8 +32,8 @@ type Report struct {
 	// Queued is true if loud commands are slow. For Calls and Overrun, see Signals.
 	Calls                     float64
 	Strained, Queued, Overrun bool
-	// Distant is true if even the fastest write mostly waits for the network.
-	Distant bool
+	// Distant is true if even the fastest write mostly waits for the network. Guarded is true if that is the store's mode.
+	Distant, Guarded bool
 	// Loud has the loud tenants with the most work.
 	Loud []Demand
 
@@ -86,7 +86,7 @@ func (s *Store) view(own Report) view {
 			continue
 		}
 		w.leaders += min(1, sum(p.Loud).Presence/s.Processors.windowMin())
-		w.Queued, w.Distant = w.Queued || p.Queued, w.Distant || p.Distant
+		w.Queued, w.Distant, w.Guarded = w.Queued || p.Queued, w.Distant || p.Distant, w.Guarded || p.Guarded
 		w.Work, w.QuietWork, w.QuietWorkMax = w.Work+p.Work, w.QuietWork+p.QuietWork, max(w.QuietWorkMax, p.QuietWorkMax)
 		for _, d := range p.Loud {
 			if at := slices.IndexFunc(w.Loud, func(o Demand) bool { return o.Tenant == d.Tenant }); at >= 0 {

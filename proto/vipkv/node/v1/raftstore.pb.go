@@ -2578,6 +2578,7 @@ type DemandReport struct {
 	Strained     bool                   `protobuf:"varint,13,opt,name=strained,proto3" json:"strained,omitempty"`
 	Distant      bool                   `protobuf:"varint,14,opt,name=distant,proto3" json:"distant,omitempty"`
 	Calls        uint32                 `protobuf:"varint,15,opt,name=calls,proto3" json:"calls,omitempty"`
+	Guarded      bool                   `protobuf:"varint,16,opt,name=guarded,proto3" json:"guarded,omitempty"`
 	// Only nodes up to 0.6.0 need these.
 	Harmed        bool `protobuf:"varint,3,opt,name=harmed,proto3" json:"harmed,omitempty"`
 	Uneasy        bool `protobuf:"varint,4,opt,name=uneasy,proto3" json:"uneasy,omitempty"`
@@ -2692,6 +2693,13 @@ func (x *DemandReport) GetCalls() uint32 {
 		return x.Calls
 	}
 	return 0
+}
+
+func (x *DemandReport) GetGuarded() bool {
+	if x != nil {
+		return x.Guarded
+	}
+	return false
 }
 
 func (x *DemandReport) GetHarmed() bool {
@@ -3948,7 +3956,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\tneeds_log\x18\x16 \x01(\bR\bneedsLog\x12!\n" +
 	"\fsnapshot_end\x18\x17 \x01(\fR\vsnapshotEnd\x120\n" +
 	"\x14snapshot_end_version\x18\x1f \x01(\x04R\x12snapshotEndVersion\x120\n" +
-	"\x05merge\x18  \x01(\v2\x1a.vipkv.node.v1.MergeSignalR\x05mergeJ\x04\b\f\x10\r\"\xc0\x03\n" +
+	"\x05merge\x18  \x01(\v2\x1a.vipkv.node.v1.MergeSignalR\x05mergeJ\x04\b\f\x10\r\"\xda\x03\n" +
 	"\fDemandReport\x12\x14\n" +
 	"\x05asked\x18\x01 \x01(\x02R\x05asked\x12\x14\n" +
 	"\x05light\x18\x02 \x01(\x02R\x05light\x125\n" +
@@ -3962,7 +3970,8 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\aoverrun\x18\f \x01(\bR\aoverrun\x12\x1a\n" +
 	"\bstrained\x18\r \x01(\bR\bstrained\x12\x18\n" +
 	"\adistant\x18\x0e \x01(\bR\adistant\x12\x14\n" +
-	"\x05calls\x18\x0f \x01(\rR\x05calls\x12\x16\n" +
+	"\x05calls\x18\x0f \x01(\rR\x05calls\x12\x18\n" +
+	"\aguarded\x18\x10 \x01(\bR\aguarded\x12\x16\n" +
 	"\x06harmed\x18\x03 \x01(\bR\x06harmed\x12\x16\n" +
 	"\x06uneasy\x18\x04 \x01(\bR\x06uneasy\x12\x18\n" +
 	"\aprobing\x18\x05 \x01(\bR\aprobing\x12\x1b\n" +
