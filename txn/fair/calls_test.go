@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/vipkv/vipkv/proto"
@@ -14,12 +13,10 @@ import (
 
 // The crowd's calls come to one node, and those of the quiet tenant to another, which passes them on.
 func TestCrowdYieldsToAQuietTenantOnAnotherNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newModel()
-		calm, crowded := m.scheduler(), m.scheduler()
+	onStore(t, func(t *testing.T, m *model, calm *fair.Scheduler) {
+		crowded := m.scheduler()
 		ctx, stop := context.WithCancel(t.Context())
 		var all sync.WaitGroup
-		defer time.Sleep(time.Second) // the schedulers' goroutines end
 		defer all.Wait()
 		defer stop()
 		var last time.Duration // of the quiet tenant's calls
@@ -54,15 +51,8 @@ func TestCrowdYieldsToAQuietTenantOnAnotherNode(t *testing.T) {
 		for i := range 480 {
 			start(crowded, proto.TenantID(10+i%12))
 		}
-		for range 100 {
-			time.Sleep(50 * time.Millisecond)
-			if r := crowded.Report(); r != nil {
-				calm.Hear(2, r)
-			}
-			if r := calm.Report(); r != nil {
-				crowded.Hear(1, r)
-			}
-		}
+		repeat(t, 50*time.Millisecond, 50*time.Millisecond, func() { exchange(calm, crowded) })
+		time.Sleep(5 * time.Second)
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		if last > 20*time.Millisecond {

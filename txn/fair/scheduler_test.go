@@ -114,15 +114,40 @@ func (m *model) quantile(t proto.TenantID, q float64) time.Duration {
 	return m.took[t][int(q*float64(len(m.took[t])))]
 }
 
+// onStore runs a test in virtual time, with a model and one scheduler.
+func onStore(t *testing.T, test func(*testing.T, *model, *fair.Scheduler)) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel()
+		test(t, m, m.scheduler())
+	})
+}
+
+// repeat calls f after a delay, and then at an interval until the test ends.
+func repeat(t *testing.T, delay, interval time.Duration, f func()) {
+	t.Cleanup(func() { time.Sleep(time.Second) }) // the goroutines end
+	go func() {
+		for time.Sleep(delay); t.Context().Err() == nil; time.Sleep(interval) {
+			f()
+		}
+	}()
+}
+
+func exchange(first, second *fair.Scheduler) {
+	if r := second.Report(); r != nil {
+		first.Hear(2, r)
+	}
+	if r := first.Report(); r != nil {
+		second.Hear(1, r)
+	}
+}
+
 // harmed is the report of a store whose quiet tenants suffer.
 func harmed() *internalpb.DemandReport {
 	return &internalpb.DemandReport{Asked: 100, Light: 2, Harmed: true}
 }
 
 func TestTenantAloneIsNeverPaced(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newModel()
-		p := m.scheduler()
+	onStore(t, func(t *testing.T, m *model, p *fair.Scheduler) {
 		m.run(t, measured, callers{p, busy, 512, 1, 0})
 		if delayed, _ := p.Counts(); delayed > 0 || m.rate(busy) < 0.99*capacity {
 			t.Errorf("%d commands waited, and the rate is %.0f", delayed, m.rate(busy))
@@ -131,9 +156,7 @@ func TestTenantAloneIsNeverPaced(t *testing.T) {
 }
 
 func TestNobodyIsPacedOnAStoreWithRoom(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newModel()
-		p := m.scheduler()
+	onStore(t, func(t *testing.T, m *model, p *fair.Scheduler) {
 		m.run(t, measured, callers{p, busy, 8, 1, 0}, callers{p, quiet, 1, 1, 10 * time.Millisecond})
 		if delayed, _ := p.Counts(); delayed > 0 {
 			t.Errorf("%d commands waited", delayed)
@@ -146,25 +169,11 @@ func TestNobodyIsPacedOnAStoreWithRoom(t *testing.T) {
 func TestQuietTenantIsSpared(t *testing.T) {
 	for name, apart := range map[string]bool{"one leader": false, "two leaders": true} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				m := newModel()
-				p := m.scheduler()
+			onStore(t, func(t *testing.T, m *model, p *fair.Scheduler) {
 				q := p
 				if apart {
 					q = m.scheduler()
-					ctx, cancel := context.WithCancel(t.Context())
-					defer time.Sleep(time.Second)
-					defer cancel()
-					go func() {
-						for ; ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
-							if r := q.Report(); r != nil {
-								p.Hear(2, r)
-							}
-							if r := p.Report(); r != nil {
-								q.Hear(1, r)
-							}
-						}
-					}()
+					repeat(t, 0, 5*time.Millisecond, func() { exchange(p, q) })
 				}
 				small := callers{q, quiet, 1, 1, 5 * time.Millisecond}
 				m.run(t, 0, small)
@@ -194,9 +203,7 @@ func TestSharesFollowWeightsAndNotCallers(t *testing.T) {
 
 // Each large command takes 50 ms, so no limit can satisfy the quiet tenant.
 func TestBusyTenantKeepsAShareAndGetsAllBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newModel()
-		p := m.scheduler()
+	onStore(t, func(t *testing.T, m *model, p *fair.Scheduler) {
 		large, small := callers{p, busy, 2, 500, 0}, callers{p, quiet, 1, 1, time.Millisecond}
 		m.run(t, 0, small)
 		m.run(t, measured, large, small)
@@ -219,17 +226,8 @@ func TestBusyTenantKeepsAShareAndGetsAllBack(t *testing.T) {
 
 // The quiet tenant suffers on another store, whatever this one does.
 func TestKeptShareDoesNotShrinkFromPeriodToPeriod(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newModel()
-		p := m.scheduler()
-		ctx, cancel := context.WithCancel(t.Context())
-		defer time.Sleep(time.Second)
-		defer cancel()
-		go func() {
-			for time.Sleep(2 * time.Second); ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
-				p.Hear(2, harmed())
-			}
-		}()
+	onStore(t, func(t *testing.T, m *model, p *fair.Scheduler) {
+		repeat(t, 2*time.Second, 50*time.Millisecond, func() { p.Hear(2, harmed()) })
 		load := callers{p, busy, 4, 50, 0}
 		m.run(t, 5*time.Minute, load)
 		m.run(t, measured, load)
@@ -240,9 +238,7 @@ func TestKeptShareDoesNotShrinkFromPeriodToPeriod(t *testing.T) {
 }
 
 func TestFailedCommandsDoNotCountAsCapacity(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newModel()
-		p := m.scheduler()
+	onStore(t, func(t *testing.T, m *model, p *fair.Scheduler) {
 		small := callers{p, quiet, 1, 1, time.Millisecond}
 		m.run(t, 0, small)
 		for range 100 {
@@ -263,9 +259,7 @@ func TestFailedCommandsDoNotCountAsCapacity(t *testing.T) {
 }
 
 func TestCrowdOfAllSizesIsNotPaced(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newModel()
-		p := m.scheduler()
+	onStore(t, func(t *testing.T, m *model, p *fair.Scheduler) {
 		var crowd []callers
 		for rank := 1; rank <= 100; rank++ {
 			m.weight[proto.TenantID(rank)] = 1
@@ -280,9 +274,7 @@ func TestCrowdOfAllSizesIsNotPaced(t *testing.T) {
 }
 
 func TestSeveralBusyTenantsArePaced(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newModel()
-		p := m.scheduler()
+	onStore(t, func(t *testing.T, m *model, p *fair.Scheduler) {
 		loads := []callers{{p, quiet, 1, 1, 10 * time.Millisecond}}
 		m.run(t, 0, loads...)
 		for n := range proto.TenantID(5) {
@@ -297,9 +289,7 @@ func TestSeveralBusyTenantsArePaced(t *testing.T) {
 }
 
 func TestQueueIsBoundedAndSurvivesCallersThatLeave(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newModel()
-		p := m.scheduler()
+	onStore(t, func(t *testing.T, m *model, p *fair.Scheduler) {
 		m.run(t, 0, callers{p, quiet, 1, 1, 0})
 		m.run(t, time.Second, callers{p, busy, 2, 500, 0}, callers{p, quiet, 1, 1, 0})
 		if p.Limit() == 0 {
@@ -433,9 +423,7 @@ func TestRunQueueSeesGoroutinesThatWait(t *testing.T) {
 
 // Behind the flood, each quiet write takes 640 ms, so only a few end in a second. The processors are free.
 func TestAFewVerySlowWritesCloseTheGate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newModel()
-		p := m.scheduler()
+	onStore(t, func(t *testing.T, m *model, p *fair.Scheduler) {
 		light := callers{p, quiet, 2, 1, 10 * time.Millisecond}
 		m.run(t, 0, light)
 		m.run(t, measured, light, callers{p, busy, 32, 200, 0})
@@ -447,9 +435,7 @@ func TestAFewVerySlowWritesCloseTheGate(t *testing.T) {
 
 // All of the returning tenant's callers arrive between two ticks.
 func TestATenantThatDidHarmCannotRushIn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newModel()
-		p := m.scheduler()
+	onStore(t, func(t *testing.T, m *model, p *fair.Scheduler) {
 		light := callers{p, quiet, 4, 1, 10 * time.Millisecond}
 		m.run(t, 0, light)
 		m.run(t, measured, light, callers{p, busy, 32, 200, 0})

@@ -134,7 +134,7 @@ type Store struct {
 	// A moving average, and sums that fade.
 	runQueueDelay, writes, slowWrites float64
 	calmShare                         float64 // moving average of the share of slow writes without loud work
-	probeAt                           float64 // see probeTime
+	probeAt, divisor                  float64 // see probeTime and view.outweighed
 
 	strainedUntil, queuedUntil, floodUntil, dominatedUntil float64
 	relievedUntil, relief, sparedUntil, relapsedUntil      float64
@@ -210,6 +210,8 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 		s.probeAt = max(s.probeAt, now+memory/2)
 		return v
 	}
+	s.divisor = clamp(s.divisor*(1+(1-w.portion)/8), 1, min(2*w.outweighed-1, v.floor/2))
+	v.floor, v.portion = v.floor/s.divisor, v.portion/s.divisor
 	if now > s.probeAt+probeTime {
 		s.probeAt = now + probeInterval
 	} else if now > s.probeAt && isSlow(base, usualBase) {

@@ -70,13 +70,16 @@ type view struct {
 	// portion is the work that is due to this store's loud tenants by their weights, divided by what they do. It scales the
 	// window, so that weights also hold between tenants with different leaders.
 	portion float64
+	// Half of the smallest window may still be too much for a light tenant. While the portion is below 1, Store.divisor therefore
+	// grows and shrinks the window further. outweighed bounds it: it is the highest weight of a rival, divided by the mean here.
+	outweighed float64
 	// leaders counts this store, and the others that have loud work. One with too little to fill a window counts only in part.
 	leaders float64
 }
 
 func (s *Store) view(own Report) view {
 	slices.SortStableFunc(s.peers, func(a, b peer) int { return cmp.Compare(b.Work, a.Work) })
-	w, here := view{own, 1, 1}, sum(own.Loud)
+	w, here := view{own, 1, 1, 1}, sum(own.Loud)
 	w.Loud = slices.Clone(own.Loud)
 	rivals := here
 	for i, p := range s.peers {
@@ -96,6 +99,9 @@ func (s *Store) view(own Report) view {
 			w.Loud = append(w.Loud, d)
 			if p.Queued && d.Presence > burstWork { // it could use more
 				rivals.Weight, rivals.Done = rivals.Weight+d.Weight, rivals.Done+d.Done
+				if here.Done > 0 && d.Done > here.Done/2 { // otherwise it is slow for reasons of its own
+					w.outweighed = max(w.outweighed, d.Weight*float64(len(own.Loud))/here.Weight)
+				}
 			}
 		}
 	}
