@@ -3,6 +3,8 @@ package main
 import (
 	"math"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestSoftLimitLiesBelowTheMemory(t *testing.T) {
@@ -50,4 +52,17 @@ func TestRarerCollectionsStayWithinTheMemory(t *testing.T) {
 			t.Errorf("%+v: got %d", c, got)
 		}
 	}
+}
+
+func TestRarerCollectionsOutlastAGapButNotTheProtection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		awaitEnd(func() bool {
+			since := time.Since(began)
+			return since <= time.Second || since > 1300*time.Millisecond && since <= 3*time.Second
+		})
+		if took := time.Since(began); took != 3500*time.Millisecond {
+			t.Errorf("a protection of 3 s with a gap of 0.3 s counts as ended after %v", took)
+		}
+	})
 }

@@ -4,16 +4,17 @@ import (
 	"context"
 	"os"
 	"reflect"
-	"runtime"
 	"runtime/metrics"
+	"slices"
 	"strings"
 	"time"
+	"unsafe"
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
-// useHugePages asks Linux to back the Go heap with huge pages, now and whenever the heap has grown. A node accesses its
+// useHugePages asks Linux to back the used parts of the Go heap with huge pages. A node accesses its
 // memtables and caches at random, so with small pages the node spends about a tenth of its time on address translation
 // (ADR 0039).
 //
@@ -23,71 +24,115 @@ func useHugePages(ctx context.Context) {
 	mode, _ := os.ReadFile("/sys/kernel/mm/transparent_hugepage/enabled")
 	forbidden := strings.Contains(os.Getenv("GODEBUG"), "disablethp=1")
 	if strings.Contains(string(mode), "[madvise]") && !forbidden {
-		new(hugeHeap).startExtending(ctx)
+		go newHugeHeap().follow(ctx)
 	}
 }
 
-// hugeHeap tracks how much of the heap has been moved to huge pages. The heap grows towards higher addresses.
+const (
+	hugePageBytes = 2 << 20
+	// Linux fills the gaps in a huge page that it was asked for, so memory that Go has returned after a peak would come back.
+	// A page is therefore excluded while less than sparseShare of it is resident, and until denseShare is.
+	sparseShare, denseShare = 0.5, 0.9
+	// Each excluded page may cost two of the 65,530 mappings that a process can have.
+	excludedMax = 8192
+	// The heap is reviewed after reviewInterval, and for at most one part in reviewPauseFactor of the time.
+	reviewInterval, reviewPauseFactor = time.Second, 500
+)
+
+// hugeHeap knows the advice that each huge page of the heap has got.
 type hugeHeap struct {
-	end         uintptr // the address up to which the heap has been moved
-	mappedBytes uint64  // total memory that the Go runtime had mapped at the last call of extend
+	asked, excluded map[uintptr]bool // by address
+	unmoved         []uintptr        // those that were asked for while they had small pages
 }
 
-// startExtending runs extend in the background, where its pauses delay no other cleanup function.
-func (h *hugeHeap) startExtending(ctx context.Context) {
-	if ctx.Err() == nil {
-		go h.extend(ctx)
+func newHugeHeap() *hugeHeap {
+	return &hugeHeap{asked: map[uintptr]bool{}, excluded: map[uintptr]bool{}}
+}
+
+// follow reviews the heap whenever the runtime has taken or returned memory, until ctx ends.
+func (h *hugeHeap) follow(ctx context.Context) {
+	sizes := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
+	var reviewed [2]uint64
+	for ctx.Err() == nil {
+		began := time.Now()
+		metrics.Read(sizes)
+		if now := [2]uint64{sizes[0].Value.Uint64(), sizes[1].Value.Uint64()}; now != reviewed {
+			reviewed = now
+			h.review(heapBounds())
+		}
+		period, cancel := context.WithTimeout(ctx, max(reviewInterval, min(reviewPauseFactor*time.Since(began), 10*reviewInterval)))
+		h.unmoved = moveGradually(period, h.unmoved, func(page uintptr) {
+			if residentShare(page) >= denseShare {
+				advise(page, unix.MADV_COLLAPSE)
+			}
+		})
+		<-period.Done()
+		cancel()
 	}
 }
 
-// extend moves the new part of the heap to huge pages, and runs again after the next garbage collection. Each part is
-// moved only once: the runtime may since have returned some of its pages to the system, and moving the part again would
-// allocate those pages again.
-func (h *hugeHeap) extend(ctx context.Context) {
-	defer runtime.AddCleanup(new([64]byte), h.startExtending, ctx) // as in tuneGC
-	mapped := []metrics.Sample{{Name: "/memory/classes/total:bytes"}}
-	if metrics.Read(mapped); mapped[0].Value.Uint64() == h.mappedBytes {
-		return
-	}
-	h.mappedBytes = mapped[0].Value.Uint64()
+// heapBounds returns the bounds of the heap, or zeros if they are unknown.
+func heapBounds() (start, end uintptr) {
 	self, err := procfs.Self()
 	if err != nil {
-		return
+		return 0, 0
 	}
 	maps, _ := self.ProcMaps()
-	start, end := writableAround(maps, reflect.ValueOf(h).Pointer()) // h itself is in the heap
-	if start = max(start, h.end); start < end {
-		advise(start, end, unix.MADV_HUGEPAGE)
-		moveGradually(ctx, start, end, func(from, to uintptr) { advise(from, to, unix.MADV_COLLAPSE) })
-		h.end = end
+	return writableAround(maps, reflect.ValueOf(maps).Pointer()) // the list itself is in the heap
+}
+
+// review renews the advice for the whole huge pages between start and end.
+func (h *hugeHeap) review(start, end uintptr) {
+	for page := (start + hugePageBytes - 1) &^ (hugePageBytes - 1); page+hugePageBytes <= end; page += hugePageBytes {
+		switch share := residentShare(page); {
+		case share == 0 || share >= denseShare:
+			if !h.asked[page] {
+				advise(page, unix.MADV_HUGEPAGE)
+				h.asked[page] = true
+				delete(h.excluded, page)
+				if share > 0 && !slices.Contains(h.unmoved, page) {
+					h.unmoved = append(h.unmoved, page)
+				}
+			}
+		case share < sparseShare && !h.excluded[page] && len(h.excluded) < excludedMax:
+			advise(page, unix.MADV_NOHUGEPAGE)
+			h.excluded[page] = true
+			delete(h.asked, page)
+		}
 	}
 }
 
-func advise(start, end, advice uintptr) {
-	_, _, _ = unix.Syscall(unix.SYS_MADVISE, start, end-start, advice)
+func advise(page, advice uintptr) {
+	_, _, _ = unix.Syscall(unix.SYS_MADVISE, page, hugePageBytes, advice)
+}
+
+// residentShare returns the part of a huge page that is in memory, or 0 if that is unknown.
+func residentShare(page uintptr) float64 {
+	var flags [hugePageBytes / 4096]byte
+	_, _, _ = unix.Syscall(unix.SYS_MINCORE, page, hugePageBytes, uintptr(unsafe.Pointer(&flags)))
+	resident := 0
+	for _, f := range flags {
+		resident += int(f & 1)
+	}
+	return float64(resident*os.Getpagesize()) / hugePageBytes
 }
 
 // The kernel copies the memory that it moves, and blocks page faults meanwhile. One long call can also overdraw a CPU quota, which
 // then stops the whole process for seconds. So each call moves one huge page, and is followed by a pause that is movePauseFactor
 // times as long, up to movePauseMax.
 const (
-	hugePageBytes   = 2 << 20
 	movePauseFactor = 20
 	movePauseMax    = 200 * time.Millisecond
 )
 
-// moveGradually calls move for the part of each huge page that lies between start and end, until ctx ends.
-func moveGradually(ctx context.Context, start, end uintptr, move func(from, to uintptr)) {
-	for start < end {
-		next, began := start+min(hugePageBytes-start%hugePageBytes, end-start), time.Now()
-		move(start, next)
-		select {
-		case <-time.After(min(movePauseFactor*time.Since(began), movePauseMax)):
-		case <-ctx.Done():
-			return
-		}
-		start = next
+// moveGradually calls move for each page until ctx ends, and returns the pages that are left.
+func moveGradually(ctx context.Context, pages []uintptr, move func(page uintptr)) []uintptr {
+	for ; len(pages) > 0 && ctx.Err() == nil; pages = pages[1:] {
+		began := time.Now()
+		move(pages[0])
+		time.Sleep(min(movePauseFactor*time.Since(began), movePauseMax))
 	}
+	return pages
 }
 
 // writableAround returns the bounds of the contiguous writable memory that contains address, or zeros if there is none.

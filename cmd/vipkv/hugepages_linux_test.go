@@ -1,12 +1,15 @@
 package main
 
 import (
+	"context"
+	"reflect"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
 )
 
 // Advice splits the heap into several mappings. Reserved memory and gaps separate it from other memory.
@@ -25,18 +28,46 @@ func TestHeapIsFoundAcrossMappings(t *testing.T) {
 
 func TestHeapMovesOneHugePageAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const mib = 1 << 20
-		var moved [][2]uintptr
+		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+		defer cancel()
+		var moved []uintptr
 		began, busy := time.Now(), time.Duration(0)
-		moveGradually(t.Context(), 3*mib, 9*mib, func(from, to uintptr) {
+		left := moveGradually(ctx, []uintptr{1, 2, 3, 4, 5, 6}, func(page uintptr) {
 			time.Sleep(4 * time.Millisecond)
-			moved, busy = append(moved, [2]uintptr{from / mib, to / mib}), busy+4*time.Millisecond
+			moved, busy = append(moved, page), busy+4*time.Millisecond
 		})
-		if want := [][2]uintptr{{3, 4}, {4, 6}, {6, 8}, {8, 9}}; !slices.Equal(moved, want) {
-			t.Errorf("moved %v MiB, want %v", moved, want)
+		if !slices.Equal(moved, []uintptr{1, 2, 3, 4}) || !slices.Equal(left, []uintptr{5, 6}) {
+			t.Errorf("moved %v, and left %v", moved, left)
 		}
 		if took := time.Since(began); busy > took/20 {
 			t.Errorf("the moves took %v of %v", busy, took)
 		}
 	})
+}
+
+func TestReturnedMemoryIsExcludedFromHugePagesUntilItIsUsedAgain(t *testing.T) {
+	mapped, err := unix.Mmap(-1, 0, 2*hugePageBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = unix.Munmap(mapped) }()
+	start := reflect.ValueOf(mapped).Pointer()
+	skipped := -start % hugePageBytes
+	h, page, memory := newHugeHeap(), start+skipped, mapped[skipped:][:hugePageBytes]
+	for _, step := range []struct {
+		sixteenths int
+		asked      bool
+	}{{16, true}, {12, true}, {4, false}, {12, false}, {16, true}} {
+		used := step.sixteenths * hugePageBytes / 16
+		clear(memory[:used])
+		if err := unix.Madvise(memory[used:], unix.MADV_DONTNEED); err != nil && used < hugePageBytes {
+			t.Fatal(err)
+		}
+		if h.review(page-1, page+hugePageBytes+1); h.asked[page] != step.asked || h.excluded[page] == step.asked || len(h.asked)+len(h.excluded) != 1 {
+			t.Fatalf("with %d sixteenths in use, the pages %v are asked for, and %v excluded", step.sixteenths, h.asked, h.excluded)
+		}
+	}
+	if !slices.Equal(h.unmoved, []uintptr{page}) {
+		t.Errorf("the pages to move are %v", h.unmoved)
+	}
 }
