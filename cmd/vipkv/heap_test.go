@@ -2,6 +2,7 @@ package main
 
 import (
 	"math"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -54,15 +55,16 @@ func TestRarerCollectionsStayWithinTheMemory(t *testing.T) {
 	}
 }
 
-func TestRarerCollectionsOutlastAGapButNotTheProtection(t *testing.T) {
+func TestRarerCollectionsOutlastAGapAndFollowBursts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		awaitEnd(func() bool {
-			since := time.Since(began)
-			return since <= time.Second || since > 1300*time.Millisecond && since <= 3*time.Second
-		})
-		if took := time.Since(began); took != 3500*time.Millisecond {
-			t.Errorf("a protection of 3 s with a gap of 0.3 s counts as ended after %v", took)
+		var changes []int64
+		followProtection(func() bool {
+			ms := time.Since(began).Milliseconds()
+			return ms <= 1000 || ms > 1300 && ms <= 3000 || ms > 5000 && ms <= 6000
+		}, func() { changes = append(changes, time.Since(began).Milliseconds()) })
+		if took := time.Since(began); !slices.Equal(changes, []int64{3500, 5100, 6500}) || took != 126*time.Second {
+			t.Errorf("changes after %v ms, and an end after %v", changes, took)
 		}
 	})
 }

@@ -29,13 +29,13 @@ func useHugePages(ctx context.Context) {
 }
 
 const (
-	hugePageBytes = 2 << 20
+	smallPageBytes, hugePageBytes = 4 << 10, 2 << 20
 	// Linux fills the gaps in a huge page that it was asked for, so memory that Go has returned after a peak would come back.
 	// A page is therefore excluded while less than sparseShare of it is resident, and until denseShare is.
 	sparseShare, denseShare = 0.5, 0.9
 	// Each excluded page may cost two of the 65,530 mappings that a process can have.
 	excludedMax = 8192
-	// The heap is reviewed after reviewInterval, and for at most one part in reviewPauseFactor of the time.
+	// A review of a large heap takes long. So the pause after one is reviewPauseFactor times as long, from one to ten reviewInterval.
 	reviewInterval, reviewPauseFactor = time.Second, 500
 )
 
@@ -85,7 +85,7 @@ func heapBounds() (start, end uintptr) {
 func (h *hugeHeap) review(start, end uintptr) {
 	for page := (start + hugePageBytes - 1) &^ (hugePageBytes - 1); page+hugePageBytes <= end; page += hugePageBytes {
 		switch share := residentShare(page); {
-		case share == 0 || share >= denseShare:
+		case share == 0 || share >= denseShare || os.Getpagesize() != smallPageBytes: // other huge pages are larger, and must stay whole
 			if !h.asked[page] {
 				advise(page, unix.MADV_HUGEPAGE)
 				h.asked[page] = true
@@ -108,7 +108,7 @@ func advise(page, advice uintptr) {
 
 // residentShare returns the part of a huge page that is in memory, or 0 if that is unknown.
 func residentShare(page uintptr) float64 {
-	var flags [hugePageBytes / 4096]byte
+	var flags [hugePageBytes / smallPageBytes]byte
 	_, _, _ = unix.Syscall(unix.SYS_MINCORE, page, hugePageBytes, uintptr(unsafe.Pointer(&flags)))
 	resident := 0
 	for _, f := range flags {

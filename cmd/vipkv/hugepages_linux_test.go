@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"os"
 	"reflect"
 	"slices"
 	"testing"
@@ -54,6 +55,9 @@ func TestReturnedMemoryIsExcludedFromHugePagesUntilItIsUsedAgain(t *testing.T) {
 	start := reflect.ValueOf(mapped).Pointer()
 	skipped := -start % hugePageBytes
 	h, page, memory := newHugeHeap(), start+skipped, mapped[skipped:][:hugePageBytes]
+	if os.Getpagesize() != smallPageBytes || residentShare(page) > 0 {
+		t.Skip("needs pages of 4 KiB, and a kernel that tells which are resident")
+	}
 	for _, step := range []struct {
 		sixteenths int
 		asked      bool

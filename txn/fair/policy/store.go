@@ -134,7 +134,7 @@ type Store struct {
 	// A moving average, and sums that fade.
 	runQueueDelay, writes, slowWrites float64
 	calmShare                         float64 // moving average of the share of slow writes without loud work
-	probeAt, divisor                  float64 // see probeTime and view.outweighed
+	probeAt, divisor, undivided       float64 // see probeTime and view.outweighed; the most loud work since the divisor was 1
 
 	strainedUntil, queuedUntil, floodUntil, dominatedUntil float64
 	relievedUntil, relief, sparedUntil, relapsedUntil      float64
@@ -207,8 +207,10 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 	s.updateSuspects(now, &v, &w)
 	s.mode, v.Report.Guarded = v.Mode, v.Mode == Guarded
 	if v.Mode == Open {
-		s.probeAt = max(s.probeAt, now+memory/2)
+		s.probeAt, s.divisor = max(s.probeAt, now+memory/2), 1
 		return v
+	} else if s.divisor <= 1 || loud.Done > s.undivided {
+		s.undivided = loud.Done
 	}
 	s.divisor = clamp(s.divisor*(1+(1-w.portion)/8), 1, min(2*w.outweighed-1, v.floor/2))
 	v.floor, v.portion = v.floor/s.divisor, v.portion/s.divisor

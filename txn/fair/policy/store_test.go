@@ -150,11 +150,9 @@ func TestWeightsHoldBetweenLeadersUnlessTheRivalIsStuck(t *testing.T) {
 	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
 		light := m.flood(1)
 		quiet.rate = 0
-		for _, row := range []struct{ rival, low, high float64 }{{1.2, 0.24, 0.36}, {0.02, 0.7, 1.05}} {
-			for range 30 {
-				done := row.rival * m.capacity()
+		for _, row := range []struct{ rival, low, high float64 }{{1.2, 0.24, 0.36}, {0.2, 0.7, 1.05}} {
+			for done, end := row.rival*m.capacity(), m.now+3; m.now < end; m.run(0.1) {
 				m.store.Hear(m.now, 2, Report{Work: done, Strained: true, Queued: true, Loud: []Demand{{1, 4, done, 256 * float64(m.cpus)}}})
-				m.run(0.1)
 			}
 			if share := m.share(light...); share < row.low || share > row.high {
 				t.Errorf("beside a rival with weight 4 and a share of %.2f, the share is %.2f", row.rival, share)

@@ -99,7 +99,7 @@ func (s *Store) view(own Report) view {
 			w.Loud = append(w.Loud, d)
 			if p.Queued && d.Presence > burstWork { // it could use more
 				rivals.Weight, rivals.Done = rivals.Weight+d.Weight, rivals.Done+d.Done
-				if here.Done > 0 && d.Done > here.Done/2 { // otherwise it is slow for reasons of its own
+				if here.Done > 0 && d.Done > max(here.Done, s.undivided)/2 { // otherwise it is slow for reasons of its own
 					w.outweighed = max(w.outweighed, d.Weight*float64(len(own.Loud))/here.Weight)
 				}
 			}
