@@ -59,7 +59,7 @@ func TestRarerCollectionsOutlastAGapAndFollowBursts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		var changes []int64
-		followProtection(func() bool {
+		followProtection(t.Context().Done(), func() bool {
 			ms := time.Since(began).Milliseconds()
 			return ms <= 1000 || ms > 1300 && ms <= 3000 || ms > 5000 && ms <= 6000
 		}, func() { changes = append(changes, time.Since(began).Milliseconds()) })

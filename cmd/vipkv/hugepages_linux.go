@@ -12,6 +12,8 @@ import (
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
+
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 // useHugePages asks Linux to back the used parts of the Go heap with huge pages. A node accesses its
@@ -60,14 +62,13 @@ func (h *hugeHeap) follow(ctx context.Context) {
 			reviewed = now
 			h.review(heapBounds())
 		}
-		period, cancel := context.WithTimeout(ctx, max(reviewInterval, min(reviewPauseFactor*time.Since(began), 10*reviewInterval)))
-		h.unmoved = moveGradually(period, h.unmoved, func(page uintptr) {
+		next := time.Now().Add(max(reviewInterval, min(reviewPauseFactor*time.Since(began), 10*reviewInterval)))
+		h.unmoved = moveGradually(ctx, next, h.unmoved, func(page uintptr) {
 			if residentShare(page) >= denseShare {
 				advise(page, unix.MADV_COLLAPSE)
 			}
 		})
-		<-period.Done()
-		cancel()
+		_ = wait.Real{}.Sleep(ctx, time.Until(next)) // the loop checks ctx
 	}
 }
 
@@ -125,12 +126,12 @@ const (
 	movePauseMax    = 200 * time.Millisecond
 )
 
-// moveGradually calls move for each page until ctx ends, and returns the pages that are left.
-func moveGradually(ctx context.Context, pages []uintptr, move func(page uintptr)) []uintptr {
-	for ; len(pages) > 0 && ctx.Err() == nil; pages = pages[1:] {
+// moveGradually calls move for each page until the given time or the end of ctx, and returns the pages that are left.
+func moveGradually(ctx context.Context, until time.Time, pages []uintptr, move func(page uintptr)) []uintptr {
+	for ; len(pages) > 0 && ctx.Err() == nil && time.Now().Before(until); pages = pages[1:] {
 		began := time.Now()
 		move(pages[0])
-		time.Sleep(min(movePauseFactor*time.Since(began), movePauseMax))
+		_ = wait.Real{}.Sleep(ctx, min(movePauseFactor*time.Since(began), movePauseMax)) // the loop checks ctx
 	}
 	return pages
 }

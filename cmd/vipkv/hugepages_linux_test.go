@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"os"
 	"reflect"
 	"slices"
@@ -29,11 +28,9 @@ func TestHeapIsFoundAcrossMappings(t *testing.T) {
 
 func TestHeapMovesOneHugePageAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-		defer cancel()
 		var moved []uintptr
 		began, busy := time.Now(), time.Duration(0)
-		left := moveGradually(ctx, []uintptr{1, 2, 3, 4, 5, 6}, func(page uintptr) {
+		left := moveGradually(t.Context(), began.Add(300*time.Millisecond), []uintptr{1, 2, 3, 4, 5, 6}, func(page uintptr) {
 			time.Sleep(4 * time.Millisecond)
 			moved, busy = append(moved, page), busy+4*time.Millisecond
 		})

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/vipkv/vipkv/proto/keys"
@@ -28,20 +29,21 @@ func TestOnlyDenseDeletionsStartACompaction(t *testing.T) {
 		must(0, e.Commit(&b, false))
 		must(0, e.db.Flush())
 	}
-	compacts := func(within time.Duration) bool {
-		for end := time.Now().Add(within); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
-			if e.db.Metrics().Compact.TombstoneDensityCount > 0 {
-				return true
+	await := func(event string, happened func(*pebble.Metrics) bool) {
+		end := time.Now().Add(time.Minute)
+		for ticks := time.Tick(time.Millisecond); !happened(e.db.Metrics()); {
+			if (<-ticks).After(end) {
+				t.Fatalf("no %s", event)
 			}
 		}
-		return false
 	}
 	flush(0, 4*deleted, 0)
 	must(0, e.db.Compact(t.Context(), keys.LogEntry(1, 0), keys.LogEntry(2, 0), false))
-	if flush(0, 7000, deleted); compacts(300 * time.Millisecond) {
-		t.Fatal("the first table was compacted")
+	flush(0, 7000, deleted)
+	await("count of the deletions", func(m *pebble.Metrics) bool { return m.Keys.TombstoneCount > 0 || m.Compact.TombstoneDensityCount > 0 })
+	if c := e.db.Metrics().Compact; c.NumInProgress+c.TombstoneDensityCount > 0 {
+		t.Fatal("the first table is compacted")
 	}
-	if flush(3*deleted, 100, deleted); !compacts(time.Minute) {
-		t.Error("the second table was not compacted")
-	}
+	flush(3*deleted, 100, deleted)
+	await("compaction of the second table", func(m *pebble.Metrics) bool { return m.Compact.TombstoneDensityCount > 0 })
 }

@@ -1,9 +1,9 @@
 package fair_test
 
 import (
-	"context"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/vipkv/vipkv/proto"
@@ -13,12 +13,11 @@ import (
 
 // The crowd's calls come to one node, and those of the quiet tenant to another, which passes them on.
 func TestCrowdYieldsToAQuietTenantOnAnotherNode(t *testing.T) {
-	onStore(t, func(t *testing.T, m *model, calm *fair.Scheduler) {
-		crowded := m.scheduler()
-		ctx, stop := context.WithCancel(t.Context())
+	synctest.Test(t, func(t *testing.T) {
+		m, ctx := newModel(), t.Context()
+		calm, crowded := m.scheduler(), m.scheduler()
 		var all sync.WaitGroup
-		defer all.Wait()
-		defer stop()
+		t.Cleanup(all.Wait)
 		var last time.Duration // of the quiet tenant's calls
 		start := func(s *fair.Scheduler, tenant proto.TenantID) {
 			all.Go(func() {
