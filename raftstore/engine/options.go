@@ -186,9 +186,6 @@ func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	// Disable read-triggered compactions. The store reads keys before it writes them, so a write load would keep
 	// triggering such compactions.
 	p.Experimental.ReadSamplingMultiplier = -1
-	// Pebble moves a table down early if this part of its blocks is full of deletions, which slow scans. Garbage collection
-	// alone brings a chat's tables above the default of a tenth, and each such move rewrites many times the table's size.
-	p.Experimental.TombstoneDenseCompactionThreshold = 0.3
 	// Pebble stops all writes when level 0 reaches this threshold. The value is too high to be reached in practice, so
 	// that level 0 absorbs bursts of writes.
 	p.L0StopWritesThreshold = 1000
