@@ -3,6 +3,8 @@ package policy
 import (
 	"math"
 	"testing"
+
+	"github.com/vipkv/vipkv/proto"
 )
 
 // wantProtected checks that a tenant's p99 is within four times that of an idle machine, or 4.5 times on a large one, whose
@@ -108,6 +110,39 @@ func TestTenantsOfAllSizesKeepTheCapacity(t *testing.T) {
 		m.run(2)
 		wantOpen(t, m)
 	})
+}
+
+// After a burst, another store has 120 tenants whose work falls with their rank.
+func TestGateStaysClosedOnlyForAFloodAmongTenantsOfAllSizes(t *testing.T) {
+	for _, row := range []struct {
+		name   string
+		loud   int     // the number of loud tenants
+		excess float64 // the share of each second in which the largest one does twice its usual work
+		want   Mode
+	}{{"most work is loud", 40, 0, Open}, {"one stands out at times", 6, 0.4, Open}, {"one always does", 6, 1, Guarded}} {
+		onMachines(t, func(t *testing.T, m *machine, _ *load) {
+			for began := m.now; m.now < began+8; m.run(Tick) {
+				r, since := Report{Strained: true, Queued: true}, m.now-began
+				for rank := 1; rank <= 120; rank++ {
+					work := 3000 / float64(rank)
+					if rank == 1 && since < 2 {
+						work *= 30
+					} else if rank == 1 && math.Mod(since, 1) < row.excess {
+						work *= 2
+					}
+					if r.Work += work; rank <= row.loud {
+						r.Loud = append(r.Loud, Demand{proto.TenantID(1000 + rank), 1, work, work / 4})
+					} else {
+						r.QuietWork, r.QuietWorkMax = r.QuietWork+work, max(r.QuietWorkMax, work)
+					}
+				}
+				m.store.Hear(m.now, 2, r)
+				if mode := m.verdict.Mode; since > 0.2 && since < 2 && mode != Guarded || since > 5 && mode != row.want {
+					t.Fatalf("%s: after %.2f s, the mode is %d", row.name, since, mode)
+				}
+			}
+		})
+	}
 }
 
 func TestOverrunFreesACrowdButNoDominantTenant(t *testing.T) {

@@ -119,8 +119,8 @@ func discounted(share float64, held bool) float64 {
 	return share
 }
 
-// dominantWork returns a work per second that only the dominant tenants reach, or +Inf if there are none.
-func (w *view) dominantWork(held bool) float64 {
+// dominantWork returns a work per second that only the dominant tenants reach, or +Inf if there are none, and their share of all work.
+func (w *view) dominantWork(held bool) (_, share float64) {
 	work := 0.0
 	for i, d := range w.Loud[:min(len(w.Loud), dominantMax)] {
 		work += d.Done
@@ -130,16 +130,22 @@ func (w *view) dominantWork(held bool) float64 {
 		}
 		standsOut := d.Done >= dominantGap*next || work >= discounted(crowdShare, held)*w.Work && i+1 == len(w.Loud)
 		if standsOut && work >= discounted(dominantShare, held)*w.Work {
-			return d.Done / dominantGap
+			return d.Done / dominantGap, work / w.Work
 		}
 	}
-	return math.Inf(1)
+	return math.Inf(1), 0
 }
 
 // isCrowd reports whether loud tenants cause nearly all work, and their commands take longer than the given time.
+//
+// The larger tenants of ordinary traffic reach the discounted share, so the gate would stay closed after any burst. A window gives
+// the members of a crowd their due shares. So the discount applies only if none of the loud tenants does far more than that.
 func (w *view) isCrowd(held bool, target float64) bool {
 	loud := sum(w.Loud)
-	return w.Work-w.QuietWork >= discounted(crowdShare, held)*w.Work && loud.Presence > target*loud.Done
+	even := !slices.ContainsFunc(w.Loud, func(d Demand) bool {
+		return d.Done > dominantGap*loud.Done*max(d.Weight/loud.Weight, 1/float64(len(w.Loud)))
+	})
+	return w.Work-w.QuietWork >= discounted(crowdShare, held && even)*w.Work && loud.Presence > target*loud.Done
 }
 
 // isUneven reports whether some loud tenant has far more callers for its weight than another. Within a crowd, presences also
