@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -123,10 +124,7 @@ func (e *pebbleEngine) verifyBlocks(name string, beforeRead func(bytes int64) er
 	if err != nil {
 		return err
 	}
-	if err = r.ValidateBlockChecksums(); err == nil {
-		err = verifyValueBlocks(r, file)
-	}
-	return errors.Join(err, r.Close())
+	return errors.Join(checkBlocks(r, file), r.Close())
 }
 
 // openTable returns a reader without a cache, which owns the file.
@@ -144,23 +142,48 @@ func openTable(file File) (*sstable.Reader, error) {
 	return r, nil
 }
 
-// verifyValueBlocks checks the blocks in which Pebble keeps the values of older versions. ValidateBlockChecksums checks
-// their index, but not them.
-func verifyValueBlocks(r *sstable.Reader, file File) error {
+// checkBlocks verifies that each block of a table has its checksum and can be decompressed. Pebble's ValidateBlockChecksums
+// leaves out the values of older versions, and allocates twice the table's size.
+func checkBlocks(r *sstable.Reader, file File) error {
 	layout, err := r.Layout()
 	if err != nil {
 		return err
 	}
-	var content []byte
-	for _, handle := range layout.ValueBlock {
+	var stored, plain []byte
+	for _, handle := range blocksOf(layout) {
 		length := int(handle.Length + block.TrailerLen)
-		content = slices.Grow(content[:0], length)[:length]
-		if _, err := file.ReadAt(content, int64(handle.Offset)); err != nil {
+		stored = slices.Grow(stored[:0], length)[:length]
+		if _, err := file.ReadAt(stored, int64(handle.Offset)); err != nil {
 			return err
 		}
-		if err := block.ValidateChecksum(r.BlockReader().ChecksumType(), content, handle); err != nil {
+		if err := block.ValidateChecksum(r.BlockReader().ChecksumType(), stored, handle); err != nil {
+			return err
+		}
+		content, compression := stored[:handle.Length], block.CompressionIndicator(stored[handle.Length])
+		if compression == block.NoCompressionIndicator {
+			continue
+		}
+		if length, err = block.DecompressedLen(compression, content); err != nil {
+			return err
+		}
+		plain = slices.Grow(plain[:0], length)[:length]
+		if err := block.DecompressInto(compression, content, plain); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// blocksOf returns all blocks of a table, in the order of their offsets.
+func blocksOf(l *sstable.Layout) []block.Handle {
+	blocks := slices.Concat(l.Index, l.ValueBlock,
+		[]block.Handle{l.TopIndex, l.RangeDel, l.RangeKey, l.ValueIndex, l.Properties, l.MetaIndex, l.BlobReferenceIndex})
+	for _, data := range l.Data {
+		blocks = append(blocks, data.Handle)
+	}
+	for _, filter := range l.Filter {
+		blocks = append(blocks, filter.Handle)
+	}
+	slices.SortFunc(blocks, func(a, b block.Handle) int { return cmp.Compare(a.Offset, b.Offset) })
+	return slices.DeleteFunc(blocks, func(h block.Handle) bool { return h.Length == 0 })
 }

@@ -3,7 +3,9 @@ package engine_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -37,6 +39,27 @@ func TestScrubFindsDamageThatNobodyReads(t *testing.T) {
 		}
 	case <-time.After(time.Minute):
 		t.Error("the damage was not found")
+	}
+}
+
+// A large store is scrubbed for days, and each collection of its garbage would delay calls.
+func TestScrubAllocatesLessThanItReads(t *testing.T) {
+	e, err := engine.OpenPebble(storeDir, smallStore(engine.MemFS()))
+	must(t, err)
+	defer e.Close()
+	var b storage.Batch
+	random, value := rand.NewChaCha8([32]byte{}), make([]byte, 1000)
+	for i := range 3000 {
+		_, _ = random.Read(value[:500]) // cannot fail; the zeros that follow make Pebble compress the block
+		b.Set(keys.Data(fmt.Appendf(nil, "%08d", i)), value)
+	}
+	must(t, errors.Join(e.Commit(&b, true), engine.FlushOrCompact(e, true)))
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	engine.Scrub(e)
+	runtime.ReadMemStats(&after)
+	if allocated := after.TotalAlloc - before.TotalAlloc; allocated > uint64(b.SizeBytes())/2 {
+		t.Errorf("a scrub of %d bytes has allocated %d", b.SizeBytes(), allocated)
 	}
 }
 
