@@ -250,13 +250,17 @@ func (i *iter) fill(name []byte, of mvcc.Cell) (_ cell, ok bool) {
 }
 
 // pastMarks moves the store's iterator from marks to the versions that follow. ok says whether it has a position, and so does
-// the result.
+// the result. A seek visits each level of the store, and a key seldom has several marks, so the first move is a step.
 func (i *iter) pastMarks(ok bool, seek func([]byte) bool) bool {
-	for ok {
+	for first := true; ok; first = false {
 		k, _ := i.store.Item()
 		key, ts, err := keys.ParseData(k)
 		if err != nil || ts <= keys.NewestVersion {
 			break
+		}
+		if first {
+			ok = i.store.Next()
+			continue
 		}
 		i.key = keys.AppendSuffix(keys.AppendData(i.key[:0], key, nil), keys.NewestVersion)
 		ok = seek(i.key)

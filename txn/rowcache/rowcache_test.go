@@ -392,3 +392,40 @@ func TestLeftStreamsCostNoRead(t *testing.T) {
 		}
 	}
 }
+
+// countingView counts the seeks of its iterators.
+type countingView struct {
+	storage.View
+	seeks *int
+}
+
+type countingIter struct {
+	storage.Iter
+	seeks *int
+}
+
+func (v countingView) NewIter(o storage.IterOptions) (storage.Iter, error) {
+	it, err := v.View.NewIter(o)
+	return countingIter{it, v.seeks}, err
+}
+
+func (i countingIter) SeekPrefixGE(key []byte) bool {
+	*i.seeks++
+	return i.Iter.SeekPrefixGE(key)
+}
+
+func TestOnlySeveralMarksCostASeek(t *testing.T) {
+	for marks, want := range map[int]int{0: 1, 1: 1, 2: 2, 100: 2} {
+		b, key, seeks := newBench(1<<20), keys.Plain(tenant, []byte("k")), 0
+		b.write(func(batch *storage.Batch) {
+			batch.Set(keys.Version(key, 1), []byte("value"))
+			for ts := range proto.Timestamp(marks) {
+				batch.Set(keys.Mark(key, ts+1), []byte("mark"))
+			}
+		})
+		v := b.view(mvcc.CachePlain, func() storage.View { return countingView{b.store.NewView(), &seeks} })
+		if text := b.mustRead(t, v, key); !strings.Contains(text, "value") || seeks != want {
+			t.Errorf("past %d marks: read %q with %d seeks", marks, text, seeks)
+		}
+	}
+}
