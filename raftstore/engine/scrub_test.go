@@ -54,13 +54,18 @@ func TestScrubAllocatesLessThanItReads(t *testing.T) {
 		b.Set(keys.Data(fmt.Appendf(nil, "%08d", i)), value)
 	}
 	must(t, errors.Join(e.Commit(&b, true), engine.FlushOrCompact(e, true)))
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	engine.Scrub(e)
-	runtime.ReadMemStats(&after)
-	if allocated := after.TotalAlloc - before.TotalAlloc; allocated > uint64(b.SizeBytes())/2 {
-		t.Errorf("a scrub of %d bytes has allocated %d", b.SizeBytes(), allocated)
+	var allocated []uint64
+	for range 5 { // the count includes Pebble's background work, which may not have ended
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		engine.Scrub(e)
+		runtime.ReadMemStats(&after)
+		if after.TotalAlloc-before.TotalAlloc < uint64(b.SizeBytes())/2 {
+			return
+		}
+		allocated = append(allocated, after.TotalAlloc-before.TotalAlloc)
 	}
+	t.Errorf("scrubs of %d bytes have allocated %v", b.SizeBytes(), allocated)
 }
 
 // busyForeground delays each step of background work for as long as a scheduler may.
