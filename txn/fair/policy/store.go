@@ -32,9 +32,9 @@ const (
 	// A flood makes the commands of a quiet tenant pile up. So a tenant that does less than slightWork a second stays quiet up to
 	// slightShare of the loudest one's presence.
 	slightWork, slightShare = 250, 0.5
-	// The largest tenants of ordinary traffic stand out now and then by chance, and more often while they are held back. So tenants
-	// with less than clearShare of the work dominate only if they have stood out for steadyShare of about the last steadyTime.
-	clearShare, steadyShare, steadyTime = 0.75, 0.6, 2.0
+	// The largest tenants of ordinary traffic stand out now and then by chance, and more often while they are held back. So below
+	// a gap of clearGap, tenants dominate only if they have stood out for steadyShare of about the last steadyTime.
+	clearGap, steadyShare, steadyTime = 2 * dominantGap, 0.6, 2.0
 	// A dominant tenant's next burst would begin before a tick sees it. So that tenant is a suspect for suspectLife.
 	suspectLife = 120.0
 	// A window holds what the store does in stretch times its fastest write, plus a queue time. The first is for quiet tenants'
@@ -137,7 +137,7 @@ type Store struct {
 	// A moving average, and sums that fade.
 	runQueueDelay, writes, slowWrites float64
 	calmShare                         float64 // moving average of the share of slow writes without loud work
-	stoodOut                          float64 // see steadyShare
+	stoodOut, stoodOutAt              float64 // see steadyShare
 	probeAt, divisor, undivided       float64 // see probeTime and view.outweighed; the most loud work since the divisor was 1
 
 	strainedUntil, queuedUntil, floodUntil, dominatedUntil float64
@@ -178,7 +178,7 @@ func (s *Store) updateSuspects(now float64, v *Verdict, w *view) {
 // of each, and to Gate.Apply.
 func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 	span := now - s.tickedAt
-	s.tickedAt, s.stoodOut = now, s.stoodOut*math.Exp(-span/steadyTime)
+	s.tickedAt = now
 	s.peers = slices.DeleteFunc(s.peers, func(p peer) bool { return now > p.heardAt+memory })
 	r := s.classify(now, tenants, in.Overrun)
 	loudPeers := slices.ContainsFunc(s.peers, func(p peer) bool { return len(p.Loud) > 0 })
@@ -339,7 +339,7 @@ func (s *Store) decide(now float64, v *Verdict, w *view, indebted bool) {
 	}
 	queueTime := guardedQueueTime / strictness * max(s.Processors.scarcity(), 0.3)
 	held := s.mode != Open || w.Guarded // a flood that one leader holds back also does less at the others
-	v.dominantWork, v.portion = s.dominantWork(w, held), w.portion
+	v.dominantWork, v.portion = s.dominantWork(now, w, held), w.portion
 	if !math.IsInf(v.dominantWork, 1) {
 		s.floodUntil, s.dominatedUntil = now+memory/2, now+memory/2
 	} else if w.isCrowd(held, stretch*v.base+queueTime) {
@@ -381,13 +381,14 @@ func (s *Store) decide(now float64, v *Verdict, w *view, indebted bool) {
 	v.target, v.Tentative = stretch*v.base+queueTime, !dominated && !promised
 }
 
-// dominantWork is view.dominantWork for the tenants that stand out clearly or steadily. It is called once in a tick at most.
-func (s *Store) dominantWork(w *view, held bool) float64 {
-	work, share := w.dominantWork(held)
-	if share > 0 {
-		s.stoodOut += Tick / steadyTime
+// dominantWork is view.dominantWork for the tenants that stand out clearly or steadily.
+func (s *Store) dominantWork(now float64, w *view, held bool) float64 {
+	work, span := w.dominantWork(held, dominantGap, discounted(crowdShare, held)), now-s.stoodOutAt
+	s.stoodOut, s.stoodOutAt = s.stoodOut*math.Exp(-span/steadyTime), now
+	if !math.IsInf(work, 1) {
+		s.stoodOut += min(span, 4*Tick) / steadyTime // nothing is known of a longer span
 	}
-	if share < clearShare && s.stoodOut < steadyShare {
+	if s.stoodOut < steadyShare && math.IsInf(w.dominantWork(held, clearGap, crowdShare), 1) {
 		return math.Inf(1)
 	}
 	return work

@@ -145,6 +145,17 @@ func TestGateStaysClosedOnlyForAFloodAmongTenantsOfAllSizes(t *testing.T) {
 	}
 }
 
+func TestClearFloodAmongManySmallTenantsClosesTheGateAtOnce(t *testing.T) {
+	for _, loud := range [][]Demand{{{1, 1, 6000, 500}}, {{1, 1, 6000, 500}, {2, 1, 1800, 500}}} {
+		onMachines(t, func(t *testing.T, m *machine, _ *load) {
+			m.store.Hear(m.now, 2, Report{Work: 10000, QuietWork: 10000 - sum(loud).Done, QuietWorkMax: 200, Strained: true, Queued: true, Loud: loud})
+			if m.run(2 * Tick); m.verdict.Mode != Guarded || len(m.store.suspects) != 1 {
+				t.Errorf("beside %v, the mode is %d, and the suspects are %v", loud, m.verdict.Mode, m.store.suspects)
+			}
+		})
+	}
+}
+
 func TestOverrunFreesACrowdButNoDominantTenant(t *testing.T) {
 	for tenants, want := range map[int]Mode{1: Guarded, 50: Open} {
 		onMachines(t, func(t *testing.T, m *machine, _ *load) {

@@ -17,7 +17,7 @@ const (
 	dominantMax, dominantShare, dominantGap = 8, 0.4, 3
 	// Loud tenants are a crowd if they cause crowdShare of the work.
 	crowdShare = 0.9
-	// A flood that is held back does less, so both shares are then lower by heldDiscount.
+	// A flood that is held back does less, so both shares are then lower by heldDiscount (but see view.isCrowd).
 	heldDiscount = 0.2
 	// Tenants whose presences for each weight differ by unevenFactor would not get their shares without a window.
 	unevenFactor = 1.7
@@ -119,8 +119,9 @@ func discounted(share float64, held bool) float64 {
 	return share
 }
 
-// dominantWork returns a work per second that only the dominant tenants reach, or +Inf if there are none, and their share of all work.
-func (w *view) dominantWork(held bool) (_, share float64) {
+// dominantWork returns a work per second that only the dominant tenants reach, or +Inf if there are none. They stand out
+// if each does gap times the work of the next tenant, or if they are all loud tenants and cause the given share.
+func (w *view) dominantWork(held bool, gap, share float64) float64 {
 	work := 0.0
 	for i, d := range w.Loud[:min(len(w.Loud), dominantMax)] {
 		work += d.Done
@@ -128,12 +129,12 @@ func (w *view) dominantWork(held bool) (_, share float64) {
 		if i+1 < len(w.Loud) {
 			next = max(next, w.Loud[i+1].Done)
 		}
-		standsOut := d.Done >= dominantGap*next || work >= discounted(crowdShare, held)*w.Work && i+1 == len(w.Loud)
+		standsOut := d.Done >= gap*next || work >= share*w.Work && i+1 == len(w.Loud)
 		if standsOut && work >= discounted(dominantShare, held)*w.Work {
-			return d.Done / dominantGap, work / w.Work
+			return d.Done / dominantGap
 		}
 	}
-	return math.Inf(1), 0
+	return math.Inf(1)
 }
 
 // isCrowd reports whether loud tenants cause nearly all work, and their commands take longer than the given time.
