@@ -54,18 +54,34 @@ func TestScrubAllocatesLessThanItReads(t *testing.T) {
 		b.Set(keys.Data(fmt.Appendf(nil, "%08d", i)), value)
 	}
 	must(t, errors.Join(e.Commit(&b, true), engine.FlushOrCompact(e, true)))
-	var allocated []uint64
-	for range 5 { // the count includes Pebble's background work, which may not have ended
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
-		engine.Scrub(e)
-		runtime.ReadMemStats(&after)
-		if after.TotalAlloc-before.TotalAlloc < uint64(b.SizeBytes())/2 {
-			return
-		}
-		allocated = append(allocated, after.TotalAlloc-before.TotalAlloc)
+	defer func(rate int) { runtime.MemProfileRate = rate }(runtime.MemProfileRate)
+	runtime.MemProfileRate = 1
+	before := allocatedByScrubs()
+	engine.Scrub(e)
+	if allocated := allocatedByScrubs() - before; allocated == 0 || allocated > b.SizeBytes()/2 {
+		t.Errorf("a scrub of %d bytes has allocated %d", b.SizeBytes(), allocated)
 	}
-	t.Errorf("scrubs of %d bytes have allocated %v", b.SizeBytes(), allocated)
+}
+
+// allocatedByScrubs returns the bytes that the memory profile attributes to engine.Scrub. The total of the process would include
+// compactions, and the failed engines of other tests, which keep retrying their flushes.
+func allocatedByScrubs() (bytes int) {
+	runtime.GC() // brings the profile up to date
+	var records []runtime.MemProfileRecord
+	n, complete := runtime.MemProfile(nil, true)
+	for !complete {
+		records = make([]runtime.MemProfileRecord, 2*n)
+		n, complete = runtime.MemProfile(records, true)
+	}
+	for _, r := range records[:n] {
+		for frames, more := runtime.CallersFrames(r.Stack()), true; more; {
+			var frame runtime.Frame
+			if frame, more = frames.Next(); strings.HasSuffix(frame.Function, "/engine.Scrub") {
+				bytes += int(r.AllocBytes)
+			}
+		}
+	}
+	return bytes
 }
 
 // busyForeground delays each step of background work for as long as a scheduler may.
