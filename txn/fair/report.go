@@ -46,7 +46,7 @@ func decodeReport(r *internalpb.DemandReport) policy.Report {
 		QuietWork: float64(r.QuietWork), QuietWorkMax: float64(r.QuietWorkMax), ReservedRate: float64(r.ReservedRate),
 		Strained: r.Strained || r.Harmed, Distant: r.Distant, Queued: r.Queued, Overrun: r.Overrun, Guarded: r.Guarded, Calls: float64(r.Calls)}
 	for _, d := range r.Tenants {
-		if d.Busy && d.Weight > 0 && d.Done >= 0 && d.Wanting >= 0 { // false for NaN
+		if d.Busy {
 			out.Loud = append(out.Loud, policy.Demand{Tenant: proto.TenantID(d.Tenant), Weight: float64(d.Weight),
 				Done: float64(d.Done), Presence: float64(d.Wanting)})
 		}

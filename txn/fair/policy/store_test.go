@@ -2,6 +2,7 @@ package policy
 
 import (
 	"math"
+	"slices"
 	"testing"
 
 	"github.com/vipkv/vipkv/proto"
@@ -38,6 +39,49 @@ func TestQuietTenantIsProtectedFromFloods(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestQuietTenantsThatComeAfterAFloodAreSeen(t *testing.T) {
+	for name, loads := range map[string][]load{
+		"one caller":                 {{callers: 1}},
+		"many that are all slow":     slices.Repeat([]load{{rate: 2}}, 100),
+		"one whose commands pile up": {{rate: 0.8 * slightWork}},
+		"a reader":                   {{rate: 200, command: Command{Work: 0.2, Kind: SmallRead}}},
+	} {
+		onMachines(t, func(t *testing.T, m *machine, quiet *load) {
+			quiet.rate = 0
+			m.flood(1)
+			m.run(3)
+			for _, l := range loads {
+				quiet = m.add(l)
+			}
+			if m.run(3, 1); m.verdict.Mode != Guarded || quiet.waited > 0 {
+				t.Errorf("%s: the mode is %d, and %d of its commands have waited", name, m.verdict.Mode, quiet.waited)
+			}
+		})
+	}
+}
+
+// The flood makes its commands pile up, so it counts as loud. Its turns must still spare it most of the flood's queue.
+func TestTenantAboveSlightWorkPassesAFloodsQueue(t *testing.T) {
+	onMachines(t, func(t *testing.T, m *machine, medium *load) {
+		medium.rate = 400
+		m.run(1)
+		m.flood(1)
+		if m.run(1, 2); medium.p99() > 0.018 || medium.refused > 0 {
+			t.Errorf("the p99 is %.1f ms, and %d commands were refused", 1000*medium.p99(), medium.refused)
+		}
+	})
+}
+
+func TestFloodOfReadsGivesWay(t *testing.T) {
+	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
+		reads := m.add(load{callers: 384 * m.cpus, command: Command{Work: 1, Kind: SmallRead}}) // the model's least work
+		m.run(1, 2)
+		if wantProtected(t, m, quiet); m.share(reads) < 0.5 {
+			t.Errorf("the reads use %.2f of the machine", m.share(reads))
+		}
+	})
 }
 
 func TestLargeCommandsGiveWayAndUseMostProcessors(t *testing.T) {

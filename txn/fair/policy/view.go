@@ -11,6 +11,8 @@ import (
 const (
 	// reportedMax bounds Report.Loud.
 	reportedMax = 64
+	// figureMax is far above any figure of a report, and far below where sums of them overflow.
+	figureMax = 1e15
 	// The load is judged on this store and the viewPeers busiest others, so that a flood stands out in a cluster of any size.
 	viewPeers = 2
 	// Up to dominantMax tenants dominate if they cause dominantShare of the work, and each causes dominantGap times that of the next.
@@ -47,8 +49,20 @@ type peer struct {
 	heardAt float64
 }
 
-// Hear records the report of another store.
+// valid reports whether all figures are in range, which NaN is not.
+func (r *Report) valid() bool {
+	inRange := func(figures ...float64) bool {
+		return !slices.ContainsFunc(figures, func(x float64) bool { return !(x >= 0 && x < figureMax) })
+	}
+	return inRange(r.Work, r.QuietWork, r.QuietWorkMax, r.QuietRate, r.ReservedRate, r.Calls) &&
+		!slices.ContainsFunc(r.Loud, func(d Demand) bool { return !inRange(d.Weight, d.Done, d.Presence) || d.Weight == 0 })
+}
+
+// Hear records the report of another store. A figure that is out of range would spoil the sizes of the windows, so such a report is ignored.
 func (s *Store) Hear(now float64, from proto.StoreID, r Report) {
+	if !r.valid() {
+		return
+	}
 	s.peers = append(slices.DeleteFunc(s.peers, func(p peer) bool { return p.id == from }), peer{r, from, now})
 }
 
