@@ -78,10 +78,11 @@ scale-small: ## the benchmark scale with few nodes and little load, for its chec
 way: ## print the files and functions that a Put executes
 	./tools/way.sh
 
+# By default, the fuzzer may spend a whole short run on shrinking one input that has only added coverage.
 fuzz-short: ## run each fuzz test for FUZZ_TIME=10s
 	@for p in $(call slice,$(call packages,^func Fuzz)); do \
 		for f in $$(grep -ohE '^func Fuzz[A-Za-z0-9_]+' $$p/*_test.go | cut -c6-); do \
-			echo "$$p $$f"; go test $$p -run '^$$' -fuzz "^$$f\$$" -fuzztime $(FUZZ_TIME) || exit 1; \
+			echo "$$p $$f"; go test $$p -run '^$$' -fuzz "^$$f\$$" -fuzztime $(FUZZ_TIME) -fuzzminimizetime 1s || exit 1; \
 		done; \
 	done
 
