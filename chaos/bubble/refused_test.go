@@ -1,10 +1,13 @@
 package bubble_test
 
 import (
+	"context"
+	"net"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/problem"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -14,17 +17,29 @@ func TestStatusNamesARefusedCopy(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		w := newWorld(t, 3, options(t))
 		const n, cause = 3, "is refused as node 3: the data directory of node 3 is an old copy"
+		var others []*client.Client // a copy does not call the node that it was made from
+		for _, endpoint := range w.ClientOptions().Endpoints[:n-1] {
+			o := w.ClientOptions()
+			dial := o.Dial
+			o.Credential, o.Endpoints = sure(w.AdminCredential())(t), []string{endpoint}
+			o.Dial = func(ctx context.Context, _ string) (net.Conn, error) { return dial(ctx, endpoint) }
+			other := sure(client.Open(t.Context(), o))(t)
+			defer func() { must(t, other.Close()) }()
+			others = append(others, other)
+		}
 		expect := func(when string, kind problem.Kind, warned bool) {
 			t.Helper()
-			status, kinds := sure(w.Status(t.Context()))(t), ""
-			for _, p := range status.ProblemDetails {
-				if p.NodeId == n {
-					kinds += p.Kind
+			for i, other := range others {
+				status, kinds := sure(other.Admin().Status(t.Context()))(t), ""
+				for _, p := range status.ProblemDetails {
+					if p.NodeId == n {
+						kinds += p.Kind
+					}
 				}
-			}
-			if kinds != string(kind) || strings.Contains(strings.Join(status.Warnings, "\n"), cause) != warned ||
-				strings.Contains(strings.Join(status.Problems, "\n"), cause) != (kind == problem.NodeRefused) {
-				t.Errorf("%s: problems %q, warnings %q", when, status.Problems, status.Warnings)
+				if kinds != string(kind) || strings.Contains(strings.Join(status.Warnings, "\n"), cause) != warned ||
+					strings.Contains(strings.Join(status.Problems, "\n"), cause) != (kind == problem.NodeRefused) {
+					t.Errorf("%s: node %d has the problems %q and the warnings %q", when, i+1, status.Problems, status.Warnings)
+				}
 			}
 		}
 		w.sleep(time.Second)
