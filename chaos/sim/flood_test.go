@@ -14,6 +14,7 @@ func TestNoHoldDeadlocksAndNoTenantStarves(t *testing.T) {
 		for seed := uint64(1); seed <= 3; seed++ {
 			o := focused(t, seed, "canary bank messenger fast "+faults)
 			o.Upper.Flooded, o.Duration = true, 8*sec
+			o.PromptHandoffs = faults == "" // a delayed handoff is a fault too: it stops a splitting range for up to 2 s
 			r := runOptions(t, o, nil)
 			holds := r.Counts[happened]["steps that meet a hold"]
 			if r.Err != nil || holds == 0 {
