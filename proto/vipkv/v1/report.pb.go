@@ -333,7 +333,7 @@ type ReportStep struct {
 	IdleMs        int64             `protobuf:"varint,6,opt,name=idle_ms,json=idleMs,proto3" json:"idle_ms,omitempty"`         // no call was recorded, and the cluster was working
 	Calls         *ReportCalls      `protobuf:"bytes,7,opt,name=calls,proto3" json:"calls,omitempty"`
 	Refusals      []*ReportRefusals `protobuf:"bytes,8,rep,name=refusals,proto3" json:"refusals,omitempty"` // only the causes that occurred
-	// The refusals for the causes overload and busy while the tenant got less than its reserved rate.
+	// The refusals of any cause while the tenant got less than its reserved rate.
 	RefusedBelowReserved uint64 `protobuf:"varint,9,opt,name=refused_below_reserved,json=refusedBelowReserved,proto3" json:"refused_below_reserved,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
@@ -512,7 +512,7 @@ func (x *ReportCalls) GetP99Ms() float64 {
 
 type ReportRefusals struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// rate_quota, storage_quota, overload, busy, contention, disk_full or standby_behind; more may be added.
+	// rate_quota, storage_quota, overload, busy, contention, disk_full, standby_behind or unsent; more may be added.
 	Cause         string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
 	Count         uint64 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields

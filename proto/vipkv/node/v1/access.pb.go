@@ -193,6 +193,7 @@ type ClusterRecords struct {
 	Operators     *Access                `protobuf:"bytes,4,opt,name=operators,proto3" json:"operators,omitempty"`
 	NextTenant    uint64                 `protobuf:"varint,5,opt,name=next_tenant,json=nextTenant,proto3" json:"next_tenant,omitempty"` // no tenant has had this id or a higher one
 	Usage         []*v1.Item             `protobuf:"bytes,6,rep,name=usage,proto3" json:"usage,omitempty"`                              // keys of the internal tenant, in order, without versions
+	Reports       []*v1.Item             `protobuf:"bytes,7,rep,name=reports,proto3" json:"reports,omitempty"`                          // the same for the copies of the reports' days
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -269,6 +270,13 @@ func (x *ClusterRecords) GetUsage() []*v1.Item {
 	return nil
 }
 
+func (x *ClusterRecords) GetReports() []*v1.Item {
+	if x != nil {
+		return x.Reports
+	}
+	return nil
+}
+
 // SealedRecords is a ClusterRecords that only a node with the root key opens.
 type SealedRecords struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -341,7 +349,7 @@ const file_vipkv_node_v1_access_proto_rawDesc = "" +
 	"\x10HashedCredential\x12\x15\n" +
 	"\x06key_id\x18\x01 \x01(\tR\x05keyId\x12\x12\n" +
 	"\x04hmac\x18\x02 \x01(\fR\x04hmac\x127\n" +
-	"\x06record\x18\x03 \x01(\v2\x1f.vipkv.node.v1.CredentialRecordR\x06record\"\xff\x01\n" +
+	"\x06record\x18\x03 \x01(\v2\x1f.vipkv.node.v1.CredentialRecordR\x06record\"\xa9\x02\n" +
 	"\x0eClusterRecords\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x0e\n" +
@@ -350,7 +358,8 @@ const file_vipkv_node_v1_access_proto_rawDesc = "" +
 	"\toperators\x18\x04 \x01(\v2\x15.vipkv.node.v1.AccessR\toperators\x12\x1f\n" +
 	"\vnext_tenant\x18\x05 \x01(\x04R\n" +
 	"nextTenant\x12$\n" +
-	"\x05usage\x18\x06 \x03(\v2\x0e.vipkv.v1.ItemR\x05usage\"Z\n" +
+	"\x05usage\x18\x06 \x03(\v2\x0e.vipkv.v1.ItemR\x05usage\x12(\n" +
+	"\areports\x18\a \x03(\v2\x0e.vipkv.v1.ItemR\areports\"Z\n" +
 	"\rSealedRecords\x12-\n" +
 	"\x04keys\x18\x01 \x01(\v2\x19.vipkv.node.v1.TenantKeysR\x04keys\x12\x1a\n" +
 	"\benvelope\x18\x02 \x01(\fR\benvelopeB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
@@ -386,12 +395,13 @@ var file_vipkv_node_v1_access_proto_depIdxs = []int32{
 	6, // 3: vipkv.node.v1.ClusterRecords.authority:type_name -> vipkv.node.v1.ClientAuthorityRecord
 	0, // 4: vipkv.node.v1.ClusterRecords.operators:type_name -> vipkv.node.v1.Access
 	7, // 5: vipkv.node.v1.ClusterRecords.usage:type_name -> vipkv.v1.Item
-	8, // 6: vipkv.node.v1.SealedRecords.keys:type_name -> vipkv.node.v1.TenantKeys
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	7, // 6: vipkv.node.v1.ClusterRecords.reports:type_name -> vipkv.v1.Item
+	8, // 7: vipkv.node.v1.SealedRecords.keys:type_name -> vipkv.node.v1.TenantKeys
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_access_proto_init() }

@@ -273,7 +273,10 @@ type Demand struct {
 	Requests      float64                `protobuf:"fixed64,7,opt,name=requests,proto3" json:"requests,omitempty"`
 	Refusals      float64                `protobuf:"fixed64,8,opt,name=refusals,proto3" json:"refusals,omitempty"`
 	Users         []*v1.UserUse          `protobuf:"bytes,9,rep,name=users,proto3" json:"users,omitempty"`
-	Crowd         float64                `protobuf:"fixed64,10,opt,name=crowd,proto3" json:"crowd,omitempty"` // the units of all callers, divided by those of the heaviest; 0: no user calls
+	Crowd         float64                `protobuf:"fixed64,10,opt,name=crowd,proto3" json:"crowd,omitempty"`     // the units of all callers, divided by those of the heaviest; 0: no user calls
+	Spent         float64                `protobuf:"fixed64,11,opt,name=spent,proto3" json:"spent,omitempty"`     // the units that the node has paid since its last report; not per second
+	Exceeds       bool                   `protobuf:"varint,12,opt,name=exceeds,proto3" json:"exceeds,omitempty"`  // the node's last answer had the tenant in UseAnswer.exceeding
+	Reserved      *ReservedLoad          `protobuf:"bytes,13,opt,name=reserved,proto3" json:"reserved,omitempty"` // only for a tenant with a reservation
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -378,6 +381,80 @@ func (x *Demand) GetCrowd() float64 {
 	return 0
 }
 
+func (x *Demand) GetSpent() float64 {
+	if x != nil {
+		return x.Spent
+	}
+	return 0
+}
+
+func (x *Demand) GetExceeds() bool {
+	if x != nil {
+		return x.Exceeds
+	}
+	return false
+}
+
+func (x *Demand) GetReserved() *ReservedLoad {
+	if x != nil {
+		return x.Reserved
+	}
+	return nil
+}
+
+// ReservedLoad is what a tenant with a reservation asks of one node, or of all, in request units per second.
+type ReservedLoad struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Calls         float64                `protobuf:"fixed64,1,opt,name=calls,proto3" json:"calls,omitempty"`       // of the calls that arrive from clients
+	Commands      float64                `protobuf:"fixed64,2,opt,name=commands,proto3" json:"commands,omitempty"` // of the commands for the ranges that the node leads
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReservedLoad) Reset() {
+	*x = ReservedLoad{}
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReservedLoad) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReservedLoad) ProtoMessage() {}
+
+func (x *ReservedLoad) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReservedLoad.ProtoReflect.Descriptor instead.
+func (*ReservedLoad) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ReservedLoad) GetCalls() float64 {
+	if x != nil {
+		return x.Calls
+	}
+	return 0
+}
+
+func (x *ReservedLoad) GetCommands() float64 {
+	if x != nil {
+		return x.Commands
+	}
+	return 0
+}
+
 // RangeBytes says how many bytes tenants have in one range.
 type RangeBytes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -395,7 +472,7 @@ type RangeBytes struct {
 
 func (x *RangeBytes) Reset() {
 	*x = RangeBytes{}
-	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[4]
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -407,7 +484,7 @@ func (x *RangeBytes) String() string {
 func (*RangeBytes) ProtoMessage() {}
 
 func (x *RangeBytes) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[4]
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -420,7 +497,7 @@ func (x *RangeBytes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeBytes.ProtoReflect.Descriptor instead.
 func (*RangeBytes) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RangeBytes) GetRangeId() uint64 {
@@ -493,7 +570,7 @@ type HeldBytes struct {
 
 func (x *HeldBytes) Reset() {
 	*x = HeldBytes{}
-	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -505,7 +582,7 @@ func (x *HeldBytes) String() string {
 func (*HeldBytes) ProtoMessage() {}
 
 func (x *HeldBytes) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -518,7 +595,7 @@ func (x *HeldBytes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldBytes.ProtoReflect.Descriptor instead.
 func (*HeldBytes) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *HeldBytes) GetConsumers() uint64 {
@@ -557,18 +634,20 @@ func (x *HeldBytes) GetBackupsChurn() uint64 {
 }
 
 type UseAnswer struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`                                                                                 // of the driver; after a change, the node reports all its ranges whole
-	Shares        map[uint32]float64     `protobuf:"bytes,2,rep,name=shares,proto3" json:"shares,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"` // units per second, by tenant
-	UnknownRanges []uint64               `protobuf:"varint,3,rep,packed,name=unknown_ranges,json=unknownRanges,proto3" json:"unknown_ranges,omitempty"`                                   // the node must report them whole
-	Full          *FullTenants           `protobuf:"bytes,4,opt,name=full,proto3" json:"full,omitempty"`                                                                                  // absent: the node's list is current
+	state         protoimpl.MessageState   `protogen:"open.v1"`
+	Term          uint64                   `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`                                                                                   // of the driver; after a change, the node reports all its ranges whole
+	Shares        map[uint32]float64       `protobuf:"bytes,2,rep,name=shares,proto3" json:"shares,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`   // units per second, by tenant
+	UnknownRanges []uint64                 `protobuf:"varint,3,rep,packed,name=unknown_ranges,json=unknownRanges,proto3" json:"unknown_ranges,omitempty"`                                     // the node must report them whole
+	Full          *FullTenants             `protobuf:"bytes,4,opt,name=full,proto3" json:"full,omitempty"`                                                                                    // absent: the node's list is current
+	Exceeding     []uint32                 `protobuf:"varint,5,rep,packed,name=exceeding,proto3" json:"exceeding,omitempty"`                                                                  // the report's tenants that must keep to their shares; the others may use the whole rate
+	Reserved      map[uint32]*ReservedLoad `protobuf:"bytes,6,rep,name=reserved,proto3" json:"reserved,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the sums over all nodes, for the report's tenants
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UseAnswer) Reset() {
 	*x = UseAnswer{}
-	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -580,7 +659,7 @@ func (x *UseAnswer) String() string {
 func (*UseAnswer) ProtoMessage() {}
 
 func (x *UseAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -593,7 +672,7 @@ func (x *UseAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseAnswer.ProtoReflect.Descriptor instead.
 func (*UseAnswer) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *UseAnswer) GetTerm() uint64 {
@@ -624,6 +703,20 @@ func (x *UseAnswer) GetFull() *FullTenants {
 	return nil
 }
 
+func (x *UseAnswer) GetExceeding() []uint32 {
+	if x != nil {
+		return x.Exceeding
+	}
+	return nil
+}
+
+func (x *UseAnswer) GetReserved() map[uint32]*ReservedLoad {
+	if x != nil {
+		return x.Reserved
+	}
+	return nil
+}
+
 // FullTenants lists the tenants that have reached their storage quota.
 type FullTenants struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -635,7 +728,7 @@ type FullTenants struct {
 
 func (x *FullTenants) Reset() {
 	*x = FullTenants{}
-	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -647,7 +740,7 @@ func (x *FullTenants) String() string {
 func (*FullTenants) ProtoMessage() {}
 
 func (x *FullTenants) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -660,7 +753,7 @@ func (x *FullTenants) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullTenants.ProtoReflect.Descriptor instead.
 func (*FullTenants) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *FullTenants) GetStored() map[uint32]uint64 {
@@ -688,7 +781,7 @@ type UseViewRequest struct {
 
 func (x *UseViewRequest) Reset() {
 	*x = UseViewRequest{}
-	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -700,7 +793,7 @@ func (x *UseViewRequest) String() string {
 func (*UseViewRequest) ProtoMessage() {}
 
 func (x *UseViewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -713,7 +806,7 @@ func (x *UseViewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseViewRequest.ProtoReflect.Descriptor instead.
 func (*UseViewRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *UseViewRequest) GetTenants() []uint32 {
@@ -747,7 +840,7 @@ type UseView struct {
 
 func (x *UseView) Reset() {
 	*x = UseView{}
-	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -759,7 +852,7 @@ func (x *UseView) String() string {
 func (*UseView) ProtoMessage() {}
 
 func (x *UseView) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -772,7 +865,7 @@ func (x *UseView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseView.ProtoReflect.Descriptor instead.
 func (*UseView) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *UseView) GetTenants() []*v1.TenantUse {
@@ -815,7 +908,7 @@ const file_vipkv_node_v1_quotas_proto_rawDesc = "" +
 	"\ademands\x18\x02 \x03(\v2\x15.vipkv.node.v1.DemandR\ademands\x121\n" +
 	"\x06ranges\x18\x03 \x03(\v2\x19.vipkv.node.v1.RangeBytesR\x06ranges\x12\x12\n" +
 	"\x04term\x18\x04 \x01(\x04R\x04term\x12#\n" +
-	"\rfull_revision\x18\x05 \x01(\x04R\ffullRevision\"\x94\x02\n" +
+	"\rfull_revision\x18\x05 \x01(\x04R\ffullRevision\"\xfd\x02\n" +
 	"\x06Demand\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12%\n" +
@@ -827,7 +920,13 @@ const file_vipkv_node_v1_quotas_proto_rawDesc = "" +
 	"\brefusals\x18\b \x01(\x01R\brefusals\x12'\n" +
 	"\x05users\x18\t \x03(\v2\x11.vipkv.v1.UserUseR\x05users\x12\x14\n" +
 	"\x05crowd\x18\n" +
-	" \x01(\x01R\x05crowd\"\xae\x03\n" +
+	" \x01(\x01R\x05crowd\x12\x14\n" +
+	"\x05spent\x18\v \x01(\x01R\x05spent\x12\x18\n" +
+	"\aexceeds\x18\f \x01(\bR\aexceeds\x127\n" +
+	"\breserved\x18\r \x01(\v2\x1b.vipkv.node.v1.ReservedLoadR\breserved\"@\n" +
+	"\fReservedLoad\x12\x14\n" +
+	"\x05calls\x18\x01 \x01(\x01R\x05calls\x12\x1a\n" +
+	"\bcommands\x18\x02 \x01(\x01R\bcommands\"\xae\x03\n" +
 	"\n" +
 	"RangeBytes\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12#\n" +
@@ -849,15 +948,20 @@ const file_vipkv_node_v1_quotas_proto_rawDesc = "" +
 	"\x0econsumers_from\x18\x02 \x01(\x04R\rconsumersFrom\x12\x18\n" +
 	"\abackups\x18\x03 \x01(\x04R\abackups\x12!\n" +
 	"\fbackups_from\x18\x04 \x01(\x04R\vbackupsFrom\x12#\n" +
-	"\rbackups_churn\x18\x05 \x01(\x04R\fbackupsChurn\"\xef\x01\n" +
+	"\rbackups_churn\x18\x05 \x01(\x04R\fbackupsChurn\"\xab\x03\n" +
 	"\tUseAnswer\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12<\n" +
 	"\x06shares\x18\x02 \x03(\v2$.vipkv.node.v1.UseAnswer.SharesEntryR\x06shares\x12%\n" +
 	"\x0eunknown_ranges\x18\x03 \x03(\x04R\runknownRanges\x12.\n" +
-	"\x04full\x18\x04 \x01(\v2\x1a.vipkv.node.v1.FullTenantsR\x04full\x1a9\n" +
+	"\x04full\x18\x04 \x01(\v2\x1a.vipkv.node.v1.FullTenantsR\x04full\x12\x1c\n" +
+	"\texceeding\x18\x05 \x03(\rR\texceeding\x12B\n" +
+	"\breserved\x18\x06 \x03(\v2&.vipkv.node.v1.UseAnswer.ReservedEntryR\breserved\x1a9\n" +
 	"\vSharesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"\xa4\x01\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\x1aX\n" +
+	"\rReservedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x121\n" +
+	"\x05value\x18\x02 \x01(\v2\x1b.vipkv.node.v1.ReservedLoadR\x05value:\x028\x01\"\xa4\x01\n" +
 	"\vFullTenants\x12>\n" +
 	"\x06stored\x18\x01 \x03(\v2&.vipkv.node.v1.FullTenants.StoredEntryR\x06stored\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x1a9\n" +
@@ -884,44 +988,49 @@ func file_vipkv_node_v1_quotas_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_quotas_proto_rawDescData
 }
 
-var file_vipkv_node_v1_quotas_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_vipkv_node_v1_quotas_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_vipkv_node_v1_quotas_proto_goTypes = []any{
 	(*QuotasRecord)(nil),   // 0: vipkv.node.v1.QuotasRecord
 	(*UsageRecord)(nil),    // 1: vipkv.node.v1.UsageRecord
 	(*UseReport)(nil),      // 2: vipkv.node.v1.UseReport
 	(*Demand)(nil),         // 3: vipkv.node.v1.Demand
-	(*RangeBytes)(nil),     // 4: vipkv.node.v1.RangeBytes
-	(*HeldBytes)(nil),      // 5: vipkv.node.v1.HeldBytes
-	(*UseAnswer)(nil),      // 6: vipkv.node.v1.UseAnswer
-	(*FullTenants)(nil),    // 7: vipkv.node.v1.FullTenants
-	(*UseViewRequest)(nil), // 8: vipkv.node.v1.UseViewRequest
-	(*UseView)(nil),        // 9: vipkv.node.v1.UseView
-	nil,                    // 10: vipkv.node.v1.RangeBytes.TenantsEntry
-	nil,                    // 11: vipkv.node.v1.RangeBytes.HeldEntry
-	nil,                    // 12: vipkv.node.v1.UseAnswer.SharesEntry
-	nil,                    // 13: vipkv.node.v1.FullTenants.StoredEntry
-	(*v1.Quota)(nil),       // 14: vipkv.v1.Quota
-	(*v1.UserUse)(nil),     // 15: vipkv.v1.UserUse
-	(*v1.TenantUse)(nil),   // 16: vipkv.v1.TenantUse
+	(*ReservedLoad)(nil),   // 4: vipkv.node.v1.ReservedLoad
+	(*RangeBytes)(nil),     // 5: vipkv.node.v1.RangeBytes
+	(*HeldBytes)(nil),      // 6: vipkv.node.v1.HeldBytes
+	(*UseAnswer)(nil),      // 7: vipkv.node.v1.UseAnswer
+	(*FullTenants)(nil),    // 8: vipkv.node.v1.FullTenants
+	(*UseViewRequest)(nil), // 9: vipkv.node.v1.UseViewRequest
+	(*UseView)(nil),        // 10: vipkv.node.v1.UseView
+	nil,                    // 11: vipkv.node.v1.RangeBytes.TenantsEntry
+	nil,                    // 12: vipkv.node.v1.RangeBytes.HeldEntry
+	nil,                    // 13: vipkv.node.v1.UseAnswer.SharesEntry
+	nil,                    // 14: vipkv.node.v1.UseAnswer.ReservedEntry
+	nil,                    // 15: vipkv.node.v1.FullTenants.StoredEntry
+	(*v1.Quota)(nil),       // 16: vipkv.v1.Quota
+	(*v1.UserUse)(nil),     // 17: vipkv.v1.UserUse
+	(*v1.TenantUse)(nil),   // 18: vipkv.v1.TenantUse
 }
 var file_vipkv_node_v1_quotas_proto_depIdxs = []int32{
-	14, // 0: vipkv.node.v1.QuotasRecord.for_new_tenants:type_name -> vipkv.v1.Quota
+	16, // 0: vipkv.node.v1.QuotasRecord.for_new_tenants:type_name -> vipkv.v1.Quota
 	3,  // 1: vipkv.node.v1.UseReport.demands:type_name -> vipkv.node.v1.Demand
-	4,  // 2: vipkv.node.v1.UseReport.ranges:type_name -> vipkv.node.v1.RangeBytes
-	14, // 3: vipkv.node.v1.Demand.quota:type_name -> vipkv.v1.Quota
-	15, // 4: vipkv.node.v1.Demand.users:type_name -> vipkv.v1.UserUse
-	10, // 5: vipkv.node.v1.RangeBytes.tenants:type_name -> vipkv.node.v1.RangeBytes.TenantsEntry
-	11, // 6: vipkv.node.v1.RangeBytes.held:type_name -> vipkv.node.v1.RangeBytes.HeldEntry
-	12, // 7: vipkv.node.v1.UseAnswer.shares:type_name -> vipkv.node.v1.UseAnswer.SharesEntry
-	7,  // 8: vipkv.node.v1.UseAnswer.full:type_name -> vipkv.node.v1.FullTenants
-	13, // 9: vipkv.node.v1.FullTenants.stored:type_name -> vipkv.node.v1.FullTenants.StoredEntry
-	16, // 10: vipkv.node.v1.UseView.tenants:type_name -> vipkv.v1.TenantUse
-	5,  // 11: vipkv.node.v1.RangeBytes.HeldEntry.value:type_name -> vipkv.node.v1.HeldBytes
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	5,  // 2: vipkv.node.v1.UseReport.ranges:type_name -> vipkv.node.v1.RangeBytes
+	16, // 3: vipkv.node.v1.Demand.quota:type_name -> vipkv.v1.Quota
+	17, // 4: vipkv.node.v1.Demand.users:type_name -> vipkv.v1.UserUse
+	4,  // 5: vipkv.node.v1.Demand.reserved:type_name -> vipkv.node.v1.ReservedLoad
+	11, // 6: vipkv.node.v1.RangeBytes.tenants:type_name -> vipkv.node.v1.RangeBytes.TenantsEntry
+	12, // 7: vipkv.node.v1.RangeBytes.held:type_name -> vipkv.node.v1.RangeBytes.HeldEntry
+	13, // 8: vipkv.node.v1.UseAnswer.shares:type_name -> vipkv.node.v1.UseAnswer.SharesEntry
+	8,  // 9: vipkv.node.v1.UseAnswer.full:type_name -> vipkv.node.v1.FullTenants
+	14, // 10: vipkv.node.v1.UseAnswer.reserved:type_name -> vipkv.node.v1.UseAnswer.ReservedEntry
+	15, // 11: vipkv.node.v1.FullTenants.stored:type_name -> vipkv.node.v1.FullTenants.StoredEntry
+	18, // 12: vipkv.node.v1.UseView.tenants:type_name -> vipkv.v1.TenantUse
+	6,  // 13: vipkv.node.v1.RangeBytes.HeldEntry.value:type_name -> vipkv.node.v1.HeldBytes
+	4,  // 14: vipkv.node.v1.UseAnswer.ReservedEntry.value:type_name -> vipkv.node.v1.ReservedLoad
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_quotas_proto_init() }
@@ -935,7 +1044,7 @@ func file_vipkv_node_v1_quotas_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_quotas_proto_rawDesc), len(file_vipkv_node_v1_quotas_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -29,18 +29,19 @@ type ReportRow struct {
 	Refusals   []uint64               `protobuf:"varint,2,rep,packed,name=refusals,proto3" json:"refusals,omitempty"` // by the number of their cause
 	SlowCalls  uint64                 `protobuf:"varint,3,opt,name=slow_calls,json=slowCalls,proto3" json:"slow_calls,omitempty"`
 	SlowUs     []uint64               `protobuf:"varint,4,rep,packed,name=slow_us,json=slowUs,proto3" json:"slow_us,omitempty"` // retries, untimed, and then by phase.Phase
-	// Only for five minutes. The four lists have a number for each slot of ten seconds, without the zeros at their end.
+	// Only for five minutes. The five lists have a number for each slot of ten seconds, without the zeros at their end.
 	Served                 []uint64        `protobuf:"varint,5,rep,packed,name=served,proto3" json:"served,omitempty"`
 	Failed                 []uint64        `protobuf:"varint,6,rep,packed,name=failed,proto3" json:"failed,omitempty"`
 	Shed                   []uint64        `protobuf:"varint,7,rep,packed,name=shed,proto3" json:"shed,omitempty"`
 	Units                  []uint64        `protobuf:"varint,8,rep,packed,name=units,proto3" json:"units,omitempty"`
+	Refused                []uint64        `protobuf:"varint,16,rep,packed,name=refused,proto3" json:"refused,omitempty"` // for the causes that shed does not count
 	ReservedUnitsPerSecond uint64          `protobuf:"varint,9,opt,name=reserved_units_per_second,json=reservedUnitsPerSecond,proto3" json:"reserved_units_per_second,omitempty"`
 	Users                  []*CallerCounts `protobuf:"bytes,10,rep,name=users,proto3" json:"users,omitempty"`
 	Streams                []*CallerCounts `protobuf:"bytes,11,rep,name=streams,proto3" json:"streams,omitempty"`
 	SealedNames            []byte          `protobuf:"bytes,12,opt,name=sealed_names,json=sealedNames,proto3" json:"sealed_names,omitempty"` // CallerNames, under the keys of the tenant; empty if the process did not have them
 	Tenant                 uint32          `protobuf:"varint,13,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Only for a day.
-	Verdicts             []byte `protobuf:"bytes,14,opt,name=verdicts,proto3" json:"verdicts,omitempty"` // two bits for each slot, the lowest first: 0 without calls, 1 available, 2 unavailable
+	Verdicts             []byte `protobuf:"bytes,14,opt,name=verdicts,proto3" json:"verdicts,omitempty"` // two bits for each slot, the lowest first: 0 without calls, 1 available, 2 unavailable, 3 idle (only in copies)
 	RefusedBelowReserved uint64 `protobuf:"varint,15,opt,name=refused_below_reserved,json=refusedBelowReserved,proto3" json:"refused_below_reserved,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
@@ -128,6 +129,13 @@ func (x *ReportRow) GetShed() []uint64 {
 func (x *ReportRow) GetUnits() []uint64 {
 	if x != nil {
 		return x.Units
+	}
+	return nil
+}
+
+func (x *ReportRow) GetRefused() []uint64 {
+	if x != nil {
+		return x.Refused
 	}
 	return nil
 }
@@ -461,7 +469,7 @@ var File_vipkv_node_v1_report_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_report_proto_rawDesc = "" +
 	"\n" +
-	"\x1avipkv/node/v1/report.proto\x12\rvipkv.node.v1\"\xab\x04\n" +
+	"\x1avipkv/node/v1/report.proto\x12\rvipkv.node.v1\"\xc5\x04\n" +
 	"\tReportRow\x12>\n" +
 	"\n" +
 	"operations\x18\x01 \x03(\v2\x1e.vipkv.node.v1.OperationCountsR\n" +
@@ -473,7 +481,8 @@ const file_vipkv_node_v1_report_proto_rawDesc = "" +
 	"\x06served\x18\x05 \x03(\x04R\x06served\x12\x16\n" +
 	"\x06failed\x18\x06 \x03(\x04R\x06failed\x12\x12\n" +
 	"\x04shed\x18\a \x03(\x04R\x04shed\x12\x14\n" +
-	"\x05units\x18\b \x03(\x04R\x05units\x129\n" +
+	"\x05units\x18\b \x03(\x04R\x05units\x12\x18\n" +
+	"\arefused\x18\x10 \x03(\x04R\arefused\x129\n" +
 	"\x19reserved_units_per_second\x18\t \x01(\x04R\x16reservedUnitsPerSecond\x121\n" +
 	"\x05users\x18\n" +
 	" \x03(\v2\x1b.vipkv.node.v1.CallerCountsR\x05users\x125\n" +
