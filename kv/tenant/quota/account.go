@@ -73,6 +73,7 @@ type account struct {
 
 	wanted, units, requests, refusals float64 // per second; see internalpb.Demand
 	shared                            bool    // the Driver may hold a share for this node
+	spent                             float64 // in the last round; see bucket.endRound
 }
 
 // bucket is a token bucket that may go into debt. All amounts are in units.
@@ -80,31 +81,63 @@ type bucket struct {
 	rate     float64 // the tenant's quota, per second; 0: no limit
 	even     float64 // rate, divided by the number of nodes
 	share    float64 // this node's part of rate
+	whole    bool    // the node may use all of rate, and not only share
+	exceeds  bool    // the Driver has said that the tenant exceeds its rate
 	tokens   float64
+	unpaid   float64 // the debt at the end of the last round, and what was taken since
 	filledAt time.Time
 	retryAt  time.Time // when the call that was refused last is to return
 }
 
-func (b *bucket) fill(now time.Time) {
-	if now.After(b.filledAt) {
-		b.tokens += b.share * now.Sub(b.filledAt).Seconds()
-		b.filledAt = now
+// inflow returns the units that the bucket gains in a second.
+func (b *bucket) inflow() float64 {
+	if b.whole {
+		return b.rate
 	}
-	b.tokens = min(b.tokens, max(b.share, b.even)*burst.Seconds())
+	return b.share
 }
 
-// setRate starts with an even share of a new rate. A debt is carried over.
-func (b *bucket) setRate(now time.Time, rate float64, nodes int) {
+// pace is like inflow, but a small share counts as an even one.
+func (b *bucket) pace() float64 { return max(b.inflow(), b.even) }
+
+func (b *bucket) fill(now time.Time) {
+	if now.After(b.filledAt) {
+		b.tokens += b.inflow() * now.Sub(b.filledAt).Seconds()
+		b.filledAt = now
+	}
+	b.tokens = min(b.tokens, b.pace()*burst.Seconds())
+}
+
+// spend takes units, or returns them if they are negative.
+func (b *bucket) spend(units int64) {
+	b.tokens, b.unpaid = b.tokens-float64(units), b.unpaid+float64(units)
+}
+
+// setRate starts anew with another rate. A debt is carried over. watched is true if the Driver finds excesses.
+func (b *bucket) setRate(now time.Time, rate float64, nodes int, watched bool) {
 	if rate == b.rate {
 		return
 	}
 	even := rate / float64(nodes)
-	tokens := even * burst.Seconds()
-	if b.rate > 0 && rate > 0 {
-		b.fill(now)
-		tokens = min(tokens, b.tokens)
+	next := bucket{rate: rate, even: even, share: even, whole: watched, filledAt: now}
+	next.tokens = next.pace() * burst.Seconds()
+	if b.fill(now); b.rate > 0 && rate > 0 && b.tokens < 0 {
+		next.tokens, next.unpaid = b.tokens, -b.tokens
 	}
-	*b = bucket{rate: rate, even: even, share: even, tokens: tokens, filledAt: now}
+	*b = next
+}
+
+// endRound returns the units to report as spent. A debt counts as it is paid, or the Driver would have it repaid once more. Of a
+// round that has lasted too long, only a part counts, because all at once would look like an excess.
+func (b *bucket) endRound(now time.Time, seconds float64, nodes int, watched bool) (spent float64) {
+	b.fill(now)
+	debt := max(-b.tokens, 0)
+	spent = b.unpaid - debt
+	if seconds > reportSpanMax.Seconds() {
+		spent *= roundInterval.Seconds() / seconds
+	}
+	b.unpaid, b.even, b.whole = debt, b.rate/float64(nodes), watched && !b.exceeds
+	return spent
 }
 
 // pause returns how long a refused caller should wait. It is at least the time in which the tenant's whole rate pays
@@ -113,7 +146,7 @@ func (b *bucket) setRate(now time.Time, rate float64, nodes int) {
 // Refused callers return one after the other, and only once in callsPerRetry calls. So the bucket is not in debt for
 // most of the time. Otherwise eager callers would take each new unit, and one that has backed off would starve.
 func (b *bucket) pause(now time.Time, units int64, debt float64) time.Duration {
-	gap := min(callsPerRetry*float64(units)/max(b.share, b.even), spreadMax.Seconds())
+	gap := min(callsPerRetry*float64(units)/b.pace(), spreadMax.Seconds())
 	spread := min(max(b.retryAt.Sub(now), 0)+time.Duration(gap*float64(time.Second)), spreadMax)
 	b.retryAt = now.Add(spread)
 	back := now.Add(max(time.Duration(debt/b.rate*float64(time.Second)), spread)).Truncate(retryStep).Add(retryStep)
@@ -146,14 +179,14 @@ func (a *account) take(user string, anyUser bool, units int64, answer answerKind
 			return 0, rpcerr.Throttled(reason, b.pause(now, units, debt))
 		}
 	}
-	b.tokens -= float64(units)
+	b.spend(units)
 	a.users.add(user, float64(units))
 	a.offered, a.lastTaken = a.offered+units, cmp.Or(units, a.lastTaken)
 	return units, nil
 }
 
 // endRoundLocked updates the rates after a round. report is true if the Driver must hear of the tenant.
-func (a *account) endRoundLocked(now time.Time, seconds float64, nodes int) (report bool) {
+func (a *account) endRoundLocked(now time.Time, seconds float64, nodes int, watched bool) (report bool) {
 	if a.idleRounds++; a.round != (Counts{}) || a.offered != 0 || a.weighed.Swap(false) {
 		a.idleRounds = 0
 	}
@@ -170,15 +203,14 @@ func (a *account) endRoundLocked(now time.Time, seconds float64, nodes int) (rep
 	}
 	a.round, a.offered, a.starved = Counts{}, 0, false
 	b, wasShared := &a.bucket, a.shared
-	b.fill(now)
+	a.spent = b.endRound(now, seconds, nodes, watched)
 	a.users.decay(seconds, b.tokens < 0)
-	b.even = b.rate / float64(nodes)
 	wanted += max(-b.tokens, 0)
 	a.wanted = max(wanted, a.wanted-(a.wanted-wanted)*demandDecay)
 	if a.shared = b.rate > 0 && a.wanted >= quietPart*b.even; !a.shared {
 		a.wanted, b.share = 0, b.even
 	}
-	return a.shared || wasShared
+	return a.shared || wasShared || b.exceeds
 }
 
 func (l *Limiter) demandOf(a *account) *internalpb.Demand {
@@ -188,7 +220,7 @@ func (l *Limiter) demandOf(a *account) *internalpb.Demand {
 	}
 	a.mu.Lock()
 	d.Wanted, d.Held, d.Units, d.Requests, d.Refusals = a.wanted, a.bucket.share, a.units, a.requests, a.refusals
-	d.Users, d.Crowd = a.users.top(), a.users.crowd()
+	d.Users, d.Crowd, d.Spent, d.Exceeds = a.users.top(), a.users.crowd(), a.spent, a.bucket.exceeds
 	a.mu.Unlock()
 	for _, u := range d.Users {
 		u.Pseudonym = l.Pseudonym(a.tenant, u.User)
@@ -196,12 +228,15 @@ func (l *Limiter) demandOf(a *account) *internalpb.Demand {
 	return d
 }
 
-// setShare adopts the Driver's answer to a demand, unless the quota has changed since.
-func (a *account) setShare(d *internalpb.Demand, share float64) {
+// adopt takes over the Driver's answer to a demand, unless the quota has changed since.
+func (a *account) adopt(d *internalpb.Demand, answer *internalpb.UseAnswer, exceeds, watched bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.bucket.rate == float64(d.Quota.GetUnitsPerSecond()) {
-		a.bucket.fill(time.Now())
-		a.bucket.share = share
+	if b := &a.bucket; b.rate == float64(d.Quota.GetUnitsPerSecond()) {
+		b.fill(time.Now())
+		b.exceeds, b.whole = exceeds, watched && !exceeds
+		if share, ok := answer.Shares[d.Tenant]; ok {
+			b.share = share
+		}
 	}
 }

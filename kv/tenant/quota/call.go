@@ -151,7 +151,7 @@ func (c *Call) End(outcome codes.Code, receivedBytes, sentBytes int) {
 		a.users.enter(c.user).refusals++
 	}
 	if a.bucket.rate > 0 {
-		a.bucket.tokens -= float64(spent - c.taken)
+		a.bucket.spend(spent - c.taken)
 		a.offered += spent - c.taken
 		if c.answered && c.answer != fixedAnswer {
 			a.surcharges[c.answer] = c.surcharge

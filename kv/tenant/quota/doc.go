@@ -12,7 +12,7 @@
 //
 // Twice a second, Limiter.Run reports to the Driver, which works on the node that leads the system range. The report
 // has the demand of the busy tenants, and what package census has counted in this node's ranges. The Driver answers
-// with this node's share of each rate, and with the tenants whose storage is full.
+// with this node's share of each rate, with the tenants that must keep to their shares, and with those whose storage is full.
 //
 // The Driver also bounds the old versions that holds keep (holds.go). Those of backup jobs count against no quota. Those
 // of consumers count, but their holds yield instead of making the tenant full.
@@ -27,6 +27,8 @@
 //	    nothing.
 //	I5. When the rate runs short, the users who take the most are refused first. What the others overdraw is bounded,
 //	    and is paid from the tenant's rate.
+//	I6. Shares apply only while a tenant exceeds its rate over the whole cluster. Otherwise each node admits the whole rate.
+//	    What the nodes have admitted too much is paid from the tenant's rate.
 //
 // Each account has a lock of its own. The Driver has one lock, which is never held across I/O.
 //

@@ -47,6 +47,7 @@ type driverState struct {
 	term    uint64
 	began   time.Time
 	claims  map[proto.TenantID]claims
+	excess  map[proto.TenantID]*excess // of the tenants with a rate
 	storage *storage
 }
 
@@ -61,7 +62,8 @@ func NewDriver(cfg DriverConfig) *Driver {
 // inTermLocked returns the state of a term, and forgets that of any other.
 func (d *Driver) inTermLocked(term uint64) *driverState {
 	if d.state == nil || d.state.term != term {
-		d.state = &driverState{term: term, began: time.Now(), claims: map[proto.TenantID]claims{}, storage: newStorage()}
+		d.state = &driverState{term: term, began: time.Now(), claims: map[proto.TenantID]claims{},
+			excess: map[proto.TenantID]*excess{}, storage: newStorage()}
 	}
 	return d.state
 }
@@ -75,11 +77,8 @@ func (d *Driver) Report(term uint64, req *internalpb.UseReport) *internalpb.UseA
 	answer := &internalpb.UseAnswer{Term: term, Shares: map[uint32]float64{}}
 	for _, demand := range req.Demands {
 		others, c := s.claims[tenantOf(demand)].without(req.NodeId, now), claim{node: req.NodeId, Demand: demand, at: now}
-		if demand.Wanted > 0 {
-			if c.granted = demand.Held; now.Sub(s.began) >= learningTime {
-				c.granted = others.shareFor(demand, nodes)
-			}
-			answer.Shares[demand.Tenant] = c.granted
+		if demand.Quota.GetUnitsPerSecond() > 0 {
+			c.granted = s.grant(now, demand, others, nodes, answer)
 		}
 		s.claims[tenantOf(demand)] = append(others, c)
 	}
@@ -92,6 +91,25 @@ func (d *Driver) Report(term uint64, req *internalpb.UseReport) *internalpb.UseA
 		answer.Full = s.storage.full()
 	}
 	return answer
+}
+
+// grant answers the demand of a tenant with a rate, and returns the node's share, or 0 if it needs none.
+func (s *driverState) grant(now time.Time, d *internalpb.Demand, others claims, nodes int, answer *internalpb.UseAnswer) (share float64) {
+	e, learning := s.excess[tenantOf(d)], now.Sub(s.began) < learningTime
+	if e == nil {
+		e = &excess{}
+		s.excess[tenantOf(d)] = e
+	}
+	if e.add(now, d, learning); e.exceeds {
+		answer.Exceeding = append(answer.Exceeding, d.Tenant)
+	}
+	if d.Wanted > 0 {
+		if share = d.Held; !learning {
+			share = others.shareFor(d, e.rateLeft(), nodes)
+		}
+		answer.Shares[d.Tenant] = share
+	}
+	return share
 }
 
 // View returns what tenants use now, or the warnings if the request names no tenants. term is as for Report.
@@ -167,6 +185,7 @@ func (d *Driver) expire(term uint64) *driverState {
 	for t, cs := range d.state.claims {
 		if d.state.claims[t] = cs.without(0, now); len(d.state.claims[t]) == 0 {
 			delete(d.state.claims, t)
+			delete(d.state.excess, t)
 		}
 	}
 	return d.state

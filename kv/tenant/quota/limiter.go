@@ -114,6 +114,9 @@ func (l *Limiter) account(t proto.TenantID) *account {
 	return a.(*account)
 }
 
+// watched reports whether the Driver finds the tenants that exceed their rates. Older nodes neither report nor add up what is spent.
+func (l *Limiter) watched() bool { return l.cfg.ClusterVersion.Open(version.Outcomes) }
+
 // each yields all accounts.
 func (l *Limiter) each(yield func(*account) bool) {
 	l.accounts.Range(func(_, a any) bool { return yield(a.(*account)) })
@@ -211,7 +214,7 @@ func (l *Limiter) load(ctx context.Context, a *account) error {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.bucket.setRate(time.Now(), float64(known.quota.GetUnitsPerSecond()), max(nodes, 1))
+	a.bucket.setRate(time.Now(), float64(known.quota.GetUnitsPerSecond()), max(nodes, 1), l.watched())
 	a.terms.Store(known)
 	return nil
 }

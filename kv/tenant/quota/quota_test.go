@@ -27,10 +27,10 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// cluster has three Limiters and a Driver. All its tenants have the same quota.
+// cluster has Limiters and a Driver. All its tenants have the same quota.
 type cluster struct {
 	ctx     context.Context
-	nodes   [3]*quota.Limiter
+	nodes   []*quota.Limiter
 	driver  *quota.Driver
 	metrics *prometheus.Registry
 	quota   atomic.Pointer[vipkvpb.Quota]
@@ -75,8 +75,11 @@ func (noRanges) Changes() []*internalpb.RangeBytes { return nil }
 func (noRanges) Resend(...uint64)                  {}
 func (noRanges) ResendAll()                        {}
 
-func start(t testing.TB, q *vipkvpb.Quota) *cluster {
-	c := &cluster{ctx: t.Context(), metrics: prometheus.NewRegistry(), yields: make(chan *internalpb.TenantHoldsRequest, 100)}
+func start(t testing.TB, q *vipkvpb.Quota) *cluster { return startNodes(t, 3, q) }
+
+func startNodes(t testing.TB, n int, q *vipkvpb.Quota) *cluster {
+	c := &cluster{ctx: t.Context(), nodes: make([]*quota.Limiter, n), metrics: prometheus.NewRegistry(),
+		yields: make(chan *internalpb.TenantHoldsRequest, 100)}
 	c.quota.Store(q)
 	c.term.Store(1)
 	nodes := func() int { return len(c.nodes) }

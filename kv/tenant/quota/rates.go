@@ -35,11 +35,10 @@ func (cs claims) without(node uint64, now time.Time) claims {
 	return slices.DeleteFunc(cs, func(c claim) bool { return c.node == node || now.Sub(c.at) > shareLifetime })
 }
 
-// shareFor returns the share of a node that is not among cs. If the tenant wants less than its rate, each node gets its
+// shareFor returns the share of a rate for a node that is not among cs. If the tenant wants less than its rate, each node gets its
 // demand and an even part of the rest, so that load can begin on any node. Otherwise fairShare decides. A node gets no
 // more than the others have left (I1); they give up their excess with their next reports.
-func (cs claims) shareFor(d *internalpb.Demand, nodes int) float64 {
-	rate := float64(d.Quota.GetUnitsPerSecond())
+func (cs claims) shareFor(d *internalpb.Demand, rate float64, nodes int) float64 {
 	wanted, granted, all := d.Wanted, 0.0, []*internalpb.Demand{d}
 	for _, c := range cs {
 		if c.Quota.GetUnitsPerSecond() == d.Quota.GetUnitsPerSecond() { // otherwise one of the two is out of date

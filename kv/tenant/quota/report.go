@@ -77,11 +77,11 @@ func (l *Limiter) endRound(now time.Time, seconds float64) (demands []*internalp
 		}
 	}
 	var units uint64
-	nodes := l.cfg.Nodes()
+	nodes, watched := l.cfg.Nodes(), l.watched()
 	for a := range l.each {
 		a.mu.Lock()
 		units += a.round.Units
-		report := a.endRoundLocked(now, seconds, nodes)
+		report := a.endRoundLocked(now, seconds, nodes, watched)
 		load := a.units + a.refusals
 		if a.idleRounds > idleRoundsMax && a.unbilled == (Counts{}) && !report { // a debt is reported (I3)
 			a.dropped = true
@@ -106,9 +106,11 @@ func (l *Limiter) endRound(now time.Time, seconds float64) (demands []*internalp
 
 // adopt takes over the shares and the full tenants of an answer.
 func (l *Limiter) adopt(req *internalpb.UseReport, answer *internalpb.UseAnswer) {
+	slices.Sort(answer.Exceeding)
 	for _, d := range req.Demands {
-		if share, ok := answer.Shares[d.Tenant]; ok {
-			l.account(tenantOf(d)).setShare(d, share)
+		if a, ok := l.accounts.Load(tenantOf(d)); ok {
+			_, exceeds := slices.BinarySearch(answer.Exceeding, d.Tenant)
+			a.(*account).adopt(d, answer, exceeds, l.watched())
 		}
 	}
 	if answer.Full == nil {

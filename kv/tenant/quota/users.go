@@ -140,7 +140,7 @@ func (s *users) depth(b *bucket) float64 {
 	for _, price := range s.largest {
 		large += price
 	}
-	return max(b.share, b.even)*burst.Seconds() + max(large, s.unforeseen)
+	return b.pace()*burst.Seconds() + max(large, s.unforeseen)
 }
 
 // overdraft returns the debt up to which a user is served. The application works for many users, so it counts as
