@@ -8,6 +8,8 @@ import (
 const (
 	// The pause before a long-running reader starts again doubles from restartPauseMin to restartPauseMax.
 	restartPauseMin, restartPauseMax = 100 * time.Millisecond, 2 * time.Second
+	// advisedPauseMax bounds a pause that a node asks for, or the reader would sleep through a raised quota. No overload asks for more.
+	advisedPauseMax = 5 * time.Second
 	// replacingPause is added while the reader's tenant is being replaced.
 	replacingPause = 500 * time.Millisecond
 	// stallReportGap is the least time between two calls of Options.OnStall.
@@ -21,7 +23,7 @@ func (c *Client) pauseIfTransient(ctx context.Context, err error, restarts *back
 		return false
 	}
 	half := restarts.next(c.opts.World.Now(), restartPauseMin, restartPauseMax) / 2
-	pause := max(classify(err).wait, half) + time.Duration(c.opts.World.Draw(int64(half)))
+	pause := max(min(classify(err).wait, advisedPauseMax), half) + time.Duration(c.opts.World.Draw(int64(half)))
 	if isReplacing(err) {
 		pause += replacingPause
 	} else if !wasRunning && c.opts.OnStall != nil && c.pool.stallReportDue() {

@@ -3,6 +3,7 @@ package quota
 import (
 	"context"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc/codes"
 
@@ -11,6 +12,9 @@ import (
 	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
+
+// watchPauseMax bounds the pause that is asked of a watch. A watch has no deadline, so it would sleep through a raised quota.
+const watchPauseMax = 2 * time.Second
 
 // Call is the bill of one call. The zero value belongs to a free call: its methods do nothing.
 type Call struct {
@@ -25,6 +29,7 @@ type Call struct {
 	answer    answerKind
 	answered  bool
 	refused   bool
+	watches   bool // the caller waits for changes
 }
 
 // Begin starts the bill of a call whose request has not been read yet. It returns a *rpcerr.ThrottledError if the
@@ -34,7 +39,7 @@ func (l *Limiter) Begin(ctx context.Context, t proto.TenantID, user, method stri
 	if l == nil || isFree(method) || !l.cfg.ClusterVersion.Open(version.Quotas) {
 		return Call{}, nil
 	}
-	c := Call{limiter: l, account: l.account(t), user: user}
+	c := Call{limiter: l, account: l.account(t), user: user, watches: watches(method)}
 	if c.account.terms.Load() == nil {
 		select {
 		case <-c.account.tried:
@@ -63,7 +68,15 @@ func (c *Call) take(anyUser bool, units int64, answer answerKind) error {
 		c.refused = true
 		c.limiter.metrics.rateRefusals.Inc()
 	}
+	if throttled, ok := err.(*rpcerr.ThrottledError); ok && c.watches {
+		throttled.RetryAfterMs = min(throttled.RetryAfterMs, watchPauseMax.Milliseconds())
+	}
 	return err
+}
+
+// watches reports whether watches and syncs use a method.
+func watches(method string) bool {
+	return method == vipkvpb.Watch_Changes_FullMethodName || method == vipkvpb.Conversations_Inbox_FullMethodName
 }
 
 // Charge charges a decoded request. If it returns an error, no part of the request may be carried out. The error is a
