@@ -42,6 +42,9 @@ func (c *command) measure(resp *mvcc.Response) {
 	if scheduler := c.e.cfg.Scheduler; scheduler != nil {
 		counted.Work *= scheduler.Demand(c.Tenant)
 	}
+	if count := c.e.cfg.CountWork; count != nil {
+		count(c.Tenant, counted.Work)
+	}
 	if c.Local {
 		meter.CountFollowerRead(counted.Work)
 	} else {

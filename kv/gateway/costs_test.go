@@ -140,6 +140,7 @@ func TestEveryCallOfTenantsHasADecisionAboutItsCost(t *testing.T) {
 // costOf admits a request for tenant 1, which has room, and for tenant 2, which is full.
 func costOf(t *testing.T, method, request string) cost {
 	limiter := quota.NewLimiter(quota.LimiterConfig{Nodes: func() int { return 1 }, Records: oneByteQuotas{}, Census: oneByteQuotas{},
+		Demand: func(proto.TenantID) float64 { return 1 },
 		Report: func(context.Context, *internalpb.UseReport) (*internalpb.UseAnswer, error) {
 			return &internalpb.UseAnswer{Full: &internalpb.FullTenants{Stored: map[uint32]uint64{2: 1}}}, nil
 		},

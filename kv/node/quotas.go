@@ -38,8 +38,8 @@ func (n *Node) openQuotas() {
 	q.census = census.New(census.Config{Led: n.ledRanges, Open: n.viewRange, SafePoints: n.safePoints,
 		Send: n.member.Router().Send, Yield: n.member.Yield, Logger: n.log})
 	q.limiter = quota.NewLimiter(quota.LimiterConfig{Node: self, Nodes: nodes, Records: n.registry, Census: q.census,
-		PseudonymKey: n.keyfile.Pepper(),
-		Report:       n.member.ReportUse, ClusterVersion: n.member.Version, Logger: n.log, Registerer: n.metrics})
+		PseudonymKey: n.keyfile.Pepper(), Demand: func(t proto.TenantID) float64 { return n.member.Scheduler().Demand(t) },
+		Report: n.member.ReportUse, ClusterVersion: n.member.Version, Logger: n.log, Registerer: n.metrics})
 	q.backupHoldBytes.Store(n.cfg.BackupHoldBytes)
 	q.driver = quota.NewDriver(quota.DriverConfig{Term: n.member.SystemTerm, Nodes: nodes, Records: n.registry,
 		BackupHoldBytes: q.backupHoldBytes.Load, Yield: n.yieldHolds, NowMs: n.member.ClusterMs, Logger: n.log,
@@ -54,10 +54,12 @@ func (q *quotas) loops() []func(context.Context) error {
 	return []func(context.Context) error{q.census.Run, q.limiter.Run, q.driver.Run, q.recorder.Run}
 }
 
-// weight, reserved and onStored are passed to the member before openQuotas has run.
+// weight, reserved, countWork and onStored are passed to the member before openQuotas has run.
 func (q *quotas) weight(t proto.TenantID) float64 { return q.limiter.Weight(t) }
 
 func (q *quotas) reserved(t proto.TenantID) float64 { return q.limiter.Reserved(t) }
+
+func (q *quotas) countWork(t proto.TenantID, work float64) { q.limiter.CountCommand(t, work) }
 
 func (q *quotas) onStored(id proto.RangeID, t proto.TenantID, delta int64) {
 	q.census.Add(id, t, delta)

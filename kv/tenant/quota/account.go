@@ -71,6 +71,8 @@ type account struct {
 	lastTaken  int64
 	surcharges [answerKinds]int64 // the latest of each kind, as an estimate of the next
 
+	reservation reservation
+
 	wanted, units, requests, refusals float64 // per second; see internalpb.Demand
 	shared                            bool    // the Driver may hold a share for this node
 	spent                             float64 // in the last round; see bucket.endRound
@@ -221,6 +223,9 @@ func (l *Limiter) demandOf(a *account) *internalpb.Demand {
 	a.mu.Lock()
 	d.Wanted, d.Held, d.Units, d.Requests, d.Refusals = a.wanted, a.bucket.share, a.units, a.requests, a.refusals
 	d.Users, d.Crowd, d.Spent, d.Exceeds = a.users.top(), a.users.crowd(), a.spent, a.bucket.exceeds
+	if own := a.reservation.rounds[0]; a.reservation.awaited {
+		d.Reserved = &internalpb.ReservedLoad{Calls: own.calls, Commands: own.commands}
+	}
 	a.mu.Unlock()
 	for _, u := range d.Users {
 		u.Pseudonym = l.Pseudonym(a.tenant, u.User)
@@ -232,6 +237,9 @@ func (l *Limiter) demandOf(a *account) *internalpb.Demand {
 func (a *account) adopt(d *internalpb.Demand, answer *internalpb.UseAnswer, exceeds, watched bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if d.Reserved != nil {
+		a.reservation.adopt(answer.Reserved[d.Tenant], a.reserved())
+	}
 	if b := &a.bucket; b.rate == float64(d.Quota.GetUnitsPerSecond()) {
 		b.fill(time.Now())
 		b.exceeds, b.whole = exceeds, watched && !exceeds

@@ -29,6 +29,7 @@
 //	    and is paid from the tenant's rate.
 //	I6. Shares apply only while a tenant exceeds its rate over the whole cluster. Otherwise each node admits the whole rate.
 //	    What the nodes have admitted too much is paid from the tenant's rate.
+//	I7. A node gives up a part of a reservation only after the Driver has seen the tenant above it for several rounds in a row.
 //
 // Each account has a lock of its own. The Driver has one lock, which is never held across I/O.
 //

@@ -74,13 +74,16 @@ func (d *Driver) Report(term uint64, req *internalpb.UseReport) *internalpb.UseA
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s, now := d.inTermLocked(term), time.Now()
-	answer := &internalpb.UseAnswer{Term: term, Shares: map[uint32]float64{}}
+	answer := &internalpb.UseAnswer{Term: term, Shares: map[uint32]float64{}, Reserved: map[uint32]*internalpb.ReservedLoad{}}
 	for _, demand := range req.Demands {
 		others, c := s.claims[tenantOf(demand)].without(req.NodeId, now), claim{node: req.NodeId, Demand: demand, at: now}
 		if demand.Quota.GetUnitsPerSecond() > 0 {
 			c.granted = s.grant(now, demand, others, nodes, answer)
 		}
 		s.claims[tenantOf(demand)] = append(others, c)
+		if demand.Reserved != nil {
+			answer.Reserved[demand.Tenant] = s.claims[tenantOf(demand)].reservedLoad(now)
+		}
 	}
 	for _, r := range req.Ranges {
 		if !s.storage.ledger.apply(r) {

@@ -63,6 +63,8 @@ type LimiterConfig struct {
 	Nodes   func() int
 	Records Records
 	Census  Census
+	// Demand returns how many calls a tenant has lately made on this node for each that was served. It must not block.
+	Demand func(proto.TenantID) float64
 	// PseudonymKey is a secret that all nodes share; see Limiter.Pseudonym.
 	PseudonymKey []byte
 	// Report calls Driver.Report on the node that leads the system range.
@@ -125,12 +127,6 @@ func (l *Limiter) each(yield func(*account) bool) {
 // Weight returns the weight of a tenant, also of one whose calls arrive at other nodes. It does not block, and returns
 // 1 until the tenant's record has been read.
 func (l *Limiter) Weight(t proto.TenantID) float64 { return float64(max(l.quotaOf(t).GetWeight(), 1)) }
-
-// Reserved is like Weight for the request units a second that a tenant has reserved over the whole cluster. It returns 0
-// until the tenant's record has been read, and for a nil Limiter.
-func (l *Limiter) Reserved(t proto.TenantID) float64 {
-	return float64(l.quotaOf(t).GetReservedUnitsPerSecond())
-}
 
 // quotaOf returns a tenant's quota, or nil if it is not known yet. It keeps the tenant's account from being dropped.
 func (l *Limiter) quotaOf(t proto.TenantID) *vipkvpb.Quota {

@@ -91,6 +91,7 @@ func startNodes(t testing.TB, n int, q *vipkvpb.Quota) *cluster {
 	loops.Go(func() { _ = c.driver.Run(c.ctx) })
 	for i := range c.nodes {
 		c.nodes[i] = quota.NewLimiter(quota.LimiterConfig{Node: proto.NodeID(i + 1), Nodes: nodes, Records: c,
+			Demand: func(proto.TenantID) float64 { return 1 },
 			Census: noRanges{}, Report: c.report, ClusterVersion: version.Fixed(version.Newest),
 			Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry()})
 		loops.Go(func() { _ = c.nodes[i].Run(c.ctx) })

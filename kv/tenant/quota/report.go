@@ -81,7 +81,8 @@ func (l *Limiter) endRound(now time.Time, seconds float64) (demands []*internalp
 	for a := range l.each {
 		a.mu.Lock()
 		units += a.round.Units
-		report := a.endRoundLocked(now, seconds, nodes, watched)
+		reserves := a.reservation.endRound(float64(a.round.Units)*l.cfg.Demand(a.tenant), seconds, a.reserved())
+		report := a.endRoundLocked(now, seconds, nodes, watched) || reserves
 		load := a.units + a.refusals
 		if a.idleRounds > idleRoundsMax && a.unbilled == (Counts{}) && !report { // a debt is reported (I3)
 			a.dropped = true
