@@ -19,6 +19,7 @@ func (n *Node) newCustody() *custody.Keeper {
 		View: n.member.Cluster().View, Dial: n.member.Dial, Send: n.member.Router().Send,
 		EraseHistory: n.member.SystemKV().EraseHistory, IsLeader: n.member.LeadsSystemRange,
 		ClusterVersion: n.member.Version, Audit: n.recordAct, Logger: n.log, AwaitStandby: n.standby.pairs.AwaitStandby,
+		MaxLag: n.standby.pairs.MaxLag,
 		Signer: func(ctx context.Context) (*authority.Authority, error) {
 			ca, err := n.authority.load(ctx)
 			return ca.Authority, err

@@ -28,6 +28,14 @@ func hasMaxLag(p *record) bool { return p.GetRole() == primary && p.MaxLagMs != 
 
 func isBounded(p *record) bool { return hasMaxLag(p) && p.Bounded }
 
+// MaxLag returns the bound of a primary, also while it is not in force, or 0. It does not block.
+func (s *Service) MaxLag(t proto.TenantID) time.Duration {
+	if p := s.cfg.Fences.Pair(t); hasMaxLag(p) {
+		return maxLagOf(p)
+	}
+	return 0
+}
+
 // AdmitWrite fails while a tenant's standby is further behind than its bound allows. It does not block.
 func (s *Service) AdmitWrite(t proto.TenantID) error {
 	if p := s.cfg.Fences.Pair(t); isBounded(p) && !s.withinMaxLag(p) {

@@ -22,6 +22,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
@@ -58,6 +59,8 @@ type Config struct {
 	Signer func(context.Context) (*authority.Authority, error)
 	// AwaitStandby returns nil once a tenant's standby, if it has one, has its present keys and rows.
 	AwaitStandby func(context.Context, proto.TenantID) error
+	// MaxLag returns the bound on the lag of a tenant's standby, or 0. It must not block.
+	MaxLag func(proto.TenantID) time.Duration
 	// IsLeader reports whether this node leads the system range. It is harmless if two nodes believe so.
 	IsLeader       func() bool
 	ClusterVersion version.Source
@@ -73,6 +76,7 @@ type Keeper struct {
 	metrics metrics
 
 	meters map[proto.TenantID]*byterate.Meter // Run replaces the map between turns
+	paces  map[proto.TenantID]*pace           // likewise
 	busy   sync.Map                           // by store, a channel of capacity 1; see paced
 }
 

@@ -60,7 +60,7 @@ func (k *Keeper) takeTurns(ctx context.Context, list []*tenant.Rotation) bool {
 	for _, rot := range list {
 		meters[rot.Tenant] = cmp.Or(k.meters[rot.Tenant], new(byterate.Meter))
 	}
-	k.meters = meters
+	k.meters, k.paces = meters, k.nextPaces(list)
 	var succeeded atomic.Bool
 	var turns errgroup.Group
 	turns.SetLimit(turnsMax)
@@ -159,7 +159,7 @@ func (k *Keeper) continuePass(ctx context.Context, rot *tenant.Rotation) error {
 	}
 	before, meter := gproto.CloneOf(rot.RotationRecord), k.meters[rot.Tenant]
 	meter.Observe(progress.PassBytes, 0)
-	err = k.resealForATurn(ctx, rot, ranges)
+	err = k.resealAtPace(ctx, rot, ranges)
 	if len(rot.Next) == 0 {
 		progress.Pass = nil
 		if err = k.endPass(ctx, rot); err != nil {

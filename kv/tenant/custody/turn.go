@@ -34,6 +34,7 @@ type turn struct {
 	// mayWrite is false while the stored record lets this pass count as the proof that no old value is left. A crash could
 	// otherwise hide a write that some replica lacks.
 	mayWrite bool
+	pace     *pace // nil unless the tenant has a bound on its lag
 
 	mu     sync.Mutex
 	rot    *tenant.Rotation
@@ -47,7 +48,7 @@ func (k *Keeper) resealForATurn(ctx context.Context, rot *tenant.Rotation, range
 		ranges = ranges[:1]
 	}
 	pending := spans.Decode(rot.Next, rot.Pending)
-	t := &turn{Keeper: k, rot: rot, ends: time.Now().Add(turnTime), room: spansMax - len(pending),
+	t := &turn{Keeper: k, rot: rot, ends: time.Now().Add(turnTime), room: spansMax - len(pending), pace: k.paces[rot.Tenant],
 		mayWrite: rot.Progress.Phase == resealing || rot.PassResealed}
 	byLeader := t.cut(pending, ranges)
 	errs := make([]error, len(byLeader))
@@ -115,7 +116,7 @@ func (t *turn) work(ctx context.Context, leader proto.StoreID, pieces []int) (fa
 func (t *turn) claim(i int) []byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.pieces[i] == nil || time.Now().After(t.ends) || t.rot.PassResealed && !t.mayWrite {
+	if t.pieces[i] == nil || time.Now().After(t.ends) || t.pace.isSpent() || t.rot.PassResealed && !t.mayWrite {
 		return nil
 	}
 	if t.continuesSpan(i) { // the step divides that span
@@ -143,7 +144,7 @@ func (k *Keeper) paced(ctx context.Context, leader proto.StoreID, step func() er
 func (t *turn) step(ctx context.Context, i int, from []byte) error {
 	found, err := t.send(ctx, i, from, nil)
 	if err == nil && len(found.Last) > 0 && t.mayWrite {
-		_, err = t.send(ctx, i, found.Next, found.Last)
+		err = t.write(ctx, i, found.Next, found.Last)
 	}
 	return err
 }
