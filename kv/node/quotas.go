@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
+	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -65,20 +67,30 @@ func (q *quotas) onStored(id proto.RangeID, t proto.TenantID, delta int64) {
 	q.census.Add(id, t, delta)
 }
 
-// flushUsage writes the usage and the reports of a node that is stopping.
-func (n *Node) flushUsage(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, usageFlushTimeout)
-	defer cancel()
-	return errors.Join(n.quotas.recorder.Flush(ctx), n.monitor.reports.Flush(ctx))
+// stopServing ends the calls of clients, and then writes their usage and reports.
+func (n *Node) stopServing(ctx context.Context, stop func()) {
+	flushAround(ctx, n.log, stop, n.quotas.recorder.Flush, n.monitor.reports.Flush)
 }
 
-// stopServing ends the calls of clients, and then writes their usage.
-func (n *Node) stopServing(ctx context.Context, stop func()) {
-	// When all nodes stop at once, only this first attempt finds a quorum.
-	_ = n.flushUsage(ctx)
+// flushAround flushes before and after stop, and warns of what is lost.
+func flushAround(ctx context.Context, log *slog.Logger, stop func(), usage, reports func(context.Context) error) {
+	flush := func() (usageErr, reportsErr error) {
+		ctx, cancel := context.WithTimeout(ctx, usageFlushTimeout)
+		defer cancel()
+		var other sync.WaitGroup
+		other.Go(func() { reportsErr = reports(ctx) }) // neither may use up the time of the other
+		usageErr = usage(ctx)
+		other.Wait()
+		return usageErr, reportsErr
+	}
+	_, _ = flush() // when all nodes stop at once, only this first attempt finds a quorum
 	stop()
-	if err := n.flushUsage(ctx); err != nil && ctx.Err() == nil {
-		n.log.Warn("the usage of the last seconds was not written", "error", err)
+	usageErr, reportsErr := flush()
+	if usageErr != nil && ctx.Err() == nil {
+		log.Warn("the usage of the last seconds was not written", "error", usageErr)
+	}
+	if reportsErr != nil && ctx.Err() == nil {
+		log.Warn("the tenants' reports of the last seconds were not written", "error", reportsErr)
 	}
 }
 
