@@ -11,7 +11,7 @@ import (
 )
 
 func (n *Node) reportConfig() report.Config {
-	return report.Config{Store: n.internal, Records: n.registry, Process: hex.EncodeToString(n.bootID[:8]),
+	return report.Config{Store: n.internal, System: n.member.SystemKV(), Records: n.registry, Process: hex.EncodeToString(n.bootID[:8]),
 		Customer: n.quotas.limiter.Customer, Pseudonym: n.quotas.limiter.Pseudonym,
 		HeldSealer: n.heldSealer, SealerFor: n.sealerFor, KnowsUser: n.knowsUser,
 		AllRangesWork: n.member.AllRangesWork, LeadsSystemRange: n.member.LeadsSystemRange, Yield: n.member.Yield,

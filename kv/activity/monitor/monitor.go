@@ -150,7 +150,7 @@ func (m *Monitor) Record(e admission.Ended) {
 	s.sent += uint64(e.Sent)
 	s.methods.of(e.Method).addCall(&e, e.Took, timed)
 	if len(s.tenants) < shardTenantsMax || s.tenants[uint32(e.Tenant)] != nil {
-		s.tenants.of(uint32(e.Tenant)).addCall(&e, e.Elapsed+e.Took, timed)
+		s.tenants.of(uint32(e.Tenant)).addCall(&e, e.Latency(), timed)
 	} else {
 		s.full = true
 	}

@@ -13,8 +13,9 @@ const (
 	outagesMax    = 100
 )
 
-// slots has the counts that decide about availability, for each slot of a step. Refusals that the tenant has caused are in none.
-type slots struct{ served, failed, shed, units [slotsPerStep]uint64 }
+// slots has the counts that decide about availability, for each slot of a step. refused has the refusals that shed lacks, and decides
+// nothing: a tenant could otherwise make an outage with one burst.
+type slots struct{ served, failed, shed, refused, units [slotsPerStep]uint64 }
 
 func (s *slots) addAttempt(i int64, o outcome, units uint64) {
 	switch o {
@@ -25,6 +26,10 @@ func (s *slots) addAttempt(i int64, o outcome, units uint64) {
 		s.failed[i]++
 	case overload, busy:
 		s.shed[i]++
+		return
+	}
+	if o.refused() {
+		s.refused[i]++
 	}
 }
 
@@ -55,7 +60,7 @@ type daySlots map[int64]*summedSlots
 
 type summedSlots struct {
 	slots
-	reserved [slotsPerStep]uint64 // units a second, as the nodes that shed calls knew it
+	reserved [slotsPerStep]uint64 // units a second, as the nodes that refused calls knew it
 }
 
 func (d daySlots) addRow(row storedRow) {
@@ -68,9 +73,12 @@ func (d daySlots) addRow(row storedRow) {
 	addEach(s.failed[:], row.Failed)
 	addEach(s.shed[:], row.Shed)
 	addEach(s.units[:], row.Units)
-	for i := range min(len(row.Shed), slotsPerStep) {
-		if row.Shed[i] > 0 {
-			s.reserved[i] = max(s.reserved[i], row.ReservedUnitsPerSecond)
+	addEach(s.refused[:], row.Refused)
+	for _, refusals := range [][]uint64{row.Shed, row.Refused} {
+		for i := range min(len(refusals), slotsPerStep) {
+			if refusals[i] > 0 {
+				s.reserved[i] = max(s.reserved[i], row.ReservedUnitsPerSecond)
+			}
 		}
 	}
 }
@@ -83,7 +91,7 @@ func (d daySlots) judge(belowReserved func(step int64, n uint64)) *verdicts {
 		for i := range int64(slotsPerStep) {
 			bad, owed := s.failed[i], s.units[i] < s.reserved[i]*(slotMs/1000)
 			if owed {
-				belowReserved(step, s.shed[i])
+				belowReserved(step, s.shed[i]+s.refused[i])
 			}
 			if owed || s.served[i] == 0 {
 				bad += s.shed[i]

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	gproto "google.golang.org/protobuf/proto"
 
@@ -42,7 +43,12 @@ func countName[Name string | []byte](b *busiest, name Name, refused bool) {
 	if len(name) == 0 {
 		return
 	}
-	name = name[:min(len(name), nameBytesMax)]
+	if end := nameBytesMax; len(name) > end {
+		for end > nameBytesMax-utf8.UTFMax+1 && !utf8.RuneStart(name[end]) { // a name that is text stays text
+			end--
+		}
+		name = name[:end]
+	}
 	list, at, lowest := *b, 0, 0
 	for ; at < len(list) && string(list[at].name) != string(name); at++ {
 		if list[at].rank < list[lowest].rank {

@@ -62,8 +62,8 @@ func (c *counts) addAttempt(e *admission.Ended, o outcome, waits bool) {
 		op.served++
 	default:
 		op.served++
-		op.latency.Observe(e.Elapsed+e.Took, 1)
-		if e.Elapsed+e.Took >= slowCall {
+		op.latency.Observe(e.Latency(), 1)
+		if e.Latency() >= slowCall {
 			c.addSlow(e)
 		}
 	}
@@ -71,7 +71,7 @@ func (c *counts) addAttempt(e *admission.Ended, o outcome, waits bool) {
 
 func (c *counts) addSlow(e *admission.Ended) {
 	c.slow++
-	c.slowUs[inRetries] += uint64(e.Elapsed.Microseconds())
+	c.slowUs[inRetries] += uint64((e.Latency() - e.Took).Microseconds())
 	rest := e.Took.Microseconds()
 	if e.Times == nil {
 		c.slowUs[untimed] += uint64(rest)

@@ -6,13 +6,13 @@
 //     and step. A step lasts five minutes, and has slots of ten seconds.
 //  2. Recorder.Run writes the changed rows to the internal tenant. In rows of the cluster, it also marks the slots in which
 //     this node saw all ranges working. These tell an idle tenant from one whose calls could not arrive.
-//     While some ranges are down, partial.go records whose they are.
+//     While some ranges are down, partial.go records whose they are. While the internal tenant is down, parked.go keeps the rows.
 //  3. Six hours after a day has ended, the leader of the system range adds up its rows to one for each tenant (sumDay).
 //  4. Reader.Read adds up the stored rows and those that the nodes have not written yet, and then judges each slot.
 //
 // Invariants:
 //   - I1: A row has one writer and holds totals, so writing it again does no harm. A crash loses at most a minute.
-//     Only a scrub changes the rows of other processes, and only in the version that it has read.
+//     Only a scrub and unpark change the rows of other processes, and only in the version that they have read.
 //   - I2: Only served calls make a slot available. A lost row can never add available time to a slot without other rows.
 //   - I3: A tenant without calls has no row, in memory or stored. All rows expire.
 //   - I4: Names are stored only under the tenant's keys, and only in the rows of steps. A user's name is shown only while

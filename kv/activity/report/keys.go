@@ -130,6 +130,19 @@ func scanItems(ctx context.Context, store usage.Store, start, end string, visit 
 	}
 }
 
+// firstItem returns the first key from start to before end, or nil.
+func firstItem(ctx context.Context, store usage.Store, start, end string) (*vipkvpb.Item, error) {
+	for req := (&vipkvpb.ScanRequest{Start: []byte(start), End: []byte(end), Limit: 1}); ; {
+		resp, err := store.Scan(ctx, req)
+		if err != nil || len(resp.Items)+len(resp.ResumeToken) == 0 {
+			return nil, err
+		} else if len(resp.Items) > 0 {
+			return resp.Items[0], nil
+		}
+		req.ResumeToken = resp.ResumeToken
+	}
+}
+
 // distinct keeps the first write of each key.
 func distinct(writes []*vipkvpb.Mutation) []*vipkvpb.Mutation {
 	seen := map[string]bool{}

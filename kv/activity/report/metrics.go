@@ -59,6 +59,12 @@ func (s *series) addAttempt(took time.Duration, o outcome, waits bool) {
 	}
 }
 
+func (s *series) addUnsent(n uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.outcomes[unsent] += n
+}
+
 // Describe implements prometheus.Collector.
 func (m *metrics) Describe(out chan<- *prometheus.Desc) {
 	out <- m.latency

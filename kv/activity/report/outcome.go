@@ -23,6 +23,7 @@ const (
 	contention
 	diskFull
 	standbyBehind
+	unsent // only the client knows of the call, so it never counts against the availability
 
 	served
 	failed
@@ -35,7 +36,7 @@ func (o outcome) refused() bool { return o < causes }
 
 // cause returns the name of a refusal's cause.
 func (o outcome) cause() string {
-	return [causes]string{"rate_quota", "storage_quota", "overload", "busy", "contention", "disk_full", "standby_behind"}[o]
+	return [causes]string{"rate_quota", "storage_quota", "overload", "busy", "contention", "disk_full", "standby_behind", "unsent"}[o]
 }
 
 // patience is how long a call must have taken before a timeout, a cancellation or a redirection counts as a failure.
@@ -89,7 +90,7 @@ func interrupted(after time.Duration, waits bool) outcome {
 func outcomeOfError(e *admission.Ended, code codes.Code, typed rpcerr.Error, waits bool) outcome {
 	// A call may have spent its deadline waiting for its quota, and any caller can claim an Elapsed. So only the time on this
 	// node makes a timeout a failure. A redirection takes no time, however long the range has had no leader.
-	timedOut, redirected := interrupted(e.Took, waits), interrupted(e.Elapsed+e.Took, waits)
+	timedOut, redirected := interrupted(e.Took, waits), interrupted(e.Latency(), waits)
 	switch err := typed.(type) {
 	case *rpcerr.ThrottledError:
 		return outcomeOfThrottled(e, err)

@@ -38,7 +38,9 @@ type partialOutages struct {
 	writtenUpTo int64 // a slot
 }
 
-func partialPrefix(slot int64) string { return fmt.Sprintf("report/partial/%010d/", slot) }
+const partialFolder = "report/partial/"
+
+func partialPrefix(slot int64) string { return fmt.Sprintf("%s%010d/", partialFolder, slot) }
 
 // lookAtOutage records a slot in which this node has not seen all ranges working. If it cannot tell, the slot has no data.
 func (r *Recorder) lookAtOutage(ctx context.Context, slot int64) {
@@ -73,13 +75,16 @@ func (p *partialOutages) unwritten() []partialOutage {
 	return slices.DeleteFunc(slices.Clone(p.list), func(o partialOutage) bool { return o.Last <= p.writtenUpTo })
 }
 
+func (r *Recorder) partialWrite(o partialOutage) *vipkvpb.Mutation {
+	value, _ := json.Marshal(o) // numbers always encode
+	return &vipkvpb.Mutation{Key: []byte(partialPrefix(o.First) + r.cfg.Process), Value: value, TtlMs: (keptDays + 1) * dayMs}
+}
+
 func (r *Recorder) writePartial(ctx context.Context, outages []partialOutage) error {
 	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 	defer cancel()
 	for _, o := range outages {
-		value, _ := json.Marshal(o) // numbers always encode
-		write := &vipkvpb.Mutation{Key: []byte(partialPrefix(o.First) + r.cfg.Process), Value: value, TtlMs: (keptDays + 1) * dayMs}
-		if err := r.cfg.Store.Write(ctx, write); err != nil {
+		if err := r.cfg.Store.Write(ctx, r.partialWrite(o)); err != nil {
 			return err
 		}
 		r.partial.Lock()

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/vipkv/vipkv/kv/gateway/admission"
+	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/kv/tenant/quota"
 	"github.com/vipkv/vipkv/kv/tenant/usage"
 	"github.com/vipkv/vipkv/proto"
@@ -40,7 +41,9 @@ type Store interface {
 
 // Config configures a Recorder and a Reader. All fields are required.
 type Config struct {
-	Store   Store
+	Store Store
+	// System is the system range, in which rows wait while Store does not answer.
+	System  tenant.SystemKV
 	Records Records
 	// Process is a random name of this process, without a slash.
 	Process string
@@ -79,6 +82,7 @@ type Recorder struct {
 
 	turn      chan struct{} // capacity 1; its holder writes rows, and owns writtenAt
 	writtenAt time.Time
+	parkTurn  chan struct{} // capacity 1; its holder parks rows
 
 	summedUpTo string // owned by sumDays: the key at which an interrupted day continues
 	scrubFrom  string // owned by scrub: the key at which the next round begins
@@ -101,6 +105,7 @@ type row struct {
 	checked  int64          // the slot in which customer and series were last looked up
 
 	changes, written uint64 // the row is unwritten while they differ
+	parked           uint64 // changes when the row was last parked
 
 	counts         counts
 	slots          slots
@@ -109,7 +114,8 @@ type row struct {
 
 // NewRecorder returns a Recorder, which needs Run.
 func NewRecorder(cfg Config) *Recorder {
-	r := &Recorder{cfg: cfg, metrics: newMetrics(cfg.Registerer), turn: make(chan struct{}, 1), writtenAt: time.Now()}
+	r := &Recorder{cfg: cfg, metrics: newMetrics(cfg.Registerer), turn: make(chan struct{}, 1), parkTurn: make(chan struct{}, 1),
+		writtenAt: time.Now()}
 	for i := range r.shards {
 		r.shards[i].open = map[proto.TenantID]*row{}
 	}
@@ -120,7 +126,7 @@ func NewRecorder(cfg Config) *Recorder {
 // Record counts an attempt. waits is true if its duration is the caller's choice. Record allocates only for what is new in a step.
 func (r *Recorder) Record(e *admission.Ended, waits bool) {
 	o := outcomeOf(e, waits)
-	if o == ignored {
+	if o == ignored && e.Unsent == 0 {
 		return
 	}
 	user, stream := namesOf(e)
@@ -133,12 +139,28 @@ func (r *Recorder) Record(e *admission.Ended, waits bool) {
 		w = r.openLocked(s, e.Tenant, slot, r.cfg.Customer(e.Tenant))
 	}
 	w.changes++
+	if e.Unsent > 0 {
+		w.addUnsent(slot%slotsPerStep, uint64(e.Unsent))
+	}
+	if o == ignored {
+		return
+	}
 	w.counts.addAttempt(e, o, waits)
 	w.slots.addAttempt(slot%slotsPerStep, o, e.Units)
 	countName(&w.users, user, o.refused())
 	countName(&w.streams, stream, o.refused())
 	if w.series != nil {
-		w.series.addAttempt(e.Elapsed+e.Took, o, waits)
+		w.series.addAttempt(e.Latency(), o, waits)
+	}
+}
+
+// addUnsent counts the calls that a client has given up. It does not say which they were.
+func (w *row) addUnsent(slot int64, n uint64) {
+	w.counts.of(unsent.cause()).refused += n
+	w.counts.refusals[unsent] += n
+	w.slots.refused[slot] += n
+	if w.series != nil {
+		w.series.addUnsent(n)
 	}
 }
 
@@ -162,6 +184,12 @@ func (r *Recorder) Run(ctx context.Context) error {
 	defer loops.Wait()
 	loops.Go(func() {
 		r.repeat(ctx, writeFewEvery, r.writeDue, "the tenants' reports are kept in memory until they can be written")
+	})
+	loops.Go(func() {
+		r.repeat(ctx, tickMs*time.Millisecond, r.parkIfCutOff, "the system range cannot keep the tenants' reports either")
+	})
+	loops.Go(func() {
+		r.repeat(ctx, writeFewEvery, r.unpark, "rows of the tenants' reports stay in the system range until they can be moved")
 	})
 	loops.Go(func() { r.repeat(ctx, sumEvery, r.sumDays, "a day of the tenants' reports could not be added up yet") })
 	loops.Go(func() {

@@ -20,6 +20,7 @@ import (
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/kv/tenant/quota"
+	"github.com/vipkv/vipkv/kv/tenant/tenanttest"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
@@ -42,20 +43,22 @@ type world struct {
 	expiry  map[string]int64
 	nodes   [2]*Recorder
 	reader  *Reader
+	system  *tenanttest.KV
+	cutOff  bool // the store does not answer
 }
 
 func newWorld(t *testing.T) *world {
-	w := &world{t: t, nowMs: startMs, values: map[string][]byte{}, expiry: map[string]int64{},
+	w := &world{t: t, nowMs: startMs, system: tenanttest.New(), values: map[string][]byte{}, expiry: map[string]int64{},
 		record: &internalpb.TenantRecord{Id: 1, Name: "acme", CreatedMs: startMs}}
 	keys, err := encryption.NewDomain(1, []encryption.DEK{{ID: 1, Key: make([]byte, encryption.KeyLength), Active: true}}, encryption.Options{})
 	w.must(err)
-	cfg := Config{Store: w, Records: w, Customer: func(proto.TenantID) quota.Customer { return quota.CustomerOf(w.record) },
+	cfg := Config{Store: w, System: w.system, Records: w, Customer: func(proto.TenantID) quota.Customer { return quota.CustomerOf(w.record) },
 		Pseudonym:     quota.NewLimiter(quota.LimiterConfig{Registerer: prometheus.NewRegistry()}).Pseudonym,
 		HeldSealer:    func(proto.TenantID) mvcc.Sealer { return keys },
 		SealerFor:     func(context.Context, proto.TenantID) (mvcc.Sealer, error) { return keys, nil },
 		KnowsUser:     func(context.Context, proto.TenantID, string) (bool, error) { return true, nil },
 		AllRangesWork: func() bool { return !w.down }, LeadsSystemRange: func() bool { return true }, Yield: context.Context.Err,
-		NowMs: func() int64 { return w.nowMs }, ClusterVersion: version.Fixed(version.Guarantees), Logger: slog.New(slog.DiscardHandler)}
+		NowMs: func() int64 { return w.nowMs }, ClusterVersion: version.Fixed(version.Outcomes), Logger: slog.New(slog.DiscardHandler)}
 	for i := range w.nodes {
 		cfg.Process, cfg.Registerer = fmt.Sprintf("%016x", i), prometheus.NewRegistry()
 		w.nodes[i] = NewRecorder(cfg)
@@ -82,7 +85,7 @@ func (w *world) ByID(context.Context, proto.TenantID) (*internalpb.TenantRecord,
 func (w *world) Get(context.Context, string) (*internalpb.TenantRecord, error) { return w.record, nil }
 
 func (w *world) Write(_ context.Context, mutations ...*vipkvpb.Mutation) error {
-	if w.refuses != "" && strings.Contains(string(mutations[0].Key), w.refuses) {
+	if w.cutOff || w.refuses != "" && strings.Contains(string(mutations[0].Key), w.refuses) {
 		return errors.New("no quorum")
 	}
 	for _, m := range mutations {
@@ -101,10 +104,13 @@ func (w *world) WriteIf(ctx context.Context, m *vipkvpb.Mutation, version uint64
 }
 
 func (w *world) Scan(_ context.Context, req *vipkvpb.ScanRequest) (*vipkvpb.ScanResponse, error) {
+	if w.cutOff {
+		return nil, errors.New("no quorum")
+	}
 	resp := &vipkvpb.ScanResponse{}
 	for key, value := range w.values {
 		if key >= string(req.Start) && key < string(req.End) && w.expiry[key] > w.nowMs {
-			resp.Items = append(resp.Items, &vipkvpb.Item{Key: []byte(key), Value: value, Version: w.versionOf(key)})
+			resp.Items = append(resp.Items, &vipkvpb.Item{Key: []byte(key), Value: value, Version: w.versionOf(key), ExpiresMs: w.expiry[key]})
 		}
 	}
 	slices.SortFunc(resp.Items, func(a, b *vipkvpb.Item) int { return bytes.Compare(a.Key, b.Key) })
@@ -153,6 +159,8 @@ func TestSlotsAreJudgedOverAllNodes(t *testing.T) {
 	broken, shed := attempt(errors.New("broken")), attempt(rpcerr.Overloaded("busy", 0))
 	limited, impatient, late := attempt(rpcerr.Throttled("quota", 0)), attempt(context.DeadlineExceeded), attempt(context.DeadlineExceeded)
 	limited.OverQuota, impatient.Elapsed, late.Took = true, time.Second, time.Second
+	gaveUp, moved := attempt(context.Canceled), attempt(&rpcerr.NotLeaderError{NotLeader: &vipkvpb.NotLeader{}})
+	gaveUp.Unsent, moved.User, moved.Elapsed = 40, "ada", time.Hour
 	for name, c := range map[string]struct {
 		served, others  int
 		other           *admission.Ended
@@ -160,18 +168,21 @@ func TestSlotsAreJudgedOverAllNodes(t *testing.T) {
 		down            bool
 		want            string
 	}{
-		"few failures":           {served: 95, others: 5, other: broken, want: "available"},
-		"many failures":          {served: 94, others: 6, other: broken, want: "unavailable"},
-		"its own quota":          {served: 1, others: 99, other: limited, reserved: 10, want: "available"},
-		"a short deadline":       {served: 1, others: 99, other: impatient, want: "available"},
-		"a timeout":              {others: 1, other: late, want: "unavailable"},
-		"shed without reserve":   {served: 1, others: 99, other: shed, want: "available"},
-		"all shed":               {others: 99, other: shed, want: "unavailable"},
-		"shed above the reserve": {served: 100, others: 50, other: shed, reserved: 10, want: "available"},
-		"shed below the reserve": {served: 99, others: 50, other: shed, reserved: 10, below: 50, want: "unavailable"},
-		"no calls":               {want: "idle"},
-		"no calls in an outage":  {down: true, want: "no data"},
-		"another pool's outage":  {served: 1, down: true, want: "available"},
+		"few failures":                 {served: 95, others: 5, other: broken, want: "available"},
+		"many failures":                {served: 94, others: 6, other: broken, want: "unavailable"},
+		"its own quota":                {served: 1, others: 99, other: limited, reserved: 10, below: 99, want: "available"},
+		"its quota, above the reserve": {served: 100, others: 99, other: limited, reserved: 10, want: "available"},
+		"unsent below the reserve":     {served: 1, others: 2, other: gaveUp, reserved: 10, below: 80, want: "available"},
+		"a phone's redirection":        {served: 1, others: 9, other: moved, want: "available"},
+		"a short deadline":             {served: 1, others: 99, other: impatient, want: "available"},
+		"a timeout":                    {others: 1, other: late, want: "unavailable"},
+		"shed without reserve":         {served: 1, others: 99, other: shed, want: "available"},
+		"all shed":                     {others: 99, other: shed, want: "unavailable"},
+		"shed above the reserve":       {served: 100, others: 50, other: shed, reserved: 10, want: "available"},
+		"shed below the reserve":       {served: 99, others: 50, other: shed, reserved: 10, below: 50, want: "unavailable"},
+		"no calls":                     {want: "idle"},
+		"no calls in an outage":        {down: true, want: "no data"},
+		"another pool's outage":        {served: 1, down: true, want: "available"},
 	} {
 		w := newWorld(t)
 		w.down, w.record.Quota = c.down, &vipkvpb.Quota{ReservedUnitsPerSecond: c.reserved}
@@ -197,6 +208,41 @@ func TestLatencyHasRetriesAndNoRefusals(t *testing.T) {
 	r := w.read(0, 0)
 	if c := r.Total.Calls; c.Served != 10 || c.Refused != 1000 || c.GetP50Ms() < 450 || c.GetP99Ms() > 550 || r.SlowPhases[0].Name != "retries" {
 		t.Error(r)
+	}
+}
+
+func TestOnePhoneDoesNotDecideTheLatency(t *testing.T) {
+	w, phone := newWorld(t), attempt(nil)
+	phone.User, phone.Elapsed = "ada", time.Hour
+	w.nodes[0].ExportTenants([]string{"acme"})
+	w.calls(0, 10, phone)
+	if r := w.read(0, 0); r.Total.Calls.GetP99Ms() > 2 || r.SlowCalls > 0 || w.nodes[0].metrics.of("acme").latency.QuantileMs(0.99) > 2 {
+		t.Error(r)
+	}
+}
+
+func TestUnsentCallsAreRefusals(t *testing.T) {
+	w, next := newWorld(t), attempt(nil)
+	next.Unsent = 5000
+	w.calls(0, 2, next)
+	w.pass(slotMs)
+	total := w.read(0, 0).Total
+	if c := total.Calls; c.Served != 2 || c.Refused != 10_000 || total.Refusals[0].Cause != "unsent" || total.GetAvailability() != 1 {
+		t.Error(total)
+	}
+}
+
+func TestLongNamesAreCutBetweenCharacters(t *testing.T) {
+	for name, want := range map[string]string{
+		strings.Repeat("李", 50):       strings.Repeat("李", 42),
+		"a" + strings.Repeat("😀", 40): "a" + strings.Repeat("😀", 31),
+		strings.Repeat("é", 65):       strings.Repeat("é", 64),
+		strings.Repeat("\x80", 200):   strings.Repeat("\x80", 125),
+	} {
+		var b busiest
+		if countName(&b, name, false); string(b[0].name) != want {
+			t.Errorf("%q is cut to %q", name, b[0].name)
+		}
 	}
 }
 

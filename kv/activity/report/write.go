@@ -51,7 +51,7 @@ func (r *Recorder) copyOf(w *row) (c rowCopy) {
 		e := w.counts.encode()
 		e.Tenant, e.ReservedUnitsPerSecond = uint32(w.tenant), w.customer.ReservedUnitsPerSecond
 		e.Served, e.Failed = trimmed(w.slots.served[:]), trimmed(w.slots.failed[:])
-		e.Shed, e.Units = trimmed(w.slots.shed[:]), trimmed(w.slots.units[:])
+		e.Shed, e.Units, e.Refused = trimmed(w.slots.shed[:]), trimmed(w.slots.units[:]), trimmed(w.slots.refused[:])
 		account := accountOf(w.customer.Name, w.customer.ID)
 		prefix := stepPrefix(w.step/stepsPerDay, account, w.step)
 		c = rowCopy{w, w.changes, fmt.Sprintf("%s%s-%x", prefix, r.cfg.Process, w.serial), account, e, w.users.top(), w.streams.top()}
@@ -93,7 +93,19 @@ func (r *Recorder) writeDue(ctx context.Context) error {
 }
 
 // Flush writes the calls that were counted so far. A node calls it before it stops.
-func (r *Recorder) Flush(ctx context.Context) error { return r.write(ctx, 0, time.Minute) }
+func (r *Recorder) Flush(ctx context.Context) error {
+	parked := false
+	if r.mayNeedParking() { // first, because a write to a range that is down takes all the time
+		parked, _ = r.park(ctx) // after an error, the write decides
+	}
+	err := r.write(ctx, 0, time.Minute)
+	r.marks.Lock()
+	defer r.marks.Unlock()
+	if parked && len(r.marks.waiting) == 0 {
+		return nil
+	}
+	return err
+}
 
 // write writes the changed rows. If they are many, or only the cluster's, the last write must be as old as given.
 func (r *Recorder) write(ctx context.Context, manyAfter, idleAfter time.Duration) error {

@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 
-	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/callinfo"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -59,8 +58,8 @@ func (s *Share) log(err error, code codes.Code, took time.Duration) error {
 
 // recordRefusal counts and logs a call that RefuseEarly has shed. It returns the id to attach to the error, or 0. Refusals
 // must stay cheap, so only those that were logged get one.
-func (c *Control) recordRefusal(call *Call, t proto.TenantID, err error) callinfo.ID {
-	e := call.ended(t, err, codes.ResourceExhausted)
+func (c *Control) recordRefusal(call *Call, p authz.Principal, err error) callinfo.ID {
+	e := call.ended(p, err, codes.ResourceExhausted)
 	if c.cfg.Monitor != nil {
 		c.cfg.Monitor.Record(e)
 	}

@@ -25,7 +25,8 @@ func TestNodeAndClientAgreeOnTheID(t *testing.T) {
 	if err := c.Do(t.Context(), call, fail); logged.ID != callinfo.NewID(request) || callinfo.Attached(err) != logged.ID {
 		t.Errorf("a first attempt is logged as %v, and its error has %v", logged.ID, callinfo.Attached(err))
 	}
-	if id := c.recordRefusal(&call, 1, rpcerr.Overloaded("busy", 0)); id == 0 || id != logged.ID {
+	p, _, _ := names{}.AuthenticateCached(call.Credential)
+	if id := c.recordRefusal(&call, p, rpcerr.Overloaded("busy", 0)); id == 0 || id != logged.ID {
 		t.Errorf("a shed call is logged as %v, and its error has %v", logged.ID, id)
 	}
 	call.Describe("00000000000000ff;retries=2;elapsed=340", "")

@@ -42,7 +42,7 @@ func (c *Control) RefuseEarly(call Call, deadline time.Time) error {
 		return nil
 	}
 	c.latencyOf(method, call.Method, codes.ResourceExhausted).Observe(0)
-	if id := c.recordRefusal(&call, p.Tenant(), err); id != 0 {
+	if id := c.recordRefusal(&call, p, err); id != 0 {
 		return callinfo.Attach(rpcerr.Encode(err), id)
 	}
 	if !rpcerr.IsOverloaded(err) {

@@ -53,6 +53,17 @@ type Ended struct {
 	Elapsed     time.Duration
 	Retries     int
 	TraceParent callinfo.TraceParent
+	// Unsent is the number of calls that the client has given up before this one. It is 0 for a user's token; see Latency.
+	Unsent uint32
+}
+
+// Latency returns the time of the call with its earlier attempts. No node can check what a client claims, and one phone must not
+// decide its tenant's figures. So with a user's token, only the time on this node counts.
+func (e *Ended) Latency() time.Duration {
+	if e.User != "" {
+		return e.Took
+	}
+	return e.Elapsed + e.Took
 }
 
 // endsByHangingUp reports whether it is normal for a caller to leave the call before its answer.
@@ -93,16 +104,20 @@ func (s *Share) record(err error, code codes.Code, took time.Duration) {
 }
 
 // ended describes a call that was not admitted.
-func (c *Call) ended(t proto.TenantID, err error, code codes.Code) Ended {
-	return Ended{Method: c.Method, Tenant: t, Code: code, Err: err, Cause: err, Stream: c.Stream,
+func (c *Call) ended(p authz.Principal, err error, code codes.Code) Ended {
+	e := Ended{Method: c.Method, Tenant: p.Tenant(), User: p.User(), Code: code, Err: err, Cause: err, Stream: c.Stream,
 		ID: c.Attempt.ID, Elapsed: c.Attempt.Elapsed, Retries: c.Attempt.Retries, TraceParent: c.TraceParent}
+	if e.User == "" {
+		e.Unsent = c.Piped.Unsent
+	}
+	return e
 }
 
 func (s *Share) ended(err error, code codes.Code, took time.Duration) Ended {
-	e := s.call.ended(s.Principal.Tenant(), err, code)
+	e := s.call.ended(s.Principal, err, code)
 	e.ID, e.Took, e.Request, e.Received, e.Sent = s.id, took, s.authorized, s.receivedBytes, s.sentBytes
 	e.Times, e.Weight, e.Trace = s.times, s.weight, s.call.Trace
-	e.Cause, e.User, e.Units, e.OverQuota = s.cause, s.Principal.User(), s.bill.Units(), s.bill.Refused()
+	e.Cause, e.Units, e.OverQuota = s.cause, s.bill.Units(), s.bill.Refused()
 	e.Appends = s.batch.GetOutcomes()
 	return e
 }

@@ -3,11 +3,13 @@ package admission
 import (
 	"context"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/callinfo"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -38,5 +40,14 @@ func TestWatcherThatLeavesIsNoErrorOfTheCluster(t *testing.T) {
 		if cancel(); last.Code != test.want {
 			t.Errorf("%+v is counted as %v", test, last.Code)
 		}
+	}
+}
+
+func TestMonitorGetsWhatABackEndClaims(t *testing.T) {
+	last := &lastCall{}
+	call := Call{Method: vipkvpb.KV_Get_FullMethodName, Credential: "tenant 1", Piped: Piped{Unsent: 7}, Attempt: callinfo.Attempt{Elapsed: time.Hour}}
+	err := newControl(func(c *Config) { c.Monitor = last }).Do(t.Context(), call, func(context.Context, *Share) error { return nil })
+	if err != nil || last.Unsent != 7 || last.Latency() < time.Hour {
+		t.Errorf("%+v: %v", last.Ended, err)
 	}
 }
