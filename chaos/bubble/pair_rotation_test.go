@@ -12,6 +12,9 @@ import (
 
 // The bank has the least bound, and its values take 12 s on the link.
 func TestKeyRotationDoesNotStopWritesWithMaxLag(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: megabytes on a narrow link")
+	}
 	inBubble(t, func(t *testing.T) {
 		const values, valueBytes, linkBytesPerSecond = 120, 50_000, 500_000
 		p, ctx := newPaired(t, 1), t.Context()

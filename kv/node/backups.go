@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/kv/activity/report"
 	"github.com/vipkv/vipkv/kv/backup/clusterrecords"
 	"github.com/vipkv/vipkv/kv/backup/restore/unseal"
 	"github.com/vipkv/vipkv/kv/backup/source"
@@ -65,7 +66,7 @@ func (n *Node) clusterRecords() *clusterrecords.Service {
 	return &clusterrecords.Service{KV: n.member.SystemKV(), Registry: n.registry, Usage: n.internal, Keyfile: n.keyfile,
 		Codec: n.backupCodec, Authority: n.authority.export, Adopt: n.authority.adopt, AdoptionTime: signersCheckEvery + time.Second,
 		Now: n.member.Commits().Begin, ClusterID: hex.EncodeToString(n.id.Member.Cluster[:]), ClusterVersion: n.member.Version,
-		Events: n.events.Record}
+		Reports: report.NewCopier(n.reportConfig()), Events: n.events.Record}
 }
 
 // restores returns the Restore service.

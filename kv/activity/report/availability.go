@@ -40,10 +40,18 @@ const (
 	noCalls verdict = iota
 	available
 	unavailable
+	idle // only in copied rows; otherwise the cluster's rows say when a tenant was idle
 )
 
 // verdicts has two bits for each slot of a day.
 type verdicts [slotsPerDay / 4]byte
+
+// verdictsOf returns those in the row of a day.
+func verdictsOf(row storedRow) *verdicts {
+	v := &verdicts{}
+	copy(v[:], row.Verdicts)
+	return v
+}
 
 func (v *verdicts) set(slot int64, to verdict) { v[slot%slotsPerDay/4] |= byte(to) << (slot % 4 * 2) }
 
@@ -119,7 +127,7 @@ func addAvailability(r *vipkvpb.TenantReport, p period, own, cluster map[int64]*
 				step.UnavailableMs += slotMs
 				outages.extend(ms)
 			case ms < p.createdMs || ms+slotMs > p.nowMs: // the tenant or the records did not exist yet, or the slot has not ended
-			case ofCluster.at(ms/slotMs) == available:
+			case v == idle || ofCluster.at(ms/slotMs) == available:
 				step.IdleMs += slotMs
 			default:
 				step.NoDataMs += slotMs

@@ -45,9 +45,7 @@ func (r *Reader) firstRecordMs(ctx context.Context, nowMs int64, unwritten map[s
 		return nil
 	}
 	err := scan(ctx, r.cfg.Store, dayKey(clusterAccount, 0), dayKey(clusterAccount, today+1), func(row storedRow) error {
-		var v verdicts
-		copy(v[:], row.Verdicts)
-		return find(row.number, &v)
+		return find(row.number, verdictsOf(row))
 	})
 	for day := s.period.fromMs / dayMs; day <= today && err == nil; day++ { // no day has been added up yet
 		if err = s.loadSteps(ctx, r.cfg.Store, day, unwritten); err == nil {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto/version"
 )
 
@@ -76,6 +77,9 @@ func (r *Recorder) sumDay(ctx context.Context, day int64) error {
 	}
 	if err == nil && rows > 0 && sum.account != clusterAccount { // some range was down all day (I5)
 		err = r.writeDay(ctx, day, daySum{account: clusterAccount})
+	}
+	if err == nil && rows > 0 && r.cfg.NowMs() > (day+2)*dayMs && r.cfg.ClusterVersion.Open(version.Outcomes) {
+		err = r.cfg.System.Commit(ctx, nil, []tenant.Mutation{{Key: lateKey, Value: []byte{1}}})
 	}
 	return err
 }

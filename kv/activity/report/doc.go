@@ -9,6 +9,7 @@
 //     While some ranges are down, partial.go records whose they are. While the internal tenant is down, parked.go keeps the rows.
 //  3. Six hours after a day has ended, the leader of the system range adds up its rows to one for each tenant (sumDay).
 //  4. Reader.Read adds up the stored rows and those that the nodes have not written yet, and then judges each slot.
+//  5. A Copier passes the rows of days to backups, and stores those that a restore brings.
 //
 // Invariants:
 //   - I1: A row has one writer and holds totals, so writing it again does no harm. A crash loses at most a minute.

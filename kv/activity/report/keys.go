@@ -67,8 +67,13 @@ func stepPrefix(day int64, account string, step int64) string {
 	return fmt.Sprintf("%s%s/%09d/", stepsPrefix(day), account, step)
 }
 
+const (
+	daysFolder = "report/days/"
+	dayMax     = 999_999 // in a key
+)
+
 func dayKey(account string, day int64) string {
-	return fmt.Sprintf("report/days/%s/%06d", account, day)
+	return fmt.Sprintf("%s%s/%06d", daysFolder, account, day)
 }
 
 // storedRow is a row with the parts of its key.
@@ -94,18 +99,23 @@ func parseRow(key string, row *internalpb.ReportRow) (storedRow, error) {
 	return storedRow{}, fmt.Errorf("the row %q of a report is malformed", key)
 }
 
+func decodeRow(item *vipkvpb.Item) (storedRow, error) {
+	decoded := &internalpb.ReportRow{}
+	if err := gproto.Unmarshal(item.Value, decoded); err != nil {
+		return storedRow{}, fmt.Errorf("read %s: %w", item.Key, err)
+	}
+	row, err := parseRow(string(item.Key), decoded)
+	row.version = item.Version
+	return row, err
+}
+
 // scan visits the rows from start to before end.
 func scan(ctx context.Context, store usage.Store, start, end string, visit func(storedRow) error) error {
 	return scanItems(ctx, store, start, end, func(item *vipkvpb.Item) error {
-		decoded := &internalpb.ReportRow{}
-		if err := gproto.Unmarshal(item.Value, decoded); err != nil {
-			return fmt.Errorf("read %s: %w", item.Key, err)
-		}
-		row, err := parseRow(string(item.Key), decoded)
+		row, err := decodeRow(item)
 		if err != nil {
 			return err
 		}
-		row.version = item.Version
 		return visit(row)
 	})
 }

@@ -14,13 +14,14 @@ import (
 type period struct {
 	fromMs, toMs, stepMs int64
 	createdMs, nowMs     int64
+	firstStepDay         int64 // earlier days come from a backup, which has no steps
 }
 
 func roundUp(ms, unit int64) int64 { return (ms + unit - 1) / unit * unit }
 
 // periodOf widens and cuts the period of a request.
-func periodOf(req *vipkvpb.ReportPeriod, createdMs, nowMs int64) (period, error) {
-	p := period{createdMs: min(createdMs, nowMs), nowMs: nowMs, toMs: min(cmp.Or(req.GetToMs(), nowMs+1), nowMs+1)}
+func periodOf(req *vipkvpb.ReportPeriod, createdMs, nowMs, firstStepDay int64) (period, error) {
+	p := period{createdMs: min(createdMs, nowMs), nowMs: nowMs, firstStepDay: firstStepDay, toMs: min(cmp.Or(req.GetToMs(), nowMs+1), nowMs+1)}
 	year, month, _ := time.UnixMilli(p.toMs - 1).UTC().Date()
 	p.fromMs = cmp.Or(req.GetFromMs(), time.Date(year, month, 1, 0, 0, 0, 0, time.UTC).UnixMilli())
 	oldestMs := max(nowMs/dayMs-keptDays, 0) * dayMs
@@ -42,13 +43,13 @@ func periodOf(req *vipkvpb.ReportPeriod, createdMs, nowMs int64) (period, error)
 	case p.stepMs != stepMs && p.stepMs != hourMs && p.stepMs != dayMs:
 		return p, rpcerr.Invalid("step", "must be five minutes, an hour or a day")
 	case p.stepMs != dayMs && !p.inWeek(p.fromMs):
-		return p, rpcerr.Invalid("step", "must be a day, because the period begins before the last week")
+		return p, rpcerr.Invalid("step", "must be a day, because the period begins before the last week, or on a day that was restored")
 	}
 	return p, nil
 }
 
 // inWeek reports whether a time still has the rows of its steps.
-func (p period) inWeek(ms int64) bool { return ms/dayMs >= p.nowMs/dayMs-weekDays }
+func (p period) inWeek(ms int64) bool { return ms/dayMs >= max(p.nowMs/dayMs-weekDays, p.firstStepDay) }
 
 // rowMs returns the length of the shortest rows that a time still has.
 func (p period) rowMs(ms int64) int64 {

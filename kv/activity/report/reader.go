@@ -73,24 +73,26 @@ func (r *Reader) read(
 	if err := r.cfg.ClusterVersion.Require(version.Guarantees, "a tenant's report"); err != nil {
 		return nil, err
 	}
-	createdMs, err := r.customerSince(ctx, record)
-	if err != nil {
-		return nil, err
-	}
-	p, err := periodOf(req, createdMs, r.cfg.NowMs())
-	if err != nil {
-		return nil, err
-	}
 	if err := r.byOwner.Acquire(ctx, sealer != nil); err != nil {
 		return nil, err
 	}
 	defer r.byOwner.Release(sealer != nil)
 
-	// The nodes are asked first, so that a row that they write meanwhile is not missed.
 	account := accountOf(record.Name, tenant.CustomerOf(record))
-	unwritten, all := r.gather(ctx, &internalpb.UnwrittenReportsRequest{Account: account})
-	if p, err = r.cutToRecords(ctx, p, unwritten); err != nil {
+	copied, err := readCopied(ctx, r.cfg.Store, account)
+	if err != nil {
+		return nil, fmt.Errorf("read the restored days of tenant %s: %w", record.Name, err)
+	}
+	p, err := r.periodFor(ctx, record, req, copied)
+	if err != nil {
 		return nil, err
+	}
+	// The nodes are asked first, so that a row that they write meanwhile is not missed.
+	unwritten, all := r.gather(ctx, &internalpb.UnwrittenReportsRequest{Account: account})
+	if len(copied) == 0 {
+		if p, err = r.cutToRecords(ctx, p, unwritten); err != nil {
+			return nil, err
+		}
 	}
 	own, cluster := newSum(account, p), newSum(clusterAccount, p)
 	for _, s := range []*sum{cluster, own} {
@@ -101,6 +103,9 @@ func (r *Reader) read(
 	if err := addSpared(ctx, r.cfg.Store, p, idsOf(record), cluster.verdicts); err != nil {
 		return nil, fmt.Errorf("read the outages for the report of tenant %s: %w", record.Name, err)
 	}
+	if err := copied.addTo(ctx, r.cfg.Store, own, cluster); err != nil {
+		return nil, fmt.Errorf("read the restored days of tenant %s: %w", record.Name, err)
+	}
 	report := &vipkvpb.TenantReport{Tenant: record.Name, ReservedUnitsPerSecond: record.Quota.GetReservedUnitsPerSecond(),
 		Period: &vipkvpb.ReportPeriod{FromMs: p.fromMs, ToMs: p.toMs, StepMs: p.stepMs}, Incomplete: !all && p.inWeek(p.toMs),
 		Total: own.total.step(p.fromMs), Operations: own.total.byOperation(), SlowCalls: own.total.slow, SlowPhases: own.total.slowPhases(),
@@ -110,6 +115,18 @@ func (r *Reader) read(
 	}
 	addAvailability(report, p, own.verdicts, cluster.verdicts)
 	return report, nil
+}
+
+// periodFor returns the period of a request. A restored tenant's report begins with its first copied day.
+func (r *Reader) periodFor(ctx context.Context, record *internalpb.TenantRecord, req *vipkvpb.ReportPeriod, copied copiedDays) (period, error) {
+	if len(copied) > 0 {
+		return periodOf(req, copied.beganMs(), r.cfg.NowMs(), copied[len(copied)-1].number+1)
+	}
+	createdMs, err := r.customerSince(ctx, record)
+	if err != nil {
+		return period{}, err
+	}
+	return periodOf(req, createdMs, r.cfg.NowMs(), 0)
 }
 
 // customerSince returns when the customer's first tenant was created, or 0 if that is no longer known.
@@ -150,7 +167,10 @@ func newSum(account string, p period) *sum {
 func (s *sum) load(ctx context.Context, cfg Config, unwritten map[string]*internalpb.ReportRow, complete map[int64]bool) (err error) {
 	p := s.period
 	if !p.inWeek(p.fromMs) {
-		err = scan(ctx, cfg.Store, dayKey(s.account, p.fromMs/dayMs), dayKey(s.account, p.toMs/dayMs), s.addDay)
+		err = scan(ctx, cfg.Store, dayKey(s.account, p.fromMs/dayMs), dayKey(s.account, p.toMs/dayMs), func(row storedRow) error {
+			s.addDay(row)
+			return nil
+		})
 	} else if s.account != clusterAccount {
 		s.erased, err = readErased(ctx, cfg.Store, s.account)
 	}
@@ -164,12 +184,10 @@ func (s *sum) load(ctx context.Context, cfg Config, unwritten map[string]*intern
 	return err
 }
 
-func (s *sum) addDay(row storedRow) error {
+func (s *sum) addDay(row storedRow) {
 	s.total.addRow(row)
 	s.steps[s.period.index(row.number*dayMs)].addRow(row)
-	s.summed[row.number], s.verdicts[row.number] = true, &verdicts{}
-	copy(s.verdicts[row.number][:], row.Verdicts)
-	return nil
+	s.summed[row.number], s.verdicts[row.number] = true, verdictsOf(row)
 }
 
 func (s *sum) loadSteps(ctx context.Context, store usage.Store, day int64, unwritten map[string]*internalpb.ReportRow) error {

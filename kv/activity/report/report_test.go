@@ -384,7 +384,7 @@ func TestPeriods(t *testing.T) {
 		var p period
 		req, err := ParsePeriod(text, now)
 		if err == nil {
-			p, err = periodOf(req, startMs, now.UnixMilli())
+			p, err = periodOf(req, startMs, now.UnixMilli(), 0)
 		}
 		format := func(ms int64) string { return time.UnixMilli(ms).UTC().Format("01-02T15:04") }
 		if got := fmt.Sprintln(format(p.fromMs), format(p.toMs), Duration(p.stepMs), err); !strings.Contains(got, want) {

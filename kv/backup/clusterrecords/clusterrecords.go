@@ -1,5 +1,5 @@
 // Package clusterrecords passes the records that belong to no tenant from one cluster to another with the same keyfile:
-// the clients' certificate authority, the operators' credentials, and the usage. It runs in the nodes.
+// the clients' certificate authority, the operators' credentials, the usage, and the days of the service reports. It runs in the nodes.
 //
 // The records leave a node only under the active root key, and no call decrypts them for its caller. So neither a backup
 // job nor an administrator obtains the authority's key. A tenant's credentials are not among them: they are in its
@@ -41,6 +41,7 @@ type Service struct {
 	KV       tenant.SystemKV
 	Registry *tenant.Registry
 	Usage    usage.Store
+	Reports  Reports
 	Keyfile  encryption.KeyService
 	Codec    *encryption.Codec
 	// Authority returns the clients' certificate authority.
@@ -68,8 +69,8 @@ func (s *Service) Read(ctx context.Context, req *vipkvpb.ReadClusterRecordsReque
 	}
 	records, resp := &internalpb.ClusterRecords{ClusterId: s.ClusterID, At: uint64(now)}, &vipkvpb.ReadClusterRecordsResponse{}
 	if req.UsageDay != 0 {
-		page, err := usage.ReadDay(ctx, s.Usage, req.UsageDay, req.Tenants, req.Cursor)
-		if records.Usage, resp.Cursor, resp.NextDay = page.Items, page.Cursor, page.NextDay; err != nil || len(page.Items) == 0 {
+		page, err := s.readDay(ctx, req, records)
+		if resp.Cursor, resp.NextDay = page.Cursor, page.NextDay; err != nil || len(page.Items) == 0 {
 			return resp, err
 		}
 		if s.ClusterVersion.Open(version.Corrections) { // a job then stores the pages where older programs do not look
@@ -94,7 +95,13 @@ func (s *Service) now(ctx context.Context) (proto.Timestamp, error) {
 
 func (s *Service) generation(ctx context.Context, root *internalpb.RootKeyRecord) (uint64, error) {
 	_, loaded, _, err := s.KV.Get(ctx, usageKey)
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %s %d", s.ClusterID, root.Fingerprint, loaded))
+	state := fmt.Appendf(nil, "%s %s %d", s.ClusterID, root.Fingerprint, loaded)
+	if err == nil && s.ClusterVersion.Open(version.Outcomes) { // the days that were stored before the gate have no reports
+		var late uint64
+		late, err = s.Reports.Generation(ctx)
+		state = fmt.Appendf(state, " %d", late)
+	}
+	sum := sha256.Sum256(state)
 	return binary.BigEndian.Uint64(sum[:]), err
 }
 

@@ -44,6 +44,9 @@ func (s *Service) Load(ctx context.Context, req *vipkvpb.LoadClusterRecordsReque
 	if err := usage.Merge(ctx, s.Usage, records.Usage, now.Physical()); err != nil {
 		return nil, err
 	}
+	if err := s.Reports.Load(ctx, records.Reports); err != nil {
+		return nil, err
+	}
 	return resp, s.KV.Commit(ctx, nil, []tenant.Mutation{{Key: usageKey, Value: []byte{1}}})
 }
 
