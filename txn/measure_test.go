@@ -101,3 +101,16 @@ func TestFullBackupsAreNoLoad(t *testing.T) {
 		t.Errorf("a full backup has a load of %v, and an incremental one of %v", full, incremental)
 	}
 }
+
+func TestWorkIsCountedForItsTenant(t *testing.T) {
+	clock, counted := func() time.Duration { return 0 }, map[proto.TenantID]float64{}
+	b := newBench(nil, func(c *txn.Config) {
+		c.Meter, c.Clock, c.CountWork = traffic.New(clock), clock, func(of proto.TenantID, work float64) { counted[of] += work }
+	})
+	if _, err := b.call(t.Context(), putRequest("k", "v")); err != nil {
+		t.Fatal(err)
+	}
+	if b.exec.Drain(); len(counted) != 1 || counted[tenant] < 1 || counted[tenant] > 2 {
+		t.Errorf("a small put counts as %v", counted)
+	}
+}
