@@ -27,8 +27,8 @@
 //	    nothing.
 //	I5. When the rate runs short, the users who take the most are refused first. What the others overdraw is bounded,
 //	    and is paid from the tenant's rate.
-//	I6. Shares apply only while a tenant exceeds its rate over the whole cluster. Otherwise each node admits the whole rate.
-//	    What the nodes have admitted too much is paid from the tenant's rate.
+//	I6. Shares apply only while a tenant exceeds its rate over the whole cluster, or while no Driver could find that out.
+//	    Otherwise each node admits the whole rate. What the nodes have admitted too much is paid from the tenant's rate.
 //	I7. A node gives up a part of a reservation only after the Driver has seen the tenant above it for several rounds in a row.
 //
 // Each account has a lock of its own. The Driver has one lock, which is never held across I/O.

@@ -15,7 +15,17 @@ const (
 	// repayTime is the time constant with which an excess is repaid. That takes at most repayPartMax of the rate.
 	repayTime    = 4 * time.Second
 	repayPartMax = 0.5
+	// A Driver finds no excess in the rounds that it misses. After missedMax, which outlasts an election, a node keeps to its shares.
+	missedMax = 3 * time.Second
 )
+
+// missedAfter adds a round to the time that the Driver has lately missed, or takes it off if it was answered in time.
+func missedAfter(missed, round time.Duration, answered bool) time.Duration {
+	if answered && round <= reportSpanMax {
+		return max(missed-round, 0)
+	}
+	return min(missed+round, missedMax)
+}
 
 // excess is a leaky bucket with what all nodes have spent for one tenant. The zero value is empty.
 type excess struct {

@@ -2,6 +2,7 @@ package quota_test
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -71,4 +72,45 @@ func TestTenantGainsNothingByChangingNodes(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestFloodOnAllNodesIsHeldWhateverTheDriverDoes(t *testing.T) {
+	const rate = 100
+	for name, change := range map[string]func(*cluster){
+		"works":   func(*cluster) {},
+		"is gone": func(c *cluster) { c.term.Store(0) },
+		"is slow": func(c *cluster) { c.answerMs.Store(1900) },
+	} {
+		for _, s := range []struct{ nodes, each int }{{3, rate}, {24, rate}, {24, rate / 8}} {
+			synctest.Test(t, func(t *testing.T) {
+				c := startNodes(t, s.nodes, &vipkvpb.Quota{UnitsPerSecond: rate})
+				c.offer(3, slices.Repeat([]int{2}, s.nodes)...)
+				change(c)
+				flood := slices.Repeat([]int{s.each}, s.nodes)
+				c.offer(10, flood...)
+				for range 4 {
+					if got := c.offer(10, flood...); got > 1.1*rate || got < 0.45*rate {
+						t.Errorf("while the driver %s, %d nodes admit %.1f units a second, with a quota of %d", name, s.nodes, got, rate)
+						break
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestBurstsPassDuringAnElectionAndAfterAnOutageOfTheDriver(t *testing.T) {
+	const rate = 120
+	synctest.Test(t, func(t *testing.T) {
+		c := startNodes(t, 24, &vipkvpb.Quota{UnitsPerSecond: rate})
+		for second := range 40 {
+			if c.term.Store(uint64(1 + second/10)); second == 10 || second == 11 || second/10 == 2 {
+				c.term.Store(0)
+			}
+			if admitted := c.burst(0, rate); admitted < rate && (second < 22 || second > 32) {
+				t.Errorf("in second %d, %d of %d calls were admitted", second, admitted, rate)
+			}
+			time.Sleep(time.Second + time.Nanosecond)
+		}
+	})
 }

@@ -81,6 +81,7 @@ type Limiter struct {
 	metrics  limiterMetrics
 	accounts sync.Map                          // proto.TenantID to *account
 	full     atomic.Pointer[map[uint32]uint64] // the stored bytes of tenants at their quota; never changed in place
+	unheard  atomic.Bool                       // the Driver has missed too many rounds to find an excess
 
 	allowances allowances
 
@@ -117,7 +118,9 @@ func (l *Limiter) account(t proto.TenantID) *account {
 }
 
 // watched reports whether the Driver finds the tenants that exceed their rates. Older nodes neither report nor add up what is spent.
-func (l *Limiter) watched() bool { return l.cfg.ClusterVersion.Open(version.Outcomes) }
+func (l *Limiter) watched() bool {
+	return l.cfg.ClusterVersion.Open(version.Outcomes) && !l.unheard.Load()
+}
 
 // each yields all accounts.
 func (l *Limiter) each(yield func(*account) bool) {

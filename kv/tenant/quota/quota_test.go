@@ -37,6 +37,7 @@ type cluster struct {
 	// term is that of the Driver; 0: the system range does not answer.
 	term, revision, reads, demands atomic.Uint64
 	yields                         chan *internalpb.TenantHoldsRequest
+	answerMs                       atomic.Int64 // how long the Driver takes to answer
 }
 
 var errNoLeader = errors.New("the system range has no leader")
@@ -66,6 +67,9 @@ func (c *cluster) report(_ context.Context, req *internalpb.UseReport) (*interna
 		return nil, errNoLeader
 	}
 	c.demands.Add(uint64(len(req.Demands)))
+	if ms := c.answerMs.Load(); ms > 0 {
+		time.Sleep(time.Duration(ms) * time.Millisecond)
+	}
 	return c.driver.Report(term, req), nil
 }
 

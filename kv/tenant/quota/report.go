@@ -27,6 +27,7 @@ const (
 // report exchanges demands for shares, round after round, until ctx ends.
 func (l *Limiter) report(ctx context.Context) {
 	var term, fullRevision uint64
+	var missed time.Duration
 	silentRounds, began := silentRoundsMax, time.Now()
 	for (wait.Real{}).Sleep(ctx, roundInterval) == nil {
 		now := time.Now()
@@ -44,6 +45,8 @@ func (l *Limiter) report(ctx context.Context) {
 		limited, cancel := context.WithTimeout(ctx, reportTimeout)
 		answer, err := l.cfg.Report(limited, req)
 		cancel()
+		missed = missedAfter(missed, roundInterval+time.Since(now), err == nil)
+		l.unheard.Store(missed == missedMax)
 		if err != nil { // the accounts keep their shares (I1)
 			for _, r := range req.Ranges {
 				l.cfg.Census.Resend(r.RangeId)
