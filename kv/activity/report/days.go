@@ -50,6 +50,9 @@ type daySum struct {
 
 // sumDay writes the day's row of each account that has rows of steps.
 func (r *Recorder) sumDay(ctx context.Context, day int64) error {
+	if err := r.unpark(ctx); err != nil { // a day is added up only once
+		return err
+	}
 	start, rows := stepsPrefix(day), 0
 	if strings.HasPrefix(r.summedUpTo, start) {
 		start = r.summedUpTo

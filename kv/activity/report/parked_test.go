@@ -72,3 +72,21 @@ func TestNothingIsParkedWhileTheStoreAnswersOrByACrowdedNode(t *testing.T) {
 		t.Errorf("%d rows are parked, or the loss of the others is not reported", len(w.parked()))
 	}
 }
+
+func TestADayIsAddedUpWithItsParkedRows(t *testing.T) {
+	w := newWorld(t)
+	w.write()
+	w.down, w.cutOff = true, true
+	w.calls(0, 7, attempt(nil))
+	w.must(w.nodes[0].parkIfCutOff(t.Context()))
+	cfg := w.nodes[0].cfg
+	cfg.Process, cfg.Registerer = "restarted", prometheus.NewRegistry()
+	w.nodes[0], w.down, w.cutOff = NewRecorder(cfg), false, false
+	w.pass(dayMs + sumAfterMs)
+	w.must(w.nodes[0].sumDays(t.Context()))
+	w.must(w.nodes[0].unpark(t.Context()))
+	w.pass(2 * weekDays * dayMs)
+	if total := w.read(startMs, startMs+dayMs).Total; total.Calls.Served != 7 {
+		t.Error(total)
+	}
+}
