@@ -41,6 +41,8 @@ const (
 	available
 	unavailable
 	idle // only in copied rows; otherwise the cluster's rows say when a tenant was idle
+	// unknown takes the place of idle in the cluster's verdicts. It marks the time between two clusters; see markGaps.
+	unknown = idle
 )
 
 // verdicts has two bits for each slot of a day.
@@ -127,6 +129,7 @@ func addAvailability(r *vipkvpb.TenantReport, p period, own, cluster map[int64]*
 				step.UnavailableMs += slotMs
 				outages.extend(ms)
 			case ms < p.createdMs || ms+slotMs > p.nowMs: // the tenant or the records did not exist yet, or the slot has not ended
+			case ofCluster.at(ms/slotMs) == unknown:
 			case v == idle || ofCluster.at(ms/slotMs) == available:
 				step.IdleMs += slotMs
 			default:

@@ -82,6 +82,11 @@ func (c *Copier) ReadDay(ctx context.Context, day uint32, names []string, cursor
 				return p, err
 			}
 		}
+		if row.key == key {
+			if item.Value, err = c.withStart(ctx, row); err != nil {
+				return p, err
+			}
+		}
 		_, _ = fmt.Fprintln(versions, item.Version) // a hash does not fail
 		p.Items = append(p.Items, &vipkvpb.Item{Key: []byte(copiedKey(row.account, row.number)), Value: item.Value, ExpiresMs: item.ExpiresMs})
 		p.Version, size = versions.Sum64(), size+len(item.Value)
@@ -207,21 +212,23 @@ func (days copiedDays) beganMs() int64 {
 }
 
 // addTo adds the days in the period for which this cluster has no row of the tenant. The other cluster then says when it was idle.
-func (days copiedDays) addTo(ctx context.Context, store usage.Store, own, cluster *sum) error {
-	if len(days) == 0 {
-		return nil
-	}
+// recordsFromMs is the time of this cluster's first record.
+func (days copiedDays) addTo(ctx context.Context, store usage.Store, own, cluster *sum, recordsFromMs int64) error {
 	first, end := own.period.fromMs/dayMs, roundUp(own.period.toMs, dayMs)/dayMs
-	err := scan(ctx, store, copiedKey(clusterAccount, first), copiedKey(clusterAccount, end), func(row storedRow) error {
+	earlier, err := readCopied(ctx, store, clusterAccount)
+	if err != nil {
+		return err
+	}
+	for _, row := range earlier {
 		if !own.summed[row.number] {
 			cluster.verdicts[row.number] = verdictsOf(row)
 		}
-		return nil
-	})
+	}
+	earlier.markGaps(cluster, recordsFromMs)
 	for _, row := range days {
 		if first <= row.number && row.number < end && !own.summed[row.number] {
 			own.addDay(row)
 		}
 	}
-	return err
+	return nil
 }

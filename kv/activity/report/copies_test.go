@@ -122,3 +122,33 @@ func TestADayIsCopiedInPagesForTheChosenTenants(t *testing.T) {
 		t.Error("a page has replaced one of the cluster's own rows")
 	}
 }
+
+// serve lets hours pass, with a call in each slot if calls is true.
+func (w *world) serve(hours int64, calls bool) {
+	for range hours * hourMs / slotMs {
+		if calls {
+			w.calls(0, 1, attempt(nil))
+		}
+		w.pass(slotMs)
+	}
+	w.write()
+	w.must(w.nodes[0].sumDays(w.t.Context()))
+}
+
+// Each cluster is lost with hours that no backup has. Only the day on which the first one was stopped is an outage.
+func TestTimeThatNoBackupHasIsNoOutage(t *testing.T) {
+	w := newWorld(t)
+	w.serve(24, true)
+	w.pass(dayMs)
+	w.serve(24+20, true)
+	for _, lostFor := range []int64{3 * hourMs, 2 * dayMs, 0} { // the first successor begins at midnight
+		w.nowMs += lostFor
+		w = w.successor()
+		for _, hours := range []int64{1, 48} {
+			w.serve(hours, true)
+			if r := w.read(startMs, 0); r.OutageCount != 1 || r.Total.NoDataMs != dayMs-slotMs || r.Total.IdleMs > slotMs {
+				t.Errorf("tenant %d has %v and the outages %v", w.record.Id, r.Total, r.Outages)
+			}
+		}
+	}
+}

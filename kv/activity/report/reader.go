@@ -103,8 +103,14 @@ func (r *Reader) read(
 	if err := addSpared(ctx, r.cfg.Store, p, idsOf(record), cluster.verdicts); err != nil {
 		return nil, fmt.Errorf("read the outages for the report of tenant %s: %w", record.Name, err)
 	}
-	if err := copied.addTo(ctx, r.cfg.Store, own, cluster); err != nil {
-		return nil, fmt.Errorf("read the restored days of tenant %s: %w", record.Name, err)
+	if len(copied) > 0 {
+		recordsFromMs, err := r.firstRecordMs(ctx, p.nowMs, unwritten)
+		if err == nil {
+			err = copied.addTo(ctx, r.cfg.Store, own, cluster, recordsFromMs)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("read the restored days of tenant %s: %w", record.Name, err)
+		}
 	}
 	report := &vipkvpb.TenantReport{Tenant: record.Name, ReservedUnitsPerSecond: record.Quota.GetReservedUnitsPerSecond(),
 		Period: &vipkvpb.ReportPeriod{FromMs: p.fromMs, ToMs: p.toMs, StepMs: p.stepMs}, Incomplete: !all && p.inWeek(p.toMs),
