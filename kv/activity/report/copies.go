@@ -14,6 +14,7 @@ import (
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/kv/tenant/usage"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -74,21 +75,22 @@ func (c *Copier) ReadDay(ctx context.Context, day uint32, names []string, cursor
 		var item *vipkvpb.Item
 		if row, item, next, err = c.seek(ctx, next, end, int64(day), wanted); err != nil {
 			return p, err
+		}
+		switch spares := outage != nil && summed != nil && row.account != clusterAccount; {
+		case item != nil && row.key == key:
+			item.Value, err = c.withStart(ctx, row)
+		case item != nil && spares && strings.HasPrefix(row.key, daysFolder):
+			item.Value, err = c.withSpared(ctx, row)
+		case spares && (next == dayKey(row.account, int64(day)) || next == copiedKey(row.account, int64(day))): // an earlier row
+			item, err = c.idleDay(ctx, row.account, int64(day), summed)
+		}
+		if err != nil {
+			return p, err
 		} else if item == nil {
 			continue
 		}
-		if outage != nil && row.account != clusterAccount && strings.HasPrefix(row.key, daysFolder) {
-			if item.Value, err = c.withSpared(ctx, row); err != nil {
-				return p, err
-			}
-		}
-		if row.key == key {
-			if item.Value, err = c.withStart(ctx, row); err != nil {
-				return p, err
-			}
-		}
 		_, _ = fmt.Fprintln(versions, item.Version) // a hash does not fail
-		p.Items = append(p.Items, &vipkvpb.Item{Key: []byte(copiedKey(row.account, row.number)), Value: item.Value, ExpiresMs: item.ExpiresMs})
+		p.Items = append(p.Items, &vipkvpb.Item{Key: []byte(copiedKey(row.account, int64(day))), Value: item.Value, ExpiresMs: item.ExpiresMs})
 		p.Version, size = versions.Sum64(), size+len(item.Value)
 	}
 	return p, nil
@@ -151,6 +153,21 @@ func (c *Copier) withSpared(ctx context.Context, row storedRow) ([]byte, error) 
 		row.Verdicts = bytes.TrimRight(own[:], "\x00")
 	}
 	return gproto.Marshal(row.ReportRow)
+}
+
+// idleDay is like withSpared for a tenant without calls on a day. It returns nil if the tenant has a row, or was spared no outage.
+// The item has the version and the expiry of the cluster's row.
+func (c *Copier) idleDay(ctx context.Context, account string, day int64, summed *vipkvpb.Item) (*vipkvpb.Item, error) {
+	for _, key := range []string{dayKey(account, day), copiedKey(account, day)} {
+		if item, err := firstItem(ctx, c.cfg.Store, key, key+"\x00"); item != nil || err != nil {
+			return nil, err
+		}
+	}
+	value, err := c.withSpared(ctx, storedRow{ReportRow: &internalpb.ReportRow{}, account: account, number: day})
+	if len(value) == 0 {
+		return nil, err
+	}
+	return &vipkvpb.Item{Value: value, Version: summed.Version, ExpiresMs: summed.ExpiresMs}, err
 }
 
 // FirstDayFrom returns the first day with rows that is not before the given one. found is false if there is none.

@@ -152,3 +152,21 @@ func TestTimeThatNoBackupHasIsNoOutage(t *testing.T) {
 		}
 	}
 }
+
+func TestOutageOfOthersIsNoneOfATenantWithoutCallsThatDay(t *testing.T) {
+	w := newWorld(t)
+	w.calls(0, 1, attempt(nil))
+	for range 2 { // in the second cluster, the tenant has only copied rows
+		w.nodes[0].cfg.TenantsDown = func(context.Context) ([][2]proto.TenantID, error) { return [][2]proto.TenantID{{70, 90}}, nil }
+		w.serve(30, false)
+		for w.down = true; w.down; w.down = w.nowMs%stepMs != 0 {
+			w.pass(slotMs)
+			w.nodes[0].lookAtOutage(t.Context(), w.nowMs/slotMs)
+		}
+		w.serve(30, false)
+		w = w.successor()
+		if r := w.read(startMs, 0); r.OutageCount > 0 || r.Total.Calls.Served != 1 {
+			t.Errorf("tenant %d has %v and the outages %v", w.record.Id, r.Total, r.Outages)
+		}
+	}
+}
