@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -168,5 +169,33 @@ func TestOutageOfOthersIsNoneOfATenantWithoutCallsThatDay(t *testing.T) {
 		if r := w.read(startMs, 0); r.OutageCount > 0 || r.Total.Calls.Served != 1 {
 			t.Errorf("tenant %d has %v and the outages %v", w.record.Id, r.Total, r.Outages)
 		}
+	}
+}
+
+// readOnlySystem is a system range whose leader is about to fail.
+type readOnlySystem struct{ tenant.SystemKV }
+
+func (readOnlySystem) Commit(context.Context, []tenant.Condition, []tenant.Mutation) error {
+	return errors.New("no quorum")
+}
+
+func TestOnlyALateDayChangesTheGeneration(t *testing.T) {
+	w := newWorld(t)
+	var last uint64
+	for _, late := range []bool{false, true, false, true} {
+		w.pass(roundUp(w.nowMs, dayMs) - w.nowMs)
+		w.serve(1, true)
+		if w.nowMs += dayMs + sumAfterMs; late {
+			w.nowMs += dayMs
+		}
+		w.nodes[0].cfg.System = readOnlySystem{w.system}
+		_ = w.nodes[0].sumDays(t.Context()) // it writes the day, and may then fail
+		w.nodes[0].cfg.System = w.system
+		w.must(w.nodes[0].sumDays(t.Context()))
+		got, err := NewCopier(w.nodes[0].cfg).Generation(t.Context())
+		if w.must(err); (got != last) != late {
+			t.Errorf("late is %v, and the generation goes from %d to %d", late, last, got)
+		}
+		last = got
 	}
 }

@@ -3,12 +3,14 @@ package report
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"strings"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto/version"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 const (
@@ -38,7 +40,32 @@ func (r *Recorder) sumDays(ctx context.Context) error {
 			err = r.sumDay(ctx, day)
 		}
 	}
-	return err
+	if err != nil || !r.cfg.ClusterVersion.Open(version.Outcomes) {
+		return err
+	}
+	return r.noteLateDays(ctx, first, end)
+}
+
+// noteLateDays writes lateKey if a day was added up late since it was last written. It asks the rows, so that the next round makes up
+// for a crash after a sum.
+func (r *Recorder) noteLateDays(ctx context.Context, first, end int64) error {
+	var latestMs int64
+	err := scanItems(ctx, r.cfg.Store, dayKey(clusterAccount, first), dayKey(clusterAccount, end), func(item *vipkvpb.Item) error {
+		row, err := decodeRow(item)
+		if writtenMs := item.ExpiresMs - (keptDays+1)*dayMs; err == nil && writtenMs > (row.number+2)*dayMs {
+			latestMs = max(latestMs, writtenMs)
+		}
+		return err
+	})
+	if err != nil || latestMs == 0 {
+		return err
+	}
+	latest := binary.BigEndian.AppendUint64(nil, uint64(latestMs))
+	noted, _, _, err := r.cfg.System.Get(ctx, lateKey)
+	if err != nil || bytes.Compare(noted, latest) >= 0 {
+		return err
+	}
+	return r.cfg.System.Commit(ctx, nil, []tenant.Mutation{{Key: lateKey, Value: latest}})
 }
 
 // daySum is the row of one account and day under construction.
@@ -80,9 +107,6 @@ func (r *Recorder) sumDay(ctx context.Context, day int64) error {
 	}
 	if err == nil && rows > 0 && sum.account != clusterAccount { // some range was down all day (I5)
 		err = r.writeDay(ctx, day, daySum{account: clusterAccount})
-	}
-	if err == nil && rows > 0 && r.cfg.NowMs() > (day+2)*dayMs && r.cfg.ClusterVersion.Open(version.Outcomes) {
-		err = r.cfg.System.Commit(ctx, nil, []tenant.Mutation{{Key: lateKey, Value: []byte{1}}})
 	}
 	return err
 }
