@@ -106,65 +106,65 @@ func TestErasureAheadIsLimitedWithoutStarts(t *testing.T) {
 	})
 }
 
-// The two clusters have the same time again before they meet.
-func TestErasureAheadSparesTheCloneWithLostWrites(t *testing.T) {
+// East goes on serving after the erasure, so even the clocks say that the lost writes are newer.
+func TestErasureReachesAllLostWrites(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs time: minutes of two clusters in virtual time")
 	}
 	inBubble(t, func(t *testing.T) {
 		p, ctx := newPaired(t, 1), t.Context()
-		p.eraseAhead()
-		p.east.SetClock(1, time.Minute)
-		p.east.restart()
+		p.east.signUp(p.bank, "cy", "old")
+		p.east.adaSays(p, "old")
+		p.cut()
+		must(t, p.west.promote("bank"))
+		p.west.erase("ada")
+		p.west.adaSays(p, "new")
+		p.east.adaSays(p, "lost")
+		p.east.signUp(sure(p.east.Open(p.credential))(t), "cy", "lost")
 		p.heal()
 		p.east.await("bank", "superseded")
-		p.east.awaitContents("bank", onlyNewAda)
-		p.east.warned("bank: it keeps lost writes", true)
-		sure(sites.KeepLost(ctx, p.east.admin, p.east.await("bank", "superseded")))(t)
-		must(t, p.east.rejoin("bank", false))
-		p.east.warned("bank-lost: it keeps lost writes", true)
-		p.east.has("bank-lost", onlyNewAda)
+		p.east.awaitContents("bank", "[k=first :in cy:old :in : :in : :in cy:lost +cy]")
 
-		p.west.adaSays(p, "again")
-		p.west.erase("ada")
-		p.east.awaitContents("bank-lost", "[k=first :in : :in : :in :]")
+		sure(sites.KeepLost(ctx, p.east.admin, p.east.await("bank", "superseded")))(t)
+		p.west.erase("cy")
+		for _, name := range []string{"bank", "bank-lost"} {
+			p.east.awaitContents(name, "[k=first :in : :in : :in : :in :]")
+		}
+		time.Sleep(20 * time.Second) // Ada's erasure returns to west
+		p.west.has("bank", onlyNewAda)
 	})
 }
 
-func TestErasureReachesLostWritesOnlyAfterTheirOwnMeeting(t *testing.T) {
+// East has applied Bob's erasure before it serves again, so his new account is known to be newer. Ada's lost writes are not.
+func TestErasureReachesTheLostWritesOfASecondPromotion(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs time: minutes of two clusters in virtual time")
 	}
 	inBubble(t, func(t *testing.T) {
-		p, ctx := newPaired(t, 1), t.Context()
-		for _, user := range []string{"ada", "bob", "cy"} {
-			p.east.signUp(p.bank, user, "old")
-		}
+		p := newPaired(t, 1)
+		p.east.signUp(p.bank, "ada", "old")
+		p.east.signUp(p.bank, "bob", "old")
 		p.cut()
-		p.east.signUp(p.bank, "cy", "lost")
 		must(t, p.west.promote("bank"))
-		p.west.erase("bob") // he has no lost writes
+		p.west.erase("bob")
 		p.heal()
-		p.east.awaitContents("bank", "[k=first :in ada:old :in : :in cy:old :in cy:lost +ada +cy]")
-		sure(sites.KeepLost(ctx, p.east.admin, p.east.await("bank", "superseded")))(t)
-		p.west.erase("cy")
-		p.east.warned("it keeps lost writes", false)
-		for _, name := range []string{"bank", "bank-lost"} {
-			p.east.has(name, "[k=first :in ada:old :in : :in : :in : +ada]")
-		}
+		p.east.awaitContents("bank", "[k=first :in ada:old :in : +ada]")
 
-		// East serves and loses again, so the first meeting says nothing about its new writes.
 		p.cut()
 		must(t, p.east.force())
 		p.heal()
 		p.west.await("bank", "superseded")
 		p.cut()
 		must(t, p.west.force())
-		p.east.signUp(sure(p.east.Open(p.credential))(t), "ada", "new")
-		time.Sleep(10 * time.Second)
 		p.west.erase("ada")
+		time.Sleep(10 * time.Second)
+		for _, user := range []string{"ada", "bob"} {
+			p.east.signUp(sure(p.east.Open(p.credential))(t), user, "new")
+		}
 		p.heal()
-		p.east.awaitContents("bank", "[k=first :in : :in : :in : :in : :in ada:new +ada]")
-		p.east.warned("bank: it keeps lost writes", true)
+		const want = "[k=first :in : :in : :in : :in bob:new +bob]"
+		p.east.awaitContents("bank", want)
+		time.Sleep(20 * time.Second)
+		p.east.has("bank", want)
 	})
 }

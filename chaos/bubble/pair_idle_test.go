@@ -84,7 +84,7 @@ func TestPairErasesInASupersededCopy(t *testing.T) {
 		p.heal()
 		p.west.awaitContents("bank", "[k=first :in : :in : :in cy:old +cy]")
 		time.Sleep(20 * time.Second) // Ada's erasure returns to east
-		const want, lost = "[k=first :in : :in : :in cy:old bob:lost :in ada:new +ada +cy]", "redact room2, append room7, append room8, append room9"
+		const want, lost = "[k=first :in : :in : :in cy:old : :in ada:new +ada +cy]", "redact room2, append room7, append room8, append room9"
 		p.east.has("bank", want)
 		p.east.read(p.credential, notPrimary)
 		p.east.listsLost(lost, true)

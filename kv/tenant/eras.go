@@ -133,6 +133,19 @@ func (e Eras) nextBranch(appended uint64) uint64 {
 	return math.MaxUint64
 }
 
+// RepeatedUntil returns the latest time at which a promoted copy with the eras source can have dated an erasure that it has
+// repeated for its former primary. That primary has the eras e, and has lost its writes between two timestamps. The result is
+// math.MaxUint64 if the promotion has begun no era.
+func (e Eras) RepeatedUntil(source Eras, lostAfter, lostUntil uint64) uint64 {
+	for _, era := range e.before(lostUntil) {
+		if era.Branch != 0 { // the sites may have overtaken each other several times
+			lostAfter = max(lostAfter, era.After+1)
+		}
+	}
+	// Translate dates a row back to the era's first timestamp, and the erasure that a record shows lies one further.
+	return min(source.nextBranch(lostAfter), math.MaxUint64-2) + 2
+}
+
 // BranchedBefore reports whether a promotion or a recovery precedes a timestamp.
 func (e Eras) BranchedBefore(ts uint64) bool { return e.nextBranch(0) < ts }
 

@@ -105,7 +105,6 @@ func (s *sequence) eraseAfterPromotion(t *tenant, primary *client.Admin) {
 		}))
 		return members, all
 	}
-	time.Sleep(meeting) // earlier erasures spare the lost writes
 	members, _ := traces(primary, t.name)
 	erased := slices.Sorted(maps.Keys(members))
 	s.logf("erase %q in the promoted %v", erased, t)

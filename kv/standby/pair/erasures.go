@@ -35,7 +35,7 @@ const (
 // Eraser finds the redactions and erasures of one tenant, and repeats them in another. admin.Restores implements it.
 type Eraser interface {
 	FindErasures(context.Context, proto.TenantID, *vipkvpb.RedactionSearch) (*internalpb.ErasuresResponse, error)
-	RepeatErasures(context.Context, proto.TenantID, []*vipkvpb.Change) (records uint64, spared bool, err error)
+	RepeatErasures(context.Context, proto.TenantID, []*vipkvpb.Change) (records uint64, err error)
 }
 
 // branch is a tenant of this cluster that must get the erasures of another copy.
@@ -93,10 +93,9 @@ func (r *runner) carry(ctx context.Context, b branch) (done bool, err error) {
 	if finished() {
 		return true, nil
 	}
-	met, err := r.meet(ctx, b)
 	before := search
 	for began := time.Now(); err == nil && search.Passes == before.Passes && time.Since(began) < searchTime; {
-		search, err = r.carryPage(ctx, b, met, search)
+		search, err = r.carryPage(ctx, b, search)
 	}
 	if search == before {
 		return false, err
@@ -113,7 +112,7 @@ func (r *runner) carry(ctx context.Context, b branch) (done bool, err error) {
 }
 
 // carryPage repeats the erasures of one page, and returns the search from which to continue.
-func (r *runner) carryPage(ctx context.Context, b branch, met uint64, search *vipkvpb.RedactionSearch) (_ *vipkvpb.RedactionSearch, err error) {
+func (r *runner) carryPage(ctx context.Context, b branch, search *vipkvpb.RedactionSearch) (_ *vipkvpb.RedactionSearch, err error) {
 	var page *internalpb.ErasuresResponse
 	var aheadMs int64
 	if b.local != nil {
@@ -136,18 +135,18 @@ func (r *runner) carryPage(ctx context.Context, b branch, met uint64, search *vi
 		return search, err
 	}
 	rows := tenant.ErasOf(own).Translate(slices.DeleteFunc(page.Rows, b.neverHad), page.Eras)
+	repeatedUntil := tenant.ErasOf(own).RepeatedUntil(page.Eras, b.from, b.lostUntil)
 	tenant.Redate(rows, func(at uint64) uint64 {
-		if at <= met {
-			return min(at, b.from+1)
+		// Nothing orders the lost writes and the promoted copy's own erasures. An erasure matters more than a write that is lost
+		// anyway, so it covers them all. A former primary's erasure that returns to it keeps its time.
+		if at > repeatedUntil {
+			return max(b.ownTime(at, aheadMs), b.lostUntil)
 		}
 		return b.ownTime(at, aheadMs)
 	})
-	records, spared, err := r.cfg.Eraser().RepeatErasures(ctx, proto.TenantID(b.tenant), rows)
+	records, err := r.cfg.Eraser().RepeatErasures(ctx, proto.TenantID(b.tenant), rows)
 	if err != nil {
 		return search, err
-	}
-	if spared && b.lostUntil != 0 {
-		r.announce(event.Warning, []*record{{Tenant: b.tenant, Name: b.name}}, sparedNotice)
 	}
 	page.Search.Repeated += records
 	return page.Search, nil

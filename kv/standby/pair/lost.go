@@ -97,7 +97,7 @@ func (r *runner) branches(clones []lostClone, positions map[proto.TenantID]follo
 	serves := func(p *record) bool { return claims(p) && !isMoving(p) }
 	for _, p := range filter(pairs, isIdle) {
 		b, ok := idleBranch(p, positions[idOf(p)])
-		if searches[b.key()], searches[b.meetingKey()] = true, true; ok && seen.connected() && serves(seen.pairOf(p)) {
+		if searches[b.key()] = true; ok && seen.connected() && serves(seen.pairOf(p)) {
 			due[b.tenant] = b
 		}
 	}
@@ -106,7 +106,7 @@ func (r *runner) branches(clones []lostClone, positions map[proto.TenantID]follo
 		b := branch{tenant: c.Id, name: c.Name, domain: c.loser.Domain, local: served[c.loser.Domain], from: c.loser.At,
 			lostUntil: cmp.Or(c.loser.Since, c.Origin.At),
 			shared:    tenant.SharedUntil(c.Origin, r.cfg.Fences.Pair(proto.TenantID(c.Origin.TenantId)))}
-		if searches[b.key()], searches[b.meetingKey()] = true, true; b.local != nil || seen.connected() && serves(seen.pairOf(c.loser)) {
+		if searches[b.key()] = true; b.local != nil || seen.connected() && serves(seen.pairOf(c.loser)) {
 			due[b.tenant] = b
 		}
 	}
