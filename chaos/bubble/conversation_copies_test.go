@@ -164,6 +164,30 @@ func TestErasureHoldsInRestoresOfEarlierMoments(t *testing.T) {
 	}
 }
 
+// A replay spares ada's new account, so the first restore has it. Her next erasure adds no user, but reaches further.
+func TestRestoreFromBeforeASecondErasureIsNotContinued(t *testing.T) {
+	withRooms(t, func(t *testing.T, r rooms) {
+		time.Sleep(5 * time.Second)
+		erasedAt := time.Now()
+		time.Sleep(5 * time.Second)
+		r.change("new", client.MemberChanges{Set: []client.Member{{User: "ada"}, {User: "bob"}}, Record: &client.Record{Body: []byte("made")}})
+		moment := r.backUp()
+		sure(r.acme.EraseUserBefore(t.Context(), "ada", erasedAt, client.EraseOptions{TrustTime: true}))(t)
+		for range 2 { // a run without an erasure changes nothing
+			r.backUp()
+			must(t, r.restore(moment, "before"))
+		}
+		r.expect("before", "ada bob | :made", "new")
+		r.eraseAda()
+		r.backUp()
+		if err := r.restore(moment, "before"); status.Code(err) != codes.AlreadyExists {
+			t.Errorf("a restore has continued one from before the erasure: %v", err)
+		}
+		must(t, r.restore(moment, "after"))
+		r.expect("after", "bob | :made", "new")
+	})
+}
+
 // The first attempt may have loaded ada's reaction and memberships, which a second one would not remove.
 func TestCloneFromBeforeAnErasureIsNotContinued(t *testing.T) {
 	withRooms(t, func(t *testing.T, r rooms) {

@@ -1,7 +1,10 @@
 package restore
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"maps"
+	"slices"
 
 	"github.com/vipkv/vipkv/kv/backup/frame"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -13,6 +16,12 @@ type erasures map[string]uint64
 
 // covers reports whether a user's membership, record or annotation from a timestamp is erased. A user may come back after an erasure.
 func (e erasures) covers(user string, ts uint64) bool { return ts < e[user] }
+
+// digest changes with each further erasure, also of a user who was erased before. It is stored in the tenant's origin, so it
+// covers only the times, from which no id can be guessed.
+func (e erasures) digest() string {
+	return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, slices.Sorted(maps.Values(e)))))
+}
 
 // collect adds the erasures of a run whose rows are newer than a timestamp.
 func (e erasures) collect(members pages, after uint64) error {

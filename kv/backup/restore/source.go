@@ -124,7 +124,7 @@ type Result struct {
 
 // Into makes a new, active tenant with the source's state and without a credential. After an error, the tenant may
 // exist in the phase RESTORING, and another call for the same source and moment completes it, unless the source has
-// learned of another erased user meanwhile.
+// learned of another erasure meanwhile.
 func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Result, error) {
 	settings := load.Settings{Roles: s.then.Roles, Quota: s.then.Record.GetQuota(), Policy: s.newest.Policy,
 		KeepMs: s.then.Record.GetKeepMs(), HistoryMs: s.then.HistoryMs}
@@ -155,7 +155,7 @@ func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Resu
 		return Result{}, err
 	}
 	if len(erased) > 0 { // an attempt from before an erasure has left the user's memberships and annotations, so it is not continued
-		inputs = append(inputs, fmt.Sprintf("without %d erased users", len(erased)))
+		inputs = append(inputs, fmt.Sprintf("without %d erased users (%s)", len(erased), erased.digest()))
 	}
 	s.Origin.Input = strings.Join(inputs, ", ")
 	l, err := load.BeginShared(ctx, admin, &vipkvpb.BeginRestoreRequest{Name: to.Name, Origin: s.Origin, Eras: tenant.ErasOf(s.then.Record),
