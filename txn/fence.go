@@ -21,9 +21,11 @@ import (
 //   - Writes of earlier terms and epochs have been applied by then, or never will be.
 //   - Later terms and epochs, also those of new ranges, begin after the fact was stored. Their leaders call Learn before
 //     their first write.
+//   - A SetMembers that has waited for a lease commits at a timestamp that no leader has checked. So the leader answers only
+//     when those of its range have ended.
 //
-// So the fence needs no clock, and no answer from a node that is paused or cut off. A transaction may still be settled
-// afterwards, but it commits at the timestamp of one of its prewrites, and a read waits for it.
+// So the fence needs no clock, and no answer from a node that is paused or cut off. Other transactions may still be settled
+// afterwards, but each commits at the timestamp of one of its prewrites, and a read waits for it.
 type Fences interface {
 	// Learn returns nil once Fenced reflects all that was stored before the call. Its errors are retryable.
 	Learn(ctx context.Context) error

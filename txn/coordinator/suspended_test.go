@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -17,6 +18,62 @@ import (
 	"github.com/vipkv/vipkv/txn/coordinator"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
+
+// confirmFence returns a timestamp from after the range of a key has confirmed a fence.
+func (w *world) confirmFence(key []byte) uint64 {
+	w.t.Helper()
+	ctx, cancel := context.WithTimeout(w.t.Context(), 15*time.Second)
+	defer cancel()
+	cmd, err := mvcc.Parse(mvcc.Request{Tenant: tenant, Message: &internalpb.CloseTimestampRequest{Fence: true}})
+	if err == nil {
+		cmd.Route = mvcc.Route{Key: key}
+		_, err = w.Send(ctx, cmd)
+	}
+	if err != nil {
+		w.t.Fatalf("confirm the fence: %v", err)
+	}
+	now, _ := w.clock.Timestamps(ctx, 1)
+	return uint64(now)
+}
+
+// A removal waits for the member's lease, and then takes its commit timestamp. If its coordinator is lost, it is aborted.
+func TestFenceOutlastsARemovalThatWaitsForALease(t *testing.T) {
+	for name, lost := range map[string]bool{"committed": false, "aborted": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newChat(t)
+				for range 2 {
+					answer[*vipkvpb.SendResponse](w, &vipkvpb.SendRequest{Stream: []byte(room), User: "ada", Body: make([]byte, 17<<10)})
+				}
+				w.splitAt(keys.StreamRecord(tenant, []byte(room), 3))
+				answer[*internalpb.EditResponse](w, &internalpb.EditRequest{
+					Amend: &vipkvpb.AmendRequest{Stream: []byte(room), User: "ada", Seq: 2, Redact: true}})
+				remover := w.coordinator(intercepted{w, func(cmd *mvcc.Command) error {
+					if _, prewrite := cmd.Message.(*internalpb.PrewriteRequest); lost && !prewrite {
+						return errDead
+					}
+					return nil
+				}})
+				removed := make(chan uint64)
+				go func() {
+					resp, _ := remover.SetMembers(t.Context(), tenant, leave(2, "ada"))
+					removed <- resp.GetVersion()
+				}()
+				synctest.Wait()
+
+				began := time.Now()
+				if w.confirmFence(keys.Plain(tenant, nil)); time.Since(began) > 0 {
+					t.Errorf("a range without the stream has waited for %v", time.Since(began))
+				}
+				fenced := w.confirmFence(keys.StreamHead(tenant, []byte(room)))
+				if version := <-removed; version > fenced || (version == 0) != lost {
+					t.Errorf("the fence was confirmed at %d, and the removal has the version %d", fenced, version)
+				}
+				w.whole.Drain()
+			})
+		})
+	}
+}
 
 // A suspension has left an intent on c. Its transaction has committed if the primary key was written too.
 func TestBackupOfASuspendedTenantRecoversItsTransactions(t *testing.T) {

@@ -112,18 +112,27 @@ func (c *Command) locks(r *vipkvpb.LocksRequest) error {
 	return nil
 }
 
-// locks returns the first intents of a span. Its iterator has a timestamp filter that no version passes. Intents pass
-// every filter. So the storage engine reads only the disk blocks that contain intents.
+// intentIter returns an iterator over the engine keys from lower to upper, with a timestamp filter that no version passes.
+// Intents pass every filter. So the storage engine reads only the disk blocks that contain intents.
+func (e *eval) intentIter(lower, upper []byte) (storage.Iter, error) {
+	it, err := e.Reader.NewIter(storage.IterOptions{Lower: lower, Upper: upper,
+		MinTS: uint64(keys.NewestVersion), MaxTS: uint64(keys.NewestVersion)})
+	if err != nil {
+		return nil, fmt.Errorf("look for intents: %w", err)
+	}
+	return it, nil
+}
+
+// locks returns the first intents of a span.
 func (e *eval) locks(s span) (resp *vipkvpb.LocksResponse, err error) {
 	if err := e.checkInRange(s.lo); err != nil {
 		return nil, err
 	}
 	next := e.clip(s.lo, s.hi).hi
 	lower, upper := keys.DataSpan(s.lo, next)
-	it, err := e.Reader.NewIter(storage.IterOptions{Lower: lower, Upper: upper,
-		MinTS: uint64(keys.NewestVersion), MaxTS: uint64(keys.NewestVersion)})
+	it, err := e.intentIter(lower, upper)
 	if err != nil {
-		return nil, fmt.Errorf("look for intents: %w", err)
+		return nil, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	resp = &vipkvpb.LocksResponse{}

@@ -1,7 +1,9 @@
 package mvcc
 
 import (
+	"bytes"
 	"cmp"
+	"errors"
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
@@ -75,6 +77,40 @@ func (e *eval) leasedUntil(r *vipkvpb.SetMembersRequest) (until uint64, err erro
 		}
 	}
 	return until, nil
+}
+
+// checkNoLateCommit returns a *LockedError if the range has a SetMembers that may be waiting for a lease. Such a transaction
+// then commits at a fresh timestamp, which no fence refuses. It takes two rounds, and its primary key is the stream's head.
+func (e *eval) checkNoLateCommit() (err error) {
+	s := e.clip(keys.Replicated(e.Tenant, keys.SpaceStreams, nil), keys.Replicated(e.Tenant, keys.SpaceStreams+1, nil))
+	if bytes.Compare(s.lo, s.hi) >= 0 {
+		return nil
+	}
+	lower, upper := keys.DataSpan(s.lo, s.hi)
+	it, err := e.intentIter(lower, upper)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if closeErr := it.Close(); closeErr != nil {
+			err = closeErr
+		}
+	}()
+	for ok := it.SeekGE(lower); ok; ok = it.NextPrefix() {
+		k, v := it.Item()
+		if keys.Split(k) < len(k) {
+			continue // the key has a timestamp, so it is not an intent
+		}
+		key, _, keyErr := keys.ParseData(k)
+		in, err := parseIntent(v)
+		if err := errors.Join(keyErr, err); err != nil {
+			return err
+		}
+		if in.primary && !in.oneRound && in.written <= e.Now {
+			return in.lockedError(key)
+		}
+	}
+	return nil
 }
 
 // restrictedUsers returns the users from whom a SetMembers may take the right to an edit (see admitEdit).

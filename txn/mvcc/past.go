@@ -3,6 +3,7 @@ package mvcc
 import (
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
@@ -15,7 +16,7 @@ func (c *Command) parseHistory() error {
 	case *internalpb.TenantHoldsRequest:
 		return c.holds(r)
 	case *internalpb.CloseTimestampRequest:
-		return c.closeTimestamp()
+		return c.closeTimestamp(r)
 	case *internalpb.RoundRequest:
 		return c.round(r)
 	}
@@ -25,11 +26,21 @@ func (c *Command) parseHistory() error {
 // closeTimestamp makes the command a read of all plain keys of the tenant at a fresh timestamp. Like a Scan, the read
 // waits for all writes that may have a smaller timestamp. Instead of data, it returns its timestamp and a log index
 // that covers these writes. The sender sets Route.
-func (c *Command) closeTimestamp() error {
+//
+// The confirmation of a fence also reads the tenant's streams, and waits for the transactions that may take another timestamp.
+func (c *Command) closeTimestamp(r *internalpb.CloseTimestampRequest) error {
 	start, end := plainSpan(c.Tenant, nil, nil)
 	c.Kind, c.Spans = KindSnapshot, []Span{{Start: start, End: end}}
 	c.PointRead, c.NeedsNoSealer = true, true
+	if r.Fence {
+		c.Spans[0].End = keys.Replicated(c.Tenant, keys.SpaceStreams+1, nil)
+	}
 	c.run = func(e *eval) (gproto.Message, error) {
+		if r.Fence {
+			if err := e.checkNoLateCommit(); err != nil {
+				return nil, err
+			}
+		}
 		return &internalpb.ClosedTimestamp{
 			At: uint64(e.Now), Index: e.Applied, Start: e.Start, End: e.End, RangeId: uint64(e.Range)}, nil
 	}
