@@ -33,6 +33,9 @@ With --tenant and the admin credential, it also works before vipkv cluster recov
 
 const erasureLine = "bob,2026-12-27T09:29:34Z"
 
+// refusedShownMax is the number of refused lines that an error names.
+const refusedShownMax = 10
+
 // sparedShownMax is the number of users with newer data that a replay names without --json.
 const sparedShownMax = 20
 
@@ -221,18 +224,24 @@ func (e *eraseCall) replay(ctx context.Context) error {
 		"ok, replayed %s: erased %s\n%s", users, erasedText(done.Erased), sparedText(done.Spared))
 }
 
-// refused returns the error of a replay that has left lines out. It names each wrong time, because one that lies in the
-// future shows only until it has passed.
+// refused returns the error of a replay that has left lines out. A time that lies in the future shows only until it has
+// passed, so the error names the first such lines, with the cluster's time, and counts the others.
 func (e *eraseCall) refused(done erasures.Result, users string) error {
 	var reasons, hints []string
-	bare := 0 // lines without a position
+	bare, unnamed := 0, 0 // lines without a position, and other lines that are not named
 	for _, r := range done.Refused {
 		if errors.Is(r.Err, erasures.ErrNoPosition) {
 			if bare++; bare > 1 {
 				continue
 			}
+		} else if len(reasons) >= refusedShownMax {
+			unnamed++
+			continue
 		}
 		reasons = append(reasons, fmt.Sprintf("line %d, user %q: %v", r.Line, r.User, r.Err))
+	}
+	if unnamed > 0 {
+		reasons = append(reasons, "and "+plural(unnamed, "more line")+" with a wrong time")
 	}
 	if bare < len(done.Refused) {
 		hints = append(hints, "replace each wrong time by the erasure's true time or an earlier one, and run the command again; "+

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -40,6 +41,11 @@ func TestReplayOfErasures(t *testing.T) {
 	want(exitUsage, `replayed 1 of 2 users: line 1, user "cy".*in the future(?s).*do not wait`, erase+"--yes --trust-times --replay", writeFile(t, "list", "cy,2999-01-01T00:00Z\nbob,2001-12-27T09:29:34Z\n"))
 	want(exitUsage, `line 1, user "cy".*line 2, user "bob"`, erase+"--yes --trust-times --replay",
 		writeFile(t, "list", "cy,2999-01-01T00:00Z\nbob,2999-01-01T00:00Z\n"))
+	var future string
+	for i := range 25 {
+		future += fmt.Sprintf("user%d,2999-01-01T00:00Z\n", i)
+	}
+	want(exitUsage, `line 10, [^;]*;[^;]*; and 15 more lines with a wrong time`, erase+"--yes --trust-times --replay", writeFile(t, "list", future))
 	late := time.Now().Format(time.RFC3339Nano) // as from a clock that was ahead at Bob's erasure
 	want(exitUsage, `line 1, user "bob": it has no position(?s).*2 lines without a position.*--trust-times`, erase+"--yes --replay",
 		writeFile(t, "list", "bob,"+late+"\ncy,"+late))

@@ -4,25 +4,24 @@ package erasures
 
 import (
 	"bytes"
-	"cmp"
-	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"strings"
+	"os"
 	"time"
-	"unicode"
 
-	"github.com/vipkv/vipkv/kv/tenant/position"
 	"github.com/vipkv/vipkv/proto/input"
-	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// listBytesMax is enough for a million users with the longest positions.
-const listBytesMax = 1 << 30
-
-const header = "user,time,position"
+const (
+	// fileBytesMax is enough for a million users with the longest positions.
+	fileBytesMax = 1 << 30
+	// pipeBytesMax is the limit of a list that cannot be read twice, and so is kept in memory. It is enough for a million users with
+	// short positions.
+	pipeBytesMax = 128 << 20
+	// headBytes is the start of a file, which shows whether it is a list at all.
+	headBytes = 256 << 10
+)
 
 // Entry says that a user was erased at a time.
 type Entry struct {
@@ -36,96 +35,103 @@ type Entry struct {
 //
 // Of a user's entries without a position, only the latest counts. The others all do, because they may be from different copies.
 func Read(r io.Reader) ([][]Entry, error) {
+	open, err := rereadable(r)
+	if err != nil {
+		return nil, err
+	}
+	pass := func(f func(Entry)) error {
+		in, err := input.NewReader(open())
+		if err != nil {
+			return err
+		}
+		return newScanner(in).each(f)
+	}
+	if err := pass(func(Entry) {}); err != nil { // so that a wrong file takes no memory
+		return nil, err
+	}
+	var users [][]Entry
+	userAt, laterAt := map[string]int{}, map[[2]string]int{} // laterAt lacks each user's first entry
+	err = pass(func(e Entry) {
+		u, seen := userAt[e.User]
+		if !seen {
+			userAt[e.User], users = len(users), append(users, []Entry{e})
+			return
+		}
+		key := [2]string{e.User, e.Position}
+		if i := laterAt[key]; users[u][i].Position != e.Position {
+			laterAt[key], users[u] = len(users[u]), append(users[u], e)
+		} else if e.Time.After(users[u][i].Time) {
+			users[u][i] = e
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return users, nil
+}
+
+// rereadable returns a function that opens the content of r from its start.
+func rereadable(r io.Reader) (open func() io.Reader, _ error) {
+	if content := plainFile(r); content != nil {
+		if content.Size() > fileBytesMax {
+			return nil, fmt.Errorf("the file %w of %s; split it", input.ErrTooLong, input.FormatSize(fileBytesMax))
+		}
+		return func() io.Reader { return io.NewSectionReader(content, 0, content.Size()) }, nil
+	}
 	in, err := input.NewReader(r)
 	if err != nil {
 		return nil, err
 	}
-	content, err := io.ReadAll(input.Limit(in, listBytesMax))
-	if err != nil {
-		return nil, err
+	// Only the head is checked on the way, because parsing would delay the refusal of endless input by seconds.
+	var kept chunks
+	err = newScanner(input.Limit(io.TeeReader(in, &kept), headBytes)).each(func(Entry) {})
+	if errors.Is(err, input.ErrTooLong) {
+		_, err = io.Copy(&kept, input.Limit(in, pipeBytesMax-kept.size))
 	}
-	all, err := parse(content)
-	var users [][]Entry
-	userAt, entryAt := map[string]int{}, map[[2]string]int{}
-	for _, e := range all {
-		u, seen := userAt[e.User]
-		if !seen {
-			u = len(users)
-			userAt[e.User], users = u, append(users, nil)
-		}
-		key := [2]string{e.User, e.Position}
-		if i, seen := entryAt[key]; !seen {
-			entryAt[key], users[u] = len(users[u]), append(users[u], e)
-		} else if e.Time.After(users[u][i].Time) {
-			users[u][i] = e
-		}
+	if errors.Is(err, input.ErrTooLong) {
+		err = fmt.Errorf("the list %w of %s for a pipe or a compressed file; give the name of a plain file",
+			input.ErrTooLong, input.FormatSize(pipeBytesMax))
 	}
-	return users, err
+	return kept.open, err
 }
 
-// separatorOf returns the last comma, semicolon or tab of the first line, because the user's id may have the others.
-func separatorOf(content []byte) rune {
-	first, _, _ := bytes.Cut(bytes.TrimSpace(content), []byte("\n"))
-	first = bytes.TrimSpace(first)
-	if i := bytes.LastIndexAny(first, ",;\t"); i >= 0 {
-		return rune(first[i])
+// plainFile returns the rest of r if that is a regular file without compression, and nil otherwise.
+func plainFile(r io.Reader) *io.SectionReader {
+	f, ok := r.(*os.File)
+	if !ok {
+		return nil
 	}
-	return ','
+	info, err := f.Stat()
+	if err != nil || !info.Mode().IsRegular() {
+		return nil
+	}
+	var magic [2]byte
+	at, err := f.Seek(0, io.SeekCurrent)
+	if _, readErr := f.ReadAt(magic[:], at); err != nil || readErr != nil || string(magic[:]) == "\x1f\x8b" || info.Size() <= at {
+		return nil
+	}
+	return io.NewSectionReader(f, at, info.Size()-at)
 }
 
-func parse(content []byte) (entries []Entry, err error) {
-	if content, err = input.Text(content); err != nil {
-		return nil, err
-	}
-	r := csv.NewReader(bytes.NewReader(content))
-	r.Comma, r.FieldsPerRecord = separatorOf(content), -1
-	for {
-		quoted := bytes.HasPrefix(bytes.TrimLeft(content[r.InputOffset():], "\n"), []byte(`"`))
-		fields, err := r.Read()
-		if errors.Is(err, io.EOF) {
-			return entries, nil
-		} else if err != nil {
-			return nil, err
-		}
-		for len(fields) > 0 && strings.TrimSpace(fields[len(fields)-1]) == "" {
-			fields = fields[:len(fields)-1]
-		}
-		if len(fields) == 0 || isHeader(fields) { // lists that were joined have several headers
-			continue
-		}
-		e, err := parseEntry(fields, quoted)
-		e.Line, _ = r.FieldPos(0)
-		if err != nil {
-			return nil, fmt.Errorf("line %d: %w", e.Line, err)
-		}
-		entries = append(entries, e)
-	}
+// chunks keeps what is written to it. Unlike a bytes.Buffer, it needs no second copy in order to grow.
+type chunks struct {
+	parts [][]byte
+	size  int64
 }
 
-func isHeader(fields []string) bool {
-	names := strings.Split(header, ",")
-	same := func(field, name string) bool { return strings.EqualFold(strings.TrimSpace(field), name) }
-	return slices.EqualFunc(fields, names, same) || slices.EqualFunc(fields, names[:2], same)
+func (c *chunks) Write(p []byte) (int, error) {
+	if n := len(c.parts); n == 0 || len(p) > cap(c.parts[n-1])-len(c.parts[n-1]) {
+		c.parts = append(c.parts, make([]byte, 0, max(len(p), 1<<20)))
+	}
+	last := &c.parts[len(c.parts)-1]
+	*last, c.size = append(*last, p...), c.size+int64(len(p))
+	return len(p), nil
 }
 
-// parseEntry refuses relative times, which would erase more with each replay. It also refuses stray characters, with which a replay
-// would succeed without finding the user.
-func parseEntry(fields []string, quoted bool) (Entry, error) {
-	if len(fields) != 2 && len(fields) != 3 {
-		return Entry{}, fmt.Errorf("the columns must be user and time, and optionally position, but the line has %d", len(fields))
+func (c *chunks) open() io.Reader {
+	readers := make([]io.Reader, len(c.parts))
+	for i, part := range c.parts {
+		readers[i] = bytes.NewReader(part)
 	}
-	user := fields[0]
-	if !quoted && strings.Trim(strings.TrimSpace(user), "\ufeff\u200b") != user {
-		return Entry{}, fmt.Errorf("the user %+.140q begins or ends with white space; remove it, or put the id in quotes", user)
-	}
-	if !quoted && strings.ContainsFunc(user, unicode.IsControl) {
-		return Entry{}, fmt.Errorf("the user %+.140q has a control character; remove it, or put the id in quotes", user)
-	}
-	at, err := input.ParseTimeIn(fields[1], nil)
-	e := Entry{User: user, Time: at}
-	if len(fields) == 3 && err == nil {
-		e.Position = strings.TrimSpace(fields[2])
-		_, err = position.Parse(user, e.Position)
-	}
-	return e, cmp.Or(mvcc.ValidUser("user", user), err)
+	return io.MultiReader(readers...)
 }
