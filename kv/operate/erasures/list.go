@@ -14,11 +14,8 @@ import (
 )
 
 const (
-	// fileBytesMax is enough for a million users with the longest positions.
-	fileBytesMax = 1 << 30
-	// pipeBytesMax is the limit of a list that cannot be read twice, and so is kept in memory. It is enough for a million users with
-	// short positions.
-	pipeBytesMax = 128 << 20
+	// listBytesMax is enough for a million users with the longest positions.
+	listBytesMax = 1 << 30
 	// headBytes is the start of a file, which shows whether it is a list at all.
 	headBytes = 256 << 10
 )
@@ -35,7 +32,9 @@ type Entry struct {
 //
 // Of a user's entries without a position, only the latest counts. The others all do, because they may be from different copies.
 func Read(r io.Reader) ([][]Entry, error) {
-	open, err := rereadable(r)
+	kept := &spool{memoryLeft: spoolMemoryBytes}
+	defer kept.close()
+	open, err := rereadable(r, kept)
 	if err != nil {
 		return nil, err
 	}
@@ -70,11 +69,11 @@ func Read(r io.Reader) ([][]Entry, error) {
 	return users, nil
 }
 
-// rereadable returns a function that opens the content of r from its start.
-func rereadable(r io.Reader) (open func() io.Reader, _ error) {
+// rereadable returns a function that opens the content of r from its start. Unless r is a plain file, it fills kept.
+func rereadable(r io.Reader, kept *spool) (open func() io.Reader, _ error) {
 	if content := plainFile(r); content != nil {
-		if content.Size() > fileBytesMax {
-			return nil, fmt.Errorf("the file %w of %s; split it", input.ErrTooLong, input.FormatSize(fileBytesMax))
+		if content.Size() > listBytesMax {
+			return nil, fmt.Errorf("the file %w of %s; split it", input.ErrTooLong, input.FormatSize(listBytesMax))
 		}
 		return func() io.Reader { return io.NewSectionReader(content, 0, content.Size()) }, nil
 	}
@@ -83,14 +82,15 @@ func rereadable(r io.Reader) (open func() io.Reader, _ error) {
 		return nil, err
 	}
 	// Only the head is checked on the way, because parsing would delay the refusal of endless input by seconds.
-	var kept chunks
-	err = newScanner(input.Limit(io.TeeReader(in, &kept), headBytes)).each(func(Entry) {})
-	if errors.Is(err, input.ErrTooLong) {
-		_, err = io.Copy(&kept, input.Limit(in, pipeBytesMax-kept.size))
+	head := new(bytes.Buffer)
+	switch err := newScanner(input.Limit(io.TeeReader(in, head), headBytes)).each(func(Entry) {}); {
+	case err == nil:
+		return kept.open, kept.fill(head)
+	case !errors.Is(err, input.ErrTooLong):
+		return nil, err
 	}
-	if errors.Is(err, input.ErrTooLong) {
-		err = fmt.Errorf("the list %w of %s for a pipe or a compressed file; give the name of a plain file",
-			input.ErrTooLong, input.FormatSize(pipeBytesMax))
+	if err = kept.fill(input.Limit(io.MultiReader(head, in), listBytesMax)); errors.Is(err, input.ErrTooLong) {
+		err = fmt.Errorf("%w; split it", err)
 	}
 	return kept.open, err
 }
@@ -111,27 +111,4 @@ func plainFile(r io.Reader) *io.SectionReader {
 		return nil
 	}
 	return io.NewSectionReader(f, at, info.Size()-at)
-}
-
-// chunks keeps what is written to it. Unlike a bytes.Buffer, it needs no second copy in order to grow.
-type chunks struct {
-	parts [][]byte
-	size  int64
-}
-
-func (c *chunks) Write(p []byte) (int, error) {
-	if n := len(c.parts); n == 0 || len(p) > cap(c.parts[n-1])-len(c.parts[n-1]) {
-		c.parts = append(c.parts, make([]byte, 0, max(len(p), 1<<20)))
-	}
-	last := &c.parts[len(c.parts)-1]
-	*last, c.size = append(*last, p...), c.size+int64(len(p))
-	return len(p), nil
-}
-
-func (c *chunks) open() io.Reader {
-	readers := make([]io.Reader, len(c.parts))
-	for i, part := range c.parts {
-		readers[i] = bytes.NewReader(part)
-	}
-	return io.MultiReader(readers...)
 }

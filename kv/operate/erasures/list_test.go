@@ -93,13 +93,13 @@ func TestEndlessInputIsRefused(t *testing.T) {
 	}{
 		"\x00":                       {"line 1: it is longer than 64KiB", headBytes},
 		"yes\n":                      {"line 1: the columns must be", headBytes},
-		"\n":                         {"limit of 128MiB", pipeBytesMax + headBytes},
-		"bob,2026-12-27T09:29:34Z\n": {"limit of 128MiB", pipeBytesMax + headBytes},
+		"\n":                         {"limit of 1GiB", listBytesMax + headBytes},
+		"bob,2026-12-27T09:29:34Z\n": {"limit of 1GiB", listBytesMax + headBytes},
 	} {
 		in := &endless{text: bytes.Repeat([]byte(text), 10_000)}
 		var err error
 		used := allocated(func() { _, err = Read(in) })
-		if err == nil || !strings.Contains(err.Error(), want.err) || in.read > want.readMax || used > pipeBytesMax*5/4 {
+		if err == nil || !strings.Contains(err.Error(), want.err) || in.read > want.readMax || used > spoolMemoryBytes {
 			t.Errorf("%q: %v, after reading %d bytes and allocating %d", text, err, in.read, used)
 		}
 	}
@@ -149,8 +149,52 @@ func TestLongListIsReadWholeFromAnySource(t *testing.T) {
 			t.Errorf("%s: %d users, %v", name, len(users), err)
 		}
 	}
+	if users, err := Read(bytes.NewReader(compressed.Bytes()[:compressed.Len()-4])); err == nil {
+		t.Errorf("a gzip file that is cut off has %d users", len(users))
+	}
 	if users, err := Read(strings.NewReader(content + "bob;now")); users != nil || !strings.Contains(fmt.Sprint(err), "line 50001") {
 		t.Errorf("with a wrong last line: %d users, %v", len(users), err)
+	}
+}
+
+// Blank lines make the list long without many users.
+func TestPipeTakesAListOfOver128MiB(t *testing.T) {
+	padding := strings.Repeat(" ", 60_000) + "\n"
+	middle := io.LimitReader(&endless{text: []byte(padding)}, int64(2500*len(padding)))
+	users, err := Read(io.MultiReader(strings.NewReader(longList(2)), middle, strings.NewReader("bob;1798363774")))
+	if len(users) != 3 || users[2][0].Line != 2503 {
+		t.Errorf("the list has %v: %v", users, err)
+	}
+}
+
+func TestSpoolLeavesNoIDsOnTheDisk(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("TMPDIR", dir)
+	content := longList(150_000) + "the-last-user"
+	s := &spool{memoryLeft: 300 << 10}
+	defer s.close()
+	if err := s.fill(strings.NewReader(content)); err != nil || s.blocks[0].content == nil || s.file == nil {
+		t.Fatalf("the blocks are not in both the memory and a file: %v", err)
+	}
+	for range 2 {
+		if got, err := io.ReadAll(s.open()); err != nil || string(got) != content {
+			t.Errorf("read %d of %d bytes: %v", len(got), len(content), err)
+		}
+	}
+	stored, _ := io.ReadAll(io.NewSectionReader(s.file, 0, s.fileBytes))
+	if names, _ := os.ReadDir(dir); len(names) > 0 || len(stored) == 0 || bytes.Contains(stored, []byte("last-user")) {
+		t.Errorf("the file is readable, or has a name: %v", names)
+	}
+	if err := s.file.Truncate(s.fileBytes - 1); err != nil {
+		t.Fatal(err)
+	}
+	if err := newScanner(s.open()).each(func(Entry) {}); !strings.Contains(fmt.Sprint(err), "temporary file") {
+		t.Errorf("after the file was cut off: %v", err)
+	}
+
+	t.Setenv("TMPDIR", filepath.Join(dir, "missing"))
+	if err := new(spool).fill(strings.NewReader(content)); !strings.Contains(fmt.Sprint(err), "TMPDIR") {
+		t.Errorf("without a temporary directory: %v", err)
 	}
 }
 
