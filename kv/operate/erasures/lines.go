@@ -103,7 +103,8 @@ func (s *scanner) fields() (fields []string, err error) {
 	if bytes.IndexByte(s.text, '"') < 0 {
 		fields = strings.Split(string(bytes.TrimRight(s.text, "\r\n")), string(s.separator))
 	} else {
-		s.quotedIn.Reset(bytes.NewReader(s.text))
+		// A CSV writer on Windows may end its lines with CR CR LF, and a csv.Reader removes only one CR.
+		s.quotedIn.Reset(bytes.NewReader(bytes.ReplaceAll(s.text, []byte("\r\n"), []byte("\n"))))
 		r := csv.NewReader(s.quotedIn)
 		r.Comma = s.separator
 		if fields, err = r.Read(); err != nil {

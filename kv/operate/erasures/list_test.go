@@ -50,6 +50,7 @@ func TestRead(t *testing.T) {
 		"'bob," + at + ",escaped":                                                  bob,
 		"'bob," + at:                                                               `"'bob" ` + at + ";",
 		"'bob," + at + "," + own:                                                   `"'bob" ` + at + ";" + own,
+		"\"bob\",\"" + at + "\"\r\r\n":                                             bob,
 		"user,time\rbob," + at:                                                     "lines end with CR alone",
 		"+49," + at:                                                                `"+49" ` + at + ";",
 		"\xff\xfeb\x00":                                                            "UTF-16",
