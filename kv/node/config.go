@@ -27,6 +27,8 @@ type Config struct {
 	Vaults []vault.Config
 	// OTLPEndpoint is the URL of the OpenTelemetry collector that gets traces. Default: nothing is exported.
 	OTLPEndpoint string
+	// OTLPGetenv returns the values of OpenTelemetry's variables. Default: none is set.
+	OTLPGetenv func(name string) string
 	// Listen is the address for clients, ListenPeer for other nodes, ListenHTTP for metrics and health. Port 0 takes
 	// a free port.
 	Listen, ListenPeer, ListenHTTP string

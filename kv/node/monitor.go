@@ -41,7 +41,7 @@ func (n *Node) openMonitor() error {
 		Overloaded: func() bool { return n.admission.Overloaded() }})
 	n.monitor.loops = append(n.monitor.loops, cfg.Calls.Run)
 	if n.cfg.OTLPEndpoint != "" {
-		exporter, err := otlp.New(otlp.Config{Endpoint: n.cfg.OTLPEndpoint, Node: uint64(cfg.Node),
+		exporter, err := otlp.New(otlp.Config{Endpoint: n.cfg.OTLPEndpoint, Getenv: n.cfg.OTLPGetenv, Node: uint64(cfg.Node),
 			Version: n.cfg.Version, Logger: n.log, Registerer: n.metrics})
 		if err != nil {
 			return err

@@ -15,7 +15,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/go-logr/logr"
 	"github.com/prometheus/client_golang/prometheus"
+	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
 	"go.opentelemetry.io/otel/sdk/resource"
@@ -49,9 +51,10 @@ func ParseEndpoint(text string) (string, error) {
 	return u.String(), nil
 }
 
-// Config configures an Exporter. All fields are required.
+// Config configures an Exporter. All fields but Getenv are required.
 type Config struct {
-	Endpoint   string // see ParseEndpoint
+	Endpoint   string                   // see ParseEndpoint
+	Getenv     func(name string) string // for OpenTelemetry's variables
 	Node       uint64
 	Version    string // of the build
 	Logger     *slog.Logger
@@ -62,7 +65,9 @@ type Config struct {
 type Exporter struct {
 	cfg      Config
 	client   *http.Client
-	waiting  chan tracedCall // calls that find it full are dropped
+	headers  map[string]string
+	redactor *strings.Replacer // for the texts of errors
+	waiting  chan tracedCall   // calls that find it full are dropped
 	outcomes *prometheus.CounterVec
 
 	mu struct {
@@ -80,8 +85,17 @@ func New(cfg Config) (_ *Exporter, err error) {
 	}
 	target, _, _ := strings.Cut(cfg.Endpoint, "#")
 	_, query, _ := strings.Cut(target, "?")
-	e := &Exporter{cfg: cfg, waiting: make(chan tracedCall, nodeCallsMax),
-		client: &http.Client{Transport: &queryTransport{query: query}, Timeout: sendTimeout,
+	env, transport := environment{cfg.Getenv, cfg.Logger}, &queryTransport{query: query}
+	if env.get == nil {
+		env.get = func(string) string { return "" }
+	}
+	env.warnOfUnused()
+	if strings.HasPrefix(cfg.Endpoint, "https:") {
+		transport.TLSClientConfig, transport.ForceAttemptHTTP2 = env.tlsConfig(), true
+	}
+	headers := env.headers()
+	e := &Exporter{cfg: cfg, headers: headers, redactor: newRedactor(headers, query), waiting: make(chan tracedCall, nodeCallsMax),
+		client: &http.Client{Transport: transport, Timeout: sendTimeout,
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
 		outcomes: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "vipkv_otlp_calls_total",
 			Help: "Sampled calls for the OpenTelemetry collector, by outcome: sent, failed or dropped."}, []string{"outcome"})}
@@ -119,7 +133,9 @@ func (e *Exporter) allow(tenant uint32, now time.Time) bool {
 func (e *Exporter) Run(ctx context.Context) error {
 	defer e.client.CloseIdleConnections()
 	lasting := context.WithoutCancel(ctx)
+	otel.SetLogger(logr.Discard()) // the SDK reads the variables too, and would print a malformed one with its secret
 	sender, err := otlptracehttp.New(lasting, otlptracehttp.WithEndpointURL(e.cfg.Endpoint), otlptracehttp.WithHTTPClient(e.client),
+		otlptracehttp.WithHeaders(e.headers),
 		otlptracehttp.WithTLSClientConfig(nil), // with an http endpoint, a certificate from the environment would fail the start
 		otlptracehttp.WithRetry(otlptracehttp.RetryConfig{Enabled: true, InitialInterval: time.Second, MaxInterval: sendTimeout,
 			MaxElapsedTime: sendTimeout}))
@@ -155,7 +171,7 @@ func (s *countingSender) ExportSpans(ctx context.Context, spans []sdktrace.ReadO
 	outcome, err := "sent", s.SpanExporter.ExportSpans(ctx, spans)
 	if err != nil {
 		if outcome = "failed"; !s.failing {
-			s.of.cfg.Logger.Warn("cannot export traces; check otlp-endpoint and the collector", "error", err)
+			s.of.cfg.Logger.Warn("cannot export traces; check otlp-endpoint and the collector", "error", s.of.redactor.Replace(err.Error()))
 		}
 	}
 	s.failing = err != nil

@@ -26,7 +26,7 @@ const (
 
 func exporterFor(t *testing.T, endpoint string) *Exporter {
 	t.Helper()
-	e, err := New(Config{Endpoint: endpoint, Node: 2, Version: "test", Logger: slog.New(slog.DiscardHandler),
+	e, err := New(Config{Endpoint: endpoint, Getenv: os.Getenv, Node: 2, Version: "test", Logger: slog.New(slog.DiscardHandler),
 		Registerer: prometheus.NewRegistry()})
 	if err != nil {
 		t.Fatal(err)

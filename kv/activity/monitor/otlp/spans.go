@@ -2,6 +2,8 @@ package otlp
 
 import (
 	"context"
+	"strconv"
+	"strings"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
@@ -20,10 +22,17 @@ type tracedCall struct {
 	ended  time.Time
 }
 
+// withKnownFlags clears the flags of a parent that the SDK does not know. It would refuse the parent, and begin another trace.
+func withKnownFlags(parent callinfo.TraceParent) string {
+	at := strings.LastIndexByte(string(parent), '-') + 1
+	flags, _ := strconv.ParseUint(string(parent[at:]), 16, 8) // the parent is valid
+	return string(parent[:at]) + (trace.TraceFlags(flags) & (trace.FlagsSampled | trace.FlagsRandom)).String()
+}
+
 // record makes a span for the call and one for each phase. Only the sum of each phase is known, so their spans follow each other.
 func (c tracedCall) record(ctx context.Context, tracer trace.Tracer) {
 	at := c.ended.Add(-time.Duration(c.TotalUs) * time.Microsecond)
-	ctx = propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier{callinfo.TraceHeader: string(c.parent)})
+	ctx = propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier{callinfo.TraceHeader: withKnownFlags(c.parent)})
 	ctx, root := tracer.Start(ctx, "vipkv.v1."+c.Operation, trace.WithSpanKind(trace.SpanKindServer), trace.WithTimestamp(at),
 		trace.WithAttributes(attribute.String("vipkv.code", c.Code), attribute.String("vipkv.call_id", c.CallId),
 			attribute.Int64("vipkv.tenant", int64(c.TenantId)), attribute.Int64("vipkv.retries", int64(c.Retries)),
