@@ -2,13 +2,13 @@ package main
 
 import (
 	"context"
+	"encoding/binary"
 	"os"
 	"reflect"
 	"runtime/metrics"
 	"slices"
 	"strings"
 	"time"
-	"unsafe"
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
@@ -20,19 +20,27 @@ import (
 // memtables and caches at random, so with small pages the node spends about a tenth of its time on address translation
 // (ADR 0039).
 //
-// useHugePages acts only if transparent huge pages are in the mode "madvise", and GODEBUG does not forbid them. It
-// ignores errors, because the size of pages affects only speed.
+// useHugePages ignores errors, because the size of pages affects only speed. It must be called before forbidCoreDumps, after
+// which only root can open the process's page map.
 func useHugePages(ctx context.Context) {
 	mode, _ := os.ReadFile("/sys/kernel/mm/transparent_hugepage/enabled")
-	forbidden := strings.Contains(os.Getenv("GODEBUG"), "disablethp=1")
-	if strings.Contains(string(mode), "[madvise]") && !forbidden {
-		go newHugeHeap().follow(ctx)
+	if !needsAdvice(string(mode), os.Getenv("GODEBUG")) {
+		return
 	}
+	if h, err := newHugeHeap(); err == nil {
+		go h.follow(ctx)
+	}
+}
+
+// needsAdvice reports whether the heap can get transparent huge pages. In the mode "always" it gets them without asking, but its
+// sparse pages must still be excluded.
+func needsAdvice(mode, godebug string) bool {
+	return (strings.Contains(mode, "[madvise]") || strings.Contains(mode, "[always]")) && !strings.Contains(godebug, "disablethp=1")
 }
 
 const (
 	smallPageBytes, hugePageBytes = 4 << 10, 2 << 20
-	// Linux fills the gaps in a huge page that it was asked for, so memory that Go has returned after a peak would come back.
+	// Linux fills the gaps in a huge page, so memory that Go has returned after a peak would come back.
 	// A page is therefore excluded while less than sparseShare of it is resident, and until denseShare is.
 	sparseShare, denseShare = 0.5, 0.9
 	// Each excluded page may cost two of the 65,530 mappings that a process can have.
@@ -43,16 +51,19 @@ const (
 
 // hugeHeap knows the advice that each huge page of the heap has got.
 type hugeHeap struct {
+	pageMap         *os.File         // tells which pages are resident; systemd's usual filter of system calls forbids mincore
 	asked, excluded map[uintptr]bool // by address
 	unmoved         []uintptr        // those that were asked for while they had small pages
 }
 
-func newHugeHeap() *hugeHeap {
-	return &hugeHeap{asked: map[uintptr]bool{}, excluded: map[uintptr]bool{}}
+func newHugeHeap() (*hugeHeap, error) {
+	pageMap, err := os.Open("/proc/self/pagemap")
+	return &hugeHeap{pageMap: pageMap, asked: map[uintptr]bool{}, excluded: map[uintptr]bool{}}, err
 }
 
 // follow reviews the heap whenever the runtime has taken or returned memory, until ctx ends.
 func (h *hugeHeap) follow(ctx context.Context) {
+	defer h.pageMap.Close()
 	sizes := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	var reviewed [2]uint64
 	for ctx.Err() == nil {
@@ -64,7 +75,7 @@ func (h *hugeHeap) follow(ctx context.Context) {
 		}
 		next := time.Now().Add(max(reviewInterval, min(reviewPauseFactor*time.Since(began), 10*reviewInterval)))
 		h.unmoved = moveGradually(ctx, next, h.unmoved, func(page uintptr) {
-			if residentShare(page) >= denseShare {
+			if h.residentShare(page) >= denseShare {
 				advise(page, unix.MADV_COLLAPSE)
 			}
 		})
@@ -85,7 +96,7 @@ func heapBounds() (start, end uintptr) {
 // review renews the advice for the whole huge pages between start and end.
 func (h *hugeHeap) review(start, end uintptr) {
 	for page := (start + hugePageBytes - 1) &^ (hugePageBytes - 1); page+hugePageBytes <= end; page += hugePageBytes {
-		switch share := residentShare(page); {
+		switch share := h.residentShare(page); {
 		case share == 0 || share >= denseShare || os.Getpagesize() != smallPageBytes: // other huge pages are larger, and must stay whole
 			if !h.asked[page] {
 				advise(page, unix.MADV_HUGEPAGE)
@@ -108,14 +119,15 @@ func advise(page, advice uintptr) {
 }
 
 // residentShare returns the part of a huge page that is in memory, or 0 if that is unknown.
-func residentShare(page uintptr) float64 {
-	var flags [hugePageBytes / smallPageBytes]byte
-	_, _, _ = unix.Syscall(unix.SYS_MINCORE, page, hugePageBytes, uintptr(unsafe.Pointer(&flags)))
-	resident := 0
-	for _, f := range flags {
-		resident += int(f & 1)
+func (h *hugeHeap) residentShare(page uintptr) float64 {
+	const entryBytes, presentBit = 8, 63
+	var entries [hugePageBytes / smallPageBytes * entryBytes]byte
+	pageBytes, resident := os.Getpagesize(), 0
+	n, _ := h.pageMap.ReadAt(entries[:hugePageBytes/pageBytes*entryBytes], int64(page)/int64(pageBytes)*entryBytes)
+	for entry := range slices.Chunk(entries[:n], entryBytes) {
+		resident += int(binary.NativeEndian.Uint64(entry) >> presentBit)
 	}
-	return float64(resident*os.Getpagesize()) / hugePageBytes
+	return float64(resident*pageBytes) / hugePageBytes
 }
 
 // The kernel copies the memory that it moves, and blocks page faults meanwhile. One long call can also overdraw a CPU quota, which

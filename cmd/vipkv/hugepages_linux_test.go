@@ -26,6 +26,14 @@ func TestHeapIsFoundAcrossMappings(t *testing.T) {
 	}
 }
 
+func TestSparsePagesAreHandledInEachModeWithHugePages(t *testing.T) {
+	for mode, want := range map[string]bool{"[always] madvise never": true, "always [madvise] never": true, "always madvise [never]": false, "": false} {
+		if needsAdvice(mode, "") != want || needsAdvice(mode, "gctrace=1,disablethp=1") {
+			t.Errorf("%q: want advice %v, and none if GODEBUG forbids it", mode, want)
+		}
+	}
+}
+
 func TestHeapMovesOneHugePageAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var moved []uintptr
@@ -51,10 +59,12 @@ func TestReturnedMemoryIsExcludedFromHugePagesUntilItIsUsedAgain(t *testing.T) {
 	defer func() { _ = unix.Munmap(mapped) }()
 	start := reflect.ValueOf(mapped).Pointer()
 	skipped := -start % hugePageBytes
-	h, page, memory := newHugeHeap(), start+skipped, mapped[skipped:][:hugePageBytes]
-	if os.Getpagesize() != smallPageBytes || residentShare(page) > 0 {
+	page, memory := start+skipped, mapped[skipped:][:hugePageBytes]
+	h, err := newHugeHeap()
+	if err != nil || os.Getpagesize() != smallPageBytes || h.residentShare(page) > 0 {
 		t.Skip("needs pages of 4 KiB, and a kernel that tells which are resident")
 	}
+	defer h.pageMap.Close()
 	for _, step := range []struct {
 		sixteenths int
 		asked      bool

@@ -119,7 +119,7 @@ func addCommands(a *app, root *cobra.Command) {
 	section("Monitor and troubleshoot", withWatch(a, newStatus(a)), newDoctor(a), newEvents(a), newSlow(a), newAudit(a),
 		newCall(a), newDebug(a))
 	section("Test a cluster", newBench(a), newChaos(a))
-	root.AddCommand(newVersion(a), newExitCodes())
+	root.AddCommand(newVersion(a), newExitCodes(), newProbeClock())
 }
 
 // runGroup runs when a command that only has subcommands is called without a known one. It prints the help, or returns

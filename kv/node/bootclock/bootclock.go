@@ -23,11 +23,8 @@ const (
 )
 
 // Await returns when the clock can be used, after waitMax, or when ctx ends. data is the node's data directory, and unsettled
-// is normally Unsettled.
+// normally comes from Unsettled. It is called only after a long stop.
 func Await(ctx context.Context, data fs.FS, unsettled func() bool, log *slog.Logger) {
-	if !unsettled() {
-		return
-	}
 	last := lastWrite(data)
 	doubtful := func() bool { return time.Since(last) >= stopMin && unsettled() }
 	if last.IsZero() || !doubtful() {
