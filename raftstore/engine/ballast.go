@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -86,18 +87,32 @@ func (b *ballast) restore() error {
 	return nil
 }
 
-// fill reserves the space of the file. If the system cannot preallocate, fill writes zeros instead.
+// fill reserves the space of the file. ZFS lets a preallocation succeed without reserving anything, and compresses zeros away.
+// So unless the file then has its blocks, fill writes random bytes.
 func (b *ballast) fill(f File) error {
-	if runtime.GOOS == "linux" && f.Preallocate(0, int64(b.size)) == nil {
+	if runtime.GOOS == "linux" && f.Preallocate(0, int64(b.size)) == nil && !lacksBlocks(f, b.size) {
 		return nil
 	}
+	f = SyncGradually(f)
 	chunk := make([]byte, 1<<20)
 	for left := b.size; left > 0; left -= min(left, uint64(len(chunk))) {
+		_, _ = rand.Read(chunk) // never fails
 		if _, err := f.Write(chunk[:min(left, uint64(len(chunk)))]); err != nil {
 			return err
 		}
 	}
 	return f.Sync()
+}
+
+// lacksBlocks reports whether a file may take less than size on its disk. A file in memory has no blocks to check.
+func lacksBlocks(f File, size uint64) bool {
+	const blockBytes = 512 // the unit of stat, on all file systems
+	info, err := f.Stat()
+	if err != nil {
+		return true
+	}
+	stat, onDisk := info.Sys().(*syscall.Stat_t)
+	return onDisk && uint64(stat.Blocks)*blockBytes < size
 }
 
 // compactionReserve returns the free space that compactions must leave: a quarter of the ballast's size while the
