@@ -218,10 +218,12 @@ func (f field) string() (string, error) {
 		return f.text, nil
 	case raw == "null":
 		return "", errors.New("is null; it must be a string")
+	case raw[0] == '{':
+		return "", fmt.Errorf("is an object; name one of its fields with --map, such as %.80s.id", f.name)
 	case strings.Trim(raw, "-0123456789") == "":
 		return raw, nil
 	default:
-		return "", fmt.Errorf("is %.40s; it must be a string, in double quotes", raw)
+		return "", fmt.Errorf("is %.40s; it must be a string, in double quotes", strings.Join(strings.Fields(raw[:min(len(raw), 400)]), " "))
 	}
 }
 

@@ -159,12 +159,12 @@ func (r *reader) findHeader() (header, error) {
 			return header{}, &Error{Malformed, fmt.Sprintf("%s: %.60q comes before the JSON", place(r.file, first), firstText),
 				"remove comments, titles and the fences of Markdown; JSON allows none"}
 		case bytes.Contains(b, []byte(`":`)):
-			return header{}, r.noHeader(first, nil)
+			return header{}, r.noHeader(first, firstText, nil)
 		case cells >= len(r.required()):
 			if cells > filled(columns) {
 				columns = widest
 			}
-			return header{}, r.noHeader(first, columns)
+			return header{}, r.noHeader(first, firstText, columns)
 		case cells > filled(columns):
 			columns = widest
 			fallthrough
@@ -174,7 +174,7 @@ func (r *reader) findHeader() (header, error) {
 			}
 		}
 	}
-	return header{}, r.noHeader(first, columns)
+	return header{}, r.noHeader(first, firstText, columns)
 }
 
 // opensJSON reports whether a line looks like the first one of a JSON file.
@@ -196,8 +196,12 @@ func (r *reader) checkHeader(line int, h header) error {
 	return nil
 }
 
-// noHeader returns the error for a file without a header. columns may be those of a header with other names.
-func (r *reader) noHeader(line int, columns []string) error {
+// noHeader returns the error for a file without a header, which begins with firstText. columns may be those of a header with other names.
+func (r *reader) noHeader(line int, firstText []byte, columns []string) error {
+	if regexp.MustCompile(`^\x{200e}?\[?\d+[./-]\d+[./-]\d+,? \d+[:.]\d\d[^,;|\t]{0,10}( -|\]) `).Match(firstText) {
+		return &Error{Malformed, place(r.file, line) + ": this looks like a chat that WhatsApp has exported as text, which is not supported",
+			"convert it to a CSV file with the columns from,ts,text, and import that with --make-ids"}
+	}
 	text := fmt.Sprintf("%s: this is neither JSON nor the header of a CSV file with the columns %s", place(r.file, line),
 		strings.Join(r.required(), ","))
 	if filled(columns) < 2 {

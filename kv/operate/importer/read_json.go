@@ -158,7 +158,7 @@ func (r *reader) plainObject(line int, b []byte) error {
 	if err != nil {
 		return r.malformed(line, "%v", err)
 	}
-	return r.message(line, fields)
+	return r.message(line, r.columns.withNested(fields))
 }
 
 // splitObject returns the fields of a valid JSON object, including those whose names repeat.

@@ -49,6 +49,9 @@ func (s *stream) settle(ctx context.Context, ours bool) (err error) {
 	if err != nil {
 		return err
 	}
+	if s.cfg.MakeIDs && !ours {
+		s.shared.seams.noteFound(s.pending, missing)
+	}
 	found := s.takePending() - uint64(len(missing))
 	if ours {
 		s.appended += found
@@ -122,8 +125,12 @@ func (s *stream) missingByPosition(ctx context.Context) ([]message, error) {
 				return nil, err
 			}
 		} else if r.ClientID != m.clientID {
+			hint := "if the file continues the conversations, add --continue"
+			if s.cfg.MakeIDs {
+				hint += "; " + joinHint
+			}
 			return nil, s.mismatch(m, r.Seq, fmt.Sprintf("the file has client id %q, the stream %q", m.clientID, r.ClientID),
-				"if the file continues the conversations, add --continue; otherwise the stream was not imported from this file")
+				hint+"; otherwise the stream was not imported from this file")
 		}
 		if err := s.compare(m, entryOf(r)); err != nil {
 			return nil, err
@@ -153,6 +160,9 @@ func (s *stream) compare(m message, e indexEntry) error {
 	case m.mayChange && m.timeMs != 0 && m.timeMs == e.timeMs:
 		s.verified = true
 		s.shared.warn(m, "the message has changed since it was imported; its record stays as it is")
+	case s.cfg.MakeIDs && !m.mayChange:
+		return s.mismatch(m, e.seq, "the stream has a message with the same time and author, but another body",
+			joinHint+"; otherwise the message has changed, and vipkv stream read shows its record")
 	default:
 		return s.mismatch(m, e.seq, fmt.Sprintf("the stream has client id %q with another body", m.clientID),
 			"a new message needs a client id that its conversation has not used; vipkv stream read shows the record")

@@ -4,6 +4,8 @@ import "sync"
 
 // shared is what all workers use. It keeps in tables what would otherwise grow with the file (I4).
 type shared struct {
+	seams seams // has a lock of its own
+
 	onWarning func(Warning) // Config.OnWarning
 
 	mu       sync.Mutex // guards the rest; held during the reads and writes of temporary files

@@ -142,10 +142,12 @@ func (c *telegramChat) take(line int, raw []byte) error {
 		c.r.warn(line, "Telegram has exported neither time nor content of a message, which is left out")
 		return nil
 	}
-	if f["ts"].raw != nil && f["date"].raw == nil && f["date_unixtime"].raw == nil {
+	foreign := f["ts"].raw != nil || c.list == "" && c.about["type"].raw == nil && c.previous.IsZero()
+	if foreign && f["date"].raw == nil && f["date_unixtime"].raw == nil {
 		c.r.problemsMax = 0 // each further message would be bad too
 		return &Error{Malformed, place(c.r.file, line) + `: this is no export of Slack or Telegram, but an object with a list of "messages"`,
-			"import the list itself: jq .messages FILE | vipkv import --file - --tenant NAME --conversation NAME"}
+			"import the list itself: jq .messages FILE | vipkv import --file - --tenant NAME --conversation NAME; " +
+				"--map names its fields, such as --map from=author.id,client_id=id,ts=timestamp,text=content"}
 	}
 	at, err := telegramTime(f, c.r.zone)
 	if err != nil {
