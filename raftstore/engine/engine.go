@@ -39,10 +39,10 @@ type Engine interface {
 	// make none while much data is committed. If paced is not set, any earlier pacing ends. paused is the sum of
 	// the pauses during the call.
 	Compact(ctx context.Context, s Span, paced bool) (paused time.Duration, err error)
-	// Purge is an unpaced Compact that also rewrites the tables outside the span that share a file with keys of it, as they
+	// Purge is an unpaced Compact of each span that also rewrites the tables outside it that share a file with keys of it, as they
 	// may after an ingest. That takes a seek in each divided file, and a compaction per level for each such table. It
-	// changes no key. The old files are removed in the background, once no reader uses them.
-	Purge(ctx context.Context, s Span) error
+	// changes no key. It returns when the old tables and write-ahead logs are removed, and fails if a reader keeps one for a minute.
+	Purge(ctx context.Context, spans ...Span) error
 	// ShrinkCache lowers the size of the block cache for good, to make room for another cache of the process.
 	ShrinkCache(bytes int)
 	// Metrics returns the engine's current statistics.

@@ -161,7 +161,7 @@ func (e *pebbleEngine) ShrinkCache(bytes int) {
 
 // pebbleOptions returns the options of a store.
 func (e *pebbleEngine) pebbleOptions() *pebble.Options {
-	fs := &gradualFS{FS: e.failingFS(), dir: e.dir, ballast: e.ballast, pacer: &e.pacer,
+	fs := &gradualFS{FS: freshLogsFS{e.failingFS(), &e.lastPurgedLog}, dir: e.dir, ballast: e.ballast, pacer: &e.pacer,
 		closing: e.closing}
 	e.synced.dir = e.dir
 	e.synced.FS = &fence{FS: pacedFS{FS: fs, pacer: &e.pacer, closing: e.closing},

@@ -19,7 +19,21 @@ import (
 const purgeRoundsMax = 4
 
 // Purge implements Engine.
-func (e *pebbleEngine) Purge(ctx context.Context, s Span) error {
+func (e *pebbleEngine) Purge(ctx context.Context, spans ...Span) error {
+	for _, s := range spans {
+		if err := e.purgeTables(ctx, s); err != nil {
+			return err
+		}
+	}
+	if err := e.enter(); err != nil {
+		return err
+	}
+	defer e.leave()
+	return e.result(e.runDetached(func() error { return e.removeOldFiles(ctx) }))
+}
+
+// purgeTables rewrites tables until no live one needs a file with deleted rows of s.
+func (e *pebbleEngine) purgeTables(ctx context.Context, s Span) error {
 	if _, err := e.Compact(ctx, s, false); err != nil {
 		return err
 	}
@@ -103,7 +117,11 @@ func (e *pebbleEngine) retire(ctx context.Context, files map[uint64]bool) error 
 }
 
 // Purge implements Engine.
-func (e *memEngine) Purge(ctx context.Context, s Span) error {
-	_, err := e.Compact(ctx, s, false)
-	return err
+func (e *memEngine) Purge(ctx context.Context, spans ...Span) error {
+	for _, s := range spans {
+		if _, err := e.Compact(ctx, s, false); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
@@ -88,15 +90,54 @@ func testPurge(t *testing.T, mode string, lastLevel, restart bool) {
 		e = open()
 	}
 	check(e.Purge(ctx, span(1)))
-	check(e.Close()) // waits for the removal of obsolete files
 	if inFiles() {
 		t.Error("the deleted value is still in a table")
 	}
+	check(e.Close())
 	e = open()
 	if _, err := e.Get(key(1)); !errors.Is(err, storage.ErrNotFound) {
 		t.Errorf("read of the deleted key: %v", err)
 	}
 	if two, three := must(e.Get(key(2))), must(e.Get(key(3))); string(two) != "two" || string(three) != "three" {
 		t.Errorf("the other tenants have %q and %q", two, three)
+	}
+}
+
+func TestPurgeLeavesNoCopyInAnyFile(t *testing.T) {
+	dir, secret := t.TempDir(), []byte(rand.Text())
+	e := must(OpenPebble(dir, Options{})).(*pebbleEngine)
+	defer func() { must(0, e.Close()) }()
+	holders := func() (names []string) {
+		for _, entry := range must(os.ReadDir(dir)) {
+			if content, _ := os.ReadFile(filepath.Join(dir, entry.Name())); bytes.Contains(content, secret) {
+				names = append(names, entry.Name())
+			}
+		}
+		return names
+	}
+	for i := range 3 { // each log gets a copy, behind bytes that a short reuse does not overwrite
+		var b storage.Batch
+		padding := make([]byte, 20<<10)
+		must(rand.Read(padding))
+		b.Set(keys.Data(keys.Plain(1, []byte{byte(i)})), append(padding, secret...))
+		must(0, errors.Join(e.Commit(&b, true), e.db.Flush()))
+	}
+	var span Span
+	var deletion storage.Batch
+	span.Start, span.End = keys.DataSpan(keys.TenantSpan(1))
+	reader := must(e.db.NewIter(nil)) // keeps the tables
+	deletion.DeleteRange(span.Start, span.End)
+	must(0, e.Commit(&deletion, true))
+	if before := holders(); !slices.ContainsFunc(before, func(name string) bool { return filepath.Ext(name) == ".log" }) {
+		t.Fatalf("the search finds no log, only %v", before)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+	defer cancel()
+	if err := e.Purge(ctx, span); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("while a reader keeps %v: %v", holders(), err)
+	}
+	must(0, errors.Join(reader.Close(), e.Purge(t.Context(), span)))
+	if after := holders(); len(after) > 0 {
+		t.Errorf("the value is still in %v", after)
 	}
 }

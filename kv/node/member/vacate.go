@@ -93,13 +93,7 @@ func (m *Member) runVacancies(ctx context.Context) error {
 			journal.Start, journal.End = keys.JournalSpan(keys.TenantSpan(t))
 			data.Start, data.End = keys.DataSpan(keys.TenantSpan(t))
 			logs.Start, logs.End = keys.AllLocal()
-			err := m.cfg.Engine.Purge(ctx, data)
-			if err == nil {
-				err = m.cfg.Engine.Purge(ctx, journal)
-			}
-			if err == nil {
-				err = m.cfg.Engine.Purge(ctx, logs)
-			}
+			err := m.cfg.Engine.Purge(ctx, data, journal, logs)
 			if err != nil && ctx.Err() == nil {
 				m.cfg.Logger.Warn("the tables of a tenant that has left were not compacted", "tenant", uint32(t), "error", err)
 			}
