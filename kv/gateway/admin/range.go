@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -86,6 +87,7 @@ func shouldRetryStep(err error) (hint proto.StoreID, again bool) {
 // TransferLeader implements vipkvpb.AdminServer.
 func (a *Admin) TransferLeader(ctx context.Context, req *vipkvpb.TransferLeaderRequest) (
 	*vipkvpb.TransferLeaderResponse, error) {
+	var step *internalpb.AdminRangeRequest
 	find := func(ctx context.Context) (proto.StoreID, *internalpb.AdminRangeRequest, error) {
 		v, err := a.Cluster.View(ctx)
 		if err != nil {
@@ -111,8 +113,8 @@ func (a *Admin) TransferLeader(ctx context.Context, req *vipkvpb.TransferLeaderR
 			votes := role == internalpb.ReplicaRole_VOTER || role == internalpb.ReplicaRole_VOTER_INCOMING
 			if p.StoreId == req.StoreId && votes {
 				transfer := &internalpb.TransferLeaderStep{ToReplica: p.ReplicaId}
-				return proto.StoreID(r.LeaderStore), &internalpb.AdminRangeRequest{RangeId: req.RangeId,
-					Step: &internalpb.AdminRangeRequest_Transfer{Transfer: transfer}}, nil
+				step = &internalpb.AdminRangeRequest{RangeId: req.RangeId, Step: &internalpb.AdminRangeRequest_Transfer{Transfer: transfer}}
+				return proto.StoreID(r.LeaderStore), step, nil
 			}
 		}
 		return 0, nil, status.Errorf(codes.FailedPrecondition, "store %d has no voter of range %d",
@@ -121,7 +123,36 @@ func (a *Admin) TransferLeader(ctx context.Context, req *vipkvpb.TransferLeaderR
 	if _, err := a.runStep(ctx, find); err != nil {
 		return nil, err
 	}
+	if err := a.confirmTransfer(ctx, step, proto.StoreID(req.StoreId)); err != nil {
+		return nil, err
+	}
 	return &vipkvpb.TransferLeaderResponse{}, nil
+}
+
+// confirmTransfer follows a transfer, which has ended when the old leader stepped down, although any replica may then win. It
+// sends the same step to the target, where it succeeds only if that leads. If another store leads, it repeats the transfer.
+func (a *Admin) confirmTransfer(ctx context.Context, step *internalpb.AdminRangeRequest, target proto.StoreID) error {
+	const transfersMax = 3 // each one interrupts the range
+	for asked, transfers := target, 1; ; {
+		_, err := a.Steps.Step(ctx, asked, step)
+		if err == nil && asked == target {
+			return nil
+		} else if err == nil {
+			asked, transfers = target, transfers+1
+			continue
+		}
+		leader, again := shouldRetryStep(err)
+		if !again {
+			return err
+		}
+		if asked = cmp.Or(leader, target); asked != target && transfers == transfersMax {
+			return status.Errorf(codes.FailedPrecondition, "store %d leads range %d, because store %d has not taken or kept it in %d "+
+				"attempts; vipkv status shows whether its node has a problem", asked, step.RangeId, target, transfers)
+		}
+		if (wait.Real{}).Sleep(ctx, stepRetryPause) != nil {
+			return errors.Join(err, ctx.Err())
+		}
+	}
 }
 
 // splitKeyBytesMax is the size of the longest plain key with its tenant id and space byte. The keys of streams are

@@ -217,3 +217,25 @@ func TestPagesOfRangesMissNone(t *testing.T) {
 func (s *steps) ViewPart(ctx context.Context, _ *internalpb.ClusterViewRequest) (*internalpb.ClusterViewResponse, error) {
 	return s.View(ctx)
 }
+
+func TestTransferEndsOnlyWhenTheStoreLeads(t *testing.T) {
+	for name, c := range map[string]struct {
+		answers []error
+		asked   []proto.StoreID
+		want    codes.Code
+	}{
+		"it wins":                {[]error{nil}, []proto.StoreID{1, 2}, codes.OK},
+		"it wins late":           {[]error{nil, movedTo(0), nil}, []proto.StoreID{1, 2, 2}, codes.OK},
+		"a third one wins first": {[]error{nil, movedTo(3), nil}, []proto.StoreID{1, 2, 3, 2}, codes.OK},
+		"it never wins": {[]error{nil, movedTo(3), nil, movedTo(1), nil, movedTo(3)}, []proto.StoreID{1, 2, 3, 2, 1, 2},
+			codes.FailedPrecondition},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			a, s := stepAdmin(c.answers...)
+			_, err := a.TransferLeader(t.Context(), &vipkvpb.TransferLeaderRequest{RangeId: 2, StoreId: 2})
+			if status.Code(err) != c.want || !slices.Equal(s.stores, c.asked) {
+				t.Errorf("%s: %v after asking the stores %v", name, err, s.stores)
+			}
+		})
+	}
+}
