@@ -17,19 +17,22 @@ func TestStatusNamesARefusedCopy(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		w := newWorld(t, 3, options(t))
 		const n, cause = 3, "is refused as node 3: the data directory of node 3 is an old copy"
-		var others []*client.Client // a copy does not call the node that it was made from
-		for _, endpoint := range w.ClientOptions().Endpoints[:n-1] {
+		var nodes []*client.Client
+		for _, endpoint := range w.ClientOptions().Endpoints {
 			o := w.ClientOptions()
 			dial := o.Dial
 			o.Credential, o.Endpoints = sure(w.AdminCredential())(t), []string{endpoint}
 			o.Dial = func(ctx context.Context, _ string) (net.Conn, error) { return dial(ctx, endpoint) }
 			other := sure(client.Open(t.Context(), o))(t)
 			defer func() { must(t, other.Close()) }()
-			others = append(others, other)
+			nodes = append(nodes, other)
 		}
 		expect := func(when string, kind problem.Kind, warned bool) {
 			t.Helper()
-			for i, other := range others {
+			for i, other := range nodes {
+				if i+1 == n && kind == problem.NodeRefused { // the copy has taken its place
+					continue
+				}
 				status, kinds := sure(other.Admin().Status(t.Context()))(t), ""
 				for _, p := range status.ProblemDetails {
 					if p.NodeId == n {
@@ -46,6 +49,7 @@ func TestStatusNamesARefusedCopy(t *testing.T) {
 		clone, snapshot := w.copyOf(n), w.copyOf(n)
 		w.sleep(13 * time.Second) // the generation is raised every 10 s
 
+		must(t, nodes[0].Admin().TransferLeader(t.Context(), 1, n)) // the leader of the system range records the event
 		twin := w.twin(clone)
 		w.sleep(5 * time.Second)
 		expect("a clone runs", "", true)

@@ -67,12 +67,12 @@ func (g *gate) Admit(ctx context.Context, m authority.Member, p peering.Process)
 }
 
 func (g *gate) admit(ctx context.Context, m authority.Member, p peering.Process) error {
+	if err := g.checkMember(m, p); err != nil {
+		return err
+	}
 	if m.Store == g.self.Store && p.Boot != g.bootID {
 		return peering.Refuse("node %d is already running: two processes must not run with copies "+
 			"of one directory; stop the copy", m.Node)
-	}
-	if err := g.checkMember(m, p); err != nil {
-		return err
 	}
 	g.mu.Lock()
 	admitted, seenBefore := g.mu.bootIDs[m.Store]
@@ -164,6 +164,16 @@ func (g *gate) checkIn(ctx context.Context, seeds []string) error {
 		}
 	}
 	return refusal
+}
+
+// callOriginal calls the address that the address book has for this node. If this refused process is a copy, its original runs
+// there. That node must refuse it too, because it may be the one that records the event (see refusals).
+func (g *gate) callOriginal(ctx context.Context) {
+	if to, err := g.peers.TargetOf(g.self.Store); err == nil {
+		ctx, cancel := context.WithTimeout(ctx, checkInTimeout)
+		defer cancel()
+		_, _ = g.conns.handshake(ctx, to, internalpb.Purpose_CHECK_IN) // the other members' refusal stands in any case
+	}
 }
 
 // checkCaller fails unless the caller is the admitted process of its store. The check in the handshake is not enough: a
