@@ -13,11 +13,24 @@ import (
 
 // importFlags are the flags of vipkv import that are not fields of importer.Config.
 type importFlags struct {
+	severalFiles bool // --file has named different files
+
 	file, credentials, format, as, keyService string
 	extra, zone, encoding, timeFormat, times  string
 	sameName                                  string
 	columns                                   []string
 	memory                                    loadMemory
+}
+
+// fileFlag is --file. An ordinary flag would keep only the last of several parts, and the import would succeed without the others.
+type fileFlag struct{ of *importFlags }
+
+func (f fileFlag) String() string { return f.of.file }
+func (f fileFlag) Type() string   { return "string" }
+
+func (f fileFlag) Set(path string) error {
+	f.of.severalFiles, f.of.file = f.of.severalFiles || f.of.file != "" && f.of.file != path, path
+	return nil
 }
 
 // messageFlags returns the flags that do not apply to --format export.
@@ -28,7 +41,7 @@ func messageFlags() []string {
 }
 
 func (flags *importFlags) register(f *pflag.FlagSet, cfg *importer.Config) {
-	f.StringVar(&flags.file, "file", "", "the file, ZIP archive or folder to import, or - for standard input")
+	f.Var(fileFlag{flags}, "file", "the file, ZIP archive or folder to import, or - for standard input")
 	f.StringVar(&flags.credentials, "credentials", "",
 		"file for the tenants' credentials (JSON, created with mode 0600)")
 	f.StringVar(&flags.format, "format", "auto", "what the file has: messages, slack, telegram or export; auto recognises the first three")
@@ -73,6 +86,8 @@ func (flags *importFlags) register(f *pflag.FlagSet, cfg *importer.Config) {
 func (flags *importFlags) apply(cfg *importer.Config, changed func(string) bool) error {
 	if flags.file == "" {
 		return usagef("vipkv import --help describes the file", "--file is missing")
+	} else if flags.severalFiles {
+		return usagef(importer.JoinHint, "--file names several files, but an import reads one")
 	}
 	var ok bool
 	formats := map[string]importer.Format{"auto": importer.FormatAny, "messages": importer.FormatMessages,

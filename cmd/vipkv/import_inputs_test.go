@@ -48,6 +48,7 @@ func TestImportOfFilesAsPeopleHaveThem(t *testing.T) {
 		{newestFirst, "--times=original  --sort", exitOK, "stream read back --last 1", []string{"second"}},
 		{noIDs, "", exitOther, "", []string{"or --make-ids"}},
 		{noIDs, "--make-ids", exitOK, "", []string{"appended: 2,"}},
+		{noIDs, "--make-ids  --file=part-2.csv", exitUsage, "", []string{"several files", "cat PART1 PART2"}},
 		{telegram, "", exitUsage, "", []string{"give --tenant NAME"}},
 		{otherHeaders, "", exitOther, "", []string{`found: "Channel", "Author", "Message ID", "Timestamp", "Content"`, "--map"}},
 		{otherHeaders, "--tenant=acme  --map=conversation=Channel,from=Author,client_id=Message ID,ts=Timestamp,text=Content", exitOK,

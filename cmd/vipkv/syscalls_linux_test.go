@@ -139,7 +139,7 @@ func TestNodeRunsUnderTheFilterOfSystemServices(t *testing.T) {
 			if log += lines.Text() + "\n"; match != nil {
 				continue
 			}
-			if match = regexp.MustCompile(until).FindStringSubmatch(lines.Text()); match != nil {
+			if match = regexp.MustCompile(until).FindStringSubmatch(log); match != nil {
 				use(match)
 				_ = unix.Kill(-cmd.Process.Pid, unix.SIGTERM) // Wait tells if the node had ended
 			}
@@ -150,13 +150,9 @@ func TestNodeRunsUnderTheFilterOfSystemServices(t *testing.T) {
 		return log
 	}
 	const serves = `node serves.* client=(\S+)`
-	run(calls, append(start, "--init", "--admin-credential-out", admin), serves, func(match []string) {
-		for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
-			if info, err := os.Stat(admin); err == nil && info.Size() > 0 {
-				break
-			}
-		}
-		if code, _, stderr := vipkv(t, "", "tenant", "create", "t", "-e", match[1], "--credential", "@"+admin, "--timeout", "1m"); code != exitOK {
+	const ready = serves + `(?s:.*)credential written|credential written(?s:.*)` + serves
+	run(calls, append(start, "--init", "--admin-credential-out", admin), ready, func(match []string) {
+		if code, _, stderr := vipkv(t, "", "tenant", "create", "t", "-e", match[1]+match[2], "--credential", "@"+admin, "--timeout", "1m"); code != exitOK {
 			t.Error(stderr)
 		}
 	})
@@ -165,7 +161,7 @@ func TestNodeRunsUnderTheFilterOfSystemServices(t *testing.T) {
 	_ = unix.ClockGettime(unix.CLOCK_BOOTTIME, &uptime) // every Linux has this clock
 	justBooted := []string{"unshare", "-rTf", "--kill-child", fmt.Sprintf("--boottime=%d", 10-uptime.Sec)}
 	if out, err := exec.CommandContext(t.Context(), justBooted[0], append(justBooted[1:], "true")...).CombinedOutput(); err != nil {
-		t.Skipf("a boot needs a time namespace: %v: %s", err, out)
+		t.Skipf("needs a time namespace: %v: %s", err, out)
 	}
 	unit := regexp.MustCompile(`(?m)^SystemCallFilter=@system-service(.*)`).FindStringSubmatch(textOf(t, "../../deploy/vipkv.service"))
 	if unit == nil {

@@ -10,9 +10,10 @@ import (
 // tells the next part from a file that overlaps. Only joined parts get the right ids, so the user must learn of the doubt.
 
 const (
-	joinHint = "if the export has several parts, join them in their order, and import them as one file: " +
+	// JoinHint says how to import an export that has several parts.
+	JoinHint = "if the export has several parts, join them in their order, and import them as one file: " +
 		"cat PART1 PART2 | vipkv import --file - --continue ..."
-	seamWarning = "the message counts as imported before, but may be a new one with the same time, author and text; " + joinHint
+	seamWarning = "the message counts as imported before, but may be a new one with the same time, author and text; " + JoinHint
 )
 
 // seams finds out whether a file with made ids meets the imported messages only in the seconds in which it begins and ends.
@@ -58,7 +59,11 @@ func (s *shared) warnOfSeams() {
 		len(s.seams.found) == 2 && !s.seams.anyMissing {
 		return
 	}
+	var w Warning
 	for _, f := range s.seams.found {
-		s.warn(message{file: f.file, line: f.line}, seamWarning)
+		w = s.warnings.add(f.file, f.line, seamWarning)
+	}
+	if w.Count > 0 && s.onWarning != nil {
+		s.onWarning(w)
 	}
 }

@@ -47,7 +47,7 @@ func TestExportInPartsLosesNoMessageSilently(t *testing.T) {
 	c.expect(first, 2, 0, 0)
 	for _, c.cfg.Continue = range []bool{false, true} {
 		_, err := c.run(t.Context(), second)
-		if kind, hint := explain(err); kind != Mismatch || !strings.Contains(hint, joinHint) {
+		if kind, hint := explain(err); kind != Mismatch || !strings.Contains(hint, JoinHint) {
 			t.Errorf("%v; %s", err, hint)
 		}
 	}
