@@ -38,7 +38,7 @@
 //	    stays deleted, unless Config.ReimportDeleted is set.
 //
 // Goroutines: Run owns one reader and Config.Parallel workers. Each stream belongs to one worker. The only locks guard the
-// types shared, seams and inputClock.
+// types shared and inputClock.
 //
 // How to test it: go test ./kv/operate/importer.
 package importer

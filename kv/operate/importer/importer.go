@@ -215,7 +215,9 @@ func run(ctx context.Context, cfg Config, preview, read func(context.Context, *r
 		return nil
 	})
 	err := g.Wait()
-	im.shared.warnOfSeams()
+	if seamsErr := im.shared.warnOfSeams(r.file); err == nil {
+		err = seamsErr
+	}
 	if err == nil {
 		err = im.shared.checkParked()
 	}
@@ -299,9 +301,6 @@ func (im *importer) dispatch(ctx context.Context, m message) error {
 	}
 	if err := im.memory.Acquire(ctx, m.memoryBytes()); err != nil {
 		return err
-	}
-	if im.MakeIDs && m.members == nil {
-		im.shared.seams.pass(m)
 	}
 	w := im.workers[xxhash.Sum64String(m.tenant+"\x00"+m.conversation)%uint64(len(im.workers))]
 	select {

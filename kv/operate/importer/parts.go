@@ -1,9 +1,6 @@
 package importer
 
-import (
-	"slices"
-	"sync"
-)
+import "slices"
 
 // An export may be cut into parts between two messages that have the same time and author. reader.makeID counts from 1 in each
 // file, so the second one then gets the id of the first. If their texts are equal too, as those of two photos are, nothing
@@ -16,54 +13,86 @@ const (
 	seamWarning = "the message counts as imported before, but may be a new one with the same time, author and text; " + JoinHint
 )
 
-// seams finds out whether a file with made ids meets the imported messages only in the seconds in which it begins and ends.
+// seams finds out whether a file with made ids meets a conversation's imported messages only in the seconds in which the
+// conversation begins and ends in the file. shared.seams has its numbers for each conversation.
 type seams struct {
-	// Only the reader sets these: the seconds of the first and the last message that it has passed on.
-	begun       bool
-	first, last int64
-
-	mu         sync.Mutex
-	found      []seam // the first message that was found in each second; three prove an overlap
-	anyMissing bool   // a message was not found
+	position    uint64 // of the last message that was seen
+	first, last uint64 // the seconds of the first and of that message
+	missing     uint64 // the number of messages that were not found
+	found       uint64 // the number of seconds in which messages were found, up to seamsMax
+	// The first message that was found in each of these seconds.
+	seconds, lines [seamsMax]uint64
 }
 
-type seam struct {
-	second int64
-	file   string
-	line   int
+const (
+	seamsMax   = 3 // three seconds prove an overlap
+	seamsWords = 5 + 2*seamsMax
+)
+
+func seamsOf(w []uint64) seams {
+	return seams{w[0], w[1], w[2], w[3], w[4], [seamsMax]uint64(w[5:]), [seamsMax]uint64(w[5+seamsMax:])}
 }
 
-func (s *seams) pass(m message) {
-	if s.last = m.sentMs / 1000; !s.begun {
-		s.begun, s.first = true, s.last
+func (c seams) words() []uint64 {
+	return slices.Concat([]uint64{c.position, c.first, c.last, c.missing, c.found}, c.seconds[:], c.lines[:])
+}
+
+// overlaps reports whether the file repeats more of the conversation than a cut could explain.
+func (c seams) overlaps() bool {
+	return c.found > 1 && c.missing == 0 ||
+		slices.ContainsFunc(c.seconds[:c.found], func(second uint64) bool { return second != c.first && second != c.last })
+}
+
+// noteSeams takes those of the pending messages that the stream lacks.
+func (s *stream) noteSeams(missing []message) error {
+	key, words := keyOf(s.tenant, s.name), make([]uint64, seamsWords)
+	if _, err := s.shared.get(&s.shared.seams, key, words); err != nil {
+		return err
 	}
-}
-
-// noteFound takes the messages of a batch, and those of them that the stream lacks.
-func (s *seams) noteFound(batch, missing []message) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.anyMissing = s.anyMissing || len(missing) > 0
-	for _, m := range batch {
+	c := seamsOf(words)
+	c.missing += uint64(len(missing))
+	for _, m := range s.pending {
+		second := uint64(m.sentMs / 1000)
+		if c.position == 0 {
+			c.first = second
+		}
+		if m.position > c.position { // a batch may come again
+			c.position, c.last = m.position, second
+		}
 		if len(missing) > 0 && missing[0].position == m.position {
 			missing = missing[1:]
-		} else if len(s.found) < 3 && !slices.ContainsFunc(s.found, func(f seam) bool { return f.second == m.sentMs/1000 }) {
-			s.found = append(s.found, seam{m.sentMs / 1000, m.file, m.line})
+		} else if c.found < seamsMax && !slices.Contains(c.seconds[:c.found], second) {
+			c.seconds[c.found], c.lines[c.found] = second, uint64(m.line)
+			c.found++
 		}
 	}
+	return s.shared.put(&s.shared.seams, key, c.words()...)
 }
 
-// warnOfSeams warns of the messages that may be new although they were found. The reader and the workers must have ended.
-func (s *shared) warnOfSeams() {
-	if slices.ContainsFunc(s.seams.found, func(f seam) bool { return f.second != s.seams.first && f.second != s.seams.last }) ||
-		len(s.seams.found) == 2 && !s.seams.anyMissing {
-		return
+// warnOfSeams warns of the messages that may be new although they were found. In a file that repeats an earlier one, it spares
+// the conversations without new messages. The workers must have ended.
+func (s *shared) warnOfSeams(file string) error {
+	var found, missing uint64
+	repeats := false
+	err := s.seams.each(func(_ digest, words []uint64) error {
+		c := seamsOf(words)
+		found, missing, repeats = found+c.found, missing+c.missing, repeats || c.overlaps()
+		return nil
+	})
+	if err != nil || found > 1 && missing == 0 {
+		return err
 	}
 	var w Warning
-	for _, f := range s.seams.found {
-		w = s.warnings.add(f.file, f.line, seamWarning)
-	}
-	if w.Count > 0 && s.onWarning != nil {
+	err = s.seams.each(func(_ digest, words []uint64) error {
+		if c := seamsOf(words); !c.overlaps() && (c.missing > 0 || !repeats) {
+			for _, line := range c.lines[:c.found] {
+				w = s.warnings.add(file, int(line), seamWarning)
+			}
+		}
+		return nil
+	})
+	if slices.Sort(w.Lines); w.Count > 0 && s.onWarning != nil { // s.warnings shares the lines
 		s.onWarning(w)
 	}
+	return err
 }

@@ -55,6 +55,37 @@ func TestExportInPartsLosesNoMessageSilently(t *testing.T) {
 	c.expect(first+second, 0, 5, 0)
 }
 
+func TestPartsWithSeveralConversations(t *testing.T) {
+	const header = "conversation,from,ts,text\n"
+	const ask, photo, thanks = "x,101,1700000000,open?\n", "x,102,1700000060,\n", "x,101,1700000300,thanks\n"
+	const old, older = "y,101,1600000060,old\n", "y,101,1600000000,older\n"
+	for name, c := range map[string]struct {
+		before, file string
+		doubted      []int // lines
+	}{
+		"a cut between other conversations": {ask + photo, older + photo + thanks + old, []int{3}},
+		"a cut in each conversation":        {ask + photo + older, photo + thanks + older + old, []int{2, 4}},
+		"a cut beside a repetition":         {ask + photo + older + old, older + old + photo + thanks, []int{4}},
+		"a repeated file":                   {ask + old, ask + old, nil},
+		"a longer export":                   {ask + photo + old, ask + photo + thanks + old, nil},
+	} {
+		for _, sorted := range []bool{false, true} {
+			im := newMembersCase(t)
+			im.cfg.Conversation, im.cfg.MakeIDs, im.cfg.Continue, im.cfg.Sort = "", true, true, sorted
+			must(im.run(t.Context(), header+c.before))
+			var doubted []int
+			for _, w := range must(im.run(t.Context(), header+c.file)).Warnings {
+				if w.Text == seamWarning {
+					doubted = w.Lines
+				}
+			}
+			if !slices.Equal(doubted, c.doubted) {
+				t.Errorf("%s, sorted %v: the lines %v are doubted, want %v", name, sorted, doubted, c.doubted)
+			}
+		}
+	}
+}
+
 func TestExportsOfOtherPrograms(t *testing.T) {
 	const discord = `{"id": "11", "timestamp": "2023-11-14T08:00:00Z", "content": "open?", "author": {"id": "101", "roles": {"first": 7}}}`
 	const messenger = `{"participants": [], "messages": [{"sender_name": "ada", "timestamp_ms": 1699948860456, "content": "yes"}]}`

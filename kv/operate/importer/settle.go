@@ -49,8 +49,10 @@ func (s *stream) settle(ctx context.Context, ours bool) (err error) {
 	if err != nil {
 		return err
 	}
-	if s.cfg.MakeIDs && !ours {
-		s.shared.seams.noteFound(s.pending, missing)
+	if s.cfg.MakeIDs && !ours && !s.pending[0].mayChange { // the messages of Slack and Telegram keep their own ids
+		if err := s.noteSeams(missing); err != nil {
+			return err
+		}
 	}
 	found := s.takePending() - uint64(len(missing))
 	if ours {

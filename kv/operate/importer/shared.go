@@ -4,13 +4,12 @@ import "sync"
 
 // shared is what all workers use. It keeps in tables what would otherwise grow with the file (I4).
 type shared struct {
-	seams seams // has a lock of its own
-
 	onWarning func(Warning) // Config.OnWarning
 
 	mu       sync.Mutex // guards the rest; held during the reads and writes of temporary files
 	warnings warnings
 	parked   digestTable // the streams that no worker has in memory; see parking.go
+	seams    digestTable // with Config.MakeIDs: the seams of each conversation
 	index    digestTable // with Config.Continue: the records by stream and client id; see stream.indexKey
 	erased   digestTable // the senders whose records were erased, by stream; see stream.noteErased
 	example  Example
@@ -49,6 +48,7 @@ func (s *shared) put(t *digestTable, key digest, words ...uint64) error {
 // close frees the tables. The workers must have ended.
 func (s *shared) close() {
 	s.parked.close()
+	s.seams.close()
 	s.index.close()
 	s.reaches.close()
 	s.reachNames.close()
