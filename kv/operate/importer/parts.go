@@ -10,6 +10,8 @@ const (
 	// JoinHint says how to import an export that has several parts.
 	JoinHint = "if the export has several parts, join them in their order, and import them as one file: " +
 		"cat PART1 PART2 | vipkv import --file - --continue ..."
+	// Once a message was skipped, the next ones of its author and second have got ids that the joined parts give to others.
+	rejoinHint  = "if these are the joined parts, and one was imported alone before, import them into a new conversation"
 	seamWarning = "the message counts as imported before, but may be a new one with the same time, author and text; " + JoinHint
 )
 

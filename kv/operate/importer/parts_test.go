@@ -53,6 +53,17 @@ func TestExportInPartsLosesNoMessageSilently(t *testing.T) {
 	}
 	c.expect(first+second, 3, 2, 0)
 	c.expect(first+second, 0, 5, 0)
+
+	// The second photo is skipped, and the message after it gets its id.
+	c.cfg.Conversation, second = "d", header+photo+key
+	c.expect(first, 2, 0, 0)
+	c.expect(second, 1, 1, 0)
+	_, err := c.run(t.Context(), first+second)
+	if kind, hint := explain(err); kind != Mismatch || !strings.Contains(hint, "into a new conversation") {
+		t.Errorf("%v; %s", err, hint)
+	}
+	c.cfg.Conversation = "e"
+	c.expect(first+second, 4, 0, 0)
 }
 
 func TestPartsWithSeveralConversations(t *testing.T) {

@@ -164,7 +164,7 @@ func (s *stream) compare(m message, e indexEntry) error {
 		s.shared.warn(m, "the message has changed since it was imported; its record stays as it is")
 	case s.cfg.MakeIDs && !m.mayChange:
 		return s.mismatch(m, e.seq, "the stream has a message with the same time and author, but another body",
-			JoinHint+"; otherwise the message has changed, and vipkv stream read shows its record")
+			JoinHint+"; "+rejoinHint+"; otherwise the message has changed, and vipkv stream read shows its record")
 	default:
 		return s.mismatch(m, e.seq, fmt.Sprintf("the stream has client id %q with another body", m.clientID),
 			"a new message needs a client id that its conversation has not used; vipkv stream read shows the record")
