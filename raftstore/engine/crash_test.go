@@ -122,6 +122,11 @@ func TestCrashAtEveryFileOperation(t *testing.T) {
 		mu.Lock()
 		past.Add(past.Latest().Apply(b), sync)
 		mu.Unlock()
+		if step == storySteps/2 { // a purge replaces the write-ahead logs, and changes no key
+			if err := e.Purge(t.Context(), engine.Span{Start: keys.LogEntry(1, 0), End: keys.LogEntry(1, 1<<40)}); err != nil {
+				t.Fatal(err)
+			}
+		}
 	}
 	if err := e.Close(); err != nil {
 		t.Fatal(err)
