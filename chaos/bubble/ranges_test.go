@@ -18,6 +18,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/bubble"
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -94,24 +95,19 @@ func replicaNodes(r *vipkvpb.RangeInfo, except uint64) (nodes []int) {
 	return nodes
 }
 
-// rangesApart finds two of a tenant's ranges with a replica on one node. Neither the second nor the system range needs the
+// rangesApart finds two of a tenant's ranges that one node leads. Neither the second nor the system range needs the
 // other nodes of the first.
-func rangesApart(system *vipkvpb.RangeInfo, own observe.Ranges) (stalled, other *vipkvpb.RangeInfo, node uint64) {
+func rangesApart(system *vipkvpb.RangeInfo, own observe.Ranges, leader uint64) (stalled, other *vipkvpb.RangeInfo) {
 	for _, stalled := range own {
-		for _, p := range stalled.Replicas {
-			lost := replicaNodes(stalled, p.StoreId)
-			survives := func(r *vipkvpb.RangeInfo) bool {
-				return !slices.Contains(replicaNodes(r, 0), lost[0]) || !slices.Contains(replicaNodes(r, 0), lost[1])
-			}
-			for _, other := range own {
-				if survives(system) && !slices.Contains(lost, int(system.LeaderStore)) &&
-					survives(other) && slices.Contains(replicaNodes(other, 0), int(p.StoreId)) {
-					return stalled, other, p.StoreId
-				}
-			}
+		lost := replicaNodes(stalled, leader)
+		survives := func(r *vipkvpb.RangeInfo) bool {
+			return r.LeaderStore == leader && (!slices.Contains(replicaNodes(r, 0), lost[0]) || !slices.Contains(replicaNodes(r, 0), lost[1]))
+		}
+		if i := slices.IndexFunc(own, survives); i >= 0 && stalled.LeaderStore == leader && survives(system) {
+			return stalled, own[i]
 		}
 	}
-	return nil, nil, 0
+	return nil, nil
 }
 
 // A range loses its followers while many writes wait for it. Another range of the same leader and tenant shares its waves,
@@ -122,7 +118,10 @@ func TestStalledRangeStopsNoOtherOfItsLeader(t *testing.T) {
 	}
 	inBubble(t, func(t *testing.T) {
 		ctx := t.Context()
-		c, err := bubble.New(ctx, 5, options(t))
+		const leader = 1
+		labelled := options(t)
+		labelled.Amend = func(n int, cfg *node.Config) { cfg.Locality = map[string]string{"name": fmt.Sprint("n", n)} }
+		c, err := bubble.New(ctx, 5, labelled)
 		must(t, err)
 		credential, err := c.NewTenant(ctx, "acme")
 		must(t, err)
@@ -134,18 +133,19 @@ func TestStalledRangeStopsNoOtherOfItsLeader(t *testing.T) {
 		}
 		starts, err := c.SplitAndWait(ctx, "acme", at...)
 		must(t, err)
+		// The placement driver would undo a mere transfer within a second, and each move of a leader interrupts its range.
+		pinned := &vipkvpb.PlacementPolicy{Leaders: map[string]string{"name": fmt.Sprint("n", leader)}}
+		sure(admin.PlaceTenant(ctx, "acme", pinned))(t)
+		sure(admin.PlaceSystemRange(ctx, pinned))(t)
 		time.Sleep(time.Minute) // the replicas are spread
 		ranges, err := c.WaitLeaders(ctx)
 		must(t, err)
-		stalled, other, leader := rangesApart(ranges[0], ranges.StartingAt(starts))
+		stalled, other := rangesApart(ranges[0], ranges.StartingAt(starts), leader)
 		if stalled == nil {
 			t.Fatalf("the replicas are not spread: %v", ranges)
 		}
 		keyOf := func(r *vipkvpb.RangeInfo, n int) []byte {
 			return fmt.Append(slices.Clone(r.Start[keys.TenantLength+1:]), n)
-		}
-		for _, r := range []*vipkvpb.RangeInfo{stalled, other} {
-			must(t, admin.TransferLeader(ctx, r.Id, leader))
 		}
 		o := c.ClientOptions()
 		o.Endpoints, o.Credential = o.Endpoints[leader-1:leader], credential
@@ -170,8 +170,8 @@ func TestStalledRangeStopsNoOtherOfItsLeader(t *testing.T) {
 		deliver(keyOf(other, -1))
 
 		for _, n := range replicaNodes(stalled, leader) {
-			c.Net.Cut(c.Addr(int(leader)), c.Addr(n))
-			c.Net.Cut(c.Addr(n), c.Addr(int(leader)))
+			c.Net.Cut(c.Addr(leader), c.Addr(n))
+			c.Net.Cut(c.Addr(n), c.Addr(leader))
 		}
 		cutAt, longest := time.Now(), time.Duration(0)
 		for n := range 100 {
@@ -192,5 +192,8 @@ func TestStalledRangeStopsNoOtherOfItsLeader(t *testing.T) {
 			t.Error("the other range has waited")
 		}
 		c.Net.HealAll()
+		if after := sure(c.WaitLeaders(ctx))(t).StartingAt([][]byte{other.Start})[0]; after.Term != other.Term {
+			t.Errorf("the other range has changed its leader: %v, and before %v", after, other)
+		}
 	})
 }
