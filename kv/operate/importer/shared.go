@@ -9,6 +9,7 @@ type shared struct {
 	mu       sync.Mutex // guards the rest; held during the reads and writes of temporary files
 	warnings warnings
 	parked   digestTable // the streams that no worker has in memory; see parking.go
+	seams    digestTable // with Config.MakeIDs: the seams of each conversation
 	index    digestTable // with Config.Continue: the records by stream and client id; see stream.indexKey
 	erased   digestTable // the senders whose records were erased, by stream; see stream.noteErased
 	example  Example
@@ -47,6 +48,7 @@ func (s *shared) put(t *digestTable, key digest, words ...uint64) error {
 // close frees the tables. The workers must have ended.
 func (s *shared) close() {
 	s.parked.close()
+	s.seams.close()
 	s.index.close()
 	s.reaches.close()
 	s.reachNames.close()
