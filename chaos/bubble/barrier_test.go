@@ -46,3 +46,33 @@ func TestBarrierHoldsOneTenant(t *testing.T) {
 		must(t, c.Close())
 	})
 }
+
+func TestRaisedHistoryAdmitsNoBarrierForVersionsThatAreGone(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		o, ctx, key, history := options(t), t.Context(), []byte("k"), 15*time.Second
+		o.Tune = func(n *node.Tunables) { n.History = history }
+		c := sure(bubble.New(ctx, 1, o))(t)
+		defer func() { must(t, c.Close()) }()
+		acme, admin := sure(c.Tenant(ctx, "acme"))(t), sure(c.Admin(ctx))(t)
+		gone := sure(acme.Put(ctx, key, []byte("gone"), client.PutOptions{}))(t).Version
+		sure(acme.Delete(ctx, key, client.DeleteOptions{}))(t)
+		time.Sleep(2 * history)
+		kept := sure(acme.Put(ctx, key, []byte("kept"), client.PutOptions{}))(t).Version
+		sure(acme.Delete(ctx, key, client.DeleteOptions{}))(t)
+		must(t, c.Stop(1))
+		history = 150 * time.Second
+		must(t, c.Start(1))
+		for _, then := range []func(){func() {}, func() { time.Sleep(40 * time.Second) }, func() {
+			must(t, admin.SetTenantHistory(ctx, "acme", time.Hour))
+		}} {
+			then()
+			_, err := acme.GetAt(ctx, key, gone)
+			fails(t, err, "too far in the past")
+			fails(t, acme.SetBarrier(ctx, "late", gone, time.Hour), "too far in the past")
+		}
+		must(t, acme.SetBarrier(ctx, "export", kept, time.Hour))
+		if item := sure(acme.GetAt(ctx, key, kept))(t); string(item.Value) != "kept" {
+			t.Errorf("got %q at the barrier", item.Value)
+		}
+	})
+}

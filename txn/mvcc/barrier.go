@@ -64,11 +64,35 @@ func PlainSafePoint(now proto.Timestamp, historyMillis int64, r *internalpb.Barr
 	return min(safe, max(SafePoint(now, min(r.HistoryMs, now.Physical()), nil), proto.Timestamp(r.HistoryFrom)))
 }
 
+// RecordedHistory returns how long the cluster has kept all versions at the timestamp now, in milliseconds. r is the system
+// tenant's record, whose history is the cluster's setting. After that was raised, the result grows only as time passes.
+func RecordedHistory(now proto.Timestamp, r *internalpb.BarriersRecord) int64 {
+	return min(r.HistoryMs, now.Physical()-proto.Timestamp(r.HistoryFrom).Physical())
+}
+
+// keptHistory returns Env.HistoryMillis, or less if that was raised and older versions may be gone (I10).
+func (e *eval) keptHistory() (int64, error) {
+	record, _, err := e.readBarriers(barriersKey(uint32(proto.SystemTenant)), uint32(proto.SystemTenant))
+	if err != nil || record.HistoryMs == 0 {
+		return e.HistoryMillis, err
+	}
+	return min(e.HistoryMillis, RecordedHistory(e.Now, record)), nil
+}
+
+// initBarriersWrite makes c a write of a tenant's record that may call keptHistory, and returns the record's key.
+func (c *Command) initBarriersWrite(tenant uint32) []byte {
+	key := barriersKey(tenant)
+	if c.initWrite(nil, nil, key); tenant != uint32(proto.SystemTenant) {
+		c.Spans = append(c.Spans, pointSpan(barriersKey(uint32(proto.SystemTenant)), false))
+	}
+	return key
+}
+
 func (c *Command) barriers(r *internalpb.TenantBarriersRequest) error {
 	switch s := r.Set; {
 	case c.Tenant != proto.SystemTenant:
 		return rpcerr.Invalid("barriers", "can be accessed only as the system tenant")
-	case r.GetHistoryMs() < 0 || r.GetHistoryMs() > maxBarrierMillis:
+	case r.GetHistoryMs() < 0 || r.GetHistoryMs() > maxBarrierMillis && r.Tenant != uint32(proto.SystemTenant):
 		return rpcerr.Invalid("history_ms", "must be between 0 and 7 days")
 	case s == nil:
 	case s.Owner == "" || len(s.Owner) > maxOwnerBytes:
@@ -78,8 +102,7 @@ func (c *Command) barriers(r *internalpb.TenantBarriersRequest) error {
 	case s.TtlMs <= 0:
 		return rpcerr.Invalid("ttl_ms", "must be positive")
 	}
-	key := barriersKey(r.Tenant)
-	c.initWrite(nil, nil, key)
+	key := c.initBarriersWrite(r.Tenant)
 	if r.Set != nil {
 		c.Written = r.Set
 	} else if r.Release != nil {
@@ -98,13 +121,17 @@ func (e *eval) barriers(
 	if err != nil {
 		return nil, err
 	}
+	history, err := e.keptHistory()
+	if err != nil {
+		return nil, err
+	}
 	record := gproto.CloneOf(before)
 	if r.Set != nil {
-		err = e.setBarrier(record, r.Set)
+		err = e.setBarrier(record, r.Set, TenantSafePoint(e.Now, history, record))
 	} else if r.Release != nil {
 		releaseBarrier(record, r.Release)
 	} else if r.HistoryMs != nil && *r.HistoryMs != record.HistoryMs {
-		record.HistoryMs, record.HistoryFrom = *r.HistoryMs, uint64(TenantSafePoint(e.Now, e.HistoryMillis, record))
+		record.HistoryMs, record.HistoryFrom = *r.HistoryMs, uint64(TenantSafePoint(e.Now, history, record))
 	}
 	if err == nil && !gproto.Equal(record, before) {
 		if err = e.throttleBarriers(&last); err == nil {
@@ -112,7 +139,7 @@ func (e *eval) barriers(
 		}
 	}
 	return &vipkvpb.BarriersResponse{Barriers: record.Barriers, HistoryMs: record.HistoryMs,
-		SafePoint: uint64(TenantSafePoint(e.Now, e.HistoryMillis, record))}, err
+		SafePoint: uint64(TenantSafePoint(e.Now, history, record))}, err
 }
 
 func barriersKey(tenant uint32) []byte {
@@ -162,10 +189,9 @@ func releaseBarrier(record *internalpb.BarriersRecord, r *vipkvpb.ReleaseBarrier
 	}
 }
 
-// setBarrier adds a barrier to the record, or renews it. It refuses a barrier below the tenant's safe point (I10).
-func (e *eval) setBarrier(record *internalpb.BarriersRecord, r *vipkvpb.SetBarrierRequest) error {
+// setBarrier adds a barrier to the record, or renews it. It refuses a barrier below safe, the tenant's safe point (I10).
+func (e *eval) setBarrier(record *internalpb.BarriersRecord, r *vipkvpb.SetBarrierRequest, safe proto.Timestamp) error {
 	at, now := proto.Timestamp(r.At), e.Now.Physical()
-	safe := TenantSafePoint(e.Now, e.HistoryMillis, record)
 	switch i := slices.IndexFunc(record.Barriers, isBarrier(r.Owner, r.At)); {
 	case at < safe:
 		return belowSafePoint(at, safe)

@@ -236,6 +236,7 @@
 //	I10. A tenant's safe point (SafePoint) never decreases. A new barrier is accepted only if it is at or above the safe
 //	    point at the time of the barrier's commit. So the barrier is also at or above every safe point that was
 //	    computed before it existed. A consumer's hold is raised to the safe point instead of being refused.
+//	    That also holds when the cluster's history is raised, because the system tenant's record says since when (RecordedHistory).
 //	I11. A write to a stream that has succeeded gets the same answer, and has no further effect, for as long as its
 //	    request id is accepted. That holds after every later change of the stream, also its deletion (Env.Lifecycle).
 //	    Only the version of an append may be missing, if its first record lies in another range by then.

@@ -53,8 +53,7 @@ func (c *Command) holds(r *internalpb.TenantHoldsRequest) error {
 			return err
 		}
 	}
-	key := barriersKey(r.Tenant)
-	c.initWrite(nil, nil, key)
+	key := c.initBarriersWrite(r.Tenant)
 	c.run = func(e *eval) (gproto.Message, error) { return e.holds(key, r) }
 	return nil
 }
@@ -65,8 +64,12 @@ func (e *eval) holds(key []byte, r *internalpb.TenantHoldsRequest) (*internalpb.
 	if err != nil {
 		return nil, err
 	}
+	history, err := e.keptHistory()
+	if err != nil {
+		return nil, err
+	}
 	record := gproto.CloneOf(before)
-	safe := TenantSafePoint(e.Now, e.HistoryMillis, before)
+	safe := TenantSafePoint(e.Now, history, before)
 	record.Consumers = slices.DeleteFunc(record.Consumers, func(h *internalpb.ConsumerHold) bool {
 		return slices.ContainsFunc(r.Release, func(name []byte) bool { return bytes.Equal(name, h.Name) }) &&
 			!changedSince(r.Seen, before.Consumers, h.Name)
@@ -84,12 +87,12 @@ func (e *eval) holds(key []byte, r *internalpb.TenantHoldsRequest) (*internalpb.
 			return nil, err
 		}
 	}
-	e.yield(record, r)
+	e.yield(record, r, PlainSafePoint(e.Now, history, record))
 	if !gproto.Equal(record, before) {
 		err = e.writeBarriers(key, &last, record)
 	}
 	return &internalpb.TenantHoldsResponse{Consumers: record.Consumers, NowMs: e.Now.Physical(),
-		SafePoint: uint64(TenantSafePoint(e.Now, e.HistoryMillis, record))}, err
+		SafePoint: uint64(TenantSafePoint(e.Now, history, record))}, err
 }
 
 // changedSince reports whether seen has a hold of that name which is not among the stored ones.
@@ -129,10 +132,9 @@ func (e *eval) setHold(record *internalpb.BarriersRecord, h *internalpb.Consumer
 	return nil
 }
 
-// yield ends the holds that the request names. It spares the consumers that are within the tenant's history, because
-// their holds keep nothing.
-func (e *eval) yield(record *internalpb.BarriersRecord, r *internalpb.TenantHoldsRequest) {
-	plain := PlainSafePoint(e.Now, e.HistoryMillis, record)
+// yield ends the holds that the request names. It spares the consumers that are within the tenant's history, which begins
+// at plain, because their holds keep nothing.
+func (e *eval) yield(record *internalpb.BarriersRecord, r *internalpb.TenantHoldsRequest, plain proto.Timestamp) {
 	for _, h := range record.Consumers {
 		if Holding(h, e.Now.Physical()) && h.HeldFrom <= r.YieldConsumers && h.HeldFrom < uint64(plain) {
 			h.Yielded = true

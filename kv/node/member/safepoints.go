@@ -9,6 +9,9 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/safepoint"
 	"github.com/vipkv/vipkv/proto/version"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/coordinator"
 )
 
 // safePoints are the safe points of all tenants at one timestamp.
@@ -26,6 +29,17 @@ func (c *collector) safePoints(ctx context.Context, now proto.Timestamp) (s safe
 		c.latest.Store(&s)
 	}
 	return s, err
+}
+
+// recordHistory stores this node's history as the cluster's, so that a raised setting admits no barrier for versions that are gone.
+// Only the leader of the system range calls it, because the nodes' settings differ until all have restarted.
+func (c *collector) recordHistory(ctx context.Context) error {
+	if !c.version.Open(version.Outcomes) {
+		return nil
+	}
+	_, err := coordinator.Execute[*vipkvpb.BarriersResponse](ctx, c.system.Router.Send, proto.SystemTenant,
+		&internalpb.TenantBarriersRequest{Tenant: uint32(proto.SystemTenant), HistoryMs: new(c.history.Milliseconds())})
+	return err
 }
 
 // forSpan returns the safe points for a range. If it cannot have them in at most partsMax parts, then some tenants delay

@@ -37,6 +37,8 @@ type SafePoints struct {
 	Plain safepoint.Points // also by the tenant's history and barriers
 	Own   safepoint.Points // also by the holds of its consumers
 	All   safepoint.Points // also by the holds of backup jobs
+
+	RecordedMs int64 // the cluster's history in the system tenant's record; 0: none
 }
 
 // Read returns the safe points at the timestamp now, which must have been taken from the oracle before the call. Then a
@@ -83,11 +85,15 @@ func ofUnfinished(jobs []*internalpb.HoldRecord) (holds []*internalpb.HoldRecord
 
 // At computes the safe points from the records of tenants and of backup jobs.
 func At(now proto.Timestamp, history time.Duration, records []*internalpb.BarriersRecord, jobs []*internalpb.HoldRecord) *SafePoints {
-	s := &SafePoints{Usual: mvcc.SafePoint(now, history.Milliseconds(), nil)}
 	recordOf := map[uint32]*internalpb.BarriersRecord{}
 	for _, r := range records {
 		recordOf[r.Tenant] = r
 	}
+	cluster := recordOf[uint32(proto.SystemTenant)]
+	if cluster != nil { // barriers are accepted by this record, while this node may still have a shorter setting
+		history = max(history, time.Duration(mvcc.RecordedHistory(now, cluster))*time.Millisecond)
+	}
+	s := &SafePoints{Usual: mvcc.SafePoint(now, history.Milliseconds(), nil), RecordedMs: cluster.GetHistoryMs()}
 	backups := gather(now, jobs)
 	// The safe points change only at a tenant that some record names, and at the next one.
 	var borders []uint32
