@@ -81,7 +81,7 @@ func (a *Authenticator) checkTenant(ctx context.Context, p *authz.Principal) (re
 	case err != nil:
 		return nil, err
 	}
-	*p = p.WithHistoryFrom(record.HistoryFrom).WithSwapped(len(record.Successions) > 0).WithBranch(branchOf(record), Elsewhere(record.PairRole))
+	*p = p.WithHistoryFrom(record.HistoryFrom).WithSwapped(hasSwapped(record)).WithBranch(branchOf(record), Elsewhere(record.PairRole))
 	if record.PairRole != unpaired {
 		*p = p.WithGeneration(record.Generation)
 	}

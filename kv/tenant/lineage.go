@@ -43,6 +43,7 @@ func fieldOwners() map[protoreflect.Name]owner {
 		"eras":       ofData,
 		"past":       ofData,
 		"pair_role":  ofData,
+		"swapped":    ofData,
 
 		"name":     ofCustomer,
 		"quota":    ofCustomer,
@@ -80,6 +81,11 @@ func (r *Registry) succeed(old, by *internalpb.TenantRecord, at proto.Timestamp,
 			swapField(a, b, a.Descriptor().Fields().ByName(name))
 		}
 	}
+}
+
+// hasSwapped reports whether a tenant has taken part in a replacement, in this cluster or in a former primary.
+func hasSwapped(record *internalpb.TenantRecord) bool {
+	return len(record.Successions) > 0 || record.Swapped
 }
 
 func swapField(a, b protoreflect.Message, f protoreflect.FieldDescriptor) {

@@ -21,7 +21,7 @@ import (
 func fieldIsCopied() map[protoreflect.Name]bool {
 	return map[protoreflect.Name]bool{
 		"phase": true, "created_ms": true, "keys": true, "quota": true, "keep_ms": true, "origin": true,
-		"history_from": true, "past": true, "branch": true, "eras": true,
+		"history_from": true, "past": true, "branch": true, "eras": true, "swapped": true,
 
 		"id": false, "customer": false, "successions": false, // these have ids of their own cluster
 		"name": false, "suspended_for_swap": false, // these do not change while the tenant is paired
@@ -219,6 +219,7 @@ func (r *Registry) RecordsFor(ctx context.Context, t proto.TenantID) (c *interna
 	if c.Tenant, err = r.WithStarts(ctx, t); err != nil {
 		return nil, err
 	}
+	c.Tenant.Swapped = hasSwapped(c.Tenant)
 	if c.Access, err = r.readAccess(ctx, c.Tenant); err != nil {
 		return nil, err
 	}

@@ -2456,6 +2456,7 @@ type StatusResponse struct {
 	Ancestors           []*ClusterAncestor    `protobuf:"bytes,14,rep,name=ancestors,proto3" json:"ancestors,omitempty"`                                                // the cluster's lineage, newest first
 	Standby             *StandbySummary       `protobuf:"bytes,18,opt,name=standby,proto3" json:"standby,omitempty"`                                                    // absent if the cluster has no peer
 	ExpiringCredentials []*ExpiringCredential `protobuf:"bytes,23,rep,name=expiring_credentials,json=expiringCredentials,proto3" json:"expiring_credentials,omitempty"` // the first 100, ordered by expiry
+	LeadMs              int64                 `protobuf:"varint,81,opt,name=lead_ms,json=leadMs,proto3" json:"lead_ms,omitempty"`                                       // how far the cluster's time is ahead of its calendar, after wrong clocks
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -2614,6 +2615,13 @@ func (x *StatusResponse) GetExpiringCredentials() []*ExpiringCredential {
 		return x.ExpiringCredentials
 	}
 	return nil
+}
+
+func (x *StatusResponse) GetLeadMs() int64 {
+	if x != nil {
+		return x.LeadMs
+	}
+	return 0
 }
 
 type TransferLeaderRequest struct {
@@ -3607,7 +3615,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x12ListRangesResponse\x12+\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x13.vipkv.v1.RangeInfoR\x06ranges\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\fR\x04next\"\x0f\n" +
-	"\rStatusRequest\"\x80\x06\n" +
+	"\rStatusRequest\"\x99\x06\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x18\n" +
@@ -3628,7 +3636,8 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\bsurvival\x18\r \x01(\v2\x12.vipkv.v1.SurvivalR\bsurvival\x127\n" +
 	"\tancestors\x18\x0e \x03(\v2\x19.vipkv.v1.ClusterAncestorR\tancestors\x122\n" +
 	"\astandby\x18\x12 \x01(\v2\x18.vipkv.v1.StandbySummaryR\astandby\x12O\n" +
-	"\x14expiring_credentials\x18\x17 \x03(\v2\x1c.vipkv.v1.ExpiringCredentialR\x13expiringCredentials\"M\n" +
+	"\x14expiring_credentials\x18\x17 \x03(\v2\x1c.vipkv.v1.ExpiringCredentialR\x13expiringCredentials\x12\x17\n" +
+	"\alead_ms\x18Q \x01(\x03R\x06leadMs\"M\n" +
 	"\x15TransferLeaderRequest\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\x04R\astoreId\"\x18\n" +

@@ -1330,7 +1330,7 @@ func (x *StreamConflict) GetDuplicateSeq() uint64 {
 type RequestOutsideWindow struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NowMs         int64                  `protobuf:"varint,1,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`                  // the cluster's time in milliseconds since 1970
-	IssuedMs      int64                  `protobuf:"varint,2,opt,name=issued_ms,json=issuedMs,proto3" json:"issued_ms,omitempty"`         // the time in the id
+	IssuedMs      int64                  `protobuf:"varint,2,opt,name=issued_ms,json=issuedMs,proto3" json:"issued_ms,omitempty"`         // the time in the id; that of a client id may include the cluster's lead
 	AgeMaxMs      int64                  `protobuf:"varint,3,opt,name=age_max_ms,json=ageMaxMs,proto3" json:"age_max_ms,omitempty"`       // older ids are refused
 	AheadMaxMs    int64                  `protobuf:"varint,4,opt,name=ahead_max_ms,json=aheadMaxMs,proto3" json:"ahead_max_ms,omitempty"` // ids further in the future are refused
 	ClientId      bool                   `protobuf:"varint,5,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`         // the id is a record's client id, not the request id

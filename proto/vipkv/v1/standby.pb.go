@@ -716,6 +716,7 @@ func (x *VerifyStandbyResponse) GetDifferences() []string {
 type SwitchStandbyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tenants       *TenantChoice          `protobuf:"bytes,1,opt,name=tenants,proto3" json:"tenants,omitempty"`
+	AdvanceClock  bool                   `protobuf:"varint,2,opt,name=advance_clock,json=advanceClock,proto3" json:"advance_clock,omitempty"` // if the primary's time is more than 10 s ahead, set this cluster's time forward to it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -755,6 +756,13 @@ func (x *SwitchStandbyRequest) GetTenants() *TenantChoice {
 		return x.Tenants
 	}
 	return nil
+}
+
+func (x *SwitchStandbyRequest) GetAdvanceClock() bool {
+	if x != nil {
+		return x.AdvanceClock
+	}
+	return false
 }
 
 type PromoteStandbyRequest struct {
@@ -1532,9 +1540,10 @@ const file_vipkv_v1_standby_proto_rawDesc = "" +
 	"\x06resume\x18\x01 \x01(\fR\x06resume\x12\x12\n" +
 	"\x04rows\x18\x02 \x01(\x04R\x04rows\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12 \n" +
-	"\vdifferences\x18\x04 \x03(\tR\vdifferences\"H\n" +
+	"\vdifferences\x18\x04 \x03(\tR\vdifferences\"m\n" +
 	"\x14SwitchStandbyRequest\x120\n" +
-	"\atenants\x18\x01 \x01(\v2\x16.vipkv.v1.TenantChoiceR\atenants\"\xa5\x01\n" +
+	"\atenants\x18\x01 \x01(\v2\x16.vipkv.v1.TenantChoiceR\atenants\x12#\n" +
+	"\radvance_clock\x18\x02 \x01(\bR\fadvanceClock\"\xa5\x01\n" +
 	"\x15PromoteStandbyRequest\x120\n" +
 	"\atenants\x18\x01 \x01(\v2\x16.vipkv.v1.TenantChoiceR\atenants\x12\x1f\n" +
 	"\vaccept_loss\x18\x02 \x01(\bR\n" +

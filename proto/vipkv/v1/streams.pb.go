@@ -79,7 +79,7 @@ type Record struct {
 	// For Append only: when the client id was made, in milliseconds since 1970; 0: unknown. With it, a record that
 	// arrives too late to be recognised is refused (RequestOutsideWindow) instead of being appended twice. Then look
 	// for the client id in the stream, and append the record without this time if it is missing. A time more than a
-	// second in the future, by the cluster's time, is refused too.
+	// second in the future, by the cluster's calendar, is refused too.
 	ClientIdMs      int64       `protobuf:"varint,5,opt,name=client_id_ms,json=clientIdMs,proto3" json:"client_id_ms,omitempty"`
 	State           RecordState `protobuf:"varint,6,opt,name=state,proto3,enum=vipkv.v1.RecordState" json:"state,omitempty"`                  // set by the store
 	AppendedVersion uint64      `protobuf:"varint,7,opt,name=appended_version,json=appendedVersion,proto3" json:"appended_version,omitempty"` // set by the store for a replaced or redacted record: the Append's version

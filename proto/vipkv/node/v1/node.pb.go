@@ -3226,15 +3226,16 @@ type HeartbeatResponse struct {
 	// cluster_ms for request ids, but must not remember it.
 	ClusterMsProvisional bool `protobuf:"varint,7,opt,name=cluster_ms_provisional,json=clusterMsProvisional,proto3" json:"cluster_ms_provisional,omitempty"`
 	// The driver has ignored a heartbeat with changes_only, because it lacks the previous one.
-	WantsAll  bool                 `protobuf:"varint,8,opt,name=wants_all,json=wantsAll,proto3" json:"wants_all,omitempty"`
-	LeadMs    int64                `protobuf:"varint,40,opt,name=lead_ms,json=leadMs,proto3" json:"lead_ms,omitempty"`          // cluster_ms minus the cluster's calendar
-	AheadMs   *int64               `protobuf:"varint,41,opt,name=ahead_ms,json=aheadMs,proto3,oneof" json:"ahead_ms,omitempty"` // how far cluster_ms is ahead of the nodes' clocks; absent: too few have reported
-	Health    *ClusterHealth       `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
-	Standing  *Standing            `protobuf:"bytes,21,opt,name=standing,proto3" json:"standing,omitempty"`   // of the sender; an older driver sends none
-	Capacity  *v1.CapacityResponse `protobuf:"bytes,26,opt,name=capacity,proto3" json:"capacity,omitempty"`   // only in the answer to a LoadReport
-	Slow      bool                 `protobuf:"varint,27,opt,name=slow,proto3" json:"slow,omitempty"`          // the sender counts as starved of CPU, and leads nothing
-	Exclusive *ExclusivePool       `protobuf:"bytes,50,opt,name=exclusive,proto3" json:"exclusive,omitempty"` // absent: the sender accepts the calls of all tenants
-	Hurry     bool                 `protobuf:"varint,51,opt,name=hurry,proto3" json:"hurry,omitempty"`        // a load waits for steps, so the next heartbeat should come early
+	WantsAll    bool                 `protobuf:"varint,8,opt,name=wants_all,json=wantsAll,proto3" json:"wants_all,omitempty"`
+	LeadMs      int64                `protobuf:"varint,40,opt,name=lead_ms,json=leadMs,proto3" json:"lead_ms,omitempty"`                  // cluster_ms minus the cluster's calendar
+	LeadSinceMs int64                `protobuf:"varint,81,opt,name=lead_since_ms,json=leadSinceMs,proto3" json:"lead_since_ms,omitempty"` // as in OracleRecord
+	AheadMs     *int64               `protobuf:"varint,41,opt,name=ahead_ms,json=aheadMs,proto3,oneof" json:"ahead_ms,omitempty"`         // how far cluster_ms is ahead of the nodes' clocks; absent: too few have reported
+	Health      *ClusterHealth       `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
+	Standing    *Standing            `protobuf:"bytes,21,opt,name=standing,proto3" json:"standing,omitempty"`   // of the sender; an older driver sends none
+	Capacity    *v1.CapacityResponse `protobuf:"bytes,26,opt,name=capacity,proto3" json:"capacity,omitempty"`   // only in the answer to a LoadReport
+	Slow        bool                 `protobuf:"varint,27,opt,name=slow,proto3" json:"slow,omitempty"`          // the sender counts as starved of CPU, and leads nothing
+	Exclusive   *ExclusivePool       `protobuf:"bytes,50,opt,name=exclusive,proto3" json:"exclusive,omitempty"` // absent: the sender accepts the calls of all tenants
+	Hurry       bool                 `protobuf:"varint,51,opt,name=hurry,proto3" json:"hurry,omitempty"`        // a load waits for steps, so the next heartbeat should come early
 	// If one of these is absent, the node keeps what it has. A driver of version 1 sends neither.
 	Version       *VersionRecord  `protobuf:"bytes,30,opt,name=version,proto3" json:"version,omitempty"`
 	Settings      *SettingsRecord `protobuf:"bytes,31,opt,name=settings,proto3" json:"settings,omitempty"` // only if its revision is above the sender's
@@ -3331,6 +3332,13 @@ func (x *HeartbeatResponse) GetWantsAll() bool {
 func (x *HeartbeatResponse) GetLeadMs() int64 {
 	if x != nil {
 		return x.LeadMs
+	}
+	return 0
+}
+
+func (x *HeartbeatResponse) GetLeadSinceMs() int64 {
+	if x != nil {
+		return x.LeadSinceMs
 	}
 	return 0
 }
@@ -4911,7 +4919,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
 	"\x05start\x18\x03 \x01(\fR\x05start\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\x04R\aversion\x12\x16\n" +
-	"\x06merged\x18\x05 \x01(\bR\x06merged\"\xba\x06\n" +
+	"\x06merged\x18\x05 \x01(\bR\x06merged\"\xde\x06\n" +
 	"\x11HeartbeatResponse\x12-\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x17.vipkv.node.v1.NodeInfoR\x05nodes\x12\"\n" +
 	"\rnode_of_store\x18\x02 \x03(\x04R\vnodeOfStore\x120\n" +
@@ -4922,7 +4930,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\amembers\x18\x06 \x03(\v2\x1a.vipkv.node.v1.MemberStateR\amembers\x124\n" +
 	"\x16cluster_ms_provisional\x18\a \x01(\bR\x14clusterMsProvisional\x12\x1b\n" +
 	"\twants_all\x18\b \x01(\bR\bwantsAll\x12\x17\n" +
-	"\alead_ms\x18( \x01(\x03R\x06leadMs\x12\x1e\n" +
+	"\alead_ms\x18( \x01(\x03R\x06leadMs\x12\"\n" +
+	"\rlead_since_ms\x18Q \x01(\x03R\vleadSinceMs\x12\x1e\n" +
 	"\bahead_ms\x18) \x01(\x03H\x00R\aaheadMs\x88\x01\x01\x124\n" +
 	"\x06health\x18\x14 \x01(\v2\x1c.vipkv.node.v1.ClusterHealthR\x06health\x123\n" +
 	"\bstanding\x18\x15 \x01(\v2\x17.vipkv.node.v1.StandingR\bstanding\x126\n" +

@@ -266,11 +266,14 @@ type PairRecord struct {
 	Reason       string                 `protobuf:"bytes,19,opt,name=reason,proto3" json:"reason,omitempty"`                                                                             // why it is STALE
 	Whole        bool                   `protobuf:"varint,20,opt,name=whole,proto3" json:"whole,omitempty"`                                                                              // the first copy is known to be finished
 	// These fields are behind the gate version.Readiness.
-	MaxLagMs      int64  `protobuf:"varint,45,opt,name=max_lag_ms,json=maxLagMs,proto3" json:"max_lag_ms,omitempty"` // see AddStandbyRequest
-	Bounded       bool   `protobuf:"varint,46,opt,name=bounded,proto3" json:"bounded,omitempty"`                     // primary: max_lag_ms is enforced
-	Kept          bool   `protobuf:"varint,47,opt,name=kept,proto3" json:"kept,omitempty"`                           // a stale or superseded copy that stays until a new one is complete
-	Replaces      uint32 `protobuf:"varint,48,opt,name=replaces,proto3" json:"replaces,omitempty"`                   // for that new copy, the kept tenant; until it takes its place, it has another name and no records
-	Erasing       bool   `protobuf:"varint,60,opt,name=erasing,proto3" json:"erasing,omitempty"`                     // a stale or superseded copy whose ranges accept erasures
+	MaxLagMs int64  `protobuf:"varint,45,opt,name=max_lag_ms,json=maxLagMs,proto3" json:"max_lag_ms,omitempty"` // see AddStandbyRequest
+	Bounded  bool   `protobuf:"varint,46,opt,name=bounded,proto3" json:"bounded,omitempty"`                     // primary: max_lag_ms is enforced
+	Kept     bool   `protobuf:"varint,47,opt,name=kept,proto3" json:"kept,omitempty"`                           // a stale or superseded copy that stays until a new one is complete
+	Replaces uint32 `protobuf:"varint,48,opt,name=replaces,proto3" json:"replaces,omitempty"`                   // for that new copy, the kept tenant; until it takes its place, it has another name and no records
+	Erasing  bool   `protobuf:"varint,60,opt,name=erasing,proto3" json:"erasing,omitempty"`                     // a stale or superseded copy whose ranges accept erasures
+	// These fields are behind the gate version.Outcomes. A switch sets them if both clusters have the same lead.
+	DatedFromMs   int64 `protobuf:"varint,81,opt,name=dated_from_ms,json=datedFromMs,proto3" json:"dated_from_ms,omitempty"` // the calendar at the last jump of the tenant's time, in any cluster
+	LeadSinceMs   int64 `protobuf:"varint,82,opt,name=lead_since_ms,json=leadSinceMs,proto3" json:"lead_since_ms,omitempty"` // that of this cluster's OracleRecord at the switch; dated_from_ms counts while the two are equal
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -485,6 +488,20 @@ func (x *PairRecord) GetErasing() bool {
 		return x.Erasing
 	}
 	return false
+}
+
+func (x *PairRecord) GetDatedFromMs() int64 {
+	if x != nil {
+		return x.DatedFromMs
+	}
+	return 0
+}
+
+func (x *PairRecord) GetLeadSinceMs() int64 {
+	if x != nil {
+		return x.LeadSinceMs
+	}
+	return 0
 }
 
 type PairList struct {
@@ -1340,7 +1357,7 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\x06report\x18( \x01(\v2\x19.vipkv.node.v1.SiteReportR\x06report\x1a:\n" +
 	"\fRevokedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xe2\a\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xaa\b\n" +
 	"\n" +
 	"PairRecord\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
@@ -1377,7 +1394,9 @@ const file_vipkv_node_v1_pair_proto_rawDesc = "" +
 	"\abounded\x18. \x01(\bR\abounded\x12\x12\n" +
 	"\x04kept\x18/ \x01(\bR\x04kept\x12\x1a\n" +
 	"\breplaces\x180 \x01(\rR\breplaces\x12\x18\n" +
-	"\aerasing\x18< \x01(\bR\aerasing\x1a:\n" +
+	"\aerasing\x18< \x01(\bR\aerasing\x12\"\n" +
+	"\rdated_from_ms\x18Q \x01(\x03R\vdatedFromMs\x12\"\n" +
+	"\rlead_since_ms\x18R \x01(\x03R\vleadSinceMs\x1a:\n" +
 	"\fRequireEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9a\x01\n" +

@@ -42,8 +42,9 @@ type TenantRecord struct {
 	// These fields repeat those of the tenant's PairRecord, and are behind the gate version.Standby.
 	PairRole      v1.PairRole `protobuf:"varint,29,opt,name=pair_role,json=pairRole,proto3,enum=vipkv.v1.PairRole" json:"pair_role,omitempty"`
 	Generation    uint64      `protobuf:"varint,30,opt,name=generation,proto3" json:"generation,omitempty"`
-	Branch        *Branch     `protobuf:"bytes,40,opt,name=branch,proto3" json:"branch,omitempty"` // behind the gate version.Branches; absent if the history has never branched
-	Eras          []*v1.Era   `protobuf:"bytes,60,rep,name=eras,proto3" json:"eras,omitempty"`     // behind the same gate; see tenant.ErasOf
+	Branch        *Branch     `protobuf:"bytes,40,opt,name=branch,proto3" json:"branch,omitempty"`    // behind the gate version.Branches; absent if the history has never branched
+	Eras          []*v1.Era   `protobuf:"bytes,60,rep,name=eras,proto3" json:"eras,omitempty"`        // behind the same gate; see tenant.ErasOf
+	Swapped       bool        `protobuf:"varint,81,opt,name=swapped,proto3" json:"swapped,omitempty"` // the tenant has successions in another cluster, which has been its primary
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -195,6 +196,13 @@ func (x *TenantRecord) GetEras() []*v1.Era {
 		return x.Eras
 	}
 	return nil
+}
+
+func (x *TenantRecord) GetSwapped() bool {
+	if x != nil {
+		return x.Swapped
+	}
+	return false
 }
 
 // Branch is the stored form of a branch.Branch.
@@ -1429,9 +1437,10 @@ func (x *RangeRecord) GetDesc() *Descriptor {
 type OracleRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	UpperBoundMs  uint64                 `protobuf:"varint,1,opt,name=upper_bound_ms,json=upperBoundMs,proto3" json:"upper_bound_ms,omitempty"`
-	Nodes         []uint64               `protobuf:"varint,2,rep,packed,name=nodes,proto3" json:"nodes,omitempty"`          // the members with clocks that count
-	LeadMs        int64                  `protobuf:"varint,3,opt,name=lead_ms,json=leadMs,proto3" json:"lead_ms,omitempty"` // how far the cluster's time is ahead of its calendar (gate version.Corrections)
-	Starts        []*v1.ClusterStart     `protobuf:"bytes,4,rep,name=starts,proto3" json:"starts,omitempty"`                // the oldest first (gate version.Guarantees)
+	Nodes         []uint64               `protobuf:"varint,2,rep,packed,name=nodes,proto3" json:"nodes,omitempty"`                            // the members with clocks that count
+	LeadMs        int64                  `protobuf:"varint,3,opt,name=lead_ms,json=leadMs,proto3" json:"lead_ms,omitempty"`                   // how far the cluster's time is ahead of its calendar (gate version.Corrections)
+	Starts        []*v1.ClusterStart     `protobuf:"bytes,4,rep,name=starts,proto3" json:"starts,omitempty"`                                  // the oldest first (gate version.Guarantees)
+	LeadSinceMs   int64                  `protobuf:"varint,81,opt,name=lead_since_ms,json=leadSinceMs,proto3" json:"lead_since_ms,omitempty"` // the calendar when the lead last grew; 0: there is no lead, or an older node has written the record
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1492,6 +1501,13 @@ func (x *OracleRecord) GetStarts() []*v1.ClusterStart {
 		return x.Starts
 	}
 	return nil
+}
+
+func (x *OracleRecord) GetLeadSinceMs() int64 {
+	if x != nil {
+		return x.LeadSinceMs
+	}
+	return 0
 }
 
 type AllocatorRecord struct {
@@ -1656,7 +1672,7 @@ var File_vipkv_node_v1_records_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\n" +
-	"\x1bvipkv/node/v1/records.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/origin.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x16vipkv/v1/standby.proto\"\x96\x05\n" +
+	"\x1bvipkv/node/v1/records.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/origin.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x16vipkv/v1/standby.proto\"\xb0\x05\n" +
 	"\fTenantRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -1677,7 +1693,8 @@ const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"generation\x18\x1e \x01(\x04R\n" +
 	"generation\x12-\n" +
 	"\x06branch\x18( \x01(\v2\x15.vipkv.node.v1.BranchR\x06branch\x12!\n" +
-	"\x04eras\x18< \x03(\v2\r.vipkv.v1.EraR\x04eras\"\x7f\n" +
+	"\x04eras\x18< \x03(\v2\r.vipkv.v1.EraR\x04eras\x12\x18\n" +
+	"\aswapped\x18Q \x01(\bR\aswapped\"\x7f\n" +
 	"\x06Branch\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x06R\x02at\x12\x19\n" +
@@ -1787,12 +1804,13 @@ const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\aleaving\x18\x14 \x01(\bR\aleaving\x12\x12\n" +
 	"\x04dead\x18\x15 \x01(\bR\x04dead\"<\n" +
 	"\vRangeRecord\x12-\n" +
-	"\x04desc\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04desc\"\x93\x01\n" +
+	"\x04desc\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04desc\"\xb7\x01\n" +
 	"\fOracleRecord\x12$\n" +
 	"\x0eupper_bound_ms\x18\x01 \x01(\x04R\fupperBoundMs\x12\x14\n" +
 	"\x05nodes\x18\x02 \x03(\x04R\x05nodes\x12\x17\n" +
 	"\alead_ms\x18\x03 \x01(\x03R\x06leadMs\x12.\n" +
-	"\x06starts\x18\x04 \x03(\v2\x16.vipkv.v1.ClusterStartR\x06starts\"%\n" +
+	"\x06starts\x18\x04 \x03(\v2\x16.vipkv.v1.ClusterStartR\x06starts\x12\"\n" +
+	"\rlead_since_ms\x18Q \x01(\x03R\vleadSinceMs\"%\n" +
 	"\x0fAllocatorRecord\x12\x12\n" +
 	"\x04next\x18\x01 \x01(\x04R\x04next\"\x96\x01\n" +
 	"\vAddressBook\x12-\n" +
