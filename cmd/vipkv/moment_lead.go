@@ -8,6 +8,7 @@ import (
 	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // After wrong clocks, a cluster's timestamps stay ahead. A time from the user's own clock then selects older data than was meant.
@@ -32,16 +33,21 @@ func (f *restoreFlags) checkLead(catalog *archive.Catalog) error {
 		timeText(at.UnixMilli()), lead.Run.ID(), lead.Run.Cluster, lead.By.Round(time.Second))
 }
 
-// noteLead warns if a live tenant is read at a time while the cluster is ahead. That is no error, because this machine's
+// noteLead warns if a live tenant is read at a time while its timestamps are ahead. That is no error, because this machine's
 // clock may be the wrong one.
-func (a *app) noteLead(ctx context.Context, admin *client.Admin, at readTime) {
+func (a *app) noteLead(ctx context.Context, admin *client.Admin, name string, at readTime) {
 	if !at.converted {
 		return
 	}
-	if jobs, err := admin.ListBackups(ctx); err == nil { // the answer has the cluster's time
-		if lead := time.Until(time.UnixMilli(jobs.NowMs)); lead >= time.Minute {
-			a.note(fmt.Sprintf("warning: --at goes by the cluster's time, which is %v ahead of this machine's clock, "+
-				"so the data may be that much older than you mean", lead.Round(time.Second)))
+	jobs, _ := admin.ListBackups(ctx) // the answer has the cluster's time; after an error, the read reports the cause
+	whose, nowMs := "cluster's", jobs.GetNowMs()
+	if t, err := admin.GetTenant(ctx, name); err == nil && t.PairRole == vipkvpb.PairRole_PAIR_ROLE_STANDBY {
+		if st, err := admin.StandbyStatus(ctx, name); err == nil && len(st.Tenants) == 1 {
+			whose, nowMs = "primary's", proto.Timestamp(st.Tenants[0].Position).Physical()
 		}
+	}
+	if lead := time.Until(time.UnixMilli(nowMs)); lead >= time.Minute {
+		a.note(fmt.Sprintf("warning: --at goes by the %s time, which is %v ahead of this machine's clock, "+
+			"so the data may be that much older than you mean", whose, lead.Round(time.Second)))
 	}
 }

@@ -19,15 +19,20 @@ pause for seconds. A silent node of the primary delays it by up to 35 s. Credent
 sync tokens, watches and consumers continue. SDKs that have the endpoints of both clusters follow
 by themselves.
 
-Once the primary has stopped serving, the clusters complete the switch without this command.`
+Once the primary has stopped serving, the clusters complete the switch without this command.
+
+If the primary's time has a lead after wrong clocks, the command is refused without
+--advance-clock. That sets this cluster's time forward for good, so the keys of all its tenants
+expire earlier.`
 
 func newStandbySwitch(a *app) *cobra.Command {
 	s := &standbyCall{app: a}
 	c := &cobra.Command{Use: "switch NAME|--all", Short: "Let the standby take over, without a loss", Long: standbySwitchHelp,
 		Example: "  vipkv standby switch bank --to west"}
+	advance := c.Flags().Bool("advance-clock", false, "set the cluster's time forward to the primary's, if that is more than 10 s ahead")
 	return s.onSite(c, "to", "the standby", "all tenants whose standby is that cluster", func(ctx context.Context) error {
 		a.showProgress("catching up, then stopping the primary")
-		status, err := s.admin.SwitchStandby(ctx, &vipkvpb.SwitchStandbyRequest{Tenants: s.tenants})
+		status, err := s.admin.SwitchStandby(ctx, &vipkvpb.SwitchStandbyRequest{Tenants: s.tenants, AdvanceClock: *advance})
 		if err != nil {
 			return err
 		}

@@ -30,7 +30,7 @@ With --json, the same result is in the fields "healthy", "problems" and "advice"
 A line says which failures the cluster survives now; that is the field "survival". Warnings,
 such as a zone whose loss would stop a range or a tenant at 80 % of a quota, do not change the
 exit code. They are in the field "warnings". A node that sheds load is a warning too, and has
-the field "overload" in "nodes".
+the field "overload" in "nodes". So is a lead of the cluster's time, in the field "lead_ms".
 
 With --watch, the status is shown every 2 s until you interrupt it, also while no node answers.
 With --json, each view is a line of its own.`
@@ -99,7 +99,7 @@ func statusJSON(s *vipkvpb.StatusResponse) object {
 		"placement_leader_node": s.PlacementLeaderNode, "nodes": nodesJSON(s.Nodes),
 		"healthy": len(problems) == 0, "problems": problems, "cluster_version": max(s.ClusterVersion, 1),
 	}
-	o["warnings"] = append([]string{}, s.Warnings...)
+	o["warnings"], o["lead_ms"] = append([]string{}, s.Warnings...), s.LeadMs
 	details := []object{}
 	for _, p := range s.ProblemDetails {
 		details = append(details, object{"kind": p.Kind, "text": p.Text, "reason": p.Reason, "remedy": p.Remedy,

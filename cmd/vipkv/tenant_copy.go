@@ -66,7 +66,7 @@ func newTenantClone(a *app) *cobra.Command {
 			}
 			return a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 				admin := cl.Admin()
-				a.noteLead(c.Context(), admin, at)
+				a.noteLead(c.Context(), admin, args[0], at)
 				moment, err := a.cloneMoment(c.Context(), admin, to.Name, at.timestamp)
 				if err != nil {
 					return err
@@ -103,7 +103,7 @@ func newTenantDigest(a *app) *cobra.Command {
 		Long: tenantDigestHelp, Args: argsBetween(1, 1),
 		Example: "  vipkv tenant digest acme --at 2026-12-27T09:30:00Z\n  vipkv tenant digest acme-restored",
 		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			a.noteLead(c.Context(), cl.Admin(), at)
+			a.noteLead(c.Context(), cl.Admin(), args[0], at)
 			source, err := restore.FromCluster(c.Context(), cl.Admin(), args[0], at.timestamp)
 			if err != nil {
 				return liveError(args[0], err)

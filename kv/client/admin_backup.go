@@ -26,7 +26,11 @@ func callBackup[Request, Answer any](
 // BeginBackup sets a job's hold, and returns the timestamp of a new run. While another process runs the job, it fails
 // with the status code AlreadyExists.
 func (a *Admin) BeginBackup(ctx context.Context, req *vipkvpb.BeginBackupRequest) (*vipkvpb.BeginBackupResponse, error) {
-	return callBackup(ctx, a, vipkvpb.BackupClient.BeginBackup, req, call{name: "begin a backup", writes: true})
+	op := call{name: "begin a backup", writes: true}
+	if req.GetTemporary() {
+		op.extraTime = 10 * time.Second // a standby may wait for its primary's time
+	}
+	return callBackup(ctx, a, vipkvpb.BackupClient.BeginBackup, req, op)
 }
 
 // RenewBackup keeps a job with its process for another 15 seconds. It fails with the status code FailedPrecondition if

@@ -25,23 +25,26 @@ import (
 // allRead is the least number by which SDKs mark all records as read.
 const allRead = 1<<53 - 1
 
-// withEpochs returns a service whose handlers see only stored epochs.
-func withEpochs(service grpc.ServiceDesc) *grpc.ServiceDesc {
+// translated returns a service whose handlers see only stored epochs, and the dates of client ids in the cluster's time.
+func translated(service grpc.ServiceDesc) *grpc.ServiceDesc {
 	service.Methods = slices.Clone(service.Methods)
 	for i, m := range service.Methods {
 		service.Methods[i].Handler = func(server any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
-			if Principal(ctx).Branch() == (branch.Branch{}) {
+			if d, ok := server.(dater); Principal(ctx).Branch() == (branch.Branch{}) && (!ok || !d.hasLead()) {
 				return m.Handler(server, ctx, decode, nil)
 			}
-			return m.Handler(server, ctx, decode, translateEpochs)
+			return m.Handler(server, ctx, decode, translate)
 		}
 	}
 	return &service
 }
 
-func translateEpochs(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+func translate(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	if s, ok := info.Server.(dater); ok && s.hasLead() {
+		s.addLead(ctx, request)
+	}
 	b := Principal(ctx).Branch()
-	if s, ok := info.Server.(doubter); ok {
+	if s, ok := info.Server.(doubter); ok && b != (branch.Branch{}) {
 		epochs.Request(b, request, func(id *vipkvpb.RequestId) bool { return s.doubts(ctx, id) })
 	}
 	answer, err := handle(ctx, request)

@@ -39,7 +39,7 @@ func (n *Node) newPairs() *pair.Service {
 		Dialer:  link.Dialer{Connect: n.conns.connect, Handshake: n.conns.handshaker.CallAsGuest},
 		View:    n.member.Cluster().ViewPart, Dial: n.member.Dial, Planner: n.member.Planner(), Term: n.member.SystemTerm,
 		Now: now, NowMs: n.member.ClusterMs, Authority: n.authority.export, Adopt: n.authority.share, Refresh: n.refreshAccess,
-		AdvanceClock: n.member.AdvanceClock,
+		AdvanceClock: n.member.AdvanceClock, Lead: n.member.Lead,
 		Backups: func(ctx context.Context) (*vipkvpb.ListBackupsResponse, error) {
 			return n.backups.ListBackups(ctx, nil)
 		},

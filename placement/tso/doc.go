@@ -35,7 +35,8 @@
 // the time may still jump, it is called uncertain.
 //
 // If most clocks were ahead, the time stays ahead for long, because timestamps cannot go back. The oracle therefore keeps a
-// second Clock, the calendar, for comparisons with dates from outside. The time's lead over it is saved with the bound.
+// second Clock, the calendar, for comparisons with dates from outside. The time's lead over it is saved with the bound,
+// and so is the date at which the lead last grew.
 //
 // Invariants:
 //

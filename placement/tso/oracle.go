@@ -30,9 +30,10 @@ type Bound struct {
 	Ms uint64 // all timestamps handed out are below this millisecond; 0 if no bound was saved yet
 	// Members are the nodes whose clocks determine the cluster's time. Normally Config.Members gets them from the
 	// placement driver. They are saved here too, because the next oracle may start before its node's driver is active.
-	Members []proto.NodeID
-	LeadMs  int64 // how far the cluster's time is ahead of the calendar
-	Starts  starts.List
+	Members     []proto.NodeID
+	LeadMs      int64 // how far the cluster's time is ahead of the calendar
+	LeadSinceMs int64 // see Date
+	Starts      starts.List
 }
 
 // Saver keeps the bound. Both methods fail without effect unless this node leads the system range in the given term.
@@ -182,7 +183,7 @@ func (o *Oracle) loadAndSaveFirst(ctx context.Context, term, generation uint64) 
 	if bound.Ms != 0 && o.cfg.Self().ClusterMs == 0 { // otherwise the time has run on
 		o.logJump(int64(bound.Ms), date.Ms)
 	}
-	err = o.saver.SaveBound(ctx, term, Bound{uint64(s.BoundMs), members, date.LeadMs, bound.Starts}, s.Version)
+	err = o.saver.SaveBound(ctx, term, Bound{uint64(s.BoundMs), members, date.LeadMs, date.LeadSinceMs, bound.Starts}, s.Version)
 	if err != nil {
 		return fmt.Errorf("save the first bound: %w", err)
 	}
@@ -221,6 +222,7 @@ func (o *Oracle) prepareFirstSave(
 	// A bound normally lies one window ahead of the time at which it was saved. So the previous oracle's time had
 	// reached at least the bound minus the window.
 	o.mu.time.startTime(mono, (int64(bound.Ms)-o.cfg.WindowMs)*usPerMs, bound.LeadMs*usPerMs, self, members)
+	o.mu.time.continueLead(mono, bound.LeadSinceMs*usPerMs)
 	s, err := o.mu.core.Loaded(generation, int64(bound.Ms), o.nowLocked(mono))
 	return s, members, err
 }
@@ -336,12 +338,13 @@ func (o *Oracle) extend(ctx context.Context) error {
 	first := o.firstStartID()
 	o.mu.Lock()
 	mono := o.mono()
-	members, leadMs, jumps := o.mu.time.members, o.mu.time.lead(mono)/usPerMs, o.mu.jumps
+	members, jumps := o.mu.time.members, o.mu.jumps
+	leadMs, leadSinceMs := o.mu.time.leadMs(mono)
 	s, due := o.mu.core.Extend(o.nowLocked(mono), first != 0 || jumps > o.mu.savedJumps || !slices.Equal(members, o.mu.savedMembers))
 	if due && first != 0 {
 		o.mu.starts = o.mu.starts.With(first, uint64(s.Version))
 	}
-	bound := Bound{uint64(s.BoundMs), members, leadMs, o.mu.starts}
+	bound := Bound{uint64(s.BoundMs), members, leadMs, leadSinceMs, o.mu.starts}
 	o.mu.Unlock()
 	if !due {
 		return nil

@@ -27,6 +27,7 @@ type memSaver struct {
 
 	members []proto.NodeID
 	leadMs  int64
+	sinceMs int64
 	starts  starts.List
 }
 
@@ -39,7 +40,7 @@ func (m *memSaver) LoadBound(_ context.Context, term uint64) (Bound, error) {
 		return Bound{}, errNotLeader
 	}
 	m.term, m.rec.term = term, term
-	return Bound{uint64(m.rec.bound), m.members, m.leadMs, m.starts}, nil
+	return Bound{uint64(m.rec.bound), m.members, m.leadMs, m.sinceMs, m.starts}, nil
 }
 
 func (m *memSaver) SaveBound(_ context.Context, term uint64, b Bound, at proto.Timestamp) error {
@@ -54,7 +55,7 @@ func (m *memSaver) SaveBound(_ context.Context, term uint64, b Bound, at proto.T
 	}
 	m.saves++
 	m.rec.apply(PendingSave{Term: term, BoundMs: int64(b.Ms), Version: at})
-	m.members, m.leadMs, m.starts = b.Members, b.LeadMs, b.Starts
+	m.members, m.leadMs, m.sinceMs, m.starts = b.Members, b.LeadMs, b.LeadSinceMs, b.Starts
 	gate := m.gate
 	m.mu.Unlock()
 	if gate != nil {

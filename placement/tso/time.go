@@ -142,6 +142,7 @@ func (o *Oracle) jump(ctx context.Context, forward func(t *timekeeper, mono int6
 	}
 	mono := o.mono()
 	c := Correction{FromMs: o.nowLocked(mono)}
+	leadBefore := o.mu.time.lead(mono)
 	ahead, ok := forward(&o.mu.time, mono)
 	if !ok {
 		o.mu.Unlock()
@@ -150,6 +151,7 @@ func (o *Oracle) jump(ctx context.Context, forward func(t *timekeeper, mono int6
 	if !keepsCalendar {
 		o.mu.time.calendar = o.mu.time.clock
 	}
+	o.mu.time.noteJump(mono, leadBefore)
 	o.mu.jumps++
 	jumps := o.mu.jumps
 	c.LeadMs = o.mu.time.lead(mono) / usPerMs

@@ -10,9 +10,11 @@ const clockSkewMaxUs = 10 * 1000 * usPerMs
 // in microseconds. It never reads a wall clock.
 type timekeeper struct {
 	clock    Clock
-	calendar Clock          // equal to clock, or behind it (I10)
-	readings readings       // collected even while the oracle is not serving
-	members  []proto.NodeID // the nodes whose clocks determine the time
+	calendar Clock // equal to clock, or behind it (I10)
+	// leadSince is the calendar when the lead last grew. It means nothing without a lead.
+	leadSince int64
+	readings  readings       // collected even while the oracle is not serving
+	members   []proto.NodeID // the nodes whose clocks determine the time
 	// certain is true once the time has been carried over from an earlier oracle, or set from a majority of clocks.
 	// Until then the time may jump, and nodes must not remember it.
 	certain bool

@@ -22,6 +22,7 @@ type clusterTime struct {
 		arrivedMs int64 // monotonicMs when that answer arrived
 		certain   bool  // false if the answer was provisional
 		leadMs    int64 // answerMs minus the calendar
+		sinceMs   int64 // the calendar when that lead last grew
 		aheadMs   int64 // the latest HeartbeatResponse.AheadMs that was present
 		compared  bool  // the last answer had one
 	}
@@ -39,7 +40,7 @@ func (t *clusterTime) observe(resp *internalpb.HeartbeatResponse) {
 	}
 	t.mu.answerMs, t.mu.arrivedMs = resp.ClusterMs, t.monotonicMs()
 	t.mu.certain = !resp.ClusterMsProvisional
-	t.mu.leadMs, t.mu.compared = resp.LeadMs, resp.AheadMs != nil
+	t.mu.leadMs, t.mu.sinceMs, t.mu.compared = resp.LeadMs, resp.LeadSinceMs, resp.AheadMs != nil
 	if t.mu.compared {
 		t.mu.aheadMs = *resp.AheadMs
 	}
@@ -90,6 +91,14 @@ func (m *Member) ClusterMs() int64 {
 func (m *Member) CalendarMs() int64 {
 	nowMs, leadMs, _ := m.time.read()
 	return nowMs - leadMs
+}
+
+// Lead returns how far the cluster's time is ahead of the calendar, and the calendar when that lead last grew. sinceMs is 0
+// without a lead, and if the placement driver is too old to know it.
+func (m *Member) Lead() (leadMs, sinceMs int64) {
+	m.time.mu.Lock()
+	defer m.time.mu.Unlock()
+	return m.time.mu.leadMs, m.time.mu.sinceMs
 }
 
 // EarliestMs returns the calendar, or the time of most nodes' clocks if that is earlier. Either may be the wrong one, so

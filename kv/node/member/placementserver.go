@@ -262,6 +262,7 @@ func (s *placementServer) Heartbeat(
 	}
 	if d, ok := s.oracle.Date(); ok && err == nil {
 		resp.ClusterMs, resp.ClusterMsProvisional, resp.LeadMs, resp.AheadMs = d.Ms, !d.Certain, d.LeadMs, d.AheadMs
+		resp.LeadSinceMs = d.LeadSinceMs
 	}
 	return resp, s.encodeError(err)
 }
@@ -425,7 +426,7 @@ func (o oracleState) LoadBound(ctx context.Context, term uint64) (tso.Bound, err
 	if err := gproto.Unmarshal(v, rec); err != nil {
 		return tso.Bound{}, fmt.Errorf("decode the oracle's bound: %w", err)
 	}
-	b := tso.Bound{Ms: rec.UpperBoundMs, LeadMs: rec.LeadMs, Starts: rec.Starts}
+	b := tso.Bound{Ms: rec.UpperBoundMs, LeadMs: rec.LeadMs, LeadSinceMs: rec.LeadSinceMs, Starts: rec.Starts}
 	for _, id := range rec.Nodes {
 		b.Members = append(b.Members, proto.NodeID(id))
 	}
@@ -436,7 +437,7 @@ func (o oracleState) LoadBound(ctx context.Context, term uint64) (tso.Bound, err
 func (o oracleState) SaveBound(
 	ctx context.Context, term uint64, b tso.Bound, at proto.Timestamp,
 ) error {
-	rec := &internalpb.OracleRecord{UpperBoundMs: b.Ms, LeadMs: b.LeadMs, Starts: b.Starts}
+	rec := &internalpb.OracleRecord{UpperBoundMs: b.Ms, LeadMs: b.LeadMs, LeadSinceMs: b.LeadSinceMs, Starts: b.Starts}
 	for _, id := range b.Members {
 		rec.Nodes = append(rec.Nodes, uint64(id))
 	}

@@ -67,7 +67,8 @@ func (r *runner) admitErasures(ctx context.Context, b branch) error {
 		}
 		if pairs[0].Role == standby {
 			if behind := r.clockBehind(follow.Status{Received: proto.Timestamp(b.from)}); behind > time.Second {
-				return fmt.Errorf("this cluster's time is %v behind the copy's last write", behind.Round(time.Second))
+				return fmt.Errorf("this cluster's time is %v behind the copy's last write; wait, or run `vipkv cluster correct-clock "+
+					"--advance-to %s`", behind.Round(time.Second), time.UnixMilli(proto.Timestamp(b.from).Physical()+1000).UTC().Format(time.RFC3339))
 			}
 			limited, cancel := context.WithTimeout(ctx, answerTimeout) // other tenants may wait for the turn
 			defer cancel()

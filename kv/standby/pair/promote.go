@@ -138,16 +138,11 @@ func (r *runner) passWrites(ctx context.Context, pairs []*record, positions map[
 	}
 	var peerMs int64
 	if seen := r.seen.Load(); seen.answer != nil && len(pairs) > 0 {
-		peerMs = proto.Timestamp(seen.answer.Now).Physical() + began.Sub(seen.at).Milliseconds()
+		peerMs = seen.timeAt(began)
 	}
 	switch behind := r.clockBehind(newest).Round(time.Second); {
 	case advance && behind > 0:
-		newest.Received = max(newest.Received, proto.MakeTimestamp(peerMs, 0))
-		r.announce(event.Warning, pairs, "a promotion sets the cluster's time forward by "+r.clockBehind(newest).Round(time.Second).String())
-		err := r.cfg.AdvanceClock(ctx, newest.Received.Physical()+1)
-		for err == nil && r.clockBehind(newest) > 0 && sleep(ctx, retryPause) { // until then, this node's request ids are too old
-		}
-		return err
+		return r.advanceClock(ctx, pairs, "a promotion", max(newest.Received.Physical(), peerMs))
 	case behind >= follow.ClockWaitMax:
 		return refuse("this cluster's time is %v behind the primary's last write, so nothing was promoted; give --advance-clock "+
 			"to set it forward, which makes the keys of all its tenants expire that much earlier", behind)

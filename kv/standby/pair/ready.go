@@ -39,8 +39,7 @@ func (r *runner) judge(p *record, position follow.Status) (works bool, obstacle 
 		return false, ""
 	}
 	if behind := r.clockBehind(position); behind > behindMax {
-		obstacle = fmt.Sprintf("its time is %v behind the primary's; synchronise the clocks, and run `vipkv cluster correct-clock` "+
-			"on both clusters", behind.Round(time.Second))
+		obstacle = fmt.Sprintf("its time is %v behind the primary's; %s", behind.Round(time.Second), clockAdvice)
 	}
 	if obstacle = cmp.Or(in.obstacle, trial.failure, obstacle); obstacle != "" {
 		return false, "the standby cannot take over: " + obstacle

@@ -66,6 +66,8 @@ type Config struct {
 	// Now returns a fresh timestamp, and NowMs the cluster's time as this node knows it.
 	Now   func(context.Context) (proto.Timestamp, error)
 	NowMs func() int64
+	// Lead returns how far that time is ahead of the calendar, and the calendar when the lead last grew, or 0. It does not block.
+	Lead func() (leadMs, sinceMs int64)
 	// AdvanceClock sets the cluster's time forward. This node must lead the system range.
 	AdvanceClock func(ctx context.Context, toMs int64) error
 	// Backups lists the cluster's backup jobs.

@@ -15,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/event"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -48,7 +49,7 @@ func (r *runner) switchHere(ctx context.Context, req *vipkvpb.SwitchStandbyReque
 		if unmet != nil {
 			return nil, refuse("%s. A switch needs both clusters; if the primary is lost, see `vipkv standby promote --help`", textOf(unmet))
 		}
-		if err := r.prepareSwitch(work, peer, pairs); err != nil {
+		if err := r.prepareSwitch(work, peer, pairs, req.AdvanceClock); err != nil {
 			return nil, err
 		}
 		if _, err := r.peer.Yield(work, &internalpb.PairList{Pairs: pairs}); status.Code(err) == codes.FailedPrecondition {
@@ -65,8 +66,9 @@ func (r *runner) switchHere(ctx context.Context, req *vipkvpb.SwitchStandbyReque
 	return r.status(ctx, req.Tenants.Name)
 }
 
-// prepareSwitch fails unless this cluster can serve some tenants, and catches up with those that the peer still serves.
-func (r *runner) prepareSwitch(ctx context.Context, peer *internalpb.PeerRecord, pairs []*record) error {
+// prepareSwitch fails unless this cluster can serve some tenants, and catches up with those that the peer still serves. If
+// advance is true, it sets the time forward to the peer's instead of refusing. That cannot be undone, so it comes after all checks.
+func (r *runner) prepareSwitch(ctx context.Context, peer *internalpb.PeerRecord, pairs []*record, advance bool) error {
 	site, err := r.peerSite(ctx, peer)
 	if err != nil {
 		return err
@@ -76,9 +78,10 @@ func (r *runner) prepareSwitch(ctx context.Context, peer *internalpb.PeerRecord,
 		return refuse("%s has the cluster version %d, and %s has %d; first run `vipkv upgrade finish` on %[1]s",
 			peer.Name, own, peer.Peer.Name, site.ClusterVersion)
 	}
-	if seen.aheadMs > behindMax.Milliseconds() {
-		return refuse("the time of %s is %d s behind that of %s, and writes would pause for as long; synchronise the clocks, "+
-			"and run `vipkv cluster correct-clock` on %[1]s", peer.Name, seen.aheadMs/1000, peer.Peer.Name)
+	behind := seen.aheadMs > behindMax.Milliseconds()
+	if behind && !advance {
+		return refuse("the time of %s is %d s behind that of %s, and writes would pause for as long; %s",
+			peer.Name, seen.aheadMs/1000, peer.Peer.Name, clockAdvice)
 	}
 	if view, err := r.view(ctx); err != nil {
 		return err
@@ -93,7 +96,13 @@ func (r *runner) prepareSwitch(ctx context.Context, peer *internalpb.PeerRecord,
 		return refuse("%s has not caught up (%s), and %s serves on; repeat the command when `vipkv standby status` shows a small lag",
 			peer.Name, textOf(err), peer.Peer.Name)
 	}
-	return nil
+	if !behind {
+		return nil
+	}
+	if err := r.cfg.ClusterVersion.Require(version.Outcomes, "a switch with --advance-clock"); err != nil {
+		return err
+	}
+	return r.advanceClock(ctx, pairs, "a switch", seen.timeAt(time.Now()))
 }
 
 func (r *runner) catchUp(ctx context.Context, pairs []*record, to uint64) error {
@@ -187,7 +196,11 @@ func (r *runner) yield(ctx context.Context) error {
 	if err := r.follower.Follow(ctx, idsOf(pairs), end); err != nil {
 		return err
 	}
-	if err := r.cfg.Registry.ChangePairs(ctx, pairs, func(p *record) { p.Step, p.At = yielded, uint64(end) }); err != nil {
+	err = r.cfg.Registry.ChangePairs(ctx, pairs, func(p *record) {
+		p.Step, p.At = yielded, uint64(end)
+		r.handOverLead(p)
+	})
+	if err != nil {
 		return err
 	}
 	r.announce(event.Info, pairs, "this cluster has become the standby in a switch")
@@ -218,7 +231,8 @@ func (r *runner) takeOver(ctx context.Context) error {
 		if err := r.catchUp(ctx, group, end); err != nil {
 			return fmt.Errorf("apply the last round: %w", err)
 		}
-		if err := r.cfg.Registry.ChangePairs(ctx, group, func(p *record) { p.Step = opening }); err != nil {
+		begin := func(p *record) { p.Step, p.DatedFromMs = opening, seen.pairOf(p).DatedFromMs }
+		if err := r.cfg.Registry.ChangePairs(ctx, group, begin); err != nil {
 			return err
 		}
 	}
@@ -243,6 +257,7 @@ func (r *runner) open(ctx context.Context) error {
 		if p.Reason != tenant.WasSuperseded { // otherwise the histories have parted earlier
 			p.At = uint64(ends[idOf(p)])
 		}
+		r.takeOverLead(p, now)
 		p.Erasing = false
 		p.Bounded = p.MaxLagMs != 0 && p.Step == opening // a promoted tenant has no standby to wait for
 		if p.Role, p.Reason, p.Since = primary, "", uint64(now); p.Step == opening {
