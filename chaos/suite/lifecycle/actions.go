@@ -149,6 +149,9 @@ func finale() []action {
 		{"last: devices", 1, (*sequence).syncAll},
 		{"last: backups", 1, (*sequence).checkAllBackups},
 		{"last: wrong clocks", 1, (*sequence).bootWithWrongClocks},
+		{"lead: work", 1, (*sequence).workUnderLead},
+		{"lead: clone", 1, (*sequence).cloneUnderLead},
+		{"lead: switch sites", 1, (*sequence).switchUnderLead},
 		{"last: replicas", 1, (*sequence).verifyRanges},
 		{"last: expiry", 1, (*sequence).expireCredential},
 	}

@@ -101,6 +101,7 @@ func (s *sequence) send() bool {
 	if r.ClientID != "" && s.oneIn(2) {
 		o.Remember = 24 * time.Hour
 	}
+	s.dateID(&r)
 	s.logf("%v %s as %q, client id %q", t, name, user, r.ClientID)
 	got, err := t.client.Send(s.ctx, name, user, r, o)
 	if !s.expect(err, st.mayWrite(user)) {

@@ -62,6 +62,7 @@ type sequence struct {
 	peer    []string // the endpoints of the paired cluster, if there is one
 	losses  int      // how many clusters have been lost
 	oldCAs  int      // see addOldCA
+	lead    bool     // wrong clocks have left the cluster's time ahead of the calendar
 	wire    wire
 	root    *client.Client // has the admin credential; all other clients share its connections
 	admin   *client.Admin

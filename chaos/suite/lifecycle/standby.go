@@ -110,12 +110,19 @@ func (s *sequence) switchSites() bool {
 			endpoint string
 		}{{west, s.peer[0]}, {east, ""}} {
 			s.awaitRotations()
-			s.drill(standby)
+			advance := s.lead && to.admin == west
+			var pending message
+			if advance {
+				s.refuseUnderLead(standby)
+				pending = s.sendDated(s.drawActive())
+			} else {
+				s.drill(standby)
+			}
 			standby, serving = serving, standby
 			s.logf("switch, and send the calls to %q", to.endpoint)
 			s.wire.redirect(to.endpoint)
 			s.awaitGoal(to.admin, names, sites.Following)
-			_, err := to.admin.SwitchStandby(s.ctx, &vipkvpb.SwitchStandbyRequest{Tenants: all})
+			_, err := to.admin.SwitchStandby(s.ctx, &vipkvpb.SwitchStandbyRequest{Tenants: all, AdvanceClock: advance})
 			s.must(err)
 			s.awaitGoal(to.admin, names, sites.Serving)
 			s.admin = to.admin
@@ -124,7 +131,9 @@ func (s *sequence) switchSites() bool {
 					a.conn = home
 				}
 			}
-			s.readAll()
+			if s.readAll(); advance {
+				s.repeatDated(pending)
+			}
 			s.work(s.checkAccess)
 			s.backUpBothSites(standby)
 		}

@@ -39,6 +39,7 @@ func (s *sequence) drawAppends(t *tenant, n int) (appends []client.Append) {
 			r := client.Record{Body: s.drawValue()}
 			if withIDs {
 				r.ClientID = s.unique("id")
+				s.dateID(&r)
 			}
 			a.Records = append(a.Records, r)
 		}
