@@ -11,6 +11,8 @@ import (
 	"github.com/vipkv/vipkv/kv/backup/restore"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/node"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/credential"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -164,5 +166,41 @@ func TestCloneOfAStandbyHasItsPositionUnderALead(t *testing.T) {
 		sure(p.west.admin.AdvanceClock(ctx, sure(time.Parse(time.RFC3339, to))(t)))(t)
 		time.Sleep(3 * time.Second)
 		must(t, drill("advanced"))
+	})
+}
+
+// Restores and reports compare a tenant's creation with timestamps.
+func TestTenantIsCreatedAtTheClusterTime(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c, ctx := sure(bubble.New(t.Context(), 1, options(t)))(t), t.Context()
+		defer func() { must(t, c.Close()) }()
+		admin := sure(c.Admin(ctx))(t)
+		advance(t, admin, lead)
+		now := proto.Timestamp(sure(sure(c.Tenant(ctx, "acme"))(t).Begin(ctx))(t))
+		if age := now.Physical() - sure(admin.GetTenant(ctx, "acme"))(t).CreatedMs; max(age, -age) > 1000 {
+			t.Errorf("the new tenant is %d ms old", age)
+		}
+	})
+}
+
+// The authority that both clusters share was made under the primary's lead. A new credential of the standby's cluster must name it.
+func TestPairSharesAnAuthorityThatWasMadeUnderALead(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		ctx, o := t.Context(), options(t)
+		east := asPairSite(t, "east", sure(bubble.New(ctx, 1, o))(t))
+		advance(t, east.admin, lead)
+		sure(east.admin.ReplaceAuthority(ctx))(t)
+		time.Sleep(150 * time.Second)
+		o = options(t)
+		o.Neighbor = east.Cluster
+		west := asPairSite(t, "west", sure(bubble.New(ctx, 1, o))(t))
+		must(t, east.pair(west))
+		var names []string
+		for _, site := range []*pairSite{east, west} {
+			names = append(names, sure(credential.Parse(sure(site.NewTenant(ctx, site.name))(t)))(t).Authority)
+		}
+		if names[0] == "" || names[0] != names[1] {
+			t.Errorf("new credentials name the authorities %q", names)
+		}
 	})
 }

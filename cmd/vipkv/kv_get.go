@@ -22,6 +22,7 @@ func newGet(a *app, enc *codec) *cobra.Command {
 			}
 			defer cl.Close()
 			a.noteReadTime(read.at)
+			a.noteOwnLead(c.Context(), cl, read.at)
 			item, err := read.get(c, cl, key)
 			if err != nil {
 				return keyError(key, err)

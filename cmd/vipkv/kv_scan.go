@@ -26,6 +26,7 @@ func newScan(a *app, enc *codec) *cobra.Command {
 			}
 			defer cl.Close()
 			a.noteReadTime(read.at)
+			a.noteOwnLead(c.Context(), cl, read.at)
 			shown, limit := 0, o.Limit
 			if !c.Flags().Changed("limit") {
 				o.Limit++ // one more key shows whether the default limit hides keys

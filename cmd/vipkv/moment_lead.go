@@ -46,6 +46,22 @@ func (a *app) noteLead(ctx context.Context, admin *client.Admin, name string, at
 			whose, nowMs = "primary's", proto.Timestamp(st.Tenants[0].Position).Physical()
 		}
 	}
+	a.warnOfLead(whose, nowMs)
+}
+
+// noteOwnLead is noteLead for a tenant's own read.
+func (a *app) noteOwnLead(ctx context.Context, cl *client.Client, at readTime) {
+	if !at.converted {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // a follower can answer the read while there are no timestamps
+	defer cancel()
+	if now, err := cl.Begin(ctx); err == nil {
+		a.warnOfLead("cluster's", proto.Timestamp(now).Physical())
+	}
+}
+
+func (a *app) warnOfLead(whose string, nowMs int64) {
 	if lead := time.Until(time.UnixMilli(nowMs)); lead >= time.Minute {
 		a.note(fmt.Sprintf("warning: --at goes by the %s time, which is %v ahead of this machine's clock, "+
 			"so the data may be that much older than you mean", whose, lead.Round(time.Second)))

@@ -21,7 +21,7 @@ import (
 const (
 	// historyMax is the longest that a cluster keeps versions, so no older run can be continued.
 	historyMax = 8 * 24 * time.Hour
-	// skewMax is how far a tenant's time of creation, which is from a node's clock, may be ahead of the timestamps.
+	// skewMax is how far a tenant's time of creation, which older releases took from a node's clock, may be ahead of the timestamps.
 	skewMax = time.Hour
 	// The limits of FinishBackupRequest.failed.
 	failuresMax     = 1000

@@ -224,7 +224,7 @@ func (r *Registry) prepare(
 		}
 	}
 	c.record = &internalpb.TenantRecord{
-		Id: uint32(id), Name: c.name, Phase: active, CreatedMs: r.cfg.Now().UnixMilli(), Keys: wrapped, Quota: quota,
+		Id: uint32(id), Name: c.name, Phase: active, CreatedMs: r.cfg.ClusterTime().UnixMilli(), Keys: wrapped, Quota: quota,
 	}
 	var info CredentialInfo
 	c.credential, info = r.issueUnder(authority, "")

@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"testing"
 	"time"
+
+	"github.com/vipkv/vipkv/kv/client"
 )
 
 // With a lead of two minutes, the present time on a correct clock would select the data from before the jump.
@@ -32,4 +34,9 @@ func TestTimeWithALeadGivesNoOtherMomentSilently(t *testing.T) {
 	c.expect(0, ": 1 key,", append(restore, versions[1], "--as", "shown")...)
 	c.expect(0, "ahead of this machine's clock", "tenant", "digest", "acme", "--at", at)
 	c.expect(0, "ahead of this machine's clock", "tenant", "clone", "acme", "--at", at, "--as", "clone")
+	c.expect(0, "has a lead of", "doctor")
+	made, err := c.admin.CreateCredential(t.Context(), client.Owner{Tenant: "acme"}, "")
+	must(t, err)
+	c.credential = made.Credential
+	c.expect(0, "ahead of this machine's clock", "kv", "scan", "--at", at)
 }
