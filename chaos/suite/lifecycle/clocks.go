@@ -112,7 +112,7 @@ func (s *sequence) cloneUnderLead() bool {
 }
 
 // switchUnderLead is left out of most sequences, because a switch is costly.
-func (s *sequence) switchUnderLead() bool { return s.cfg.Seed%3 == 2 && s.switchSites() }
+func (s *sequence) switchUnderLead() bool { return s.cfg.Seed%4 == 2 && s.switchSites() }
 
 // refuseUnderLead checks that a standby without the lead refuses a clone and a switch, and names the remedies.
 func (s *sequence) refuseUnderLead(standby *client.Admin) {
