@@ -96,6 +96,21 @@ func TestDatedClientIDsAreAcceptedOnceUnderALead(t *testing.T) {
 	})
 }
 
+func TestConversationsAcceptDatedClientIDsUnderALead(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c, ctx := sure(bubble.New(t.Context(), 1, options(t)))(t), t.Context()
+		defer func() { must(t, c.Close()) }()
+		acme := sure(c.Tenant(ctx, "acme"))(t)
+		advance(t, sure(c.Admin(ctx))(t), lead)
+		join := func(user string) client.MemberChanges {
+			return client.MemberChanges{Set: []client.Member{{User: user}}, Record: new(dated(user))}
+		}
+		sure(acme.SetMembers(ctx, "room", join("ada")))(t)
+		sure(acme.SetMembersIf(ctx, "room", join("bob"), client.MemberCondition{User: "bob"}))(t)
+		sure(acme.Send(ctx, "room", "ada", dated("hello"), client.SendOptions{}))(t)
+	})
+}
+
 func TestPairSwitchesUnderALead(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		p := newPaired(t, 1)

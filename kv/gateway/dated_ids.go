@@ -50,6 +50,12 @@ func eachDate(request any, visit func(ms *int64)) {
 	switch r := request.(type) {
 	case *vipkvpb.SendRequest:
 		visit(&r.ClientIdMs)
+	case *vipkvpb.SetMembersRequest:
+		if record := r.GetRecord(); record != nil {
+			visit(&record.ClientIdMs)
+		}
+	case *vipkvpb.SetMembersIfRequest:
+		eachDate(r.Change, visit)
 	case *vipkvpb.AppendRequest:
 		eachDateOf(visit, r)
 	case *vipkvpb.AppendRememberedRequest:
