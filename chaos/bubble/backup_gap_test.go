@@ -105,3 +105,29 @@ func TestRestoreNeedsConsentForAnErasureWithoutATrace(t *testing.T) {
 		}
 	}
 }
+
+// The setting at the successor's first backup does not say how long the rows of an earlier erasure were kept.
+func TestRaisedHistoryHidesNoGapAfterAReplacement(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes in virtual time")
+	}
+	withRooms(t, func(t *testing.T, r rooms) {
+		r.change("kept", client.MemberChanges{Set: []client.Member{{User: "eve"}}})
+		joined := r.backUp()
+		r.say("kept", "eve", "secret")
+		moment := r.backUp()
+		must(t, r.restore(joined, "copy"))
+		r.replace("copy")
+		sure(r.admin.DeleteTenant(t.Context(), "copy"))(t)
+		sure(r.acme.EraseUser(t.Context(), "eve", client.EraseOptions{}))(t)
+		time.Sleep(10 * time.Minute) // the hold ends, and the rows of the erasure are collected
+		must(t, r.Stop(1))
+		r.history = 24 * time.Hour
+		must(t, r.Start(1))
+		must(t, r.WaitHealthy(t.Context(), 1))
+		r.backUp()
+		if err := r.restore(moment, "restored"); !errors.As(err, new(*restore.MissingErasuresError)) {
+			t.Errorf("without consent: %v", err)
+		}
+	})
+}

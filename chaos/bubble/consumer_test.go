@@ -27,16 +27,18 @@ type consumers struct {
 	t     *testing.T
 	admin *client.Admin
 	acme  *client.Client
+	// history is the setting with which the node starts.
+	history time.Duration
 }
 
 func withConsumers(t *testing.T, scenario func(*testing.T, *consumers)) {
 	inBubble(t, func(t *testing.T) {
-		o := options(t)
-		o.UntrackedDisks, o.Tune = true, func(n *node.Tunables) { n.History = consumersHistory }
+		o, c := options(t), &consumers{t: t, history: consumersHistory}
+		o.UntrackedDisks, o.Tune = true, func(n *node.Tunables) { n.History = c.history }
 		cluster, err := bubble.New(t.Context(), 1, o)
 		must(t, err)
 		defer func() { must(t, cluster.Close()) }()
-		c := &consumers{Cluster: cluster, t: t}
+		c.Cluster = cluster
 		c.admin, err = c.Admin(t.Context())
 		must(t, err)
 		c.acme, err = c.Tenant(t.Context(), "acme")

@@ -336,8 +336,10 @@ func (s *Service) addRows(ctx context.Context, r *reading) error {
 }
 
 func (s *Service) addDescription(ctx context.Context, r *reading) (err error) {
-	d := &internalpb.TenantDescription{Record: gproto.CloneOf(r.record), Frames: r.cursor.Frames, SpanFrames: r.spanFrames,
-		ClusterHistoryMs: s.cfg.HistoryMs}
+	d := &internalpb.TenantDescription{Record: gproto.CloneOf(r.record), Frames: r.cursor.Frames, SpanFrames: r.spanFrames}
+	if d.ClusterHistoryMs, err = s.keptHistory(ctx, r.To); err != nil {
+		return err
+	}
 	for _, kek := range d.Record.Keys.GetKeks() {
 		kek.Wrapped = nil
 	}
@@ -357,17 +359,34 @@ func (s *Service) addDescription(ctx context.Context, r *reading) (err error) {
 	if err != nil {
 		return err
 	}
-	value, _, _, err := s.cfg.KV.Get(ctx, fmt.Sprintf("%s%010d", mvcc.BarriersPrefix, r.Tenant))
+	barriers, err := s.barriers(ctx, r.Tenant)
 	if err != nil {
 		return err
-	}
-	barriers := new(internalpb.BarriersRecord)
-	if err := gproto.Unmarshal(value, barriers); err != nil {
-		return fmt.Errorf("decode the barriers of tenant %d: %w", r.Tenant, err)
 	}
 	d.Policy, d.HistoryMs = policies[r.record.Id], barriers.HistoryMs
 	r.resp.StartsSum = frame.OmitKnownStarts(d, r.knownStarts)
 	sealed, err := frame.SealDescription(r.domain, r.From, r.To, d)
 	r.resp.Frames = append(r.resp.Frames, &vipkvpb.BackupFrame{Section: frame.Description, Sealed: sealed})
 	return err
+}
+
+// keptHistory returns Config.HistoryMs, or less if that was raised and the rows of older erasures may be gone at the timestamp at.
+func (s *Service) keptHistory(ctx context.Context, at proto.Timestamp) (int64, error) {
+	cluster, err := s.barriers(ctx, proto.SystemTenant)
+	if cluster.GetHistoryMs() == 0 {
+		return s.cfg.HistoryMs, err
+	}
+	return max(0, min(s.cfg.HistoryMs, mvcc.RecordedHistory(at, cluster))), nil
+}
+
+func (s *Service) barriers(ctx context.Context, t proto.TenantID) (*internalpb.BarriersRecord, error) {
+	value, _, _, err := s.cfg.KV.Get(ctx, fmt.Sprintf("%s%010d", mvcc.BarriersPrefix, t))
+	if err != nil {
+		return nil, err
+	}
+	record := new(internalpb.BarriersRecord)
+	if err := gproto.Unmarshal(value, record); err != nil {
+		return nil, fmt.Errorf("decode the barriers of tenant %d: %w", t, err)
+	}
+	return record, nil
 }
