@@ -77,7 +77,7 @@ type TenantDescription struct {
 	HistoryMs int64                  `protobuf:"varint,5,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`
 	Frames    []uint32               `protobuf:"varint,6,rep,packed,name=frames,proto3" json:"frames,omitempty"` // the number of frames in each section; see frame.Counts
 	Access    *Access                `protobuf:"bytes,30,opt,name=access,proto3" json:"access,omitempty"`        // behind the gate version.Succession
-	// The node's setting history, for which the rows of an erasure stay; 0: unknown, as before 0.7.0.
+	// How long the rows of an erasure have stayed: the setting history, or less after that was raised; 0: unknown, as before 0.7.0.
 	ClusterHistoryMs int64    `protobuf:"varint,70,opt,name=cluster_history_ms,json=clusterHistoryMs,proto3" json:"cluster_history_ms,omitempty"`
 	SpanFrames       []uint32 `protobuf:"varint,75,rep,packed,name=span_frames,json=spanFrames,proto3" json:"span_frames,omitempty"`   // of a full part that was read in spans: the frames of each. Behind the gate version.Guarantees.
 	StartsOmitted    bool     `protobuf:"varint,76,opt,name=starts_omitted,json=startsOmitted,proto3" json:"starts_omitted,omitempty"` // the eras have the starts of the previous part. Likewise.
