@@ -1758,9 +1758,10 @@ type Node struct {
 	Pins               map[string]string      `protobuf:"bytes,41,rep,name=pins,proto3" json:"pins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the settings with which it was started; see SettingPin
 	UsedBytes          uint64                 `protobuf:"varint,50,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`                                               // the size of its store's files
 	DiskFreeBytes      uint64                 `protobuf:"varint,51,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
-	DiskBytes          uint64                 `protobuf:"varint,52,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"` // 0: unknown
-	Overload           *Overload              `protobuf:"bytes,53,opt,name=overload,proto3" json:"overload,omitempty"`                     // set while it is live and sheds load
-	Scrub              *WorkProgress          `protobuf:"bytes,60,opt,name=scrub,proto3" json:"scrub,omitempty"`                           // set while it is live and verifies the checksums of its tables
+	DiskBytes          uint64                 `protobuf:"varint,52,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`                        // 0: unknown
+	DiskReserveBytes   uint64                 `protobuf:"varint,83,opt,name=disk_reserve_bytes,json=diskReserveBytes,proto3" json:"disk_reserve_bytes,omitempty"` // with less free space, it takes no new data; 0: unknown
+	Overload           *Overload              `protobuf:"bytes,53,opt,name=overload,proto3" json:"overload,omitempty"`                                            // set while it is live and sheds load
+	Scrub              *WorkProgress          `protobuf:"bytes,60,opt,name=scrub,proto3" json:"scrub,omitempty"`                                                  // set while it is live and verifies the checksums of its tables
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1952,6 +1953,13 @@ func (x *Node) GetDiskFreeBytes() uint64 {
 func (x *Node) GetDiskBytes() uint64 {
 	if x != nil {
 		return x.DiskBytes
+	}
+	return 0
+}
+
+func (x *Node) GetDiskReserveBytes() uint64 {
+	if x != nil {
+		return x.DiskReserveBytes
 	}
 	return 0
 }
@@ -3539,7 +3547,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x04keys\x18\x01 \x03(\v2\x15.vipkv.v1.RootKeyInfoR\x04keys\"(\n" +
 	"\x16ActivateRootKeyRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x19\n" +
-	"\x17ActivateRootKeyResponse\"\xf3\a\n" +
+	"\x17ActivateRootKeyResponse\"\xa1\b\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x0eclient_address\x18\x02 \x01(\tR\rclientAddress\x12!\n" +
@@ -3566,7 +3574,8 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"used_bytes\x182 \x01(\x04R\tusedBytes\x12&\n" +
 	"\x0fdisk_free_bytes\x183 \x01(\x04R\rdiskFreeBytes\x12\x1d\n" +
 	"\n" +
-	"disk_bytes\x184 \x01(\x04R\tdiskBytes\x12.\n" +
+	"disk_bytes\x184 \x01(\x04R\tdiskBytes\x12,\n" +
+	"\x12disk_reserve_bytes\x18S \x01(\x04R\x10diskReserveBytes\x12.\n" +
 	"\boverload\x185 \x01(\v2\x12.vipkv.v1.OverloadR\boverload\x12,\n" +
 	"\x05scrub\x18< \x01(\v2\x16.vipkv.v1.WorkProgressR\x05scrub\x1a;\n" +
 	"\rLocalityEntry\x12\x10\n" +

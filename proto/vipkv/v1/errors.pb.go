@@ -1753,8 +1753,12 @@ func (x *TenantState) GetReplacing() bool {
 // DiskFull: too few replicas of the range have disk space for new data. Nothing was written. Reads and deletions still
 // work.
 type DiskFull struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	StoreIds      []uint64               `protobuf:"varint,1,rep,packed,name=store_ids,json=storeIds,proto3" json:"store_ids,omitempty"` // stores with nearly full disks
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	StoreIds []uint64               `protobuf:"varint,1,rep,packed,name=store_ids,json=storeIds,proto3" json:"store_ids,omitempty"` // stores with nearly full disks
+	// These are set if only a restore, clone or import is refused, so that serving tenants keep room: the least that each replica
+	// still needs, and the space that is free for it.
+	NeededBytes   uint64 `protobuf:"varint,2,opt,name=needed_bytes,json=neededBytes,proto3" json:"needed_bytes,omitempty"`
+	FreeBytes     uint64 `protobuf:"varint,3,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1794,6 +1798,20 @@ func (x *DiskFull) GetStoreIds() []uint64 {
 		return x.StoreIds
 	}
 	return nil
+}
+
+func (x *DiskFull) GetNeededBytes() uint64 {
+	if x != nil {
+		return x.NeededBytes
+	}
+	return 0
+}
+
+func (x *DiskFull) GetFreeBytes() uint64 {
+	if x != nil {
+		return x.FreeBytes
+	}
+	return 0
 }
 
 // QuotaFull: the tenant has reached its storage quota. Nothing was written. Reads and deletions still work.
@@ -2134,9 +2152,12 @@ const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\x0eretry_after_ms\x18\x03 \x01(\x03R\fretryAfterMs\"X\n" +
 	"\vTenantState\x12+\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x15.vipkv.v1.TenantPhaseR\x05phase\x12\x1c\n" +
-	"\treplacing\x18\x02 \x01(\bR\treplacing\"'\n" +
+	"\treplacing\x18\x02 \x01(\bR\treplacing\"i\n" +
 	"\bDiskFull\x12\x1b\n" +
-	"\tstore_ids\x18\x01 \x03(\x04R\bstoreIds\"O\n" +
+	"\tstore_ids\x18\x01 \x03(\x04R\bstoreIds\x12!\n" +
+	"\fneeded_bytes\x18\x02 \x01(\x04R\vneededBytes\x12\x1d\n" +
+	"\n" +
+	"free_bytes\x18\x03 \x01(\x04R\tfreeBytes\"O\n" +
 	"\tQuotaFull\x12!\n" +
 	"\fstored_bytes\x18\x01 \x01(\x04R\vstoredBytes\x12\x1f\n" +
 	"\vlimit_bytes\x18\x02 \x01(\x04R\n" +

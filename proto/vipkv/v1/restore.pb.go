@@ -259,7 +259,10 @@ type LoadRequest struct {
 	Streams []*LoadedStream `protobuf:"bytes,3,rep,name=streams,proto3" json:"streams,omitempty"` // ordered by name
 	// Lets the rows bypass the Raft log as one file, if their range holds no other tenant. Set it only for large requests, and
 	// compare the replicas of their ranges with Admin.VerifyRange before MarkLoaded and FinishRestore.
-	AsTable       bool `protobuf:"varint,4,opt,name=as_table,json=asTable,proto3" json:"as_table,omitempty"`
+	AsTable bool `protobuf:"varint,4,opt,name=as_table,json=asTable,proto3" json:"as_table,omitempty"`
+	// About how much the caller's loads have sent, with this request. A load must leave as much space above the reserve of each
+	// disk, up to a quarter of the reserve. 0: unknown, so it must leave that quarter.
+	TotalBytes    uint64 `protobuf:"varint,5,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -320,6 +323,13 @@ func (x *LoadRequest) GetAsTable() bool {
 		return x.AsTable
 	}
 	return false
+}
+
+func (x *LoadRequest) GetTotalBytes() uint64 {
+	if x != nil {
+		return x.TotalBytes
+	}
+	return 0
 }
 
 // LoadedStream is a part of a stream. All its parts together must have the records from the floor to the last one.
@@ -1304,12 +1314,14 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\fresume_token\x18\x03 \x01(\fR\vresumeToken\"r\n" +
 	"\x1cEraseTenantUserBeforeRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12:\n" +
-	"\aerasure\x18\x02 \x01(\v2 .vipkv.v1.EraseUserBeforeRequestR\aerasure\"\x9d\x01\n" +
+	"\aerasure\x18\x02 \x01(\v2 .vipkv.v1.EraseUserBeforeRequestR\aerasure\"\xbe\x01\n" +
 	"\vLoadRequest\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\rR\btenantId\x12$\n" +
 	"\x05items\x18\x02 \x03(\v2\x0e.vipkv.v1.ItemR\x05items\x120\n" +
 	"\astreams\x18\x03 \x03(\v2\x16.vipkv.v1.LoadedStreamR\astreams\x12\x19\n" +
-	"\bas_table\x18\x04 \x01(\bR\aasTable\"\xdc\x01\n" +
+	"\bas_table\x18\x04 \x01(\bR\aasTable\x12\x1f\n" +
+	"\vtotal_bytes\x18\x05 \x01(\x04R\n" +
+	"totalBytes\"\xdc\x01\n" +
 	"\fLoadedStream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12*\n" +
 	"\arecords\x18\x02 \x03(\v2\x10.vipkv.v1.RecordR\arecords\x12*\n" +

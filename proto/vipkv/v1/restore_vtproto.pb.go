@@ -48,6 +48,11 @@ func (m *LoadRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.TotalBytes != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.TotalBytes))
+		i--
+		dAtA[i] = 0x28
+	}
 	if m.AsTable {
 		i--
 		if m.AsTable {
@@ -189,12 +194,15 @@ func (m *LoadRequest) PlainVT() bool {
 			return false
 		}
 	}
+	if m.GetTotalBytes() >= 1<<63 {
+		return false
+	}
 	return len(m.unknownFields) == 0
 }
 
 // If this does not compile, run make proto.
 func _(m *LoadRequest) {
-	_ = &LoadRequest{protoimpl.MessageState{}, m.TenantId, m.Items, m.Streams, m.AsTable, nil, 0}
+	_ = &LoadRequest{protoimpl.MessageState{}, m.TenantId, m.Items, m.Streams, m.AsTable, m.TotalBytes, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -249,6 +257,9 @@ func (m *LoadRequest) SizeVT() (n int) {
 	}
 	if m.AsTable {
 		n += 2
+	}
+	if m.TotalBytes != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.TotalBytes))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -424,6 +435,25 @@ func (m *LoadRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.AsTable = bool(v != 0)
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field TotalBytes", wireType)
+			}
+			m.TotalBytes = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.TotalBytes |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

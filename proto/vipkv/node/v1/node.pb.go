@@ -2862,11 +2862,12 @@ type HeartbeatRequest struct {
 	Unreached    []uint64 `protobuf:"varint,20,rep,packed,name=unreached,proto3" json:"unreached,omitempty"`                    // ids of the nodes that did not answer this node's last two pings
 	// unconfirmed has the ids of the nodes that this process has never both pinged successfully and been pinged by.
 	Unconfirmed   []uint64         `protobuf:"varint,21,rep,packed,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
-	Load          *LoadReport      `protobuf:"bytes,25,opt,name=load,proto3" json:"load,omitempty"`         // once in each load-interval, and again if changes_only is false
-	Overload      *v1.Overload     `protobuf:"bytes,26,opt,name=overload,proto3" json:"overload,omitempty"` // set while the node sheds load
-	Pace          *Pace            `protobuf:"bytes,27,opt,name=pace,proto3" json:"pace,omitempty"`         // absent while the node starts
-	Scrub         *v1.WorkProgress `protobuf:"bytes,60,opt,name=scrub,proto3" json:"scrub,omitempty"`       // set during a scrub
-	Saved         *VersionReport   `protobuf:"bytes,30,opt,name=saved,proto3" json:"saved,omitempty"`       // absent if the binary knows only version 1
+	Load          *LoadReport      `protobuf:"bytes,25,opt,name=load,proto3" json:"load,omitempty"`                                       // once in each load-interval, and again if changes_only is false
+	Overload      *v1.Overload     `protobuf:"bytes,26,opt,name=overload,proto3" json:"overload,omitempty"`                               // set while the node sheds load
+	Pace          *Pace            `protobuf:"bytes,27,opt,name=pace,proto3" json:"pace,omitempty"`                                       // absent while the node starts
+	Scrub         *v1.WorkProgress `protobuf:"bytes,60,opt,name=scrub,proto3" json:"scrub,omitempty"`                                     // set during a scrub
+	JournalShare  float64          `protobuf:"fixed64,83,opt,name=journal_share,json=journalShare,proto3" json:"journal_share,omitempty"` // the part of its disk that all journals take; absent before 0.8.0
+	Saved         *VersionReport   `protobuf:"bytes,30,opt,name=saved,proto3" json:"saved,omitempty"`                                     // absent if the binary knows only version 1
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3060,6 +3061,13 @@ func (x *HeartbeatRequest) GetScrub() *v1.WorkProgress {
 		return x.Scrub
 	}
 	return nil
+}
+
+func (x *HeartbeatRequest) GetJournalShare() float64 {
+	if x != nil {
+		return x.JournalShare
+	}
+	return 0
 }
 
 func (x *HeartbeatRequest) GetSaved() *VersionReport {
@@ -3975,10 +3983,11 @@ type ClusterViewRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	WithoutRanges bool                   `protobuf:"varint,1,opt,name=without_ranges,json=withoutRanges,proto3" json:"without_ranges,omitempty"`
 	// If ranges_limit is not 0, only ranges are needed: at least that many of those that start at or after ranges_from.
-	RangesLimit   uint32 `protobuf:"varint,2,opt,name=ranges_limit,json=rangesLimit,proto3" json:"ranges_limit,omitempty"`
-	RangesFrom    []byte `protobuf:"bytes,3,opt,name=ranges_from,json=rangesFrom,proto3" json:"ranges_from,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	RangesLimit    uint32 `protobuf:"varint,2,opt,name=ranges_limit,json=rangesLimit,proto3" json:"ranges_limit,omitempty"`
+	RangesFrom     []byte `protobuf:"bytes,3,opt,name=ranges_from,json=rangesFrom,proto3" json:"ranges_from,omitempty"`
+	OnlyHeartbeats bool   `protobuf:"varint,83,opt,name=only_heartbeats,json=onlyHeartbeats,proto3" json:"only_heartbeats,omitempty"` // only what the stores have reported is needed, which takes no pass over the ranges
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ClusterViewRequest) Reset() {
@@ -4032,6 +4041,13 @@ func (x *ClusterViewRequest) GetRangesFrom() []byte {
 	return nil
 }
 
+func (x *ClusterViewRequest) GetOnlyHeartbeats() bool {
+	if x != nil {
+		return x.OnlyHeartbeats
+	}
+	return false
+}
+
 type StoreStatus struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	Store              *StoreInfo             `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
@@ -4044,17 +4060,18 @@ type StoreStatus struct {
 	AvailableBytes     uint64                 `protobuf:"varint,8,opt,name=available_bytes,json=availableBytes,proto3" json:"available_bytes,omitempty"`
 	ClockOffsetMs      int64                  `protobuf:"varint,9,opt,name=clock_offset_ms,json=clockOffsetMs,proto3" json:"clock_offset_ms,omitempty"` // how far the node's wall clock is ahead of the cluster's time; negative: behind
 	CapacityBytes      uint64                 `protobuf:"varint,10,opt,name=capacity_bytes,json=capacityBytes,proto3" json:"capacity_bytes,omitempty"`
-	ReserveBytes       uint64                 `protobuf:"varint,11,opt,name=reserve_bytes,json=reserveBytes,proto3" json:"reserve_bytes,omitempty"` // see HeartbeatRequest
-	LowDisk            bool                   `protobuf:"varint,12,opt,name=low_disk,json=lowDisk,proto3" json:"low_disk,omitempty"`                // see HeartbeatRequest
-	Unreached          []uint64               `protobuf:"varint,20,rep,packed,name=unreached,proto3" json:"unreached,omitempty"`                    // as in the store's last heartbeat
-	Drained            bool                   `protobuf:"varint,21,opt,name=drained,proto3" json:"drained,omitempty"`                               // by an operator
-	DownForMs          int64                  `protobuf:"varint,22,opt,name=down_for_ms,json=downForMs,proto3" json:"down_for_ms,omitempty"`        // see NodeRecord
-	Needed             uint32                 `protobuf:"varint,23,opt,name=needed,proto3" json:"needed,omitempty"`                                 // ranges that would lose their quorum without the store
-	Leaving            bool                   `protobuf:"varint,24,opt,name=leaving,proto3" json:"leaving,omitempty"`                               // see NodeRecord
-	Unconfirmed        []uint64               `protobuf:"varint,25,rep,packed,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`                // as in the store's last heartbeat
-	Stopping           bool                   `protobuf:"varint,26,opt,name=stopping,proto3" json:"stopping,omitempty"`                             // see HeartbeatRequest.draining
-	Overload           *v1.Overload           `protobuf:"bytes,27,opt,name=overload,proto3" json:"overload,omitempty"`                              // as in the last heartbeat of a live store
-	Scrub              *v1.WorkProgress       `protobuf:"bytes,60,opt,name=scrub,proto3" json:"scrub,omitempty"`                                    // likewise
+	ReserveBytes       uint64                 `protobuf:"varint,11,opt,name=reserve_bytes,json=reserveBytes,proto3" json:"reserve_bytes,omitempty"`  // see HeartbeatRequest
+	LowDisk            bool                   `protobuf:"varint,12,opt,name=low_disk,json=lowDisk,proto3" json:"low_disk,omitempty"`                 // see HeartbeatRequest
+	Unreached          []uint64               `protobuf:"varint,20,rep,packed,name=unreached,proto3" json:"unreached,omitempty"`                     // as in the store's last heartbeat
+	Drained            bool                   `protobuf:"varint,21,opt,name=drained,proto3" json:"drained,omitempty"`                                // by an operator
+	DownForMs          int64                  `protobuf:"varint,22,opt,name=down_for_ms,json=downForMs,proto3" json:"down_for_ms,omitempty"`         // see NodeRecord
+	Needed             uint32                 `protobuf:"varint,23,opt,name=needed,proto3" json:"needed,omitempty"`                                  // ranges that would lose their quorum without the store
+	Leaving            bool                   `protobuf:"varint,24,opt,name=leaving,proto3" json:"leaving,omitempty"`                                // see NodeRecord
+	Unconfirmed        []uint64               `protobuf:"varint,25,rep,packed,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`                 // as in the store's last heartbeat
+	Stopping           bool                   `protobuf:"varint,26,opt,name=stopping,proto3" json:"stopping,omitempty"`                              // see HeartbeatRequest.draining
+	Overload           *v1.Overload           `protobuf:"bytes,27,opt,name=overload,proto3" json:"overload,omitempty"`                               // as in the last heartbeat of a live store
+	Scrub              *v1.WorkProgress       `protobuf:"bytes,60,opt,name=scrub,proto3" json:"scrub,omitempty"`                                     // likewise
+	JournalShare       float64                `protobuf:"fixed64,83,opt,name=journal_share,json=journalShare,proto3" json:"journal_share,omitempty"` // see HeartbeatRequest
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -4234,6 +4251,13 @@ func (x *StoreStatus) GetScrub() *v1.WorkProgress {
 		return x.Scrub
 	}
 	return nil
+}
+
+func (x *StoreStatus) GetJournalShare() float64 {
+	if x != nil {
+		return x.JournalShare
+	}
+	return 0
 }
 
 type RangeStatus struct {
@@ -4871,7 +4895,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x05match\x18\x02 \x01(\x04R\x05match\x12'\n" +
 	"\x0frecently_active\x18\x03 \x01(\bR\x0erecentlyActive\x12\x1f\n" +
 	"\vin_snapshot\x18\x04 \x01(\bR\n" +
-	"inSnapshot\"\x98\a\n" +
+	"inSnapshot\"\xbd\a\n" +
 	"\x10HeartbeatRequest\x12+\n" +
 	"\x04node\x18\x01 \x01(\v2\x17.vipkv.node.v1.NodeInfoR\x04node\x12.\n" +
 	"\x05store\x18\x02 \x01(\v2\x18.vipkv.node.v1.StoreInfoR\x05store\x12\x1d\n" +
@@ -4898,7 +4922,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x04load\x18\x19 \x01(\v2\x19.vipkv.node.v1.LoadReportR\x04load\x12.\n" +
 	"\boverload\x18\x1a \x01(\v2\x12.vipkv.v1.OverloadR\boverload\x12'\n" +
 	"\x04pace\x18\x1b \x01(\v2\x13.vipkv.node.v1.PaceR\x04pace\x12,\n" +
-	"\x05scrub\x18< \x01(\v2\x16.vipkv.v1.WorkProgressR\x05scrub\x122\n" +
+	"\x05scrub\x18< \x01(\v2\x16.vipkv.v1.WorkProgressR\x05scrub\x12#\n" +
+	"\rjournal_share\x18S \x01(\x01R\fjournalShare\x122\n" +
 	"\x05saved\x18\x1e \x01(\v2\x1c.vipkv.node.v1.VersionReportR\x05saved\"f\n" +
 	"\x04Pace\x12\x19\n" +
 	"\bdelay_us\x18\x01 \x01(\x03R\adelayUs\x12\x12\n" +
@@ -4972,12 +4997,13 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x12AllocateIdsRequest\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\"+\n" +
 	"\x13AllocateIdsResponse\x12\x14\n" +
-	"\x05first\x18\x01 \x01(\x04R\x05first\"\x7f\n" +
+	"\x05first\x18\x01 \x01(\x04R\x05first\"\xa8\x01\n" +
 	"\x12ClusterViewRequest\x12%\n" +
 	"\x0ewithout_ranges\x18\x01 \x01(\bR\rwithoutRanges\x12!\n" +
 	"\franges_limit\x18\x02 \x01(\rR\vrangesLimit\x12\x1f\n" +
 	"\vranges_from\x18\x03 \x01(\fR\n" +
-	"rangesFrom\"\xfb\x05\n" +
+	"rangesFrom\x12'\n" +
+	"\x0fonly_heartbeats\x18S \x01(\bR\x0eonlyHeartbeats\"\xa0\x06\n" +
 	"\vStoreStatus\x12.\n" +
 	"\x05store\x18\x01 \x01(\v2\x18.vipkv.node.v1.StoreInfoR\x05store\x12+\n" +
 	"\x04node\x18\x02 \x01(\v2\x17.vipkv.node.v1.NodeInfoR\x04node\x12)\n" +
@@ -5001,7 +5027,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\vunconfirmed\x18\x19 \x03(\x04R\vunconfirmed\x12\x1a\n" +
 	"\bstopping\x18\x1a \x01(\bR\bstopping\x12.\n" +
 	"\boverload\x18\x1b \x01(\v2\x12.vipkv.v1.OverloadR\boverload\x12,\n" +
-	"\x05scrub\x18< \x01(\v2\x16.vipkv.v1.WorkProgressR\x05scrub\"y\n" +
+	"\x05scrub\x18< \x01(\v2\x16.vipkv.v1.WorkProgressR\x05scrub\x12#\n" +
+	"\rjournal_share\x18S \x01(\x01R\fjournalShare\"y\n" +
 	"\vRangeStatus\x123\n" +
 	"\x05range\x18\x01 \x01(\v2\x1d.vipkv.node.v1.RangeHeartbeatR\x05range\x12!\n" +
 	"\fleader_store\x18\x02 \x01(\x04R\vleaderStore\x12\x12\n" +

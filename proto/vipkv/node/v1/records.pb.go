@@ -342,6 +342,7 @@ type DeletionRecord struct {
 	KeysDestroyed bool                   `protobuf:"varint,2,opt,name=keys_destroyed,json=keysDestroyed,proto3" json:"keys_destroyed,omitempty"` // no stored version of the tenant's record contains its keys any more
 	Next          []byte                 `protobuf:"bytes,3,opt,name=next,proto3" json:"next,omitempty"`                                         // replicated key up to which the tenant's data is deleted; empty: not begun
 	BytesDeleted  uint64                 `protobuf:"varint,4,opt,name=bytes_deleted,json=bytesDeleted,proto3" json:"bytes_deleted,omitempty"`    // on one replica
+	NeverServed   bool                   `protobuf:"varint,5,opt,name=never_served,json=neverServed,proto3" json:"never_served,omitempty"`       // the tenant was restoring, so its rows may go at once
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -402,6 +403,13 @@ func (x *DeletionRecord) GetBytesDeleted() uint64 {
 		return x.BytesDeleted
 	}
 	return 0
+}
+
+func (x *DeletionRecord) GetNeverServed() bool {
+	if x != nil {
+		return x.NeverServed
+	}
+	return false
 }
 
 // TenantKeys is a tenant's part of the key hierarchy: KEK wrapped by the root, DEKs wrapped by the KEK.
@@ -1689,12 +1697,13 @@ const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\fPastSettings\x12\x14\n" +
 	"\x05until\x18\x01 \x01(\x04R\x05until\x12+\n" +
 	"\x05phase\x18\x02 \x01(\x0e2\x15.vipkv.v1.TenantPhaseR\x05phase\x12\x17\n" +
-	"\akeep_ms\x18\x03 \x01(\x03R\x06keepMs\"\x84\x01\n" +
+	"\akeep_ms\x18\x03 \x01(\x03R\x06keepMs\"\xa7\x01\n" +
 	"\x0eDeletionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
 	"\x0ekeys_destroyed\x18\x02 \x01(\bR\rkeysDestroyed\x12\x12\n" +
 	"\x04next\x18\x03 \x01(\fR\x04next\x12#\n" +
-	"\rbytes_deleted\x18\x04 \x01(\x04R\fbytesDeleted\"\xdc\x01\n" +
+	"\rbytes_deleted\x18\x04 \x01(\x04R\fbytesDeleted\x12!\n" +
+	"\fnever_served\x18\x05 \x01(\bR\vneverServed\"\xdc\x01\n" +
 	"\n" +
 	"TenantKeys\x12\x1b\n" +
 	"\tdomain_id\x18\x01 \x01(\x04R\bdomainId\x12-\n" +
