@@ -42,6 +42,7 @@ type Calls struct {
 	replicaCount atomic.Int64 // the number of entries in statuses
 	slowDisk     slowDisk
 	space        atomic.Pointer[Space]
+	journals     atomic.Pointer[journalSizes]
 	wakeSplits   chan struct{} // capacity 1; wakes RunSplits when a range is too large
 	splitBytes   atomic.Uint64 // CallsConfig.SplitBytes, or what SetSplitBytes has set
 	onCheckpoint atomic.Pointer[func(replica.Checkpoint)]

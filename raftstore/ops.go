@@ -208,7 +208,7 @@ func (s *Calls) Report(
 			st, ok := s.Status(id)
 			if p := c.Progress(id); ok && p != nil {
 				r.Led = append(r.Led, &internalpb.RangeHeartbeat{
-					Desc: st.Descriptor, Term: st.Term, Applied: st.Applied, Bytes: st.Bytes, Progress: p,
+					Desc: st.Descriptor, Term: st.Term, Applied: st.Applied, Bytes: s.sizeOf(st), Progress: p,
 					Merging: st.Merge != nil || st.Frozen})
 			} else if changesOnly {
 				r.NotLed = append(r.NotLed, uint64(id))

@@ -23,8 +23,8 @@ var ErrNoSplitKey = errors.New("the range has no key at which it may be split")
 // RunSplits splits the ranges that this store leads and that are too large, one after the other. It returns when ctx
 // ends.
 //
-// A range's size is a counter in its replicated state, so it survives a change of leader. RunSplits wakes up whenever a
-// status shows an oversized range. If a pass fails to split a range, or finds none that it can try, RunSplits sleeps
+// A range's size is a counter in its replicated state, so it survives a change of leader, plus its journal. RunSplits wakes up
+// whenever a status shows an oversized range. If a pass fails to split a range, or finds none that it can try, RunSplits sleeps
 // for SplitInterval. Without that pause, every write to an unsplittable range would trigger another pass.
 func (s *Calls) RunSplits(ctx context.Context) {
 	unsplittable := map[proto.RangeID]uint64{} // range -> size at which it could not be split
@@ -52,7 +52,7 @@ func (s *Calls) SetSplitBytes(n uint64) {
 // isOversized reports whether this store leads the range, and the range is above the size at which ranges split.
 func (s *Calls) isOversized(st *replica.Status) bool {
 	limit := s.splitBytes.Load()
-	return limit > 0 && st.Leads && st.Bytes > limit
+	return limit > 0 && st.Leads && s.sizeOf(st) > limit
 }
 
 // splitAll splits ranges in the middle. It returns true if ids is not empty and every split succeeded. For each range
@@ -69,7 +69,7 @@ func (s *Calls) splitAll(
 		}
 		all = false
 		if st, ok := s.Status(id); ok && errors.Is(err, ErrNoSplitKey) {
-			unsplittable[id] = st.Bytes
+			unsplittable[id] = s.sizeOf(st)
 		}
 		if ctx.Err() == nil {
 			s.cfg.Logger.Info("split failed", slog.Uint64("range", uint64(id)), slog.Any("error", err))
@@ -83,7 +83,7 @@ func (s *Calls) splitAll(
 func (s *Calls) oversizedRanges(unsplittable map[proto.RangeID]uint64) (ids []proto.RangeID) {
 	s.Statuses(func(st *replica.Status) bool {
 		if s.isOversized(st) && st.AppliedTerm == st.Term && st.Range != proto.SystemRange &&
-			st.Bytes > unsplittable[st.Range]+unsplittable[st.Range]/4 {
+			s.sizeOf(st) > unsplittable[st.Range]+unsplittable[st.Range]/4 {
 			ids = append(ids, st.Range)
 		}
 		return true
@@ -168,7 +168,8 @@ func (s *Calls) planSplit(
 	if st, ok := s.Status(proto.RangeID(d.RangeId)); ok {
 		total = st.Bytes
 	}
-	f := &splitFinder{d: d, want: key, half: total / 2, splitPoint: s.cfg.SplitPoint}
+	journals := s.journalSizes().within(d.Start, d.End)
+	f := &splitFinder{d: d, want: key, half: (total + journals.sum()) / 2, journals: journals, splitPoint: s.cfg.SplitPoint}
 	if err := f.walk(ctx, view); err != nil {
 		return nil, err
 	}
@@ -187,7 +188,10 @@ type splitFinder struct {
 	// want is the requested split key. If it is nil, the range is split at the first permitted key after half of its
 	// bytes.
 	want []byte
-	half uint64 // half of the range's size in bytes
+	half uint64 // half of the range's size in bytes, less the journals that walk has passed
+	// journals are those that walk has not passed. A journal cannot be divided. If it makes up half of the range, the split
+	// therefore follows its anchor, and later writes begin a journal in the new range.
+	journals journalSizes
 	// splitPoint is CallsConfig.SplitPoint.
 	splitPoint func(storage.Reader, []byte) ([]byte, error)
 
@@ -218,6 +222,9 @@ func (f *splitFinder) walk(ctx context.Context, r storage.Reader) (err error) {
 		key, _, err := keys.ParseData(k)
 		if err != nil {
 			return err
+		}
+		for ; len(f.journals) > 0 && bytes.Compare(f.journals[0].anchor, key) < 0; f.journals = f.journals[1:] {
+			f.half -= min(f.half, f.journals[0].bytes)
 		}
 		if f.key == nil && f.leftBytes >= f.half && bytes.Compare(key, f.notBefore) >= 0 {
 			if err := f.tryCandidate(r, key); err != nil {

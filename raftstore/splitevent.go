@@ -22,7 +22,7 @@ func (s *Calls) emitSplit(ctx context.Context, before *replica.Status, right pro
 	switch {
 	case given:
 	case s.isOversized(before):
-		reason = fmt.Sprintf("its %d bytes exceed split-bytes (%d)", before.Bytes, s.splitBytes.Load())
+		reason = fmt.Sprintf("its %d bytes exceed split-bytes (%d)", s.sizeOf(before), s.splitBytes.Load())
 	default:
 		reason = "an administrator or the placement driver asked for it"
 	}

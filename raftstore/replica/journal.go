@@ -12,8 +12,8 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// A range's journal (keys.JournalSpan) is replicated like its data, but RangeState.Bytes does not count it. A replica that has
-// yielded keys stores an entry whole if it holds the anchor, because the entry stays with that side of the split.
+// A range's journal (keys.JournalSpan) is replicated like its data, but RangeState.Bytes does not count it; the store measures it.
+// A replica that has yielded keys stores an entry whole if it holds the anchor, because the entry stays with that side of the split.
 
 // holds reports whether the replica has not yielded a key of its range.
 func (r *replica) holds(key []byte) bool { return keys.Within(key, nil, r.state.HeldEnd) }
