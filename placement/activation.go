@@ -47,6 +47,8 @@ type member struct {
 	overload *vipkvpb.Overload     // nil unless the node sheds load; immutable
 	scrub    *vipkvpb.WorkProgress // nil between two scrubs; immutable
 
+	journalShare float64 // the part of its disk that journals take
+
 	ledRanges map[proto.RangeID]struct{} // the ranges that it leads
 	saved     *internalpb.VersionReport  // its versions; nil if its binary knows only version 1
 	unreached []uint64                   // ids of the nodes that it cannot reach

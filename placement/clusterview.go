@@ -32,6 +32,14 @@ func (d *Driver) ClusterView(
 		resp.Ranges = a.rangeStatuses(a.ranges.page(req.RangesFrom, int(req.RangesLimit)))
 		return resp, nil
 	}
+	if req.GetOnlyHeartbeats() {
+		for _, m := range a.members {
+			if !m.rec.GetRemoved() {
+				resp.Stores = append(resp.Stores, m.status(now, &clocks))
+			}
+		}
+		return resp, nil
+	}
 	votes := a.survey(&d.cfg)
 	for _, m := range a.members {
 		if m.rec.GetRemoved() {
@@ -91,7 +99,7 @@ func (m *member) status(now int64, clocks *clocks) *internalpb.StoreStatus {
 		Node: m.rec.GetNode(), State: m.nodeState(), LastHeartbeatMsAgo: max(0, now-m.lastHeartbeatMs),
 		Replicas: m.replicas, Leaders: uint32(len(m.ledRanges)),
 		UsedBytes: m.used, AvailableBytes: m.available, ClockOffsetMs: clocks.offsets[m.node()],
-		CapacityBytes: m.capacity, ReserveBytes: m.reserve, LowDisk: m.lowDisk,
+		CapacityBytes: m.capacity, ReserveBytes: m.reserve, LowDisk: m.lowDisk, JournalShare: m.journalShare,
 		Leaving: m.rec.GetLeaving(), Unreached: m.unreached, Drained: m.rec.GetDrained(), DownForMs: m.rec.GetDownForMs(),
 		Unconfirmed: m.unconfirmed, Stopping: m.stopping && m.state == schedule.Live,
 	}

@@ -65,6 +65,7 @@ func (d *Driver) Heartbeat(
 	m.used, m.capacity = req.GetUsedBytes(), req.GetCapacityBytes()
 	m.available, m.reserve = req.GetAvailableBytes(), req.GetReserveBytes()
 	m.lowDisk, m.overload, m.scrub = req.GetLowDisk(), req.GetOverload(), req.GetScrub()
+	m.journalShare = req.GetJournalShare()
 	m.replicas, m.wantsDrain, m.slowDisk = req.GetReplicas(), draining, req.GetSlowDisk()
 	m.unreached, m.saved = req.GetUnreached(), req.GetSaved()
 	m.unconfirmed, m.stopping = req.GetUnconfirmed(), req.GetDraining()

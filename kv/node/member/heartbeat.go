@@ -143,6 +143,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	req.Node, req.Store, req.Sequence = r.self, r.info.report(), sequence
 	req.UsedBytes, req.CapacityBytes, req.Scrub = stats.DiskBytes, disk.TotalBytes, stats.Scrub
 	req.AvailableBytes, req.ReserveBytes, req.LowDisk = disk.FreeBytes, disk.ReserveBytes, disk.Low
+	req.JournalShare = journalShare(stats.JournalBytes, disk)
 	req.Draining, req.SlowDisk, req.Unreached = r.stopping.Load(), slow, r.links.unreached()
 	req.Unconfirmed = r.links.unconfirmed()
 	req.Load = r.loadReport(req.ChangesOnly)

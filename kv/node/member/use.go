@@ -109,7 +109,7 @@ func (r countedReplication) count(id proto.RangeID, cmd *internalpb.Command, err
 	}
 }
 
-// journalShare implements txn.Config.JournalShare. A journal counts as the whole disk once it exceeds the space that is left for
+// journalShare returns the part of a disk that journals take. A journal counts as the whole disk once it exceeds the space that is left for
 // new data, because it would soon stop all tenants' writes. That spares one which is too small to make a difference.
 func journalShare(bytes uint64, disk raftstore.Space) float64 {
 	switch {

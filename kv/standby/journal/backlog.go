@@ -11,6 +11,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // A journal is full when its oldest entry has ageMax, or when all journals take diskShareMax of a disk. A journal whose entries
@@ -25,8 +26,18 @@ const (
 type Backlog struct {
 	// Oldest has the timestamp of the oldest entry of each tenant that has any.
 	Oldest map[proto.TenantID]proto.Timestamp
-	// DiskShare is the highest part of a disk that journals take, among the leaders of the ranges with entries.
+	// DiskShare is the highest part of a disk that journals take, among the leaders of the ranges with entries, and the stores of
+	// CountStores. Only the leaders' answers cover nodes of 0.7.0.
 	DiskShare float64
+}
+
+// CountStores raises DiskShare to what the live stores have reported. A follower holds the same journal, perhaps on a smaller disk.
+func (b *Backlog) CountStores(stores []*internalpb.StoreStatus) {
+	for _, s := range stores {
+		if s.State == vipkvpb.NodeState_NODE_STATE_LIVE {
+			b.DiskShare = max(b.DiskShare, s.JournalShare)
+		}
+	}
 }
 
 // Backlog measures the journals of tenants. After an error, the result covers the ranges that have answered.

@@ -15,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/event"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -226,6 +227,8 @@ func (r *runner) dropFull(ctx context.Context) error {
 	}
 	backlog, unmeasured := r.cfg.Journal.Backlog(ctx, idsOf(pairs))
 	r.oldest.Store(&backlog.Oldest)
+	view, unseen := r.cfg.View(ctx, &internalpb.ClusterViewRequest{WithoutRanges: true, OnlyHeartbeats: true})
+	backlog.CountStores(view.GetStores())
 	ids := backlog.Full(proto.MakeTimestamp(r.cfg.NowMs(), 0))
 	full, err := r.withoutRolledBack(ctx, filter(pairs, func(p *record) bool { return slices.Contains(ids, idOf(p)) }))
 	if err != nil {
@@ -236,7 +239,7 @@ func (r *runner) dropFull(ctx context.Context) error {
 		return err
 	}
 	r.announce(event.Error, full, reason)
-	return unmeasured
+	return errors.Join(unmeasured, unseen)
 }
 
 // disown ends the journals that a recovered or copied cluster has inherited. It may have lost any part of them.
