@@ -114,7 +114,7 @@ func (v *Verifier) forEach(result *vipkvpb.Verification, f func(i int, store pro
 		}
 		calls = append(calls, func() {
 			if err := f(i, proto.StoreID(r.StoreId)); status.Code(err) == codes.Unavailable {
-				r.Error = "its node does not answer"
+				r.Error = errSilent.Error()
 			} else if err != nil {
 				r.Error = status.Convert(err).Message()
 			}
@@ -149,10 +149,15 @@ func (v *Verifier) collect(ctx context.Context, result *vipkvpb.Verification, fo
 		}
 	}
 	answers := make([]*internalpb.DigestResponse, len(result.Replicas))
-	v.forEach(result, func(i int, store proto.StoreID) (err error) {
-		answers[i], err = ask(ctx, v, store, internalpb.VerifierClient.Digest, v.Digest,
-			&internalpb.DigestRequest{Check: check, AtCheckpoint: busy})
-		return err
+	voters := slices.DeleteFunc(slices.Clone(result.Replicas), func(r *vipkvpb.VerifiedReplica) bool { return !r.Voter })
+	p := &patience{silent: v.cfg.Store.Silent, forLoad: forLoad}
+	p.lacking.Store(int32(len(voters)/2 + 1))
+	v.forEach(result, func(i int, store proto.StoreID) error {
+		return p.await(ctx, store, result.Replicas[i].Voter, func(ctx context.Context) (err error) {
+			answers[i], err = ask(ctx, v, store, internalpb.VerifierClient.Digest, v.Digest,
+				&internalpb.DigestRequest{Check: check, AtCheckpoint: busy})
+			return err
+		})
 	})
 	for i, a := range answers {
 		switch r := result.Replicas[i]; {
