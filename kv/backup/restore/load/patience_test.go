@@ -29,3 +29,22 @@ func TestPatienceGrowsWithTheWork(t *testing.T) {
 		}
 	})
 }
+
+// A frozen node makes a call wait for its whole timeout, which is longer than the patience of a short load.
+func TestCallThatTimesOutIsRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for timeouts, want := range map[int]codes.Code{1: codes.OK, 1000: codes.DeadlineExceeded} {
+			calls := 0
+			_, err := Patiently(t.Context(), time.Now(), func() (int, error) {
+				if calls++; calls > timeouts {
+					return 0, nil
+				}
+				time.Sleep(30 * time.Second)
+				return 0, status.Error(codes.DeadlineExceeded, "")
+			})
+			if status.Code(err) != want || calls != 2 {
+				t.Errorf("%d timeouts: %v after %d calls", timeouts, err, calls)
+			}
+		}
+	})
+}
