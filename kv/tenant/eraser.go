@@ -1,6 +1,7 @@
 package tenant
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,8 +56,17 @@ const pauseMin = 5 * time.Millisecond
 // which contain the tenant's encryption keys. Then it deletes the tenant's data and credentials. Finally it deletes the
 // tenant's record and frees the name. Progress is saved, so the Eraser of any node can resume the work.
 type Eraser struct {
-	cfg       EraserConfig
-	firstSeen map[proto.TenantID]time.Time // when each deletion was first seen; owned by Run
+	cfg  EraserConfig
+	seen map[proto.TenantID]*seenDeletion // owned by Run
+}
+
+// seenDeletion is what one Eraser knows of a deletion besides its record.
+type seenDeletion struct {
+	since time.Time
+	// The rows of a tenant that has never served may be filling the disks, and no client can miss them. So an early pass deletes
+	// them before DrainDelay has passed. Its position is not saved, because the final pass must find late writes anywhere.
+	earlyNext []byte
+	earlyDone bool
 }
 
 // NewEraser returns an Eraser and sets the defaults.
@@ -70,7 +80,7 @@ func NewEraser(cfg EraserConfig) *Eraser {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Eraser{cfg: cfg, firstSeen: make(map[proto.TenantID]time.Time)}
+	return &Eraser{cfg: cfg}
 }
 
 // Run works until ctx ends, then returns nil.
@@ -97,16 +107,13 @@ func (e *Eraser) advanceAll(ctx context.Context) (moreWork bool) {
 	if err != nil {
 		return false // probably the system range has no leader; try again after Interval
 	}
-	// Rebuild firstSeen, so that completed deletions drop out of it.
-	firstSeen := make(map[proto.TenantID]time.Time, len(list))
+	// Rebuild seen, so that completed deletions drop out of it.
+	seen := make(map[proto.TenantID]*seenDeletion, len(list))
 	for _, d := range list {
-		firstSeen[d.tenant] = time.Now()
-		if since, ok := e.firstSeen[d.tenant]; ok {
-			firstSeen[d.tenant] = since
-		}
+		seen[d.tenant] = cmp.Or(e.seen[d.tenant], &seenDeletion{since: time.Now()})
 		e.cfg.ForgetKeys(d.tenant)
 	}
-	e.firstSeen = firstSeen
+	e.seen = seen
 	for _, d := range list {
 		if !e.cfg.IsLeader() {
 			return false
@@ -129,20 +136,29 @@ func (e *Eraser) advance(ctx context.Context, d deletion) (more bool, err error)
 		d.record.KeysDestroyed = true
 		return true, e.saveProgress(ctx, d)
 	}
-	if time.Since(e.firstSeen[d.tenant]) < e.cfg.DrainDelay {
-		return false, nil
+	seen, position := e.seen[d.tenant], &d.record.Next
+	early := time.Since(seen.since) < e.cfg.DrainDelay
+	if early {
+		if !d.record.NeverServed || seen.earlyDone {
+			return false, nil
+		}
+		position = &seen.earlyNext
 	}
 	for range e.cfg.StepsPerTurn {
-		next, bytes, err := e.cfg.Data.EraseTenant(ctx, d.tenant, d.record.Next)
+		next, bytes, err := e.cfg.Data.EraseTenant(ctx, d.tenant, *position)
 		if err != nil {
 			return false, errors.Join(fmt.Errorf("delete the tenant's data: %w", err),
 				e.saveProgress(ctx, d))
 		}
 		d.record.BytesDeleted += bytes
+		if len(next) == 0 && early {
+			seen.earlyDone = true
+			return false, e.saveProgress(ctx, d)
+		}
 		if len(next) == 0 {
 			return false, e.finish(ctx, d)
 		}
-		d.record.Next = next
+		*position = next
 	}
 	return true, e.saveProgress(ctx, d)
 }

@@ -87,6 +87,7 @@ func (r *Registry) commitPhase(ctx context.Context, record *internalpb.TenantRec
 			return err
 		}
 	}
+	neverServed := record.Phase == restoring
 	record.Phase, record.SuspendedForSwap = c.to, c.forSwap
 	mutations, err := r.fenceMutations(ctx, record)
 	if err != nil || !changes && len(mutations) == 0 {
@@ -94,7 +95,7 @@ func (r *Registry) commitPhase(ctx context.Context, record *internalpb.TenantRec
 	}
 	if c.to == deleting {
 		holders, err1 := r.deletedKeysMutations(record, c.shred)
-		deletion, err2 := putRecord(deletionKey(proto.TenantID(record.Id)), &internalpb.DeletionRecord{Name: record.Name})
+		deletion, err2 := putRecord(deletionKey(proto.TenantID(record.Id)), &internalpb.DeletionRecord{Name: record.Name, NeverServed: neverServed})
 		if err := cmp.Or(err1, err2); err != nil {
 			return err
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // A lost or stolen credential of an administrator can be replaced. Whatever administrators do, even concurrently, one
@@ -285,4 +286,38 @@ func TestDeletionTakesEffectDespiteDefiniteError(t *testing.T) {
 	if _, err := f.registry.Delete(t.Context(), "acme"); !errors.As(err, &unknown) {
 		t.Errorf("the tenant is deleted, but the error is: %v", err)
 	}
+}
+
+// No client has seen the rows of an incomplete tenant, so they go at once. A load in flight may still write, so its name stays until
+// a second pass.
+func TestIncompleteTenantIsErasedAtOnceAndAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, nil)
+		must(f.registry.BeginRestore(t.Context(), &vipkvpb.BeginRestoreRequest{Name: "copy", Origin: &vipkvpb.TenantOrigin{Kind: "restore"}}))
+		must(f.registry.Delete(t.Context(), "copy"))
+		data := &stored{left: map[proto.TenantID]int{1: 9}}
+		f.eraser(t, data, 6*time.Second)
+		if d := must(f.registry.Deletions(t.Context()))[1]; data.left[1] != 0 || d.GetBytesDeleted() != 90 || len(d.Next) > 0 {
+			t.Fatalf("%d pieces are left, and the deletion is %v", data.left[1], d)
+		}
+		late := &lateWrites{stored: &stored{left: map[proto.TenantID]int{1: 1}}, pieces: 3}
+		f.eraser(t, late, 2*time.Minute)
+		if left := must(f.registry.Deletions(t.Context())); late.left[1] != 0 || len(left) != 0 {
+			t.Errorf("%d late pieces are left, and the deletions are %v", late.left[1], left)
+		}
+	})
+}
+
+// lateWrites adds some pieces right after the first pass.
+type lateWrites struct {
+	*stored
+	pieces int
+}
+
+func (l *lateWrites) EraseTenant(ctx context.Context, t proto.TenantID, from []byte) ([]byte, uint64, error) {
+	next, bytes, err := l.stored.EraseTenant(ctx, t, from)
+	if len(next) == 0 {
+		l.left[t], l.pieces = l.pieces, 0
+	}
+	return next, bytes, err
 }
