@@ -78,6 +78,16 @@ func (c *Codec) compress(s *scratch, plaintext []byte) (compressed []byte, ok bo
 	return s.compressed, len(s.compressed) <= len(plaintext)-len(plaintext)/16
 }
 
+// CiphertextBytes returns the length of the part of a value's envelope that no store can compress: all but its header.
+func (c *Codec) CiphertextBytes(plaintext []byte) int {
+	s := c.get()
+	defer c.put(s)
+	if compressed, ok := c.compress(s, plaintext); ok {
+		plaintext = compressed
+	}
+	return nonceLength + len(plaintext) + tagLength
+}
+
 // decompress appends the decompressed data to dst, at most MaxInflated bytes (I5). The decoder would count the existing
 // contents of dst against that limit, so decompress passes it only the spare capacity of dst.
 func (c *Codec) decompress(dst, compressed []byte) ([]byte, error) {

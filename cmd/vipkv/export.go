@@ -108,7 +108,7 @@ func (a *app) importExport(c *cobra.Command, flags importFlags, dryRun bool) err
 	if err := flags.memory.check(); err != nil {
 		return err
 	}
-	in := a.in
+	in, whole := a.in, io.NewSectionReader(nil, 0, 0) // a pipe cannot be read twice
 	if flags.file != "-" {
 		f, err := os.Open(flags.file)
 		if err != nil {
@@ -116,12 +116,15 @@ func (a *app) importExport(c *cobra.Command, flags importFlags, dryRun bool) err
 		}
 		defer f.Close()
 		in = f
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+			whole = io.NewSectionReader(f, 0, info.Size())
+		}
 	}
 	shown, stop := a.showBytes()
 	defer stop()
 	r, err := export.NewReader(io.TeeReader(in, shown))
 	if err == nil && !dryRun {
-		return a.loadExport(c.Context(), r, flags, stop)
+		return a.loadExport(c.Context(), r, whole, flags, stop)
 	}
 	var counts export.Counts
 	if err == nil {
@@ -134,7 +137,7 @@ func (a *app) importExport(c *cobra.Command, flags importFlags, dryRun bool) err
 		fromTenant(r.Header.Tenant), countsText(counts))
 }
 
-func (a *app) loadExport(ctx context.Context, r *export.Reader, flags importFlags, stopProgress func()) error {
+func (a *app) loadExport(ctx context.Context, r *export.Reader, whole *io.SectionReader, flags importFlags, stopProgress func()) error {
 	creds, err := loadCredentials(flags.credentials)
 	if err != nil {
 		return err
@@ -146,6 +149,9 @@ func (a *app) loadExport(ctx context.Context, r *export.Reader, flags importFlag
 	defer cl.Close()
 	pool := load.NewPool(ctx, cl.Admin(), flags.memory.config())
 	defer a.limitMemory(pool.MemoryBytes())()
+	if err := export.CheckRoom(ctx, pool, whole, flags.as); err != nil {
+		return fmt.Errorf("import %s as tenant %s: %w", inputName(flags.file), flags.as, err)
+	}
 	counts, before, err := r.ImportWith(ctx, cl.Admin(), flags.as, flags.keyService, pool)
 	if stopProgress(); errors.Is(err, export.ErrMalformed) {
 		return failf(exitOther, "import the complete file to finish the tenant, or remove it: vipkv tenant delete "+flags.as,

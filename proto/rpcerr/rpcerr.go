@@ -213,6 +213,14 @@ func NotPrimary(generation uint64) error {
 }
 
 func (e *DiskFullError) Error() string {
+	switch needed, free := input.RoughSize(e.NeededBytes), input.RoughSize(e.FreeBytes); {
+	case e.NeededBytes > 0 && len(e.StoreIds) > 0:
+		return fmt.Sprintf("no disk space for more loaded rows: the next ones need %s, and stores %v have %s free for them; "+
+			"the rest is kept for the tenants that serve", needed, e.StoreIds, free)
+	case e.NeededBytes > 0:
+		return fmt.Sprintf("no disk space for the new tenant: each replica needs at least %s, and %s are free for it; "+
+			"the rest is kept for the tenants that serve", needed, free)
+	}
 	return fmt.Sprintf("no disk space for new data: the disks of stores %v are nearly full; "+
 		"reads and deletions still work", e.StoreIds)
 }

@@ -60,7 +60,7 @@ func (n *Nodes) Live(ctx context.Context) []*vipkvpb.Node {
 // Pick returns an address for client.PreferNode, or "" if no node suits. Consecutive turns get different nodes. The node will see a
 // tenant's rows in clear, so it has the labels that the tenant requires.
 func (n *Nodes) Pick(ctx context.Context, turn uint32, require map[string]string) string {
-	suited := slices.DeleteFunc(slices.Clone(n.Live(ctx)), func(node *vipkvpb.Node) bool { return !admits(node, require) })
+	suited := slices.DeleteFunc(slices.Clone(n.Live(ctx)), func(node *vipkvpb.Node) bool { return !Admits(node, require) })
 	if len(suited) == 0 {
 		return ""
 	}
@@ -77,7 +77,8 @@ func (n *Nodes) AddressOf(ctx context.Context, store uint64) string {
 	return ""
 }
 
-func admits(node *vipkvpb.Node, require map[string]string) bool {
+// Admits reports whether a node may have the rows of a tenant that requires the given labels.
+func Admits(node *vipkvpb.Node, require map[string]string) bool {
 	for label, value := range require {
 		if node.Locality[label] != value {
 			return false

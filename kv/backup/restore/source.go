@@ -54,6 +54,7 @@ type Source struct {
 	// conversations is false if the state has neither members nor senders.
 	conversations bool
 	afterGaps     []laterPart // see planGaps
+	roughBytes    uint64      // see load.Need
 
 	// Into sets these.
 	share  load.Share
@@ -150,6 +151,9 @@ func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Resu
 	s.share = load.Share{Pool: to.Pool, Rank: to.rank, Require: settings.Policy.GetRequire()}
 	defer s.reading.Wait()
 	open := sync.OnceValues(func() (state, error) { return s.state(ctx) })
+	if err := s.checkRoom(ctx, to, open); err != nil {
+		return Result{}, err
+	}
 	erased, err := s.laterErasures(ctx, open)
 	if err != nil {
 		return Result{}, err

@@ -100,6 +100,7 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 			before, after = after, descriptions[i]
 			frame.InheritStarts(after, before)
 			s.Frames += uint64(part.FrameCount(frame.Sections()...) - 1)
+			s.roughBytes += roughBytes(part)
 			s.conversations = s.conversations || frame.Counts(after.Frames).HasConversations()
 		}
 	}

@@ -85,7 +85,7 @@ func openCluster(ctx context.Context, admin *client.Admin, name string, at uint6
 	holding, stop := context.WithCancel(ctx)
 	var renewer sync.WaitGroup
 	renewer.Go(func() { _ = backup.KeepHold(holding, admin, job, owner) }) // without the hold, reads fail
-	s := &Source{releases: []func(){func() {
+	s := &Source{roughBytes: t.GetStoredBytes(), releases: []func(){func() {
 		stop()
 		renewer.Wait()
 		_ = admin.ReleaseBackup(ctx, &vipkvpb.ReleaseBackupRequest{Job: job}) // it also ends by itself

@@ -2,11 +2,22 @@ package export
 
 import (
 	"context"
+	"io"
 
 	"github.com/vipkv/vipkv/kv/backup/restore/load"
 	"github.com/vipkv/vipkv/kv/client"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
+
+// CheckRoom returns a *rpcerr.DiskFullError if the cluster's disks cannot hold the rows of an export as a new tenant. It reads
+// the file only if its size makes that doubtful.
+func CheckRoom(ctx context.Context, pool *load.Pool, file *io.SectionReader, tenant string) error {
+	return pool.CheckRoom(ctx, load.Need{Tenant: tenant, RoughBytes: uint64(file.Size()), Measure: func(size *load.Size) {
+		if r, err := NewReader(file); err == nil {
+			_, _ = r.Copy(size) // see load.Need
+		}
+	}})
+}
 
 // Import loads the rows into a new tenant, which serves only once the whole file is loaded. A repeated call with the
 // same file completes the tenant. before is true if it was complete already. An empty keyService means the keyfile.

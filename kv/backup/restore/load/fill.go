@@ -58,6 +58,7 @@ func (l *Loader) store(ctx context.Context, s *span) error {
 	}
 	if f.place.GetLoaded() {
 		l.stored.Add(int64(s.cost))
+		l.share.Pool.sentBytes.Add(uint64(s.cost))
 		l.skipped.Add(1)
 		return nil
 	}
@@ -137,7 +138,8 @@ func (l *Loader) sendTo(ctx context.Context, address string, r request, asTable 
 		address = l.share.nextNode(ctx)
 	}
 	return l.share.onNode(ctx, l.share.Pool.reached(address), r.cost, func(ctx context.Context) error {
-		_, err := Patiently(ctx, l.began, func() (int, error) { return l.admin.Load(ctx, r.message(asTable)) })
+		total := l.share.Pool.sentBytes.Add(uint64(r.cost))
+		_, err := Patiently(ctx, l.began, func() (int, error) { return l.admin.Load(ctx, r.message(asTable, total)) })
 		if err == nil {
 			l.stored.Add(int64(r.cost))
 		}

@@ -50,6 +50,7 @@ type Pool struct {
 	fills          ranked // counts the spans that are being sent
 	comparisons    ranked // counts those whose replicas are being compared
 	turn           atomic.Uint32
+	sentBytes      atomic.Uint64 // the cost of all loads' requests, with those of earlier attempts; see LoadRequest.total_bytes
 
 	mu    sync.Mutex
 	lanes map[string]*ranked // the calls in flight, by the node's address; "": to the client's endpoints

@@ -34,8 +34,8 @@ type request struct {
 }
 
 // message returns a request that is sent as the encoded one.
-func (r request) message(asTable bool) *vipkvpb.LoadRequest {
-	m := &vipkvpb.LoadRequest{AsTable: asTable}
+func (r request) message(asTable bool, totalBytes uint64) *vipkvpb.LoadRequest {
+	m := &vipkvpb.LoadRequest{AsTable: asTable, TotalBytes: totalBytes}
 	m.ProtoReflect().SetUnknown(r.encoded)
 	return m
 }
