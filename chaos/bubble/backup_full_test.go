@@ -130,6 +130,27 @@ func TestBackupsGoOnBesideAFullOne(t *testing.T) {
 	})
 }
 
+// The backup begins right after the writes, so the stores have not yet reported the tenant's size.
+func TestEarlyFullBackupShowsItsTimeLeft(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: a backup of 4 MiB")
+	}
+	inBubble(t, func(t *testing.T) {
+		w, _ := newSlowJob(t)
+		defer func() { must(t, w.Close()) }()
+		if size := sure(w.cfg.Admin.GetTenant(t.Context(), "acme"))(t).GetStoredBytes(); size > slowBytes/8 {
+			t.Fatalf("the size is known already: %d", size)
+		}
+		ended := make(chan error)
+		go func() { ended <- w.serve(false, time.Hour) }()
+		time.Sleep(20 * time.Second)
+		u := sure(w.cfg.Admin.ListBackups(t.Context()))(t).Jobs[0].Unfinished[0]
+		if must(t, <-ended); u.LeftMs == 0 || u.ExpectedBytes < slowBytes {
+			t.Errorf("the progress was %v", u)
+		}
+	})
+}
+
 func TestOnlyScheduledRunsBeginFullBackups(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs time: minutes in virtual time")

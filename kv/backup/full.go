@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 	gproto "google.golang.org/protobuf/proto"
@@ -12,6 +13,7 @@ import (
 	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 // full is a detached full part that the job has to finish.
@@ -69,6 +71,21 @@ func (j *Job) finishFull(ctx context.Context, f *full) (Finished, error) {
 	return Finished{id, f.progress, name}, err
 }
 
+// refreshSize asks a few times for the tenant's size, until ctx ends. That size arrives with the stores' reports, so the one from the
+// backup's start may lack the latest writes, or be unknown. Once it has settled, further growth lies after the backup's timestamp.
+func (j *Job) refreshSize(ctx context.Context, f *full) {
+	const firstPause, lastPause, settled = 2 * time.Second, 5 * time.Minute, 16 * time.Second
+	for pause := firstPause; (wait.Real{}).Sleep(ctx, pause) == nil; pause = min(2*pause, lastPause) {
+		t, _ := j.cfg.Admin.GetTenant(ctx, f.status().Name) // an estimate needs no error
+		if t.GetId() == f.part.ID {
+			f.update(func() { f.state.ExpectedBytes = max(f.state.ExpectedBytes, t.GetStoredBytes()) })
+		}
+		if pause >= settled && f.status().ExpectedBytes > 0 {
+			return
+		}
+	}
+}
+
 // hopelessError means that the cluster no longer has the versions of a full backup, or the key of its cursor.
 type hopelessError struct{ error }
 
@@ -89,6 +106,10 @@ func (j *Job) copyLeased(ctx context.Context, f *full) error {
 			return &vipkvpb.RenewBackupRequest{Job: lease.Job, Owner: j.owner, Progress: f.status()}
 		})
 		return lost
+	})
+	g.Go(func() error {
+		j.refreshSize(holding, f)
+		return nil
 	})
 	g.Go(func() error {
 		defer stop()

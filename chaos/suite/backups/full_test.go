@@ -15,15 +15,6 @@ func TestFullBackupContinuesAfterAnInterruption(t *testing.T) {
 	c, dir := newCluster(t, 1), t.TempDir()
 	to := "dir:" + dir
 	c.fill(0, 128, 1, 256<<10)
-	// A backup estimates its time from the tenant's size at its start, and that size arrives with the stores' heartbeats.
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Second) {
-		use, err := c.admin.GetQuota(t.Context(), "acme")
-		if use.GetStoredBytes() >= 128*256<<10 {
-			break
-		} else if time.Now().After(deadline) {
-			t.Fatalf("the tenant's use is %v, %v", use, err)
-		}
-	}
 	cmd, out := c.command("backup", "run", "--to", to, "--rate", "256KiB")
 	must(t, cmd.Start())
 	defer func() { _ = cmd.Process.Kill() }() // it has usually ended

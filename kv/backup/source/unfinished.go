@@ -55,6 +55,7 @@ func addProgress(resp *vipkvpb.ListBackupsResponse, holds []storedHold) {
 			for _, u := range job.Unfinished {
 				if now := h.Unfinished[0]; u.Id == now.Id && u.At == now.At {
 					u.ReadBytes, u.LeftMs, u.Running, u.Error = now.ReadBytes, now.LeftMs, h.OwnerUntilMs > resp.NowMs, now.Error
+					u.ExpectedBytes = max(u.ExpectedBytes, now.ExpectedBytes)
 				}
 			}
 		}
