@@ -55,6 +55,15 @@ func domainTexts(tenants []*archive.Summary) []string {
 	return texts
 }
 
+const archivedHint = "bring the objects back from the archive class, and let the lifecycle rule wait longer"
+
+// noteArchived warns of archived objects in one line, because there may be thousands.
+func (a *app) noteArchived(archived []error, effect string) {
+	if len(archived) > 0 {
+		a.note(fmt.Sprintf("warning: archived objects: %d, so %s; the first: %s", len(archived), effect, archived[0]))
+	}
+}
+
 func errorTexts(errs []error) []string {
 	texts := []string{}
 	for _, err := range errs {
@@ -73,6 +82,7 @@ func newBackupList(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		archived, damaged := archive.SplitArchived(cat.Damaged)
 		rows, list := [][]string{{"TENANT", "DOMAIN", "RUNS", "SIZE", "RESTORABLE"}}, []object{}
 		for _, t := range tenants {
 			windows, texts := []object{}, []string{}
@@ -97,6 +107,8 @@ func newBackupList(a *app) *cobra.Command {
 				windows, texts = []object{}, []string{"no: forgotten"}
 			} else if t.Forgetting {
 				texts = append(texts, "keys are left: repeat vipkv backup forget")
+			} else if t.Broken && len(archived) > 0 {
+				texts = append(texts, "a run is archived or missing")
 			} else if t.Broken {
 				texts = append(texts, "a run is missing: see vipkv backup verify")
 			}
@@ -106,9 +118,10 @@ func newBackupList(a *app) *cobra.Command {
 				"bytes": t.Bytes, "windows": windows, "forgotten": t.Forgotten, "forgetting": t.Forgetting, "gone": t.Gone,
 				"former_name": former, "cluster": t.Cluster(), "moved_to": domainTexts(t.MovedTo)})
 		}
-		for _, damage := range cat.Damaged {
+		for _, damage := range damaged {
 			a.note(damage.Error())
 		}
+		a.noteArchived(archived, "their backups are left out")
 		unfinished := []object{}
 		for _, p := range cat.Unfinished() {
 			if domain, began := archive.DomainText(p.Domain), archive.Clock(p.FullID().To); name == "" || name == p.Name || name == domain {
@@ -116,7 +129,8 @@ func newBackupList(a *app) *cobra.Command {
 				unfinished = append(unfinished, object{"name": p.Name, "domain": domain, "time": began})
 			}
 		}
-		err = a.resultTable(object{"tenants": list, "unfinished": unfinished, "damaged": errorTexts(cat.Damaged)}, rows)
+		err = a.resultTable(object{"tenants": list, "unfinished": unfinished, "damaged": errorTexts(damaged),
+			"archived": errorTexts(archived)}, rows)
 		if err != nil || len(tenants) > 0 || len(unfinished) == 0 {
 			return err
 		}
@@ -187,10 +201,14 @@ func (a *app) verifyBackups(ctx context.Context, v *archive.Verifier, name strin
 	if stop(); err != nil {
 		return err
 	}
+	archived, found := archive.SplitArchived(found)
 	problems := errorTexts(append(found, ofIndex...))
-	text := strings.Join(problems, "\n")
-	if len(problems) == 0 {
-		text = fmt.Sprintf("ok: tenants %d, runs %d, %s", len(tenants), len(cat.Runs), size(uint64(read.Load())))
+	text, checked := strings.Join(problems, "\n"), fmt.Sprintf("tenants %d, runs %d, %s", len(tenants), len(cat.Runs), size(uint64(read.Load())))
+	ok := len(problems)+len(archived) == 0
+	if ok {
+		text = "ok: " + checked
+	} else if len(problems) == 0 {
+		text = "no damage in what can be read: " + checked
 	}
 	unfinished := len(cat.Unfinished())
 	unchecked := notChecked(v, unfinished)
@@ -198,11 +216,13 @@ func (a *app) verifyBackups(ctx context.Context, v *archive.Verifier, name strin
 		text += "\nnot checked: " + what
 	}
 	a.noteWarnings(v.Warnings)
-	err = a.result(object{"ok": len(problems) == 0, "problems": problems, "tenants": len(tenants), "runs": len(cat.Runs),
+	err = a.result(object{"ok": ok, "problems": problems, "archived": errorTexts(archived), "tenants": len(tenants), "runs": len(cat.Runs),
 		"bytes": read.Load(), "decrypted": v.Keys != nil, "unfinished": unfinished, "not_checked": unchecked,
 		"warnings": append([]string{}, v.Warnings...)}, "%s\n", text)
-	if err != nil || len(problems) == 0 {
+	if err != nil || ok {
 		return err
+	} else if len(problems) == 0 {
+		return failf(exitOther, archivedHint, "archived objects were not checked: %d; the first: %s", len(archived), archived[0])
 	}
 	hint := "vipkv backup run --full begins new chains"
 	if len(found) == 0 {

@@ -51,6 +51,7 @@ func newBackupPrune(a *app) *cobra.Command {
 		if stop(); err != nil {
 			return err
 		}
+		a.noteArchived(pruned.Archived, "their runs stay until they expire or are brought back")
 		switch err := a.printPruned(pruned, o.DryRun); {
 		case err != nil:
 			return err
@@ -69,6 +70,9 @@ func explainKept(problem error) error {
 	if errors.Is(problem, store.ErrFull) {
 		return failf(exitDiskFull, "repeat the command, which may now find enough space", "more was kept: %s", problem)
 	}
+	if errors.Is(problem, store.ErrArchived) {
+		return failf(exitOther, archivedHint, "more was kept: %s", problem)
+	}
 	return failf(exitCorrupt, "vipkv backup verify lists all damage", "more was kept, because of damage: %s", problem)
 }
 
@@ -85,7 +89,7 @@ func (a *app) printPruned(pruned archive.Pruned, dryRun bool) error {
 	}
 	return a.result(object{"runs": append([]string{}, pruned.Runs...), "repacked": append([]string{}, pruned.Repacked...),
 		"bytes": pruned.Bytes, "dry_run": dryRun, "ended": lastChainsJSON(pruned.Ended), "stale": lastChainsJSON(pruned.Stale),
-		"locked": errorTexts(pruned.Locked), "problems": errorTexts(pruned.Problems)}, "%s\n", text)
+		"locked": errorTexts(pruned.Locked), "problems": errorTexts(pruned.Problems), "archived": errorTexts(pruned.Archived)}, "%s\n", text)
 }
 
 // keptLines says why tenants keep their last chains, and how to delete these.

@@ -166,7 +166,11 @@ func (a *app) restore(ctx context.Context, f *restoreFlags) (err error) {
 	return a.makeTenant(ctx, b.Admin, source, f.to, f.memory)
 }
 
-func (a *app) noteDamage(catalog *archive.Catalog) { a.noteWarnings(errorTexts(catalog.Damaged)) }
+func (a *app) noteDamage(catalog *archive.Catalog) {
+	archived, damaged := archive.SplitArchived(catalog.Damaged)
+	a.noteWarnings(errorTexts(damaged))
+	a.noteArchived(archived, "their backups are left out")
+}
 
 func (a *app) noteWarnings(warnings []string) {
 	for _, warning := range warnings {

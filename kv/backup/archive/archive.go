@@ -20,6 +20,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io/fs"
 	"sync"
 
 	"github.com/vipkv/vipkv/kv/backup/store"
@@ -72,7 +73,12 @@ func (a *Archive) HasRun(ctx context.Context, to proto.Timestamp) (bool, error) 
 
 // unusable reports whether err is about the content of the archive, and not about the access to it.
 func unusable(err error) bool {
-	return errors.Is(err, ErrDamaged) || errors.Is(err, store.ErrMissing) || errors.Is(err, store.ErrShort)
+	return errors.Is(err, ErrDamaged) || errors.Is(err, store.ErrMissing) || errors.Is(err, store.ErrShort) || errors.Is(err, store.ErrArchived)
+}
+
+// denied reports whether the store answers, but refuses a read or a list.
+func denied(err error) bool {
+	return errors.Is(err, fs.ErrPermission) || errors.Is(err, store.ErrDenied)
 }
 
 // get returns the body of an object with a header.

@@ -14,6 +14,7 @@ type Catalog struct {
 	Tenants []*Summary // ordered by name, then by age
 	Runs    []*Run     // the oldest first
 	// Damaged has an error for each object of the catalog that cannot be read. For a manifest, it is a *DamagedRunError.
+	// See also SplitArchived.
 	Damaged []error
 
 	archive  *Archive

@@ -53,6 +53,8 @@ type index struct {
 	sums    []uint64                        // sums[i] is the fingerprint of the first i runs
 	damaged []error                         // of the segments that were read
 	denied  error                           // set if the folder may not be listed, as when another user has made it
+
+	oversized map[segmentID]bool // those whose objects are larger than any that is stored, and are therefore not read
 }
 
 // openIndex lists the segments and the runs from a timestamp on. The segments come first, so that a segment's run is
@@ -72,9 +74,9 @@ func (a *Archive) openIndex(ctx context.Context, from proto.Timestamp) (*index, 
 
 // listSegments returns an index that needs a call of match.
 func (a *Archive) listSegments(ctx context.Context, from proto.Timestamp) (*index, error) {
-	x := &index{archive: a, byLast: map[proto.Timestamp][]segmentID{}, sums: []uint64{0}}
+	x := &index{archive: a, byLast: map[proto.Timestamp][]segmentID{}, sums: []uint64{0}, oversized: map[segmentID]bool{}}
 	for o, err := range a.objectsFrom(ctx, indexFolder, from, nil) {
-		if errors.Is(err, fs.ErrPermission) {
+		if denied(err) {
 			x.denied = err
 			break
 		} else if err != nil {
@@ -101,6 +103,9 @@ func (x *index) match(l *listing) {
 		id, ok := parseSegmentName(o.Name)
 		if _, unreadable := x.archive.unreadable.Load(id); ok && !unreadable && x.matches(id) {
 			x.byLast[id.last] = append(x.byLast[id.last], id)
+			if o.Size > storedSegmentBytesMax {
+				x.oversized[id] = true
+			}
 		}
 	}
 }
@@ -151,9 +156,12 @@ func (x *index) tiles(first, last int) (tiles []tile) {
 
 // read returns the segment of a tile. If that is missing or unreadable, read takes it out of the index and returns nil.
 func (x *index) read(ctx context.Context, t tile) (s *segment, err error) {
-	content, err := x.archive.store.Get(ctx, t.id.name())
-	denied := errors.Is(err, fs.ErrPermission)
-	if err != nil && !unusable(err) && !denied {
+	var content []byte
+	if err = ErrDamaged; !x.oversized[t.id] {
+		content, err = x.archive.store.Get(ctx, t.id.name())
+	}
+	_, ofFile := errors.AsType[*fs.PathError](err)
+	if err != nil && !unusable(err) && !denied(err) && !ofFile { // an outage would stop the manifests too
 		return nil, err
 	} else if err == nil {
 		s, err = parseSegment(content)
@@ -162,7 +170,7 @@ func (x *index) read(ctx context.Context, t tile) (s *segment, err error) {
 	if err == nil && slices.EqualFunc(s.runs, x.listing.runs[t.first:t.last+1], listed) {
 		return s, nil
 	}
-	if !denied && !errors.Is(err, store.ErrMissing) { // Prune may have deleted it meanwhile
+	if !denied(err) && !errors.Is(err, store.ErrArchived) && !errors.Is(err, store.ErrMissing) { // Prune may have deleted it meanwhile
 		x.damaged = append(x.damaged, x.archive.wrap(t.id.name(), ErrDamaged))
 	}
 	x.archive.unreadable.Store(t.id, true)

@@ -172,7 +172,8 @@ func (c *Catalog) CheckIndex(ctx context.Context) (problems []error, err error) 
 	for _, damage := range x.damaged {
 		problems = append(problems, fmt.Errorf("%w; %s", damage, remedy))
 	}
-	if !slices.EqualFunc(c.Tenants, overview.Tenants, sameParts) {
+	archived, _ := SplitArchived(c.Damaged) // the index may know these runs
+	if len(archived) == 0 && !slices.EqualFunc(c.Tenants, overview.Tenants, sameParts) {
 		problems = append(problems, fmt.Errorf("the index of %s differs from the manifests; %s", c.archive, remedy))
 	}
 	return problems, nil

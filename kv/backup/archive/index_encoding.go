@@ -11,8 +11,8 @@ import (
 	"github.com/klauspost/compress/gzip"
 )
 
-// segmentBytesMax bounds what a reader inflates.
-const segmentBytesMax = 256 << 20
+// storedSegmentBytesMax bounds the object of a segment, and segmentBytesMax what a reader inflates.
+const storedSegmentBytesMax, segmentBytesMax = 32 << 20, 256 << 20
 
 // segmentLine is one line of a stored segment. The runs come first.
 type segmentLine struct {

@@ -3,7 +3,6 @@ package archive
 import (
 	"context"
 	"errors"
-	"io/fs"
 	"math/big"
 
 	"github.com/vipkv/vipkv/kv/backup/store"
@@ -42,7 +41,7 @@ func (p *pruning) updateIndex(ctx context.Context) error {
 		return nil
 	}
 	_, err := p.archive.Index(ctx, IndexOptions{Now: p.Now})
-	if errors.Is(err, store.ErrFull) || errors.Is(err, store.ErrRefused) || errors.Is(err, fs.ErrPermission) {
+	if errors.Is(err, store.ErrFull) || errors.Is(err, store.ErrRefused) || denied(err) {
 		return nil
 	}
 	return err

@@ -3,8 +3,6 @@ package archive
 import (
 	"cmp"
 	"context"
-	"errors"
-	"io/fs"
 	"slices"
 
 	"github.com/vipkv/vipkv/kv/backup/store"
@@ -15,7 +13,7 @@ import (
 func (a *Archive) recentCatalog(ctx context.Context, cluster, name string, at proto.Timestamp) (*Catalog, error) {
 	var objects []store.Object
 	for o, err := range a.store.List(ctx, censusPrefix, nil) {
-		if errors.Is(err, fs.ErrPermission) { // I6
+		if denied(err) { // I6
 			return nil, nil
 		} else if err != nil {
 			return nil, err

@@ -182,7 +182,7 @@ func (b *indexBuilder) build(ctx context.Context, last int) error {
 		}
 	}
 	content, err := b.next.encode()
-	if err != nil {
+	if err != nil || len(content) > storedSegmentBytesMax {
 		return err
 	}
 	first := last - len(b.next.runs) + 1
@@ -194,6 +194,7 @@ func (b *indexBuilder) build(ctx context.Context, last int) error {
 		return err
 	}
 	b.archive.unreadable.Delete(id)
+	delete(b.oversized, id)
 	b.byLast[id.last], b.stored = append(b.byLast[id.last], id), b.stored+1
 	return nil
 }

@@ -36,6 +36,8 @@ type Pruned struct {
 	Locked []error
 	// Problems has the damage for which Prune has kept more than it otherwise would.
 	Problems []error
+	// Archived has an error for each archived object before the window. Prune cannot know who needs it, and leaves it.
+	Archived []error
 }
 
 // pruning is the state of one call of Prune.
@@ -65,7 +67,8 @@ func (a *Archive) Prune(ctx context.Context, o PruneOptions) (Pruned, error) {
 		return Pruned{}, c.CheckNotEmpty()
 	}
 	p := &pruning{Catalog: c, PruneOptions: o, cutoff: cutoff, floors: map[uint64]proto.Timestamp{}}
-	p.result.Problems = slices.Clone(c.Damaged)
+	p.result.Archived, p.result.Problems = SplitArchived(c.Damaged)
+	p.result.Archived = slices.DeleteFunc(p.result.Archived, func(err error) bool { return archivedRun(err) > cutoff })
 	if err := p.findFloors(ctx); err != nil {
 		return p.result, err
 	}

@@ -53,7 +53,7 @@ func (p *pruning) sweepFulls(ctx context.Context) error {
 			continue
 		case hidden: // its run stays, so a job must still see that it is abandoned
 			suffixes = suffixes[:2]
-		case !listed && (p.recent(store.Object{Modified: modified}) || len(p.Damaged) > 0 || s != nil && s.Broken):
+		case !listed && (p.recent(store.Object{Modified: modified}) || p.mayHide(id.To) || s != nil && s.Broken):
 			continue // its manifest is newer than the catalog, or may come back from a copy
 		}
 		if err := p.deleteFull(ctx, id, suffixes); errors.Is(err, store.ErrRefused) {

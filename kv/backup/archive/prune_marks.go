@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/vipkv/vipkv/kv/backup/store"
@@ -79,13 +80,15 @@ func (a *Archive) readPruneMarks(ctx context.Context) (m pruneMarks, damaged []e
 			m.objects = append(m.objects, o.Name)
 		}
 	}
-	for _, name := range m.objects {
+	for _, name := range slices.Clone(m.objects) {
 		body, err := a.get(ctx, name)
 		if err == nil && !m.merge(name, body) {
 			err = a.wrap(name, ErrDamaged)
 		}
 		if errors.Is(err, ErrDamaged) {
 			damaged = append(damaged, err)
+		} else if errors.Is(err, store.ErrArchived) { // it can come back, so it is not replaced
+			damaged, m.objects = append(damaged, err), slices.DeleteFunc(m.objects, func(o string) bool { return o == name })
 		} else if err != nil && !errors.Is(err, store.ErrMissing) { // another Prune may have replaced it
 			return m, nil, err
 		}

@@ -66,7 +66,7 @@ func (p *pruning) recent(o store.Object) bool { return p.Now.Sub(o.Modified) < a
 func (p *pruning) unusedKeys(o store.Object, inProgress map[proto.Timestamp]bool) bool {
 	domain, ref, ok := parseKeysName(o.Name)
 	s := p.byDomain[domain]
-	if !ok || ref == (KeysRef{}) || len(p.Damaged) > 0 || s != nil && s.Broken || p.isIndexed(ref.run) {
+	if !ok || ref == (KeysRef{}) || p.mayHide(ref.run) || s != nil && s.Broken || p.isIndexed(ref.run) {
 		return false
 	}
 	if s != nil {

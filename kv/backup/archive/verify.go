@@ -75,7 +75,7 @@ func (v *Verifier) tenant(ctx context.Context, c *Catalog, s *Summary, needed ma
 		return nil, err
 	}
 	for _, p := range t.Orphans {
-		if !slices.ContainsFunc(t.Orphans, func(o *Part) bool { return o.To == p.From }) {
+		if !c.isArchived(p.From) && !slices.ContainsFunc(t.Orphans, func(o *Part) bool { return o.To == p.From }) {
 			problems = append(problems, fmt.Errorf("the run %s continues a run whose object %s is missing or damaged",
 				p.Run.ID(), folder{to: p.From}.manifest()))
 		}

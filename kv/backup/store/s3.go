@@ -20,6 +20,9 @@ import (
 	"github.com/vipkv/vipkv/proto/input"
 )
 
+// listKeys is the size of a page of a list. It is Amazon's default, but Aliyun's is 100.
+const listKeys = 1000
+
 // s3 is a Store in a bucket. Each object is one PUT, so a killed process leaves no parts of a multipart upload.
 type s3 struct {
 	client *minio.Client
@@ -108,7 +111,10 @@ func (s *s3) wrap(action, name string, err error) error {
 	case locked && (action == "write" || action == "delete"):
 		err = fmt.Errorf("%w (%w)", ErrRefused, err)
 	case r.Code == "InvalidObjectState":
-		err = fmt.Errorf("%w; a lifecycle rule has moved it to an archive class, from which it must be brought back", err)
+		err = fmt.Errorf("%w; %w", err, ErrArchived)
+	case action == "read" && (r.StatusCode == http.StatusForbidden || r.StatusCode == http.StatusBadRequest),
+		action == "list" && r.Code == minio.AccessDenied:
+		err = fmt.Errorf("%w (%w)", ErrDenied, err)
 	}
 	return fmt.Errorf("%s %s/%s: %w", action, s, name, err)
 }
@@ -181,7 +187,7 @@ func (s *s3) ListFrom(ctx context.Context, folder, start string, enter func(stri
 func (s *s3) list(ctx context.Context, prefix, afterKey string, enter func(string) bool) iter.Seq2[Object, error] {
 	folder, _ := path.Split(prefix)
 	return func(yield func(Object, error) bool) {
-		options := minio.ListObjectsOptions{Prefix: s.prefix + prefix, StartAfter: afterKey, Recursive: enter != nil, FetchOwner: new(false)}
+		options := minio.ListObjectsOptions{Prefix: s.prefix + prefix, StartAfter: afterKey, Recursive: enter != nil, MaxKeys: listKeys, FetchOwner: new(false)}
 		err := s.retry(ctx, func() error {
 			for o := range s.client.ListObjectsIter(ctx, s.bucket, options) {
 				if o.Err != nil {

@@ -51,7 +51,7 @@ func (s *s3) versions(ctx context.Context, prefix string, wanted func(name strin
 	}
 	err = s.retry(ctx, func() error {
 		found = nil
-		options := minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true, WithVersions: versioned, FetchOwner: new(false)}
+		options := minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true, WithVersions: versioned, MaxKeys: listKeys, FetchOwner: new(false)}
 		for o := range s.client.ListObjectsIter(ctx, s.bucket, options) {
 			if o.Err != nil {
 				return o.Err

@@ -17,6 +17,10 @@ var (
 	ErrFull    = errors.New("the destination is full")
 	// ErrRefused means that an object lock, a policy or a file's permissions forbid a write or a deletion.
 	ErrRefused = errors.New("a lock or a missing permission forbids it")
+	// ErrDenied means that an S3 server refuses a read or a list, as for a policy or another KMS key.
+	ErrDenied = errors.New("the server refuses it")
+	// ErrArchived means that an object exists, but cannot be read now.
+	ErrArchived = errors.New("a lifecycle rule has moved it to an archive class, from which it must be brought back")
 )
 
 // getBytesMax limits what Get reads into memory. Only the manifest of many terabytes comes near it.
