@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/vipkv/vipkv/proto/keys"
@@ -35,6 +36,7 @@ func TestJournalCountsTowardsTheSizeOfItsRange(t *testing.T) {
 		reported := map[uint64]uint64{} // by range, as the placement driver would know them
 		sizes := func() (sum, largest uint64) {
 			time.Sleep(6 * time.Second)
+			synctest.Wait()
 			for _, n := range c.Nodes() {
 				report, err := n.Store().Report(t.Context(), 1<<30, true)
 				if err != nil {
