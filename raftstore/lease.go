@@ -119,9 +119,3 @@ func (s *Store) runSupport(ctx context.Context) {
 		})
 	}
 }
-
-// Silent reports whether another store has stopped answering this store's heartbeats.
-func (s *Calls) Silent(store proto.StoreID) bool {
-	view := s.liveness.view.Load()
-	return view != nil && view.Pairs[store].Requested && view.Pairs[store].Silent
-}

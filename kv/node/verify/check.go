@@ -2,6 +2,7 @@ package verify
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -114,7 +115,7 @@ func (v *Verifier) forEach(result *vipkvpb.Verification, f func(i int, store pro
 		}
 		calls = append(calls, func() {
 			if err := f(i, proto.StoreID(r.StoreId)); status.Code(err) == codes.Unavailable {
-				r.Error = errSilent.Error()
+				r.Error = "its node does not answer"
 			} else if err != nil {
 				r.Error = status.Convert(err).Message()
 			}
@@ -149,15 +150,18 @@ func (v *Verifier) collect(ctx context.Context, result *vipkvpb.Verification, fo
 		}
 	}
 	answers := make([]*internalpb.DigestResponse, len(result.Replicas))
-	voters := slices.DeleteFunc(slices.Clone(result.Replicas), func(r *vipkvpb.VerifiedReplica) bool { return !r.Voter })
-	p := &patience{silent: v.cfg.Store.Silent, forLoad: forLoad}
-	p.lacking.Store(int32(len(voters)/2 + 1))
-	v.forEach(result, func(i int, store proto.StoreID) error {
-		return p.await(ctx, store, result.Replicas[i].Voter, func(ctx context.Context) (err error) {
-			answers[i], err = ask(ctx, v, store, internalpb.VerifierClient.Digest, v.Digest,
-				&internalpb.DigestRequest{Check: check, AtCheckpoint: busy})
-			return err
-		})
+	waiting, patience, stop := newPatience(ctx, result.Replicas, forLoad)
+	defer stop()
+	v.forEach(result, func(i int, store proto.StoreID) (err error) {
+		answers[i], err = ask(waiting, v, store, internalpb.VerifierClient.Digest, v.Digest,
+			&internalpb.DigestRequest{Check: check, AtCheckpoint: busy})
+		if err != nil {
+			return cmp.Or(context.Cause(waiting), err)
+		}
+		if result.Replicas[i].Voter {
+			patience.answered()
+		}
+		return nil
 	})
 	for i, a := range answers {
 		switch r := result.Replicas[i]; {

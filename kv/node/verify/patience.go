@@ -6,60 +6,50 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/vipkv/vipkv/proto"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-const (
-	patienceCheck = time.Second
-	// silenceMax is how long a store may leave the heartbeats of this one unanswered while its digest is awaited.
-	silenceMax = 5 * time.Second
-	// loadDigestMax leaves time to answer a load within its call, which waits for a minute.
-	loadDigestMax = 40 * time.Second
-)
+// loadDigestMax leaves time to answer a load within its call, which waits for a minute.
+const loadDigestMax = 40 * time.Second
 
-var (
-	errSilent = errors.New("its node does not answer")
-	errLate   = errors.New("its node has not answered in time")
-)
+var errLate = errors.New("its node has not answered in time")
 
-// patience decides how long a comparison waits for each digest. A digest yields to clients and may rightly take minutes, so no fixed
-// timeout fits. But a node that freezes after its Pin keeps its connection open, and would never answer.
+// patience ends the wait of a load for the last digests. The connection to a frozen node ends by its keepalive, but a node whose
+// disk hangs would never answer. A digest yields to clients and may rightly take long, so only a minority is given up.
 type patience struct {
-	silent  func(proto.StoreID) bool
-	forLoad bool         // it needs only a majority, and so does not wait long for a store whose disk hangs
+	cancel  context.CancelCauseFunc
 	lacking atomic.Int32 // the voters' digests that a majority still needs
+	late    atomic.Bool  // a load has waited for loadDigestMax
 }
 
-// await calls digest with a context that ends when the store is given up, and then returns the reason.
-func (p *patience) await(ctx context.Context, store proto.StoreID, voter bool, digest func(context.Context) error) error {
-	limited, cancel := context.WithCancel(ctx)
-	defer cancel()
-	result := make(chan error, 1)
-	go func() { result <- digest(limited) }()
-	tick := time.NewTicker(patienceCheck)
-	defer tick.Stop()
-	var reason error
-	for began, heard := time.Now(), time.Now(); ; {
-		select {
-		case err := <-result:
-			if err == nil && voter {
-				p.lacking.Add(-1)
-			} else if err != nil && reason != nil {
-				return reason
-			}
-			return err
-		case <-tick.C:
+// newPatience returns the context for the digests of a comparison. The caller must call stop.
+func newPatience(ctx context.Context, replicas []*vipkvpb.VerifiedReplica, forLoad bool) (_ context.Context, p *patience, stop func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	p, voters := &patience{cancel: cancel}, int32(0)
+	for _, r := range replicas {
+		if r.Voter {
+			voters++
 		}
-		if !p.silent(store) {
-			heard = time.Now()
-		}
-		if time.Since(heard) >= silenceMax {
-			reason = errSilent
-		} else if p.forLoad && time.Since(began) >= loadDigestMax && p.lacking.Load() <= 0 {
-			reason = errLate
-		}
-		if reason != nil {
-			cancel()
-		}
+	}
+	p.lacking.Store(voters/2 + 1)
+	timer := time.AfterFunc(loadDigestMax, func() {
+		p.late.Store(forLoad)
+		p.check()
+	})
+	return ctx, p, func() {
+		timer.Stop()
+		cancel(nil)
+	}
+}
+
+// answered counts the digest of a voter.
+func (p *patience) answered() {
+	p.lacking.Add(-1)
+	p.check()
+}
+
+func (p *patience) check() {
+	if p.late.Load() && p.lacking.Load() <= 0 {
+		p.cancel(errLate)
 	}
 }

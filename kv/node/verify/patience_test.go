@@ -1,37 +1,28 @@
 package verify
 
 import (
-	"context"
-	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/vipkv/vipkv/proto"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// The digest takes ten minutes.
-func TestOnlyAFrozenStoreIsGivenUp(t *testing.T) {
+// Two of three voters answer after some time, and the third after an hour.
+func TestOnlyALoadWithAMajorityStopsWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, c := range []struct {
-			silentFor time.Duration
-			forLoad   bool
-			lacking   int32
-			want      error
-			after     time.Duration
-		}{
-			{0, false, 0, nil, 10 * time.Minute},
-			{3 * time.Second, false, 0, nil, 10 * time.Minute},
-			{time.Hour, false, 1, errSilent, silenceMax},
-			{0, true, 1, nil, 10 * time.Minute},
-			{0, true, 0, errLate, loadDigestMax},
-		} {
+			forLoad         bool
+			majority, waits time.Duration
+		}{{false, time.Second, time.Hour}, {true, time.Second, loadDigestMax}, {true, time.Minute, time.Minute}} {
 			began := time.Now()
-			p := &patience{forLoad: c.forLoad, silent: func(proto.StoreID) bool { return time.Since(began) < c.silentFor }}
-			p.lacking.Store(c.lacking)
-			err := p.await(t.Context(), 2, true, func(ctx context.Context) error { return wait.Real{}.Sleep(ctx, 10*time.Minute) })
-			if !errors.Is(err, c.want) || time.Since(began) != c.after || err == nil && p.lacking.Load() != c.lacking-1 {
+			ctx, p, stop := newPatience(t.Context(), slices.Repeat([]*vipkvpb.VerifiedReplica{{Voter: true}}, 3), c.forLoad)
+			p.answered()
+			time.AfterFunc(c.majority, p.answered)
+			err := wait.Real{}.Sleep(ctx, time.Hour)
+			if stop(); time.Since(began) != c.waits {
 				t.Errorf("%+v: %v after %v", c, err, time.Since(began))
 			}
 		}
