@@ -13,20 +13,20 @@ import (
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
-// hangingEngine calls hang when a view begins to read a journal, as each digest does.
-type hangingEngine struct {
+// digestEngine calls hang when a view begins to read a journal, as each digest does.
+type digestEngine struct {
 	engine.Engine
 	hang func()
 }
 
-func (e hangingEngine) NewView() storage.View { return hangingView{e.Engine.NewView(), e.hang} }
+func (e digestEngine) NewView() storage.View { return digestView{e.Engine.NewView(), e.hang} }
 
-type hangingView struct {
+type digestView struct {
 	storage.View
 	hang func()
 }
 
-func (v hangingView) NewIter(o storage.IterOptions) (storage.Iter, error) {
+func (v digestView) NewIter(o storage.IterOptions) (storage.Iter, error) {
 	if journal, _ := keys.JournalSpan(nil, nil); bytes.HasPrefix(o.Lower, journal[:1]) {
 		v.hang()
 	}
@@ -49,7 +49,7 @@ func TestComparisonOfALoadOutlastsAHangingRead(t *testing.T) {
 	}, func(o *bubble.Options) {
 		o.Amend = func(n int, cfg *node.Config) {
 			cfg.WrapEngine = func(e engine.Engine) engine.Engine {
-				return hangingEngine{e, func() {
+				return digestEngine{e, func() {
 					if hanging.Load() == int64(n) {
 						<-released
 					}
