@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/backup/restore"
+	"github.com/vipkv/vipkv/kv/backup/store"
 )
 
 // restoreAll restores each tenant of a backup under its name. One that fails does not stop the others.
@@ -148,6 +149,9 @@ func (a *app) printRestoredTenants(outcomes []restore.Outcome, absent []restore.
 	// A repetition would fail in the same way, unless the cause is a precondition, such as the keyfile.
 	if errors.Is(firstErr, restore.ErrNoBackup) {
 		code, hint = exitNotFound, "look for such a tenant in the destinations of other jobs, such as that of its region"
+	} else if errors.Is(firstErr, store.ErrArchived) {
+		hint = "bring the objects back from the archive class, and run the same command again. " +
+			"--cluster ID leaves out the tenants that this cluster no longer had"
 	} else if code == exitNotFound || code == exitConflict && !earlier && !ambiguous && status.Code(firstErr) != codes.FailedPrecondition {
 		hint = "restore such a tenant by itself, with --tenant, and --as for another name or --at for another time"
 	}

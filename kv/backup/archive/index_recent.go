@@ -5,22 +5,15 @@ import (
 	"context"
 	"slices"
 
-	"github.com/vipkv/vipkv/kv/backup/store"
 	"github.com/vipkv/vipkv/proto"
 )
 
 // recentCatalog is CatalogFor without listing the runs long before the moment. It returns nil if those may matter.
 func (a *Archive) recentCatalog(ctx context.Context, cluster, name string, at proto.Timestamp) (*Catalog, error) {
-	var objects []store.Object
-	for o, err := range a.store.List(ctx, censusPrefix, nil) {
-		if denied(err) { // I6
-			return nil, nil
-		} else if err != nil {
-			return nil, err
-		}
-		objects = append(objects, o)
+	census, err := a.listCensus(ctx)
+	if err != nil {
+		return nil, err
 	}
-	census := newestCensus(objects)
 	start := min(census.before, periodStart(cmp.Or(at, census.before)))
 	for _, periods := range []int64{1, 2, 8} { // one is enough for a chain of seven days
 		back := proto.MakeTimestamp(periods<<periodBits, 0)

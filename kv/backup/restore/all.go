@@ -26,7 +26,8 @@ type Outcome struct {
 type Admit func(context.Context, *Source, *Result) error
 
 // Run restores the tenants side by side, and returns their outcomes, ordered by name. One that fails does not stop the
-// others. A tenant that all backups have omitted counts as failed. admit may be nil. The error is that of ctx.
+// others. A tenant that all backups have omitted, or that only archived runs have, counts as failed. admit may be nil.
+// The error is that of ctx.
 func (p *Plan) Run(ctx context.Context, admit Admit) ([]Outcome, error) {
 	outcomes := make([]Outcome, len(p.Names))
 	var g errgroup.Group

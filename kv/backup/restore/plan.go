@@ -105,7 +105,12 @@ func (p *Plan) choose(ctx context.Context) error {
 			p.domains[s.Name] = archive.DomainText(other.Domain)
 		}
 	}
+	hidden, err := p.Catalog.HiddenAt(ctx, p.options.Cluster, at, p.options.IncludeDeleted)
+	if err != nil {
+		return err
+	}
 	for _, t := range p.Catalog.AbsentAt(at) {
+		hidden = slices.DeleteFunc(hidden, func(h archive.Hidden) bool { return h.Domain == t.Domain })
 		switch other := chosen[t.Name]; {
 		case other != nil && other.Newest() > t.Run.To, p.excludes(t.Run.Cluster):
 		case t.Forgotten:
@@ -114,6 +119,9 @@ func (p *Plan) choose(ctx context.Context) error {
 			p.absent = append(p.absent, Outcome{Name: t.Name,
 				Err: fmt.Errorf("%w of tenant %s: the backups up to %s have omitted it", ErrNoBackup, t.Name, archive.Clock(t.Run.To))})
 		}
+	}
+	for _, t := range hidden {
+		p.absent = append(p.absent, Outcome{Name: archive.DomainText(t.Domain), Err: t.Err})
 	}
 	p.Names = slices.SortedFunc(maps.Keys(chosen), func(a, b string) int {
 		return cmp.Or(cmp.Compare(chosen[a].ID(), chosen[b].ID()), cmp.Compare(a, b))
