@@ -46,3 +46,12 @@ func (c *Catalog) mayHide(run proto.Timestamp) bool {
 	}
 	return false
 }
+
+// CheckPruneMarks returns an error if PrunedAfter may be wrong about a moment, because marks of Prune are archived.
+func (t *Tenant) CheckPruneMarks(at proto.Timestamp) error {
+	m := t.Catalog.pruned
+	if at >= m.archivedUntil || slices.ContainsFunc(t.Windows(), func(w Window) bool { return w.First <= at && m.archivedUntil <= w.Last }) {
+		return nil
+	}
+	return m.archived
+}

@@ -247,7 +247,7 @@ func (p *pruning) mark(ctx context.Context) error {
 	}
 	marks := pruneMarks{floors: maps.Clone(p.pruned.floors), deleted: map[uint64]proto.Timestamp{}, remnants: p.neededRemnants(),
 		objects: p.pruned.objects}
-	maps.DeleteFunc(marks.floors, func(domain uint64, _ proto.Timestamp) bool { return p.byDomain[domain] == nil })
+	maps.DeleteFunc(marks.floors, func(domain uint64, _ proto.Timestamp) bool { return p.byDomain[domain] == nil && len(p.Damaged) == 0 })
 	if len(p.Damaged) > 0 { // a damaged manifest may come back from a copy, and its tenants with it
 		maps.Copy(marks.deleted, p.pruned.deleted)
 		for domain, r := range p.pruned.remnants {

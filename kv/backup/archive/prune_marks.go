@@ -31,6 +31,9 @@ type pruneMarks struct {
 	deleted  map[uint64]proto.Timestamp
 	remnants map[uint64]remnant // by domain
 	objects  []string           // that hold them
+
+	archived      error           // of the newest object that is archived, if any
+	archivedUntil proto.Timestamp // when that was stored; its floors are earlier
 }
 
 // addRemnant adds a remnant, unless the marks have one of the domain that is at least as new.
@@ -73,11 +76,12 @@ func (m pruneMarks) cover(p *Part) bool { return p.before(m.floors[p.Domain]) }
 
 func (a *Archive) readPruneMarks(ctx context.Context) (m pruneMarks, damaged []error, err error) {
 	m.floors, m.deleted, m.remnants = map[uint64]proto.Timestamp{}, map[uint64]proto.Timestamp{}, map[uint64]remnant{}
+	stored := map[string]proto.Timestamp{}
 	for o, err := range a.store.List(ctx, prunedName, nil) {
 		if err != nil {
 			return m, nil, err
 		} else if prunedPattern.MatchString(o.Name) {
-			m.objects = append(m.objects, o.Name)
+			m.objects, stored[o.Name] = append(m.objects, o.Name), proto.MakeTimestamp(max(o.Modified.UnixMilli(), 0), 0)
 		}
 	}
 	for _, name := range slices.Clone(m.objects) {
@@ -89,6 +93,9 @@ func (a *Archive) readPruneMarks(ctx context.Context) (m pruneMarks, damaged []e
 			damaged = append(damaged, err)
 		} else if errors.Is(err, store.ErrArchived) { // it can come back, so it is not replaced
 			damaged, m.objects = append(damaged, err), slices.DeleteFunc(m.objects, func(o string) bool { return o == name })
+			if stored[name] >= m.archivedUntil {
+				m.archived, m.archivedUntil = err, stored[name]
+			}
 		} else if err != nil && !errors.Is(err, store.ErrMissing) { // another Prune may have replaced it
 			return m, nil, err
 		}

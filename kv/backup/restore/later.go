@@ -87,6 +87,9 @@ func (f *future) checkWhole(catalog *archive.Catalog) error {
 	if f.line[0].tenant.PrunedAfter(f.at) {
 		return errors.New("`vipkv backup prune` has deleted later runs")
 	}
+	if err := f.line[0].tenant.CheckPruneMarks(f.at); err != nil {
+		return err
+	}
 	for _, r := range f.line {
 		parts := f.parts(r.tenant, r.waiting...)
 		covered := func(run proto.Timestamp) bool {
