@@ -32,11 +32,20 @@ type Backlog struct {
 }
 
 // CountStores raises DiskShare to what the live stores have reported. A follower holds the same journal, perhaps on a smaller disk.
+//
+// The ranges do without a store that is the only one below its reserve, and send it neither entries nor trims. A drop would free
+// nothing there, and its share would end each later journal too. So it does not count.
 func (b *Backlog) CountStores(stores []*internalpb.StoreStatus) {
+	var low []float64
 	for _, s := range stores {
-		if s.State == vipkvpb.NodeState_NODE_STATE_LIVE {
+		if live := s.State == vipkvpb.NodeState_NODE_STATE_LIVE; live && s.LowDisk {
+			low = append(low, s.JournalShare)
+		} else if live {
 			b.DiskShare = max(b.DiskShare, s.JournalShare)
 		}
+	}
+	if len(low) > 1 {
+		b.DiskShare = max(b.DiskShare, slices.Max(low))
 	}
 }
 
