@@ -82,3 +82,47 @@ func TestJournalCountsTowardsTheSizeOfItsRange(t *testing.T) {
 		}
 	})
 }
+
+// A journal for a single key cannot be divided. Once it is trimmed, its size no longer delays the split of new data.
+func TestRangeSplitsAgainAfterAJournalForOneKey(t *testing.T) {
+	engines(t, func(t *testing.T, o raftstoretest.Options) {
+		const splitBytes, valueBytes = 256 << 10, 32 << 10
+		o.Config = func(cfg *raftstore.Config) { cfg.SplitBytes = splitBytes }
+		c := three(t, o)
+		key, value := raftstoretest.Key("x"), make([]byte, valueBytes)
+		propose := func(command func(*replica.Status) *internalpb.Command) {
+			c.WaitNil("a command is applied", func() error {
+				s, st := c.Leader(func(st *replica.Status) bool { return raftstoretest.Contains(st.Descriptor, key) })
+				if s == nil {
+					return fmt.Errorf("%q has no leader", key)
+				}
+				return s.Propose(t.Context(), st.Range, command(st))
+			})
+		}
+		for i := range uint64(48) {
+			propose(func(st *replica.Status) *internalpb.Command {
+				cmd := raftstoretest.WriteCommand(st.Descriptor, st.Term, key, value)
+				cmd.GetWrite().JournalAt, cmd.GetWrite().DeltaBytes = 1<<40+i, 0
+				return cmd
+			})
+			if i%16 == 15 {
+				time.Sleep(15 * time.Second)
+			}
+		}
+		propose(func(st *replica.Status) *internalpb.Command {
+			var trim storage.Batch
+			anchor := keys.Anchor(1, st.Descriptor.Start)
+			trim.DeleteRange(keys.Journal(anchor, keys.NewestVersion), keys.Journal(anchor, 0))
+			return &internalpb.Command{EpochVersion: st.Descriptor.Epoch.Version, EvalTerm: st.Term,
+				Kind: &internalpb.Command_Journal{Journal: trim.Bytes()}}
+		})
+		time.Sleep(15 * time.Second)
+		before := len(ranges(c))
+		for i := range 2 * splitBytes / valueBytes {
+			c.MustPut(raftstoretest.Key(fmt.Sprint("y", i)), value)
+		}
+		if time.Sleep(15 * time.Second); len(ranges(c)) == before {
+			t.Error("a range with twice the size of a split stays whole")
+		}
+	})
+}

@@ -79,9 +79,12 @@ func (s *Calls) splitAll(
 }
 
 // oversizedRanges lists the ranges to split, sorted by id. A range that had no split key is listed again only when it
-// has grown by a quarter.
+// has grown by a quarter, from its least size since then, because a trim may take most of that size away.
 func (s *Calls) oversizedRanges(unsplittable map[proto.RangeID]uint64) (ids []proto.RangeID) {
 	s.Statuses(func(st *replica.Status) bool {
+		if size, ok := unsplittable[st.Range]; ok {
+			unsplittable[st.Range] = min(size, s.sizeOf(st))
+		}
 		if s.isOversized(st) && st.AppliedTerm == st.Term && st.Range != proto.SystemRange &&
 			s.sizeOf(st) > unsplittable[st.Range]+unsplittable[st.Range]/4 {
 			ids = append(ids, st.Range)
