@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	gproto "google.golang.org/protobuf/proto"
@@ -156,6 +157,7 @@ func (v *view) scatterBlocked(o *operator, r *Range) string {
 }
 
 // scatterMove returns the move that evens out the numbers of replicas most, or nil. goal is r after the moves so far.
+// A store without space comes first, however few replicas it has, because it would stop the load.
 func (p *Planner) scatterMove(r, goal *Range, toBusy bool) (source, target *load) {
 	stores, gain := p.balancedStores(), 1 // a move across this difference would only reverse it
 	for i := range stores {
@@ -165,8 +167,12 @@ func (p *Planner) scatterMove(r, goal *Range, toBusy bool) (source, target *load
 		}
 		for _, rep := range r.Desc.Replicas {
 			from := p.view.loadOf(rep)
-			if from.replicas-to.replicas > gain && to.Pool == from.Pool && goal.replicaOn(from.ID) != nil && p.view.mayMove(goal, from, to) {
-				source, target, gain = from, to, from.replicas-to.replicas
+			difference := from.replicas - to.replicas
+			if !p.view.hasSpace(from) {
+				difference += math.MaxInt / 2
+			}
+			if difference > gain && to.Pool == from.Pool && goal.replicaOn(from.ID) != nil && p.view.mayMove(goal, from, to) {
+				source, target, gain = from, to, difference
 			}
 		}
 	}

@@ -60,6 +60,23 @@ func TestALoadedRangeIsWrittenWhereItStays(t *testing.T) {
 	}
 }
 
+// The load's splits put each range on a store that is short of space, where its rows would be refused.
+func TestALoadAvoidsAStoreWithoutSpace(t *testing.T) {
+	s := newSim(1, 6, 0)
+	s.space = map[int]uint64{2: 6}
+	for range 8 {
+		r := s.splitOff(t)
+		for s.planner.Scatter(&r.Range) {
+			if err := s.round(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if r.replicaOn(3) != nil {
+			t.Errorf("range %d is on %v", r.ID(), r.storesExcept(0))
+		}
+	}
+}
+
 func TestALoadMovesNoLeaderOfOtherTenants(t *testing.T) {
 	s := newSim(1, 3, 0)
 	other := s.splitOff(t)
