@@ -18,11 +18,13 @@ type SmallFS struct {
 	filled   uint64            // bytes that Fill has taken
 	reserved map[string]uint64 // path -> size that File.Preallocate has reserved
 	used     uint64            // the size of the files at the last measurement, plus all writes since
+	inodes   map[string]int    // path -> a number that it shares with its hard links; absent without any
+	links    int               // the last of these numbers
 }
 
 // NewSmallFS limits fs to total bytes.
 func NewSmallFS(fs FS, total uint64) *SmallFS {
-	return &SmallFS{FS: fs, total: total, reserved: map[string]uint64{}}
+	return &SmallFS{FS: fs, total: total, reserved: map[string]uint64{}, inodes: map[string]int{}}
 }
 
 // Fill simulates another program that fills the disk until only freeBytes are left. It replaces the effect of earlier
@@ -57,14 +59,20 @@ func (s *SmallFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 
 // measureLocked sets s.used to the total size of all files.
 func (s *SmallFS) measureLocked() (err error) {
-	s.used, err = s.sizeLocked("/")
+	s.used, err = s.sizeLocked("/", map[int]bool{})
 	return err
 }
 
-func (s *SmallFS) sizeLocked(path string) (uint64, error) {
+func (s *SmallFS) sizeLocked(path string, counted map[int]bool) (uint64, error) {
 	info, err := s.FS.Stat(path)
 	if err != nil {
 		return 0, err
+	}
+	if inode, linked := s.inodes[path]; linked {
+		if counted[inode] {
+			return 0, nil
+		}
+		counted[inode] = true
 	}
 	if !info.IsDir() {
 		return max(uint64(info.Size()), s.reserved[path]), nil
@@ -75,7 +83,7 @@ func (s *SmallFS) sizeLocked(path string) (uint64, error) {
 	}
 	sum := uint64(0)
 	for _, name := range names {
-		size, err := s.sizeLocked(s.FS.PathJoin(path, name))
+		size, err := s.sizeLocked(s.FS.PathJoin(path, name), counted)
 		if err != nil && !errors.Is(err, os.ErrNotExist) { // it may have been removed meanwhile
 			return 0, err
 		}
@@ -124,19 +132,48 @@ func (s *SmallFS) openFile(name string, reserved uint64, open func() (File, erro
 		return nil, err
 	}
 	s.reserve(name, reserved)
+	s.moveInode(name, "")
 	return &smallFile{File: f, fs: s, path: name, reserved: reserved}, nil
 }
 
 // Remove implements FS.
 func (s *SmallFS) Remove(name string) error {
 	s.unreserve(name)
+	defer s.moveInode(name, "")
 	return s.FS.Remove(name)
 }
 
 // Rename implements FS.
 func (s *SmallFS) Rename(oldname, newname string) error {
 	s.reserve(newname, s.unreserve(oldname))
+	s.moveInode(oldname, newname)
 	return s.FS.Rename(oldname, newname)
+}
+
+// Link implements FS. The new name takes no space.
+func (s *SmallFS) Link(oldname, newname string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.FS.Link(oldname, newname); err != nil {
+		return err
+	}
+	if s.inodes[oldname] == 0 {
+		s.links++
+		s.inodes[oldname] = s.links
+	}
+	s.inodes[newname] = s.inodes[oldname]
+	return nil
+}
+
+// moveInode takes a path from its hard links, and puts another in its place unless that is empty.
+func (s *SmallFS) moveInode(from, to string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	inode, linked := s.inodes[from]
+	delete(s.inodes, from)
+	if delete(s.inodes, to); linked && to != "" {
+		s.inodes[to] = inode
+	}
 }
 
 // reserve sets the preallocated size of a file.
