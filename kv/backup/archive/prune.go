@@ -36,6 +36,8 @@ type Pruned struct {
 	Locked []error
 	// Problems has the damage for which Prune has kept more than it otherwise would.
 	Problems []error
+	// Archived has an error for each archived object before the window. Prune cannot know who needs it, and leaves it.
+	Archived []error
 }
 
 // pruning is the state of one call of Prune.
@@ -65,7 +67,8 @@ func (a *Archive) Prune(ctx context.Context, o PruneOptions) (Pruned, error) {
 		return Pruned{}, c.CheckNotEmpty()
 	}
 	p := &pruning{Catalog: c, PruneOptions: o, cutoff: cutoff, floors: map[uint64]proto.Timestamp{}}
-	p.result.Problems = slices.Clone(c.Damaged)
+	p.result.Archived, p.result.Problems = SplitArchived(c.Damaged)
+	p.result.Archived = slices.DeleteFunc(p.result.Archived, func(err error) bool { return archivedRun(err) > cutoff })
 	if err := p.findFloors(ctx); err != nil {
 		return p.result, err
 	}
@@ -244,7 +247,7 @@ func (p *pruning) mark(ctx context.Context) error {
 	}
 	marks := pruneMarks{floors: maps.Clone(p.pruned.floors), deleted: map[uint64]proto.Timestamp{}, remnants: p.neededRemnants(),
 		objects: p.pruned.objects}
-	maps.DeleteFunc(marks.floors, func(domain uint64, _ proto.Timestamp) bool { return p.byDomain[domain] == nil })
+	maps.DeleteFunc(marks.floors, func(domain uint64, _ proto.Timestamp) bool { return p.byDomain[domain] == nil && len(p.Damaged) == 0 })
 	if len(p.Damaged) > 0 { // a damaged manifest may come back from a copy, and its tenants with it
 		maps.Copy(marks.deleted, p.pruned.deleted)
 		for domain, r := range p.pruned.remnants {

@@ -2,6 +2,7 @@ package verify
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -149,10 +150,18 @@ func (v *Verifier) collect(ctx context.Context, result *vipkvpb.Verification, fo
 		}
 	}
 	answers := make([]*internalpb.DigestResponse, len(result.Replicas))
+	waiting, patience, stop := newPatience(ctx, result.Replicas, forLoad)
+	defer stop()
 	v.forEach(result, func(i int, store proto.StoreID) (err error) {
-		answers[i], err = ask(ctx, v, store, internalpb.VerifierClient.Digest, v.Digest,
+		answers[i], err = ask(waiting, v, store, internalpb.VerifierClient.Digest, v.Digest,
 			&internalpb.DigestRequest{Check: check, AtCheckpoint: busy})
-		return err
+		if err != nil {
+			return cmp.Or(context.Cause(waiting), err)
+		}
+		if result.Replicas[i].Voter {
+			patience.answered()
+		}
+		return nil
 	})
 	for i, a := range answers {
 		switch r := result.Replicas[i]; {
