@@ -60,7 +60,7 @@ bench/contention: build ## 256 callers on one key, and on ten accounts (two minu
 bench/overload: build ## 1.3 times and twice the capacity, as root (35 minutes; BENCH="-rows=REGEXP -runs=1")
 	$(call bench-test,./chaos/suite/overload,TestOverload) -binary=$(CURDIR)/bin/vipkv -runs=3 $(call save,-report) $(BENCH)
 ISOLATION = $(call bench-test,./chaos/suite/isolation,TestIsolation) -vipkv=$(CURDIR)/bin/vipkv
-bench/isolation: build ## quiet tenants beside loud ones, on Linux (80 minutes; BENCH="-rows=REGEXP -duration=20s -base=/path/of/another/vipkv")
+bench/isolation: build ## ordinary traffic, and quiet tenants beside loud ones, on Linux (two hours; BENCH="-rows=REGEXP -duration=20s -base=/path/of/another/vipkv")
 	$(ISOLATION) $(call save,-report) $(BENCH)
 bench/neighbour: bench/isolation ## another name of isolation
 	@:

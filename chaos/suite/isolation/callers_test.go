@@ -33,17 +33,24 @@ func TestMain(m *testing.M) {
 type group struct {
 	work    work
 	tenants int
-	callers int     // of all tenants together, which wait for their answers
-	rate    float64 // instead of callers: the calls a second, at random moments
-	weight  uint32  // of each tenant; 0: the default
-	quota   uint64  // of each tenant, in units a second; 0: none
-	nice    bool    // its process leaves the CPU to the other clients, whose latency is measured
+	callers int       // of all tenants together, which wait for their answers
+	rate    float64   // instead of callers: the calls a second, at random moments
+	shares  []float64 // for mixedPuts: the proportions in which the first tenants make these calls
+	weight  uint32    // of each tenant; 0: the default
+	quota   uint64    // of each tenant, in units a second; 0: none
+	nice    bool      // its process leaves the CPU to the other clients, whose latency is measured
 }
 
 // assignment is the first input of serveCallers.
 type assignment struct {
 	Work                   work
 	Endpoints, Credentials []string
+}
+
+// order is each further input of serveCallers.
+type order struct {
+	measure.Load
+	Shares []float64 // see group.shares
 }
 
 // encodedTally is a measure.Tally as JSON. Its own fields hide those that JSON cannot carry.
@@ -53,7 +60,7 @@ type encodedTally struct {
 	Micros *hdrhistogram.Snapshot
 }
 
-// serveCallers prepares an assignment. Each measure.Load in its input then ends the last window, whose result it prints, and
+// serveCallers prepares an assignment. Each order in its input then ends the last window, whose result it prints, and
 // begins the next. A call belongs to the window in which it began.
 func serveCallers(ctx context.Context) error {
 	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
@@ -61,9 +68,10 @@ func serveCallers(ctx context.Context) error {
 	if err := in.Decode(&a); err != nil {
 		return err
 	}
-	op, err := a.prepare(ctx)
-	for load := (measure.Load{}); err == nil; {
-		var next measure.Load
+	var load order
+	op, err := a.prepare(ctx, &load.Shares)
+	for err == nil {
+		var next order
 		tally := load.During(ctx, op, func() { err = in.Decode(&next) })
 		result := encodedTally{Tally: tally}
 		if tally.Err != nil {
@@ -123,7 +131,7 @@ func (p *callers) end() measure.Tally { return p.switchTo(measure.Load{}) }
 
 func (p *callers) switchTo(next measure.Load) measure.Tally {
 	var result encodedTally
-	must(p.t, p.in.Encode(next))
+	must(p.t, p.in.Encode(order{next, p.group.shares}))
 	must(p.t, p.out.Decode(&result))
 	tally := result.Tally
 	if result.Err != "" {

@@ -25,10 +25,14 @@ import (
 
 // layout says how a row's cluster differs from the usual one.
 type layout struct {
+	unchanged  bool          // all settings have their defaults
 	splitBytes string        // the setting split-bytes; empty: ranges split neither by size nor by load
 	unpinned   bool          // nodes and clients share all CPUs
 	roundTrip  time.Duration // between nodes
 }
+
+// defaults is the layout with the settings that users get.
+var defaults = layout{unchanged: true}
 
 // cluster is three nodes of one build.
 type cluster struct {
@@ -38,12 +42,15 @@ type cluster struct {
 	admin      *client.Admin
 	pinClients []string // see divideCPUs
 	tenants    int
+	splits     bool
 }
 
 func newCluster(t *testing.T, binary string, l layout) *cluster {
-	c := &cluster{t: t, binary: binary}
+	c := &cluster{t: t, binary: binary, splits: l.unchanged || l.splitBytes != ""}
 	o := proc.Options{Binary: binary, Set: []string{"split-bytes=1024GiB", "load-balance-percent=0"}}
-	if l.splitBytes != "" {
+	if l.unchanged {
+		o.Set = nil
+	} else if l.splitBytes != "" {
 		o.Set = []string{"split-bytes=" + l.splitBytes}
 	}
 	if !l.unpinned && *nodeCPUs > 0 {

@@ -47,6 +47,10 @@ func latencyRows() []row {
 	few, chat := group{work: smallPuts, tenants: 4, rate: 20}, group{work: liveChat, tenants: 4, rate: 100}
 	distant := layout{roundTrip: 40 * time.Millisecond}
 	return []row{
+		{"default-1", "one tenant's puts", defaults, beside(quiet, puts(1, 768))},
+		{"default-12", "12 tenants' puts", defaults, beside(quiet, puts(12, 768))},
+		{"splits", "12 tenants' puts, while ranges split at 8 MiB", layout{splitBytes: "8MiB"}, beside(quiet, puts(12, 768))},
+		{"few", "127 callers, beside 20 puts a second", layout{unchanged: true, unpinned: true}, beside(few, puts(1, 127))},
 		{"puts-1", "one tenant's puts", layout{}, beside(quiet, puts(1, 768))},
 		{"puts-12", "12 tenants' puts", layout{}, beside(quiet, puts(12, 768))},
 		{"puts-50", "50 tenants' puts", layout{}, beside(quiet, puts(50, 768))},
@@ -54,8 +58,6 @@ func latencyRows() []row {
 		{"commits", "commits of 20,000 keys", layout{}, beside(quiet, one(commits, 4))},
 		{"values", "values of 256 KiB", layout{}, beside(quiet, one(largeValues, 32))},
 		{"chat", "12 tenants' puts, beside a live chat", layout{}, beside(chat, puts(12, 768))},
-		{"splits", "12 tenants' puts, while ranges split", layout{splitBytes: "8MiB"}, beside(quiet, puts(12, 768))},
-		{"few", "127 callers, beside 20 puts a second", layout{splitBytes: "128MiB", unpinned: true}, beside(few, puts(1, 127))},
 		{"distant", "512 callers, with 40 ms between nodes", distant, beside(quiet, puts(12, 512))},
 		{"long-puts", "12 tenants' puts, ten times as long", layout{}, besideLong(quiet, puts(12, 768))},
 		{"long-commits", "commits, ten times as long", layout{}, besideLong(quiet, one(commits, 4))},
@@ -114,6 +116,7 @@ func TestIsolation(t *testing.T) {
 			tables = append(tables, table.String())
 		}
 	}
+	measureRows(mixHead, mixRows())
 	measureRows(latencyHead, latencyRows())
 	measureRows(reservedHead, []row{{"reserved-used", "a quarter of the capacity", layout{}, usedReservation}})
 	measureRows(rateHead, rateRows())

@@ -49,7 +49,7 @@ func usedReservation(c *cluster) trial {
 	o.reserve(o.vip.group.rate)
 	var alone, beside, others measure.Tally
 	return trial{slices.Repeat([]func(){func() {
-		alone.Add(o.vip.run(window()))
+		alone.Add(c.baseline(o.vip, window()))
 		o.others.begin(settle)
 		beside.Add(o.vip.run(window()))
 		others.Add(o.others.end())

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	latencyHead = "load | quiet p50 alone, ms | p50 beside it | p99 alone | p99 beside it | growth of the p99 | slowest, ms | " +
-		"the load's calls/s alone | share that it keeps"
+	latencyHead = "load | ranges split | quiet p50 alone, ms | p50 beside it | p99 alone | p99 beside it | growth of the p99 | slowest, ms | " +
+		"the load's calls/s alone | share that it keeps | its calls that fail"
 	rateHead = "load | baseline | calls/s | baseline calls/s | ratio"
 )
 
@@ -35,7 +35,7 @@ func (c *cluster) latencyTrial(quietGroup, loudGroup group, rounds int, joint ti
 	single := *duration / time.Duration(rounds)
 
 	// A load leaves garbage to collect, which would raise the baseline. So the quiet tenants run alone first.
-	steps := slices.Repeat([]func(){func() { quietAlone.Add(quiet.run(single)) }}, rounds)
+	steps := slices.Repeat([]func(){func() { quietAlone.Add(c.baseline(quiet, single)) }}, rounds)
 	steps = append(steps, slices.Repeat([]func(){func() {
 		loudAlone.Add(loud.run(single))
 		c.awaitIdle()
@@ -59,9 +59,25 @@ func (c *cluster) latencyTrial(quietGroup, loudGroup group, rounds int, joint ti
 		}
 		c.requireProgress(quietAlone, quietBeside, loudAlone, loudBeside)
 		p99Alone, p99 := quietAlone.Millis(0.99), quietBeside.Millis(0.99)
-		return fmt.Sprintf("%.1f | %.1f | %.1f | %.1f | %.1f | %.0f | %.0f | %.2f", quietAlone.Millis(0.5), quietBeside.Millis(0.5),
-			p99Alone, p99, p99/p99Alone, max(quietOnset.Millis(1), quietBeside.Millis(1)), loudAlone.Rate(), loudBeside.Rate()/loudAlone.Rate())
+		return fmt.Sprintf("%s | %.1f | %.1f | %.1f | %.1f | %.1f | %.0f | %.0f | %.2f | %s",
+			map[bool]string{true: "yes", false: "no"}[c.splits], quietAlone.Millis(0.5), quietBeside.Millis(0.5),
+			p99Alone, p99, p99/p99Alone, max(quietOnset.Millis(1), quietBeside.Millis(1)), loudAlone.Rate(), loudBeside.Rate()/loudAlone.Rate(),
+			failedShare(loudBeside))
 	}}
+}
+
+// baseline measures a window of callers alone. A stall of the machine would raise their p99, and so hide what a load does to it.
+// Such a window is repeated, unless a call has failed in it.
+func (c *cluster) baseline(alone *callers, d time.Duration) (t measure.Tally) {
+	const attempts, stalledFactor = 4, 8
+	for range attempts {
+		if t = alone.run(d); t.Served < t.Calls || t.Millis(0.99) <= stalledFactor*t.Millis(0.5) {
+			return t
+		}
+		c.t.Logf("%s: the baseline has stalled: p50 %.1f, p99 %.1f ms", c.binary, t.Millis(0.5), t.Millis(0.99))
+	}
+	c.t.Errorf("%s: the baseline has stalled %d times: measure on an idle machine", c.binary, attempts)
+	return t
 }
 
 // againstNoControl compares the rates of a load with admission control on and off.

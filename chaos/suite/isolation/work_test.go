@@ -29,6 +29,7 @@ type work int
 const (
 	smallPuts   work = iota
 	hurriedPuts      // small puts that are given up a second after they were due
+	mixedPuts        // the same without a limit on pending calls, by tenants of different sizes
 	largeValues
 	hotKey
 	hotValue
@@ -53,7 +54,8 @@ type tenants struct {
 }
 
 // prepare writes the data that the work needs, and returns its operation. The connections end with the process.
-func (a assignment) prepare(ctx context.Context) (measure.Op, error) {
+// shares may change while no call is in progress.
+func (a assignment) prepare(ctx context.Context, shares *[]float64) (measure.Op, error) {
 	if a.Work == chatMix {
 		return offer.Prepare(ctx, offer.Spec{Endpoints: a.Endpoints, Loud: a.Credentials, Clients: 1, Workload: offer.Chat, Deadline: deadline})
 	}
@@ -71,6 +73,8 @@ func (a assignment) prepare(ctx context.Context) (measure.Op, error) {
 		return t.put(100_000, 256), nil
 	case hurriedPuts:
 		return hurried(t.put(100_000, 256)), nil
+	case mixedPuts:
+		return withinASecond(byShares(shares, t.put(100_000, 256))), nil
 	case largeValues:
 		return t.put(1000, 256<<10), nil
 	case hotKey:
@@ -99,12 +103,29 @@ func (a assignment) prepare(ctx context.Context) (measure.Op, error) {
 func hurried(op measure.Op) measure.Op {
 	const pendingMax = 1500
 	var pending atomic.Int32
-	full := errors.New("too many calls are pending")
+	timed, full := withinASecond(op), errors.New("too many calls are pending")
 	return func(ctx context.Context, c measure.Call) error {
 		defer pending.Add(-1)
 		if pending.Add(1) > pendingMax {
 			return full
 		}
+		return timed(ctx, c)
+	}
+}
+
+// byShares makes each call for a random tenant, with the given proportions.
+func byShares(shares *[]float64, op measure.Op) measure.Op {
+	return func(ctx context.Context, c measure.Call) error {
+		rest := rand.Float64() * sumOf(*shares)
+		for c.N = 0; c.N+1 < len(*shares) && rest >= (*shares)[c.N]; c.N++ {
+			rest -= (*shares)[c.N]
+		}
+		return op(ctx, c)
+	}
+}
+
+func withinASecond(op measure.Op) measure.Op {
+	return func(ctx context.Context, c measure.Call) error {
 		ctx, cancel := context.WithDeadline(ctx, c.Due.Add(time.Second))
 		defer cancel()
 		return op(ctx, c)
