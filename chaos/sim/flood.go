@@ -16,8 +16,8 @@ func (f *front) flood() {
 	c, scheduler, ctx := f.s.c, f.member.Scheduler(), context.Background()
 	for !c.stopped {
 		loud := uint32(simTenant) + 1 + uint32(c.k.now/(2*sec)%2)
-		scheduler.Hear(floodStore, &internalpb.DemandReport{ReservedRate: 100, Harmed: true, Queued: true,
-			Tenants: []*internalpb.TenantDemand{{Tenant: loud, Weight: 1, Busy: true}}})
+		scheduler.Hear(floodStore, &internalpb.DemandReport{Light: 2, Asked: 1000, Harmed: true, Queued: true,
+			Tenants: []*internalpb.TenantDemand{{Tenant: loud, Weight: 1, Done: 1000, Busy: true}}})
 		ticket, _ := scheduler.Admit(ctx, floodTenant, policy.Command{Work: 100}) // a refusal is a pause like any other
 		_ = f.proc.Sleep(ctx, 20*time.Millisecond)                                // this context never ends
 		if scheduler.GiveWay(ctx) > 0 {

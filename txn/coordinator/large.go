@@ -60,7 +60,7 @@ func (t *transaction) prewriteBatches(ctx context.Context, inOrder bool) (err er
 	if !inOrder { // start after the batch with the primary key
 		first = 1 + slices.IndexFunc(t.batches, func(batch []int) bool { return slices.Contains(batch, t.primaryAt) })
 	}
-	var firstDoneMs int64
+	var pace pace
 	for i := 0; i < len(t.batches) && err == nil; i++ {
 		batch := t.batches[(first+i)%len(t.batches)]
 		if t.answers.refusal != nil && batch[0] != 0 {
@@ -68,11 +68,8 @@ func (t *transaction) prewriteBatches(ctx context.Context, inOrder bool) (err er
 			// find out whether an earlier attempt has committed.
 			continue
 		}
-		if i == 1 {
-			firstDoneMs = t.c.cfg.MonotonicMs()
-		}
 		if t.large() {
-			if err := t.checkPace(ctx, i, firstDoneMs); err != nil {
+			if err := t.checkPace(ctx, i, &pace); err != nil {
 				return err
 			}
 			t.sent = append(t.sent, batch)

@@ -43,17 +43,37 @@ func (c *Coordinator) slices(tenant proto.TenantID, keys, bytes int) bool {
 // keysPerSlice returns the size of the slices for so many keys.
 func keysPerSlice(keys int) int { return min(max(keys/slicesMax, sliceKeys), sliceKeysMax) }
 
-// checkPace returns a *rpcerr.ThrottledError if a sliced transaction, which has sent the given number of its batches, cannot
-// send the others before its deadline. Otherwise the caller would get an unknown outcome, and only after much wasted work.
-// firstDoneMs is when the first batch ended.
-func (t *transaction) checkPace(ctx context.Context, sent int, firstDoneMs int64) error {
+// pace measures how fast the slices of a transaction are written.
+type pace struct {
+	since   int   // the number of batches that had been sent at sinceMs; at least 1
+	sinceMs int64 // on the monotonic clock
+	late    bool  // Config.Late has been called
+}
+
+// checkPace is called before each batch of a transaction, with the number of those that it has sent. If a sliced transaction is
+// too slow for its deadline, the scheduler must stop holding it back. If it is still too slow then, checkPace returns a
+// *rpcerr.ThrottledError. Otherwise the caller would get an unknown outcome, and only after much wasted work.
+func (t *transaction) checkPace(ctx context.Context, sent int, p *pace) error {
 	left, known := wait.Left(ctx, t.c.cfg.Wait)
-	if !t.sliced || !known || sent < paceSlices {
+	if !t.sliced || !known {
 		return nil
 	}
-	each := time.Duration(t.c.cfg.MonotonicMs()-firstDoneMs) * time.Millisecond / time.Duration(sent-1)
+	now := t.c.cfg.MonotonicMs()
+	if sent <= 1 {
+		p.since, p.sinceMs = 1, now
+	}
+	if sent < p.since+paceSlices-1 {
+		return nil
+	}
+	each := time.Duration(now-p.sinceMs) * time.Millisecond / time.Duration(sent-p.since)
 	if each*time.Duration(len(t.batches)-sent) <= left {
 		return nil
+	}
+	if t.c.cfg.Late != nil {
+		if t.c.cfg.Late(); !p.late {
+			*p = pace{since: sent, sinceMs: now, late: true}
+			return nil
+		}
 	}
 	return rpcerr.Throttled("at the tenant's share of a busy node, the transaction cannot end before its deadline; "+
 		"allow it more time, or make it smaller", slicedRetryAfter)

@@ -110,6 +110,30 @@ func TestSlicedCommitThatCannotEndInTimeIsThrottledEarly(t *testing.T) {
 	})
 }
 
+// At first, the twelve slices would take 2.4 s. Once the scheduler has let the tenant go, they are either fast or as slow as before.
+func TestSlicedCommitThatIsLateAsksTheSchedulerFirst(t *testing.T) {
+	for then, commits := range map[time.Duration]bool{20 * time.Millisecond: true, 200 * time.Millisecond: false} {
+		synctest.Test(t, func(t *testing.T) {
+			w, each, cfg := newWorld(t), 200*time.Millisecond, coordinator.DefaultConfig()
+			cfg.Ranges = intercepted{w, func(cmd *mvcc.Command) error {
+				if _, prewrite := cmd.Message.(*internalpb.PrewriteRequest); prewrite {
+					time.Sleep(each)
+				}
+				return nil
+			}}
+			cfg.Oracle, cfg.Slices, cfg.Late = &w.clock, func(proto.TenantID) bool { return true }, func() { each = then }
+			c := coordinator.New(cfg)
+			defer c.Drain()
+			ctx, cancel := context.WithTimeout(t.Context(), 2200*time.Millisecond)
+			defer cancel()
+			if _, err := c.Commit(ctx, tenant, manyKeys(12*256)); (err == nil) != commits || !commits && rpcerr.PauseOf(err) == 0 || ctx.Err() != nil {
+				t.Errorf("with slices of %v: %v", then, err)
+			}
+			w.checkClean()
+		})
+	}
+}
+
 // Twelve slices take 1.2 s to write, and as long to settle. The caller learns of the commit before its deadline.
 func TestSlicedCommitIsAnsweredBeforeItsDeadline(t *testing.T) {
 	for deadline, waits := range map[time.Duration]bool{1450 * time.Millisecond: false, 2 * time.Second: false, 4 * time.Second: true} {

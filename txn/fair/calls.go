@@ -185,7 +185,7 @@ func (s *Scheduler) lockCalls() float64 {
 			s.calls.collectLocked(now, &s.calls.stripes.All[i])
 		}
 		v := s.verdict.Load()
-		node.ShowPile(v.Tentative, v.CallsElsewhere)
+		node.ShowPile(v.Tentative)
 		node.SetGated(v.Promised)
 		node.Tick(now, seconds(s.runQueue.delay(clock)))
 		s.calls.load.Store(node.Load())
@@ -232,11 +232,11 @@ func (s *Scheduler) Shedding() bool {
 	return s.calls.shedding.Load()
 }
 
-// pile returns shed.Node.Pile and Overrun.
-func (s *Scheduler) pile() (calls float64, overrun bool) {
+// pile returns shed.Node.Pile and LostShare.
+func (s *Scheduler) pile() (calls, lost float64) {
 	s.lockCalls()
 	defer s.calls.mu.Unlock()
-	return s.calls.node.Pile(), s.calls.node.Overrun()
+	return s.calls.node.Pile(), s.calls.node.LostShare()
 }
 
 // ShortOfCPU reports whether goroutines have lately had to wait for processors.

@@ -48,7 +48,7 @@ type Scheduler struct {
 	gate             gate
 	holds            holds
 	// Readings of the clock.
-	nextTick, nextTablePause, indebtedUntil atomic.Int64
+	nextTick, nextTablePause, indebtedUntil, lateUntil atomic.Int64
 
 	mu struct {
 		sync.Mutex
@@ -131,7 +131,7 @@ func (s *Scheduler) Admit(ctx context.Context, tenant proto.TenantID, c policy.C
 	}
 	if v.Mode == policy.Guarded {
 		t.Urgent, t.GivesWay = class != policy.Loud, class == policy.Loud && a.holding == 0
-		if class == policy.Quiet && v.Holds && a.givingWay == 0 {
+		if class == policy.Quiet && a.givingWay == 0 {
 			t.hold = s.joinHold(t.began)
 		}
 		t.countLocked(1)

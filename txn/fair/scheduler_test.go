@@ -58,11 +58,15 @@ type callers struct {
 }
 
 func (m *model) call(ctx context.Context, c callers, counts func() bool) {
-	began := time.Now()
 	command := policy.Command{Range: 7, Work: c.work, Hidden: (c.work - 1) / 3}
 	if c.work == 1 {
 		command.Kind = policy.SmallWrite
 	}
+	m.do(ctx, c, command, counts)
+}
+
+func (m *model) do(ctx context.Context, c callers, command policy.Command, counts func() bool) {
+	began := time.Now()
 	ticket, err := c.scheduler.Admit(ctx, c.tenant, command)
 	if err != nil {
 		time.Sleep(100 * time.Millisecond)
@@ -337,6 +341,38 @@ func TestQueueIsBoundedAndSurvivesCallersThatLeave(t *testing.T) {
 	})
 }
 
+// A commit of 20,000 keys has 80 slices to write, and as many to settle. The SDK allows an attempt at it 6 s.
+func TestSlicedCommitsEndInTime(t *testing.T) {
+	const other = busy + 1
+	for _, row := range []struct {
+		callers int
+		weight  float64
+		p99     time.Duration
+	}{{256, 100, time.Second}, {64, 1, 100 * time.Millisecond}} {
+		onStore(t, func(t *testing.T, m *model, p *fair.Scheduler) {
+			m.weight[other] = row.weight
+			var commits sync.WaitGroup
+			commits.Go(func() {
+				time.Sleep(warmUp)
+				for range 3 {
+					began := time.Now()
+					for range 160 {
+						m.do(t.Context(), callers{p, busy, 1, 33, 0}, policy.Command{Range: 7, Work: 33, Continues: true}, func() bool { return true })
+					}
+					if took := time.Since(began); took > 6*time.Second || !p.Guarding() {
+						t.Errorf("a commit takes %v; guarding: %t", took, p.Guarding())
+					}
+				}
+			})
+			m.run(t, 20*time.Second, callers{p, quiet, 1, 1, 10 * time.Millisecond}, callers{p, other, row.callers, 1, 0})
+			commits.Wait()
+			if _, refused := p.Counts(); refused > 0 || m.quantile(other, 0.99) > row.p99 {
+				t.Errorf("the other tenant's p99 is %v, and %d commands were refused", m.quantile(other, 0.99), refused)
+			}
+		})
+	}
+}
+
 // resting returns a scheduler on which the busy tenant has just begun a rest of 0.2 s.
 func resting(t *testing.T) *fair.Scheduler {
 	m := newModel()
@@ -353,15 +389,39 @@ func resting(t *testing.T) *fair.Scheduler {
 	return p
 }
 
-func TestShortDeadlineGetsThrottledAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p, began := resting(t), time.Now()
-		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-		defer cancel()
-		_, err := p.Admit(ctx, busy, policy.Command{Work: 10})
-		if _, refused := p.Counts(); rpcerr.PauseOf(err) == 0 || time.Since(began) > 0 || refused != 1 {
-			t.Errorf("%v after %v, and %d refusals are counted", err, time.Since(began), refused)
+func TestShortDeadlineEndsTheWaitUnlessItIsHopeless(t *testing.T) {
+	for _, row := range []struct {
+		work           float64
+		deadline, wait time.Duration
+		refusals       uint64
+	}{{10, 200 * time.Millisecond, 100 * time.Millisecond, 0}, {1000, 10 * time.Millisecond, 0, 1}} {
+		synctest.Test(t, func(t *testing.T) {
+			p, began := resting(t), time.Now()
+			ctx, cancel := context.WithTimeout(t.Context(), row.deadline)
+			defer cancel()
+			_, err := p.Admit(ctx, busy, policy.Command{Work: row.work})
+			waited := time.Since(began).Round(time.Millisecond)
+			if _, refused := p.Counts(); (rpcerr.PauseOf(err) > 0) != (refused > 0) || waited != row.wait || refused != row.refusals {
+				t.Errorf("%v after %v, and %d refusals are counted", err, waited, refused)
+			}
+		})
+	}
+}
+
+func TestLateCallEndsTheProtectionOnAllStores(t *testing.T) {
+	onStore(t, func(t *testing.T, m *model, p *fair.Scheduler) {
+		gateway := m.scheduler()
+		repeat(t, 0, 5*time.Millisecond, func() { exchange(p, gateway) })
+		for at, want := range map[time.Duration]bool{2900 * time.Millisecond: true, 3200 * time.Millisecond: false, 7 * time.Second: true} {
+			time.AfterFunc(at, func() {
+				if p.Guarding() != want {
+					t.Errorf("after %v, guarding is %t", at, !want)
+				}
+			})
 		}
+		small := callers{p, quiet, 1, 1, 5 * time.Millisecond}
+		time.AfterFunc(3*time.Second, gateway.ReportLate)
+		m.run(t, measured, small, callers{p, busy, 512, 1, 0})
 	})
 }
 

@@ -15,6 +15,8 @@ const (
 	accountLife = 5 * time.Minute
 	// termsLife is how long a tenant's weight and reservation are cached.
 	termsLife = 500 * time.Millisecond
+	// lateLife is how long a call of ReportLate counts. The other stores hear of it meanwhile, and a refused commit is tried again.
+	lateLife = 1500 * time.Millisecond
 )
 
 // verdict is the result of a tick. It is immutable.
@@ -56,9 +58,9 @@ func (s *Scheduler) tickLocked() {
 		a.mu.Unlock()
 		usages = append(usages, &a.state.Usage)
 	}
-	calls, overrun := s.pile()
+	calls, shed := s.pile()
 	v := &verdict{Verdict: s.mu.store.Tick(seconds(now), usages, policy.Signals{RunQueueDelay: seconds(s.runQueue.delay(now)),
-		Calls: calls, Overrun: overrun, Indebted: int64(now) < s.indebtedUntil.Load(), Drained: s.mu.drained})}
+		Calls: calls, Shed: shed, Late: int64(now) < s.lateUntil.Load(), Indebted: int64(now) < s.indebtedUntil.Load(), Drained: s.mu.drained})}
 	v.report = encodeReport(&v.Report)
 	if v.Mode == policy.Guarded {
 		v.givesWay = map[proto.TenantID]bool{}
@@ -136,8 +138,11 @@ func (s *Scheduler) current() *verdict {
 // unless it keeps to a reserved rate.
 func (s *Scheduler) Slices(t proto.TenantID) bool {
 	v := s.current()
-	return v.Slices && (v.Mode == policy.Guarded || slices.Contains(v.Suspects, t)) && (v.givesWay[t] || s.cfg.Reserved(t) == 0)
+	return v.Slices && (v.Mode != policy.Open || slices.Contains(v.Suspects, t)) && (v.givesWay[t] || s.cfg.Reserved(t) == 0)
 }
+
+// ReportLate says that a call is about to fail because its tenant is held back. Protection then ends for a time, on all stores.
+func (s *Scheduler) ReportLate() { s.lateUntil.Store(int64(s.cfg.Clock() + lateLife)) }
 
 // Limit returns the highest work per second, divided by its weight, of a tenant that is held back on this store, or 0 if none is.
 func (s *Scheduler) Limit() float64 { return s.current().Level }

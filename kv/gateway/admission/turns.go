@@ -21,16 +21,13 @@ func (s *Share) takeTurn(ctx context.Context) error {
 	if s.holdsTurn || s.Rule.OpensPipe {
 		return nil
 	}
-	c, patience := s.control, ctx
-	if left, ok := wait.Left(ctx, c.cfg.Wait); ok && !s.call.Stream {
-		var cancel context.CancelFunc
-		patience, cancel = c.cfg.Wait.WithTimeout(ctx, left/2)
-		defer cancel()
-	}
+	c := s.control
+	patience, cancel := s.halfOf(ctx)
+	defer cancel()
 	if err := s.startRunning(nil); err != nil {
 		return err
 	}
-	if s.acquireTurns(patience) {
+	if s.acquireTurns(ctx, patience) {
 		return nil
 	}
 	if s.releaseTurn(); ctx.Err() != nil {
@@ -40,22 +37,38 @@ func (s *Share) takeTurn(ctx context.Context) error {
 	return rpcerr.Throttled("the caller's other large requests leave this one too little time", turnRetryAfter)
 }
 
-// acquireTurns reports whether the call has got all its turns before ctx has ended.
-func (s *Share) acquireTurns(ctx context.Context) bool {
+// halfOf returns a context that ends after half of the time that the call has left.
+func (s *Share) halfOf(ctx context.Context) (context.Context, context.CancelFunc) {
+	if left, ok := wait.Left(ctx, s.control.cfg.Wait); ok && !s.call.Stream {
+		return s.control.cfg.Wait.WithTimeout(ctx, left/2)
+	}
+	return ctx, func() {}
+}
+
+// acquireTurns reports whether the call has got the turns that it needs before patience has ended.
+func (s *Share) acquireTurns(ctx, patience context.Context) bool {
 	c := s.control
 	if s.party.user != "" { // a user's further requests wait apart, and so not in front of other users
-		if s.holdsUserTurn = c.turns.Acquire(ctx, s.party) == nil; !s.holdsUserTurn {
+		if s.holdsUserTurn = c.turns.Acquire(patience, s.party) == nil; !s.holdsUserTurn {
 			return false
 		}
 	}
 	// A tenant that the scheduler holds back has one large request at a time. A second one would be decoded while the tenant
-	// should rest, and both would take twice as long.
+	// should rest, and both would take twice as long. That is not worth a failed call. So one that has waited in vain ends the
+	// tenant's rest, and gets half of its remaining time for an ordinary turn.
 	if c.cfg.Slices != nil && s.pool == c.tenants && c.cfg.Slices(s.party.tenant) {
-		if s.holdsSoleTurn = c.soleTurns.Acquire(ctx, s.party.whole()) == nil; !s.holdsSoleTurn {
-			return false
+		if s.holdsSoleTurn = c.soleTurns.Acquire(patience, s.party.whole()) == nil; !s.holdsSoleTurn {
+			if ctx.Err() != nil {
+				return false
+			} else if c.cfg.Scheduler != nil {
+				c.cfg.Scheduler.ReportLate()
+			}
+			var cancel context.CancelFunc
+			patience, cancel = s.halfOf(ctx)
+			defer cancel()
 		}
 	}
-	s.holdsTurn = c.turns.Acquire(ctx, s.party.whole()) == nil
+	s.holdsTurn = c.turns.Acquire(patience, s.party.whole()) == nil
 	return s.holdsTurn
 }
 

@@ -10,13 +10,16 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/fair"
 )
 
-// A large request takes a second, and its caller allows three. The third would begin with a third of its time.
-func TestHeldTenantHasOneLargeRequestAndOthersAreThrottledInTime(t *testing.T) {
+// A large request takes a second, and its caller allows three. The third and the fourth would begin with a third of their time or
+// less, so they go on without the sole turn. The fifth would be too late even if the tenant were not held back.
+func TestHeldTenantHasOneLargeRequestWhileNoneWouldFail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newControl(func(c *Config) { c.Slices = func(t proto.TenantID) bool { return t == 1 } })
 		began := time.Now()
+		scheduler := fair.New(fair.Config{Clock: func() time.Duration { return time.Hour + time.Since(began) }})
+		c := newControl(func(c *Config) { c.Scheduler, c.Slices = scheduler, func(t proto.TenantID) bool { return t == 1 } })
 		call := func(tenant string, want time.Duration, throttled bool) {
 			go func() {
 				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
@@ -29,18 +32,24 @@ func TestHeldTenantHasOneLargeRequestAndOthersAreThrottledInTime(t *testing.T) {
 						}
 						return err
 					})
-				if took := time.Since(began); took != want || (err != nil) != throttled ||
+				if took := time.Since(began).Truncate(10 * time.Millisecond); took != want || (err != nil) != throttled ||
 					throttled && rpcerr.PauseOf(rpcerr.Decode(err)) != turnRetryAfter {
 					t.Errorf("%s: %v after %v, want an end after %v", tenant, err, took, want)
 				}
 			}()
-			synctest.Wait()
+			time.Sleep(time.Millisecond)
 		}
 		call("tenant 1", time.Second, false)
 		call("tenant 1", 2*time.Second, false)
-		call("tenant 1", 1500*time.Millisecond, true)
+		call("tenant 1", 2500*time.Millisecond, false)
+		call("tenant 1", 3*time.Second, false)
+		call("tenant 1", 2250*time.Millisecond, true)
 		call("tenant 2", time.Second, false)
 		call("tenant 2", time.Second, false)
+		time.Sleep(1600 * time.Millisecond)
+		if scheduler.Limit(); !scheduler.Report().GetOverrun() {
+			t.Error("the scheduler has not learned of the late calls")
+		}
 		time.Sleep(3 * time.Second)
 	})
 }

@@ -13,21 +13,24 @@
 //     nearly all work. Tenants of all sizes are ordinary traffic.
 //   - A window limits the work that loud tenants have in flight together.
 //   - A hold stops loud work at its next step while a quiet command is in flight.
+//   - Protection is what lowers the rate of loud tenants: holds, and windows that are too narrow for large batches.
 //
 // # The life of a command
 //
 //  1. Tenant.Arrive counts it and returns its Class. While the Mode is Open, nothing else happens before Tenant.End.
 //  2. A loud command passes Gate.Arrive, which starts it, queues it or refuses it. Gate.Advance refills the windows by
 //     weighted fair queueing, and Gate.End makes room.
-//  3. A quiet command starts at once. If Verdict.Holds is true, it is between Holds.Join and Holds.Leave.
+//  3. A quiet command starts at once. If the Mode is Guarded, it is between Holds.Join and Holds.Leave.
 //  4. Every Tick, Store.Tick joins the tenants' Usage with the other stores' reports. It finds the loud tenants and the Mode.
 //
 // # Invariants
 //
 //   - I1. Nobody waits unless a store is strained or a recent flood returns, and no tenant waits for its own sake.
-//   - I2. Ordinary traffic waits only for a tenant that uses its reservation. So does a crowd whose calls pile up.
+//   - I2. Protection spends only spare capacity: it ends if calls pile up or are lost (backlog.go). Only a node that sheds more
+//     than a narrow window explains keeps that window, for a reservation or against dominant tenants.
 //   - I3. No tenant starves: an empty window takes any command, and tenants take turns by weight.
-//   - I4. A command waits for at most waitMax. A refused or cancelled command has no effect, and costs its tenant nothing.
+//   - I4. A command waits for at most waitMax. It is refused only if its caller has the time to try again, or if it would be late
+//     anyway. A refused or cancelled command has no effect, and costs its tenant nothing.
 //   - I5. A later step of a transaction, and a step of background work, are never refused, and start after a bounded wait.
 //   - I6. Commands for far, cold or stalled ranges have windows of their own.
 //   - I7. A hold ends after holdMax whatever happens, so it cannot cause a deadlock. Holds idle about one processor at most.
@@ -35,5 +38,5 @@
 // # Ownership and tests
 //
 // No type is safe for concurrent use. Each Tenant, the Store, the Gate and the Holds are independent, so each can have its
-// own lock. go test ./txn/fair/policy runs tenants against models of 2 and 32 CPUs. ADR 0075 has the reasons.
+// own lock. go test ./txn/fair/policy runs tenants against models of three stores on 2 and 32 CPUs. ADR 0075 has the reasons.
 package policy

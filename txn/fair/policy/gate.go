@@ -11,9 +11,8 @@ import (
 const (
 	// waitMax is the longest wait. It is below the time after which a router or an SDK gives up an attempt.
 	waitMax = 0.7
-	// A write that starts too late ends with an unknown outcome. So a command waits for at most patienceShare of the time until its
-	// deadline, and keeps neededFactor times the longest recent time of its route, up to neededMax.
-	patienceShare, neededFactor, neededMax = 0.5, 3, 0.4
+	// A command waits for at most patienceShare of the time until its deadline. The rest is for running it.
+	patienceShare = 0.5
 	// stepWaitMax is the longest wait of a command that continues a transaction. The SDK allows a commit a second for
 	// each 4,096 keys, which are 16 slices to write and 16 to settle.
 	stepWaitMax = 0.015
@@ -68,9 +67,9 @@ type Pass struct {
 	until  float64 // when its wait ends, or when it stops counting
 	counts bool    // towards the window
 	ended  bool
+	// mayRetry is true if its caller has the time to try again. Any other command starts when its wait ends (I4).
+	mayRetry bool
 }
-
-func (p *Pass) mayBeRefused() bool { return !p.Continues && p.Kind != BackgroundStep }
 
 type routeKey struct {
 	tenant proto.TenantID
@@ -85,7 +84,6 @@ type route struct {
 	slowRounds int     // see farRounds
 	// roundEnded is when the last of these rounds has ended, and fastest is their fastest write.
 	roundEnded, fastest float64
-	slowest             float64 // the longest time of a command; it fades
 }
 
 // Gate keeps the commands of loud tenants within windows. It is open until Apply is called.
@@ -117,11 +115,7 @@ func (g *Gate) Apply(now float64, v *Verdict) {
 			return !f.waits() && (f.tag <= w.clock-runWork || v.Mode == Open)
 		})
 	}
-	fade := math.Exp(-span / memory)
-	maps.DeleteFunc(g.routes, func(_ routeKey, r *route) bool {
-		r.slowest *= fade
-		return now > r.since+routeLife
-	})
+	maps.DeleteFunc(g.routes, func(_ routeKey, r *route) bool { return now > r.since+routeLife })
 	g.verdict, g.appliedAt, g.nextUntil = *v, now, now
 }
 
@@ -169,18 +163,18 @@ func (g *Gate) Arrive(now float64, p *Pass, left float64) {
 	}
 	w := g.windowOf(p.route)
 	f := w.flow(p.Tenant)
-	patience := min(patienceShare*left, waitMax)
+	patience, useful := min(patienceShare*left, waitMax), left
 	if p.Continues {
-		patience = min(patience, stepWaitMax)
+		patience, useful = min(patience, stepWaitMax), math.Inf(1)
 	} else if p.Kind == BackgroundStep {
-		patience = BackgroundWaitMax
-	} else {
-		patience = min(patience, left-min(neededFactor*p.route.slowest, neededMax))
+		patience, useful = BackgroundWaitMax, math.Inf(1)
+	} else if p.mayRetry = patience == waitMax; p.mayRetry {
+		useful = patience
 	}
 	switch {
 	case len(w.backlog) == 0 && g.fits(w, p.Work):
 		g.start(now, w, f, p)
-	case p.mayBeRefused() && f.work > patience*2*max(w.rate, w.size/g.verdict.target): // too late even at twice the rate
+	case f.work+min(w.running, p.Work) > useful*2*max(w.rate, w.size/g.verdict.target): // too late even at twice the rate
 		p.State = Refused
 	default:
 		p.State = Waiting
@@ -232,7 +226,6 @@ func (g *Gate) End(now float64, p *Pass, o Outcome) {
 func (g *Gate) learn(now float64, p *Pass, o Outcome) {
 	r, took := p.route, now-p.began
 	r.stalled = r.stalled && o.Failed && took > stallTime
-	r.slowest = max(r.slowest, min(took, neededMax))
 	r.cold -= r.cold / 16
 	if o.Cold {
 		r.cold += 1.0 / 16
@@ -309,9 +302,9 @@ func (g *Gate) expire(now float64, decided []*Pass) []*Pass {
 						to.push(p)
 					}
 					return p.window != w
-				case p.mayBeRefused():
+				case p.mayRetry:
 					p.State = Refused
-				default: // It takes no room, and its tenant's debt is bounded. Otherwise such steps could shut others out (I3).
+				default: // It takes no room, and its tenant's debt is bounded. Otherwise such commands could shut others out (I3).
 					p.State, p.began = Started, now
 					f.tag = max(f.tag, min(f.tag+p.Work/p.Weight, w.clock+runWork))
 				}

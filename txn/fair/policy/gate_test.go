@@ -34,7 +34,7 @@ func TestGateDecidesAboutEveryCommand(t *testing.T) {
 				} else if p.Kind == BackgroundStep {
 					limit = BackgroundWaitMax
 				}
-				if !waits || now-since > limit+1e-9 || p.State == Waiting || p.State == Refused && !p.mayBeRefused() {
+				if !waits || now-since > limit+1e-9 || p.State == Waiting || p.State == Refused && (p.Continues || p.Kind == BackgroundStep) {
 					t.Fatalf("%+v after %v s; it was waiting: %t", p, now-since, waits)
 				}
 				delete(waitingSince, p)
@@ -67,7 +67,7 @@ func TestGateDecidesAboutEveryCommand(t *testing.T) {
 					Command: Command{Range: proto.RangeID(n % 2), Work: float64(1 + n%13), Kind: Kind(n / 7 % 4), Continues: n%5 == 0}}
 				if g.Arrive(now, p, 2); p.State == Waiting {
 					waitingSince[p] = now
-				} else if p.State == Refused && !p.mayBeRefused() {
+				} else if p.State == Refused && (p.Continues || p.Kind == BackgroundStep) {
 					t.Fatalf("%+v was refused", p)
 				}
 				live = append(live, p)

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -17,6 +18,8 @@ const slot, roundTrip = 0.0002, 0.002
 type load struct {
 	Tenant
 	command   Command
+	leader    int     // the store that gets its commands
+	deadline  float64 // of each command; 0: none
 	weight    float64
 	callers   int     // that wait for their answers
 	rate      float64 // of commands that do not wait for each other
@@ -28,6 +31,7 @@ type load struct {
 	due             float64
 	done            float64 // work per second
 	waited, refused int
+	calls, lost     int // those that have ended, and those of them that were refused or late
 	took            []float64
 }
 
@@ -38,30 +42,56 @@ func (l *load) p99() float64 {
 
 type job struct {
 	Pass
-	load                 *load
+	load                 *load // nil for the overhead of a batch
+	node                 *node
 	arrived, began, left float64
 	gated, givesWay      bool
 	hold                 uint64
+	batch                []*job // the commands that wait for this overhead
 }
 
-// machine is a store with its gate, in virtual time.
-type machine struct {
-	cpus    int
-	stalled bool // its processors do nothing
+// node is a store with its gate.
+type node struct {
 	store   Store
 	gate    Gate
 	holds   Holds
 	verdict Verdict
 	signals Signals
-	random  *rand.Rand
 
-	slots          int
-	now, holdEnds  float64
-	heldShare      float64 // of the time of the last run
-	loads          []*load
-	runnable, held []*job
-	waiting        map[*Pass]*job
-	timers         map[int][]func()
+	holdEnds float64
+	held     []*job
+	// Commands that give way have batches of their own. One batch of each kind begins at a time, and the next forms meanwhile.
+	forming map[bool][]*job
+	begins  map[bool]bool
+}
+
+// machine has three stores in virtual time. Each replicates all commands, so they share one run queue. Most tests use only the first.
+type machine struct {
+	*node
+	nodes     [3]*node
+	cpus      int
+	batchWork float64 // what each batch costs beyond its commands
+	stalled   bool    // its processors do nothing
+	off       bool    // the stores do not tick, so their gates stay open
+	random    *rand.Rand
+
+	slots     int
+	now       float64
+	heldShare float64 // of the time of the last run, on the first store
+	loads     []*load
+	runnable  []*job
+	waiting   map[*Pass]*job
+	timers    map[int][]func()
+}
+
+func newMachine(p Processors, seed uint64) *machine {
+	m := &machine{cpus: int(p), random: rand.New(rand.NewPCG(seed, 2)), waiting: map[*Pass]*job{}, timers: map[int][]func(){}}
+	for i := range m.nodes {
+		m.nodes[i] = &node{store: Store{Processors: p}, gate: Gate{Processors: p}, holds: Holds{Processors: p},
+			forming: map[bool][]*job{}, begins: map[bool]bool{}}
+	}
+	m.node = m.nodes[0]
+	return m
 }
 
 // onMachines runs a test on 2 and on 32 CPUs, each with a quiet tenant that has been alone for a second.
@@ -71,8 +101,7 @@ func onMachines(t *testing.T, test func(t *testing.T, m *machine, quiet *load)) 
 			if p > 2 && testing.Short() {
 				t.Skip("needs time: simulates 160,000 commands a second")
 			}
-			m := &machine{cpus: int(p), store: Store{Processors: p}, gate: Gate{Processors: p}, holds: Holds{Processors: p},
-				random: rand.New(rand.NewPCG(1, 2)), waiting: map[*Pass]*job{}, timers: map[int][]func(){}}
+			m := newMachine(p, 1)
 			quiet := m.add(load{rate: 100})
 			m.run(1)
 			test(t, m, quiet)
@@ -87,7 +116,7 @@ func (m *machine) add(l load) *load {
 		l.command = Command{Work: 1, Kind: SmallWrite}
 	}
 	m.loads = append(m.loads, &l)
-	l.Usage.Tenant, l.Usage.Weight, l.due = proto.TenantID(100+len(m.loads)), max(1, l.weight), m.now
+	l.Usage.Tenant, l.Usage.Weight, l.due = cmp.Or(l.Usage.Tenant, proto.TenantID(100+len(m.loads))), max(1, l.weight), m.now
 	for range l.callers {
 		m.call(&l)
 	}
@@ -116,30 +145,36 @@ func (m *machine) after(d float64, f func()) {
 }
 
 func (m *machine) call(l *load) {
-	j := &job{Pass: Pass{Command: l.command, Tenant: l.Usage.Tenant, Weight: l.Usage.Weight}, load: l, arrived: m.now, left: l.command.Work + l.extraWork}
-	class, guarded := l.Arrive(m.now, &j.Command), m.verdict.Mode == Guarded
-	j.gated, j.givesWay = class == Loud && m.verdict.Mode != Open, class == Loud && guarded
-	if class == Quiet && m.verdict.Holds {
-		hold, begins := m.holds.Join(m.now)
+	n := m.nodes[l.leader]
+	j := &job{Pass: Pass{Command: l.command, Tenant: l.Usage.Tenant, Weight: l.Usage.Weight}, load: l, node: n, arrived: m.now, left: l.command.Work + l.extraWork}
+	class, guarded := l.Arrive(m.now, &j.Command), n.verdict.Mode == Guarded
+	j.gated, j.givesWay = class == Loud && n.verdict.Mode != Open, class == Loud && guarded
+	n.signals.Calls++
+	if class == Quiet && guarded {
+		hold, begins := n.holds.Join(m.now)
 		j.hold = hold
 		if begins {
-			m.holdEnds = m.now + m.holds.Limit()
+			n.holdEnds = m.now + n.holds.Limit()
 		}
 	}
 	if j.gated {
-		m.gate.Arrive(m.now, &j.Pass, math.Inf(1))
+		n.gate.Arrive(m.now, &j.Pass, cmp.Or(l.deadline, math.Inf(1)))
 	}
 	m.follow(j)
 }
 
 func (m *machine) follow(j *job) {
-	switch l := j.load; j.State {
+	switch l, n := j.load, j.node; j.State {
 	case Started:
-		j.began, m.runnable = m.now, append(m.runnable, j)
+		if j.began = m.now; m.batchWork == 0 {
+			m.runnable = append(m.runnable, j)
+		} else {
+			n.forming[j.givesWay] = append(n.forming[j.givesWay], j)
+		}
 	case Waiting:
 		m.waiting[&j.Pass], l.waited = j, l.waited+1
 	case Refused:
-		l.refused++
+		l.refused, l.calls, l.lost, n.signals.Calls = l.refused+1, l.calls+1, l.lost+1, n.signals.Calls-1
 		if l.Leave(m.now, &j.Command); l.callers > 0 {
 			m.after(0.1, func() { m.call(l) })
 		}
@@ -147,15 +182,18 @@ func (m *machine) follow(j *job) {
 }
 
 func (m *machine) end(j *job) {
-	l, o := j.load, Outcome{Cold: j.load.cold}
-	if j.hold != 0 && m.holds.Leave(j.hold) {
-		m.holdEnds = m.now
+	l, n, o := j.load, j.node, Outcome{Cold: j.load.cold}
+	if j.hold != 0 && n.holds.Leave(j.hold) {
+		n.holdEnds = m.now
 	}
 	if j.gated {
-		m.gate.End(m.now, &j.Pass, o)
+		n.gate.End(m.now, &j.Pass, o)
 	}
 	l.End(m.now, m.now-j.began, &j.Command, o)
-	l.done, l.took = l.done+j.Work, append(l.took, m.now-j.arrived)
+	l.done, l.took, l.calls, n.signals.Calls = l.done+j.Work, append(l.took, m.now-j.arrived), l.calls+1, n.signals.Calls-1
+	if l.deadline > 0 && m.now-j.arrived > l.deadline {
+		l.lost++
+	}
 	if l.group != nil {
 		m.call(l.group[m.random.IntN(len(l.group))])
 	} else if l.callers > 0 {
@@ -163,39 +201,68 @@ func (m *machine) end(j *job) {
 	}
 }
 
+// tick lets each store judge its tenants. A store that leads any then sends the others its report.
 func (m *machine) tick() {
-	var usages []*Usage
-	for _, l := range m.loads {
-		l.Sample(m.now)
-		usages = append(usages, &l.Usage)
+	for i, n := range m.nodes {
+		var usages []*Usage
+		for _, l := range m.loads {
+			if l.leader == i {
+				l.Sample(m.now)
+				usages = append(usages, &l.Usage)
+			}
+		}
+		n.signals.Drained = n.gate.Drained()
+		n.verdict = n.store.Tick(m.now, usages, n.signals)
+		n.signals.RunQueueDelay = 0
+		for _, l := range m.loads {
+			if l.leader == i {
+				l.Apply(&n.verdict)
+			}
+		}
+		n.gate.Apply(m.now, &n.verdict)
+		for _, other := range m.nodes {
+			if other != n && len(usages) > 0 {
+				other.store.Hear(m.now, proto.StoreID(1001+i), n.verdict.Report)
+			}
+		}
 	}
-	m.signals.Drained = m.gate.Drained()
-	m.verdict = m.store.Tick(m.now, usages, m.signals)
-	m.signals.RunQueueDelay = 0
-	for _, l := range m.loads {
-		l.Apply(&m.verdict)
+}
+
+// resume ends a store's hold if it is over, and begins its next batches.
+func (m *machine) resume(n *node) {
+	if n.holdEnds > 0 && m.now >= n.holdEnds {
+		n.holds.End(m.now)
+		n.holdEnds, m.runnable, n.held = 0, append(m.runnable, n.held...), nil
 	}
-	m.gate.Apply(m.now, &m.verdict)
+	for _, givesWay := range []bool{false, true} {
+		if m.batchWork > 0 && !n.begins[givesWay] && len(n.forming[givesWay]) > 0 {
+			m.runnable = append(m.runnable, &job{node: n, left: m.batchWork, givesWay: givesWay, batch: n.forming[givesWay]})
+			n.begins[givesWay], n.forming[givesWay] = true, nil
+		}
+	}
 }
 
 // compute lets the processors work for one slot.
 func (m *machine) compute() {
-	if m.holdEnds > 0 && m.now >= m.holdEnds {
-		m.holds.End(m.now)
-		m.holdEnds, m.runnable, m.held = 0, append(m.runnable, m.held...), nil
+	for _, n := range m.nodes {
+		m.resume(n)
 	}
-	m.signals.RunQueueDelay += float64(max(0, len(m.runnable)-m.cpus)) / m.capacity() * slot / Tick
+	for _, n := range m.nodes {
+		n.signals.RunQueueDelay += float64(max(0, len(m.runnable)-m.cpus)) / m.capacity() * slot / Tick
+	}
 	for n, free := len(m.runnable), m.cpus; n > 0 && free > 0 && !m.stalled; n-- {
 		j := m.runnable[0]
 		m.runnable = m.runnable[1:]
-		if j.givesWay && m.holdEnds > 0 {
-			m.held = append(m.held, j)
+		if j.givesWay && j.node.holdEnds > 0 {
+			j.node.held = append(j.node.held, j)
 			continue
 		}
-		free, j.left = free-1, j.left-1
-		if j.left > 0 {
+		switch free, j.left = free-1, j.left-1; {
+		case j.left > 0:
 			m.runnable = append(m.runnable, j)
-		} else {
+		case j.load == nil:
+			m.runnable, j.node.begins[j.givesWay] = append(m.runnable, j.batch...), false
+		default:
 			m.after(roundTrip+j.load.distance, func() { m.end(j) })
 		}
 	}
@@ -205,7 +272,7 @@ func (m *machine) compute() {
 func (m *machine) run(spans ...float64) {
 	for _, span := range spans {
 		for _, l := range m.loads {
-			l.done, l.waited, l.refused, l.took = 0, 0, 0, l.took[:0]
+			l.done, l.waited, l.refused, l.calls, l.lost, l.took = 0, 0, 0, 0, 0, l.took[:0]
 		}
 		m.heldShare = 0
 		for range int(span / slot) {
@@ -230,13 +297,15 @@ func (m *machine) step() {
 			m.call(l)
 		}
 	}
-	if m.slots%int(Tick/slot) == 0 {
+	if m.slots%int(Tick/slot) == 0 && !m.off {
 		m.tick()
 	}
-	decided, _ := m.gate.Advance(m.now, nil)
-	for _, p := range decided {
-		m.follow(m.waiting[p])
-		delete(m.waiting, p)
+	for _, n := range m.nodes {
+		decided, _ := n.gate.Advance(m.now, nil)
+		for _, p := range decided {
+			m.follow(m.waiting[p])
+			delete(m.waiting, p)
+		}
 	}
 	m.compute()
 }

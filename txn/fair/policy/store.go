@@ -37,19 +37,23 @@ const (
 	clearGap, steadyShare, steadyTime = 2 * dominantGap, 0.6, 2.0
 	// A dominant tenant's next burst would begin before a tick sees it. So that tenant is a suspect for suspectLife.
 	suspectLife = 120.0
-	// A window holds what the store does in stretch times its fastest write, plus a queue time. The first is for quiet tenants'
-	// sake, and the others divide the rate between dominant tenants, and within a crowd.
-	guardedQueueTime, dominantQueueTime, crowdQueueTime = 0.01, 0.01, 0.04
+	// A window holds what the store does in stretch times its fastest write, plus a queue time. The first is for the sake of quiet
+	// tenants or of weights. The second leaves batches large enough for the full rate.
+	guardedQueueTime, wideQueueTime = 0.01, 0.04
+	// Without holds, only the window protects a command, so it shrinks by up to unheldCut. A small reservation must cost little, so
+	// in the mode Shared it does so in full only if the protected commands are fullGainShare of the work.
+	unheldCut, fullGainShare = 0.65, 0.25
+	// Slices double the work of a commit, so they end too if calls are lost. For lingerTime, the mode Guarded may still be the cause.
+	lingerTime = 4.0
+	// A node is overrun if it sheds overrunShare of its calls. No window without holds explains swampedShare.
+	overrunShare, swampedShare = 0.02, 0.25
 	// Small batches cost loud tenants the same however few calls gain from them. So protection begins at quietRateMin quiet commands
 	// a second, and is complete at quietRateFull.
 	quietRateMin, quietRateFull = 5, 60
 	// From quietRateDense on, a quiet command is always in flight. Holds would then idle the store, and still miss a third of them.
 	quietRateDense = 600
-	// A crowd whose calls pile up is let go for reliefMin. Each time that recurs soon, the time grows fourfold, up to reliefMax.
-	reliefMin, reliefMax = 2.0, 128.0
-	// Fewer than quietRateFew quiet commands a second are not worth the shed calls of any flood, which is then let go for spareTime.
-	// Nor do they hold back a crowd, which may be ordinary traffic.
-	quietRateFew, spareTime = 40, 30.0
+	// Fewer than quietRateFew quiet commands a second do not hold back a crowd, whose own members may make them.
+	quietRateFew = 40
 	// A caller that waits for its answers makes few calls only because of the flood. So a quiet tenant counts as quietRateFew once
 	// it has had callerPresence for callerTime.
 	callerPresence, callerTime = 0.7, 1.5
@@ -63,7 +67,7 @@ type Mode uint8
 // The modes.
 const (
 	Open    Mode = iota // all commands begin at once
-	Shared              // loud tenants share a window
+	Shared              // loud tenants share a window, which the others pass
 	Guarded             // they also give way to quiet ones
 )
 
@@ -80,9 +84,10 @@ func (p Processors) windowMin() float64 { return max(2*burstWork, burstWork/p.sc
 type Signals struct {
 	// RunQueueDelay is the mean time for which goroutines have waited for a processor since the last tick.
 	RunQueueDelay float64
-	// Calls run or wait at this node. Overrun is true if they pile up, or are shed.
-	Calls   float64
-	Overrun bool
+	// Calls run or wait at this node, and Shed is the share of its calls that it has lately lost.
+	Calls, Shed float64
+	// Late is true if a call is about to fail because its tenant is held back.
+	Late bool
 	// Indebted is true if the engine's compactions have fallen behind.
 	Indebted bool
 	// Drained is Gate.Drained.
@@ -96,15 +101,11 @@ type Verdict struct {
 	Care float64
 	// BackgroundCare is Care for background work, which gives way on a strained store in any mode.
 	BackgroundCare float64
-	// Holds is true if quiet commands stop loud work.
-	Holds bool
-	// Slices is true if large requests should be divided. Unless the mode is Guarded, that holds only for the Suspects.
+	// Slices is true if large requests should be divided. While the mode is Open, that holds only for the Suspects.
 	Slices bool
-	// Tentative is true if a crowd is held back only as long as its calls do not pile up.
+	// Tentative is true if a flood is held back as long as its calls do not pile up. They must then wait where they can be counted.
 	Tentative bool
-	// CallsElsewhere is the sum of the other stores' Signals.Calls.
-	CallsElsewhere float64
-	// Promised is true if loud tenants are held back for a reservation, however many of their calls are shed.
+	// Promised is true if loud tenants wait for the sake of a reservation.
 	Promised bool
 	// Suspects are the tenants whose next loud command must be preceded by Store.Relapse and a tick.
 	Suspects []proto.TenantID
@@ -127,10 +128,12 @@ type Verdict struct {
 type Store struct {
 	Processors Processors
 
-	peers    []peer
-	crowd    crowd
-	mode     Mode
-	tickedAt float64
+	peers []peer
+	crowd crowd
+	// One for the mode Guarded, and one for the narrow window of the mode Shared.
+	guard, narrow backlog
+	mode          Mode
+	tickedAt      float64
 	// base is the time of the fastest small write, and fastest that since learnedAt.
 	base, fastest, learnedAt float64
 	recent                   float64 // see recentDrift
@@ -140,9 +143,9 @@ type Store struct {
 	stoodOut, stoodOutAt              float64 // see steadyShare
 	probeAt, divisor, undivided       float64 // see probeTime and view.outweighed; the most loud work since the divisor was 1
 
-	strainedUntil, queuedUntil, floodUntil, dominatedUntil float64
-	relievedUntil, relief, sparedUntil, relapsedUntil      float64
-	suspects                                               map[proto.TenantID]float64 // until when
+	strainedUntil, queuedUntil, floodUntil, dominatedUntil, relapsedUntil, lingersUntil float64
+
+	suspects map[proto.TenantID]float64 // until when
 }
 
 // Relapse makes the next ticks assume that a suspect floods the store again. It reports whether the tenant was still a suspect.
@@ -159,7 +162,7 @@ func (s *Store) Relapse(now float64, t proto.TenantID) bool {
 func (s *Store) updateSuspects(now float64, v *Verdict, w *view) {
 	maps.DeleteFunc(s.suspects, func(_ proto.TenantID, until float64) bool { return now >= until })
 	if v.Mode == Open && w.QuietRate >= quietRateFew && len(s.suspects) > 0 {
-		v.Suspects, v.Slices = slices.Sorted(maps.Keys(s.suspects)), !w.Distant
+		v.Suspects, v.Slices = slices.Sorted(maps.Keys(s.suspects)), !w.Distant && !w.Overrun
 	}
 	if v.Mode != Guarded || !w.Strained || !w.Queued {
 		return
@@ -180,7 +183,8 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 	span := now - s.tickedAt
 	s.tickedAt = now
 	s.peers = slices.DeleteFunc(s.peers, func(p peer) bool { return now > p.heardAt+memory })
-	r := s.classify(now, tenants, in.Overrun)
+	overrun := in.Shed > overrunShare || in.Late
+	r := s.classify(now, tenants, overrun)
 	loudPeers := slices.ContainsFunc(s.peers, func(p peer) bool { return len(p.Loud) > 0 })
 	calm := len(r.Loud) == 0 && r.background < slightWork && !loudPeers
 	s.measureStrain(now, span, tenants, in.RunQueueDelay, calm)
@@ -194,20 +198,21 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 		s.learnedAt, s.fastest = now, 0
 	}
 	loud, base := sum(r.Loud), cmp.Or(s.base, usualBase)
-	if loud.Presence > max(quietPresence, stretch*base*loud.Done) || loud.Presence > quietPresence && s.runQueueDelay >= shortOfCPU {
+	if loud.Presence > s.Processors.windowMin()/2 && (loud.Presence > stretch*base*loud.Done || s.runQueueDelay >= shortOfCPU) {
 		s.queuedUntil = now + 2*memory // by Little's law, loud commands are slow
 	}
 	if r.smallPresence > max(s.Processors.windowMin()/2, stretch*base*r.Work) { // many small tenants can fill a store too
 		s.queuedUntil = now + 2*memory
 	}
-	r.Strained, r.Queued, r.Overrun = now < s.strainedUntil, now < s.queuedUntil, in.Overrun
+	r.Strained, r.Queued, r.Overrun = now < s.strainedUntil, now < s.queuedUntil, overrun
 	r.Distant, r.Calls = base > distantTime, in.Calls
 	r.Loud = r.Loud[:min(len(r.Loud), reportedMax)]
 	v := Verdict{Report: r, base: base, loudWork: loud.Done, shortOfCPU: s.runQueueDelay >= shortOfCPU}
 	v.nearTime, v.smallest, v.floor = stretch*s.recent+guardedQueueTime, s.Processors.windowMin(), s.Processors.windowMin()
 	w := s.view(r)
-	v.CallsElsewhere = w.Calls - r.Calls
-	s.decide(now, &v, &w, in.Indebted)
+	s.guard.tick(now, span, &w, s.Processors)
+	s.narrow.tick(now, span, &w, s.Processors)
+	s.decide(now, &v, &w, in)
 	s.updateSuspects(now, &v, &w)
 	s.mode, v.Report.Guarded = v.Mode, v.Mode == Guarded
 	if v.Mode == Open {
@@ -261,13 +266,13 @@ func (s *Store) classify(now float64, tenants []*Usage, overrun bool) (r Report)
 		}
 		loudHere := now < u.loudUntil && !u.reserved
 		_, loudThere := elsewhere[u.Tenant]
-		u.loud, r.Work = loudHere || loudThere, r.Work+u.Done
+		u.loud, r.Work, r.ReservedRate = loudHere || loudThere, r.Work+u.Done, r.ReservedRate+u.reservedRate
 		switch alike := s.crowd.resembles(u, usual.Done, s.mode == Guarded); {
 		case loudHere:
 			r.Loud = append(r.Loud, u.Demand)
 		case u.loud:
 		case u.reserved:
-			r.ReservedRate += u.rate
+			r.QuietRate += u.rate
 		default:
 			r.smallPresence += u.Presence
 			r.QuietWork, r.QuietWorkMax = r.QuietWork+u.Done, max(r.QuietWorkMax, u.Done)
@@ -328,9 +333,9 @@ func (s *Store) measureStrain(now, span float64, tenants []*Usage, runQueueDelay
 }
 
 // decide sets the mode, and what depends on it.
-func (s *Store) decide(now float64, v *Verdict, w *view, indebted bool) {
-	strictness := clamp((w.QuietRate+w.ReservedRate)/quietRateFull, 0.2, 1)
-	if w.Strained && w.QuietRate+w.ReservedRate >= quietRateMin {
+func (s *Store) decide(now float64, v *Verdict, w *view, in Signals) {
+	strictness := clamp(w.QuietRate/quietRateFull, 0.2, 1)
+	if w.Strained && w.QuietRate >= quietRateMin {
 		v.BackgroundCare = strictness * s.Processors.scarcity()
 	}
 	relapsed := now < s.relapsedUntil
@@ -345,40 +350,35 @@ func (s *Store) decide(now float64, v *Verdict, w *view, indebted bool) {
 	} else if w.isCrowd(held, stretch*v.base+queueTime) {
 		s.floodUntil = now + memory/2
 	}
-	dominated, promised := now < s.dominatedUntil || relapsed, w.ReservedRate >= quietRateMin
-	few := w.QuietRate >= quietRateMin && w.QuietRate < quietRateFew
-	if w.Overrun && few {
-		s.sparedUntil = now + spareTime
+	dominated := now < s.dominatedUntil || relapsed
+	flood := dominated || now < s.floodUntil
+	harms := dominated && w.QuietRate >= quietRateMin || flood && w.QuietRate >= quietRateFew
+	v.Promised, v.Tentative = w.ReservedRate >= quietRateMin && (flood || w.Overrun), harms && !w.Overrun
+	v.Slices = (v.Tentative || v.Promised || now < s.lingersUntil) && !w.Distant // so many rounds would outlast the callers' timeouts
+	if !harms && !v.Promised && !(flood && w.isUneven(dominated)) {
+		return
 	}
-	if w.Overrun && !dominated {
-		s.relieve(now)
+	v.Mode, v.target = Shared, stretch*v.base+wideQueueTime
+	owed := w.ReservedRate // the commands a second that gain from a narrow window
+	if harms {
+		owed = max(owed, w.QuietRate)
 	}
-	flood := dominated || now < s.floodUntil && now >= s.relievedUntil
-	switch flood = flood && (now >= s.sparedUntil || w.QuietRate >= quietRateFull); {
-	case promised || flood && w.QuietRate >= quietRateMin && (dominated || !few):
-		v.Mode, v.Care, v.Promised = Guarded, strictness*s.Processors.scarcity(), promised
-		v.Slices = !w.Distant // so many rounds of replication would outlast the callers' timeouts
-		if !flood {           // ordinary traffic keeps its batches
-			w.leaders = 1
-		}
+	switch {
+	case harms && v.Report.QuietRate < quietRateDense && s.guard.begin(now):
+		v.Mode, v.Care, s.lingersUntil = Guarded, strictness*s.Processors.scarcity(), now+lingerTime
 		v.smallest /= 1 + v.Care*(w.leaders-1) // each store also replicates what the others have in flight
-		v.floor = v.smallest
-		v.Holds = v.Report.QuietRate+v.Report.ReservedRate < quietRateDense
-		if !v.Holds { // the window is the only protection
-			queueTime, v.floor = queueTime/4, max(runWork, v.floor*(1-v.Care/2))
-		} else if indebted {
+		if v.floor = v.smallest; in.Indebted {
 			queueTime /= 2
 		} else if v.shortOfCPU { // holds clear a sole leader's processors, so larger batches cost quiet commands little
 			v.floor *= 1 + v.Care*max(0, 2-w.leaders)
 		}
-	case !flood || !w.isUneven(dominated):
-		return
-	case dominated:
-		v.Mode, queueTime = Shared, dominantQueueTime
-	default:
-		v.Mode, queueTime = Shared, crowdQueueTime
+		keep := 1 - unheldCut*strictness*(1-v.Report.QuietRate/w.QuietRate) // the quiet commands of other stores begin no hold here
+		v.floor, v.target = max(runWork, keep*v.floor), keep*(stretch*v.base+queueTime)
+	case (owed > 0 || dominated) && (s.narrow.begin(now) || in.Shed > swampedShare && (dominated || v.Promised)):
+		gain := min(1, owed/(1+fullGainShare*w.Work))
+		v.floor *= (1 - gain/4) / (1 + gain*(w.leaders-1))
+		v.target = (1 - unheldCut*gain) * (stretch*v.base + guardedQueueTime)
 	}
-	v.target, v.Tentative = stretch*v.base+queueTime, !dominated && !promised
 }
 
 // dominantWork is view.dominantWork for the tenants that stand out clearly or steadily.
@@ -392,15 +392,4 @@ func (s *Store) dominantWork(now float64, w *view, held bool) float64 {
 		return math.Inf(1)
 	}
 	return work
-}
-
-// relieve lets a crowd go. A load that arrives at its own rate would otherwise be shed, although the store could serve it (I2).
-func (s *Store) relieve(now float64) {
-	if now >= s.relievedUntil {
-		if now > s.relievedUntil+strainLife {
-			s.relief = 0
-		}
-		s.relief = clamp(4*s.relief, reliefMin, reliefMax)
-	}
-	s.relievedUntil = now + s.relief
 }

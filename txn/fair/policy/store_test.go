@@ -200,29 +200,34 @@ func TestClearFloodAmongManySmallTenantsClosesTheGateAtOnce(t *testing.T) {
 	}
 }
 
-func TestOverrunFreesACrowdButNoDominantTenant(t *testing.T) {
-	for tenants, want := range map[int]Mode{1: Guarded, 50: Open} {
-		onMachines(t, func(t *testing.T, m *machine, _ *load) {
-			m.flood(tenants)
-			m.run(1)
-			m.signals.Overrun = true
-			if m.run(0.1); m.verdict.Mode != want {
-				t.Errorf("%d tenants: the mode is %d", tenants, m.verdict.Mode)
-			}
-			m.signals.Overrun = false
-			if m.run(reliefMin + 2); m.verdict.Mode != Guarded {
-				t.Errorf("%d tenants: the protection has not returned", tenants)
-			}
-		})
+// I2
+func TestNoFloodGivesWayWhileCallsAreLost(t *testing.T) {
+	for name, signals := range map[string]Signals{"shed": {Shed: 0.05}, "late": {Late: true}} {
+		for _, tenants := range []int{1, 50} {
+			onMachines(t, func(t *testing.T, m *machine, quiet *load) {
+				loud := m.flood(tenants)
+				m.run(1)
+				m.signals.Shed, m.signals.Late = signals.Shed, signals.Late
+				if m.run(lingerTime, 1); m.heldShare > 0 || m.verdict.Slices || m.share(loud...) < 0.95 {
+					t.Errorf("%s, %d tenants: the mode is %d, and they use %.2f", name, tenants, m.verdict.Mode, m.share(loud...))
+				}
+				m.signals.Shed, m.signals.Late = 0, false
+				m.run(2, 2)
+				wantProtected(t, m, quiet)
+			})
+		}
 	}
 }
 
-func TestNoFloodIsShedForFewQuietCommands(t *testing.T) {
+func TestMoreCallersOfAFloodEndTheProtectionOnlyBriefly(t *testing.T) {
 	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
-		quiet.rate, m.signals.Overrun = 20, true
-		m.flood(1)
-		m.run(2, 1)
-		wantOpen(t, m)
+		loud := m.flood(1)[0]
+		m.run(1)
+		for range loud.callers {
+			m.call(loud)
+		}
+		m.run(2*reliefMin, 2)
+		wantProtected(t, m, quiet)
 	})
 }
 
@@ -281,7 +286,7 @@ func TestSlowRangesFillNoOtherWindow(t *testing.T) {
 func TestReservedRateGoesBeforeAnOverload(t *testing.T) {
 	onMachines(t, func(t *testing.T, m *machine, _ *load) {
 		vip := m.add(load{rate: m.capacity() / 4})
-		vip.Reservation.Rate, m.signals.Overrun = vip.rate, true
+		vip.Reservation.Rate, m.signals.Shed = vip.rate, 0.5
 		loud := m.flood(50)
 		m.run(1, 1)
 		wantProtected(t, m, vip)
@@ -293,6 +298,35 @@ func TestReservedRateGoesBeforeAnOverload(t *testing.T) {
 			t.Errorf("beside an unused reservation, the others use %.2f", m.share(loud...))
 		}
 	})
+}
+
+// Its calls are never all within the reserved rate.
+func TestReservedPartOfABusyTenantGoesBeforeAnOverload(t *testing.T) {
+	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
+		vip := m.add(load{rate: m.capacity() / 2})
+		vip.Reservation.Rate, m.signals.Shed, quiet.rate = m.capacity()/4, 0.5, 0
+		m.flood(50)
+		m.run(2, 1)
+		slices.Sort(vip.took)
+		if took := vip.took[int(vip.Reservation.Rate)]; took > 5*(roundTrip+slot) {
+			t.Errorf("the reserved commands take up to %.1f ms", 1000*took)
+		}
+	})
+}
+
+func TestSmallReservationCostsAnOverloadLittle(t *testing.T) {
+	m := newBusyMachine(1)
+	for i := range 48 {
+		m.add(load{callers: 16, leader: i % 3})
+	}
+	vip := m.add(load{rate: 100})
+	vip.Reservation.Rate = 200
+	for _, n := range m.nodes {
+		n.signals.Shed = 0.5
+	}
+	if m.run(2, 2); m.share(m.loads...)*m.capacity() < 0.9*servedRate() || vip.p99() > 0.04 {
+		t.Errorf("%.2f of the machine is used, and the reserved calls take up to %.1f ms", m.share(m.loads...), 1000*vip.p99())
+	}
 }
 
 func TestSmallReservationExcusesNoFlood(t *testing.T) {
@@ -321,4 +355,30 @@ func TestTenantDoesNotGiveWayToItselfOnAnotherStore(t *testing.T) {
 			t.Errorf("%+v", m.verdict)
 		}
 	})
+}
+
+func TestQuietTenantIsProtectedOnAnyLeader(t *testing.T) {
+	type part struct {
+		tenant proto.TenantID
+		leader int
+	}
+	for name, flood := range map[string][]part{
+		"another leader":     {{1, 1}},
+		"three leaders":      {{1, 0}, {1, 1}, {1, 2}},
+		"four equal tenants": {{1, 0}, {2, 1}, {3, 2}, {4, 0}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onMachines(t, func(t *testing.T, m *machine, quiet *load) {
+				for _, p := range flood {
+					l := load{callers: 512 * m.cpus / len(flood), leader: p.leader}
+					l.Usage.Tenant = p.tenant
+					m.add(l)
+				}
+				m.run(1, 2)
+				if wantProtected(t, m, quiet); m.share(m.loads[1:]...) < 0.2 {
+					t.Errorf("the flood keeps %.2f", m.share(m.loads[1:]...))
+				}
+			})
+		})
+	}
 }

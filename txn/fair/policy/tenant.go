@@ -102,7 +102,7 @@ type sums struct {
 	presence           float64 // work times seconds
 	writes, slowWrites float64
 	fastest            float64 // the shortest small write; 0: none
-	exceeded           bool    // a command was not within the reserved rate
+	covered            float64 // the commands within the reserved rate
 }
 
 // Demand is what a tenant asks of a store. Done is work per second. It and Presence are moving averages.
@@ -114,7 +114,7 @@ type Demand struct {
 // Usage is a tenant's part of a tick. The caller sets Tenant and Weight.
 type Usage struct {
 	Demand
-	rate                   float64 // moving average of its commands per second
+	rate, reservedRate     float64 // moving averages of its commands per second, and of those within its reserved rate
 	waitingTime            float64 // for how long it has had callerPresence
 	likeTime               float64 // see likeTimeMin
 	last                   sums
@@ -144,7 +144,9 @@ func (t *Tenant) Arrive(now float64, c *Command) Class {
 	t.want(now, 1, c.Work)
 	t.sums.commands, t.lastRange = t.sums.commands+1, c.Range
 	covered := t.Reservation.Take(now, c.Work)
-	t.sums.exceeded = t.sums.exceeded || !covered
+	if covered {
+		t.sums.covered++
+	}
 	switch {
 	case covered && t.loud:
 		return Covered
@@ -188,12 +190,12 @@ func (t *Tenant) Sample(now float64) {
 	u, keep := &t.Usage, math.Exp((t.sampledAt-now)/rateTime)
 	u.last, t.sums, t.sampledAt = t.sums, sums{}, now
 	u.Done, u.Presence = keep*u.Done+u.last.done/rateTime, keep*u.Presence+u.last.presence/rateTime
-	u.rate = keep*u.rate + u.last.commands/rateTime
+	u.rate, u.reservedRate = keep*u.rate+u.last.commands/rateTime, keep*u.reservedRate+u.last.covered/rateTime
 	u.waitingTime += Tick
 	if u.Presence < callerPresence {
 		u.waitingTime = 0
 	}
-	if u.last.exceeded {
+	if u.last.covered < u.last.commands {
 		u.excessUntil = now + rateTime
 	}
 	if u.last.writes > 0 {

@@ -29,7 +29,7 @@ const (
 type Report struct {
 	// The work per second of all tenants, of the quiet ones, and of the busiest quiet one.
 	Work, QuietWork, QuietWorkMax float64
-	// The commands per second of quiet tenants without a reservation, and of those that keep to one.
+	// The commands per second of quiet tenants, and those of all tenants within their reserved rates.
 	QuietRate, ReservedRate float64
 	// Queued is true if loud commands are slow. For Calls and Overrun, see Signals.
 	Calls                     float64

@@ -66,7 +66,7 @@ type Counts struct{ Queued, Refused, Unsent uint64 }
 func (n *Node) sweep(now float64) {
 	span := now - n.sweptAt
 	n.sweptAt = now
-	n.pile.sheddingSweeps, n.pile.lost = streak(n.pile.sheddingSweeps, n.pile.lost > overrunShare*n.all.started), 0
+	n.lostShares, n.lost = [2]float64{n.lostShares[1], n.lost / max(1, n.lost+n.all.started)}, 0
 	n.all.sweep(span)
 	load := &Load{Served: n.all.startedRate, Shed: n.all.shedRate}
 	equalShare := load.Served / float64(max(1, len(n.tenants)))

@@ -85,7 +85,7 @@ type Node struct {
 	limit            limit
 	tenants          map[proto.TenantID]*tenant
 	turns            turns
-	pile             pile
+	showsPile        bool // see ShowPile
 	beyond           int  // the calls with Call.beyond that count
 	running          Call // the head of a ring of the calls that count, in the order in which they started
 	counted          int  // their number
@@ -100,10 +100,12 @@ type Node struct {
 	// starts and refusals are the sums of the recent ticks, and span is their time. All three fade.
 	starts, refusals, span float64
 
-	all     demand
-	sweptAt float64
-	load    *Load
-	counts  Counts
+	all        demand
+	sweptAt    float64
+	load       *Load
+	counts     Counts
+	lost       float64    // calls since the last sweep
+	lostShares [2]float64 // see LostShare
 }
 
 // NewNode returns an idle node. weight returns a tenant's weight, which must be positive, and reserved its reserved
@@ -191,7 +193,7 @@ func (n *Node) count(t *tenant, started, shed float64) {
 func (n *Node) countUnsent(now float64, c *Call) {
 	if unsent := min(c.Unsent, unsentMax); unsent > 0 && !n.isStalled(now) && (n.Busy(now) || c.Window != nil && c.Window.Size() > 0) {
 		n.count(c.tenant, 0, float64(unsent))
-		n.whole.pile.lost += float64(unsent)
+		n.whole.lost += float64(unsent)
 		n.whole.counts.Unsent += uint64(unsent)
 	}
 }
@@ -269,8 +271,7 @@ func (n *Node) refuse(now float64, c *Call) {
 		n.overloadedUntil = now + overloadLife
 	}
 	n.count(c.tenant, 0, 1)
-	n.refusals++
-	n.whole.pile.countRefusal(c)
+	n.refusals, n.lost = n.refusals+1, n.lost+1
 	n.whole.counts.Refused++
 	if c.Left >= neededMax { // a smaller window would not help a call that comes late
 		c.Window.observe(now, 0, 0, true)
@@ -353,12 +354,12 @@ func (n *Node) observe(now float64, c *Call, took float64) {
 	n.progressAt = now
 	t, waited := c.tenant, min(c.Age, max(0, c.at-n.stalledAt))
 	t.usual[c.kind()] += (min(took, n.limit.stallTime) - t.usual[c.kind()]) / 8
-	t.took, n.pile.calls, n.pile.took = t.took+waited+took, n.pile.calls+1, n.pile.took+waited+took
+	t.took += waited + took
 	if !c.reserved || !n.limit.gated {
 		n.limit.observe(c, took)
 	}
 	// While the limit rises fast, the wait ends by itself.
-	if n.pile.shown || n.limit.rising {
+	if n.showsPile || n.limit.rising {
 		waited = 0
 	}
 	c.Window.observe(now, waited, took, false)
@@ -385,7 +386,6 @@ func (n *Node) Tick(now, runQueueDelay float64) {
 	}
 	span := now - n.tickedAt
 	n.tickedAt = now
-	n.pile.tick(span, n.Pile())
 	n.limit.tick(now, span/Tick, runQueueDelay)
 	for c := n.running.next; c != &n.running && now-c.at > n.limit.stallTime; c = n.running.next {
 		n.uncount(c) // I4

@@ -193,38 +193,29 @@ func TestQuietCallsPassALimitThatHasFallen(t *testing.T) {
 	}
 }
 
-// Callers that wait are no pile, even if they are so many that a few of their calls are refused.
+// Package policy tells the two loads apart by their pile.
 func TestPileShowsBeforeCallsAreShed(t *testing.T) {
 	for _, load := range []source{{callers: 900, deadline: 10}, {rate: 1.3 * smallMachine.capacity, deadline: 1}} {
 		w := newModel(smallMachine)
-		w.node.ShowPile(true, 0)
+		w.node.ShowPile(true)
 		load.clients = newClients(16)
 		loud := w.addTenants(12, load)
-		for i := 0; i < 50 && !w.node.Overrun(); i++ {
-			if w.run(0.1); load.rate > 0 && total(loud).shed > 0 {
-				t.Errorf("%d callers: %d calls are shed in tick %d", load.callers, total(loud).shed, i)
-			}
-		}
-		if w.node.Overrun() != (load.rate > 0) {
-			t.Errorf("%d callers: overrun is %v", load.callers, w.node.Overrun())
+		w.run(0.5)
+		early := w.node.Pile()
+		w.run(0.6)
+		if grows := w.node.Pile() > 1.5*early; grows != (load.rate > 0) || grows && total(loud).shed > 0 {
+			t.Errorf("%d callers: the pile goes from %.0f to %.0f, and %d calls are shed", load.callers, early, w.node.Pile(), total(loud).shed)
 		}
 	}
 }
 
-func TestOnlyNewCallsMakeAPile(t *testing.T) {
-	// The nodes have had 700 calls for a time, and then a pause. A share of this node's calls then comes from the others.
-	for _, row := range []struct{ time, pause, moved, isNew float64 }{{0.3, 1, 0, 1}, {5, 40, 0, 1}, {5, 1, 0, 0}, {5, 0, 1, 0}} {
-		var n Node
-		n.pile.tick(row.time, 700)
-		n.pile.tick(row.pause, 0)
-		for here := 200.0; here < 700; here += 60 {
-			n.ShowPile(true, row.moved*(700-here))
-			n.pile.calls, n.pile.took = 1, 2*queueTime
-			n.pile.tick(Tick, here)
-		}
-		if n.Overrun() != (row.isNew == 1) {
-			t.Errorf("%+v: overrun is %t", row, n.Overrun())
-		}
+func TestLargeCallsCountByTheirSizeInThePile(t *testing.T) {
+	n := NewNode(func(proto.TenantID) float64 { return 1 }, func(proto.TenantID) float64 { return 0 })
+	for range 20 {
+		n.Large().Arrive(1, &Call{Tenant: 1, Left: 60, Bytes: 64 * placeBytes})
+	}
+	if _, waiting := n.Calls(); waiting == 0 || n.Pile() != 20*64 {
+		t.Errorf("%d calls wait, and the pile is %.0f", waiting, n.Pile())
 	}
 }
 
@@ -278,21 +269,24 @@ func TestUnsentCallsCountWithinBounds(t *testing.T) {
 	}
 }
 
-// An overrun ends the protection from a crowd (package policy).
-func TestOnlyLostCallsAreAnOverrun(t *testing.T) {
+// Lost calls end the protection of quiet tenants (package policy).
+func TestOnlyLastingLossesCount(t *testing.T) {
 	for _, row := range []struct {
-		call Call
-		lost bool
-	}{{Call{Left: 1, Window: &Window{}}, false}, {Call{Left: 0.1, Window: &Window{}}, true}, {Call{Left: 1}, true}} {
+		seconds float64
+		lost    bool
+	}{{0.1, false}, {2, true}} {
 		w := newModel(smallMachine)
 		w.addTenants(12, source{callers: 600, deadline: 10})
-		for range 1000 { // a tenth of the calls
+		w.run(0.2)
+		for range int(row.seconds * w.capacity / 10) { // a tenth of the calls
 			w.run(10 / w.capacity)
-			row.call.tenant = w.node.tenant(100)
-			w.node.refuse(w.now, &row.call)
+			w.node.refuse(w.now, &Call{Left: 1, Window: &Window{}, tenant: w.node.tenant(100)})
 		}
-		if w.node.Overrun() != row.lost {
-			t.Errorf("%+v: overrun is %v", row.call, w.node.Overrun())
+		if !row.lost {
+			w.run(2*sweepTime - 0.2)
+		}
+		if share := w.node.LostShare(); (share > 0.05) != row.lost {
+			t.Errorf("after losses for %v s, their share is %.2f", row.seconds, share)
 		}
 	}
 }
@@ -303,8 +297,8 @@ func TestWaitingCallersOfLargeValuesLoseNoCalls(t *testing.T) {
 		w := newModel(heavyCalls)
 		load.tenant, load.deadline = 1, 1
 		w.add(load)
-		if w.run(10); w.node.Load().Demand(1) < 1.5 || w.node.Overrun() != (load.rate > 0) {
-			t.Errorf("%d callers: overrun is %v with %+v", load.callers, w.node.Overrun(), w.node.Load())
+		if w.run(10); w.node.Load().Demand(1) < 1.5 || (w.node.LostShare() > 0.02) != (load.rate > 0) {
+			t.Errorf("%d callers: %.2f are lost with %+v", load.callers, w.node.LostShare(), w.node.Load())
 		}
 	}
 }
