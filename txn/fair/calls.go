@@ -232,13 +232,6 @@ func (s *Scheduler) Shedding() bool {
 	return s.calls.shedding.Load()
 }
 
-// pile returns shed.Node.Pile and LostShare.
-func (s *Scheduler) pile() (calls, lost float64) {
-	s.lockCalls()
-	defer s.calls.mu.Unlock()
-	return s.calls.node.Pile(), s.calls.node.LostShare()
-}
-
 // ShortOfCPU reports whether goroutines have lately had to wait for processors.
 func (s *Scheduler) ShortOfCPU() bool {
 	s.lockCalls()

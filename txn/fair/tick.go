@@ -58,7 +58,9 @@ func (s *Scheduler) tickLocked() {
 		a.mu.Unlock()
 		usages = append(usages, &a.state.Usage)
 	}
-	calls, shed := s.pile()
+	s.lockCalls()
+	calls, shed := s.calls.node.Pile(), s.calls.node.LostShare()
+	s.calls.mu.Unlock()
 	v := &verdict{Verdict: s.mu.store.Tick(seconds(now), usages, policy.Signals{RunQueueDelay: seconds(s.runQueue.delay(now)),
 		Calls: calls, Shed: shed, Late: int64(now) < s.lateUntil.Load(), Indebted: int64(now) < s.indebtedUntil.Load(), Drained: s.mu.drained})}
 	v.report = encodeReport(&v.Report)

@@ -13,35 +13,55 @@ const (
 	reliefMin, reliefMax = 0.25, 64.0
 )
 
-// backlog watches whether one kind of protection makes calls pile up, or loses them.
+// trial remembers how one kind of protection has failed.
+type trial struct{ relief, relievedUntil float64 }
+
+// fail ends or postpones the protection. wasOn is true if it may be the cause.
+func (t *trial) fail(now float64, wasOn bool) {
+	if now > t.relievedUntil+strainLife {
+		t.relief = 0
+	}
+	if wasOn {
+		t.relief = clamp(4*t.relief, reliefMin, reliefMax)
+	}
+	t.relievedUntil = max(t.relievedUntil, now+max(t.relief, reliefMin))
+}
+
+// backlog watches whether protection makes calls pile up, or loses them.
 type backlog struct {
-	on bool // since the last tick
+	guard, narrow trial  // the mode Guarded, and the narrow window of the mode Shared
+	on            *trial // since the last tick; nil: none
 	// peak is the highest number of calls in about the last two seconds. Their number at one moment says little, because the answers of
 	// a whole batch may be on their way. unprotected is the peak when protection began, or the lowest since.
-	peak, unprotected     float64
-	relief, relievedUntil float64
+	peak, unprotected float64
+	// The next trial would take the pile of a failed one for normal, and add to it. So none begins while the calls reach new extremes.
+	low, high, settledAt float64
 }
 
 // tick ends a span of time. w has the calls of all nodes, because callers gather at the slowest one.
 func (b *backlog) tick(now, span float64, w *view, p Processors) {
 	b.peak = max(w.Calls, b.peak*math.Exp(-span/(2*memory)))
-	if !b.on || b.peak < b.unprotected {
+	if b.on == nil || b.peak < b.unprotected {
 		b.unprotected = b.peak
 	}
-	if w.Overrun || w.Calls > growthFactor*b.unprotected+p.windowMin()/2 {
-		if now > b.relievedUntil+strainLife {
-			b.relief = 0
-		}
-		if b.on {
-			b.relief = clamp(4*b.relief, reliefMin, reliefMax)
-		}
-		b.relievedUntil = max(b.relievedUntil, now+max(b.relief, reliefMin))
+	failed, settling := w.Overrun || w.Calls > growthFactor*b.unprotected+p.windowMin()/2, now < b.settledAt
+	if chance := w.Calls / 64; failed || settling && w.Calls > b.high+chance {
+		b.low, b.high, b.settledAt = w.Calls, w.Calls, now+reliefMin
+	} else if settling && w.Calls < b.low-chance {
+		b.low, b.peak, b.settledAt = w.Calls, w.Calls, now+reliefMin
 	}
-	b.on = false
+	for _, t := range []*trial{&b.guard, &b.narrow} {
+		if w.Overrun || failed && t == b.on {
+			t.fail(now, t == b.on)
+		}
+	}
+	b.on = nil
 }
 
 // begin reports whether there is capacity to spare for the protection, which then counts as on until the next tick.
-func (b *backlog) begin(now float64) bool {
-	b.on = now >= b.relievedUntil
-	return b.on
+func (b *backlog) begin(now float64, t *trial) bool {
+	if now >= max(t.relievedUntil, b.settledAt) {
+		b.on = t
+	}
+	return b.on == t
 }

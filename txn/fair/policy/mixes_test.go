@@ -98,21 +98,45 @@ func (x mix) lostShares(off bool) []float64 {
 	return shares
 }
 
+func (x mix) wantNoLosses(t *testing.T) {
+	t.Helper()
+	on := x.lostShares(false)
+	if slices.Max(on) == 0 {
+		return
+	}
+	for i, without := range x.lostShares(true) {
+		if on[i] > without+0.01 {
+			t.Errorf("%v: tenant %d loses %.1f %% of its commands, and %.1f %% without admission control", x, i, 100*on[i], 100*without)
+			return
+		}
+	}
+}
+
 // I2. To try other mixes: go test ./txn/fair/policy -run TestOrdinaryTrafficLosesNoCalls -mixes=1000 -from=1000
 func TestOrdinaryTrafficLosesNoCalls(t *testing.T) {
 	capacity := servedRate()
 	for seed := range uint64(*mixCount) {
-		x := newMix(*firstMix+seed, capacity)
-		on := x.lostShares(false)
-		if slices.Max(on) == 0 {
-			continue
+		newMix(*firstMix+seed, capacity).wantNoLosses(t)
+	}
+}
+
+// Near the capacity, and after a long stall, a pile takes seconds to drain. No trial of protection may add to it meanwhile.
+func TestPileDrainsBeforeProtectionReturns(t *testing.T) {
+	capacity := servedRate()
+	for _, row := range []struct {
+		seed                   uint64
+		share, stall, deadline float64
+	}{{11, 0.94, 0.2, 1}, {4, 0.92, 0.2, 5}, {9, 0.75, 0.6, 1}, {14, 0.75, 0.5, 1}, {9, 0.8, 1, 5}} {
+		x, total := newMix(row.seed, capacity), 0.0
+		for _, l := range x.loads {
+			total += l.rate
 		}
-		for i, without := range x.lostShares(true) {
-			if on[i] > without+0.01 {
-				t.Errorf("%v: tenant %d loses %.1f %% of its commands, and %.1f %% without admission control", x, i, 100*on[i], 100*without)
-				break
-			}
+		for i := range x.loads {
+			x.loads[i].rate *= row.share * capacity / total
+			x.loads[i].deadline = row.deadline
 		}
+		x.stall = row.stall
+		x.wantNoLosses(t)
 	}
 }
 

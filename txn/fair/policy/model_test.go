@@ -144,9 +144,12 @@ func (m *machine) after(d float64, f func()) {
 	m.timers[at] = append(m.timers[at], f)
 }
 
-func (m *machine) call(l *load) {
+func (m *machine) call(l *load) { m.send(l, m.now) }
+
+// send makes an attempt at a call that has arrived at the given time.
+func (m *machine) send(l *load, arrived float64) {
 	n := m.nodes[l.leader]
-	j := &job{Pass: Pass{Command: l.command, Tenant: l.Usage.Tenant, Weight: l.Usage.Weight}, load: l, node: n, arrived: m.now, left: l.command.Work + l.extraWork}
+	j := &job{Pass: Pass{Command: l.command, Tenant: l.Usage.Tenant, Weight: l.Usage.Weight}, load: l, node: n, arrived: arrived, left: l.command.Work + l.extraWork}
 	class, guarded := l.Arrive(m.now, &j.Command), n.verdict.Mode == Guarded
 	j.gated, j.givesWay = class == Loud && n.verdict.Mode != Open, class == Loud && guarded
 	n.signals.Calls++
@@ -158,7 +161,7 @@ func (m *machine) call(l *load) {
 		}
 	}
 	if j.gated {
-		n.gate.Arrive(m.now, &j.Pass, cmp.Or(l.deadline, math.Inf(1)))
+		n.gate.Arrive(m.now, &j.Pass, arrived+cmp.Or(l.deadline, math.Inf(1))-m.now)
 	}
 	m.follow(j)
 }
@@ -174,8 +177,15 @@ func (m *machine) follow(j *job) {
 	case Waiting:
 		m.waiting[&j.Pass], l.waited = j, l.waited+1
 	case Refused:
-		l.refused, l.calls, l.lost, n.signals.Calls = l.refused+1, l.calls+1, l.lost+1, n.signals.Calls-1
-		if l.Leave(m.now, &j.Command); l.callers > 0 {
+		l.refused++
+		if l.Leave(m.now, &j.Command); j.mayRetry && l.deadline > 0 { // the router tries again
+			m.after(0.1, func() {
+				n.signals.Calls--
+				m.send(l, j.arrived)
+			})
+			return
+		}
+		if l.calls, l.lost, n.signals.Calls = l.calls+1, l.lost+1, n.signals.Calls-1; l.callers > 0 {
 			m.after(0.1, func() { m.call(l) })
 		}
 	}

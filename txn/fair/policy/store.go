@@ -128,12 +128,11 @@ type Verdict struct {
 type Store struct {
 	Processors Processors
 
-	peers []peer
-	crowd crowd
-	// One for the mode Guarded, and one for the narrow window of the mode Shared.
-	guard, narrow backlog
-	mode          Mode
-	tickedAt      float64
+	peers    []peer
+	crowd    crowd
+	backlog  backlog
+	mode     Mode
+	tickedAt float64
 	// base is the time of the fastest small write, and fastest that since learnedAt.
 	base, fastest, learnedAt float64
 	recent                   float64 // see recentDrift
@@ -210,8 +209,7 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 	v := Verdict{Report: r, base: base, loudWork: loud.Done, shortOfCPU: s.runQueueDelay >= shortOfCPU}
 	v.nearTime, v.smallest, v.floor = stretch*s.recent+guardedQueueTime, s.Processors.windowMin(), s.Processors.windowMin()
 	w := s.view(r)
-	s.guard.tick(now, span, &w, s.Processors)
-	s.narrow.tick(now, span, &w, s.Processors)
+	s.backlog.tick(now, span, &w, s.Processors)
 	s.decide(now, &v, &w, in)
 	s.updateSuspects(now, &v, &w)
 	s.mode, v.Report.Guarded = v.Mode, v.Mode == Guarded
@@ -364,7 +362,7 @@ func (s *Store) decide(now float64, v *Verdict, w *view, in Signals) {
 		owed = max(owed, w.QuietRate)
 	}
 	switch {
-	case harms && v.Report.QuietRate < quietRateDense && s.guard.begin(now):
+	case harms && v.Report.QuietRate < quietRateDense && s.backlog.begin(now, &s.backlog.guard):
 		v.Mode, v.Care, s.lingersUntil = Guarded, strictness*s.Processors.scarcity(), now+lingerTime
 		v.smallest /= 1 + v.Care*(w.leaders-1) // each store also replicates what the others have in flight
 		if v.floor = v.smallest; in.Indebted {
@@ -374,7 +372,7 @@ func (s *Store) decide(now float64, v *Verdict, w *view, in Signals) {
 		}
 		keep := 1 - unheldCut*strictness*(1-v.Report.QuietRate/w.QuietRate) // the quiet commands of other stores begin no hold here
 		v.floor, v.target = max(runWork, keep*v.floor), keep*(stretch*v.base+queueTime)
-	case (owed > 0 || dominated) && (s.narrow.begin(now) || in.Shed > swampedShare && (dominated || v.Promised)):
+	case (owed > 0 || dominated) && (s.backlog.begin(now, &s.backlog.narrow) || in.Shed > swampedShare && (dominated || v.Promised)):
 		gain := min(1, owed/(1+fullGainShare*w.Work))
 		v.floor *= (1 - gain/4) / (1 + gain*(w.leaders-1))
 		v.target = (1 - unheldCut*gain) * (stretch*v.base + guardedQueueTime)
