@@ -43,7 +43,7 @@ const (
 	// Without holds, only the window protects a command, so it shrinks by up to unheldCut. A small reservation must cost little, so
 	// in the mode Shared it does so in full only if the protected commands are fullGainShare of the work.
 	unheldCut, fullGainShare = 0.65, 0.25
-	// Slices double the work of a commit, so they end too if calls are lost. For lingerTime, the mode Guarded may still be the cause.
+	// Slices double the work of a commit, so they end with the narrow window. For lingerTime, the mode Guarded may still be the cause.
 	lingerTime = 4.0
 	// A node is overrun if it sheds overrunShare of its calls. No window without holds explains swampedShare.
 	overrunShare, swampedShare = 0.02, 0.25
@@ -352,7 +352,6 @@ func (s *Store) decide(now float64, v *Verdict, w *view, in Signals) {
 	flood := dominated || now < s.floodUntil
 	harms := dominated && w.QuietRate >= quietRateMin || flood && w.QuietRate >= quietRateFew
 	v.Promised, v.Tentative = w.ReservedRate >= quietRateMin && (flood || w.Overrun), harms && !w.Overrun
-	v.Slices = (v.Tentative || v.Promised || now < s.lingersUntil) && !w.Distant // so many rounds would outlast the callers' timeouts
 	if !harms && !v.Promised && !(flood && w.isUneven(dominated)) {
 		return
 	}
@@ -375,8 +374,9 @@ func (s *Store) decide(now float64, v *Verdict, w *view, in Signals) {
 	case (owed > 0 || dominated) && (s.backlog.begin(now, &s.backlog.narrow) || in.Shed > swampedShare && (dominated || v.Promised)):
 		gain := min(1, owed/(1+fullGainShare*w.Work))
 		v.floor *= (1 - gain/4) / (1 + gain*(w.leaders-1))
-		v.target = (1 - unheldCut*gain) * (stretch*v.base + guardedQueueTime)
+		v.target, v.Slices = (1-unheldCut*gain)*(stretch*v.base+guardedQueueTime), v.Tentative || v.Promised
 	}
+	v.Slices = (v.Slices || now < s.lingersUntil) && !w.Distant // so many rounds would outlast the callers' timeouts
 }
 
 // dominantWork is view.dominantWork for the tenants that stand out clearly or steadily.

@@ -219,6 +219,31 @@ func TestNoFloodGivesWayWhileCallsAreLost(t *testing.T) {
 	}
 }
 
+// Slices double the work of commits, so they can be the only reason why these are late. That must not keep the slices going.
+func TestSlicesThatMakeCommitsLateAreSeldomTried(t *testing.T) {
+	for _, reserved := range []float64{0, 200} {
+		m := newMachine(2, 1)
+		m.add(load{rate: 100}).Reservation.Rate = reserved
+		m.flood(1)
+		var lateUntil, slicedFor, sliced float64
+		for m.now < 120 {
+			m.run(Tick)
+			if slicedFor += Tick; !m.verdict.Slices {
+				slicedFor = 0
+			} else if m.now > 60 {
+				sliced += Tick
+			}
+			if slicedFor > 2 {
+				lateUntil = m.now + 1.5
+			}
+			m.signals.Late = m.now < lateUntil
+		}
+		if sliced > 15 || lateUntil == 0 {
+			t.Errorf("beside a reservation of %v, commits are sliced for %.0f s of the second minute", reserved, sliced)
+		}
+	}
+}
+
 func TestMoreCallersOfAFloodEndTheProtectionOnlyBriefly(t *testing.T) {
 	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
 		loud := m.flood(1)[0]
