@@ -15,8 +15,8 @@ const turnRetryAfter = 500 * time.Millisecond
 // takeTurn blocks until fewer than largeRequestsMax large messages of the party are in progress. The call then holds a
 // turn until the message's charge is released. Messages on a pipe need no turn.
 //
-// The call first passes the node's limit on running calls, which so keeps this queue short. In all, it waits for half of its time
-// at most, so that the one which gets the turn can still finish.
+// The call first passes the node's limit on running calls, which so keeps this queue short. It waits for half of its time at most,
+// or three quarters if its tenant is held back, so that the one which gets the turn can still finish.
 func (s *Share) takeTurn(ctx context.Context) error {
 	if s.holdsTurn || s.Rule.OpensPipe {
 		return nil
