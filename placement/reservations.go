@@ -100,6 +100,8 @@ func (a *activation) commitments(reservations map[uint32]schedule.Reservation, l
 // CheckReservation fails with FailedPrecondition if a tenant's nodes could not carry their reservations after a change of its
 // rate or its policy. A change that asks no more of them always passes. The other errors are Throttled, InvalidArgument
 // and those of ReadReservations.
+//
+// The check reserves nothing, so two concurrent commands can together overbook a pool. The status and an alert report that.
 func (d *Driver) CheckReservation(ctx context.Context, req *internalpb.CheckReservationRequest) error {
 	if req.Policy != nil {
 		if _, err := checkPolicy(req.Policy); err != nil {
