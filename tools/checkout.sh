@@ -3,7 +3,7 @@
 # latest release, with which every later build must be compatible.
 set -euo pipefail
 dir=${1:?usage: checkout.sh DIR [COMMIT]}
-commit=${2:-e604f650}
+commit=${2:-2e3f98ec}
 repository=$(dirname "$0")/..
 if ! git -C "$repository" cat-file -e "$commit^{commit}" 2>/dev/null; then
 	case $(git -C "$repository" rev-parse --is-shallow-repository 2>/dev/null) in

@@ -27,7 +27,8 @@ reference-check: ## check that those pages match the code
 upgrade: ## upgrade three nodes of the latest release to this build, under load (needs the git history)
 	go test ./chaos/suite/upgrade -count=1 -v -timeout=20m
 
-upgrade-older: ## the same from 0.5.0, and from 0.4.0, whose programs know no annotations
+upgrade-older: ## the same from 0.6.0, from 0.5.0, and from 0.4.0, whose programs know no annotations
+	go test ./chaos/suite/upgrade -run TestRollingUpgrade -count=1 -v -timeout=20m -release=e604f650
 	go test ./chaos/suite/upgrade -run TestRollingUpgrade -count=1 -v -timeout=20m -release=af9b4246
 	go test ./chaos/suite/upgrade -run TestRollingUpgrade -count=1 -v -timeout=20m -release=f0692d4c
 
