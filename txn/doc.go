@@ -137,6 +137,8 @@
 //	I17. A range applies no patch of a tenant after one with a higher step (steps.go).
 //	I18. An evaluation that waits for the disk holds no evaluation slot, and shares its goroutine with no other call
 //	    (evaluation.go). A write then takes only its chain along, and its group, lane and wave go on without it (cold.go).
+//	I19. A follower (mvcc.Command.Followers) takes effect only in the log entry of the write before it, or after that write
+//	    has been applied or confirmed (sequence.go).
 //
 // Each wave, and each group outside the waves, runs on its own goroutine, which exits once all its outcomes are known.
 // Executor.Drain waits for all of them. No mutex is held

@@ -35,6 +35,7 @@
 //	I3. If one page of a scan's results spans several ranges, all of them are read at the same timestamp.
 //	I4. Reused memory has one owner, who wipes it. A call owns its loan until its answer is encoded, and a pipe owns the
 //	    encoding until gRPC has a copy. No cache refers to either.
+//	I5. A call of a pipe's sequence takes effect only after the one before it has succeeded (sequence.go).
 //
 // Goroutines and locks: BatchAppend starts goroutines, and waits for them before it returns. The package has
 // no mutexes.

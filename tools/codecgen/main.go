@@ -31,7 +31,7 @@ func hot() []protoreflect.FullName {
 		"Annotation", "AnnotationSet", "AnnotationChange", "AnnotateRequest", "AnnotateResponse",
 		"LoadRequest", "LoadedStream", "Item",
 	), names("vipkv.node.v1",
-		"ExecuteRequest", "ExecuteResponse", "ExecuteAllRequest", "ExecuteAllResponse", "InboxPartResponse", "InboxEntry",
+		"ExecuteRequest", "ExecuteResponse", "NamedMessage", "ExecuteAllRequest", "ExecuteAllResponse", "InboxPartResponse", "InboxEntry",
 		"InboxPartRequest", "IndexRequest", "IndexResponse", "IndexEntry", "LedInboxRequest", "LedInbox",
 		"RaftBatch", "RaftMessage", "PollRequest", "PollResponse", "ChangePush", "BackupRows",
 	))

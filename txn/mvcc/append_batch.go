@@ -94,11 +94,15 @@ func (e *eval) appendOrNothing(r *vipkvpb.AppendRequest) (*vipkvpb.AppendRespons
 // AfterAmbiguous returns the response for the caller if an earlier attempt of the command got no answer. That attempt
 // may still take effect, so an append of a BatchAppend that was refused now may succeed after all. AfterAmbiguous
 // replaces each such refusal by an AmbiguousError, unless the refusal proves that the earlier attempt fails too
-// (rpcerr.ProvesNoEffect). Responses to other commands are returned unchanged.
+// (rpcerr.ProvesNoEffect). The same holds for followers. Responses to other commands are returned unchanged.
 func (c *Command) AfterAmbiguous(resp *Response) *Response {
 	r, ok := c.Message.(*vipkvpb.BatchAppendRequest)
-	if !ok {
+	if !ok && len(c.Followers) == 0 {
 		return resp
+	}
+	out := *resp
+	if out.FollowersInDoubt = len(c.Followers) > 0; !ok {
+		return &out
 	}
 	unknown := &rpcerr.AmbiguousError{Ambiguous: &vipkvpb.Ambiguous{
 		Reason: "an earlier attempt got no answer"}}
@@ -108,5 +112,6 @@ func (c *Command) AfterAmbiguous(resp *Response) *Response {
 			outcomes[i] = &vipkvpb.AppendOutcome{Error: unknown.Detail()}
 		}
 	}
-	return &Response{Message: &vipkvpb.BatchAppendResponse{Outcomes: outcomes}}
+	out.Message = &vipkvpb.BatchAppendResponse{Outcomes: outcomes}
+	return &out
 }

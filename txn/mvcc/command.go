@@ -50,6 +50,10 @@ type Response struct {
 	// LimitReached is true if a Scan stopped early because it reached maxScanVisits or maxScanBytes. The page then ends
 	// even if it is not full.
 	LimitReached bool
+	// Followers has the responses to the first of Command.Followers, as far as they have succeeded. The others have had no
+	// effect, unless FollowersInDoubt is true.
+	Followers        []*Response
+	FollowersInDoubt bool
 }
 
 // AnswerOf returns the message in a response, or nil if the response is nil or has a message of another type.
@@ -127,6 +131,11 @@ type Command struct {
 	Round *internalpb.RoundRequest
 	// Written is the client's message if the command writes for a client, else nil.
 	Written gproto.Message
+	// Followers are further writes for the same range (MayFollow). Each takes effect only if the one before it has succeeded.
+	// They ignore their own Range and Epoch.
+	Followers []*Command
+	// InDoubt tells the router that the write may have taken effect already, as a follower.
+	InDoubt bool
 	// RequestID points to the request id field of Message. It is nil if this type of message has no such field.
 	RequestID **vipkvpb.RequestId
 	// Term, if not 0, restricts evaluation to that Raft term. At, if not 0, is used as the write timestamp instead of a

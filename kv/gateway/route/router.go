@@ -117,7 +117,7 @@ func New(cfg Config) *Router {
 // joins ErrMultiRange with an AmbiguousError.
 func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
 	if ctx.Err() != nil {
-		return nil, r.deadlineError(ctx, errors.New("nothing was sent"), false)
+		return nil, r.deadlineError(ctx, errors.New("nothing was sent"), cmd.InDoubt)
 	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -130,7 +130,7 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 		}
 	}
 	var lastErr error
-	maybeWritten := false // an attempt at a write may have been executed
+	maybeWritten := cmd.InDoubt // an attempt at a write may have been executed
 	timeouts := 0
 	pauses := r.newBackoff()
 	times := phase.From(ctx)
@@ -165,7 +165,7 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 		limit := r.cfg.AttemptTimeout * time.Duration(max(timeouts, 1))
 		limit += time.Duration(cmd.Round.GetWaitMs()) * time.Millisecond
 		times.SentTo(loc.desc.RangeId, uint64(store))
-		resp, timedOut, err := r.attempt(ctx, limit, store, loc.desc, cmd)
+		resp, timedOut, err := r.attempt(ctx, limit, store, loc.desc, withFollowersInside(cmd, outsideRange))
 		if err == nil {
 			r.confirmLeader(loc, store)
 			if maybeWritten {
@@ -187,6 +187,18 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 		}
 		lastErr = err
 	}
+}
+
+// withFollowersInside returns the command with only those followers that precede the first one with a span outside the range.
+func withFollowersInside(cmd *mvcc.Command, outside func(mvcc.Span) bool) *mvcc.Command {
+	for i, f := range cmd.Followers {
+		if slices.ContainsFunc(f.Spans, outside) {
+			shorter := *cmd
+			shorter.Followers = cmd.Followers[:i]
+			return &shorter
+		}
+	}
+	return cmd
 }
 
 // tooLate reports whether a throttled command should be given up instead of being sent again after a pause. The refusal

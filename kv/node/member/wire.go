@@ -35,8 +35,15 @@ func encodeCommand(cmd *mvcc.Command) (*internalpb.ExecuteRequest, error) {
 	if err != nil {
 		return nil, status.Errorf(codes.Internal, "encode a command: %v", err)
 	}
+	followers := make([]*internalpb.NamedMessage, len(cmd.Followers))
+	for i, f := range cmd.Followers {
+		followers[i] = &internalpb.NamedMessage{}
+		if followers[i].Type, followers[i].Message, err = encodeMessage(f.Message); err != nil {
+			return nil, status.Errorf(codes.Internal, "encode a follower: %v", err)
+		}
+	}
 	return &internalpb.ExecuteRequest{
-		Type: name, Message: message,
+		Type: name, Message: message, Followers: followers,
 		Tenant: uint32(cmd.Tenant), RangeId: uint64(cmd.Range), EpochVersion: cmd.Epoch,
 		Continued: cmd.Continued, NoWait: cmd.NoWait, KeptMs: cmd.KeptMs, PurgeAt: uint64(cmd.PurgeAt),
 	}, nil
@@ -50,11 +57,22 @@ func decodeCommand(req *internalpb.ExecuteRequest) (*mvcc.Command, error) {
 		return nil, status.Errorf(codes.Unimplemented,
 			"the leader of range %d cannot read the command %q: %v", req.RangeId, req.Type, err)
 	}
-	return mvcc.Parse(mvcc.Request{
+	cmd, err := mvcc.Parse(mvcc.Request{
 		Message: message,
 		Tenant:  proto.TenantID(req.Tenant), Range: proto.RangeID(req.RangeId), Epoch: req.EpochVersion,
 		Continued: req.Continued, NoWait: req.NoWait, KeptMs: req.KeptMs, PurgeAt: proto.Timestamp(req.PurgeAt),
 	})
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range req.Followers {
+		follower, err := decodeCommand(&internalpb.ExecuteRequest{Type: f.Type, Message: f.Message, Tenant: req.Tenant, RangeId: req.RangeId})
+		if err != nil {
+			return nil, err
+		}
+		cmd.Followers = append(cmd.Followers, follower)
+	}
+	return cmd, nil
 }
 
 // encodeResponse encodes a command's response for the node that sent the command.
@@ -63,8 +81,15 @@ func encodeResponse(resp *mvcc.Response) (*internalpb.ExecuteResponse, error) {
 	if err != nil {
 		return nil, lostResponseError(err)
 	}
-	return &internalpb.ExecuteResponse{
-		Type: name, Message: message, ResumeKey: resp.ResumeKey, LimitReached: resp.LimitReached}, nil
+	followers := make([]*internalpb.NamedMessage, len(resp.Followers))
+	for i, f := range resp.Followers {
+		followers[i] = &internalpb.NamedMessage{}
+		if followers[i].Type, followers[i].Message, err = encodeMessage(f.Message); err != nil {
+			return nil, lostResponseError(err)
+		}
+	}
+	return &internalpb.ExecuteResponse{Type: name, Message: message, ResumeKey: resp.ResumeKey, LimitReached: resp.LimitReached,
+		Followers: followers, FollowersInDoubt: resp.FollowersInDoubt}, nil
 }
 
 func decodeResponse(resp *internalpb.ExecuteResponse) (*mvcc.Response, error) {
@@ -72,8 +97,14 @@ func decodeResponse(resp *internalpb.ExecuteResponse) (*mvcc.Response, error) {
 	if err != nil {
 		return nil, lostResponseError(err)
 	}
-	return &mvcc.Response{
-		Message: message, ResumeKey: resp.ResumeKey, LimitReached: resp.LimitReached}, nil
+	out := &mvcc.Response{Message: message, ResumeKey: resp.ResumeKey, LimitReached: resp.LimitReached, FollowersInDoubt: resp.FollowersInDoubt}
+	for _, f := range resp.Followers {
+		if message, err = decodeMessage(f.Type, f.Message); err != nil {
+			return nil, lostResponseError(err)
+		}
+		out.Followers = append(out.Followers, &mvcc.Response{Message: message})
+	}
+	return out, nil
 }
 
 // lostResponseError is the error of a command whose response cannot be encoded or decoded. As after a lost connection,

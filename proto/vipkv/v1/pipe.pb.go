@@ -91,8 +91,13 @@ type Call struct {
 	// Answers.window. The node counts them as demand.
 	Unsent uint32 `protobuf:"varint,6,opt,name=unsent,proto3" json:"unsent,omitempty"`
 	// What the headers "vipkv-call" (see CallId) and "traceparent" of a unary call would hold. At most 128 bytes each.
-	Attempt       string `protobuf:"bytes,7,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Traceparent   string `protobuf:"bytes,8,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
+	Attempt     string `protobuf:"bytes,7,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Traceparent string `protobuf:"bytes,8,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
+	// The call's position in a sequence, from 1 to 1,024; 0: in none. The calls of a sequence are consecutive on their pipe. Each
+	// takes effect after the one before it, and only if that has succeeded (a BatchAppend: with all its appends). Otherwise,
+	// or if it has waited for half of its time, it is skipped: it fails with Throttled, and the reason "skipped in its sequence".
+	// Set this only after Answers.sequences, because older nodes ignore it.
+	Position      uint32 `protobuf:"varint,9,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -183,6 +188,13 @@ func (x *Call) GetTraceparent() string {
 	return ""
 }
 
+func (x *Call) GetPosition() uint32 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
 type Answers struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Answers []*Answer              `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
@@ -191,6 +203,7 @@ type Answers struct {
 	// together, not counting those that wait for changes or locks. It holds until the next message, for 2 s at most. Further
 	// calls should wait in the client. 0: no advice.
 	Window        uint32 `protobuf:"varint,3,opt,name=window,proto3" json:"window,omitempty"`
+	Sequences     bool   `protobuf:"varint,4,opt,name=sequences,proto3" json:"sequences,omitempty"` // the server obeys Call.position on this pipe
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -244,6 +257,13 @@ func (x *Answers) GetWindow() uint32 {
 		return x.Window
 	}
 	return 0
+}
+
+func (x *Answers) GetSequences() bool {
+	if x != nil {
+		return x.Sequences
+	}
+	return false
 }
 
 // Answer ends a call, unless more is set. Large responses come in parts, between the answers to other calls.
@@ -330,7 +350,7 @@ const file_vipkv_v1_pipe_proto_rawDesc = "" +
 	"\x13vipkv/v1/pipe.proto\x12\bvipkv.v1\"D\n" +
 	"\x05Calls\x12$\n" +
 	"\x05calls\x18\x01 \x03(\v2\x0e.vipkv.v1.CallR\x05calls\x12\x15\n" +
-	"\x06gap_ns\x18\x02 \x01(\x04R\x05gapNs\"\xe1\x01\n" +
+	"\x06gap_ns\x18\x02 \x01(\x04R\x05gapNs\"\xfd\x01\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x1d\n" +
@@ -340,11 +360,13 @@ const file_vipkv_v1_pipe_proto_rawDesc = "" +
 	"\rauthorization\x18\x05 \x01(\tR\rauthorization\x12\x16\n" +
 	"\x06unsent\x18\x06 \x01(\rR\x06unsent\x12\x18\n" +
 	"\aattempt\x18\a \x01(\tR\aattempt\x12 \n" +
-	"\vtraceparent\x18\b \x01(\tR\vtraceparent\"g\n" +
+	"\vtraceparent\x18\b \x01(\tR\vtraceparent\x12\x1a\n" +
+	"\bposition\x18\t \x01(\rR\bposition\"\x85\x01\n" +
 	"\aAnswers\x12*\n" +
 	"\aanswers\x18\x01 \x03(\v2\x10.vipkv.v1.AnswerR\aanswers\x12\x18\n" +
 	"\aclosing\x18\x02 \x01(\bR\aclosing\x12\x16\n" +
-	"\x06window\x18\x03 \x01(\rR\x06window\"\x80\x01\n" +
+	"\x06window\x18\x03 \x01(\rR\x06window\x12\x1c\n" +
+	"\tsequences\x18\x04 \x01(\bR\tsequences\"\x80\x01\n" +
 	"\x06Answer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1a\n" +
 	"\bresponse\x18\x02 \x01(\fR\bresponse\x12\x12\n" +

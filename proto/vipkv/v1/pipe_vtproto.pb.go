@@ -99,6 +99,11 @@ func (m *Call) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Position != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Position))
+		i--
+		dAtA[i] = 0x48
+	}
 	if len(m.Traceparent) > 0 {
 		i -= len(m.Traceparent)
 		copy(dAtA[i:], m.Traceparent)
@@ -181,6 +186,16 @@ func (m *Answers) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.Sequences {
+		i--
+		if m.Sequences {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x20
 	}
 	if m.Window != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Window))
@@ -325,7 +340,7 @@ func (m *Call) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *Call) {
-	_ = &Call{protoimpl.MessageState{}, m.Id, m.Method, m.TimeoutMs, m.Request, m.Authorization, m.Unsent, m.Attempt, m.Traceparent, nil, 0}
+	_ = &Call{protoimpl.MessageState{}, m.Id, m.Method, m.TimeoutMs, m.Request, m.Authorization, m.Unsent, m.Attempt, m.Traceparent, m.Position, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -343,7 +358,7 @@ func (m *Answers) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *Answers) {
-	_ = &Answers{protoimpl.MessageState{}, m.Answers, m.Closing, m.Window, nil, 0}
+	_ = &Answers{protoimpl.MessageState{}, m.Answers, m.Closing, m.Window, m.Sequences, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -419,6 +434,9 @@ func (m *Call) SizeVT() (n int) {
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.Position != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Position))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -440,6 +458,9 @@ func (m *Answers) SizeVT() (n int) {
 	}
 	if m.Window != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Window))
+	}
+	if m.Sequences {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -824,6 +845,25 @@ func (m *Call) UnmarshalVT(dAtA []byte) error {
 			}
 			m.Traceparent = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Position", wireType)
+			}
+			m.Position = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Position |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -948,6 +988,26 @@ func (m *Answers) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Sequences", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Sequences = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

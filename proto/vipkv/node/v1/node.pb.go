@@ -74,7 +74,7 @@ func (x SettleRequest_Step) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SettleRequest_Step.Descriptor instead.
 func (SettleRequest_Step) EnumDescriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{10, 0}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{11, 0}
 }
 
 type TurnRequest_Step int32
@@ -129,7 +129,7 @@ func (x TurnRequest_Step) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TurnRequest_Step.Descriptor instead.
 func (TurnRequest_Step) EnumDescriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{19, 0}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{20, 0}
 }
 
 type Empty struct {
@@ -180,7 +180,8 @@ type ExecuteRequest struct {
 	NoWait        bool                   `protobuf:"varint,7,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
 	KeptMs        int64                  `protobuf:"varint,8,opt,name=kept_ms,json=keptMs,proto3" json:"kept_ms,omitempty"`
 	PurgeAt       uint64                 `protobuf:"varint,9,opt,name=purge_at,json=purgeAt,proto3" json:"purge_at,omitempty"`
-	Timed         bool                   `protobuf:"varint,15,opt,name=timed,proto3" json:"timed,omitempty"` // return phase_ns; an older node ignores this
+	Followers     []*NamedMessage        `protobuf:"bytes,10,rep,name=followers,proto3" json:"followers,omitempty"` // see txn/mvcc.Command.Followers (gate version.Outcomes)
+	Timed         bool                   `protobuf:"varint,15,opt,name=timed,proto3" json:"timed,omitempty"`        // return phase_ns; an older node ignores this
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -278,6 +279,13 @@ func (x *ExecuteRequest) GetPurgeAt() uint64 {
 	return 0
 }
 
+func (x *ExecuteRequest) GetFollowers() []*NamedMessage {
+	if x != nil {
+		return x.Followers
+	}
+	return nil
+}
+
 func (x *ExecuteRequest) GetTimed() bool {
 	if x != nil {
 		return x.Timed
@@ -287,14 +295,16 @@ func (x *ExecuteRequest) GetTimed() bool {
 
 // ExecuteResponse is the answer to a command. txn/mvcc.Response says what its fields mean.
 type ExecuteResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Type          string                 `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"` // as in ExecuteRequest
-	Message       []byte                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	ResumeKey     []byte                 `protobuf:"bytes,3,opt,name=resume_key,json=resumeKey,proto3" json:"resume_key,omitempty"`
-	LimitReached  bool                   `protobuf:"varint,4,opt,name=limit_reached,json=limitReached,proto3" json:"limit_reached,omitempty"`
-	PhaseNs       []int64                `protobuf:"varint,15,rep,packed,name=phase_ns,json=phaseNs,proto3" json:"phase_ns,omitempty"` // by phase.Phase
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Type             string                 `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"` // as in ExecuteRequest
+	Message          []byte                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	ResumeKey        []byte                 `protobuf:"bytes,3,opt,name=resume_key,json=resumeKey,proto3" json:"resume_key,omitempty"`
+	LimitReached     bool                   `protobuf:"varint,4,opt,name=limit_reached,json=limitReached,proto3" json:"limit_reached,omitempty"`
+	Followers        []*NamedMessage        `protobuf:"bytes,5,rep,name=followers,proto3" json:"followers,omitempty"`
+	FollowersInDoubt bool                   `protobuf:"varint,6,opt,name=followers_in_doubt,json=followersInDoubt,proto3" json:"followers_in_doubt,omitempty"`
+	PhaseNs          []int64                `protobuf:"varint,15,rep,packed,name=phase_ns,json=phaseNs,proto3" json:"phase_ns,omitempty"` // by phase.Phase
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ExecuteResponse) Reset() {
@@ -355,9 +365,76 @@ func (x *ExecuteResponse) GetLimitReached() bool {
 	return false
 }
 
+func (x *ExecuteResponse) GetFollowers() []*NamedMessage {
+	if x != nil {
+		return x.Followers
+	}
+	return nil
+}
+
+func (x *ExecuteResponse) GetFollowersInDoubt() bool {
+	if x != nil {
+		return x.FollowersInDoubt
+	}
+	return false
+}
+
 func (x *ExecuteResponse) GetPhaseNs() []int64 {
 	if x != nil {
 		return x.PhaseNs
+	}
+	return nil
+}
+
+// NamedMessage has the first two fields of an ExecuteRequest or ExecuteResponse.
+type NamedMessage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Type          string                 `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
+	Message       []byte                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NamedMessage) Reset() {
+	*x = NamedMessage{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NamedMessage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NamedMessage) ProtoMessage() {}
+
+func (x *NamedMessage) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NamedMessage.ProtoReflect.Descriptor instead.
+func (*NamedMessage) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *NamedMessage) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *NamedMessage) GetMessage() []byte {
+	if x != nil {
+		return x.Message
 	}
 	return nil
 }
@@ -371,7 +448,7 @@ type ExecuteAllRequest struct {
 
 func (x *ExecuteAllRequest) Reset() {
 	*x = ExecuteAllRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[3]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -383,7 +460,7 @@ func (x *ExecuteAllRequest) String() string {
 func (*ExecuteAllRequest) ProtoMessage() {}
 
 func (x *ExecuteAllRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[3]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -396,7 +473,7 @@ func (x *ExecuteAllRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecuteAllRequest.ProtoReflect.Descriptor instead.
 func (*ExecuteAllRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ExecuteAllRequest) GetCommands() []*ExecuteRequest {
@@ -415,7 +492,7 @@ type ExecuteAllResponse struct {
 
 func (x *ExecuteAllResponse) Reset() {
 	*x = ExecuteAllResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[4]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -427,7 +504,7 @@ func (x *ExecuteAllResponse) String() string {
 func (*ExecuteAllResponse) ProtoMessage() {}
 
 func (x *ExecuteAllResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[4]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -440,7 +517,7 @@ func (x *ExecuteAllResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecuteAllResponse.ProtoReflect.Descriptor instead.
 func (*ExecuteAllResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ExecuteAllResponse) GetAnswers() []*ExecuteResponse {
@@ -459,7 +536,7 @@ type Locked struct {
 
 func (x *Locked) Reset() {
 	*x = Locked{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -471,7 +548,7 @@ func (x *Locked) String() string {
 func (*Locked) ProtoMessage() {}
 
 func (x *Locked) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -484,7 +561,7 @@ func (x *Locked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Locked.ProtoReflect.Descriptor instead.
 func (*Locked) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{6}
 }
 
 // PrewriteRequest writes the intents of a transaction in one range. All keys except those in the field part are in
@@ -517,7 +594,7 @@ type PrewriteRequest struct {
 
 func (x *PrewriteRequest) Reset() {
 	*x = PrewriteRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -529,7 +606,7 @@ func (x *PrewriteRequest) String() string {
 func (*PrewriteRequest) ProtoMessage() {}
 
 func (x *PrewriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -542,7 +619,7 @@ func (x *PrewriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrewriteRequest.ProtoReflect.Descriptor instead.
 func (*PrewriteRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PrewriteRequest) GetStart() uint64 {
@@ -662,7 +739,7 @@ type PrewriteResponse struct {
 
 func (x *PrewriteResponse) Reset() {
 	*x = PrewriteResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -674,7 +751,7 @@ func (x *PrewriteResponse) String() string {
 func (*PrewriteResponse) ProtoMessage() {}
 
 func (x *PrewriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -687,7 +764,7 @@ func (x *PrewriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrewriteResponse.ProtoReflect.Descriptor instead.
 func (*PrewriteResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PrewriteResponse) GetWritten() uint64 {
@@ -757,7 +834,7 @@ type FindAppendsRequest struct {
 
 func (x *FindAppendsRequest) Reset() {
 	*x = FindAppendsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -769,7 +846,7 @@ func (x *FindAppendsRequest) String() string {
 func (*FindAppendsRequest) ProtoMessage() {}
 
 func (x *FindAppendsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -782,7 +859,7 @@ func (x *FindAppendsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindAppendsRequest.ProtoReflect.Descriptor instead.
 func (*FindAppendsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *FindAppendsRequest) GetAppends() []*v1.AppendRequest {
@@ -801,7 +878,7 @@ type FindAppendsResponse struct {
 
 func (x *FindAppendsResponse) Reset() {
 	*x = FindAppendsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -813,7 +890,7 @@ func (x *FindAppendsResponse) String() string {
 func (*FindAppendsResponse) ProtoMessage() {}
 
 func (x *FindAppendsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -826,7 +903,7 @@ func (x *FindAppendsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindAppendsResponse.ProtoReflect.Descriptor instead.
 func (*FindAppendsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FindAppendsResponse) GetAppended() []*v1.AppendResponse {
@@ -851,7 +928,7 @@ type SettleRequest struct {
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -863,7 +940,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -876,7 +953,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SettleRequest) GetStep() SettleRequest_Step {
@@ -936,7 +1013,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -948,7 +1025,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -961,7 +1038,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SettleResponse) GetCommitted() uint64 {
@@ -1016,7 +1093,7 @@ type ForgetRequest struct {
 
 func (x *ForgetRequest) Reset() {
 	*x = ForgetRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1028,7 +1105,7 @@ func (x *ForgetRequest) String() string {
 func (*ForgetRequest) ProtoMessage() {}
 
 func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1041,7 +1118,7 @@ func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ForgetRequest) GetTransactions() []*ForgetRequest_Transaction {
@@ -1063,7 +1140,7 @@ type KeepAliveRequest struct {
 
 func (x *KeepAliveRequest) Reset() {
 	*x = KeepAliveRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1075,7 +1152,7 @@ func (x *KeepAliveRequest) String() string {
 func (*KeepAliveRequest) ProtoMessage() {}
 
 func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1088,7 +1165,7 @@ func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveRequest.ProtoReflect.Descriptor instead.
 func (*KeepAliveRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *KeepAliveRequest) GetPrimary() []byte {
@@ -1121,7 +1198,7 @@ type KeepAliveResponse struct {
 
 func (x *KeepAliveResponse) Reset() {
 	*x = KeepAliveResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1133,7 +1210,7 @@ func (x *KeepAliveResponse) String() string {
 func (*KeepAliveResponse) ProtoMessage() {}
 
 func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1146,7 +1223,7 @@ func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveResponse.ProtoReflect.Descriptor instead.
 func (*KeepAliveResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *KeepAliveResponse) GetUntilMs() int64 {
@@ -1169,7 +1246,7 @@ type PushRequest struct {
 
 func (x *PushRequest) Reset() {
 	*x = PushRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1181,7 +1258,7 @@ func (x *PushRequest) String() string {
 func (*PushRequest) ProtoMessage() {}
 
 func (x *PushRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1194,7 +1271,7 @@ func (x *PushRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushRequest.ProtoReflect.Descriptor instead.
 func (*PushRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PushRequest) GetPrimary() []byte {
@@ -1227,7 +1304,7 @@ type PushResponse struct {
 
 func (x *PushResponse) Reset() {
 	*x = PushResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1239,7 +1316,7 @@ func (x *PushResponse) String() string {
 func (*PushResponse) ProtoMessage() {}
 
 func (x *PushResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1252,7 +1329,7 @@ func (x *PushResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushResponse.ProtoReflect.Descriptor instead.
 func (*PushResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PushResponse) GetPushed() bool {
@@ -1273,7 +1350,7 @@ type LockOwnerRequest struct {
 
 func (x *LockOwnerRequest) Reset() {
 	*x = LockOwnerRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1285,7 +1362,7 @@ func (x *LockOwnerRequest) String() string {
 func (*LockOwnerRequest) ProtoMessage() {}
 
 func (x *LockOwnerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1298,7 +1375,7 @@ func (x *LockOwnerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockOwnerRequest.ProtoReflect.Descriptor instead.
 func (*LockOwnerRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LockOwnerRequest) GetKey() []byte {
@@ -1324,7 +1401,7 @@ type LockOwnerResponse struct {
 
 func (x *LockOwnerResponse) Reset() {
 	*x = LockOwnerResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1336,7 +1413,7 @@ func (x *LockOwnerResponse) String() string {
 func (*LockOwnerResponse) ProtoMessage() {}
 
 func (x *LockOwnerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1349,7 +1426,7 @@ func (x *LockOwnerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockOwnerResponse.ProtoReflect.Descriptor instead.
 func (*LockOwnerResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LockOwnerResponse) GetWait() *v1.LockWait {
@@ -1372,7 +1449,7 @@ type TurnRequest struct {
 
 func (x *TurnRequest) Reset() {
 	*x = TurnRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1384,7 +1461,7 @@ func (x *TurnRequest) String() string {
 func (*TurnRequest) ProtoMessage() {}
 
 func (x *TurnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1397,7 +1474,7 @@ func (x *TurnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TurnRequest.ProtoReflect.Descriptor instead.
 func (*TurnRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TurnRequest) GetStep() TurnRequest_Step {
@@ -1438,7 +1515,7 @@ type EraseTenantRequest struct {
 
 func (x *EraseTenantRequest) Reset() {
 	*x = EraseTenantRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1450,7 +1527,7 @@ func (x *EraseTenantRequest) String() string {
 func (*EraseTenantRequest) ProtoMessage() {}
 
 func (x *EraseTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1463,7 +1540,7 @@ func (x *EraseTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseTenantRequest.ProtoReflect.Descriptor instead.
 func (*EraseTenantRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *EraseTenantRequest) GetFrom() []byte {
@@ -1484,7 +1561,7 @@ type EraseHistoryRequest struct {
 
 func (x *EraseHistoryRequest) Reset() {
 	*x = EraseHistoryRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1496,7 +1573,7 @@ func (x *EraseHistoryRequest) String() string {
 func (*EraseHistoryRequest) ProtoMessage() {}
 
 func (x *EraseHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1509,7 +1586,7 @@ func (x *EraseHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseHistoryRequest.ProtoReflect.Descriptor instead.
 func (*EraseHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *EraseHistoryRequest) GetKey() []byte {
@@ -1528,7 +1605,7 @@ type EraseResponse struct {
 
 func (x *EraseResponse) Reset() {
 	*x = EraseResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1540,7 +1617,7 @@ func (x *EraseResponse) String() string {
 func (*EraseResponse) ProtoMessage() {}
 
 func (x *EraseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1553,7 +1630,7 @@ func (x *EraseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseResponse.ProtoReflect.Descriptor instead.
 func (*EraseResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *EraseResponse) GetBytes() uint64 {
@@ -1576,7 +1653,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1588,7 +1665,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1601,7 +1678,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CheckRequest) GetConditions() []*v1.Condition {
@@ -1640,7 +1717,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1652,7 +1729,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1665,7 +1742,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 type AdminRangeRequest struct {
@@ -1685,7 +1762,7 @@ type AdminRangeRequest struct {
 
 func (x *AdminRangeRequest) Reset() {
 	*x = AdminRangeRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1697,7 +1774,7 @@ func (x *AdminRangeRequest) String() string {
 func (*AdminRangeRequest) ProtoMessage() {}
 
 func (x *AdminRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1710,7 +1787,7 @@ func (x *AdminRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminRangeRequest.ProtoReflect.Descriptor instead.
 func (*AdminRangeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AdminRangeRequest) GetRangeId() uint64 {
@@ -1811,7 +1888,7 @@ type ChangeReplicasStep struct {
 
 func (x *ChangeReplicasStep) Reset() {
 	*x = ChangeReplicasStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1823,7 +1900,7 @@ func (x *ChangeReplicasStep) String() string {
 func (*ChangeReplicasStep) ProtoMessage() {}
 
 func (x *ChangeReplicasStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1836,7 +1913,7 @@ func (x *ChangeReplicasStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasStep.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ChangeReplicasStep) GetAddLearnerStore() uint64 {
@@ -1878,7 +1955,7 @@ type JointStep struct {
 
 func (x *JointStep) Reset() {
 	*x = JointStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1890,7 +1967,7 @@ func (x *JointStep) String() string {
 func (*JointStep) ProtoMessage() {}
 
 func (x *JointStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1903,7 +1980,7 @@ func (x *JointStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JointStep.ProtoReflect.Descriptor instead.
 func (*JointStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *JointStep) GetPromoteReplicas() []uint64 {
@@ -1929,7 +2006,7 @@ type TransferLeaderStep struct {
 
 func (x *TransferLeaderStep) Reset() {
 	*x = TransferLeaderStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1941,7 +2018,7 @@ func (x *TransferLeaderStep) String() string {
 func (*TransferLeaderStep) ProtoMessage() {}
 
 func (x *TransferLeaderStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1954,7 +2031,7 @@ func (x *TransferLeaderStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderStep.ProtoReflect.Descriptor instead.
 func (*TransferLeaderStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TransferLeaderStep) GetToReplica() uint64 {
@@ -1975,7 +2052,7 @@ type SplitStep struct {
 
 func (x *SplitStep) Reset() {
 	*x = SplitStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1987,7 +2064,7 @@ func (x *SplitStep) String() string {
 func (*SplitStep) ProtoMessage() {}
 
 func (x *SplitStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2000,7 +2077,7 @@ func (x *SplitStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitStep.ProtoReflect.Descriptor instead.
 func (*SplitStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SplitStep) GetKey() []byte {
@@ -2034,7 +2111,7 @@ type MergeStep struct {
 
 func (x *MergeStep) Reset() {
 	*x = MergeStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2046,7 +2123,7 @@ func (x *MergeStep) String() string {
 func (*MergeStep) ProtoMessage() {}
 
 func (x *MergeStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2059,7 +2136,7 @@ func (x *MergeStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeStep.ProtoReflect.Descriptor instead.
 func (*MergeStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *MergeStep) GetRight() *Descriptor {
@@ -2078,7 +2155,7 @@ type AdminRangeResponse struct {
 
 func (x *AdminRangeResponse) Reset() {
 	*x = AdminRangeResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2090,7 +2167,7 @@ func (x *AdminRangeResponse) String() string {
 func (*AdminRangeResponse) ProtoMessage() {}
 
 func (x *AdminRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2103,7 +2180,7 @@ func (x *AdminRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminRangeResponse.ProtoReflect.Descriptor instead.
 func (*AdminRangeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AdminRangeResponse) GetDesc() *Descriptor {
@@ -2132,7 +2209,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2144,7 +2221,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2157,7 +2234,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *NodeInfo) GetNodeId() uint64 {
@@ -2247,7 +2324,7 @@ type RootKey struct {
 
 func (x *RootKey) Reset() {
 	*x = RootKey{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2259,7 +2336,7 @@ func (x *RootKey) String() string {
 func (*RootKey) ProtoMessage() {}
 
 func (x *RootKey) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2272,7 +2349,7 @@ func (x *RootKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RootKey.ProtoReflect.Descriptor instead.
 func (*RootKey) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RootKey) GetId() string {
@@ -2303,7 +2380,7 @@ type StoreInfo struct {
 
 func (x *StoreInfo) Reset() {
 	*x = StoreInfo{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2315,7 +2392,7 @@ func (x *StoreInfo) String() string {
 func (*StoreInfo) ProtoMessage() {}
 
 func (x *StoreInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2328,7 +2405,7 @@ func (x *StoreInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreInfo.ProtoReflect.Descriptor instead.
 func (*StoreInfo) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *StoreInfo) GetStoreId() uint64 {
@@ -2384,7 +2461,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2396,7 +2473,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2409,7 +2486,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *JoinRequest) GetNode() *NodeInfo {
@@ -2446,7 +2523,7 @@ type SignedRequest struct {
 
 func (x *SignedRequest) Reset() {
 	*x = SignedRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2458,7 +2535,7 @@ func (x *SignedRequest) String() string {
 func (*SignedRequest) ProtoMessage() {}
 
 func (x *SignedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2471,7 +2548,7 @@ func (x *SignedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedRequest.ProtoReflect.Descriptor instead.
 func (*SignedRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SignedRequest) GetMethod() string {
@@ -2520,7 +2597,7 @@ type SignedResponse struct {
 
 func (x *SignedResponse) Reset() {
 	*x = SignedResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2532,7 +2609,7 @@ func (x *SignedResponse) String() string {
 func (*SignedResponse) ProtoMessage() {}
 
 func (x *SignedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2545,7 +2622,7 @@ func (x *SignedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedResponse.ProtoReflect.Descriptor instead.
 func (*SignedResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SignedResponse) GetExecuted() bool {
@@ -2587,7 +2664,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2599,7 +2676,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2612,7 +2689,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *JoinResponse) GetClusterId() []byte {
@@ -2700,7 +2777,7 @@ type RangeHeartbeat struct {
 
 func (x *RangeHeartbeat) Reset() {
 	*x = RangeHeartbeat{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2712,7 +2789,7 @@ func (x *RangeHeartbeat) String() string {
 func (*RangeHeartbeat) ProtoMessage() {}
 
 func (x *RangeHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2725,7 +2802,7 @@ func (x *RangeHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeHeartbeat.ProtoReflect.Descriptor instead.
 func (*RangeHeartbeat) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RangeHeartbeat) GetDesc() *Descriptor {
@@ -2782,7 +2859,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2794,7 +2871,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2807,7 +2884,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReplicaProgress) GetReplicaId() uint64 {
@@ -2873,7 +2950,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2885,7 +2962,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2898,7 +2975,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *HeartbeatRequest) GetNode() *NodeInfo {
@@ -3082,7 +3159,7 @@ type Pace struct {
 
 func (x *Pace) Reset() {
 	*x = Pace{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3094,7 +3171,7 @@ func (x *Pace) String() string {
 func (*Pace) ProtoMessage() {}
 
 func (x *Pace) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3107,7 +3184,7 @@ func (x *Pace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pace.ProtoReflect.Descriptor instead.
 func (*Pace) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Pace) GetDelayUs() int64 {
@@ -3151,7 +3228,7 @@ type OrphanReplica struct {
 
 func (x *OrphanReplica) Reset() {
 	*x = OrphanReplica{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3163,7 +3240,7 @@ func (x *OrphanReplica) String() string {
 func (*OrphanReplica) ProtoMessage() {}
 
 func (x *OrphanReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3176,7 +3253,7 @@ func (x *OrphanReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphanReplica.ProtoReflect.Descriptor instead.
 func (*OrphanReplica) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *OrphanReplica) GetRangeId() uint64 {
@@ -3244,7 +3321,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3256,7 +3333,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3269,7 +3346,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{44}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *HeartbeatResponse) GetNodes() []*NodeInfo {
@@ -3409,7 +3486,7 @@ type Standing struct {
 
 func (x *Standing) Reset() {
 	*x = Standing{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3421,7 +3498,7 @@ func (x *Standing) String() string {
 func (*Standing) ProtoMessage() {}
 
 func (x *Standing) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3434,7 +3511,7 @@ func (x *Standing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Standing.ProtoReflect.Descriptor instead.
 func (*Standing) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{45}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Standing) GetWhyNot() string {
@@ -3467,7 +3544,7 @@ type ClusterHealth struct {
 
 func (x *ClusterHealth) Reset() {
 	*x = ClusterHealth{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3479,7 +3556,7 @@ func (x *ClusterHealth) String() string {
 func (*ClusterHealth) ProtoMessage() {}
 
 func (x *ClusterHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3492,7 +3569,7 @@ func (x *ClusterHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealth.ProtoReflect.Descriptor instead.
 func (*ClusterHealth) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{46}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ClusterHealth) GetNodes() uint32 {
@@ -3558,7 +3635,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3570,7 +3647,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3583,7 +3660,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{47}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *MemberState) GetNodeId() uint64 {
@@ -3630,7 +3707,7 @@ type TimestampsRequest struct {
 
 func (x *TimestampsRequest) Reset() {
 	*x = TimestampsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3642,7 +3719,7 @@ func (x *TimestampsRequest) String() string {
 func (*TimestampsRequest) ProtoMessage() {}
 
 func (x *TimestampsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3655,7 +3732,7 @@ func (x *TimestampsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsRequest.ProtoReflect.Descriptor instead.
 func (*TimestampsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{48}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *TimestampsRequest) GetCount() uint32 {
@@ -3674,7 +3751,7 @@ type TimestampsResponse struct {
 
 func (x *TimestampsResponse) Reset() {
 	*x = TimestampsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3686,7 +3763,7 @@ func (x *TimestampsResponse) String() string {
 func (*TimestampsResponse) ProtoMessage() {}
 
 func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3699,7 +3776,7 @@ func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsResponse.ProtoReflect.Descriptor instead.
 func (*TimestampsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{49}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *TimestampsResponse) GetFirst() uint64 {
@@ -3719,7 +3796,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3731,7 +3808,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3744,7 +3821,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{50}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LookupRequest) GetStart() []byte {
@@ -3772,7 +3849,7 @@ type RangeLocation struct {
 
 func (x *RangeLocation) Reset() {
 	*x = RangeLocation{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3784,7 +3861,7 @@ func (x *RangeLocation) String() string {
 func (*RangeLocation) ProtoMessage() {}
 
 func (x *RangeLocation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3797,7 +3874,7 @@ func (x *RangeLocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeLocation.ProtoReflect.Descriptor instead.
 func (*RangeLocation) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{51}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RangeLocation) GetDesc() *Descriptor {
@@ -3832,7 +3909,7 @@ type LookupResponse struct {
 
 func (x *LookupResponse) Reset() {
 	*x = LookupResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3844,7 +3921,7 @@ func (x *LookupResponse) String() string {
 func (*LookupResponse) ProtoMessage() {}
 
 func (x *LookupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3857,7 +3934,7 @@ func (x *LookupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupResponse.ProtoReflect.Descriptor instead.
 func (*LookupResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{52}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *LookupResponse) GetRanges() []*RangeLocation {
@@ -3890,7 +3967,7 @@ type AllocateIdsRequest struct {
 
 func (x *AllocateIdsRequest) Reset() {
 	*x = AllocateIdsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3902,7 +3979,7 @@ func (x *AllocateIdsRequest) String() string {
 func (*AllocateIdsRequest) ProtoMessage() {}
 
 func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3915,7 +3992,7 @@ func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsRequest.ProtoReflect.Descriptor instead.
 func (*AllocateIdsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{53}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *AllocateIdsRequest) GetCount() uint32 {
@@ -3934,7 +4011,7 @@ type AllocateIdsResponse struct {
 
 func (x *AllocateIdsResponse) Reset() {
 	*x = AllocateIdsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3946,7 +4023,7 @@ func (x *AllocateIdsResponse) String() string {
 func (*AllocateIdsResponse) ProtoMessage() {}
 
 func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3959,7 +4036,7 @@ func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsResponse.ProtoReflect.Descriptor instead.
 func (*AllocateIdsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{54}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *AllocateIdsResponse) GetFirst() uint64 {
@@ -3983,7 +4060,7 @@ type ClusterViewRequest struct {
 
 func (x *ClusterViewRequest) Reset() {
 	*x = ClusterViewRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3995,7 +4072,7 @@ func (x *ClusterViewRequest) String() string {
 func (*ClusterViewRequest) ProtoMessage() {}
 
 func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4008,7 +4085,7 @@ func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterViewRequest.ProtoReflect.Descriptor instead.
 func (*ClusterViewRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{55}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ClusterViewRequest) GetWithoutRanges() bool {
@@ -4061,7 +4138,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4073,7 +4150,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4086,7 +4163,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{56}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *StoreStatus) GetStore() *StoreInfo {
@@ -4247,7 +4324,7 @@ type RangeStatus struct {
 
 func (x *RangeStatus) Reset() {
 	*x = RangeStatus{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[57]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4259,7 +4336,7 @@ func (x *RangeStatus) String() string {
 func (*RangeStatus) ProtoMessage() {}
 
 func (x *RangeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[57]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4272,7 +4349,7 @@ func (x *RangeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeStatus.ProtoReflect.Descriptor instead.
 func (*RangeStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{57}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RangeStatus) GetRange() *RangeHeartbeat {
@@ -4312,7 +4389,7 @@ type ClusterViewResponse struct {
 
 func (x *ClusterViewResponse) Reset() {
 	*x = ClusterViewResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[58]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4324,7 +4401,7 @@ func (x *ClusterViewResponse) String() string {
 func (*ClusterViewResponse) ProtoMessage() {}
 
 func (x *ClusterViewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[58]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4337,7 +4414,7 @@ func (x *ClusterViewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterViewResponse.ProtoReflect.Descriptor instead.
 func (*ClusterViewResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{58}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ClusterViewResponse) GetClusterId() []byte {
@@ -4406,7 +4483,7 @@ type ServerCertificateRequest struct {
 
 func (x *ServerCertificateRequest) Reset() {
 	*x = ServerCertificateRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[59]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4418,7 +4495,7 @@ func (x *ServerCertificateRequest) String() string {
 func (*ServerCertificateRequest) ProtoMessage() {}
 
 func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[59]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4431,7 +4508,7 @@ func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateRequest.ProtoReflect.Descriptor instead.
 func (*ServerCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{59}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ServerCertificateRequest) GetPublicKey() []byte {
@@ -4457,7 +4534,7 @@ type ServerCertificateResponse struct {
 
 func (x *ServerCertificateResponse) Reset() {
 	*x = ServerCertificateResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[60]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4469,7 +4546,7 @@ func (x *ServerCertificateResponse) String() string {
 func (*ServerCertificateResponse) ProtoMessage() {}
 
 func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[60]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4482,7 +4559,7 @@ func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateResponse.ProtoReflect.Descriptor instead.
 func (*ServerCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{60}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ServerCertificateResponse) GetChain() [][]byte {
@@ -4501,7 +4578,7 @@ type ScatterRangeRequest struct {
 
 func (x *ScatterRangeRequest) Reset() {
 	*x = ScatterRangeRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[61]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4513,7 +4590,7 @@ func (x *ScatterRangeRequest) String() string {
 func (*ScatterRangeRequest) ProtoMessage() {}
 
 func (x *ScatterRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[61]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4526,7 +4603,7 @@ func (x *ScatterRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScatterRangeRequest.ProtoReflect.Descriptor instead.
 func (*ScatterRangeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{61}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ScatterRangeRequest) GetRangeId() uint64 {
@@ -4545,7 +4622,7 @@ type ScatterRangeResponse struct {
 
 func (x *ScatterRangeResponse) Reset() {
 	*x = ScatterRangeResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[62]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4557,7 +4634,7 @@ func (x *ScatterRangeResponse) String() string {
 func (*ScatterRangeResponse) ProtoMessage() {}
 
 func (x *ScatterRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[62]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4570,7 +4647,7 @@ func (x *ScatterRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScatterRangeResponse.ProtoReflect.Descriptor instead.
 func (*ScatterRangeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{62}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ScatterRangeResponse) GetUnfinished() bool {
@@ -4590,7 +4667,7 @@ type ForgetRequest_Transaction struct {
 
 func (x *ForgetRequest_Transaction) Reset() {
 	*x = ForgetRequest_Transaction{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[63]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4602,7 +4679,7 @@ func (x *ForgetRequest_Transaction) String() string {
 func (*ForgetRequest_Transaction) ProtoMessage() {}
 
 func (x *ForgetRequest_Transaction) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[63]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4615,7 +4692,7 @@ func (x *ForgetRequest_Transaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest_Transaction.ProtoReflect.Descriptor instead.
 func (*ForgetRequest_Transaction) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{12, 0}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{13, 0}
 }
 
 func (x *ForgetRequest_Transaction) GetPrimary() []byte {
@@ -4637,7 +4714,7 @@ var File_vipkv_node_v1_node_proto protoreflect.FileDescriptor
 const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/load.proto\x1a\x1avipkv/node/v1/quotas.proto\x1a\x1dvipkv/node/v1/placement.proto\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x19vipkv/node/v1/round.proto\x1a\x1bvipkv/node/v1/version.proto\x1a\x14vipkv/v1/admin.proto\x1a\x1cvipkv/v1/conversations.proto\x1a\x15vipkv/v1/errors.proto\x1a\x11vipkv/v1/kv.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/overview.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/progress.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/streams.proto\x1a\x16vipkv/v1/upgrade.proto\"\a\n" +
-	"\x05Empty\"\x97\x02\n" +
+	"\x05Empty\"\xd2\x02\n" +
 	"\x0eExecuteRequest\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\fR\amessage\x12\x16\n" +
@@ -4647,15 +4724,22 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\tcontinued\x18\x06 \x01(\bR\tcontinued\x12\x17\n" +
 	"\ano_wait\x18\a \x01(\bR\x06noWait\x12\x17\n" +
 	"\akept_ms\x18\b \x01(\x03R\x06keptMs\x12\x19\n" +
-	"\bpurge_at\x18\t \x01(\x04R\apurgeAt\x12\x14\n" +
-	"\x05timed\x18\x0f \x01(\bR\x05timed\"\x9e\x01\n" +
+	"\bpurge_at\x18\t \x01(\x04R\apurgeAt\x129\n" +
+	"\tfollowers\x18\n" +
+	" \x03(\v2\x1b.vipkv.node.v1.NamedMessageR\tfollowers\x12\x14\n" +
+	"\x05timed\x18\x0f \x01(\bR\x05timed\"\x87\x02\n" +
 	"\x0fExecuteResponse\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\fR\amessage\x12\x1d\n" +
 	"\n" +
 	"resume_key\x18\x03 \x01(\fR\tresumeKey\x12#\n" +
-	"\rlimit_reached\x18\x04 \x01(\bR\flimitReached\x12\x19\n" +
-	"\bphase_ns\x18\x0f \x03(\x03R\aphaseNs\"N\n" +
+	"\rlimit_reached\x18\x04 \x01(\bR\flimitReached\x129\n" +
+	"\tfollowers\x18\x05 \x03(\v2\x1b.vipkv.node.v1.NamedMessageR\tfollowers\x12,\n" +
+	"\x12followers_in_doubt\x18\x06 \x01(\bR\x10followersInDoubt\x12\x19\n" +
+	"\bphase_ns\x18\x0f \x03(\x03R\aphaseNs\"<\n" +
+	"\fNamedMessage\x12\x12\n" +
+	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\fR\amessage\"N\n" +
 	"\x11ExecuteAllRequest\x129\n" +
 	"\bcommands\x18\x01 \x03(\v2\x1d.vipkv.node.v1.ExecuteRequestR\bcommands\"N\n" +
 	"\x12ExecuteAllResponse\x128\n" +
@@ -5088,293 +5172,296 @@ func file_vipkv_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
+var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
 var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(SettleRequest_Step)(0),            // 0: vipkv.node.v1.SettleRequest.Step
 	(TurnRequest_Step)(0),              // 1: vipkv.node.v1.TurnRequest.Step
 	(*Empty)(nil),                      // 2: vipkv.node.v1.Empty
 	(*ExecuteRequest)(nil),             // 3: vipkv.node.v1.ExecuteRequest
 	(*ExecuteResponse)(nil),            // 4: vipkv.node.v1.ExecuteResponse
-	(*ExecuteAllRequest)(nil),          // 5: vipkv.node.v1.ExecuteAllRequest
-	(*ExecuteAllResponse)(nil),         // 6: vipkv.node.v1.ExecuteAllResponse
-	(*Locked)(nil),                     // 7: vipkv.node.v1.Locked
-	(*PrewriteRequest)(nil),            // 8: vipkv.node.v1.PrewriteRequest
-	(*PrewriteResponse)(nil),           // 9: vipkv.node.v1.PrewriteResponse
-	(*FindAppendsRequest)(nil),         // 10: vipkv.node.v1.FindAppendsRequest
-	(*FindAppendsResponse)(nil),        // 11: vipkv.node.v1.FindAppendsResponse
-	(*SettleRequest)(nil),              // 12: vipkv.node.v1.SettleRequest
-	(*SettleResponse)(nil),             // 13: vipkv.node.v1.SettleResponse
-	(*ForgetRequest)(nil),              // 14: vipkv.node.v1.ForgetRequest
-	(*KeepAliveRequest)(nil),           // 15: vipkv.node.v1.KeepAliveRequest
-	(*KeepAliveResponse)(nil),          // 16: vipkv.node.v1.KeepAliveResponse
-	(*PushRequest)(nil),                // 17: vipkv.node.v1.PushRequest
-	(*PushResponse)(nil),               // 18: vipkv.node.v1.PushResponse
-	(*LockOwnerRequest)(nil),           // 19: vipkv.node.v1.LockOwnerRequest
-	(*LockOwnerResponse)(nil),          // 20: vipkv.node.v1.LockOwnerResponse
-	(*TurnRequest)(nil),                // 21: vipkv.node.v1.TurnRequest
-	(*EraseTenantRequest)(nil),         // 22: vipkv.node.v1.EraseTenantRequest
-	(*EraseHistoryRequest)(nil),        // 23: vipkv.node.v1.EraseHistoryRequest
-	(*EraseResponse)(nil),              // 24: vipkv.node.v1.EraseResponse
-	(*CheckRequest)(nil),               // 25: vipkv.node.v1.CheckRequest
-	(*CheckResponse)(nil),              // 26: vipkv.node.v1.CheckResponse
-	(*AdminRangeRequest)(nil),          // 27: vipkv.node.v1.AdminRangeRequest
-	(*ChangeReplicasStep)(nil),         // 28: vipkv.node.v1.ChangeReplicasStep
-	(*JointStep)(nil),                  // 29: vipkv.node.v1.JointStep
-	(*TransferLeaderStep)(nil),         // 30: vipkv.node.v1.TransferLeaderStep
-	(*SplitStep)(nil),                  // 31: vipkv.node.v1.SplitStep
-	(*MergeStep)(nil),                  // 32: vipkv.node.v1.MergeStep
-	(*AdminRangeResponse)(nil),         // 33: vipkv.node.v1.AdminRangeResponse
-	(*NodeInfo)(nil),                   // 34: vipkv.node.v1.NodeInfo
-	(*RootKey)(nil),                    // 35: vipkv.node.v1.RootKey
-	(*StoreInfo)(nil),                  // 36: vipkv.node.v1.StoreInfo
-	(*JoinRequest)(nil),                // 37: vipkv.node.v1.JoinRequest
-	(*SignedRequest)(nil),              // 38: vipkv.node.v1.SignedRequest
-	(*SignedResponse)(nil),             // 39: vipkv.node.v1.SignedResponse
-	(*JoinResponse)(nil),               // 40: vipkv.node.v1.JoinResponse
-	(*RangeHeartbeat)(nil),             // 41: vipkv.node.v1.RangeHeartbeat
-	(*ReplicaProgress)(nil),            // 42: vipkv.node.v1.ReplicaProgress
-	(*HeartbeatRequest)(nil),           // 43: vipkv.node.v1.HeartbeatRequest
-	(*Pace)(nil),                       // 44: vipkv.node.v1.Pace
-	(*OrphanReplica)(nil),              // 45: vipkv.node.v1.OrphanReplica
-	(*HeartbeatResponse)(nil),          // 46: vipkv.node.v1.HeartbeatResponse
-	(*Standing)(nil),                   // 47: vipkv.node.v1.Standing
-	(*ClusterHealth)(nil),              // 48: vipkv.node.v1.ClusterHealth
-	(*MemberState)(nil),                // 49: vipkv.node.v1.MemberState
-	(*TimestampsRequest)(nil),          // 50: vipkv.node.v1.TimestampsRequest
-	(*TimestampsResponse)(nil),         // 51: vipkv.node.v1.TimestampsResponse
-	(*LookupRequest)(nil),              // 52: vipkv.node.v1.LookupRequest
-	(*RangeLocation)(nil),              // 53: vipkv.node.v1.RangeLocation
-	(*LookupResponse)(nil),             // 54: vipkv.node.v1.LookupResponse
-	(*AllocateIdsRequest)(nil),         // 55: vipkv.node.v1.AllocateIdsRequest
-	(*AllocateIdsResponse)(nil),        // 56: vipkv.node.v1.AllocateIdsResponse
-	(*ClusterViewRequest)(nil),         // 57: vipkv.node.v1.ClusterViewRequest
-	(*StoreStatus)(nil),                // 58: vipkv.node.v1.StoreStatus
-	(*RangeStatus)(nil),                // 59: vipkv.node.v1.RangeStatus
-	(*ClusterViewResponse)(nil),        // 60: vipkv.node.v1.ClusterViewResponse
-	(*ServerCertificateRequest)(nil),   // 61: vipkv.node.v1.ServerCertificateRequest
-	(*ServerCertificateResponse)(nil),  // 62: vipkv.node.v1.ServerCertificateResponse
-	(*ScatterRangeRequest)(nil),        // 63: vipkv.node.v1.ScatterRangeRequest
-	(*ScatterRangeResponse)(nil),       // 64: vipkv.node.v1.ScatterRangeResponse
-	(*ForgetRequest_Transaction)(nil),  // 65: vipkv.node.v1.ForgetRequest.Transaction
-	nil,                                // 66: vipkv.node.v1.NodeInfo.LocalityEntry
-	nil,                                // 67: vipkv.node.v1.NodeInfo.PinsEntry
-	nil,                                // 68: vipkv.node.v1.NodeInfo.StartedWithEntry
-	(*v1.CommitRequest)(nil),           // 69: vipkv.v1.CommitRequest
-	(*v1.SetMembersRequest)(nil),       // 70: vipkv.v1.SetMembersRequest
-	(*v1.MemberCondition)(nil),         // 71: vipkv.v1.MemberCondition
-	(*v1.AppendResponse)(nil),          // 72: vipkv.v1.AppendResponse
-	(*v1.AppendRequest)(nil),           // 73: vipkv.v1.AppendRequest
-	(*v1.LockWait)(nil),                // 74: vipkv.v1.LockWait
-	(*v1.Turn)(nil),                    // 75: vipkv.v1.Turn
-	(*v1.Condition)(nil),               // 76: vipkv.v1.Condition
-	(*v1.Unchanged)(nil),               // 77: vipkv.v1.Unchanged
-	(*Epoch)(nil),                      // 78: vipkv.node.v1.Epoch
-	(Border)(0),                        // 79: vipkv.node.v1.Border
-	(*Descriptor)(nil),                 // 80: vipkv.node.v1.Descriptor
-	(*VersionRecord)(nil),              // 81: vipkv.node.v1.VersionRecord
-	(*SettingsRecord)(nil),             // 82: vipkv.node.v1.SettingsRecord
-	(*LoadReport)(nil),                 // 83: vipkv.node.v1.LoadReport
-	(*v1.Overload)(nil),                // 84: vipkv.v1.Overload
-	(*v1.WorkProgress)(nil),            // 85: vipkv.v1.WorkProgress
-	(*VersionReport)(nil),              // 86: vipkv.node.v1.VersionReport
-	(*v1.CapacityResponse)(nil),        // 87: vipkv.v1.CapacityResponse
-	(*ExclusivePool)(nil),              // 88: vipkv.node.v1.ExclusivePool
-	(*v1.Survival)(nil),                // 89: vipkv.v1.Survival
-	(v1.NodeState)(0),                  // 90: vipkv.v1.NodeState
-	(*v1.Problem)(nil),                 // 91: vipkv.v1.Problem
-	(*RaftBatch)(nil),                  // 92: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),              // 93: vipkv.node.v1.SnapshotChunk
-	(*PollRequest)(nil),                // 94: vipkv.node.v1.PollRequest
-	(*VacateRequest)(nil),              // 95: vipkv.node.v1.VacateRequest
-	(*v1.CorrectClockRequest)(nil),     // 96: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),       // 97: vipkv.v1.RemoveNodeRequest
-	(*v1.MergeRangeRequest)(nil),       // 98: vipkv.v1.MergeRangeRequest
-	(*v1.DrainNodeRequest)(nil),        // 99: vipkv.v1.DrainNodeRequest
-	(*v1.TopRangesRequest)(nil),        // 100: vipkv.v1.TopRangesRequest
-	(*v1.CapacityRequest)(nil),         // 101: vipkv.v1.CapacityRequest
-	(*PolicyRecord)(nil),               // 102: vipkv.node.v1.PolicyRecord
-	(*CheckReservationRequest)(nil),    // 103: vipkv.node.v1.CheckReservationRequest
-	(*PlacementOfRequest)(nil),         // 104: vipkv.node.v1.PlacementOfRequest
-	(*v1.DecommissionNodeRequest)(nil), // 105: vipkv.v1.DecommissionNodeRequest
-	(*v1.GetDecommissionRequest)(nil),  // 106: vipkv.v1.GetDecommissionRequest
-	(*v1.MarkNodeDeadRequest)(nil),     // 107: vipkv.v1.MarkNodeDeadRequest
-	(*v1.ListOperatorsRequest)(nil),    // 108: vipkv.v1.ListOperatorsRequest
-	(*v1.CancelOperatorRequest)(nil),   // 109: vipkv.v1.CancelOperatorRequest
-	(*v1.MoveReplicaRequest)(nil),      // 110: vipkv.v1.MoveReplicaRequest
-	(*v1.UpgradeStatusRequest)(nil),    // 111: vipkv.v1.UpgradeStatusRequest
-	(*v1.FinishUpgradeRequest)(nil),    // 112: vipkv.v1.FinishUpgradeRequest
-	(*UseReport)(nil),                  // 113: vipkv.node.v1.UseReport
-	(*UseViewRequest)(nil),             // 114: vipkv.node.v1.UseViewRequest
-	(*v1.ListSettingsRequest)(nil),     // 115: vipkv.v1.ListSettingsRequest
-	(*v1.ChangeSettingsRequest)(nil),   // 116: vipkv.v1.ChangeSettingsRequest
-	(*SnapshotResponse)(nil),           // 117: vipkv.node.v1.SnapshotResponse
-	(*PollResponse)(nil),               // 118: vipkv.node.v1.PollResponse
-	(*VacateResponse)(nil),             // 119: vipkv.node.v1.VacateResponse
-	(*v1.CorrectClockResponse)(nil),    // 120: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),      // 121: vipkv.v1.RemoveNodeResponse
-	(*v1.MergeRangeResponse)(nil),      // 122: vipkv.v1.MergeRangeResponse
-	(*v1.DrainNodeResponse)(nil),       // 123: vipkv.v1.DrainNodeResponse
-	(*v1.TopRangesResponse)(nil),       // 124: vipkv.v1.TopRangesResponse
-	(*PlacementOfResponse)(nil),        // 125: vipkv.node.v1.PlacementOfResponse
-	(*CheckReservationResponse)(nil),   // 126: vipkv.node.v1.CheckReservationResponse
-	(*v1.Decommission)(nil),            // 127: vipkv.v1.Decommission
-	(*v1.MarkNodeDeadResponse)(nil),    // 128: vipkv.v1.MarkNodeDeadResponse
-	(*v1.ListOperatorsResponse)(nil),   // 129: vipkv.v1.ListOperatorsResponse
-	(*v1.Operator)(nil),                // 130: vipkv.v1.Operator
-	(*v1.MoveReplicaResponse)(nil),     // 131: vipkv.v1.MoveReplicaResponse
-	(*v1.Upgrade)(nil),                 // 132: vipkv.v1.Upgrade
-	(*UseAnswer)(nil),                  // 133: vipkv.node.v1.UseAnswer
-	(*UseView)(nil),                    // 134: vipkv.node.v1.UseView
-	(*v1.Settings)(nil),                // 135: vipkv.v1.Settings
+	(*NamedMessage)(nil),               // 5: vipkv.node.v1.NamedMessage
+	(*ExecuteAllRequest)(nil),          // 6: vipkv.node.v1.ExecuteAllRequest
+	(*ExecuteAllResponse)(nil),         // 7: vipkv.node.v1.ExecuteAllResponse
+	(*Locked)(nil),                     // 8: vipkv.node.v1.Locked
+	(*PrewriteRequest)(nil),            // 9: vipkv.node.v1.PrewriteRequest
+	(*PrewriteResponse)(nil),           // 10: vipkv.node.v1.PrewriteResponse
+	(*FindAppendsRequest)(nil),         // 11: vipkv.node.v1.FindAppendsRequest
+	(*FindAppendsResponse)(nil),        // 12: vipkv.node.v1.FindAppendsResponse
+	(*SettleRequest)(nil),              // 13: vipkv.node.v1.SettleRequest
+	(*SettleResponse)(nil),             // 14: vipkv.node.v1.SettleResponse
+	(*ForgetRequest)(nil),              // 15: vipkv.node.v1.ForgetRequest
+	(*KeepAliveRequest)(nil),           // 16: vipkv.node.v1.KeepAliveRequest
+	(*KeepAliveResponse)(nil),          // 17: vipkv.node.v1.KeepAliveResponse
+	(*PushRequest)(nil),                // 18: vipkv.node.v1.PushRequest
+	(*PushResponse)(nil),               // 19: vipkv.node.v1.PushResponse
+	(*LockOwnerRequest)(nil),           // 20: vipkv.node.v1.LockOwnerRequest
+	(*LockOwnerResponse)(nil),          // 21: vipkv.node.v1.LockOwnerResponse
+	(*TurnRequest)(nil),                // 22: vipkv.node.v1.TurnRequest
+	(*EraseTenantRequest)(nil),         // 23: vipkv.node.v1.EraseTenantRequest
+	(*EraseHistoryRequest)(nil),        // 24: vipkv.node.v1.EraseHistoryRequest
+	(*EraseResponse)(nil),              // 25: vipkv.node.v1.EraseResponse
+	(*CheckRequest)(nil),               // 26: vipkv.node.v1.CheckRequest
+	(*CheckResponse)(nil),              // 27: vipkv.node.v1.CheckResponse
+	(*AdminRangeRequest)(nil),          // 28: vipkv.node.v1.AdminRangeRequest
+	(*ChangeReplicasStep)(nil),         // 29: vipkv.node.v1.ChangeReplicasStep
+	(*JointStep)(nil),                  // 30: vipkv.node.v1.JointStep
+	(*TransferLeaderStep)(nil),         // 31: vipkv.node.v1.TransferLeaderStep
+	(*SplitStep)(nil),                  // 32: vipkv.node.v1.SplitStep
+	(*MergeStep)(nil),                  // 33: vipkv.node.v1.MergeStep
+	(*AdminRangeResponse)(nil),         // 34: vipkv.node.v1.AdminRangeResponse
+	(*NodeInfo)(nil),                   // 35: vipkv.node.v1.NodeInfo
+	(*RootKey)(nil),                    // 36: vipkv.node.v1.RootKey
+	(*StoreInfo)(nil),                  // 37: vipkv.node.v1.StoreInfo
+	(*JoinRequest)(nil),                // 38: vipkv.node.v1.JoinRequest
+	(*SignedRequest)(nil),              // 39: vipkv.node.v1.SignedRequest
+	(*SignedResponse)(nil),             // 40: vipkv.node.v1.SignedResponse
+	(*JoinResponse)(nil),               // 41: vipkv.node.v1.JoinResponse
+	(*RangeHeartbeat)(nil),             // 42: vipkv.node.v1.RangeHeartbeat
+	(*ReplicaProgress)(nil),            // 43: vipkv.node.v1.ReplicaProgress
+	(*HeartbeatRequest)(nil),           // 44: vipkv.node.v1.HeartbeatRequest
+	(*Pace)(nil),                       // 45: vipkv.node.v1.Pace
+	(*OrphanReplica)(nil),              // 46: vipkv.node.v1.OrphanReplica
+	(*HeartbeatResponse)(nil),          // 47: vipkv.node.v1.HeartbeatResponse
+	(*Standing)(nil),                   // 48: vipkv.node.v1.Standing
+	(*ClusterHealth)(nil),              // 49: vipkv.node.v1.ClusterHealth
+	(*MemberState)(nil),                // 50: vipkv.node.v1.MemberState
+	(*TimestampsRequest)(nil),          // 51: vipkv.node.v1.TimestampsRequest
+	(*TimestampsResponse)(nil),         // 52: vipkv.node.v1.TimestampsResponse
+	(*LookupRequest)(nil),              // 53: vipkv.node.v1.LookupRequest
+	(*RangeLocation)(nil),              // 54: vipkv.node.v1.RangeLocation
+	(*LookupResponse)(nil),             // 55: vipkv.node.v1.LookupResponse
+	(*AllocateIdsRequest)(nil),         // 56: vipkv.node.v1.AllocateIdsRequest
+	(*AllocateIdsResponse)(nil),        // 57: vipkv.node.v1.AllocateIdsResponse
+	(*ClusterViewRequest)(nil),         // 58: vipkv.node.v1.ClusterViewRequest
+	(*StoreStatus)(nil),                // 59: vipkv.node.v1.StoreStatus
+	(*RangeStatus)(nil),                // 60: vipkv.node.v1.RangeStatus
+	(*ClusterViewResponse)(nil),        // 61: vipkv.node.v1.ClusterViewResponse
+	(*ServerCertificateRequest)(nil),   // 62: vipkv.node.v1.ServerCertificateRequest
+	(*ServerCertificateResponse)(nil),  // 63: vipkv.node.v1.ServerCertificateResponse
+	(*ScatterRangeRequest)(nil),        // 64: vipkv.node.v1.ScatterRangeRequest
+	(*ScatterRangeResponse)(nil),       // 65: vipkv.node.v1.ScatterRangeResponse
+	(*ForgetRequest_Transaction)(nil),  // 66: vipkv.node.v1.ForgetRequest.Transaction
+	nil,                                // 67: vipkv.node.v1.NodeInfo.LocalityEntry
+	nil,                                // 68: vipkv.node.v1.NodeInfo.PinsEntry
+	nil,                                // 69: vipkv.node.v1.NodeInfo.StartedWithEntry
+	(*v1.CommitRequest)(nil),           // 70: vipkv.v1.CommitRequest
+	(*v1.SetMembersRequest)(nil),       // 71: vipkv.v1.SetMembersRequest
+	(*v1.MemberCondition)(nil),         // 72: vipkv.v1.MemberCondition
+	(*v1.AppendResponse)(nil),          // 73: vipkv.v1.AppendResponse
+	(*v1.AppendRequest)(nil),           // 74: vipkv.v1.AppendRequest
+	(*v1.LockWait)(nil),                // 75: vipkv.v1.LockWait
+	(*v1.Turn)(nil),                    // 76: vipkv.v1.Turn
+	(*v1.Condition)(nil),               // 77: vipkv.v1.Condition
+	(*v1.Unchanged)(nil),               // 78: vipkv.v1.Unchanged
+	(*Epoch)(nil),                      // 79: vipkv.node.v1.Epoch
+	(Border)(0),                        // 80: vipkv.node.v1.Border
+	(*Descriptor)(nil),                 // 81: vipkv.node.v1.Descriptor
+	(*VersionRecord)(nil),              // 82: vipkv.node.v1.VersionRecord
+	(*SettingsRecord)(nil),             // 83: vipkv.node.v1.SettingsRecord
+	(*LoadReport)(nil),                 // 84: vipkv.node.v1.LoadReport
+	(*v1.Overload)(nil),                // 85: vipkv.v1.Overload
+	(*v1.WorkProgress)(nil),            // 86: vipkv.v1.WorkProgress
+	(*VersionReport)(nil),              // 87: vipkv.node.v1.VersionReport
+	(*v1.CapacityResponse)(nil),        // 88: vipkv.v1.CapacityResponse
+	(*ExclusivePool)(nil),              // 89: vipkv.node.v1.ExclusivePool
+	(*v1.Survival)(nil),                // 90: vipkv.v1.Survival
+	(v1.NodeState)(0),                  // 91: vipkv.v1.NodeState
+	(*v1.Problem)(nil),                 // 92: vipkv.v1.Problem
+	(*RaftBatch)(nil),                  // 93: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),              // 94: vipkv.node.v1.SnapshotChunk
+	(*PollRequest)(nil),                // 95: vipkv.node.v1.PollRequest
+	(*VacateRequest)(nil),              // 96: vipkv.node.v1.VacateRequest
+	(*v1.CorrectClockRequest)(nil),     // 97: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),       // 98: vipkv.v1.RemoveNodeRequest
+	(*v1.MergeRangeRequest)(nil),       // 99: vipkv.v1.MergeRangeRequest
+	(*v1.DrainNodeRequest)(nil),        // 100: vipkv.v1.DrainNodeRequest
+	(*v1.TopRangesRequest)(nil),        // 101: vipkv.v1.TopRangesRequest
+	(*v1.CapacityRequest)(nil),         // 102: vipkv.v1.CapacityRequest
+	(*PolicyRecord)(nil),               // 103: vipkv.node.v1.PolicyRecord
+	(*CheckReservationRequest)(nil),    // 104: vipkv.node.v1.CheckReservationRequest
+	(*PlacementOfRequest)(nil),         // 105: vipkv.node.v1.PlacementOfRequest
+	(*v1.DecommissionNodeRequest)(nil), // 106: vipkv.v1.DecommissionNodeRequest
+	(*v1.GetDecommissionRequest)(nil),  // 107: vipkv.v1.GetDecommissionRequest
+	(*v1.MarkNodeDeadRequest)(nil),     // 108: vipkv.v1.MarkNodeDeadRequest
+	(*v1.ListOperatorsRequest)(nil),    // 109: vipkv.v1.ListOperatorsRequest
+	(*v1.CancelOperatorRequest)(nil),   // 110: vipkv.v1.CancelOperatorRequest
+	(*v1.MoveReplicaRequest)(nil),      // 111: vipkv.v1.MoveReplicaRequest
+	(*v1.UpgradeStatusRequest)(nil),    // 112: vipkv.v1.UpgradeStatusRequest
+	(*v1.FinishUpgradeRequest)(nil),    // 113: vipkv.v1.FinishUpgradeRequest
+	(*UseReport)(nil),                  // 114: vipkv.node.v1.UseReport
+	(*UseViewRequest)(nil),             // 115: vipkv.node.v1.UseViewRequest
+	(*v1.ListSettingsRequest)(nil),     // 116: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),   // 117: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),           // 118: vipkv.node.v1.SnapshotResponse
+	(*PollResponse)(nil),               // 119: vipkv.node.v1.PollResponse
+	(*VacateResponse)(nil),             // 120: vipkv.node.v1.VacateResponse
+	(*v1.CorrectClockResponse)(nil),    // 121: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),      // 122: vipkv.v1.RemoveNodeResponse
+	(*v1.MergeRangeResponse)(nil),      // 123: vipkv.v1.MergeRangeResponse
+	(*v1.DrainNodeResponse)(nil),       // 124: vipkv.v1.DrainNodeResponse
+	(*v1.TopRangesResponse)(nil),       // 125: vipkv.v1.TopRangesResponse
+	(*PlacementOfResponse)(nil),        // 126: vipkv.node.v1.PlacementOfResponse
+	(*CheckReservationResponse)(nil),   // 127: vipkv.node.v1.CheckReservationResponse
+	(*v1.Decommission)(nil),            // 128: vipkv.v1.Decommission
+	(*v1.MarkNodeDeadResponse)(nil),    // 129: vipkv.v1.MarkNodeDeadResponse
+	(*v1.ListOperatorsResponse)(nil),   // 130: vipkv.v1.ListOperatorsResponse
+	(*v1.Operator)(nil),                // 131: vipkv.v1.Operator
+	(*v1.MoveReplicaResponse)(nil),     // 132: vipkv.v1.MoveReplicaResponse
+	(*v1.Upgrade)(nil),                 // 133: vipkv.v1.Upgrade
+	(*UseAnswer)(nil),                  // 134: vipkv.node.v1.UseAnswer
+	(*UseView)(nil),                    // 135: vipkv.node.v1.UseView
+	(*v1.Settings)(nil),                // 136: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
-	3,   // 0: vipkv.node.v1.ExecuteAllRequest.commands:type_name -> vipkv.node.v1.ExecuteRequest
-	4,   // 1: vipkv.node.v1.ExecuteAllResponse.answers:type_name -> vipkv.node.v1.ExecuteResponse
-	69,  // 2: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
-	70,  // 3: vipkv.node.v1.PrewriteRequest.members:type_name -> vipkv.v1.SetMembersRequest
-	71,  // 4: vipkv.node.v1.PrewriteRequest.member_conditions:type_name -> vipkv.v1.MemberCondition
-	72,  // 5: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
-	73,  // 6: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
-	72,  // 7: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
-	0,   // 8: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
-	65,  // 9: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
-	74,  // 10: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
-	74,  // 11: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
-	1,   // 12: vipkv.node.v1.TurnRequest.step:type_name -> vipkv.node.v1.TurnRequest.Step
-	75,  // 13: vipkv.node.v1.TurnRequest.part:type_name -> vipkv.v1.Turn
-	76,  // 14: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
-	77,  // 15: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	78,  // 16: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
-	28,  // 17: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
-	30,  // 18: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
-	31,  // 19: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
-	32,  // 20: vipkv.node.v1.AdminRangeRequest.merge:type_name -> vipkv.node.v1.MergeStep
-	29,  // 21: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
-	79,  // 22: vipkv.node.v1.SplitStep.border:type_name -> vipkv.node.v1.Border
-	80,  // 23: vipkv.node.v1.MergeStep.right:type_name -> vipkv.node.v1.Descriptor
-	80,  // 24: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
-	66,  // 25: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
-	35,  // 26: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
-	67,  // 27: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
-	68,  // 28: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
-	34,  // 29: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	34,  // 30: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	81,  // 31: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	82,  // 32: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	80,  // 33: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
-	42,  // 34: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
-	34,  // 35: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	36,  // 36: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
-	41,  // 37: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
-	45,  // 38: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
-	83,  // 39: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
-	84,  // 40: vipkv.node.v1.HeartbeatRequest.overload:type_name -> vipkv.v1.Overload
-	44,  // 41: vipkv.node.v1.HeartbeatRequest.pace:type_name -> vipkv.node.v1.Pace
-	85,  // 42: vipkv.node.v1.HeartbeatRequest.scrub:type_name -> vipkv.v1.WorkProgress
-	86,  // 43: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
-	34,  // 44: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	45,  // 45: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
-	27,  // 46: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
-	49,  // 47: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
-	48,  // 48: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	47,  // 49: vipkv.node.v1.HeartbeatResponse.standing:type_name -> vipkv.node.v1.Standing
-	87,  // 50: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
-	88,  // 51: vipkv.node.v1.HeartbeatResponse.exclusive:type_name -> vipkv.node.v1.ExclusivePool
-	81,  // 52: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	82,  // 53: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	89,  // 54: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
-	80,  // 55: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
-	53,  // 56: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
-	34,  // 57: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	36,  // 58: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
-	34,  // 59: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
-	90,  // 60: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
-	84,  // 61: vipkv.node.v1.StoreStatus.overload:type_name -> vipkv.v1.Overload
-	85,  // 62: vipkv.node.v1.StoreStatus.scrub:type_name -> vipkv.v1.WorkProgress
-	41,  // 63: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
-	58,  // 64: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
-	59,  // 65: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	91,  // 66: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
-	48,  // 67: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	92,  // 68: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	93,  // 69: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
-	3,   // 70: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
-	5,   // 71: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
-	94,  // 72: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
-	27,  // 73: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	95,  // 74: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
-	37,  // 75: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	43,  // 76: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	38,  // 77: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
-	50,  // 78: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	52,  // 79: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	55,  // 80: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	57,  // 81: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	61,  // 82: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	96,  // 83: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	97,  // 84: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	98,  // 85: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	99,  // 86: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	100, // 87: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	101, // 88: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
-	102, // 89: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
-	103, // 90: vipkv.node.v1.Placement.CheckReservation:input_type -> vipkv.node.v1.CheckReservationRequest
-	104, // 91: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
-	105, // 92: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	106, // 93: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	107, // 94: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	108, // 95: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	109, // 96: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	110, // 97: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	63,  // 98: vipkv.node.v1.Placement.ScatterRange:input_type -> vipkv.node.v1.ScatterRangeRequest
-	111, // 99: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	112, // 100: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	113, // 101: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
-	114, // 102: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
-	115, // 103: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	116, // 104: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	2,   // 105: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	117, // 106: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	4,   // 107: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	6,   // 108: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
-	118, // 109: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
-	33,  // 110: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	119, // 111: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
-	40,  // 112: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	46,  // 113: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	39,  // 114: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
-	51,  // 115: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	54,  // 116: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	56,  // 117: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	60,  // 118: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	62,  // 119: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	120, // 120: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	121, // 121: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	122, // 122: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	123, // 123: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	124, // 124: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	87,  // 125: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
-	125, // 126: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
-	126, // 127: vipkv.node.v1.Placement.CheckReservation:output_type -> vipkv.node.v1.CheckReservationResponse
-	125, // 128: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
-	127, // 129: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
-	127, // 130: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
-	128, // 131: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	129, // 132: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	130, // 133: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
-	131, // 134: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	64,  // 135: vipkv.node.v1.Placement.ScatterRange:output_type -> vipkv.node.v1.ScatterRangeResponse
-	132, // 136: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	132, // 137: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	133, // 138: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
-	134, // 139: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
-	135, // 140: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
-	135, // 141: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
-	105, // [105:142] is the sub-list for method output_type
-	68,  // [68:105] is the sub-list for method input_type
-	68,  // [68:68] is the sub-list for extension type_name
-	68,  // [68:68] is the sub-list for extension extendee
-	0,   // [0:68] is the sub-list for field type_name
+	5,   // 0: vipkv.node.v1.ExecuteRequest.followers:type_name -> vipkv.node.v1.NamedMessage
+	5,   // 1: vipkv.node.v1.ExecuteResponse.followers:type_name -> vipkv.node.v1.NamedMessage
+	3,   // 2: vipkv.node.v1.ExecuteAllRequest.commands:type_name -> vipkv.node.v1.ExecuteRequest
+	4,   // 3: vipkv.node.v1.ExecuteAllResponse.answers:type_name -> vipkv.node.v1.ExecuteResponse
+	70,  // 4: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
+	71,  // 5: vipkv.node.v1.PrewriteRequest.members:type_name -> vipkv.v1.SetMembersRequest
+	72,  // 6: vipkv.node.v1.PrewriteRequest.member_conditions:type_name -> vipkv.v1.MemberCondition
+	73,  // 7: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
+	74,  // 8: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
+	73,  // 9: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
+	0,   // 10: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
+	66,  // 11: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
+	75,  // 12: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
+	75,  // 13: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
+	1,   // 14: vipkv.node.v1.TurnRequest.step:type_name -> vipkv.node.v1.TurnRequest.Step
+	76,  // 15: vipkv.node.v1.TurnRequest.part:type_name -> vipkv.v1.Turn
+	77,  // 16: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
+	78,  // 17: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	79,  // 18: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
+	29,  // 19: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
+	31,  // 20: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
+	32,  // 21: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
+	33,  // 22: vipkv.node.v1.AdminRangeRequest.merge:type_name -> vipkv.node.v1.MergeStep
+	30,  // 23: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
+	80,  // 24: vipkv.node.v1.SplitStep.border:type_name -> vipkv.node.v1.Border
+	81,  // 25: vipkv.node.v1.MergeStep.right:type_name -> vipkv.node.v1.Descriptor
+	81,  // 26: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
+	67,  // 27: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
+	36,  // 28: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
+	68,  // 29: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
+	69,  // 30: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
+	35,  // 31: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	35,  // 32: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	82,  // 33: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	83,  // 34: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	81,  // 35: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
+	43,  // 36: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
+	35,  // 37: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	37,  // 38: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
+	42,  // 39: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
+	46,  // 40: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
+	84,  // 41: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
+	85,  // 42: vipkv.node.v1.HeartbeatRequest.overload:type_name -> vipkv.v1.Overload
+	45,  // 43: vipkv.node.v1.HeartbeatRequest.pace:type_name -> vipkv.node.v1.Pace
+	86,  // 44: vipkv.node.v1.HeartbeatRequest.scrub:type_name -> vipkv.v1.WorkProgress
+	87,  // 45: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
+	35,  // 46: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	46,  // 47: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
+	28,  // 48: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
+	50,  // 49: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
+	49,  // 50: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	48,  // 51: vipkv.node.v1.HeartbeatResponse.standing:type_name -> vipkv.node.v1.Standing
+	88,  // 52: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
+	89,  // 53: vipkv.node.v1.HeartbeatResponse.exclusive:type_name -> vipkv.node.v1.ExclusivePool
+	82,  // 54: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	83,  // 55: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	90,  // 56: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
+	81,  // 57: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
+	54,  // 58: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
+	35,  // 59: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	37,  // 60: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
+	35,  // 61: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
+	91,  // 62: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
+	85,  // 63: vipkv.node.v1.StoreStatus.overload:type_name -> vipkv.v1.Overload
+	86,  // 64: vipkv.node.v1.StoreStatus.scrub:type_name -> vipkv.v1.WorkProgress
+	42,  // 65: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
+	59,  // 66: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
+	60,  // 67: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
+	92,  // 68: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
+	49,  // 69: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	93,  // 70: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	94,  // 71: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	3,   // 72: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
+	6,   // 73: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
+	95,  // 74: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
+	28,  // 75: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
+	96,  // 76: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
+	38,  // 77: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
+	44,  // 78: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	39,  // 79: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
+	51,  // 80: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	53,  // 81: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	56,  // 82: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	58,  // 83: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	62,  // 84: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	97,  // 85: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	98,  // 86: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	99,  // 87: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	100, // 88: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	101, // 89: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	102, // 90: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
+	103, // 91: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
+	104, // 92: vipkv.node.v1.Placement.CheckReservation:input_type -> vipkv.node.v1.CheckReservationRequest
+	105, // 93: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
+	106, // 94: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	107, // 95: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	108, // 96: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	109, // 97: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	110, // 98: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	111, // 99: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	64,  // 100: vipkv.node.v1.Placement.ScatterRange:input_type -> vipkv.node.v1.ScatterRangeRequest
+	112, // 101: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	113, // 102: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	114, // 103: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
+	115, // 104: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
+	116, // 105: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	117, // 106: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	2,   // 107: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	118, // 108: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	4,   // 109: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	7,   // 110: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
+	119, // 111: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
+	34,  // 112: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	120, // 113: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
+	41,  // 114: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	47,  // 115: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	40,  // 116: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
+	52,  // 117: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	55,  // 118: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	57,  // 119: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	61,  // 120: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	63,  // 121: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	121, // 122: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	122, // 123: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	123, // 124: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	124, // 125: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	125, // 126: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	88,  // 127: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
+	126, // 128: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
+	127, // 129: vipkv.node.v1.Placement.CheckReservation:output_type -> vipkv.node.v1.CheckReservationResponse
+	126, // 130: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
+	128, // 131: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
+	128, // 132: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
+	129, // 133: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	130, // 134: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	131, // 135: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
+	132, // 136: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	65,  // 137: vipkv.node.v1.Placement.ScatterRange:output_type -> vipkv.node.v1.ScatterRangeResponse
+	133, // 138: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	133, // 139: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	134, // 140: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
+	135, // 141: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
+	136, // 142: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	136, // 143: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	107, // [107:144] is the sub-list for method output_type
+	70,  // [70:107] is the sub-list for method input_type
+	70,  // [70:70] is the sub-list for extension type_name
+	70,  // [70:70] is the sub-list for extension extendee
+	0,   // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_node_proto_init() }
@@ -5388,20 +5475,20 @@ func file_vipkv_node_v1_node_proto_init() {
 	file_vipkv_node_v1_raftstore_proto_init()
 	file_vipkv_node_v1_round_proto_init()
 	file_vipkv_node_v1_version_proto_init()
-	file_vipkv_node_v1_node_proto_msgTypes[25].OneofWrappers = []any{
+	file_vipkv_node_v1_node_proto_msgTypes[26].OneofWrappers = []any{
 		(*AdminRangeRequest_Change)(nil),
 		(*AdminRangeRequest_Transfer)(nil),
 		(*AdminRangeRequest_Split)(nil),
 		(*AdminRangeRequest_Merge)(nil),
 	}
-	file_vipkv_node_v1_node_proto_msgTypes[44].OneofWrappers = []any{}
+	file_vipkv_node_v1_node_proto_msgTypes[45].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_node_proto_rawDesc), len(file_vipkv_node_v1_node_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   67,
+			NumMessages:   68,
 			NumExtensions: 0,
 			NumServices:   3,
 		},
