@@ -73,6 +73,7 @@ class Proxy:
         self.accepted = 0
         self.dropping = False  # pass requests on, but no answers
         self.sent = []  # what the client has sent on each connection
+        self.packets = 0  # from the client; each round trip needs at least one
         self.bytes_per_second = 0  # limits the answers on each connection, unless it is 0
         self.received_bytes = 0
         self._sockets = []
@@ -111,6 +112,7 @@ class Proxy:
                     continue
                 if log is not None:
                     log += chunk
+                    self.packets += 1
                 else:
                     self.received_bytes += len(chunk)
                     if self.bytes_per_second:

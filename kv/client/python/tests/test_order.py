@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Awaitable
 from typing import Any
 
 import pytest
-from cluster import CREDENTIAL, DIR, ENDPOINTS, PATIENCE, leader, unique, until
+from cluster import CREDENTIAL, DIR, ENDPOINTS, PATIENCE, leader, open_pipe, unique, until
 from scripted import scripted_node
 
 import vipkv
@@ -73,6 +73,56 @@ def test_waiting_appends_share_requests_but_not_their_refusals_or_cancellations(
             assert [r.body async for r in db.streams.records(stream)] == [body for body in bodies for _ in range(2)]
             assert len({a.version for a in appended}) < 30
             assert not db._caller.order._lanes and not db.streams._appender._groups
+
+    asyncio.run(main())
+
+
+def test_waiting_sends_share_round_trips_and_each_has_its_own_result(proxy: Any) -> None:
+    room, bodies, between = unique("room"), numbers(1000), proxy()
+
+    async def main() -> None:
+        async with vipkv.aio.connect([between.endpoint], CREDENTIAL, timeout=PATIENCE, attempt_timeout=PATIENCE) as db:
+
+            def send(body: bytes, client_id: str = "") -> asyncio.Task[Any]:
+                return asyncio.create_task(db.conversations.send(room, "ada", vipkv.NewRecord(body, client_id=client_id or body.decode())))
+
+            await db.conversations.set_members(room, ["ada"], record="created")
+            good = [send(body) for body in bodies[:500]]
+            again, bad = send(b"7"), [send(b"another body", "8"), send(b"x", "x" * 300), send(bytes(2 << 20), "large")]
+            sent = await asyncio.gather(*good, *map(send, bodies[500:]))
+            assert [(s.seq, s.duplicate) for s in sent] == [(i + 2, False) for i in range(1000)]
+            assert ((await again).seq, (await again).duplicate) == (9, True)
+            assert await outcomes(*bad) == ["StreamConflictError", "TooLargeError", "TooLargeError"]
+            assert [r.body async for r in db.streams.records(room, after=1)] == bodies
+            assert between.packets < 500
+
+    asyncio.run(main())
+
+
+def test_writes_whose_answers_are_lost_take_effect_once_and_in_order(proxy: Any) -> None:
+    (room, stream, key), bodies, between = map(unique, ["room", "log", "zz"]), numbers(300), proxy()
+
+    async def main() -> None:
+        async with vipkv.aio.connect([between.endpoint], CREDENTIAL, timeout=PATIENCE, attempt_timeout=PATIENCE) as db:
+            await db.conversations.set_members(room, ["ada"], record="created")
+            await open_pipe(db)
+            between.dropping = True
+            writes = asyncio.gather(
+                *(db.conversations.send(room, "ada", body) for body in bodies),
+                *(
+                    db.streams.append_many([vipkv.Append(stream, b)]) if i % 2 else db.streams.append(stream, b)
+                    for i, b in enumerate(bodies)
+                ),
+                *(db.add(key, 1) if i % 3 else db.set_max(key, i) for i in range(300)),
+            )
+            async with vipkv.aio.connect(ENDPOINTS, CREDENTIAL, timeout=PATIENCE) as direct, asyncio.timeout(PATIENCE):
+                while (await direct.streams.head(room)).last_seq <= 20:
+                    await asyncio.sleep(0.025)
+            between.cut()
+            assert not [outcome for batch in await writes if isinstance(batch, list) for outcome in batch if isinstance(outcome, Exception)]
+            assert [r.body async for r in db.streams.records(room, after=1)] == bodies
+            assert [r.body async for r in db.streams.records(stream)] == bodies
+            assert (await db.get(key)).value == b"299"
 
     asyncio.run(main())
 

@@ -13,7 +13,8 @@ import * as errors from './errors.js'
 import type { Outcome, Turn } from './gate.js'
 import { KV, type LocateResponse } from './gen/vipkv/v1/kv_pb.js'
 import type { RequestId } from './gen/vipkv/v1/request_pb.js'
-import { type Target, targetsOf } from './order-targets.js'
+import { OrderedWrite } from './order-sequences.js'
+import { targetsOf } from './order-targets.js'
 import type { WriteOrder } from './order.js'
 import { type Node, type Pool, timeOf } from './pool.js'
 import type { RetryBudget } from './retry-budget.js'
@@ -73,6 +74,10 @@ export interface RunOptions {
   unordered?: boolean
   /** The part of the timeout that has passed in the wait for earlier writes. */
   spentMs?: number
+  /** The client has made the request id, or will. Default: the id is empty. */
+  ownId?: boolean
+  /** Describes the attempts that the write has made in a sequence. */
+  info?: CallInfo
 }
 
 export interface Attempt extends AnswerBounds {
@@ -130,10 +135,9 @@ class Progress {
   /** The budget of which the attempt in progress holds a token. */
   token: RetryBudget | undefined
   readonly began = performance.now()
-  readonly info = new CallInfo()
   #sendBy: number | undefined
 
-  constructor(public maybeDone: boolean, readonly ownId: boolean) {}
+  constructor(public maybeDone: boolean, readonly ownId: boolean, readonly info = new CallInfo()) {}
 
   /** Returns the time after which the call no longer waits for an overloaded node. A large request keeps half of its time. */
   sendBy({ bytes }: Operation<unknown>, { deadline }: Bounds): number {
@@ -194,12 +198,11 @@ export class Caller {
     return this.#bearer.writer
   }
 
-  /** Calls `write` after the earlier writes to its targets, with further options for its call. Nothing may be awaited before this. */
-  inOrder<T>(targets: Target[], signal: AbortSignal | undefined, write: (waited: RunOptions) => Promise<T>): Promise<T> {
-    const { order } = this
-    if (!order || targets.length === 0) return write({})
-    const start = this.startCall()
-    return order.run(order.enter(this.writer, targets), signal, (spentMs) => write({ start, spentMs }))
+  /** Returns the header for an attempt, unless that needs a wait for the credential. */
+  readyAuthorization(): string | undefined {
+    const header = this.#bearer.header()
+    if (typeof header !== 'string') return void header.catch(() => undefined) // the write's own attempt reports a failure
+    return this.settings.pinned && this.#bearer.authority !== this.pool.authority ? undefined : withGeneration(header, this.pool.primaries.of(header))
   }
 
   startCall(): CallStart {
@@ -220,9 +223,11 @@ export class Caller {
   async call<M extends DescMethod>(method: M, init: MessageInitShape<M['input']>, options: RunOptions): Promise<MessageShape<M['output']>> {
     const request: Message & { requestId?: RequestId, append?: { requestId?: RequestId } } = create(method.input, init)
     const reads = options.harmless ?? method.idempotency === MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS
-    const send = (attempt: Attempt) => invoke(attempt, method, request, Boolean(options.waitMs)), bytes = () => reads ? 0 : toBinary(method.input, request).length
-    const response = await this.inOrder(reads || options.unordered ? [] : targetsOf(request), options.signal,
-      (waited) => this.run({ ...options, ...waited, write: reads ? undefined : request, id: (request.append ?? request).requestId, bytes, send }))
+    const { order } = this, id = (request.append ?? request).requestId, targets = !order || reads || options.unordered ? [] : targetsOf(request)
+    const ordered = order && targets.length > 0 ? new OrderedWrite(this, order, targets, method, request, id, options.signal) : undefined
+    const send = (attempt: Attempt) => ordered?.lead(attempt, request) ?? invoke(attempt, method, request, Boolean(options.waitMs))
+    const op = { ...options, write: reads ? undefined : request, id, bytes: () => reads ? 0 : toBinary(method.input, request).length, send }
+    const response = await (ordered?.run(async (waited, answer) => answer ?? this.run({ ...op, ...waited })) ?? this.run(op))
     // The version of a duplicate or of a number may be old.
     const { version, duplicate, value } = response as { version?: bigint, duplicate?: boolean, value?: unknown }
     if (duplicate === false && version && value === undefined) this.pool.clock.observe(timeOf(version))
@@ -233,7 +238,7 @@ export class Caller {
   async run<T>(op: Operation<T>): Promise<T> {
     const extraMs = (op.extraMs ?? 0) + Math.min(op.waitMs ?? 0, 60_000)
     const bounds = { deadline: performance.now() + this.settings.timeoutMs + extraMs - (op.spentMs ?? 0), signal: op.signal }
-    const p = new Progress(op.resumed ?? false, op.id?.id.length === 0)
+    const p = new Progress(op.resumed ?? false, op.ownId ?? op.id?.id.length === 0, op.info)
     if (op.id && !op.resumed) op.id.generation = (op.start ?? this.startCall()).generation
     for (;;) {
       try {

@@ -1,10 +1,9 @@
-// With one request in flight, a stream would take only one append for each round trip. So appends that wait are sent together.
-import { create, type MessageInitShape } from '@bufbuild/protobuf'
+// Appends that wait and cannot have different outcomes become one request. That costs less than a sequence, and needs no pipe.
+import { create, type Message, type MessageInitShape } from '@bufbuild/protobuf'
 import type { Caller } from './caller.js'
 import { withCallersStack } from './errors.js'
 import { type AppendRequest, AppendRequestSchema, type AppendResponse, Streams } from './gen/vipkv/v1/streams_pb.js'
 import { streamTarget } from './order-targets.js'
-import type { Place } from './order.js'
 
 /** A group stays far below the limits of a request, and fits on a pipe. */
 const recordsMax = 100, bytesMax = 28 << 10
@@ -18,7 +17,7 @@ interface Group {
 
 /** Makes the appends of one credential. */
 export class Appender {
-  readonly #groups = new WeakMap<Place, Group>()
+  readonly #groups = new WeakMap<Message, Group>()
 
   constructor(private readonly caller: Caller) {}
 
@@ -27,13 +26,11 @@ export class Appender {
     if (!order || signal || !isPlain(request)) return caller.call(Streams.method.append, request, { signal })
     const target = streamTarget(request), last = order.last(caller.writer, target)
     const open = last && last.blocked > 0 && performance.now() - last.began < openShare * order.timeoutMs
-    let group = open ? this.#groups.get(last) : undefined
+    let group = open && last.follower && !last.follower.sent ? this.#groups.get(last.follower.request) : undefined
     if (group && fits([...group.request.records, ...request.records])) {
       group.request.records.push(...request.records)
     } else {
-      const start = caller.startCall(), place = order.enter(caller.writer, [target])
-      const answer = order.run(place, undefined, (spentMs) => caller.call(Streams.method.append, request, { start, spentMs, unordered: true }))
-      this.#groups.set(place, group = { request, answer })
+      this.#groups.set(request, group = { request, answer: caller.call(Streams.method.append, request, {}) })
     }
     const end = group.request.records.length
     try {

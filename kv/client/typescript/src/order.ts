@@ -1,6 +1,9 @@
 // Keeps writes to one target in the order in which the application began them. A node runs calls side by side, and a retry
-// may go to another node, so a write is sent only when the earlier ones to its targets have ended.
+// may go to another node, so a write makes its own attempts only when the earlier ones to its targets have ended. Before that,
+// it may follow one of them in a sequence (order-sequences.ts).
+import type { Message } from '@bufbuild/protobuf'
 import { AmbiguousError, ThrottledError, TimeoutError, VipkvError } from './errors.js'
+import type { Sequence } from './order-sequences.js'
 import type { Target } from './order-targets.js'
 import { Queue } from './queue.js'
 import { classify } from './retry.js'
@@ -10,6 +13,17 @@ import { within } from './wait.js'
 const waitingMax = 100_000
 /** A write with less time left, or less than a quarter of its timeout, is not sent. It would probably end in doubt. */
 const sendMarginMs = 1000
+/** The followers of a failed write were sent in vain. So their number halves with a failure, and grows by a share of each success. */
+const followersAtFirst = 64, followersMax = 256, followersGrowth = 0.25
+
+/** A waiting write. */
+export interface Follower {
+  readonly request: Message
+  /** It has been part of a sequence. */
+  readonly sent: boolean
+  /** Adds the write to a sequence, or returns false. */
+  follow(sequence: Sequence): boolean
+}
 
 /** One write, or consecutive ones that commute and so run together. */
 interface Stage {
@@ -29,6 +43,8 @@ class Lane {
   rushed = false
   /** When a batch last gave this target up, while others of its targets answered. */
   givenUpAt = -Infinity
+  /** How many writes may follow the next one in a sequence. */
+  followers = followersAtFirst
 
   constructor(readonly name: string) {}
 }
@@ -40,6 +56,21 @@ export class Place {
   /** The number of lanes in which it is not yet first. */
   blocked = 0
   wake: (() => void) | undefined
+  follower: Follower | undefined
+
+  /** Other writes wait for this one. */
+  get followed(): boolean {
+    return [...this.stages].some(([lane, stage]) => lane.stages.newest !== stage)
+  }
+
+  lengthenSequences(): void {
+    for (const lane of this.stages.keys()) lane.followers = Math.min(lane.followers + followersGrowth, followersMax)
+  }
+
+  /** Notes that a sequence of this length has failed. */
+  shortenSequences(length: number): void {
+    for (const lane of this.stages.keys()) lane.followers = Math.max(2, Math.min(lane.followers, length) / 2)
+  }
 }
 
 /** The order of all clients from one call of `connect`. */
@@ -73,6 +104,12 @@ export class WriteOrder {
   last(writer: string, target: Target): Place | undefined {
     const [place] = this.#lanes.get(laneName(writer, target))?.stages.newest?.places ?? []
     return place
+  }
+
+  /** Passes the writes that can follow a running one in a sequence to `take`, in their order, until that returns false. */
+  takeFollowers(first: Place, take: (follower: Follower) => boolean): void {
+    const taken = new Set([first]), max = [...first.stages.keys()].reduce((n, lane) => Math.min(n, lane.followers), followersMax)
+    for (let next = nextAfter(first, taken); next?.follower && taken.size <= max && take(next.follower); next = nextAfter(next, taken)) taken.add(next)
   }
 
   /** Records that the batch in progress got no final answer for one of its targets. */
@@ -132,6 +169,28 @@ export class WriteOrder {
       if (first && first !== before) for (const next of first.places) if (--next.blocked === 0) next.wake?.()
     }
   }
+}
+
+/**
+ * Returns a write that waits only for those in `taken`. It shares a target with `last`, since a sequence must not make a write
+ * wait for one that does not concern it.
+ */
+function nextAfter(last: Place, taken: Set<Place>): Place | undefined {
+  const tried = new Set<Place>()
+  for (const [lane, stage] of last.stages) {
+    // The others of its own stage come first. Those with further targets may have to wait for other ranges.
+    const sibling = stage === lane.stages.oldest ? undefined : firstOutside(stage, taken)
+    const next = sibling ?? firstOutside(lane.stages.after(stage), taken)
+    if (!next || tried.has(next) || sibling && sibling.stages.size + last.stages.size > 2) continue
+    if ([...next.stages].every(([{ stages }, own]) => !firstOutside(stages.before(own), taken))) return next
+    tried.add(next)
+  }
+  return undefined
+}
+
+function firstOutside(stage: Stage | undefined, taken: Set<Place>): Place | undefined {
+  for (const place of stage?.places ?? []) if (!taken.has(place)) return place
+  return undefined
 }
 
 export function notSent(): TimeoutError {

@@ -23,6 +23,7 @@ interface Call {
   authorization: string
   info: AttemptInfo | undefined
   deadline: number
+  position: number
   sent: boolean
   parts: Uint8Array[]
   resolve(response: Uint8Array): void
@@ -44,6 +45,8 @@ export class Pipe {
   #unsent: Call[] = []
   #cancelled: bigint[] = []
   #lastId = 0n
+  /** How many calls the node wants in progress with a sequence; 0 until it has said that it keeps their order. */
+  #sequenceCallsMax = 0
   #lastFlush = performance.now()
   readonly #stream: Duplex<MessageInitShape<typeof CallsSchema>>
   readonly #idle: NodeJS.Timeout
@@ -64,10 +67,17 @@ export class Pipe {
     return this.#state === 'open' && this.#calls.size < callsMax && request.length <= requestBytesMax
   }
 
-  call(method: string, request: Uint8Array, authorization: string, bounds: AnswerBounds): Promise<Uint8Array> {
+  /** How many calls may be added as a sequence. */
+  get sequenceRoom(): number {
+    return this.#sequenceCallsMax - this.#calls.size
+  }
+
+  /** A call with a position in a sequence is sent even if it is given up, or the next one would seem to follow another call. */
+  call(method: string, request: Uint8Array, authorization: string, bounds: AnswerBounds, position = 0): Promise<Uint8Array> {
     const extended = () => this.connection.arrivingUntil(bounds)
     return within({ deadline: bounds.deadline, signal: bounds.signal, extended }, (resolve, reject) => {
-      const call: Call = { id: ++this.#lastId, method, request, authorization, info: bounds.info, deadline: bounds.deadline, sent: false, parts: [], resolve, reject }
+      const { info, deadline } = bounds
+      const call: Call = { id: ++this.#lastId, method, request, authorization, info, deadline, position, sent: position > 0, parts: [], resolve, reject }
       this.#schedule()
       this.#calls.set(call.id, call)
       this.#unsent.push(call)
@@ -99,16 +109,17 @@ export class Pipe {
       bytes = 0
     }
     for (const call of unsent) {
-      const { id, method, request, authorization } = call
+      const { id, method, request, authorization, position } = call
       call.sent = true
-      calls.push({ id, method, request, authorization, timeoutMs: Math.max(1, Math.ceil(call.deadline - now)), unsent: this.gate.takeUnsent(authorization), ...call.info })
+      calls.push({ id, method, request, authorization, position, timeoutMs: Math.max(1, Math.ceil(call.deadline - now)), unsent: this.gate.takeUnsent(authorization), ...call.info })
       if ((bytes += request.length + authorization.length) >= batchBytes) write()
     }
     if (calls.length > 0) write()
     this.#finishClosing()
   }
 
-  #receive({ answers, closing, window }: Answers): void {
+  #receive({ answers, closing, window, sequences }: Answers): void {
+    this.#sequenceCallsMax = sequences ? Math.min(window || callsMax, callsMax) : 0
     this.gate.advise(this.connection, window)
     this.connection.received(answers.reduce((bytes, { response }) => bytes + response.length, 0))
     for (const { id, response, more, status, generation } of answers) {

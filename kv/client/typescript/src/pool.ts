@@ -154,6 +154,10 @@ export class Node {
     throw failure
   }
 
+  pipeOf(connection: Connection): Pipe | undefined {
+    return this.#pipes.get(connection)
+  }
+
   /** Makes a call on the pipe if that accepts it. A call that waits at the node would take a place there for too long. */
   call(connection: Connection, path: string, request: Uint8Array, authorization: string, bounds: AnswerBounds, waits: boolean): Promise<Uint8Array> {
     if (waits) return connection.unary(path, request, authorization, bounds)

@@ -22,6 +22,15 @@ export class Queue<T> {
     return this.#newest?.value
   }
 
+  /** Returns the value that was added next after one that is in the queue. */
+  after(value: T): T | undefined {
+    return this.#links.get(value)?.newer?.value
+  }
+
+  before(value: T): T | undefined {
+    return this.#links.get(value)?.older?.value
+  }
+
   /** Adds a value that is not in the queue. */
   push(value: T): void {
     const link: Link<T> = { value, older: this.#newest, newer: undefined }

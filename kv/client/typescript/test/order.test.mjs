@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import * as v from 'vipkv'
-import { all, dir, leader, open, openAt, patienceMs, texts, unique, until } from './cluster.mjs'
+import { all, demo, dir, leader, open, openAt, patienceMs, Proxy, texts, unique, until } from './cluster.mjs'
 import { scriptedNode } from './scripted.mjs'
 
 const numbers = (length) => Array.from({ length }, (_, i) => String(i))
@@ -42,6 +42,57 @@ test('waiting appends share requests, but not their refusals', async (t) => {
   assert.deepEqual(appended.map((a) => [a.firstSeq, a.lastSeq]), bodies.map((_, i) => [2 * i + 1, 2 * i + 2]))
   assert.deepEqual(texts(await all(db.streams.records(stream)), 'body'), bodies.flatMap((body) => [body, body]))
   assert.ok(new Set(appended.map((a) => a.version)).size < 30)
+})
+
+/** Returns a client behind a proxy, and a conversation of ada. Each round trip needs at least one of the packets that `packets` counts. */
+async function behindProxy(t) {
+  const proxy = await Proxy.start(t, demo.endpoints[0]), db = open(t, { endpoints: [proxy.endpoint], attemptTimeoutMs: patienceMs }), room = unique('room')
+  await db.conversations.setMembers(room, { set: ['ada'], record: 'created' })
+  return { proxy, db, room, packets: () => proxy.sent.flat().length }
+}
+
+test('waiting sends share round trips, and each has its own result', async (t) => {
+  const { db, room, packets } = await behindProxy(t), bodies = numbers(1000), others = []
+  const send = (body, clientId = body) => db.conversations.send(room, 'ada', { body, clientId })
+  const sent = await Promise.all(bodies.map((body, i) => {
+    if (i === 500) others.push(send('7'), outcomes([send('another body', '8'), send('x', 'x'.repeat(300)), send(Buffer.alloc(2 << 20), 'large')]))
+    return send(body)
+  }))
+  assert.deepEqual(sent.map(({ seq, duplicate }) => [seq, duplicate]), bodies.map((_, i) => [i + 2, false]))
+  assert.deepEqual(await others[0], { ...sent[7], duplicate: true })
+  assert.deepEqual(await others[1], ['StreamConflictError', 'TooLargeError', 'TooLargeError'])
+  assert.deepEqual(texts(await all(db.streams.records(room, { after: 1 })), 'body'), bodies)
+  assert.ok(packets() < 300, `${packets()} packets`)
+})
+
+test('writes whose answers are lost take effect once, and in order', async (t) => {
+  const { proxy, db, room } = await behindProxy(t), direct = open(t), [stream, key] = ['log', 'zz'].map(unique), bodies = numbers(300)
+  await Promise.all(numbers(20).map(() => db.put(key, '0'))) // opens the pipe
+  proxy.dropping = true
+  const writes = bodies.map((body, i) => [
+    db.conversations.send(room, 'ada', body),
+    i % 2 ? db.streams.appendMany([{ stream, records: [body] }]).then(([{ reason }]) => { assert.ifError(reason) }) : db.streams.append(stream, body),
+    i % 3 ? db.add(key, 1) : db.setMax(key, i),
+  ])
+  await until('sends are stored whose answers are lost', async () => (await direct.streams.head(room)).lastSeq > 20)
+  proxy.cut()
+  await Promise.all(writes.flat())
+  assert.deepEqual(texts(await all(db.streams.records(room, { after: 1 })), 'body'), bodies)
+  assert.deepEqual(texts(await all(db.streams.records(stream)), 'body'), bodies)
+  assert.equal(String((await db.get(key)).value), '299')
+})
+
+test('a write that is aborted after it has followed another one is in doubt', async (t) => {
+  const { proxy, db } = await behindProxy(t), direct = open(t), key = unique('zz'), abort = new AbortController()
+  await Promise.all(numbers(20).map((value) => db.put(key, value)))
+  proxy.dropping = true
+  const [first, second] = [db.put(key, 'first'), outcomes([db.put(key, 'second', { signal: abort.signal })])]
+  await until('both are stored', async () => String((await direct.get(key)).value) === 'second')
+  abort.abort()
+  assert.deepEqual(await second, ['AmbiguousError'])
+  proxy.cut()
+  assert.equal((await first).duplicate, true)
+  assert.equal(String((await db.get(key)).value), 'second')
 })
 
 /** Returns a client of a node that answers writes when `serve` has returned, and the values that have arrived. */

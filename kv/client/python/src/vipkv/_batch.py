@@ -7,7 +7,8 @@ from vipkv import errors
 from vipkv._call_info import AttemptInfo, with_call_id
 from vipkv._caller import Call, Caller, CallStart
 from vipkv._order import not_sent
-from vipkv._order_targets import stream_target
+from vipkv._order_sequences import OrderedWrite
+from vipkv._order_targets import stream_target, targets_of
 from vipkv._pool import Connection, Method, Node
 from vipkv._retry import ambiguous, classify, proves_no_effect
 from vipkv._status import from_detail
@@ -46,8 +47,8 @@ class _Entry:
 def _without_stuck(caller: Caller, entries: list[_Entry], start: CallStart) -> list[_Entry]:
     """A stream that is stuck would cost each waiting batch a whole timeout, and so hold up all their other streams."""
     for entry in entries:
-        if caller.order and caller.order.waited_in_vain(caller.writer, stream_target(entry.request.stream), start.at):
-            entry.outcome = not_sent()
+        in_vain = caller.order and caller.order.waited_in_vain(caller.writer, stream_target(entry.request.stream), start.at)
+        entry.outcome = not_sent() if in_vain else None
     if not (rest := [entry for entry in entries if entry.outcome is None]):
         raise not_sent()
     return rest
@@ -61,31 +62,48 @@ def _give_up(caller: Caller, entries: list[_Entry]) -> None:
 
 async def batch_append(caller: Caller, appends: list[pb.AppendRequest], request_id: RequestId) -> list[Appended | Exception]:
     entries = [_Entry(request) for request in appends]
-    pending, whole = entries[:], pb.BatchAppendRequest(appends=appends)
+    pending, whole = entries[:], pb.BatchAppendRequest(appends=appends, request_id=request_id)
+    start, had_turn = caller.start_call(), False
+    placed: OrderedWrite[pb.BatchAppendResponse] | None = None
 
-    async def send(_: Node, connection: Connection, header: str, deadline: float, info: AttemptInfo | None) -> None:
-        # The node gets three quarters of the time, so that the outcomes that it has can arrive before the deadline.
-        timeout_ms = max(1, int((deadline - time.monotonic()) * 750))
-        request = pb.BatchAppendRequest(appends=[e.request for e in pending], request_id=request_id, timeout_ms=timeout_ms)
-        try:
-            answer = await connection.call(_BATCH_APPEND, request, header, deadline, info=info)
-            outcomes = list(zip(pending, answer.outcomes, strict=True))
-        except Exception as err:
-            for entry in pending:
-                entry.outcome, entry.maybe_done = None, entry.maybe_done or classify(err).maybe_done
-            raise
-        for entry, outcome in outcomes:
+    def note(answer: pb.BatchAppendResponse) -> None:
+        for entry, outcome in list(zip(pending, answer.outcomes, strict=True)):
             entry.outcome = Appended._of(outcome.appended) if outcome.HasField("appended") else from_detail(outcome.error)
             entry.outcome = entry.outcome or errors.AmbiguousError("the node's outcome cannot be decoded by this client")
             entry.maybe_done |= isinstance(entry.outcome, errors.AmbiguousError)
         pending[:] = [entry for entry in pending if entry.rank()]
+
+    async def send(_: Node, connection: Connection, header: str, deadline: float, info: AttemptInfo | None) -> None:
+        # The node gets three quarters of the time, so that the outcomes that it has can arrive before the deadline.
+        timeout_ms = max(1, int((deadline - time.monotonic()) * 750))
+        request = pb.BatchAppendRequest(appends=[e.request for e in pending], request_id=whole.request_id, timeout_ms=timeout_ms)
+        try:
+            if placed:
+                note(await placed.send(connection, request, header, deadline, info))
+            else:
+                note(await connection.call(_BATCH_APPEND, request, header, deadline, info=info))
+        except Exception as err:
+            for entry in pending:
+                entry.outcome, entry.maybe_done = None, entry.maybe_done or classify(err).maybe_done
+            raise
         if pending and isinstance(worst := max(pending, key=_Entry.rank).outcome, Exception):
             raise worst
 
-    async def run(start: CallStart, spent: float) -> Exception | None:
-        pending[:] = tried = _without_stuck(caller, entries, start)
+    call = Call(send, write=whole, id=whole.request_id, start=start)
+
+    async def run(answer: pb.BatchAppendResponse | None) -> Exception | None:
+        nonlocal had_turn
+        had_turn = True
+        for entry in entries:
+            entry.maybe_done = call.maybe_done  # from attempts in a sequence
+        if answer is not None:
+            note(answer)
+        if not pending or (answer is not None and caller.order and call.spent >= caller.order.timeout):
+            return None
+        call.maybe_done = any(entry.maybe_done for entry in pending)
+        pending[:] = tried = _without_stuck(caller, pending, start)
         try:
-            await caller.run(Call(send, write=whole, id=request_id, start=start, spent=spent))
+            await caller.run(call)
         except Exception as err:
             if len(pending) == len(tried):
                 raise
@@ -94,9 +112,13 @@ async def batch_append(caller: Caller, appends: list[pb.AppendRequest], request_
         return None
 
     try:
-        failure = await caller.in_order(whole, run) if entries else None
+        if caller.order and entries:
+            placed = OrderedWrite(caller, caller.order, targets_of(whole), _BATCH_APPEND, whole, call)
+        failure = await (placed.run(run) if placed else run(None))
     except Exception as err:
         failure = err
+        for entry in () if had_turn else entries:
+            entry.maybe_done = call.maybe_done
     call_id = failure.call_id if isinstance(failure, errors.VipkvError) else None
     # Whether an append is in doubt is decided for each one.
     if isinstance(failure, errors.AmbiguousError) and isinstance(failure.__cause__, Exception):

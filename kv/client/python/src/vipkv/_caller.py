@@ -9,7 +9,7 @@ I3. A credential is sent only to servers that were verified against the authorit
 import asyncio
 import random
 import time
-from collections.abc import Awaitable, Callable, Hashable
+from collections.abc import Awaitable, Callable, Coroutine, Hashable
 from dataclasses import dataclass, field
 from typing import Generic, NamedTuple, TypeVar
 
@@ -22,6 +22,7 @@ from vipkv._call_info import WAIT_MIN_SECONDS, AttemptInfo, active_traceparent, 
 from vipkv._credential import Bearer, Credential
 from vipkv._gate import Outcome, Turn
 from vipkv._order import WriteOrder
+from vipkv._order_sequences import OrderedWrite
 from vipkv._order_targets import targets_of
 from vipkv._pool import Connection, M, Method, Node, Pool
 from vipkv._retry import ambiguous, classify, is_overloaded, is_unreachable, proves_no_effect
@@ -80,6 +81,7 @@ class Call(Generic[T]):
     size: int = 0  # of the request, if it is a write
 
     began: float = field(default_factory=time.monotonic)
+    traceparent: str | None = None  # None: that of the task which makes the attempt
     call_id: str | None = None  # None until it is needed
     attempts: int = 0  # failed attempts that may have reached a node
     own_id: bool = False  # the client has made the id
@@ -122,7 +124,7 @@ class Call(Generic[T]):
     def describe(self, now: float) -> AttemptInfo | None:
         """Describe the attempt that begins now, or return None if there is nothing to tell."""
         elapsed = now - (self.start.at if self.start and self.spent else self.began)
-        attempt, traceparent = "", active_traceparent()
+        attempt, traceparent = "", active_traceparent() if self.traceparent is None else self.traceparent
         if self.attempts or elapsed >= WAIT_MIN_SECONDS:
             self.call_id = self.call_id or new_call_id(self.id)
             attempt = f"{self.call_id};retries={self.attempts};elapsed={int(elapsed * 1000)}"
@@ -206,13 +208,12 @@ class Caller:
         patience = Patience(time.monotonic() + self._settings.timeout + extra, self._settings.attempt_timeout)
         return await self.run(Call(send, extra=extra, waits=wait_ms > 0, gated=gated and wait_ms <= 0))
 
-    async def in_order(self, request: Message, write: Callable[[CallStart, float], Awaitable[T]]) -> T:
-        """Call `write` after the earlier writes to the request's targets, with `Call.start` and `Call.spent`. Await nothing before this."""
-        start = self.start_call()
-        if not self.order or not (targets := targets_of(request)):
-            return await write(start, 0)
-        self.pool.check_loop()
-        return await self.order.run(self.order.enter(self.writer, targets), lambda spent: write(start, spent))
+    def ready_authorization(self) -> str | None:
+        """Return the header for an attempt, unless that needs a wait for the credential."""
+        bearer = self._bearer
+        if time.monotonic() >= bearer.usable_until or bearer.authority != self.pool.authority:
+            return None
+        return self.pool.primaries.of(bearer.header).authorize(bearer.header)
 
     async def write(
         self,
@@ -222,25 +223,42 @@ class Caller:
         extra: float = 0,
         resumed: bool = False,
         start: CallStart | None = None,
-        spent: float = 0,
         ordered: bool = True,
     ) -> M:
         """Make a call that changes data. `resumed` means that an earlier call has sent the request, with an unknown outcome.
 
-        `start` and `spent` are only for a call that is not `ordered`.
+        `start` is only for a call that is not `ordered`.
         """
-        request_id = getattr(getattr(request, "append", request), "request_id", None)
+        return await self.begin_write(method, request, extra=extra, resumed=resumed, start=start, ordered=ordered)[1]()
+
+    def begin_write(
+        self,
+        method: Method[M],
+        request: Message,
+        *,
+        extra: float = 0,
+        resumed: bool = False,
+        start: CallStart | None = None,
+        ordered: bool = True,
+    ) -> tuple[OrderedWrite[M] | None, Callable[[], Coroutine[None, None, M]]]:
+        """Give a write its place in the order, if it needs one. Return that, and a function that does the rest of `write`."""
 
         def send(_: Node, connection: Connection, header: str, deadline: float, info: AttemptInfo | None) -> Awaitable[M]:
+            if placed:
+                return placed.send(connection, request, header, deadline, info)
             return connection.call(method, request, header, deadline, info=info)
 
-        def run(start: CallStart | None, spent: float) -> Awaitable[M]:
-            return self.run(Call(send, write=request, id=request_id, extra=extra, maybe_done=resumed, start=start, spent=spent))
+        async def finish(answer: M | None) -> M:
+            response: M = await self.run(call) if answer is None else answer
+            if not getattr(response, "duplicate", True) and not isinstance(response, kv_pb2.NumberResponse):  # those may be old
+                self.pool.clock.observe(time_of(getattr(response, "version", 0)))
+            return response
 
-        response = await (self.in_order(request, run) if ordered else run(start, spent))
-        if not getattr(response, "duplicate", True) and not isinstance(response, kv_pb2.NumberResponse):  # those may be old
-            self.pool.clock.observe(time_of(getattr(response, "version", 0)))
-        return response
+        request_id = getattr(getattr(request, "append", request), "request_id", None)
+        call = Call(send, write=request, id=request_id, extra=extra, maybe_done=resumed, start=start or self.start_call())
+        targets = targets_of(request) if self.order and ordered else None
+        placed = OrderedWrite(self, self.order, targets, method, request, call) if self.order and targets else None
+        return placed, lambda: placed.run(finish) if placed else finish(None)
 
     async def run(self, call: Call[T]) -> T:
         """Make attempts until one succeeds, one fails for good, or the time is up."""

@@ -1,22 +1,24 @@
 """Keeps writes to one target in the order in which the application began them.
 
-A node runs calls side by side, and a retry may go to another node, so a write is sent only when the earlier ones to its targets
-have ended.
+A node runs calls side by side, and a retry may go to another node, so a write makes its own attempts only when the earlier ones to
+its targets have ended. Before that, it may follow one of them in a sequence (_order_sequences.py).
 """
 
 import asyncio
 import copy
 import math
 import time
-from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass, field
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from vipkv import errors
 from vipkv._order_targets import Targets
 from vipkv._retry import classify
 from vipkv._status import with_fields
+
+if TYPE_CHECKING:
+    from vipkv._order_sequences import Sequence
 
 T = TypeVar("T")
 
@@ -24,6 +26,8 @@ _WAITING_MAX = 100_000  # bounds the writes that wait for one target
 _FULL = f"not sent, because {_WAITING_MAX} writes wait for the same key, stream or sender: write less often, or connect with ordered=False"
 # A write with less time left, or less than a quarter of its timeout, is not sent. It would probably end in doubt.
 _SEND_MARGIN_SECONDS = 1
+# The followers of a failed write were sent in vain. So their number halves with a failure, and grows by a share of each success.
+_FOLLOWERS_AT_FIRST, _FOLLOWERS_MAX, _FOLLOWERS_GROWTH = 64, 256, 0.25
 
 
 @dataclass(slots=True, eq=False)
@@ -32,6 +36,8 @@ class _Stage:
 
     commuting: str | None
     places: set["Place"] = field(default_factory=set)
+    older: "_Stage | None" = None  # its neighbours in the lane
+    newer: "_Stage | None" = None
 
 
 @dataclass(slots=True, eq=False)
@@ -39,12 +45,13 @@ class _Lane:
     """The unfinished writes to one target. Those of the oldest stage may run."""
 
     name: Hashable
-    stages: OrderedDict[_Stage, None] = field(default_factory=OrderedDict)
+    newest: _Stage | None = None
     size: int = 0
     answered_at: float = -math.inf  # when the cluster last carried out one of them, or refused it for good
     failure: Exception | None = None  # why the last write without such an answer has failed
     rushed: bool = False  # since the last answer, a write has failed that had less than half of its timeout
     given_up_at: float = -math.inf  # when a batch last gave this target up, while others of its targets answered
+    followers: float = _FOLLOWERS_AT_FIRST  # how many writes may follow the next one in a sequence
 
 
 @dataclass(slots=True, eq=False)
@@ -55,6 +62,19 @@ class Place:
     stages: dict[_Lane, _Stage] = field(default_factory=dict)
     blocked: int = 0  # the number of lanes in which it is not yet first
     first: asyncio.Event | None = None  # None if it never had to wait
+    follow: Callable[["Sequence"], bool] | None = None  # adds the write to a sequence, or returns False
+
+    def is_followed(self) -> bool:
+        return any(stage.newer for stage in self.stages.values())
+
+    def lengthen_sequences(self) -> None:
+        for lane in self.stages:
+            lane.followers = min(lane.followers + _FOLLOWERS_GROWTH, _FOLLOWERS_MAX)
+
+    def shorten_sequences(self, length: int) -> None:
+        """Note that a sequence of this length has failed."""
+        for lane in self.stages:
+            lane.followers = max(2, min(lane.followers, length) / 2)
 
     def note(self, failure: Exception | None, rushed: bool = False) -> None:
         """Record that the write has got a final answer, or else its failure."""
@@ -63,6 +83,28 @@ class Place:
             lane.rushed |= rushed
             if failure is None:
                 lane.answered_at, lane.rushed = time.monotonic(), False
+
+
+def _first_outside(stage: _Stage | None, taken: set[Place]) -> Place | None:
+    return next((place for place in stage.places if place not in taken), None) if stage else None
+
+
+def _next_after(last: Place, taken: set[Place]) -> Place | None:
+    """Return a write that waits only for those in `taken`.
+
+    It shares a target with `last`, since a sequence must not make a write wait for one that does not concern it.
+    """
+    tried: set[Place] = set()
+    for stage in last.stages.values():
+        # The others of its own stage come first. Those with further targets may have to wait for other ranges.
+        sibling = _first_outside(stage, taken) if stage.older else None
+        place = sibling or _first_outside(stage.newer, taken)
+        if not place or place in tried or (sibling and len(sibling.stages) + len(last.stages) > 2):
+            continue
+        if not any(_first_outside(own.older, taken) for own in place.stages.values()):
+            return place
+        tried.add(place)
+    return None
 
 
 def not_sent() -> errors.DeadlineExceededError:
@@ -85,10 +127,12 @@ class WriteOrder:
             if lane.size > _WAITING_MAX:
                 self.leave(place)
                 raise with_fields(errors.ThrottledError(_FULL), reason=_FULL, retry_after_ms=1000, overloaded=False)
-            stage = next(reversed(lane.stages), None)
+            stage = older = lane.newest
             if not stage or not commuting or stage.commuting != commuting:
-                lane.stages[stage := _Stage(commuting)] = None
-            place.blocked += len(lane.stages) > 1
+                stage = lane.newest = _Stage(commuting, older=older)
+                if older:
+                    older.newer = stage
+            place.blocked += stage.older is not None
             stage.places.add(place)
             place.stages[lane] = stage
             lane.size += 1
@@ -98,7 +142,15 @@ class WriteOrder:
     def last(self, writer: Hashable, target: Hashable) -> Place | None:
         """Return a place in the last stage of a target."""
         lane = self._lanes.get((writer, target))
-        return next(iter(next(reversed(lane.stages)).places)) if lane else None
+        return next(iter(lane.newest.places)) if lane and lane.newest else None
+
+    def take_followers(self, first: Place, sequence: "Sequence") -> None:
+        """Add the writes that can follow a running one to its sequence."""
+        taken, most = {first}, min(lane.followers for lane in first.stages)
+        place = _next_after(first, taken)
+        while place and place.follow and len(taken) <= most and place.follow(sequence):
+            taken.add(place)
+            place = _next_after(place, taken)
 
     def give_up(self, writer: Hashable, target: Hashable) -> None:
         """Record that the batch in progress got no final answer for one of its targets."""
@@ -141,6 +193,7 @@ class WriteOrder:
 
     def leave(self, place: Place) -> None:
         """Let the next writes go on. A second call does nothing."""
+        place.follow = None
         while place.stages:
             lane, stage = place.stages.popitem()
             lane.size -= 1
@@ -148,9 +201,14 @@ class WriteOrder:
             if not lane.size:
                 del self._lanes[lane.name]
             elif not stage.places:
-                was_first = stage is next(iter(lane.stages))
-                del lane.stages[stage]
-                for following in next(iter(lane.stages)).places if was_first else ():
+                older, newer = stage.older, stage.newer
+                if older:
+                    older.newer = newer
+                if newer:
+                    newer.older = older
+                else:
+                    lane.newest = older
+                for following in newer.places if newer and not older else ():
                     following.blocked -= 1
                     if following.first and not following.blocked:
                         following.first.set()

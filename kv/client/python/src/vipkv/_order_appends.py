@@ -1,4 +1,4 @@
-"""With one request in flight, a stream would take only one append for each round trip. So appends that wait are sent together."""
+"""Appends that wait and cannot have different outcomes become one request. That costs less than a sequence, and needs no pipe."""
 
 import asyncio
 import copy
@@ -20,15 +20,19 @@ class _Group:
     """Consecutive appends. A task of its own sends them, so that cancelling one does not end the others."""
 
     def __init__(self, caller: Caller, order: WriteOrder, stream: bytes) -> None:
-        self._caller, self._order, self._stream, self._start = caller, order, stream, caller.start_call()
+        self._order, self._request = order, pb.AppendRequest(stream=stream)
         self._appends: dict[asyncio.Future[pb.AppendResponse], pb.AppendRequest] = {}  # without those that were cancelled
         self._records = self._bytes = 0
-        self.place = order.enter(caller.writer, {stream_target(stream): None})
-        self.task = asyncio.create_task(order.run(self.place, self._send))
+        self._sent: dict[asyncio.Future[pb.AppendResponse], pb.AppendRequest] | None = None
+        placed, write = caller.begin_write(_APPEND, self._request)
+        assert placed  # the caller has an order
+        self.place, placed.before_sending = placed.place, self._close
+        self.task = asyncio.create_task(write())
         self.task.add_done_callback(self._end)
 
     def takes(self, request: pb.AppendRequest) -> bool:
-        is_open = self._appends and self.place.blocked and time.monotonic() - self.place.began < _OPEN_SHARE * self._order.timeout
+        waits = self._appends and self.place.blocked and self._sent is None
+        is_open = waits and time.monotonic() - self.place.began < _OPEN_SHARE * self._order.timeout
         return bool(is_open) and self._records + len(request.records) <= _RECORDS_MAX and self._bytes + request.ByteSize() <= _BYTES_MAX
 
     async def join(self, request: pb.AppendRequest) -> pb.AppendResponse:
@@ -43,19 +47,22 @@ class _Group:
             if not self._appends:
                 self.task.cancel()
 
-    async def _send(self, spent: float) -> None:
-        appends = dict(self._appends)
-        request = pb.AppendRequest(stream=self._stream, records=[record for append in appends.values() for record in append.records])
-        answer = await self._caller.write(_APPEND, request, start=self._start, spent=spent, ordered=False)
-        for outcome, append in appends.items():
+    def _close(self) -> None:
+        self._sent = dict(self._appends)
+        self._request.records.extend(record for append in self._sent.values() for record in append.records)
+
+    def _share(self, answer: pb.AppendResponse) -> None:
+        for outcome, append in (self._sent or {}).items():
             answer.last_seq = answer.first_seq + len(append.records) - 1
             if not outcome.done():
                 outcome.set_result(copy.deepcopy(answer))
             answer.first_seq = answer.last_seq + 1
 
-    def _end(self, task: asyncio.Task[None]) -> None:
+    def _end(self, task: asyncio.Task[pb.AppendResponse]) -> None:
         self._order.leave(self.place)  # a task that is cancelled before its start runs no code
         err = None if task.cancelled() else task.exception()
+        if not err and not task.cancelled():
+            self._share(task.result())
         for outcome in self._appends:
             if err and not outcome.done():
                 outcome.set_exception(err)

@@ -40,6 +40,7 @@ class _Call:
     deadline: float
     info: AttemptInfo | None
     answer: asyncio.Future[bytes]
+    position: int = 0
     sent: bool = False
     parts: tuple[bytes, ...] = ()
 
@@ -63,6 +64,7 @@ class Pipe:
         self._unsent: deque[_Call] = deque()
         self._cancelled: list[int] = []
         self._last_id = _PROBE_ID
+        self._sequence_calls_max = 0  # what the node wants in progress with a sequence; 0 until it has said that it keeps their order
         self._channel = channel
         self._arrivals = arrivals
         self._gate = gate
@@ -80,9 +82,21 @@ class Pipe:
     def accepts(self, request: bytes) -> bool:
         return self._state == "open" and len(self._calls) < _CALLS_MAX and len(request) <= _REQUEST_BYTES_MAX
 
-    async def call(
-        self, method: str, request: bytes, header: str, deadline: float, patience: Patience | None, info: AttemptInfo | None
-    ) -> bytes:
+    def sequence_room(self) -> int:
+        """Return how many calls may be added as a sequence."""
+        return self._sequence_calls_max - len(self._calls)
+
+    def call_in_sequence(
+        self, method: str, request: bytes, header: str, deadline: float, info: AttemptInfo | None, position: int
+    ) -> asyncio.Future[bytes]:
+        """The call is sent even if it is given up, or the next one would seem to follow another call."""
+        call = self._add(method, request, header, deadline, info)
+        call.position = position
+        timer = AnswerTimer(self._arrivals, deadline, None, call.expire)
+        call.answer.add_done_callback(lambda _: timer.cancel())
+        return call.answer
+
+    def _add(self, method: str, request: bytes, header: str, deadline: float, info: AttemptInfo | None) -> _Call:
         self._last_id += 1
         call = self._calls[self._last_id] = _Call(self._last_id, method, request, header, deadline, info, self._loop.create_future())
         self._unsent.append(call)
@@ -90,6 +104,12 @@ class Pipe:
             self._wake.set()
         elif self._linger is None:
             self._linger = self._loop.call_later(_LINGER_SECONDS, self._wake.set)
+        return call
+
+    async def call(
+        self, method: str, request: bytes, header: str, deadline: float, patience: Patience | None, info: AttemptInfo | None
+    ) -> bytes:
+        call = self._add(method, request, header, deadline, info)
         timer = AnswerTimer(self._arrivals, deadline, patience, call.expire)
         try:
             return await call.answer
@@ -130,11 +150,13 @@ class Pipe:
         add = message.calls.add
         while self._unsent and size < _BATCH_BYTES:
             call = self._unsent.popleft()
-            if not call.answer.done():
+            if call.position or not call.answer.done():
                 timeout_ms = max(1, math.ceil((call.deadline - now) * 1000))
                 added = add(id=call.id, method=call.method, timeout_ms=timeout_ms, request=call.request, authorization=call.header)
                 if shed := self._gate.take_unsent(call.header):
                     added.unsent = shed
+                if call.position:
+                    added.position = call.position
                 if call.info:
                     added.attempt, added.traceparent = call.info
                 call.sent = True
@@ -150,6 +172,7 @@ class Pipe:
             while (message := await self._stream.read()) is not grpc.aio.EOF:
                 if self._state == "opening":
                     self._state = "open"
+                self._sequence_calls_max = min(message.window or _CALLS_MAX, _CALLS_MAX) if message.sequences else 0
                 self._gate.advise(self._channel, message.window)
                 for answer in message.answers:
                     self._receive(answer)

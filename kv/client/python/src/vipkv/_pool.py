@@ -85,6 +85,7 @@ class Connection:
         self._arrivals = Arrivals()
         self._stubs: dict[tuple[str, bool], Any] = {}
         self._pipe: Pipe | None = None
+        self._wants_pipe = False  # writes wait that could be sent as a sequence
 
     def is_ready(self) -> bool:
         return not self._retired and not self.closed and self.channel.get_state() is _STATE.READY
@@ -118,10 +119,16 @@ class Connection:
             return method.response.FromString(await self._pipe.call(method.path, encoded, header, deadline, patience, info))
         response = await self._unary(method.path, encoded, header, deadline, patience, info)
         # A pipe pays only while calls overlap.
-        if self.calls and not waits and (not self._pipe or time.monotonic() >= self._pipe.replace_at) and self.has_room():
+        overlap, self._wants_pipe = self.calls or self._wants_pipe, False
+        if overlap and not waits and (not self._pipe or time.monotonic() >= self._pipe.replace_at) and self.has_room():
             self._pipe = Pipe(self.channel, header, self._arrivals, self._gate, self._pool.spawn, self.leave, self._served)
             self.calls += 1
         return method.response.FromString(response)
+
+    def pipe_for_sequence(self) -> Pipe | None:
+        """Return the newest pipe. If that is missing or has ended, the next unary call that succeeds opens one."""
+        self._wants_pipe = True
+        return self._pipe
 
     def has_room(self) -> bool:
         return self.calls < _CALLS_MAX and self.is_ready()
