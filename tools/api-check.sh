@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # api-check.sh [COMMIT] fails if a program or a file of chart values that was written for the latest release (or for
 # COMMIT) may no longer work. It compares the exported names and types of the Go, npm and Python packages, and the chart's
-# schema. It needs jq, and what make dist-clients needs.
+# schema, and the round trips that programs need with each SDK. It needs jq, and what make dist-clients needs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 module=github.com/vipkv/vipkv
@@ -74,5 +74,11 @@ check_chart() {
 	report "the chart's values"
 }
 
-for part in ${PARTS:-go typescript python chart}; do "check_$part"; done
+check_rates() {
+	changes=
+	tools/clients/run.sh rates typescript python >"$work/log" 2>&1 || changes=$(cat "$work/log")
+	report "the speed of the SDKs"
+}
+
+for part in ${PARTS:-go typescript python chart rates}; do "check_$part"; done
 exit $status

@@ -112,4 +112,11 @@ python_writer() {
 	writers+=(-python "$work/project/site/writer.py" -interpreter "$python")
 }
 
+python_program() {
+	python_tools
+	cp -R "$1/kv/client/python/src/vipkv" "$programs/program.py" "$2"
+	cp -R "$py/src/vipkv/v1" "$2/vipkv"
+	launcher "$2" "$python" "$2/program.py"
+}
+
 python_bench() { (python_tools && cd "$work/project" && PYTHONPATH=$PWD/site "$python" bench.py); }

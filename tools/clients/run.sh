@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds, tests or measures the clients: run.sh dist|test|bench LANGUAGE...
-# Each language has a file beside this one, with the functions LANGUAGE_dist, _lint, _install, _test, _writer and _bench.
+# Builds, tests or measures the clients: run.sh dist|test|bench|rates LANGUAGE...
+# Each language has a file beside this one, with the functions LANGUAGE_dist, _lint, _install, _test, _writer, _bench and _program.
 # They work on copies in bin/.clients, so the checkout holds no stubs or dependencies, and Go's tools pass over them.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -10,7 +10,7 @@ need() { command -v "$1" >/dev/null || fail "$1 is missing: $2"; }
 root=$PWD
 cache=$root/bin/.clients
 action=${1:-}
-[[ $action =~ ^(dist|test|bench)$ && $# -gt 1 ]] || fail "usage: run.sh dist|test|bench LANGUAGE..."
+[[ $action =~ ^(dist|test|bench|rates)$ && $# -gt 1 ]] || fail "usage: run.sh dist|test|bench|rates LANGUAGE..."
 shift
 for language; do
 	[[ $language =~ ^(typescript|python)$ ]] || fail "there is no client for '$language': choose typescript or python"
@@ -107,7 +107,7 @@ mkdir -p "$out"
 prepare() {
 	step "$language: build"
 	"${language}_dist"
-	[ "$action" != dist ] || return 0
+	[[ $action != dist && $action != rates ]] || return 0
 	if [ "$action" = test ] && [ -z "${ONLY:-}" ]; then
 		step "$language: lint"
 		"${language}_lint"
@@ -129,6 +129,12 @@ for language; do
 done
 [ "$prepared" = yes ] || exit 1
 [ "$action" != dist ] || exit 0
+if [ "$action" = rates ]; then
+	. tools/clients/rates.sh
+	step "build the programs"
+	compare_rates "$@"
+	exit
+fi
 if [ "$action" = test ] && [ -n "$(selected balancer)" ]; then
 	step "behind a load balancer"
 	balancer "$@"

@@ -50,7 +50,12 @@ typescript_install() {
 # install_released FOLDER COMMIT builds a release's package there (the latest for ""), so that the tests can run its adapters beside the new ones.
 install_released() {
 	tools/checkout.sh "$work/released$2" "$2"
-	cp -R "$work/released$2/kv/client/typescript" "$1"
+	compile_package "$1" "$work/released$2"
+}
+
+# compile_package FOLDER SOURCE builds the package of a checkout there, with today's stubs and without checking its types.
+compile_package() {
+	cp -R "$2/kv/client/typescript" "$1"
 	cp -R "$ts/src/gen" "$1/src"
 	cp "$1/src/langgraph.ts" "$1/src/langgraph.mts"
 	"$ts/node_modules/.bin/tsc" --project "$1" --noCheck --noResolve --declaration false --typeRoots "$ts/node_modules/@types"
@@ -91,5 +96,13 @@ typescript_test() (
 )
 
 typescript_writer() { writers+=(-typescript "$work/app/writer.mjs"); }
+
+typescript_program() {
+	mkdir -p "$2/project/node_modules"
+	ln -s "$ts/node_modules" "$2/node_modules"
+	compile_package "$2/project/node_modules/vipkv" "$1"
+	cp "$programs/program.mjs" "$2/project"
+	launcher "$2" node "$2/project/program.mjs"
+}
 
 typescript_bench() { (cd "$work/app" && node bench.mjs); }

@@ -38,7 +38,7 @@ upgrade-oldest: ## the same from 0.2.0, the oldest release that can be upgraded
 migration: ## migrate three nodes of 0.1.0 to this build (needs the git history)
 	go test ./chaos/suite/upgrade -run TestMigration -count=1 -v -timeout=20m -migration
 
-api-check: ## check that the packages and chart values of the latest release still work (needs the git history; PARTS='go typescript python chart')
+api-check: ## check that the packages and chart values of the latest release still work (needs the git history; PARTS='go typescript python chart rates')
 	./tools/api-check.sh
 
 sample: ## save a small cluster in this build's format, which make harness opens from then on (COMMIT=C: in that commit's)
