@@ -106,9 +106,13 @@ def test_writes_whose_answers_are_lost_take_effect_once_and_in_order(proxy: Any)
         async with vipkv.aio.connect([between.endpoint], CREDENTIAL, timeout=PATIENCE, attempt_timeout=PATIENCE) as db:
             await db.conversations.set_members(room, ["ada"], record="created")
             await open_pipe(db)
-            between.dropping = True
+
+            async def send(body: bytes) -> None:
+                await db.conversations.send(room, "ada", body)
+                between.dropping |= body == b"0"  # that one has gone alone
+
             writes = asyncio.gather(
-                *(db.conversations.send(room, "ada", body) for body in bodies),
+                *map(send, bodies),
                 *(
                     db.streams.append_many([vipkv.Append(stream, b)]) if i % 2 else db.streams.append(stream, b)
                     for i, b in enumerate(bodies)
@@ -118,7 +122,9 @@ def test_writes_whose_answers_are_lost_take_effect_once_and_in_order(proxy: Any)
             async with vipkv.aio.connect(ENDPOINTS, CREDENTIAL, timeout=PATIENCE) as direct, asyncio.timeout(PATIENCE):
                 while (await direct.streams.head(room)).last_seq <= 20:
                     await asyncio.sleep(0.025)
+            between.refusing = True  # or a new connection could lose its handshake
             between.cut()
+            between.refusing = False
             assert not [outcome for batch in await writes if isinstance(batch, list) for outcome in batch if isinstance(outcome, Exception)]
             assert [r.body async for r in db.streams.records(room, after=1)] == bodies
             assert [r.body async for r in db.streams.records(stream)] == bodies
