@@ -14,7 +14,7 @@ import (
 // has succeeded (I19).
 
 // errPredecessorFailed is retried by the router, because a plain retry may have joined the follower's write (attempts.go).
-var errPredecessorFailed = rpcerr.Throttled("the write before this one has failed", 0)
+func errPredecessorFailed() error { return rpcerr.Throttled("the write before this one has failed", 0) }
 
 // link connects a command to its follower.
 type link struct {
@@ -54,11 +54,13 @@ func (c *command) executeSequence(ctx context.Context) (*mvcc.Response, error) {
 		f := &command{Command: &routed, e: c.e, link: &link{known: make(chan struct{})}}
 		runs[i+1], last = func() {
 			defer f.link.set(nil)
-			if errs[i+1] = errPredecessorFailed; c.e.cfg.Wait.Await(ctx, before.known) == nil && before.write != nil {
-				f.after = before.write
-				resps[i+1], errs[i+1] = f.execute(ctx)
-				f.measure(resps[i+1])
+			if c.e.cfg.Wait.Await(ctx, before.known) != nil || before.write == nil {
+				errs[i+1] = errPredecessorFailed()
+				return
 			}
+			f.after = before.write
+			resps[i+1], errs[i+1] = f.execute(ctx)
+			f.measure(resps[i+1])
 		}, f
 	}
 	wait.All(c.e.cfg.Wait, runs...)

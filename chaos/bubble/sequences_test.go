@@ -2,7 +2,6 @@ package bubble_test
 
 import (
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -113,11 +112,6 @@ func sendOfAda(body string) gproto.Message {
 	return &vipkvpb.SendRequest{Stream: []byte("room"), User: "ada", Body: []byte(body), RequestId: &vipkvpb.RequestId{Id: id[:]}}
 }
 
-func isSkipped(err error) bool {
-	throttled, ok := errors.AsType[*rpcerr.ThrottledError](err)
-	return ok && throttled.Error() == pipe.ErrSkipped.Error()
-}
-
 // One sender begins a send each millisecond, and like the SDKs has one sequence in flight. A round of replication takes longer than
 // that, so the sends of a sequence must share rounds, also if another node leads the range.
 func TestOneSenderKeepsAThousandOrderedSendsASecond(t *testing.T) {
@@ -183,7 +177,7 @@ func TestASequenceEndsAtItsFirstFailure(t *testing.T) {
 					switch {
 					case err == nil:
 						got += "+"
-					case isSkipped(err):
+					case pipe.IsSkipped(err):
 						got += "-"
 					default:
 						got += "f"
@@ -232,7 +226,7 @@ func TestSequencesKeepTheirOrderAcrossFailovers(t *testing.T) {
 				}
 				var again []gproto.Message
 				for i, err := range errs {
-					if r := waiting[i]; isSkipped(err) && !inDoubt[r] {
+					if r := waiting[i]; pipe.IsSkipped(err) && !inDoubt[r] {
 						again = append(again, sendOfAda(string(r.(*vipkvpb.SendRequest).Body)))
 					} else if err != nil {
 						again, inDoubt[r] = append(again, r), true

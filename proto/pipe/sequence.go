@@ -2,14 +2,20 @@ package pipe
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-// ErrSkipped is the answer to a call of a sequence that was not carried out. The SDKs know it by its reason.
-var ErrSkipped = rpcerr.Throttled("skipped in its sequence", 0)
+const skippedReason = "skipped in its sequence" // the SDKs know this text
+
+// IsSkipped reports whether err is the answer to a call that was not carried out because of those before it in its sequence.
+func IsSkipped(err error) bool {
+	throttled, ok := errors.AsType[*rpcerr.ThrottledError](err)
+	return ok && throttled.GetReason() == skippedReason
+}
 
 // Step is the place of a call in a sequence (vipkvpb.Call.Position). The calls of a sequence run side by side like all others,
 // so the handler keeps their order: it calls AwaitTurn before the call can have an effect.
@@ -42,12 +48,12 @@ func (s *Step) follow(position uint32) *Step {
 	return next
 }
 
-// AwaitTurn returns nil once the previous call has passed. It returns ErrSkipped if that fails, or if ctx ends first.
+// AwaitTurn returns nil once the previous call has passed. If that fails, or if ctx ends first, the call is skipped (IsSkipped).
 func (s *Step) AwaitTurn(ctx context.Context) error {
 	if s.previous == nil || isClosedBefore(ctx, s.previous.ended) && s.previous.passed {
 		return nil
 	}
-	return ErrSkipped
+	return rpcerr.Throttled(skippedReason, 0)
 }
 
 // AwaitOffer is like AwaitTurn, but also returns nil once the previous call has made an offer.

@@ -5,7 +5,6 @@ import (
 	"bufio"
 	"context"
 	"fmt"
-	"log"
 	"net"
 	"os"
 	"sync"
@@ -16,7 +15,7 @@ import (
 
 func must[T any](result T, err error) T {
 	if err != nil {
-		log.Fatal(err)
+		panic(err)
 	}
 	return result
 }
@@ -32,7 +31,7 @@ func main() {
 		Timeout: patience, AttemptTimeout: patience}))
 	key, room := []byte(prefix+"key"), prefix+"room"
 	report := func(part string) {
-		fmt.Println(part)
+		must(fmt.Fprintln(os.Stdout, part))
 		input.Scan()
 	}
 	must(db.SetMembers(ctx, room, client.MemberChanges{Set: []client.Member{{User: "ada"}}, Record: &client.Record{}}))
