@@ -198,15 +198,18 @@ func TestASequenceEndsAtItsFirstFailure(t *testing.T) {
 // again with a new request id. The others keep theirs.
 func TestSequencesKeepTheirOrderAcrossFailovers(t *testing.T) {
 	if testing.Short() {
-		t.Skip("needs time: twelve failovers")
+		t.Skip("needs time: many failovers")
 	}
 	inBubble(t, func(t *testing.T) {
 		w := newSequenceWorld(t)
 		var bodies []string
-		doubts := 0
-		for i := range 12 {
-			delay := time.Duration(5+i) * time.Millisecond
-			w.timeoutMs = []uint32{3000, 400}[i%2] // the node outlasts the failover, or leaves the retry to the client
+		// Most cuts miss the few milliseconds in which the followers are in flight.
+		for i, hits := 0, 0; hits < 4; i++ {
+			if i == 100 {
+				t.Fatalf("only %d cuts have left followers in doubt", hits)
+			}
+			delay := time.Duration(9+i%11) * time.Millisecond
+			w.timeoutMs = []uint32{3000, 300, 300}[i%3] // the node outlasts the failover, or leaves the retry to the client
 			leader := sure(w.LastRangeLeader(t.Context()))(t)
 			p := w.pipeTo(leader%3 + 1)
 			var waiting []gproto.Message
@@ -235,13 +238,13 @@ func TestSequencesKeepTheirOrderAcrossFailovers(t *testing.T) {
 				waiting = again
 			}
 			cut.Stop()
-			doubts += len(inDoubt)
+			if len(inDoubt) > 5 {
+				hits++
+			}
 			w.heal()
+			time.Sleep(3 * time.Second) // until the new leader is reported
 			must(t, w.WaitHealthy(t.Context(), 3))
 			w.wantBodies("room", 1, bodies)
-		}
-		if doubts < 20 {
-			t.Errorf("only %d sends were in doubt", doubts)
 		}
 	})
 }
