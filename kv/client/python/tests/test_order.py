@@ -120,8 +120,9 @@ def test_writes_whose_answers_are_lost_take_effect_once_and_in_order(proxy: Any)
                 *(db.add(key, 1) if i % 3 else db.set_max(key, i) for i in range(300)),
             )
             async with vipkv.aio.connect(ENDPOINTS, CREDENTIAL, timeout=PATIENCE) as direct, asyncio.timeout(PATIENCE):
-                while (await direct.streams.head(room)).last_seq <= 20:
-                    await asyncio.sleep(0.025)
+                stored = 0
+                while stored <= 20:
+                    stored = (await direct.streams.head(room)).last_seq
             between.refusing = True  # or a new connection could lose its handshake
             between.cut()
             between.refusing = False
