@@ -4,25 +4,21 @@ package erasures
 
 import (
 	"bytes"
-	"cmp"
-	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"strings"
+	"os"
 	"time"
-	"unicode"
 
-	"github.com/vipkv/vipkv/kv/tenant/position"
 	"github.com/vipkv/vipkv/proto/input"
-	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// listBytesMax is enough for a million users with the longest positions.
-const listBytesMax = 1 << 30
-
-const header = "user,time,position"
+const (
+	// listBytesMax is enough for a million users with the longest positions.
+	listBytesMax = 1 << 30
+	// headBytes is the start of a file, which shows whether it is a list at all.
+	headBytes = 256 << 10
+)
 
 // Entry says that a user was erased at a time.
 type Entry struct {
@@ -36,96 +32,83 @@ type Entry struct {
 //
 // Of a user's entries without a position, only the latest counts. The others all do, because they may be from different copies.
 func Read(r io.Reader) ([][]Entry, error) {
+	kept := &spool{memoryLeft: spoolMemoryBytes}
+	defer kept.close()
+	open, err := rereadable(r, kept)
+	if err != nil {
+		return nil, err
+	}
+	pass := func(f func(Entry)) error {
+		in, err := input.NewReader(open())
+		if err != nil {
+			return err
+		}
+		return newScanner(in).each(f)
+	}
+	if err := pass(func(Entry) {}); err != nil { // so that a wrong file takes no memory
+		return nil, err
+	}
+	var users [][]Entry
+	userAt, laterAt := map[string]int{}, map[[2]string]int{} // laterAt lacks each user's first entry
+	err = pass(func(e Entry) {
+		u, seen := userAt[e.User]
+		if !seen {
+			userAt[e.User], users = len(users), append(users, []Entry{e})
+			return
+		}
+		key := [2]string{e.User, e.Position}
+		if i := laterAt[key]; users[u][i].Position != e.Position {
+			laterAt[key], users[u] = len(users[u]), append(users[u], e)
+		} else if e.Time.After(users[u][i].Time) {
+			users[u][i] = e
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return users, nil
+}
+
+// rereadable returns a function that opens the content of r from its start. Unless r is a plain file, it fills kept.
+func rereadable(r io.Reader, kept *spool) (open func() io.Reader, _ error) {
+	if content := plainFile(r); content != nil {
+		if content.Size() > listBytesMax {
+			return nil, fmt.Errorf("the file %w of %s; split it", input.ErrTooLong, input.FormatSize(listBytesMax))
+		}
+		return func() io.Reader { return io.NewSectionReader(content, 0, content.Size()) }, nil
+	}
 	in, err := input.NewReader(r)
 	if err != nil {
 		return nil, err
 	}
-	content, err := io.ReadAll(input.Limit(in, listBytesMax))
-	if err != nil {
+	// Only the head is checked on the way, because parsing would delay the refusal of endless input by seconds.
+	head := new(bytes.Buffer)
+	switch err := newScanner(input.Limit(io.TeeReader(in, head), headBytes)).each(func(Entry) {}); {
+	case err == nil:
+		return kept.open, kept.fill(head)
+	case !errors.Is(err, input.ErrTooLong):
 		return nil, err
 	}
-	all, err := parse(content)
-	var users [][]Entry
-	userAt, entryAt := map[string]int{}, map[[2]string]int{}
-	for _, e := range all {
-		u, seen := userAt[e.User]
-		if !seen {
-			u = len(users)
-			userAt[e.User], users = u, append(users, nil)
-		}
-		key := [2]string{e.User, e.Position}
-		if i, seen := entryAt[key]; !seen {
-			entryAt[key], users[u] = len(users[u]), append(users[u], e)
-		} else if e.Time.After(users[u][i].Time) {
-			users[u][i] = e
-		}
+	if err = kept.fill(input.Limit(io.MultiReader(head, in), listBytesMax)); errors.Is(err, input.ErrTooLong) {
+		err = fmt.Errorf("%w; split it", err)
 	}
-	return users, err
+	return kept.open, err
 }
 
-// separatorOf returns the last comma, semicolon or tab of the first line, because the user's id may have the others.
-func separatorOf(content []byte) rune {
-	first, _, _ := bytes.Cut(bytes.TrimSpace(content), []byte("\n"))
-	first = bytes.TrimSpace(first)
-	if i := bytes.LastIndexAny(first, ",;\t"); i >= 0 {
-		return rune(first[i])
+// plainFile returns the rest of r if that is a regular file without compression, and nil otherwise.
+func plainFile(r io.Reader) *io.SectionReader {
+	f, ok := r.(*os.File)
+	if !ok {
+		return nil
 	}
-	return ','
-}
-
-func parse(content []byte) (entries []Entry, err error) {
-	if content, err = input.Text(content); err != nil {
-		return nil, err
+	info, err := f.Stat()
+	if err != nil || !info.Mode().IsRegular() {
+		return nil
 	}
-	r := csv.NewReader(bytes.NewReader(content))
-	r.Comma, r.FieldsPerRecord = separatorOf(content), -1
-	for {
-		quoted := bytes.HasPrefix(bytes.TrimLeft(content[r.InputOffset():], "\n"), []byte(`"`))
-		fields, err := r.Read()
-		if errors.Is(err, io.EOF) {
-			return entries, nil
-		} else if err != nil {
-			return nil, err
-		}
-		for len(fields) > 0 && strings.TrimSpace(fields[len(fields)-1]) == "" {
-			fields = fields[:len(fields)-1]
-		}
-		if len(fields) == 0 || isHeader(fields) { // lists that were joined have several headers
-			continue
-		}
-		e, err := parseEntry(fields, quoted)
-		e.Line, _ = r.FieldPos(0)
-		if err != nil {
-			return nil, fmt.Errorf("line %d: %w", e.Line, err)
-		}
-		entries = append(entries, e)
+	var magic [2]byte
+	at, err := f.Seek(0, io.SeekCurrent)
+	if _, readErr := f.ReadAt(magic[:], at); err != nil || readErr != nil || string(magic[:]) == "\x1f\x8b" || info.Size() <= at {
+		return nil
 	}
-}
-
-func isHeader(fields []string) bool {
-	names := strings.Split(header, ",")
-	same := func(field, name string) bool { return strings.EqualFold(strings.TrimSpace(field), name) }
-	return slices.EqualFunc(fields, names, same) || slices.EqualFunc(fields, names[:2], same)
-}
-
-// parseEntry refuses relative times, which would erase more with each replay. It also refuses stray characters, with which a replay
-// would succeed without finding the user.
-func parseEntry(fields []string, quoted bool) (Entry, error) {
-	if len(fields) != 2 && len(fields) != 3 {
-		return Entry{}, fmt.Errorf("the columns must be user and time, and optionally position, but the line has %d", len(fields))
-	}
-	user := fields[0]
-	if !quoted && strings.Trim(strings.TrimSpace(user), "\ufeff\u200b") != user {
-		return Entry{}, fmt.Errorf("the user %+.140q begins or ends with white space; remove it, or put the id in quotes", user)
-	}
-	if !quoted && strings.ContainsFunc(user, unicode.IsControl) {
-		return Entry{}, fmt.Errorf("the user %+.140q has a control character; remove it, or put the id in quotes", user)
-	}
-	at, err := input.ParseTimeIn(fields[1], nil)
-	e := Entry{User: user, Time: at}
-	if len(fields) == 3 && err == nil {
-		e.Position = strings.TrimSpace(fields[2])
-		_, err = position.Parse(user, e.Position)
-	}
-	return e, cmp.Or(mvcc.ValidUser("user", user), err)
+	return io.NewSectionReader(f, at, info.Size()-at)
 }

@@ -215,6 +215,9 @@ func run(ctx context.Context, cfg Config, preview, read func(context.Context, *r
 		return nil
 	})
 	err := g.Wait()
+	if seamsErr := im.shared.warnOfSeams(r.file); err == nil {
+		err = seamsErr
+	}
 	if err == nil {
 		err = im.shared.checkParked()
 	}

@@ -63,6 +63,8 @@ type LimiterConfig struct {
 	Nodes   func() int
 	Records Records
 	Census  Census
+	// Demand returns how many calls a tenant has lately made on this node for each that was served. It must not block.
+	Demand func(proto.TenantID) float64
 	// PseudonymKey is a secret that all nodes share; see Limiter.Pseudonym.
 	PseudonymKey []byte
 	// Report calls Driver.Report on the node that leads the system range.
@@ -79,6 +81,7 @@ type Limiter struct {
 	metrics  limiterMetrics
 	accounts sync.Map                          // proto.TenantID to *account
 	full     atomic.Pointer[map[uint32]uint64] // the stored bytes of tenants at their quota; never changed in place
+	unheard  atomic.Bool                       // the Driver has missed too many rounds to find an excess
 
 	allowances allowances
 
@@ -114,6 +117,11 @@ func (l *Limiter) account(t proto.TenantID) *account {
 	return a.(*account)
 }
 
+// watched reports whether the Driver finds the tenants that exceed their rates. Older nodes neither report nor add up what is spent.
+func (l *Limiter) watched() bool {
+	return l.cfg.ClusterVersion.Open(version.Outcomes) && !l.unheard.Load()
+}
+
 // each yields all accounts.
 func (l *Limiter) each(yield func(*account) bool) {
 	l.accounts.Range(func(_, a any) bool { return yield(a.(*account)) })
@@ -122,12 +130,6 @@ func (l *Limiter) each(yield func(*account) bool) {
 // Weight returns the weight of a tenant, also of one whose calls arrive at other nodes. It does not block, and returns
 // 1 until the tenant's record has been read.
 func (l *Limiter) Weight(t proto.TenantID) float64 { return float64(max(l.quotaOf(t).GetWeight(), 1)) }
-
-// Reserved is like Weight for the request units a second that a tenant has reserved over the whole cluster. It returns 0
-// until the tenant's record has been read, and for a nil Limiter.
-func (l *Limiter) Reserved(t proto.TenantID) float64 {
-	return float64(l.quotaOf(t).GetReservedUnitsPerSecond())
-}
 
 // quotaOf returns a tenant's quota, or nil if it is not known yet. It keeps the tenant's account from being dropped.
 func (l *Limiter) quotaOf(t proto.TenantID) *vipkvpb.Quota {
@@ -211,7 +213,7 @@ func (l *Limiter) load(ctx context.Context, a *account) error {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.bucket.setRate(time.Now(), float64(known.quota.GetUnitsPerSecond()), max(nodes, 1))
+	a.bucket.setRate(time.Now(), float64(known.quota.GetUnitsPerSecond()), max(nodes, 1), l.watched())
 	a.terms.Store(known)
 	return nil
 }

@@ -27,16 +27,17 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// cluster has three Limiters and a Driver. All its tenants have the same quota.
+// cluster has Limiters and a Driver. All its tenants have the same quota.
 type cluster struct {
 	ctx     context.Context
-	nodes   [3]*quota.Limiter
+	nodes   []*quota.Limiter
 	driver  *quota.Driver
 	metrics *prometheus.Registry
 	quota   atomic.Pointer[vipkvpb.Quota]
 	// term is that of the Driver; 0: the system range does not answer.
 	term, revision, reads, demands atomic.Uint64
 	yields                         chan *internalpb.TenantHoldsRequest
+	answerMs                       atomic.Int64 // how long the Driver takes to answer
 }
 
 var errNoLeader = errors.New("the system range has no leader")
@@ -66,6 +67,9 @@ func (c *cluster) report(_ context.Context, req *internalpb.UseReport) (*interna
 		return nil, errNoLeader
 	}
 	c.demands.Add(uint64(len(req.Demands)))
+	if ms := c.answerMs.Load(); ms > 0 {
+		time.Sleep(time.Duration(ms) * time.Millisecond)
+	}
 	return c.driver.Report(term, req), nil
 }
 
@@ -75,8 +79,11 @@ func (noRanges) Changes() []*internalpb.RangeBytes { return nil }
 func (noRanges) Resend(...uint64)                  {}
 func (noRanges) ResendAll()                        {}
 
-func start(t testing.TB, q *vipkvpb.Quota) *cluster {
-	c := &cluster{ctx: t.Context(), metrics: prometheus.NewRegistry(), yields: make(chan *internalpb.TenantHoldsRequest, 100)}
+func start(t testing.TB, q *vipkvpb.Quota) *cluster { return startNodes(t, 3, q) }
+
+func startNodes(t testing.TB, n int, q *vipkvpb.Quota) *cluster {
+	c := &cluster{ctx: t.Context(), nodes: make([]*quota.Limiter, n), metrics: prometheus.NewRegistry(),
+		yields: make(chan *internalpb.TenantHoldsRequest, 100)}
 	c.quota.Store(q)
 	c.term.Store(1)
 	nodes := func() int { return len(c.nodes) }
@@ -88,6 +95,7 @@ func start(t testing.TB, q *vipkvpb.Quota) *cluster {
 	loops.Go(func() { _ = c.driver.Run(c.ctx) })
 	for i := range c.nodes {
 		c.nodes[i] = quota.NewLimiter(quota.LimiterConfig{Node: proto.NodeID(i + 1), Nodes: nodes, Records: c,
+			Demand: func(proto.TenantID) float64 { return 1 },
 			Census: noRanges{}, Report: c.report, ClusterVersion: version.Fixed(version.Newest),
 			Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry()})
 		loops.Go(func() { _ = c.nodes[i].Run(c.ctx) })

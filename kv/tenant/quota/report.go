@@ -27,6 +27,7 @@ const (
 // report exchanges demands for shares, round after round, until ctx ends.
 func (l *Limiter) report(ctx context.Context) {
 	var term, fullRevision uint64
+	var missed time.Duration
 	silentRounds, began := silentRoundsMax, time.Now()
 	for (wait.Real{}).Sleep(ctx, roundInterval) == nil {
 		now := time.Now()
@@ -44,6 +45,8 @@ func (l *Limiter) report(ctx context.Context) {
 		limited, cancel := context.WithTimeout(ctx, reportTimeout)
 		answer, err := l.cfg.Report(limited, req)
 		cancel()
+		missed = missedAfter(missed, roundInterval+time.Since(now), err == nil)
+		l.unheard.Store(missed == missedMax)
 		if err != nil { // the accounts keep their shares (I1)
 			for _, r := range req.Ranges {
 				l.cfg.Census.Resend(r.RangeId)
@@ -77,11 +80,12 @@ func (l *Limiter) endRound(now time.Time, seconds float64) (demands []*internalp
 		}
 	}
 	var units uint64
-	nodes := l.cfg.Nodes()
+	nodes, watched := l.cfg.Nodes(), l.watched()
 	for a := range l.each {
 		a.mu.Lock()
 		units += a.round.Units
-		report := a.endRoundLocked(now, seconds, nodes)
+		reserves := a.reservation.endRound(float64(a.round.Units)*l.cfg.Demand(a.tenant), seconds, a.reserved())
+		report := a.endRoundLocked(now, seconds, nodes, watched) || reserves
 		load := a.units + a.refusals
 		if a.idleRounds > idleRoundsMax && a.unbilled == (Counts{}) && !report { // a debt is reported (I3)
 			a.dropped = true
@@ -106,9 +110,11 @@ func (l *Limiter) endRound(now time.Time, seconds float64) (demands []*internalp
 
 // adopt takes over the shares and the full tenants of an answer.
 func (l *Limiter) adopt(req *internalpb.UseReport, answer *internalpb.UseAnswer) {
+	slices.Sort(answer.Exceeding)
 	for _, d := range req.Demands {
-		if share, ok := answer.Shares[d.Tenant]; ok {
-			l.account(tenantOf(d)).setShare(d, share)
+		if a, ok := l.accounts.Load(tenantOf(d)); ok {
+			_, exceeds := slices.BinarySearch(answer.Exceeding, d.Tenant)
+			a.(*account).adopt(d, answer, exceeds, l.watched())
 		}
 	}
 	if answer.Full == nil {
