@@ -180,7 +180,8 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 		// cmd.Written is set only if the command is a client's write.
 		maybeWritten = maybeWritten || maybeDone && cmd.Written != nil
 		if !retry {
-			if maybeWritten && !rpcerr.ProvesNoEffect(err, cmd.Written) {
+			// An earlier attempt may have succeeded without an effect, as a duplicate does, and so let its followers take effect.
+			if maybeWritten && (len(cmd.Followers) > 0 || !rpcerr.ProvesNoEffect(err, cmd.Written)) {
 				err = ambiguous(err)
 			}
 			return nil, err

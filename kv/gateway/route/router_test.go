@@ -231,6 +231,33 @@ func TestRouterDoesNotCallAFailureWhatItDoesNotKnow(t *testing.T) {
 	}
 }
 
+// A write that finds nothing to change succeeds without a trace, and its followers take effect. So no later refusal of that write
+// settles their outcomes.
+func TestARefusalDoesNotSettleTheFollowersOfALostAttempt(t *testing.T) {
+	conflict := &rpcerr.StreamConflictError{StreamConflict: &vipkvpb.StreamConflict{LastSeq: 9}}
+	appendAfter := func(seq uint64) *mvcc.Command {
+		return valid(&mvcc.Request{Message: &vipkvpb.AppendRequest{Stream: []byte("log"), ExpectLastSeq: &seq, RequestId: requestID(),
+			Records: []*vipkvpb.Record{{ClientId: "a"}}}})
+	}
+	for _, c := range []struct{ lost, followed bool }{{true, true}, {true, false}, {false, true}} {
+		f := &routetest.Ranges{Locations: []*internalpb.RangeLocation{routetest.Range(2, "", "", 1, 1)}}
+		f.Run = func(proto.StoreID, *mvcc.Command) error {
+			if c.lost && len(f.Asked) == 1 {
+				return status.Error(codes.Unavailable, "cut")
+			}
+			return conflict
+		}
+		cmd := appendAfter(7)
+		if cmd.Route = (mvcc.Route{Key: []byte("log")}); c.followed {
+			cmd.Followers = []*mvcc.Command{appendAfter(8)}
+		}
+		_, err := testRouter(f).Send(t.Context(), cmd)
+		if _, ambiguous := errors.AsType[*rpcerr.AmbiguousError](err); err == nil || ambiguous != (c.lost && c.followed) {
+			t.Errorf("%+v: got %v", c, err)
+		}
+	}
+}
+
 // slowLeader is a range with a slow leader. Its other replicas redirect callers to the leader.
 type slowLeader struct {
 	routetest.Ranges
