@@ -27,7 +27,8 @@ reference-check: ## check that those pages match the code
 upgrade: ## upgrade three nodes of the latest release to this build, under load (needs the git history)
 	go test ./chaos/suite/upgrade -count=1 -v -timeout=20m
 
-upgrade-older: ## the same from 0.5.0, and from 0.4.0, whose programs know no annotations
+upgrade-older: ## the same from 0.6.0, from 0.5.0, and from 0.4.0, whose programs know no annotations
+	go test ./chaos/suite/upgrade -run TestRollingUpgrade -count=1 -v -timeout=20m -release=e604f650
 	go test ./chaos/suite/upgrade -run TestRollingUpgrade -count=1 -v -timeout=20m -release=af9b4246
 	go test ./chaos/suite/upgrade -run TestRollingUpgrade -count=1 -v -timeout=20m -release=f0692d4c
 
@@ -37,7 +38,7 @@ upgrade-oldest: ## the same from 0.2.0, the oldest release that can be upgraded
 migration: ## migrate three nodes of 0.1.0 to this build (needs the git history)
 	go test ./chaos/suite/upgrade -run TestMigration -count=1 -v -timeout=20m -migration
 
-api-check: ## check that the packages and chart values of the latest release still work (needs the git history; PARTS='go typescript python chart')
+api-check: ## check that the packages and chart values of the latest release still work (needs the git history; PARTS='go typescript python chart rates')
 	./tools/api-check.sh
 
 sample: ## save a small cluster in this build's format, which make harness opens from then on (COMMIT=C: in that commit's)
