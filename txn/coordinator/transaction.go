@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -229,6 +230,10 @@ func (t *transaction) abort(ctx context.Context, err error) (*vipkvpb.CommitResp
 	if refusal, switched := errors.AsType[*rpcerr.NotPrimaryError](abortErr); switched {
 		return nil, refusal // the primary recovers the attempt, and answers the retry
 	}
+	if leaderless, ok := errors.AsType[rpcerr.Error](abortErr); ok && errors.Is(abortErr, mvcc.ErrUnavailable) {
+		unknown := rpcerr.Ambiguous("a part of the transaction got no answer: " + leaderless.Error())
+		return nil, fmt.Errorf("%w: %w", mvcc.ErrUnavailable, unknown)
+	}
 	if abortErr != nil {
 		return nil, rpcerr.Ambiguous("a part of the transaction got no answer")
 	}
@@ -370,7 +375,7 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 		if !findsDuplicate { // go on: the range of locks[0] may still report a duplicate (see refuse)
 			return nil
 		}
-	case err != nil && retry == rpcerr.Later:
+	case err != nil && retry == rpcerr.Later, retry == rpcerr.Elsewhere && errors.Is(err, mvcc.ErrUnavailable):
 		a.retry = &retryError{err}
 	case err != nil || prewritten == nil || prewritten.Aborted:
 		a.retry, a.expiring = t.c.conflict(), a.expiring || prewritten.GetExpiring()

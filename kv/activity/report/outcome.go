@@ -10,6 +10,7 @@ import (
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
 // outcome says how an attempt counts. The causes of refusals come first. Their numbers are stored, so a new one gets the next.
@@ -49,6 +50,9 @@ func outcomeOf(e *admission.Ended, waits bool) outcome {
 		strings.HasPrefix(e.Method, "/vipkv.v1.Account/") || strings.HasPrefix(e.Method, "/vipkv.v1.CallLog/") {
 		return ignored
 	}
+	if errors.Is(e.Cause, mvcc.ErrUnavailable) { // however soon the caller was told
+		return failed
+	}
 	if e.Code != codes.OK {
 		typed, _ := errors.AsType[rpcerr.Error](e.Cause)
 		return outcomeOfError(e, e.Code, typed, waits)
@@ -64,7 +68,9 @@ func outcomeOfBatch(e *admission.Ended) outcome {
 	var seen [ignored + 1]bool
 	for _, part := range e.Appends {
 		o := served
-		if err := rpcerr.FromDetail(part.GetError()); err != nil {
+		if part.GetError().GetNotLeader() != nil { // an append gets it only from an unavailable range
+			o = failed
+		} else if err := rpcerr.FromDetail(part.GetError()); err != nil {
 			o = outcomeOfError(e, err.Code(), err, false)
 		}
 		seen[o] = true

@@ -37,6 +37,7 @@ type Share struct {
 	holdsTurn     bool     // the call holds one of its party's turns (see takeTurn)
 	holdsUserTurn bool     // see takeTurn
 	holdsSoleTurn bool     // see takeTurn
+	large         bool     // see IsLarge
 
 	predicted    bool  // answerCharge is an estimate made by ExpectPredicted
 	answerCharge int64 // bytes charged by Expect, until the answer is ready

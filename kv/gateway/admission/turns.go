@@ -30,7 +30,7 @@ func (s *Share) takeTurn(ctx context.Context) error {
 	if err := s.startRunning(nil); err != nil {
 		return err
 	}
-	if s.acquireTurns(patience) {
+	if s.large = true; s.acquireTurns(patience) {
 		return nil
 	}
 	if s.releaseTurn(); ctx.Err() != nil {
@@ -39,6 +39,9 @@ func (s *Share) takeTurn(ctx context.Context) error {
 	c.refused.WithLabelValues("large_requests").Inc()
 	return rpcerr.Throttled("the caller's other large requests leave this one too little time", turnRetryAfter)
 }
+
+// IsLarge reports whether the request has needed a turn. Once a unary call's request is decoded, any goroutine may ask.
+func (s *Share) IsLarge() bool { return s.large }
 
 // acquireTurns reports whether the call has got all its turns before ctx has ended.
 func (s *Share) acquireTurns(ctx context.Context) bool {

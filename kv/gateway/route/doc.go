@@ -13,7 +13,8 @@
 //  1. If the command is a follower read, which any replica may serve, readLocal first tries this node's replica.
 //  2. locate finds the range in the cache, or asks the placement driver. Concurrent commands share one lookup.
 //  3. attempt sends the command to the last known leader, with the epoch of the cached descriptor.
-//  4. After an error, handleError updates the cache and decides whether to retry. Retries continue until the deadline.
+//  4. After an error, handleError updates the cache and decides whether to retry. Retries continue until the deadline,
+//     unless the command is a client's and a probe shows that the range is unavailable (outage.go).
 //
 // Invariants:
 //
@@ -24,10 +25,10 @@
 //	I3. An older descriptor never replaces a newer one in the cache.
 //	I4. The range boundaries that Router.Routes shows to a tenant are clipped to that tenant's keys.
 //
-// Goroutines and locks: the package starts no goroutines. Router.mu guards changes of the cache, and is not held during
-// calls. A command whose leader is known and answers does not take it.
+// Goroutines and locks: each probe has a goroutine, which Close ends. Router.mu guards changes of the cache, and is not
+// held during calls. A command whose leader is known and answers does not take it.
 //
 // How to test it: `go test ./kv/gateway/route`; the tests of package kv/node cover the whole path.
 //
-// Decided in ADR 0007 (failover), 0015 (request ids).
+// Decided in ADR 0007 (failover), 0015 (request ids), 0091 (unavailable ranges).
 package route

@@ -41,6 +41,8 @@ type Config struct {
 	ExecuteAll func(ctx context.Context, store proto.StoreID, cmds []*mvcc.Command) []*mvcc.Response
 	// CachedInbox, if set, is txn.Executor.CachedInbox of this node.
 	CachedInbox func(context.Context, proto.TenantID, string, func([]byte) bool, *mvcc.AnswerMemory) ([][]byte, []*internalpb.InboxEntry, bool)
+	// CallerOf returns on whose behalf a command with the context is sent. Default: all callers are Patient.
+	CallerOf func(context.Context) Caller
 	// Self is the store of this node.
 	Self proto.StoreID
 	// Timeout bounds one command with all its attempts, if the caller's context has no deadline. DefaultConfig sets 10
@@ -86,6 +88,8 @@ type Router struct {
 	// gap.
 	lookups map[string]chan struct{}
 	remote  wait.Attempts[attemptTarget] // pending attempts sent to other nodes; see LeaderChanged
+
+	outages outages
 }
 
 // attemptTarget is the range and the store to which an attempt was sent.
@@ -104,6 +108,7 @@ func New(cfg Config) *Router {
 	byStart := func(a, b cacheItem) bool { return bytes.Compare(a.start, b.start) < 0 }
 	r := &Router{cfg: cfg, lookups: map[string]chan struct{}{}, cache: btree.NewG(16, byStart)}
 	r.published.Store(r.cache.Clone())
+	r.outages.byRange = map[uint64]*outage{}
 	return r
 }
 
@@ -115,6 +120,8 @@ func New(cfg Config) *Router {
 //
 // A split can cause the second case between two attempts. If an earlier attempt at a write may have been executed, Send
 // joins ErrMultiRange with an AmbiguousError.
+//
+// If the range is unavailable, a client's command may fail before its deadline, with mvcc.ErrUnavailable (see Caller).
 func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
 	if ctx.Err() != nil {
 		return nil, r.deadlineError(ctx, errors.New("nothing was sent"), false)
@@ -134,20 +141,28 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 	timeouts := 0
 	pauses := r.newBackoff()
 	times := phase.From(ctx)
+	beganMs := r.cfg.MonotonicMs()
+	var rangeID uint64 // of the last attempt
+	counted := false   // see mayWait
+	defer func() {
+		if counted {
+			r.outages.waiting.Add(-1)
+		}
+	}()
 	for attempt := 0; ; attempt++ {
 		began := times.Start()
 		if attempt > 0 {
 			d := pauses.after(lastErr)
 			if r.tooLate(ctx, lastErr, d) || r.cfg.Wait.Sleep(ctx, d) != nil {
 				times.Stop(phase.Route, began)
-				return nil, r.deadlineError(ctx, lastErr, maybeWritten)
+				return nil, r.giveUp(ctx, rangeID, lastErr, maybeWritten)
 			}
 		}
 		loc, store, err := r.locate(ctx, cmd.Route)
 		times.Stop(phase.Route, began)
 		if err != nil {
 			if ctx.Err() != nil {
-				return nil, r.deadlineError(ctx, errors.Join(lastErr, err), maybeWritten)
+				return nil, r.giveUp(ctx, rangeID, errors.Join(lastErr, err), maybeWritten)
 			}
 			lastErr = err
 			continue
@@ -162,12 +177,17 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 			}
 			return nil, mvcc.ErrMultiRange
 		}
+		rangeID = loc.desc.RangeId
+		if o := r.outages.of(rangeID); o != nil && !r.mayWait(ctx, o, cmd, &counted) {
+			return nil, r.giveUp(ctx, rangeID, lastErr, maybeWritten)
+		}
 		limit := r.cfg.AttemptTimeout * time.Duration(max(timeouts, 1))
 		limit += time.Duration(cmd.Round.GetWaitMs()) * time.Millisecond
 		times.SentTo(loc.desc.RangeId, uint64(store))
 		resp, timedOut, err := r.attempt(ctx, limit, store, loc.desc, cmd)
 		if err == nil {
 			r.confirmLeader(loc, store)
+			r.outages.end(r.outages.of(rangeID))
 			if maybeWritten {
 				resp = cmd.AfterAmbiguous(resp)
 			}
@@ -185,7 +205,9 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 			}
 			return nil, err
 		}
-		lastErr = err
+		if lastErr = err; isUnanswered(err) {
+			r.suspect(ctx, loc, cmd.Route, beganMs)
+		}
 	}
 }
 
