@@ -76,6 +76,13 @@ func (o *outage) duration() time.Duration {
 	return o.lastFailure.Sub(o.began)
 }
 
+// isDue is like allowsRetry, but counts nothing.
+func (o *outage) isDue() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return !o.lasts.Load() || !time.Now().Before(o.dueAt)
+}
+
 // allowsRetry reports whether a retry may be sent now, and counts it if so.
 func (o *outage) allowsRetry() bool {
 	o.mu.Lock()

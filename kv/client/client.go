@@ -102,6 +102,8 @@ type Client struct {
 	// follows makes calls wait for a turn in pool.followTurns. It is set only in FollowInbox's copy of the Client, except
 	// while the loop has a turn in pool.followStarts.
 	follows bool
+	// endFollowStart ends the loop's turn in pool.followStarts, if it has one. It is set only in FollowInbox's copy.
+	endFollowStart func()
 	// administers is set only in an Admin's copy of the Client. Its calls may take long, so with one endpoint their
 	// attempts have no limit.
 	administers bool

@@ -51,6 +51,7 @@ type pool struct {
 	readsAhead   atomic.Int32        // see readAheadMax
 	waitingLocks atomic.Int32        // calls in progress that may wait for an advisory lock
 	outage       outage
+	rangeOutages rangeOutages
 	background   sync.WaitGroup // spare links that are connecting, and retired ones that are being closed
 
 	mu struct { // not held across I/O, except to close a connection

@@ -110,7 +110,7 @@ func (r *catchUp) readAhead(ctx context.Context, c *Client) (started bool) {
 		return false
 	}
 	direct := *c
-	direct.follows, r.ahead = false, make(chan struct{})
+	direct.follows, direct.endFollowStart, r.ahead = false, nil, make(chan struct{})
 	c.opts.World.Wait.Go(func() {
 		defer close(r.ahead)
 		defer direct.pool.readsAhead.Add(-1)

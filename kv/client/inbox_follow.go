@@ -76,6 +76,7 @@ func (c *Client) FollowInbox(ctx context.Context, user string, state *FollowStat
 		queued.follows = true
 		f := follower{c: &queued, user: user, state: state, o: o, yield: yield, left: map[string]uint64{}, sets: map[recordRef]uint64{},
 			badges: map[string]Badge{}}
+		queued.endFollowStart = f.endStart
 		if err := f.run(ctx); !errors.Is(err, errSyncStopped) {
 			yield(Update{}, cmp.Or(ctx.Err(), err))
 		}
@@ -116,6 +117,14 @@ func (f *follower) endStart() {
 	if !f.c.follows {
 		f.c.follows = true
 		f.c.pool.followStarts.Release(f.c.opts.Credential)
+	}
+}
+
+// endFollowTurn ends a call's turn in pool.followTurns, if it still has it. A call that waits for a range gives it up early.
+func (c *Client) endFollowTurn(has *bool) {
+	if *has {
+		*has = false
+		c.pool.followTurns.Release(c.opts.Credential)
 	}
 }
 

@@ -59,9 +59,18 @@ export class Outage {
     this.#dueAt = 0
   }
 
+  get lasts(): boolean {
+    return this.#began !== undefined
+  }
+
   /** The time from the first failure to the latest one; 0 if there is no outage. */
   get durationMs(): number {
     return this.#lastFailure - (this.#began ?? this.#lastFailure)
+  }
+
+  /** Is like `allowsRetry`, but counts nothing. */
+  get due(): boolean {
+    return performance.now() >= this.#dueAt
   }
 
   /** Reports whether a retry may be sent now, and counts it if so. */

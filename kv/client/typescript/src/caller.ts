@@ -5,7 +5,7 @@
 //   I3. A credential is sent only to servers that were verified against the authority that it names.
 import { create, type DescMethod, fromBinary, type Message, type MessageInitShape, type MessageShape, toBinary } from '@bufbuild/protobuf'
 import { MethodOptions_IdempotencyLevel } from '@bufbuild/protobuf/wkt'
-import { jitter } from './backoff.js'
+import { jitter, type Outage } from './backoff.js'
 import { CallInfo } from './call-info.js'
 import { type AnswerBounds, type Connection, pathOf } from './connection.js'
 import { Bearer, type Credential } from './credential.js'
@@ -73,6 +73,8 @@ export interface RunOptions {
   unordered?: boolean
   /** The part of the timeout that has passed in the wait for earlier writes. */
   spentMs?: number
+  /** Is called when the call begins to wait for a range without a leader. It should then hold nothing that other calls need. */
+  onRangeWait?: (() => void) | undefined
 }
 
 export interface Attempt extends AnswerBounds {
@@ -125,6 +127,8 @@ class Progress {
   askedForTime = false
   /** Set if only timeouts have followed it. */
   keyError: errors.KeyUnavailableError | undefined
+  /** The range that a node has found without a leader. `only` is that node, unless there were further refusals. */
+  leaderless: { error: errors.NotLeaderError, outage: Outage, only: Node | undefined } | undefined
   /** The place that the attempt in progress holds in a window. */
   turn: Turn | undefined
   /** The budget of which the attempt in progress holds a token. */
@@ -170,10 +174,10 @@ export class Caller {
   readonly #root: Bearer
   /**
    * When a node fails, all loops of `followInbox` start again at once. They must neither crowd out other calls, nor hold up
-   * the calls of the loops that are live, which take #followTurns.
+   * the calls of the loops that are live, which take followTurns.
    */
   readonly followStarts = new Semaphore(32)
-  readonly #followTurns = new Semaphore(32)
+  readonly followTurns = new Semaphore(32)
   #seekAt = 0
   #sought = Math.floor(Math.random() * 1024)
 
@@ -204,16 +208,6 @@ export class Caller {
 
   startCall(): CallStart {
     return { at: performance.now(), generation: this.pool.primaries.of(this.#bearer.lastHeader)?.generation ?? 0n }
-  }
-
-  /** Makes a call for `followInbox` when it has its turn. The wait does not count towards the timeout. */
-  async inTurn<T>(signal: AbortSignal | undefined, call: () => Promise<T>): Promise<T> {
-    await this.#followTurns.acquire(signal)
-    try {
-      return await call()
-    } finally {
-      this.#followTurns.release()
-    }
   }
 
   /** Makes a unary call. A request that has an id field must have the field `requestId`, if only an empty one. */
@@ -256,7 +250,9 @@ export class Caller {
     const shed = isOverloaded(err) && !p.maybeDone
     const until = shed || p.otherSite && !p.maybeDone ? p.sendBy(op, bounds) : bounds.deadline // or a timeout would hide the refusal
     const budget = shed && isGated(op) ? p.node?.retries : undefined
-    const hasTurn = () => !p.unserved || p.atOnce || p.pauses === 1 || this.pool.outage.allowsRetry() // the first retry needs none
+    const ofRange = p.leaderless?.outage
+    const hasTurn = () => !p.unserved || p.atOnce || p.pauses === 1 || // the first retry needs none
+      ofRange?.due !== false && this.pool.outage.allowsRetry() && ofRange?.allowsRetry() !== false
     for (;;) {
       const pauseMs = p.nextPauseMs(err)
       if (performance.now() + pauseMs >= until) return false
@@ -299,6 +295,8 @@ export class Caller {
     node.answered(attempt.connection)
     node.avoidUntil = 0
     pool.outage.end()
+    p.leaderless?.outage.end()
+    if (p.leaderless?.only && p.leaderless.only !== node) pool.move(p.leaderless.only, node) // that node may be cut off
     if (p.otherSite || p.failures && pool.primaries.of(authorization)) pool.primaries.served(authorization, node, 0n)
     if (pool.nodes.length > 1 && node.pace.takeTurn()) {
       leaveIfSlow(pool, node, async (asked) => (await this.#probe(asked, authorization)).slow).catch(() => undefined) // it asks again later
@@ -353,6 +351,13 @@ export class Caller {
     if (p.sent && v.maybeDone && op.write) p.maybeDone = true
     if (!timeout) p.keyError = err instanceof errors.KeyUnavailableError ? err : undefined
     if (!p.node) return false
+    if (err instanceof errors.NotLeaderError) {
+      p.leaderless = { error: err, outage: pool.outageOf(err.rangeId), only: p.leaderless ? undefined : p.node }
+      p.leaderless.outage.failed()
+      op.onRangeWait?.()
+    } else if (!v.maybeDone && !isOverloaded(err)) {
+      p.leaderless = undefined
+    }
     const { connection } = p, answers = performance.now() - (connection?.lastAnswer ?? -Infinity) < this.settings.attemptTimeoutMs / 6
     if (op.signal?.aborted) {
       // A caller whose signals abort before the attempt timeout must get away from a bad node too.
@@ -458,7 +463,9 @@ export async function invoke<M extends DescMethod>(a: Attempt, method: M, reques
 
 /** Returns the error for the caller (I2). */
 function finalError(op: Operation<unknown>, p: Progress, last: unknown): unknown {
-  const err = last instanceof errors.TimeoutError ? p.keyError ?? last : last
+  // The last attempt may have gone to a node that is silent, or did not know of the range's trouble yet.
+  const unanswered = last !== op.signal?.reason && (isUnreachable(last) || isOverloaded(last))
+  const err = (unanswered ? p.leaderless?.error : undefined) ?? (last instanceof errors.TimeoutError ? p.keyError ?? last : last)
   // Only the node's answer proves anything. An error that arose here says nothing about an earlier attempt.
   const inDoubt = p.maybeDone && op.write && !(p.sent && provesNoEffect(err, op.write))
   return errors.withCallersStack(inDoubt ? ambiguous(err) : err, op.signal, p.info.sentId)

@@ -92,10 +92,12 @@ function who(stream: string, user: string): { stream: Buffer, user: string } {
 /** The calls on conversations, which are streams with members. With a user's token, `user` may be ''. */
 export class Conversations {
   readonly #caller: Caller
+  readonly #onRangeWait: (() => void) | undefined
 
-  /** @internal */
-  constructor(caller: Caller) {
+  /** @internal `onRangeWait` is the option of that name for the reads of pages. */
+  constructor(caller: Caller, onRangeWait?: () => void) {
     this.#caller = caller
+    this.#onRangeWait = onRangeWait
   }
 
   /** Adds, changes and removes members, and may append a record, all or none. `seq` is that record's number, or 0. */
@@ -177,7 +179,8 @@ export class Conversations {
   /** Returns one page of the records that a member may see. */
   async historyPage(stream: string, user: string, options?: HistoryOptions): Promise<HistoryPage> {
     const { signal, after = 0, before = 0, ...o } = args.fields(options, { ...historyChecks, limit: args.positive })
-    const page = await this.#caller.call(Service.method.history, { ...who(stream, user), afterSeq: BigInt(after), beforeSeq: BigInt(before), ...o }, { signal })
+    const request = { ...who(stream, user), afterSeq: BigInt(after), beforeSeq: BigInt(before), ...o }
+    const page = await this.#caller.call(Service.method.history, request, { signal, onRangeWait: this.#onRangeWait })
     checkConfirmed(o.annotations, page)
     checkBadges(o.badge, page.badge !== undefined)
     const next = page.more ? { ...options, [o.reverse ? 'before' : 'after']: Number(page.resumeSeq) } : undefined
@@ -200,7 +203,8 @@ export class Conversations {
   async inboxPage(user: string, options?: InboxPageOptions): Promise<InboxPage> {
     const { signal, ...o } = args.fields(options,
       { ...inboxChecks, limit: args.positive, page: args.opaque, sync: args.flag, since: args.opaque, waitMs: args.count })
-    const page = await this.#caller.call(Service.method.inbox, { user: args.text(user, 'user'), ...o }, { signal, waitMs: o.waitMs })
+    const request = { user: args.text(user, 'user'), ...o }
+    const page = await this.#caller.call(Service.method.inbox, request, { signal, waitMs: o.waitMs, onRangeWait: this.#onRangeWait })
     checkConfirmed(o.annotations, page)
     checkBadges(o.badges, page.withBadges)
     return {
@@ -241,7 +245,7 @@ export class Conversations {
    * the loops of one credential share their calls to a node, and a slow one delays no other.
    */
   followInbox(user: string, state: FollowState, options?: FollowOptions): AsyncGenerator<Update, void, undefined> {
-    return followInbox(this.#caller, this, user, state, options)
+    return followInbox(this.#caller, (onRangeWait) => new Conversations(this.#caller, onRangeWait), user, state, options)
   }
 
   /**

@@ -44,8 +44,11 @@ export class UntrustedServerError extends VipkvError { override readonly code = 
 /** The client was closed. */
 export class ClosedError extends VipkvError { override readonly code = 'CANCELLED' }
 
-/** The node does not lead the range. */
-export class NotLeaderError extends VipkvError { override readonly code = 'UNAVAILABLE' }
+/** The range with the call's data had no leader that a node could reach. Calls to other ranges may still work. */
+export class NotLeaderError extends VipkvError {
+  override readonly code = 'UNAVAILABLE'
+  declare readonly rangeId: number
+}
 /** The range was split or moved. */
 export class StaleEpochError extends VipkvError { override readonly code = 'UNAVAILABLE' }
 /** A queue or a rate limit was full for as long as the call lasted. */
@@ -179,6 +182,7 @@ export function fromDetail(detail: ErrorDetail | undefined, message?: string): V
     else if (typeof value === 'bigint' && !timestamps.has(name)) fields[name] = Number(value)
     else fields[name] = value instanceof Uint8Array ? Buffer.from(value) : value
   }
+  if (detail.kind.case === 'notLeader') message ??= `range ${detail.kind.value.rangeId}: no known leader`
   message ??= typeof fields.reason === 'string' ? fields.reason : detail.kind.case
   return Object.assign(new byDetail[detail.kind.case](message), fields)
 }

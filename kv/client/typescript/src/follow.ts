@@ -44,7 +44,9 @@ export interface FollowOptions extends args.CallOptions {
 type StreamChange = Extract<AnyChange, { stream: string }>
 
 /** @internal */
-export async function* followInbox(caller: Caller, reads: Reads, user: string, state: FollowState, options: FollowOptions | undefined): Updates {
+export async function* followInbox(
+  caller: Caller, newReads: (onRangeWait?: () => void) => Reads, user: string, state: FollowState, options: FollowOptions | undefined,
+): Updates {
   if (!(state instanceof FollowState)) throw invalid('state', 'must be a FollowState: use new FollowState() or FollowState.parse()')
   const o = args.fields(options, {
     recent: args.positive, maxBehind: args.positive, annotations: args.flag, fromNow: args.flag, since: args.opaque, onLive: args.callable,
@@ -59,12 +61,26 @@ export async function* followInbox(caller: Caller, reads: Reads, user: string, s
     if (starting) caller.followStarts.release()
     starting = false
   }
-  const inTurn = <T>(call: () => Promise<T>) => starting ? call() : caller.inTurn(signal, call)
+  let hasTurn = false
+  const endTurn = () => {
+    if (hasTurn) caller.followTurns.release()
+    hasTurn = false
+  }
+  const inTurn = async <T>(call: () => Promise<T>) => {
+    if (starting) return call()
+    await caller.followTurns.acquire(signal) // the wait does not count towards the timeout
+    hasTurn = true
+    return call().finally(endTurn)
+  }
+  const reads = newReads(() => {
+    endStart()
+    endTurn()
+  })
   const queued: Reads = {
     inboxPage: (...values) => inTurn(() => reads.inboxPage(...values)),
     historyPage: (...values) => inTurn(() => reads.historyPage(...values)),
   }
-  const follower = new Follower({ inTurn: queued, direct: reads, shared: caller.pool }, user, state, o)
+  const follower = new Follower({ inTurn: queued, direct: newReads(), shared: caller.pool }, user, state, o)
   if (since?.length && state.token.length === 0 && state.positions.size === 0) await follower.startAt(since)
   const restarts = new Restarts(caller.pool, signal)
   for (let begun = false; ;) {

@@ -29,6 +29,8 @@ const stallReportGapMs = 10_000
 const spentMax = 8
 /** How long other nodes are preferred to one that has not answered. */
 const avoidMs = 1000
+/** Bounds the ranges of which a pool remembers an outage. */
+const rangeOutagesMax = 4096
 
 /** Returns the roots for a connection, or undefined for plaintext. */
 type Roots = (address: Address, ip: string, bounds: Bounds) => Promise<Buffer | undefined>
@@ -187,6 +189,7 @@ export class Pool {
   #first: number
   #nextStallReport = 0
   #behindBalancers = false
+  readonly #rangeOutages = new Map<number, Outage>()
   readonly #closing = new AbortController()
 
   constructor(endpoints: string[], plaintext: boolean, ca: Buffer | undefined, private readonly onStall = warnOfStall) {
@@ -218,6 +221,14 @@ export class Pool {
     const inTurn = [...this.nodes.slice(this.#first), ...this.nodes.slice(0, this.#first)]
     if (preferred) inTurn.unshift(preferred.pace.currentStandIn(now) ?? preferred)
     return inTurn.reduce((best, node) => rank(node) < rank(best) ? node : best)
+  }
+
+  /** Calls to other ranges keep ending the pool's outage. So a range without a leader has its own, which paces the retries of its calls. */
+  outageOf(rangeId: number): Outage {
+    let outage = this.#rangeOutages.get(rangeId)
+    if (!outage && this.#rangeOutages.size >= rangeOutagesMax) this.#rangeOutages.clear()
+    if (!outage) this.#rangeOutages.set(rangeId, outage = new Outage())
+    return outage
   }
 
   /** Pauses, unless the signal aborts or the pool is closed. */

@@ -62,9 +62,16 @@ class Outage:
     def end(self) -> None:
         self._began = None
 
+    def lasts(self) -> bool:
+        return self._began is not None
+
     def duration(self) -> float:
         """Return the time from the first failure to the latest one, or 0 if there is no outage."""
         return 0 if self._began is None else self._last_failure - self._began
+
+    def is_due(self) -> bool:
+        """Like `allows_retry`, but it counts nothing."""
+        return self._began is None or time.monotonic() >= self._due_at
 
     def allows_retry(self) -> bool:
         """Report whether a retry may be sent now, and count it if so."""

@@ -10,6 +10,7 @@ import asyncio
 import random
 import time
 from collections.abc import Awaitable, Callable, Hashable
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Generic, NamedTuple, TypeVar
 
@@ -17,7 +18,7 @@ from google.protobuf.message import Message
 
 from vipkv import errors
 from vipkv._arrival import Patience
-from vipkv._backoff import jitter
+from vipkv._backoff import Outage, jitter
 from vipkv._call_info import WAIT_MIN_SECONDS, AttemptInfo, active_traceparent, new_call_id, with_call_id
 from vipkv._credential import Bearer, Credential
 from vipkv._gate import Outcome, Turn
@@ -45,6 +46,17 @@ _STANDBY_PAUSE_MAX_SECONDS = 0.1  # after a standby's refusal, so that a switch 
 _UNKNOWN_FAILURES = 1 << 20  # counted for a node that does not know the credential, so it is tried last
 _RECHECK_REFUSALS = 8  # refusals by a standby after which such nodes are tried again
 _SEEK_GAP_SECONDS = 0.5  # the least time between two questions of _seek_promotion
+
+ON_RANGE_WAIT: ContextVar[Callable[[], None] | None] = ContextVar("on_range_wait", default=None)
+"""Is called when a call begins to wait for a range without a leader. It should then hold nothing that other calls need."""
+
+
+class _Leaderless(NamedTuple):
+    """The range that a node has found without a leader."""
+
+    error: errors.NotLeaderError
+    outage: Outage
+    only: Node | None  # that node, unless there were further refusals
 
 
 class CallStart(NamedTuple):
@@ -98,6 +110,7 @@ class Call(Generic[T]):
     recurring: int = 0
     renewed_credential: bool = False
     key_error: errors.KeyUnavailableError | None = None  # set if only timeouts have followed it
+    leaderless: _Leaderless | None = None
     turn: Turn | None = None  # the place that the attempt in progress holds in a window
     token: RetryBudget | None = None  # the budget of which the attempt in progress holds a token
     _send_by: float | None = None
@@ -144,6 +157,14 @@ class Call(Generic[T]):
         spread = random.uniform(1, 1.25) if is_overloaded(err) else 1  # many calls were told the same time
         return max(jitter(backoff), asked) * spread
 
+    def may_retry(self, of_pool: Outage) -> bool:
+        """Report whether the outages of the pool and of the range allow a retry now, and count it if so. The first needs no turn."""
+        if not self.unserved or self.at_once or self.pauses == 1:
+            return True
+        if self.leaderless is None:
+            return of_pool.allows_retry()
+        return self.leaderless.outage.is_due() and of_pool.allows_retry() and self.leaderless.outage.allows_retry()
+
     def leave_gate(self, outcome: Outcome) -> None:
         if self.turn:
             self.turn.gate.leave(self.turn, outcome)
@@ -159,6 +180,8 @@ class Call(Generic[T]):
     def final_error(self, last: Exception) -> Exception:
         """Return the error for the caller (I2). Only the node's answer proves anything about earlier attempts."""
         err = (self.key_error or last) if isinstance(last, errors.DeadlineExceededError) else last
+        if self.leaderless and (is_unreachable(last) or is_overloaded(last)):
+            err = self.leaderless.error  # the last attempt may have gone to a node that is silent, or did not know yet
         in_doubt = self.maybe_done and self.write is not None and not (self.sent and proves_no_effect(err, self.write))
         final = ambiguous(err) if in_doubt else err
         return with_call_id(final, self.call_id) if self.attempts and isinstance(final, errors.VipkvError) else final
@@ -271,8 +294,7 @@ class Caller:
         budget = call.node.retries if shed and call.gated and call.node else None
         while time.monotonic() + (pause := call.next_pause(err)) < until:
             await self.pool.sleep(pause)
-            has_turn = not call.unserved or call.at_once or call.pauses == 1 or self.pool.outage.allows_retry()  # the first needs none
-            if has_turn and (budget is None or budget.take()):
+            if call.may_retry(self.pool.outage) and (budget is None or budget.take()):
                 call.token = budget
                 return True
             if isinstance(err, errors.DeadlineExceededError):
@@ -312,6 +334,10 @@ class Caller:
             node.answered(connection)
             node.avoid_until = 0
             pool.outage.end()
+            if call.leaderless:
+                call.leaderless.outage.end()
+                if call.leaderless.only and call.leaderless.only is not node:
+                    pool.move(call.leaderless.only, node)  # that node may be cut off
             if call.other_site or (call.failures and pool.primaries.of(header).node):
                 pool.primaries.served(node, header, 0)
             check_pace(pool, node, header, self._probe)
@@ -430,6 +456,13 @@ class Caller:
             self.pool.outage.failed()
         elif call.sent and not classify(err).retry:
             self.pool.outage.end()
+        if isinstance(err, errors.NotLeaderError):
+            call.leaderless = _Leaderless(err, self.pool.outage_of(err.range_id), None if call.leaderless else node)
+            call.leaderless.outage.failed()
+            if on_range_wait := ON_RANGE_WAIT.get():
+                on_range_wait()
+        elif not classify(err).maybe_done and not is_overloaded(err):
+            call.leaderless = None
         if call.connection and is_overloaded(err):
             node.answered(call.connection)
         if call.connection and other_site and not call.at_once:  # no other endpoint has served the call either

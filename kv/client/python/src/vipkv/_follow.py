@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from vipkv._args import stream_name
 from vipkv._badge import badge_after, needs_read
-from vipkv._caller import Caller
+from vipkv._caller import ON_RANGE_WAIT, Caller
 from vipkv._catch_up import Limits, Reads
 from vipkv._changes import Change
 from vipkv._restarts import Restarts
@@ -35,12 +35,13 @@ async def calling_on_live(
 class Turns:
     """The turns of one loop. As a context manager, it gives a call its turn.
 
-    A start keeps its turn until the caller's code runs, so the users of a storm become live one after the other.
+    A start keeps its turn until the caller's code runs, so the users of a storm become live one after the other. A call that
+    waits for a range gives either turn up.
     """
 
     def __init__(self, caller: Caller) -> None:
         self._caller = caller
-        self._starting = False
+        self._starting = self._has_turn = False
 
     async def start(self) -> None:
         await self._caller.follow_starts.acquire()
@@ -54,10 +55,21 @@ class Turns:
     async def __aenter__(self) -> None:
         if not self._starting:
             await self._caller.follow_turns.acquire()
+            self._has_turn = True
+        ON_RANGE_WAIT.set(self._give_up)
 
     async def __aexit__(self, *_: object) -> None:
-        if not self._starting:
+        ON_RANGE_WAIT.set(None)
+        self._end_turn()
+
+    def _end_turn(self) -> None:
+        if self._has_turn:
             self._caller.follow_turns.release()
+        self._has_turn = False
+
+    def _give_up(self) -> None:
+        self.end_start()
+        self._end_turn()
 
 
 class Follower:

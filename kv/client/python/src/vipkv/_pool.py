@@ -44,6 +44,7 @@ _NODE_ENDPOINTS_MIN, _NODE_SPARES_AFTER_SECONDS = 3, 30
 _STALL_REPORT_GAP_SECONDS = 10
 _SPENT_MAX = 8  # how many connections to one endpoint may stay open only for their calls and watches in progress
 _AVOID_SECONDS = 1  # how long other nodes are preferred to one that has not answered
+_RANGE_OUTAGES_MAX = 4096  # bounds the ranges of which a pool remembers an outage
 _STATE = grpc.ChannelConnectivity
 _CHANNEL_OPTIONS = [
     ("grpc.max_receive_message_length", 32 << 20),
@@ -346,6 +347,7 @@ class Pool:
         self.clock = Clock()
         self.primaries = Primaries[Node]()
         self.outage = Outage()
+        self._range_outages: dict[int, Outage] = {}
         self.closed = False
         nodes = [Node(_address_of(name, plaintext), self) for name in dict.fromkeys(endpoints)]
         first = os.urandom(1)[0] % len(nodes)
@@ -386,6 +388,12 @@ class Pool:
         slow.stand_in, other.stand_in = other, None
         if self.nodes[0] is slow:
             self.nodes.sort(key=lambda node: (node is not other, node is slow))
+
+    def outage_of(self, range_id: int) -> Outage:
+        """Calls to other ranges keep ending the pool's outage. So a range without a leader has its own, which paces its retries."""
+        if range_id not in self._range_outages and len(self._range_outages) >= _RANGE_OUTAGES_MAX:
+            self._range_outages.clear()
+        return self._range_outages.setdefault(range_id, Outage())
 
     def note_nodes(self, replicas: list[str]) -> None:
         """Mark the endpoints that are the address of one replica. If nodes advertise a balancer, their addresses are the same."""

@@ -42,6 +42,8 @@ def from_detail(detail: errors_pb2.ErrorDetail, message: str = "") -> errors.Vip
     kind: type[errors.VipkvError] = getattr(errors, f"{value.DESCRIPTOR.name}Error")
     fields = {field.name: getattr(value, field.name) for field in value.DESCRIPTOR.fields}
     scalars = {key: v for key, v in fields.items() if isinstance(v, int | str | bytes)}
+    if name == "not_leader":
+        message = message or f"range {value.range_id}: no known leader"
     return with_fields(kind(message or fields.get("reason") or name), **scalars)
 
 

@@ -76,9 +76,10 @@ class ClosedError(VipkvError):
 
 
 class NotLeaderError(VipkvError):
-    """The node does not lead the range."""
+    """The range with the call's data had no leader that a node could reach. Calls to other ranges may still work."""
 
     code = "UNAVAILABLE"
+    range_id: int = 0
 
 
 class StaleEpochError(VipkvError):
