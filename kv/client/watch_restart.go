@@ -10,6 +10,8 @@ const (
 	restartPauseMin, restartPauseMax = 100 * time.Millisecond, 2 * time.Second
 	// replacingPause is added while the reader's tenant is being replaced.
 	replacingPause = 500 * time.Millisecond
+	// askedPauseMax bounds the pause that a node asks for. A quota's debt may take minutes to pay, but the quota may be raised.
+	askedPauseMax = 5 * time.Second
 	// stallReportGap is the least time between two calls of Options.OnStall.
 	stallReportGap = 10 * time.Second
 )
@@ -21,7 +23,7 @@ func (c *Client) pauseIfTransient(ctx context.Context, err error, restarts *back
 		return false
 	}
 	half := restarts.next(c.opts.World.Now(), restartPauseMin, restartPauseMax) / 2
-	pause := max(classify(err).wait, half) + time.Duration(c.opts.World.Draw(int64(half)))
+	pause := max(min(classify(err).wait, askedPauseMax), half) + time.Duration(c.opts.World.Draw(int64(half)))
 	if isReplacing(err) {
 		pause += replacingPause
 	} else if !wasRunning && c.opts.OnStall != nil && c.pool.stallReportDue() {

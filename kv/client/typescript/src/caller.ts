@@ -34,6 +34,8 @@ const standbyPauseMaxMs = 100
 const recheckRefusals = 8
 /** So many timeouts of a call may be put down to a blocked event loop. A process that is always late must leave a bad node too. */
 const excusesMax = 2
+/** If an attempt has waited at the node for this long before its token is refused, the token was good and has run out. */
+const outlivedMs = 500
 /** The least time between two questions of #seekPromotion. */
 const seekGapMs = 500
 
@@ -85,6 +87,8 @@ export interface Attempt extends AnswerBounds {
   callDeadline: number
   /** There is no other endpoint, so the request's own upload may take all the time. */
   alone: boolean
+  /** What is left of the call's `waitMs`, and at least 1. */
+  waitMs?: number
 }
 
 /** What stays the same in all attempts of a call. */
@@ -123,7 +127,10 @@ class Progress {
   pauses = 0
   recurring = 0
   excuses = 0
+  /** The credential was renewed after a refusal, and nothing has shown since that the cluster accepts it. */
   renewedCredential = false
+  /** When the wait of a call with `waitMs` is over. It begins with the first attempt. */
+  waitUntil: number | undefined
   askedForTime = false
   /** Set if only timeouts have followed it. */
   keyError: errors.KeyUnavailableError | undefined
@@ -212,9 +219,13 @@ export class Caller {
 
   /** Makes a unary call. A request that has an id field must have the field `requestId`, if only an empty one. */
   async call<M extends DescMethod>(method: M, init: MessageInitShape<M['input']>, options: RunOptions): Promise<MessageShape<M['output']>> {
-    const request: Message & { requestId?: RequestId, append?: { requestId?: RequestId } } = create(method.input, init)
+    const request: Message & { waitMs?: number, requestId?: RequestId, append?: { requestId?: RequestId } } = create(method.input, init)
     const reads = options.harmless ?? method.idempotency === MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS
-    const send = (attempt: Attempt) => invoke(attempt, method, request, Boolean(options.waitMs)), bytes = () => reads ? 0 : toBinary(method.input, request).length
+    const send = (attempt: Attempt) => {
+      if (request.waitMs && attempt.waitMs) request.waitMs = attempt.waitMs
+      return invoke(attempt, method, request, Boolean(options.waitMs))
+    }
+    const bytes = () => reads ? 0 : toBinary(method.input, request).length
     const response = await this.inOrder(reads || options.unordered ? [] : targetsOf(request), options.signal,
       (waited) => this.run({ ...options, ...waited, write: reads ? undefined : request, id: (request.append ?? request).requestId, bytes, send }))
     // The version of a duplicate or of a number may be old.
@@ -290,6 +301,7 @@ export class Caller {
     op.signal?.throwIfAborted()
     pool.closed.throwIfAborted()
     p.sent = true
+    if (op.waitMs) attempt.waitMs = Math.max(1, Math.round((p.waitUntil ??= p.connectedAt + op.waitMs) - p.connectedAt))
     attempt.info = p.info.describe(performance.now() - (op.spentMs ? op.start?.at ?? p.began : p.began), op.id?.id)
     const answer = await op.send(attempt)
     node.answered(attempt.connection)
@@ -385,6 +397,8 @@ export class Caller {
         v.retry = true // after a failover, timestamps can stand still for seconds
       }
     }
+    const waitedMs = p.sent ? Math.min(performance.now(), p.waitUntil ?? 0) - p.connectedAt : 0
+    if (waitedMs >= outlivedMs || err instanceof errors.NotLeaderError) p.renewedCredential = false
     if (err instanceof errors.UnauthenticatedError && !p.renewedCredential) {
       v.retry = p.renewedCredential = this.#bearer.refused(p.header)
     }

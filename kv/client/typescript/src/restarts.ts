@@ -5,6 +5,8 @@ import { classify } from './retry.js'
 
 /** Is added to a pause while the tenant is being replaced. */
 const replacingMs = 500
+/** Bounds the pause that a node asks for. A quota's debt may take minutes to pay, but the quota may be raised. */
+const askedMaxMs = 5000
 
 /** The pauses of one watch or consumer after transient errors. */
 export class Restarts {
@@ -16,6 +18,6 @@ export class Restarts {
   async pause(err: unknown, wasRunning: boolean): Promise<void> {
     const replacing = err instanceof TenantStateError
     if (!wasRunning && !replacing) this.pool.reportStall(err as VipkvError)
-    await this.pool.sleep(this.#backoff.nextMs() + (replacing ? replacingMs : classify(err).pauseMs ?? 0), this.signal)
+    await this.pool.sleep(this.#backoff.nextMs() + (replacing ? replacingMs : Math.min(classify(err).pauseMs ?? 0, askedMaxMs)), this.signal)
   }
 }

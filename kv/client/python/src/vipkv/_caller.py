@@ -31,7 +31,9 @@ from vipkv._sites import is_unknown_here
 from vipkv._slow_nodes import check_pace
 from vipkv._types import time_of
 from vipkv.v1 import kv_pb2
+from vipkv.v1.conversations_pb2 import InboxRequest
 from vipkv.v1.request_pb2 import RequestId
+from vipkv.v1.watch_pb2 import ChangesRequest
 
 T = TypeVar("T")
 
@@ -45,6 +47,7 @@ _BACKOFF_MAX_SECONDS = 0.5
 _STANDBY_PAUSE_MAX_SECONDS = 0.1  # after a standby's refusal, so that a switch is noticed soon
 _UNKNOWN_FAILURES = 1 << 20  # counted for a node that does not know the credential, so it is tried last
 _RECHECK_REFUSALS = 8  # refusals by a standby after which such nodes are tried again
+_OUTLIVED_SECONDS = 0.5  # if an attempt has waited at the node for this long before its token is refused, the token has run out
 _SEEK_GAP_SECONDS = 0.5  # the least time between two questions of _seek_promotion
 
 ON_RANGE_WAIT: ContextVar[Callable[[], None] | None] = ContextVar("on_range_wait", default=None)
@@ -108,7 +111,8 @@ class Call(Generic[T]):
     patience: float = 0  # added to it, for the doublings that the call misses while it waits for its turn
     pauses: int = 0
     recurring: int = 0
-    renewed_credential: bool = False
+    renewed_credential: bool = False  # after a refusal, and nothing has shown since that the cluster accepts it
+    waited: float = 0  # how much of its wait the newest attempt has spent at the node
     key_error: errors.KeyUnavailableError | None = None  # set if only timeouts have followed it
     leaderless: _Leaderless | None = None
     turn: Turn | None = None  # the place that the attempt in progress holds in a window
@@ -223,11 +227,24 @@ class Caller:
         """Make a call that can be repeated at will."""
 
         def send(_: Node, connection: Connection, header: str, deadline: float, info: AttemptInfo | None) -> Awaitable[M]:
-            return connection.call(method, request, header, deadline, patience, wait_ms > 0, info)
+            return connection.call(method, request, header, deadline, patience, False, info)
 
-        extra = min(wait_ms / 1000, 60)
+        async def wait(_: Node, connection: Connection, header: str, deadline: float, info: AttemptInfo | None) -> M:
+            """The wait begins with the first attempt, and later ones get what is left of it."""
+            nonlocal until
+            began = time.monotonic()
+            until = until or began + wait_ms / 1000
+            if isinstance(request, InboxRequest | ChangesRequest):
+                request.wait_ms = max(1, round((until - began) * 1000))
+            try:
+                return await connection.call(method, request, header, deadline, patience, True, info)
+            finally:
+                call.waited = min(time.monotonic(), until) - began
+
+        extra, until = min(wait_ms / 1000, 60), 0.0
         patience = Patience(time.monotonic() + self._settings.timeout + extra, self._settings.attempt_timeout)
-        return await self.run(Call(send, extra=extra, waits=wait_ms > 0, gated=gated and wait_ms <= 0))
+        call = Call(wait, extra=extra, waits=True, gated=False) if wait_ms > 0 else Call(send, gated=gated)
+        return await self.run(call)
 
     async def in_order(self, request: Message, write: Callable[[CallStart, float], Awaitable[T]]) -> T:
         """Call `write` after the earlier writes to the request's targets, with `Call.start` and `Call.spent`. Await nothing before this."""
@@ -433,6 +450,8 @@ class Caller:
                 call.id.id, verdict.retry = pool.clock.new_id(age), True
             elif call.write is not None and not err.client_id and 0 < err.issued_ms - err.now_ms <= 5000:
                 verdict.retry = True  # after a failover, timestamps can stand still for seconds
+        if (call.sent and call.waited >= _OUTLIVED_SECONDS) or isinstance(err, errors.NotLeaderError):
+            call.renewed_credential = False
         if isinstance(err, errors.UnauthenticatedError) and not call.renewed_credential:
             verdict.retry = call.renewed_credential = self._bearer.refused(call.header)
         # A node that answers other calls is busy rather than down, so it gets the call again, with twice the time.

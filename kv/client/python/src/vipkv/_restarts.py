@@ -4,6 +4,7 @@ from vipkv._retry import classify
 from vipkv.errors import TenantStateError, VipkvError
 
 _REPLACING_SECONDS = 0.5  # added to a pause while the tenant is being replaced
+_ASKED_MAX_SECONDS = 5  # bounds the pause that a node asks for: a quota's debt may take minutes to pay, but the quota may be raised
 
 
 class Restarts:
@@ -19,4 +20,4 @@ class Restarts:
             return self._backoff.next() + _REPLACING_SECONDS
         if not was_running:
             self._pool.report_stall(err)
-        return self._backoff.next() + classify(err).pause
+        return self._backoff.next() + min(classify(err).pause, _ASKED_MAX_SECONDS)
