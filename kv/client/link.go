@@ -32,6 +32,7 @@ type link struct {
 	calls   atomic.Int64 // calls and streams in progress
 	// Behind a balancer, the connections for waiting calls may lead to another node than the main one.
 	main, lanes traffic
+	pace        pace
 	drain       *time.Timer // set while the link is retired; guarded by pool.mu
 }
 

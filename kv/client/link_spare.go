@@ -25,7 +25,7 @@ const (
 // may lead to a better node. But the node may just be slow, and handshakes would slow it further. So calls stay on the old link
 // until the spare is connected, and the spare is dropped if the old link answers first.
 type spare struct {
-	silent  *traffic // an answer on it drops the spare; nil: the old link leads to a standby
+	silent  *traffic // an answer on it drops the spare; nil: the old link leads to a standby or a slow node
 	drop    context.CancelFunc
 	decided chan struct{}
 }
@@ -75,6 +75,13 @@ func (l *link) suspect(silent *traffic) {
 	case e.oneNode || !p.mu.afterSilence.take():
 		return
 	}
+	l.openSpareLocked(silent, nil)
+}
+
+// openSpareLocked connects a spare in the background. It takes the place of l if it passes the check, which may be nil.
+// After a check, it also gets the watches.
+func (l *link) openSpareLocked(silent *traffic, check func(context.Context, *link) bool) {
+	p := l.pool
 	for _, t := range []*traffic{&l.main, &l.lanes} {
 		if remote := t.remote.Load(); remote != nil && (silent == nil || silent == t) {
 			p.dialer.Avoid(*remote)
@@ -89,8 +96,10 @@ func (l *link) suspect(silent *traffic) {
 	l.spare.Store(s)
 	p.background.Go(func() {
 		defer drop()
-		if !next.connect(ctx) || !l.retireFor(next) {
+		if !next.connect(ctx) || check != nil && !check(ctx, next) || !l.retireFor(next) {
 			_ = next.Close() // fails only if it is closed already
+		} else if check != nil {
+			p.watches.move(l)
 		}
 		l.spare.Store(nil)
 		close(s.decided)

@@ -310,10 +310,18 @@ export class Caller {
     p.leaderless?.outage.end()
     if (p.leaderless?.only && p.leaderless.only !== node) pool.move(p.leaderless.only, node) // that node may be cut off
     if (p.otherSite || p.failures && pool.primaries.of(authorization)) pool.primaries.served(authorization, node, 0n)
-    if (pool.nodes.length > 1 && node.pace.takeTurn()) {
-      leaveIfSlow(pool, node, async (asked) => (await this.#probe(asked, authorization)).slow).catch(() => undefined) // it asks again later
-    }
+    this.checkPace(node, authorization)
     return answer
+  }
+
+  /** Asks a node that has just served the credential whether it is slow, in the background, unless it was asked lately. */
+  checkPace(node: Node, authorization: string): void {
+    if (!node.pace.takeTurn()) return
+    leaveIfSlow(this.pool, node, async (asked, connection) => {
+      const { slow, ranges } = await this.#probe(asked, authorization, connection)
+      if (slow) this.pool.noteNodes(ranges[0]?.replicaEndpoints ?? [])
+      return slow
+    }).catch(() => undefined) // it asks again later
   }
 
   /** Sets the credential for an attempt, picks its node, and waits for a turn there. */
@@ -425,11 +433,11 @@ export class Caller {
   }
 
   /** Sends one Locate to a node, apart from any call. */
-  async #probe(node: Node, authorization: string): Promise<LocateResponse> {
+  async #probe(node: Node, authorization: string, on?: Connection): Promise<LocateResponse> {
     const deadline = performance.now() + this.settings.attemptTimeoutMs
     const attempt = { node, authorization, deadline, signal: undefined, callDeadline: deadline, alone: false }
-    if (!node.available()) await share(attempt, node.connect())
-    const connection = node.available()
+    if (!on && !node.available()) await share(attempt, node.connect())
+    const connection = on ?? node.available()
     if (!connection) throw new errors.UnavailableError('the connection has ended')
     return invoke({ ...attempt, connection }, KV.method.locate, create(KV.method.locate.input, { limit: 1 }), false)
   }

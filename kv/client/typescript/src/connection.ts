@@ -62,6 +62,8 @@ export class Connection {
   uploads = 0
   /** Gets the generation in each answer for a paired tenant. */
   onGeneration: ((authorization: string, generation: bigint) => void) | undefined
+  /** A function for each call of Subscribe, which makes its watches start again elsewhere. */
+  readonly watchMovers = new Set<() => void>()
   #lastBulk = -Infinity
   #retired = false
   readonly #client: grpc.Client

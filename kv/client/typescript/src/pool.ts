@@ -137,6 +137,26 @@ export class Node {
     this.#stopConnecting()
   }
 
+  /** Opens another connection. If it passes the check, it replaces all others, and gets their watches. */
+  async redial(check: (connection: Connection) => Promise<boolean>): Promise<void> {
+    for (const { ip } of this.#connections) this.#addresses.avoid(ip)
+    const connection = await this.#openAny({ deadline: performance.now() + connectMs, signal: this.#wanted.signal })
+    if (!await check(connection).catch(() => false) || this.pool.closed.aborted) {
+      connection.retire()
+      return
+    }
+    connection.onGeneration = (authorization, generation) => { this.pool.primaries.served(authorization, this, generation) }
+    for (const old of this.#connections) old.retire()
+    this.moveWatches()
+    this.#connections.push(connection)
+    this.#stopConnecting()
+  }
+
+  /** Makes the watches on all connections start again, at the node that then gets new calls. */
+  moveWatches(): void {
+    for (const { watchMovers } of this.#connections) for (const move of watchMovers) move()
+  }
+
   /** Connects to the first of the endpoint's addresses that does not fail. */
   async #openAny(bounds: Bounds): Promise<Connection> {
     let failure: unknown

@@ -3,7 +3,9 @@
 import { create, toBinary } from '@bufbuild/protobuf'
 import type { Attempt, Caller } from './caller.js'
 import type { Connection, Duplex } from './connection.js'
-import { fromCode, fromDetail, NotPrimaryError, TooLargeError, UnauthenticatedError, UnavailableError, type VipkvError, withCallersStack } from './errors.js'
+import {
+  fromCode, fromDetail, NotPrimaryError, ThrottledError, TooLargeError, UnauthenticatedError, UnavailableError, type VipkvError, withCallersStack,
+} from './errors.js'
 import * as pb from './gen/vipkv/v1/watch_pb.js'
 import { Restarts } from './restarts.js'
 import { isTransient, isUnreachable } from './retry.js'
@@ -96,6 +98,10 @@ class Subscription {
     const silence = setTimeout(() => {
       this.#stream.cancel(new UnavailableError(`${node.address.name} has been silent for too long`))
     }, silenceMs + Math.random() * silenceSpreadMs)
+    const move = () => {
+      const reason = 'the watch leaves a slow node'
+      this.#stream.cancel(Object.assign(new ThrottledError(reason), { reason, retryAfterMs: 0, overloaded: false }))
+    }
     let generation = 0n
     this.#stream = connection.duplex(pb.Watch.method.subscribe, authorization, {
       opened: (ofNode) => { generation = ofNode },
@@ -106,15 +112,18 @@ class Subscription {
         }
         silence.refresh()
         for (const event of events) for (const id of event.ids) this.feeds.get(id)?.push(event)
+        if (events.some((event) => event.changes.length > 0)) caller.checkPace(node, authorization) // an idle watch costs no calls
       },
       ended: (err) => {
         this.#ended = true
         clearTimeout(silence)
         all.delete(this)
+        connection.watchMovers.delete(move)
         for (const feed of this.feeds.values()) feed.fail(err)
       },
     })
     all.add(this)
+    connection.watchMovers.add(move)
   }
 
   add(start: pb.WatchStart): Feed {

@@ -357,7 +357,7 @@ class Caller:
                     pool.move(call.leaderless.only, node)  # that node may be cut off
             if call.other_site or (call.failures and pool.primaries.of(header).node):
                 pool.primaries.served(node, header, 0)
-            check_pace(pool, node, header, self._probe)
+            self.check_pace(node, header)
             outcome = "answered"
             return answer
         except asyncio.CancelledError:
@@ -375,6 +375,10 @@ class Caller:
             raise
         finally:
             call.end_attempt(outcome)  # the next call at the gate runs only after _judge, so it avoids a bad node
+
+    def check_pace(self, node: Node, header: str) -> None:
+        """Leave a node that has just served the credential, if it turns out to be slow."""
+        check_pace(self.pool, node, header, self._probe)
 
     async def _choose_node(self, call: Call[T], deadline: float) -> Node:
         """Get a valid credential for an attempt, pick its node, and wait for a turn there."""
@@ -500,12 +504,12 @@ class Caller:
         if (node := nodes[self._sought % len(nodes)]) is not primary:
             await self._probe(node, header)
 
-    async def _probe(self, node: Node, header: str) -> kv_pb2.LocateResponse:
+    async def _probe(self, node: Node, header: str, on: Connection | None = None) -> kv_pb2.LocateResponse:
         """Send one Locate to a node, apart from any call."""
         deadline = time.monotonic() + self._settings.attempt_timeout
-        if not node.available():
+        if not on and not node.available():
             await self.pool.share(node.connect(), deadline)
-        if not (connection := node.available()):
+        if not (connection := on or node.available()):
             raise errors.UnavailableError("the connection has ended")
         return await connection.call(LOCATE, kv_pb2.LocateRequest(limit=1), header, deadline)
 

@@ -9,7 +9,7 @@ import math
 import os
 import re
 import time
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Generic, Literal, TypeVar
 
 import grpc
@@ -190,6 +190,8 @@ class Node:
         self.one_node = False  # a node advertises this address, so each connection leads there
         self.ask_pace_at = 0.0  # see _slow_nodes.py
         self.stand_in: Node | None = None  # until then, it gets the calls that prefer this node
+        self.redial_at = 0.0  # when it may get another connection while it is slow
+        self.redials = 0
         self.gate = Gate()
         self.retries = RetryBudget()
         self.connections: list[Connection] = []
@@ -275,6 +277,30 @@ class Node:
         if self._suspect:
             self._suspect[0].retire()
         self._stop_connecting()
+
+    async def redial(self, check: Callable[[Connection], Awaitable[bool]]) -> None:
+        """Open another connection. If it passes the check, it replaces all others, and gets their watches."""
+        for old in self.connections:
+            self._addresses.avoid(old.ip)
+        async with asyncio.timeout(_CONNECT_SECONDS):
+            connection = await self._open_any()
+        passed = False
+        try:
+            passed = await check(connection)
+        finally:
+            if not passed:
+                await connection.close()
+        if passed:
+            for old in self.connections:
+                old.retire()
+            self.move_watches()
+            self.connections.append(connection)
+            self._stop_connecting()
+
+    def move_watches(self) -> None:
+        """Make the watches on all connections start again, at the node that then gets new calls."""
+        for subscription in [s for (c, _), shared in self._pool.subscriptions.items() if c in self.connections for s in shared]:
+            subscription.move()
 
     async def _open_any(self) -> Connection:
         """Connect to the first of the endpoint's addresses that does not fail."""

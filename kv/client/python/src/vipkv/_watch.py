@@ -18,7 +18,7 @@ from vipkv import errors
 from vipkv._call_info import AttemptInfo
 from vipkv._caller import Call, Caller
 from vipkv._changes import Batch, Change
-from vipkv._pool import Connection, Node, Pool
+from vipkv._pool import Connection, Node
 from vipkv._restarts import Restarts
 from vipkv._retry import is_transient, is_unreachable
 from vipkv._sites import generation_in
@@ -88,9 +88,10 @@ class Feed:
 class _Subscription:
     """One call of Subscribe. It ends with its last watch."""
 
-    def __init__(self, pool: Pool, node: Node, connection: Connection, header: str) -> None:
+    def __init__(self, caller: Caller, node: Node, connection: Connection, header: str) -> None:
         self.feeds: dict[int, Feed] = {}
-        self._pool = pool
+        self._caller = caller
+        self._pool = pool = caller.pool
         self._node = node
         self._route = connection, header
         self._connection = connection
@@ -130,6 +131,11 @@ class _Subscription:
             self._pool.avoid(self._node)
         self._node.suspect(self._connection, "silent")
 
+    def move(self) -> None:
+        """Make the watches start again, because their node is slow."""
+        reason = "the watch leaves a slow node"
+        self._end(with_fields(errors.ThrottledError(reason), reason=reason, retry_after_ms=0, overloaded=False))
+
     def unsent(self) -> pb.SubscribeRequest:
         """Return the message that is sent next."""
         self._wake.set()
@@ -168,6 +174,8 @@ class _Subscription:
                     for watch_id in event.ids:
                         if feed := self.feeds.get(watch_id):
                             feed.push(event)
+                if any(event.changes for event in response.events):  # an idle watch costs no calls
+                    self._caller.check_pace(self._node, self._route[1])
             self._end(errors.UnavailableError("the node has ended the call"))
         except grpc.aio.AioRpcError as err:
             self._end(from_rpc(err))
@@ -201,7 +209,7 @@ async def start_feed(caller: Caller, start: pb.WatchStart) -> tuple[Feed, pb.Wat
 
     async def send(node: Node, connection: Connection, header: str, deadline: float, _: AttemptInfo | None) -> tuple[Feed, pb.WatchEvent]:
         shared = (s for s in caller.pool.subscriptions.get((connection, header), ()) if len(s.feeds) < _WATCHES_MAX)
-        feed: Feed = (next(shared, None) or _Subscription(caller.pool, node, connection, header)).add(start)
+        feed: Feed = (next(shared, None) or _Subscription(caller, node, connection, header)).add(start)
         try:
             async with asyncio.timeout(deadline - time.monotonic()):
                 return feed, await feed.next()
