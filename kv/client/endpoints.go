@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -75,7 +76,7 @@ type endpoint struct {
 	lastUsed   time.Time // time of the last use, for eviction
 	avoidUntil time.Time // until this time, other endpoints are preferred
 	lastAnswer time.Time // time of the last answer
-	// trustErr, if set, is the reason why the latest TLS handshake rejected the server.
+	// trustErr, if set, is the reason why the latest attempt to connect rejected the server.
 	trustErr error
 }
 
@@ -173,7 +174,14 @@ func (p *pool) newClient(addr string, t *traffic) (*grpc.ClientConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	options := append(p.dialer.Options(p.connect, meteredTransport{transport, t}, dial.ClientPace(len(p.seeds) >= nodeSeedsMin)),
+	connect := func(ctx context.Context, to string) (net.Conn, error) {
+		conn, err := p.connect(ctx, to)
+		if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
+			p.onHandshake(addr, nil) // the server is down, whatever its certificate was
+		}
+		return conn, err
+	}
+	options := append(p.dialer.Options(connect, meteredTransport{transport, t}, dial.ClientPace(len(p.seeds) >= nodeSeedsMin)),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax), grpc.MaxCallSendMsgSize(messageBytesMax)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTime}),
 		// Fixed flow control windows stop gRPC from sending a ping after each response to estimate the bandwidth.
@@ -183,7 +191,7 @@ func (p *pool) newClient(addr string, t *traffic) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+addr, options...)
 }
 
-// onHandshake stores the result of a TLS handshake with addr. err is nil if the server is trusted.
+// onHandshake stores the result of a TLS handshake with addr. err is nil unless the server was rejected.
 func (p *pool) onHandshake(addr string, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

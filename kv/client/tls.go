@@ -131,7 +131,7 @@ func (t *trust) findAuthority(chain []*x509.Certificate) *x509.Certificate {
 	return chain[i]
 }
 
-// reportingTLS wraps TLS credentials and reports after each handshake whether the server is trusted.
+// reportingTLS wraps TLS credentials and reports after each handshake why the server is not trusted, or nil.
 type reportingTLS struct {
 	credentials.TransportCredentials
 	onHandshake func(error)
@@ -143,9 +143,10 @@ func (r reportingTLS) ClientHandshake(
 ) (net.Conn, credentials.AuthInfo, error) {
 	conn, info, err := r.TransportCredentials.ClientHandshake(ctx, serverName, raw)
 	err = explainTLSError(err)
-	var untrusted *untrustedError
-	if err == nil || errors.As(err, &untrusted) {
+	if _, untrusted := errors.AsType[*untrustedError](err); untrusted {
 		r.onHandshake(err)
+	} else if err == nil || !errors.Is(ctx.Err(), context.Canceled) { // a balancer without nodes accepts, and then hangs up
+		r.onHandshake(nil)
 	}
 	return conn, info, err
 }

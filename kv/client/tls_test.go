@@ -6,6 +6,8 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -131,5 +133,44 @@ func TestSessionsAreResumed(t *testing.T) {
 	defer mu.Unlock()
 	if len(conns) < 3 || cluster.Resumed() != len(conns)-1 {
 		t.Errorf("%d connections, %d resumed", len(conns), cluster.Resumed())
+	}
+}
+
+// A server whose certificate was refused goes down. The error then says that it cannot be reached.
+func TestServerThatIsDownIsNotBlamedForItsCertificate(t *testing.T) {
+	for name, down := range map[string]func() (net.Conn, error){
+		"nothing listens": func() (net.Conn, error) { return nil, syscall.ECONNREFUSED },
+		"a balancer hangs up": func() (net.Conn, error) {
+			near, far := net.Pipe()
+			return near, far.Close()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster := clienttest.Start(t, 1)
+			cluster.Certify(func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) })
+			var isDown atomic.Bool
+			cl := open(t, cluster, client.Options{Timeout: time.Minute, Dial: func(ctx context.Context, addr string) (net.Conn, error) {
+				if isDown.Load() {
+					return down()
+				}
+				return new(net.Dialer).DialContext(ctx, "tcp", addr)
+			}})
+			blames := func() bool {
+				err := cl.Probe(t.Context())[0].Err
+				if err == nil {
+					t.Fatal("the server has answered")
+				}
+				return strings.Contains(err.Error(), "expired")
+			}
+			if !blames() {
+				t.Fatal("the error does not name the certificate")
+			}
+			isDown.Store(true)
+			for end := time.Now().Add(30 * time.Second); blames(); <-time.After(10 * time.Millisecond) {
+				if time.Now().After(end) {
+					t.Fatal("the error still names the certificate")
+				}
+			}
+		})
 	}
 }
