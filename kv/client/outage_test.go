@@ -38,6 +38,8 @@ type failingNode struct {
 	connections, attempts atomic.Int32 // since the fault began
 	running               atomic.Int32 // while it is full
 	conns                 sync.Map
+	// script, if set before connect, serves a call in the node's place if it returns true.
+	script func(method string, s grpc.ServerStream) (bool, error)
 }
 
 // connect starts the node, and returns a client that has made a call.
@@ -85,6 +87,12 @@ func (n *failingNode) dial(ctx context.Context, _ string) (net.Conn, error) {
 
 func (n *failingNode) serve(_ any, s grpc.ServerStream) error {
 	n.attempts.Add(1)
+	if n.script != nil {
+		method, _ := grpc.MethodFromServerStream(s)
+		if served, err := n.script(method, s); served {
+			return err
+		}
+	}
 	switch n.fault.Load() {
 	case "silent", "frozen":
 		for n.fault.Load() != "" {

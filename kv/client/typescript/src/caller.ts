@@ -487,7 +487,7 @@ export async function invoke<M extends DescMethod>(a: Attempt, method: M, reques
 function finalError(op: Operation<unknown>, p: Progress, last: unknown): unknown {
   // The last attempt may have gone to a node that is silent, or did not know of the range's trouble yet.
   const unanswered = last !== op.signal?.reason && (isUnreachable(last) || isOverloaded(last))
-  const err = (unanswered ? p.leaderless?.error : undefined) ?? (last instanceof errors.TimeoutError ? p.keyError ?? last : last)
+  const err = unanswered && p.leaderless?.outage.lasts ? p.leaderless.error : last instanceof errors.TimeoutError ? p.keyError ?? last : last
   // Only the node's answer proves anything. An error that arose here says nothing about an earlier attempt.
   const inDoubt = p.maybeDone && op.write && !(p.sent && provesNoEffect(err, op.write))
   return errors.withCallersStack(inDoubt ? ambiguous(err) : err, op.signal, p.info.sentId)

@@ -5,7 +5,7 @@ import { once } from 'node:events'
 import { describe, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
-import { demo, open, patienceMs, until } from './cluster.mjs'
+import { all, demo, open, patienceMs, until } from './cluster.mjs'
 import { scriptedNode } from './scripted.mjs'
 
 describe('a slow node', { concurrency: true }, () => {
@@ -19,10 +19,35 @@ describe('a slow node', { concurrency: true }, () => {
       }, headers)))
       const db = open(t, { endpoints, credential: 'c', plaintext: true, attemptTimeoutMs: patienceMs })
       const server = async () => (await db.get('k')).version, first = await server()
-      await until('the client has asked both nodes', async () => (await server() !== first) === leaves && questions >= 2)
+      const expected = leaves ? 2 : 3 // if both are slow, it also asks on a new connection, because the endpoint may be a balancer
+      await until('the client has asked both nodes', async () => (await server() !== first) === leaves && questions >= expected)
       await sleep(200)
       for (let i = 0; i < 10; i++) assert.equal(await server() !== first, leaves)
-      assert.equal(questions, 2)
+      assert.equal(questions, expected)
+    })
+  }
+
+  for (const [name, calls, allSlow] of [['behind one address is left with its watches', true], ['is left by a client that only watches', false],
+    ['behind one address is kept if all are slow', true, true]]) {
+    test(name, async (t) => {
+      const peers = [], nodeOf = (call) => peers.includes(call.getPeer()) ? peers.indexOf(call.getPeer()) + 1 : peers.push(call.getPeer())
+      const starts = [], asked = []
+      async function* changes(start, call) {
+        starts.push([nodeOf(call), String(Buffer.from(start.token))])
+        for (;; await sleep(100)) yield { token: Buffer.from('t'), changes: [{ kind: 1 }] }
+      }
+      const endpoints = await scriptedNode(t, (method, request, call) => {
+        if (method === 'Subscribe') return changes(request, call)
+        if (method === 'Get') return { found: true, version: BigInt(nodeOf(call)) }
+        return { slow: asked.push(nodeOf(call)) && (allSlow || nodeOf(call) === 1) }
+      })
+      const db = open(t, { endpoints, credential: 'c', plaintext: true, attemptTimeoutMs: patienceMs })
+      let failure
+      all(db.watch({ prefix: 'k' })).catch((err) => { failure = err })
+      await until('the client has asked two nodes', async () => (!calls || await db.get('k')) && asked.length >= 2)
+      await (allSlow ? sleep(500) : until('the watch has moved', () => starts.length > 1))
+      assert.equal((await db.get('k')).version, allSlow ? 1n : 2n)
+      assert.deepEqual({ starts, failure }, { starts: allSlow ? [[1, '']] : [[1, ''], [2, 't']], failure: undefined })
     })
   }
 })

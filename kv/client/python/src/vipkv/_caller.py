@@ -184,7 +184,7 @@ class Call(Generic[T]):
     def final_error(self, last: Exception) -> Exception:
         """Return the error for the caller (I2). Only the node's answer proves anything about earlier attempts."""
         err = (self.key_error or last) if isinstance(last, errors.DeadlineExceededError) else last
-        if self.leaderless and (is_unreachable(last) or is_overloaded(last)):
+        if self.leaderless and self.leaderless.outage.lasts() and (is_unreachable(last) or is_overloaded(last)):
             err = self.leaderless.error  # the last attempt may have gone to a node that is silent, or did not know yet
         in_doubt = self.maybe_done and self.write is not None and not (self.sent and proves_no_effect(err, self.write))
         final = ambiguous(err) if in_doubt else err
@@ -225,6 +225,7 @@ class Caller:
 
     async def read(self, method: Method[M], request: Message, wait_ms: int = 0, *, gated: bool = True) -> M:
         """Make a call that can be repeated at will."""
+        until = 0.0
 
         def send(_: Node, connection: Connection, header: str, deadline: float, info: AttemptInfo | None) -> Awaitable[M]:
             return connection.call(method, request, header, deadline, patience, False, info)
@@ -241,7 +242,7 @@ class Caller:
             finally:
                 call.waited = min(time.monotonic(), until) - began
 
-        extra, until = min(wait_ms / 1000, 60), 0.0
+        extra = min(wait_ms / 1000, 60)
         patience = Patience(time.monotonic() + self._settings.timeout + extra, self._settings.attempt_timeout)
         call = Call(wait, extra=extra, waits=True, gated=False) if wait_ms > 0 else Call(send, gated=gated)
         return await self.run(call)
