@@ -13,8 +13,9 @@ const (
 	outagesMax    = 100
 )
 
-// slots has the counts that decide about availability, for each slot of a step. Refusals that the tenant has caused are in none.
-type slots struct{ served, failed, shed, units [slotsPerStep]uint64 }
+// slots has the counts that decide about availability, for each slot of a step. refused has the refusals that shed lacks, and decides
+// nothing: a tenant could otherwise make an outage with one burst.
+type slots struct{ served, failed, shed, refused, units [slotsPerStep]uint64 }
 
 func (s *slots) addAttempt(i int64, o outcome, units uint64) {
 	switch o {
@@ -25,6 +26,10 @@ func (s *slots) addAttempt(i int64, o outcome, units uint64) {
 		s.failed[i]++
 	case overload, busy:
 		s.shed[i]++
+		return
+	}
+	if o.refused() {
+		s.refused[i]++
 	}
 }
 
@@ -35,10 +40,20 @@ const (
 	noCalls verdict = iota
 	available
 	unavailable
+	idle // only in copied rows; otherwise the cluster's rows say when a tenant was idle
+	// unknown takes the place of idle in the cluster's verdicts. It marks the time between two clusters; see markGaps.
+	unknown = idle
 )
 
 // verdicts has two bits for each slot of a day.
 type verdicts [slotsPerDay / 4]byte
+
+// verdictsOf returns those in the row of a day.
+func verdictsOf(row storedRow) *verdicts {
+	v := &verdicts{}
+	copy(v[:], row.Verdicts)
+	return v
+}
 
 func (v *verdicts) set(slot int64, to verdict) { v[slot%slotsPerDay/4] |= byte(to) << (slot % 4 * 2) }
 
@@ -55,7 +70,7 @@ type daySlots map[int64]*summedSlots
 
 type summedSlots struct {
 	slots
-	reserved [slotsPerStep]uint64 // units a second, as the nodes that shed calls knew it
+	reserved [slotsPerStep]uint64 // units a second, as the nodes that refused calls knew it
 }
 
 func (d daySlots) addRow(row storedRow) {
@@ -68,9 +83,12 @@ func (d daySlots) addRow(row storedRow) {
 	addEach(s.failed[:], row.Failed)
 	addEach(s.shed[:], row.Shed)
 	addEach(s.units[:], row.Units)
-	for i := range min(len(row.Shed), slotsPerStep) {
-		if row.Shed[i] > 0 {
-			s.reserved[i] = max(s.reserved[i], row.ReservedUnitsPerSecond)
+	addEach(s.refused[:], row.Refused)
+	for _, refusals := range [][]uint64{row.Shed, row.Refused} {
+		for i := range min(len(refusals), slotsPerStep) {
+			if refusals[i] > 0 {
+				s.reserved[i] = max(s.reserved[i], row.ReservedUnitsPerSecond)
+			}
 		}
 	}
 }
@@ -83,7 +101,7 @@ func (d daySlots) judge(belowReserved func(step int64, n uint64)) *verdicts {
 		for i := range int64(slotsPerStep) {
 			bad, owed := s.failed[i], s.units[i] < s.reserved[i]*(slotMs/1000)
 			if owed {
-				belowReserved(step, s.shed[i])
+				belowReserved(step, s.shed[i]+s.refused[i])
 			}
 			if owed || s.served[i] == 0 {
 				bad += s.shed[i]
@@ -111,7 +129,8 @@ func addAvailability(r *vipkvpb.TenantReport, p period, own, cluster map[int64]*
 				step.UnavailableMs += slotMs
 				outages.extend(ms)
 			case ms < p.createdMs || ms+slotMs > p.nowMs: // the tenant or the records did not exist yet, or the slot has not ended
-			case ofCluster.at(ms/slotMs) == available:
+			case ofCluster.at(ms/slotMs) == unknown:
+			case v == idle || ofCluster.at(ms/slotMs) == available:
 				step.IdleMs += slotMs
 			default:
 				step.NoDataMs += slotMs
