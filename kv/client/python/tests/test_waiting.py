@@ -161,7 +161,7 @@ def test_call_ends_if_each_token_is_refused(delay: float, wait: float, tokens_ma
 
 
 def test_throttled_watch_does_not_sleep_for_the_whole_advised_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("vipkv._restarts._ASKED_MAX_SECONDS", 0.1)
+    monkeypatch.setattr("vipkv._restarts._ADVISED_MAX_SECONDS", 0.1)
     starts = 0
 
     async def serve(method: str, _: Any) -> Any:
