@@ -25,7 +25,7 @@
 //	I3. An older descriptor never replaces a newer one in the cache.
 //	I4. The range boundaries that Router.Routes shows to a tenant are clipped to that tenant's keys.
 //
-// Goroutines and locks: each probe has a goroutine, which Close ends. Router.mu guards changes of the cache, and is not
+// Goroutines and locks: each probe has one or two goroutines, which Close ends. Router.mu guards changes of the cache, and is not
 // held during calls. A command whose leader is known and answers does not take it.
 //
 // How to test it: `go test ./kv/gateway/route`; the tests of package kv/node cover the whole path.

@@ -153,6 +153,7 @@ func (r *Router) probe(ctx context.Context, o *outage, route mvcc.Route) {
 		return
 	}
 	noEpoch := &internalpb.Descriptor{RangeId: o.rangeID, Epoch: &internalpb.Epoch{}}
+	var awaitsLate atomic.Bool
 	for pauses := r.newBackoff(); r.cfg.MonotonicMs()-o.askedMs.Load() < forgetAfterMs; {
 		limited, cancel := r.cfg.Wait.WithTimeout(ctx, r.cfg.AttemptTimeout)
 		loc, store, err := r.locate(limited, route)
@@ -164,7 +165,18 @@ func (r *Router) probe(ctx context.Context, o *outage, route mvcc.Route) {
 			if _, timedOut, err = r.attempt(ctx, r.cfg.AttemptTimeout, store, noEpoch, cmd); !isUnanswered(err) {
 				return
 			}
-			r.handleError(loc, store, err, timedOut)
+			// The store may be a leader that answers late. But longer attempts at dead stores would delay the search, so
+			// one such attempt runs beside it.
+			if r.handleError(loc, store, err, timedOut); timedOut && awaitsLate.CompareAndSwap(false, true) {
+				r.outages.probes.Add(1)
+				r.cfg.Wait.Go(func() {
+					defer r.outages.probes.Done()
+					defer awaitsLate.Store(false)
+					if _, _, err := r.attempt(ctx, r.cfg.Timeout, store, noEpoch, cmd); !isUnanswered(err) {
+						r.outages.end(o)
+					}
+				})
+			}
 		}
 		if r.cfg.Wait.Sleep(ctx, pauses.after(err)) != nil {
 			return

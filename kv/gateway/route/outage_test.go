@@ -139,6 +139,24 @@ func TestSlowLeaderRefusesNoCommand(t *testing.T) {
 	})
 }
 
+// A range is back if its leader answers, even if that takes longer than a first attempt may.
+func TestProbeNoticesALeaderThatAnswersLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		back := time.Now().Add(5 * time.Second)
+		r, _ := troubledRouter(t, time.Hour, func(ctx context.Context, _ *mvcc.Command) error {
+			if time.Now().Before(back) {
+				return notLeader(0)
+			}
+			return wait.Real{}.Sleep(ctx, 1500*time.Millisecond)
+		})
+		for err := sendAs(t, r, Retrying, "z"); err != nil; err = sendAs(t, r, Retrying, "z") {
+			if <-time.After(100 * time.Millisecond); time.Since(back) > 5*time.Second {
+				t.Fatal(err)
+			}
+		}
+	})
+}
+
 func TestProbeNoticesThatTheRangeIsBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, f := troubledRouter(t, 8*time.Second, hasNoLeader)
