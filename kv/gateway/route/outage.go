@@ -29,9 +29,9 @@ type Caller uint8
 const (
 	// Patient is the node itself, an operator or a watch. Its commands are never refused.
 	Patient Caller = iota
-	// Plain is a client that may not retry. It waits out a failover. After that, up to plainWaitsMax commands go on waiting.
+	// Plain is a client that may not retry. It waits out even a slow failover. After plainAfterMs, up to plainWaitsMax commands go on waiting.
 	Plain
-	// Bulky is like Plain, but holds one of its tenant's few turns for large requests, so it waits only for a failover.
+	// Bulky is like Plain, but holds one of its tenant's few turns for large requests, so it waits only for failoverMs.
 	Bulky
 	// Retrying is an SDK. After retryingAfterMs, up to retryingWaitsMax commands go on waiting, until a failover should be over.
 	Retrying
@@ -42,8 +42,9 @@ const (
 	suspectAfterMs = 500
 	// A probe must have gone unanswered for probeMs before any command is refused.
 	probeMs = 200
-	// These count from the time when the range fell silent. Most failovers end within the first, and all within the second.
-	retryingAfterMs, failoverMs = 1000, 3000
+	// These count from the time when the range fell silent. Most failovers end within the first, and all within the second,
+	// unless the disks are slow: each step of an election waits for one.
+	retryingAfterMs, failoverMs, plainAfterMs = 1000, 3000, 10_000
 	// These bound the commands that go on waiting, for all ranges together. The first is far below an SDK's window.
 	retryingWaitsMax, plainWaitsMax = 16, 64
 	// A probe ends when no client has asked for its range for forgetAfterMs.
@@ -200,11 +201,13 @@ func (r *Router) mayWait(ctx context.Context, o *outage, cmd *mvcc.Command, coun
 	o.askedMs.Store(now)
 	var waitsMax int32
 	switch silentMs := now - o.sinceMs; {
-	case silentMs >= failoverMs:
-		if by == Plain {
-			waitsMax = plainWaitsMax
+	case by == Plain:
+		if silentMs < plainAfterMs {
+			return true
 		}
-	case by != Retrying || silentMs < retryingAfterMs || cmd.Settles: // intents that stay behind would hold up other calls
+		waitsMax = plainWaitsMax
+	case silentMs >= failoverMs:
+	case by == Bulky || silentMs < retryingAfterMs || cmd.Settles: // intents that stay behind would hold up other calls
 		return true
 	default:
 		waitsMax = retryingWaitsMax

@@ -56,7 +56,9 @@ func troubledRouter(t *testing.T, lasts time.Duration, trouble func(context.Cont
 }
 
 func sendAs(t *testing.T, r *Router, by Caller, key string) error {
-	_, err := r.Send(context.WithValue(t.Context(), callerKey{}, by), to(key, put()))
+	ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), callerKey{}, by), 30*time.Second)
+	defer cancel()
+	_, err := r.Send(ctx, to(key, put()))
 	return err
 }
 
@@ -82,9 +84,9 @@ func startCrowd(t *testing.T, r *Router, by Caller, check func(error)) *crowd {
 }
 
 func TestFewCommandsWaitForAnUnavailableRange(t *testing.T) {
-	// How many still wait after 0.9 s, 2.5 s and 7 s.
-	for by, want := range map[Caller][3]int32{
-		Patient: {200, 200, 200}, Plain: {200, 200, plainWaitsMax}, Bulky: {200, 200, 0}, Retrying: {200, retryingWaitsMax, 0},
+	// How many still wait after 0.9 s, 2.5 s, 7 s and 14 s.
+	for by, want := range map[Caller][4]int32{
+		Patient: {200, 200, 200, 200}, Plain: {200, 200, 200, plainWaitsMax}, Bulky: {200, 200, 0, 0}, Retrying: {200, retryingWaitsMax, 0, 0},
 	} {
 		for _, sent := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
@@ -101,7 +103,7 @@ func TestFewCommandsWaitForAnUnavailableRange(t *testing.T) {
 						t.Errorf("caller %d, an attempt may have been executed: %v, got %v", by, sent, err)
 					}
 				})
-				for i, ms := range []time.Duration{900, 2500, 7000} {
+				for i, ms := range []time.Duration{900, 2500, 7000, 14_000} {
 					if <-time.After(time.Until(began.Add(ms * time.Millisecond))); c.waiting.Load() != want[i] {
 						t.Errorf("caller %d: after %d ms, %d commands wait, want %d", by, ms, c.waiting.Load(), want[i])
 					}
@@ -118,7 +120,7 @@ func TestFewCommandsWaitForAnUnavailableRange(t *testing.T) {
 }
 
 func TestFailoverRefusesNoCommand(t *testing.T) {
-	for by, lasts := range map[Caller]time.Duration{Plain: 2700 * time.Millisecond, Bulky: 2700 * time.Millisecond, Retrying: 700 * time.Millisecond} {
+	for by, lasts := range map[Caller]time.Duration{Plain: 9 * time.Second, Bulky: 2700 * time.Millisecond, Retrying: 700 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
 			r, _ := troubledRouter(t, lasts, hasNoLeader)
 			startCrowd(t, r, by, func(err error) { t.Errorf("caller %d: %v", by, err) }).Wait()
