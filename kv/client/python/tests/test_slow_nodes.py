@@ -70,6 +70,8 @@ def test_client_behind_one_address_leaves_a_slow_node_with_its_watch(monkeypatch
             item = await db.get("k")
             return item.version if item else 0
 
-    assert asyncio.run(main()) == (2 if other_is_fast else 1)
-    assert starts == ([(1, b""), (2, b"t")] if other_is_fast else [(1, b"")])
+    # With so short a gap, a further check may begin while the first still connects. Each then finds a fast node of its own.
+    assert (asyncio.run(main()) > 1) == other_is_fast
+    assert starts[0] == (1, b"")
+    assert {(node > 1, token) for node, token in starts[1:]} == ({(True, b"t")} if other_is_fast else set())
     assert other_is_fast or len(nodes) < asked.count(1)
