@@ -1,6 +1,7 @@
 // Runs the retry cases that all clients share, against a scripted server.
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
+import http2 from 'node:http2'
 import { createRequire } from 'node:module'
 import { test } from 'node:test'
 import { promisify } from 'node:util'
@@ -73,7 +74,18 @@ async function scriptedServer(t, attempts) {
   return `127.0.0.1:${await promisify(server.bindAsync).call(server, '127.0.0.1:0', grpc.ServerCredentials.createInsecure())}`
 }
 
+/** A starved process may read the answer to a keepalive ping too late. gRPC then drops the connection, and its calls need another attempt. */
+function answerPingsAtOnce(t) {
+  const { connect } = http2
+  const ping = (answered) => {
+    answered(null, 0, Buffer.alloc(8))
+    return true
+  }
+  t.mock.method(http2, 'connect', (...values) => Object.assign(connect(...values), { ping }))
+}
+
 test(`the ${table.cases.length} shared retry cases`, async (t) => {
+  answerPingsAtOnce(t)
   const attempts = table.cases.map(() => [])
   const root = open(t, { endpoints: await scriptedServer(t, attempts), credential: 'root', plaintext: true, attemptTimeoutMs: patienceMs })
   await Promise.all(table.cases.map(async (expected, index) => {
