@@ -27,7 +27,7 @@ func (s *Share) takeTurn(ctx context.Context) error {
 	if err := s.startRunning(nil); err != nil {
 		return err
 	}
-	if s.acquireTurns(ctx, patience) {
+	if s.large = true; s.acquireTurns(ctx, patience) {
 		return nil
 	}
 	if s.releaseTurn(); ctx.Err() != nil {
@@ -36,6 +36,9 @@ func (s *Share) takeTurn(ctx context.Context) error {
 	c.refused.WithLabelValues("large_requests").Inc()
 	return rpcerr.Throttled("the caller's other large requests leave this one too little time", turnRetryAfter)
 }
+
+// IsLarge reports whether the request has needed a turn. Once a unary call's request is decoded, any goroutine may ask.
+func (s *Share) IsLarge() bool { return s.large }
 
 // halfOf returns a context that ends after half of the time that the call has left.
 func (s *Share) halfOf(ctx context.Context) (context.Context, context.CancelFunc) {

@@ -5,7 +5,7 @@
 //   I3. A credential is sent only to servers that were verified against the authority that it names.
 import { create, type DescMethod, fromBinary, type Message, type MessageInitShape, type MessageShape, toBinary } from '@bufbuild/protobuf'
 import { MethodOptions_IdempotencyLevel } from '@bufbuild/protobuf/wkt'
-import { jitter } from './backoff.js'
+import { jitter, type Outage } from './backoff.js'
 import { CallInfo } from './call-info.js'
 import { type AnswerBounds, type Connection, pathOf } from './connection.js'
 import { Bearer, type Credential } from './credential.js'
@@ -35,6 +35,8 @@ const standbyPauseMaxMs = 100
 const recheckRefusals = 8
 /** So many timeouts of a call may be put down to a blocked event loop. A process that is always late must leave a bad node too. */
 const excusesMax = 2
+/** If an attempt has waited at the node for this long before its token is refused, the token was good and has run out. */
+const outlivedMs = 500
 /** The least time between two questions of #seekPromotion. */
 const seekGapMs = 500
 
@@ -78,6 +80,8 @@ export interface RunOptions {
   ownId?: boolean
   /** Describes the attempts that the write has made in a sequence. */
   info?: CallInfo
+  /** Is called when the call begins to wait for a range without a leader. It should then hold nothing that other calls need. */
+  onRangeWait?: (() => void) | undefined
 }
 
 export interface Attempt extends AnswerBounds {
@@ -88,6 +92,8 @@ export interface Attempt extends AnswerBounds {
   callDeadline: number
   /** There is no other endpoint, so the request's own upload may take all the time. */
   alone: boolean
+  /** What is left of the call's `waitMs`, and at least 1. */
+  waitMs?: number
 }
 
 /** What stays the same in all attempts of a call. */
@@ -126,10 +132,15 @@ class Progress {
   pauses = 0
   recurring = 0
   excuses = 0
+  /** The credential was renewed after a refusal, and nothing has shown since that the cluster accepts it. */
   renewedCredential = false
+  /** When the wait of a call with `waitMs` is over. It begins with the first attempt. */
+  waitUntil: number | undefined
   askedForTime = false
   /** Set if only timeouts have followed it. */
   keyError: errors.KeyUnavailableError | undefined
+  /** The range that a node has found without a leader. `only` is that node, unless there were further refusals. */
+  leaderless: { error: errors.NotLeaderError, outage: Outage, only: Node | undefined } | undefined
   /** The place that the attempt in progress holds in a window. */
   turn: Turn | undefined
   /** The budget of which the attempt in progress holds a token. */
@@ -174,10 +185,10 @@ export class Caller {
   readonly #root: Bearer
   /**
    * When a node fails, all loops of `followInbox` start again at once. They must neither crowd out other calls, nor hold up
-   * the calls of the loops that are live, which take #followTurns.
+   * the calls of the loops that are live, which take followTurns.
    */
   readonly followStarts = new Semaphore(32)
-  readonly #followTurns = new Semaphore(32)
+  readonly followTurns = new Semaphore(32)
   #seekAt = 0
   #sought = Math.floor(Math.random() * 1024)
 
@@ -209,23 +220,16 @@ export class Caller {
     return { at: performance.now(), generation: this.pool.primaries.of(this.#bearer.lastHeader)?.generation ?? 0n }
   }
 
-  /** Makes a call for `followInbox` when it has its turn. The wait does not count towards the timeout. */
-  async inTurn<T>(signal: AbortSignal | undefined, call: () => Promise<T>): Promise<T> {
-    await this.#followTurns.acquire(signal)
-    try {
-      return await call()
-    } finally {
-      this.#followTurns.release()
-    }
-  }
-
   /** Makes a unary call. A request that has an id field must have the field `requestId`, if only an empty one. */
   async call<M extends DescMethod>(method: M, init: MessageInitShape<M['input']>, options: RunOptions): Promise<MessageShape<M['output']>> {
-    const request: Message & { requestId?: RequestId, append?: { requestId?: RequestId } } = create(method.input, init)
+    const request: Message & { waitMs?: number, requestId?: RequestId, append?: { requestId?: RequestId } } = create(method.input, init)
     const reads = options.harmless ?? method.idempotency === MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS
     const { order } = this, id = (request.append ?? request).requestId, targets = !order || reads || options.unordered ? [] : targetsOf(request)
     const ordered = order && targets.length > 0 ? new OrderedWrite(this, order, targets, method, request, id, options.signal) : undefined
-    const send = (attempt: Attempt) => ordered?.lead(attempt, request) ?? invoke(attempt, method, request, Boolean(options.waitMs))
+    const send = (attempt: Attempt) => {
+      if (request.waitMs && attempt.waitMs) request.waitMs = attempt.waitMs
+      return ordered?.lead(attempt, request) ?? invoke(attempt, method, request, Boolean(options.waitMs))
+    }
     const op = { ...options, write: reads ? undefined : request, id, bytes: () => reads ? 0 : toBinary(method.input, request).length, send }
     const response = await (ordered?.run(async (waited, answer) => answer ?? this.run({ ...op, ...waited })) ?? this.run(op))
     // The version of a duplicate or of a number may be old.
@@ -261,7 +265,9 @@ export class Caller {
     const shed = isOverloaded(err) && !p.maybeDone
     const until = shed || p.otherSite && !p.maybeDone ? p.sendBy(op, bounds) : bounds.deadline // or a timeout would hide the refusal
     const budget = shed && isGated(op) ? p.node?.retries : undefined
-    const hasTurn = () => !p.unserved || p.atOnce || p.pauses === 1 || this.pool.outage.allowsRetry() // the first retry needs none
+    const ofRange = p.leaderless?.outage
+    const hasTurn = () => !p.unserved || p.atOnce || p.pauses === 1 || // the first retry needs none
+      ofRange?.due !== false && this.pool.outage.allowsRetry() && ofRange?.allowsRetry() !== false
     for (;;) {
       const pauseMs = p.nextPauseMs(err)
       if (performance.now() + pauseMs >= until) return false
@@ -299,16 +305,27 @@ export class Caller {
     op.signal?.throwIfAborted()
     pool.closed.throwIfAborted()
     p.sent = true
+    if (op.waitMs) attempt.waitMs = Math.max(1, Math.round((p.waitUntil ??= p.connectedAt + op.waitMs) - p.connectedAt))
     attempt.info = p.info.describe(performance.now() - (op.spentMs ? op.start?.at ?? p.began : p.began), op.id?.id)
     const answer = await op.send(attempt)
     node.answered(attempt.connection)
     node.avoidUntil = 0
     pool.outage.end()
+    p.leaderless?.outage.end()
+    if (p.leaderless?.only && p.leaderless.only !== node) pool.move(p.leaderless.only, node) // that node may be cut off
     if (p.otherSite || p.failures && pool.primaries.of(authorization)) pool.primaries.served(authorization, node, 0n)
-    if (pool.nodes.length > 1 && node.pace.takeTurn()) {
-      leaveIfSlow(pool, node, async (asked) => (await this.#probe(asked, authorization)).slow).catch(() => undefined) // it asks again later
-    }
+    this.checkPace(node, authorization)
     return answer
+  }
+
+  /** Asks a node that has just served the credential whether it is slow, in the background, unless it was asked lately. */
+  checkPace(node: Node, authorization: string): void {
+    if (!node.pace.takeTurn()) return
+    leaveIfSlow(this.pool, node, async (asked, connection) => {
+      const { slow, ranges } = await this.#probe(asked, authorization, connection)
+      if (slow) this.pool.noteNodes(ranges[0]?.replicaEndpoints ?? [])
+      return slow
+    }).catch(() => undefined) // it asks again later
   }
 
   /** Sets the credential for an attempt, picks its node, and waits for a turn there. */
@@ -358,6 +375,13 @@ export class Caller {
     if (p.sent && v.maybeDone && op.write) p.maybeDone = true
     if (!timeout) p.keyError = err instanceof errors.KeyUnavailableError ? err : undefined
     if (!p.node) return false
+    if (err instanceof errors.NotLeaderError) {
+      p.leaderless = { error: err, outage: pool.outageOf(err.rangeId), only: p.leaderless ? undefined : p.node }
+      p.leaderless.outage.failed()
+      op.onRangeWait?.()
+    } else if (!v.maybeDone && !isOverloaded(err)) {
+      p.leaderless = undefined
+    }
     const { connection } = p, answers = performance.now() - (connection?.lastAnswer ?? -Infinity) < this.settings.attemptTimeoutMs / 6
     if (op.signal?.aborted) {
       // A caller whose signals abort before the attempt timeout must get away from a bad node too.
@@ -385,6 +409,8 @@ export class Caller {
         v.retry = true // after a failover, timestamps can stand still for seconds
       }
     }
+    const waitedMs = p.sent ? Math.min(performance.now(), p.waitUntil ?? 0) - p.connectedAt : 0
+    if (waitedMs >= outlivedMs || err instanceof errors.NotLeaderError) p.renewedCredential = false
     if (err instanceof errors.UnauthenticatedError && !p.renewedCredential) {
       v.retry = p.renewedCredential = this.#bearer.refused(p.header)
     }
@@ -411,11 +437,11 @@ export class Caller {
   }
 
   /** Sends one Locate to a node, apart from any call. */
-  async #probe(node: Node, authorization: string): Promise<LocateResponse> {
+  async #probe(node: Node, authorization: string, on?: Connection): Promise<LocateResponse> {
     const deadline = performance.now() + this.settings.attemptTimeoutMs
     const attempt = { node, authorization, deadline, signal: undefined, callDeadline: deadline, alone: false }
-    if (!node.available()) await share(attempt, node.connect())
-    const connection = node.available()
+    if (!on && !node.available()) await share(attempt, node.connect())
+    const connection = on ?? node.available()
     if (!connection) throw new errors.UnavailableError('the connection has ended')
     return invoke({ ...attempt, connection }, KV.method.locate, create(KV.method.locate.input, { limit: 1 }), false)
   }
@@ -463,7 +489,9 @@ export async function invoke<M extends DescMethod>(a: Attempt, method: M, reques
 
 /** Returns the error for the caller (I2). */
 function finalError(op: Operation<unknown>, p: Progress, last: unknown): unknown {
-  const err = last instanceof errors.TimeoutError ? p.keyError ?? last : last
+  // The last attempt may have gone to a node that is silent, or did not know of the range's trouble yet.
+  const unanswered = last !== op.signal?.reason && (isUnreachable(last) || isOverloaded(last))
+  const err = unanswered && p.leaderless?.outage.lasts ? p.leaderless.error : last instanceof errors.TimeoutError ? p.keyError ?? last : last
   // Only the node's answer proves anything. An error that arose here says nothing about an earlier attempt.
   const inDoubt = p.maybeDone && op.write && !(p.sent && provesNoEffect(err, op.write))
   return errors.withCallersStack(inDoubt ? ambiguous(err) : err, op.signal, p.info.sentId)

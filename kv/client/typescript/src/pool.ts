@@ -29,6 +29,8 @@ const stallReportGapMs = 10_000
 const spentMax = 8
 /** How long other nodes are preferred to one that has not answered. */
 const avoidMs = 1000
+/** Bounds the ranges of which a pool remembers an outage. */
+const rangeOutagesMax = 4096
 
 /** Returns the roots for a connection, or undefined for plaintext. */
 type Roots = (address: Address, ip: string, bounds: Bounds) => Promise<Buffer | undefined>
@@ -135,6 +137,26 @@ export class Node {
     this.#stopConnecting()
   }
 
+  /** Opens another connection. If it passes the check, it replaces all others, and gets their watches. */
+  async redial(check: (connection: Connection) => Promise<boolean>): Promise<void> {
+    for (const { ip } of this.#connections) this.#addresses.avoid(ip)
+    const connection = await this.#openAny({ deadline: performance.now() + connectMs, signal: this.#wanted.signal })
+    if (!await check(connection).catch(() => false) || this.pool.closed.aborted) {
+      connection.retire()
+      return
+    }
+    connection.onGeneration = (authorization, generation) => { this.pool.primaries.served(authorization, this, generation) }
+    for (const old of this.#connections) old.retire()
+    this.moveWatches()
+    this.#connections.push(connection)
+    this.#stopConnecting()
+  }
+
+  /** Makes the watches on all connections start again, at the node that then gets new calls. */
+  moveWatches(): void {
+    for (const { watchMovers } of this.#connections) for (const move of watchMovers) move()
+  }
+
   /** Connects to the first of the endpoint's addresses that does not fail. */
   async #openAny(bounds: Bounds): Promise<Connection> {
     let failure: unknown
@@ -191,6 +213,7 @@ export class Pool {
   #first: number
   #nextStallReport = 0
   #behindBalancers = false
+  readonly #rangeOutages = new Map<number, Outage>()
   readonly #closing = new AbortController()
 
   constructor(endpoints: string[], plaintext: boolean, ca: Buffer | undefined, private readonly onStall = warnOfStall) {
@@ -222,6 +245,14 @@ export class Pool {
     const inTurn = [...this.nodes.slice(this.#first), ...this.nodes.slice(0, this.#first)]
     if (preferred) inTurn.unshift(preferred.pace.currentStandIn(now) ?? preferred)
     return inTurn.reduce((best, node) => rank(node) < rank(best) ? node : best)
+  }
+
+  /** Calls to other ranges keep ending the pool's outage. So a range without a leader has its own, which paces the retries of its calls. */
+  outageOf(rangeId: number): Outage {
+    let outage = this.#rangeOutages.get(rangeId)
+    if (!outage && this.#rangeOutages.size >= rangeOutagesMax) this.#rangeOutages.clear()
+    if (!outage) this.#rangeOutages.set(rangeId, outage = new Outage())
+    return outage
   }
 
   /** Pauses, unless the signal aborts or the pool is closed. */

@@ -10,6 +10,7 @@ import asyncio
 import random
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Generic, NamedTuple, TypeVar
 
@@ -17,7 +18,7 @@ from google.protobuf.message import Message
 
 from vipkv import errors
 from vipkv._arrival import Patience
-from vipkv._backoff import jitter
+from vipkv._backoff import Outage, jitter
 from vipkv._call_info import WAIT_MIN_SECONDS, AttemptInfo, active_traceparent, new_call_id, with_call_id
 from vipkv._credential import Bearer, Credential
 from vipkv._gate import Outcome, Turn
@@ -31,7 +32,9 @@ from vipkv._sites import is_unknown_here
 from vipkv._slow_nodes import check_pace
 from vipkv._types import time_of
 from vipkv.v1 import kv_pb2
+from vipkv.v1.conversations_pb2 import InboxRequest
 from vipkv.v1.request_pb2 import RequestId
+from vipkv.v1.watch_pb2 import ChangesRequest
 
 T = TypeVar("T")
 
@@ -45,7 +48,19 @@ _BACKOFF_MAX_SECONDS = 0.5
 _STANDBY_PAUSE_MAX_SECONDS = 0.1  # after a standby's refusal, so that a switch is noticed soon
 _UNKNOWN_FAILURES = 1 << 20  # counted for a node that does not know the credential, so it is tried last
 _RECHECK_REFUSALS = 8  # refusals by a standby after which such nodes are tried again
+_OUTLIVED_SECONDS = 0.5  # if an attempt has waited at the node for this long before its token is refused, the token has run out
 _SEEK_GAP_SECONDS = 0.5  # the least time between two questions of _seek_promotion
+
+ON_RANGE_WAIT: ContextVar[Callable[[], None] | None] = ContextVar("on_range_wait", default=None)
+"""Is called when a call begins to wait for a range without a leader. It should then hold nothing that other calls need."""
+
+
+class _Leaderless(NamedTuple):
+    """The range that a node has found without a leader."""
+
+    error: errors.NotLeaderError
+    outage: Outage
+    only: Node | None  # that node, unless there were further refusals
 
 
 class CallStart(NamedTuple):
@@ -98,8 +113,10 @@ class Call(Generic[T]):
     patience: float = 0  # added to it, for the doublings that the call misses while it waits for its turn
     pauses: int = 0
     recurring: int = 0
-    renewed_credential: bool = False
+    renewed_credential: bool = False  # after a refusal, and nothing has shown since that the cluster accepts it
+    waited: float = 0  # how much of its wait the newest attempt has spent at the node
     key_error: errors.KeyUnavailableError | None = None  # set if only timeouts have followed it
+    leaderless: _Leaderless | None = None
     turn: Turn | None = None  # the place that the attempt in progress holds in a window
     token: RetryBudget | None = None  # the budget of which the attempt in progress holds a token
     _send_by: float | None = None
@@ -146,6 +163,14 @@ class Call(Generic[T]):
         spread = random.uniform(1, 1.25) if is_overloaded(err) else 1  # many calls were told the same time
         return max(jitter(backoff), asked) * spread
 
+    def may_retry(self, of_pool: Outage) -> bool:
+        """Report whether the outages of the pool and of the range allow a retry now, and count it if so. The first needs no turn."""
+        if not self.unserved or self.at_once or self.pauses == 1:
+            return True
+        if self.leaderless is None:
+            return of_pool.allows_retry()
+        return self.leaderless.outage.is_due() and of_pool.allows_retry() and self.leaderless.outage.allows_retry()
+
     def leave_gate(self, outcome: Outcome) -> None:
         if self.turn:
             self.turn.gate.leave(self.turn, outcome)
@@ -161,6 +186,8 @@ class Call(Generic[T]):
     def final_error(self, last: Exception) -> Exception:
         """Return the error for the caller (I2). Only the node's answer proves anything about earlier attempts."""
         err = (self.key_error or last) if isinstance(last, errors.DeadlineExceededError) else last
+        if self.leaderless and self.leaderless.outage.lasts() and (is_unreachable(last) or is_overloaded(last)):
+            err = self.leaderless.error  # the last attempt may have gone to a node that is silent, or did not know yet
         in_doubt = self.maybe_done and self.write is not None and not (self.sent and proves_no_effect(err, self.write))
         final = ambiguous(err) if in_doubt else err
         return with_call_id(final, self.call_id) if self.attempts and isinstance(final, errors.VipkvError) else final
@@ -200,13 +227,27 @@ class Caller:
 
     async def read(self, method: Method[M], request: Message, wait_ms: int = 0, *, gated: bool = True) -> M:
         """Make a call that can be repeated at will."""
+        until = 0.0
 
         def send(_: Node, connection: Connection, header: str, deadline: float, info: AttemptInfo | None) -> Awaitable[M]:
-            return connection.call(method, request, header, deadline, patience, wait_ms > 0, info)
+            return connection.call(method, request, header, deadline, patience, False, info)
+
+        async def wait(_: Node, connection: Connection, header: str, deadline: float, info: AttemptInfo | None) -> M:
+            """The wait begins with the first attempt, and later ones get what is left of it."""
+            nonlocal until
+            began = time.monotonic()
+            until = until or began + wait_ms / 1000
+            if isinstance(request, InboxRequest | ChangesRequest):
+                request.wait_ms = max(1, round((until - began) * 1000))
+            try:
+                return await connection.call(method, request, header, deadline, patience, True, info)
+            finally:
+                call.waited = min(time.monotonic(), until) - began
 
         extra = min(wait_ms / 1000, 60)
         patience = Patience(time.monotonic() + self._settings.timeout + extra, self._settings.attempt_timeout)
-        return await self.run(Call(send, extra=extra, waits=wait_ms > 0, gated=gated and wait_ms <= 0))
+        call = Call(wait, extra=extra, waits=True, gated=False) if wait_ms > 0 else Call(send, gated=gated)
+        return await self.run(call)
 
     def ready_authorization(self) -> str | None:
         """Return the header for an attempt, unless that needs a wait for the credential."""
@@ -289,8 +330,7 @@ class Caller:
         budget = call.node.retries if shed and call.gated and call.node else None
         while time.monotonic() + (pause := call.next_pause(err)) < until:
             await self.pool.sleep(pause)
-            has_turn = not call.unserved or call.at_once or call.pauses == 1 or self.pool.outage.allows_retry()  # the first needs none
-            if has_turn and (budget is None or budget.take()):
+            if call.may_retry(self.pool.outage) and (budget is None or budget.take()):
                 call.token = budget
                 return True
             if isinstance(err, errors.DeadlineExceededError):
@@ -330,9 +370,13 @@ class Caller:
             node.answered(connection)
             node.avoid_until = 0
             pool.outage.end()
+            if call.leaderless:
+                call.leaderless.outage.end()
+                if call.leaderless.only and call.leaderless.only is not node:
+                    pool.move(call.leaderless.only, node)  # that node may be cut off
             if call.other_site or (call.failures and pool.primaries.of(header).node):
                 pool.primaries.served(node, header, 0)
-            check_pace(pool, node, header, self._probe)
+            self.check_pace(node, header)
             outcome = "answered"
             return answer
         except asyncio.CancelledError:
@@ -350,6 +394,10 @@ class Caller:
             raise
         finally:
             call.end_attempt(outcome)  # the next call at the gate runs only after _judge, so it avoids a bad node
+
+    def check_pace(self, node: Node, header: str) -> None:
+        """Leave a node that has just served the credential, if it turns out to be slow."""
+        check_pace(self.pool, node, header, self._probe)
 
     async def _choose_node(self, call: Call[T], deadline: float) -> Node:
         """Get a valid credential for an attempt, pick its node, and wait for a turn there."""
@@ -425,6 +473,8 @@ class Caller:
                 call.id.id, verdict.retry = pool.clock.new_id(age), True
             elif call.write is not None and not err.client_id and 0 < err.issued_ms - err.now_ms <= 5000:
                 verdict.retry = True  # after a failover, timestamps can stand still for seconds
+        if (call.sent and call.waited >= _OUTLIVED_SECONDS) or isinstance(err, errors.NotLeaderError):
+            call.renewed_credential = False
         if isinstance(err, errors.UnauthenticatedError) and not call.renewed_credential:
             verdict.retry = call.renewed_credential = self._bearer.refused(call.header)
         # A node that answers other calls is busy rather than down, so it gets the call again, with twice the time.
@@ -448,6 +498,13 @@ class Caller:
             self.pool.outage.failed()
         elif call.sent and not classify(err).retry:
             self.pool.outage.end()
+        if isinstance(err, errors.NotLeaderError):
+            call.leaderless = _Leaderless(err, self.pool.outage_of(err.range_id), None if call.leaderless else node)
+            call.leaderless.outage.failed()
+            if on_range_wait := ON_RANGE_WAIT.get():
+                on_range_wait()
+        elif not classify(err).maybe_done and not is_overloaded(err):
+            call.leaderless = None
         if call.connection and is_overloaded(err):
             node.answered(call.connection)
         if call.connection and other_site and not call.at_once:  # no other endpoint has served the call either
@@ -466,12 +523,12 @@ class Caller:
         if (node := nodes[self._sought % len(nodes)]) is not primary:
             await self._probe(node, header)
 
-    async def _probe(self, node: Node, header: str) -> kv_pb2.LocateResponse:
+    async def _probe(self, node: Node, header: str, on: Connection | None = None) -> kv_pb2.LocateResponse:
         """Send one Locate to a node, apart from any call."""
         deadline = time.monotonic() + self._settings.attempt_timeout
-        if not node.available():
+        if not on and not node.available():
             await self.pool.share(node.connect(), deadline)
-        if not (connection := node.available()):
+        if not (connection := on or node.available()):
             raise errors.UnavailableError("the connection has ended")
         return await connection.call(LOCATE, kv_pb2.LocateRequest(limit=1), header, deadline)
 

@@ -9,7 +9,7 @@ import math
 import os
 import re
 import time
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Generic, Literal, TypeVar
 
 import grpc
@@ -44,6 +44,7 @@ _NODE_ENDPOINTS_MIN, _NODE_SPARES_AFTER_SECONDS = 3, 30
 _STALL_REPORT_GAP_SECONDS = 10
 _SPENT_MAX = 8  # how many connections to one endpoint may stay open only for their calls and watches in progress
 _AVOID_SECONDS = 1  # how long other nodes are preferred to one that has not answered
+_RANGE_OUTAGES_MAX = 4096  # bounds the ranges of which a pool remembers an outage
 _STATE = grpc.ChannelConnectivity
 _CHANNEL_OPTIONS = [
     ("grpc.max_receive_message_length", 32 << 20),
@@ -196,6 +197,8 @@ class Node:
         self.one_node = False  # a node advertises this address, so each connection leads there
         self.ask_pace_at = 0.0  # see _slow_nodes.py
         self.stand_in: Node | None = None  # until then, it gets the calls that prefer this node
+        self.redial_at = 0.0  # when it may get another connection while it is slow
+        self.redials = 0
         self.gate = Gate()
         self.retries = RetryBudget()
         self.connections: list[Connection] = []
@@ -282,6 +285,30 @@ class Node:
             self._suspect[0].retire()
         self._stop_connecting()
 
+    async def redial(self, check: Callable[[Connection], Awaitable[bool]]) -> None:
+        """Open another connection. If it passes the check, it replaces all others, and gets their watches."""
+        for old in self.connections:
+            self._addresses.avoid(old.ip)
+        async with asyncio.timeout(_CONNECT_SECONDS):
+            connection = await self._open_any()
+        passed = False
+        try:
+            passed = await check(connection)
+        finally:
+            if not passed:
+                await connection.close()
+        if passed:
+            for old in self.connections:
+                old.retire()
+            self.move_watches()
+            self.connections.append(connection)
+            self._stop_connecting()
+
+    def move_watches(self) -> None:
+        """Make the watches on all connections start again, at the node that then gets new calls."""
+        for subscription in [s for (c, _), shared in self._pool.subscriptions.items() if c in self.connections for s in shared]:
+            subscription.move()
+
     async def _open_any(self) -> Connection:
         """Connect to the first of the endpoint's addresses that does not fail."""
         failure: VipkvError = UnavailableError(f"{self.address.host} has no address")
@@ -353,6 +380,7 @@ class Pool:
         self.clock = Clock()
         self.primaries = Primaries[Node]()
         self.outage = Outage()
+        self._range_outages: dict[int, Outage] = {}
         self.closed = False
         nodes = [Node(_address_of(name, plaintext), self) for name in dict.fromkeys(endpoints)]
         first = os.urandom(1)[0] % len(nodes)
@@ -393,6 +421,12 @@ class Pool:
         slow.stand_in, other.stand_in = other, None
         if self.nodes[0] is slow:
             self.nodes.sort(key=lambda node: (node is not other, node is slow))
+
+    def outage_of(self, range_id: int) -> Outage:
+        """Calls to other ranges keep ending the pool's outage. So a range without a leader has its own, which paces its retries."""
+        if range_id not in self._range_outages and len(self._range_outages) >= _RANGE_OUTAGES_MAX:
+            self._range_outages.clear()
+        return self._range_outages.setdefault(range_id, Outage())
 
     def note_nodes(self, replicas: list[str]) -> None:
         """Mark the endpoints that are the address of one replica. If nodes advertise a balancer, their addresses are the same."""
