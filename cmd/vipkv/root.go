@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/node/logqueue"
 	"github.com/vipkv/vipkv/proto/input"
 )
 
@@ -29,6 +30,9 @@ type app struct {
 	env func(string) string // os.Getenv, except in tests
 	// isSet reports whether a variable exists, even if it is empty. It may be nil.
 	isSet func(string) bool
+	// ownsProcess is false in tests, where a command must leave the loggers of libraries and the signals alone.
+	ownsProcess bool
+	queue       *logqueue.Queue // see queueOutput; nil unless a node runs
 
 	endpoints  []string
 	credential string
@@ -48,6 +52,9 @@ func run(ctx context.Context, a *app, args []string) int {
 	root.SetOut(a.out)
 	root.SetErr(a.err)
 	err := root.ExecuteContext(ctx)
+	if a.queue != nil {
+		defer a.queue.Flush()
+	}
 	if err == nil {
 		return exitOK
 	}

@@ -60,6 +60,8 @@ type nodeConfig struct {
 
 	places map[string]string // file and line of each key that the file decides; "set NAME" for a setting
 	logger *slog.Logger
+
+	logLinesDropped func() uint64
 }
 
 const startHelp = `Runs a node until it gets SIGINT or SIGTERM. A second signal ends it at once.
@@ -117,6 +119,7 @@ func newStartWith(a *app, run func(context.Context, nodeConfig) error) *cobra.Co
 			if err := cfg.resolveJoinToken(c.Flags().Changed("join-token")); err != nil {
 				return err
 			}
+			cfg.logLinesDropped = a.queueOutput().Dropped
 			cfg.logger = slog.New(slog.NewTextHandler(a.err, &slog.HandlerOptions{Level: level}))
 			return run(c.Context(), cfg)
 		},

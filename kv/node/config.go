@@ -60,8 +60,10 @@ type Config struct {
 	AdminCredentialOut string
 	// Version is this program's version, for display.
 	Version string
-	// Logger is required.
+	// Logger is required. It must not block: see package logqueue.
 	Logger *slog.Logger
+	// LogLinesDropped, if set, returns the number of lines that Logger has lost.
+	LogLinesDropped func() uint64
 	// FS is the store's file system. Default: the operating system's.
 	FS engine.FS
 	// WrapEngine, if set, wraps the engine that the store's replicas use. Benchmarks in virtual time delay the log's syncs

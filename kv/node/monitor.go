@@ -57,6 +57,16 @@ func (n *Node) openMonitor() error {
 	return nil
 }
 
+func (n *Node) droppedLogLines() prometheus.Collector {
+	return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "vipkv_log_lines_dropped_total",
+		Help: "Lines that are missing from the node's log, because its reader was too slow or a write failed."}, func() float64 {
+		if n.cfg.LogLinesDropped == nil {
+			return 0
+		}
+		return float64(n.cfg.LogLinesDropped())
+	})
+}
+
 func (n *Node) shedCalls() uint64 {
 	counts := n.member.Scheduler().CallCounts()
 	return counts.Refused + counts.Unsent

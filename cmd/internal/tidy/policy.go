@@ -132,7 +132,7 @@ type bannedCall struct {
 func bannedCalls() []bannedCall {
 	return []bannedCall{
 		{"fmt", `^Print(f|ln)?$`, []string{"cmd"}, "a return value, an io.Writer, or the injected *slog.Logger"},
-		{"log", `.`, nil, "an injected *slog.Logger"},
+		{"log", `.`, []string{"cmd/vipkv/start_log.go"}, "an injected *slog.Logger"},
 		{"log/slog", `^(Debug|Info|Warn|Error|Log|Default|SetDefault)(Context|Attrs)?$`, nil, "an injected *slog.Logger"},
 		{"os", `^Exit$`, []string{"cmd/vipkv/main.go", "cmd/bench/main.go", "chaos/mutants/overlay/main.go",
 			"cmd/internal/gate/main.go", "cmd/internal/openapi/main.go", "cmd/internal/rpcpage/main.go", "cmd/chat/main.go",
