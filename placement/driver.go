@@ -15,6 +15,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/proto/watchdog"
 )
 
 const (
@@ -35,6 +36,8 @@ type Driver struct {
 	cfg       Config // immutable, except that mu guards Merges, UnreachableAfter and LostAfter
 	state     State
 	saveToken chan struct{} // holds one token, which a caller of State.Save must take (I6)
+
+	ticked, flushed watchdog.Pulse
 
 	mu struct { // never held across State calls
 		sync.Mutex
@@ -141,6 +144,7 @@ func (d *Driver) Run(ctx context.Context) error {
 func (d *Driver) tickLoop(ctx context.Context) {
 	for d.cfg.Wait.Sleep(ctx, d.cfg.Tick) == nil {
 		d.Tick()
+		d.ticked.Beat()
 	}
 }
 
@@ -154,6 +158,7 @@ func (d *Driver) flushLoop(ctx context.Context) {
 			d.cfg.Logger.Warn("placement records were not saved, trying again", "err", err)
 		}
 		failing = err != nil
+		d.flushed.Beat()
 	}
 }
 

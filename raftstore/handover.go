@@ -14,12 +14,25 @@ import (
 // Otherwise two stores that are both stopping could pass the range back and forth. HandOver returns when there is no
 // voter left to try, or when ctx ends. The result is the number of ranges with other voters that this store still
 // leads.
-func (s *Calls) HandOver(ctx context.Context) (stillLed int) {
+func (s *Calls) HandOver(ctx context.Context) (stillLed int) { return s.handOver(ctx, s.transferable) }
+
+// HandOverRange is HandOver for one range.
+func (s *Calls) HandOverRange(ctx context.Context, id proto.RangeID) {
+	s.handOver(ctx, func() []proto.RangeID {
+		if st, ok := s.Status(id); ok && isTransferable(st) {
+			return []proto.RangeID{id}
+		}
+		return nil
+	})
+}
+
+// handOver transfers the leadership of the ranges that led returns.
+func (s *Calls) handOver(ctx context.Context, led func() []proto.RangeID) (stillLed int) {
 	asked := map[proto.RangeID][]proto.ReplicaID{} // the voters tried so far, by range
 	misses := map[proto.RangeID]int{}              // attempts that found no ready voter, by range
 	for ctx.Err() == nil {
 		isDone := func(id proto.RangeID) bool { return misses[id] >= missesMax }
-		ranges := slices.DeleteFunc(s.transferable(), isDone)
+		ranges := slices.DeleteFunc(led(), isDone)
 		if len(ranges) > 1 {
 			isSystem := func(id proto.RangeID) bool { return id == proto.SystemRange }
 			ranges = slices.DeleteFunc(ranges, isSystem)
@@ -34,7 +47,7 @@ func (s *Calls) HandOver(ctx context.Context) (stillLed int) {
 			err := s.runOnCore(ctx, id, func(c *replica.Core) { to, retry = c.HandOver(id, tried) })
 			switch {
 			case errors.Is(err, ErrStopped):
-				return len(s.transferable())
+				return len(led())
 			case err != nil: // the core's queue is full, or ctx has ended
 			case to == 0 && retry: // no voter is ready yet, for example just after an election
 				misses[id]++
@@ -46,7 +59,7 @@ func (s *Calls) HandOver(ctx context.Context) (stillLed int) {
 		}
 		s.awaitHandOver(ctx, ranges)
 	}
-	return len(s.transferable())
+	return len(led())
 }
 
 // missesMax is the number of attempts after which HandOver gives up on a range that has no voter ready to take over.
@@ -73,7 +86,7 @@ func (s *Calls) awaitHandOver(ctx context.Context, ranges []proto.RangeID) {
 // transferable returns the sorted ids of the ranges that this store leads and that have another voter.
 func (s *Calls) transferable() (led []proto.RangeID) {
 	s.Statuses(func(st *replica.Status) bool {
-		if st.Leads && replica.Voters(st.Descriptor) > 1 {
+		if isTransferable(st) {
 			led = append(led, st.Range)
 		}
 		return true
@@ -81,3 +94,5 @@ func (s *Calls) transferable() (led []proto.RangeID) {
 	slices.Sort(led)
 	return led
 }
+
+func isTransferable(st *replica.Status) bool { return st.Leads && replica.Voters(st.Descriptor) > 1 }

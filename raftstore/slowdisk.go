@@ -1,9 +1,12 @@
 package raftstore
 
 import (
+	"context"
 	"sync/atomic"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
 // slowDisk counts the ticks at which this store's disk lagged behind a quorum of some range (see
@@ -31,4 +34,11 @@ func (s *Calls) SlowDisk() uint64 { return s.slowDisk.ticks.Load() }
 func (s *Calls) NotifySlowDisk(wake chan<- struct{}) {
 	s.slowDisk.wake.Store(&wake)
 	s.slowDisk.armed.Store(true)
+}
+
+// AwaitsQuorum reports whether the range's log has entries that are not known to be committed.
+func (s *Calls) AwaitsQuorum(ctx context.Context, id proto.RangeID) (bool, error) {
+	var awaits atomic.Bool // the core may answer after ctx has ended
+	err := s.runOnCore(ctx, id, func(c *replica.Core) { awaits.Store(c.AwaitsQuorum(id)) })
+	return awaits.Load(), err
 }

@@ -69,6 +69,9 @@ type Config struct {
 	// WrapEngine, if set, wraps the engine that the store's replicas use. Benchmarks in virtual time delay the log's syncs
 	// with it: a delay in FS would never end while a goroutine waits for one of Pebble's mutexes.
 	WrapEngine func(engine.Engine) engine.Engine
+	// FaultPoint, if set, is called with a name in each round of each long-lived loop, and while each lock that the watchdog
+	// checks is held. A test blocks in it to stall that loop, or all who need that lock.
+	FaultPoint func(name string)
 	// Net is the network for connections between nodes and for all listeners. Default: the operating system's TCP.
 	Net Network
 	// WallMs is the wall clock in milliseconds since 1970. Default: the operating system's.

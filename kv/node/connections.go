@@ -34,6 +34,8 @@ type connections struct {
 	mu     sync.Mutex
 	open   map[member.Target]*dial.Conn
 	closed bool
+	// closing has the goroutines that close connections. That takes seconds if the other node does not read.
+	closing sync.WaitGroup
 }
 
 func newConnections(network Network) *connections {
@@ -97,7 +99,7 @@ func (c *connections) forget(node proto.NodeID) {
 	defer c.mu.Unlock()
 	for to, conn := range c.open {
 		if to.Node == node || to.Node == 0 {
-			_ = conn.Close() // fails only if it is closed already
+			c.closing.Go(func() { _ = conn.Close() }) // fails only if it is closed already
 			delete(c.open, to)
 		}
 	}
@@ -105,11 +107,12 @@ func (c *connections) forget(node proto.NodeID) {
 
 func (c *connections) close() {
 	defer c.dialer.Close()
+	defer c.closing.Wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.closed = true
 	for _, conn := range c.open {
-		_ = conn.Close() // fails only if it is closed already
+		c.closing.Go(func() { _ = conn.Close() }) // fails only if it is closed already
 	}
 	clear(c.open)
 }

@@ -11,12 +11,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// httpServer serves /metrics, /healthz (the process is alive), /readyz (ready passes) and /votez (reliable passes too).
-func httpServer(r *prometheus.Registry, ready, reliable func() error) *http.Server {
+// httpServer serves /metrics, /healthz (alive passes), /readyz (ready passes) and /votez (reliable passes too).
+func httpServer(r *prometheus.Registry, alive, ready, reliable func() error) *http.Server {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(r, promhttp.HandlerOpts{}))
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
-		writeHealth(w, nil)
+		writeHealth(w, alive())
 	})
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		writeHealth(w, ready())
@@ -57,7 +57,7 @@ const httpConnectionsMax = 128
 // startHTTP serves metrics and health even before the node is a member, so that operators can see why the node is
 // waiting. The returned function stops the server.
 func (n *Node) startHTTP() (stop func()) {
-	s := httpServer(n.metrics, n.ready, func() error { return n.member.Reliable() }) // a ready node has its member
+	s := httpServer(n.metrics, n.alive, n.ready, func() error { return n.member.Reliable() }) // a ready node has its member
 	l := newPortListener(n.httpListener, httpConnectionsMax)
 	l.open()
 	ended := make(chan struct{})
@@ -80,6 +80,9 @@ func (n *Node) ready() error {
 	}
 	if !n.serving.Load() {
 		return errors.New("the node is starting")
+	}
+	if s := n.stall(); s != nil && !s.LeaderOnly {
+		return s
 	}
 	if !n.cfg.Plaintext && n.certificate.current() == nil {
 		return errors.New("the node has no certificate for clients yet")

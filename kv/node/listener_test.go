@@ -77,7 +77,7 @@ func TestIdleCallersDoNotKeepHealthChecksOut(t *testing.T) {
 	}
 	d := newPortListener(l, httpConnectionsMax)
 	d.open()
-	s := httpServer(prometheus.NewRegistry(), func() error { return nil }, nil)
+	s := httpServer(prometheus.NewRegistry(), func() error { return nil }, nil, nil)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

@@ -9,6 +9,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/proto/watchdog"
 )
 
 // Fetch takes count consecutive timestamps from the oracle. It finds the node on which the oracle serves, and may retry
@@ -69,6 +70,7 @@ type Batcher struct {
 
 	wakeFar  chan struct{} // the same for farLoop; capacity 1
 	distance distance
+	pulse    watchdog.Pulse
 
 	mu struct {
 		sync.Mutex
@@ -173,7 +175,9 @@ func (b *Batcher) call(ctx context.Context, fetch Fetch, batch []*request, count
 	callCtx, cancel := b.cfg.Wait.WithTimeout(ctx, b.cfg.CallTimeout)
 	defer cancel()
 	beganMs := b.cfg.MonotonicMs()
+	b.pulse.Leave()
 	next, err := fetch(callCtx, uint32(count))
+	b.pulse.Return()
 	switch {
 	case err == nil:
 		b.noteCall(beganMs)

@@ -14,6 +14,7 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/starts"
 	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/proto/watchdog"
 )
 
 // ErrNotServing means that this node's oracle does not serve now. No timestamp was handed out. The caller should ask
@@ -111,7 +112,8 @@ func (c Config) Validate() error {
 type Oracle struct {
 	cfg   Config
 	saver Saver
-	wake  chan struct{} // capacity 1; makes Run check the bound at once
+	wake  chan struct{}  // capacity 1; makes Run check the bound at once
+	pulse watchdog.Pulse // of Run
 
 	mu struct { // never held across calls of Saver or of Config's functions, except MonotonicMs
 		sync.Mutex
@@ -323,6 +325,7 @@ func (o *Oracle) Run(ctx context.Context) error {
 			return nil
 		}
 		o.steer()
+		o.pulse.Beat()
 		if err := o.extend(ctx); err != nil {
 			// Back off after a failed save. Waiting requests would otherwise trigger a retry at once.
 			_ = o.cfg.Wait.Sleep(ctx, o.cfg.ExtendEvery)
@@ -347,7 +350,9 @@ func (o *Oracle) extend(ctx context.Context) error {
 		return nil
 	}
 	saveCtx, cancel := o.cfg.Wait.WithTimeout(ctx, o.cfg.SaveTimeout)
+	o.pulse.Leave()
 	err := o.saver.SaveBound(saveCtx, s.Term, bound, s.Version)
+	o.pulse.Return()
 	cancel()
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
@@ -95,4 +96,10 @@ func (r *replica) watchDisk() {
 	if r.tryNextSuccessor(last) {
 		fault.Reached("left-slow-disk")
 	}
+}
+
+// AwaitsQuorum reports whether the range's log has entries that are not known to be committed.
+func (c *Core) AwaitsQuorum(id proto.RangeID) bool {
+	r := c.replicas[id]
+	return r != nil && r.initialised() && r.node.BasicStatus().HardState.GetCommit() < r.log.last
 }

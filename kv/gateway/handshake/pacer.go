@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/proto/watchdog"
 )
 
 const (
@@ -62,6 +63,7 @@ type Pacer struct {
 	begun     prometheus.Counter
 	abandoned prometheus.Counter
 	refused   prometheus.Counter
+	pulse     watchdog.Pulse
 
 	mu struct {
 		sync.Mutex
@@ -104,6 +106,7 @@ func (p *Pacer) Run(ctx context.Context) error {
 		all.Go(func() {
 			for (wait.Real{}).Await(ctx, p.wake) == nil {
 				p.turn(ctx)
+				p.pulse.Beat()
 			}
 		})
 	}

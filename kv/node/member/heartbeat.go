@@ -12,6 +12,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/proto/watchdog"
 	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/raftstore/replica"
@@ -46,9 +47,11 @@ type reporter struct {
 	scheduler   *fair.Scheduler
 	overload    overloadReporter
 	pace        func() *internalpb.Pace  // see Config.Pace
+	unfit       func() bool              // see Config.Unfit
 	starved     atomic.Bool              // the driver counts this node as slow
 	hurried     atomic.Bool              // see hurryFactor
 	served      atomic.Pointer[[]uint32] // the tenants whose calls this node accepts, sorted; nil: all
+	pulse       watchdog.Pulse           // of run
 	stepEnded   chan struct{}            // capacity 1: signals that a step has ended
 
 	// stopping is set by announceStop. Heartbeats carry it in the field Draining, which is unrelated to DrainNode.
@@ -80,6 +83,7 @@ func (r *reporter) run(ctx context.Context) error {
 	r.store.NotifySlowDisk(r.wake)
 	for sequence := uint64(1); ; sequence++ {
 		err := r.beat(ctx, sequence)
+		r.pulse.Beat()
 		r.mu.Lock()
 		before := r.failure
 		r.failure = err
@@ -129,9 +133,11 @@ func (r *reporter) announceStop(ctx context.Context) {
 	_ = r.wait.Await(ctx, r.announced) // best effort
 }
 
+func (r *reporter) beatTimeout() time.Duration { return 4*r.interval + time.Second }
+
 // beat sends one heartbeat and acts on the answer.
 func (r *reporter) beat(ctx context.Context, sequence uint64) error {
-	beatCtx, cancel := r.wait.WithTimeout(ctx, 4*r.interval+time.Second)
+	beatCtx, cancel := r.wait.WithTimeout(ctx, r.beatTimeout())
 	defer cancel()
 	req, err := r.store.Report(beatCtx, r.orphanTicks, r.changesOnly)
 	r.changesOnly = false // until the driver has acknowledged this report
@@ -139,13 +145,16 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 		return err
 	}
 	slow := r.checkSlowDisk(ctx)
+	r.pulse.Leave() // for the engine
 	disk, stats := r.store.Space(), r.engine.Metrics()
 	req.Node, req.Store, req.Sequence = r.self, r.info.report(), sequence
 	req.UsedBytes, req.CapacityBytes, req.Scrub = stats.DiskBytes, disk.TotalBytes, stats.Scrub
 	req.AvailableBytes, req.ReserveBytes, req.LowDisk = disk.FreeBytes, disk.ReserveBytes, disk.Low
-	req.Draining, req.SlowDisk, req.Unreached = r.stopping.Load(), slow, r.links.unreached()
+	stopping := r.stopping.Load()
+	req.Draining, req.SlowDisk, req.Unreached = stopping || r.unfit != nil && r.unfit(), slow, r.links.unreached()
 	req.Unconfirmed = r.links.unconfirmed()
 	req.Load = r.loadReport(req.ChangesOnly)
+	r.pulse.Return()
 	req.Overload = r.overload.observe(r.monotonicMs(), r.scheduler.Shedding(), r.scheduler.Load(), r.scheduler.CallCounts())
 	if r.pace != nil {
 		if req.Pace = r.pace(); req.Pace != nil {
@@ -176,7 +185,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	r.starved.Store(resp.Slow)
 	r.hurried.Store(resp.Hurry)
 	r.adoptPool(resp.Exclusive)
-	if req.Draining {
+	if stopping {
 		wait.Signal(r.announced)
 	}
 	verdict := verdictOf(resp, req.Unconfirmed, r.links.reached())
@@ -197,6 +206,8 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	if resp.Capacity != nil {
 		r.load.pools.Store(resp.Capacity)
 	}
+	r.pulse.Leave()
+	defer r.pulse.Return()
 	return errors.Join(r.peers.Update(resp), r.adopt(resp))
 }
 

@@ -20,6 +20,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/proto/watchdog"
 	"github.com/vipkv/vipkv/raftstore"
 )
 
@@ -51,6 +52,8 @@ type placementServer struct {
 	onLoad func(node uint64, report *internalpb.LoadReport)
 	// pauses holds a cancel function for each task that sleeps between leadership checks. wakeTasks calls them.
 	pauses wait.Attempts[struct{}]
+
+	oraclePulse, driverPulse watchdog.Pulse // of runOracle and runDriver
 }
 
 // leaderTerm returns the term in which this node leads the system range, or 0. It also returns 0 until the node has
@@ -69,6 +72,7 @@ type leaderTask struct {
 	term  func() uint64 // the term in which it should be active; 0: none
 	start func(ctx context.Context, term uint64) error
 	stop  func(term uint64)
+	pulse *watchdog.Pulse
 }
 
 // runOracle runs the timestamp oracle while this node leads the system range. It starts independently of the driver,
@@ -82,7 +86,7 @@ func (s *placementServer) runOracle(ctx context.Context) error {
 		}
 		return s.oracle.Start(ctx, term)
 	}
-	oracle := &leaderTask{"timestamp oracle", s.leaderTerm, start, s.oracle.Stop}
+	oracle := &leaderTask{"timestamp oracle", s.leaderTerm, start, s.oracle.Stop, &s.oraclePulse}
 	return s.runWhileLeading(ctx, oracle)
 }
 
@@ -96,7 +100,7 @@ func (s *placementServer) runDriver(ctx context.Context) error {
 		}
 		return term
 	}
-	driver := &leaderTask{"placement driver", serving, s.driver.Activate, s.driver.Deactivate}
+	driver := &leaderTask{"placement driver", serving, s.driver.Activate, s.driver.Deactivate, &s.driverPulse}
 	return s.runWhileLeading(ctx, driver)
 }
 
@@ -105,6 +109,7 @@ func (s *placementServer) runWhileLeading(ctx context.Context, task *leaderTask)
 	activeTerm, retryAtMs := uint64(0), s.cfg.MonotonicMs()
 	for s.pause(ctx, activeTerm) == nil {
 		term := task.term()
+		task.pulse.Beat()
 		if term == activeTerm || s.cfg.MonotonicMs() < retryAtMs {
 			continue
 		}
@@ -116,7 +121,9 @@ func (s *placementServer) runWhileLeading(ctx context.Context, task *leaderTask)
 			continue
 		}
 		startCtx, cancel := s.cfg.Wait.WithTimeout(ctx, activationTimeout)
+		task.pulse.Leave()
 		err := task.start(startCtx, term)
+		task.pulse.Return()
 		cancel()
 		if err != nil && ctx.Err() == nil {
 			s.cfg.Logger.Warn(task.name+" not started", "term", term, "error", err)

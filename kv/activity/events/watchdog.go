@@ -1,0 +1,10 @@
+package events
+
+import "github.com/vipkv/vipkv/proto/watchdog"
+
+// Checks returns what must not stand still.
+func (l *Log) Checks() []watchdog.Check {
+	return []watchdog.Check{
+		{Name: "the lock of the events", Lock: &l.mu},
+	}
+}

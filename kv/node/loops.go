@@ -1,0 +1,53 @@
+package node
+
+import (
+	"context"
+	"path"
+	"reflect"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// loopSet knows which long-lived loops of a node have not returned. The zero value is ready.
+type loopSet struct {
+	names sync.Map // *string -> nil
+}
+
+// run runs a loop. faultPoint is Config.FaultPoint.
+func (s *loopSet) run(ctx context.Context, loop func(context.Context) error, faultPoint func(string)) error {
+	function := runtime.FuncForPC(reflect.ValueOf(loop).Pointer()).Name()
+	name := strings.NewReplacer("(*", "", ")", "", "-fm", "").Replace(path.Base(function)) // such as audit.Log.Run
+	s.names.Store(&name, nil)
+	defer s.names.Delete(&name)
+	if faultPoint != nil {
+		ctx = pointContext{ctx, func() { faultPoint(name) }}
+	}
+	return loop(ctx)
+}
+
+// running lists the loops, for a message.
+func (s *loopSet) running() string {
+	var names []string
+	for name := range s.names.Range {
+		names = append(names, *name.(*string))
+	}
+	if names == nil {
+		return "calls in progress"
+	}
+	slices.Sort(names)
+	return strings.Join(names, ", ")
+}
+
+// pointContext gives each loop a fault point without a line of its own: every loop asks for Done before it waits.
+type pointContext struct {
+	context.Context
+	hit func()
+}
+
+// Done implements context.Context.
+func (c pointContext) Done() <-chan struct{} {
+	c.hit()
+	return c.Context.Done()
+}
