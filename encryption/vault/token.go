@@ -50,6 +50,40 @@ func (s *Service) readToken() error {
 	return nil
 }
 
+// tokenReadTimeout is how long calls wait for one read of the token file.
+const tokenReadTimeout = time.Second
+
+// tokenRead is a call of readToken in the background.
+type tokenRead struct {
+	began time.Time
+	done  chan struct{} // closed when err is set
+	err   error
+}
+
+// refreshToken is readToken with a timeout. A read of a file cannot be cancelled, so all calls share one that hangs.
+func (s *Service) refreshToken() error {
+	s.readMu.Lock()
+	r := s.read
+	if r == nil {
+		r = &tokenRead{began: time.Now(), done: make(chan struct{})}
+		s.read = r
+		go func() { // ends with the read
+			r.err = s.readToken()
+			s.readMu.Lock()
+			s.read = nil
+			s.readMu.Unlock()
+			close(r.done)
+		}()
+	}
+	s.readMu.Unlock()
+	select {
+	case <-r.done:
+		return r.err
+	case <-time.After(tokenReadTimeout - time.Since(r.began)):
+		return fmt.Errorf("token-file: reading %s hangs", s.cfg.TokenFile)
+	}
+}
+
 // lookUpToken returns Vault's description of the token in use.
 func (s *Service) lookUpToken(ctx context.Context) (*api.Secret, error) {
 	self, err := s.send(ctx, http.MethodGet, "auth/token/lookup-self", nil)

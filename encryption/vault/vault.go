@@ -21,6 +21,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -51,6 +52,9 @@ type Service struct {
 	// unwraps counts the calls of Unwrap by outcome.
 	unwraps *prometheus.CounterVec
 	health  atomic.Pointer[health] // never nil; only Run replaces it
+
+	readMu sync.Mutex
+	read   *tokenRead // the one in progress, or nil
 }
 
 // Open checks a configuration. It does not call Vault, and the token and CA files may appear later, so a node starts
@@ -139,8 +143,8 @@ func (s *Service) call(ctx context.Context, method, route, ref string, body map[
 // send sends a request to Vault. The answer is nil if it has no body. send uses the library's raw calls, because the
 // others take any 404, also that of a proxy, for Vault's word that an object does not exist.
 func (s *Service) send(ctx context.Context, method, path string, body map[string]any) (*api.Secret, error) {
-	// While the file is being replaced, the previous token is used.
-	if err := s.readToken(); err != nil && s.client.Token() == "" {
+	// While the file is being replaced, or hangs, the previous token is used.
+	if err := s.refreshToken(); err != nil && s.client.Token() == "" {
 		return nil, s.classify(path, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
