@@ -273,6 +273,23 @@ func (c *Cluster) PowerLoss(nodes ...int) {
 	}
 }
 
+// Reap returns the error of a node that has ended by itself, or nil. It then cuts the node's power, because the end of a process
+// also ends the goroutines that the node has left behind.
+func (c *Cluster) Reap(n int) error {
+	p := c.members[n-1].running
+	if p == nil {
+		return nil
+	}
+	select {
+	case err := <-p.done:
+		p.done <- err // for Close
+		c.PowerLoss(n)
+		return err
+	default:
+		return nil
+	}
+}
+
 // Running reports whether a node runs.
 func (c *Cluster) Running(n int) bool { return c.members[n-1].running != nil }
 

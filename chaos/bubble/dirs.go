@@ -122,6 +122,11 @@ func (c *Cluster) Certificate(ctx context.Context, n int) (*x509.Certificate, er
 	return conn.ConnectionState().PeerCertificates[0], nil
 }
 
+// NotAliveReason returns why the node fails the probe /healthz, or "" if it passes.
+func (c *Cluster) NotAliveReason(ctx context.Context, n int) (reason string, err error) {
+	return c.probe(ctx, n, "/healthz")
+}
+
 // NotReadyReason returns the node's reason for not serving, or "" if it serves.
 func (c *Cluster) NotReadyReason(ctx context.Context, n int) (reason string, err error) {
 	return c.probe(ctx, n, "/readyz")

@@ -71,6 +71,10 @@ bubble-plain: ## the same without the race detector, and without the tests of ma
 pairs: ## its tests of paired clusters, without the race detector
 	$(TEST) ./chaos/bubble -short -run '^TestPair' -count=1 -timeout=60m
 
+stalls: ## one thing at a time hangs, is slow or fills up, and calls that do not need it must not notice
+	$(TEST) ./proto/dial -run 'NameService' -count=1
+	$(TEST) ./chaos/suite/stalls -parallel 4 -count=1 -timeout=30m
+
 contention: ## its tests of contended keys and of batch jobs, which are too slow for the race detector
 	$(TEST) ./chaos/bubble -run '^Test(Contended|BatchJobs)' -count=1 -timeout=3h
 
@@ -102,5 +106,5 @@ failover: ## measure how long writes wait after each fault, as root (TRIALS=9; W
 sales-day: ## play a sales day on real processes; the report is in bin/sales-day (DAY=-peak=500: flags, see docs/internals/benchmarks.md)
 	go test ./chaos/suite/salesday -count=1 -v -timeout=30m -out=$(CURDIR)/bin/sales-day $(DAY)
 
-.PHONY: sim sim-short sim-timed pairs contention mutants mutants-full processes machines chaos-smoke chaos-short chaos chaos-hour bubble bubble-day soak-short \
+.PHONY: sim sim-short sim-timed pairs stalls contention mutants mutants-full processes machines chaos-smoke chaos-short chaos chaos-hour bubble bubble-day soak-short \
 	chaos-standby standby-manual herd overload-http size-small bubble-plain lifecycle lifecycle-fixed lifecycle-mutants soak accept failover sales-day

@@ -44,6 +44,7 @@ func stages() (all []stage) {
 		{tier: ci, command: "upgrade"},
 		{tier: ci, command: "api-check", needs: sdkTools + " jq"},
 		{tier: ci, command: "lint-chart", needs: "helm"},
+		{tier: ci, command: "stalls"},
 		{tier: ci, command: "harness", needs: hosts},
 		{tier: ci, command: "test-bench"},
 		{tier: ci, command: "race", needs: "gcc"},
