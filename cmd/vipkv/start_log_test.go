@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/measure"
@@ -72,10 +73,12 @@ func (w *slowWriter) Write(p []byte) (int, error) {
 }
 
 func TestSlowLogGetsTheReasonOfAnExit(t *testing.T) {
-	errs := &slowWriter{}
-	a := &app{err: errs, env: func(string) string { return "" }}
-	code := run(t.Context(), a, []string{"kubernetes", "start", "--init", "--data", t.TempDir(), "--keyfile", "k"})
-	if got := errs.text.String(); a.queue == nil || code != exitUsage || !strings.Contains(got, "\nhint: ") {
-		t.Errorf("exit code %d: %q", code, got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		errs := &slowWriter{}
+		a := &app{err: errs, env: func(string) string { return "" }}
+		code := run(t.Context(), a, []string{"kubernetes", "start", "--init", "--data", t.TempDir(), "--keyfile", "k"})
+		if got := errs.text.String(); a.queue == nil || code != exitUsage || !strings.Contains(got, "\nhint: ") {
+			t.Errorf("exit code %d: %q", code, got)
+		}
+	})
 }
