@@ -35,7 +35,9 @@ func TestLog(t *testing.T) {
 	must(t, c.Kill(2))
 	f.expect("the log is blocked, and a node is down", 5*time.Second, 5*time.Second, func() {})
 	must(t, c.Start(2))
-	must(t, c.WaitHealthy(t.Context(), 3))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	must(t, c.WaitHealthy(ctx, 3))
 	f.expect("the log is blocked", 0, 10*time.Second, func() {})
 	if events := f.stalls(); events != "" {
 		t.Errorf("the events are %q", events)
