@@ -263,7 +263,7 @@ func TestClientThatDoesNotRead(t *testing.T) {
 	})
 }
 
-// Two of five nodes lose their power. Some ranges keep their quorum, and a gateway goes on calling one that does not.
+// Two of five nodes lose their power. Some ranges keep their quorum, and the same client goes on calling one that does not.
 func TestRangeWithoutQuorum(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		w := newWorld(t, 5, promptVirtual, nil)
@@ -280,13 +280,12 @@ func TestRangeWithoutQuorum(t *testing.T) {
 		}
 		w.unaffected("nothing is stuck", 5*time.Second)
 		w.cluster.PowerLoss(down[:]...)
-		gateway := w.open(w.options)
 		var succeeded atomic.Bool
 		defer background(t, func(ctx context.Context) {
 			var calls sync.WaitGroup
 			for ; ctx.Err() == nil; time.Sleep(time.Second / 60) {
 				calls.Go(func() {
-					if _, err := gateway.Put(ctx, fmt.Appendf(nil, "%s/%s", lost, w.fresh("")), nil, client.PutOptions{}); err == nil {
+					if _, err := w.acme.Put(ctx, fmt.Appendf(nil, "%s/%s", lost, w.fresh("")), nil, client.PutOptions{}); err == nil {
 						succeeded.Store(true)
 					}
 				})
