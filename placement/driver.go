@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"sync"
 
 	"github.com/vipkv/vipkv/placement/schedule"
 	"github.com/vipkv/vipkv/proto"
@@ -40,7 +39,7 @@ type Driver struct {
 	ticked, flushed watchdog.Pulse
 
 	mu struct { // never held across State calls
-		sync.Mutex
+		watchdog.Mutex
 		act           *activation // nil while the driver is not active
 		retiredTerm   uint64      // Activate refuses this term and all earlier terms
 		deactivations uint64      // counts Deactivate calls, so Activate can detect one

@@ -10,3 +10,6 @@ func (d *Driver) Checks() []watchdog.Check {
 		{Name: "the saving of the placement driver's records", Works: d.flushed.Moved, LeaderOnly: true, Limit: 3 * d.cfg.SaveTimeout},
 	}
 }
+
+// Crowded reports whether callers queue for the driver's lock, which some of them hold while they read all ranges.
+func (d *Driver) Crowded() bool { return d.mu.Crowded() }

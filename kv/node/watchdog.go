@@ -27,7 +27,7 @@ func (n *Node) openWatchdog() {
 		st, ok := n.store.Status(proto.SystemRange)
 		return ok && st.Leads
 	}
-	n.watchdog = watchdog.New(watchdog.Config{Checks: checks, Leads: leads, Overloaded: n.member.Scheduler().ShortOfCPU,
+	n.watchdog = watchdog.New(watchdog.Config{Checks: checks, Leads: leads, Overloaded: n.member.Overloaded,
 		Dispensable: n.dispensable, Report: n.reportStall, HandOver: n.leaveStalled, Holding: n.cfg.FaultPoint})
 	n.metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "vipkv_node_stalled",
 		Help: "1 while a lock or a loop of this node stands still."}, func() float64 {

@@ -12,7 +12,7 @@
 // Invariants.
 //   - I1. Run's goroutine takes no lock, and calls no function of Config that may. Any lock may be the stuck one.
 //   - I2. Time is counted in ticks that Run has seen, so a pause of the process counts as less than one.
-//   - I3. While the node is short of CPU, time counts an eighth, and not at all for a check with LeaderOnly.
+//   - I3. While the node is overloaded, time counts an eighth, and not at all for a check with LeaderOnly.
 package watchdog
 
 import (
@@ -56,7 +56,7 @@ type Config struct {
 	Checks []Check
 	// Leads reports whether this node leads the system range.
 	Leads func() bool
-	// Overloaded reports whether this node is short of CPU.
+	// Overloaded reports whether this node is short of CPU, or has a Mutex that is crowded.
 	Overloaded func() bool
 	// Dispensable reports whether all ranges would work without this node. If it blocks, that counts as true.
 	Dispensable func() bool

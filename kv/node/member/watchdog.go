@@ -28,6 +28,9 @@ func (m *Member) Checks() []watchdog.Check {
 	}, m.stamps.batcher.Checks(), m.router.Checks(), m.executor.Checks(), m.scheduler.Checks(), m.commits.Checks())
 }
 
+// Overloaded reports whether this node is short of CPU, or its placement driver has more work than the one core that its lock allows.
+func (m *Member) Overloaded() bool { return m.server.driver.Crowded() || m.scheduler.ShortOfCPU() }
+
 // awaitsReplication reports whether the system range waits for a quorum, or for its voters' disks. Raft deals with the one, and
 // replica.Config.OverdueTicks with the other.
 func (s *placementServer) awaitsReplication() bool {

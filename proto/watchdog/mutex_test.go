@@ -1,0 +1,46 @@
+package watchdog
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+)
+
+// Virtual time stands still while a goroutine waits for a mutex, so this test uses real time.
+func TestQueueBeforeALockIsNoStall(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes eight seconds")
+	}
+	var m Mutex
+	w := New(Config{Checks: []Check{{Name: "the lock", Lock: &m}}, Overloaded: m.Crowded,
+		Leads: func() bool { return true }, Dispensable: func() bool { return true },
+		Report: func(s *Stall) { t.Error(s) }, HandOver: func(context.Context, *Stall) {}})
+	ctx, cancel := context.WithCancel(t.Context())
+	var holders sync.WaitGroup
+	for range 80 {
+		holders.Go(func() {
+			m.Lock()
+			defer m.Unlock()
+			time.Sleep(100 * time.Millisecond)
+		})
+	}
+	go func() { holders.Wait(); cancel() }()
+	if err := w.Run(ctx); err != nil {
+		t.Error(err)
+	}
+	w.Wait()
+}
+
+func TestStuckLockIsNotCrowded(t *testing.T) {
+	var m Mutex
+	m.Lock()
+	var waiter sync.WaitGroup
+	waiter.Go(m.Lock)
+	time.Sleep(crowdedWait + 200*time.Millisecond)
+	if m.Crowded() {
+		t.Error("the lock counts as crowded, although it has passed to nobody")
+	}
+	m.Unlock()
+	waiter.Wait()
+}
