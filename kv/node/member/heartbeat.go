@@ -179,6 +179,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	}
 	r.time.observe(resp)
 	if resp.WantsAll { // the driver lacks the previous report, so send a full one
+		r.pulse.Beat() // the watchdog allows one timeout between two beats
 		return r.beat(ctx, sequence)
 	}
 	r.changesOnly = true
