@@ -273,8 +273,8 @@ func (c *Cluster) PowerLoss(nodes ...int) {
 	}
 }
 
-// Reap returns the error of a node that has ended by itself, or nil. It then cuts the node's power, because the end of a process
-// also ends the goroutines that the node has left behind.
+// Reap returns the error of a node that has ended by itself, or nil. It then restarts the node's machine at once, because the end
+// of a process also ends the goroutines that the node has left behind, and resets its connections.
 func (c *Cluster) Reap(n int) error {
 	p := c.members[n-1].running
 	if p == nil {
@@ -283,7 +283,9 @@ func (c *Cluster) Reap(n int) error {
 	select {
 	case err := <-p.done:
 		p.done <- err // for Close
+		c.members[n-1].host.resetPeers()
 		c.PowerLoss(n)
+		c.members[n-1].host = c.Net.AddHost(c.Addr(n)) // refuses connections
 		return err
 	default:
 		return nil

@@ -104,6 +104,17 @@ func (h *Host) PowerLoss() {
 	}
 }
 
+// resetPeers resets the other ends of the host's connections.
+func (h *Host) resetPeers() {
+	h.net.mu.Lock()
+	defer h.net.mu.Unlock()
+	for c := range h.net.conns {
+		if c.peer.host == h {
+			c.resetLocked()
+		}
+	}
+}
+
 func (n *Network) linkLocked(from, to string) *link {
 	l := n.links[[2]string{from, to}]
 	if l == nil {
