@@ -71,9 +71,12 @@ bubble-plain: ## the same without the race detector, and without the tests of ma
 pairs: ## its tests of paired clusters, without the race detector
 	$(TEST) ./chaos/bubble -short -run '^TestPair' -count=1 -timeout=60m
 
+# The tests in virtual time take all CPUs. These use real time and mostly wait, so they run afterwards, and many at once.
+STALLS_REAL := ^Test(EachLockStaysHeld|Log|OverloadAndPausesAreNoStall|TraceCollector|Vault)$$
 stalls: ## one thing at a time hangs, is slow or fills up, and calls that do not need it must not notice
 	$(TEST) ./proto/dial -run 'NameService' -count=1
-	$(TEST) ./chaos/suite/stalls -parallel 4 -count=1 -timeout=30m
+	$(TEST) ./chaos/suite/stalls -skip '$(STALLS_REAL)' -count=1 -timeout=30m
+	$(TEST) ./chaos/suite/stalls -run '$(STALLS_REAL)' -parallel 6 -count=1 -timeout=60m
 
 contention: ## its tests of contended keys and of batch jobs, which are too slow for the race detector
 	$(TEST) ./chaos/bubble -run '^Test(Contended|BatchJobs)' -count=1 -timeout=3h

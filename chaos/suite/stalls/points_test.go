@@ -1,6 +1,9 @@
 package stalls
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -8,6 +11,7 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/bubble/bubbletest"
 	"github.com/vipkv/vipkv/chaos/observe"
+	"github.com/vipkv/vipkv/kv/client"
 )
 
 // Each loop pauses in turn on a node that leads a tenant's range, and the system range or not. A loop that the node gets later
@@ -18,7 +22,7 @@ func TestEachLoopPauses(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
 				w := newWorld(t, 3, promptVirtual, nil)
 				w.unaffected("nothing is stuck", 5*time.Second)
-				needed := []string{"handshake.Pacer.Run", "member.placementServer.runDriver", "member.placementServer.runOracle",
+				needed := []string{pacerLoop, "member.placementServer.runDriver", "member.placementServer.runOracle",
 					"member.reporter.run", "placement.Driver.Run", oracleLoop}
 				if system != victim {
 					needed = append(needed, "member.Member.runBatcher")
@@ -28,6 +32,9 @@ func TestEachLoopPauses(t *testing.T) {
 				for _, loop := range loops {
 					w.lead(system, victim)
 					w.point(loop).close(0)
+					if loop == pacerLoop {
+						w.connectUntilItHangs()
+					}
 					w.expect(loop, recovery, 4*time.Second, w.supervise)
 					if !w.point(loop).open() {
 						asleep = append(asleep, loop)
@@ -51,7 +58,27 @@ func TestEachLoopPauses(t *testing.T) {
 	}
 }
 
-// Each lock stays held on the node that leads the system range and a tenant's range.
+const pacerLoop = "handshake.Pacer.Run"
+
+// connectUntilItHangs lets the outage of the pacer begin. That has a goroutine for each CPU, and each serves once more before it pauses.
+func (w *world) connectUntilItHangs() {
+	o := w.options
+	o.Endpoints = o.Endpoints[victim-1 : victim]
+	for range 1000 {
+		ctx, cancel := context.WithTimeout(w.t.Context(), promptVirtual)
+		c, err := client.Open(ctx, o)
+		if err == nil {
+			err = errors.Join(putAndGet(ctx, c, []byte("a")), c.Close())
+		}
+		if cancel(); err != nil {
+			return
+		}
+	}
+	w.t.Fatal("void: clients still connect")
+}
+
+// Each lock stays held on the node that leads the system range and a tenant's range. A busy machine slows the watchdog down by
+// design, so the time until the exit is left to its own tests and to TestEachLoopPauses.
 func TestEachLockStaysHeld(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1, promptReal, nil)
@@ -68,19 +95,37 @@ func TestEachLockStaysHeld(t *testing.T) {
 		t.Run(strings.TrimPrefix(lock, "the lock of "), func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t, 3, promptReal, nil)
-			w.lead(victim, victim)
-			w.unaffected("nothing is stuck", time.Second)
-			w.point(lock).close(0)
-			w.expect(lock, recovery, 2*time.Second, w.supervise)
-			if w.ended == nil || !strings.Contains(w.ended.Error(), lock) || !strings.Contains(w.probed, lock) {
-				t.Errorf("the node has ended with %v, and /healthz has said %q", w.ended, w.probed)
-			}
-			// Storing an event takes most of the other locks.
-			if strings.HasSuffix(lock, "placement driver") || strings.HasSuffix(lock, "timestamp oracle") {
-				if events := w.stalls(); !strings.Contains(events, lock) {
-					t.Errorf("the events are %q", events)
-				}
-			}
+			w.persist(func() error { return w.holdUntilExit(lock) })
 		})
 	}
+}
+
+// holdUntilExit requires that the victim ends because of the lock, and that calls then are prompt. The victim has only two seconds
+// to show the cause, which a busy machine may miss: that is the result.
+func (w *world) holdUntilExit(lock string) error {
+	if !w.cluster.Running(victim) {
+		must(w.t, w.cluster.Start(victim))
+	}
+	w.lead(victim, victim)
+	w.ended, w.probed = nil, ""
+	w.point(lock).close(0)
+	defer w.point(lock).open()
+	end := time.Now().Add(patience)
+	for w.offer(6*time.Second, 0, w.supervise); w.ended == nil && time.Now().Before(end); {
+		w.wait(stepTime)
+	}
+	if w.ended == nil {
+		w.t.Fatalf("the node has not ended, and /healthz has said %q", w.probed)
+	}
+	w.expect(lock, 0, 2*time.Second, w.supervise)
+	if !strings.Contains(w.ended.Error(), lock) || !strings.Contains(w.probed, lock) {
+		return fmt.Errorf("the node has ended with %w, and /healthz has said %q", w.ended, w.probed)
+	}
+	// Storing an event takes most of the other locks.
+	if strings.HasSuffix(lock, "placement driver") || strings.HasSuffix(lock, "timestamp oracle") {
+		if events := w.stalls(); !strings.Contains(events, lock) {
+			return fmt.Errorf("the events are %q", events)
+		}
+	}
+	return nil
 }

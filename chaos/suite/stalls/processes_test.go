@@ -35,7 +35,7 @@ func TestLog(t *testing.T) {
 	must(t, c.Kill(2))
 	f.expect("the log is blocked, and a node is down", 5*time.Second, 5*time.Second, func() {})
 	must(t, c.Start(2))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	must(t, c.WaitHealthy(ctx, 3))
 	f.expect("the log is blocked", 0, 10*time.Second, func() {})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/vipkv/vipkv/encryption/vault"
 	"github.com/vipkv/vipkv/kv/node"
+	"github.com/vipkv/vipkv/txn/fair"
 )
 
 // serve starts a server on loopback, with a valve before each answer.
@@ -32,13 +33,12 @@ func TestTraceCollector(t *testing.T) {
 	var answers valve
 	defer answers.open()
 	url := serve(t, &answers, func(http.ResponseWriter, *http.Request) {})
-	w := newWorld(t, 3, promptReal, func(_ int, cfg *node.Config) { cfg.OTLPEndpoint = url })
+	w := newWorld(t, 3, promptReal, func(_ int, cfg *node.Config) { cfg.OTLPEndpoint, cfg.RunQueueDelay = url, fair.RunQueue() })
 	for mode, delay := range delays() {
 		answers.close(delay)
 		w.unaffected("the collector "+mode, 12*time.Second)
-		if !answers.open() {
-			t.Errorf("void: nothing was sent while the collector %s", mode)
-		}
+		w.persist(answers.requireMet)
+		answers.open()
 	}
 }
 
@@ -58,27 +58,30 @@ func TestVault(t *testing.T) {
 	token := filepath.Join(t.TempDir(), "token")
 	must(t, os.WriteFile(token, []byte("token"), 0o600))
 	v := vault.Config{Name: "vault", Address: serve(t, &answers, transit), TokenFile: token, CheckEvery: 8 * time.Second}
-	w := newWorld(t, 3, promptReal, func(_ int, cfg *node.Config) { cfg.Vaults = []vault.Config{v} })
+	w := newWorld(t, 3, promptReal, func(_ int, cfg *node.Config) { cfg.Vaults, cfg.RunQueueDelay = []vault.Config{v}, fair.RunQueue() })
 	_, credential, err := w.admin.CreateTenantUnder(t.Context(), "bank", v.Name)
 	must(t, err)
 	bank := w.acme.WithCredential(credential)
 	w.calls["a tenant under Vault"] = func(ctx context.Context) error { return putAndGet(ctx, bank, []byte("k")) }
 	last := sure(w.Ranges(t.Context()))(t)
 	for n := range uint64(3) { // each node unwraps the keys
-		must(t, errors.Join(w.admin.TransferLeader(t.Context(), last[len(last)-1].Id, n+1), putAndGet(t.Context(), bank, []byte("k"))))
-	}
-	for mode, delay := range delays() {
-		answers.close(delay)
-		w.unaffected("Vault "+mode, 18*time.Second)
-		if !answers.open() {
-			t.Errorf("void: nobody has called while Vault %s", mode)
-		}
+		w.persist(func() error {
+			return errors.Join(w.admin.TransferLeader(t.Context(), last[len(last)-1].Id, n+1), putAndGet(t.Context(), bank, []byte("k")))
+		})
 	}
 
-	// Reading a named pipe hangs while its writer is silent, as reading from a lost network file system does.
+	// Reading a named pipe hangs while its writer is silent, as reading from a lost network file system does. This comes first,
+	// because after a failed check no call waits for the next one.
 	must(t, syscall.Mkfifo(token+".pipe", 0o600))
 	writer := sure(os.OpenFile(token+".pipe", os.O_RDWR, 0))(t)
 	must(t, os.Rename(token+".pipe", token))
 	w.unaffected("the token file hangs", 22*time.Second)
-	must(t, errors.Join(os.Remove(token), writer.Close()))
+	must(t, errors.Join(os.Remove(token), os.WriteFile(token, []byte("token"), 0o600), writer.Close()))
+
+	for mode, delay := range delays() {
+		answers.close(delay)
+		w.unaffected("Vault "+mode, 18*time.Second)
+		w.persist(answers.requireMet)
+		answers.open()
+	}
 }

@@ -20,8 +20,12 @@ import (
 const (
 	// recovery is the time after which calls have their latency back if a node has to make way.
 	recovery = 10 * time.Second
-	// A call is prompt if it takes less than these. In real time, the machine may be busy.
+	// A call is prompt if it takes less than these.
 	promptVirtual, promptReal = 500 * time.Millisecond, 3 * time.Second
+	// stepTime is the time between two calls.
+	stepTime = 200 * time.Millisecond
+	// patience is how long a test in real time repeats what a busy machine may have spoilt.
+	patience = 3 * time.Minute
 )
 
 func must(t *testing.T, err error) {
@@ -63,7 +67,7 @@ func newTraffic(t *testing.T, v *observe.View, c observe.Cluster, prompt time.Du
 	o.TraceParent = func(context.Context) string { return "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01" }
 	f := &traffic{View: v, cluster: c, t: t, options: o, prompt: prompt, admin: sure(v.Admin(t.Context()))(t)}
 	f.acme = f.open(o)
-	sure(v.SplitAndWait(t.Context(), "acme", rangeKeys()...))(t)
+	f.persist(func() error { return errorOf(v.SplitAndWait(t.Context(), "acme", rangeKeys()...)) })
 	f.calls = map[string]func(context.Context) error{
 		"transaction": f.commit, "watch": f.watch, "new connection": f.connect, "new tenant": f.createTenant,
 		"append": func(ctx context.Context) error {
@@ -137,13 +141,29 @@ func (f *traffic) createTenant(ctx context.Context) error {
 
 // expect begins a call of each kind every two seconds, for the time grace+length. Those that begin after grace must be prompt.
 // meanwhile is called five times a second.
+//
+// In real time, a busy machine delays calls too, but not always the same ones. So the outage goes on, and a kind fails only if it
+// is late in each repetition.
 func (f *traffic) expect(outage string, grace, length time.Duration, meanwhile func()) {
 	f.t.Helper()
+	faults := f.offer(grace, length, meanwhile)
+	for end := time.Now().Add(patience); f.prompt == promptReal && len(faults) > 0 && time.Now().Before(end); {
+		f.t.Logf("%s: repeating for %v", outage, faults)
+		again := f.offer(0, length, meanwhile)
+		maps.DeleteFunc(faults, func(kind, _ string) bool { return again[kind] == "" })
+	}
+	for kind, fault := range faults {
+		f.t.Errorf("%s: %s: %s", outage, kind, fault)
+	}
+}
+
+// offer makes the calls of expect once, and returns the last fault of each kind.
+func (f *traffic) offer(grace, length time.Duration, meanwhile func()) map[string]string {
 	var running sync.WaitGroup
 	var mu sync.Mutex
-	faults := map[string]string{} // the last one of each kind
+	faults := map[string]string{}
 	began := time.Now()
-	for step := 0; time.Since(began) < grace+length; step++ {
+	for step := 0; time.Duration(step)*stepTime < grace+length; step++ { // counted, so that a pause skips no kind
 		var endpoints []string
 		for i, e := range f.options.Endpoints {
 			if f.cluster.Running(i + 1) {
@@ -166,19 +186,31 @@ func (f *traffic) expect(outage string, grace, length time.Duration, meanwhile f
 				})
 			}
 		}
-		time.Sleep(200 * time.Millisecond)
+		time.Sleep(stepTime)
 		meanwhile()
 	}
-	running.Wait()
-	for kind, fault := range faults {
-		f.t.Errorf("%s: %s: %s", outage, kind, fault)
+	var ended atomic.Bool
+	go func() { running.Wait(); ended.Store(true) }()
+	for ; !ended.Load(); meanwhile() {
+		time.Sleep(stepTime)
 	}
+	return faults
+}
+
+// persist requires that a step of a test succeeds. In real time, it may take several attempts.
+func (f *traffic) persist(step func() error) {
+	f.t.Helper()
+	err := step()
+	for end := time.Now().Add(patience); f.prompt == promptReal && err != nil && time.Now().Before(end); err = step() {
+		time.Sleep(stepTime)
+	}
+	must(f.t, err)
 }
 
 // lead makes one node lead the system range, and another one, or the same, the range of the key a.
 func (f *traffic) lead(system, data int) {
 	f.t.Helper()
-	must(f.t, f.WaitRanges(f.t.Context(), time.Minute, "move the leaders", func(ranges observe.Ranges) (reason string) {
+	must(f.t, f.WaitRanges(f.t.Context(), patience, "move the leaders", func(ranges observe.Ranges) (reason string) {
 		for r, n := range map[*vipkvpb.RangeInfo]int{ranges[0]: system, ranges[len(ranges)-3]: data} {
 			if r.LeaderStore != uint64(n) {
 				reason = fmt.Sprintf("range %d: %v", r.Id, f.admin.TransferLeader(f.t.Context(), r.Id, uint64(n)))

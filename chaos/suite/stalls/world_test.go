@@ -1,6 +1,7 @@
 package stalls
 
 import (
+	"errors"
 	"maps"
 	"os"
 	"slices"
@@ -49,6 +50,14 @@ func (v *valve) pass() {
 // close makes callers wait for delay, or until the valve opens if that is 0.
 func (v *valve) close(delay time.Duration) {
 	v.shut.Store(&shutting{delay: delay, opened: make(chan struct{})})
+}
+
+// requireMet fails unless a caller has met the valve, which must be shut.
+func (v *valve) requireMet() error {
+	if !v.shut.Load().met.Load() {
+		return errors.New("void: nobody has met the shut valve")
+	}
+	return nil
 }
 
 // open reports whether a caller has met the shut valve.
@@ -158,12 +167,17 @@ func (w *world) expectNoStall(outage string) {
 // stalls returns the texts of the events about stalls.
 func (f *traffic) stalls() (texts string) {
 	f.t.Helper()
-	events, _, err := f.admin.LatestEvents(f.t.Context(), &vipkvpb.ListEventsRequest{Kinds: []string{"node"}}, 0)
-	must(f.t, err)
-	for _, e := range events {
-		if strings.HasPrefix(e.Text, "stalled: ") {
-			texts += e.Text + "\n"
+	f.persist(func() error {
+		events, _, err := f.admin.LatestEvents(f.t.Context(), &vipkvpb.ListEventsRequest{Kinds: []string{"node"}}, 0)
+		if err != nil {
+			return err
 		}
-	}
+		for _, e := range events {
+			if strings.HasPrefix(e.Text, "stalled: ") {
+				texts += e.Text + "\n"
+			}
+		}
+		return nil
+	})
 	return texts
 }
