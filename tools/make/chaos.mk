@@ -72,7 +72,7 @@ pairs: ## its tests of paired clusters, without the race detector
 	$(TEST) ./chaos/bubble -short -run '^TestPair' -count=1 -timeout=60m
 
 # The tests in virtual time take all CPUs. These use real time and mostly wait, so they run afterwards, and many at once.
-STALLS_REAL := ^Test(EachLockStaysHeld|Log|OverloadAndPausesAreNoStall|TraceCollector|Vault)$$
+STALLS_REAL := ^Test(CrowdedLockIsNoStall|EachLockStaysHeld|Log|OverloadAndPausesAreNoStall|StuckLockIsNotCrowded|TraceCollector|Vault)$$
 stalls: ## one thing at a time hangs, is slow or fills up, and calls that do not need it must not notice
 	$(TEST) ./proto/dial -run 'NameService' -count=1
 	$(TEST) ./chaos/suite/stalls -skip '$(STALLS_REAL)' -count=1 -timeout=30m

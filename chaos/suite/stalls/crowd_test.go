@@ -1,21 +1,21 @@
-package watchdog
+package stalls
 
 import (
 	"context"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/vipkv/vipkv/proto/watchdog"
 )
 
 // Virtual time stands still while a goroutine waits for a mutex, so this test uses real time.
-func TestQueueBeforeALockIsNoStall(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes eight seconds")
-	}
-	var m Mutex
-	w := New(Config{Checks: []Check{{Name: "the lock", Lock: &m}}, Overloaded: m.Crowded,
+func TestCrowdedLockIsNoStall(t *testing.T) {
+	t.Parallel()
+	var m watchdog.Mutex
+	w := watchdog.New(watchdog.Config{Checks: []watchdog.Check{{Name: "the lock", Lock: &m}}, Overloaded: m.Crowded,
 		Leads: func() bool { return true }, Dispensable: func() bool { return true },
-		Report: func(s *Stall) { t.Error(s) }, HandOver: func(context.Context, *Stall) {}})
+		Report: func(s *watchdog.Stall) { t.Error(s) }, HandOver: func(context.Context, *watchdog.Stall) {}})
 	ctx, cancel := context.WithCancel(t.Context())
 	var holders sync.WaitGroup
 	for range 80 {
@@ -33,11 +33,12 @@ func TestQueueBeforeALockIsNoStall(t *testing.T) {
 }
 
 func TestStuckLockIsNotCrowded(t *testing.T) {
-	var m Mutex
+	t.Parallel()
+	var m watchdog.Mutex
 	m.Lock()
 	var waiter sync.WaitGroup
 	waiter.Go(m.Lock)
-	time.Sleep(crowdedWait + 200*time.Millisecond)
+	time.Sleep(2 * time.Second)
 	if m.Crowded() {
 		t.Error("the lock counts as crowded, although it has passed to nobody")
 	}
