@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"sync"
 
 	"github.com/vipkv/vipkv/placement/schedule"
 	"github.com/vipkv/vipkv/proto"
@@ -15,6 +14,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/proto/watchdog"
 )
 
 const (
@@ -36,8 +36,10 @@ type Driver struct {
 	state     State
 	saveToken chan struct{} // holds one token, which a caller of State.Save must take (I6)
 
+	ticked, flushed watchdog.Pulse
+
 	mu struct { // never held across State calls
-		sync.Mutex
+		watchdog.Mutex
 		act           *activation // nil while the driver is not active
 		retiredTerm   uint64      // Activate refuses this term and all earlier terms
 		deactivations uint64      // counts Deactivate calls, so Activate can detect one
@@ -141,6 +143,7 @@ func (d *Driver) Run(ctx context.Context) error {
 func (d *Driver) tickLoop(ctx context.Context) {
 	for d.cfg.Wait.Sleep(ctx, d.cfg.Tick) == nil {
 		d.Tick()
+		d.ticked.Beat()
 	}
 }
 
@@ -154,6 +157,7 @@ func (d *Driver) flushLoop(ctx context.Context) {
 			d.cfg.Logger.Warn("placement records were not saved, trying again", "err", err)
 		}
 		failing = err != nil
+		d.flushed.Beat()
 	}
 }
 
