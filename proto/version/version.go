@@ -48,7 +48,7 @@ const (
 	Scale                             // changes that go only to the nodes with members, and a Rest that carries the commit index
 	Corrections                       // erasures up to a time, corrections of the calendar, and unread counts without deleted records
 	Guarantees                        // reserved rates, a pool for the system range, and the records of service reports
-	Outcomes                          // the changes of release 0.8.0
+	Outcomes                          // sequences of writes, the whole quota on each node, reports in backups, the kept history, and switches under a lead
 	end
 )
 
