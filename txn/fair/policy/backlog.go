@@ -34,17 +34,17 @@ type backlog struct {
 	// peak is the highest number of calls in about the last two seconds. Their number at one moment says little, because the answers of
 	// a whole batch may be on their way. unprotected is the peak when protection began, or the lowest since.
 	peak, unprotected float64
-	// The next trial would take the pile of a failed one for normal, and add to it. So none begins while the calls reach new extremes.
+	// A trial would take the pile of a stall or of a failed trial for normal, and add to it. So none begins while that reaches new extremes.
 	low, high, settledAt float64
 }
 
 // tick ends a span of time. w has the calls of all nodes, because callers gather at the slowest one.
 func (b *backlog) tick(now, span float64, w *view, p Processors) {
+	failed, settling := w.Overrun || w.Calls > growthFactor*b.unprotected+p.windowMin()/2, now < b.settledAt
 	b.peak = max(w.Calls, b.peak*math.Exp(-span/(2*memory)))
 	if b.on == nil || b.peak < b.unprotected {
 		b.unprotected = b.peak
 	}
-	failed, settling := w.Overrun || w.Calls > growthFactor*b.unprotected+p.windowMin()/2, now < b.settledAt
 	if chance := w.Calls / 64; failed || settling && w.Calls > b.high+chance {
 		b.low, b.high, b.settledAt = w.Calls, w.Calls, now+reliefMin
 	} else if settling && w.Calls < b.low-chance {

@@ -251,7 +251,7 @@ func TestMoreCallersOfAFloodEndTheProtectionOnlyBriefly(t *testing.T) {
 		for range loud.callers {
 			m.call(loud)
 		}
-		m.run(2*reliefMin, 2)
+		m.run(3*reliefMin, 2)
 		wantProtected(t, m, quiet)
 	})
 }
