@@ -149,13 +149,14 @@ func (p pairSample) openPromoted(file string) {
 	}
 }
 
-// stallAt makes the sites that start later stall the task that logs a text, until its deadline has passed.
+// stallAt makes the sites that start later stall the task that logs a text. A stop that begins meanwhile cancels the task, and
+// still ends within the node's limit for a stop.
 func (p *pairSample) stallAt(text string) <-chan struct{} {
 	reached := make(chan struct{}, 8)
 	p.log = slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 		if strings.Contains(a.Value.String(), text) {
 			reached <- struct{}{}
-			time.Sleep(time.Minute + time.Second)
+			time.Sleep(15 * time.Second)
 		}
 		return a
 	}})
