@@ -31,14 +31,13 @@ const (
 // The names of cells that are treated specially.
 const (
 	chatHeadline = "mix" // the point of the curve that has -callers; the report shows it first
-	chatHistory  = "history"
 )
 
 // chatCells returns the cells in the order of their measurement. Reads come first, while all systems hold the same data.
 func chatCells(callers int) []chatCell {
 	cells := []chatCell{
 		{"latest", "read the latest 50", (*chat.Run).Latest, false, singleCell, callers},
-		{chatHistory, "the latest 50 as a member", (*chat.Run).History, false, singleCell, callers},
+		{"history", "the latest 50 as a member", (*chat.Run).History, false, singleCell, callers},
 		{"unread", "unread counts", (*chat.Run).Unread, false, singleCell, callers},
 		{"previews", "an inbox with previews", (*chat.Run).Previews, false, ageCell, callers},
 		{"older", "an older page of 50", (*chat.Run).Older, false, ageCell, callers},
@@ -64,15 +63,7 @@ func curveOf(cells []chatCell) []chatCell {
 }
 
 // appliesTo reports whether the cell is measured on the system with this name in the report.
-func (c chatCell) appliesTo(system string) bool {
-	switch {
-	case isVIPKV(system):
-		return true
-	case c.name == chatHistory || c.kind == restartCell:
-		return system == chatPostgresLive || system == chatPostgresClustered
-	}
-	return c.kind != ageCell
-}
+func (c chatCell) appliesTo(system string) bool { return isVIPKV(system) || c.kind != ageCell }
 
 // compacts reports whether the cell is a point of the curve whose windows must contain compactions. Fewer callers write too little.
 func (c chatCell) compacts() bool {

@@ -20,15 +20,15 @@ const chatCallers = 64 // the default of -callers
 
 // chatOptions are the flags of the chat workload.
 type chatOptions struct {
-	on                           bool
-	size                         chat.Size
-	ranges, callers, natsStreams int
-	warmUp, restartWindow        time.Duration
-	subkeyAge                    time.Duration
-	restarts                     int
-	systemList                   string
-	keep, baseBinary             string
-	messages, svg, profileDir    string
+	on                        bool
+	size                      chat.Size
+	ranges, callers           int
+	warmUp, restartWindow     time.Duration
+	subkeyAge                 time.Duration
+	restarts                  int
+	systemList                string
+	keep, baseBinary          string
+	messages, svg, profileDir string
 
 	systems []chatSystem // those in systemList
 	cells   []chatCell   // those that -only selects
@@ -37,7 +37,7 @@ type chatOptions struct {
 func (c *chatOptions) define(f *flag.FlagSet) {
 	f.BoolVar(&c.on, "chat", false, "measure the chat workload (docs/internals/chat-benchmark.md) instead of the other cells")
 	f.StringVar(&c.systemList, "systems", "postgres-live,vipkv,postgres",
-		"with -chat: the `list` of systems to measure; there are also vipkv-new, vipkv-base, vipkv-base-new, vipkv-3, etcd and nats")
+		"with -chat: the `list` of systems to measure; there are also vipkv-new, vipkv-base, vipkv-base-new and vipkv-3")
 	f.StringVar(&c.baseBinary, "vipkv-base", "", "with -chat: `path` of the vipkv binary of the system vipkv-base; -systems is then vipkv,vipkv-base by default")
 	f.StringVar(&c.keep, "keep", "", "with -chat: keep the loaded data of VIPKV and PostgreSQL in `directory`, and start from a copy of it")
 	f.DurationVar(&c.warmUp, "warm-up", 20*time.Second, "with -chat: duration of the load on each system before the windows of a cell")
@@ -49,7 +49,6 @@ func (c *chatOptions) define(f *flag.FlagSet) {
 	f.IntVar(&c.callers, "callers", chatCallers, "with -chat: number of concurrent callers, except at the other points of the curve")
 	f.DurationVar(&c.subkeyAge, "subkey-age", 0,
 		"with -chat: give VIPKV's year of history a new subkey this often; 0 leaves it as loaded (default: as often as this release does)")
-	f.IntVar(&c.natsStreams, "nats-streams", 3, "with -chat: number of NATS streams that the tenants share")
 	f.StringVar(&c.messages, "messages", "", "with -chat: take texts from the field \"text\" of the JSON lines in `file`")
 	f.StringVar(&c.svg, "svg", "", "with -chat: draw the curve to `file`")
 	f.StringVar(&c.profileDir, "profile", "", "with -chat or -single online: write profiles of VIPKV's nodes and of the bench to `directory`")
@@ -59,7 +58,7 @@ func (c *chatOptions) define(f *flag.FlagSet) {
 // command line.
 func (o *options) checkChat(given []string, only *regexp.Regexp) (err error) {
 	c := &o.chat
-	for _, name := range []string{"peer", "keys", "saturate", "restart", "watches", "http", "all", "single"} {
+	for _, name := range []string{"peer", "keys", "saturate", "restart", "all", "single"} {
 		if slices.Contains(given, name) {
 			return fmt.Errorf("-%s cannot be combined with -chat", name)
 		}
@@ -82,8 +81,8 @@ func (o *options) checkChat(given []string, only *regexp.Regexp) (err error) {
 	if c.ranges = o.ranges; c.ranges == 0 {
 		c.ranges = manyRanges
 	}
-	if c.callers < 1 || c.natsStreams < 1 {
-		return errors.New("-callers and -nats-streams must be at least 1")
+	if c.callers < 1 {
+		return errors.New("-callers must be at least 1")
 	}
 	if !slices.Contains(given, "subkey-age") {
 		if c.subkeyAge, err = age.DefaultSubkeyAge(); err != nil {
@@ -96,7 +95,7 @@ func (o *options) checkChat(given []string, only *regexp.Regexp) (err error) {
 		named := func(s chatSystem) bool { return s.flag == name }
 		i := slices.IndexFunc(o.chatSystems(), named)
 		if i < 0 || slices.ContainsFunc(c.systems, named) {
-			return fmt.Errorf("-systems has %q: list any of vipkv, vipkv-new, vipkv-base, vipkv-base-new, vipkv-3, etcd, nats, postgres and postgres-live, each once", name)
+			return fmt.Errorf("-systems has %q: list any of vipkv, vipkv-new, vipkv-base, vipkv-base-new, vipkv-3, postgres and postgres-live, each once", name)
 		}
 		c.systems = append(c.systems, o.chatSystems()[i])
 	}

@@ -53,7 +53,7 @@ func (s *chatServers) open(ctx context.Context, keep string) error {
 			return err
 		}
 	}
-	if keep == "" || s.keptAs == "" {
+	if keep == "" {
 		return s.load(ctx)
 	}
 	kept := filepath.Join(keep, s.keptAs)

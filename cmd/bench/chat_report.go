@@ -14,7 +14,6 @@ import (
 // The names of the figures that only the chat workload has.
 const (
 	deliveryP99    = "delivery p99 ms" // from the start of a send to its delivery
-	staleReads     = "stale"           // numbers that were out of date when they were read
 	compacted      = "compacted MB"    // by the nodes of VIPKV
 	compactedPerOp = "compacted B/op"
 	allocated      = "allocated B/op"   // on the heaps of VIPKV's nodes
@@ -135,7 +134,7 @@ func (r *chatReport) windows(system, cell string) []figures {
 func (r *chatReport) figuresTable() table {
 	spread := []string{rate, p99, serverCPU, clientCPU}
 	names := slices.Concat(spread, []string{backgroundCPU, p50, deliveryP99, memory, deviceIO, allocated, compacted, compactedPerOp,
-		poolSize, forwarded, otherCores, staleReads})
+		poolSize, forwarded, otherCores})
 	t := table{append([]string{"cell", "system"}, names...)}
 	for _, c := range r.cells() {
 		for _, s := range r.measured(c) {

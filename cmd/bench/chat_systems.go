@@ -30,7 +30,7 @@ func isVIPKV(system string) bool { return strings.HasPrefix(system, chatSubject)
 // chatSystem is a system on which the chat workload can run.
 type chatSystem struct {
 	flag, title string // its names in -systems, and in the report
-	// keptAs names the directory of its data below -keep. It is empty if the bench cannot reopen the system.
+	// keptAs names the directory of its data below -keep.
 	keptAs    string
 	ranges    int           // of VIPKV, before the load
 	subkeyAge time.Duration // see age.Config; 0: the data stays as it was loaded
@@ -56,7 +56,7 @@ type chatServers struct {
 	*cluster
 	store       chat.Store
 	vipkv       *proc.Cluster // nil for the other systems
-	stopCleanly func() error  // nil if keptAs is empty
+	stopCleanly func() error
 }
 
 func (o *options) chatSystems() []chatSystem {
@@ -71,8 +71,6 @@ func (o *options) chatSystems() []chatSystem {
 		{"vipkv-base", chatBase, "vipkv-base", o.chat.ranges, o.chat.subkeyAge, base, startChatVIPKV},
 		{"vipkv-base-new", chatBase + newData, "vipkv-base", o.chat.ranges, age.Year, base, startChatVIPKV},
 		{"vipkv-3", chatFewRanges, "vipkv-3", fewRanges, o.chat.subkeyAge, vipkv, startChatVIPKV},
-		{"etcd", "etcd", "", 0, 0, built("etcd", o.etcdBinary), startChatEtcd},
-		{"nats", "NATS", "", 0, 0, built("nats", o.natsBinary), o.startChatNATS},
 		{"postgres", chatPostgresClustered, "postgres", 0, 0, postgres, startChatPostgres},
 		{"postgres-live", chatPostgresLive, "postgres-live", 0, 0, postgres, startChatPostgres},
 	}
@@ -110,32 +108,6 @@ func startChatVIPKV(ctx context.Context, s *chatServers) error {
 		return fmt.Errorf("split: %w", err)
 	}
 	return nodes.WaitHealthy(ctx, nodes.Len())
-}
-
-func startChatEtcd(ctx context.Context, s *chatServers) (err error) {
-	if s.cluster, err = startPlainEtcd(ctx, s.binary, s.dir, "--auto-compaction-retention", "1m"); err != nil {
-		return err
-	}
-	cl, err := dialPlainEtcd(ctx, s.clients)
-	if err != nil {
-		return err
-	}
-	s.store, s.Note = chat.NewEtcd(s.data, cl.Client), "no TLS, credentials or encryption"
-	return nil
-}
-
-func (o *options) startChatNATS(ctx context.Context, s *chatServers) (err error) {
-	if s.cluster, err = startNATS(ctx, s.binary, s.dir); err != nil {
-		return err
-	}
-	store, err := chat.OpenNATS(ctx, s.data, s.clients, o.chat.natsStreams)
-	if err != nil {
-		return err
-	}
-	s.store = store
-	s.Note = fmt.Sprintf("no TLS, credentials or encryption; reads may be stale, and a send is not atomic; streams: %d",
-		min(o.chat.natsStreams, len(s.data.Tenants)))
-	return nil
 }
 
 func startChatPostgres(ctx context.Context, s *chatServers) (err error) {

@@ -72,7 +72,6 @@ func (s *chatServers) measure(ctx context.Context, w chatWindow) (f figures, err
 	if pooled {
 		f[poolSize] = float64(w.pool)
 	}
-	f[staleReads] = float64(s.run.TakeStale())
 	return f, nil
 }
 

@@ -64,13 +64,9 @@ func (b *bench) warmCaches(ctx context.Context, c cell) error {
 func (b *bench) checkBalances(ctx context.Context) error {
 	const page = 1000
 	for _, s := range []*cluster{b.vipkv, b.baseline} {
-		db, hasAccounts := s.stores[0].(database)
-		if !hasAccounts {
-			continue
-		}
 		sum := 0
 		for at := 0; at < accounts; at += page {
-			values, err := db.Scan(ctx, accountName(at), accountName(at+page))
+			values, err := s.stores[0].Scan(ctx, accountName(at), accountName(at+page))
 			if err != nil {
 				return err
 			}

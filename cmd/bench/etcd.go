@@ -51,7 +51,7 @@ func startEtcd(ctx context.Context, binary, dir string) (*cluster, error) {
 }
 
 // startPlainEtcd is like startEtcd, without TLS and authentication. It gives the nodes further arguments.
-func startPlainEtcd(ctx context.Context, binary, dir string, args ...string) (*cluster, error) {
+func startPlainEtcd(ctx context.Context, binary, dir string) (*cluster, error) {
 	addrs, err := proc.FreeAddresses(6)
 	if err != nil {
 		return nil, err
@@ -59,7 +59,7 @@ func startPlainEtcd(ctx context.Context, binary, dir string, args ...string) (*c
 	c := &cluster{name: "etcd", clients: addrs[:3], peers: addrs[3:], caveat: "etcd runs without TLS and credentials."}
 	c.open = func(ctx context.Context) (store, error) { return dialPlainEtcd(ctx, c.clients) }
 	err = c.startNodes(binary, dir, func(i int, data string) []string {
-		return append(c.etcdArgs("http://", i, data), args...)
+		return c.etcdArgs("http://", i, data)
 	})
 	if err != nil {
 		return c, err

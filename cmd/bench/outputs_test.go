@@ -21,7 +21,7 @@ func TestCheckOutputs(t *testing.T) {
 		"-chat -json new.json -profile old.json": "-profile: ",
 		"-single idle -profile profiles":         "-profile needs -chat",
 		"-single online -profile old.json":       "-profile: ",
-		"-chat -systems etcd -profile profiles":  "-profile needs vipkv",
+		"-chat -systems postgres -profile profiles":  "-profile needs vipkv",
 		"-chat -vipkv-base old":                  "",
 		"-chat -systems vipkv-base":              "-vipkv-base and the system",
 		"-chat -subkey-age 1s":                   "-subkey-age must",

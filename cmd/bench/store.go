@@ -15,18 +15,13 @@ import (
 	"github.com/vipkv/vipkv/chaos/proc"
 )
 
-// store is a client of one of the systems. All methods may be called concurrently.
+// store is a client of VIPKV or etcd. Its reads are linearizable, and its writes are durable on a quorum. All methods may be called
+// concurrently.
 type store interface {
 	Put(ctx context.Context, key string, value []byte) error
 	// Get returns nil if the key does not exist.
 	Get(ctx context.Context, key string) ([]byte, error)
 	Close() error
-}
-
-// database is a store with ordered keys and transactions: VIPKV or etcd. Its reads are linearizable and its writes are
-// durable on a quorum.
-type database interface {
-	store
 	// PutAll writes at most batchKeys keys in one transaction.
 	PutAll(ctx context.Context, keys []string, values [][]byte) error
 	// Scan returns the values of the keys in [start, end).
@@ -48,7 +43,6 @@ type cluster struct {
 	metrics    []string // addresses of the nodes' metrics
 	syncMetric string   // name of the histogram that records the syncs of a node's log
 	data       []string // the nodes' data directories
-	apis       []string // addresses of VIPKV's HTTP API, with -http
 	credential string   // of VIPKV's tenant
 	pids       []int
 	forks      bool // the nodes do their work in child processes
@@ -124,14 +118,9 @@ func keyName(i int) string     { return fmt.Sprintf(keyPrefix+"key/%08d", i) }
 func accountName(i int) string { return fmt.Sprintf(keyPrefix+"account/%08d", i) }
 func streamName(i int) string  { return fmt.Sprintf(keyPrefix+"stream/%08d", i) }
 
-// fill writes n keys. If the system implements the database interface, it also writes the accounts and streams.
+// fill writes n keys, the accounts and the streams.
 func (c *cluster) fill(ctx context.Context, n int) error {
 	c.keys = n
-	if _, ok := c.stores[0].(database); !ok {
-		return c.forEach(ctx, n, fillers, func(w *caller, i int) error {
-			return w.Put(ctx, keyName(i), w.value())
-		})
-	}
 	if err := c.writeBatches(ctx, n, keyName, (*caller).value); err != nil {
 		return err
 	}
@@ -140,11 +129,11 @@ func (c *cluster) fill(ctx context.Context, n int) error {
 		return err
 	}
 	return c.forEach(ctx, streams*pageRecords, fillers, func(w *caller, i int) error {
-		return w.store.(database).Append(ctx, streamName(i%streams), w.value())
+		return w.Append(ctx, streamName(i%streams), w.value())
 	})
 }
 
-// writeBatches writes the keys from key(0) to key(n-1) into a database.
+// writeBatches writes the keys from key(0) to key(n-1).
 func (c *cluster) writeBatches(
 	ctx context.Context, n int, key func(int) string, value func(*caller) []byte,
 ) error {
@@ -154,7 +143,7 @@ func (c *cluster) writeBatches(
 		for i := batch * batchKeys; i < min(n, (batch+1)*batchKeys); i++ {
 			names, values = append(names, key(i)), append(values, value(w))
 		}
-		return w.store.(database).PutAll(ctx, names, values)
+		return w.PutAll(ctx, names, values)
 	})
 }
 

@@ -31,16 +31,9 @@ func startVIPKV(ctx context.Context, o proc.Options) (*cluster, *proc.Cluster, e
 }
 
 // startWithTenant starts n new nodes with one tenant in dir, which must exist. Apart from settings, as KEY=VALUE, they have
-// their defaults. With -http, they also serve HTTP/JSON.
+// their defaults.
 func (b *bench) startWithTenant(ctx context.Context, dir string, n int, settings ...string) (_ *cluster, _ *proc.Cluster, err error) {
 	o := proc.Options{Binary: b.vipkvBinary, Dir: dir, Nodes: n, Set: settings}
-	var apis []string
-	if b.http {
-		if apis, err = proc.FreeAddresses(o.Nodes); err != nil {
-			return nil, nil, err
-		}
-		o.Args = func(node int) []string { return []string{"--listen-api", apis[node-1]} }
-	}
 	c, nodes, err := startVIPKV(ctx, o)
 	if err != nil {
 		return nil, nil, err
@@ -49,7 +42,7 @@ func (b *bench) startWithTenant(ctx context.Context, dir string, n int, settings
 	if err != nil {
 		return nil, nil, errors.Join(err, nodes.Close())
 	}
-	c.apis, c.credential = apis, credential
+	c.credential = credential
 	open := func(ctx context.Context, o client.Options) (store, error) {
 		o.Endpoints = c.clients
 		cl, err := client.Open(ctx, o)

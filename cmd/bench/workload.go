@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 )
 
 const (
@@ -63,11 +62,6 @@ func workloads() []workload {
 	}
 }
 
-// needsDatabase reports whether w uses methods of the interface database that store lacks.
-func (w workload) needsDatabase() bool {
-	return !slices.Contains([]string{"put", "get", "50/50", "95/5"}, w.name)
-}
-
 func put(ctx context.Context, c *caller) error {
 	return c.Put(ctx, keyName(c.rand.IntN(c.keys)), c.value())
 }
@@ -89,24 +83,24 @@ func mix(gets int) operation {
 
 func scan(ctx context.Context, c *caller) error {
 	first := c.rand.IntN(c.keys - scanKeys)
-	values, err := c.store.(database).Scan(ctx, keyName(first), keyName(first+scanKeys))
+	values, err := c.Scan(ctx, keyName(first), keyName(first+scanKeys))
 	return checkLength(err, len(values), scanKeys)
 }
 
 func transfer(ctx context.Context, c *caller) error {
 	from := c.rand.IntN(accounts)
 	to := (from + 1 + c.rand.IntN(accounts-1)) % accounts
-	return c.store.(database).Transfer(ctx, accountName(from), accountName(to))
+	return c.Transfer(ctx, accountName(from), accountName(to))
 }
 
 // appendOne appends one record. It avoids the streams that the workload "latest" reads.
 func appendOne(ctx context.Context, c *caller) error {
 	const appendStreams = 100_000
-	return c.store.(database).Append(ctx, streamName(streams+c.rand.IntN(appendStreams)), c.value())
+	return c.Append(ctx, streamName(streams+c.rand.IntN(appendStreams)), c.value())
 }
 
 func latest(ctx context.Context, c *caller) error {
-	records, err := c.store.(database).Latest(ctx, streamName(c.rand.IntN(streams)), pageRecords)
+	records, err := c.Latest(ctx, streamName(c.rand.IntN(streams)), pageRecords)
 	return checkLength(err, len(records), pageRecords)
 }
 

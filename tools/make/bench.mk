@@ -32,14 +32,8 @@ bench/plain: build build-bench ## single operations against an etcd without TLS 
 	bin/bench -peer etcd-plain -only '^(put|get|scan|transfer), (64|256)$$' -windows 6 -window 10s $(call save,-json) $(BENCH)
 bench/etcd: build build-bench ## the same with both (BENCH=-all: more cells; BENCH=-help: all flags)
 	bin/bench $(BENCH)
-bench/others: build build-bench ## puts and gets against NATS and Redis (needs redis-server)
-	bin/bench -peer nats $(BENCH) && bin/bench -peer redis $(BENCH)
 bench/large: build build-bench ## 10 million keys against etcd (needs 24 GiB of memory, 30 GiB of disk)
 	GOMEMLIMIT=3GiB bin/bench -keys 10000000 -only '^(put|get|scan), 64$$' $(BENCH)
-bench/watch: build build-bench ## watches against etcd's (three minutes)
-	bin/bench -watches -keys 10000 $(BENCH)
-bench/http: build build-bench ## gets and puts over HTTP against etcd's JSON gateway (three minutes)
-	bin/bench -http -only '^(put|get), 64$$' $(BENCH)
 
 bench/ranges: ## 64 ranges against one
 bench/keys: ## 2,000,000 keys against 20,000
@@ -62,8 +56,6 @@ bench/overload: build ## 1.3 times and twice the capacity, as root (35 minutes; 
 ISOLATION = $(call bench-test,./chaos/suite/isolation,TestIsolation) -vipkv=$(CURDIR)/bin/vipkv
 bench/isolation: build ## ordinary traffic, and quiet tenants beside loud ones, on Linux (two hours; BENCH="-rows=REGEXP -duration=20s -base=/path/of/another/vipkv")
 	$(ISOLATION) $(call save,-report) $(BENCH)
-bench/neighbour: bench/isolation ## another name of isolation
-	@:
 bench/crowd: build ## a short run of its rows with 12 and 50 loud tenants (two minutes)
 	$(ISOLATION) -rows='^puts-(12|50)$$' -duration=10s -runs=1 $(BENCH)
 bench/standby: build ## a standby's lag, catch-up, switch, promotion, processor time and memory (five minutes; BENCH=-rows=REGEXP)
@@ -102,12 +94,11 @@ bench/monitor: ## what figures and phases add to a call, and what a poll of the 
 bench/clients: build ## the SDKs' gets against those of stock gRPC (two minutes; ROUND_SECONDS=3)
 	./tools/clients/run.sh bench $(CLIENTS)
 
-# The bench, etcd and NATS have modules of their own, which the product and its tests do not need.
+# The bench and etcd have modules of their own, which the product and its tests do not need.
 bench-program:
 	cd cmd/bench && go build -o ../../bin/bench .
 build-bench: bench-program
 	cd cmd/bench && go build -modfile=etcd.mod -o ../../bin/etcd go.etcd.io/etcd/server/v3
-	cd cmd/bench && go build -modfile=nats.mod -o ../../bin/nats-server github.com/nats-io/nats-server/v2
 
 cpu: ## compare the processor time of a put and a get with that of an earlier commit (BASE=HEAD~1), in two minutes
 	./tools/cpu.sh $(BASE)

@@ -1,5 +1,5 @@
 // Package chat is the bench's chat workload: its data, its operations, and a chat server's storage calls for each of
-// VIPKV, etcd, NATS JetStream and PostgreSQL. It starts no servers and measures no rates; package main does both.
+// VIPKV and PostgreSQL. It starts no servers and measures no rates; package main does both.
 //
 //  1. NewData derives tenants, conversations, members and messages from a Size. All systems get the same data.
 //  2. Load writes the history into a Store.

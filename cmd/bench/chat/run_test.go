@@ -18,14 +18,13 @@ import (
 type memory struct {
 	Store
 	defect   string
-	marks    bool
 	messages map[*Conversation][]Message
 	cursors  map[[2]any]uint64
 	deliver  func(Message)
 }
 
-func newMemory(d *Data, defect string, marks bool) *memory {
-	s := &memory{defect: defect, marks: marks, messages: map[*Conversation][]Message{}, cursors: map[[2]any]uint64{}}
+func newMemory(d *Data, defect string) *memory {
+	s := &memory{defect: defect, messages: map[*Conversation][]Message{}, cursors: map[[2]any]uint64{}}
 	for _, c := range d.Conversations {
 		for n := range c.History {
 			s.messages[c] = append(s.messages[c], Message{n + 1, d.history(c, n+1)})
@@ -37,8 +36,7 @@ func newMemory(d *Data, defect string, marks bool) *memory {
 	return s
 }
 
-func (s *memory) Linearizable() bool { return true }
-func (s *memory) MarksAsRead() bool  { return s.marks }
+func lastPage(messages []Message) []Message { return messages[max(0, len(messages)-PageMessages):] }
 
 func (s *memory) Send(_ context.Context, m Outgoing) (uint64, error) {
 	if !slices.Contains(m.To.Members[:], m.From) {
@@ -53,8 +51,8 @@ func (s *memory) Send(_ context.Context, m Outgoing) (uint64, error) {
 	}
 	switch cursor := [2]any{m.From, m.To}; {
 	case s.defect == "lost cursor":
-	case s.marks == (s.defect == "other cursor"):
-		s.cursors[cursor] = m.Seen
+	case s.defect == "other cursor":
+		s.cursors[cursor] = stored.Number - 1
 	default:
 		s.cursors[cursor] = stored.Number
 	}
@@ -64,7 +62,7 @@ func (s *memory) Send(_ context.Context, m Outgoing) (uint64, error) {
 	return stored.Number, nil
 }
 
-func (s *memory) Latest(_ context.Context, c *Conversation, _ uint64) ([]Message, error) {
+func (s *memory) Latest(_ context.Context, c *Conversation) ([]Message, error) {
 	page := slices.Clone(lastPage(s.messages[c]))
 	switch s.defect {
 	case "short page":
@@ -111,9 +109,9 @@ func TestDefectsOfAStoreAreFound(t *testing.T) {
 	d := NewData(Size{Tenants: 3, Conversations: 40, History: 20}, corpus.Generate())
 	defects := []string{"", "lost message", "lost cursor", "other cursor", "no delivery", "short page", "changed text", "missing conversation",
 		"open to strangers", "no preview", "other page"}
-	for i, defect := range slices.Concat(defects, defects) {
+	for _, defect := range defects {
 		synctest.Test(t, func(t *testing.T) {
-			run, random := NewRun(newMemory(d, defect, i < len(defects)), d), rand.New(rand.NewPCG(1, 2))
+			run, random := NewRun(newMemory(d, defect), d), rand.New(rand.NewPCG(1, 2))
 			_, err := run.Follow(t.Context(), func(ctx context.Context) (err error) {
 				err = run.SendAsStranger(ctx)
 				for i := 0; i < 1000 && err == nil; i++ {
@@ -133,16 +131,5 @@ func TestFullSize(t *testing.T) {
 	largest, textBytes := 100*d.Tenants[0].Messages/d.Messages, d.Bytes/int64(d.Messages)-headerBytes
 	if len(d.Conversations) != 100_000 || d.Messages != 2_000_000 || largest < 16 || largest > 17 || textBytes/10 != 13 {
 		t.Errorf("%d conversations, %d messages of %d bytes, %d %% in one tenant", len(d.Conversations), d.Messages, textBytes, largest)
-	}
-}
-
-func TestNATSPageBeginsAfterTheOldestMark(t *testing.T) {
-	var h natsHead
-	for range 200 {
-		h = h.next()
-		h.sequence = h.number
-		if n := h.number - h.marks[0]; n < min(h.number, PageMessages) || n > PageMessages+natsMarkEvery {
-			t.Fatalf("the page up to %d has %d messages", h.number, n)
-		}
 	}
 }

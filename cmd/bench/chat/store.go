@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -17,27 +16,18 @@ type Store interface {
 	// Loaded is called once, after all tenants were loaded.
 	Loaded(ctx context.Context) error
 	// Send gives a message the conversation's next number and stores it, unless its client id is known. It also raises the
-	// sender's cursor. It returns the number when both are synced on two copies. A stranger gets ErrNotMember.
+	// sender's cursor to that number. It returns the number when both are synced on two copies. A stranger gets ErrNotMember.
 	Send(ctx context.Context, m Outgoing) (number uint64, err error)
-	// MarksAsRead reports whether a send raises the cursor to its own number, rather than to Outgoing.Seen.
-	MarksAsRead() bool
-	// Latest returns the newest PageMessages messages of a conversation, the oldest first. The reader knows from the list
-	// of conversations that the message with the number seen exists.
-	Latest(ctx context.Context, c *Conversation, seen uint64) ([]Message, error)
+	// Latest returns the newest PageMessages messages of a conversation, the oldest first.
+	Latest(ctx context.Context, c *Conversation) ([]Message, error)
+	// History is like Latest, but returns messages only if u is a member of c.
+	History(ctx context.Context, c *Conversation, u *User) ([]Message, error)
 	// Unread finds a user's conversations by their cursors, and returns the position in each, in any order.
 	Unread(ctx context.Context, u *User) ([]Position, error)
 	// Follow subscribes to the new messages of all tenants, and returns once the subscriptions have begun. Until ctx ends,
 	// goroutines of g pass the messages to deliver. A goroutine whose subscription fails returns the error.
 	Follow(ctx context.Context, g *errgroup.Group, deliver func(Message)) error
-	// Linearizable reports whether reads must reflect all sends that were acknowledged before.
-	Linearizable() bool
 	Close()
-}
-
-// MemberStore is a Store that can check a reader's membership.
-type MemberStore interface {
-	// History is like Store.Latest, but returns messages only if u is a member of c.
-	History(ctx context.Context, c *Conversation, u *User) ([]Message, error)
 }
 
 // PastStore is a Store with the reads that decrypt the most old messages.
@@ -57,7 +47,6 @@ type Outgoing struct {
 	From     *User
 	ClientID string // unique for each message
 	Body     []byte
-	Seen     uint64 // the number of the newest message that the sender has seen
 }
 
 // Message is a stored message.
@@ -118,15 +107,4 @@ func (b *batcher[T]) flush() error {
 	}
 	b.items = nil
 	return b.err
-}
-
-// lastPage returns the last PageMessages of the messages.
-func lastPage(messages []Message) []Message { return messages[max(0, len(messages)-PageMessages):] }
-
-// parsePosition returns a position without Last. Both arguments are decimal numbers.
-func parsePosition(conversation string, cursor []byte) (p Position, err error) {
-	if p.Conversation, err = strconv.Atoi(conversation); err == nil {
-		p.Cursor, err = strconv.ParseUint(string(cursor), 10, 64)
-	}
-	return p, err
 }
