@@ -20,7 +20,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// withoutStage returns the test files that no stage compiles, by a call of go test in its rule or in a script that this names.
+// withoutStage returns the test files that no stage compiles, by a call of go test in its rule or in a script that this names,
+// directly or through another script.
 func withoutStage(t *testing.T, root string, all []stage) []string {
 	args := []string{"--dry-run"}
 	for _, s := range all {
@@ -28,7 +29,10 @@ func withoutStage(t *testing.T, root string, all []stage) []string {
 	}
 	commands, err := outputOf(root, "make", args...)
 	must(t, err)
-	scripts, err := outputOf(root, "cat", regexp.MustCompile(`tools/[\w/-]+\.sh`).FindAllString(commands, -1)...)
+	script := regexp.MustCompile(`tools/[\w/-]+\.sh`)
+	scripts, err := outputOf(root, "cat", script.FindAllString(commands, -1)...)
+	must(t, err)
+	scripts, err = outputOf(root, "cat", script.FindAllString(commands+scripts, -1)...)
 	must(t, err)
 	listed, err := outputOf(root, "git", "ls-files", "--cached", "--others", "--exclude-standard", "*_test.go")
 	must(t, err)
