@@ -49,6 +49,7 @@ const (
 	Corrections                       // erasures up to a time, corrections of the calendar, and unread counts without deleted records
 	Guarantees                        // reserved rates, a pool for the system range, and the records of service reports
 	Outcomes                          // sequences of writes, the whole quota on each node, reports in backups, the kept history, and switches under a lead
+	Threads                           // labels, quiet records and threads, sends in transactions, and the private state of members
 	end
 )
 

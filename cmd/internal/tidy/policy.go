@@ -104,7 +104,7 @@ func restrictions() []restrictedImport {
 // perform all disk and network operations for them.
 func purePackages() []string {
 	return []string{
-		"proto/authz", "proto/branch", "proto/invariant", "proto/keys", "proto/reqid", "proto/safepoint", "proto/starts", "proto/storage", "proto/version",
+		"proto/authz", "proto/branch", "proto/invariant", "proto/keys", "proto/label", "proto/reqid", "proto/safepoint", "proto/starts", "proto/storage", "proto/version",
 		"raftstore/replica", "raftstore/support", "txn/mvcc", "txn/fair/policy", "txn/fair/shed", "txn/push",
 		"placement/schedule",
 	}

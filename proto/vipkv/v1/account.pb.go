@@ -300,7 +300,8 @@ const file_vipkv_v1_account_proto_rawDesc = "" +
 	"\fGetOwnAccess\x12\x1d.vipkv.v1.GetOwnAccessRequest\x1a\x10.vipkv.v1.Access\"\x03\x90\x02\x01\x12E\n" +
 	"\vGetOwnQuota\x12\x1c.vipkv.v1.GetOwnQuotaRequest\x1a\x13.vipkv.v1.TenantUse\"\x03\x90\x02\x01\x12O\n" +
 	"\fListOwnUsage\x12\x1d.vipkv.v1.ListOwnUsageRequest\x1a\x1b.vipkv.v1.ListUsageResponse\"\x03\x90\x02\x01\x12J\n" +
-	"\fGetOwnReport\x12\x1d.vipkv.v1.GetOwnReportRequest\x1a\x16.vipkv.v1.TenantReport\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\fGetOwnReport\x12\x1d.vipkv.v1.GetOwnReportRequest\x1a\x16.vipkv.v1.TenantReport\"\x03\x90\x02\x01BE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_account_proto_rawDescOnce sync.Once

@@ -3787,7 +3787,8 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\rFinishUpgrade\x12\x1e.vipkv.v1.FinishUpgradeRequest\x1a\x11.vipkv.v1.Upgrade\x12F\n" +
 	"\fListSettings\x12\x1d.vipkv.v1.ListSettingsRequest\x1a\x12.vipkv.v1.Settings\"\x03\x90\x02\x01\x12E\n" +
 	"\x0eChangeSettings\x12\x1f.vipkv.v1.ChangeSettingsRequest\x1a\x12.vipkv.v1.Settings\x12C\n" +
-	"\aProfile\x12\x18.vipkv.v1.ProfileRequest\x1a\x19.vipkv.v1.ProfileResponse\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\aProfile\x12\x18.vipkv.v1.ProfileRequest\x1a\x19.vipkv.v1.ProfileResponse\"\x03\x90\x02\x01BE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_admin_proto_rawDescOnce sync.Once

@@ -598,7 +598,8 @@ const file_vipkv_v1_audit_proto_rawDesc = "" +
 	"\tReadAudit\x12\x1a.vipkv.v1.ReadAuditRequest\x1a\x13.vipkv.v1.AuditPage\"\x03\x90\x02\x01\x12I\n" +
 	"\rReadAuditFile\x12\x1e.vipkv.v1.ReadAuditFileRequest\x1a\x13.vipkv.v1.AuditPage\"\x03\x90\x02\x01\x12C\n" +
 	"\n" +
-	"CheckAudit\x12\x1b.vipkv.v1.CheckAuditRequest\x1a\x13.vipkv.v1.AuditPage\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"CheckAudit\x12\x1b.vipkv.v1.CheckAuditRequest\x1a\x13.vipkv.v1.AuditPage\"\x03\x90\x02\x01BE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_audit_proto_rawDescOnce sync.Once

@@ -2128,7 +2128,8 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x11ListBackupTenants\x12\".vipkv.v1.ListBackupTenantsRequest\x1a#.vipkv.v1.ListBackupTenantsResponse\"\x03\x90\x02\x01\x12L\n" +
 	"\n" +
 	"ReadBackup\x12\x1b.vipkv.v1.ReadBackupRequest\x1a\x1c.vipkv.v1.ReadBackupResponse\"\x03\x90\x02\x01\x12d\n" +
-	"\x12ReadClusterRecords\x12#.vipkv.v1.ReadClusterRecordsRequest\x1a$.vipkv.v1.ReadClusterRecordsResponse\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x12ReadClusterRecords\x12#.vipkv.v1.ReadClusterRecordsRequest\x1a$.vipkv.v1.ReadClusterRecordsResponse\"\x03\x90\x02\x01BE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_backup_proto_rawDescOnce sync.Once

@@ -174,7 +174,8 @@ const file_vipkv_v1_calllog_proto_rawDesc = "" +
 	"\x05calls\x18\x01 \x03(\v2\x13.vipkv.v1.TimedCallR\x05calls\x12,\n" +
 	"\x06silent\x18\x02 \x03(\v2\x14.vipkv.v1.SilentNodeR\x06silent2T\n" +
 	"\aCallLog\x12I\n" +
-	"\tListCalls\x12\x1a.vipkv.v1.ListCallsRequest\x1a\x1b.vipkv.v1.ListCallsResponse\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\tListCalls\x12\x1a.vipkv.v1.ListCallsRequest\x1a\x1b.vipkv.v1.ListCallsResponse\"\x03\x90\x02\x01BE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_calllog_proto_rawDescOnce sync.Once

@@ -517,11 +517,12 @@ type SendRequest struct {
 	User   string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
 	// At most 256 bytes; may be empty. It identifies the record among those of this user, so the ids of two users never
 	// collide. The same id with another body fails with StreamConflict. Without it, the request id identifies the record.
-	ClientId      string     `protobuf:"bytes,3,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
-	Body          []byte     `protobuf:"bytes,4,opt,name=body,proto3" json:"body,omitempty"`                                  // at most 1 MiB
-	ClientIdMs    int64      `protobuf:"varint,5,opt,name=client_id_ms,json=clientIdMs,proto3" json:"client_id_ms,omitempty"` // as in Record
-	RememberMs    int64      `protobuf:"varint,6,opt,name=remember_ms,json=rememberMs,proto3" json:"remember_ms,omitempty"`   // as in AppendRememberedRequest, which needs a client id; 0: ids are recognised for 10 minutes
-	RequestId     *RequestId `protobuf:"bytes,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	ClientId      string       `protobuf:"bytes,3,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
+	Body          []byte       `protobuf:"bytes,4,opt,name=body,proto3" json:"body,omitempty"`                                  // at most 1 MiB
+	ClientIdMs    int64        `protobuf:"varint,5,opt,name=client_id_ms,json=clientIdMs,proto3" json:"client_id_ms,omitempty"` // as in Record
+	RememberMs    int64        `protobuf:"varint,6,opt,name=remember_ms,json=rememberMs,proto3" json:"remember_ms,omitempty"`   // as in AppendRememberedRequest, which needs a client id; 0: ids are recognised for 10 minutes
+	RequestId     *RequestId   `protobuf:"bytes,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Options       *SendOptions `protobuf:"bytes,8,opt,name=options,proto3" json:"options,omitempty"` // for SendWithOptions
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -605,6 +606,110 @@ func (x *SendRequest) GetRequestId() *RequestId {
 	return nil
 }
 
+func (x *SendRequest) GetOptions() *SendOptions {
+	if x != nil {
+		return x.Options
+	}
+	return nil
+}
+
+// SendOptions has what a send may say beside its body. A send that repeats a client id with other labels or another value of
+// quiet fails with StreamConflict. A duplicate is recognised before the expectations are checked, and notifies nobody again.
+type SendOptions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 4 different texts of 1 to 64 bytes, by which History can filter. They are encrypted like the body, and whoever sees
+	// the record sees them.
+	//
+	// The label "thread:N" makes the record a reply to record N, the root of its thread. N is a decimal number without leading
+	// zeros. A record may have one such label, and no other label may begin with "thread:". If the conversation has no record N
+	// yet, the send fails with StreamConflict. A reply is usually quiet.
+	Labels []string `protobuf:"bytes,1,rep,name=labels,proto3" json:"labels,omitempty"`
+	// The record counts in no Badge, and is no preview. It still counts in Conversation.unread, and is delivered and synced like
+	// any other. It implies keep_cursor.
+	Quiet bool `protobuf:"varint,2,opt,name=quiet,proto3" json:"quiet,omitempty"`
+	// The sender's read cursor moves to the record only if the sender had no unread record. Use it to send on a user's behalf.
+	KeepCursor    bool    `protobuf:"varint,3,opt,name=keep_cursor,json=keepCursor,proto3" json:"keep_cursor,omitempty"`
+	ExpectLastSeq *uint64 `protobuf:"varint,4,opt,name=expect_last_seq,json=expectLastSeq,proto3,oneof" json:"expect_last_seq,omitempty"` // the conversation's last number must be this one (StreamConflict)
+	ExpectEpoch   []byte  `protobuf:"bytes,5,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"`                // the epoch of expect_last_seq and of a thread's root; empty: no condition
+	// At most 50 different users, whose inboxes then count the record as a mention. The sender, and users who are no members, are
+	// skipped.
+	Notify        []string `protobuf:"bytes,6,rep,name=notify,proto3" json:"notify,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SendOptions) Reset() {
+	*x = SendOptions{}
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SendOptions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SendOptions) ProtoMessage() {}
+
+func (x *SendOptions) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SendOptions.ProtoReflect.Descriptor instead.
+func (*SendOptions) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *SendOptions) GetLabels() []string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *SendOptions) GetQuiet() bool {
+	if x != nil {
+		return x.Quiet
+	}
+	return false
+}
+
+func (x *SendOptions) GetKeepCursor() bool {
+	if x != nil {
+		return x.KeepCursor
+	}
+	return false
+}
+
+func (x *SendOptions) GetExpectLastSeq() uint64 {
+	if x != nil && x.ExpectLastSeq != nil {
+		return *x.ExpectLastSeq
+	}
+	return 0
+}
+
+func (x *SendOptions) GetExpectEpoch() []byte {
+	if x != nil {
+		return x.ExpectEpoch
+	}
+	return nil
+}
+
+func (x *SendOptions) GetNotify() []string {
+	if x != nil {
+		return x.Notify
+	}
+	return nil
+}
+
 type SendResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
@@ -617,7 +722,7 @@ type SendResponse struct {
 
 func (x *SendResponse) Reset() {
 	*x = SendResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[8]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -629,7 +734,7 @@ func (x *SendResponse) String() string {
 func (*SendResponse) ProtoMessage() {}
 
 func (x *SendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[8]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -642,7 +747,7 @@ func (x *SendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendResponse.ProtoReflect.Descriptor instead.
 func (*SendResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SendResponse) GetSeq() uint64 {
@@ -686,7 +791,7 @@ type MarkReadRequest struct {
 
 func (x *MarkReadRequest) Reset() {
 	*x = MarkReadRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[9]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -698,7 +803,7 @@ func (x *MarkReadRequest) String() string {
 func (*MarkReadRequest) ProtoMessage() {}
 
 func (x *MarkReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[9]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -711,7 +816,7 @@ func (x *MarkReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadRequest.ProtoReflect.Descriptor instead.
 func (*MarkReadRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *MarkReadRequest) GetStream() []byte {
@@ -759,7 +864,7 @@ type MarkReadResponse struct {
 
 func (x *MarkReadResponse) Reset() {
 	*x = MarkReadResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[10]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -771,7 +876,7 @@ func (x *MarkReadResponse) String() string {
 func (*MarkReadResponse) ProtoMessage() {}
 
 func (x *MarkReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[10]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -784,7 +889,7 @@ func (x *MarkReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadResponse.ProtoReflect.Descriptor instead.
 func (*MarkReadResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MarkReadResponse) GetReadSeq() uint64 {
@@ -815,16 +920,18 @@ type HistoryRequest struct {
 	ChangedAfter uint64 `protobuf:"varint,8,opt,name=changed_after,json=changedAfter,proto3" json:"changed_after,omitempty"`
 	// Fill Record.annotations and HistoryResponse.annotation. changed_after then also selects the records whose annotations
 	// have changed. Each record comes with all its annotations, which replace those that the caller has.
-	Annotations   bool   `protobuf:"varint,9,opt,name=annotations,proto3" json:"annotations,omitempty"`
-	ExpectEpoch   []byte `protobuf:"bytes,10,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"` // see HeadResponse.epoch
-	Badge         bool   `protobuf:"varint,11,opt,name=badge,proto3" json:"badge,omitempty"`                               // fill HistoryResponse.badge, whichever records the page selects; it then holds 1 MiB less
+	Annotations   bool           `protobuf:"varint,9,opt,name=annotations,proto3" json:"annotations,omitempty"`
+	ExpectEpoch   []byte         `protobuf:"bytes,10,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"` // see HeadResponse.epoch
+	Badge         bool           `protobuf:"varint,11,opt,name=badge,proto3" json:"badge,omitempty"`                               // fill HistoryResponse.badge, whichever records the page selects; it then holds 1 MiB less
+	Filter        *HistoryFilter `protobuf:"bytes,12,opt,name=filter,proto3" json:"filter,omitempty"`                              // absent: all records
+	Replies       bool           `protobuf:"varint,13,opt,name=replies,proto3" json:"replies,omitempty"`                           // fill HistoryResponse.threads; the page then has at most 1,000 records, and holds 64 KiB less
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[11]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -836,7 +943,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[11]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -849,7 +956,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *HistoryRequest) GetStream() []byte {
@@ -929,25 +1036,215 @@ func (x *HistoryRequest) GetBadge() bool {
 	return false
 }
 
+func (x *HistoryRequest) GetFilter() *HistoryFilter {
+	if x != nil {
+		return x.Filter
+	}
+	return nil
+}
+
+func (x *HistoryRequest) GetReplies() bool {
+	if x != nil {
+		return x.Replies
+	}
+	return false
+}
+
+// HistoryFilter selects the records that meet all of its conditions. The times and the label of a thread lead directly to their
+// records. For the other conditions, a call reads through the conversation. It reads at most 100,000 records, so a page with
+// more may be short or empty. HistoryResponse.scanned says what that has cost.
+//
+// A redacted record has lost its labels, except that of its thread, and an erased one also its sender. So that a device learns of
+// that, changed_after returns such records whatever label and sender say.
+type HistoryFilter struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Label  string                 `protobuf:"bytes,1,opt,name=label,proto3" json:"label,omitempty"` // the record has this label; "thread:N" selects the replies to record N
+	Sender string                 `protobuf:"bytes,2,opt,name=sender,proto3" json:"sender,omitempty"`
+	// In milliseconds since 1970, by the times that Streams.Seek uses; 0: no bound.
+	SinceMs       int64 `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`             // the record's time is at or after this one
+	BeforeMs      int64 `protobuf:"varint,4,opt,name=before_ms,json=beforeMs,proto3" json:"before_ms,omitempty"`          // the record's time is before this one
+	HideReplies   bool  `protobuf:"varint,5,opt,name=hide_replies,json=hideReplies,proto3" json:"hide_replies,omitempty"` // leave out the quiet records that belong to a thread
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryFilter) Reset() {
+	*x = HistoryFilter{}
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryFilter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryFilter) ProtoMessage() {}
+
+func (x *HistoryFilter) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryFilter.ProtoReflect.Descriptor instead.
+func (*HistoryFilter) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *HistoryFilter) GetLabel() string {
+	if x != nil {
+		return x.Label
+	}
+	return ""
+}
+
+func (x *HistoryFilter) GetSender() string {
+	if x != nil {
+		return x.Sender
+	}
+	return ""
+}
+
+func (x *HistoryFilter) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *HistoryFilter) GetBeforeMs() int64 {
+	if x != nil {
+		return x.BeforeMs
+	}
+	return 0
+}
+
+func (x *HistoryFilter) GetHideReplies() bool {
+	if x != nil {
+		return x.HideReplies
+	}
+	return false
+}
+
+// Thread counts the replies to a record, which are the records with the label "thread:" and its number.
+type Thread struct {
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Root         uint64                 `protobuf:"varint,1,opt,name=root,proto3" json:"root,omitempty"`
+	Replies      uint32                 `protobuf:"varint,2,opt,name=replies,proto3" json:"replies,omitempty"`                                 // without those that were recalled, redacted or erased
+	LastReplySeq uint64                 `protobuf:"varint,3,opt,name=last_reply_seq,json=lastReplySeq,proto3" json:"last_reply_seq,omitempty"` // of the newest counted reply; 0 if there is none
+	LastReplyMs  int64                  `protobuf:"varint,4,opt,name=last_reply_ms,json=lastReplyMs,proto3" json:"last_reply_ms,omitempty"`    // its time, in milliseconds since 1970
+	// The greatest version of its replies, including the redacted ones. A watch's changes up to this version are counted already.
+	// Above it, the APPEND of a reply adds one, and its first REDACT takes one away.
+	Version uint64 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
+	// There may be more replies, because the call has read 200,000 records for its threads. It reads the newest ones first.
+	AtLeast       bool `protobuf:"varint,6,opt,name=at_least,json=atLeast,proto3" json:"at_least,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Thread) Reset() {
+	*x = Thread{}
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Thread) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Thread) ProtoMessage() {}
+
+func (x *Thread) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Thread.ProtoReflect.Descriptor instead.
+func (*Thread) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *Thread) GetRoot() uint64 {
+	if x != nil {
+		return x.Root
+	}
+	return 0
+}
+
+func (x *Thread) GetReplies() uint32 {
+	if x != nil {
+		return x.Replies
+	}
+	return 0
+}
+
+func (x *Thread) GetLastReplySeq() uint64 {
+	if x != nil {
+		return x.LastReplySeq
+	}
+	return 0
+}
+
+func (x *Thread) GetLastReplyMs() int64 {
+	if x != nil {
+		return x.LastReplyMs
+	}
+	return 0
+}
+
+func (x *Thread) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *Thread) GetAtLeast() bool {
+	if x != nil {
+		return x.AtLeast
+	}
+	return false
+}
+
 type HistoryResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*Record              `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	Head    *HeadResponse          `protobuf:"bytes,2,opt,name=head,proto3" json:"head,omitempty"`
 	Member  *Member                `protobuf:"bytes,3,opt,name=member,proto3" json:"member,omitempty"`
-	// There may be more records. With changed_after, such a page may be short or empty.
+	// There may be more records. With changed_after or a filter, such a page may be short or empty.
 	More            bool        `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`
 	ResumeSeq       uint64      `protobuf:"varint,5,opt,name=resume_seq,json=resumeSeq,proto3" json:"resume_seq,omitempty"`                   // with more: the after_seq of the next page, or with reverse its before_seq
 	Annotation      *Annotation `protobuf:"bytes,6,opt,name=annotation,proto3" json:"annotation,omitempty"`                                   // with annotations: that of the conversation, changed or not; absent if it has none
 	WithAnnotations bool        `protobuf:"varint,7,opt,name=with_annotations,json=withAnnotations,proto3" json:"with_annotations,omitempty"` // confirms the option annotations, which older releases ignore
 	Badge           *Badge      `protobuf:"bytes,8,opt,name=badge,proto3" json:"badge,omitempty"`                                             // with badge; older releases leave it out
-	Scanned         uint32      `protobuf:"varint,9,opt,name=scanned,proto3" json:"scanned,omitempty"`                                        // as in InboxResponse
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	Scanned         uint32      `protobuf:"varint,9,opt,name=scanned,proto3" json:"scanned,omitempty"`                                        // as in InboxResponse, also for a filter and for threads
+	// With replies, ordered by root: the threads of the page's records that have or had replies. With changed_after, also the
+	// threads in which a reply has changed, even if the filter hides that reply. Each replaces the one that the caller has. Threads
+	// whose roots the member cannot see are left out.
+	Threads       []*Thread `protobuf:"bytes,10,rep,name=threads,proto3" json:"threads,omitempty"`
+	WithFilter    bool      `protobuf:"varint,11,opt,name=with_filter,json=withFilter,proto3" json:"with_filter,omitempty"` // confirms the options filter and replies, which releases up to 0.7.0 ignore
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[12]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -959,7 +1256,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[12]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -972,7 +1269,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *HistoryResponse) GetRecords() []*Record {
@@ -1038,6 +1335,20 @@ func (x *HistoryResponse) GetScanned() uint32 {
 	return 0
 }
 
+func (x *HistoryResponse) GetThreads() []*Thread {
+	if x != nil {
+		return x.Threads
+	}
+	return nil
+}
+
+func (x *HistoryResponse) GetWithFilter() bool {
+	if x != nil {
+		return x.WithFilter
+	}
+	return false
+}
+
 type AmendRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
@@ -1054,7 +1365,7 @@ type AmendRequest struct {
 
 func (x *AmendRequest) Reset() {
 	*x = AmendRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[13]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1066,7 +1377,7 @@ func (x *AmendRequest) String() string {
 func (*AmendRequest) ProtoMessage() {}
 
 func (x *AmendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[13]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1079,7 +1390,7 @@ func (x *AmendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AmendRequest.ProtoReflect.Descriptor instead.
 func (*AmendRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AmendRequest) GetStream() []byte {
@@ -1148,7 +1459,7 @@ type AmendResponse struct {
 
 func (x *AmendResponse) Reset() {
 	*x = AmendResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[14]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1160,7 +1471,7 @@ func (x *AmendResponse) String() string {
 func (*AmendResponse) ProtoMessage() {}
 
 func (x *AmendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[14]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1173,7 +1484,7 @@ func (x *AmendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AmendResponse.ProtoReflect.Descriptor instead.
 func (*AmendResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AmendResponse) GetVersion() uint64 {
@@ -1207,7 +1518,7 @@ type AnnotateRequest struct {
 
 func (x *AnnotateRequest) Reset() {
 	*x = AnnotateRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[15]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1219,7 +1530,7 @@ func (x *AnnotateRequest) String() string {
 func (*AnnotateRequest) ProtoMessage() {}
 
 func (x *AnnotateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[15]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1232,7 +1543,7 @@ func (x *AnnotateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnotateRequest.ProtoReflect.Descriptor instead.
 func (*AnnotateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AnnotateRequest) GetStream() []byte {
@@ -1301,7 +1612,7 @@ type AnnotateResponse struct {
 
 func (x *AnnotateResponse) Reset() {
 	*x = AnnotateResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[16]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1313,7 +1624,7 @@ func (x *AnnotateResponse) String() string {
 func (*AnnotateResponse) ProtoMessage() {}
 
 func (x *AnnotateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[16]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1326,7 +1637,7 @@ func (x *AnnotateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnotateResponse.ProtoReflect.Descriptor instead.
 func (*AnnotateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AnnotateResponse) GetVersion() uint64 {
@@ -1368,7 +1679,7 @@ type InboxRequest struct {
 
 func (x *InboxRequest) Reset() {
 	*x = InboxRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[17]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1380,7 +1691,7 @@ func (x *InboxRequest) String() string {
 func (*InboxRequest) ProtoMessage() {}
 
 func (x *InboxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[17]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1393,7 +1704,7 @@ func (x *InboxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxRequest.ProtoReflect.Descriptor instead.
 func (*InboxRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *InboxRequest) GetUser() string {
@@ -1494,7 +1805,7 @@ type InboxResponse struct {
 
 func (x *InboxResponse) Reset() {
 	*x = InboxResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[18]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1506,7 +1817,7 @@ func (x *InboxResponse) String() string {
 func (*InboxResponse) ProtoMessage() {}
 
 func (x *InboxResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[18]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1519,7 +1830,7 @@ func (x *InboxResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxResponse.ProtoReflect.Descriptor instead.
 func (*InboxResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *InboxResponse) GetConversations() []*Conversation {
@@ -1627,7 +1938,7 @@ type Conversation struct {
 
 func (x *Conversation) Reset() {
 	*x = Conversation{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[19]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1639,7 +1950,7 @@ func (x *Conversation) String() string {
 func (*Conversation) ProtoMessage() {}
 
 func (x *Conversation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[19]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1652,7 +1963,7 @@ func (x *Conversation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Conversation.ProtoReflect.Descriptor instead.
 func (*Conversation) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Conversation) GetStream() []byte {
@@ -1733,7 +2044,7 @@ type Badge struct {
 
 func (x *Badge) Reset() {
 	*x = Badge{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[20]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1745,7 +2056,7 @@ func (x *Badge) String() string {
 func (*Badge) ProtoMessage() {}
 
 func (x *Badge) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[20]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1758,7 +2069,7 @@ func (x *Badge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Badge.ProtoReflect.Descriptor instead.
 func (*Badge) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Badge) GetCount() uint32 {
@@ -1792,7 +2103,7 @@ type EraseUserRequest struct {
 
 func (x *EraseUserRequest) Reset() {
 	*x = EraseUserRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[21]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1804,7 +2115,7 @@ func (x *EraseUserRequest) String() string {
 func (*EraseUserRequest) ProtoMessage() {}
 
 func (x *EraseUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[21]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1817,7 +2128,7 @@ func (x *EraseUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseUserRequest.ProtoReflect.Descriptor instead.
 func (*EraseUserRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *EraseUserRequest) GetUser() string {
@@ -1851,7 +2162,7 @@ type EraseUserBeforeRequest struct {
 
 func (x *EraseUserBeforeRequest) Reset() {
 	*x = EraseUserBeforeRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[22]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1863,7 +2174,7 @@ func (x *EraseUserBeforeRequest) String() string {
 func (*EraseUserBeforeRequest) ProtoMessage() {}
 
 func (x *EraseUserBeforeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[22]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1876,7 +2187,7 @@ func (x *EraseUserBeforeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseUserBeforeRequest.ProtoReflect.Descriptor instead.
 func (*EraseUserBeforeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *EraseUserBeforeRequest) GetUser() string {
@@ -1928,7 +2239,7 @@ type EraseUserResponse struct {
 
 func (x *EraseUserResponse) Reset() {
 	*x = EraseUserResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[23]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1940,7 +2251,7 @@ func (x *EraseUserResponse) String() string {
 func (*EraseUserResponse) ProtoMessage() {}
 
 func (x *EraseUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[23]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1953,7 +2264,7 @@ func (x *EraseUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseUserResponse.ProtoReflect.Descriptor instead.
 func (*EraseUserResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *EraseUserResponse) GetResumeToken() []byte {
@@ -2007,7 +2318,7 @@ type ImportRequest struct {
 
 func (x *ImportRequest) Reset() {
 	*x = ImportRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[24]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2019,7 +2330,7 @@ func (x *ImportRequest) String() string {
 func (*ImportRequest) ProtoMessage() {}
 
 func (x *ImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[24]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2032,7 +2343,7 @@ func (x *ImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportRequest.ProtoReflect.Descriptor instead.
 func (*ImportRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ImportRequest) GetAppend() *AppendRequest {
@@ -2087,7 +2398,7 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\amembers\x18\x01 \x03(\v2\x10.vipkv.v1.MemberR\amembers\x12*\n" +
 	"\x04head\x18\x02 \x01(\v2\x16.vipkv.v1.HeadResponseR\x04head\x12\x1d\n" +
 	"\n" +
-	"next_after\x18\x03 \x01(\tR\tnextAfter\"\xe1\x01\n" +
+	"next_after\x18\x03 \x01(\tR\tnextAfter\"\x92\x02\n" +
 	"\vSendRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1b\n" +
@@ -2098,7 +2409,17 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\vremember_ms\x18\x06 \x01(\x03R\n" +
 	"rememberMs\x122\n" +
 	"\n" +
-	"request_id\x18\a \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\"n\n" +
+	"request_id\x18\a \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\x12/\n" +
+	"\aoptions\x18\b \x01(\v2\x15.vipkv.v1.SendOptionsR\aoptions\"\xd8\x01\n" +
+	"\vSendOptions\x12\x16\n" +
+	"\x06labels\x18\x01 \x03(\tR\x06labels\x12\x14\n" +
+	"\x05quiet\x18\x02 \x01(\bR\x05quiet\x12\x1f\n" +
+	"\vkeep_cursor\x18\x03 \x01(\bR\n" +
+	"keepCursor\x12+\n" +
+	"\x0fexpect_last_seq\x18\x04 \x01(\x04H\x00R\rexpectLastSeq\x88\x01\x01\x12!\n" +
+	"\fexpect_epoch\x18\x05 \x01(\fR\vexpectEpoch\x12\x16\n" +
+	"\x06notify\x18\x06 \x03(\tR\x06notifyB\x12\n" +
+	"\x10_expect_last_seq\"n\n" +
 	"\fSendResponse\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\fR\x05epoch\x12\x18\n" +
@@ -2113,7 +2434,7 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"request_id\x18\x05 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\"E\n" +
 	"\x10MarkReadResponse\x12\x19\n" +
 	"\bread_seq\x18\x01 \x01(\x04R\areadSeq\x12\x16\n" +
-	"\x06unread\x18\x02 \x01(\x04R\x06unread\"\xc5\x02\n" +
+	"\x06unread\x18\x02 \x01(\x04R\x06unread\"\x90\x03\n" +
 	"\x0eHistoryRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1b\n" +
@@ -2127,7 +2448,22 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\vannotations\x18\t \x01(\bR\vannotations\x12!\n" +
 	"\fexpect_epoch\x18\n" +
 	" \x01(\fR\vexpectEpoch\x12\x14\n" +
-	"\x05badge\x18\v \x01(\bR\x05badge\"\xe8\x02\n" +
+	"\x05badge\x18\v \x01(\bR\x05badge\x12/\n" +
+	"\x06filter\x18\f \x01(\v2\x17.vipkv.v1.HistoryFilterR\x06filter\x12\x18\n" +
+	"\areplies\x18\r \x01(\bR\areplies\"\x98\x01\n" +
+	"\rHistoryFilter\x12\x14\n" +
+	"\x05label\x18\x01 \x01(\tR\x05label\x12\x16\n" +
+	"\x06sender\x18\x02 \x01(\tR\x06sender\x12\x19\n" +
+	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\x12\x1b\n" +
+	"\tbefore_ms\x18\x04 \x01(\x03R\bbeforeMs\x12!\n" +
+	"\fhide_replies\x18\x05 \x01(\bR\vhideReplies\"\xb5\x01\n" +
+	"\x06Thread\x12\x12\n" +
+	"\x04root\x18\x01 \x01(\x04R\x04root\x12\x18\n" +
+	"\areplies\x18\x02 \x01(\rR\areplies\x12$\n" +
+	"\x0elast_reply_seq\x18\x03 \x01(\x04R\flastReplySeq\x12\"\n" +
+	"\rlast_reply_ms\x18\x04 \x01(\x03R\vlastReplyMs\x12\x18\n" +
+	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x19\n" +
+	"\bat_least\x18\x06 \x01(\bR\aatLeast\"\xb5\x03\n" +
 	"\x0fHistoryResponse\x12*\n" +
 	"\arecords\x18\x01 \x03(\v2\x10.vipkv.v1.RecordR\arecords\x12*\n" +
 	"\x04head\x18\x02 \x01(\v2\x16.vipkv.v1.HeadResponseR\x04head\x12(\n" +
@@ -2140,7 +2476,11 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"annotation\x12)\n" +
 	"\x10with_annotations\x18\a \x01(\bR\x0fwithAnnotations\x12%\n" +
 	"\x05badge\x18\b \x01(\v2\x0f.vipkv.v1.BadgeR\x05badge\x12\x18\n" +
-	"\ascanned\x18\t \x01(\rR\ascanned\"\xee\x01\n" +
+	"\ascanned\x18\t \x01(\rR\ascanned\x12*\n" +
+	"\athreads\x18\n" +
+	" \x03(\v2\x10.vipkv.v1.ThreadR\athreads\x12\x1f\n" +
+	"\vwith_filter\x18\v \x01(\bR\n" +
+	"withFilter\"\xee\x01\n" +
 	"\fAmendRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x10\n" +
@@ -2233,13 +2573,14 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x06spared\x18\x05 \x01(\bR\x06spared\x12\x1a\n" +
 	"\bposition\x18\x06 \x01(\tR\bposition\"@\n" +
 	"\rImportRequest\x12/\n" +
-	"\x06append\x18\x01 \x01(\v2\x17.vipkv.v1.AppendRequestR\x06append2\xba\x06\n" +
+	"\x06append\x18\x01 \x01(\v2\x17.vipkv.v1.AppendRequestR\x06append2\xc3\a\n" +
 	"\rConversations\x12G\n" +
 	"\n" +
 	"SetMembers\x12\x1b.vipkv.v1.SetMembersRequest\x1a\x1c.vipkv.v1.SetMembersResponse\x12K\n" +
 	"\fSetMembersIf\x12\x1d.vipkv.v1.SetMembersIfRequest\x1a\x1c.vipkv.v1.SetMembersResponse\x12C\n" +
 	"\aMembers\x12\x18.vipkv.v1.MembersRequest\x1a\x19.vipkv.v1.MembersResponse\"\x03\x90\x02\x01\x125\n" +
-	"\x04Send\x12\x15.vipkv.v1.SendRequest\x1a\x16.vipkv.v1.SendResponse\x12A\n" +
+	"\x04Send\x12\x15.vipkv.v1.SendRequest\x1a\x16.vipkv.v1.SendResponse\x12@\n" +
+	"\x0fSendWithOptions\x12\x15.vipkv.v1.SendRequest\x1a\x16.vipkv.v1.SendResponse\x12A\n" +
 	"\bMarkRead\x12\x19.vipkv.v1.MarkReadRequest\x1a\x1a.vipkv.v1.MarkReadResponse\x12C\n" +
 	"\aHistory\x12\x18.vipkv.v1.HistoryRequest\x1a\x19.vipkv.v1.HistoryResponse\"\x03\x90\x02\x01\x128\n" +
 	"\x05Amend\x12\x16.vipkv.v1.AmendRequest\x1a\x17.vipkv.v1.AmendResponse\x12A\n" +
@@ -2247,7 +2588,9 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x05Inbox\x12\x16.vipkv.v1.InboxRequest\x1a\x17.vipkv.v1.InboxResponse\"\x03\x90\x02\x01\x12D\n" +
 	"\tEraseUser\x12\x1a.vipkv.v1.EraseUserRequest\x1a\x1b.vipkv.v1.EraseUserResponse\x12P\n" +
 	"\x0fEraseUserBefore\x12 .vipkv.v1.EraseUserBeforeRequest\x1a\x1b.vipkv.v1.EraseUserResponse\x12;\n" +
-	"\x06Import\x12\x17.vipkv.v1.ImportRequest\x1a\x18.vipkv.v1.AppendResponseB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x06Import\x12\x17.vipkv.v1.ImportRequest\x1a\x18.vipkv.v1.AppendResponse\x12E\n" +
+	"\x10ImportWithLabels\x12\x17.vipkv.v1.ImportRequest\x1a\x18.vipkv.v1.AppendResponseBE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_conversations_proto_rawDescOnce sync.Once
@@ -2261,7 +2604,7 @@ func file_vipkv_v1_conversations_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_conversations_proto_rawDescData
 }
 
-var file_vipkv_v1_conversations_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_vipkv_v1_conversations_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_vipkv_v1_conversations_proto_goTypes = []any{
 	(*Member)(nil),                 // 0: vipkv.v1.Member
 	(*SetMembersRequest)(nil),      // 1: vipkv.v1.SetMembersRequest
@@ -2271,85 +2614,95 @@ var file_vipkv_v1_conversations_proto_goTypes = []any{
 	(*MembersRequest)(nil),         // 5: vipkv.v1.MembersRequest
 	(*MembersResponse)(nil),        // 6: vipkv.v1.MembersResponse
 	(*SendRequest)(nil),            // 7: vipkv.v1.SendRequest
-	(*SendResponse)(nil),           // 8: vipkv.v1.SendResponse
-	(*MarkReadRequest)(nil),        // 9: vipkv.v1.MarkReadRequest
-	(*MarkReadResponse)(nil),       // 10: vipkv.v1.MarkReadResponse
-	(*HistoryRequest)(nil),         // 11: vipkv.v1.HistoryRequest
-	(*HistoryResponse)(nil),        // 12: vipkv.v1.HistoryResponse
-	(*AmendRequest)(nil),           // 13: vipkv.v1.AmendRequest
-	(*AmendResponse)(nil),          // 14: vipkv.v1.AmendResponse
-	(*AnnotateRequest)(nil),        // 15: vipkv.v1.AnnotateRequest
-	(*AnnotateResponse)(nil),       // 16: vipkv.v1.AnnotateResponse
-	(*InboxRequest)(nil),           // 17: vipkv.v1.InboxRequest
-	(*InboxResponse)(nil),          // 18: vipkv.v1.InboxResponse
-	(*Conversation)(nil),           // 19: vipkv.v1.Conversation
-	(*Badge)(nil),                  // 20: vipkv.v1.Badge
-	(*EraseUserRequest)(nil),       // 21: vipkv.v1.EraseUserRequest
-	(*EraseUserBeforeRequest)(nil), // 22: vipkv.v1.EraseUserBeforeRequest
-	(*EraseUserResponse)(nil),      // 23: vipkv.v1.EraseUserResponse
-	(*ImportRequest)(nil),          // 24: vipkv.v1.ImportRequest
-	(*Record)(nil),                 // 25: vipkv.v1.Record
-	(*RequestId)(nil),              // 26: vipkv.v1.RequestId
-	(*HeadResponse)(nil),           // 27: vipkv.v1.HeadResponse
-	(*Annotation)(nil),             // 28: vipkv.v1.Annotation
-	(*AppendRequest)(nil),          // 29: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),         // 30: vipkv.v1.AppendResponse
+	(*SendOptions)(nil),            // 8: vipkv.v1.SendOptions
+	(*SendResponse)(nil),           // 9: vipkv.v1.SendResponse
+	(*MarkReadRequest)(nil),        // 10: vipkv.v1.MarkReadRequest
+	(*MarkReadResponse)(nil),       // 11: vipkv.v1.MarkReadResponse
+	(*HistoryRequest)(nil),         // 12: vipkv.v1.HistoryRequest
+	(*HistoryFilter)(nil),          // 13: vipkv.v1.HistoryFilter
+	(*Thread)(nil),                 // 14: vipkv.v1.Thread
+	(*HistoryResponse)(nil),        // 15: vipkv.v1.HistoryResponse
+	(*AmendRequest)(nil),           // 16: vipkv.v1.AmendRequest
+	(*AmendResponse)(nil),          // 17: vipkv.v1.AmendResponse
+	(*AnnotateRequest)(nil),        // 18: vipkv.v1.AnnotateRequest
+	(*AnnotateResponse)(nil),       // 19: vipkv.v1.AnnotateResponse
+	(*InboxRequest)(nil),           // 20: vipkv.v1.InboxRequest
+	(*InboxResponse)(nil),          // 21: vipkv.v1.InboxResponse
+	(*Conversation)(nil),           // 22: vipkv.v1.Conversation
+	(*Badge)(nil),                  // 23: vipkv.v1.Badge
+	(*EraseUserRequest)(nil),       // 24: vipkv.v1.EraseUserRequest
+	(*EraseUserBeforeRequest)(nil), // 25: vipkv.v1.EraseUserBeforeRequest
+	(*EraseUserResponse)(nil),      // 26: vipkv.v1.EraseUserResponse
+	(*ImportRequest)(nil),          // 27: vipkv.v1.ImportRequest
+	(*Record)(nil),                 // 28: vipkv.v1.Record
+	(*RequestId)(nil),              // 29: vipkv.v1.RequestId
+	(*HeadResponse)(nil),           // 30: vipkv.v1.HeadResponse
+	(*Annotation)(nil),             // 31: vipkv.v1.Annotation
+	(*AppendRequest)(nil),          // 32: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),         // 33: vipkv.v1.AppendResponse
 }
 var file_vipkv_v1_conversations_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.SetMembersRequest.set:type_name -> vipkv.v1.Member
-	25, // 1: vipkv.v1.SetMembersRequest.record:type_name -> vipkv.v1.Record
-	26, // 2: vipkv.v1.SetMembersRequest.request_id:type_name -> vipkv.v1.RequestId
+	28, // 1: vipkv.v1.SetMembersRequest.record:type_name -> vipkv.v1.Record
+	29, // 2: vipkv.v1.SetMembersRequest.request_id:type_name -> vipkv.v1.RequestId
 	1,  // 3: vipkv.v1.SetMembersIfRequest.change:type_name -> vipkv.v1.SetMembersRequest
 	3,  // 4: vipkv.v1.SetMembersIfRequest.conditions:type_name -> vipkv.v1.MemberCondition
-	26, // 5: vipkv.v1.SetMembersIfRequest.request_id:type_name -> vipkv.v1.RequestId
+	29, // 5: vipkv.v1.SetMembersIfRequest.request_id:type_name -> vipkv.v1.RequestId
 	0,  // 6: vipkv.v1.MembersResponse.members:type_name -> vipkv.v1.Member
-	27, // 7: vipkv.v1.MembersResponse.head:type_name -> vipkv.v1.HeadResponse
-	26, // 8: vipkv.v1.SendRequest.request_id:type_name -> vipkv.v1.RequestId
-	26, // 9: vipkv.v1.MarkReadRequest.request_id:type_name -> vipkv.v1.RequestId
-	25, // 10: vipkv.v1.HistoryResponse.records:type_name -> vipkv.v1.Record
-	27, // 11: vipkv.v1.HistoryResponse.head:type_name -> vipkv.v1.HeadResponse
-	0,  // 12: vipkv.v1.HistoryResponse.member:type_name -> vipkv.v1.Member
-	28, // 13: vipkv.v1.HistoryResponse.annotation:type_name -> vipkv.v1.Annotation
-	20, // 14: vipkv.v1.HistoryResponse.badge:type_name -> vipkv.v1.Badge
-	26, // 15: vipkv.v1.AmendRequest.request_id:type_name -> vipkv.v1.RequestId
-	26, // 16: vipkv.v1.AnnotateRequest.request_id:type_name -> vipkv.v1.RequestId
-	19, // 17: vipkv.v1.InboxResponse.conversations:type_name -> vipkv.v1.Conversation
-	27, // 18: vipkv.v1.Conversation.head:type_name -> vipkv.v1.HeadResponse
-	0,  // 19: vipkv.v1.Conversation.member:type_name -> vipkv.v1.Member
-	25, // 20: vipkv.v1.Conversation.last_record:type_name -> vipkv.v1.Record
-	28, // 21: vipkv.v1.Conversation.annotation:type_name -> vipkv.v1.Annotation
-	20, // 22: vipkv.v1.Conversation.badge:type_name -> vipkv.v1.Badge
-	25, // 23: vipkv.v1.Badge.preview:type_name -> vipkv.v1.Record
-	29, // 24: vipkv.v1.ImportRequest.append:type_name -> vipkv.v1.AppendRequest
-	1,  // 25: vipkv.v1.Conversations.SetMembers:input_type -> vipkv.v1.SetMembersRequest
-	2,  // 26: vipkv.v1.Conversations.SetMembersIf:input_type -> vipkv.v1.SetMembersIfRequest
-	5,  // 27: vipkv.v1.Conversations.Members:input_type -> vipkv.v1.MembersRequest
-	7,  // 28: vipkv.v1.Conversations.Send:input_type -> vipkv.v1.SendRequest
-	9,  // 29: vipkv.v1.Conversations.MarkRead:input_type -> vipkv.v1.MarkReadRequest
-	11, // 30: vipkv.v1.Conversations.History:input_type -> vipkv.v1.HistoryRequest
-	13, // 31: vipkv.v1.Conversations.Amend:input_type -> vipkv.v1.AmendRequest
-	15, // 32: vipkv.v1.Conversations.Annotate:input_type -> vipkv.v1.AnnotateRequest
-	17, // 33: vipkv.v1.Conversations.Inbox:input_type -> vipkv.v1.InboxRequest
-	21, // 34: vipkv.v1.Conversations.EraseUser:input_type -> vipkv.v1.EraseUserRequest
-	22, // 35: vipkv.v1.Conversations.EraseUserBefore:input_type -> vipkv.v1.EraseUserBeforeRequest
-	24, // 36: vipkv.v1.Conversations.Import:input_type -> vipkv.v1.ImportRequest
-	4,  // 37: vipkv.v1.Conversations.SetMembers:output_type -> vipkv.v1.SetMembersResponse
-	4,  // 38: vipkv.v1.Conversations.SetMembersIf:output_type -> vipkv.v1.SetMembersResponse
-	6,  // 39: vipkv.v1.Conversations.Members:output_type -> vipkv.v1.MembersResponse
-	8,  // 40: vipkv.v1.Conversations.Send:output_type -> vipkv.v1.SendResponse
-	10, // 41: vipkv.v1.Conversations.MarkRead:output_type -> vipkv.v1.MarkReadResponse
-	12, // 42: vipkv.v1.Conversations.History:output_type -> vipkv.v1.HistoryResponse
-	14, // 43: vipkv.v1.Conversations.Amend:output_type -> vipkv.v1.AmendResponse
-	16, // 44: vipkv.v1.Conversations.Annotate:output_type -> vipkv.v1.AnnotateResponse
-	18, // 45: vipkv.v1.Conversations.Inbox:output_type -> vipkv.v1.InboxResponse
-	23, // 46: vipkv.v1.Conversations.EraseUser:output_type -> vipkv.v1.EraseUserResponse
-	23, // 47: vipkv.v1.Conversations.EraseUserBefore:output_type -> vipkv.v1.EraseUserResponse
-	30, // 48: vipkv.v1.Conversations.Import:output_type -> vipkv.v1.AppendResponse
-	37, // [37:49] is the sub-list for method output_type
-	25, // [25:37] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	30, // 7: vipkv.v1.MembersResponse.head:type_name -> vipkv.v1.HeadResponse
+	29, // 8: vipkv.v1.SendRequest.request_id:type_name -> vipkv.v1.RequestId
+	8,  // 9: vipkv.v1.SendRequest.options:type_name -> vipkv.v1.SendOptions
+	29, // 10: vipkv.v1.MarkReadRequest.request_id:type_name -> vipkv.v1.RequestId
+	13, // 11: vipkv.v1.HistoryRequest.filter:type_name -> vipkv.v1.HistoryFilter
+	28, // 12: vipkv.v1.HistoryResponse.records:type_name -> vipkv.v1.Record
+	30, // 13: vipkv.v1.HistoryResponse.head:type_name -> vipkv.v1.HeadResponse
+	0,  // 14: vipkv.v1.HistoryResponse.member:type_name -> vipkv.v1.Member
+	31, // 15: vipkv.v1.HistoryResponse.annotation:type_name -> vipkv.v1.Annotation
+	23, // 16: vipkv.v1.HistoryResponse.badge:type_name -> vipkv.v1.Badge
+	14, // 17: vipkv.v1.HistoryResponse.threads:type_name -> vipkv.v1.Thread
+	29, // 18: vipkv.v1.AmendRequest.request_id:type_name -> vipkv.v1.RequestId
+	29, // 19: vipkv.v1.AnnotateRequest.request_id:type_name -> vipkv.v1.RequestId
+	22, // 20: vipkv.v1.InboxResponse.conversations:type_name -> vipkv.v1.Conversation
+	30, // 21: vipkv.v1.Conversation.head:type_name -> vipkv.v1.HeadResponse
+	0,  // 22: vipkv.v1.Conversation.member:type_name -> vipkv.v1.Member
+	28, // 23: vipkv.v1.Conversation.last_record:type_name -> vipkv.v1.Record
+	31, // 24: vipkv.v1.Conversation.annotation:type_name -> vipkv.v1.Annotation
+	23, // 25: vipkv.v1.Conversation.badge:type_name -> vipkv.v1.Badge
+	28, // 26: vipkv.v1.Badge.preview:type_name -> vipkv.v1.Record
+	32, // 27: vipkv.v1.ImportRequest.append:type_name -> vipkv.v1.AppendRequest
+	1,  // 28: vipkv.v1.Conversations.SetMembers:input_type -> vipkv.v1.SetMembersRequest
+	2,  // 29: vipkv.v1.Conversations.SetMembersIf:input_type -> vipkv.v1.SetMembersIfRequest
+	5,  // 30: vipkv.v1.Conversations.Members:input_type -> vipkv.v1.MembersRequest
+	7,  // 31: vipkv.v1.Conversations.Send:input_type -> vipkv.v1.SendRequest
+	7,  // 32: vipkv.v1.Conversations.SendWithOptions:input_type -> vipkv.v1.SendRequest
+	10, // 33: vipkv.v1.Conversations.MarkRead:input_type -> vipkv.v1.MarkReadRequest
+	12, // 34: vipkv.v1.Conversations.History:input_type -> vipkv.v1.HistoryRequest
+	16, // 35: vipkv.v1.Conversations.Amend:input_type -> vipkv.v1.AmendRequest
+	18, // 36: vipkv.v1.Conversations.Annotate:input_type -> vipkv.v1.AnnotateRequest
+	20, // 37: vipkv.v1.Conversations.Inbox:input_type -> vipkv.v1.InboxRequest
+	24, // 38: vipkv.v1.Conversations.EraseUser:input_type -> vipkv.v1.EraseUserRequest
+	25, // 39: vipkv.v1.Conversations.EraseUserBefore:input_type -> vipkv.v1.EraseUserBeforeRequest
+	27, // 40: vipkv.v1.Conversations.Import:input_type -> vipkv.v1.ImportRequest
+	27, // 41: vipkv.v1.Conversations.ImportWithLabels:input_type -> vipkv.v1.ImportRequest
+	4,  // 42: vipkv.v1.Conversations.SetMembers:output_type -> vipkv.v1.SetMembersResponse
+	4,  // 43: vipkv.v1.Conversations.SetMembersIf:output_type -> vipkv.v1.SetMembersResponse
+	6,  // 44: vipkv.v1.Conversations.Members:output_type -> vipkv.v1.MembersResponse
+	9,  // 45: vipkv.v1.Conversations.Send:output_type -> vipkv.v1.SendResponse
+	9,  // 46: vipkv.v1.Conversations.SendWithOptions:output_type -> vipkv.v1.SendResponse
+	11, // 47: vipkv.v1.Conversations.MarkRead:output_type -> vipkv.v1.MarkReadResponse
+	15, // 48: vipkv.v1.Conversations.History:output_type -> vipkv.v1.HistoryResponse
+	17, // 49: vipkv.v1.Conversations.Amend:output_type -> vipkv.v1.AmendResponse
+	19, // 50: vipkv.v1.Conversations.Annotate:output_type -> vipkv.v1.AnnotateResponse
+	21, // 51: vipkv.v1.Conversations.Inbox:output_type -> vipkv.v1.InboxResponse
+	26, // 52: vipkv.v1.Conversations.EraseUser:output_type -> vipkv.v1.EraseUserResponse
+	26, // 53: vipkv.v1.Conversations.EraseUserBefore:output_type -> vipkv.v1.EraseUserResponse
+	33, // 54: vipkv.v1.Conversations.Import:output_type -> vipkv.v1.AppendResponse
+	33, // 55: vipkv.v1.Conversations.ImportWithLabels:output_type -> vipkv.v1.AppendResponse
+	42, // [42:56] is the sub-list for method output_type
+	28, // [28:42] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_conversations_proto_init() }
@@ -2360,14 +2713,15 @@ func file_vipkv_v1_conversations_proto_init() {
 	file_vipkv_v1_request_proto_init()
 	file_vipkv_v1_streams_proto_init()
 	file_vipkv_v1_conversations_proto_msgTypes[1].OneofWrappers = []any{}
-	file_vipkv_v1_conversations_proto_msgTypes[15].OneofWrappers = []any{}
+	file_vipkv_v1_conversations_proto_msgTypes[8].OneofWrappers = []any{}
+	file_vipkv_v1_conversations_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_conversations_proto_rawDesc), len(file_vipkv_v1_conversations_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,18 +19,20 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Conversations_SetMembers_FullMethodName      = "/vipkv.v1.Conversations/SetMembers"
-	Conversations_SetMembersIf_FullMethodName    = "/vipkv.v1.Conversations/SetMembersIf"
-	Conversations_Members_FullMethodName         = "/vipkv.v1.Conversations/Members"
-	Conversations_Send_FullMethodName            = "/vipkv.v1.Conversations/Send"
-	Conversations_MarkRead_FullMethodName        = "/vipkv.v1.Conversations/MarkRead"
-	Conversations_History_FullMethodName         = "/vipkv.v1.Conversations/History"
-	Conversations_Amend_FullMethodName           = "/vipkv.v1.Conversations/Amend"
-	Conversations_Annotate_FullMethodName        = "/vipkv.v1.Conversations/Annotate"
-	Conversations_Inbox_FullMethodName           = "/vipkv.v1.Conversations/Inbox"
-	Conversations_EraseUser_FullMethodName       = "/vipkv.v1.Conversations/EraseUser"
-	Conversations_EraseUserBefore_FullMethodName = "/vipkv.v1.Conversations/EraseUserBefore"
-	Conversations_Import_FullMethodName          = "/vipkv.v1.Conversations/Import"
+	Conversations_SetMembers_FullMethodName       = "/vipkv.v1.Conversations/SetMembers"
+	Conversations_SetMembersIf_FullMethodName     = "/vipkv.v1.Conversations/SetMembersIf"
+	Conversations_Members_FullMethodName          = "/vipkv.v1.Conversations/Members"
+	Conversations_Send_FullMethodName             = "/vipkv.v1.Conversations/Send"
+	Conversations_SendWithOptions_FullMethodName  = "/vipkv.v1.Conversations/SendWithOptions"
+	Conversations_MarkRead_FullMethodName         = "/vipkv.v1.Conversations/MarkRead"
+	Conversations_History_FullMethodName          = "/vipkv.v1.Conversations/History"
+	Conversations_Amend_FullMethodName            = "/vipkv.v1.Conversations/Amend"
+	Conversations_Annotate_FullMethodName         = "/vipkv.v1.Conversations/Annotate"
+	Conversations_Inbox_FullMethodName            = "/vipkv.v1.Conversations/Inbox"
+	Conversations_EraseUser_FullMethodName        = "/vipkv.v1.Conversations/EraseUser"
+	Conversations_EraseUserBefore_FullMethodName  = "/vipkv.v1.Conversations/EraseUserBefore"
+	Conversations_Import_FullMethodName           = "/vipkv.v1.Conversations/Import"
+	Conversations_ImportWithLabels_FullMethodName = "/vipkv.v1.Conversations/ImportWithLabels"
 )
 
 // ConversationsClient is the client API for Conversations service.
@@ -47,7 +49,7 @@ const (
 // A back end names any user, and needs the actions that each call lists. A token with the claim "sub", whose role allows
 // the action member, acts for that user alone: it may leave the field user empty, and is denied if it names another. The
 // action member stands in for read, append and amend in all calls but SetMembers, SetMembersIf, EraseUser,
-// EraseUserBefore and Import, unless the role denies those.
+// EraseUserBefore, Import and ImportWithLabels, unless the role denies those.
 type ConversationsClient interface {
 	// SetMembers adds, changes and removes members, and may append a record, all or none. A removal holds as soon as the
 	// call returns. It needs read, append and amend, and to remove members also delete.
@@ -64,6 +66,9 @@ type ConversationsClient interface {
 	// returns its number and moves no cursor, even if the user has been removed since. A member with read_only gets the
 	// error ReadOnly. It needs append.
 	Send(ctx context.Context, in *SendRequest, opts ...grpc.CallOption) (*SendResponse, error)
+	// SendWithOptions is Send for a request with options. Nodes of release 0.7.0 and older refuse it, whereas their Send ignores
+	// the options. With expect_last_seq or expect_epoch, it also needs read.
+	SendWithOptions(ctx context.Context, in *SendRequest, opts ...grpc.CallOption) (*SendResponse, error)
 	// MarkRead raises a member's read cursor, and never lowers it. It is idempotent. It needs read and append, but a token
 	// with the action member needs only that read is not denied.
 	MarkRead(ctx context.Context, in *MarkReadRequest, opts ...grpc.CallOption) (*MarkReadResponse, error)
@@ -112,6 +117,9 @@ type ConversationsClient interface {
 	// Times never fall within a stream. The call fails with StreamConflict if its first record is older than the stream's
 	// newest readable one, or if a time lies in the future.
 	Import(ctx context.Context, in *ImportRequest, opts ...grpc.CallOption) (*AppendResponse, error)
+	// ImportWithLabels is Import for records that have labels or are quiet. Nodes of release 0.7.0 and older refuse it, whereas
+	// their Import ignores both. A reply's root may be an earlier record of the same request.
+	ImportWithLabels(ctx context.Context, in *ImportRequest, opts ...grpc.CallOption) (*AppendResponse, error)
 }
 
 type conversationsClient struct {
@@ -156,6 +164,16 @@ func (c *conversationsClient) Send(ctx context.Context, in *SendRequest, opts ..
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SendResponse)
 	err := c.cc.Invoke(ctx, Conversations_Send_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *conversationsClient) SendWithOptions(ctx context.Context, in *SendRequest, opts ...grpc.CallOption) (*SendResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SendResponse)
+	err := c.cc.Invoke(ctx, Conversations_SendWithOptions_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -242,6 +260,16 @@ func (c *conversationsClient) Import(ctx context.Context, in *ImportRequest, opt
 	return out, nil
 }
 
+func (c *conversationsClient) ImportWithLabels(ctx context.Context, in *ImportRequest, opts ...grpc.CallOption) (*AppendResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AppendResponse)
+	err := c.cc.Invoke(ctx, Conversations_ImportWithLabels_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ConversationsServer is the server API for Conversations service.
 // All implementations must embed UnimplementedConversationsServer
 // for forward compatibility.
@@ -256,7 +284,7 @@ func (c *conversationsClient) Import(ctx context.Context, in *ImportRequest, opt
 // A back end names any user, and needs the actions that each call lists. A token with the claim "sub", whose role allows
 // the action member, acts for that user alone: it may leave the field user empty, and is denied if it names another. The
 // action member stands in for read, append and amend in all calls but SetMembers, SetMembersIf, EraseUser,
-// EraseUserBefore and Import, unless the role denies those.
+// EraseUserBefore, Import and ImportWithLabels, unless the role denies those.
 type ConversationsServer interface {
 	// SetMembers adds, changes and removes members, and may append a record, all or none. A removal holds as soon as the
 	// call returns. It needs read, append and amend, and to remove members also delete.
@@ -273,6 +301,9 @@ type ConversationsServer interface {
 	// returns its number and moves no cursor, even if the user has been removed since. A member with read_only gets the
 	// error ReadOnly. It needs append.
 	Send(context.Context, *SendRequest) (*SendResponse, error)
+	// SendWithOptions is Send for a request with options. Nodes of release 0.7.0 and older refuse it, whereas their Send ignores
+	// the options. With expect_last_seq or expect_epoch, it also needs read.
+	SendWithOptions(context.Context, *SendRequest) (*SendResponse, error)
 	// MarkRead raises a member's read cursor, and never lowers it. It is idempotent. It needs read and append, but a token
 	// with the action member needs only that read is not denied.
 	MarkRead(context.Context, *MarkReadRequest) (*MarkReadResponse, error)
@@ -321,6 +352,9 @@ type ConversationsServer interface {
 	// Times never fall within a stream. The call fails with StreamConflict if its first record is older than the stream's
 	// newest readable one, or if a time lies in the future.
 	Import(context.Context, *ImportRequest) (*AppendResponse, error)
+	// ImportWithLabels is Import for records that have labels or are quiet. Nodes of release 0.7.0 and older refuse it, whereas
+	// their Import ignores both. A reply's root may be an earlier record of the same request.
+	ImportWithLabels(context.Context, *ImportRequest) (*AppendResponse, error)
 	mustEmbedUnimplementedConversationsServer()
 }
 
@@ -342,6 +376,9 @@ func (UnimplementedConversationsServer) Members(context.Context, *MembersRequest
 }
 func (UnimplementedConversationsServer) Send(context.Context, *SendRequest) (*SendResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Send not implemented")
+}
+func (UnimplementedConversationsServer) SendWithOptions(context.Context, *SendRequest) (*SendResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SendWithOptions not implemented")
 }
 func (UnimplementedConversationsServer) MarkRead(context.Context, *MarkReadRequest) (*MarkReadResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method MarkRead not implemented")
@@ -366,6 +403,9 @@ func (UnimplementedConversationsServer) EraseUserBefore(context.Context, *EraseU
 }
 func (UnimplementedConversationsServer) Import(context.Context, *ImportRequest) (*AppendResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Import not implemented")
+}
+func (UnimplementedConversationsServer) ImportWithLabels(context.Context, *ImportRequest) (*AppendResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ImportWithLabels not implemented")
 }
 func (UnimplementedConversationsServer) mustEmbedUnimplementedConversationsServer() {}
 func (UnimplementedConversationsServer) testEmbeddedByValue()                       {}
@@ -456,6 +496,24 @@ func _Conversations_Send_Handler(srv interface{}, ctx context.Context, dec func(
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ConversationsServer).Send(ctx, req.(*SendRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Conversations_SendWithOptions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SendRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ConversationsServer).SendWithOptions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Conversations_SendWithOptions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ConversationsServer).SendWithOptions(ctx, req.(*SendRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -604,6 +662,24 @@ func _Conversations_Import_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Conversations_ImportWithLabels_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ImportRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ConversationsServer).ImportWithLabels(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Conversations_ImportWithLabels_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ConversationsServer).ImportWithLabels(ctx, req.(*ImportRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Conversations_ServiceDesc is the grpc.ServiceDesc for Conversations service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -626,6 +702,10 @@ var Conversations_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Send",
 			Handler:    _Conversations_Send_Handler,
+		},
+		{
+			MethodName: "SendWithOptions",
+			Handler:    _Conversations_SendWithOptions_Handler,
 		},
 		{
 			MethodName: "MarkRead",
@@ -658,6 +738,10 @@ var Conversations_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Import",
 			Handler:    _Conversations_Import_Handler,
+		},
+		{
+			MethodName: "ImportWithLabels",
+			Handler:    _Conversations_ImportWithLabels_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -648,7 +648,8 @@ const file_vipkv_v1_custody_proto_rawDesc = "" +
 	"\x1cKEY_ROTATION_PHASE_SWITCHING\x10\x02\x12 \n" +
 	"\x1cKEY_ROTATION_PHASE_RESEALING\x10\x03\x12\x1f\n" +
 	"\x1bKEY_ROTATION_PHASE_CHECKING\x10\x04\x12\x1f\n" +
-	"\x1bKEY_ROTATION_PHASE_RETIRING\x10\x05B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x1bKEY_ROTATION_PHASE_RETIRING\x10\x05BE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_custody_proto_rawDescOnce sync.Once

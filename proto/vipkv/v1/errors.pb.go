@@ -2175,7 +2175,8 @@ const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\x16TENANT_PHASE_SUSPENDED\x10\x02\x12\x19\n" +
 	"\x15TENANT_PHASE_DELETING\x10\x03\x12\x18\n" +
 	"\x14TENANT_PHASE_DELETED\x10\x04\x12\x1a\n" +
-	"\x16TENANT_PHASE_RESTORING\x10\x05B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x16TENANT_PHASE_RESTORING\x10\x05BE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_errors_proto_rawDescOnce sync.Once

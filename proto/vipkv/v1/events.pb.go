@@ -348,7 +348,8 @@ const file_vipkv_v1_events_proto_rawDesc = "" +
 	"\x06events\x18\x01 \x03(\v2\x16.vipkv.v1.ClusterEventR\x06events\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x19\n" +
-	"\blast_seq\x18\x04 \x01(\x04R\alastSeqB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\blast_seq\x18\x04 \x01(\x04R\alastSeqBE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_events_proto_rawDescOnce sync.Once

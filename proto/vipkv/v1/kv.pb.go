@@ -3240,7 +3240,8 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\bBarriers\x12\x19.vipkv.v1.BarriersRequest\x1a\x1a.vipkv.v1.BarriersResponse\"\x03\x90\x02\x01\x12F\n" +
 	"\bVersions\x12\x19.vipkv.v1.VersionsRequest\x1a\x1a.vipkv.v1.VersionsResponse\"\x03\x90\x02\x01\x12=\n" +
 	"\x05Locks\x12\x16.vipkv.v1.LocksRequest\x1a\x17.vipkv.v1.LocksResponse\"\x03\x90\x02\x01\x12@\n" +
-	"\x06Locate\x12\x17.vipkv.v1.LocateRequest\x1a\x18.vipkv.v1.LocateResponse\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x06Locate\x12\x17.vipkv.v1.LocateRequest\x1a\x18.vipkv.v1.LocateResponse\"\x03\x90\x02\x01BE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_kv_proto_rawDescOnce sync.Once

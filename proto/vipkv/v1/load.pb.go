@@ -951,7 +951,8 @@ const file_vipkv_v1_load_proto_rawDesc = "" +
 	"\x11LOAD_SHAPE_SPREAD\x10\x01\x12\x15\n" +
 	"\x11LOAD_SHAPE_SINGLE\x10\x02\x12\x19\n" +
 	"\x15LOAD_SHAPE_SEQUENTIAL\x10\x03\x12\x15\n" +
-	"\x11LOAD_SHAPE_JOINED\x10\x04B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x11LOAD_SHAPE_JOINED\x10\x04BE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_load_proto_rawDescOnce sync.Once

@@ -1246,7 +1246,8 @@ const file_vipkv_v1_monitor_proto_rawDesc = "" +
 	"GetFigures\x12\x1b.vipkv.v1.GetFiguresRequest\x1a\x1c.vipkv.v1.GetFiguresResponse\"\x03\x90\x02\x01\x12a\n" +
 	"\x11ListTenantFigures\x12\".vipkv.v1.ListTenantFiguresRequest\x1a#.vipkv.v1.ListTenantFiguresResponse\"\x03\x90\x02\x01\x12U\n" +
 	"\rListSlowCalls\x12\x1e.vipkv.v1.ListSlowCallsRequest\x1a\x1f.vipkv.v1.ListSlowCallsResponse\"\x03\x90\x02\x01\x12P\n" +
-	"\x0fGetTenantReport\x12 .vipkv.v1.GetTenantReportRequest\x1a\x16.vipkv.v1.TenantReport\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x0fGetTenantReport\x12 .vipkv.v1.GetTenantReportRequest\x1a\x16.vipkv.v1.TenantReport\"\x03\x90\x02\x01BE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_monitor_proto_rawDescOnce sync.Once

@@ -480,7 +480,8 @@ const file_vipkv_v1_origin_proto_rawDesc = "" +
 	"\aheir_id\x18\x02 \x01(\tR\x06heirId\x12\x12\n" +
 	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x0e\n" +
 	"\x02at\x18\x04 \x01(\x04R\x02at\x12\x17\n" +
-	"\amade_ms\x18\x05 \x01(\x03R\x06madeMsB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\amade_ms\x18\x05 \x01(\x03R\x06madeMsBE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_origin_proto_rawDescOnce sync.Once

@@ -525,7 +525,8 @@ const file_vipkv_v1_overview_proto_rawDesc = "" +
 	"\afrom_ms\x18\x02 \x01(\x03R\x06fromMs\"Y\n" +
 	"\x0eKeyMapResponse\x120\n" +
 	"\acolumns\x18\x01 \x03(\v2\x16.vipkv.v1.KeyMapColumnR\acolumns\x12\x15\n" +
-	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMsB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMsBE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_overview_proto_rawDescOnce sync.Once

@@ -996,7 +996,8 @@ const file_vipkv_v1_permissions_proto_rawDesc = "" +
 	"\rACTION_APPEND\x10\x04\x12\x10\n" +
 	"\fACTION_AMEND\x10\x05\x12\x10\n" +
 	"\fACTION_WATCH\x10\x06\x12\x11\n" +
-	"\rACTION_MEMBER\x10\aB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\rACTION_MEMBER\x10\aBE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_permissions_proto_rawDescOnce sync.Once

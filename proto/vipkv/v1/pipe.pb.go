@@ -377,7 +377,8 @@ const file_vipkv_v1_pipe_proto_rawDesc = "" +
 	"generation2j\n" +
 	"\x04Pipe\x121\n" +
 	"\aConnect\x12\x0f.vipkv.v1.Calls\x1a\x11.vipkv.v1.Answers(\x010\x01\x12/\n" +
-	"\x05Share\x12\x0f.vipkv.v1.Calls\x1a\x11.vipkv.v1.Answers(\x010\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x05Share\x12\x0f.vipkv.v1.Calls\x1a\x11.vipkv.v1.Answers(\x010\x01BE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_pipe_proto_rawDescOnce sync.Once

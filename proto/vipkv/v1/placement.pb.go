@@ -1238,7 +1238,8 @@ const file_vipkv_v1_placement_proto_rawDesc = "" +
 	"\n" +
 	"from_store\x18\x02 \x01(\x04R\tfromStore\x12\x19\n" +
 	"\bto_store\x18\x03 \x01(\x04R\atoStore\"\x15\n" +
-	"\x13MoveReplicaResponseB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x13MoveReplicaResponseBE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_placement_proto_rawDescOnce sync.Once

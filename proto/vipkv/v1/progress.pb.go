@@ -92,7 +92,8 @@ const file_vipkv_v1_progress_proto_rawDesc = "" +
 	"done_bytes\x18\x01 \x01(\x04R\tdoneBytes\x12\x1f\n" +
 	"\vtotal_bytes\x18\x02 \x01(\x04R\n" +
 	"totalBytes\x12\x17\n" +
-	"\aleft_ms\x18\x03 \x01(\x03R\x06leftMsB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\aleft_ms\x18\x03 \x01(\x03R\x06leftMsBE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_progress_proto_rawDescOnce sync.Once

@@ -829,7 +829,8 @@ const file_vipkv_v1_quotas_proto_rawDesc = "" +
 	"\vcustomer_id\x18\x14 \x01(\rR\n" +
 	"customerId\x12\x12\n" +
 	"\x04copy\x18\x15 \x01(\tR\x04copyB\x0f\n" +
-	"\r_stored_bytesB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\r_stored_bytesBE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_quotas_proto_rawDescOnce sync.Once

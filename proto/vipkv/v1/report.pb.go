@@ -871,7 +871,8 @@ const file_vipkv_v1_report_proto_rawDesc = "" +
 	"\tpseudonym\x18\x01 \x01(\tR\tpseudonym\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x1a\n" +
 	"\battempts\x18\x03 \x01(\x04R\battempts\x12\x18\n" +
-	"\arefused\x18\x04 \x01(\x04R\arefusedB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\arefused\x18\x04 \x01(\x04R\arefusedBE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_report_proto_rawDescOnce sync.Once

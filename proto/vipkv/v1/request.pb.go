@@ -102,7 +102,8 @@ const file_vipkv_v1_request_proto_rawDesc = "" +
 	"\acall_ms\x18\x03 \x01(\rR\x06callMs\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x04 \x01(\x04R\n" +
-	"generationJ\x04\b\x02\x10\x03R\tissued_msB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"generationJ\x04\b\x02\x10\x03R\tissued_msBE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_request_proto_rawDescOnce sync.Once

@@ -1416,7 +1416,8 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\x0fEraseTenantUser\x12 .vipkv.v1.EraseTenantUserRequest\x1a\x1b.vipkv.v1.EraseUserResponse\x12\\\n" +
 	"\x15EraseTenantUserBefore\x12&.vipkv.v1.EraseTenantUserBeforeRequest\x1a\x1b.vipkv.v1.EraseUserResponse\x12D\n" +
 	"\tOpenFrame\x12\x1a.vipkv.v1.OpenFrameRequest\x1a\x1b.vipkv.v1.OpenFrameResponse\x12_\n" +
-	"\x12LoadClusterRecords\x12#.vipkv.v1.LoadClusterRecordsRequest\x1a$.vipkv.v1.LoadClusterRecordsResponseB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x12LoadClusterRecords\x12#.vipkv.v1.LoadClusterRecordsRequest\x1a$.vipkv.v1.LoadClusterRecordsResponseBE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_restore_proto_rawDescOnce sync.Once

@@ -501,7 +501,8 @@ const file_vipkv_v1_settings_proto_rawDesc = "" +
 	"\x1aSETTING_EFFECT_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13SETTING_EFFECT_LIVE\x10\x01\x12\x1a\n" +
 	"\x16SETTING_EFFECT_RESTART\x10\x02\x12\x17\n" +
-	"\x13SETTING_EFFECT_NODE\x10\x03B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x13SETTING_EFFECT_NODE\x10\x03BE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_settings_proto_rawDescOnce sync.Once

@@ -1641,7 +1641,8 @@ const file_vipkv_v1_standby_proto_rawDesc = "" +
 	"\x0ePromoteStandby\x12\x1f.vipkv.v1.PromoteStandbyRequest\x1a\x17.vipkv.v1.StandbyStatus\x12H\n" +
 	"\rResumeStandby\x12\x1e.vipkv.v1.ResumeStandbyRequest\x1a\x17.vipkv.v1.StandbyStatus\x12H\n" +
 	"\rRejoinStandby\x12\x1e.vipkv.v1.RejoinStandbyRequest\x1a\x17.vipkv.v1.StandbyStatus\x12H\n" +
-	"\rRemoveStandby\x12\x1e.vipkv.v1.RemoveStandbyRequest\x1a\x17.vipkv.v1.StandbyStatusB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\rRemoveStandby\x12\x1e.vipkv.v1.RemoveStandbyRequest\x1a\x17.vipkv.v1.StandbyStatusBE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_standby_proto_rawDescOnce sync.Once

@@ -91,7 +91,11 @@ type Record struct {
 	Annotations *AnnotationSet `protobuf:"bytes,10,opt,name=annotations,proto3" json:"annotations,omitempty"`
 	// Only in backups and Restore.Load: the repetition of an erasure has removed the sender, and has spared what that user wrote
 	// from this timestamp on.
-	ErasedBefore  *uint64 `protobuf:"varint,11,opt,name=erased_before,json=erasedBefore,proto3,oneof" json:"erased_before,omitempty"`
+	ErasedBefore *uint64 `protobuf:"varint,11,opt,name=erased_before,json=erasedBefore,proto3,oneof" json:"erased_before,omitempty"`
+	// The next two are as in SendOptions, or as given to Conversations.ImportWithLabels. Replace keeps both. A redaction or an
+	// erasure keeps quiet and the label of the record's thread, and deletes the other labels.
+	Labels        []string `protobuf:"bytes,12,rep,name=labels,proto3" json:"labels,omitempty"`
+	Quiet         bool     `protobuf:"varint,13,opt,name=quiet,proto3" json:"quiet,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -201,6 +205,20 @@ func (x *Record) GetErasedBefore() uint64 {
 		return *x.ErasedBefore
 	}
 	return 0
+}
+
+func (x *Record) GetLabels() []string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *Record) GetQuiet() bool {
+	if x != nil {
+		return x.Quiet
+	}
+	return false
 }
 
 // Annotation is a small value on a record or a conversation; see Conversations.Annotate.
@@ -320,7 +338,7 @@ func (x *AnnotationSet) GetVersion() uint64 {
 type AppendRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`   // the name, 1 to 1,024 bytes
-	Records       []*Record              `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"` // 1 to 10,000; sender, time_ms and the fields that the store sets are ignored
+	Records       []*Record              `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"` // 1 to 10,000; sender, time_ms, labels, quiet and the fields that the store sets are ignored
 	ExpectLastSeq *uint64                `protobuf:"varint,3,opt,name=expect_last_seq,json=expectLastSeq,proto3,oneof" json:"expect_last_seq,omitempty"`
 	ExpectEpoch   []byte                 `protobuf:"bytes,4,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"` // empty: no condition
 	RequestId     *RequestId             `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -2126,7 +2144,7 @@ var File_vipkv_v1_streams_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\n" +
-	"\x16vipkv/v1/streams.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/request.proto\"\x87\x03\n" +
+	"\x16vipkv/v1/streams.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/request.proto\"\xb5\x03\n" +
 	"\x06Record\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x1b\n" +
 	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12\x12\n" +
@@ -2140,7 +2158,9 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\atime_ms\x18\t \x01(\x03R\x06timeMs\x129\n" +
 	"\vannotations\x18\n" +
 	" \x01(\v2\x17.vipkv.v1.AnnotationSetR\vannotations\x12(\n" +
-	"\rerased_before\x18\v \x01(\x04H\x00R\ferasedBefore\x88\x01\x01B\x10\n" +
+	"\rerased_before\x18\v \x01(\x04H\x00R\ferasedBefore\x88\x01\x01\x12\x16\n" +
+	"\x06labels\x18\f \x03(\tR\x06labels\x12\x14\n" +
+	"\x05quiet\x18\r \x01(\bR\x05quietB\x10\n" +
 	"\x0e_erased_before\"P\n" +
 	"\n" +
 	"Annotation\x12\x12\n" +
@@ -2305,7 +2325,8 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\fDeleteStream\x12\x1d.vipkv.v1.DeleteStreamRequest\x1a\x1e.vipkv.v1.DeleteStreamResponse\x12:\n" +
 	"\x04Head\x12\x15.vipkv.v1.HeadRequest\x1a\x16.vipkv.v1.HeadResponse\"\x03\x90\x02\x01\x12I\n" +
 	"\tBatchHead\x12\x1a.vipkv.v1.BatchHeadRequest\x1a\x1b.vipkv.v1.BatchHeadResponse\"\x03\x90\x02\x01\x12:\n" +
-	"\x04List\x12\x15.vipkv.v1.ListRequest\x1a\x16.vipkv.v1.ListResponse\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x04List\x12\x15.vipkv.v1.ListRequest\x1a\x16.vipkv.v1.ListResponse\"\x03\x90\x02\x01BE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_streams_proto_rawDescOnce sync.Once

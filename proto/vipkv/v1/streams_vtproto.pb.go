@@ -49,6 +49,25 @@ func (m *Record) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Quiet {
+		i--
+		if m.Quiet {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x68
+	}
+	if len(m.Labels) > 0 {
+		for iNdEx := len(m.Labels) - 1; iNdEx >= 0; iNdEx-- {
+			i -= len(m.Labels[iNdEx])
+			copy(dAtA[i:], m.Labels[iNdEx])
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Labels[iNdEx])))
+			i--
+			dAtA[i] = 0x62
+		}
+	}
 	if m.ErasedBefore != nil {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.ErasedBefore))
 		i--
@@ -671,12 +690,17 @@ func (m *Record) PlainVT() bool {
 	if m.GetErasedBefore() >= 1<<63 {
 		return false
 	}
+	for _, v := range m.GetLabels() {
+		if !utf8.ValidString(v) {
+			return false
+		}
+	}
 	return len(m.unknownFields) == 0
 }
 
 // If this does not compile, run make proto.
 func _(m *Record) {
-	_ = &Record{protoimpl.MessageState{}, m.Seq, m.ClientId, m.Body, m.Version, m.ClientIdMs, m.State, m.AppendedVersion, m.Sender, m.TimeMs, m.Annotations, m.ErasedBefore, nil, 0}
+	_ = &Record{protoimpl.MessageState{}, m.Seq, m.ClientId, m.Body, m.Version, m.ClientIdMs, m.State, m.AppendedVersion, m.Sender, m.TimeMs, m.Annotations, m.ErasedBefore, m.Labels, m.Quiet, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -881,6 +905,15 @@ func (m *Record) SizeVT() (n int) {
 	}
 	if m.ErasedBefore != nil {
 		n += 1 + protohelpers.SizeOfVarint(uint64(*m.ErasedBefore))
+	}
+	if len(m.Labels) > 0 {
+		for _, s := range m.Labels {
+			l = len(s)
+			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
+	}
+	if m.Quiet {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1390,6 +1423,58 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.ErasedBefore = &v
+		case 12:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Labels", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Labels = append(m.Labels, string(dAtA[iNdEx:postIndex]))
+			iNdEx = postIndex
+		case 13:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Quiet", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Quiet = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -372,7 +372,8 @@ const file_vipkv_v1_upgrade_proto_rawDesc = "" +
 	"\x15UPGRADE_STEP_BINARIES\x10\x02\x12\x16\n" +
 	"\x12UPGRADE_STEP_READY\x10\x03\x12\x18\n" +
 	"\x14UPGRADE_STEP_FORMATS\x10\x04\x12\x19\n" +
-	"\x15UPGRADE_STEP_ADOPTION\x10\x05B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x15UPGRADE_STEP_ADOPTION\x10\x05BE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_upgrade_proto_rawDescOnce sync.Once

@@ -432,7 +432,8 @@ const file_vipkv_v1_verify_proto_rawDesc = "" +
 	"\x19VERIFICATION_RESULT_EQUAL\x10\x01\x12\"\n" +
 	"\x1eVERIFICATION_RESULT_INCOMPLETE\x10\x02\x12 \n" +
 	"\x1cVERIFICATION_RESULT_DIVERGED\x10\x03\x12!\n" +
-	"\x1dVERIFICATION_RESULT_UNDECIDED\x10\x04B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x1dVERIFICATION_RESULT_UNDECIDED\x10\x04BE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_verify_proto_rawDescOnce sync.Once

@@ -413,6 +413,7 @@ type Change struct {
 	// APPEND of a record with a sender: it is from Conversations.Import, so no cursor has moved. Without a time_ms, that is not
 	// known of restored records, nor of those from release 0.6.0 and older.
 	Imported      bool `protobuf:"varint,14,opt,name=imported,proto3" json:"imported,omitempty"`
+	CursorStays   bool `protobuf:"varint,15,opt,name=cursor_stays,json=cursorStays,proto3" json:"cursor_stays,omitempty"` // APPEND: the sender's cursor has not moved, because of SendOptions.keep_cursor or quiet
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -541,6 +542,13 @@ func (x *Change) GetAnnotation() *AnnotationChange {
 func (x *Change) GetImported() bool {
 	if x != nil {
 		return x.Imported
+	}
+	return false
+}
+
+func (x *Change) GetCursorStays() bool {
+	if x != nil {
+		return x.CursorStays
 	}
 	return false
 }
@@ -1076,7 +1084,8 @@ type WatchEvent struct {
 	// since then. A caller that has the same ones need not catch up.
 	Unchanged     bool     `protobuf:"varint,8,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	Conversations [][]byte `protobuf:"bytes,9,rep,name=conversations,proto3" json:"conversations,omitempty"`
-	// Only for an inbox, with the APPEND of a record that has a sender: the record was imported, so the sender's cursor stays.
+	// Only for an inbox, with the APPEND of a record that has a sender: the sender's cursor stays, because the record was
+	// imported or has Change.cursor_stays.
 	// Without this field, the sender may count the record as read at once. Until an upgrade from release 0.6.0 is finished, a node
 	// that is behind may also set it for a Send, whose CURSOR then comes later.
 	CursorStays   bool `protobuf:"varint,10,opt,name=cursor_stays,json=cursorStays,proto3" json:"cursor_stays,omitempty"`
@@ -1852,7 +1861,7 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\x04kind\"1\n" +
 	"\aKeySpan\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
-	"\x03end\x18\x02 \x01(\fR\x03end\"\xc5\x03\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\"\xe8\x03\n" +
 	"\x06Change\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.vipkv.v1.ChangeKindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x18\n" +
@@ -1871,7 +1880,8 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\n" +
 	"annotation\x18\r \x01(\v2\x1a.vipkv.v1.AnnotationChangeR\n" +
 	"annotation\x12\x1a\n" +
-	"\bimported\x18\x0e \x01(\bR\bimported\"h\n" +
+	"\bimported\x18\x0e \x01(\bR\bimported\x12!\n" +
+	"\fcursor_stays\x18\x0f \x01(\bR\vcursorStays\"h\n" +
 	"\x10AnnotationChange\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x14\n" +
@@ -1997,7 +2007,8 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\aChanges\x12\x18.vipkv.v1.ChangesRequest\x1a\x19.vipkv.v1.ChangesResponse\"\x03\x90\x02\x01\x12M\n" +
 	"\tSubscribe\x12\x1a.vipkv.v1.SubscribeRequest\x1a\x1b.vipkv.v1.SubscribeResponse\"\x03\x90\x02\x01(\x010\x01\x12Y\n" +
 	"\x10RegisterConsumer\x12!.vipkv.v1.RegisterConsumerRequest\x1a\".vipkv.v1.RegisterConsumerResponse\x12U\n" +
-	"\rListConsumers\x12\x1e.vipkv.v1.ListConsumersRequest\x1a\x1f.vipkv.v1.ListConsumersResponse\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\rListConsumers\x12\x1e.vipkv.v1.ListConsumersRequest\x1a\x1f.vipkv.v1.ListConsumersResponse\"\x03\x90\x02\x01BE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_watch_proto_rawDescOnce sync.Once

@@ -49,6 +49,16 @@ func (m *Change) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.CursorStays {
+		i--
+		if m.CursorStays {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x78
+	}
 	if m.Imported {
 		i--
 		if m.Imported {
@@ -423,7 +433,7 @@ func (m *Change) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *Change) {
-	_ = &Change{protoimpl.MessageState{}, m.Kind, m.Key, m.Version, m.Value, m.ExpiresMs, m.Record, m.Truncated, m.FloorSeq, m.KeepMs, m.Member, m.Removed, m.Erased, m.Annotation, m.Imported, nil, 0}
+	_ = &Change{protoimpl.MessageState{}, m.Kind, m.Key, m.Version, m.Value, m.ExpiresMs, m.Record, m.Truncated, m.FloorSeq, m.KeepMs, m.Member, m.Removed, m.Erased, m.Annotation, m.Imported, m.CursorStays, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -543,6 +553,9 @@ func (m *Change) SizeVT() (n int) {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	if m.Imported {
+		n += 2
+	}
+	if m.CursorStays {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -1017,6 +1030,26 @@ func (m *Change) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Imported = bool(v != 0)
+		case 15:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field CursorStays", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.CursorStays = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
