@@ -1706,6 +1706,18 @@ type CommitRequest struct {
 	// The Commit saves a consumer's position, registered or not. It fails with Ambiguous if its call may have begun before a
 	// promotion, a recovery or a replacement (see RequestId). cursor implies it.
 	SavesPosition bool `protobuf:"varint,13,opt,name=saves_position,json=savesPosition,proto3" json:"saves_position,omitempty"`
+	// The next two are for CommitWithConversations; Commit refuses them. Their entries have no request ids of their own. A stream
+	// may have one send and one change of members, but then no append. Both count towards the limits of appends.
+	//
+	// Each send names its user, and may have options. Its client id is treated like those of appends, and a change of members
+	// counts as a mutation there.
+	Sends []*SendRequest `protobuf:"bytes,14,rep,name=sends,proto3" json:"sends,omitempty"`
+	// Together they name at most 1,000 users, and have at most 1,000 conditions. A change needs no condition. In ConditionFailed,
+	// the indexes of these conditions follow those of unchanged.
+	//
+	// If a stream also has a send, the members change first, and the send is checked against the result. The change must then have
+	// no record: the sent one takes its place, so it makes a new conversation, and new members see it.
+	MemberChanges []*SetMembersIfRequest `protobuf:"bytes,15,rep,name=member_changes,json=memberChanges,proto3" json:"member_changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1796,13 +1808,29 @@ func (x *CommitRequest) GetSavesPosition() bool {
 	return false
 }
 
+func (x *CommitRequest) GetSends() []*SendRequest {
+	if x != nil {
+		return x.Sends
+	}
+	return nil
+}
+
+func (x *CommitRequest) GetMemberChanges() []*SetMembersIfRequest {
+	if x != nil {
+		return x.MemberChanges
+	}
+	return nil
+}
+
 type CommitResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // for a duplicate without mutations: the version of its first append, which may be 0
-	Duplicate     bool                   `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
-	Appended      []*AppendResponse      `protobuf:"bytes,3,rep,name=appended,proto3" json:"appended,omitempty"` // one for each append of the request, in its order
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Version        uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // for a duplicate without mutations: the version of its first append, which may be 0
+	Duplicate      bool                   `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	Appended       []*AppendResponse      `protobuf:"bytes,3,rep,name=appended,proto3" json:"appended,omitempty"`                                   // one for each append of the request, in its order
+	Sent           []*SendResponse        `protobuf:"bytes,4,rep,name=sent,proto3" json:"sent,omitempty"`                                           // likewise for sends
+	MembersChanged []*SetMembersResponse  `protobuf:"bytes,5,rep,name=members_changed,json=membersChanged,proto3" json:"members_changed,omitempty"` // likewise for member_changes
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *CommitResponse) Reset() {
@@ -1852,6 +1880,20 @@ func (x *CommitResponse) GetDuplicate() bool {
 func (x *CommitResponse) GetAppended() []*AppendResponse {
 	if x != nil {
 		return x.Appended
+	}
+	return nil
+}
+
+func (x *CommitResponse) GetSent() []*SendResponse {
+	if x != nil {
+		return x.Sent
+	}
+	return nil
+}
+
+func (x *CommitResponse) GetMembersChanged() []*SetMembersResponse {
+	if x != nil {
+		return x.MembersChanged
 	}
 	return nil
 }
@@ -2992,7 +3034,7 @@ var File_vipkv_v1_kv_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\n" +
-	"\x11vipkv/v1/kv.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/request.proto\x1a\x16vipkv/v1/streams.proto\"O\n" +
+	"\x11vipkv/v1/kv.proto\x12\bvipkv.v1\x1a\x1cvipkv/v1/conversations.proto\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/request.proto\x1a\x16vipkv/v1/streams.proto\"O\n" +
 	"\fFollowerRead\x12(\n" +
 	"\x10max_staleness_ms\x18\x01 \x01(\rR\x0emaxStalenessMs\x12\x15\n" +
 	"\x06min_at\x18\x02 \x01(\x04R\x05minAt\"b\n" +
@@ -3120,7 +3162,7 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x06delete\x18\x04 \x01(\bR\x06delete\x12\x12\n" +
 	"\x03add\x18\x05 \x01(\x12H\x00R\x03add\x12\x19\n" +
 	"\aset_max\x18\x06 \x01(\x12H\x00R\x06setMaxB\b\n" +
-	"\x06number\"\x83\x03\n" +
+	"\x06number\"\xf6\x03\n" +
 	"\rCommitRequest\x123\n" +
 	"\n" +
 	"conditions\x18\x01 \x03(\v2\x13.vipkv.v1.ConditionR\n" +
@@ -3133,11 +3175,15 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x06cursor\x18\x06 \x01(\fR\x06cursor\x122\n" +
 	"\n" +
 	"turn_owner\x18\f \x01(\v2\x13.vipkv.v1.RequestIdR\tturnOwner\x12%\n" +
-	"\x0esaves_position\x18\r \x01(\bR\rsavesPosition\"~\n" +
+	"\x0esaves_position\x18\r \x01(\bR\rsavesPosition\x12+\n" +
+	"\x05sends\x18\x0e \x03(\v2\x15.vipkv.v1.SendRequestR\x05sends\x12D\n" +
+	"\x0emember_changes\x18\x0f \x03(\v2\x1d.vipkv.v1.SetMembersIfRequestR\rmemberChanges\"\xf1\x01\n" +
 	"\x0eCommitResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1c\n" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x124\n" +
-	"\bappended\x18\x03 \x03(\v2\x18.vipkv.v1.AppendResponseR\bappended\"E\n" +
+	"\bappended\x18\x03 \x03(\v2\x18.vipkv.v1.AppendResponseR\bappended\x12*\n" +
+	"\x04sent\x18\x04 \x03(\v2\x16.vipkv.v1.SendResponseR\x04sent\x12E\n" +
+	"\x0fmembers_changed\x18\x05 \x03(\v2\x1c.vipkv.v1.SetMembersResponseR\x0emembersChanged\"E\n" +
 	"\x0fProgressRequest\x122\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\"b\n" +
@@ -3219,7 +3265,8 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\n" +
 	"localities\x18\x03 \x03(\v2\x1a.vipkv.v1.EndpointLocalityR\n" +
 	"localities\x12\x12\n" +
-	"\x04slow\x18\x04 \x01(\bR\x04slow2\xdb\t\n" +
+	"\x04slow\x18\x04 \x01(\bR\x04slow2\xa9\n" +
+	"\n" +
 	"\x02KV\x127\n" +
 	"\x03Get\x12\x14.vipkv.v1.GetRequest\x1a\x15.vipkv.v1.GetResponse\"\x03\x90\x02\x01\x12F\n" +
 	"\bBatchGet\x12\x19.vipkv.v1.BatchGetRequest\x1a\x1a.vipkv.v1.BatchGetResponse\"\x03\x90\x02\x01\x12:\n" +
@@ -3232,7 +3279,8 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x06SetMax\x12\x17.vipkv.v1.SetMaxRequest\x1a\x18.vipkv.v1.NumberResponse\x12=\n" +
 	"\x05Begin\x12\x16.vipkv.v1.BeginRequest\x1a\x17.vipkv.v1.BeginResponse\"\x03\x90\x02\x01\x125\n" +
 	"\x04Lock\x12\x15.vipkv.v1.LockRequest\x1a\x16.vipkv.v1.LockResponse\x12;\n" +
-	"\x06Commit\x12\x17.vipkv.v1.CommitRequest\x1a\x18.vipkv.v1.CommitResponse\x12F\n" +
+	"\x06Commit\x12\x17.vipkv.v1.CommitRequest\x1a\x18.vipkv.v1.CommitResponse\x12L\n" +
+	"\x17CommitWithConversations\x12\x17.vipkv.v1.CommitRequest\x1a\x18.vipkv.v1.CommitResponse\x12F\n" +
 	"\bProgress\x12\x19.vipkv.v1.ProgressRequest\x1a\x1a.vipkv.v1.ProgressResponse\"\x03\x90\x02\x01\x12E\n" +
 	"\n" +
 	"SetBarrier\x12\x1b.vipkv.v1.SetBarrierRequest\x1a\x1a.vipkv.v1.BarriersResponse\x12M\n" +
@@ -3307,8 +3355,12 @@ var file_vipkv_v1_kv_proto_goTypes = []any{
 	nil,                           // 47: vipkv.v1.EndpointLocality.LabelsEntry
 	(*RequestId)(nil),             // 48: vipkv.v1.RequestId
 	(*AppendRequest)(nil),         // 49: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),        // 50: vipkv.v1.AppendResponse
-	(*RangeRoute)(nil),            // 51: vipkv.v1.RangeRoute
+	(*SendRequest)(nil),           // 50: vipkv.v1.SendRequest
+	(*SetMembersIfRequest)(nil),   // 51: vipkv.v1.SetMembersIfRequest
+	(*AppendResponse)(nil),        // 52: vipkv.v1.AppendResponse
+	(*SendResponse)(nil),          // 53: vipkv.v1.SendResponse
+	(*SetMembersResponse)(nil),    // 54: vipkv.v1.SetMembersResponse
+	(*RangeRoute)(nil),            // 55: vipkv.v1.RangeRoute
 }
 var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.GetRequest.follower:type_name -> vipkv.v1.FollowerRead
@@ -3330,61 +3382,67 @@ var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	24, // 16: vipkv.v1.CommitRequest.unchanged:type_name -> vipkv.v1.Unchanged
 	49, // 17: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
 	48, // 18: vipkv.v1.CommitRequest.turn_owner:type_name -> vipkv.v1.RequestId
-	50, // 19: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
-	48, // 20: vipkv.v1.ProgressRequest.request_id:type_name -> vipkv.v1.RequestId
-	30, // 21: vipkv.v1.BarriersResponse.barriers:type_name -> vipkv.v1.Barrier
-	38, // 22: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
-	37, // 23: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
-	39, // 24: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
-	39, // 25: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
-	38, // 26: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
-	42, // 27: vipkv.v1.LocksResponse.turns:type_name -> vipkv.v1.HeldTurn
-	47, // 28: vipkv.v1.EndpointLocality.labels:type_name -> vipkv.v1.EndpointLocality.LabelsEntry
-	51, // 29: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
-	44, // 30: vipkv.v1.LocateResponse.localities:type_name -> vipkv.v1.EndpointLocality
-	1,  // 31: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
-	3,  // 32: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
-	6,  // 33: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
-	8,  // 34: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
-	10, // 35: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
-	12, // 36: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
-	19, // 37: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
-	20, // 38: vipkv.v1.KV.AddExpiring:input_type -> vipkv.v1.AddExpiringRequest
-	21, // 39: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
-	14, // 40: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
-	16, // 41: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
-	26, // 42: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
-	28, // 43: vipkv.v1.KV.Progress:input_type -> vipkv.v1.ProgressRequest
-	31, // 44: vipkv.v1.KV.SetBarrier:input_type -> vipkv.v1.SetBarrierRequest
-	32, // 45: vipkv.v1.KV.ReleaseBarrier:input_type -> vipkv.v1.ReleaseBarrierRequest
-	33, // 46: vipkv.v1.KV.Barriers:input_type -> vipkv.v1.BarriersRequest
-	35, // 47: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
-	40, // 48: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
-	43, // 49: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
-	2,  // 50: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
-	5,  // 51: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
-	7,  // 52: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
-	9,  // 53: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
-	11, // 54: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
-	13, // 55: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
-	22, // 56: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
-	22, // 57: vipkv.v1.KV.AddExpiring:output_type -> vipkv.v1.NumberResponse
-	22, // 58: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
-	15, // 59: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
-	18, // 60: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
-	27, // 61: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
-	29, // 62: vipkv.v1.KV.Progress:output_type -> vipkv.v1.ProgressResponse
-	34, // 63: vipkv.v1.KV.SetBarrier:output_type -> vipkv.v1.BarriersResponse
-	34, // 64: vipkv.v1.KV.ReleaseBarrier:output_type -> vipkv.v1.BarriersResponse
-	34, // 65: vipkv.v1.KV.Barriers:output_type -> vipkv.v1.BarriersResponse
-	36, // 66: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
-	41, // 67: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
-	45, // 68: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
-	50, // [50:69] is the sub-list for method output_type
-	31, // [31:50] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	50, // 19: vipkv.v1.CommitRequest.sends:type_name -> vipkv.v1.SendRequest
+	51, // 20: vipkv.v1.CommitRequest.member_changes:type_name -> vipkv.v1.SetMembersIfRequest
+	52, // 21: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
+	53, // 22: vipkv.v1.CommitResponse.sent:type_name -> vipkv.v1.SendResponse
+	54, // 23: vipkv.v1.CommitResponse.members_changed:type_name -> vipkv.v1.SetMembersResponse
+	48, // 24: vipkv.v1.ProgressRequest.request_id:type_name -> vipkv.v1.RequestId
+	30, // 25: vipkv.v1.BarriersResponse.barriers:type_name -> vipkv.v1.Barrier
+	38, // 26: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
+	37, // 27: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
+	39, // 28: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
+	39, // 29: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
+	38, // 30: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
+	42, // 31: vipkv.v1.LocksResponse.turns:type_name -> vipkv.v1.HeldTurn
+	47, // 32: vipkv.v1.EndpointLocality.labels:type_name -> vipkv.v1.EndpointLocality.LabelsEntry
+	55, // 33: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
+	44, // 34: vipkv.v1.LocateResponse.localities:type_name -> vipkv.v1.EndpointLocality
+	1,  // 35: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
+	3,  // 36: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
+	6,  // 37: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
+	8,  // 38: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
+	10, // 39: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
+	12, // 40: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
+	19, // 41: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
+	20, // 42: vipkv.v1.KV.AddExpiring:input_type -> vipkv.v1.AddExpiringRequest
+	21, // 43: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
+	14, // 44: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
+	16, // 45: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
+	26, // 46: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
+	26, // 47: vipkv.v1.KV.CommitWithConversations:input_type -> vipkv.v1.CommitRequest
+	28, // 48: vipkv.v1.KV.Progress:input_type -> vipkv.v1.ProgressRequest
+	31, // 49: vipkv.v1.KV.SetBarrier:input_type -> vipkv.v1.SetBarrierRequest
+	32, // 50: vipkv.v1.KV.ReleaseBarrier:input_type -> vipkv.v1.ReleaseBarrierRequest
+	33, // 51: vipkv.v1.KV.Barriers:input_type -> vipkv.v1.BarriersRequest
+	35, // 52: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
+	40, // 53: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
+	43, // 54: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
+	2,  // 55: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
+	5,  // 56: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
+	7,  // 57: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
+	9,  // 58: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
+	11, // 59: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
+	13, // 60: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
+	22, // 61: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
+	22, // 62: vipkv.v1.KV.AddExpiring:output_type -> vipkv.v1.NumberResponse
+	22, // 63: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
+	15, // 64: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
+	18, // 65: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
+	27, // 66: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
+	27, // 67: vipkv.v1.KV.CommitWithConversations:output_type -> vipkv.v1.CommitResponse
+	29, // 68: vipkv.v1.KV.Progress:output_type -> vipkv.v1.ProgressResponse
+	34, // 69: vipkv.v1.KV.SetBarrier:output_type -> vipkv.v1.BarriersResponse
+	34, // 70: vipkv.v1.KV.ReleaseBarrier:output_type -> vipkv.v1.BarriersResponse
+	34, // 71: vipkv.v1.KV.Barriers:output_type -> vipkv.v1.BarriersResponse
+	36, // 72: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
+	41, // 73: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
+	45, // 74: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
+	55, // [55:75] is the sub-list for method output_type
+	35, // [35:55] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_kv_proto_init() }
@@ -3392,6 +3450,7 @@ func file_vipkv_v1_kv_proto_init() {
 	if File_vipkv_v1_kv_proto != nil {
 		return
 	}
+	file_vipkv_v1_conversations_proto_init()
 	file_vipkv_v1_errors_proto_init()
 	file_vipkv_v1_request_proto_init()
 	file_vipkv_v1_streams_proto_init()

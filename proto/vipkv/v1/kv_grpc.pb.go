@@ -19,25 +19,26 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	KV_Get_FullMethodName            = "/vipkv.v1.KV/Get"
-	KV_BatchGet_FullMethodName       = "/vipkv.v1.KV/BatchGet"
-	KV_Scan_FullMethodName           = "/vipkv.v1.KV/Scan"
-	KV_Put_FullMethodName            = "/vipkv.v1.KV/Put"
-	KV_Delete_FullMethodName         = "/vipkv.v1.KV/Delete"
-	KV_DeleteRange_FullMethodName    = "/vipkv.v1.KV/DeleteRange"
-	KV_Add_FullMethodName            = "/vipkv.v1.KV/Add"
-	KV_AddExpiring_FullMethodName    = "/vipkv.v1.KV/AddExpiring"
-	KV_SetMax_FullMethodName         = "/vipkv.v1.KV/SetMax"
-	KV_Begin_FullMethodName          = "/vipkv.v1.KV/Begin"
-	KV_Lock_FullMethodName           = "/vipkv.v1.KV/Lock"
-	KV_Commit_FullMethodName         = "/vipkv.v1.KV/Commit"
-	KV_Progress_FullMethodName       = "/vipkv.v1.KV/Progress"
-	KV_SetBarrier_FullMethodName     = "/vipkv.v1.KV/SetBarrier"
-	KV_ReleaseBarrier_FullMethodName = "/vipkv.v1.KV/ReleaseBarrier"
-	KV_Barriers_FullMethodName       = "/vipkv.v1.KV/Barriers"
-	KV_Versions_FullMethodName       = "/vipkv.v1.KV/Versions"
-	KV_Locks_FullMethodName          = "/vipkv.v1.KV/Locks"
-	KV_Locate_FullMethodName         = "/vipkv.v1.KV/Locate"
+	KV_Get_FullMethodName                     = "/vipkv.v1.KV/Get"
+	KV_BatchGet_FullMethodName                = "/vipkv.v1.KV/BatchGet"
+	KV_Scan_FullMethodName                    = "/vipkv.v1.KV/Scan"
+	KV_Put_FullMethodName                     = "/vipkv.v1.KV/Put"
+	KV_Delete_FullMethodName                  = "/vipkv.v1.KV/Delete"
+	KV_DeleteRange_FullMethodName             = "/vipkv.v1.KV/DeleteRange"
+	KV_Add_FullMethodName                     = "/vipkv.v1.KV/Add"
+	KV_AddExpiring_FullMethodName             = "/vipkv.v1.KV/AddExpiring"
+	KV_SetMax_FullMethodName                  = "/vipkv.v1.KV/SetMax"
+	KV_Begin_FullMethodName                   = "/vipkv.v1.KV/Begin"
+	KV_Lock_FullMethodName                    = "/vipkv.v1.KV/Lock"
+	KV_Commit_FullMethodName                  = "/vipkv.v1.KV/Commit"
+	KV_CommitWithConversations_FullMethodName = "/vipkv.v1.KV/CommitWithConversations"
+	KV_Progress_FullMethodName                = "/vipkv.v1.KV/Progress"
+	KV_SetBarrier_FullMethodName              = "/vipkv.v1.KV/SetBarrier"
+	KV_ReleaseBarrier_FullMethodName          = "/vipkv.v1.KV/ReleaseBarrier"
+	KV_Barriers_FullMethodName                = "/vipkv.v1.KV/Barriers"
+	KV_Versions_FullMethodName                = "/vipkv.v1.KV/Versions"
+	KV_Locks_FullMethodName                   = "/vipkv.v1.KV/Locks"
+	KV_Locate_FullMethodName                  = "/vipkv.v1.KV/Locate"
 )
 
 // KVClient is the client API for KV service.
@@ -75,6 +76,13 @@ type KVClient interface {
 	Lock(ctx context.Context, in *LockRequest, opts ...grpc.CallOption) (*LockResponse, error)
 	// Commit checks all conditions and, if they hold, makes all mutations and appends, atomically.
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
+	// CommitWithConversations is Commit for a request with sends or member_changes. Nodes of release 0.7.0 and older refuse it,
+	// whereas their Commit ignores both. Each send and change is checked as by the plain call, and has the same effects and
+	// price. If one is refused, nothing is written, and the call fails with that error.
+	//
+	// It is for back ends: a send needs append, and with an expectation also read. The action member does not stand in for these.
+	// A change of members needs the actions of SetMembers.
+	CommitWithConversations(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
 	// Progress reports the progress of a large Commit on this node. A Commit is large if it exceeds 4 MiB, or if it spans
 	// several ranges and exceeds about 1 MiB or 2,048 keys. Call it on the connection of the Commit.
 	Progress(ctx context.Context, in *ProgressRequest, opts ...grpc.CallOption) (*ProgressResponse, error)
@@ -225,6 +233,16 @@ func (c *kVClient) Commit(ctx context.Context, in *CommitRequest, opts ...grpc.C
 	return out, nil
 }
 
+func (c *kVClient) CommitWithConversations(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CommitResponse)
+	err := c.cc.Invoke(ctx, KV_CommitWithConversations_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *kVClient) Progress(ctx context.Context, in *ProgressRequest, opts ...grpc.CallOption) (*ProgressResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ProgressResponse)
@@ -330,6 +348,13 @@ type KVServer interface {
 	Lock(context.Context, *LockRequest) (*LockResponse, error)
 	// Commit checks all conditions and, if they hold, makes all mutations and appends, atomically.
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
+	// CommitWithConversations is Commit for a request with sends or member_changes. Nodes of release 0.7.0 and older refuse it,
+	// whereas their Commit ignores both. Each send and change is checked as by the plain call, and has the same effects and
+	// price. If one is refused, nothing is written, and the call fails with that error.
+	//
+	// It is for back ends: a send needs append, and with an expectation also read. The action member does not stand in for these.
+	// A change of members needs the actions of SetMembers.
+	CommitWithConversations(context.Context, *CommitRequest) (*CommitResponse, error)
 	// Progress reports the progress of a large Commit on this node. A Commit is large if it exceeds 4 MiB, or if it spans
 	// several ranges and exceeds about 1 MiB or 2,048 keys. Call it on the connection of the Commit.
 	Progress(context.Context, *ProgressRequest) (*ProgressResponse, error)
@@ -395,6 +420,9 @@ func (UnimplementedKVServer) Lock(context.Context, *LockRequest) (*LockResponse,
 }
 func (UnimplementedKVServer) Commit(context.Context, *CommitRequest) (*CommitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Commit not implemented")
+}
+func (UnimplementedKVServer) CommitWithConversations(context.Context, *CommitRequest) (*CommitResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CommitWithConversations not implemented")
 }
 func (UnimplementedKVServer) Progress(context.Context, *ProgressRequest) (*ProgressResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Progress not implemented")
@@ -654,6 +682,24 @@ func _KV_Commit_Handler(srv interface{}, ctx context.Context, dec func(interface
 	return interceptor(ctx, in, info, handler)
 }
 
+func _KV_CommitWithConversations_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CommitRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).CommitWithConversations(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_CommitWithConversations_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).CommitWithConversations(ctx, req.(*CommitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _KV_Progress_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ProgressRequest)
 	if err := dec(in); err != nil {
@@ -834,6 +880,10 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Commit",
 			Handler:    _KV_Commit_Handler,
+		},
+		{
+			MethodName: "CommitWithConversations",
+			Handler:    _KV_CommitWithConversations_Handler,
 		},
 		{
 			MethodName: "Progress",

@@ -588,8 +588,13 @@ type PrewriteRequest struct {
 	Index            bool                  `protobuf:"varint,12,opt,name=index,proto3" json:"index,omitempty"`                                              // the keys of the mutations lie in the index of conversations
 	Members          *v1.SetMembersRequest `protobuf:"bytes,13,opt,name=members,proto3" json:"members,omitempty"`                                           // with the request id; only in the part that has the stream's head
 	MemberConditions []*v1.MemberCondition `protobuf:"bytes,14,rep,name=member_conditions,json=memberConditions,proto3" json:"member_conditions,omitempty"` // with members (gate version.Users)
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The next two are for a transaction with sends or member_changes, which lie in part (gate version.Threads).
+	Entries []*v1.Mutation `protobuf:"bytes,15,rep,name=entries,proto3" json:"entries,omitempty"` // of the index, beside the mutations of plain keys
+	// If not 0, all other intents were written up to this timestamp, nothing is left to check, and the part's only conversation
+	// has the primary key. The range may then commit the transaction at once, without an intent on the head.
+	CommitAbove   uint64 `protobuf:"varint,16,opt,name=commit_above,json=commitAbove,proto3" json:"commit_above,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PrewriteRequest) Reset() {
@@ -720,6 +725,20 @@ func (x *PrewriteRequest) GetMemberConditions() []*v1.MemberCondition {
 	return nil
 }
 
+func (x *PrewriteRequest) GetEntries() []*v1.Mutation {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+func (x *PrewriteRequest) GetCommitAbove() uint64 {
+	if x != nil {
+		return x.CommitAbove
+	}
+	return 0
+}
+
 type PrewriteResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Written   uint64                 `protobuf:"varint,1,opt,name=written,proto3" json:"written,omitempty"`     // newest timestamp of the intents: the transaction commits at this timestamp or later
@@ -728,11 +747,12 @@ type PrewriteResponse struct {
 	// With aborted: a condition or the change of a number needs a value that may expire before the commit timestamp, or a
 	// transaction of one round would get edits_until.
 	Expiring  bool                 `protobuf:"varint,4,opt,name=expiring,proto3" json:"expiring,omitempty"`
-	Appended  []*v1.AppendResponse `protobuf:"bytes,5,rep,name=appended,proto3" json:"appended,omitempty"`                     // for each append of the part, without a version
+	Appended  []*v1.AppendResponse `protobuf:"bytes,5,rep,name=appended,proto3" json:"appended,omitempty"`                     // for each append and conversation of the part, without a version
 	Known     bool                 `protobuf:"varint,6,opt,name=known,proto3" json:"known,omitempty"`                          // the primary key is the head of a stream that has its records already; there are no intents
 	ExpiresMs int64                `protobuf:"varint,7,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"` // earliest expiry of the values that the part needs; 0: none expires
 	// A member that the transaction changes has a lease for edits. It must commit above this timestamp (gate version.Users).
 	EditsUntil    uint64 `protobuf:"varint,8,opt,name=edits_until,json=editsUntil,proto3" json:"edits_until,omitempty"`
+	Committed     bool   `protobuf:"varint,9,opt,name=committed,proto3" json:"committed,omitempty"` // the transaction has committed at the timestamp written (see commit_above)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -823,11 +843,19 @@ func (x *PrewriteResponse) GetEditsUntil() uint64 {
 	return 0
 }
 
+func (x *PrewriteResponse) GetCommitted() bool {
+	if x != nil {
+		return x.Committed
+	}
+	return false
+}
+
 // FindAppendsRequest asks for the sequence numbers of a committed transaction's records. It writes nothing, and fails
 // with StreamConflict if a stream does not have the records.
 type FindAppendsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Appends       []*v1.AppendRequest    `protobuf:"bytes,1,rep,name=appends,proto3" json:"appends,omitempty"` // each with the request id
+	Sends         []*v1.SendRequest      `protobuf:"bytes,2,rep,name=sends,proto3" json:"sends,omitempty"`     // likewise; their answers follow those of the appends (gate version.Threads)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -865,6 +893,13 @@ func (*FindAppendsRequest) Descriptor() ([]byte, []int) {
 func (x *FindAppendsRequest) GetAppends() []*v1.AppendRequest {
 	if x != nil {
 		return x.Appends
+	}
+	return nil
+}
+
+func (x *FindAppendsRequest) GetSends() []*v1.SendRequest {
+	if x != nil {
+		return x.Sends
 	}
 	return nil
 }
@@ -4776,7 +4811,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\bcommands\x18\x01 \x03(\v2\x1d.vipkv.node.v1.ExecuteRequestR\bcommands\"N\n" +
 	"\x12ExecuteAllResponse\x128\n" +
 	"\aanswers\x18\x01 \x03(\v2\x1e.vipkv.node.v1.ExecuteResponseR\aanswers\"\b\n" +
-	"\x06Locked\"\xe3\x03\n" +
+	"\x06Locked\"\xb4\x04\n" +
 	"\x0fPrewriteRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\x04R\x05start\x12\x18\n" +
 	"\aprimary\x18\x02 \x01(\fR\aprimary\x12\x16\n" +
@@ -4794,7 +4829,9 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x05large\x18\v \x01(\bR\x05large\x12\x14\n" +
 	"\x05index\x18\f \x01(\bR\x05index\x125\n" +
 	"\amembers\x18\r \x01(\v2\x1b.vipkv.v1.SetMembersRequestR\amembers\x12F\n" +
-	"\x11member_conditions\x18\x0e \x03(\v2\x19.vipkv.v1.MemberConditionR\x10memberConditions\"\x8c\x02\n" +
+	"\x11member_conditions\x18\x0e \x03(\v2\x19.vipkv.v1.MemberConditionR\x10memberConditions\x12,\n" +
+	"\aentries\x18\x0f \x03(\v2\x12.vipkv.v1.MutationR\aentries\x12!\n" +
+	"\fcommit_above\x18\x10 \x01(\x04R\vcommitAbove\"\xaa\x02\n" +
 	"\x10PrewriteResponse\x12\x18\n" +
 	"\awritten\x18\x01 \x01(\x04R\awritten\x12\x1c\n" +
 	"\tduplicate\x18\x02 \x01(\x04R\tduplicate\x12\x18\n" +
@@ -4805,9 +4842,11 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"expires_ms\x18\a \x01(\x03R\texpiresMs\x12\x1f\n" +
 	"\vedits_until\x18\b \x01(\x04R\n" +
-	"editsUntil\"G\n" +
+	"editsUntil\x12\x1c\n" +
+	"\tcommitted\x18\t \x01(\bR\tcommitted\"t\n" +
 	"\x12FindAppendsRequest\x121\n" +
-	"\aappends\x18\x01 \x03(\v2\x17.vipkv.v1.AppendRequestR\aappends\"K\n" +
+	"\aappends\x18\x01 \x03(\v2\x17.vipkv.v1.AppendRequestR\aappends\x12+\n" +
+	"\x05sends\x18\x02 \x03(\v2\x15.vipkv.v1.SendRequestR\x05sends\"K\n" +
 	"\x13FindAppendsResponse\x124\n" +
 	"\bappended\x18\x01 \x03(\v2\x18.vipkv.v1.AppendResponseR\bappended\"\x8f\x02\n" +
 	"\rSettleRequest\x125\n" +
@@ -5283,70 +5322,72 @@ var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(*v1.CommitRequest)(nil),           // 70: vipkv.v1.CommitRequest
 	(*v1.SetMembersRequest)(nil),       // 71: vipkv.v1.SetMembersRequest
 	(*v1.MemberCondition)(nil),         // 72: vipkv.v1.MemberCondition
-	(*v1.AppendResponse)(nil),          // 73: vipkv.v1.AppendResponse
-	(*v1.AppendRequest)(nil),           // 74: vipkv.v1.AppendRequest
-	(*v1.LockWait)(nil),                // 75: vipkv.v1.LockWait
-	(*v1.Turn)(nil),                    // 76: vipkv.v1.Turn
-	(*v1.Condition)(nil),               // 77: vipkv.v1.Condition
-	(*v1.Unchanged)(nil),               // 78: vipkv.v1.Unchanged
-	(*Epoch)(nil),                      // 79: vipkv.node.v1.Epoch
-	(Border)(0),                        // 80: vipkv.node.v1.Border
-	(*Descriptor)(nil),                 // 81: vipkv.node.v1.Descriptor
-	(*VersionRecord)(nil),              // 82: vipkv.node.v1.VersionRecord
-	(*SettingsRecord)(nil),             // 83: vipkv.node.v1.SettingsRecord
-	(*LoadReport)(nil),                 // 84: vipkv.node.v1.LoadReport
-	(*v1.Overload)(nil),                // 85: vipkv.v1.Overload
-	(*v1.WorkProgress)(nil),            // 86: vipkv.v1.WorkProgress
-	(*VersionReport)(nil),              // 87: vipkv.node.v1.VersionReport
-	(*v1.CapacityResponse)(nil),        // 88: vipkv.v1.CapacityResponse
-	(*ExclusivePool)(nil),              // 89: vipkv.node.v1.ExclusivePool
-	(*v1.Survival)(nil),                // 90: vipkv.v1.Survival
-	(v1.NodeState)(0),                  // 91: vipkv.v1.NodeState
-	(*v1.Problem)(nil),                 // 92: vipkv.v1.Problem
-	(*RaftBatch)(nil),                  // 93: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),              // 94: vipkv.node.v1.SnapshotChunk
-	(*PollRequest)(nil),                // 95: vipkv.node.v1.PollRequest
-	(*VacateRequest)(nil),              // 96: vipkv.node.v1.VacateRequest
-	(*v1.CorrectClockRequest)(nil),     // 97: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),       // 98: vipkv.v1.RemoveNodeRequest
-	(*v1.MergeRangeRequest)(nil),       // 99: vipkv.v1.MergeRangeRequest
-	(*v1.DrainNodeRequest)(nil),        // 100: vipkv.v1.DrainNodeRequest
-	(*v1.TopRangesRequest)(nil),        // 101: vipkv.v1.TopRangesRequest
-	(*v1.CapacityRequest)(nil),         // 102: vipkv.v1.CapacityRequest
-	(*PolicyRecord)(nil),               // 103: vipkv.node.v1.PolicyRecord
-	(*CheckReservationRequest)(nil),    // 104: vipkv.node.v1.CheckReservationRequest
-	(*PlacementOfRequest)(nil),         // 105: vipkv.node.v1.PlacementOfRequest
-	(*v1.DecommissionNodeRequest)(nil), // 106: vipkv.v1.DecommissionNodeRequest
-	(*v1.GetDecommissionRequest)(nil),  // 107: vipkv.v1.GetDecommissionRequest
-	(*v1.MarkNodeDeadRequest)(nil),     // 108: vipkv.v1.MarkNodeDeadRequest
-	(*v1.ListOperatorsRequest)(nil),    // 109: vipkv.v1.ListOperatorsRequest
-	(*v1.CancelOperatorRequest)(nil),   // 110: vipkv.v1.CancelOperatorRequest
-	(*v1.MoveReplicaRequest)(nil),      // 111: vipkv.v1.MoveReplicaRequest
-	(*v1.UpgradeStatusRequest)(nil),    // 112: vipkv.v1.UpgradeStatusRequest
-	(*v1.FinishUpgradeRequest)(nil),    // 113: vipkv.v1.FinishUpgradeRequest
-	(*UseReport)(nil),                  // 114: vipkv.node.v1.UseReport
-	(*UseViewRequest)(nil),             // 115: vipkv.node.v1.UseViewRequest
-	(*v1.ListSettingsRequest)(nil),     // 116: vipkv.v1.ListSettingsRequest
-	(*v1.ChangeSettingsRequest)(nil),   // 117: vipkv.v1.ChangeSettingsRequest
-	(*SnapshotResponse)(nil),           // 118: vipkv.node.v1.SnapshotResponse
-	(*PollResponse)(nil),               // 119: vipkv.node.v1.PollResponse
-	(*VacateResponse)(nil),             // 120: vipkv.node.v1.VacateResponse
-	(*v1.CorrectClockResponse)(nil),    // 121: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),      // 122: vipkv.v1.RemoveNodeResponse
-	(*v1.MergeRangeResponse)(nil),      // 123: vipkv.v1.MergeRangeResponse
-	(*v1.DrainNodeResponse)(nil),       // 124: vipkv.v1.DrainNodeResponse
-	(*v1.TopRangesResponse)(nil),       // 125: vipkv.v1.TopRangesResponse
-	(*PlacementOfResponse)(nil),        // 126: vipkv.node.v1.PlacementOfResponse
-	(*CheckReservationResponse)(nil),   // 127: vipkv.node.v1.CheckReservationResponse
-	(*v1.Decommission)(nil),            // 128: vipkv.v1.Decommission
-	(*v1.MarkNodeDeadResponse)(nil),    // 129: vipkv.v1.MarkNodeDeadResponse
-	(*v1.ListOperatorsResponse)(nil),   // 130: vipkv.v1.ListOperatorsResponse
-	(*v1.Operator)(nil),                // 131: vipkv.v1.Operator
-	(*v1.MoveReplicaResponse)(nil),     // 132: vipkv.v1.MoveReplicaResponse
-	(*v1.Upgrade)(nil),                 // 133: vipkv.v1.Upgrade
-	(*UseAnswer)(nil),                  // 134: vipkv.node.v1.UseAnswer
-	(*UseView)(nil),                    // 135: vipkv.node.v1.UseView
-	(*v1.Settings)(nil),                // 136: vipkv.v1.Settings
+	(*v1.Mutation)(nil),                // 73: vipkv.v1.Mutation
+	(*v1.AppendResponse)(nil),          // 74: vipkv.v1.AppendResponse
+	(*v1.AppendRequest)(nil),           // 75: vipkv.v1.AppendRequest
+	(*v1.SendRequest)(nil),             // 76: vipkv.v1.SendRequest
+	(*v1.LockWait)(nil),                // 77: vipkv.v1.LockWait
+	(*v1.Turn)(nil),                    // 78: vipkv.v1.Turn
+	(*v1.Condition)(nil),               // 79: vipkv.v1.Condition
+	(*v1.Unchanged)(nil),               // 80: vipkv.v1.Unchanged
+	(*Epoch)(nil),                      // 81: vipkv.node.v1.Epoch
+	(Border)(0),                        // 82: vipkv.node.v1.Border
+	(*Descriptor)(nil),                 // 83: vipkv.node.v1.Descriptor
+	(*VersionRecord)(nil),              // 84: vipkv.node.v1.VersionRecord
+	(*SettingsRecord)(nil),             // 85: vipkv.node.v1.SettingsRecord
+	(*LoadReport)(nil),                 // 86: vipkv.node.v1.LoadReport
+	(*v1.Overload)(nil),                // 87: vipkv.v1.Overload
+	(*v1.WorkProgress)(nil),            // 88: vipkv.v1.WorkProgress
+	(*VersionReport)(nil),              // 89: vipkv.node.v1.VersionReport
+	(*v1.CapacityResponse)(nil),        // 90: vipkv.v1.CapacityResponse
+	(*ExclusivePool)(nil),              // 91: vipkv.node.v1.ExclusivePool
+	(*v1.Survival)(nil),                // 92: vipkv.v1.Survival
+	(v1.NodeState)(0),                  // 93: vipkv.v1.NodeState
+	(*v1.Problem)(nil),                 // 94: vipkv.v1.Problem
+	(*RaftBatch)(nil),                  // 95: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),              // 96: vipkv.node.v1.SnapshotChunk
+	(*PollRequest)(nil),                // 97: vipkv.node.v1.PollRequest
+	(*VacateRequest)(nil),              // 98: vipkv.node.v1.VacateRequest
+	(*v1.CorrectClockRequest)(nil),     // 99: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),       // 100: vipkv.v1.RemoveNodeRequest
+	(*v1.MergeRangeRequest)(nil),       // 101: vipkv.v1.MergeRangeRequest
+	(*v1.DrainNodeRequest)(nil),        // 102: vipkv.v1.DrainNodeRequest
+	(*v1.TopRangesRequest)(nil),        // 103: vipkv.v1.TopRangesRequest
+	(*v1.CapacityRequest)(nil),         // 104: vipkv.v1.CapacityRequest
+	(*PolicyRecord)(nil),               // 105: vipkv.node.v1.PolicyRecord
+	(*CheckReservationRequest)(nil),    // 106: vipkv.node.v1.CheckReservationRequest
+	(*PlacementOfRequest)(nil),         // 107: vipkv.node.v1.PlacementOfRequest
+	(*v1.DecommissionNodeRequest)(nil), // 108: vipkv.v1.DecommissionNodeRequest
+	(*v1.GetDecommissionRequest)(nil),  // 109: vipkv.v1.GetDecommissionRequest
+	(*v1.MarkNodeDeadRequest)(nil),     // 110: vipkv.v1.MarkNodeDeadRequest
+	(*v1.ListOperatorsRequest)(nil),    // 111: vipkv.v1.ListOperatorsRequest
+	(*v1.CancelOperatorRequest)(nil),   // 112: vipkv.v1.CancelOperatorRequest
+	(*v1.MoveReplicaRequest)(nil),      // 113: vipkv.v1.MoveReplicaRequest
+	(*v1.UpgradeStatusRequest)(nil),    // 114: vipkv.v1.UpgradeStatusRequest
+	(*v1.FinishUpgradeRequest)(nil),    // 115: vipkv.v1.FinishUpgradeRequest
+	(*UseReport)(nil),                  // 116: vipkv.node.v1.UseReport
+	(*UseViewRequest)(nil),             // 117: vipkv.node.v1.UseViewRequest
+	(*v1.ListSettingsRequest)(nil),     // 118: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),   // 119: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),           // 120: vipkv.node.v1.SnapshotResponse
+	(*PollResponse)(nil),               // 121: vipkv.node.v1.PollResponse
+	(*VacateResponse)(nil),             // 122: vipkv.node.v1.VacateResponse
+	(*v1.CorrectClockResponse)(nil),    // 123: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),      // 124: vipkv.v1.RemoveNodeResponse
+	(*v1.MergeRangeResponse)(nil),      // 125: vipkv.v1.MergeRangeResponse
+	(*v1.DrainNodeResponse)(nil),       // 126: vipkv.v1.DrainNodeResponse
+	(*v1.TopRangesResponse)(nil),       // 127: vipkv.v1.TopRangesResponse
+	(*PlacementOfResponse)(nil),        // 128: vipkv.node.v1.PlacementOfResponse
+	(*CheckReservationResponse)(nil),   // 129: vipkv.node.v1.CheckReservationResponse
+	(*v1.Decommission)(nil),            // 130: vipkv.v1.Decommission
+	(*v1.MarkNodeDeadResponse)(nil),    // 131: vipkv.v1.MarkNodeDeadResponse
+	(*v1.ListOperatorsResponse)(nil),   // 132: vipkv.v1.ListOperatorsResponse
+	(*v1.Operator)(nil),                // 133: vipkv.v1.Operator
+	(*v1.MoveReplicaResponse)(nil),     // 134: vipkv.v1.MoveReplicaResponse
+	(*v1.Upgrade)(nil),                 // 135: vipkv.v1.Upgrade
+	(*UseAnswer)(nil),                  // 136: vipkv.node.v1.UseAnswer
+	(*UseView)(nil),                    // 137: vipkv.node.v1.UseView
+	(*v1.Settings)(nil),                // 138: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	5,   // 0: vipkv.node.v1.ExecuteRequest.followers:type_name -> vipkv.node.v1.NamedMessage
@@ -5356,148 +5397,150 @@ var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	70,  // 4: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
 	71,  // 5: vipkv.node.v1.PrewriteRequest.members:type_name -> vipkv.v1.SetMembersRequest
 	72,  // 6: vipkv.node.v1.PrewriteRequest.member_conditions:type_name -> vipkv.v1.MemberCondition
-	73,  // 7: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
-	74,  // 8: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
-	73,  // 9: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
-	0,   // 10: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
-	66,  // 11: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
-	75,  // 12: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
-	75,  // 13: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
-	1,   // 14: vipkv.node.v1.TurnRequest.step:type_name -> vipkv.node.v1.TurnRequest.Step
-	76,  // 15: vipkv.node.v1.TurnRequest.part:type_name -> vipkv.v1.Turn
-	77,  // 16: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
-	78,  // 17: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	79,  // 18: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
-	29,  // 19: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
-	31,  // 20: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
-	32,  // 21: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
-	33,  // 22: vipkv.node.v1.AdminRangeRequest.merge:type_name -> vipkv.node.v1.MergeStep
-	30,  // 23: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
-	80,  // 24: vipkv.node.v1.SplitStep.border:type_name -> vipkv.node.v1.Border
-	81,  // 25: vipkv.node.v1.MergeStep.right:type_name -> vipkv.node.v1.Descriptor
-	81,  // 26: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
-	67,  // 27: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
-	36,  // 28: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
-	68,  // 29: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
-	69,  // 30: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
-	35,  // 31: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	35,  // 32: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	82,  // 33: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	83,  // 34: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	81,  // 35: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
-	43,  // 36: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
-	35,  // 37: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	37,  // 38: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
-	42,  // 39: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
-	46,  // 40: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
-	84,  // 41: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
-	85,  // 42: vipkv.node.v1.HeartbeatRequest.overload:type_name -> vipkv.v1.Overload
-	45,  // 43: vipkv.node.v1.HeartbeatRequest.pace:type_name -> vipkv.node.v1.Pace
-	86,  // 44: vipkv.node.v1.HeartbeatRequest.scrub:type_name -> vipkv.v1.WorkProgress
-	87,  // 45: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
-	35,  // 46: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	46,  // 47: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
-	28,  // 48: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
-	50,  // 49: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
-	49,  // 50: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	48,  // 51: vipkv.node.v1.HeartbeatResponse.standing:type_name -> vipkv.node.v1.Standing
-	88,  // 52: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
-	89,  // 53: vipkv.node.v1.HeartbeatResponse.exclusive:type_name -> vipkv.node.v1.ExclusivePool
-	82,  // 54: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	83,  // 55: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	90,  // 56: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
-	81,  // 57: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
-	54,  // 58: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
-	35,  // 59: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	37,  // 60: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
-	35,  // 61: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
-	91,  // 62: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
-	85,  // 63: vipkv.node.v1.StoreStatus.overload:type_name -> vipkv.v1.Overload
-	86,  // 64: vipkv.node.v1.StoreStatus.scrub:type_name -> vipkv.v1.WorkProgress
-	42,  // 65: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
-	59,  // 66: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
-	60,  // 67: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	92,  // 68: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
-	49,  // 69: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	93,  // 70: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	94,  // 71: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
-	3,   // 72: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
-	6,   // 73: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
-	95,  // 74: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
-	28,  // 75: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	96,  // 76: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
-	38,  // 77: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	44,  // 78: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	39,  // 79: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
-	51,  // 80: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	53,  // 81: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	56,  // 82: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	58,  // 83: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	62,  // 84: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	97,  // 85: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	98,  // 86: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	99,  // 87: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	100, // 88: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	101, // 89: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	102, // 90: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
-	103, // 91: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
-	104, // 92: vipkv.node.v1.Placement.CheckReservation:input_type -> vipkv.node.v1.CheckReservationRequest
-	105, // 93: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
-	106, // 94: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	107, // 95: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	108, // 96: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	109, // 97: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	110, // 98: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	111, // 99: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	64,  // 100: vipkv.node.v1.Placement.ScatterRange:input_type -> vipkv.node.v1.ScatterRangeRequest
-	112, // 101: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	113, // 102: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	114, // 103: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
-	115, // 104: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
-	116, // 105: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	117, // 106: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	2,   // 107: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	118, // 108: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	4,   // 109: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	7,   // 110: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
-	119, // 111: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
-	34,  // 112: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	120, // 113: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
-	41,  // 114: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	47,  // 115: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	40,  // 116: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
-	52,  // 117: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	55,  // 118: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	57,  // 119: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	61,  // 120: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	63,  // 121: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	121, // 122: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	122, // 123: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	123, // 124: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	124, // 125: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	125, // 126: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	88,  // 127: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
-	126, // 128: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
-	127, // 129: vipkv.node.v1.Placement.CheckReservation:output_type -> vipkv.node.v1.CheckReservationResponse
-	126, // 130: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
-	128, // 131: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
-	128, // 132: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
-	129, // 133: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	130, // 134: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	131, // 135: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
-	132, // 136: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	65,  // 137: vipkv.node.v1.Placement.ScatterRange:output_type -> vipkv.node.v1.ScatterRangeResponse
-	133, // 138: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	133, // 139: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	134, // 140: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
-	135, // 141: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
-	136, // 142: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
-	136, // 143: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
-	107, // [107:144] is the sub-list for method output_type
-	70,  // [70:107] is the sub-list for method input_type
-	70,  // [70:70] is the sub-list for extension type_name
-	70,  // [70:70] is the sub-list for extension extendee
-	0,   // [0:70] is the sub-list for field type_name
+	73,  // 7: vipkv.node.v1.PrewriteRequest.entries:type_name -> vipkv.v1.Mutation
+	74,  // 8: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
+	75,  // 9: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
+	76,  // 10: vipkv.node.v1.FindAppendsRequest.sends:type_name -> vipkv.v1.SendRequest
+	74,  // 11: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
+	0,   // 12: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
+	66,  // 13: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
+	77,  // 14: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
+	77,  // 15: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
+	1,   // 16: vipkv.node.v1.TurnRequest.step:type_name -> vipkv.node.v1.TurnRequest.Step
+	78,  // 17: vipkv.node.v1.TurnRequest.part:type_name -> vipkv.v1.Turn
+	79,  // 18: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
+	80,  // 19: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	81,  // 20: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
+	29,  // 21: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
+	31,  // 22: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
+	32,  // 23: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
+	33,  // 24: vipkv.node.v1.AdminRangeRequest.merge:type_name -> vipkv.node.v1.MergeStep
+	30,  // 25: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
+	82,  // 26: vipkv.node.v1.SplitStep.border:type_name -> vipkv.node.v1.Border
+	83,  // 27: vipkv.node.v1.MergeStep.right:type_name -> vipkv.node.v1.Descriptor
+	83,  // 28: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
+	67,  // 29: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
+	36,  // 30: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
+	68,  // 31: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
+	69,  // 32: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
+	35,  // 33: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	35,  // 34: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	84,  // 35: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	85,  // 36: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	83,  // 37: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
+	43,  // 38: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
+	35,  // 39: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	37,  // 40: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
+	42,  // 41: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
+	46,  // 42: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
+	86,  // 43: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
+	87,  // 44: vipkv.node.v1.HeartbeatRequest.overload:type_name -> vipkv.v1.Overload
+	45,  // 45: vipkv.node.v1.HeartbeatRequest.pace:type_name -> vipkv.node.v1.Pace
+	88,  // 46: vipkv.node.v1.HeartbeatRequest.scrub:type_name -> vipkv.v1.WorkProgress
+	89,  // 47: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
+	35,  // 48: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	46,  // 49: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
+	28,  // 50: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
+	50,  // 51: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
+	49,  // 52: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	48,  // 53: vipkv.node.v1.HeartbeatResponse.standing:type_name -> vipkv.node.v1.Standing
+	90,  // 54: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
+	91,  // 55: vipkv.node.v1.HeartbeatResponse.exclusive:type_name -> vipkv.node.v1.ExclusivePool
+	84,  // 56: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	85,  // 57: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	92,  // 58: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
+	83,  // 59: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
+	54,  // 60: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
+	35,  // 61: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	37,  // 62: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
+	35,  // 63: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
+	93,  // 64: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
+	87,  // 65: vipkv.node.v1.StoreStatus.overload:type_name -> vipkv.v1.Overload
+	88,  // 66: vipkv.node.v1.StoreStatus.scrub:type_name -> vipkv.v1.WorkProgress
+	42,  // 67: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
+	59,  // 68: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
+	60,  // 69: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
+	94,  // 70: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
+	49,  // 71: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	95,  // 72: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	96,  // 73: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	3,   // 74: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
+	6,   // 75: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
+	97,  // 76: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
+	28,  // 77: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
+	98,  // 78: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
+	38,  // 79: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
+	44,  // 80: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	39,  // 81: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
+	51,  // 82: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	53,  // 83: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	56,  // 84: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	58,  // 85: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	62,  // 86: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	99,  // 87: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	100, // 88: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	101, // 89: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	102, // 90: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	103, // 91: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	104, // 92: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
+	105, // 93: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
+	106, // 94: vipkv.node.v1.Placement.CheckReservation:input_type -> vipkv.node.v1.CheckReservationRequest
+	107, // 95: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
+	108, // 96: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	109, // 97: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	110, // 98: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	111, // 99: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	112, // 100: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	113, // 101: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	64,  // 102: vipkv.node.v1.Placement.ScatterRange:input_type -> vipkv.node.v1.ScatterRangeRequest
+	114, // 103: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	115, // 104: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	116, // 105: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
+	117, // 106: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
+	118, // 107: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	119, // 108: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	2,   // 109: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	120, // 110: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	4,   // 111: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	7,   // 112: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
+	121, // 113: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
+	34,  // 114: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	122, // 115: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
+	41,  // 116: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	47,  // 117: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	40,  // 118: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
+	52,  // 119: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	55,  // 120: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	57,  // 121: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	61,  // 122: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	63,  // 123: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	123, // 124: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	124, // 125: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	125, // 126: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	126, // 127: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	127, // 128: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	90,  // 129: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
+	128, // 130: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
+	129, // 131: vipkv.node.v1.Placement.CheckReservation:output_type -> vipkv.node.v1.CheckReservationResponse
+	128, // 132: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
+	130, // 133: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
+	130, // 134: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
+	131, // 135: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	132, // 136: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	133, // 137: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
+	134, // 138: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	65,  // 139: vipkv.node.v1.Placement.ScatterRange:output_type -> vipkv.node.v1.ScatterRangeResponse
+	135, // 140: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	135, // 141: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	136, // 142: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
+	137, // 143: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
+	138, // 144: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	138, // 145: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	109, // [109:146] is the sub-list for method output_type
+	72,  // [72:109] is the sub-list for method input_type
+	72,  // [72:72] is the sub-list for extension type_name
+	72,  // [72:72] is the sub-list for extension extendee
+	0,   // [0:72] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_node_proto_init() }
