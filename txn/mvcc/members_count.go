@@ -70,18 +70,59 @@ func (e *eval) writeJoinedCount(c joinedCount, places int) error {
 	return nil
 }
 
-// adjustJoined adds to the count of the list of joined streams that contains key, if there are such a list and a count. A
-// command may call it once for each list, and needs latchJoinedLists.
+// joinedChanges has the counts that an evaluation has changed. A transaction may change several keys of one list, and an
+// evaluation does not see its own writes. So each count is read once, and written at the end (writeJoinedCounts).
+type joinedChanges struct {
+	byList  map[string]*joinedChange
+	inOrder []*joinedChange
+}
+
+type joinedChange struct {
+	joinedCount      // places includes the changes, if known is true
+	known       bool // the list has a stored count, or was counted
+	long        bool // the list gets a stored count
+}
+
+// changeJoined returns the count of a list, which the caller changes. The command needs latchJoinedLists.
+func (e *eval) changeJoined(list span) (*joinedChange, error) {
+	if c := e.joined.byList[string(list.lo)]; c != nil {
+		return c, nil
+	}
+	stored, err := e.readJoinedCount(list)
+	if err != nil {
+		return nil, err
+	}
+	if e.joined.byList == nil {
+		e.joined.byList = map[string]*joinedChange{}
+	}
+	c := &joinedChange{joinedCount: stored, known: stored.row.ts != 0, long: stored.row.ts != 0}
+	e.joined.byList[string(list.lo)], e.joined.inOrder = c, append(e.joined.inOrder, c)
+	return c, nil
+}
+
+func (e *eval) writeJoinedCounts() error {
+	for _, c := range e.joined.inOrder {
+		if !c.long {
+			continue
+		}
+		if err := e.writeJoinedCount(c.joinedCount, c.places); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// adjustJoined adds to the count of the list of joined streams that contains key, if there are such a list and a count.
 func (e *eval) adjustJoined(key []byte, by int) error {
 	list, ok := joinedSpan(key)
 	if !ok || by == 0 {
 		return nil
 	}
-	c, err := e.readJoinedCount(list)
-	if err != nil || c.row.ts == 0 {
-		return err
+	c, err := e.changeJoined(list)
+	if err == nil {
+		c.places += by
 	}
-	return e.writeJoinedCount(c, c.places+by)
+	return err
 }
 
 // takePlace accounts for a key of the index that has no entry, and gets the intent of one. It fails if the key belongs to
@@ -91,19 +132,20 @@ func (e *eval) takePlace(key []byte) error {
 	if !ok {
 		return nil
 	}
-	c, err := e.readJoinedCount(list)
-	visited := 0
-	if err == nil && c.row.ts == 0 {
-		c.places, visited, err = e.countPlaces(list)
-	}
-	switch {
-	case err != nil:
+	c, err := e.changeJoined(list)
+	if err != nil {
 		return err
-	case c.places >= MaxConversations:
+	}
+	if !c.known {
+		places, visited, err := e.countPlaces(list)
+		if err != nil {
+			return err
+		}
+		c.places, c.known, c.long = places, true, e.Users && (visited >= countedKeysMin || fault.Buggify("count-short-list"))
+	}
+	if c.places++; c.places > MaxConversations {
 		user, _, _ := parseIndexKey(key)
-		return rpcerr.TooLarge(fmt.Sprintf("number of conversations of the user %q", user), c.places+1, MaxConversations)
-	case c.row.ts != 0, e.Users && (visited >= countedKeysMin || fault.Buggify("count-short-list")):
-		return e.writeJoinedCount(c, c.places+1)
+		return rpcerr.TooLarge(fmt.Sprintf("number of conversations of the user %q", user), c.places, MaxConversations)
 	}
 	return nil
 }
