@@ -62,15 +62,19 @@ func (c *checker) conversationRequest(request any) {
 			c.actOnlyFor(record.GetSender())
 		}
 	case *vipkvpb.MembersRequest:
-		c.conversation(r.User, r.Stream, read)
+		if c.conversation(r.User, r.Stream, read); r.States && c.user != "" {
+			c.refuse("list the members' private states with a user's token; only a back end may")
+		}
 	case *vipkvpb.HistoryRequest:
 		c.conversation(r.User, r.Stream, read)
 	case *vipkvpb.SendRequest:
 		c.conversation(r.User, r.Stream, appendTo)
 	case *vipkvpb.MarkReadRequest:
-		if c.conversation(r.User, r.Stream, read); !c.asMember(read, r.Stream) {
-			c.stream(appendTo, r.Stream)
-		}
+		c.readerWrites(r.User, r.Stream)
+	case *vipkvpb.MarkThreadReadRequest:
+		c.readerWrites(r.User, r.Stream)
+	case *vipkvpb.SetStateRequest:
+		c.readerWrites(r.User, r.Stream)
 	case *vipkvpb.AmendRequest:
 		if c.conversation(r.User, r.Stream, amend); !r.Redact || len(r.ExpectEpoch) > 0 { // it has a condition
 			c.conversation(r.User, r.Stream, read)
@@ -87,6 +91,13 @@ func (c *checker) conversationRequest(request any) {
 		c.erase(r.User)
 	default:
 		c.refuse("make this call, which needs a credential without a role")
+	}
+}
+
+// readerWrites checks a write to a user's cursor or private state, which a member may make wherever it may read.
+func (c *checker) readerWrites(user string, name []byte) {
+	if c.conversation(user, name, read); !c.asMember(read, name) {
+		c.stream(appendTo, name)
 	}
 }
 

@@ -40,6 +40,10 @@ func ProvesNoEffect(err error, request any) bool {
 	case *vipkvpb.AnnotateRequest: // a record that is full now may have room later
 		_, full := errors.AsType[*TooLargeError](err)
 		return !full && isPermanentRefusal(err, func(uint32) bool { return r.GetIfVersion() != 0 })
+	case *vipkvpb.SetStateRequest: // a full conversation may have room later, and a range may come to lie within the stream
+		_, full := errors.AsType[*TooLargeError](err)
+		_, early := errors.AsType[*StreamConflictError](err)
+		return !full && !early && isPermanentRefusal(err, func(uint32) bool { return r.GetIfVersion() != 0 })
 	case *vipkvpb.CommitRequest:
 		var conflict *StreamConflictError
 		if errors.As(err, &conflict) {

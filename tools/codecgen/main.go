@@ -29,7 +29,7 @@ func hot() []protoreflect.FullName {
 		"Member", "SendRequest", "SendOptions", "SendResponse", "HistoryRequest", "HistoryResponse", "InboxRequest", "InboxResponse", "Conversation",
 		"SubscribeResponse", "WatchEvent", "Change", "Badge", "HistoryFilter", "Thread",
 		"Annotation", "AnnotationSet", "AnnotationChange", "AnnotateRequest", "AnnotateResponse",
-		"LoadRequest", "LoadedStream", "Item",
+		"LoadRequest", "LoadedStream", "Item", "MemberState", "SeqRange", "Notice",
 	), names("vipkv.node.v1",
 		"ExecuteRequest", "ExecuteResponse", "NamedMessage", "ExecuteAllRequest", "ExecuteAllResponse", "InboxPartResponse", "InboxEntry",
 		"InboxPartRequest", "IndexRequest", "IndexResponse", "IndexEntry", "LedInboxRequest", "LedInbox",

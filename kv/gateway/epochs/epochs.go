@@ -48,6 +48,10 @@ func Request(b branch.Branch, request any, doubts func(*vipkvpb.RequestId) bool)
 		r.ExpectEpoch = b.Epoch(r.ExpectEpoch)
 	case *vipkvpb.AmendRequest:
 		r.ExpectEpoch = b.Epoch(r.ExpectEpoch)
+	case *vipkvpb.SetStateRequest:
+		r.ExpectEpoch = b.Epoch(r.ExpectEpoch)
+	case *vipkvpb.MarkThreadReadRequest:
+		r.ExpectEpoch = b.Epoch(r.ExpectEpoch)
 	case *vipkvpb.AnnotateRequest:
 		r.ExpectEpoch = b.Epoch(r.ExpectEpoch)
 	}

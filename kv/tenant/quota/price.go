@@ -137,6 +137,8 @@ func priceOf(request any) (p price) {
 		if p.units, p.addsData = writeUnits(nil, r.Value), len(r.Value) > 0 || r.Imported; r.Imported {
 			p.units += 2 // the user's entry in the index is written twice
 		}
+	case *vipkvpb.SetStateRequest: // the state, and the row that recognises a retry
+		p.units, p.addsData = 2, len(r.Data) > 0 || len(r.Hide) > 0
 	case *vipkvpb.EraseUserRequest, *vipkvpb.EraseUserBeforeRequest:
 		p.units = eraseUnits
 	case *vipkvpb.ScanRequest, *vipkvpb.ReadRequest, *vipkvpb.ListRequest, *vipkvpb.ChangesRequest,
@@ -177,16 +179,17 @@ func surchargeOf(request, answer any) (units int64) {
 	case *vipkvpb.ReadResponse:
 		pageBytes = recordBytes(a, codec.EncodedRecords(a))
 	case *vipkvpb.HistoryResponse:
-		pageBytes = recordBytes(a, codec.EncodedRecords(a)) + len(a.GetBadge().GetPreview().GetBody())
+		pageBytes = recordBytes(a, codec.EncodedRecords(a)) + len(a.GetBadge().GetPreview().GetBody()) + a.GetMember().GetState().SizeVT()
 		units = int64(a.GetScanned() / scannedPerUnit)
 	case *vipkvpb.MembersResponse:
 		for _, m := range a.GetMembers() {
-			pageBytes += itemBytes + len(m.User) + len(m.Data)
+			pageBytes += itemBytes + len(m.User) + len(m.Data) + m.State.SizeVT()
 		}
 	case *vipkvpb.InboxResponse:
 		units = int64((a.GetTotal()-a.GetCached())/inboxUnitConversations + a.GetScanned()/scannedPerUnit)
 		for _, c := range a.GetConversations() {
 			pageBytes += itemBytes + len(c.Stream) + len(c.LastRecord.GetBody()) + len(c.Badge.GetPreview().GetBody()) + c.Annotation.SizeVT()
+			pageBytes += c.Member.GetState().SizeVT()
 		}
 	case *vipkvpb.EraseUserResponse:
 		return int64(a.GetRecords()) + int64(a.GetConversations())

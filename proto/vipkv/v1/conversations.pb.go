@@ -33,8 +33,11 @@ type Member struct {
 	Data     []byte `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`                          // for the application, such as a role or a nickname; at most 256 bytes; all members can read it
 	// Set by the store: the read cursor, which is the number of the last record that the member has read. It starts at 0,
 	// also for a user who was a member before.
-	ReadSeq       uint64 `protobuf:"varint,5,opt,name=read_seq,json=readSeq,proto3" json:"read_seq,omitempty"`
-	Version       uint64 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"` // set by the store: the commit timestamp of the last SetMembers that has set this member
+	ReadSeq uint64 `protobuf:"varint,5,opt,name=read_seq,json=readSeq,proto3" json:"read_seq,omitempty"`
+	Version uint64 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"` // set by the store: the commit timestamp of the last SetMembers that has set this member
+	// Set by Inbox and History for their own user, and by Members with states. It is absent until the member's first SetState or
+	// notice. No watch has it, and SetMembers ignores it.
+	State         *MemberState `protobuf:"bytes,7,opt,name=state,proto3" json:"state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -109,6 +112,13 @@ func (x *Member) GetVersion() uint64 {
 		return x.Version
 	}
 	return 0
+}
+
+func (x *Member) GetState() *MemberState {
+	if x != nil {
+		return x.State
+	}
+	return nil
 }
 
 type SetMembersRequest struct {
@@ -386,9 +396,10 @@ func (x *SetMembersResponse) GetSeq() uint64 {
 type MembersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
-	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`    // if set, this user must be a member; otherwise a stream that does not exist has no members
-	After         string                 `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`  // next_after of the previous page; empty: from the first
-	Limit         uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"` // 0: 100; at most 1,000
+	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`      // if set, this user must be a member; otherwise a stream that does not exist has no members
+	After         string                 `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`    // next_after of the previous page; empty: from the first
+	Limit         uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`   // 0: 100; at most 1,000
+	States        bool                   `protobuf:"varint,5,opt,name=states,proto3" json:"states,omitempty"` // fill Member.state, for example to leave muted members out of a push; denied to a user's token
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -449,6 +460,13 @@ func (x *MembersRequest) GetLimit() uint32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *MembersRequest) GetStates() bool {
+	if x != nil {
+		return x.States
+	}
+	return false
 }
 
 type MembersResponse struct {
@@ -633,7 +651,10 @@ type SendOptions struct {
 	ExpectEpoch   []byte  `protobuf:"bytes,5,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"`                // the epoch of expect_last_seq and of a thread's root; empty: no condition
 	// At most 50 different users, whose inboxes then count the record as a mention. The sender, and users who are no members, are
 	// skipped.
-	Notify        []string `protobuf:"bytes,6,rep,name=notify,proto3" json:"notify,omitempty"`
+	Notify []string `protobuf:"bytes,6,rep,name=notify,proto3" json:"notify,omitempty"`
+	// Like notify, for at most 50 users who follow the record's thread, such as those who have written in it. Their inboxes count
+	// the record as a reply, unless it also mentions them. It needs the label of a thread. See MemberState.notices.
+	Followers     []string `protobuf:"bytes,7,rep,name=followers,proto3" json:"followers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -706,6 +727,13 @@ func (x *SendOptions) GetExpectEpoch() []byte {
 func (x *SendOptions) GetNotify() []string {
 	if x != nil {
 		return x.Notify
+	}
+	return nil
+}
+
+func (x *SendOptions) GetFollowers() []string {
+	if x != nil {
+		return x.Followers
 	}
 	return nil
 }
@@ -1226,7 +1254,7 @@ type HistoryResponse struct {
 	Records []*Record              `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	Head    *HeadResponse          `protobuf:"bytes,2,opt,name=head,proto3" json:"head,omitempty"`
 	Member  *Member                `protobuf:"bytes,3,opt,name=member,proto3" json:"member,omitempty"`
-	// There may be more records. With changed_after or a filter, such a page may be short or empty.
+	// There may be more records. With changed_after, a filter or hidden records, such a page may be short or empty.
 	More            bool        `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`
 	ResumeSeq       uint64      `protobuf:"varint,5,opt,name=resume_seq,json=resumeSeq,proto3" json:"resume_seq,omitempty"`                   // with more: the after_seq of the next page, or with reverse its before_seq
 	Annotation      *Annotation `protobuf:"bytes,6,opt,name=annotation,proto3" json:"annotation,omitempty"`                                   // with annotations: that of the conversation, changed or not; absent if it has none
@@ -1663,7 +1691,7 @@ type InboxRequest struct {
 	Page        []byte                 `protobuf:"bytes,5,opt,name=page,proto3" json:"page,omitempty"`                                   // next_page of the previous answer to the same request; empty: the first page
 	Sync        bool                   `protobuf:"varint,6,opt,name=sync,proto3" json:"sync,omitempty"`                                  // return a token and at; since implies it
 	// A token. Only conversations that have changed after it are returned: by a new, replaced or redacted record, a
-	// truncation, an annotation, a change of any member, or this user's read cursor. So are those from which the user was removed. A
+	// truncation, an annotation, a change of any member, or this user's read cursor or state. So are those from which the user was removed. A
 	// conversation may be returned again without a change, and all are if the caller's role lets it read other streams than
 	// before. A device that then has more conversations than total must list the inbox, and drop those that are missing.
 	//
@@ -1797,8 +1825,10 @@ type InboxResponse struct {
 	Cached          uint32 `protobuf:"varint,8,opt,name=cached,proto3" json:"cached,omitempty"`
 	WithAnnotations bool   `protobuf:"varint,9,opt,name=with_annotations,json=withAnnotations,proto3" json:"with_annotations,omitempty"` // as in HistoryResponse
 	WithBadges      bool   `protobuf:"varint,10,opt,name=with_badges,json=withBadges,proto3" json:"with_badges,omitempty"`               // confirms the option badges, which older releases ignore
-	TotalBadge      uint32 `protobuf:"varint,11,opt,name=total_badge,json=totalBadge,proto3" json:"total_badge,omitempty"`               // with badges: like total_unread, the sum of all Badge.count
+	TotalBadge      uint32 `protobuf:"varint,11,opt,name=total_badge,json=totalBadge,proto3" json:"total_badge,omitempty"`               // with badges: like total_unread, the sum of Badge.count, without muted conversations
 	Scanned         uint32 `protobuf:"varint,12,opt,name=scanned,proto3" json:"scanned,omitempty"`                                       // the stored versions that were read for badges, plus their size in KiB; 100 cost a unit
+	TotalMentions   uint32 `protobuf:"varint,13,opt,name=total_mentions,json=totalMentions,proto3" json:"total_mentions,omitempty"`      // with badges: the sums of Badge.mentions and Badge.replies, with muted conversations
+	TotalReplies    uint32 `protobuf:"varint,14,opt,name=total_replies,json=totalReplies,proto3" json:"total_replies,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1917,6 +1947,20 @@ func (x *InboxResponse) GetScanned() uint32 {
 	return 0
 }
 
+func (x *InboxResponse) GetTotalMentions() uint32 {
+	if x != nil {
+		return x.TotalMentions
+	}
+	return 0
+}
+
+func (x *InboxResponse) GetTotalReplies() uint32 {
+	if x != nil {
+		return x.TotalReplies
+	}
+	return 0
+}
+
 // Conversation is an entry of an inbox.
 type Conversation struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1927,10 +1971,11 @@ type Conversation struct {
 	// The number of records after the read cursor that the member may see: last_seq - max(read_seq, first_seq - 1,
 	// floor_seq - 1). Redacted records count too.
 	Unread     uint64      `protobuf:"varint,5,opt,name=unread,proto3" json:"unread,omitempty"`
-	LastRecord *Record     `protobuf:"bytes,6,opt,name=last_record,json=lastRecord,proto3" json:"last_record,omitempty"` // with last_records; absent if the member may see no record
+	LastRecord *Record     `protobuf:"bytes,6,opt,name=last_record,json=lastRecord,proto3" json:"last_record,omitempty"` // with last_records; absent if the member may see no record, or has hidden the last one
 	Annotation *Annotation `protobuf:"bytes,7,opt,name=annotation,proto3" json:"annotation,omitempty"`                   // with annotations: that of the conversation; absent if it has none
 	Badge      *Badge      `protobuf:"bytes,8,opt,name=badge,proto3" json:"badge,omitempty"`                             // with badges
-	// The last record or an unread one may be redacted. Otherwise the badge follows from unread and last_record.
+	// The last record or an unread one may be redacted, quiet or hidden, or the conversation is marked as unread. Otherwise the
+	// badge's count and preview follow from unread and last_record.
 	MaybeRedacted bool `protobuf:"varint,9,opt,name=maybe_redacted,json=maybeRedacted,proto3" json:"maybe_redacted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2029,8 +2074,9 @@ func (x *Conversation) GetMaybeRedacted() bool {
 	return false
 }
 
-// Badge is what a list of chats shows of a conversation. It leaves out the records that were recalled, redacted or erased. It
-// covers the newest 10,000 unread records, and for the preview the 1,000 before these.
+// Badge is what a list of chats shows of a conversation. It leaves out the records that are quiet or hidden, or were
+// recalled, redacted or erased. Records are unread after the read cursor, and from MemberState.unread_from on. It covers the
+// newest 10,000 unread records, and for the preview the 1,000 before these.
 type Badge struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Count   uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`    // of the unread records that can be read; it stops at 100
@@ -2038,6 +2084,8 @@ type Badge struct {
 	// The numbers of the counted records, the newest first, with which a device keeps the count up to date. If it is empty, they
 	// are the last count numbers of the conversation.
 	Seqs          []uint64 `protobuf:"varint,3,rep,packed,name=seqs,proto3" json:"seqs,omitempty"`
+	Mentions      uint32   `protobuf:"varint,4,opt,name=mentions,proto3" json:"mentions,omitempty"` // the number of MemberState.notices with mention
+	Replies       uint32   `protobuf:"varint,5,opt,name=replies,proto3" json:"replies,omitempty"`   // the number of the other notices
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2091,6 +2139,20 @@ func (x *Badge) GetSeqs() []uint64 {
 		return x.Seqs
 	}
 	return nil
+}
+
+func (x *Badge) GetMentions() uint32 {
+	if x != nil {
+		return x.Mentions
+	}
+	return 0
+}
+
+func (x *Badge) GetReplies() uint32 {
+	if x != nil {
+		return x.Replies
+	}
+	return 0
 }
 
 type EraseUserRequest struct {
@@ -2357,14 +2419,15 @@ var File_vipkv_v1_conversations_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\n" +
-	"\x1cvipkv/v1/conversations.proto\x12\bvipkv.v1\x1a\x16vipkv/v1/request.proto\x1a\x16vipkv/v1/streams.proto\"\x9f\x01\n" +
+	"\x1cvipkv/v1/conversations.proto\x12\bvipkv.v1\x1a\x1bvipkv/v1/member_state.proto\x1a\x16vipkv/v1/request.proto\x1a\x16vipkv/v1/streams.proto\"\xcc\x01\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1b\n" +
 	"\tfirst_seq\x18\x02 \x01(\x04R\bfirstSeq\x12\x1b\n" +
 	"\tread_only\x18\x03 \x01(\bR\breadOnly\x12\x12\n" +
 	"\x04data\x18\x04 \x01(\fR\x04data\x12\x19\n" +
 	"\bread_seq\x18\x05 \x01(\x04R\areadSeq\x12\x18\n" +
-	"\aversion\x18\x06 \x01(\x04R\aversion\"\xa9\x02\n" +
+	"\aversion\x18\x06 \x01(\x04R\aversion\x12+\n" +
+	"\x05state\x18\a \x01(\v2\x15.vipkv.v1.MemberStateR\x05state\"\xa9\x02\n" +
 	"\x11SetMembersRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\"\n" +
 	"\x03set\x18\x02 \x03(\v2\x10.vipkv.v1.MemberR\x03set\x12\x16\n" +
@@ -2388,12 +2451,13 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x12SetMembersResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1c\n" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x12\x10\n" +
-	"\x03seq\x18\x03 \x01(\x04R\x03seq\"h\n" +
+	"\x03seq\x18\x03 \x01(\x04R\x03seq\"\x80\x01\n" +
 	"\x0eMembersRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x04 \x01(\rR\x05limit\"\x88\x01\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\x12\x16\n" +
+	"\x06states\x18\x05 \x01(\bR\x06states\"\x88\x01\n" +
 	"\x0fMembersResponse\x12*\n" +
 	"\amembers\x18\x01 \x03(\v2\x10.vipkv.v1.MemberR\amembers\x12*\n" +
 	"\x04head\x18\x02 \x01(\v2\x16.vipkv.v1.HeadResponseR\x04head\x12\x1d\n" +
@@ -2410,7 +2474,7 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"rememberMs\x122\n" +
 	"\n" +
 	"request_id\x18\a \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\x12/\n" +
-	"\aoptions\x18\b \x01(\v2\x15.vipkv.v1.SendOptionsR\aoptions\"\xd8\x01\n" +
+	"\aoptions\x18\b \x01(\v2\x15.vipkv.v1.SendOptionsR\aoptions\"\xf6\x01\n" +
 	"\vSendOptions\x12\x16\n" +
 	"\x06labels\x18\x01 \x03(\tR\x06labels\x12\x14\n" +
 	"\x05quiet\x18\x02 \x01(\bR\x05quiet\x12\x1f\n" +
@@ -2418,7 +2482,8 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"keepCursor\x12+\n" +
 	"\x0fexpect_last_seq\x18\x04 \x01(\x04H\x00R\rexpectLastSeq\x88\x01\x01\x12!\n" +
 	"\fexpect_epoch\x18\x05 \x01(\fR\vexpectEpoch\x12\x16\n" +
-	"\x06notify\x18\x06 \x03(\tR\x06notifyB\x12\n" +
+	"\x06notify\x18\x06 \x03(\tR\x06notify\x12\x1c\n" +
+	"\tfollowers\x18\a \x03(\tR\tfollowersB\x12\n" +
 	"\x10_expect_last_seq\"n\n" +
 	"\fSendResponse\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x14\n" +
@@ -2521,7 +2586,7 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\await_ms\x18\b \x01(\rR\x06waitMs\x12 \n" +
 	"\vannotations\x18\t \x01(\bR\vannotations\x12\x16\n" +
 	"\x06badges\x18\n" +
-	" \x01(\bR\x06badges\"\x83\x03\n" +
+	" \x01(\bR\x06badges\"\xcf\x03\n" +
 	"\rInboxResponse\x12<\n" +
 	"\rconversations\x18\x01 \x03(\v2\x16.vipkv.v1.ConversationR\rconversations\x12\x1b\n" +
 	"\tnext_page\x18\x02 \x01(\fR\bnextPage\x12!\n" +
@@ -2537,7 +2602,9 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"withBadges\x12\x1f\n" +
 	"\vtotal_badge\x18\v \x01(\rR\n" +
 	"totalBadge\x12\x18\n" +
-	"\ascanned\x18\f \x01(\rR\ascanned\"\xdf\x02\n" +
+	"\ascanned\x18\f \x01(\rR\ascanned\x12%\n" +
+	"\x0etotal_mentions\x18\r \x01(\rR\rtotalMentions\x12#\n" +
+	"\rtotal_replies\x18\x0e \x01(\rR\ftotalReplies\"\xdf\x02\n" +
 	"\fConversation\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04left\x18\x02 \x01(\bR\x04left\x12*\n" +
@@ -2550,11 +2617,13 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"annotation\x18\a \x01(\v2\x14.vipkv.v1.AnnotationR\n" +
 	"annotation\x12%\n" +
 	"\x05badge\x18\b \x01(\v2\x0f.vipkv.v1.BadgeR\x05badge\x12%\n" +
-	"\x0emaybe_redacted\x18\t \x01(\bR\rmaybeRedacted\"]\n" +
+	"\x0emaybe_redacted\x18\t \x01(\bR\rmaybeRedacted\"\x93\x01\n" +
 	"\x05Badge\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12*\n" +
 	"\apreview\x18\x02 \x01(\v2\x10.vipkv.v1.RecordR\apreview\x12\x12\n" +
-	"\x04seqs\x18\x03 \x03(\x04R\x04seqs\"I\n" +
+	"\x04seqs\x18\x03 \x03(\x04R\x04seqs\x12\x1a\n" +
+	"\bmentions\x18\x04 \x01(\rR\bmentions\x12\x18\n" +
+	"\areplies\x18\x05 \x01(\rR\areplies\"I\n" +
 	"\x10EraseUserRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12!\n" +
 	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\"\xa2\x01\n" +
@@ -2573,7 +2642,7 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x06spared\x18\x05 \x01(\bR\x06spared\x12\x1a\n" +
 	"\bposition\x18\x06 \x01(\tR\bposition\"@\n" +
 	"\rImportRequest\x12/\n" +
-	"\x06append\x18\x01 \x01(\v2\x17.vipkv.v1.AppendRequestR\x06append2\xc3\a\n" +
+	"\x06append\x18\x01 \x01(\v2\x17.vipkv.v1.AppendRequestR\x06append2\xdb\b\n" +
 	"\rConversations\x12G\n" +
 	"\n" +
 	"SetMembers\x12\x1b.vipkv.v1.SetMembersRequest\x1a\x1c.vipkv.v1.SetMembersResponse\x12K\n" +
@@ -2581,7 +2650,9 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\aMembers\x12\x18.vipkv.v1.MembersRequest\x1a\x19.vipkv.v1.MembersResponse\"\x03\x90\x02\x01\x125\n" +
 	"\x04Send\x12\x15.vipkv.v1.SendRequest\x1a\x16.vipkv.v1.SendResponse\x12@\n" +
 	"\x0fSendWithOptions\x12\x15.vipkv.v1.SendRequest\x1a\x16.vipkv.v1.SendResponse\x12A\n" +
-	"\bMarkRead\x12\x19.vipkv.v1.MarkReadRequest\x1a\x1a.vipkv.v1.MarkReadResponse\x12C\n" +
+	"\bMarkRead\x12\x19.vipkv.v1.MarkReadRequest\x1a\x1a.vipkv.v1.MarkReadResponse\x12S\n" +
+	"\x0eMarkThreadRead\x12\x1f.vipkv.v1.MarkThreadReadRequest\x1a .vipkv.v1.MarkThreadReadResponse\x12A\n" +
+	"\bSetState\x12\x19.vipkv.v1.SetStateRequest\x1a\x1a.vipkv.v1.SetStateResponse\x12C\n" +
 	"\aHistory\x12\x18.vipkv.v1.HistoryRequest\x1a\x19.vipkv.v1.HistoryResponse\"\x03\x90\x02\x01\x128\n" +
 	"\x05Amend\x12\x16.vipkv.v1.AmendRequest\x1a\x17.vipkv.v1.AmendResponse\x12A\n" +
 	"\bAnnotate\x12\x19.vipkv.v1.AnnotateRequest\x1a\x1a.vipkv.v1.AnnotateResponse\x12=\n" +
@@ -2634,75 +2705,85 @@ var file_vipkv_v1_conversations_proto_goTypes = []any{
 	(*EraseUserBeforeRequest)(nil), // 25: vipkv.v1.EraseUserBeforeRequest
 	(*EraseUserResponse)(nil),      // 26: vipkv.v1.EraseUserResponse
 	(*ImportRequest)(nil),          // 27: vipkv.v1.ImportRequest
-	(*Record)(nil),                 // 28: vipkv.v1.Record
-	(*RequestId)(nil),              // 29: vipkv.v1.RequestId
-	(*HeadResponse)(nil),           // 30: vipkv.v1.HeadResponse
-	(*Annotation)(nil),             // 31: vipkv.v1.Annotation
-	(*AppendRequest)(nil),          // 32: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),         // 33: vipkv.v1.AppendResponse
+	(*MemberState)(nil),            // 28: vipkv.v1.MemberState
+	(*Record)(nil),                 // 29: vipkv.v1.Record
+	(*RequestId)(nil),              // 30: vipkv.v1.RequestId
+	(*HeadResponse)(nil),           // 31: vipkv.v1.HeadResponse
+	(*Annotation)(nil),             // 32: vipkv.v1.Annotation
+	(*AppendRequest)(nil),          // 33: vipkv.v1.AppendRequest
+	(*MarkThreadReadRequest)(nil),  // 34: vipkv.v1.MarkThreadReadRequest
+	(*SetStateRequest)(nil),        // 35: vipkv.v1.SetStateRequest
+	(*MarkThreadReadResponse)(nil), // 36: vipkv.v1.MarkThreadReadResponse
+	(*SetStateResponse)(nil),       // 37: vipkv.v1.SetStateResponse
+	(*AppendResponse)(nil),         // 38: vipkv.v1.AppendResponse
 }
 var file_vipkv_v1_conversations_proto_depIdxs = []int32{
-	0,  // 0: vipkv.v1.SetMembersRequest.set:type_name -> vipkv.v1.Member
-	28, // 1: vipkv.v1.SetMembersRequest.record:type_name -> vipkv.v1.Record
-	29, // 2: vipkv.v1.SetMembersRequest.request_id:type_name -> vipkv.v1.RequestId
-	1,  // 3: vipkv.v1.SetMembersIfRequest.change:type_name -> vipkv.v1.SetMembersRequest
-	3,  // 4: vipkv.v1.SetMembersIfRequest.conditions:type_name -> vipkv.v1.MemberCondition
-	29, // 5: vipkv.v1.SetMembersIfRequest.request_id:type_name -> vipkv.v1.RequestId
-	0,  // 6: vipkv.v1.MembersResponse.members:type_name -> vipkv.v1.Member
-	30, // 7: vipkv.v1.MembersResponse.head:type_name -> vipkv.v1.HeadResponse
-	29, // 8: vipkv.v1.SendRequest.request_id:type_name -> vipkv.v1.RequestId
-	8,  // 9: vipkv.v1.SendRequest.options:type_name -> vipkv.v1.SendOptions
-	29, // 10: vipkv.v1.MarkReadRequest.request_id:type_name -> vipkv.v1.RequestId
-	13, // 11: vipkv.v1.HistoryRequest.filter:type_name -> vipkv.v1.HistoryFilter
-	28, // 12: vipkv.v1.HistoryResponse.records:type_name -> vipkv.v1.Record
-	30, // 13: vipkv.v1.HistoryResponse.head:type_name -> vipkv.v1.HeadResponse
-	0,  // 14: vipkv.v1.HistoryResponse.member:type_name -> vipkv.v1.Member
-	31, // 15: vipkv.v1.HistoryResponse.annotation:type_name -> vipkv.v1.Annotation
-	23, // 16: vipkv.v1.HistoryResponse.badge:type_name -> vipkv.v1.Badge
-	14, // 17: vipkv.v1.HistoryResponse.threads:type_name -> vipkv.v1.Thread
-	29, // 18: vipkv.v1.AmendRequest.request_id:type_name -> vipkv.v1.RequestId
-	29, // 19: vipkv.v1.AnnotateRequest.request_id:type_name -> vipkv.v1.RequestId
-	22, // 20: vipkv.v1.InboxResponse.conversations:type_name -> vipkv.v1.Conversation
-	30, // 21: vipkv.v1.Conversation.head:type_name -> vipkv.v1.HeadResponse
-	0,  // 22: vipkv.v1.Conversation.member:type_name -> vipkv.v1.Member
-	28, // 23: vipkv.v1.Conversation.last_record:type_name -> vipkv.v1.Record
-	31, // 24: vipkv.v1.Conversation.annotation:type_name -> vipkv.v1.Annotation
-	23, // 25: vipkv.v1.Conversation.badge:type_name -> vipkv.v1.Badge
-	28, // 26: vipkv.v1.Badge.preview:type_name -> vipkv.v1.Record
-	32, // 27: vipkv.v1.ImportRequest.append:type_name -> vipkv.v1.AppendRequest
-	1,  // 28: vipkv.v1.Conversations.SetMembers:input_type -> vipkv.v1.SetMembersRequest
-	2,  // 29: vipkv.v1.Conversations.SetMembersIf:input_type -> vipkv.v1.SetMembersIfRequest
-	5,  // 30: vipkv.v1.Conversations.Members:input_type -> vipkv.v1.MembersRequest
-	7,  // 31: vipkv.v1.Conversations.Send:input_type -> vipkv.v1.SendRequest
-	7,  // 32: vipkv.v1.Conversations.SendWithOptions:input_type -> vipkv.v1.SendRequest
-	10, // 33: vipkv.v1.Conversations.MarkRead:input_type -> vipkv.v1.MarkReadRequest
-	12, // 34: vipkv.v1.Conversations.History:input_type -> vipkv.v1.HistoryRequest
-	16, // 35: vipkv.v1.Conversations.Amend:input_type -> vipkv.v1.AmendRequest
-	18, // 36: vipkv.v1.Conversations.Annotate:input_type -> vipkv.v1.AnnotateRequest
-	20, // 37: vipkv.v1.Conversations.Inbox:input_type -> vipkv.v1.InboxRequest
-	24, // 38: vipkv.v1.Conversations.EraseUser:input_type -> vipkv.v1.EraseUserRequest
-	25, // 39: vipkv.v1.Conversations.EraseUserBefore:input_type -> vipkv.v1.EraseUserBeforeRequest
-	27, // 40: vipkv.v1.Conversations.Import:input_type -> vipkv.v1.ImportRequest
-	27, // 41: vipkv.v1.Conversations.ImportWithLabels:input_type -> vipkv.v1.ImportRequest
-	4,  // 42: vipkv.v1.Conversations.SetMembers:output_type -> vipkv.v1.SetMembersResponse
-	4,  // 43: vipkv.v1.Conversations.SetMembersIf:output_type -> vipkv.v1.SetMembersResponse
-	6,  // 44: vipkv.v1.Conversations.Members:output_type -> vipkv.v1.MembersResponse
-	9,  // 45: vipkv.v1.Conversations.Send:output_type -> vipkv.v1.SendResponse
-	9,  // 46: vipkv.v1.Conversations.SendWithOptions:output_type -> vipkv.v1.SendResponse
-	11, // 47: vipkv.v1.Conversations.MarkRead:output_type -> vipkv.v1.MarkReadResponse
-	15, // 48: vipkv.v1.Conversations.History:output_type -> vipkv.v1.HistoryResponse
-	17, // 49: vipkv.v1.Conversations.Amend:output_type -> vipkv.v1.AmendResponse
-	19, // 50: vipkv.v1.Conversations.Annotate:output_type -> vipkv.v1.AnnotateResponse
-	21, // 51: vipkv.v1.Conversations.Inbox:output_type -> vipkv.v1.InboxResponse
-	26, // 52: vipkv.v1.Conversations.EraseUser:output_type -> vipkv.v1.EraseUserResponse
-	26, // 53: vipkv.v1.Conversations.EraseUserBefore:output_type -> vipkv.v1.EraseUserResponse
-	33, // 54: vipkv.v1.Conversations.Import:output_type -> vipkv.v1.AppendResponse
-	33, // 55: vipkv.v1.Conversations.ImportWithLabels:output_type -> vipkv.v1.AppendResponse
-	42, // [42:56] is the sub-list for method output_type
-	28, // [28:42] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	28, // 0: vipkv.v1.Member.state:type_name -> vipkv.v1.MemberState
+	0,  // 1: vipkv.v1.SetMembersRequest.set:type_name -> vipkv.v1.Member
+	29, // 2: vipkv.v1.SetMembersRequest.record:type_name -> vipkv.v1.Record
+	30, // 3: vipkv.v1.SetMembersRequest.request_id:type_name -> vipkv.v1.RequestId
+	1,  // 4: vipkv.v1.SetMembersIfRequest.change:type_name -> vipkv.v1.SetMembersRequest
+	3,  // 5: vipkv.v1.SetMembersIfRequest.conditions:type_name -> vipkv.v1.MemberCondition
+	30, // 6: vipkv.v1.SetMembersIfRequest.request_id:type_name -> vipkv.v1.RequestId
+	0,  // 7: vipkv.v1.MembersResponse.members:type_name -> vipkv.v1.Member
+	31, // 8: vipkv.v1.MembersResponse.head:type_name -> vipkv.v1.HeadResponse
+	30, // 9: vipkv.v1.SendRequest.request_id:type_name -> vipkv.v1.RequestId
+	8,  // 10: vipkv.v1.SendRequest.options:type_name -> vipkv.v1.SendOptions
+	30, // 11: vipkv.v1.MarkReadRequest.request_id:type_name -> vipkv.v1.RequestId
+	13, // 12: vipkv.v1.HistoryRequest.filter:type_name -> vipkv.v1.HistoryFilter
+	29, // 13: vipkv.v1.HistoryResponse.records:type_name -> vipkv.v1.Record
+	31, // 14: vipkv.v1.HistoryResponse.head:type_name -> vipkv.v1.HeadResponse
+	0,  // 15: vipkv.v1.HistoryResponse.member:type_name -> vipkv.v1.Member
+	32, // 16: vipkv.v1.HistoryResponse.annotation:type_name -> vipkv.v1.Annotation
+	23, // 17: vipkv.v1.HistoryResponse.badge:type_name -> vipkv.v1.Badge
+	14, // 18: vipkv.v1.HistoryResponse.threads:type_name -> vipkv.v1.Thread
+	30, // 19: vipkv.v1.AmendRequest.request_id:type_name -> vipkv.v1.RequestId
+	30, // 20: vipkv.v1.AnnotateRequest.request_id:type_name -> vipkv.v1.RequestId
+	22, // 21: vipkv.v1.InboxResponse.conversations:type_name -> vipkv.v1.Conversation
+	31, // 22: vipkv.v1.Conversation.head:type_name -> vipkv.v1.HeadResponse
+	0,  // 23: vipkv.v1.Conversation.member:type_name -> vipkv.v1.Member
+	29, // 24: vipkv.v1.Conversation.last_record:type_name -> vipkv.v1.Record
+	32, // 25: vipkv.v1.Conversation.annotation:type_name -> vipkv.v1.Annotation
+	23, // 26: vipkv.v1.Conversation.badge:type_name -> vipkv.v1.Badge
+	29, // 27: vipkv.v1.Badge.preview:type_name -> vipkv.v1.Record
+	33, // 28: vipkv.v1.ImportRequest.append:type_name -> vipkv.v1.AppendRequest
+	1,  // 29: vipkv.v1.Conversations.SetMembers:input_type -> vipkv.v1.SetMembersRequest
+	2,  // 30: vipkv.v1.Conversations.SetMembersIf:input_type -> vipkv.v1.SetMembersIfRequest
+	5,  // 31: vipkv.v1.Conversations.Members:input_type -> vipkv.v1.MembersRequest
+	7,  // 32: vipkv.v1.Conversations.Send:input_type -> vipkv.v1.SendRequest
+	7,  // 33: vipkv.v1.Conversations.SendWithOptions:input_type -> vipkv.v1.SendRequest
+	10, // 34: vipkv.v1.Conversations.MarkRead:input_type -> vipkv.v1.MarkReadRequest
+	34, // 35: vipkv.v1.Conversations.MarkThreadRead:input_type -> vipkv.v1.MarkThreadReadRequest
+	35, // 36: vipkv.v1.Conversations.SetState:input_type -> vipkv.v1.SetStateRequest
+	12, // 37: vipkv.v1.Conversations.History:input_type -> vipkv.v1.HistoryRequest
+	16, // 38: vipkv.v1.Conversations.Amend:input_type -> vipkv.v1.AmendRequest
+	18, // 39: vipkv.v1.Conversations.Annotate:input_type -> vipkv.v1.AnnotateRequest
+	20, // 40: vipkv.v1.Conversations.Inbox:input_type -> vipkv.v1.InboxRequest
+	24, // 41: vipkv.v1.Conversations.EraseUser:input_type -> vipkv.v1.EraseUserRequest
+	25, // 42: vipkv.v1.Conversations.EraseUserBefore:input_type -> vipkv.v1.EraseUserBeforeRequest
+	27, // 43: vipkv.v1.Conversations.Import:input_type -> vipkv.v1.ImportRequest
+	27, // 44: vipkv.v1.Conversations.ImportWithLabels:input_type -> vipkv.v1.ImportRequest
+	4,  // 45: vipkv.v1.Conversations.SetMembers:output_type -> vipkv.v1.SetMembersResponse
+	4,  // 46: vipkv.v1.Conversations.SetMembersIf:output_type -> vipkv.v1.SetMembersResponse
+	6,  // 47: vipkv.v1.Conversations.Members:output_type -> vipkv.v1.MembersResponse
+	9,  // 48: vipkv.v1.Conversations.Send:output_type -> vipkv.v1.SendResponse
+	9,  // 49: vipkv.v1.Conversations.SendWithOptions:output_type -> vipkv.v1.SendResponse
+	11, // 50: vipkv.v1.Conversations.MarkRead:output_type -> vipkv.v1.MarkReadResponse
+	36, // 51: vipkv.v1.Conversations.MarkThreadRead:output_type -> vipkv.v1.MarkThreadReadResponse
+	37, // 52: vipkv.v1.Conversations.SetState:output_type -> vipkv.v1.SetStateResponse
+	15, // 53: vipkv.v1.Conversations.History:output_type -> vipkv.v1.HistoryResponse
+	17, // 54: vipkv.v1.Conversations.Amend:output_type -> vipkv.v1.AmendResponse
+	19, // 55: vipkv.v1.Conversations.Annotate:output_type -> vipkv.v1.AnnotateResponse
+	21, // 56: vipkv.v1.Conversations.Inbox:output_type -> vipkv.v1.InboxResponse
+	26, // 57: vipkv.v1.Conversations.EraseUser:output_type -> vipkv.v1.EraseUserResponse
+	26, // 58: vipkv.v1.Conversations.EraseUserBefore:output_type -> vipkv.v1.EraseUserResponse
+	38, // 59: vipkv.v1.Conversations.Import:output_type -> vipkv.v1.AppendResponse
+	38, // 60: vipkv.v1.Conversations.ImportWithLabels:output_type -> vipkv.v1.AppendResponse
+	45, // [45:61] is the sub-list for method output_type
+	29, // [29:45] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_conversations_proto_init() }
@@ -2710,6 +2791,7 @@ func file_vipkv_v1_conversations_proto_init() {
 	if File_vipkv_v1_conversations_proto != nil {
 		return
 	}
+	file_vipkv_v1_member_state_proto_init()
 	file_vipkv_v1_request_proto_init()
 	file_vipkv_v1_streams_proto_init()
 	file_vipkv_v1_conversations_proto_msgTypes[1].OneofWrappers = []any{}

@@ -25,6 +25,8 @@ const (
 	Conversations_Send_FullMethodName             = "/vipkv.v1.Conversations/Send"
 	Conversations_SendWithOptions_FullMethodName  = "/vipkv.v1.Conversations/SendWithOptions"
 	Conversations_MarkRead_FullMethodName         = "/vipkv.v1.Conversations/MarkRead"
+	Conversations_MarkThreadRead_FullMethodName   = "/vipkv.v1.Conversations/MarkThreadRead"
+	Conversations_SetState_FullMethodName         = "/vipkv.v1.Conversations/SetState"
 	Conversations_History_FullMethodName          = "/vipkv.v1.Conversations/History"
 	Conversations_Amend_FullMethodName            = "/vipkv.v1.Conversations/Amend"
 	Conversations_Annotate_FullMethodName         = "/vipkv.v1.Conversations/Annotate"
@@ -72,8 +74,16 @@ type ConversationsClient interface {
 	// MarkRead raises a member's read cursor, and never lowers it. It is idempotent. It needs read and append, but a token
 	// with the action member needs only that read is not denied.
 	MarkRead(ctx context.Context, in *MarkReadRequest, opts ...grpc.CallOption) (*MarkReadResponse, error)
-	// History returns the records that a member may see: those from its first_seq and the stream's floor on. Bounds below
-	// these are no error. It needs read.
+	// MarkThreadRead ends a member's notices in a thread, up to a number. It moves no cursor. It is idempotent, and needs the
+	// same actions as MarkRead.
+	MarkThreadRead(ctx context.Context, in *MarkThreadReadRequest, opts ...grpc.CallOption) (*MarkThreadReadResponse, error)
+	// SetState changes a member's private state: it mutes the conversation, marks it as unread, hides records, or stores data
+	// such as a draft. read_only does not forbid it. It needs the same actions as MarkRead.
+	//
+	// Errors, in this order: NotMember; ConditionFailed; StreamConflict if a range begins above the last number; TooLarge.
+	SetState(ctx context.Context, in *SetStateRequest, opts ...grpc.CallOption) (*SetStateResponse, error)
+	// History returns the records that a member may see: those from its first_seq and the stream's floor on, except the ones
+	// that it has hidden (MemberState.hidden). Bounds below these are no error. It needs read.
 	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error)
 	// Amend replaces or redacts a record that the member has sent. The record keeps its number, sender and client id. It
 	// needs amend, and to replace also read.
@@ -184,6 +194,26 @@ func (c *conversationsClient) MarkRead(ctx context.Context, in *MarkReadRequest,
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(MarkReadResponse)
 	err := c.cc.Invoke(ctx, Conversations_MarkRead_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *conversationsClient) MarkThreadRead(ctx context.Context, in *MarkThreadReadRequest, opts ...grpc.CallOption) (*MarkThreadReadResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MarkThreadReadResponse)
+	err := c.cc.Invoke(ctx, Conversations_MarkThreadRead_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *conversationsClient) SetState(ctx context.Context, in *SetStateRequest, opts ...grpc.CallOption) (*SetStateResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetStateResponse)
+	err := c.cc.Invoke(ctx, Conversations_SetState_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -307,8 +337,16 @@ type ConversationsServer interface {
 	// MarkRead raises a member's read cursor, and never lowers it. It is idempotent. It needs read and append, but a token
 	// with the action member needs only that read is not denied.
 	MarkRead(context.Context, *MarkReadRequest) (*MarkReadResponse, error)
-	// History returns the records that a member may see: those from its first_seq and the stream's floor on. Bounds below
-	// these are no error. It needs read.
+	// MarkThreadRead ends a member's notices in a thread, up to a number. It moves no cursor. It is idempotent, and needs the
+	// same actions as MarkRead.
+	MarkThreadRead(context.Context, *MarkThreadReadRequest) (*MarkThreadReadResponse, error)
+	// SetState changes a member's private state: it mutes the conversation, marks it as unread, hides records, or stores data
+	// such as a draft. read_only does not forbid it. It needs the same actions as MarkRead.
+	//
+	// Errors, in this order: NotMember; ConditionFailed; StreamConflict if a range begins above the last number; TooLarge.
+	SetState(context.Context, *SetStateRequest) (*SetStateResponse, error)
+	// History returns the records that a member may see: those from its first_seq and the stream's floor on, except the ones
+	// that it has hidden (MemberState.hidden). Bounds below these are no error. It needs read.
 	History(context.Context, *HistoryRequest) (*HistoryResponse, error)
 	// Amend replaces or redacts a record that the member has sent. The record keeps its number, sender and client id. It
 	// needs amend, and to replace also read.
@@ -382,6 +420,12 @@ func (UnimplementedConversationsServer) SendWithOptions(context.Context, *SendRe
 }
 func (UnimplementedConversationsServer) MarkRead(context.Context, *MarkReadRequest) (*MarkReadResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method MarkRead not implemented")
+}
+func (UnimplementedConversationsServer) MarkThreadRead(context.Context, *MarkThreadReadRequest) (*MarkThreadReadResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method MarkThreadRead not implemented")
+}
+func (UnimplementedConversationsServer) SetState(context.Context, *SetStateRequest) (*SetStateResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetState not implemented")
 }
 func (UnimplementedConversationsServer) History(context.Context, *HistoryRequest) (*HistoryResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method History not implemented")
@@ -532,6 +576,42 @@ func _Conversations_MarkRead_Handler(srv interface{}, ctx context.Context, dec f
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ConversationsServer).MarkRead(ctx, req.(*MarkReadRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Conversations_MarkThreadRead_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MarkThreadReadRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ConversationsServer).MarkThreadRead(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Conversations_MarkThreadRead_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ConversationsServer).MarkThreadRead(ctx, req.(*MarkThreadReadRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Conversations_SetState_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetStateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ConversationsServer).SetState(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Conversations_SetState_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ConversationsServer).SetState(ctx, req.(*SetStateRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -710,6 +790,14 @@ var Conversations_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "MarkRead",
 			Handler:    _Conversations_MarkRead_Handler,
+		},
+		{
+			MethodName: "MarkThreadRead",
+			Handler:    _Conversations_MarkThreadRead_Handler,
+		},
+		{
+			MethodName: "SetState",
+			Handler:    _Conversations_SetState_Handler,
 		},
 		{
 			MethodName: "History",

@@ -49,6 +49,16 @@ func (m *Member) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.State != nil {
+		size, err := m.State.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x3a
+	}
 	if m.Version != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Version))
 		i--
@@ -211,6 +221,15 @@ func (m *SendOptions) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.Followers) > 0 {
+		for iNdEx := len(m.Followers) - 1; iNdEx >= 0; iNdEx-- {
+			i -= len(m.Followers[iNdEx])
+			copy(dAtA[i:], m.Followers[iNdEx])
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Followers[iNdEx])))
+			i--
+			dAtA[i] = 0x3a
+		}
 	}
 	if len(m.Notify) > 0 {
 		for iNdEx := len(m.Notify) - 1; iNdEx >= 0; iNdEx-- {
@@ -1004,6 +1023,16 @@ func (m *InboxResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.TotalReplies != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.TotalReplies))
+		i--
+		dAtA[i] = 0x70
+	}
+	if m.TotalMentions != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.TotalMentions))
+		i--
+		dAtA[i] = 0x68
+	}
 	if m.Scanned != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Scanned))
 		i--
@@ -1233,6 +1262,16 @@ func (m *Badge) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Replies != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Replies))
+		i--
+		dAtA[i] = 0x28
+	}
+	if m.Mentions != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Mentions))
+		i--
+		dAtA[i] = 0x20
+	}
 	if len(m.Seqs) > 0 {
 		var pksize2 int
 		for _, num := range m.Seqs {
@@ -1288,12 +1327,15 @@ func (m *Member) PlainVT() bool {
 	if m.GetVersion() >= 1<<63 {
 		return false
 	}
+	if v := m.GetState(); v != nil && !v.PlainVT() {
+		return false
+	}
 	return len(m.unknownFields) == 0
 }
 
 // If this does not compile, run make proto.
 func _(m *Member) {
-	_ = &Member{protoimpl.MessageState{}, m.User, m.FirstSeq, m.ReadOnly, m.Data, m.ReadSeq, m.Version, nil, 0}
+	_ = &Member{protoimpl.MessageState{}, m.User, m.FirstSeq, m.ReadOnly, m.Data, m.ReadSeq, m.Version, m.State, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -1345,12 +1387,17 @@ func (m *SendOptions) PlainVT() bool {
 			return false
 		}
 	}
+	for _, v := range m.GetFollowers() {
+		if !utf8.ValidString(v) {
+			return false
+		}
+	}
 	return len(m.unknownFields) == 0
 }
 
 // If this does not compile, run make proto.
 func _(m *SendOptions) {
-	_ = &SendOptions{protoimpl.MessageState{}, m.Labels, m.Quiet, m.KeepCursor, m.ExpectLastSeq, m.ExpectEpoch, m.Notify, nil, 0}
+	_ = &SendOptions{protoimpl.MessageState{}, m.Labels, m.Quiet, m.KeepCursor, m.ExpectLastSeq, m.ExpectEpoch, m.Notify, m.Followers, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -1569,7 +1616,7 @@ func (m *InboxResponse) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *InboxResponse) {
-	_ = &InboxResponse{protoimpl.MessageState{}, m.Conversations, m.NextPage, m.TotalUnread, m.Total, m.Token, m.At, m.SinceAt, m.Cached, m.WithAnnotations, m.WithBadges, m.TotalBadge, m.Scanned, nil, 0}
+	_ = &InboxResponse{protoimpl.MessageState{}, m.Conversations, m.NextPage, m.TotalUnread, m.Total, m.Token, m.At, m.SinceAt, m.Cached, m.WithAnnotations, m.WithBadges, m.TotalBadge, m.Scanned, m.TotalMentions, m.TotalReplies, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -1621,7 +1668,7 @@ func (m *Badge) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *Badge) {
-	_ = &Badge{protoimpl.MessageState{}, m.Count, m.Preview, m.Seqs, nil, 0}
+	_ = &Badge{protoimpl.MessageState{}, m.Count, m.Preview, m.Seqs, m.Mentions, m.Replies, nil, 0}
 }
 
 func (m *Member) SizeVT() (n int) {
@@ -1649,6 +1696,10 @@ func (m *Member) SizeVT() (n int) {
 	}
 	if m.Version != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Version))
+	}
+	if m.State != nil {
+		l = m.State.SizeVT()
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1721,6 +1772,12 @@ func (m *SendOptions) SizeVT() (n int) {
 	}
 	if len(m.Notify) > 0 {
 		for _, s := range m.Notify {
+			l = len(s)
+			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
+	}
+	if len(m.Followers) > 0 {
+		for _, s := range m.Followers {
 			l = len(s)
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
@@ -2058,6 +2115,12 @@ func (m *InboxResponse) SizeVT() (n int) {
 	if m.Scanned != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Scanned))
 	}
+	if m.TotalMentions != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.TotalMentions))
+	}
+	if m.TotalReplies != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.TotalReplies))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -2124,6 +2187,12 @@ func (m *Badge) SizeVT() (n int) {
 			l += protohelpers.SizeOfVarint(uint64(e))
 		}
 		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
+	}
+	if m.Mentions != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Mentions))
+	}
+	if m.Replies != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Replies))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2301,6 +2370,42 @@ func (m *Member) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 7:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field State", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if m.State == nil {
+				m.State = &MemberState{}
+			}
+			if err := m.State.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -2802,6 +2907,38 @@ func (m *SendOptions) UnmarshalVT(dAtA []byte) error {
 				return io.ErrUnexpectedEOF
 			}
 			m.Notify = append(m.Notify, string(dAtA[iNdEx:postIndex]))
+			iNdEx = postIndex
+		case 7:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Followers", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Followers = append(m.Followers, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
@@ -4992,6 +5129,44 @@ func (m *InboxResponse) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 13:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field TotalMentions", wireType)
+			}
+			m.TotalMentions = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.TotalMentions |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 14:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field TotalReplies", wireType)
+			}
+			m.TotalReplies = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.TotalReplies |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -5497,6 +5672,44 @@ func (m *Badge) UnmarshalVT(dAtA []byte) error {
 				}
 			} else {
 				return fmt.Errorf("proto: wrong wireType = %d for field Seqs", wireType)
+			}
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Mentions", wireType)
+			}
+			m.Mentions = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Mentions |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Replies", wireType)
+			}
+			m.Replies = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Replies |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
 			}
 		default:
 			iNdEx = preIndex

@@ -36,6 +36,8 @@ const (
 	ChangeKind_CHANGE_KIND_MEMBER        ChangeKind = 9  // a member was set or removed
 	ChangeKind_CHANGE_KIND_CURSOR        ChangeKind = 10 // a read cursor has advanced; of several advances, only the newest may be delivered
 	ChangeKind_CHANGE_KIND_ANNOTATION    ChangeKind = 11 // an annotation was set or deleted
+	// A member's private state has changed. The change has no content; of several, only the newest may be delivered.
+	ChangeKind_CHANGE_KIND_STATE ChangeKind = 12
 )
 
 // Enum value maps for ChangeKind.
@@ -53,6 +55,7 @@ var (
 		9:  "CHANGE_KIND_MEMBER",
 		10: "CHANGE_KIND_CURSOR",
 		11: "CHANGE_KIND_ANNOTATION",
+		12: "CHANGE_KIND_STATE",
 	}
 	ChangeKind_value = map[string]int32{
 		"CHANGE_KIND_UNSPECIFIED":   0,
@@ -67,6 +70,7 @@ var (
 		"CHANGE_KIND_MEMBER":        9,
 		"CHANGE_KIND_CURSOR":        10,
 		"CHANGE_KIND_ANNOTATION":    11,
+		"CHANGE_KIND_STATE":         12,
 	}
 )
 
@@ -169,6 +173,7 @@ type WatchTarget struct {
 	// For streams and inboxes: also deliver changes of the kind ANNOTATION. A token does not depend on this field. They follow
 	// the append of their record. The changes of one annotation arrive in order, but there is no order across annotations.
 	Annotations   bool `protobuf:"varint,8,opt,name=annotations,proto3" json:"annotations,omitempty"`
+	States        bool `protobuf:"varint,9,opt,name=states,proto3" json:"states,omitempty"` // for inboxes only: also deliver changes of the kind STATE
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -276,6 +281,13 @@ func (x *WatchTarget) GetAnnotations() bool {
 	return false
 }
 
+func (x *WatchTarget) GetStates() bool {
+	if x != nil {
+		return x.States
+	}
+	return false
+}
+
 type isWatchTarget_Kind interface {
 	isWatchTarget_Kind()
 }
@@ -308,6 +320,7 @@ type WatchTarget_Inbox struct {
 	//   - MEMBER: the user's own join, change or removal. A join precedes the record of its SetMembers, and a removed user
 	//     does not get that record
 	//   - CURSOR: the user's own read cursor, also after a Send
+	//   - STATE, with the option states: the user's own MemberState. It follows the APPEND of a record that notifies the user
 	//   - ANNOTATION, with the option annotations: of the conversation, and of the records from the member's first_seq on.
 	//     Drop one whose version is not above that of the AnnotationSet which History has returned for its record
 	//
@@ -326,6 +339,13 @@ type WatchTarget_Inbox struct {
 	//  4. token: it is your next since. Raise each changed_after to resolved, and forget the edits at or below it.
 	//  5. After the end of the call, or an error with UNAVAILABLE, RESOURCE_EXHAUSTED or Gap, start the watch again after a
 	//     random pause. Let only a few dozen users start and catch up at a time.
+	//
+	// A device never computes a MemberState. With the option states, it reads the state and the badge again (History with
+	// before_seq 1 and badge) after each of these changes, and after no other:
+	//   - STATE, if its version is above MemberState.changed
+	//   - CURSOR, if the state has unread_from, or a notice without a root at or below the new cursor
+	//   - REDACT, of a record that has a notice
+	//   - TRUNCATE, if a notice lies below the new floor
 	Inbox string `protobuf:"bytes,7,opt,name=inbox,proto3,oneof"`
 }
 
@@ -404,6 +424,7 @@ type Change struct {
 	FloorSeq  uint64  `protobuf:"varint,8,opt,name=floor_seq,json=floorSeq,proto3" json:"floor_seq,omitempty"` // TRUNCATE, DELETE_STREAM: the records with smaller numbers are gone
 	KeepMs    int64   `protobuf:"varint,9,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`       // RETAIN
 	// MEMBER: all fields but read_seq, and with keys_only no data; only user if it was removed. CURSOR: user and read_seq.
+	// STATE: user.
 	Member  *Member `protobuf:"bytes,10,opt,name=member,proto3" json:"member,omitempty"`
 	Removed bool    `protobuf:"varint,11,opt,name=removed,proto3" json:"removed,omitempty"` // MEMBER: the user is no member any more, and has no cursor
 	// MEMBER, with removed: EraseUser has erased the user from this stream. A restore to an earlier time must leave out the
@@ -1847,7 +1868,7 @@ var File_vipkv_v1_watch_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\n" +
-	"\x14vipkv/v1/watch.proto\x12\bvipkv.v1\x1a\x1cvipkv/v1/conversations.proto\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/streams.proto\"\x8e\x02\n" +
+	"\x14vipkv/v1/watch.proto\x12\bvipkv.v1\x1a\x1cvipkv/v1/conversations.proto\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/streams.proto\"\xa6\x02\n" +
 	"\vWatchTarget\x12'\n" +
 	"\x04keys\x18\x01 \x01(\v2\x11.vipkv.v1.KeySpanH\x00R\x04keys\x12\x1f\n" +
 	"\n" +
@@ -1857,7 +1878,8 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\x05inbox\x18\a \x01(\tH\x00R\x05inbox\x12\x18\n" +
 	"\amembers\x18\x05 \x01(\bR\amembers\x12\x18\n" +
 	"\acursors\x18\x06 \x01(\bR\acursors\x12 \n" +
-	"\vannotations\x18\b \x01(\bR\vannotationsB\x06\n" +
+	"\vannotations\x18\b \x01(\bR\vannotations\x12\x16\n" +
+	"\x06states\x18\t \x01(\bR\x06statesB\x06\n" +
 	"\x04kind\"1\n" +
 	"\aKeySpan\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
@@ -1981,7 +2003,7 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\n" +
 	"history_ms\x18\x02 \x01(\x03R\thistoryMs\"-\n" +
 	"\x17GetTenantHistoryRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name*\xbc\x02\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name*\xd3\x02\n" +
 	"\n" +
 	"ChangeKind\x12\x1b\n" +
 	"\x17CHANGE_KIND_UNSPECIFIED\x10\x00\x12\x13\n" +
@@ -1996,7 +2018,8 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\x12CHANGE_KIND_MEMBER\x10\t\x12\x16\n" +
 	"\x12CHANGE_KIND_CURSOR\x10\n" +
 	"\x12\x1a\n" +
-	"\x16CHANGE_KIND_ANNOTATION\x10\v*\x9b\x01\n" +
+	"\x16CHANGE_KIND_ANNOTATION\x10\v\x12\x15\n" +
+	"\x11CHANGE_KIND_STATE\x10\f*\x9b\x01\n" +
 	"\rConsumerState\x12\x1e\n" +
 	"\x1aCONSUMER_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15CONSUMER_STATE_ACTIVE\x10\x01\x12\x1a\n" +

@@ -1236,12 +1236,18 @@ func (x *BadgesResponse) GetWork() uint32 {
 
 // BadgeScan is the state of a search that goes backwards through a conversation.
 type BadgeScan struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
-	NextSeq       uint64                 `protobuf:"varint,2,opt,name=next_seq,json=nextSeq,proto3" json:"next_seq,omitempty"`    // the next record to visit; 0: the badge is complete
-	FirstSeq      uint64                 `protobuf:"varint,3,opt,name=first_seq,json=firstSeq,proto3" json:"first_seq,omitempty"` // the oldest record to visit
-	ReadSeq       uint64                 `protobuf:"varint,4,opt,name=read_seq,json=readSeq,proto3" json:"read_seq,omitempty"`    // only the records above it count
-	Badge         *v1.Badge              `protobuf:"bytes,5,opt,name=badge,proto3" json:"badge,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Stream   []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	NextSeq  uint64                 `protobuf:"varint,2,opt,name=next_seq,json=nextSeq,proto3" json:"next_seq,omitempty"`    // the next record to visit; 0: the badge is complete
+	FirstSeq uint64                 `protobuf:"varint,3,opt,name=first_seq,json=firstSeq,proto3" json:"first_seq,omitempty"` // the oldest record to visit
+	ReadSeq  uint64                 `protobuf:"varint,4,opt,name=read_seq,json=readSeq,proto3" json:"read_seq,omitempty"`    // only the records above it count
+	Badge    *v1.Badge              `protobuf:"bytes,5,opt,name=badge,proto3" json:"badge,omitempty"`
+	// The next three are behind the gate version.Threads.
+	Hidden []*v1.SeqRange `protobuf:"bytes,6,rep,name=hidden,proto3" json:"hidden,omitempty"` // as in MemberState
+	// If not empty, the scan visits only these records, which are in ascending order, and leaves the badge alone. It adds those that
+	// are redacted or gone to recalled.
+	Noticed       []uint64 `protobuf:"varint,7,rep,packed,name=noticed,proto3" json:"noticed,omitempty"`
+	Recalled      []uint64 `protobuf:"varint,8,rep,packed,name=recalled,proto3" json:"recalled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1311,11 +1317,32 @@ func (x *BadgeScan) GetBadge() *v1.Badge {
 	return nil
 }
 
+func (x *BadgeScan) GetHidden() []*v1.SeqRange {
+	if x != nil {
+		return x.Hidden
+	}
+	return nil
+}
+
+func (x *BadgeScan) GetNoticed() []uint64 {
+	if x != nil {
+		return x.Noticed
+	}
+	return nil
+}
+
+func (x *BadgeScan) GetRecalled() []uint64 {
+	if x != nil {
+		return x.Recalled
+	}
+	return nil
+}
+
 var File_vipkv_node_v1_conversations_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_conversations_proto_rawDesc = "" +
 	"\n" +
-	"!vipkv/node/v1/conversations.proto\x12\rvipkv.node.v1\x1a\x1cvipkv/v1/conversations.proto\"\xa8\x01\n" +
+	"!vipkv/node/v1/conversations.proto\x12\rvipkv.node.v1\x1a\x1cvipkv/v1/conversations.proto\x1a\x1bvipkv/v1/member_state.proto\"\xa8\x01\n" +
 	"\fIndexRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x12\n" +
 	"\x04left\x18\x02 \x01(\bR\x04left\x12\x12\n" +
@@ -1416,13 +1443,16 @@ const file_vipkv_node_v1_conversations_proto_rawDesc = "" +
 	"\rpreview_bytes\x18\x02 \x01(\rR\fpreviewBytes\"T\n" +
 	"\x0eBadgesResponse\x12.\n" +
 	"\x05scans\x18\x01 \x03(\v2\x18.vipkv.node.v1.BadgeScanR\x05scans\x12\x12\n" +
-	"\x04work\x18\x02 \x01(\rR\x04work\"\x9d\x01\n" +
+	"\x04work\x18\x02 \x01(\rR\x04work\"\xff\x01\n" +
 	"\tBadgeScan\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x19\n" +
 	"\bnext_seq\x18\x02 \x01(\x04R\anextSeq\x12\x1b\n" +
 	"\tfirst_seq\x18\x03 \x01(\x04R\bfirstSeq\x12\x19\n" +
 	"\bread_seq\x18\x04 \x01(\x04R\areadSeq\x12%\n" +
-	"\x05badge\x18\x05 \x01(\v2\x0f.vipkv.v1.BadgeR\x05badgeB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\x05badge\x18\x05 \x01(\v2\x0f.vipkv.v1.BadgeR\x05badge\x12*\n" +
+	"\x06hidden\x18\x06 \x03(\v2\x12.vipkv.v1.SeqRangeR\x06hidden\x12\x18\n" +
+	"\anoticed\x18\a \x03(\x04R\anoticed\x12\x1a\n" +
+	"\brecalled\x18\b \x03(\x04R\brecalledB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_conversations_proto_rawDescOnce sync.Once
@@ -1461,6 +1491,7 @@ var file_vipkv_node_v1_conversations_proto_goTypes = []any{
 	(*v1.AnnotateRequest)(nil),  // 20: vipkv.v1.AnnotateRequest
 	(*v1.AmendResponse)(nil),    // 21: vipkv.v1.AmendResponse
 	(*v1.Badge)(nil),            // 22: vipkv.v1.Badge
+	(*v1.SeqRange)(nil),         // 23: vipkv.v1.SeqRange
 }
 var file_vipkv_node_v1_conversations_proto_depIdxs = []int32{
 	2,  // 0: vipkv.node.v1.IndexRequest.led:type_name -> vipkv.node.v1.LedInboxRequest
@@ -1478,11 +1509,12 @@ var file_vipkv_node_v1_conversations_proto_depIdxs = []int32{
 	17, // 12: vipkv.node.v1.BadgesRequest.scans:type_name -> vipkv.node.v1.BadgeScan
 	17, // 13: vipkv.node.v1.BadgesResponse.scans:type_name -> vipkv.node.v1.BadgeScan
 	22, // 14: vipkv.node.v1.BadgeScan.badge:type_name -> vipkv.v1.Badge
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	23, // 15: vipkv.node.v1.BadgeScan.hidden:type_name -> vipkv.v1.SeqRange
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_conversations_proto_init() }

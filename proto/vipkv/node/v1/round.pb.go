@@ -60,7 +60,9 @@ type RoundRequest struct {
 	ByInterest bool `protobuf:"varint,20,opt,name=by_interest,json=byInterest,proto3" json:"by_interest,omitempty"`
 	// With backup (gate version.Readiness): the tenant may be a standby. The sender then checks the primary's safe point, and
 	// that no patch was in progress.
-	Standby       bool `protobuf:"varint,40,opt,name=standby,proto3" json:"standby,omitempty"`
+	Standby bool `protobuf:"varint,40,opt,name=standby,proto3" json:"standby,omitempty"`
+	// With cursors: also report which members' states have changed. It needs no gate, like annotations.
+	States        bool `protobuf:"varint,41,opt,name=states,proto3" json:"states,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -238,6 +240,13 @@ func (x *RoundRequest) GetByInterest() bool {
 func (x *RoundRequest) GetStandby() bool {
 	if x != nil {
 		return x.Standby
+	}
+	return false
+}
+
+func (x *RoundRequest) GetStates() bool {
+	if x != nil {
+		return x.States
 	}
 	return false
 }
@@ -636,7 +645,7 @@ var File_vipkv_node_v1_round_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_round_proto_rawDesc = "" +
 	"\n" +
-	"\x19vipkv/node/v1/round.proto\x12\rvipkv.node.v1\x1a\x15vipkv/v1/backup.proto\x1a\x14vipkv/v1/watch.proto\"\xe6\x04\n" +
+	"\x19vipkv/node/v1/round.proto\x12\rvipkv.node.v1\x1a\x15vipkv/v1/backup.proto\x1a\x14vipkv/v1/watch.proto\"\xfe\x04\n" +
 	"\fRoundRequest\x12\x18\n" +
 	"\astreams\x18\x01 \x01(\bR\astreams\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
@@ -663,7 +672,8 @@ const file_vipkv_node_v1_round_proto_rawDesc = "" +
 	"\vannotations\x18\x13 \x01(\bR\vannotations\x12\x1f\n" +
 	"\vby_interest\x18\x14 \x01(\bR\n" +
 	"byInterest\x12\x18\n" +
-	"\astandby\x18( \x01(\bR\astandby\"\xa7\x02\n" +
+	"\astandby\x18( \x01(\bR\astandby\x12\x16\n" +
+	"\x06states\x18) \x01(\bR\x06states\"\xa7\x02\n" +
 	"\rRoundResponse\x12*\n" +
 	"\achanges\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\achanges\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12\x1d\n" +
