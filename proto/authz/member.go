@@ -69,6 +69,9 @@ func (c *checker) conversationRequest(request any) {
 		c.conversation(r.User, r.Stream, read)
 	case *vipkvpb.SendRequest:
 		c.conversation(r.User, r.Stream, appendTo)
+		if o := r.Options; o != nil && (o.ExpectLastSeq != nil || len(o.ExpectEpoch) > 0) { // it has a condition
+			c.conversation(r.User, r.Stream, read)
+		}
 	case *vipkvpb.MarkReadRequest:
 		c.readerWrites(r.User, r.Stream)
 	case *vipkvpb.MarkThreadReadRequest:

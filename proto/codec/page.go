@@ -30,6 +30,8 @@ const (
 	recordTimeMs          = 9
 	recordAnnotations     = 10
 	recordErasedBefore    = 11
+	recordLabels          = 12
+	recordQuiet           = 13
 )
 
 // cutPage decodes the records at the beginning of b if m is a page, and returns the rest of b. m must be empty. If aliases is
@@ -142,6 +144,8 @@ func setNumber(r *vipkvpb.Record, field byte, n uint64) (ok bool) {
 		r.TimeMs = int64(n)
 	case recordErasedBefore:
 		r.ErasedBefore = new(n)
+	case recordQuiet:
+		r.Quiet = n != 0
 	default:
 		return false
 	}
@@ -154,6 +158,8 @@ func (d *recordDecoder) setBytes(r *vipkvpb.Record, field byte, value []byte) (o
 		r.ClientId = d.text(value)
 	case recordSender:
 		r.Sender = d.text(value)
+	case recordLabels:
+		r.Labels = append(r.Labels, d.text(value))
 	case recordBody:
 		r.Body = d.bytes(value)
 	case recordAnnotations:

@@ -33,6 +33,7 @@ func hot() []protoreflect.FullName {
 	), names("vipkv.node.v1",
 		"ExecuteRequest", "ExecuteResponse", "NamedMessage", "ExecuteAllRequest", "ExecuteAllResponse", "InboxPartResponse", "InboxEntry",
 		"InboxPartRequest", "IndexRequest", "IndexResponse", "IndexEntry", "LedInboxRequest", "LedInbox",
+		"SeqSpan", "RecordSearch", "FilterRequest", "FilterResponse", "RepliesRequest", "RepliesResponse",
 		"RaftBatch", "RaftMessage", "PollRequest", "PollResponse", "ChangePush", "BackupRows",
 	))
 }

@@ -23,6 +23,9 @@ type appender struct {
 	sender string  // the user of a Send; empty for all other commands
 	// imports is true if the records of the request have senders and times of their own. Other commands ignore these.
 	imports bool
+	// keepsCursor is true if the sender's cursor moves only when the sender has read all earlier records.
+	keepsCursor bool
+	leftCursor  bool // set by publish: the record says that its sender's cursor stays
 }
 
 // newAppender reads the head of the named stream and returns an appender for the stream.
@@ -31,6 +34,14 @@ func (e *eval) newAppender(name []byte) (*appender, error) {
 	var err error
 	a.h, err = e.readHead(a.keys)
 	return a, err
+}
+
+// marksOf returns the labels of a record of the request, and whether it is quiet. A plain append ignores both.
+func (a *appender) marksOf(rec *vipkvpb.Record) (labels sealedLabels, quiet bool) {
+	if a.sender == "" && !a.imports {
+		return nil, false
+	}
+	return encodeLabels(rec.GetLabels()), rec.GetQuiet()
 }
 
 // conflict returns a StreamConflictError that describes the stream's current head.
@@ -130,7 +141,7 @@ func (a *appender) duplicate(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse,
 func (a *appender) matchIDs(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
 	var first *matchedRecord
 	for i := range r.Records {
-		match, err := a.find(a.idOf(r, i), r.Records[i].GetBody())
+		match, err := a.find(a.idOf(r, i), r.Records[i])
 		if err != nil {
 			return nil, err
 		}
@@ -157,7 +168,7 @@ func (a *appender) mismatchError(r *vipkvpb.AppendRequest) error {
 			return errReused()
 		}
 	}
-	return a.conflict("the stream has some of the client ids already, with other bodies or in " +
+	return a.conflict("the stream has some of the client ids already, with other bodies or labels, or in " +
 		"other positions")
 }
 
@@ -170,9 +181,9 @@ func (a *appender) seqOf(id recordID) (seq uint64, ok bool) {
 	return a.window.find(id.hash(a.h.epoch), a.Now)
 }
 
-// find returns the record that has the given id, and compares its body with body. It returns nil if the stream has no
+// find returns the record that has the given id, and compares it with want. It returns nil if the stream has no
 // such record or the id has expired.
-func (a *appender) find(id recordID, body []byte) (*matchedRecord, error) {
+func (a *appender) find(id recordID, want *vipkvpb.Record) (*matchedRecord, error) {
 	seq, ok := a.seqOf(id)
 	if !ok {
 		return nil, nil
@@ -201,12 +212,13 @@ func (a *appender) find(id recordID, body []byte) (*matchedRecord, error) {
 	}
 	match := &matchedRecord{seq: seq, version: rec.appended, same: true}
 	if rec.state == recordAppended {
-		_, old, err := a.open(&f.header, key, rec.envelope)
+		old, err := a.openRecord(f.header, key, &rec)
 		if err != nil {
 			return nil, err
 		}
-		if match.same = bytes.Equal(old, body); !match.same {
-			a.conflictBytes += len(old)
+		labels, quiet := a.marksOf(want)
+		if match.same = bytes.Equal(old.body, want.GetBody()) && bytes.Equal(old.labels, labels) && rec.quiet == quiet; !match.same {
+			a.conflictBytes += len(old.body)
 		}
 	}
 	return match, nil
@@ -221,8 +233,8 @@ func (a *appender) write(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, err
 	return p.answer(a.Now), a.publish(&p, a.Now)
 }
 
-// prepare numbers and seals the records of a request. It writes nothing. start is the start timestamp of their
-// transaction.
+// prepare numbers and seals the records of a request. start is the start timestamp of their transaction. It writes
+// only where replies lie, which does no harm if the records never follow (I18).
 func (a *appender) prepare(
 	r *vipkvpb.AppendRequest, start proto.Timestamp,
 ) (p pendingAppend, err error) {
@@ -233,9 +245,16 @@ func (a *appender) prepare(
 	if !keys.Within(a.keys.record(p.first), a.Start, a.End) {
 		return p, fmt.Errorf("next record %d is in another range than the stream's tail", p.first)
 	}
+	cursorStays, err := a.cursorStays()
+	if err == nil && (a.sender != "" || a.imports) {
+		err = a.admitReplies(r.Records, p.first)
+	}
+	if err != nil {
+		return p, err
+	}
 	h := header{kind: kindRecord, start: start}
 	for i := range r.Records {
-		key, rec := a.keys.record(p.first+uint64(i)), storedRecord{state: recordAppended, id: a.idOf(r, i)}
+		key, rec := a.keys.record(p.first+uint64(i)), storedRecord{state: recordAppended, id: a.idOf(r, i), cursorStays: cursorStays}
 		if i == 0 && a.Lifecycle {
 			rec.tag = tagOf(r)
 		}
@@ -243,9 +262,10 @@ func (a *appender) prepare(
 			rec.timeMs = r.Records[i].GetTimeMs()
 			rec.untimedImport = a.Corrections && rec.timeMs == 0 && r.Records[i].GetSender() != ""
 		}
-		body := r.Records[i].GetBody()
-		stored := make([]byte, 0, versionOverhead+len(rec.id.id)+len(body))
-		p.records[i], err = a.seal(rec.append(h.append(stored)), &h, key, nil, body)
+		content := recordContent{body: r.Records[i].GetBody()}
+		content.labels, rec.quiet = a.marksOf(r.Records[i])
+		stored := make([]byte, 0, versionOverhead+len(rec.id.id)+len(content.labels)+len(content.body))
+		p.records[i], err = a.appendRecord(stored, h, key, &rec, content)
 		if err != nil {
 			return p, err
 		}
@@ -271,6 +291,7 @@ func (a *appender) publish(p *pendingAppend, commit proto.Timestamp) error {
 		a.h.openBytes += uint64(a.set(key, stored))
 		a.h.originalTimes = a.h.originalTimes || rec.timeMs != 0
 		a.noteNewest(&a.h, rec.timeMs)
+		a.leftCursor = rec.cursorStays
 		added[i] = windowID{rec.id.hash(a.h.epoch), commit.Physical(), rec.tag}
 	}
 	a.h.last, a.h.lastVersion = a.h.last+uint64(len(p.records)), commit

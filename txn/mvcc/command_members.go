@@ -20,6 +20,12 @@ func (c *Command) parseMembers() error {
 		return c.inboxPart(r)
 	case *internalpb.BadgesRequest:
 		return c.badges(r)
+	case *internalpb.FilterRequest:
+		return c.filter(r)
+	case *internalpb.RepliesRequest:
+		return c.replies(r)
+	case *internalpb.LoadRepliesRequest:
+		return c.loadReplies(r)
 	case *internalpb.IndexRequest:
 		return c.index(r)
 	case *internalpb.EditRequest:

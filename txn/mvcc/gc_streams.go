@@ -139,5 +139,5 @@ func (s *sweep) streamCandidate(k streamKeys) []byte {
 // isPlainRecord reports whether a stored value is a record as it was appended. Such a version replaces no other.
 func isPlainRecord(v []byte) bool {
 	h, rest, err := parseVersion(v)
-	return err == nil && h.kind == kindRecord && len(rest) > 0 && rest[0] == recordAppended
+	return err == nil && h.kind == kindRecord && len(rest) > 0 && rest[0]&^stateLabelled == recordAppended
 }

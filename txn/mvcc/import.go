@@ -10,6 +10,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/label"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -39,6 +40,9 @@ func (c *Command) importRecords(r *internalpb.ImportRecordsRequest) error {
 		timeMs := cmp.Or(rec.GetTimeMs(), math.MaxInt64) // a record without a time gets the present
 		if timeMs < before {
 			return rpcerr.Invalid("records.time_ms", "must be positive, and not before that of the previous record")
+		}
+		if err := label.Check("records.labels", rec.GetLabels()...); err != nil {
+			return err
 		}
 		if before = timeMs; rec.GetSender() == "" {
 			continue

@@ -43,7 +43,7 @@ const (
 // Add a new kind here first: the tests of this package refuse a write of any other key. TestEveryKindOfRow (here, for
 // rotation and garbage collection) and TestEveryKindOfRowIsCopied (chaos/suite/streams, for backup, clone, export and
 // digest) then fail until they have an example of it, and until each feature treats the example as the table says.
-func rowKinds() [18]RowKind {
+func rowKinds() [19]RowKind {
 	const tail = string(rune(keys.PartTail))
 	return [...]RowKind{
 		{"key", keys.SpacePlain, "", "", true, InAllCopies},
@@ -53,6 +53,7 @@ func rowKinds() [18]RowKind {
 		{"stream annotation", keys.SpaceStreams, tail + string(rune(keys.RowAnnotation)), "", true, InAllCopies},
 		{"head", keys.SpaceStreams, tail + string(rune(rowHead)), "", false, InAllCopies},
 		{"event", keys.SpaceStreams, tail + string(rowEvents), "", false, InAllCopies},
+		{"places of replies", keys.SpaceStreams, tail + string(rowReplies), "", false, Derived},
 		{"id block", keys.SpaceStreams, tail + string(rowIDs), "", false, InNoCopy},
 		{"remembered id", keys.SpaceStreams, tail + string(rowRemembered), "", false, InNoCopy},
 		{"ledger", keys.SpaceStreams, tail + string(rowLedger), "", false, InNoCopy},
@@ -127,7 +128,7 @@ func envelopeOf(key []byte, f *foundVersion) ([]byte, error) {
 		}
 	case kindRecord:
 		record, err := recordOf(f)
-		if err != nil || record.state == recordRedacted {
+		if err != nil || !record.hasEnvelope() {
 			return nil, err
 		}
 		return record.envelope, nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/label"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -95,8 +96,10 @@ func validLoadedStream(s *vipkvpb.LoadedStream) error {
 			return rpcerr.Invalid("streams.records.state", "is unknown, or a redacted record has a body")
 		case rec.Version != 0 && rec.AppendedVersion > rec.Version:
 			return rpcerr.Invalid("streams.records.appended_version", "lies after the record's version")
+		case label.RootOf(rec.Labels) >= rec.Seq:
+			return rpcerr.Invalid("streams.records.labels", "the root of a thread must precede its replies")
 		}
-		if err := validValue(rec.Body); err != nil {
+		if err := cmp.Or(validValue(rec.Body), label.Check("streams.records.labels", rec.Labels...)); err != nil {
 			return err
 		}
 	}
@@ -324,7 +327,8 @@ func (l *loader) record(k streamKeys, rec *vipkvpb.Record) error {
 	} else if err := l.annotations(k, rec); err != nil {
 		return err
 	}
-	stored := storedRecord{state: byte(rec.State), appended: cmp.Or(proto.Timestamp(rec.AppendedVersion), ts), timeMs: rec.TimeMs}
+	stored := storedRecord{state: byte(rec.State), appended: cmp.Or(proto.Timestamp(rec.AppendedVersion), ts), timeMs: rec.TimeMs,
+		quiet: rec.Quiet}
 	if rec.TimeMs < 0 || rec.TimeMs > stored.appended.Physical() { // I14
 		return rpcerr.Invalid("streams.records.time_ms", "is negative, or lies after the record's append")
 	}
@@ -335,12 +339,12 @@ func (l *loader) record(k streamKeys, rec *vipkvpb.Record) error {
 	if rec.State == recordRedacted && rec.Sender == "" {
 		stored.erasedBefore = rec.GetErasedBefore()
 	}
-	h := header{kind: kindRecord, start: ts}
-	l.scratch = stored.append(h.append(l.scratch[:0]))
-	if rec.State != recordRedacted {
-		if l.scratch, err = l.seal(l.scratch, &h, key, nil, rec.Body); err != nil {
-			return err
-		}
+	content := recordContent{labels: encodeLabels(rec.Labels), body: rec.Body}
+	if rec.State == recordRedacted {
+		content.labels = content.labels.afterRedaction()
+	}
+	if l.scratch, err = l.appendRecord(l.scratch[:0], header{kind: kindRecord, start: ts}, key, &stored, content); err != nil {
+		return err
 	}
 	l.set(keys.Version(key, ts), l.scratch)
 	l.written++

@@ -138,21 +138,33 @@ func (e *eval) eraseRecords(
 		if f.ts >= e.Now {
 			return errTimestampOrder(e.Now, f.ts)
 		}
-		rec.state, rec.id = recordRedacted, recordID{}
-		if r.Repeated {
-			rec.erasedBefore = r.ErasedAt
-		}
-		if err := e.scrub(s.record(seq), &rec); err != nil {
+		if err := e.eraseRecord(s.record(seq), f.header, &rec, r); err != nil {
 			return err
 		}
-		h := header{kind: kindRecord, start: e.Now}
-		e.set(keys.Version(s.record(seq), e.Now), rec.append(h.append(nil)))
 		resp.Records++
 	}
 	if end != math.MaxUint64 {
 		resp.NextSeq = end
 	}
 	return nil
+}
+
+// eraseRecord redacts a record, and removes its id with the sender. h and rec are from its newest version.
+func (e *eval) eraseRecord(key []byte, h header, rec *storedRecord, r *internalpb.EraseSenderRequest) error {
+	labels, err := e.labelsOf(h, key, rec)
+	if err != nil {
+		return err
+	}
+	kept := recordContent{labels: labels.afterRedaction()}
+	if rec.state, rec.id = recordRedacted, (recordID{}); r.Repeated {
+		rec.erasedBefore = r.ErasedAt
+	}
+	stored, err := e.appendRecord(nil, header{kind: kindRecord, start: e.Now}, key, rec, kept)
+	if err == nil {
+		err = e.scrub(key, rec, kept)
+	}
+	e.set(keys.Version(key, e.Now), stored)
+	return err
 }
 
 // spares reports whether a record of the user was sent after the erasure.

@@ -20,7 +20,7 @@ func validHistory(r *vipkvpb.HistoryRequest) error {
 	if r.ChangedAfter != 0 && r.Reverse {
 		return rpcerr.Invalid("reverse", "cannot be combined with changed_after")
 	}
-	return cmp.Or(validStream(r.Stream), ValidUser("user", r.User), validPage(r))
+	return cmp.Or(validStream(r.Stream), ValidUser("user", r.User), validPage(r), validFilter(r.Filter))
 }
 
 // readOfHistory returns the Read for a History that may see the records after a sequence number.
@@ -71,11 +71,14 @@ func (e *eval) history(r *vipkvpb.HistoryRequest) (*vipkvpb.HistoryResponse, err
 	if err != nil {
 		return nil, err
 	}
-	if r.ChangedAfter != 0 {
+	if r.ChangedAfter != 0 || Searches(r.Filter) {
 		if e.withSets = r.Annotations && h.annotated; e.withSets {
 			if resp.Annotation, err = e.streamAnnotation(s, resp.Head); err != nil {
 				return nil, err
 			}
+		}
+		if r.ChangedAfter == 0 { // FilterRequests find the records
+			return resp, nil
 		}
 		want := seqSpan{min(read.AfterSeq, h.last) + 1, min(cmp.Or(r.BeforeSeq, math.MaxUint64), h.last+1)}
 		return resp, e.changedRecords(s, r, want, resp)
@@ -110,6 +113,7 @@ func (e *eval) changedRecords(s streamKeys, r *vipkvpb.HistoryRequest, want seqS
 	defer func() { err = errors.Join(err, it.Close()) }()
 	limit, bytesLeft := pageLimits(r, defaultReadItems)
 	var added uint64 // the last record of the page
+	filter := e.newChangeFilter(s, r)
 	for ok, visits := it.SeekGE(lower), 0; ok; ok, visits = s.nextRecordOrSummary(it), visits+1 {
 		k, v := it.Item()
 		f, err := parseItem(k, v)
@@ -117,9 +121,19 @@ func (e *eval) changedRecords(s streamKeys, r *vipkvpb.HistoryRequest, want seqS
 		if err = cmp.Or(err, seqErr); err != nil {
 			return err
 		}
+		if filter.full() && !inAnnotationSet(s.rowOf(k)) {
+			resp.More, resp.ResumeSeq = true, seq-1
+			return nil
+		}
 		var rec *vipkvpb.Record
 		// A record's tombstone is from a concurrent purge. A summary counts unless its record was just added.
-		if uint64(f.ts) > r.ChangedAfter && (f.kind == kindRecord || f.kind == kindRow && e.withSets && seq != added) {
+		changed := uint64(f.ts) > r.ChangedAfter && (f.kind == kindRecord || f.kind == kindRow && e.withSets && seq != added)
+		if changed {
+			if changed, err = filter.selects(seq, f, resp); err != nil {
+				return err
+			}
+		}
+		if changed {
 			if rec, err = e.changedRecord(s, seq, f); err != nil {
 				return err
 			}
@@ -139,7 +153,7 @@ func (e *eval) changedRecords(s streamKeys, r *vipkvpb.HistoryRequest, want seqS
 	return nil
 }
 
-// changedRecord returns a record for changedRecords. f is the newest version of the record or of its summary.
+// changedRecord returns a record for changedRecords or a filter. It looks the record up, unless f is its newest version.
 func (e *eval) changedRecord(s streamKeys, seq uint64, f foundVersion) (rec *vipkvpb.Record, err error) {
 	if f.kind != kindRecord {
 		if f, err = e.lookup(s.record(seq), 0); err != nil {
@@ -156,7 +170,8 @@ func (e *eval) changedRecord(s streamKeys, seq uint64, f foundVersion) (rec *vip
 const historyRangesMax = 16
 
 // HistoryPlan drives a History. Its first command goes to the range of the stream's tail, which checks the membership.
-// Further commands read older records from other ranges.
+// Further commands read older records from other ranges. If the filter Searches and there is no changed_after, the page gets no
+// records: the caller finds them with FilterRequests. HistoryResponse.threads only names the threads of changed replies.
 type HistoryPlan struct {
 	Encoded bool // like ReadPlan.Encoded
 
@@ -164,7 +179,7 @@ type HistoryPlan struct {
 	req    *vipkvpb.HistoryRequest
 	resp   *vipkvpb.HistoryResponse // nil before the first response
 
-	read *ReadPlan // nil with changed_after, and after an encoded page
+	read *ReadPlan // nil with changed_after or a filter, and after an encoded page
 	// With changed_after: the sequence number at which the next range continues, or 0, and the commands so far.
 	next     uint64
 	commands int
@@ -173,7 +188,7 @@ type HistoryPlan struct {
 // NewHistoryPlan validates the request and returns a plan for it.
 func NewHistoryPlan(tenant proto.TenantID, req *vipkvpb.HistoryRequest) (p *HistoryPlan, err error) {
 	p = &HistoryPlan{tenant: tenant, req: req}
-	if err = validHistory(req); err == nil && req.ChangedAfter == 0 {
+	if err = validHistory(req); err == nil && req.ChangedAfter == 0 && !Searches(req.Filter) {
 		p.read, err = NewReadPlan(tenant, readOfHistory(req, 0))
 	}
 	return p, err
@@ -202,6 +217,7 @@ func (p *HistoryPlan) Next() (step Step, ok bool) {
 // Answer takes the response to the command that Next returned.
 func (p *HistoryPlan) Answer(resp *Response) error {
 	part := AnswerOf[*vipkvpb.HistoryResponse](resp)
+	scannedBefore := p.resp.GetScanned()
 	if part.GetMember() != nil {
 		p.resp = part
 	}
@@ -221,10 +237,12 @@ func (p *HistoryPlan) Answer(resp *Response) error {
 		return errAnswer
 	}
 	p.resp.Records, p.resp.More, p.resp.ResumeSeq, p.next = part.Records, part.More, part.ResumeSeq, 0
+	p.resp.Threads, p.resp.Scanned = part.Threads, scannedBefore+part.Scanned
 	if p.commands++; len(resp.ResumeKey) == 0 {
 		return nil
 	}
-	if next := decodeSeq(resp.ResumeKey); len(part.Records) == 0 && p.commands < historyRangesMax {
+	if next := decodeSeq(resp.ResumeKey); len(part.Records)+len(part.Threads) == 0 && p.commands < historyRangesMax &&
+		p.resp.Scanned < SearchWorkMax {
 		p.next = next
 	} else {
 		p.resp.More, p.resp.ResumeSeq = true, next-1

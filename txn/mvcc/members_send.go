@@ -6,19 +6,35 @@ import (
 
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/proto/label"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // This file has Send and MarkRead, the two commands that move a read cursor.
 
+// recordsOfSend returns the one record of a send, without its sender.
+func recordsOfSend(r *vipkvpb.SendRequest) []*vipkvpb.Record {
+	return []*vipkvpb.Record{{ClientId: r.ClientId, Body: r.Body, ClientIdMs: r.ClientIdMs,
+		Labels: r.Options.GetLabels(), Quiet: r.Options.GetQuiet()}}
+}
+
+// appendOfSend returns the append of a send. records is the result of recordsOfSend.
 func appendOfSend(r *vipkvpb.SendRequest, records []*vipkvpb.Record) *vipkvpb.AppendRequest {
-	return &vipkvpb.AppendRequest{Stream: r.Stream, RequestId: r.RequestId, Records: records}
+	add := &vipkvpb.AppendRequest{Stream: r.Stream, RequestId: r.RequestId, Records: records}
+	if o := r.Options; o != nil {
+		add.ExpectLastSeq, add.ExpectEpoch = o.ExpectLastSeq, o.ExpectEpoch
+	}
+	return add
+}
+
+// validSend checks what a send has beside its append.
+func validSend(r *vipkvpb.SendRequest) error {
+	return cmp.Or(ValidUser("user", r.User), label.Check("options.labels", r.Options.GetLabels()...))
 }
 
 func (c *Command) send(r *vipkvpb.SendRequest) error {
-	err := ValidUser("user", r.User)
-	records := []*vipkvpb.Record{{ClientId: r.ClientId, Body: r.Body, ClientIdMs: r.ClientIdMs}}
+	err, records := validSend(r), recordsOfSend(r)
 	if add := appendOfSend(r, records); err == nil && r.RememberMs == 0 {
 		err = c.append(add)
 	} else if err == nil {
@@ -37,7 +53,7 @@ func (e *eval) send(r *vipkvpb.SendRequest, add *vipkvpb.AppendRequest) (*vipkvp
 	if err != nil {
 		return nil, err
 	}
-	a.sender = r.User
+	a.asSender(r)
 	var sent *vipkvpb.AppendResponse
 	if r.RememberMs == 0 {
 		sent, err = a.appendOnce(add)
@@ -55,11 +71,37 @@ func (e *eval) send(r *vipkvpb.SendRequest, add *vipkvpb.AppendRequest) (*vipkvp
 	if sent.Duplicate {
 		return resp, nil
 	}
-	c, err := a.readCursor(a.keys, r.User)
-	if err != nil {
-		return nil, err
+	return resp, a.moveSenderCursor(r.User)
+}
+
+// asSender makes the appender check, prepare and publish the record of a send.
+func (a *appender) asSender(r *vipkvpb.SendRequest) {
+	a.sender, a.keepsCursor = r.User, r.Options.GetKeepCursor() || r.Options.GetQuiet()
+}
+
+// cursorStays reports whether the next record must leave its sender's cursor alone.
+func (a *appender) cursorStays() (bool, error) {
+	if !a.keepsCursor {
+		return false, nil
 	}
-	return resp, a.moveCursor(c, resp.Seq)
+	m, err := a.requireMember(a.keys, a.sender)
+	if err != nil {
+		return false, err
+	}
+	c, err := a.readCursor(a.keys, a.sender)
+	return unread(&a.h, &vipkvpb.Member{FirstSeq: m.FirstSeq, ReadSeq: c.seq}) > 0, err
+}
+
+// moveSenderCursor raises the cursor of a user to the record that publish has just written, unless that says otherwise.
+func (a *appender) moveSenderCursor(user string) error {
+	if a.leftCursor {
+		return nil
+	}
+	c, err := a.readCursor(a.keys, user)
+	if err != nil {
+		return err
+	}
+	return a.moveCursor(c, a.h.last)
 }
 
 // checkMaySend fails unless a.sender is a member who may write. A plain append passes.

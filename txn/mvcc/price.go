@@ -63,7 +63,7 @@ func priceMutations(r *vipkvpb.CommitRequest) int {
 func priceAppend(r *vipkvpb.AppendRequest) int {
 	n := (len(r.Stream) + bytes.Count(r.Stream, []byte{0}) + versionOverhead) * len(r.Records)
 	for _, rec := range r.Records {
-		n += len(rec.GetClientId()) + len(rec.GetBody())
+		n += len(rec.GetClientId()) + labelBytes(rec) + len(rec.GetBody())
 	}
 	return n
 }

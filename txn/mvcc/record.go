@@ -27,6 +27,14 @@ const (
 // isUntimedImport is the flag for storedRecord.untimedImport in the same byte (gate version.Corrections).
 const isUntimedImport = 0x20
 
+// Flags for the fields of storedRecord that are behind the gate version.Threads. The first two are in the source of the id, and the
+// third is in the state.
+const (
+	isQuiet       = 0x10
+	senderStayed  = 0x08
+	stateLabelled = 0x80
+)
+
 // storedRecord is the content of a record's version after the header.
 type storedRecord struct {
 	state    byte
@@ -34,19 +42,31 @@ type storedRecord struct {
 	tag      idHash          // of its request (tagOf); 0 unless it is the request's first record
 	appended proto.Timestamp // version of its append; replacing the record does not change it
 	timeMs   int64           // Record.TimeMs
-	envelope []byte          // of the body; a redacted record has none
+	envelope []byte          // of the labels and the body; see hasEnvelope
 	// untimedImport marks an imported record with a sender and no time, which would otherwise look like that of a Send.
 	untimedImport bool
+	quiet         bool // Record.Quiet
+	cursorStays   bool // Change.CursorStays
+	labelled      bool // the envelope has labels
 
 	seq uint64 // from its key
 
-	// erasedBefore is Record.ErasedBefore, or 0. It takes the place of the envelope (gate version.Corrections).
+	// erasedBefore is Record.ErasedBefore, or 0. It is stored unless it is 0 and no envelope follows (gate version.Corrections).
 	erasedBefore uint64
 }
 
 // append appends the stored record to b, without the envelope.
 func (r *storedRecord) append(b []byte) []byte {
 	b = append(b, r.state, r.id.source)
+	if r.labelled {
+		b[len(b)-2] |= stateLabelled
+	}
+	if r.quiet {
+		b[len(b)-1] |= isQuiet
+	}
+	if r.cursorStays {
+		b[len(b)-1] |= senderStayed
+	}
 	if r.tag != 0 {
 		b[len(b)-1] |= tagFollows
 	}
@@ -67,7 +87,7 @@ func (r *storedRecord) append(b []byte) []byte {
 	if r.state != recordAppended {
 		b = binary.BigEndian.AppendUint64(b, uint64(r.appended))
 	}
-	if r.erasedBefore != 0 {
+	if r.erasedBefore != 0 || r.state == recordRedacted && r.labelled {
 		b = binary.BigEndian.AppendUint64(b, r.erasedBefore)
 	}
 	return b
@@ -75,11 +95,12 @@ func (r *storedRecord) append(b []byte) []byte {
 
 // recordOf parses a record's version. The result aliases f.
 func recordOf(f *foundVersion) (storedRecord, error) {
-	if f.kind != kindRecord || len(f.rest) < 3 || f.rest[0] > recordRedacted {
+	if f.kind != kindRecord || len(f.rest) < 3 || f.rest[0]&^stateLabelled > recordRedacted {
 		return storedRecord{}, errMalformed("record", f.rest)
 	}
-	r := storedRecord{state: f.rest[0], appended: f.ts, untimedImport: f.rest[1]&isUntimedImport != 0}
-	r.id.source = f.rest[1] &^ (tagFollows | timeFollows | isUntimedImport)
+	r := storedRecord{state: f.rest[0] &^ stateLabelled, appended: f.ts, untimedImport: f.rest[1]&isUntimedImport != 0,
+		quiet: f.rest[1]&isQuiet != 0, cursorStays: f.rest[1]&senderStayed != 0, labelled: f.rest[0]&stateLabelled != 0}
+	r.id.source = f.rest[1] &^ (tagFollows | timeFollows | isUntimedImport | isQuiet | senderStayed)
 	b := f.rest[2:]
 	n, w := binary.Uvarint(b)
 	if w <= 0 || n > uint64(len(b)-w) {
@@ -105,8 +126,8 @@ func recordOf(f *foundVersion) (storedRecord, error) {
 		}
 		r.appended, b = proto.Timestamp(binary.BigEndian.Uint64(b)), b[8:]
 	}
-	if r.state == recordRedacted && len(b) == 8 {
-		r.erasedBefore, b = binary.BigEndian.Uint64(b), nil
+	if r.state == recordRedacted && (len(b) == 8 || len(b) > 8 && r.labelled) {
+		r.erasedBefore, b = binary.BigEndian.Uint64(b), b[8:]
 	}
 	r.envelope = b
 	return r, nil
@@ -155,7 +176,7 @@ func (e *eval) convertRecord(rec *vipkvpb.Record, key []byte, f *foundVersion, w
 		return err
 	}
 	rec.Seq, rec.Version, rec.State = decodeSeq(key[len(key)-seqBytes:]), uint64(f.ts), vipkvpb.RecordState(stored.state)
-	rec.TimeMs = stored.timeMs
+	rec.TimeMs, rec.Quiet = stored.timeMs, stored.quiet
 	sender, id := stored.id.parts()
 	if rec.Sender = e.text(sender); stored.id.kind() == idClient {
 		rec.ClientId = e.text(id)
@@ -163,18 +184,25 @@ func (e *eval) convertRecord(rec *vipkvpb.Record, key []byte, f *foundVersion, w
 	if stored.state != recordAppended {
 		rec.AppendedVersion = uint64(stored.appended)
 	}
-	if stored.state != recordRedacted && !withoutBody {
-		_, rec.Body, err = e.open(&f.header, key, stored.envelope)
+	if withoutBody {
+		return nil
+	}
+	content, err := e.openRecord(f.header, key, &stored)
+	if stored.state != recordRedacted {
+		rec.Body = content.body
+	}
+	if stored.labelled {
+		rec.Labels = e.labelTexts(content.labels)
 	}
 	return err
 }
 
 // amendment is the part of a Replace or Redact that computes the new version of a record. f is the stored version. rec
-// is its parsed content, which the function updates in place. The function returns the new header and envelope, or a
-// nil header if the record stays as it is.
+// is its parsed content, which the function updates in place. The function returns the new header and content, without
+// the labels, or a nil header if the record stays as it is.
 type amendment func(
-	key []byte, f *foundVersion, rec *storedRecord,
-) (h *header, envelope []byte, err error)
+	f *foundVersion, rec *storedRecord,
+) (h *header, content recordContent, err error)
 
 // amend replaces a record's version by the result of change. It returns the timestamp of the new version, or of the
 // stored one if the record stays as it is. A redaction also reaches a truncated record that is still stored.
@@ -208,14 +236,24 @@ func (e *eval) amend(stream []byte, seq uint64, redacts bool, change amendment) 
 	if err != nil {
 		return 0, err
 	}
-	h, envelope, err := change(key, &f, &rec)
+	labels, err := e.labelsOf(f.header, key, &rec)
+	if err != nil {
+		return 0, err
+	}
+	h, content, err := change(&f, &rec)
 	if err != nil || h == nil {
 		return f.ts, err
 	}
-	stored := append(rec.append(h.append(nil)), envelope...)
+	if content.labels = labels; redacts {
+		content.labels = labels.afterRedaction()
+	}
+	stored, err := e.appendRecord(nil, *h, key, &rec, content)
+	if err != nil {
+		return 0, err
+	}
 	if redacts {
 		head.noteRedaction(seq)
-		err = e.scrub(key, &rec)
+		err = e.scrub(key, &rec, content)
 	} else if !e.StreamPast {
 		e.drop(keys.Version(key, f.ts), f.size)
 	}
@@ -246,18 +284,18 @@ func (e *eval) replace(r *vipkvpb.ReplaceRequest, gone bool) (*vipkvpb.ReplaceRe
 		return nil, errBelowFloor(r.Seq + 1)
 	}
 	ts, err := e.amend(r.Stream, r.Seq, false, func(
-		key []byte, f *foundVersion, rec *storedRecord,
-	) (*header, []byte, error) {
+		f *foundVersion, rec *storedRecord,
+	) (*header, recordContent, error) {
 		if f.writtenBy(r.RequestId) {
-			return nil, nil, errReused()
+			return nil, recordContent{}, errReused()
 		}
 		if rec.state == recordRedacted {
-			return nil, nil, &rpcerr.StreamConflictError{
+			return nil, recordContent{}, &rpcerr.StreamConflictError{
 				StreamConflict: &vipkvpb.StreamConflict{Reason: "the record was redacted"},
 			}
 		}
 		if uint64(f.ts) != r.IfVersion {
-			return nil, nil, &rpcerr.ConditionFailedError{
+			return nil, recordContent{}, &rpcerr.ConditionFailedError{
 				ConditionFailed: &vipkvpb.ConditionFailed{ActualVersion: uint64(f.ts)},
 			}
 		}
@@ -268,8 +306,7 @@ func (e *eval) replace(r *vipkvpb.ReplaceRequest, gone bool) (*vipkvpb.ReplaceRe
 			h.hasID, digest = true, d.sum()
 			copy(h.id[:], r.RequestId.Id)
 		}
-		envelope, err := e.seal(nil, h, key, digest, r.Body)
-		return h, envelope, err
+		return h, recordContent{digest: digest, body: r.Body}, nil
 	})
 	return &vipkvpb.ReplaceResponse{Version: uint64(ts)}, err
 }
@@ -299,8 +336,8 @@ func (e *eval) replacedBefore(r *vipkvpb.ReplaceRequest, digest []byte) (proto.T
 	if err != nil || rec.state == recordRedacted {
 		return f.ts, err
 	}
-	storedDigest, _, err := e.open(&f.header, key, rec.envelope)
-	if err == nil && !bytes.Equal(storedDigest, digest) {
+	stored, err := e.openRecord(f.header, key, &rec)
+	if err == nil && !bytes.Equal(stored.digest, digest) {
 		err = errReused()
 	}
 	return f.ts, err
@@ -309,13 +346,13 @@ func (e *eval) replacedBefore(r *vipkvpb.ReplaceRequest, digest []byte) (proto.T
 // redact removes a record's body.
 func (e *eval) redact(r *vipkvpb.RedactRequest) (*vipkvpb.RedactResponse, error) {
 	ts, err := e.amend(r.Stream, r.Seq, true, func(
-		_ []byte, _ *foundVersion, rec *storedRecord,
-	) (*header, []byte, error) {
+		_ *foundVersion, rec *storedRecord,
+	) (*header, recordContent, error) {
 		if rec.state == recordRedacted {
-			return nil, nil, nil
+			return nil, recordContent{}, nil
 		}
 		rec.state = recordRedacted
-		return &header{kind: kindRecord, start: e.Now}, nil, nil
+		return &header{kind: kindRecord, start: e.Now}, recordContent{}, nil
 	})
 	return &vipkvpb.RedactResponse{Version: uint64(ts)}, err
 }

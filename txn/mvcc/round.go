@@ -435,6 +435,7 @@ func (r *roundReader) streamChange(row []byte, f *foundVersion) (*vipkvpb.Change
 	case appended == 0 || appended == c.Version || r.req.From == 0:
 		c.Kind = vipkvpb.ChangeKind_CHANGE_KIND_APPEND
 		c.Imported = r.req.Backup == 0 && c.Record.GetSender() != "" && f.rest[1]&(timeFollows|isUntimedImport) != 0
+		c.CursorStays = r.req.Backup == 0 && f.rest[1]&senderStayed != 0
 	case c.Record.State == vipkvpb.RecordState_RECORD_REPLACED:
 		c.Kind = vipkvpb.ChangeKind_CHANGE_KIND_REPLACE
 	default:

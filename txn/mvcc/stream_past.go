@@ -2,9 +2,11 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 
 	gproto "google.golang.org/protobuf/proto"
 
@@ -166,8 +168,9 @@ const scrubbedIDsMax = 1000
 
 // scrub removes all versions of a record. In place of the oldest it writes the redacted record, so that rounds still see
 // the append. So it does for the versions of recent Replace requests, with their request ids, which a retry needs.
-// Rounds of changes pass over those. The tombstone of an earlier stream with the same name stays.
-func (e *eval) scrub(key []byte, redacted *storedRecord) error {
+// Rounds of changes pass over those. The tombstone of an earlier stream with the same name stays. kept is what a
+// redacted record keeps of its content.
+func (e *eval) scrub(key []byte, redacted *storedRecord, kept recordContent) error {
 	type stub struct{ key, value []byte }
 	var versions []versionRef
 	var stubs []stub
@@ -179,7 +182,9 @@ func (e *eval) scrub(key []byte, redacted *storedRecord) error {
 		}
 		versions = append(versions, versionRef{bytes.Clone(k), int64(len(v))})
 		if e.Lifecycle && f.hasID && remembered(f.ts.Physical(), e.Now) && len(stubs) < scrubbedIDsMax {
-			stubs = append(stubs, stub{bytes.Clone(k), redacted.append(f.header.append(nil))})
+			stored, err := e.appendRecord(nil, f.header, key, redacted, kept)
+			stubs = append(stubs, stub{bytes.Clone(k), stored})
+			return err
 		}
 		return nil
 	})
@@ -202,8 +207,11 @@ func (e *eval) scrub(key []byte, redacted *storedRecord) error {
 		}
 	}
 	if e.StreamPast {
-		h := header{kind: kindRecord, start: e.Now}
-		e.set(oldest.key, redacted.append(h.append(nil)))
+		stored, err := e.appendRecord(nil, header{kind: kindRecord, start: e.Now}, key, redacted, kept)
+		if err != nil {
+			return err
+		}
+		e.set(oldest.key, stored)
 	} else if len(versions) >= rangeDeleteMin {
 		e.batch.Delete(oldest.key)
 	}
@@ -230,10 +238,10 @@ func (a *appender) purge(safe proto.Timestamp) (floor uint64, resume []byte, err
 		return 0, nil, err
 	}
 	if a.Paired || !a.h.deleted || changed || resume != nil || a.SafePoint < safe {
-		return floor, resume, a.dropExpiredIDs()
+		return floor, resume, cmp.Or(a.dropReplyRows(a.keys, floor), a.dropExpiredIDs())
 	}
 	a.drop(keys.Version(a.keys.row(rowHead), a.h.version), a.h.size)
-	if err := a.dropIDs(); err != nil {
+	if err := cmp.Or(a.dropReplyRows(a.keys, math.MaxUint64), a.dropIDs()); err != nil {
 		return 0, nil, fmt.Errorf("remove a deleted stream: %w", err)
 	}
 	return floor, nil, nil

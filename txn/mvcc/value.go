@@ -34,6 +34,8 @@ const (
 
 	// digestFollows is set in the first sealed byte when a digest follows it.
 	digestFollows = 0x80
+	// labelsFollow is set in that byte when the value begins with a record's labels.
+	labelsFollow = 0x40
 )
 
 // header is the part of a stored version that is not encrypted.
@@ -44,6 +46,8 @@ type header struct {
 	hasID  bool            // id is set
 	id     reqid.ID        // id of the request that wrote the version
 	ahead  ahead           // how far the clocks of the key's writers were ahead (I6)
+
+	labelled bool // only for sealing and opening a record, which stores it in its state
 }
 
 // ahead records how far the clocks of a key's writers were ahead (I6): the largest amount by which the time in a
@@ -141,6 +145,9 @@ func (h *header) kindByte() byte {
 	s := byte(h.kind)
 	if h.hasID {
 		s |= digestFollows
+	}
+	if h.labelled {
+		s |= labelsFollow
 	}
 	return s
 }

@@ -45,7 +45,7 @@ func loadClassOfMethod(name string) loadClass {
 		vipkvpb.KV_Lock_FullMethodName, vipkvpb.KV_Progress_FullMethodName, vipkvpb.KV_Locate_FullMethodName,
 		vipkvpb.KV_SetBarrier_FullMethodName, vipkvpb.KV_ReleaseBarrier_FullMethodName, vipkvpb.Watch_RegisterConsumer_FullMethodName:
 		return exempt
-	case vipkvpb.Conversations_Import_FullMethodName:
+	case vipkvpb.Conversations_Import_FullMethodName, vipkvpb.Conversations_ImportWithLabels_FullMethodName:
 		return background
 	case vipkvpb.Conversations_Inbox_FullMethodName, vipkvpb.Watch_Changes_FullMethodName:
 		return polls

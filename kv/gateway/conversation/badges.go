@@ -68,7 +68,7 @@ func (s *Service) AddBadge(ctx context.Context, stream []byte, page *vipkvpb.His
 	}
 	badges, work, err := s.scanBadges(ctx, []*internalpb.BadgeScan{mvcc.NewBadgeScan(stream, page.Head, page.Member)}, mvcc.MaxPageBytes)
 	if err == nil {
-		page.Badge, page.Scanned = badges[0], work
+		page.Badge, page.Scanned = badges[0], page.Scanned+work
 	}
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto/branch"
+	"github.com/vipkv/vipkv/proto/label"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -30,6 +31,8 @@ func Request(b branch.Branch, request any, doubts func(*vipkvpb.RequestId) bool)
 		setMembers(b, doubts(r.RequestId), r)
 	case *vipkvpb.SetMembersIfRequest:
 		setMembers(b, doubts(r.RequestId), r.Change)
+	case *vipkvpb.SendRequest:
+		send(b, doubts, r.RequestId, r.Options)
 
 	// No digest covers the epochs of the others. Branch.Epoch is its own inverse.
 	case *vipkvpb.DeleteStreamRequest:
@@ -62,6 +65,14 @@ func appends(b branch.Branch, doubted bool, list ...*vipkvpb.AppendRequest) {
 		if r != nil {
 			r.ExpectEpoch = condition(b, r.ExpectEpoch, r.GetExpectLastSeq() > 0 && doubted)
 		}
+	}
+}
+
+// send rewrites the options of a send, which may be nil.
+func send(b branch.Branch, doubts func(*vipkvpb.RequestId) bool, id *vipkvpb.RequestId, o *vipkvpb.SendOptions) {
+	if o != nil {
+		numbered := o.GetExpectLastSeq() > 0 || label.RootOf(o.Labels) != 0
+		o.ExpectEpoch = condition(b, o.ExpectEpoch, numbered && doubts(id))
 	}
 }
 

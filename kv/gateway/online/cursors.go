@@ -21,7 +21,7 @@ type cursorMoves struct {
 func (m *cursorMoves) stays(i int) bool {
 	c := m.changes[i]
 	if m.marked {
-		return c.Imported
+		return c.Imported || c.CursorStays
 	}
 	if c.Kind != vipkvpb.ChangeKind_CHANGE_KIND_APPEND || c.Record.Sender == "" || i+1 < len(m.changes) && passes(m.changes[i+1], c) {
 		return false

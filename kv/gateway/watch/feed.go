@@ -308,10 +308,10 @@ func (l *loop) publish(pg page) bool {
 
 func withoutValue(c *vipkvpb.Change) *vipkvpb.Change {
 	bare := &vipkvpb.Change{Kind: c.Kind, Key: c.Key, Version: c.Version, ExpiresMs: c.ExpiresMs, Imported: c.Imported,
-		Truncated: c.Truncated, FloorSeq: c.FloorSeq, KeepMs: c.KeepMs, Removed: c.Removed, Erased: c.Erased}
+		CursorStays: c.CursorStays, Truncated: c.Truncated, FloorSeq: c.FloorSeq, KeepMs: c.KeepMs, Removed: c.Removed, Erased: c.Erased}
 	if r := c.Record; r != nil {
 		bare.Record = &vipkvpb.Record{Seq: r.Seq, ClientId: r.ClientId, Version: r.Version, State: r.State,
-			AppendedVersion: r.AppendedVersion, Sender: r.Sender, TimeMs: r.TimeMs}
+			AppendedVersion: r.AppendedVersion, Sender: r.Sender, TimeMs: r.TimeMs, Quiet: r.Quiet}
 	}
 	if m := c.Member; m != nil {
 		bare.Member = &vipkvpb.Member{User: m.User, FirstSeq: m.FirstSeq, ReadOnly: m.ReadOnly, ReadSeq: m.ReadSeq, Version: m.Version}

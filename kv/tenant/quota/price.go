@@ -141,8 +141,15 @@ func priceOf(request any) (p price) {
 		p.units, p.addsData = 2, len(r.Data) > 0 || len(r.Hide) > 0
 	case *vipkvpb.EraseUserRequest, *vipkvpb.EraseUserBeforeRequest:
 		p.units = eraseUnits
+	case *vipkvpb.HistoryRequest:
+		p.units, p.answer = 1, pageAnswer
+		for _, ms := range [...]int64{r.Filter.GetSinceMs(), r.Filter.GetBeforeMs()} {
+			if ms != 0 {
+				p.units += seekUnits
+			}
+		}
 	case *vipkvpb.ScanRequest, *vipkvpb.ReadRequest, *vipkvpb.ListRequest, *vipkvpb.ChangesRequest,
-		*vipkvpb.HistoryRequest, *vipkvpb.MembersRequest, *vipkvpb.InboxRequest:
+		*vipkvpb.MembersRequest, *vipkvpb.InboxRequest:
 		p.answer = pageAnswer
 	}
 	p.units = max(p.units, 1)

@@ -952,7 +952,7 @@ type HistoryRequest struct {
 	ExpectEpoch   []byte         `protobuf:"bytes,10,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"` // see HeadResponse.epoch
 	Badge         bool           `protobuf:"varint,11,opt,name=badge,proto3" json:"badge,omitempty"`                               // fill HistoryResponse.badge, whichever records the page selects; it then holds 1 MiB less
 	Filter        *HistoryFilter `protobuf:"bytes,12,opt,name=filter,proto3" json:"filter,omitempty"`                              // absent: all records
-	Replies       bool           `protobuf:"varint,13,opt,name=replies,proto3" json:"replies,omitempty"`                           // fill HistoryResponse.threads; the page then has at most 1,000 records, and holds 64 KiB less
+	Replies       bool           `protobuf:"varint,13,opt,name=replies,proto3" json:"replies,omitempty"`                           // fill HistoryResponse.threads; the page then has at most 1,000 records, and holds about 3 MB
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -93,7 +93,8 @@ type Record struct {
 	// from this timestamp on.
 	ErasedBefore *uint64 `protobuf:"varint,11,opt,name=erased_before,json=erasedBefore,proto3,oneof" json:"erased_before,omitempty"`
 	// The next two are as in SendOptions, or as given to Conversations.ImportWithLabels. Replace keeps both. A redaction or an
-	// erasure keeps quiet and the label of the record's thread, and deletes the other labels.
+	// erasure keeps quiet and the label of the record's thread, and deletes the other labels. Where a watch leaves out the body, it
+	// leaves out the labels too.
 	Labels        []string `protobuf:"bytes,12,rep,name=labels,proto3" json:"labels,omitempty"`
 	Quiet         bool     `protobuf:"varint,13,opt,name=quiet,proto3" json:"quiet,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -75,22 +75,242 @@ func (x *SeqSpan) GetHi() uint64 {
 	return 0
 }
 
-// RepliesRequest counts the replies to some records. Without spans, it goes to the range of the tail, which knows where replies
-// may lie. Otherwise it goes to the range of the last record in the spans.
+// RecordSearch is the state of a search through the records of a stream. Its next command goes to the range of its next record.
+type RecordSearch struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Stream  []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	Spans   []*SeqSpan             `protobuf:"bytes,2,rep,name=spans,proto3" json:"spans,omitempty"` // ascending: the records that remain to be read
+	Reverse bool                   `protobuf:"varint,3,opt,name=reverse,proto3" json:"reverse,omitempty"`
+	// If not empty, the command goes to the range of the tail instead, and first narrows the spans to the places where replies to
+	// these records may lie. Ascending.
+	NarrowTo      []uint64 `protobuf:"varint,4,rep,packed,name=narrow_to,json=narrowTo,proto3" json:"narrow_to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordSearch) Reset() {
+	*x = RecordSearch{}
+	mi := &file_vipkv_node_v1_threads_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordSearch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordSearch) ProtoMessage() {}
+
+func (x *RecordSearch) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_threads_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordSearch.ProtoReflect.Descriptor instead.
+func (*RecordSearch) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_threads_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *RecordSearch) GetStream() []byte {
+	if x != nil {
+		return x.Stream
+	}
+	return nil
+}
+
+func (x *RecordSearch) GetSpans() []*SeqSpan {
+	if x != nil {
+		return x.Spans
+	}
+	return nil
+}
+
+func (x *RecordSearch) GetReverse() bool {
+	if x != nil {
+		return x.Reverse
+	}
+	return false
+}
+
+func (x *RecordSearch) GetNarrowTo() []uint64 {
+	if x != nil {
+		return x.NarrowTo
+	}
+	return nil
+}
+
+// FilterRequest advances the search for the records of a History with a filter. The times of the filter are ignored.
+type FilterRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Search        *RecordSearch          `protobuf:"bytes,1,opt,name=search,proto3" json:"search,omitempty"`
+	Filter        *v1.HistoryFilter      `protobuf:"bytes,2,opt,name=filter,proto3" json:"filter,omitempty"`
+	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	MaxBytes      uint32                 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	Annotations   bool                   `protobuf:"varint,5,opt,name=annotations,proto3" json:"annotations,omitempty"`
+	Continued     bool                   `protobuf:"varint,6,opt,name=continued,proto3" json:"continued,omitempty"` // the page has records already, so even the first record must fit into max_bytes
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FilterRequest) Reset() {
+	*x = FilterRequest{}
+	mi := &file_vipkv_node_v1_threads_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FilterRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FilterRequest) ProtoMessage() {}
+
+func (x *FilterRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_threads_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FilterRequest.ProtoReflect.Descriptor instead.
+func (*FilterRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_threads_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *FilterRequest) GetSearch() *RecordSearch {
+	if x != nil {
+		return x.Search
+	}
+	return nil
+}
+
+func (x *FilterRequest) GetFilter() *v1.HistoryFilter {
+	if x != nil {
+		return x.Filter
+	}
+	return nil
+}
+
+func (x *FilterRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *FilterRequest) GetMaxBytes() uint32 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
+}
+
+func (x *FilterRequest) GetAnnotations() bool {
+	if x != nil {
+		return x.Annotations
+	}
+	return false
+}
+
+func (x *FilterRequest) GetContinued() bool {
+	if x != nil {
+		return x.Continued
+	}
+	return false
+}
+
+type FilterResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Spans         []*SeqSpan             `protobuf:"bytes,1,rep,name=spans,proto3" json:"spans,omitempty"` // for the next request; empty: the search has ended
+	Work          uint32                 `protobuf:"varint,2,opt,name=work,proto3" json:"work,omitempty"`  // see HistoryResponse.scanned
+	Records       []*v1.Record           `protobuf:"bytes,3,rep,name=records,proto3" json:"records,omitempty"`
+	Full          bool                   `protobuf:"varint,4,opt,name=full,proto3" json:"full,omitempty"` // the next record has not fitted
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FilterResponse) Reset() {
+	*x = FilterResponse{}
+	mi := &file_vipkv_node_v1_threads_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FilterResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FilterResponse) ProtoMessage() {}
+
+func (x *FilterResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_threads_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FilterResponse.ProtoReflect.Descriptor instead.
+func (*FilterResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_threads_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *FilterResponse) GetSpans() []*SeqSpan {
+	if x != nil {
+		return x.Spans
+	}
+	return nil
+}
+
+func (x *FilterResponse) GetWork() uint32 {
+	if x != nil {
+		return x.Work
+	}
+	return 0
+}
+
+func (x *FilterResponse) GetRecords() []*v1.Record {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *FilterResponse) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
+// RepliesRequest advances the count of the replies to some records.
 type RepliesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
-	Roots         []uint64               `protobuf:"varint,2,rep,packed,name=roots,proto3" json:"roots,omitempty"`             // ascending
-	Spans         []*SeqSpan             `protobuf:"bytes,3,rep,name=spans,proto3" json:"spans,omitempty"`                     // ascending: the records that remain to be read
-	LastSeq       uint64                 `protobuf:"varint,4,opt,name=last_seq,json=lastSeq,proto3" json:"last_seq,omitempty"` // later replies are not counted
-	WorkMax       uint32                 `protobuf:"varint,5,opt,name=work_max,json=workMax,proto3" json:"work_max,omitempty"` // see HistoryResponse.scanned
+	Search        *RecordSearch          `protobuf:"bytes,1,opt,name=search,proto3" json:"search,omitempty"`
+	Roots         []uint64               `protobuf:"varint,2,rep,packed,name=roots,proto3" json:"roots,omitempty"` // ascending
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RepliesRequest) Reset() {
 	*x = RepliesRequest{}
-	mi := &file_vipkv_node_v1_threads_proto_msgTypes[1]
+	mi := &file_vipkv_node_v1_threads_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -102,7 +322,7 @@ func (x *RepliesRequest) String() string {
 func (*RepliesRequest) ProtoMessage() {}
 
 func (x *RepliesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_threads_proto_msgTypes[1]
+	mi := &file_vipkv_node_v1_threads_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -115,12 +335,12 @@ func (x *RepliesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepliesRequest.ProtoReflect.Descriptor instead.
 func (*RepliesRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_threads_proto_rawDescGZIP(), []int{1}
+	return file_vipkv_node_v1_threads_proto_rawDescGZIP(), []int{4}
 }
 
-func (x *RepliesRequest) GetStream() []byte {
+func (x *RepliesRequest) GetSearch() *RecordSearch {
 	if x != nil {
-		return x.Stream
+		return x.Search
 	}
 	return nil
 }
@@ -132,39 +352,18 @@ func (x *RepliesRequest) GetRoots() []uint64 {
 	return nil
 }
 
-func (x *RepliesRequest) GetSpans() []*SeqSpan {
-	if x != nil {
-		return x.Spans
-	}
-	return nil
-}
-
-func (x *RepliesRequest) GetLastSeq() uint64 {
-	if x != nil {
-		return x.LastSeq
-	}
-	return 0
-}
-
-func (x *RepliesRequest) GetWorkMax() uint32 {
-	if x != nil {
-		return x.WorkMax
-	}
-	return 0
-}
-
 type RepliesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Threads       []*v1.Thread           `protobuf:"bytes,1,rep,name=threads,proto3" json:"threads,omitempty"` // of the replies that this command has read
-	Spans         []*SeqSpan             `protobuf:"bytes,2,rep,name=spans,proto3" json:"spans,omitempty"`     // for the next request; empty: the counts are complete
-	Work          uint32                 `protobuf:"varint,3,opt,name=work,proto3" json:"work,omitempty"`
+	Spans         []*SeqSpan             `protobuf:"bytes,1,rep,name=spans,proto3" json:"spans,omitempty"` // as in FilterResponse
+	Work          uint32                 `protobuf:"varint,2,opt,name=work,proto3" json:"work,omitempty"`
+	Threads       []*v1.Thread           `protobuf:"bytes,3,rep,name=threads,proto3" json:"threads,omitempty"` // of the replies that this command has read
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RepliesResponse) Reset() {
 	*x = RepliesResponse{}
-	mi := &file_vipkv_node_v1_threads_proto_msgTypes[2]
+	mi := &file_vipkv_node_v1_threads_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -176,7 +375,7 @@ func (x *RepliesResponse) String() string {
 func (*RepliesResponse) ProtoMessage() {}
 
 func (x *RepliesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_threads_proto_msgTypes[2]
+	mi := &file_vipkv_node_v1_threads_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -189,14 +388,7 @@ func (x *RepliesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepliesResponse.ProtoReflect.Descriptor instead.
 func (*RepliesResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_threads_proto_rawDescGZIP(), []int{2}
-}
-
-func (x *RepliesResponse) GetThreads() []*v1.Thread {
-	if x != nil {
-		return x.Threads
-	}
-	return nil
+	return file_vipkv_node_v1_threads_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RepliesResponse) GetSpans() []*SeqSpan {
@@ -213,19 +405,25 @@ func (x *RepliesResponse) GetWork() uint32 {
 	return 0
 }
 
-// LoadRepliesRequest tells the tail of a stream that is being loaded where replies lie. The response is Empty.
+func (x *RepliesResponse) GetThreads() []*v1.Thread {
+	if x != nil {
+		return x.Threads
+	}
+	return nil
+}
+
+// LoadRepliesRequest tells the tails of streams that are being loaded where their replies lie. The tails must lie in one range.
+// The response is Empty.
 type LoadRepliesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
-	Roots         []uint64               `protobuf:"varint,2,rep,packed,name=roots,proto3" json:"roots,omitempty"`
-	Replies       []uint64               `protobuf:"varint,3,rep,packed,name=replies,proto3" json:"replies,omitempty"` // one for each root
+	Streams       []*LoadedReplies       `protobuf:"bytes,1,rep,name=streams,proto3" json:"streams,omitempty"` // ordered by name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LoadRepliesRequest) Reset() {
 	*x = LoadRepliesRequest{}
-	mi := &file_vipkv_node_v1_threads_proto_msgTypes[3]
+	mi := &file_vipkv_node_v1_threads_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -237,7 +435,7 @@ func (x *LoadRepliesRequest) String() string {
 func (*LoadRepliesRequest) ProtoMessage() {}
 
 func (x *LoadRepliesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_threads_proto_msgTypes[3]
+	mi := &file_vipkv_node_v1_threads_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -250,26 +448,72 @@ func (x *LoadRepliesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRepliesRequest.ProtoReflect.Descriptor instead.
 func (*LoadRepliesRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_threads_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_node_v1_threads_proto_rawDescGZIP(), []int{6}
 }
 
-func (x *LoadRepliesRequest) GetStream() []byte {
+func (x *LoadRepliesRequest) GetStreams() []*LoadedReplies {
+	if x != nil {
+		return x.Streams
+	}
+	return nil
+}
+
+type LoadedReplies struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	Seqs          []uint64               `protobuf:"varint,2,rep,packed,name=seqs,proto3" json:"seqs,omitempty"`
+	Roots         []uint64               `protobuf:"varint,3,rep,packed,name=roots,proto3" json:"roots,omitempty"` // one for each of seqs
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LoadedReplies) Reset() {
+	*x = LoadedReplies{}
+	mi := &file_vipkv_node_v1_threads_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LoadedReplies) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LoadedReplies) ProtoMessage() {}
+
+func (x *LoadedReplies) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_threads_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LoadedReplies.ProtoReflect.Descriptor instead.
+func (*LoadedReplies) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_threads_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *LoadedReplies) GetStream() []byte {
 	if x != nil {
 		return x.Stream
 	}
 	return nil
 }
 
-func (x *LoadRepliesRequest) GetRoots() []uint64 {
+func (x *LoadedReplies) GetSeqs() []uint64 {
 	if x != nil {
-		return x.Roots
+		return x.Seqs
 	}
 	return nil
 }
 
-func (x *LoadRepliesRequest) GetReplies() []uint64 {
+func (x *LoadedReplies) GetRoots() []uint64 {
 	if x != nil {
-		return x.Replies
+		return x.Roots
 	}
 	return nil
 }
@@ -278,24 +522,40 @@ var File_vipkv_node_v1_threads_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_threads_proto_rawDesc = "" +
 	"\n" +
-	"\x1bvipkv/node/v1/threads.proto\x12\rvipkv.node.v1\x1a\x1cvipkv/v1/conversations.proto\")\n" +
+	"\x1bvipkv/node/v1/threads.proto\x12\rvipkv.node.v1\x1a\x1cvipkv/v1/conversations.proto\x1a\x16vipkv/v1/streams.proto\")\n" +
 	"\aSeqSpan\x12\x0e\n" +
 	"\x02lo\x18\x01 \x01(\x04R\x02lo\x12\x0e\n" +
-	"\x02hi\x18\x02 \x01(\x04R\x02hi\"\xa2\x01\n" +
-	"\x0eRepliesRequest\x12\x16\n" +
-	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x14\n" +
-	"\x05roots\x18\x02 \x03(\x04R\x05roots\x12,\n" +
-	"\x05spans\x18\x03 \x03(\v2\x16.vipkv.node.v1.SeqSpanR\x05spans\x12\x19\n" +
-	"\blast_seq\x18\x04 \x01(\x04R\alastSeq\x12\x19\n" +
-	"\bwork_max\x18\x05 \x01(\rR\aworkMax\"\x7f\n" +
-	"\x0fRepliesResponse\x12*\n" +
-	"\athreads\x18\x01 \x03(\v2\x10.vipkv.v1.ThreadR\athreads\x12,\n" +
-	"\x05spans\x18\x02 \x03(\v2\x16.vipkv.node.v1.SeqSpanR\x05spans\x12\x12\n" +
-	"\x04work\x18\x03 \x01(\rR\x04work\"\\\n" +
-	"\x12LoadRepliesRequest\x12\x16\n" +
-	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x14\n" +
-	"\x05roots\x18\x02 \x03(\x04R\x05roots\x12\x18\n" +
-	"\areplies\x18\x03 \x03(\x04R\arepliesB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\x02hi\x18\x02 \x01(\x04R\x02hi\"\x8b\x01\n" +
+	"\fRecordSearch\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\fR\x06stream\x12,\n" +
+	"\x05spans\x18\x02 \x03(\v2\x16.vipkv.node.v1.SeqSpanR\x05spans\x12\x18\n" +
+	"\areverse\x18\x03 \x01(\bR\areverse\x12\x1b\n" +
+	"\tnarrow_to\x18\x04 \x03(\x04R\bnarrowTo\"\xe8\x01\n" +
+	"\rFilterRequest\x123\n" +
+	"\x06search\x18\x01 \x01(\v2\x1b.vipkv.node.v1.RecordSearchR\x06search\x12/\n" +
+	"\x06filter\x18\x02 \x01(\v2\x17.vipkv.v1.HistoryFilterR\x06filter\x12\x14\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x1b\n" +
+	"\tmax_bytes\x18\x04 \x01(\rR\bmaxBytes\x12 \n" +
+	"\vannotations\x18\x05 \x01(\bR\vannotations\x12\x1c\n" +
+	"\tcontinued\x18\x06 \x01(\bR\tcontinued\"\x92\x01\n" +
+	"\x0eFilterResponse\x12,\n" +
+	"\x05spans\x18\x01 \x03(\v2\x16.vipkv.node.v1.SeqSpanR\x05spans\x12\x12\n" +
+	"\x04work\x18\x02 \x01(\rR\x04work\x12*\n" +
+	"\arecords\x18\x03 \x03(\v2\x10.vipkv.v1.RecordR\arecords\x12\x12\n" +
+	"\x04full\x18\x04 \x01(\bR\x04full\"[\n" +
+	"\x0eRepliesRequest\x123\n" +
+	"\x06search\x18\x01 \x01(\v2\x1b.vipkv.node.v1.RecordSearchR\x06search\x12\x14\n" +
+	"\x05roots\x18\x02 \x03(\x04R\x05roots\"\x7f\n" +
+	"\x0fRepliesResponse\x12,\n" +
+	"\x05spans\x18\x01 \x03(\v2\x16.vipkv.node.v1.SeqSpanR\x05spans\x12\x12\n" +
+	"\x04work\x18\x02 \x01(\rR\x04work\x12*\n" +
+	"\athreads\x18\x03 \x03(\v2\x10.vipkv.v1.ThreadR\athreads\"L\n" +
+	"\x12LoadRepliesRequest\x126\n" +
+	"\astreams\x18\x01 \x03(\v2\x1c.vipkv.node.v1.LoadedRepliesR\astreams\"Q\n" +
+	"\rLoadedReplies\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
+	"\x04seqs\x18\x02 \x03(\x04R\x04seqs\x12\x14\n" +
+	"\x05roots\x18\x03 \x03(\x04R\x05rootsB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_threads_proto_rawDescOnce sync.Once
@@ -309,23 +569,35 @@ func file_vipkv_node_v1_threads_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_threads_proto_rawDescData
 }
 
-var file_vipkv_node_v1_threads_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_vipkv_node_v1_threads_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_vipkv_node_v1_threads_proto_goTypes = []any{
 	(*SeqSpan)(nil),            // 0: vipkv.node.v1.SeqSpan
-	(*RepliesRequest)(nil),     // 1: vipkv.node.v1.RepliesRequest
-	(*RepliesResponse)(nil),    // 2: vipkv.node.v1.RepliesResponse
-	(*LoadRepliesRequest)(nil), // 3: vipkv.node.v1.LoadRepliesRequest
-	(*v1.Thread)(nil),          // 4: vipkv.v1.Thread
+	(*RecordSearch)(nil),       // 1: vipkv.node.v1.RecordSearch
+	(*FilterRequest)(nil),      // 2: vipkv.node.v1.FilterRequest
+	(*FilterResponse)(nil),     // 3: vipkv.node.v1.FilterResponse
+	(*RepliesRequest)(nil),     // 4: vipkv.node.v1.RepliesRequest
+	(*RepliesResponse)(nil),    // 5: vipkv.node.v1.RepliesResponse
+	(*LoadRepliesRequest)(nil), // 6: vipkv.node.v1.LoadRepliesRequest
+	(*LoadedReplies)(nil),      // 7: vipkv.node.v1.LoadedReplies
+	(*v1.HistoryFilter)(nil),   // 8: vipkv.v1.HistoryFilter
+	(*v1.Record)(nil),          // 9: vipkv.v1.Record
+	(*v1.Thread)(nil),          // 10: vipkv.v1.Thread
 }
 var file_vipkv_node_v1_threads_proto_depIdxs = []int32{
-	0, // 0: vipkv.node.v1.RepliesRequest.spans:type_name -> vipkv.node.v1.SeqSpan
-	4, // 1: vipkv.node.v1.RepliesResponse.threads:type_name -> vipkv.v1.Thread
-	0, // 2: vipkv.node.v1.RepliesResponse.spans:type_name -> vipkv.node.v1.SeqSpan
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	0,  // 0: vipkv.node.v1.RecordSearch.spans:type_name -> vipkv.node.v1.SeqSpan
+	1,  // 1: vipkv.node.v1.FilterRequest.search:type_name -> vipkv.node.v1.RecordSearch
+	8,  // 2: vipkv.node.v1.FilterRequest.filter:type_name -> vipkv.v1.HistoryFilter
+	0,  // 3: vipkv.node.v1.FilterResponse.spans:type_name -> vipkv.node.v1.SeqSpan
+	9,  // 4: vipkv.node.v1.FilterResponse.records:type_name -> vipkv.v1.Record
+	1,  // 5: vipkv.node.v1.RepliesRequest.search:type_name -> vipkv.node.v1.RecordSearch
+	0,  // 6: vipkv.node.v1.RepliesResponse.spans:type_name -> vipkv.node.v1.SeqSpan
+	10, // 7: vipkv.node.v1.RepliesResponse.threads:type_name -> vipkv.v1.Thread
+	7,  // 8: vipkv.node.v1.LoadRepliesRequest.streams:type_name -> vipkv.node.v1.LoadedReplies
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_threads_proto_init() }
@@ -339,7 +611,7 @@ func file_vipkv_node_v1_threads_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_threads_proto_rawDesc), len(file_vipkv_node_v1_threads_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
