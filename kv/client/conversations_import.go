@@ -19,9 +19,9 @@ func (r Record) Time() time.Time {
 	return r.OriginalTime
 }
 
-// Import is Append for history from another system: it also stores each record's Sender and OriginalTime, which may be
-// unset. A sender need not be a member, and no read cursor moves. A ClientID identifies a record among those of its sender.
-// o.Remember must be 0.
+// Import is Append for history from another system: it also stores each record's Sender, OriginalTime, Labels and Quiet,
+// which may be unset. A sender need not be a member, and no read cursor moves. A ClientID identifies a record among those of its
+// sender. A reply's root may be an earlier record of the same call. o.Remember must be 0.
 //
 // Times never fall within a stream, so the records must be ordered by time. The call fails with
 // *rpcerr.StreamConflictError if the first one is older than the stream's newest record, or if a time lies in the future.
@@ -31,8 +31,12 @@ func (c *Client) Import(ctx context.Context, stream string, records []Record, o 
 	}
 	req := Append{stream, records, o.ExpectLastSeq, o.ExpectEpoch}.request()
 	req.RequestId = requestID(o.RequestID)
+	method := vipkvpb.ConversationsClient.Import
 	for i, r := range records {
 		m := req.Records[i]
+		if m.Labels, m.Quiet = r.Labels, r.Quiet; len(r.Labels) > 0 || r.Quiet {
+			method = vipkvpb.ConversationsClient.ImportWithLabels
+		}
 		if m.Sender = r.Sender; r.OriginalTime.IsZero() {
 			continue
 		}
@@ -43,7 +47,7 @@ func (c *Client) Import(ctx context.Context, stream string, records []Record, o 
 	var res *vipkvpb.AppendResponse
 	err := c.do(ctx, call{name: "import", key: streamRoutingKey(stream), writes: true, request: req,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
-			res, err = vipkvpb.NewConversationsClient(conn).Import(ctx, &vipkvpb.ImportRequest{Append: req}, opts...)
+			res, err = method(vipkvpb.NewConversationsClient(conn), ctx, &vipkvpb.ImportRequest{Append: req}, opts...)
 			return err
 		}})
 	if err != nil {
