@@ -80,5 +80,5 @@ func threadsOf(messages []*vipkvpb.Thread) (threads []Thread) {
 }
 
 func errNoFilters() error {
-	return status.Error(codes.Unimplemented, "the node runs a release that cannot filter a history or count replies: upgrade the cluster")
+	return status.Error(codes.FailedPrecondition, "a node's release is too old for filters and threads: upgrade all nodes")
 }
