@@ -3,16 +3,17 @@ package keys
 import "github.com/vipkv/vipkv/proto"
 
 // RowMembers follows PartTail in the keys of a stream's members. Then come the user, encoded by AppendStream, and
-// OfMember or OfCursor.
+// OfMember, OfCursor or OfState.
 const RowMembers = 'd'
 
 // The last byte of a key under RowMembers.
 const (
 	OfMember = 0
 	OfCursor = 1
+	OfState  = 2 // gate version.Threads
 )
 
-// AppendMemberRow appends to a stream's prefix the rest of the key of a user's row. of is OfMember or OfCursor.
+// AppendMemberRow appends to a stream's prefix the rest of the key of a user's row. of is OfMember, OfCursor or OfState.
 func AppendMemberRow(prefix []byte, user string, of byte) []byte {
 	return append(AppendStream(append(prefix, PartTail, RowMembers), user), of)
 }

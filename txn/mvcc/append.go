@@ -23,9 +23,9 @@ type appender struct {
 	sender string  // the user of a Send; empty for all other commands
 	// imports is true if the records of the request have senders and times of their own. Other commands ignore these.
 	imports bool
-	// keepsCursor is true if the sender's cursor moves only when the sender has read all earlier records.
-	keepsCursor bool
-	leftCursor  bool // set by publish: the record says that its sender's cursor stays
+	// options are those of the sender's request, or nil.
+	options    *vipkvpb.SendOptions
+	leftCursor bool // set by publish: the record says that its sender's cursor stays
 }
 
 // newAppender reads the head of the named stream and returns an appender for the stream.
@@ -227,6 +227,9 @@ func (a *appender) find(id recordID, want *vipkvpb.Record) (*matchedRecord, erro
 // write appends the records and replaces the head.
 func (a *appender) write(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
 	p, err := a.prepare(r, a.Now)
+	if err == nil && a.options != nil {
+		err = a.notify(p.first)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -290,7 +293,9 @@ func (a *appender) publish(p *pendingAppend, commit proto.Timestamp) error {
 		}
 		a.h.openBytes += uint64(a.set(key, stored))
 		a.h.originalTimes = a.h.originalTimes || rec.timeMs != 0
-		a.noteNewest(&a.h, rec.timeMs)
+		if a.noteNewest(&a.h, rec.timeMs); rec.quiet {
+			a.h.noteUncounted(p.first + uint64(i))
+		}
 		a.leftCursor = rec.cursorStays
 		added[i] = windowID{rec.id.hash(a.h.epoch), commit.Physical(), rec.tag}
 	}

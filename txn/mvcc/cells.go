@@ -65,7 +65,7 @@ func CellOf(key []byte) Cell {
 		return Cell{Class: CacheStreams, Length: len(prefix) + summaryRowBytes, Span: true, BytesMax: annotationsBytesMax}
 	case len(row) >= 2 && isRow(row[:2], rowReceipt):
 		return Cell{Class: CacheStreams, Length: len(prefix) + 2, Span: true, BytesMax: receiptsBytesMax}
-	case isMemberRow(row): // a member of a large conversation, and its cursor
+	case isMemberRow(row): // a member of a large conversation, with its cursor and state
 		if n, ok := nameEnd(key, len(prefix)+2); ok {
 			return Cell{Class: CacheStreams, Length: n, Span: true}
 		}

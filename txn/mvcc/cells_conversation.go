@@ -9,7 +9,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// This file describes the cell of a conversation: its head, and unless it is large, its cursors and its decrypted members.
+// This file describes the cell of a conversation: its head, and unless it is large, its cursors, its sealed states and its
+// decrypted members.
 
 // Decrypted is the part of the leader's caches that holds plaintext. It shows the same state as Env.Reader. Its results are
 // valid until the next use of either.
@@ -31,7 +32,7 @@ const (
 	OtherRow TailRow = iota
 	HeadRow
 	MemberRow
-	CursorRow
+	CursorRow // or a state; both are cached as they are stored
 )
 
 // conversationBytesMax has room for about 25 members. Each send rewrites the cell.
@@ -93,8 +94,8 @@ type CachedVersion struct {
 
 // EntryRows are the rows behind a user's entry in an inbox.
 type EntryRows struct {
-	Head, Member, Cursor CachedVersion
-	Decrypted            bool // Member.Stored is a result of DecryptMember
+	Head, Member, Cursor, State CachedVersion
+	Decrypted                   bool // Member.Stored is a result of DecryptMember
 }
 
 // InboxAnswers is the memory for the entries of an inbox.
@@ -129,5 +130,28 @@ func (in InboxAnswers) Entry(i int, sealer Sealer, memberKey []byte, user string
 	} else {
 		a.member.Data = nil
 	}
-	return a.set(&h, &a.member, c)
+	state, ok := cachedState(sealer, memberKey, rows.State)
+	if !ok {
+		return nil
+	}
+	return a.set(&h, &a.member, c, state)
+}
+
+// cachedState opens the state of the member with the given key. It returns nil, true if there is none.
+func cachedState(sealer Sealer, memberKey []byte, v CachedVersion) (_ *vipkvpb.MemberState, ok bool) {
+	if v.Timestamp == 0 {
+		return nil, true
+	}
+	f, err := parseStored(v.Timestamp, v.Stored)
+	if err != nil || f.kind == kindTombstone {
+		return nil, err == nil
+	}
+	key := bytes.Clone(memberKey)
+	key[len(key)-1] = keys.OfState
+	plain, err := sealer.Open(nil, f.meta(key), f.rest)
+	if err != nil || len(plain) == 0 || plain[0] != f.kindByte() {
+		return nil, false
+	}
+	state, err := parseState(&f, plain[1:])
+	return state, err == nil
 }

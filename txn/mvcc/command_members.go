@@ -12,6 +12,10 @@ func (c *Command) parseMembers() error {
 		return c.send(r)
 	case *vipkvpb.MarkReadRequest:
 		return c.markRead(r)
+	case *vipkvpb.MarkThreadReadRequest:
+		return c.markThreadRead(r)
+	case *vipkvpb.SetStateRequest:
+		return c.setState(r)
 	case *vipkvpb.HistoryRequest:
 		return c.history(r)
 	case *vipkvpb.MembersRequest:

@@ -12,8 +12,8 @@ import (
 // stream has members or original times (gate version.Corrections).
 type hints struct {
 	hinted bool // otherwise the other fields are not stored, and only the records can tell
-	// redactedUpTo is a number above which no record is redacted. It holds only while the stream has members, because other
-	// streams' records are redacted without a note in the head.
+	// redactedUpTo is a number above which no record is redacted or quiet. It holds only while the stream has members, because
+	// other streams' records are redacted without a note in the head.
 	redactedUpTo uint64
 	lastTimeMs   int64 // the original time of the newest record; 0 if it has none
 	// An import or a load cannot vouch for older records, so redactedUpTo covers all. newestIntact exempts the newest one, which
@@ -83,7 +83,7 @@ func (e *eval) noteFirstMembers(h *headRow, newest *storedRecord) {
 	h.noteRedaction(h.last)
 	if newest != nil {
 		e.noteNewest(h, newest.timeMs)
-		h.newestIntact = h.hinted && newest.state != recordRedacted
+		h.newestIntact = h.hinted && newest.state != recordRedacted && !newest.quiet
 	}
 }
 
@@ -99,7 +99,7 @@ func (l *loader) noteLoaded(k streamKeys, s *vipkvpb.LoadedStream, h *headRow) e
 		if err != nil || earlier.ts != 0 {
 			return err
 		}
-		l.noteFirstMembers(h, &storedRecord{timeMs: s.Records[n-1].TimeMs})
+		l.noteFirstMembers(h, &storedRecord{timeMs: s.Records[n-1].TimeMs, quiet: s.Records[n-1].Quiet})
 	}
 	return nil
 }
@@ -119,11 +119,22 @@ func (e *eval) storedNewest(s streamKeys, h *headRow) (*storedRecord, error) {
 
 // noteRedaction notes that records up to seq are redacted, or may be from now on.
 func (h *headRow) noteRedaction(seq uint64) {
+	if h.stateBytes != 0 {
+		h.recalledUpTo = max(h.recalledUpTo, seq)
+	}
+	h.noteUncounted(seq)
+}
+
+// noteUncounted notes that records up to seq may count in no badge.
+func (h *headRow) noteUncounted(seq uint64) {
 	h.redactedUpTo, h.newestIntact = max(h.redactedUpTo, seq), h.newestIntact && seq < h.last
 }
 
 // maybeRedacted returns Conversation.maybe_redacted.
 func maybeRedacted(h *headRow, m *vipkvpb.Member) bool {
+	if changesBadge(h, m) {
+		return true
+	}
 	if h.newestIntact && unread(h, m) <= 1 {
 		return false
 	}

@@ -407,4 +407,6 @@ func (e *eval) push(primary []byte) (bool, error) {
 }
 
 // undo discards the writes of the evaluation so far.
-func (e *eval) undo() { e.batch, e.delta, e.dropped, e.joined = storage.Batch{}, 0, nil, joinedChanges{} }
+func (e *eval) undo() {
+	e.batch, e.delta, e.dropped, e.joined = storage.Batch{}, 0, nil, joinedChanges{}
+}

@@ -43,7 +43,7 @@ const (
 // Add a new kind here first: the tests of this package refuse a write of any other key. TestEveryKindOfRow (here, for
 // rotation and garbage collection) and TestEveryKindOfRowIsCopied (chaos/suite/streams, for backup, clone, export and
 // digest) then fail until they have an example of it, and until each feature treats the example as the table says.
-func rowKinds() [19]RowKind {
+func rowKinds() [21]RowKind {
 	const tail = string(rune(keys.PartTail))
 	return [...]RowKind{
 		{"key", keys.SpacePlain, "", "", true, InAllCopies},
@@ -62,6 +62,8 @@ func rowKinds() [19]RowKind {
 		{"lease", keys.SpaceStreams, tail + string(rowLease), "", false, InNoCopy},
 		{"member", keys.SpaceStreams, tail + string(rune(rowMembers)), string(rune(keys.OfMember)), true, InAllCopies},
 		{"cursor", keys.SpaceStreams, tail + string(rune(rowMembers)), string(rune(keys.OfCursor)), false, InCopiesNotDigest},
+		{"state", keys.SpaceStreams, tail + string(rune(rowMembers)), string(rune(keys.OfState)), true, InCopiesNotDigest},
+		{"state request", keys.SpaceStreams, tail + string(rowStateRequest), "", true, InNoCopy},
 		{joinedCountKind, keys.SpaceInternal, string(rune(keys.Joined)), "", false, InNoCopy},
 		{"joined", keys.SpaceInternal, string(rune(keys.Joined)), "", true, Derived},
 		{"left", keys.SpaceInternal, string(rune(keys.Left)), "", true, Derived},

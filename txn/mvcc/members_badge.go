@@ -9,14 +9,15 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/memberstate"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// This file finds the unread records that are not redacted (vipkvpb.Badge). Usually the head rules out redactions, and the badge
-// follows from the numbers. Otherwise a scan goes backwards from the newest record, range by range.
+// This file finds the unread records that are not redacted, quiet or hidden (vipkvpb.Badge). Usually the head and the member's
+// state rule those out, and the badge follows from the numbers. Otherwise a scan goes backwards from the newest record, range by range.
 
 const (
 	badgeCountMax = 100
@@ -52,9 +53,22 @@ func (e *eval) plainBadge(s streamKeys, h *headRow, m *vipkvpb.Member) (_ *vipkv
 
 // NewBadgeScan returns the beginning of the scan for a member who may see the newest record.
 func NewBadgeScan(stream []byte, h *vipkvpb.HeadResponse, m *vipkvpb.Member) *internalpb.BadgeScan {
-	read := min(h.LastSeq, max(m.ReadSeq, h.LastSeq-min(h.LastSeq, badgeUnreadMax)))
-	return &internalpb.BadgeScan{Stream: stream, NextSeq: h.LastSeq, ReadSeq: read, Badge: &vipkvpb.Badge{},
+	read := min(h.LastSeq, max(memberstate.ReadUpTo(m), h.LastSeq-min(h.LastSeq, badgeUnreadMax)))
+	scan := &internalpb.BadgeScan{Stream: stream, ReadSeq: read, Badge: &vipkvpb.Badge{}, Hidden: m.State.GetHidden(),
 		FirstSeq: max(m.FirstSeq, h.FloorSeq, read-min(read, badgeReadMax)+1)}
+	continueAt(scan, h.LastSeq)
+	return scan
+}
+
+// continueAt takes a scan to the newest record up to seq that is not hidden, or ends it.
+func continueAt(scan *internalpb.BadgeScan, seq uint64) {
+	if hidden := memberstate.Covering(scan.Hidden, seq); hidden != nil {
+		seq = hidden.First - 1
+	}
+	if b := scan.Badge; seq < scan.FirstSeq || b.Count == badgeCountMax || b.Preview != nil && seq <= scan.ReadSeq {
+		seq, scan.Hidden = 0, nil
+	}
+	scan.NextSeq = seq
 }
 
 func (c *Command) badges(r *internalpb.BadgesRequest) error {
@@ -81,8 +95,13 @@ func (e *eval) badges(r *internalpb.BadgesRequest) (*internalpb.BadgesResponse, 
 		} else if err != nil || resp.Work >= badgeWorkMax {
 			break
 		}
-		scan = gproto.CloneOf(scan)
-		if err := e.scanBadge(s, scan, r.PreviewBytes == 0, &resp.Work); err != nil {
+		var err error
+		if scan = gproto.CloneOf(scan); len(scan.Noticed) > 0 {
+			err = e.scanNoticed(s, scan, &resp.Work)
+		} else {
+			err = e.scanBadge(s, scan, r.PreviewBytes == 0, &resp.Work)
+		}
+		if err != nil {
 			return nil, err
 		}
 		if bytesLeft -= len(scan.Stream) + scan.Badge.SizeVT(); bytesLeft < 0 && i > 0 {
@@ -133,11 +152,11 @@ func (e *eval) visitForBadge(s streamKeys, scan *internalpb.BadgeScan, seq uint6
 	if err != nil {
 		return err
 	}
-	b := scan.Badge
-	if rec.state != recordRedacted && seq > scan.ReadSeq {
+	b, shown := scan.Badge, rec.state != recordRedacted && !rec.quiet
+	if shown && seq > scan.ReadSeq {
 		b.Count, b.Seqs = b.Count+1, append(b.Seqs, seq)
 	}
-	if rec.state != recordRedacted && b.Preview == nil {
+	if shown && b.Preview == nil {
 		newest, err := e.lookup(s.record(seq), 0)
 		if err == nil {
 			b.Preview, err = e.recordAt(s, seq, &newest, withoutBody)
@@ -146,9 +165,6 @@ func (e *eval) visitForBadge(s streamKeys, scan *internalpb.BadgeScan, seq uint6
 			return err
 		}
 	}
-	scan.NextSeq = seq - 1
-	if scan.NextSeq < scan.FirstSeq || b.Count == badgeCountMax || b.Preview != nil && scan.NextSeq <= scan.ReadSeq {
-		scan.NextSeq = 0
-	}
+	continueAt(scan, seq-1)
 	return nil
 }

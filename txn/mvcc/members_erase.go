@@ -201,7 +201,7 @@ func (e *eval) eraseAnnotation(
 	return nil
 }
 
-// eraseMember replaces all versions of a former member and its cursor by a tombstone that tells backups of the erasure. at
+// eraseMember replaces all versions of a former member, its cursor and its state by a tombstone that tells backups of the erasure. at
 // is the time of the erasure, or 0 for the present.
 //
 // If the user was a member again since then, the versions stay below the tombstone, and kept is true. The erasure does not
@@ -224,7 +224,7 @@ func (e *eval) eraseMember(s streamKeys, user string, at proto.Timestamp) (kept 
 		kept = joined >= at
 	}
 	if err == nil && !kept {
-		lower, upper = keys.DataSpan(key, s.ofUser(user, keys.OfCursor+1))
+		lower, upper = keys.DataSpan(key, s.ofUser(user, keys.OfState+1))
 		err = e.each(lower, upper, func(k, v []byte) error {
 			e.drop(bytes.Clone(k), len(v))
 			e.removes = true

@@ -63,6 +63,10 @@ func (e *eval) history(r *vipkvpb.HistoryRequest) (*vipkvpb.HistoryResponse, err
 		return nil, err
 	}
 	m.ReadSeq = c.seq
+	if err := e.addState(s, &h, m); err != nil {
+		return nil, err
+	}
+	e.mayEncode = e.mayEncode && len(m.State.GetHidden()) == 0 // the gateway takes hidden records out of the page
 	resp, read := &vipkvpb.HistoryResponse{Head: h.response(), Member: m}, readOfHistory(r, hiddenUpTo(&h, m))
 	resp.Head.LastTimeMs, err = e.lastTime(s, &h)
 	if err == nil && r.Badge {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/memberstate"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -188,7 +189,7 @@ func (c *Command) inboxPart(r *internalpb.InboxPartRequest) error {
 func ConversationBytes(c *vipkvpb.Conversation) int {
 	const overhead = 192 // at least its numbers, encoded
 	return overhead + len(c.GetStream()) + len(c.GetMember().GetUser()) + len(c.GetMember().GetData()) +
-		previewBytes(c)
+		c.GetMember().GetState().SizeVT() + previewBytes(c)
 }
 
 // previewBytes returns the size of the parts of a conversation that a caller must ask for.
@@ -198,7 +199,7 @@ func previewBytes(c *vipkvpb.Conversation) int {
 
 func (e *eval) inboxPart(r *internalpb.InboxPartRequest) (*internalpb.InboxPartResponse, error) {
 	resp, bytesLeft := &internalpb.InboxPartResponse{Entries: make([]*internalpb.InboxEntry, 0, len(r.Streams))}, int(max(r.RecordBytes, r.AnnotationBytes))
-	answers, s := make([]inboxAnswer, len(r.Streams)), streamKeys{}
+	answers, s, stateBytes := make([]inboxAnswer, len(r.Streams)), streamKeys{}, 0
 	for i, name := range r.Streams {
 		s.prefix, e.expectItems = keys.AppendStreamPrefix(s.prefix[:0], e.Tenant, name), len(r.Streams)-i
 		entry, err := e.inboxEntry(&answers[i], s, r)
@@ -209,6 +210,9 @@ func (e *eval) inboxPart(r *internalpb.InboxPartRequest) (*internalpb.InboxPartR
 			break
 		}
 		resp.Entries = append(resp.Entries, entry)
+		if stateBytes += entry.Conversation.GetMember().GetState().SizeVT(); stateBytes >= pageStateBytes {
+			break
+		}
 	}
 	return resp, nil
 }
@@ -221,14 +225,15 @@ type inboxAnswer struct {
 	member       vipkvpb.Member
 }
 
-// set returns the entry of a member.
-func (a *inboxAnswer) set(h *headRow, m *vipkvpb.Member, c cursor) *internalpb.InboxEntry {
+// set returns the entry of a member. state is its stored state, or nil.
+func (a *inboxAnswer) set(h *headRow, m *vipkvpb.Member, c cursor, state *vipkvpb.MemberState) *internalpb.InboxEntry {
 	m.ReadSeq = c.seq
+	showState(h, m, state)
 	entry, v := &a.entry, &a.conversation
 	v.Head, v.Member, v.Unread = h.responseIn(&a.head), m, unread(h, m)
 	v.Head.LastTimeMs, v.MaybeRedacted = h.lastTimeMs, maybeRedacted(h, m)
 	entry.Conversation, entry.EditsUntil = v, uint64(h.editsUntil)
-	entry.Changed = uint64(max(h.lastVersion, h.membersVersion, h.edited, c.version))
+	entry.Changed = max(uint64(max(h.lastVersion, h.membersVersion, h.edited, c.version)), state.GetChanged())
 	return entry
 }
 
@@ -243,11 +248,14 @@ func (e *eval) inboxEntry(a *inboxAnswer, s streamKeys, r *internalpb.InboxPartR
 	if err = cmp.Or(err, memberErr, cursorErr); err != nil || m == nil {
 		return &a.entry, err
 	}
-	h.lastTimeMs, err = e.lastTime(s, &h)
+	var state stateRow
+	if h.lastTimeMs, err = e.lastTime(s, &h); err == nil && h.stateBytes != 0 {
+		state, err = e.openState(s, &h, user)
+	}
 	if err != nil {
 		return nil, err
 	}
-	entry := a.set(&h, m, c)
+	entry := a.set(&h, m, c, state.value)
 	if r.PreviewsSince != 0 && !ChangedSince(entry, proto.Timestamp(r.PreviewsSince)) {
 		return entry, nil
 	}
@@ -256,7 +264,7 @@ func (e *eval) inboxEntry(a *inboxAnswer, s streamKeys, r *internalpb.InboxPartR
 			return nil, err
 		}
 	}
-	if !withRecord || h.last <= hiddenUpTo(&h, m) {
+	if !withRecord || h.last <= hiddenUpTo(&h, m) || memberstate.Covering(m.State.GetHidden(), h.last) != nil {
 		return entry, nil
 	}
 	entry.Conversation.LastRecord, err = e.newestRecord(s, &h)

@@ -8,6 +8,7 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/memberstate"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -23,13 +24,15 @@ func validLoadedMembers(s *vipkvpb.LoadedStream) (price int, err error) {
 		}
 	}
 	for i, m := range s.Members {
-		if err := validMember("streams.members", m); err != nil {
+		if err := cmp.Or(validMember("streams.members", m), memberstate.Check("streams.members.state", m.GetState())); err != nil {
 			return 0, err
 		}
 		if m.FirstSeq == 0 || i > 0 && s.Members[i-1].User >= m.User {
 			return 0, rpcerr.Invalid("streams.members", "must be ordered by user, without repeats, and each needs a first_seq")
 		}
-		price += memberCost(s.Name, m)
+		if price += memberCost(s.Name, m); m.State != nil {
+			price += statePrice + len(s.Name) + len(m.User) + m.State.SizeVT()
+		}
 	}
 	return price, err
 }
@@ -59,11 +62,36 @@ func (l *loader) members(k streamKeys, s *vipkvpb.LoadedStream, h *headRow) (wro
 				return false, err
 			}
 		}
+		if err := l.state(k, m, h); err != nil {
+			return false, err
+		}
 		count, cost, h.membersVersion = count+1, cost+memberCost(s.Name, m), max(h.membersVersion, ts)
 		l.written++
 	}
 	wrote, h.members, h.memberBytes = count > int(h.members), uint32(count), uint32(cost)
 	return wrote, checkMemberLimits(count, cost)
+}
+
+// state writes the state of a member that is being loaded, if it has one.
+func (l *loader) state(k streamKeys, m *vipkvpb.Member, h *headRow) error {
+	if m.State == nil {
+		return nil
+	}
+	row := stateRow{key: k.ofUser(m.User, keys.OfState), value: gproto.CloneOf(m.State)}
+	row.value.MarkedAtSeq = min(m.ReadSeq, h.last)
+	memberstate.Clip(row.value, h.last)
+	for _, n := range row.value.Notices {
+		n.MaybeRecalled, h.recalledUpTo = false, max(h.recalledUpTo, n.Seq)
+	}
+	stored, growth, err := l.sealState(&row)
+	// A copy has states of different moments, which together may exceed the limit.
+	if total := int(h.stateBytes) + growth; err == nil && total > 2*MaxStateBytes {
+		err = rpcerr.TooLarge("stored size of the members' private states", total, 2*MaxStateBytes)
+	}
+	if err != nil {
+		return err
+	}
+	return l.replaceState(h, &row, stored, l.Now)
 }
 
 // IndexOfLoad returns the keys of the index that the rows of a request need, in order. A member gets an entry among

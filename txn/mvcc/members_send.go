@@ -30,7 +30,7 @@ func appendOfSend(r *vipkvpb.SendRequest, records []*vipkvpb.Record) *vipkvpb.Ap
 
 // validSend checks what a send has beside its append.
 func validSend(r *vipkvpb.SendRequest) error {
-	return cmp.Or(ValidUser("user", r.User), label.Check("options.labels", r.Options.GetLabels()...))
+	return cmp.Or(ValidUser("user", r.User), label.Check("options.labels", r.Options.GetLabels()...), validNotices(r.Options))
 }
 
 func (c *Command) send(r *vipkvpb.SendRequest) error {
@@ -41,7 +41,7 @@ func (c *Command) send(r *vipkvpb.SendRequest) error {
 		err = c.appendRemembered(&vipkvpb.AppendRememberedRequest{Append: add, RememberMs: r.RememberMs})
 	}
 	c.Written, c.RequestID, c.ReadsMembers = r, &r.RequestId, true
-	c.Price += len(r.Stream) + 2*len(r.User) + versionOverhead
+	c.Price += len(r.Stream) + 2*len(r.User) + versionOverhead + priceNotices(r.Stream, r.Options)
 	c.run = func(e *eval) (gproto.Message, error) { return e.send(r, appendOfSend(r, records)) } // r may get its id later
 	return err
 }
@@ -76,12 +76,12 @@ func (e *eval) send(r *vipkvpb.SendRequest, add *vipkvpb.AppendRequest) (*vipkvp
 
 // asSender makes the appender check, prepare and publish the record of a send.
 func (a *appender) asSender(r *vipkvpb.SendRequest) {
-	a.sender, a.keepsCursor = r.User, r.Options.GetKeepCursor() || r.Options.GetQuiet()
+	a.sender, a.options = r.User, r.Options
 }
 
 // cursorStays reports whether the next record must leave its sender's cursor alone.
 func (a *appender) cursorStays() (bool, error) {
-	if !a.keepsCursor {
+	if !a.options.GetKeepCursor() && !a.options.GetQuiet() {
 		return false, nil
 	}
 	m, err := a.requireMember(a.keys, a.sender)
@@ -89,7 +89,10 @@ func (a *appender) cursorStays() (bool, error) {
 		return false, err
 	}
 	c, err := a.readCursor(a.keys, a.sender)
-	return unread(&a.h, &vipkvpb.Member{FirstSeq: m.FirstSeq, ReadSeq: c.seq}) > 0, err
+	if err != nil || unread(&a.h, &vipkvpb.Member{FirstSeq: m.FirstSeq, ReadSeq: c.seq}) > 0 {
+		return true, err
+	}
+	return a.markedUnread(a.sender)
 }
 
 // moveSenderCursor raises the cursor of a user to the record that publish has just written, unless that says otherwise.
@@ -127,7 +130,7 @@ func (c *Command) markRead(r *vipkvpb.MarkReadRequest) error {
 	return cmp.Or(validStream(r.Stream), ValidUser("user", r.User))
 }
 
-// markRead leaves the head alone, so the stream's window stays valid.
+// markRead leaves the head alone, so the stream's window stays valid. Only the end of a mark as unread may replace it.
 func (e *eval) markRead(r *vipkvpb.MarkReadRequest) (*vipkvpb.MarkReadResponse, error) {
 	a, err := e.newAppender(r.Stream)
 	if err != nil {
@@ -143,6 +146,8 @@ func (e *eval) markRead(r *vipkvpb.MarkReadRequest) (*vipkvpb.MarkReadResponse, 
 	c, err := a.readCursor(a.keys, r.User)
 	if m.ReadSeq = max(c.seq, min(r.Seq, a.h.last)); err == nil && m.ReadSeq > c.seq {
 		err = a.moveCursor(c, m.ReadSeq)
+	} else if err == nil {
+		err = a.endMark(r.User, r.Seq)
 	}
 	return &vipkvpb.MarkReadResponse{ReadSeq: m.ReadSeq, Unread: unread(&a.h, m)}, err
 }

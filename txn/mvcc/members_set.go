@@ -258,6 +258,11 @@ func (a *appender) publishMembers(p *pendingMembers, commit proto.Timestamp) err
 			}
 			a.dropCursor(c)
 		}
+		if h.kind == kindTombstone {
+			if err := a.endState(user, stored, commit); err != nil {
+				return err
+			}
+		}
 		a.set(keys.Version(a.keys.ofUser(user, keys.OfMember), commit), stored)
 	}
 	hadMembers := a.h.members > 0

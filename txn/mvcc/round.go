@@ -97,7 +97,7 @@ func holdsRound(r *internalpb.RoundRequest, spanEnd, rangeEnd []byte) bool {
 func ChangeBytes(c *vipkvpb.Change) int {
 	const overhead = 64 // at least its other fields, encoded
 	return overhead + len(c.Key) + len(c.Value) + recordContentBytes(c.Record) + len(c.Member.GetUser()) + len(c.Member.GetData()) +
-		len(c.Annotation.GetUser()) + len(c.Annotation.GetValue())
+		len(c.Annotation.GetUser()) + len(c.Annotation.GetValue()) + c.Member.GetState().SizeVT()
 }
 
 // roundReader fills one page of a round.

@@ -9,25 +9,30 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// This file has the members and cursors of rounds.
+// This file has the members, cursors and states of rounds.
 
 func (r *roundReader) backsUpMembers() bool {
 	return r.req.Backup == vipkvpb.BackupSection_BACKUP_SECTION_MEMBERS
 }
 
 // visitMembers is visit for the keys of a stream that the round passes over because of its interest in members, or its
-// lack of one, and for cursors. handled is false for all other keys. after is as in visit.
+// lack of one, and for cursors and states. handled is false for all other keys. after is as in visit.
 func (r *roundReader) visitMembers(key []byte, after proto.Timestamp) (ok, handled bool, err error) {
 	row := key[len(r.stream.prefix):]
 	var next []byte
 	switch ofMember := isMemberRow(row); {
-	case r.req.LaterErasures && ofMember && row[len(row)-1] != keys.OfCursor:
+	case ofMember && row[len(row)-1] == keys.OfState && !r.backsUpMembers() && !r.req.States:
+		if r.work >= maxScanVisits { // otherwise the page ends elsewhere, because its token would tell whose state has changed
+			r.lastKey, r.lastVersion = key, r.Now
+		}
+		return r.iter.NextPrefix(), true, nil
+	case r.req.LaterErasures && ofMember && row[len(row)-1] == keys.OfMember:
 		f, err := parseItem(r.iter.Item())
 		if err == nil && f.ts > r.Now {
 			err = r.addErasure(key, after)
 		}
 		return false, err != nil || r.full, err
-	case ofMember && row[len(row)-1] == keys.OfCursor && (r.backsUpMembers() || r.req.Cursors):
+	case ofMember && row[len(row)-1] != keys.OfMember && (r.backsUpMembers() || r.req.Cursors):
 		if err := r.addCursor(key, after); err != nil || r.full {
 			return false, true, err
 		}
@@ -51,6 +56,9 @@ func (r *roundReader) visitMembers(key []byte, after proto.Timestamp) (ok, handl
 // addCursor adds the changes of a cursor, on whose newest version the iterator stands. A cursor has at most one position
 // for each membership, and a tombstone for each removal. A watch gets only the position in the present membership. A backup
 // gets all versions, with 0 for a tombstone. A position after the round's end stands in for the one that it has replaced.
+//
+// The same goes for a state. But a membership without one leaves no tombstone, so only a state that began by the round's end
+// may stand in.
 func (r *roundReader) addCursor(key []byte, after proto.Timestamp) error {
 	var changes []*vipkvpb.Change // the newest first
 	for ok, prefix := true, keys.Data(key); ok && isVersionOf(r.iter, prefix); ok = r.backsUpMembers() && r.iter.Next() {
@@ -65,7 +73,7 @@ func (r *roundReader) addCursor(key []byte, after proto.Timestamp) error {
 		if r.work++; f.ts == r.Now {
 			changes = nil // they belong to later memberships
 		}
-		if f.kind != kindTombstone || !later && r.req.From != 0 {
+		if began := f.kind != kindPut || !later || f.start <= r.Now; began && (f.kind != kindTombstone || !later && r.req.From != 0) {
 			c, err := r.change(key, &f)
 			if err != nil {
 				return err
@@ -119,14 +127,14 @@ func (r *roundReader) findErasure(key []byte) (foundVersion, error) {
 	return parseItem(it.Item())
 }
 
-// memberChange is change for a member or a cursor. row is the key without the stream's prefix.
+// memberChange is change for a member, a cursor or a state. row is the key without the stream's prefix.
 func (r *roundReader) memberChange(row []byte, f *foundVersion) (*vipkvpb.Change, error) {
 	user, of, err := parseMemberRow(row)
 	c := &vipkvpb.Change{Kind: vipkvpb.ChangeKind_CHANGE_KIND_MEMBER, Key: r.name, Version: uint64(f.ts),
 		Member: &vipkvpb.Member{User: user}}
 	wanted := r.req.Members
-	if of == keys.OfCursor {
-		wanted = r.req.Cursors && f.kind != kindTombstone
+	if of != keys.OfMember {
+		wanted = r.req.Cursors && (of == keys.OfCursor || r.req.States) && f.kind != kindTombstone
 	}
 	switch {
 	case err != nil || !wanted && !r.backsUpMembers():
@@ -134,6 +142,10 @@ func (r *roundReader) memberChange(row []byte, f *foundVersion) (*vipkvpb.Change
 	case of == keys.OfCursor:
 		c.Kind = vipkvpb.ChangeKind_CHANGE_KIND_CURSOR
 		c.Member.ReadSeq, err = cursorSeq(f)
+	case of == keys.OfState: // only backups get its content
+		if c.Kind = vipkvpb.ChangeKind_CHANGE_KIND_STATE; r.backsUpMembers() && f.kind != kindTombstone {
+			c.Member.State, err = r.stateIn(r.stream.ofUser(user, of), f)
+		}
 	case f.kind == kindTombstone:
 		if c.Removed, c.Erased = true, f.erasedAt() != 0; r.backsUpMembers() {
 			c.Member.Version = uint64(f.erasedAt())

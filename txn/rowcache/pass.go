@@ -82,7 +82,7 @@ func (p *Pass) Conversation(memberKey []byte, tail int) (s Stamp, found mvcc.Ent
 	return s, found, true
 }
 
-// takeRows sets the head, and the two rows whose suffixes begin with user.
+// takeRows sets the head, and the rows whose suffixes begin with user.
 func takeRows(found *mvcc.EntryRows, rest rows, user []byte) {
 	for len(rest) > 0 {
 		var r row
@@ -93,8 +93,10 @@ func takeRows(found *mvcc.EntryRows, rest rows, user []byte) {
 		case n != len(user)+1 || !bytes.Equal(r.suffix[:n-1], user):
 		case r.suffix[n-1] == keys.OfMember:
 			found.Member = version
-		default:
+		case r.suffix[n-1] == keys.OfCursor:
 			found.Cursor = version
+		default:
+			found.State = version
 		}
 	}
 }

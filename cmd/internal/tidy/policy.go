@@ -105,7 +105,7 @@ func restrictions() []restrictedImport {
 func purePackages() []string {
 	return []string{
 		"proto/authz", "proto/branch", "proto/invariant", "proto/keys", "proto/label", "proto/reqid", "proto/safepoint", "proto/starts", "proto/storage", "proto/version",
-		"raftstore/replica", "raftstore/support", "txn/mvcc", "txn/fair/policy", "txn/fair/shed", "txn/push",
+		"proto/memberstate", "raftstore/replica", "raftstore/support", "txn/mvcc", "txn/fair/policy", "txn/fair/shed", "txn/push",
 		"placement/schedule",
 	}
 }

@@ -29,7 +29,7 @@ const (
 type MemberState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Muted bool                   `protobuf:"varint,1,opt,name=muted,proto3" json:"muted,omitempty"` // the conversation's Badge.count is left out of InboxResponse.total_badge; its notices still count
-	// If not 0, the conversation is marked as unread: the badge counts from this record on, although the read cursor lies at or
+	// If not 0, the conversation is marked as unread: the badge counts from this record on, even if the read cursor lies at or
 	// after it. The cursor and Conversation.unread stay as they are, so other members see no difference. The mark ends when the
 	// cursor moves, and with a MarkRead of at least this number. For SendOptions.keep_cursor, it counts as an unread record.
 	UnreadFrom uint64 `protobuf:"varint,2,opt,name=unread_from,json=unreadFrom,proto3" json:"unread_from,omitempty"`
@@ -269,7 +269,7 @@ type SetStateRequest struct {
 	Stream []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
 	User   string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
 	Muted  *bool                  `protobuf:"varint,3,opt,name=muted,proto3,oneof" json:"muted,omitempty"`
-	// 0 ends the mark. A number above the stream's last one stands for that. If the record is unread anyway, there is no mark.
+	// 0 ends the mark. A number above the stream's last one stands for that.
 	UnreadFrom *uint64 `protobuf:"varint,4,opt,name=unread_from,json=unreadFrom,proto3,oneof" json:"unread_from,omitempty"`
 	// Added to MemberState.hidden for good, in any order. A last above the stream's last number stands for that. A request and a
 	// state may each have 1,000 ranges (TooLarge).

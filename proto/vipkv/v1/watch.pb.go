@@ -345,7 +345,7 @@ type WatchTarget_Inbox struct {
 	//   - STATE, if its version is above MemberState.changed
 	//   - CURSOR, if the state has unread_from, or a notice without a root at or below the new cursor
 	//   - REDACT, of a record that has a notice
-	//   - TRUNCATE, if a notice lies below the new floor
+	//   - TRUNCATE, if a notice or a whole hidden range lies below the new floor
 	Inbox string `protobuf:"bytes,7,opt,name=inbox,proto3,oneof"`
 }
 
