@@ -21,6 +21,7 @@ type SendOptions struct {
 	KeepCursor bool
 	// ExpectLastSeq, if not nil, must be the conversation's last number. Otherwise Send fails with *rpcerr.StreamConflictError.
 	ExpectLastSeq *uint64
+	Notify        *Notify // if not nil, its members get a Notice of the record
 }
 
 // Sent is the outcome of a Send.
@@ -55,8 +56,11 @@ func (c *Client) sendRequest(stream, user string, r Record, o SendOptions) *vipk
 	record := r.message()
 	req := &vipkvpb.SendRequest{Stream: []byte(stream), User: user, ClientId: record.ClientId, ClientIdMs: record.ClientIdMs,
 		Body: record.Body, RememberMs: ceilMs(o.Remember)}
-	if len(r.Labels) > 0 || r.Quiet || o.KeepCursor || o.ExpectLastSeq != nil {
+	if len(r.Labels) > 0 || r.Quiet || o.KeepCursor || o.ExpectLastSeq != nil || o.Notify != nil {
 		req.Options = &vipkvpb.SendOptions{Labels: r.Labels, Quiet: r.Quiet, KeepCursor: o.KeepCursor, ExpectLastSeq: o.ExpectLastSeq}
+		if o.Notify != nil {
+			req.Options.Notify, req.Options.Followers = o.Notify.Mentioned, o.Notify.Followers
+		}
 		if o.ExpectLastSeq != nil || r.Root() != 0 { // a number needs its epoch
 			req.Options.ExpectEpoch = c.epoch.of(stream, nil)
 		}
@@ -130,7 +134,7 @@ type HistoryPage struct {
 	Records []Record
 	Head    Head
 	Member  Member // the reader's membership
-	// Next, if not nil, reads the next page. With ChangedAfter or a Filter, a page may be empty although more follow.
+	// Next, if not nil, reads the next page. With ChangedAfter, a Filter or hidden records, a page may be empty although more follow.
 	Next *HistoryOptions
 	// Annotation is that of the conversation itself, with HistoryOptions.Annotations.
 	Annotation Annotation
@@ -141,7 +145,7 @@ type HistoryPage struct {
 }
 
 // HistoryPage returns one page of the records that a member may see: those from Member.FirstSeq on that are not
-// truncated. It fails with *rpcerr.NotMemberError for anybody else.
+// truncated or hidden. It fails with *rpcerr.NotMemberError for anybody else.
 func (c *Client) HistoryPage(ctx context.Context, stream, user string, o HistoryOptions) (HistoryPage, error) {
 	if o.Limit < 0 || o.MaxBytes < 0 {
 		return HistoryPage{}, rpcerr.Invalid("limit", "is negative")

@@ -9,7 +9,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Member is a user's membership in a conversation, which is a stream with members. SetMembers ignores ReadSeq and Version.
+// Member is a user's membership in a conversation, which is a stream with members. SetMembers ignores ReadSeq, Version
+// and State.
 type Member struct {
 	User string // any text of 1 to 128 bytes; like the names of streams, it is not encrypted
 	// FirstSeq is the first record that the member may see; 1 shows the whole history. In SetMembers, 0 keeps the value of
@@ -19,6 +20,8 @@ type Member struct {
 	Data     []byte // for the application, such as a role or a nickname; at most 256 bytes; all members can read it
 	ReadSeq  uint64 // the read cursor: the number of the last record that the member has read
 	Version  uint64 // the commit timestamp of the last SetMembers that has set this member
+	// State is private. Only the user's own inbox and history have it, and Members with the option States.
+	State MemberState `json:",omitzero"`
 }
 
 // Unread returns the number of records after the read cursor that the member may see, in a stream with this head.
@@ -28,7 +31,7 @@ func (m Member) Unread(h Head) uint64 {
 
 func memberOf(m *vipkvpb.Member) Member {
 	return Member{User: m.GetUser(), FirstSeq: m.GetFirstSeq(), ReadOnly: m.GetReadOnly(), Data: m.GetData(),
-		ReadSeq: m.GetReadSeq(), Version: m.GetVersion()}
+		ReadSeq: m.GetReadSeq(), Version: m.GetVersion(), State: stateOf(m.GetState())}
 }
 
 // MemberChanges describes a call of SetMembers. Set and Remove together name 1 to 1,000 users, each once.
@@ -102,6 +105,8 @@ type MembersOptions struct {
 	User  string // who asks; if set, the call fails with *rpcerr.NotMemberError unless this user is a member
 	After string // only the users after this one
 	Limit int    // members per page; 0: 100; at most 1,000
+	// States sets Member.State, whose notices may then include recalled records. A user's token is denied.
+	States bool
 }
 
 // MembersPage is one page of a conversation's members.
@@ -116,7 +121,7 @@ func (c *Client) MembersPage(ctx context.Context, stream string, o MembersOption
 	if o.Limit < 0 {
 		return MembersPage{}, rpcerr.Invalid("limit", "is negative")
 	}
-	req := &vipkvpb.MembersRequest{Stream: []byte(stream), User: o.User, After: o.After, Limit: clampUint32(o.Limit)}
+	req := &vipkvpb.MembersRequest{Stream: []byte(stream), User: o.User, After: o.After, Limit: clampUint32(o.Limit), States: o.States}
 	res, err := callConversations(ctx, c, vipkvpb.ConversationsClient.Members, req, call{name: "list members", key: streamRoutingKey(stream)})
 	if err != nil {
 		return MembersPage{}, err

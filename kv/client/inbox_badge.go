@@ -15,11 +15,14 @@ import (
 // MaxBadge is the number at which Badge.Count stops.
 const MaxBadge = 100
 
-// Badge is what a list of chats shows of a conversation. It leaves out the records that were recalled, redacted or erased.
-// It covers the newest 10,000 unread records, and for the preview the 1,000 before these.
+// Badge is what a list of chats shows of a conversation. It leaves out the records that are quiet or hidden, or were
+// recalled, redacted or erased. Records are unread after the read cursor, and from MemberState.UnreadFrom on. It covers the
+// newest 10,000 unread records, and for the preview the 1,000 before these.
 type Badge struct {
-	Count   int     // the unread records that can be read; at most MaxBadge
-	Preview *Record // the newest record that the member can read, or nil; it must not be modified
+	Count    int     // the unread records that can be read; at most MaxBadge
+	Preview  *Record // the newest record that the member can read, or nil; it must not be modified
+	Mentions int     `json:",omitzero"` // the number of MemberState.Notices with Mention
+	Replies  int     `json:",omitzero"` // the number of the other notices
 
 	seqs    []uint64 // of the counted records, the newest first; never modified
 	lastSeq uint64   // the newest record that the badge knows of
@@ -33,7 +36,7 @@ func badgeOf(pb *vipkvpb.Badge, h *vipkvpb.HeadResponse) Badge {
 	if pb == nil {
 		return Badge{}
 	}
-	b := Badge{Count: int(min(pb.Count, MaxBadge)), seqs: pb.Seqs, lastSeq: h.GetLastSeq()}
+	b := Badge{Count: int(min(pb.Count, MaxBadge)), Mentions: int(pb.Mentions), Replies: int(pb.Replies), seqs: pb.Seqs, lastSeq: h.GetLastSeq()}
 	if len(b.seqs) == 0 {
 		b.seqs = make([]uint64, b.Count)
 		for i := range b.seqs {
@@ -53,16 +56,17 @@ func (b Badge) needsRead(c *Change) bool {
 	return c.Kind == ChangeRedact && (b.previews(c.Record.Seq) || b.Count == MaxBadge && slices.Contains(b.seqs, c.Record.Seq))
 }
 
-// after returns the badge after a change, which it may include already. m is the member before the change.
+// after returns the badge after a change, which it may include already. m is the member before the change, with
+// the state after it.
 func (b Badge) after(c *Change, m Member, cursorStays bool) Badge {
-	r, readSeq := c.Record, m.ReadSeq
-	readable := r.State != RecordRedacted && !c.Truncated && r.Seq >= m.FirstSeq
+	r, readSeq, floor := c.Record, m.ReadSeq, uint64(0)
+	readable := r.State != RecordRedacted && !r.Quiet && !c.Truncated && r.Seq >= m.FirstSeq
 	switch c.Kind {
 	case ChangeAppend:
 		if readable && r.Seq > b.lastSeq {
 			b.Preview, b.seqs = &r, append([]uint64{r.Seq}, b.seqs[:min(len(b.seqs), MaxBadge-1)]...)
 		}
-		if r.Sender == m.User && !cursorStays && c.Version > m.Version { // an earlier membership had another cursor
+		if r.Sender == m.User && !cursorStays && c.Version >= m.Version { // an earlier membership had another cursor
 			readSeq = max(readSeq, r.Seq)
 		}
 		b.lastSeq = max(b.lastSeq, r.Seq)
@@ -75,31 +79,34 @@ func (b Badge) after(c *Change, m Member, cursorStays bool) Badge {
 	case ChangeCursor:
 		readSeq = c.Member.ReadSeq
 	case ChangeTruncate:
-		if readSeq = c.FloorSeq - 1; b.Preview != nil && b.Preview.Seq < c.FloorSeq {
+		if floor = c.FloorSeq; b.Preview != nil && b.Preview.Seq < c.FloorSeq {
 			b.Preview = nil
 		}
 	}
-	if i := slices.IndexFunc(b.seqs, func(seq uint64) bool { return seq <= readSeq }); i >= 0 {
+	if m.State.UnreadFrom != 0 { // the move of the cursor that ends the mark causes a read
+		readSeq = 0
+	}
+	if i := slices.IndexFunc(b.seqs, func(seq uint64) bool { return seq <= readSeq || seq < floor }); i >= 0 {
 		b.seqs = b.seqs[:i]
 	}
 	b.Count = len(b.seqs)
 	return b
 }
 
-// applyToBadge applies a change to its conversation's badge, and reports whether that looks different now.
+// applyToBadge applies a change to its conversation's badge and private state, and reports whether either looks different now.
+// One read gets both, so they always agree.
 func (f *follower) applyToBadge(ctx context.Context, d *Delivered, c *Change, cursorStays bool) (differs bool, err error) {
-	if !f.o.Badges {
-		return false, nil
-	}
 	b, known := f.badges[c.Stream]
-	if !known || b.needsRead(c) {
-		now, err := f.c.HistoryPage(ctx, c.Stream, f.user, HistoryOptions{Before: 1, Limit: 1, Badge: true})
+	if d.Member.State.outdatedBy(c) || f.o.Badges && (!known || b.needsRead(c)) {
+		now, err := f.c.HistoryPage(ctx, c.Stream, f.user, HistoryOptions{Before: 1, Limit: 1, Badge: f.o.Badges})
 		if _, removed := errors.AsType[*rpcerr.NotMemberError](err); err != nil && !removed { // the watch brings a removal
 			return false, err
 		}
-		b = now.Badge
+		if b = now.Badge; err == nil {
+			differs, d.Member.State = !d.Member.State.same(now.Member.State), now.Member.State
+		}
 	}
-	return f.setBadge(c.Stream, b.after(c, d.Member, cursorStays)), nil
+	return f.o.Badges && f.setBadge(c.Stream, b.after(c, d.Member, cursorStays)) || differs, nil
 }
 
 // setBadge stores a conversation's badge, and reports whether the caller may have seen another.
@@ -110,5 +117,5 @@ func (f *follower) setBadge(stream string, b Badge) (differs bool) {
 	old, known := f.badges[stream]
 	f.badges[stream] = b
 	samePreview := old.Preview == b.Preview || b.Preview != nil && old.previews(b.Preview.Seq) && old.Preview.Version == b.Preview.Version
-	return !known || old.Count != b.Count || !samePreview
+	return !known || old.Count != b.Count || old.Mentions != b.Mentions || old.Replies != b.Replies || !samePreview
 }

@@ -34,7 +34,7 @@ type FollowState struct {
 // Delivered is what a FollowState knows of one conversation, besides its SyncPosition.
 type Delivered struct {
 	Head    Head              `json:"head"`
-	Member  Member            `json:"member"`
+	Member  Member            `json:"member"`          // with its private state, such as a draft
 	LastSeq uint64            `json:"last_seq"`        // the greatest number yielded
 	Edits   map[uint64]uint64 `json:"edits,omitempty"` // by number: the versions yielded above SyncPosition.ChangedAfter
 
@@ -58,8 +58,8 @@ type FollowOptions struct {
 }
 
 // FollowInbox yields what Sync does, and then each change of the user's conversations as it happens: new, edited and
-// recalled records, truncations, the user's joins and removals, and moves of the user's read cursor. It yields each record
-// once and in its conversation's order, and again for each edit or recall. Only an update with Reset starts a conversation
+// recalled records, truncations, the user's joins and removals, moves of the user's read cursor, and changes of Member.State.
+// It yields each record once and in its conversation's order, and again for each edit or recall. Only an update with Reset starts a conversation
 // anew. The bodies of records may be shared with other loops, and must not be modified. Head.Members and Head.Keep are
 // those of the last catch-up.
 //
@@ -108,7 +108,7 @@ func (f *follower) start(ctx context.Context) (*activeWatch, error) {
 		return nil, err
 	}
 	f.c.follows = false
-	inbox := &vipkvpb.WatchTarget{Kind: &vipkvpb.WatchTarget_Inbox{Inbox: f.user}, Annotations: f.o.Annotations}
+	inbox := &vipkvpb.WatchTarget{Kind: &vipkvpb.WatchTarget_Inbox{Inbox: f.user}, Annotations: f.o.Annotations, States: true}
 	return f.c.startWatch(ctx, Target{message: inbox}, WatchOptions{}, f.state.Token)
 }
 
@@ -346,7 +346,7 @@ func (f *follower) filter(u Update) error {
 			f.sets[recordRef{u.Stream, set.Seq}] = set.Version
 		}
 	}
-	same := !f.setBadge(u.Stream, u.Badge) &&
+	same := !f.setBadge(u.Stream, u.Badge) && u.Member.State.same(d.Member.State) &&
 		len(u.Records)+len(u.AnnotationSets) == 0 && u.Member.Version == d.Member.Version && u.Member.ReadSeq == d.Member.ReadSeq &&
 		u.Head.FloorSeq == d.Head.FloorSeq && u.Head.Members == d.Head.Members && u.Annotation.Version == d.Annotation.Version
 	if d.Head, d.Member, d.Annotation = u.Head, u.Member, u.Annotation; same {
@@ -396,7 +396,7 @@ func (d *Delivered) take(r Record, changedAfter uint64) bool {
 func (f *follower) apply(ctx context.Context, c *Change, cursorStays bool) error {
 	d := f.state.Delivered[c.Stream]
 	switch {
-	case d != nil && (c.Kind == ChangeMember || c.Kind == ChangeCursor) && c.Version <= d.Member.Version:
+	case d != nil && (c.Kind == ChangeMember || c.Kind == ChangeCursor) && c.Version <= d.Member.Version && !d.Member.State.outdatedBy(c):
 		return nil
 	case d == nil && c.Version <= f.left[c.Stream]:
 		return nil
@@ -429,10 +429,12 @@ func (d *Delivered) conversation(stream string) Conversation {
 func (d *Delivered) apply(c *Change, changedAfter uint64, cursorStays bool) (records []Record, changed bool) {
 	switch c.Kind {
 	case ChangeMember:
-		readSeq := d.Member.ReadSeq
+		readSeq, private := d.Member.ReadSeq, d.Member.State
 		d.Member = c.Member
-		d.Member.ReadSeq = readSeq
+		d.Member.ReadSeq, d.Member.State = readSeq, private
 		return nil, true
+	case ChangeState:
+		return nil, false
 	case ChangeCursor:
 		changed = c.Member.ReadSeq > d.Member.ReadSeq
 		d.Member.ReadSeq = max(d.Member.ReadSeq, c.Member.ReadSeq)
@@ -452,7 +454,7 @@ func (d *Delivered) apply(c *Change, changedAfter uint64, cursorStays bool) (rec
 	if c.Kind == ChangeAppend && r.Sender == d.Member.User && !cursorStays { // the change of the cursor follows, and then has no effect
 		d.Member.ReadSeq = max(d.Member.ReadSeq, r.Seq)
 	}
-	return []Record{r}, !c.Truncated && r.Seq >= d.Head.FloorSeq
+	return []Record{r}, !c.Truncated && r.Seq >= d.Head.FloorSeq && !d.Member.State.Hides(r.Seq)
 }
 
 // load reads a conversation that is new to the state, or in which the member has got another FirstSeq. The read includes

@@ -49,7 +49,8 @@ type SyncOptions struct {
 // Update is a change to a device's copy of one conversation. To apply it:
 //
 //  1. If Left is true, delete the conversation.
-//  2. If Reset is true, delete its records. In any case, delete those below Head.FloorSeq.
+//  2. If Reset is true, delete its records. In any case, delete those below Head.FloorSeq, and those that
+//     Member.State hides.
 //  3. Store each of Records in place of the record with its number.
 //  4. With the option Annotations, store Annotation, which is always the conversation's current one. Keep those of the
 //     records apart from the records, as ApplyAnnotations does.
@@ -73,7 +74,8 @@ type Update struct {
 }
 
 // Sync yields the updates that bring a device up to date, however long it was away: new, edited and recalled records,
-// unread counts, and the conversations that the user has joined or left. After a restore of the tenant, it loads everything
+// unread counts, private states, and the conversations that the user has joined or left.
+// After a restore of the tenant, it loads everything
 // anew. It reads many conversations at a time, and yields the one with the newest record first. To stay up to date, call it
 // in a loop with SyncOptions.Wait.
 //

@@ -82,6 +82,7 @@ const (
 	ChangeMember     // a member was set or removed; see Target.WithMembers
 	ChangeCursor     // a read cursor has advanced; of several advances, only the newest may be delivered
 	ChangeAnnotation // an annotation was set or deleted; see Target.WithAnnotations
+	ChangeState      // a member's private state has changed; no Target has it, because it serves only FollowInbox
 )
 
 // String names the kind, such as "put" or "delete_stream".
