@@ -7,6 +7,7 @@ import (
 
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/proto/memberstate"
 	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn/mvcc"
@@ -33,7 +34,7 @@ func (g *Gateway) filteredHistory(ctx context.Context, req *vipkvpb.HistoryReque
 	}
 	req = gproto.CloneOf(req)
 	if req.Replies {
-		const room = mvcc.MaxPageBytes - mvcc.BadgeBytesMax - mvcc.ThreadsBytesMax
+		const room = mvcc.MaxPageBytes - mvcc.BadgeBytesMax - mvcc.ThreadsBytesMax - memberstate.BytesMax
 		req.Limit, req.MaxBytes = min(req.Limit, mvcc.RepliesPageMax), min(cmp.Or(req.MaxBytes, room), room)
 	}
 	if err := g.boundByTimes(ctx, req); err != nil {

@@ -3,6 +3,7 @@ package restore
 import (
 	"bytes"
 
+	"github.com/vipkv/vipkv/proto/memberstate"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -17,6 +18,11 @@ func (s state) copyMembers(name []byte, lastSeq uint64, rows *merge, sink Sink) 
 		if m == nil || rows.err != nil || s.erases(m.User, m.Version) {
 			continue
 		}
+		if m.State != nil { // its row may be older than the cursor, and newer than the records
+			memberstate.Prune(m.State, m.ReadSeq, 0)
+			memberstate.Clip(m.State, lastSeq)
+			m.State.MarkedAtSeq, m.State.Changed = 0, 0
+		}
 		m.ReadSeq = min(m.ReadSeq, lastSeq)
 		if err := sink.Member(name, m); err != nil {
 			return err
@@ -27,27 +33,31 @@ func (s state) copyMembers(name []byte, lastSeq uint64, rows *merge, sink Sink) 
 
 // nextMember passes all rows of one user in one stream. It returns the member at the timestamp, or nil if the user was
 // none. A run has only the last position of a cursor, so the member gets the newest one that belongs to that membership.
+// The same goes for its private state.
 func (s state) nextMember(rows *merge) (m *vipkvpb.Member) {
 	var readSeq, ended uint64 // ended is the version of the first removal after the timestamp
+	var private *vipkvpb.MemberState
 	first := rows.peek()
 	for row := first; row != nil && comparePlace(first, row) == 0; row = rows.peek() {
 		switch {
-		case ended != 0 && row.Version >= ended: // in one run, all cursors follow all members
+		case ended != 0 && row.Version >= ended: // in one run, all cursors and states follow all members
 		case row.Kind == vipkvpb.ChangeKind_CHANGE_KIND_CURSOR:
 			readSeq = row.Member.GetReadSeq()
+		case row.Kind == vipkvpb.ChangeKind_CHANGE_KIND_STATE:
+			private = row.Member.GetState()
 		case row.Version > s.at:
 			if row.Removed {
 				ended = row.Version
 			}
 		case row.Removed:
-			m, readSeq = nil, 0
+			m, readSeq, private = nil, 0, nil
 		default:
 			m = row.Member
 		}
 		rows.skip()
 	}
 	if m != nil {
-		m.ReadSeq = readSeq
+		m.ReadSeq, m.State = readSeq, private
 	}
 	return m
 }

@@ -109,9 +109,21 @@ func (in *inbox) countBadges(ctx context.Context, l *listing, all []*internalpb.
 			seen = append(seen, v)
 		}
 	}
+	work, err := in.findRecalls(ctx, seen, &in.recalls)
+	if err != nil {
+		return err
+	}
+	in.scanned += work
 	badges, err := in.badges(ctx, seen, 0)
 	for i, b := range badges {
-		l.badge += b.Count
+		state := seen[i].Member.State
+		if !state.GetMuted() {
+			l.badge += b.Count
+		}
+		if state != nil {
+			mentions, replies := in.recalls.count(seen[i])
+			l.mentions, l.replies = l.mentions+mentions, l.replies+replies
+		}
 		if in.since == 0 {
 			l.items[i].order = in.orderOf(seen[i].Head, b)
 		}

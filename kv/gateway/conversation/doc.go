@@ -12,6 +12,7 @@
 //     large, it reads the conversations of the page again, with these previews.
 //  6. A badge follows from the head and the last record, unless records may be redacted. Such conversations are scanned before
 //     step 4 for the total and the order, and those of the page again for the bodies of their previews (Service.scanBadges).
+//  7. Notices come with the member's state in step 3. Those whose records may have been recalled are checked (notices.go).
 //
 // A call that waits takes steps 2 and 3 from an online.Inbox, which reads only what has changed. The lists of the index
 // travel in the calls of step 3, and only newly joined streams need another. For its later pages, a large inbox

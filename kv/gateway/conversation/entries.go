@@ -22,7 +22,7 @@ type previews struct {
 	since                proto.Timestamp // if not 0, only for the conversations that a sync from then returns
 }
 
-// entries reads a user's entry in each of the streams. Entries that did not fit are nil, but never the first one.
+// entries reads a user's entry in each of the streams. Entries whose previews did not fit are nil, but never the first one.
 // The same calls try to get the first pages of the lists in along.
 func (s *Service) entries(
 	ctx context.Context, user string, names [][]byte, with previews, along ...*listRead,
@@ -47,7 +47,7 @@ func (s *Service) entries(
 		all = append(keys.AppendStreamPrefix(all, s.Tenant, name), keys.PartTail)
 		places[i], tails[i] = i, slices.Clip(all[from:])
 	}
-	return entries, coordinator.ManyReads[int]{
+	reads := coordinator.ManyReads[int]{
 		Key: func(i int) []byte { return tails[i] },
 		Command: func(part []int) (*mvcc.Command, error) {
 			r := &internalpb.InboxPartRequest{User: user, Streams: make([][]byte, len(part)), PreviewsSince: uint64(with.since)}
@@ -73,5 +73,16 @@ func (s *Service) entries(
 		TryAll:    s.Router.TryAll,
 		Along:     lists,
 		TakeAlong: func(i int, resp *mvcc.Response) { along[i].first = mvcc.AnswerOf[*internalpb.IndexResponse](resp) },
-	}.Run(ctx, s.Commits, places)
+	}
+	for ; ; reads.Along = nil { // large states may fill an answer, but each range returns at least one entry
+		if err := reads.Run(ctx, s.Commits, places); err != nil || with.records || with.annotations || !slices.Contains(entries, nil) {
+			return entries, err
+		}
+		places = nil
+		for i, e := range entries {
+			if e == nil {
+				places = append(places, i)
+			}
+		}
+	}
 }

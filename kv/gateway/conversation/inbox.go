@@ -70,6 +70,7 @@ type inbox struct {
 	copy    *online.Inbox // nil unless the call waits
 	reads   int           // conversations that were read from their ranges
 	scanned uint32        // InboxResponse.scanned
+	recalls recalls       // of the current read
 	// previewed is true if the conversations of the listing have been read with their previews.
 	previewed bool
 	// withPreviews has, by stream, the conversations whose previews came with the current read of the copy.

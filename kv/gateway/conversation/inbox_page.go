@@ -23,7 +23,7 @@ const (
 
 // read reads the page as it is now (I1).
 func (in *inbox) read(ctx context.Context) (_ *vipkvpb.InboxResponse, err error) {
-	defer func() { in.withPreviews, in.left = nil, nil }() // a wait may follow
+	defer func() { in.withPreviews, in.left, in.recalls = nil, nil, nil }() // a wait may follow
 	resp := &vipkvpb.InboxResponse{At: in.page.at, SinceAt: uint64(in.since), WithAnnotations: in.req.Annotations}
 	if in.wantsToken() && resp.At == 0 {
 		now, err := in.now(ctx)
@@ -54,6 +54,10 @@ func (in *inbox) read(ctx context.Context) (_ *vipkvpb.InboxResponse, err error)
 			return nil, err
 		}
 	}
+	if err := in.finishNotices(ctx, resp.Conversations); err != nil {
+		return nil, err
+	}
+	resp.TotalMentions, resp.TotalReplies = l.mentions, l.replies
 	resp.Total, resp.TotalUnread, resp.Cached = uint32(len(l.joined)), l.unread, uint32(max(0, len(l.joined)-in.reads))
 	resp.WithBadges, resp.TotalBadge, resp.Scanned = in.req.Badges, l.badge, in.scanned
 	key.digest = in.addTokens(resp, l, last, more)

@@ -27,8 +27,9 @@ type listing struct {
 	items  []item   // of all pages, in their order; without the conversations that were left
 	joined [][]byte // all conversations that the caller sees, ordered by name
 	unread uint64
-	badge  uint32 // the sum of the counts, if the request asks for badges
 	bytes  int
+	// The totals of the badges, if the request asks for them.
+	badge, mentions, replies uint32
 }
 
 // item is a conversation's place in a listing.
@@ -67,7 +68,11 @@ func (l *listing) digest() uint64 {
 		b = binary.BigEndian.AppendUint64(b, it.value.Member.Version)
 		_, _ = h.Write(binary.BigEndian.AppendUint64(b, it.value.Unread))
 	}
-	_, _ = h.Write(binary.BigEndian.AppendUint32(b[:0], l.badge))
+	b = binary.BigEndian.AppendUint32(b[:0], l.badge)
+	if l.mentions+l.replies != 0 {
+		b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(b, l.mentions), l.replies)
+	}
+	_, _ = h.Write(b)
 	return h.Sum64() | 1
 }
 

@@ -160,9 +160,9 @@ func (f *feed) apply(c *vipkvpb.Change) {
 		for _, w := range f.users[c.Member.User] {
 			f.applyMember(w, c)
 		}
-	case vipkvpb.ChangeKind_CHANGE_KIND_CURSOR:
+	case vipkvpb.ChangeKind_CHANGE_KIND_CURSOR, vipkvpb.ChangeKind_CHANGE_KIND_STATE:
 		for _, w := range f.users[c.Member.User] {
-			if f.memberOf(w, c.Key) != nil {
+			if (w.states || c.Kind == vipkvpb.ChangeKind_CHANGE_KIND_CURSOR) && f.memberOf(w, c.Key) != nil {
 				f.offer(w, c)
 			}
 		}

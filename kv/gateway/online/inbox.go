@@ -20,6 +20,9 @@ const (
 	// The memory of an Inbox and of each of its conversations, besides the names.
 	inboxBytes = 1024
 	entryBytes = 768
+	// The memory of a private state besides its data, and of each of its ranges and notices.
+	stateBytes     = 160
+	stateItemBytes = 80
 	// An Inbox is kept for the user's next call. A large one is kept for several waits, which may go to other nodes.
 	keepSmall  = 2 * time.Second
 	keepLarge  = 2 * time.Minute
@@ -47,6 +50,7 @@ type Inbox struct {
 	newest  proto.Timestamp            // of all changes that concern the user
 	changed chan struct{}              // closed at the next such change; nil while nobody waits
 	bytes   int                        // charged to budget
+	states  int                        // the part of bytes that stands for the members' states
 	calls   int
 	reused  chan struct{} // while calls is 0: closed when the Inbox is opened again or dropped
 	dropped error         // why the feed no longer marks it
@@ -178,22 +182,26 @@ func (in *Inbox) unlistLocked(name string) {
 
 func entrySize(name string) int { return entryBytes + 2*len(name) }
 
-// markInboxes passes a change to the copies that it concerns. A read cursor concerns only its own user.
+// markInboxes passes a change to the copies that it concerns. A read cursor or a state concerns only its own user.
 func (f *feed) markInboxes(c *vipkvpb.Change) {
 	if in := f.inboxes[c.Member.GetUser()]; in != nil {
 		in.markLocked(c)
 	}
-	if c.Kind != vipkvpb.ChangeKind_CHANGE_KIND_CURSOR {
+	if !ofOneMember(c) {
 		for in := range f.copies[string(c.Key)] {
 			in.markLocked(c)
 		}
 	}
 }
 
+func ofOneMember(c *vipkvpb.Change) bool {
+	return c.Kind == vipkvpb.ChangeKind_CHANGE_KIND_CURSOR || c.Kind == vipkvpb.ChangeKind_CHANGE_KIND_STATE
+}
+
 // markLocked notes a change, if it shows in the user's inbox.
 func (in *Inbox) markLocked(c *vipkvpb.Change) {
 	_, listed := in.streams[string(c.Key)]
-	if c.Member.GetUser() != in.user && (!listed || c.Kind == vipkvpb.ChangeKind_CHANGE_KIND_CURSOR) {
+	if c.Member.GetUser() != in.user && (!listed || ofOneMember(c)) {
 		return
 	}
 	version := proto.Timestamp(c.Version)

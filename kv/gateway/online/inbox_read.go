@@ -54,6 +54,7 @@ func (in *Inbox) Read(ctx context.Context, store InboxStore, at proto.Timestamp)
 		e.Changed = max(e.Changed, uint64(marks[string(names[i])]))
 	}
 	in.replace(names, fresh)
+	states := statesSize(in.entries)
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -65,9 +66,34 @@ func (in *Inbox) Read(ctx context.Context, store InboxStore, at proto.Timestamp)
 			in.unlistLocked(string(names[i]))
 		}
 	}
+	if err := in.chargeStatesLocked(states); err != nil {
+		return nil, 0, err
+	}
 	in.at = at
 	maps.DeleteFunc(in.stale, func(_ string, version proto.Timestamp) bool { return version <= at })
 	return in.entries, len(names), nil
+}
+
+func statesSize(entries []*internalpb.InboxEntry) (n int) {
+	for _, e := range entries {
+		if s := e.Conversation.Member.GetState(); s != nil {
+			n += stateBytes + len(s.Data) + stateItemBytes*(len(s.Hidden)+len(s.Notices))
+		}
+	}
+	return n
+}
+
+// chargeStatesLocked replaces the charge for the states in the copy.
+func (in *Inbox) chargeStatesLocked(size int) error {
+	if size > in.states {
+		if err := in.budget.AddWatch(size - in.states); err != nil {
+			return err
+		}
+	} else if size < in.states {
+		in.budget.RemoveWatch(in.states - size)
+	}
+	in.bytes, in.states = in.bytes+size-in.states, size
+	return nil
 }
 
 // findStale returns the sorted streams whose entries may lack a change up to at, and the newest known change of each.

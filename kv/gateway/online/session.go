@@ -120,7 +120,8 @@ func (s *Session) Start(ctx context.Context, start *vipkvpb.WatchStart, user str
 	if s.closed {
 		return context.Canceled
 	}
-	w := &follower{id: start.Id, user: user, session: s, window: int(start.WindowBytes), annotations: start.Target.GetAnnotations()}
+	w := &follower{id: start.Id, user: user, session: s, window: int(start.WindowBytes), annotations: start.Target.GetAnnotations(),
+		states: start.Target.GetStates()}
 	if len(start.Since) <= sinceBytesMax {
 		w.since = start.Since
 	}

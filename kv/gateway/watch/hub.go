@@ -205,7 +205,8 @@ type page struct {
 
 // fetch reads the page at a cursor from one range. If the cursor is between rounds, the range's leader begins one.
 func (h *Hub) fetch(ctx context.Context, q query, at cursor) (page, error) {
-	r := &internalpb.RoundRequest{Streams: q.streams, Members: q.members, Cursors: q.cursors, Annotations: q.annotations, LaterErasures: q.ordered,
+	r := &internalpb.RoundRequest{Streams: q.streams, Members: q.members, Cursors: q.cursors, States: q.states,
+		Annotations: q.annotations, LaterErasures: q.ordered,
 		Start: []byte(q.lo), End: []byte(q.hi), From: uint64(at.from), To: uint64(at.to), KeysOnly: q.keysOnly,
 		Limit: uint32(q.limit), MaxBytes: uint32(q.maxBytes), WaitMs: uint32(q.wait.Milliseconds())}
 	if q.intake != nil {

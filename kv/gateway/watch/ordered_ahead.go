@@ -74,7 +74,8 @@ func (w *OrderedWatch) LookAhead(
 func (w *OrderedWatch) readAhead(ctx context.Context, share *lookAhead, upTo proto.Timestamp) {
 	n := len(share.streams)
 	q := query{tenant: w.sub.feeds.tenant, keysOnly: true, limit: min(n, changesMax), maxBytes: pageBytes, target: target{
-		source{streams: true, members: true, cursors: true, annotations: true}, nameSpan(share.streams[0]).hull(nameSpan(share.streams[n-1]))}}
+		source{streams: true, members: true, cursors: true, states: true, annotations: true},
+		nameSpan(share.streams[0]).hull(nameSpan(share.streams[n-1]))}}
 	for at, work := (cursor{from: share.after, to: upTo}), 0; !share.complete && work < n; {
 		p, err := w.sub.feeds.hub.fetch(ctx, q, at)
 		if err != nil {

@@ -61,7 +61,7 @@ type target struct {
 
 // source is the kind of a target's names and changes. Its fields are those of internalpb.RoundRequest, but for ordered,
 // which is set for an OrderedWatch.
-type source struct{ streams, members, cursors, annotations, ordered bool }
+type source struct{ streams, members, cursors, states, annotations, ordered bool }
 
 // nameSpan returns the span of one name.
 func nameSpan(name []byte) span { return span{string(name), string(name) + "\x00"} }
@@ -88,6 +88,9 @@ func parseTarget(t *vipkvpb.WatchTarget) (out target, err error) {
 	}
 	if !out.streams && (t.Members || t.Cursors) {
 		return out, rpcerr.Invalid("target", "only streams have members and cursors")
+	}
+	if t.States {
+		return out, rpcerr.Invalid("target.states", "private states reach only the watch of their user's inbox")
 	}
 	if !out.streams && t.Annotations {
 		return out, rpcerr.Invalid("target", "only streams have annotations")

@@ -42,7 +42,7 @@ func Losses(ctx context.Context, admin *client.Admin, name string) (losses []Los
 	return losses, cmp.Or(err1, err2)
 }
 
-// Each visits the lost writes, except those of read cursors. If whole is false, the history of that time is gone, and it has
+// Each visits the lost writes, except those of read cursors and private states. If whole is false, the history of that time is gone, and it has
 // visited only what still exists: no deletions, no overwritten versions, and of a clone no keys that expire.
 func (l Loss) Each(ctx context.Context, admin *client.Admin, visit func(*vipkvpb.Change) error) (whole bool, err error) {
 	var from uint64
@@ -55,7 +55,8 @@ func (l Loss) Each(ctx context.Context, admin *client.Admin, visit func(*vipkvpb
 		}
 	}
 	return whole, restore.EachChange(ctx, admin, l.KeptIn, from, func(c *vipkvpb.Change) error {
-		if c.Kind == vipkvpb.ChangeKind_CHANGE_KIND_CURSOR || whole && !l.covers(c.Version) || !whole && !l.fromState(c) {
+		pastless := c.Kind == vipkvpb.ChangeKind_CHANGE_KIND_CURSOR || c.Kind == vipkvpb.ChangeKind_CHANGE_KIND_STATE
+		if pastless || whole && !l.covers(c.Version) || !whole && !l.fromState(c) {
 			return nil
 		}
 		return visit(c)

@@ -115,6 +115,7 @@ func priceOf(request any) (p price) {
 		if p.units, p.addsData = writeUnits(nil, r.Body), true; r.RememberMs != 0 {
 			p.units++
 		}
+		p.units += int64(len(r.Options.GetNotify()) + len(r.Options.GetFollowers()))
 	case *vipkvpb.ImportRequest: // each sender may need an entry in the index
 		senders := map[string]bool{"": true}
 		for _, record := range r.Append.GetRecords() {

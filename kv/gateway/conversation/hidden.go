@@ -1,0 +1,70 @@
+package conversation
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	gproto "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/proto/memberstate"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+const (
+	// hiddenPagesMax bounds the pages that one History reads in search of a record that is not hidden.
+	hiddenPagesMax = 8
+	// recordWorkBytes is the size of a record that counts once more in HistoryResponse.scanned.
+	recordWorkBytes = 1 << 10
+)
+
+// ReadUnhidden returns the page of History for a request, without the records that its member has hidden. read returns the page
+// with them.
+func ReadUnhidden(r *vipkvpb.HistoryRequest, read func(*vipkvpb.HistoryRequest) (*vipkvpb.HistoryResponse, error)) (*vipkvpb.HistoryResponse, error) {
+	var scanned uint32
+	for pages := 1; ; pages++ {
+		page, err := read(r)
+		if err != nil {
+			return nil, err
+		}
+		found := len(page.Records)
+		page.Scanned += scanned
+		if dropHidden(r, page); found == 0 || len(page.Records)+len(page.Threads) > 0 || !page.More || pages == hiddenPagesMax {
+			return page, nil
+		}
+		if r, scanned = gproto.CloneOf(r), page.Scanned; r.Reverse {
+			r.BeforeSeq = page.ResumeSeq
+		} else {
+			r.AfterSeq = page.ResumeSeq
+		}
+	}
+}
+
+// dropHidden removes the hidden records from a page, and lets the next page begin after a hidden range, however long that is.
+func dropHidden(r *vipkvpb.HistoryRequest, page *vipkvpb.HistoryResponse) {
+	hidden := page.Member.GetState().GetHidden()
+	if len(hidden) == 0 {
+		return
+	}
+	page.Records = slices.DeleteFunc(page.Records, func(rec *vipkvpb.Record) bool {
+		drop := memberstate.Covering(hidden, rec.Seq) != nil
+		if drop {
+			page.Scanned += uint32(1 + len(rec.Body)/recordWorkBytes)
+		}
+		return drop
+	})
+	page.Threads = slices.DeleteFunc(page.Threads, func(t *vipkvpb.Thread) bool { return memberstate.Covering(hidden, t.Root) != nil })
+	if !page.More {
+		return
+	}
+	if r.Reverse {
+		if next := memberstate.Covering(hidden, page.ResumeSeq-1); next != nil {
+			page.ResumeSeq, page.More = next.First, next.First > max(r.AfterSeq+1, page.Member.FirstSeq, page.Head.FloorSeq)
+		}
+	} else if next := memberstate.Covering(hidden, page.ResumeSeq+1); next != nil {
+		page.ResumeSeq, page.More = next.Last, next.Last < min(cmp.Or(r.BeforeSeq, math.MaxUint64)-1, page.Head.LastSeq)
+	}
+	if !page.More {
+		page.ResumeSeq = 0
+	}
+}
