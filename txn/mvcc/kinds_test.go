@@ -47,13 +47,14 @@ func kindExamples(c *cluster) map[string]kindExample {
 			&vipkvpb.CommitRequest{Mutations: []*vipkvpb.Mutation{{Key: k}}}, &vipkvpb.DeleteRequest{Key: k}},
 		"record": {[]gproto.Message{records("s", 2), &vipkvpb.RedactRequest{Stream: s, Seq: 1}},
 			&vipkvpb.CommitRequest{Appends: []*vipkvpb.AppendRequest{records("s", 1)}}, deletion},
-		"head":          ofStream(records("s", 1)),
-		"event":         ofStream(records("s", 1), deletion, records("s", 1), &vipkvpb.TruncateRequest{Stream: s, BeforeSeq: 3}),
-		"id block":      ofStream(records("s", 200)),
-		"remembered id": ofStream(remember),
-		"ledger":        ofStream(remember),
-		"receipt":       ofStream(&vipkvpb.DeleteStreamRequest{Stream: s, RequestId: id}),
-		"old epoch":     ofStream(mvcc.WithID([]*vipkvpb.AppendRequest{records("s", 1)}, id)[0], deletion),
+		"places of replies": {write: []gproto.Message{adding("s", "ann"), replying("ann", 1)}, remove: ofMembers.remove},
+		"head":              ofStream(records("s", 1)),
+		"event":             ofStream(records("s", 1), deletion, records("s", 1), &vipkvpb.TruncateRequest{Stream: s, BeforeSeq: 3}),
+		"id block":          ofStream(records("s", 200)),
+		"remembered id":     ofStream(remember),
+		"ledger":            ofStream(remember),
+		"receipt":           ofStream(&vipkvpb.DeleteStreamRequest{Stream: s, RequestId: id}),
+		"old epoch":         ofStream(mvcc.WithID([]*vipkvpb.AppendRequest{records("s", 1)}, id)[0], deletion),
 	}
 }
 

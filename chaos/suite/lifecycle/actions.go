@@ -51,6 +51,9 @@ func actions() []action {
 		{"read inbox", 8, (*sequence).readInbox},
 		{"sync devices", 16, (*sequence).syncDevices},
 		{"pause devices", 2, (*sequence).pauseDevices},
+		// threads.go
+		{"send with options", 30, (*sequence).sendWithOptions},
+		{"filter history", 12, (*sequence).filterHistory},
 		// erasures_replay.go
 		{"replay erasure", 5, (*sequence).replayErasure},
 		// annotations.go

@@ -177,7 +177,7 @@ func (s *sequence) amend() bool {
 	var err error
 	before := r
 	if recall {
-		r.body, r.state = "", client.RecordRedacted
+		r = r.redacted(r.version)
 		r.version, err = t.client.Recall(s.ctx, name, user, r.seq)
 	} else {
 		r.body, r.state = string(sent.Body), client.RecordReplaced

@@ -36,6 +36,9 @@ func (s *sequence) importRecords() bool {
 	for range 1 + s.rand.IntN(3) {
 		a.Records = append(a.Records, client.Record{ClientID: s.unique("id"), Body: s.drawValue(), Sender: pick(s, senders...),
 			OriginalTime: time.UnixMilli(at)})
+		if n := uint64(len(a.Records)); s.oneIn(2) && st.deletedAt == 0 && len(st.records) > 0 {
+			s.drawMarks(&a.Records[n-1], st.floor, st.last+n-1)
+		}
 		at = max(at, min(at+s.rand.Int64N(2000), now))
 	}
 	s.logf("%v %s: %d records from %d on", t, name, len(a.Records), a.Records[0].OriginalTime.UnixMilli())

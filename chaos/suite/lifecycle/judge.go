@@ -122,7 +122,8 @@ func headOf(h client.Head) head {
 }
 
 func recordOf(r client.Record) record {
-	return record{r.Seq, r.ClientID, string(r.Body), r.State, r.Version, unixMs(r.AppendTime), r.Sender, unixMs(r.OriginalTime)}
+	return record{r.Seq, r.ClientID, string(r.Body), r.State, r.Version, unixMs(r.AppendTime), r.Sender, unixMs(r.OriginalTime),
+		marksOf(r.Labels, r.Quiet)}
 }
 
 func changeOf(c client.Change) change {

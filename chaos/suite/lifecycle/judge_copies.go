@@ -62,7 +62,7 @@ func (s *sequence) judgeCopy(got state, readAt uint64, of original) {
 			redactedSomewhere := func(t *tenant) bool { return t.redactions[id] != 0 }
 			if r.state != client.RecordRedacted &&
 				(of.redacted(id) || in.state == client.RecordRedacted && slices.ContainsFunc(s.tenants, redactedSomewhere)) {
-				st.records[i].body, st.records[i].state, st.records[i].version = "", client.RecordRedacted, in.version
+				st.records[i] = r.redacted(in.version)
 			}
 		}
 		want.streams[name] = st
@@ -89,7 +89,7 @@ func (k sink) Key(it *vipkvpb.Item) error {
 func (k sink) Record(name []byte, r *vipkvpb.Record) error {
 	st := k.streams[string(name)]
 	st.records = append(st.records, record{r.Seq, r.ClientId, string(r.Body), client.RecordState(r.State), r.Version,
-		millis(cmp.Or(r.AppendedVersion, r.Version)), r.Sender, r.TimeMs})
+		millis(cmp.Or(r.AppendedVersion, r.Version)), r.Sender, r.TimeMs, marksOf(r.Labels, r.Quiet)})
 	k.streams[string(name)] = st
 	for _, a := range r.Annotations.GetItems() {
 		k.annotate(string(name), client.Annotation{Seq: r.Seq, User: a.User, Value: a.Value, Version: a.Version})
@@ -137,7 +137,7 @@ func (s *sequence) judgeRepeatedRedactions(t, by *tenant, search *vipkvpb.Redact
 			case i >= 0 && !must && !slices.ContainsFunc(s.tenants, func(o *tenant) bool { return o.redactions[id] != 0 }):
 				s.failf("the replacement has redacted record %d of %s, which nobody had redacted", r.seq, name)
 			case i >= 0:
-				r.body, r.state, r.version = "", client.RecordRedacted, got.streams[name].records[i].version
+				r = r.redacted(got.streams[name].records[i].version)
 				repeated = append(repeated, change{name: name, record: r})
 			}
 		}

@@ -109,6 +109,7 @@ type record struct {
 	appendedMs int64
 	sender     string
 	originalMs int64 // 0: none
+	marks
 }
 
 // recordID identifies a record in a tenant and in all its copies. A new stream may reuse the name and the number.
@@ -236,8 +237,8 @@ func (h head) String() string {
 }
 
 func (r record) String() string {
-	return fmt.Sprintf("record %d %q, %v, version %d, client id %q, appended %d by %q, original time %d",
-		r.seq, r.body, r.state, r.version, r.clientID, r.appendedMs, r.sender, r.originalMs)
+	return fmt.Sprintf("record %d %q, %v, version %d, client id %q, appended %d by %q, original time %d, %+v",
+		r.seq, r.body, r.state, r.version, r.clientID, r.appendedMs, r.sender, r.originalMs, r.marks)
 }
 
 // domainText returns the id of the tenant's keys, as reports and backup commands write it.

@@ -83,7 +83,8 @@ func (s stream) mayWrite(user string) refusal {
 
 // erased returns a record after the erasure of its sender.
 func (r record) erased(version uint64) record {
-	return record{seq: r.seq, state: client.RecordRedacted, version: version, appendedMs: r.appendedMs, originalMs: r.originalMs}
+	return record{seq: r.seq, state: client.RecordRedacted, version: version, appendedMs: r.appendedMs, originalMs: r.originalMs,
+		marks: r.redacted(version).marks}
 }
 
 // covered reports whether one of the erasures is of a user, and later than a version.

@@ -108,7 +108,7 @@ func (t *tenant) append(a client.Append, got client.Appended) {
 	s.records = slices.Clone(s.records)
 	for i, r := range a.Records {
 		rec := record{seq: got.FirstSeq + uint64(i), clientID: r.ClientID, body: string(r.Body), version: got.Version,
-			appendedMs: millis(got.Version), sender: r.Sender, originalMs: unixMs(r.OriginalTime)}
+			appendedMs: millis(got.Version), sender: r.Sender, originalMs: unixMs(r.OriginalTime), marks: marksOf(r.Labels, r.Quiet)}
 		s.records, s.last, s.lastVersion = append(s.records, rec), rec.seq, got.Version
 		t.happened(got.Version, change{kind: client.ChangeAppend, name: a.Stream, version: got.Version, record: rec})
 	}
@@ -167,10 +167,10 @@ func (t *tenant) delivered(from int) (changes []change) {
 			id := e.record.id(e.name)
 			s, _ := t.stream(e.name)
 			if !slices.ContainsFunc(s.readable(), func(r record) bool { return r.id(e.name) == id }) {
-				e.truncated, e.record.body = true, ""
+				e.truncated, e.record.body, e.record.marks = true, "", marks{quiet: e.record.quiet}
 			}
 			if t.redactions[id] != 0 {
-				if e.record.state, e.record.body = client.RecordRedacted, ""; e.kind == client.ChangeReplace {
+				if e.record = e.record.redacted(e.record.version); e.kind == client.ChangeReplace {
 					continue
 				}
 			}

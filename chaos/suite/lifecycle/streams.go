@@ -173,7 +173,7 @@ func (s *sequence) redact() bool {
 		equal(s, "the version of a repeated redaction", version, r.version)
 		return false
 	}
-	r.body, r.state, r.version = "", client.RecordRedacted, version
+	r = r.redacted(version)
 	t.amend(name, r)
 	s.settle(t, version)
 	return true

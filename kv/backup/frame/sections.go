@@ -24,15 +24,15 @@ func Sections() []vipkvpb.BackupSection {
 // Records, unless the part has members or senders. It then ends with Members, and has a 0 for Description. A program that
 // knows no conversations compares that 0 with the one description, and so refuses the part, whoever wrote the manifest.
 // A part with original times has a further 0 after Members, so that a program that knows none refuses it too.
-// A part with annotations has two, and a part with Record.ErasedBefore three.
+// A part with annotations has two, a part with Record.ErasedBefore three, and a part with what version.Threads has added four.
 type Counts []uint32
 
 // NewCounts returns the counts of a part without frames.
 func NewCounts() Counts { return make(Counts, Records) }
 
-// Valid reports whether c has one of the five lengths.
+// Valid reports whether c has one of the six lengths.
 func (c Counts) Valid() bool {
-	return len(c) == int(Records) || len(c) >= int(Members) && len(c) <= int(Members)+3
+	return len(c) == int(Records) || len(c) >= int(Members) && len(c) <= int(Members)+4
 }
 
 // HasConversations reports whether the part may have members or senders.
@@ -49,6 +49,9 @@ func (c Counts) WithAnnotations() Counts { return c.extended(int(Members) + 2) }
 
 // WithErasureTimes returns c for a part that has records with ErasedBefore.
 func (c Counts) WithErasureTimes() Counts { return c.extended(int(Members) + 3) }
+
+// WithThreads returns c for a part that has labels, quiet records or the states of members.
+func (c Counts) WithThreads() Counts { return c.extended(int(Members) + 4) }
 
 // Plus returns the counts of a part that has the frames of both.
 func (c Counts) Plus(other Counts) Counts {

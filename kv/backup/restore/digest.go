@@ -67,6 +67,9 @@ func (d *Digest) Record(_ []byte, rec *vipkvpb.Record) error {
 			return err
 		}
 	}
+	if err := d.labels(rec); err != nil {
+		return err
+	}
 	for _, a := range rec.Annotations.GetItems() {
 		if err := d.annotation('a', a); err != nil {
 			return err
@@ -77,6 +80,20 @@ func (d *Digest) Record(_ []byte, rec *vipkvpb.Record) error {
 		version = 0
 	}
 	return d.add('r', [][]byte{[]byte(rec.ClientId), rec.Body}, rec.Seq, uint64(rec.State), appendedAt(rec), version)
+}
+
+// labels hashes a record's labels and whether it is quiet. It adds nothing for a record that has neither.
+func (d *Digest) labels(rec *vipkvpb.Record) error {
+	for _, l := range rec.Labels {
+		d.Bytes += uint64(len(l))
+		if err := d.add('l', [][]byte{[]byte(l)}); err != nil {
+			return err
+		}
+	}
+	if rec.Quiet {
+		return d.add('q', nil)
+	}
+	return nil
 }
 
 // Head implements Sink.

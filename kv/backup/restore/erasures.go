@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/vipkv/vipkv/kv/backup/frame"
+	"github.com/vipkv/vipkv/proto/label"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -70,5 +71,6 @@ func (s state) applyLater(stream []byte, rec *vipkvpb.Record) {
 	}
 	if redacted {
 		rec.State, rec.Body, rec.AppendedVersion = vipkvpb.RecordState_RECORD_REDACTED, nil, appendedAt(rec)
+		rec.Labels = label.AfterRedaction(rec.Labels)
 	}
 }

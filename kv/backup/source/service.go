@@ -320,6 +320,9 @@ func (s *Service) addRows(ctx context.Context, r *reading) error {
 	if slices.ContainsFunc(rows, func(row *vipkvpb.Change) bool { return row.Record.GetErasedBefore() != 0 }) {
 		c.Frames = frame.Counts(c.Frames).WithErasureTimes()
 	}
+	if slices.ContainsFunc(rows, func(row *vipkvpb.Change) bool { return mvcc.NeedsThreads(row.Record) || row.Member.GetState() != nil }) {
+		c.Frames = frame.Counts(c.Frames).WithThreads()
+	}
 	count := &c.Frames[r.Section-frame.Keys]
 	if c.Span != nil && *count == frame.SpanFramesMax {
 		return rpcerr.TooLarge("number of frames in a span", frame.SpanFramesMax+1, frame.SpanFramesMax)

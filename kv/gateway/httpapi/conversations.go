@@ -68,7 +68,7 @@ func headOf(in *vipkvpb.HeadResponse) conversationHead {
 func decodeSend(x *exchange, r *vipkvpb.SendRequest) (err error) {
 	o := &x.options
 	r.Stream, r.User, r.ClientId, r.RememberMs = []byte(x.name), o.unicode("user"), o.unicode("clientId"), o.millis("remember")
-	r.RequestId = o.requestID()
+	r.RequestId, r.Options = o.requestID(), o.sendOptions()
 	r.Body, err = x.readValue()
 	return err
 }
@@ -114,7 +114,7 @@ func decodeHistory(x *exchange, r *vipkvpb.HistoryRequest) error {
 	r.Stream, r.User, r.AfterSeq, r.BeforeSeq = []byte(x.name), o.unicode("user"), o.number("after", 64), o.number("before", 64)
 	r.Limit, r.Reverse, r.ChangedAfter = uint32(o.number("limit", 32)), o.flag("reverse"), o.number("changedAfter", 64)
 	r.Annotations, r.ExpectEpoch = o.flag("annotations"), o.token("epoch")
-	r.Badge = o.flag("badge")
+	r.Badge, r.Filter, r.Replies = o.flag("badge"), o.historyFilter(), o.flag("replies")
 	return nil
 }
 
@@ -127,7 +127,9 @@ func encodeHistory(_ *exchange, r *vipkvpb.HistoryResponse) ([]byte, error) {
 		ResumeSeq  uint64      `json:"resumeSeq,string,omitempty"`
 		Annotation *annotation `json:"annotation,omitempty"`
 		Badge      *badge      `json:"badge,omitempty"`
-	}{recordsOf(r.Records), headOf(r.Head), memberOf(r.Member, true), r.More, r.ResumeSeq, annotationOf(r.Annotation), badgeOf(r.Badge)})
+		Threads    []thread    `json:"threads,omitempty"`
+	}{recordsOf(r.Records), headOf(r.Head), memberOf(r.Member, true), r.More, r.ResumeSeq, annotationOf(r.Annotation), badgeOf(r.Badge),
+		threadsOf(r.Threads)})
 }
 
 func decodeMarkRead(x *exchange, r *vipkvpb.MarkReadRequest) error {

@@ -106,6 +106,17 @@ func (o *options) unicode(name string) string {
 	return o.checkUnicode(name, text)
 }
 
+// unicodeList returns the values of a parameter that may be repeated, and must be UTF-8.
+func (o *options) unicodeList(name string) (texts []string) {
+	if len(o.query) > 0 {
+		o.asked = append(o.asked, name)
+	}
+	for _, text := range o.query[name] {
+		texts = append(texts, o.checkUnicode(name, text))
+	}
+	return texts
+}
+
 func (o *options) checkUnicode(name, text string) string {
 	if !utf8.ValidString(text) {
 		o.refuse(name, "is not UTF-8")

@@ -81,11 +81,14 @@ type record struct {
 	AppendedMs int64   `json:"appendedMs,string"`
 	TimeMs     int64   `json:"timeMs,omitempty,string"`
 
+	Labels      []string       `json:"labels,omitempty"`
+	Quiet       bool           `json:"quiet,omitempty"`
 	Annotations *annotationSet `json:"annotations,omitempty"`
 }
 
 func recordOf(r *vipkvpb.Record, withBody bool) *record {
 	out := &record{Seq: r.Seq, Sender: r.Sender, ClientID: r.ClientId, Version: r.Version, TimeMs: r.TimeMs,
+		Labels: r.Labels, Quiet: r.Quiet,
 		AppendedMs: proto.Timestamp(cmp.Or(r.AppendedVersion, r.Version)).Physical(),
 		State:      strings.ToLower(strings.TrimPrefix(r.State.String(), "RECORD_"))}
 	if out.Annotations = annotationSetOf(r.Annotations); withBody && r.State != vipkvpb.RecordState_RECORD_REDACTED {

@@ -281,7 +281,7 @@ func (h *Hub) hideTruncated(ctx context.Context, t proto.TenantID, resp *interna
 	kept := resp.Changes[:0]
 	for _, c := range resp.Changes {
 		if c.Record != nil && string(c.Key) == string(resp.UncheckedStream) && (!head.Exists || c.Record.Seq < head.FloorSeq) {
-			c.Truncated, c.Record.Body = true, nil
+			c.Truncated, c.Record.Body, c.Record.Labels = true, nil, nil
 		}
 		if a := c.Annotation; a != nil && string(c.Key) == string(resp.UncheckedStream) && (!head.Exists || a.Seq < head.FloorSeq) {
 			c.Truncated, a.Value = true, nil

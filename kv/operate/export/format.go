@@ -20,7 +20,7 @@ const formatName = "vipkv-export"
 
 // The versions of the format. They differ only in their header, which lets older programs refuse a file before they load a
 // row. A file of VersionPlain may have senders too, such as former members, or times that were imported meanwhile.
-// Older programs refuse it at the first such line.
+// Older programs refuse it at the first such line, and so they do with labels and quiet records, of which no head tells.
 const (
 	VersionPlain         = 1
 	VersionConversations = 2 // a stream had members when the export began
@@ -73,6 +73,9 @@ type row struct {
 	State        string  `json:"state,omitempty"`
 	Value        *string `json:"value,omitempty"` // of a key or an annotation, the body of a record, or a member's data
 	ValueBase64  []byte  `json:"value_base64,omitempty"`
+
+	Labels []string `json:"labels,omitempty"`
+	Quiet  bool     `json:"quiet,omitempty"`
 
 	Version         uint64  `json:"version,omitempty,string"`
 	AppendedVersion uint64  `json:"appended_version,omitempty,string"`
@@ -140,7 +143,7 @@ func (w *Writer) Record(stream []byte, rec *vipkvpb.Record) error {
 		return fmt.Errorf("stream %q: record %d has the unknown state %d: use a newer vipkv", stream, rec.Seq, rec.State)
 	}
 	r := row{Type: "record", Seq: count(rec.Seq), ClientID: rec.ClientId, Sender: rec.Sender, State: stateNames()[rec.State],
-		Version: rec.Version, AppendedVersion: rec.AppendedVersion, TimeMs: millis(rec.TimeMs)}
+		Version: rec.Version, AppendedVersion: rec.AppendedVersion, TimeMs: millis(rec.TimeMs), Labels: rec.Labels, Quiet: rec.Quiet}
 	r.Stream, r.StreamBase64 = encode(stream)
 	r.Value, r.ValueBase64 = encode(rec.Body)
 	w.counts.Records++

@@ -14,6 +14,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/input"
+	"github.com/vipkv/vipkv/proto/label"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -229,15 +230,26 @@ func (r *Reader) acceptRecord(stream []byte, row *row) (func(Sink) error, error)
 	case r.open == nil:
 		r.open, r.first, r.timeMs, r.timed = stream, row.Seq, 0, false
 	}
-	if err := r.acceptTime(row); err != nil {
+	if err := cmp.Or(r.acceptTime(row), checkLabels(row, state)); err != nil {
 		return nil, fmt.Errorf("stream %q: record %d: %w", stream, row.Seq, err)
 	}
 	r.last = row.Seq
 	r.counts.Records++
 	rec := &vipkvpb.Record{Seq: uint64(row.Seq), ClientId: row.ClientID, Sender: row.Sender, Body: body, State: state,
-		Version: row.Version, AppendedVersion: row.AppendedVersion, TimeMs: int64(row.TimeMs)}
+		Version: row.Version, AppendedVersion: row.AppendedVersion, TimeMs: int64(row.TimeMs), Labels: row.Labels, Quiet: row.Quiet}
 	r.record = rec
 	return func(s Sink) error { return s.Record(stream, rec) }, nil
+}
+
+// checkLabels fails unless a record may have the labels of its row.
+func checkLabels(row *row, state vipkvpb.RecordState) error {
+	switch {
+	case label.RootOf(row.Labels) >= uint64(row.Seq):
+		return errors.New("it replies to a record that does not precede it")
+	case state == vipkvpb.RecordState_RECORD_REDACTED && len(row.Labels) > len(label.AfterRedaction(row.Labels)):
+		return errors.New("a redacted record has another label than that of its thread")
+	}
+	return label.Check("labels", row.Labels...)
 }
 
 // acceptTime fails if original times would make the times of a stream fall. Retention relies on their order.

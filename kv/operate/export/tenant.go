@@ -152,7 +152,8 @@ func copyStream(ctx context.Context, cl *client.Client, s opened, sink Sink) err
 		last = &page
 		for _, r := range page.Records {
 			rec := &vipkvpb.Record{Seq: r.Seq, ClientId: r.ClientID, Sender: r.Sender, Body: r.Body, Version: r.Version,
-				State: vipkvpb.RecordState(r.State), AppendedVersion: r.AppendedVersion, Annotations: annotationsOf(r)}
+				State: vipkvpb.RecordState(r.State), AppendedVersion: r.AppendedVersion, Annotations: annotationsOf(r),
+				Labels: r.Labels, Quiet: r.Quiet}
 			if !r.OriginalTime.IsZero() {
 				rec.TimeMs = r.OriginalTime.UnixMilli()
 			}

@@ -39,7 +39,7 @@ const (
 // Counts says how much was passed to a Loader.
 type Counts struct {
 	Keys, Streams, Records, Members, Annotations uint64
-	Bytes                                        uint64 // of keys, values, client ids, bodies, users, members' data and annotations
+	Bytes                                        uint64 // of keys, values, client ids, labels, bodies, users, members' data and annotations
 }
 
 // Loader fills one tenant. It is not safe for concurrent use. It keeps the rows that it gets, so the caller must not
@@ -62,8 +62,8 @@ type Loader struct {
 	skipped        atomic.Int64
 	unprepared     atomic.Bool
 
-	requireConversations, requireOriginalTimes, requireAnnotations func() error // see gateCheck
-	originalTimes, annotated                                       bool         // the open stream has such a record
+	requireConversations, requireOriginalTimes, requireAnnotations, requireThreads func() error // see gateCheck
+	originalTimes, annotated                                                       bool         // the open stream has such a record
 
 	counts  Counts
 	pending *vipkvpb.LoadRequest
@@ -103,6 +103,7 @@ func BeginShared(ctx context.Context, admin *client.Admin, req *vipkvpb.BeginRes
 	l.requireConversations = gateCheck(ctx, admin, version.Members, "a conversation")
 	l.requireOriginalTimes = gateCheck(ctx, admin, version.Push, "records with original times")
 	l.requireAnnotations = gateCheck(ctx, admin, version.Annotations, "annotations")
+	l.requireThreads = gateCheck(ctx, admin, version.Threads, "labels, quiet records or the states of members")
 	l.reserve = func(bytes int) (*claim, error) { return l.share.Pool.spans.acquire(ctx, share.Rank, bytes) }
 	l.start = func(s *span) error {
 		l.calls.Go(func() error {
@@ -167,6 +168,15 @@ func (l *Loader) Record(stream []byte, rec *vipkvpb.Record) error {
 		}
 		l.originalTimes = true
 	}
+	labelBytes := 0
+	for _, text := range rec.Labels {
+		labelBytes += len(text)
+	}
+	if labelBytes > 0 || rec.Quiet {
+		if err := l.requireThreads(); err != nil {
+			return err
+		}
+	}
 	if l.open == nil {
 		l.open, l.first = stream, rec.Seq
 	} else if rec.Seq != l.last+1 {
@@ -181,7 +191,7 @@ func (l *Loader) Record(stream []byte, rec *vipkvpb.Record) error {
 	}
 	l.last, part.Records = rec.Seq, append(part.Records, rec)
 	l.counts.Records++
-	return l.added(len(rec.ClientId)+len(rec.Sender)+len(rec.Body), len(stream))
+	return l.added(len(rec.ClientId)+len(rec.Sender)+labelBytes+len(rec.Body), len(stream))
 }
 
 // Head ends a stream. The stream's records must have been those from the head's floor to its last number.
