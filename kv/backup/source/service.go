@@ -320,7 +320,9 @@ func (s *Service) addRows(ctx context.Context, r *reading) error {
 	if slices.ContainsFunc(rows, func(row *vipkvpb.Change) bool { return row.Record.GetErasedBefore() != 0 }) {
 		c.Frames = frame.Counts(c.Frames).WithErasureTimes()
 	}
-	if slices.ContainsFunc(rows, func(row *vipkvpb.Change) bool { return mvcc.NeedsThreads(row.Record) || row.Member.GetState() != nil }) {
+	if slices.ContainsFunc(rows, func(row *vipkvpb.Change) bool {
+		return mvcc.NeedsThreads(row.Record) || row.Kind == vipkvpb.ChangeKind_CHANGE_KIND_STATE
+	}) {
 		c.Frames = frame.Counts(c.Frames).WithThreads()
 	}
 	count := &c.Frames[r.Section-frame.Keys]

@@ -26,6 +26,10 @@ func conversationPaths() []path {
 			http.MethodGet: newRoute(vipkvpb.Conversations_Members_FullMethodName, decodeMembers, encodeMembers)}},
 		{"/v1/cursors/", map[string]route{
 			http.MethodPut: newRoute(vipkvpb.Conversations_MarkRead_FullMethodName, decodeMarkRead, encodeMarkRead)}},
+		{"/v1/states/", map[string]route{
+			http.MethodPut: newRoute(vipkvpb.Conversations_SetState_FullMethodName, decodeSetState, encodeWritten[*vipkvpb.SetStateResponse])}},
+		{"/v1/notices/", map[string]route{
+			http.MethodDelete: newRoute(vipkvpb.Conversations_MarkThreadRead_FullMethodName, decodeMarkThreadRead, encodeMarkThreadRead)}},
 	}
 }
 
@@ -37,13 +41,15 @@ type member struct {
 	ReadOnly   bool    `json:"readOnly,omitempty"`
 	Data       *string `json:"data,omitempty"`
 	DataBase64 []byte  `json:"dataBase64,omitempty"`
+
+	State *memberState `json:"state,omitempty"`
 }
 
 func memberOf(in *vipkvpb.Member, withCursor bool) *member {
 	if in == nil {
 		return nil
 	}
-	out := &member{User: in.User, FirstSeq: in.FirstSeq, ReadOnly: in.ReadOnly}
+	out := &member{User: in.User, FirstSeq: in.FirstSeq, ReadOnly: in.ReadOnly, State: stateOf(in.State)}
 	if withCursor {
 		out.ReadSeq = &in.ReadSeq
 	}
@@ -150,7 +156,7 @@ func encodeMarkRead(_ *exchange, r *vipkvpb.MarkReadResponse) ([]byte, error) {
 func decodeMembers(x *exchange, r *vipkvpb.MembersRequest) error {
 	o := &x.options
 	r.Stream, r.User, r.Limit = []byte(x.name), o.unicode("user"), uint32(o.number("limit", 32))
-	r.After = o.checkUnicode("resumeToken", string(o.token("resumeToken")))
+	r.After, r.States = o.checkUnicode("resumeToken", string(o.token("resumeToken"))), o.flag("states")
 	return nil
 }
 
@@ -190,17 +196,19 @@ type conversation struct {
 	Badge      *badge      `json:"badge,omitempty"`
 }
 
-// badge is a conversation's count and preview without redacted records.
+// badge is a conversation's count and preview without redacted, quiet and hidden records, and its numbers of notices.
 type badge struct {
-	Count   uint32  `json:"count"`
-	Preview *record `json:"preview,omitempty"`
+	Count    uint32  `json:"count"`
+	Preview  *record `json:"preview,omitempty"`
+	Mentions uint32  `json:"mentions,omitempty"`
+	Replies  uint32  `json:"replies,omitempty"`
 }
 
 func badgeOf(in *vipkvpb.Badge) *badge {
 	if in == nil {
 		return nil
 	}
-	out := &badge{Count: in.Count}
+	out := &badge{Count: in.Count, Mentions: in.Mentions, Replies: in.Replies}
 	if in.Preview != nil {
 		out.Preview = recordOf(in.Preview, true)
 	}
@@ -230,9 +238,11 @@ func encodeInbox(_ *exchange, r *vipkvpb.InboxResponse) ([]byte, error) {
 		Total         uint32         `json:"total"`
 		TotalUnread   uint64         `json:"totalUnread,string"`
 		TotalBadge    *uint32        `json:"totalBadge,omitempty"`
+		TotalMentions uint32         `json:"totalMentions,omitempty"`
+		TotalReplies  uint32         `json:"totalReplies,omitempty"`
 		ResumeToken   string         `json:"resumeToken,omitempty"`
 		Token         string         `json:"token,omitempty"`
 		At            uint64         `json:"at,string,omitempty"`
 		SinceAt       uint64         `json:"sinceAt,string,omitempty"`
-	}{list, r.Total, r.TotalUnread, totalBadge, encodeToken(r.NextPage), encodeToken(r.Token), r.At, r.SinceAt})
+	}{list, r.Total, r.TotalUnread, totalBadge, r.TotalMentions, r.TotalReplies, encodeToken(r.NextPage), encodeToken(r.Token), r.At, r.SinceAt})
 }

@@ -122,6 +122,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	case routes == nil:
 		x.failWith(http.StatusNotFound, status.Error(codes.Unimplemented, "there is no such route; "+
 			"the routes are /v1/keys, /v1/streams, /v1/watch, /v1/inbox, /v1/messages/NAME, /v1/members/NAME, /v1/cursors/NAME, "+
+			"/v1/states/NAME, /v1/notices/NAME, "+
 			"/v1/annotations/NAME, and unary methods such as /vipkv.v1.KV/Get; see /openapi.json"))
 	case !found:
 		allowed := strings.Join(slices.Sorted(maps.Keys(routes)), ", ")

@@ -27,7 +27,7 @@ func (o *options) sendOptions() *vipkvpb.SendOptions {
 		return nil
 	}
 	s := &vipkvpb.SendOptions{Labels: o.unicodeList("label"), Quiet: o.flag("quiet"), KeepCursor: o.flag("keepCursor"),
-		ExpectEpoch: o.token("epoch")}
+		ExpectEpoch: o.token("epoch"), Notify: o.unicodeList("notify"), Followers: o.unicodeList("follower")}
 	if thread := o.threadLabel(); thread != "" {
 		s.Labels = append(s.Labels, thread)
 	}

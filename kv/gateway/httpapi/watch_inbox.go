@@ -57,7 +57,7 @@ func decodeInboxWatch(x *exchange, r *vipkvpb.SubscribeRequest) error {
 	x.options.lastEventID() // allowed, but it is no position
 	user, _ := x.options.text("inbox")
 	r.Start = []*vipkvpb.WatchStart{{Target: &vipkvpb.WatchTarget{Kind: &vipkvpb.WatchTarget_Inbox{Inbox: user},
-		Annotations: x.options.flag("annotations")}}}
+		Annotations: x.options.flag("annotations"), States: x.options.flag("states")}}}
 	return nil
 }
 

@@ -34,7 +34,7 @@ func open(ctx context.Context, cl *client.Client, s client.NamedHead) opened {
 		}
 	}
 	if s.Head.Members > 0 {
-		if page, err := cl.MembersPage(ctx, s.Name, client.MembersOptions{Limit: membersPage}); err == nil {
+		if page, err := cl.MembersPage(ctx, s.Name, client.MembersOptions{Limit: membersPage, States: true}); err == nil {
 			o.members = &page
 		}
 	}

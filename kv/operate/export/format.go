@@ -20,7 +20,7 @@ const formatName = "vipkv-export"
 
 // The versions of the format. They differ only in their header, which lets older programs refuse a file before they load a
 // row. A file of VersionPlain may have senders too, such as former members, or times that were imported meanwhile.
-// Older programs refuse it at the first such line, and so they do with labels and quiet records, of which no head tells.
+// Older programs refuse it at the first such line, and so they do with labels, quiet records and private states, of which no head tells.
 const (
 	VersionPlain         = 1
 	VersionConversations = 2 // a stream had members when the export began
@@ -87,6 +87,8 @@ type row struct {
 	FirstSeq        count   `json:"first_seq,omitempty"`
 	ReadSeq         count   `json:"read_seq,omitempty"`
 	ReadOnly        bool    `json:"read_only,omitempty"`
+
+	Private *privateRow `json:"private,omitempty"`
 
 	Counts *rowCounts `json:"counts,omitempty"`
 }

@@ -34,7 +34,7 @@ func versionFor(ctx context.Context, cl *client.Client) (int, error) {
 
 // copyMembers copies the present members of the stream whose head has been copied. first may be their first page.
 func copyMembers(ctx context.Context, cl *client.Client, name string, head client.Head, first *client.MembersPage, sink Sink) error {
-	for o := (&client.MembersOptions{Limit: membersPage}); o != nil && head.Members > 0; {
+	for o := (&client.MembersOptions{Limit: membersPage, States: true}); o != nil && head.Members > 0; {
 		page, err := orRead(&first, func() (client.MembersPage, error) { return cl.MembersPage(ctx, name, *o) })
 		if err != nil {
 			return fmt.Errorf("list the members: %w", err)
@@ -44,7 +44,7 @@ func copyMembers(ctx context.Context, cl *client.Client, name string, head clien
 		}
 		for _, m := range page.Members {
 			row := &vipkvpb.Member{User: m.User, FirstSeq: min(m.FirstSeq, head.LastSeq+1), ReadOnly: m.ReadOnly, Data: m.Data,
-				ReadSeq: min(m.ReadSeq, head.LastSeq), Version: m.Version}
+				ReadSeq: min(m.ReadSeq, head.LastSeq), Version: m.Version, State: stateUpTo(m.State, head.LastSeq)}
 			if err := sink.Member([]byte(name), row); err != nil {
 				return err
 			}
@@ -56,7 +56,8 @@ func copyMembers(ctx context.Context, cl *client.Client, name string, head clien
 
 // Member implements Sink.
 func (w *Writer) Member(stream []byte, m *vipkvpb.Member) error {
-	r := row{Type: "member", User: m.User, Version: m.Version, FirstSeq: count(m.FirstSeq), ReadSeq: count(m.ReadSeq), ReadOnly: m.ReadOnly}
+	r := row{Type: "member", User: m.User, Version: m.Version, FirstSeq: count(m.FirstSeq), ReadSeq: count(m.ReadSeq), ReadOnly: m.ReadOnly,
+		Private: privateRowOf(m.State)}
 	r.Stream, r.StreamBase64 = encode(stream)
 	r.Value, r.ValueBase64 = encode(m.Data)
 	w.counts.Members++
@@ -79,9 +80,13 @@ func (r *Reader) acceptMember(row *row) (func(Sink) error, error) {
 		return nil, fmt.Errorf("stream %q: user %q needs a first_seq from 1 to %d, and a read_seq of at most %d",
 			name, row.User, r.last+1, r.last)
 	}
+	state, err := row.Private.state(r.last)
+	if err != nil {
+		return nil, fmt.Errorf("stream %q: user %q: %w", name, row.User, err)
+	}
 	r.user = row.User
 	r.counts.Members++
 	m := &vipkvpb.Member{User: row.User, FirstSeq: uint64(row.FirstSeq), ReadOnly: row.ReadOnly, Data: data,
-		ReadSeq: uint64(row.ReadSeq), Version: row.Version}
+		ReadSeq: uint64(row.ReadSeq), Version: row.Version, State: state}
 	return func(s Sink) error { return s.Member(name, m) }, nil
 }
