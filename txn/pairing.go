@@ -111,7 +111,8 @@ func (c *command) erasesInCopy() bool {
 	case *vipkvpb.RedactRequest, *internalpb.EraseSenderRequest, *internalpb.DropIndexRequest:
 		return true
 	case *internalpb.PrewriteRequest:
-		return r.Index && len(r.Members.GetSet()) == 0 && r.Members.GetRecord() == nil
+		return r.Index && len(r.Members.GetSet()) == 0 && r.Members.GetRecord() == nil &&
+			len(r.Part.Appends) == 0 && !mvcc.HasConversations(r.Part)
 	}
 	return false
 }

@@ -51,7 +51,11 @@ func (cc *commitCall) send(ctx context.Context, resumed bool) (Written, error) {
 			if cc.report != nil {
 				defer cc.pollProgress(ctx, conn)()
 			}
-			res, err = vipkvpb.NewKVClient(conn).Commit(ctx, cc.req, opts...)
+			commit := vipkvpb.KVClient.Commit
+			if len(cc.req.Sends)+len(cc.req.MemberChanges) > 0 { // an older node's Commit would drop them
+				commit = vipkvpb.KVClient.CommitWithConversations
+			}
+			res, err = commit(vipkvpb.NewKVClient(conn), ctx, cc.req, opts...)
 			return err
 		}})
 	if err != nil {
@@ -64,6 +68,7 @@ func (cc *commitCall) send(ctx context.Context, resumed bool) (Written, error) {
 	for _, a := range res.Appended {
 		w.Appended = append(w.Appended, appended(a))
 	}
+	w.addConversations(res)
 	return w, nil
 }
 

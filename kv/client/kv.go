@@ -29,6 +29,9 @@ type Written struct {
 	Duplicate bool // an earlier attempt had already executed the request
 	// Appended has the outcome of each append of a Commit or Txn, in their order.
 	Appended []Appended
+	// Sent and MembersChanged likewise have those of its sends and its changes of members.
+	Sent           []Sent           `json:",omitempty"`
+	MembersChanged []MembersChanged `json:",omitempty"`
 }
 
 // PutOptions holds the options for Put.
@@ -91,6 +94,10 @@ type Transaction struct {
 	// Cursor is the key of the mutation that saves the position of a registered consumer, which a full storage quota
 	// does not refuse. Consume and ConsumeRecords set it.
 	Cursor []byte
+	// Sends and MemberChanges count towards the 128 streams of Appends. Tx.Send and Tx.SetMembers describe them. In a
+	// *rpcerr.ConditionFailedError, the indexes of the conditions on members follow those of Unchanged.
+	Sends         []Send
+	MemberChanges []SetMembers
 }
 
 // Get returns the newest value of key, or ErrNotFound.
@@ -241,7 +248,7 @@ func (c *Client) updateNumber(
 // whose DuplicateSeq is the sequence number of the first such record. The exception is a repeat of the whole commit,
 // which succeeds with Written.Duplicate set. A commit is a repeat in two cases:
 //   - An earlier attempt with the same request id was executed.
-//   - t has no Mutations and no Numbers, and the records of all its appends are already stored.
+//   - t has no Mutations, Numbers or MemberChanges, and the records of all its appends and sends are already stored.
 func (c *Client) Commit(ctx context.Context, t Transaction) (Written, error) {
 	return c.commit(ctx, t, &vipkvpb.CommitRequest{}, c.startCall())
 }
@@ -274,8 +281,13 @@ func (c *Client) commit(ctx context.Context, t Transaction, req *vipkvpb.CommitR
 	for _, a := range t.Appends {
 		req.Appends = append(req.Appends, a.request())
 	}
+	c.addConversations(&t, req)
 	var key []byte
 	switch {
+	case len(t.Sends) > 0:
+		key = streamRoutingKey(t.Sends[0].Stream)
+	case len(t.MemberChanges) > 0:
+		key = streamRoutingKey(t.MemberChanges[0].Stream)
 	case len(req.Mutations) > 0:
 		key = routingKey(req.Mutations[0].Key)
 	case len(t.Appends) > 0:

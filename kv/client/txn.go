@@ -47,6 +47,7 @@ type Tx struct {
 	turn          *txnTurn
 	prefetched    map[string]Item // the keys of the turn, at tx.at; a missing key has the zero Item
 	wholeScans    []Unchanged     // the requested spans of the scans that ended early
+	sentSpans     int             // the length of Unchanged in the commit
 	start         callStart
 	savesPosition bool // of a consumer
 }
@@ -77,7 +78,7 @@ func (c *Client) Begin(ctx context.Context) (at uint64, err error) {
 // ends. Each read keeps the turn for at least four more seconds, so f must not wait for such a write. If the turns have
 // lasted a minute in all, or have expired three times, Txn gives up with an error for which rpcerr.IsTurnsExhausted is true.
 //
-// If a condition that f has added to tx.Conditions or tx.Unchanged is false, Txn also calls f again, because f may have
+// If a condition that f has added to tx.Conditions, tx.Unchanged or Tx.SetMembers is false, Txn also calls f again, because f may have
 // derived the condition from its reads. If the next run fails on the same condition and finds the same version, Txn
 // returns the *rpcerr.ConditionFailedError.
 //
@@ -174,7 +175,7 @@ func (tx *Tx) run(
 // commit sends the writes, with the reads as conditions. If the function has neither written nor added a condition,
 // commit sends nothing: the reads were all made at one timestamp, so they need no check.
 func (tx *Tx) commit(ctx context.Context, snapshot bool) (Written, error) {
-	if len(tx.Mutations)+len(tx.Numbers)+len(tx.Appends)+len(tx.Conditions)+len(tx.Unchanged) == 0 {
+	if len(tx.Mutations)+len(tx.Numbers)+len(tx.Appends)+len(tx.Sends)+len(tx.MemberChanges)+len(tx.Conditions)+len(tx.Unchanged) == 0 {
 		return Written{Version: tx.at}, nil
 	}
 	tx.scanned = mergeSpans(tx.scanned)
@@ -185,6 +186,7 @@ func (tx *Tx) commit(ctx context.Context, snapshot bool) (Written, error) {
 	}
 	t := tx.Transaction
 	t.Unchanged = append(t.Unchanged, widenSpans(tx.scanned, unchangedMax-len(t.Unchanged))...)
+	tx.sentSpans = len(t.Unchanged)
 	for _, key := range slices.Sorted(maps.Keys(tx.read)) {
 		t.Conditions = append(t.Conditions, Condition{Key: []byte(key), Version: tx.read[key]})
 	}
@@ -199,13 +201,16 @@ func (tx *Tx) falseCondition(err error) string {
 	if !ok {
 		return ""
 	}
-	// The index counts tx.Conditions, tx.read, tx.Unchanged and tx.scanned, in this order.
+	// The index counts tx.Conditions, tx.read, tx.Unchanged, tx.scanned and the conditions on members, in this order.
 	i := int(failed.Index)
 	if i < len(tx.Conditions) {
 		return fmt.Sprint(tx.Conditions[i], failed.ActualVersion)
 	}
 	if i -= len(tx.Conditions) + len(tx.read); 0 <= i && i < len(tx.Unchanged) {
 		return fmt.Sprint(tx.Unchanged[i], failed.ActualVersion)
+	}
+	if condition := tx.describeMemberCondition(i - tx.sentSpans); condition != "" {
+		return fmt.Sprint(condition, failed.ActualVersion)
 	}
 	return ""
 }

@@ -60,6 +60,8 @@ func costs() []cost {
 		{"KV/Commit", "conditions {} mutations {value: BODY}", 4, 0, fullRefused},
 		{"KV/Commit", "appends {records {body: BODY}}", 3, 0, fullRefused},
 		{"KV/Commit", "mutations {delete: true}", 1, 0, fullRationed},
+		{"KV/CommitWithConversations", `sends {body: BODY} member_changes {change {set {}} conditions {}}`, 6, 0, fullRefused},
+		{"KV/CommitWithConversations", `member_changes {change {remove: "u"}}`, 2, 0, fullServed},
 		{"KV/Progress", "", 0, small, fullServed},
 		{"KV/SetBarrier", "", 1, 0, fullServed},
 		{"KV/ReleaseBarrier", "", 1, 0, fullServed},

@@ -66,6 +66,12 @@ func eachDate(request any, visit func(ms *int64)) {
 		eachDateOf(visit, r.Appends...)
 	case *vipkvpb.CommitRequest:
 		eachDateOf(visit, r.Appends...)
+		for _, send := range r.Sends {
+			eachDate(send, visit)
+		}
+		for _, change := range r.MemberChanges {
+			eachDate(change.GetChange(), visit)
+		}
 	}
 }
 

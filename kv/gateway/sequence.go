@@ -30,6 +30,7 @@ func isOneCommand(method string) bool {
 	switch method {
 	case vipkvpb.KV_Put_FullMethodName, vipkvpb.KV_Delete_FullMethodName, vipkvpb.KV_Add_FullMethodName,
 		vipkvpb.KV_AddExpiring_FullMethodName, vipkvpb.KV_SetMax_FullMethodName, vipkvpb.KV_Commit_FullMethodName,
+		vipkvpb.KV_CommitWithConversations_FullMethodName,
 		vipkvpb.Streams_Append_FullMethodName, vipkvpb.Streams_AppendRemembered_FullMethodName,
 		vipkvpb.Streams_BatchAppend_FullMethodName, vipkvpb.Conversations_Send_FullMethodName,
 		vipkvpb.Conversations_SendWithOptions_FullMethodName:

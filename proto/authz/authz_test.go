@@ -58,7 +58,7 @@ func TestRules(t *testing.T) {
 			"UpgradeStatus ListSettings",
 	}
 	writes := map[string]string{
-		"KV":      "Put Delete DeleteRange Add AddExpiring SetMax Lock Commit SetBarrier ReleaseBarrier",
+		"KV":      "Put Delete DeleteRange Add AddExpiring SetMax Lock Commit CommitWithConversations SetBarrier ReleaseBarrier",
 		"Streams": "Append AppendRemembered BatchAppend Replace Redact Truncate Retain DeleteStream",
 		"Admin": "DecommissionNode MarkNodeDead PlaceTenant PlaceSystemRange ConfirmTenantPlacement MoveReplica CancelOperator " +
 			"CreateLimitedCredential SetRole DeleteRole AddTokenKey RevokeTokenKey " +

@@ -137,6 +137,10 @@ func TestRequestsAgainstNaiveCheck(t *testing.T) {
 					Kind: &vipkvpb.WatchTarget_Stream{Stream: b}}}: n.may(a, read, write) && n.may(b, read, watch),
 				&vipkvpb.SetMembersIfRequest{Change: &vipkvpb.SetMembersRequest{
 					Stream: a, Remove: []string{"u"}}}: n.may(a, read, appendTo, amend, remove),
+				&vipkvpb.CommitRequest{Sends: []*vipkvpb.SendRequest{{Stream: a, User: "u"},
+					{Stream: b, Options: &vipkvpb.SendOptions{ExpectLastSeq: new(uint64)}}}}: n.may(a, appendTo) && n.may(b, appendTo, read),
+				&vipkvpb.CommitRequest{MemberChanges: []*vipkvpb.SetMembersIfRequest{{Change: &vipkvpb.SetMembersRequest{
+					Stream: a, Remove: []string{"u"}}}}}: n.may(a, read, appendTo, amend, remove),
 				&vipkvpb.AnnotateRequest{Stream: a, Seq: 1, User: "u"}:         n.may(a, appendTo),
 				&vipkvpb.AnnotateRequest{Stream: a, IfVersion: new(uint64(0))}: n.may(a, amend, read),
 				&vipkvpb.AnnotateRequest{Stream: a, Imported: true}:            n.may(a, read, appendTo, amend),
@@ -298,6 +302,22 @@ func TestTokenAnnotatesOnlyForItsUser(t *testing.T) {
 			if err := rule.CheckRequest(ada, "m", r); (err == nil) != want {
 				t.Errorf("%v with %v: %v", r, actions, err)
 			}
+		}
+	}
+}
+
+// A commit may lock its conversations, so the action member allows no send there. No token speaks for another user.
+func TestTokenSendsInACommitOnlyWithAppendAndForItsUser(t *testing.T) {
+	rule := Rules()[vipkvpb.KV_CommitWithConversations_FullMethodName]
+	for _, c := range []struct {
+		actions []vipkvpb.Action
+		user    string
+		want    bool
+	}{{[]vipkvpb.Action{member}, "ada", false}, {Actions(), "ada", true}, {Actions(), "bob", false}} {
+		ada := principal(t, 7, RoleTenant).Restrict(mustCompile(t, allow("", c.actions...))).WithSubject("ada")
+		r := &vipkvpb.CommitRequest{Sends: []*vipkvpb.SendRequest{{Stream: []byte("s"), User: c.user}}}
+		if err := rule.CheckRequest(ada, "m", r); (err == nil) != c.want {
+			t.Errorf("%+v: %v", c, err)
 		}
 	}
 }

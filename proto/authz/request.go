@@ -200,6 +200,17 @@ func (c *checker) commit(r *vipkvpb.CommitRequest) {
 		}
 	}
 	c.appends(r.Appends...)
+	// A commit may lock its conversations, which holds back the others in their ranges. So the action member does not stand in.
+	for _, send := range r.Sends {
+		c.actFor(send.GetUser())
+		c.stream(appendTo, send.GetStream())
+		if o := send.GetOptions(); o != nil && (o.ExpectLastSeq != nil || len(o.ExpectEpoch) > 0) {
+			c.stream(read, send.Stream)
+		}
+	}
+	for _, change := range r.MemberChanges {
+		c.conversationRequest(change.GetChange())
+	}
 	for _, condition := range r.Conditions {
 		c.key(read, condition.GetKey())
 	}

@@ -55,8 +55,8 @@ func ProvesNoEffect(err error, request any) bool {
 				return bytes.Equal(a.Stream, conflict.Stream) && !temporary && ProvesNoEffect(err, a)
 			})
 		}
-		if _, large := errors.AsType[*TooLargeError](err); large && len(r.Unchanged) > 0 {
-			return false // a span of r.Unchanged that has too many keys now may have fewer later
+		if _, large := errors.AsType[*TooLargeError](err); large && len(r.Unchanged)+len(r.MemberChanges) > 0 {
+			return false // a span of r.Unchanged, a conversation or an inbox that is too large now may be smaller later
 		}
 		return isPermanentRefusal(err, func(index uint32) bool {
 			// The index counts r.Conditions first, then r.Unchanged. A condition with version 0 means that the key must
@@ -65,7 +65,16 @@ func ProvesNoEffect(err error, request any) bool {
 			if i < len(r.Conditions) {
 				return r.Conditions[i].Version != 0
 			}
-			return i < len(r.Conditions)+len(r.Unchanged)
+			if i -= len(r.Conditions) + len(r.Unchanged); i < 0 {
+				return true
+			}
+			for _, change := range r.MemberChanges { // their conditions come last
+				if i < len(change.GetConditions()) {
+					return change.Conditions[i].GetVersion() != 0
+				}
+				i -= len(change.GetConditions())
+			}
+			return false
 		})
 	case *vipkvpb.AppendRequest:
 		var conflict *StreamConflictError

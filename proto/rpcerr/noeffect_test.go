@@ -16,11 +16,16 @@ func TestProvesNoEffect(t *testing.T) {
 	expect := func(seq uint64) *vipkvpb.AppendRequest { return &vipkvpb.AppendRequest{ExpectLastSeq: &seq} }
 	conditions := &vipkvpb.CommitRequest{Conditions: []*vipkvpb.Condition{{Version: 3}, {Version: 0}}}
 	spans := &vipkvpb.CommitRequest{Unchanged: []*vipkvpb.Unchanged{{}}}
+	members := &vipkvpb.CommitRequest{Unchanged: spans.Unchanged, MemberChanges: []*vipkvpb.SetMembersIfRequest{
+		{Conditions: []*vipkvpb.MemberCondition{{}}}, {Conditions: []*vipkvpb.MemberCondition{{Version: 3}}}}}
 	for name, c := range map[string]struct {
 		err     error
 		request any
 		want    bool
 	}{
+		"a member may be removed":             {failed(1), members, false},
+		"a member's version never returns":    {failed(2), members, true},
+		"an inbox may get room":               {rpcerr.TooLarge("inbox", 2, 1), &vipkvpb.CommitRequest{MemberChanges: members.MemberChanges}, false},
 		"a version never returns":             {failed(0), conditions, true},
 		"a record's version never returns":    {failed(0), &vipkvpb.ReplaceRequest{IfVersion: 3}, true},
 		"a key that exists may be deleted":    {failed(1), conditions, false},

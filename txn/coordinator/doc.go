@@ -37,7 +37,8 @@
 // coordinator reads the sequence numbers of the records from the streams (transaction.committedResponse).
 //
 // A SetMembers is such a transaction, with keys of the index of conversations as its mutations (members.go). Its
-// first mutation recognises a duplicate, but its primary key is the stream's head (C8).
+// first mutation recognises a duplicate, but its primary key is the stream's head (C8). So is that of a Commit with sends or
+// changes of members (conversations.go), whose mutations may be plain keys and keys of the index.
 //
 // If a range refuses its part, the coordinator aborts the transaction, starting with the primary key. If the cause is
 // the intent of another transaction, the coordinator starts again, this time range by range in the order of the keys,
@@ -87,9 +88,14 @@
 //	C8. An intent on a head holds back the watches of its whole range, so that of a SetMembers depends on no other range.
 //	    It is the primary key, it is written last, and the transaction takes two rounds unless it lies in one range. For
 //	    C7, the first mutation has its intent when the head checks the conditions, or else the head has an abort mark.
+//	    A Commit with conversations locks their heads last too, and never takes one round. It checks its reads for a limited
+//	    time, after a probe. Only the ranges of its other conversations can hold up a head.
 //	C9. A start timestamp from before the tenant became the primary may equal a copied one, so ranges accept it only from recovery.
 //	C10. Nothing is read at a timestamp from the stock, and no time limit counts from it. A range takes such an id for that of
 //	    a coordinator that was delayed, by Config.StockAgeMax at most. An id that C9 would refuse is not used.
+//	C11. If all other intents of such a Commit are written and nothing is left to check, the prewrite of the primary key may commit
+//	    it. One log entry then writes the records and the mark, above the timestamps of those intents (C1, C2). From the moment
+//	    that this prewrite is sent, only the primary key's range knows the outcome.
 //
 // Step 4, heartbeats, refills of the stock and Recover run on background goroutines, which Drain waits for. Coordinator.mu guards the set of
 // running recoveries, the finished transactions and the counts of background work. Each transaction has a mutex for its

@@ -76,7 +76,7 @@ func (t *transaction) prewriteBatches(ctx context.Context, inOrder bool) (err er
 		}
 		if inOrder {
 			err = PerRange(ctx, t.c.cfg.Ranges, batch, key, send)
-		} else if t.members != nil && i == len(t.batches)-1 {
+		} else if (t.members != nil || len(t.conversations) > 0) && i == len(t.batches)-1 {
 			err = t.prewriteHeadLast(ctx, batch)
 		} else {
 			err = PerRangeParallel(ctx, t.c, batch, key, send)

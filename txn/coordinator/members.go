@@ -34,8 +34,9 @@ func (t *transaction) inOneRange(ctx context.Context) bool {
 	return err == nil && len(parts) == 1
 }
 
-// prewriteHeadLast sends the last batch of a parallel attempt. The range of the head gets its part when all others have
-// answered. That part has the greatest keys, so it may wait for other transactions.
+// prewriteHeadLast sends the last batch of a parallel attempt. The range of the primary key gets its part when all others have
+// answered. If that part has the greatest keys, it may wait for other transactions. The ranges of other conversations come
+// directly before it.
 func (t *transaction) prewriteHeadLast(ctx context.Context, batch []int) error {
 	key := func(i int) []byte { return t.locks[i] }
 	parts, err := DivideByRange(ctx, t.c.cfg.Ranges, batch, key)
@@ -43,8 +44,18 @@ func (t *transaction) prewriteHeadLast(ctx context.Context, batch []int) error {
 		return err
 	}
 	n := slices.IndexFunc(parts, func(part []int) bool { return slices.Contains(part, t.primaryAt) })
-	if len(parts) > 1 {
-		others := slices.Concat(slices.Concat(parts[:n], parts[n+1:])...)
+	var withoutHeads, withHeads []int
+	for i, part := range parts {
+		if i != n && slices.ContainsFunc(part, t.isConversation) {
+			withHeads = append(withHeads, part...)
+		} else if i != n {
+			withoutHeads = append(withoutHeads, part...)
+		}
+	}
+	for _, others := range [][]int{withoutHeads, withHeads} {
+		if len(others) == 0 {
+			continue
+		}
 		slices.Sort(others) // the first mutation must be the first of its prewrite, also if ranges have merged since
 		if err := PerRangeParallel(ctx, t.c, others, key, func(part []int) error { return t.prewritePart(ctx, part, false) }); err != nil {
 			return err
@@ -63,7 +74,7 @@ func (t *transaction) awaitEdits(ctx context.Context, written proto.Timestamp) (
 			commit, err = t.c.cfg.Oracle.Timestamps(ctx, 1)
 		}
 	}
-	if err != nil {
+	if expires := t.answers.expires; err != nil || expires != 0 && expires <= commit.Physical() {
 		return 0, t.c.conflict()
 	}
 	return commit, nil

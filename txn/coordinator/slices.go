@@ -31,7 +31,7 @@ func (c *Coordinator) Divides(cmd *mvcc.Command) bool {
 	if !isCommit {
 		return false
 	}
-	keys := len(r.Mutations) + len(r.Appends)
+	keys := len(r.Mutations) + len(r.Appends) + len(r.Sends)
 	return (keys > sliceKeys || keys > 1 && cmd.Price > batchBytes) && c.slices(cmd.Tenant, keys, cmd.Price)
 }
 

@@ -30,8 +30,12 @@ type transaction struct {
 	appends []*vipkvpb.AppendRequest // copies of req.Appends with req's request id
 	// members is set for a SetMembers. The mutations then lie in the index, and the only append stands for members.
 	members *vipkvpb.SetMembersIfRequest
-	// locks are the replicated keys that get intents: first the mutations' keys, then the heads of the streams, then
-	// the keys that lockReads adds. The first one recognises a duplicate, and is the primary key except in a SetMembers.
+	// conversations has the sends and changes of members of a Commit, with req's request id. entries are their mutations of the index.
+	conversations []mvcc.ConversationWrite
+	entries       []*vipkvpb.Mutation
+	// locks are the replicated keys that get intents: those of the mutations and entries, the heads of the appends and
+	// conversations, and the keys that lockReads adds, in this order. The first one recognises a duplicate. It is the primary
+	// key, unless the transaction sends or changes members (C8).
 	locks     [][]byte
 	primaryAt int      // index of the primary key in locks
 	others    [][]byte // the other locks, without the tenant prefix (keys.Routing)
@@ -67,8 +71,10 @@ type answers struct {
 	expiring         bool            // a value that the attempt relies on may expire before the commit
 	expires          int64           // earliest expiry of such values, in Unix ms; 0: none expires
 	editsUntil       proto.Timestamp // see awaitEdits
+	prepared         int             // the number of locks that have their intents
+	committed        bool            // the last prewrite has committed the transaction (C11)
 
-	appended []*vipkvpb.AppendResponse // one per append; Version is set after the commit
+	appended []*vipkvpb.AppendResponse // one per append and conversation; Version is set after the commit
 }
 
 // retryError is returned when an attempt was aborted, and another one may succeed.
@@ -96,7 +102,10 @@ func newTransaction(
 		t.ttlMillis = 15
 	}
 	t.appends = mvcc.WithID(req.Appends, req.RequestId)
-	t.answers.appended = make([]*vipkvpb.AppendResponse, len(t.appends))
+	if mvcc.HasConversations(req) {
+		t.planConversations()
+	}
+	t.answers.appended = make([]*vipkvpb.AppendResponse, len(t.appends)+len(t.conversations))
 	sizes := make([]int, 0, len(req.Mutations)+len(req.Appends))
 	keyOf := keys.Plain
 	if members != nil {
@@ -108,11 +117,22 @@ func newTransaction(
 		t.keyBytes += len(m.Key)
 		sizes = append(sizes, len(m.Key)+len(m.Value))
 	}
+	for _, m := range t.entries {
+		t.addLock(keys.Index(tenant, m.Key))
+		t.keyBytes += len(m.Key)
+		sizes = append(sizes, len(m.Key))
+	}
 	for _, a := range req.Appends {
 		head := keys.StreamHead(tenant, a.Stream)
 		t.addLock(head)
 		t.keyBytes += len(head)
 		sizes = append(sizes, gproto.Size(a)+gproto.Size(members)+len(a.Records)*(len(head)+recordOverhead))
+	}
+	for _, w := range t.conversations {
+		head := keys.StreamHead(tenant, w.Stream())
+		t.addLock(head)
+		t.keyBytes += len(head)
+		sizes = append(sizes, w.Size()+len(head))
 	}
 	for _, n := range sizes {
 		t.bytes += n
@@ -157,15 +177,23 @@ func (t *transaction) commit(
 		defer t.reportProgress()()
 	}
 	stopHeartbeats := t.startHeartbeats(ctx)
+	checkLimit, err := t.probe(ctx)
+	if err != nil {
+		stopHeartbeats()
+		return nil, err
+	}
 	commit, err := t.prewrite(ctx, inOrder)
 	if err == nil {
 		commit, err = t.awaitEdits(ctx, commit)
 	}
 	if err == nil {
-		err = t.check(ctx, commit, true)
+		err = t.checkWithin(ctx, checkLimit, func(ctx context.Context) (err error) {
+			err = t.check(ctx, commit, true)
+			return err
+		})
 	}
 	stopHeartbeats()
-	if err == nil && !t.oneRound {
+	if err == nil && !t.oneRound && !t.answers.committed {
 		t.commitSent = true
 		err = t.commitPrimary(ctx, commit)
 	}
@@ -184,7 +212,7 @@ func (t *transaction) commit(
 	for _, a := range t.answers.appended {
 		a.Version = uint64(commit)
 	}
-	return &vipkvpb.CommitResponse{Version: uint64(commit), Appended: t.answers.appended}, nil
+	return mvcc.AnswerOfCommit(t.req, uint64(commit), false, t.answers.appended), nil
 }
 
 // abort ends an attempt that failed with err, and returns the result for the caller.
@@ -275,17 +303,17 @@ func (t *transaction) committedResponse(
 	if t.members != nil && t.members.Change.Record == nil {
 		return &vipkvpb.CommitResponse{Version: version, Duplicate: duplicate}, nil
 	}
-	appended := make([]*vipkvpb.AppendResponse, len(t.appends))
-	key := func(i int) []byte { return t.locks[len(t.req.Mutations)+i] }
+	appended := make([]*vipkvpb.AppendResponse, len(t.answers.appended))
+	key := func(i int) []byte { return t.locks[t.firstHead()+i] }
 	err := PerRange(ctx, t.c.cfg.Ranges, indexes(len(appended)), key, func(part []int) error {
-		r := &internalpb.FindAppendsRequest{}
-		for _, i := range part {
-			r.Appends = append(r.Appends, t.appends[i])
+		r, order := t.findRequest(part)
+		if len(order) == 0 {
+			return nil
 		}
 		resp, err := t.send(ctx, mvcc.Request{Message: r})
 		for n, a := range mvcc.AnswerOf[*internalpb.FindAppendsResponse](resp).GetAppended() {
 			a.Version, a.Duplicate = cmp.Or(version, a.Version), duplicate
-			appended[part[n]] = a
+			appended[order[n]] = a
 		}
 		return err
 	})
@@ -299,7 +327,23 @@ func (t *transaction) committedResponse(
 	case version == 0:
 		version = appended[0].Version
 	}
-	return &vipkvpb.CommitResponse{Version: version, Duplicate: duplicate, Appended: appended}, nil
+	return mvcc.AnswerOfCommit(t.req, version, duplicate, appended), nil
+}
+
+// findRequest asks for the records of some streams. part and order hold indexes into answers.appended. order has one for each answer.
+func (t *transaction) findRequest(part []int) (r *internalpb.FindAppendsRequest, order []int) {
+	r = &internalpb.FindAppendsRequest{}
+	var sends []int
+	for _, i := range part {
+		if i < len(t.appends) {
+			r.Appends, order = append(r.Appends, t.appends[i]), append(order, i)
+		} else if w := t.conversations[i-len(t.appends)]; w.Send != nil {
+			r.Sends, sends = append(r.Sends, w.Send), append(sends, i)
+		} else if w.Members.Change.Record != nil {
+			r.Appends, order = append(r.Appends, mvcc.CommitOfMembers(w.Members.Change).Appends...), append(order, i)
+		}
+	}
+	return r, append(order, sends...)
 }
 
 // prewrite writes all intents and returns the newest of their timestamps.
@@ -339,14 +383,19 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 		r.Digest = t.digest()
 		r.Part.RequestId = t.req.RequestId
 	}
-	firstAppend, firstLockOnly := len(t.req.Mutations), len(t.req.Mutations)+len(t.appends)
+	firstAppend, firstLockOnly := t.firstHead(), t.firstHead()+len(t.answers.appended)
 	var conditions, appends []int
 	for _, i := range part {
 		switch {
-		case i < firstAppend:
+		case i < len(t.req.Mutations):
 			m := t.req.Mutations[i]
 			r.Part.Mutations = append(r.Part.Mutations, m)
 			conditions = append(conditions, t.conditions[string(m.Key)]...)
+		case i < firstAppend:
+			t.addEntry(r, t.entries[i-len(t.req.Mutations)])
+		case t.isConversation(i):
+			t.conversations[i-t.firstConversation()].AddTo(r.Part)
+			appends = append(appends, i-firstAppend)
 		case t.members != nil:
 			r.Members, r.MemberConditions, appends = t.members.Change, t.members.Conditions, append(appends, 0)
 		case i < firstLockOnly:
@@ -357,10 +406,17 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 		}
 	}
 	r.Part.Conditions = t.pick(conditions)
+	conditions = append(conditions, t.memberConditions(part)...)
 	a := &t.answers
 	a.Lock()
-	holdsIntents := a.written != 0
+	holdsIntents, refused := a.written != 0, a.refusal != nil && a.notDuplicate
+	if t.mayCommitAtHeadLocked(part) {
+		r.CommitAbove, t.commitSent = uint64(max(a.written, t.start)), true
+	}
 	a.Unlock()
+	if refused && mvcc.HasConversations(r.Part) { // a conversation is not locked in vain
+		return errStop
+	}
 	resp, err := t.send(ctx, mvcc.Request{Message: r, NoWait: !inOrder, Continued: holdsIntents})
 	if errors.Is(err, mvcc.ErrMultiRange) {
 		return err
@@ -391,6 +447,7 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 		if t.progress != nil {
 			t.progress.prepared.Add(uint32(len(part)))
 		}
+		a.prepared, a.committed = a.prepared+len(part), a.committed || prewritten.Committed
 		a.editsUntil = max(a.editsUntil, proto.Timestamp(prewritten.EditsUntil))
 		a.written = max(a.written, proto.Timestamp(prewritten.Written))
 		a.notDuplicate = a.notDuplicate || findsDuplicate

@@ -50,22 +50,8 @@ func (c *Command) appendRemembered(r *vipkvpb.AppendRememberedRequest) error {
 }
 
 func (a *appender) appendRemembered(r *vipkvpb.AppendRequest, rememberMs int64) (*vipkvpb.AppendResponse, error) {
-	if err := a.checkRememberedTimes(r, rememberMs); err != nil {
-		return nil, err
-	}
-	if err := a.loadWindow(); err != nil {
-		return nil, err
-	}
-	plainWasFirst := false // if so, the ids of that Append are remembered from now on
-	resp, err := a.answerRetry(r, func(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
-		dup, err := a.rememberedDuplicate(r)
-		if err == nil && dup == nil {
-			dup, err = a.matchIDs(r)
-			plainWasFirst = dup != nil
-		}
-		return dup, err
-	})
-	if resp != nil && !plainWasFirst {
+	resp, plainWasFirst, err := a.findRemembered(r, rememberMs)
+	if resp != nil && !plainWasFirst { // otherwise the ids of that Append are remembered from now on
 		return resp, err
 	}
 	if err == nil && resp == nil {
@@ -74,6 +60,38 @@ func (a *appender) appendRemembered(r *vipkvpb.AppendRequest, rememberMs int64) 
 	if err != nil {
 		return nil, err
 	}
+	err = a.remember(r, rememberMs, func() (first uint64, err error) {
+		if resp == nil {
+			resp, err = a.write(r)
+		}
+		return resp.GetFirstSeq(), err
+	})
+	return resp, err
+}
+
+// findRemembered is duplicate for an append whose ids are to be remembered. plainWasFirst is true if the stream has the records,
+// but does not remember them.
+func (a *appender) findRemembered(r *vipkvpb.AppendRequest, rememberMs int64) (dup *vipkvpb.AppendResponse, plainWasFirst bool, err error) {
+	if err := a.checkRememberedTimes(r, rememberMs); err != nil {
+		return nil, false, err
+	}
+	if err := a.loadWindow(); err != nil {
+		return nil, false, err
+	}
+	dup, err = a.answerRetry(r, func(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
+		dup, err := a.rememberedDuplicate(r)
+		if err == nil && dup == nil {
+			dup, err = a.matchIDs(r)
+			plainWasFirst = dup != nil
+		}
+		return dup, err
+	})
+	return dup, plainWasFirst, err
+}
+
+// remember writes the rows of a request's client ids, and charges them to the ledgers. It calls number for the sequence number of
+// the first record once the rows are known to fit.
+func (a *appender) remember(r *vipkvpb.AppendRequest, rememberMs int64, number func() (uint64, error)) error {
 	// A client id is accepted up to and including its time plus rememberMs, and that time may be ahead.
 	h := header{kind: kindRow, start: a.Now, expiry: a.Now.Physical() + rememberMs + RequestAheadMillis + 1}
 	row := func(clientID string, seq uint64) (key, value []byte) {
@@ -81,17 +99,16 @@ func (a *appender) appendRemembered(r *vipkvpb.AppendRequest, rememberMs int64) 
 	}
 	key, value := row("", 0) // all rows have this size
 	if err := a.charge(int64((len(key)+len(value))*len(r.Records)), h.expiry); err != nil {
-		return nil, err
+		return err
 	}
-	if resp == nil {
-		if resp, err = a.write(r); err != nil {
-			return nil, err
-		}
+	first, err := number()
+	if err != nil {
+		return err
 	}
 	for i, rec := range r.Records {
-		a.set(row(rec.ClientId, resp.FirstSeq+uint64(i)))
+		a.set(row(rec.ClientId, first+uint64(i)))
 	}
-	return resp, nil
+	return nil
 }
 
 // checkRememberedTimes is checkTimes for client ids that are accepted for rememberMs.

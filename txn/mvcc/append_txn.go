@@ -21,11 +21,20 @@ type pendingAppend struct {
 	epoch   [epochBytes]byte
 	records [][]byte        // each record, encoded as a stored version
 	members *pendingMembers // nil except for a SetMembers, which need not have a record
+	// rows are the other rows of the tail block that a send writes: pairs of a key without the stream's prefix, and the stored
+	// version (gate version.Threads).
+	rows [][]byte
 }
+
+// rowsFollow precedes pendingAppend.rows. The members, which may stand in the same place, begin with a zero byte.
+const rowsFollow = 0xFF
 
 func (p *pendingAppend) append(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, p.first)
-	if b = appendList(append(b, p.epoch[:]...), p.records); p.members != nil {
+	if b = appendList(append(b, p.epoch[:]...), p.records); len(p.rows) > 0 {
+		b = appendList(append(b, rowsFollow), p.rows)
+	}
+	if p.members != nil {
 		b = p.members.append(b)
 	}
 	return b
@@ -37,11 +46,16 @@ func parsePending(b []byte) (pendingAppend, error) {
 		return pendingAppend{}, errMalformed("pending append", b)
 	}
 	records, rest, ok := parseList(b[seqBytes+epochBytes:])
+	var rows [][]byte
+	if ok && len(rest) > 0 && rest[0] == rowsFollow {
+		rows, rest, ok = parseList(rest[1:])
+		ok = ok && len(rows) > 0 && len(rows)%2 == 0
+	}
 	members := parsePendingMembers(rest)
 	if !ok || members == nil && (len(rest) > 0 || len(records) == 0) {
 		return pendingAppend{}, errMalformed("pending append", b)
 	}
-	return pendingAppend{binary.BigEndian.Uint64(b), [epochBytes]byte(b[seqBytes:]), records, members}, nil
+	return pendingAppend{binary.BigEndian.Uint64(b), [epochBytes]byte(b[seqBytes:]), records, members, rows}, nil
 }
 
 func (p *pendingAppend) answer(commit proto.Timestamp) *vipkvpb.AppendResponse {
@@ -72,37 +86,46 @@ func (e *eval) appenderWithWindow(name []byte) (*appender, error) {
 	return a, a.loadWindow()
 }
 
-// commitAppends carries out a Commit with appends whose keys and streams all lie in this range.
+// commitAppends carries out a Commit with appends or sends whose keys and streams all lie in this range.
 func (e *eval) commitAppends(r *vipkvpb.CommitRequest) (*vipkvpb.CommitResponse, error) {
 	appends, c := WithID(r.Appends, r.RequestId), commitOf(r)
-	resp := &vipkvpb.CommitResponse{}
+	var sends []*vipkvpb.SendRequest
+	for _, send := range r.Sends {
+		sends = append(sends, ConversationWrite{Send: send}.WithID(r.RequestId).Send)
+	}
 	var ts proto.Timestamp
+	var duplicate bool
 	var err error
 	if len(r.Mutations) == 0 {
-		resp.Duplicate, err = e.appendedBefore(appends[0])
+		duplicate, err = e.recordedBefore(appends, sends)
 		e.undo() // findAppends writes the same receipt again
 	}
-	if err == nil && !resp.Duplicate {
-		ts, resp.Duplicate, err = e.commit(&c)
+	if err == nil && !duplicate {
+		ts, duplicate, err = e.commit(&c)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if resp.Duplicate {
-		resp.Appended, err = e.findAppends(appends)
+	var heads []*vipkvpb.AppendResponse
+	if duplicate {
+		heads, err = e.findAppends(appends, sends)
 	} else {
-		resp.Appended, err = e.writeAppends(appends)
+		heads, err = e.writeAppends(appends, sends)
 	}
 	if err != nil {
 		return nil, err
 	}
-	resp.Version = cmp.Or(uint64(ts), resp.Appended[0].Version)
-	return resp, nil
+	return AnswerOfCommit(r, cmp.Or(uint64(ts), heads[0].Version), duplicate, heads), nil
 }
 
-// appendedBefore reports whether the stream has the records of an append. A Commit without mutations writes no version
-// that could store its request id, so the records of its first append are used to detect a retry.
-func (e *eval) appendedBefore(r *vipkvpb.AppendRequest) (bool, error) {
+// recordedBefore reports whether the stream of the first append, or else that of the first send, has its records. A Commit
+// without mutations writes no version that could store its request id, so these records are used to detect a retry.
+func (e *eval) recordedBefore(appends []*vipkvpb.AppendRequest, sends []*vipkvpb.SendRequest) (bool, error) {
+	if len(appends) == 0 {
+		_, dup, err := e.findSend(sends[0])
+		return dup != nil, err
+	}
+	r := appends[0]
 	a, err := e.appenderWithWindow(r.Stream)
 	if err != nil {
 		return false, err
@@ -114,9 +137,9 @@ func (e *eval) appendedBefore(r *vipkvpb.AppendRequest) (bool, error) {
 	return dup != nil, err
 }
 
-// findAppends returns the responses of appends that were carried out before.
-func (e *eval) findAppends(appends []*vipkvpb.AppendRequest) ([]*vipkvpb.AppendResponse, error) {
-	out := make([]*vipkvpb.AppendResponse, len(appends))
+// findAppends returns the responses of appends and sends that were carried out before.
+func (e *eval) findAppends(appends []*vipkvpb.AppendRequest, sends []*vipkvpb.SendRequest) ([]*vipkvpb.AppendResponse, error) {
+	out := make([]*vipkvpb.AppendResponse, len(appends), len(appends)+len(sends))
 	for i, r := range appends {
 		if err := e.checkIssued(r.RequestId); err != nil {
 			return nil, err
@@ -129,16 +152,27 @@ func (e *eval) findAppends(appends []*vipkvpb.AppendRequest) ([]*vipkvpb.AppendR
 			return nil, err
 		}
 		if out[i] == nil {
-			return nil, a.conflict("the first stream of the commit has its records already, " +
-				"but this stream does not")
+			return nil, a.conflict(onlyFirstRecorded)
 		}
+	}
+	for _, r := range sends {
+		a, sent, err := e.findSend(r)
+		if err != nil {
+			return nil, err
+		}
+		if sent == nil {
+			return nil, a.conflict(onlyFirstRecorded)
+		}
+		out = append(out, sent)
 	}
 	return out, nil
 }
 
-// writeAppends checks all appends before it writes the first one. Writing updates a stream's window, so if a later
+const onlyFirstRecorded = "the first stream of the commit has its records already, but this stream does not"
+
+// writeAppends checks all appends and sends before it writes the first one. Writing updates a stream's window, so if a later
 // append were refused, the windows of the earlier streams might have to be rebuilt.
-func (e *eval) writeAppends(appends []*vipkvpb.AppendRequest) ([]*vipkvpb.AppendResponse, error) {
+func (e *eval) writeAppends(appends []*vipkvpb.AppendRequest, sends []*vipkvpb.SendRequest) ([]*vipkvpb.AppendResponse, error) {
 	var err error
 	checked := make([]*appender, len(appends))
 	for i, r := range appends {
@@ -149,9 +183,20 @@ func (e *eval) writeAppends(appends []*vipkvpb.AppendRequest) ([]*vipkvpb.Append
 			return nil, err
 		}
 	}
-	out := make([]*vipkvpb.AppendResponse, len(appends))
+	reserved := make([]pendingAppend, len(sends))
+	for i, r := range sends {
+		if reserved[i], err = e.reserveSend(r); err != nil {
+			return nil, err
+		}
+	}
+	out := make([]*vipkvpb.AppendResponse, len(appends)+len(sends))
 	for i, r := range appends {
 		if out[i], err = checked[i].write(r); err != nil {
+			return nil, err
+		}
+	}
+	for i, r := range sends {
+		if out[len(appends)+i], err = e.publishNow(r.Stream, &reserved[i]); err != nil {
 			return nil, err
 		}
 	}
@@ -170,9 +215,13 @@ func (e *eval) checkNew(r *vipkvpb.AppendRequest) (*appender, error) {
 	if err != nil || dup == nil {
 		return a, err
 	}
+	return nil, a.appendedByOther(dup)
+}
+
+func (a *appender) appendedByOther(dup *vipkvpb.AppendResponse) error {
 	conflict := a.conflict("another request has appended the records already")
 	conflict.DuplicateSeq = dup.FirstSeq
-	return nil, conflict
+	return conflict
 }
 
 // lockStream writes the result of reserve as an intent on the stream's head, unless the intent already exists, and adds
@@ -216,13 +265,18 @@ func (e *eval) reserve(r *vipkvpb.AppendRequest) (pendingAppend, error) {
 	if err != nil {
 		return pendingAppend{}, err
 	}
-	if a.h.version >= e.Now {
-		return pendingAppend{}, errTimestampOrder(e.Now, a.h.version)
+	return a.reserveChecked(r)
+}
+
+// reserveChecked is reserve for an append that is new, and whose expectations hold.
+func (a *appender) reserveChecked(r *vipkvpb.AppendRequest) (pendingAppend, error) {
+	if a.h.version >= a.Now {
+		return pendingAppend{}, errTimestampOrder(a.Now, a.h.version)
 	}
 	if err := a.checkRoom(len(r.Records)); err != nil {
 		return pendingAppend{}, err
 	}
-	return a.prepare(r, e.txnStart)
+	return a.prepare(r, cmp.Or(a.txnStart, a.Now))
 }
 
 // checkRoom fails unless the tail block has room for the largest id block that an append of count records can write.
@@ -256,6 +310,14 @@ func (e *eval) commitStream(prefix []byte, in *intent, commit proto.Timestamp) e
 	if p.first != a.h.last+1 {
 		return rpcerr.Integrity("a stream has changed while a transaction had locked it")
 	}
+	return a.publishPending(&p, commit)
+}
+
+// publishPending writes all that was reserved, and the head.
+func (a *appender) publishPending(p *pendingAppend, commit proto.Timestamp) error {
+	if err := a.publishRows(p.rows, commit); err != nil {
+		return err
+	}
 	if p.members != nil {
 		if err := a.publishMembers(p.members, commit); err != nil {
 			return err
@@ -264,7 +326,7 @@ func (e *eval) commitStream(prefix []byte, in *intent, commit proto.Timestamp) e
 	if len(p.records) == 0 {
 		return a.replaceHead()
 	}
-	return a.publish(&p, commit)
+	return a.publish(p, commit)
 }
 
 // appends adds the appends of a Commit to its digest.

@@ -110,7 +110,7 @@ type Command struct {
 	Route Route
 	// OneRange is true if the range must hold all spans.
 	OneRange bool
-	// Oversized is true for a Commit that is too large for one log entry. A coordinator must carry it out, as if its keys
+	// Oversized is true for a Commit that is too large for one log entry, or changes members. A coordinator must carry it out, as if its keys
 	// lay in several ranges.
 	Oversized bool
 	// Cache names the leader's cache that has the rows which the command usually reads. It is CachePlain only for a Get

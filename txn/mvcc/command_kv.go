@@ -1,6 +1,8 @@
 package mvcc
 
 import (
+	"cmp"
+
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto/keys"
@@ -138,7 +140,7 @@ func (c *Command) commit(r *vipkvpb.CommitRequest) error {
 	if err := validCommit(r); err != nil {
 		return err
 	}
-	if err := validWithoutIDs(r.Appends); err != nil {
+	if err := cmp.Or(validWithoutIDs(r.Appends), conversationsWithoutIDs(r)); err != nil {
 		return err
 	}
 	if r.TurnOwner != nil {
@@ -147,9 +149,13 @@ func (c *Command) commit(r *vipkvpb.CommitRequest) error {
 		}
 	}
 	c.initCommit(r)
-	c.Written, c.RequestID, c.Oversized = r, &r.RequestId, !fitsOneEntry(r)
+	c.addConversations(r)
+	c.Written, c.RequestID, c.Oversized = r, &r.RequestId, !fitsOneEntry(r) || len(r.MemberChanges) > 0
 	c.run = func(e *eval) (gproto.Message, error) {
-		if len(r.Appends) > 0 {
+		if len(r.MemberChanges) > 0 {
+			return nil, rpcerr.Invalid("member_changes", "need a coordinator")
+		}
+		if len(r.Appends)+len(r.Sends) > 0 {
 			return e.commitAppends(r)
 		}
 		ch := commitOf(r)

@@ -50,6 +50,9 @@ func commitOf(r *vipkvpb.CommitRequest) change {
 	if len(r.Appends) > 0 {
 		c.op = 's'
 	}
+	if HasConversations(r) {
+		c.op, c.conversations = 'v', r
+	}
 	return c
 }
 
@@ -63,17 +66,22 @@ func (c *Command) prewrite(r *internalpb.PrewriteRequest) error {
 	if r.Start == 0 || len(r.Primary) == 0 || r.Part == nil || len(r.Part.Unchanged) > 0 {
 		return rpcerr.Invalid("prewrite", "needs start, primary, and a part without unchanged spans")
 	}
-	if r.Part.RequestId != nil && len(r.Part.Mutations)+len(r.Part.Appends) == 0 {
+	if r.Part.RequestId != nil && len(r.Part.Mutations)+len(r.Part.Appends)+len(r.Part.Sends) == 0 {
 		return rpcerr.Invalid("prewrite", "needs a mutation or an append to store its request id")
 	}
-	if r.Members == nil || len(r.Part.Mutations) > 0 {
+	if r.Members == nil && len(r.Entries) == 0 || !isEmptyCommit(r.Part) {
 		if err := validCommit(r.Part); err != nil {
 			return err
 		}
 	}
 	if c.initCommit(r.Part); r.Index {
 		c.addIndex(r.Part.Mutations)
+		c.AddsData = c.AddsData || len(r.Part.Appends) > 0
 	}
+	if err := c.addEntries(r.Entries); err != nil {
+		return err
+	}
+	c.addConversations(r.Part)
 	if r.Members != nil {
 		if err := ValidSetMembers(r.Members); err != nil {
 			return err
@@ -81,7 +89,7 @@ func (c *Command) prewrite(r *internalpb.PrewriteRequest) error {
 		c.addMembers(r.Members, r.MemberConditions)
 	}
 	lockOnly := c.latchLockOnlyKeys()
-	intents := len(r.Part.Mutations) + len(r.Part.Appends) + len(lockOnly)
+	intents := len(r.Part.Mutations) + len(r.Entries) + len(r.Part.Appends) + len(r.Part.Sends) + len(r.Part.MemberChanges) + len(lockOnly)
 	c.Price += len(r.Primary) * intents // each intent has the primary key
 	for _, k := range r.Others {
 		c.Price += len(k)
@@ -185,14 +193,15 @@ func (c *Command) forget(r *internalpb.ForgetRequest) error {
 // findAppends parses a request to look up earlier appends. The command writes nothing but receipts. It needs the
 // streams' latches in order to use their windows.
 func (c *Command) findAppends(r *internalpb.FindAppendsRequest) error {
-	part := &vipkvpb.CommitRequest{Appends: r.Appends}
+	part := &vipkvpb.CommitRequest{Appends: r.Appends, Sends: r.Sends}
 	if err := validCommit(part); err != nil {
 		return err
 	}
 	c.initCommit(part)
+	c.addConversations(part)
 	c.AddsData = false
 	c.run = func(e *eval) (gproto.Message, error) {
-		appended, err := e.findAppends(r.Appends)
+		appended, err := e.findAppends(r.Appends, r.Sends)
 		return &internalpb.FindAppendsResponse{Appended: appended}, err
 	}
 	return nil

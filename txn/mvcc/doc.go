@@ -149,7 +149,8 @@
 // removed when the transaction is settled. It blocks writes and prewrites, but not reads or the checks of conditions.
 //
 // The intent of an append lies on the stream's head row (append_txn.go). Instead of a version, it holds the first
-// sequence number (8), the stream's epoch (16), and the stored records encoded like the list of keys.
+// sequence number (8), the stream's epoch (16), and the stored records encoded like the list of keys. That of a send
+// also holds its other rows, such as the cursor (commit_send.go).
 //
 // When a transaction ends, its primary key gets a mark at keys.Mark(key, start timestamp). That engine key sorts after
 // the intent and before all versions. A mark has the same header as a version. In the mark of a committed transaction,
@@ -196,7 +197,7 @@
 // one command, under the latch of the head. A record's sender is a part of its id.
 //
 // The index lists the streams of each user. Its keys are versioned like plain keys, and have empty values. Only
-// SetMembers changes members: it is a transaction on the index, whose changes to the members follow the records in the
+// SetMembers changes members, alone or in a Commit: it is a transaction on the index, whose changes to the members follow the records in the
 // intent on the head. A user's list of joined streams is never split, so it can be counted (members_count.go).
 //
 // # Annotations

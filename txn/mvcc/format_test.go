@@ -85,7 +85,7 @@ func TestFormat(t *testing.T) {
 func FuzzStoredValues(f *testing.F) {
 	zeros := strings.Repeat("00", 44)
 	for _, seed := range []string{"01000000000000000000", "0107" + zeros, "1201" + zeros[:50] + "0000",
-		zeros[:48] + "010103", "3030303030303030e900", "00008000", zeros[:16] + "8000"} {
+		zeros[:48] + "010103", zeros[:48] + "010172ff02016b0176", "3030303030303030e900", "00008000", zeros[:16] + "8000"} {
 		b, err := hex.DecodeString(seed)
 		if err != nil {
 			f.Fatal(err)

@@ -278,8 +278,8 @@ func (e *eval) prewrite(
 		resp.Duplicate = uint64(ts)
 		return resp, err
 	}
-	if len(c.mutations) == 0 && c.id != nil { // the primary key is the head of the first stream
-		if resp.Known, err = e.appendedBefore(r.Part.Appends[0]); err != nil || resp.Known {
+	if len(c.mutations) == 0 && c.id != nil { // the first stream recognises a duplicate
+		if resp.Known, err = e.recordedBefore(r.Part.Appends, r.Part.Sends); err != nil || resp.Known {
 			return resp, err
 		}
 	}
@@ -292,6 +292,14 @@ func (e *eval) prewrite(
 			id = nil // only the first mutation's version holds the request id
 		}
 		written, err := e.lockMutation(r, m, id)
+		if err != nil {
+			return resp, err
+		}
+		resp.Written = max(resp.Written, uint64(written))
+	}
+	e.inIndex = true
+	for _, m := range r.Entries {
+		written, err := e.lockMutation(r, m, nil)
 		if err != nil {
 			return resp, err
 		}
@@ -316,6 +324,11 @@ func (e *eval) prewrite(
 			return resp, err
 		}
 	}
+	for _, w := range ConversationsOf(r.Part) {
+		if err := e.lockConversation(r, w, resp); err != nil {
+			return resp, err
+		}
+	}
 	if r.Members != nil {
 		return resp, e.lockMembers(r, resp)
 	}
@@ -328,6 +341,9 @@ func (e *eval) lockMutation(
 	r *internalpb.PrewriteRequest, m *vipkvpb.Mutation, id *vipkvpb.RequestId,
 ) (written proto.Timestamp, err error) {
 	key := mutatedKey(e.Tenant, m, e.inIndex)
+	if err := e.checkInRange(key); err != nil {
+		return 0, err
+	}
 	in, _, exists, err := e.ownIntent(key)
 	if exists && m.Number != nil { // a repeated prewrite must report the same expiry as the first
 		h, _, err := parseVersion(in.version)

@@ -150,11 +150,15 @@ func validPut(r *vipkvpb.PutRequest) error {
 func validCommit(r *vipkvpb.CommitRequest) error {
 	if n := len(r.Mutations) + len(r.Conditions); n > maxCommitMutations {
 		return rpcerr.TooLarge("mutations", n, maxCommitMutations)
-	} else if n+len(r.Unchanged)+len(r.Appends) == 0 {
+	} else if isEmptyCommit(r) {
 		return rpcerr.Invalid("mutations", "must not be empty in a Commit without conditions or appends")
 	}
 	bytes, err := validAppends(r.Appends, maxCommitAppends)
 	if err != nil {
+		return err
+	}
+	inConversations, err := validConversations(r)
+	if bytes += inConversations; err != nil {
 		return err
 	}
 	for _, c := range r.Conditions {
@@ -196,6 +200,10 @@ func validCommit(r *vipkvpb.CommitRequest) error {
 		return rpcerr.TooLarge("stored size of the appends", price, maxBatchBytes)
 	}
 	return validRequestID(r.RequestId)
+}
+
+func isEmptyCommit(r *vipkvpb.CommitRequest) bool {
+	return len(r.Mutations)+len(r.Conditions)+len(r.Unchanged)+len(r.Appends) == 0 && !HasConversations(r)
 }
 
 // fitsOneEntry reports whether a valid Commit is small enough to be one log entry.

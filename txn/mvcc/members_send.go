@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"cmp"
-	"errors"
 
 	gproto "google.golang.org/protobuf/proto"
 
@@ -60,12 +59,8 @@ func (e *eval) send(r *vipkvpb.SendRequest, add *vipkvpb.AppendRequest) (*vipkvp
 	} else {
 		sent, err = a.appendRemembered(add, r.RememberMs)
 	}
-	if _, conflict := errors.AsType[*rpcerr.StreamConflictError](err); conflict { // it describes the head
-		_, stranger := a.requireMember(a.keys, r.User)
-		err = cmp.Or(stranger, err)
-	}
 	if err != nil {
-		return nil, err
+		return nil, a.hideFromStranger(err)
 	}
 	resp := &vipkvpb.SendResponse{Seq: sent.FirstSeq, Epoch: sent.Epoch, Version: sent.Version, Duplicate: sent.Duplicate}
 	if sent.Duplicate {

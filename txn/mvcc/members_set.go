@@ -57,15 +57,20 @@ func ValidSetMembersIf(r *vipkvpb.SetMembersIfRequest) error {
 		return rpcerr.Invalid("change.request_id", "must not be set; use the request_id of SetMembersIf")
 	case n == 0:
 		return rpcerr.Invalid("conditions", "must not be empty; SetMembers makes a change without conditions")
-	case n > maxMemberChanges:
+	}
+	return cmp.Or(validMemberConditions(r.Conditions), ValidSetMembers(r.Change), validRequestID(r.RequestId))
+}
+
+func validMemberConditions(conditions []*vipkvpb.MemberCondition) error {
+	if n := len(conditions); n > maxMemberChanges {
 		return rpcerr.TooLarge("number of conditions", n, maxMemberChanges)
 	}
-	for _, c := range r.Conditions {
+	for _, c := range conditions {
 		if err := ValidUser("conditions.user", c.GetUser()); err != nil {
 			return err
 		}
 	}
-	return cmp.Or(ValidSetMembers(r.Change), validRequestID(r.RequestId))
+	return nil
 }
 
 // appendOfMembers returns the append of a SetMembers, which may have no record.

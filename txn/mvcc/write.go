@@ -26,6 +26,8 @@ type change struct {
 	appends    []*vipkvpb.AppendRequest // used only to compute the digest
 	id         *vipkvpb.RequestId
 	op         byte // distinguishes the three commands, and a Commit with appends, in the digest
+	// conversations is the Commit, if it has sends or changes of members. It too is used only for the digest.
+	conversations *vipkvpb.CommitRequest
 
 	// newest is the newest version of the first mutation's key, if lookedUp is true. findDuplicate sets both, so that
 	// eval.mutate need not seek again. newest.rest must not be used: the iterator may have moved.
@@ -379,8 +381,11 @@ func (d digester) sum() []byte { return d.h.Sum(d.scratch[:0])[:digestBytes] }
 // of the disk test guesses of the value.
 func (c *change) digest() []byte {
 	d := newDigester(c.op)
-	if len(c.appends) > 0 {
+	if len(c.appends) > 0 || c.conversations != nil {
 		d.appends(c.appends)
+	}
+	if c.conversations != nil {
+		d.conversations(c.conversations)
 	}
 	d.number(uint64(len(c.conditions)))
 	for _, cond := range c.conditions {

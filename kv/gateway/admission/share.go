@@ -260,7 +260,8 @@ func (s *Share) Receive(n int) error {
 func (s *Share) requestBytesMax() int {
 	if s.Principal == (authz.Principal{}) {
 		return publicBytesMax
-	} else if s.call.Method == vipkvpb.KV_Commit_FullMethodName || s.call.Method == vipkvpb.KV_Lock_FullMethodName {
+	} else if m := s.call.Method; m == vipkvpb.KV_Commit_FullMethodName || m == vipkvpb.KV_CommitWithConversations_FullMethodName ||
+		m == vipkvpb.KV_Lock_FullMethodName {
 		return commitBytesMax
 	}
 	return RequestBytesMax

@@ -27,6 +27,12 @@ func Request(b branch.Branch, request any, doubts func(*vipkvpb.RequestId) bool)
 		appends(b, doubts(r.RequestId), r.Appends...)
 	case *vipkvpb.CommitRequest:
 		appends(b, doubts(r.RequestId), r.Appends...)
+		for _, s := range r.Sends {
+			send(b, doubts, r.RequestId, s.GetOptions())
+		}
+		for _, change := range r.MemberChanges {
+			setMembers(b, doubts(r.RequestId), change.GetChange())
+		}
 	case *vipkvpb.SetMembersRequest:
 		setMembers(b, doubts(r.RequestId), r)
 	case *vipkvpb.SetMembersIfRequest:
@@ -110,6 +116,9 @@ func Answer(b branch.Branch, answer any) any {
 		r = gproto.CloneOf(r)
 		for _, a := range r.Appended {
 			a.Epoch = b.Epoch(a.Epoch)
+		}
+		for _, s := range r.Sent {
+			s.Epoch = b.Epoch(s.Epoch)
 		}
 		return r
 	case *vipkvpb.BatchAppendResponse:

@@ -24,6 +24,16 @@ func TestSetMembersIf(t *testing.T) {
 	n.expect(400, `change`, "POST", route, `{"conditions":[{"user":"ada"}]}`)
 }
 
+func TestCommitWithConversations(t *testing.T) {
+	n := start(t)
+	const route = "/vipkv.v1.KV/CommitWithConversations"
+	const send = `"mutations":[{"key":"aw=="}],"sends":[{"stream":"cw==","user":"ada"}]`
+	n.expect(403, `"notMember"`, "POST", route, `{`+send+`}`)
+	n.expect(200, `"sent":[{"seq":"1"`, "POST", route, `{`+send+`,"memberChanges":[{"change":{"stream":"cw==","set":[{"user":"ada"}]}}]}`)
+	n.expect(400, `member_changes.change`, "POST", route, `{"memberChanges":[{}]}`)
+	n.expect(400, `CommitWithConversations`, "POST", "/vipkv.v1.KV/Commit", `{`+send+`}`)
+}
+
 func TestConversationRoutes(t *testing.T) {
 	n := start(t)
 	const messages, members, cursors = "/v1/messages/room/1", "/v1/members/room/1", "/v1/cursors/room/1"

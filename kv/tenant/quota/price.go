@@ -49,6 +49,11 @@ type price struct {
 	answer   answerKind
 }
 
+// add adds the price of a part of a Commit.
+func (p *price) add(part price) {
+	p.units, p.addsData = p.units+part.units, p.addsData || part.addsData
+}
+
 // started returns the number of blocks that n bytes begin, and at least 1.
 func started(n, blockBytes int) int64 { return int64(max(1, (n+blockBytes-1)/blockBytes)) }
 
@@ -87,6 +92,12 @@ func priceOf(request any) (p price) {
 		}
 		for _, a := range r.Appends {
 			p.units += appendUnits(a)
+		}
+		for _, send := range r.Sends {
+			p.add(priceOf(send))
+		}
+		for _, change := range r.MemberChanges {
+			p.add(priceOf(change))
 		}
 	case *vipkvpb.LockRequest:
 		p.units = started(len(r.Turn.GetReads())+len(r.Turn.GetScans())+len(r.Turn.GetWrites()), turnUnitKeys)
