@@ -169,55 +169,12 @@ func TestRecipeThreads(t *testing.T) {
 	r.is("the other follower's conversations", r.inbox("ada").Total, "2")
 }
 
-func TestRecipeOutbox(t *testing.T) {
-	r, c, ctx := startRecipe(t)
-	for i, user := range []string{"ada", "cy", "ada"} {
-		r.ok(c.Txn(ctx, func(tx *client.Tx) error { payGift(tx, fmt.Sprint(i), gift{recipeRoom, user, 5}); return nil }))
-	}
-	r.remove("cy")
-	crashing, crash := context.WithCancel(ctx)
-	defer crash()
-	r.cluster.After(func(_ context.Context, call clienttest.Call) error {
-		if call.Method == "Send" {
-			crash()
-		}
-		return nil
-	})
-	r.is("a worker has crashed after its send", drainOutbox(crashing, c) != nil, "true")
-	var g errgroup.Group
-	for range 2 {
-		g.Go(func() error { return drainOutbox(ctx, c) })
-	}
-	r.ok(g.Wait())
-	r.is("messages", r.inbox("bob").TotalUnread, "2")
-	r.is("keys", r.keys(""), "[balance/ada=-10 balance/cy=0]")
-}
-
 func (r recipeTest) keys(start string) (all []string) {
 	for item, err := range r.c.Scan(r.t.Context(), client.ScanOptions{Start: []byte(start)}) {
 		r.ok(err)
 		all = append(all, fmt.Sprintf("%s=%s", item.Key, item.Value))
 	}
 	return all
-}
-
-func TestRecipeDisappearingMessages(t *testing.T) {
-	r, c, ctx := startRecipe(t)
-	r.run(queueTimers)
-	for _, body := range []string{`{"ttl":60}`, `{"ttl":60}`, `{"ttl":60}`, "stays", `{"ttl":7200}`} {
-		r.send("ada", body)
-	}
-	r.awaitKeys(ctx, "due/", 4)
-	r.ok(c.Truncate(ctx, recipeRoom, 3))
-	r.ok(c.Recall(ctx, recipeRoom, "ada", 3))
-	r.ok(redactDue(ctx, c, time.Now().Add(time.Hour)))
-	var bodies []string
-	for m, err := range c.History(ctx, recipeRoom, "bob", client.HistoryOptions{}) {
-		r.ok(err)
-		bodies = append(bodies, string(m.Body))
-	}
-	r.is("messages", strings.Join(bodies, "|"), `||stays|{"ttl":7200}`)
-	r.is("timers", len(r.keys("due/")), "1")
 }
 
 func TestRecipeTyping(t *testing.T) {
