@@ -37,8 +37,10 @@ type cluster struct {
 	upgrade        *upgrade
 	policies       *policies
 	zones          *zones
-	feeds          *feeds // nil unless the run has watches
-	crowd          *crowd // nil unless the run has that script
+	feeds          *feeds   // nil unless the run has watches
+	crowd          *crowd   // nil unless the run has that script
+	gifts          *gifts   // likewise
+	crasher        *crasher // of one of these scripts, or nil
 	history        []history.Op
 	counts         Counts
 	codec          *encryption.Codec

@@ -30,7 +30,7 @@ func (s *store) commit(b *storage.Batch, sync bool) error {
 		return err
 	}
 	s.c.feeds.applied(b)
-	s.c.crowd.applied(s, b)
+	s.c.crasher.applied(s, b)
 	for i, state := range states {
 		s.c.count("collections of garbage")
 		after := s.visibleVersions(state)

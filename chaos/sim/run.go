@@ -69,6 +69,7 @@ func Run(o Options, log func(format string, args ...any)) (res Result) {
 	c.stopped = true
 	c.awaitConvergence()
 	c.crowd.finish()
+	c.gifts.finish()
 	c.runToSuccess("final reads", workload.Workload.Final)
 	c.awaitConvergence() // the driver may have moved replicas meanwhile
 	if c.k.failure == nil {

@@ -38,13 +38,14 @@ func (c *cluster) startScript() {
 	cl := newClient(c, nil, -1)
 	c.clients = append(c.clients, cl)
 	s := &script{Client: cl.byTenant[""], c: c, proc: cl.proc}
-	c.crowd = newCrowd(s)
+	c.crowd, c.gifts = newCrowd(s), newGifts(s)
 	t := &turns{script: s, r: cl.r}
 	for _, round := range map[string][]func(context.Context, int64) error{
 		"ledger": {s.addEntry, s.addEntry, s.audit}, "resend": {s.resend}, "sweep": {s.sweep},
 		"followers": {s.writeAndReadFollower, s.writeAndReadFollower, s.readFollower},
 		"barrier":   {s.overwrite, s.holdBarrier},
 		crowdScript: {c.crowd.toggle, c.crowd.toggle},
+		giftsScript: {c.gifts.give, c.gifts.give, c.gifts.give, c.gifts.ban, c.gifts.move},
 		turnsScript: {t.long, t.long, t.short, t.short, t.short, t.short},
 	}[c.o.Upper.Script] {
 		c.inFlight++

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +11,6 @@ import (
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/keys"
-	"github.com/vipkv/vipkv/proto/storage"
 )
 
 const (
@@ -20,8 +18,6 @@ const (
 	crowdScript = "crowd"
 	crowdRoom   = "crowd"
 	crowdUsers  = 150
-	// crowdHealMax is the time within which a cluster at rest must carry out a change, whatever the crashes have left.
-	crowdHealMax = 20 * sec
 )
 
 // crowd is a script that adds and removes many users at once, and crashes stores in the middle of these transactions. The
@@ -29,10 +25,9 @@ const (
 // agree. Two changes never succeed on the condition of one version.
 type crowd struct {
 	*script
-	faults    *injection
-	users     []string
-	replaced  map[uint64]bool // the versions of the members on whose condition a change has succeeded
-	nextCrash int64           // no crash before this time
+	faults   *injection
+	users    []string
+	replaced map[uint64]bool // the versions of the members on whose condition a change has succeeded
 }
 
 // newCrowd returns nil unless the run has this script.
@@ -40,8 +35,8 @@ func newCrowd(s *script) *crowd {
 	if s.c.o.Upper.Script != crowdScript {
 		return nil
 	}
-	w := &crowd{script: s, faults: &injection{nemesis: s.c.nemesis, r: s.c.k.rng(crowdScript, 0)},
-		replaced: map[uint64]bool{}, nextCrash: s.c.k.now + sec}
+	s.c.crasher = newCrasher(s.c, crowdScript, "crashes inside a change of members")
+	w := &crowd{script: s, faults: s.c.crasher.faults, replaced: map[uint64]bool{}}
 	n := crowdUsers
 	if slices.Contains(s.c.o.Quirks, "small-batches") { // each key then takes a round of its own
 		n = 4
@@ -50,39 +45,6 @@ func newCrowd(s *script) *crowd {
 		w.users = append(w.users, fmt.Sprintf("%s%03d", crowdRoom, i))
 	}
 	return w
-}
-
-// applied may crash one store or all, if a store has just written or removed an intent of the script. w may be nil.
-func (w *crowd) applied(s *store, b *storage.Batch) {
-	if w == nil || w.faults.stopped || w.c.k.now < max(w.nextCrash, w.faults.quietUntil) {
-		return
-	}
-	for op := range b.Ops {
-		if key, ts, err := keys.ParseData(op.Key); err != nil || ts != 0 || !bytes.Contains(key, []byte(crowdRoom)) {
-			continue
-		}
-		if r := w.faults.r; r.IntN(20) == 0 {
-			w.nextCrash = w.c.k.now + between(r, 4*sec, 9*sec)
-			w.c.count("crashes inside a change of members")
-			for _, victim := range oneOf(r, []*store{s}, w.c.stores, w.c.stores) {
-				w.faults.crashAfter(between(r, 0, 2*ms), crowdScript, victim)
-			}
-		}
-		return
-	}
-}
-
-// split asks for one of the missing borders between the ranges of the script.
-func (w *crowd) split() {
-	for _, key := range [][]byte{keys.Plain(feedTenant, nil), keys.Index(feedTenant, []byte{byte(keys.Left)}),
-		keys.Index(feedTenant, keys.Joined.Entry(w.users[len(w.users)/2], nil))} {
-		for _, l := range w.c.leaders() {
-			if d := l.Descriptor; l.store.front.joined && keys.Within(key, d.Start, d.End) && !bytes.Equal(key, d.Start) {
-				w.c.operator.splitAt(l, key)
-				return
-			}
-		}
-	}
 }
 
 // read returns the version of the members, or 0 if there are none, and the number of the last change.
@@ -103,7 +65,8 @@ func (w *crowd) read(ctx context.Context) (version, last uint64, err error) {
 // toggle adds all users if they are no members, and otherwise removes them. Then it checks a few inboxes.
 func (w *crowd) toggle(ctx context.Context, n int64) error {
 	if !w.c.stopped {
-		w.split()
+		w.c.splitAtOneOf(keys.Plain(feedTenant, nil), keys.Index(feedTenant, []byte{byte(keys.Left)}),
+			keys.Index(feedTenant, keys.Joined.Entry(w.users[len(w.users)/2], nil)))
 		defer func() { _ = w.proc.Sleep(ctx, time.Second/4) }()
 	}
 	version, _, err := w.read(ctx)
@@ -154,13 +117,8 @@ func (w *crowd) finish() {
 	if w == nil {
 		return
 	}
-	err := errors.New("no answer")
-	w.proc.Go(func() {
-		for ctx := context.Background(); err != nil; _ = w.proc.Sleep(ctx, time.Second/10) {
-			w.rounds++
-			err = w.toggle(ctx, w.rounds)
-		}
+	w.atRest("changed the members", func(ctx context.Context) error {
+		w.rounds++
+		return w.toggle(ctx, w.rounds)
 	})
-	w.c.k.runUntil(w.c.k.now+crowdHealMax, func() bool { return err == nil })
-	w.expect(err == nil, "a cluster at rest has not changed the members within %d s: %v", crowdHealMax/sec, err)
 }

@@ -63,7 +63,7 @@ func focused(t *testing.T, seed uint64, focus string) Options {
 			u.Script = word
 		case word == turnsScript:
 			u.Script, o.Duration = word, 15*sec
-		case word == crowdScript:
+		case word == crowdScript, word == giftsScript:
 			u.Script, u.SplitEarly, o.Duration = word, false, 15*sec
 		case classOf(word) != nil:
 			o.Faults, o.Duration = append(o.Faults, word), 15*sec

@@ -14,7 +14,7 @@ import (
 // UpperOptions are the options of a run for the layers above the replicas: clients, transactions and placement.
 type UpperOptions struct {
 	Workloads   []string
-	Script      string // one of scriptNames, crowdScript, turnsScript, or empty
+	Script      string // one of scriptNames, crowdScript, giftsScript, turnsScript, or empty
 	Clients     int    // number of clients of each workload
 	KeyOps      int    // see workload.Options
 	HeartbeatNS int64  // interval of a node's heartbeats to the driver
