@@ -43,6 +43,11 @@ const (
 	smallAnnotate = "annotate a message"
 	plainPage     = "page of 50"
 	annotatedPage = "page with 30 reactions"
+
+	wholeGift    = "send and put"
+	splitGift    = "send and put, 2 ranges"
+	checkedGift  = "checked send, 2 ranges"
+	expiringSend = "send, read and redact"
 )
 
 // conversationTarget compares two cells.
@@ -60,6 +65,10 @@ func conversationTargets() []conversationTarget {
 		{smallAnnotate, smallSend, target{figure: rate, ratio: 0.8}},
 		{annotatedPage, plainPage, target{figure: serverCPU, ratio: 1.5}},
 		{annotatedPage, plainPage, target{figure: p50, ratio: 1.5}},
+		{wholeGift, smallSend, target{figure: rate, ratio: 0.6}},
+		{splitGift, splitSend, target{figure: rate, ratio: 0.25}},   // four log entries in place of one
+		{checkedGift, splitSend, target{figure: rate, ratio: 0.05}}, // one caller at a time
+		{expiringSend, smallSend, target{figure: rate, ratio: 0.25}},
 	}
 }
 
@@ -77,7 +86,11 @@ func (b *bench) measureConversations(ctx context.Context, dir string, r *report)
 	if err != nil {
 		return err
 	}
-	rooms = append(rooms, annotations...)
+	transactions, err := b.fillTransactions(ctx)
+	if err != nil {
+		return err
+	}
+	rooms = slices.Concat(rooms, annotations, transactions)
 	inboxes, err := b.fillInboxes(ctx)
 	if err != nil {
 		return err
