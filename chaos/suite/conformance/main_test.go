@@ -32,6 +32,7 @@ var scenarios = []struct {
 	run  func(t tenant)
 }{
 	{"conditional-members", conditionalMembers},
+	{"conversations-in-transactions", conversationsInTransactions},
 	{"members", members}, {"messages", messages}, {"amendments", amendments}, {"inbox", inbox}, {"erasure", erasure},
 	{"tokens", tokens}, {"devices", devices}, {"changes", changes}, {"watches", watches}, {"consumers", consumers},
 	{"following", following}, {"following-imports", followingImports}, {"following-since", followingSince},

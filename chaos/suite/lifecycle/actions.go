@@ -51,6 +51,8 @@ func actions() []action {
 		{"read inbox", 8, (*sequence).readInbox},
 		{"sync devices", 16, (*sequence).syncDevices},
 		{"pause devices", 2, (*sequence).pauseDevices},
+		// conversations_txn.go
+		{"commit with conversations", 30, (*sequence).commitWithConversations},
 		// threads.go
 		{"send with options", 30, (*sequence).sendWithOptions},
 		{"filter history", 12, (*sequence).filterHistory},

@@ -77,14 +77,7 @@ func (s *sequence) setMembersIn(t *tenant) bool {
 		s.appended(t, client.Append{Stream: name, Records: []client.Record{*c.Record}},
 			client.Appended{FirstSeq: got.Seq, LastSeq: got.Seq, Epoch: h.Epoch, Version: got.Version})
 	}
-	for _, m := range c.Set {
-		old := st.members[m.User]
-		m.FirstSeq, m.ReadSeq, m.Version = cmp.Or(m.FirstSeq, old.firstSeq, got.Seq, st.last+1), old.readSeq, got.Version
-		t.setMember(name, m.User, memberOf(m))
-	}
-	for _, user := range c.Remove {
-		t.removeMember(name, user)
-	}
+	t.changeMembers(name, c, cmp.Or(got.Seq, st.last+1), got.Version)
 	s.settle(t, got.Version)
 	return true
 }

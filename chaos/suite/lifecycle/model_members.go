@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -45,6 +46,18 @@ func (st state) setMember(name, user string, m member) {
 	members[user] = m
 	s.members, s.memberCount = members, len(members)
 	st.streams[name] = s
+}
+
+// changeMembers makes the changes of a SetMembers. New members see the records from the number next on.
+func (st state) changeMembers(name string, c client.MemberChanges, next, version uint64) {
+	for _, m := range c.Set {
+		old := st.streams[name].members[m.User]
+		m.FirstSeq, m.ReadSeq, m.Version = cmp.Or(m.FirstSeq, old.firstSeq, next), old.readSeq, version
+		st.setMember(name, m.User, memberOf(m))
+	}
+	for _, user := range c.Remove {
+		st.removeMember(name, user)
+	}
 }
 
 func (st state) removeMember(name, user string) {

@@ -105,8 +105,14 @@ func essence(response pb.Message) pb.Message {
 	case *vipkvpb.SendResponse:
 		r.Version = 0
 	case *vipkvpb.CommitResponse:
-		if appends = r.Appended; len(appends) > 0 {
+		if appends = r.Appended; len(appends)+len(r.Sent) > 0 {
 			r.Version = 0
+		}
+		for _, sent := range r.Sent {
+			sent.Version, sent.Duplicate = 0, false
+		}
+		for _, changed := range r.MembersChanged {
+			changed.Duplicate = false
 		}
 	case *vipkvpb.BatchAppendResponse:
 		for _, o := range r.Outcomes {
