@@ -109,7 +109,7 @@ type MembersOptions struct {
 	User  string // who asks; if set, the call fails with *rpcerr.NotMemberError unless this user is a member
 	After string // only the users after this one
 	Limit int    // members per page; 0: 100; at most 1,000
-	// States sets Member.State, whose notices may then include recalled records. A user's token is denied.
+	// States sets Member.State, whose notices may then include records that are recalled or below FirstSeq. A user's token is denied.
 	States bool
 }
 

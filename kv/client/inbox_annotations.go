@@ -18,8 +18,8 @@ type AnnotationSet struct {
 func (u Update) ApplyAnnotations(bySeq map[uint64][]Annotation) {
 	if u.Left || u.Reset {
 		clear(bySeq)
-	} else if u.Head.FloorSeq > 1 {
-		maps.DeleteFunc(bySeq, func(seq uint64, _ []Annotation) bool { return seq < u.Head.FloorSeq })
+	} else if u.Head.FloorSeq > 1 || len(u.Member.State.Hidden) > 0 {
+		maps.DeleteFunc(bySeq, func(seq uint64, _ []Annotation) bool { return seq < u.Head.FloorSeq || u.Member.State.Hides(seq) })
 	}
 	store := func(seq uint64, list []Annotation) {
 		if bySeq[seq] = list; len(list) == 0 {
@@ -74,7 +74,7 @@ func (f *follower) annotate(d *Delivered, c *Change) error {
 	case c.Truncated || c.Version <= f.state.Conversations[c.Stream].ChangedAfter:
 		return nil
 	case a.Seq != 0:
-		if a.Seq < max(d.Member.FirstSeq, d.Head.FloorSeq) || c.Version <= f.sets[recordRef{c.Stream, a.Seq}] {
+		if a.Seq < max(d.Member.FirstSeq, d.Head.FloorSeq) || d.Member.State.Hides(a.Seq) || c.Version <= f.sets[recordRef{c.Stream, a.Seq}] {
 			return nil
 		}
 		u.Annotations = []Annotation{a}

@@ -91,8 +91,9 @@ func Clip(s *vipkvpb.MemberState, last uint64) {
 	}
 }
 
-// Set applies a valid request, whose ranges begin at or below the stream's last number. It does not modify the request.
-func Set(s *vipkvpb.MemberState, r *vipkvpb.SetStateRequest, readSeq, last uint64) {
+// Set applies a valid request, whose ranges begin at or below the stream's last number. It does not modify the request. Ranges below the
+// floor give way if there are too many.
+func Set(s *vipkvpb.MemberState, r *vipkvpb.SetStateRequest, readSeq, last, floor uint64) {
 	if r.Muted != nil {
 		s.Muted = *r.Muted
 	}
@@ -115,14 +116,18 @@ func Set(s *vipkvpb.MemberState, r *vipkvpb.SetStateRequest, readSeq, last uint6
 			s.Hidden = append(s.Hidden, h)
 		}
 	}
+	if len(s.Hidden) <= MaxRanges {
+		floor = 0
+	}
+	Prune(s, readSeq, floor)
 }
 
 // Notify adds the notice of the stream's newest record, and reports whether the state has changed.
-func Notify(s *vipkvpb.MemberState, n *vipkvpb.Notice) bool {
+func Notify(s *vipkvpb.MemberState, n *vipkvpb.Notice, floor uint64) bool {
 	if s.Notices = append(s.Notices, n); len(s.Notices) <= MaxNotices {
 		return true
 	}
-	oldest := max(0, slices.IndexFunc(s.Notices, func(n *vipkvpb.Notice) bool { return !n.Mention }))
+	oldest := max(0, slices.IndexFunc(s.Notices, func(n *vipkvpb.Notice) bool { return n.Seq < floor || !n.Mention }))
 	s.Notices = slices.Delete(s.Notices, oldest, oldest+1)
 	return oldest != MaxNotices
 }

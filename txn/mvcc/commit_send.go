@@ -74,6 +74,9 @@ func (e *eval) reserveSend(r *vipkvpb.SendRequest) (p pendingAppend, err error) 
 	if p, err = a.reserveChecked(add); err != nil {
 		return p, err
 	}
+	if p.rows, err = a.prepareNotices(p.first); err != nil {
+		return p, err
+	}
 	stays, err := a.cursorStays()
 	if err != nil {
 		return p, err
@@ -109,10 +112,16 @@ func (p *pendingAppend) addRow(s streamKeys, key, stored []byte) {
 	p.rows = append(p.rows, key[len(s.prefix):], stored)
 }
 
-// publishRows writes pendingAppend.rows with a commit timestamp. A cursor replaces its only version.
+// publishRows writes pendingAppend.rows with a commit timestamp. A cursor or a state replaces its only version.
 func (a *appender) publishRows(rows [][]byte, commit proto.Timestamp) error {
 	for pair := range slices.Chunk(rows, 2) {
 		key := append(bytes.Clone(a.keys.prefix), pair[0]...)
+		if isMemberRow(pair[0]) && key[len(key)-1] == keys.OfState {
+			if err := a.publishState(key, pair[1], commit); err != nil {
+				return err
+			}
+			continue
+		}
 		if isMemberRow(pair[0]) {
 			old, err := a.cursorAt(key)
 			if err != nil {

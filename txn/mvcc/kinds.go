@@ -182,5 +182,9 @@ func versionsOfIntent(key, stored []byte) ([][]byte, error) {
 		return [][]byte{in.version}, nil
 	}
 	pending, err := parsePending(in.version)
-	return append(pending.records, pending.members.versions()...), err
+	versions := append(pending.records, pending.members.versions()...)
+	for i := 1; i < len(pending.rows); i += 2 {
+		versions = append(versions, pending.rows[i])
+	}
+	return versions, err
 }

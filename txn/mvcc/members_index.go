@@ -228,7 +228,7 @@ type inboxAnswer struct {
 // set returns the entry of a member. state is its stored state, or nil.
 func (a *inboxAnswer) set(h *headRow, m *vipkvpb.Member, c cursor, state *vipkvpb.MemberState) *internalpb.InboxEntry {
 	m.ReadSeq = c.seq
-	showState(h, m, state)
+	showState(h, m, state, m.FirstSeq)
 	entry, v := &a.entry, &a.conversation
 	v.Head, v.Member, v.Unread = h.responseIn(&a.head), m, unread(h, m)
 	v.Head.LastTimeMs, v.MaybeRedacted = h.lastTimeMs, maybeRedacted(h, m)

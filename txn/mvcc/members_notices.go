@@ -48,7 +48,7 @@ func priceNotices(stream []byte, o *vipkvpb.SendOptions) (price int) {
 }
 
 // prepareNotices checks and seals the states that a send by a.sender changes, whose record is going to have the number seq.
-// It writes nothing. The result has pairs of a key without the stream's prefix, and the stored version.
+// It writes nothing. The result has the form of pendingAppend.rows.
 func (a *appender) prepareNotices(seq uint64) (rows [][]byte, err error) {
 	o := a.options
 	root, total := label.RootOf(o.GetLabels()), int(a.h.stateBytes)
@@ -74,7 +74,7 @@ func (a *appender) prepareNotices(seq uint64) (rows [][]byte, err error) {
 		m, err := a.findMember(a.keys, user)
 		if err == nil && m != nil && user != a.sender {
 			n := &vipkvpb.Notice{Seq: seq, Root: root, Mention: slices.Contains(o.Notify, user)}
-			err = change(user, func(s *vipkvpb.MemberState) bool { return memberstate.Notify(s, n) })
+			err = change(user, func(s *vipkvpb.MemberState) bool { return memberstate.Notify(s, n, a.h.floor) })
 		}
 		if err != nil {
 			return nil, err
@@ -96,10 +96,10 @@ func (a *appender) publishState(key, stored []byte, commit proto.Timestamp) erro
 // notify writes the notices of a send outside a transaction.
 func (a *appender) notify(seq uint64) error {
 	rows, err := a.prepareNotices(seq)
-	for i := 0; i < len(rows) && err == nil; i += 2 {
-		err = a.publishState(slices.Concat(a.keys.prefix, rows[i]), rows[i+1], a.Now)
+	if err != nil {
+		return err
 	}
-	return err
+	return a.publishRows(rows, a.Now)
 }
 
 // NewNoticeScan returns the scan that finds out which of a state's notices above a number have been recalled, or nil if the

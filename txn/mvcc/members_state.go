@@ -114,24 +114,26 @@ func (e *eval) addState(s streamKeys, h *headRow, m *vipkvpb.Member) error {
 		return nil
 	}
 	row, err := e.openState(s, h, m.User)
-	showState(h, m, row.value)
+	showState(h, m, row.value, m.FirstSeq)
 	return err
 }
 
-// showState sets m.State to what its member sees of a stored value, which may be nil. It takes ownership of the value.
-func showState(h *headRow, m *vipkvpb.Member, value *vipkvpb.MemberState) {
+// showState sets m.State to what holds of a stored value, which may be nil, without the notices below firstSeq. It takes
+// ownership of the value.
+func showState(h *headRow, m *vipkvpb.Member, value *vipkvpb.MemberState, firstSeq uint64) {
 	if m.State = value; value == nil {
 		return
 	}
 	memberstate.Prune(value, m.ReadSeq, h.floor)
 	value.MarkedAtSeq = 0
-	value.Notices = slices.DeleteFunc(value.Notices, func(n *vipkvpb.Notice) bool { return n.Seq < m.FirstSeq })
+	value.Notices = slices.DeleteFunc(value.Notices, func(n *vipkvpb.Notice) bool { return n.Seq < firstSeq })
 	for _, n := range value.Notices {
 		n.MaybeRecalled = n.Seq <= h.recalledUpTo
 	}
 }
 
-// editState returns a member's row with a value to change, and the member's cursor.
+// editState returns a member's row with a value to change, and the member's cursor. What lies below the floor stays until its
+// room is needed, because a restore may combine the state with the records from before a truncation.
 func (a *appender) editState(user string) (row stateRow, readSeq uint64, err error) {
 	c, err := a.readCursor(a.keys, user)
 	if err == nil {
@@ -140,7 +142,7 @@ func (a *appender) editState(user string) (row stateRow, readSeq uint64, err err
 	if row.value == nil {
 		row.value = new(vipkvpb.MemberState)
 	}
-	memberstate.Prune(row.value, c.seq, a.h.floor)
+	memberstate.Prune(row.value, c.seq, 0)
 	return row, c.seq, err
 }
 

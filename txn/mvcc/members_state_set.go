@@ -64,8 +64,7 @@ func (e *eval) setState(r *vipkvpb.SetStateRequest) (*vipkvpb.SetStateResponse, 
 	case slices.ContainsFunc(r.Hide, func(s *vipkvpb.SeqRange) bool { return s.First > a.h.last }):
 		return nil, a.conflict("a range to hide begins above the stream's last sequence number")
 	}
-	memberstate.Set(row.value, r, readSeq, a.h.last)
-	memberstate.Prune(row.value, readSeq, a.h.floor)
+	memberstate.Set(row.value, r, readSeq, a.h.last, a.h.floor)
 	if n := len(row.value.Hidden); n > memberstate.MaxRanges {
 		return nil, rpcerr.TooLarge("number of separate ranges that the member has hidden", n, memberstate.MaxRanges)
 	}

@@ -53,6 +53,9 @@ func actions() []action {
 		{"pause devices", 2, (*sequence).pauseDevices},
 		// conversations_txn.go
 		{"commit with conversations", 30, (*sequence).commitWithConversations},
+		// private.go
+		{"set state", 20, (*sequence).setState},
+		{"mark thread read", 6, (*sequence).markThreadRead},
 		// threads.go
 		{"send with options", 30, (*sequence).sendWithOptions},
 		{"filter history", 12, (*sequence).filterHistory},

@@ -118,7 +118,9 @@ func (s *sequence) judgeAnnotations(d *device, t *tenant) {
 		got := annotations{}.with(c.title).with(slices.Concat(slices.Collect(maps.Values(c.annotations))...)...)
 		var want []string
 		if d.annotated {
-			want = st.annotations.lines(name, max(st.floor, st.members[d.user].firstSeq))
+			m, shown := st.members[d.user], maps.Clone(st.annotations)
+			maps.DeleteFunc(shown, func(key annotationKey, _ annotation) bool { return m.own.hides(key.seq) })
+			want = shown.lines(name, max(st.floor, m.firstSeq))
 		}
 		equalLists(s, fmt.Sprintf("the annotations on the device of %q in %v", d.user, t), got.lines(name, 0), want)
 	}

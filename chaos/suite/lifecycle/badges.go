@@ -10,26 +10,33 @@ import (
 // This file has the badges of conversations, and the order of an inbox.
 
 type badge struct {
-	count   int
-	preview record // zero: none
+	count             int
+	preview           record // zero: none
+	mentions, replies int
 }
 
-func (b badge) String() string { return fmt.Sprintf("badge %d with %v", b.count, b.preview) }
+func (b badge) String() string {
+	return fmt.Sprintf("badge %d with %v, %d mentions, %d replies", b.count, b.preview, b.mentions, b.replies)
+}
 
 func badgeOf(b client.Badge) badge {
 	if b.Preview == nil {
-		return badge{count: b.Count}
+		return badge{b.Count, record{}, b.Mentions, b.Replies}
 	}
-	return badge{b.Count, recordOf(*b.Preview)}
+	return badge{b.Count, recordOf(*b.Preview), b.Mentions, b.Replies}
 }
 
 // badge returns what a member gets, which is nothing unless the call has asked for badges.
 func (s stream) badge(m member, asked bool) (b badge) {
-	for _, r := range filter(s.visible(m), func(r record) bool { return asked && r.state != client.RecordRedacted }) {
+	for _, r := range filter(s.visible(m), func(r record) bool { return asked && r.state != client.RecordRedacted && !r.quiet }) {
 		b.preview = r
-		if r.seq > m.readSeq {
+		if r.seq > m.readSeq || m.own.marked() && r.seq >= m.own.unreadFrom {
 			b.count = min(b.count+1, client.MaxBadge)
 		}
+	}
+	if notices := s.notices(m); asked {
+		b.mentions = len(filter(notices, func(n client.Notice) bool { return n.Mention }))
+		b.replies = len(notices) - b.mentions
 	}
 	return b
 }

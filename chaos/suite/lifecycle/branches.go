@@ -75,6 +75,8 @@ func (s *sequence) callsOn(ctx context.Context, c *client.Client, seq uint64) []
 		errOf(c.Redact(ctx, branchStream, seq)),
 		errOf(c.Recall(ctx, branchStream, branchUser, seq)),
 		errOf(c.Annotate(ctx, branchStream, branchUser, seq, []byte("+"), client.AnnotateOptions{})),
+		errOf(c.SetState(ctx, branchStream, branchUser, client.StateChange{Hide: []client.SeqRange{{First: seq, Last: seq}}})),
+		c.MarkThreadRead(ctx, branchStream, branchUser, 0, seq),
 		errOf(c.MarkRead(ctx, branchStream, branchUser, seq, client.MarkReadOptions{})),
 		errOf(c.Truncate(ctx, branchStream, seq+1)),
 	}
@@ -94,7 +96,7 @@ func (s *sequence) afterBranch(x *crossing, t *tenant, say func(*tenant) client.
 		got := slices.SortedFunc(maps.Values(d.copies[branchStream].records), func(a, b record) int { return int(a.seq) - int(b.seq) })
 		equalLists(s, "the messages of a device that was half loaded", got, want)
 	}
-	equal(s, "the number of pending calls", len(x.pending), 6)
+	equal(s, "the number of pending calls", len(x.pending), 8)
 	for _, e := range x.pending {
 		s.logf("%v %s from before the branch", t, e.method)
 		e.conn, e.header = via.conn, via.header

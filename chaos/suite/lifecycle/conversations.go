@@ -135,6 +135,9 @@ func (s *sequence) markRead() bool {
 	}
 	s.must(err)
 	m.readSeq = max(m.readSeq, min(seq, st.last))
+	if m.own.marked() && seq >= m.own.unreadFrom {
+		m.own = m.own.withCursor(m.readSeq)
+	}
 	equal(s, "the cursor", got, client.Marked{ReadSeq: m.readSeq, Unread: st.unread(m)})
 	t.setMember(name, user, m)
 	t.settle(s.now())

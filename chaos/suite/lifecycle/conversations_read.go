@@ -27,7 +27,7 @@ func (s *sequence) listMembers() bool {
 		s.must(err)
 		equal(s, "the head", headOf(page.Head), st.head)
 		for _, m := range page.Members {
-			got = append(got, memberLine(name, m.User, memberOf(m)))
+			got = append(got, memberLine(name, m.User, ownMemberOf(m, page.Head)))
 		}
 		o = page.Next
 	}
@@ -57,7 +57,7 @@ func (s *sequence) readHistory() bool {
 		}
 		s.must(err)
 		equal(s, "the head", headOf(page.Head), st.head)
-		equal(s, "the member", memberOf(page.Member), m)
+		equal(s, "the member", ownMemberOf(page.Member, page.Head), st.asOwner(m))
 		for _, r := range page.Records {
 			got = append(got, recordOf(r))
 		}
@@ -92,30 +92,34 @@ func (s *sequence) judgeListing(t *tenant, user string, o client.InboxOptions) {
 	line := func(name string, h head, m member, unread uint64, last []record, b badge) string {
 		return fmt.Sprintf("%s: %v; %+v; %d unread; %v; %v", name, h, m, unread, last, b)
 	}
-	names, unread, badges := t.conversationsOf(user), uint64(0), 0
+	names, unread, badges := t.conversationsOf(user), uint64(0), badge{}
 	var listed []client.Conversation
 	var got, want []string
 	for _, name := range names {
 		st := t.streams[name]
 		m := st.members[user]
 		var last []record
-		if visible := st.visible(m); o.LastRecords {
+		if visible := st.visible(m); o.LastRecords && !m.own.hides(st.last) {
 			last = visible[max(len(visible)-1, 0):]
 		}
 		b := st.badge(m, o.Badges)
-		want, unread, badges = append(want, line(name, st.head, m, st.unread(m), last, b)), unread+st.unread(m), badges+b.count
+		want, unread = append(want, line(name, st.head, st.asOwner(m), st.unread(m), last, b)), unread+st.unread(m)
+		if badges.mentions, badges.replies = badges.mentions+b.mentions, badges.replies+b.replies; !m.own.clone().muted {
+			badges.count += b.count
+		}
 	}
 	for next := &o; next != nil; {
 		page, err := t.client.InboxPage(s.ctx, user, *next)
 		s.must(err)
-		equal(s, "the totals of the inbox", fmt.Sprint(page.Total, page.TotalUnread, page.TotalBadge), fmt.Sprint(len(names), unread, badges))
+		equal(s, "the totals of the inbox", fmt.Sprint(page.Total, page.TotalUnread, page.TotalBadge, page.TotalMentions, page.TotalReplies),
+			fmt.Sprint(len(names), unread, badges.count, badges.mentions, badges.replies))
 		listed = append(listed, page.Conversations...)
 		for _, c := range page.Conversations {
 			var last []record
 			if c.LastRecord != nil {
 				last = []record{recordOf(*c.LastRecord)}
 			}
-			got = append(got, line(c.Stream, headOf(c.Head), memberOf(c.Member), c.Unread, last, badgeOf(c.Badge)))
+			got = append(got, line(c.Stream, headOf(c.Head), ownMemberOf(c.Member, c.Head), c.Unread, last, badgeOf(c.Badge)))
 		}
 		next = page.Next
 	}
@@ -177,7 +181,8 @@ func (s *sequence) pauseDevices() bool {
 	s.syncDevices()
 	for range 12 {
 		time.Sleep(2 * time.Millisecond) // as between steps
-		pick(s, s.setMembers, s.send, s.send, s.amend, s.amend, s.annotate, s.annotate, s.markRead, s.truncate, s.eraseUser)()
+		pick(s, s.setMembers, s.send, s.send, s.amend, s.amend, s.annotate, s.annotate, s.markRead, s.truncate, s.eraseUser,
+			s.sendWithOptions, s.setState, s.markThreadRead)()
 	}
 	collected := s.collectGarbage()
 	return s.syncAll() && collected
@@ -219,7 +224,7 @@ func (s *sequence) sync(d *device, t *tenant) (updated bool) {
 	for _, name := range t.conversationsOf(d.user) {
 		st := t.streams[name]
 		m := st.members[d.user]
-		want = append(want, summary(name, st.head, m, st.unread(m)), st.badge(m, d.wantsBadges()).String())
+		want = append(want, summary(name, st.head, st.asOwner(m), st.unread(m)), st.badge(m, d.wantsBadges()).String())
 		for _, r := range st.visible(m) {
 			want = append(want, fmt.Sprint(name, ": ", r))
 		}
@@ -241,8 +246,8 @@ func (d *device) apply(u client.Update) {
 	c := d.copies[u.Stream]
 	c.title, c.badge = u.Annotation, badgeOf(u.Badge)
 	u.ApplyAnnotations(c.annotations)
-	c.summary = summary(u.Stream, headOf(u.Head), memberOf(u.Member), u.Unread)
-	maps.DeleteFunc(c.records, func(seq uint64, _ record) bool { return seq < u.Head.FloorSeq })
+	c.summary = summary(u.Stream, headOf(u.Head), ownMemberOf(u.Member, u.Head), u.Unread)
+	maps.DeleteFunc(c.records, func(seq uint64, _ record) bool { return seq < u.Head.FloorSeq || u.Member.State.Hides(seq) })
 	for _, r := range u.Records {
 		c.records[r.Seq] = recordOf(r)
 	}

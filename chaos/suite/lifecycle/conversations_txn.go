@@ -95,6 +95,7 @@ func (s *sequence) drawConversationWrite(t *tenant, name string, tx *client.Tran
 	if exists && s.oneIn(2) {
 		s.drawMarks(&r, st.floor, st.last)
 	}
+	o.Notify = s.drawNotify(r)
 	if exists && s.oneIn(4) {
 		if o.ExpectLastSeq = new(pick(s, st.last, st.last, st.last+1)); *o.ExpectLastSeq != st.last {
 			refusals = append(refusals, streamConflict)
@@ -103,7 +104,8 @@ func (s *sequence) drawConversationWrite(t *tenant, name string, tx *client.Tran
 	if want := st.mayWrite(user); want != accepted {
 		refusals = append(refusals, want)
 	}
-	s.logf("%s as %q, client id %q, labels %q, quiet %t, keep cursor %t", name, user, r.ClientID, r.Labels, r.Quiet, o.KeepCursor)
+	s.logf("%s as %q, client id %q, labels %q, quiet %t, keep cursor %t, notify %q",
+		name, user, r.ClientID, r.Labels, r.Quiet, o.KeepCursor, o.Notify)
 	tx.Sends = append(tx.Sends, client.Send{Stream: name, User: user, Record: r, Options: o})
 	return refusals
 }
@@ -130,8 +132,10 @@ func (s *sequence) conversationsWritten(t *tenant, tx client.Transaction, w clie
 		t.changeMembers(m.Stream, m.Changes, cmp.Or(next[m.Stream], t.streams[m.Stream].last+1), w.Version)
 	}
 	for _, send := range tx.Sends {
+		t.notify(send.Stream, send.Record, send.Options, next[send.Stream])
 		st := t.streams[send.Stream]
-		if m := st.members[send.User]; !send.Options.KeepCursor && !send.Record.Quiet || st.unread(m) == 1 { // only its own message
+		m := st.members[send.User]
+		if allRead := st.unread(m) == 1 && !m.own.marked(); allRead || !send.Options.KeepCursor && !send.Record.Quiet { // all but its own message
 			m.readSeq = st.last
 			t.setMember(send.Stream, send.User, m)
 		}

@@ -17,7 +17,7 @@
 //     clocks leave a lead, under which the sequence writes, clones and switches sites (clocks.go).
 //
 // The model is model.go (each tenant's states and changes), model_writes.go (the rules of writes), model_members.go
-// (conversations), model_annotations.go, and model_backups.go (what a destination must restore). It states what the manual promises. Where the
+// (conversations), model_private.go, model_annotations.go, and model_backups.go (what a destination must restore). It states what the manual promises. Where the
 // manual leaves a choice, such as a read that is older than the history, the model allows each answer and still judges
 // its content.
 //

@@ -147,9 +147,11 @@ func (s *sequence) dump(c *client.Client) (state, uint64) {
 		}
 		equal(s, "the number of records of "+named.Name, uint64(len(read.records)), read.last+1-read.floor)
 		if read.members = map[string]member{}; strings.HasPrefix(named.Name, conversationsPrefix) {
-			for m, err := range c.Members(s.ctx, named.Name, client.MembersOptions{}) {
+			for m, err := range c.Members(s.ctx, named.Name, client.MembersOptions{States: true}) {
 				s.must(err)
-				read.members[m.User] = memberOf(m)
+				in := memberOf(m)
+				in.own = privateOf(m.State)
+				read.members[m.User] = in
 			}
 			read.annotations = s.readAnnotations(c, named.Name)
 		}

@@ -30,7 +30,7 @@ type source struct {
 //   - has new epochs, and new versions of the keys that expire,
 //   - lacks the keys that have expired since,
 //   - has the later redactions that it must have, and may have others that have happened in some tenant,
-//   - likewise has later erasures, and may have later read cursors,
+//   - likewise has later erasures, and may have later read cursors and private states,
 //   - need not know when a stream without records got its last one, and after an import knows it to the millisecond.
 func (s *sequence) judgeCopy(got state, readAt uint64, of original) {
 	want := of.tenant.at(of.at).clone()

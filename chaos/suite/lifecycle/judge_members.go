@@ -12,7 +12,7 @@ import (
 // This file judges the members, cursors, senders and annotations of copies.
 
 func (k sink) Member(name []byte, m *vipkvpb.Member) error {
-	k.setMember(string(name), m.User, member{m.FirstSeq, m.ReadSeq, m.ReadOnly, string(m.Data), m.Version})
+	k.setMember(string(name), m.User, member{m.FirstSeq, m.ReadSeq, m.ReadOnly, string(m.Data), m.Version, privateOfCopy(m.State), ""})
 	return nil
 }
 
@@ -45,14 +45,17 @@ func (s *sequence) erasedFrom(want state, name string, copied stream, must []era
 	}
 }
 
-// judgeCursors checks the read cursors in the copy of a stream, and gives them to want.
+// judgeCursors checks the read cursors and private states in the copy of a stream, and gives them to want.
 func (s *sequence) judgeCursors(want state, name string, copied stream, of original) {
 	for user, m := range want.streams[name].members {
 		in, found := copied.members[user]
 		if allowed := of.tenant.cursorsFrom(of.at, name, user); found && !allowed.has(in.readSeq) {
 			s.failf("the copy of %v at %d has the cursor of %q in %s at %d, want one in %v", of.tenant, of.at, user, name, in.readSeq, allowed)
 		}
-		m.readSeq = in.readSeq
+		if found {
+			s.judgePrivate(name, user, copied, of)
+		}
+		m.readSeq, m.own = in.readSeq, in.own.clone()
 		want.setMember(name, user, m)
 	}
 }

@@ -218,7 +218,7 @@ func (st state) lines(at uint64) (lines []string) {
 			lines = append(lines, fmt.Sprintf("%s: %v", name, r))
 		}
 		for _, user := range st.streams[name].users() {
-			lines = append(lines, memberLine(name, user, st.streams[name].members[user]))
+			lines = append(lines, memberLine(name, user, st.streams[name].asOwner(st.streams[name].members[user])))
 		}
 		lines = append(lines, st.streams[name].annotations.lines(name, st.streams[name].floor)...)
 	}

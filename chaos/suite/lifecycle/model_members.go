@@ -22,10 +22,17 @@ type member struct {
 	readOnly          bool
 	data              string
 	version           uint64
+
+	own   *private // nil: it has none, or for setMember, the one that it had
+	shown string   // only for comparisons: what its own user gets of that; see stream.asOwner
+}
+
+func (m member) String() string {
+	return fmt.Sprintf("{from %d, read %d, read-only %t, data %q, version %d, state {%s}}", m.firstSeq, m.readSeq, m.readOnly, m.data, m.version, m.shown)
 }
 
 func memberOf(m client.Member) member {
-	return member{m.FirstSeq, m.ReadSeq, m.ReadOnly, string(m.Data), m.Version}
+	return member{firstSeq: m.FirstSeq, readSeq: m.ReadSeq, readOnly: m.ReadOnly, data: string(m.Data), version: m.Version}
 }
 
 // erasure is a call of EraseUser or EraseUserBefore.
@@ -43,6 +50,11 @@ func (st state) setMember(name, user string, m member) {
 	s := st.streams[name]
 	members := map[string]member{}
 	maps.Copy(members, s.members)
+	if old := members[user]; old.own != nil && (m.own == nil || m.own == old.own) {
+		if m.own = old.own; m.readSeq != old.readSeq {
+			m.own = old.own.withCursor(m.readSeq)
+		}
+	}
 	members[user] = m
 	s.members, s.memberCount = members, len(members)
 	st.streams[name] = s
@@ -72,11 +84,11 @@ func (s stream) users() []string { return slices.Sorted(maps.Keys(s.members)) }
 
 // visible returns the records that a member may see.
 func (s stream) visible(m member) []record {
-	return filter(s.readable(), func(r record) bool { return r.seq >= m.firstSeq })
+	return filter(s.readable(), func(r record) bool { return r.seq >= m.firstSeq && !m.own.hides(r.seq) })
 }
 
 func (s stream) unread(m member) uint64 {
-	return uint64(len(filter(s.visible(m), func(r record) bool { return r.seq > m.readSeq })))
+	return uint64(len(filter(s.readable(), func(r record) bool { return r.seq >= m.firstSeq && r.seq > m.readSeq })))
 }
 
 // conversationsOf returns the names of a user's conversations, in order.
@@ -119,9 +131,7 @@ func (p promises) knownErasures(line []*tenant, at uint64) (known []erasure) {
 // cursorsFrom returns the positions that a copy of a moment may give to a read cursor. Cursors have no past, so it may be
 // a later one of the same membership. If the user has been erased since, the cursor may be gone.
 func (t *tenant) cursorsFrom(at uint64, name, user string) window {
-	calls := slices.Concat(t.erasures, filter(t.repeated, func(e erasure) bool { return e.before != 0 }))
-	erased := slices.ContainsFunc(calls, func(e erasure) bool { return e.user == user && at <= e.call.last })
-	then := t.at(at).streams[name]
+	then, erased := t.at(at).streams[name], t.erasedSince(at, user)
 	allowed := window{then.members[user].readSeq, then.members[user].readSeq}
 	for _, p := range filter(t.past, func(p period) bool { return p.from > at }) {
 		m, stays := p.streams[name].members[user]
@@ -131,6 +141,11 @@ func (t *tenant) cursorsFrom(at uint64, name, user string) window {
 		allowed = window{min(allowed.first, m.readSeq), max(allowed.last, min(m.readSeq, then.last))}
 	}
 	return allowed
+}
+
+func (t *tenant) erasedSince(at uint64, user string) bool {
+	calls := slices.Concat(t.erasures, filter(t.repeated, func(e erasure) bool { return e.before != 0 }))
+	return slices.ContainsFunc(calls, func(e erasure) bool { return e.user == user && at <= e.call.last })
 }
 
 func memberLine(name, user string, m member) string {

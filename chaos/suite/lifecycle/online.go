@@ -22,10 +22,11 @@ const deliveryTime = 5 * time.Second
 
 // converse makes some writes to conversations, and splits and merges their ranges. It then waits for their delivery.
 func (s *sequence) converse() {
-	for range 15 {
+	for range 20 {
 		time.Sleep(2 * time.Millisecond) // as between steps
 		pick(s, s.setMembers, s.setMembers, s.setMembers, s.send, s.send, s.send, s.send, s.amend, s.amend, s.markRead, s.truncate,
-			s.annotate, s.annotate, s.annotate, pick(s, s.splitConversation, s.merge))()
+			s.annotate, s.annotate, s.annotate, s.sendWithOptions, s.sendWithOptions, s.setState, s.setState, s.markThreadRead,
+			pick(s, s.splitConversation, s.merge))()
 	}
 	time.Sleep(deliveryTime)
 }
@@ -199,7 +200,7 @@ func (s *sequence) judgeOnlineDevice(d *onlineDevice, t *tenant) {
 	var got, want []string
 	for _, name := range slices.Sorted(maps.Keys(d.copies)) {
 		u, records := d.last[name], d.copies[name].records
-		got = append(got, fmt.Sprintf("%s: records %d to %d; %+v; %d unread", name, u.Head.FloorSeq, u.Head.LastSeq, memberOf(u.Member), u.Unread))
+		got = append(got, fmt.Sprintf("%s: records %d to %d; %+v; %d unread", name, u.Head.FloorSeq, u.Head.LastSeq, ownMemberOf(u.Member, u.Head), u.Unread))
 		got = append(got, d.copies[name].badge.String())
 		for _, seq := range slices.Sorted(maps.Keys(records)) {
 			got = append(got, fmt.Sprint(name, ": ", records[seq]))
@@ -208,7 +209,7 @@ func (s *sequence) judgeOnlineDevice(d *onlineDevice, t *tenant) {
 	for _, name := range t.conversationsOf(d.user) {
 		st := t.streams[name]
 		m := st.members[d.user]
-		want = append(want, fmt.Sprintf("%s: records %d to %d; %+v; %d unread", name, st.floor, st.last, m, st.unread(m)))
+		want = append(want, fmt.Sprintf("%s: records %d to %d; %+v; %d unread", name, st.floor, st.last, st.asOwner(m), st.unread(m)))
 		want = append(want, st.badge(m, d.wantsBadges()).String())
 		for _, r := range st.visible(m) {
 			want = append(want, fmt.Sprint(name, ": ", r))

@@ -50,6 +50,7 @@ func (s *sequence) sendWithOptions() bool {
 	name, st, user := s.drawMember(t)
 	r, o := client.Record{ClientID: s.unique("id"), Body: s.drawValue(), Sender: user}, client.SendOptions{KeepCursor: s.oneIn(3)}
 	s.drawMarks(&r, st.floor, st.last)
+	o.Notify = s.drawNotify(r)
 	want := st.mayWrite(user)
 	switch {
 	case want != accepted:
@@ -60,13 +61,13 @@ func (s *sequence) sendWithOptions() bool {
 	case s.oneIn(4):
 		o.ExpectLastSeq = new(st.last)
 	}
-	s.logf("%v %s as %q, labels %q, quiet %t, keep cursor %t", t, name, user, r.Labels, r.Quiet, o.KeepCursor)
+	s.logf("%v %s as %q, labels %q, quiet %t, keep cursor %t, notify %q", t, name, user, r.Labels, r.Quiet, o.KeepCursor, o.Notify)
 	got, err := t.client.Send(s.ctx, name, user, r, o)
 	if !s.expect(err, want) {
 		return false
 	}
 	s.remember(t)
-	if (o.KeepCursor || r.Quiet) && st.unread(st.members[user]) > 0 {
+	if t.notify(name, r, o, got.Seq); st.keepsCursor(r, o) {
 		s.appended(t, client.Append{Stream: name, Records: []client.Record{r}},
 			client.Appended{FirstSeq: got.Seq, LastSeq: got.Seq, Epoch: got.Epoch, Version: got.Version})
 		s.sent[recordID{name, got.Seq, millis(got.Version)}] = got.Version

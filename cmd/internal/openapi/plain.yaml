@@ -149,7 +149,7 @@ paths:
         - *limit
         - *resume
         - {name: lastRecords, in: query, schema: *bool, description: Include the last message of each conversation.}
-        - {name: badges, in: query, schema: *bool, description: "Include counts and previews without recalled, redacted and erased messages."}
+        - {name: badges, in: query, schema: *bool, description: "Include counts and previews without quiet, hidden, recalled, redacted and erased messages."}
         - {name: sync, in: query, schema: *bool, description: Return token and at.}
         - {name: since, in: query, schema: *text, description: The token of an earlier answer. Only what has changed since is returned.}
         - {name: wait, in: query, schema: *text, description: "With since: how long to wait for a change, at most 30s."}
@@ -174,11 +174,13 @@ paths:
                         unread: *u64
                         member: &member {$ref: "#/components/schemas/PlainMember"}
                         lastRecord: *record
-                        badge: &badge {type: object, description: The count stops at 100., properties: {count: *count, preview: *record}}
+                        badge: &badge {type: object, description: The count stops at 100., properties: {count: *count, preview: *record, mentions: *count, replies: *count}}
                         annotation: *annotation
                   total: *count
                   totalUnread: *u64
                   totalBadge: *count
+                  totalMentions: *count
+                  totalReplies: *count
                   resumeToken: *text
                   token: *text
                   at: *u64
@@ -214,6 +216,8 @@ paths:
       parameters:
         - *user
         - *clientId
+        - {name: notify, in: query, schema: {type: array, items: *text}, description: Up to 50 users whose inboxes count the message as a mention.}
+        - {name: follower, in: query, schema: {type: array, items: *text}, description: Up to 50 users whose inboxes count it as a reply in its thread.}
         - {name: remember, in: query, schema: *text, description: "How long the client id is recognised, from 10m to 7d."}
         - *once
       requestBody: {content: *raw}
@@ -268,6 +272,7 @@ paths:
       tags: [plain]
       parameters:
         - {name: user, in: query, schema: *text, description: Fail unless this user is a member.}
+        - {name: states, in: query, schema: *bool, description: Include the private states. Not with a user's token.}
         - *limit
         - *resume
       responses:
@@ -291,6 +296,39 @@ paths:
           description: The read cursor is at least at seq.
           content: {application/json: {schema: {type: object, properties: {readSeq: *u64, unread: *u64}}}}
         default: *error
+  /v1/states/{name}:
+    parameters: *name
+    put:
+      operationId: setState
+      tags: [plain]
+      description: Changes what the request has of a member's private state. A body that is not empty replaces the state's data.
+      parameters:
+        - *user
+        - {name: muted, in: query, schema: *bool}
+        - {name: unreadFrom, in: query, schema: *u64, description: "Mark as unread from this message on. 0 ends the mark."}
+        - {name: hide, in: query, schema: {type: array, items: *text}, description: "Messages to delete for this member, such as 7 or 7-9."}
+        - {name: clearData, in: query, schema: *bool, description: Delete the state's data.}
+        - *epoch
+        - {name: If-Match, in: header, schema: *text, description: The version of the state in quotes.}
+        - {name: If-None-Match, in: header, schema: {type: string, enum: ["*"]}, description: The member must never have set its state.}
+        - *once
+      requestBody: {content: *raw}
+      responses: *amended
+  /v1/notices/{name}:
+    parameters: *name
+    delete:
+      operationId: markThreadRead
+      tags: [plain]
+      parameters:
+        - *user
+        - {name: thread, in: query, schema: *u64, description: "The root of the thread. Default: all threads."}
+        - {name: seq, in: query, schema: *u64, description: "The last reply that the user has read. Default: the newest."}
+        - *epoch
+      responses:
+        "200":
+          description: The member has no notices in the thread up to seq.
+          content: {application/json: {schema: {type: object}}}
+        default: *error
   /v1/watch:
     get:
       operationId: watch
@@ -301,11 +339,12 @@ paths:
         - *prefix
         - {name: stream, in: query, schema: *text}
         - {name: streamPrefix, in: query, schema: *text}
-        - {name: inbox, in: query, schema: *text, description: "A user, or empty for that of the token. It takes no other parameter than annotations."}
+        - {name: inbox, in: query, schema: *text, description: "A user, or empty for that of the token. It takes no other parameters than annotations and states."}
         - {name: initialState, in: query, schema: *bool, description: Begin with the keys or records that exist.}
         - *keysOnly
         - {name: members, in: query, schema: *bool, description: Also the changes of the streams' members.}
         - {name: cursors, in: query, schema: *bool, description: Also the advances of their read cursors.}
+        - {name: states, in: query, schema: *bool, description: "With inbox: also say when the user's private state has changed."}
         - {name: token, in: query, schema: *text, description: The id of an earlier event.}
         - {name: Last-Event-ID, in: header, schema: *text, description: "Like token, which it overrides."}
         - {name: lastEventId, in: query, schema: *text, description: "Like Last-Event-ID, for polyfills of EventSource."}
@@ -357,7 +396,25 @@ components:
       properties: {seq: *u64, user: *text, value: *text, valueBase64: *bytes, version: *u64, deleted: *bool}
     PlainMember:
       type: object
-      properties: {user: *text, firstSeq: *u64, readSeq: *u64, readOnly: *bool, data: *text, dataBase64: *bytes}
+      properties:
+        user: *text
+        firstSeq: *u64
+        readSeq: *u64
+        readOnly: *bool
+        data: *text
+        dataBase64: *bytes
+        state:
+          type: object
+          description: Private. Only the user's own inbox and history have it, and a list of members with states.
+          properties:
+            muted: *bool
+            unreadFrom: *u64
+            hidden: {type: array, items: {type: object, properties: {first: *u64, last: *u64}}}
+            data: *text
+            dataBase64: *bytes
+            version: *u64
+            notices: {type: array, items: {type: object, properties: {seq: *u64, root: *u64, mention: *bool}}}
+            changed: *u64
     PlainEvent:
       type: object
       properties:
@@ -369,7 +426,7 @@ components:
             type: object
             properties:
               <<: *item
-              kind: {type: string, enum: [put, delete, append, replace, redact, truncate, retain, delete_stream, member, cursor, annotation]}
+              kind: {type: string, enum: [put, delete, append, replace, redact, truncate, retain, delete_stream, member, cursor, annotation, state]}
               stream: *text
               streamBase64: *bytes
               record: *record
