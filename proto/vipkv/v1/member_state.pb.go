@@ -40,9 +40,9 @@ type MemberState struct {
 	Data    []byte      `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`        // for the application, such as a draft
 	Version uint64      `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"` // the commit timestamp of the last SetState, or 0; notices and the end of a mark do not change it
 	// The mentions and replies that the member has yet to read, in ascending order. A notice ends when its record is recalled,
-	// redacted, erased, truncated or hidden, and is left out while it lies below first_seq. One without a root also ends when the
-	// read cursor reaches it. One with a root ends with MarkThreadRead, or when the member replies in that thread without
-	// the option keep_cursor.
+	// redacted, erased, truncated or hidden, and Inbox and History leave it out while it lies below first_seq. One without a root
+	// also ends when the read cursor reaches it. One with a root ends with MarkThreadRead, or when the member replies in that
+	// thread without the option keep_cursor.
 	//
 	// A member keeps 100 notices in each conversation, including those of recalled records. A further one pushes out the oldest
 	// reply, which may be itself, or else the oldest mention.
