@@ -26,11 +26,14 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-var updateDevices = flag.Bool("update-devices", false, "record this client's requests, updates and states in "+devicesFile)
+var updateDevices = flag.Bool("update-devices", false, "record this client's requests, updates and states in the shared tables")
 
 // devicesFile is the table of syncs and follows that the clients for Go, TypeScript and Python all run. To add a case, write
 // its options, state, events and answers, run the test with -update-devices, and review what it has recorded.
 const devicesFile = "testdata/devices.json"
+
+// statesFile is the same for quiet records and private states.
+const statesFile = "testdata/device_states.json"
 
 // deviceCase is one call of Sync for the user "u". With events, it is one of FollowInbox, up to a record with the body "end".
 type deviceCase struct {
@@ -151,6 +154,12 @@ func (c *deviceCase) describeUpdate(u client.Update) string {
 	if preview := cmp.Or(u.Badge.Preview, &client.Record{}); c.Options.Badges {
 		words = append(words, fmt.Sprintf("badge %d/%d:%s at %d", u.Badge.Count, preview.Seq, preview.Body, u.Time().UnixMilli()))
 	}
+	if b := u.Badge; b.Mentions+b.Replies > 0 {
+		words = append(words, fmt.Sprintf("notices %d+%d", b.Mentions, b.Replies))
+	}
+	if s := u.Member.State; s.Changed != 0 {
+		words = append(words, describeState(s))
+	}
 	for _, set := range u.AnnotationSets {
 		words = append(words, fmt.Sprintf("set %d@%d", set.Seq, set.Version))
 		for _, a := range set.Annotations {
@@ -162,6 +171,24 @@ func (c *deviceCase) describeUpdate(u client.Update) string {
 	}
 	return fmt.Sprintf("%s, %d unread, position %s/%d/%d%s, token %s", strings.Join(words, " "), u.Unread,
 		u.Position.Epoch, u.Position.FirstSeq, u.Position.ChangedAfter, map[bool]string{true: "/annotations"}[u.Position.Annotations], u.Token)
+}
+
+// describeState writes a mention as @seq/root, and a reply as ^seq/root.
+func describeState(s client.MemberState) string {
+	words := []string{fmt.Sprintf("state@%d=%s", s.Changed, s.Data)}
+	if s.Muted {
+		words = append(words, "muted")
+	}
+	if s.UnreadFrom != 0 {
+		words = append(words, fmt.Sprint("unread from ", s.UnreadFrom))
+	}
+	for _, r := range s.Hidden {
+		words = append(words, fmt.Sprintf("hidden %d-%d", r.First, r.Last))
+	}
+	for _, n := range s.Notices {
+		words = append(words, fmt.Sprintf("%s%d/%d", map[bool]string{true: "@", false: "^"}[n.Mention], n.Seq, n.Root))
+	}
+	return strings.Join(words, " ")
 }
 
 // play runs the case, and replaces its requests, updates and final state by those of this client.
@@ -232,9 +259,13 @@ func (c *deviceCase) text(t *testing.T) string {
 		jsonLines(t, c.Updates), compactJSON(t, c.End))
 }
 
-func TestSharedDeviceCases(t *testing.T) {
+func TestSharedDeviceCases(t *testing.T) { playDeviceCases(t, devicesFile) }
+
+func TestSharedStateCases(t *testing.T) { playDeviceCases(t, statesFile) }
+
+func playDeviceCases(t *testing.T, file string) {
 	var cases []*deviceCase
-	table, err := os.ReadFile(devicesFile)
+	table, err := os.ReadFile(file)
 	if err == nil {
 		err = json.Unmarshal(table, &cases)
 	}
@@ -254,7 +285,7 @@ func TestSharedDeviceCases(t *testing.T) {
 		texts = append(texts, c.text(t))
 	}
 	if *updateDevices && !t.Failed() {
-		if err := os.WriteFile(devicesFile, []byte("[\n"+strings.Join(texts, ",\n\n")+"\n]\n"), 0o600); err != nil {
+		if err := os.WriteFile(file, []byte("[\n"+strings.Join(texts, ",\n\n")+"\n]\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}

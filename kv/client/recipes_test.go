@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/client/clienttest"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -100,75 +98,6 @@ func (r recipeTest) receive(ctx context.Context, from <-chan string, want ...str
 	}
 }
 
-func TestRecipePrivateSettings(t *testing.T) {
-	r, c, ctx := startRecipe(t)
-	jwt, err := signIn(chatSigner(t, c.WithCredential(r.cluster.AdminCredential()).Admin()), "bob")
-	r.ok(errors.Join(err, createPreferences(ctx, c, "bob"), createPreferences(ctx, c, "ada")))
-	bob, away := c.WithCredential(jwt), device{messages: map[string]map[uint64]client.Record{}}
-	r.ok(away.sync(ctx, bob))
-	var g errgroup.Group
-	for i := range 5 {
-		g.Go(func() error { return setMuted(ctx, bob, "bob", fmt.Sprint("room", i), true) })
-	}
-	r.ok(errors.Join(g.Wait(), away.sync(ctx, bob), createPreferences(ctx, c, "bob")))
-	r.is("mutes on another device", strings.Count(string(away.messages["chat/me/bob"][2].Body), "true"), "5")
-	p, _, err := loadPreferences(ctx, bob, "bob")
-	r.ok(err)
-	r.is("mutes after a repeated sign-up", len(p), "5")
-	r.is("unread", r.inbox("bob").TotalUnread, "0")
-	_, err = bob.HistoryPage(ctx, "chat/me/ada", "", client.HistoryOptions{})
-	r.is("ada's settings are refused", failedWith[*rpcerr.NotMemberError](err), "true")
-}
-
-func TestRecipeMentions(t *testing.T) {
-	r, c, ctx := startRecipe(t)
-	r.run(indexMentions)
-	r.send("ada", `{"mentions":["`+strings.Repeat("x", 20_000)+`",5]}`)
-	var sent []client.Record
-	for _, user := range []string{"ada", "ada", "ada", "cy", "ada"} {
-		sent = append(sent, r.send(user, `{"mentions":["bob","bob"]}`))
-	}
-	r.awaitKeys(ctx, "mention/bob/", 5)
-	count := func() int {
-		found, err := unreadMentions(ctx, c, r.inbox("bob").Conversations[0])
-		r.ok(err)
-		return len(found)
-	}
-	r.is("mentions", count(), "5")
-	r.ok(c.MarkRead(ctx, recipeRoom, "bob", sent[0].Seq, client.MarkReadOptions{}))
-	r.ok(c.Recall(ctx, recipeRoom, "ada", sent[1].Seq))
-	r.ok(c.Edit(ctx, recipeRoom, "ada", sent[2]))
-	r.ok(c.EraseUser(ctx, "cy", client.EraseOptions{}))
-	r.is("after one is read, recalled, edited and erased", count(), "1")
-}
-
-func TestRecipeThreads(t *testing.T) {
-	r, c, ctx := startRecipe(t)
-	r.run(pruneThreads)
-	r.awaitKeys(ctx, "cursors/threads", 1)
-	root := r.send("ada", "root").Seq
-	var g errgroup.Group
-	for _, user := range []string{"ada", "bob", "ada", "bob"} {
-		g.Go(func() error {
-			return replyInThread(ctx, c, recipeRoom, user, root, client.Record{Body: []byte("reply")})
-		})
-	}
-	r.ok(g.Wait())
-	m, err := messageAt(ctx, c, recipeRoom, "cy", root)
-	r.ok(err)
-	r.is("the root's annotation", string(m.Annotations[0].Value), `{"replies":4}`)
-	r.is("unread without following", r.inbox("cy").TotalUnread, "1")
-	r.is("a follower's conversations", r.inbox("bob").Total, "2")
-	r.remove("bob")
-	r.is("a stranger's reply", replyInThread(ctx, c, recipeRoom, "bob", root, client.Record{}), client.ErrNotFound.Error())
-	for _, err := range c.Watch(ctx, client.StreamPrefix("chat/").WithMembers(), client.WatchOptions{}) {
-		if r.ok(err); r.inbox("bob").Total == 0 {
-			break
-		}
-	}
-	r.is("the other follower's conversations", r.inbox("ada").Total, "2")
-}
-
 func (r recipeTest) keys(start string) (all []string) {
 	for item, err := range r.c.Scan(r.t.Context(), client.ScanOptions{Start: []byte(start)}) {
 		r.ok(err)
@@ -208,20 +137,21 @@ func TestRecipePresence(t *testing.T) {
 
 func TestRecipePush(t *testing.T) {
 	r, c, ctx := startRecipe(t)
-	r.ok(errors.Join(createPreferences(ctx, c, "bob"), setMuted(ctx, c, "bob", recipeRoom, true)))
+	r.ok(c.SetState(ctx, recipeRoom, "bob", client.StateChange{Muted: new(true)}))
 	r.ok(c.MarkRead(ctx, recipeRoom, "cy", r.send("ada", "read").Seq, client.MarkReadOptions{}))
 	r.ok(c.Recall(ctx, recipeRoom, "ada", r.send("ada", "recalled").Seq))
 	r.send("ada", "four")
-	r.send("ada", "five")
+	r.send("ada", `{"mentions":["bob"]}`)
 	pushed := make(chan string, 10_000)
 	r.run(func(ctx context.Context, c *client.Client) error {
 		return pushMessages(ctx, c, func(user, _ string, seq uint64) error { pushed <- fmt.Sprint(user, " ", seq); return nil })
 	})
-	r.receive(ctx, pushed, "cy 4", "cy 5")
+	r.receive(ctx, pushed, "cy 4", "bob 5", "cy 5")
 	r.is("lists of members", len(r.cluster.Calls("Members")), "1")
 
-	// Changes of members and settings may arrive after later messages, but they do arrive.
-	r.ok(errors.Join(setMuted(ctx, c, "bob", recipeRoom, false), enrol(ctx, c, recipeRoom, client.Member{User: "bea"})))
+	// Changes of members may arrive after later messages, but they do arrive.
+	r.ok(c.SetState(ctx, recipeRoom, "bob", client.StateChange{Muted: new(false)}))
+	r.ok(enrol(ctx, c, recipeRoom, client.Member{User: "bea"}))
 	for users := []string{}; !slices.Equal(users, []string{"bea", "bob", "cy"}); {
 		r.send("ada", "more")
 		for users = nil; !slices.Contains(users, "cy"); {

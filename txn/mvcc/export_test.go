@@ -122,3 +122,8 @@ func JoinedCounts(env *Env, prefix []byte) (stored, counted int, err error) {
 	counted, _, err = e.countPlaces(list)
 	return c.places, counted, errors.Join(readErr, err, e.close())
 }
+
+// WithMoreStateBytes is WithHeadBlocks for the bytes of the members' states, to which it adds n.
+func WithMoreStateBytes(key, value []byte, n uint32) ([]byte, bool) {
+	return withHead(key, value, func(h *headRow) { h.stateBytes += n })
+}

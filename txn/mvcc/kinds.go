@@ -63,7 +63,7 @@ func rowKinds() [21]RowKind {
 		{"member", keys.SpaceStreams, tail + string(rune(rowMembers)), string(rune(keys.OfMember)), true, InAllCopies},
 		{"cursor", keys.SpaceStreams, tail + string(rune(rowMembers)), string(rune(keys.OfCursor)), false, InCopiesNotDigest},
 		{"state", keys.SpaceStreams, tail + string(rune(rowMembers)), string(rune(keys.OfState)), true, InCopiesNotDigest},
-		{"state request", keys.SpaceStreams, tail + string(rowStateRequest), "", true, InNoCopy},
+		{"state request", keys.SpaceStreams, tail + string(rowStateRequest), "", false, InNoCopy},
 		{joinedCountKind, keys.SpaceInternal, string(rune(keys.Joined)), "", false, InNoCopy},
 		{"joined", keys.SpaceInternal, string(rune(keys.Joined)), "", true, Derived},
 		{"left", keys.SpaceInternal, string(rune(keys.Left)), "", true, Derived},

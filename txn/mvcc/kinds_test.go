@@ -37,8 +37,13 @@ func kindExamples(c *cluster) map[string]kindExample {
 	retracted.RequestId = id
 	annotated := kindExample{[]gproto.Message{adding("s", "ann", "bob"), annotating(1, "ann", "a"), retracted, annotating(1, "bob", "b"),
 		annotating(1, "", "c"), annotating(0, "", "d")}, noTransaction, ofMembers.remove}
+	mention := &vipkvpb.SendRequest{Stream: s, User: "ann", Options: &vipkvpb.SendOptions{Notify: []string{"bob"}}}
+	ofStates := []gproto.Message{adding("s", "ann", "bob"), mention, &vipkvpb.SetStateRequest{Stream: s, User: "ann", Data: k, RequestId: id},
+		&vipkvpb.SetStateRequest{Stream: s, User: "bob", Muted: new(true)}, removing("s", "bob"), adding("s", "bob")}
 	return map[string]kindExample{
-		"annotation": annotated, "stream annotation": annotated, "annotation summary": {write: annotated.write, remove: annotated.remove},
+		"state":         {ofStates, &vipkvpb.CommitRequest{Sends: []*vipkvpb.SendRequest{mention}}, ofMembers.remove},
+		"state request": {write: ofStates, remove: ofMembers.remove},
+		"annotation":    annotated, "stream annotation": annotated, "annotation summary": {write: annotated.write, remove: annotated.remove},
 		"joined count": {write: []gproto.Message{inboxes, adding("s", "ann")}, remove: ofMembers.remove},
 		"lease": {write: []gproto.Message{adding("s", "ann"), records("s", 200),
 			&vipkvpb.AmendRequest{Stream: s, User: "ann", Seq: 1, Redact: true}}, remove: ofMembers.remove},

@@ -11,7 +11,6 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/memberstate"
-	"github.com/vipkv/vipkv/proto/reqid"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -19,7 +18,7 @@ import (
 // This file has the commands with which a member changes its own state.
 
 // rowStateRequest begins the row that recognises the retries of one SetState, because a state keeps no old versions. A hash
-// of the request id and the user follows. The row expires with the id, and its envelope has only the request's digest.
+// of the request id and the user follows. It lasts like a receipt, but is none, so that appends need not pass over it.
 const rowStateRequest = 'S'
 
 func validSetState(r *vipkvpb.SetStateRequest) error {
@@ -78,27 +77,24 @@ func (a *appender) noteStateRequest(r *vipkvpb.SetStateRequest) (earlier proto.T
 	if err := a.checkIssued(r.RequestId); err != nil || r.RequestId == nil {
 		return 0, err
 	}
-	sum, digest := sha256.Sum256(slices.Concat(r.RequestId.Id, []byte(r.User))), digestOfSetState(r)
-	key := a.keys.row(rowStateRequest, sum[:rememberedHashBytes]...)
-	f, err := a.lookup(key, 0)
-	if err != nil {
-		return 0, err
+	name, digest := sha256.Sum256(slices.Concat(r.RequestId.Id, []byte(r.User))), digestOfSetState(r)
+	key := a.keys.row(rowStateRequest, name[:receiptHashBytes]...)
+	stored, earlier, _, err := a.row(key)
+	switch {
+	case err != nil:
+	case earlier == 0:
+		a.writeUntilSafePoint(key, digest) // an error of the command discards it
+	case !bytes.Equal(stored, digest):
+		err = errReused()
 	}
-	if f.ts != 0 {
-		stored, _, err := a.open(&f.header, key, f.rest)
-		if err == nil && !bytes.Equal(stored, digest) {
-			err = errReused()
-		}
-		return f.ts, err
-	}
-	h := header{kind: kindPut, start: a.Now, expiry: a.Now.Physical() + rememberMillis + 1, hasID: true, id: reqid.ID(r.RequestId.Id)}
-	stored, err := a.seal(h.append(nil), &h, key, digest, nil)
-	a.set(keys.Version(key, a.Now), stored) // an error of the command discards it
-	return 0, err
+	return earlier, err
 }
 
+// digestOfSetState is stored without an envelope. It covers the random request id, which no row has, so it cannot confirm a
+// guess of the state.
 func digestOfSetState(r *vipkvpb.SetStateRequest) []byte {
 	d := newDigester('S')
+	d.bytes(r.RequestId.Id)
 	optional := func(present bool, value []byte) {
 		if present {
 			value = append([]byte{1}, value...)
