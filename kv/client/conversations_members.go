@@ -72,16 +72,12 @@ type MemberCondition struct {
 // which has the index of the first one that does not. Use it to change a member without undoing a concurrent change or
 // removal. A condition may also name a user that m leaves alone, such as the moderator who makes the change.
 func (c *Client) SetMembersIf(ctx context.Context, stream string, m MemberChanges, conditions ...MemberCondition) (MembersChanged, error) {
-	req := &vipkvpb.SetMembersIfRequest{Change: m.message(stream), Conditions: memberConditions(conditions), RequestId: requestID(m.RequestID)}
+	req := &vipkvpb.SetMembersIfRequest{Change: m.message(stream), RequestId: requestID(m.RequestID)}
+	for _, cond := range conditions {
+		req.Conditions = append(req.Conditions, &vipkvpb.MemberCondition{User: cond.User, Version: cond.Version})
+	}
 	return c.membersChanged(callConversations(ctx, c, vipkvpb.ConversationsClient.SetMembersIf, req,
 		call{name: "set members", key: streamRoutingKey(stream), writes: true}))
-}
-
-func memberConditions(conditions []MemberCondition) (list []*vipkvpb.MemberCondition) {
-	for _, c := range conditions {
-		list = append(list, &vipkvpb.MemberCondition{User: c.User, Version: c.Version})
-	}
-	return list
 }
 
 // message returns the request without its id.

@@ -95,7 +95,7 @@ type Transaction struct {
 	// does not refuse. Consume and ConsumeRecords set it.
 	Cursor []byte
 	// Sends and MemberChanges count towards the 128 streams of Appends. Tx.Send and Tx.SetMembers describe them. In a
-	// *rpcerr.ConditionFailedError, the indexes of the conditions on members follow those of Unchanged.
+	// *rpcerr.ConditionFailedError, the indexes of their conditions follow those of Unchanged, in this order.
 	Sends         []Send
 	MemberChanges []SetMembers
 }

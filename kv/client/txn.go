@@ -78,7 +78,7 @@ func (c *Client) Begin(ctx context.Context) (at uint64, err error) {
 // ends. Each read keeps the turn for at least four more seconds, so f must not wait for such a write. If the turns have
 // lasted a minute in all, or have expired three times, Txn gives up with an error for which rpcerr.IsTurnsExhausted is true.
 //
-// If a condition that f has added to tx.Conditions, tx.Unchanged or Tx.SetMembers is false, Txn also calls f again, because f may have
+// If a condition that f has added to tx.Conditions, tx.Unchanged, Tx.Send or Tx.SetMembers is false, Txn also calls f again, because f may have
 // derived the condition from its reads. If the next run fails on the same condition and finds the same version, Txn
 // returns the *rpcerr.ConditionFailedError.
 //
@@ -209,8 +209,9 @@ func (tx *Tx) falseCondition(err error) string {
 	if i -= len(tx.Conditions) + len(tx.read); 0 <= i && i < len(tx.Unchanged) {
 		return fmt.Sprint(tx.Unchanged[i], failed.ActualVersion)
 	}
-	if condition := tx.describeMemberCondition(i - tx.sentSpans); condition != "" {
-		return fmt.Sprint(condition, failed.ActualVersion)
+	if onMembers := tx.memberConditions(); tx.sentSpans <= i && i-tx.sentSpans < len(onMembers) {
+		c := onMembers[i-tx.sentSpans]
+		return fmt.Sprintf("%q %q %d %d", c.Stream, c.User, c.Version, failed.ActualVersion)
 	}
 	return ""
 }

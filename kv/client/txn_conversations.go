@@ -1,21 +1,21 @@
 package client
 
 import (
-	"fmt"
 	"slices"
 
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Send is a member's message in a Transaction. Its fields are the arguments of Client.Send. Options.RequestID must be zero.
+// Send is a member's message in a Transaction. Its fields are the arguments of Tx.Send. Options.RequestID must be zero.
 type Send struct {
 	Stream, User string
 	Record       Record
 	Options      SendOptions
+	Conditions   []MemberCondition // may be empty
 }
 
-// SetMembers is a change of members in a Transaction. Its fields are the arguments of Client.SetMembersIf, but Conditions may be
-// empty. Changes.RequestID must be zero.
+// SetMembers is a change of members in a Transaction. Its fields are the arguments of Tx.SetMembers.
+// Changes.RequestID must be zero.
 type SetMembers struct {
 	Stream     string
 	Changes    MemberChanges
@@ -27,9 +27,10 @@ type SetMembers struct {
 // sent the record's ClientID, the commit fails as Client.Commit describes.
 //
 // A transaction can send one message to each conversation, and cannot also append to it. It needs a back end's credential,
-// so user must not be empty. Set o.KeepCursor if the user may not have seen the earlier messages.
-func (tx *Tx) Send(stream, user string, r Record, o SendOptions) {
-	tx.Sends = append(tx.Sends, Send{stream, user, r, o})
+// so user must not be empty. Set o.KeepCursor if the user may not have seen the earlier messages. Conditions are as for
+// Tx.SetMembers: pass one if the right to send depends on a member's Data.
+func (tx *Tx) Send(stream, user string, r Record, o SendOptions, conditions ...MemberCondition) {
+	tx.Sends = append(tx.Sends, Send{stream, user, r, o, slices.Clone(conditions)})
 }
 
 // SetMembers adds a change of members to the transaction, like Client.SetMembersIf. The conditions are optional, and a false one
@@ -55,9 +56,27 @@ func (c *Client) addConversations(t *Transaction, req *vipkvpb.CommitRequest) {
 		req.Sends = append(req.Sends, send)
 	}
 	for _, m := range t.MemberChanges {
-		req.MemberChanges = append(req.MemberChanges, &vipkvpb.SetMembersIfRequest{
-			Change: m.Changes.message(m.Stream), Conditions: memberConditions(m.Conditions), RequestId: own(m.Changes.RequestID)})
+		change := m.Changes.message(m.Stream)
+		change.RequestId = own(m.Changes.RequestID)
+		req.MemberChanges = append(req.MemberChanges, change)
 	}
+	req.MemberConditions = t.memberConditions()
+}
+
+// memberConditions returns the conditions of the sends, and then those of the changes of members.
+func (t *Transaction) memberConditions() (all []*vipkvpb.ConversationCondition) {
+	add := func(stream string, conditions []MemberCondition) {
+		for _, c := range conditions {
+			all = append(all, &vipkvpb.ConversationCondition{Stream: []byte(stream), User: c.User, Version: c.Version})
+		}
+	}
+	for _, s := range t.Sends {
+		add(s.Stream, s.Conditions)
+	}
+	for _, m := range t.MemberChanges {
+		add(m.Stream, m.Conditions)
+	}
+	return all
 }
 
 // addConversations adds the outcomes of a commit's sends and changes of members.
@@ -68,15 +87,4 @@ func (w *Written) addConversations(res *vipkvpb.CommitResponse) {
 	for _, m := range res.MembersChanged {
 		w.MembersChanged = append(w.MembersChanged, MembersChanged{Version: m.Version, Seq: m.Seq, Duplicate: m.Duplicate})
 	}
-}
-
-// describeMemberCondition describes the condition with an index among those of all changes of members. It returns "" if there is none.
-func (t *Transaction) describeMemberCondition(i int) string {
-	for _, m := range t.MemberChanges {
-		if 0 <= i && i < len(m.Conditions) {
-			return fmt.Sprintf("%q %v", m.Stream, m.Conditions[i])
-		}
-		i -= len(m.Conditions)
-	}
-	return ""
 }

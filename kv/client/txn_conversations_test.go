@@ -131,6 +131,9 @@ func TestTxWithConversationsIsRefusedAsAWhole(t *testing.T) {
 			}
 			tx.SetMembers(recipeRoom, remove, client.MemberCondition{User: "bob"})
 		}},
+		{"ConditionFailed", func(tx *client.Tx) {
+			tx.Send(recipeRoom, "ada", client.Record{}, client.SendOptions{}, client.MemberCondition{User: "ada", Version: 1})
+		}},
 		{"InvalidArgument", func(tx *client.Tx) { send(tx, "") }},
 		{"InvalidArgument", func(tx *client.Tx) { send(tx, "ada"); send(tx, "bob") }},
 		{"InvalidArgument", func(tx *client.Tx) { send(tx, "ada"); tx.Append(recipeRoom, client.Record{}) }},

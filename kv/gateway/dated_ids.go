@@ -70,7 +70,7 @@ func eachDate(request any, visit func(ms *int64)) {
 			eachDate(send, visit)
 		}
 		for _, change := range r.MemberChanges {
-			eachDate(change.GetChange(), visit)
+			eachDate(change, visit)
 		}
 	}
 }

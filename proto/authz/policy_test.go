@@ -139,8 +139,8 @@ func TestRequestsAgainstNaiveCheck(t *testing.T) {
 					Stream: a, Remove: []string{"u"}}}: n.may(a, read, appendTo, amend, remove),
 				&vipkvpb.CommitRequest{Sends: []*vipkvpb.SendRequest{{Stream: a, User: "u"},
 					{Stream: b, Options: &vipkvpb.SendOptions{ExpectLastSeq: new(uint64)}}}}: n.may(a, appendTo) && n.may(b, appendTo, read),
-				&vipkvpb.CommitRequest{MemberChanges: []*vipkvpb.SetMembersIfRequest{{Change: &vipkvpb.SetMembersRequest{
-					Stream: a, Remove: []string{"u"}}}}}: n.may(a, read, appendTo, amend, remove),
+				&vipkvpb.CommitRequest{MemberChanges: []*vipkvpb.SetMembersRequest{{Stream: a, Remove: []string{"u"}}},
+					MemberConditions: []*vipkvpb.ConversationCondition{{Stream: b}}}: n.may(a, read, appendTo, amend, remove) && n.may(b, read),
 				&vipkvpb.AnnotateRequest{Stream: a, Seq: 1, User: "u"}:         n.may(a, appendTo),
 				&vipkvpb.AnnotateRequest{Stream: a, IfVersion: new(uint64(0))}: n.may(a, amend, read),
 				&vipkvpb.AnnotateRequest{Stream: a, Imported: true}:            n.may(a, read, appendTo, amend),
@@ -313,7 +313,7 @@ func TestTokenSendsInACommitOnlyWithAppendAndForItsUser(t *testing.T) {
 		actions []vipkvpb.Action
 		user    string
 		want    bool
-	}{{[]vipkvpb.Action{member}, "ada", false}, {Actions(), "ada", true}, {Actions(), "bob", false}} {
+	}{{[]vipkvpb.Action{member}, "ada", false}, {append(Actions(), member), "ada", true}, {append(Actions(), member), "bob", false}} {
 		ada := principal(t, 7, RoleTenant).Restrict(mustCompile(t, allow("", c.actions...))).WithSubject("ada")
 		r := &vipkvpb.CommitRequest{Sends: []*vipkvpb.SendRequest{{Stream: []byte("s"), User: c.user}}}
 		if err := rule.CheckRequest(ada, "m", r); (err == nil) != c.want {

@@ -209,7 +209,10 @@ func (c *checker) commit(r *vipkvpb.CommitRequest) {
 		}
 	}
 	for _, change := range r.MemberChanges {
-		c.conversationRequest(change.GetChange())
+		c.conversationRequest(change)
+	}
+	for _, condition := range r.MemberConditions {
+		c.stream(read, condition.GetStream())
 	}
 	for _, condition := range r.Conditions {
 		c.key(read, condition.GetKey())

@@ -65,16 +65,8 @@ func ProvesNoEffect(err error, request any) bool {
 			if i < len(r.Conditions) {
 				return r.Conditions[i].Version != 0
 			}
-			if i -= len(r.Conditions) + len(r.Unchanged); i < 0 {
-				return true
-			}
-			for _, change := range r.MemberChanges { // their conditions come last
-				if i < len(change.GetConditions()) {
-					return change.Conditions[i].GetVersion() != 0
-				}
-				i -= len(change.GetConditions())
-			}
-			return false
+			i -= len(r.Conditions) + len(r.Unchanged) // those on members come last, and are like those on keys
+			return i < 0 || i < len(r.MemberConditions) && r.MemberConditions[i].GetVersion() != 0
 		})
 	case *vipkvpb.AppendRequest:
 		var conflict *StreamConflictError

@@ -16,8 +16,8 @@ func TestProvesNoEffect(t *testing.T) {
 	expect := func(seq uint64) *vipkvpb.AppendRequest { return &vipkvpb.AppendRequest{ExpectLastSeq: &seq} }
 	conditions := &vipkvpb.CommitRequest{Conditions: []*vipkvpb.Condition{{Version: 3}, {Version: 0}}}
 	spans := &vipkvpb.CommitRequest{Unchanged: []*vipkvpb.Unchanged{{}}}
-	members := &vipkvpb.CommitRequest{Unchanged: spans.Unchanged, MemberChanges: []*vipkvpb.SetMembersIfRequest{
-		{Conditions: []*vipkvpb.MemberCondition{{}}}, {Conditions: []*vipkvpb.MemberCondition{{Version: 3}}}}}
+	members := &vipkvpb.CommitRequest{Unchanged: spans.Unchanged, MemberChanges: []*vipkvpb.SetMembersRequest{{}},
+		MemberConditions: []*vipkvpb.ConversationCondition{{}, {Version: 3}}}
 	for name, c := range map[string]struct {
 		err     error
 		request any

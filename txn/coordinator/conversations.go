@@ -27,7 +27,7 @@ func (t *transaction) planConversations() {
 	for i, w := range mvcc.ConversationsOf(t.req) {
 		t.conversations = append(t.conversations, w.WithID(t.req.RequestId))
 		if w.Members != nil {
-			t.entries = append(t.entries, mvcc.CommitOfMembers(w.Members.Change).Mutations...)
+			t.entries = append(t.entries, mvcc.CommitOfMembers(w.Members).Mutations...)
 		}
 		if head := keys.StreamHead(t.tenant, w.Stream()); bytes.Compare(head, greatest) > 0 {
 			greatest, at = head, i
@@ -60,10 +60,7 @@ func (t *transaction) addEntry(r *internalpb.PrewriteRequest, m *vipkvpb.Mutatio
 func (t *transaction) memberConditions(part []int) (indexes []int) {
 	for _, i := range part {
 		if t.isConversation(i) {
-			w := t.conversations[i-t.firstConversation()]
-			for n := range w.Members.GetConditions() {
-				indexes = append(indexes, w.FirstCondition+n)
-			}
+			indexes = append(indexes, t.conversations[i-t.firstConversation()].Indexes...)
 		}
 	}
 	return indexes

@@ -42,8 +42,7 @@ func sending(r *vipkvpb.CommitRequest, user string, rooms ...string) *vipkvpb.Co
 
 func joining(r *vipkvpb.CommitRequest, user string, rooms ...string) *vipkvpb.CommitRequest {
 	for _, name := range rooms {
-		change := &vipkvpb.SetMembersRequest{Stream: []byte(name), Set: []*vipkvpb.Member{{User: user}}}
-		r.MemberChanges = append(r.MemberChanges, &vipkvpb.SetMembersIfRequest{Change: change})
+		r.MemberChanges = append(r.MemberChanges, &vipkvpb.SetMembersRequest{Stream: []byte(name), Set: []*vipkvpb.Member{{User: user}}})
 	}
 	return r
 }
@@ -225,10 +224,10 @@ func TestRefusedSendWritesNothing(t *testing.T) {
 		if !errors.As(err, new(*rpcerr.NotMemberError)) {
 			t.Errorf("a stranger's send: %v", err)
 		}
-		// The conditions on members are numbered in the order of the changes, after the others.
-		r := given(sending(joining(write(10, "a", "2"), "bob", otherRoom, room), "ada", room), "d", 0)
-		r.MemberChanges[0].Conditions = []*vipkvpb.MemberCondition{{User: "bob"}, {User: "cy"}}
-		r.MemberChanges[1].Conditions = []*vipkvpb.MemberCondition{{User: "bob"}, {User: "ada"}}
+		// The error has the client's index of a condition on members, which follows those of the others.
+		r := given(sending(joining(write(10, "a", "2"), "bob", otherRoom), "ada", room), "d", 0)
+		r.MemberConditions = []*vipkvpb.ConversationCondition{{Stream: []byte(otherRoom), User: "bob"}, {Stream: []byte(room), User: "bob"},
+			{Stream: []byte(otherRoom), User: "cy"}, {Stream: []byte(room), User: "ada"}}
 		_, err = w.whole.Commit(t.Context(), tenant, r)
 		if failed, ok := errors.AsType[*rpcerr.ConditionFailedError](err); !ok || failed.Index != 4 {
 			t.Errorf("a false condition: %v", err)
@@ -280,7 +279,7 @@ func TestRemovalInATransactionCommitsAfterTheLeaseOfAnEdit(t *testing.T) {
 		recall := &vipkvpb.AmendRequest{Stream: []byte(room), User: "ada", Seq: 2, Redact: true}
 		until := answer[*internalpb.EditResponse](w, &internalpb.EditRequest{Amend: recall}).Until
 		r := sending(write(9, "a", "2"), "ada", otherRoom)
-		r.MemberChanges = []*vipkvpb.SetMembersIfRequest{{Change: &vipkvpb.SetMembersRequest{Stream: []byte(room), Remove: []string{"ada"}}}}
+		r.MemberChanges = []*vipkvpb.SetMembersRequest{{Stream: []byte(room), Remove: []string{"ada"}}}
 		if removed := w.commit(r); removed.Version <= until {
 			t.Errorf("the removal at %d precedes the end of the lease, %d", removed.Version, until)
 		}
@@ -296,7 +295,7 @@ func TestTransactionsCountEachJoinOfAUser(t *testing.T) {
 			id++
 			r := write(id, "a", "2")
 			for i := range n {
-				joining(r, "bob", fmt.Sprint("r", id, "/", i)).MemberChanges[i].Change.Record = &vipkvpb.Record{}
+				joining(r, "bob", fmt.Sprint("r", id, "/", i)).MemberChanges[i].Record = &vipkvpb.Record{}
 			}
 			if refused {
 				sending(r, "stranger", otherRoom)

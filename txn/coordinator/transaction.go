@@ -339,8 +339,8 @@ func (t *transaction) findRequest(part []int) (r *internalpb.FindAppendsRequest,
 			r.Appends, order = append(r.Appends, t.appends[i]), append(order, i)
 		} else if w := t.conversations[i-len(t.appends)]; w.Send != nil {
 			r.Sends, sends = append(r.Sends, w.Send), append(sends, i)
-		} else if w.Members.Change.Record != nil {
-			r.Appends, order = append(r.Appends, mvcc.CommitOfMembers(w.Members.Change).Appends...), append(order, i)
+		} else if w.Members.Record != nil {
+			r.Appends, order = append(r.Appends, mvcc.CommitOfMembers(w.Members).Appends...), append(order, i)
 		}
 	}
 	return r, append(order, sends...)

@@ -103,6 +103,11 @@ func (e *eval) commitAppends(r *vipkvpb.CommitRequest) (*vipkvpb.CommitResponse,
 	if err == nil && !duplicate {
 		ts, duplicate, err = e.commit(&c)
 	}
+	for _, w := range ConversationsOf(r) {
+		if err == nil && !duplicate {
+			err = e.checkMemberConditions(w)
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"slices"
 
@@ -19,10 +18,10 @@ import (
 
 // ConversationWrite is what a Commit does to one conversation. At least one of Send and Members is set.
 type ConversationWrite struct {
-	Send    *vipkvpb.SendRequest
-	Members *vipkvpb.SetMembersIfRequest
-	// FirstCondition is the index by which ConditionFailed names the first condition of Members.
-	FirstCondition int
+	Send       *vipkvpb.SendRequest
+	Members    *vipkvpb.SetMembersRequest
+	Conditions []*vipkvpb.ConversationCondition
+	Indexes    []int // by which ConditionFailed names each of Conditions
 }
 
 // Stream returns the name of the conversation.
@@ -30,7 +29,12 @@ func (w ConversationWrite) Stream() []byte {
 	if w.Send != nil {
 		return w.Send.Stream
 	}
-	return w.Members.Change.Stream
+	return w.Members.Stream
+}
+
+// Size returns the approximate size of the write's intent.
+func (w ConversationWrite) Size() int {
+	return gproto.Size(w.Send) + gproto.Size(w.Members) + 4*versionOverhead
 }
 
 // AddTo adds the write to a request.
@@ -41,6 +45,7 @@ func (w ConversationWrite) AddTo(r *vipkvpb.CommitRequest) {
 	if w.Members != nil {
 		r.MemberChanges = append(r.MemberChanges, w.Members)
 	}
+	r.MemberConditions = append(r.MemberConditions, w.Conditions...)
 }
 
 // WithID returns a copy whose send and change have the request id. The copy shares their contents.
@@ -49,30 +54,34 @@ func (w ConversationWrite) WithID(id *vipkvpb.RequestId) ConversationWrite {
 		w.Send = &vipkvpb.SendRequest{Stream: r.Stream, User: r.User, ClientId: r.ClientId, Body: r.Body,
 			ClientIdMs: r.ClientIdMs, RememberMs: r.RememberMs, Options: r.Options, RequestId: id}
 	}
-	if r := w.Members.GetChange(); r != nil {
-		w.Members = &vipkvpb.SetMembersIfRequest{Conditions: w.Members.Conditions, Change: &vipkvpb.SetMembersRequest{Stream: r.Stream,
-			Set: r.Set, Remove: r.Remove, Record: r.Record, ExpectLastSeq: r.ExpectLastSeq, ExpectEpoch: r.ExpectEpoch, RequestId: id}}
+	if r := w.Members; r != nil {
+		w.Members = &vipkvpb.SetMembersRequest{Stream: r.Stream, Set: r.Set, Remove: r.Remove, Record: r.Record,
+			ExpectLastSeq: r.ExpectLastSeq, ExpectEpoch: r.ExpectEpoch, RequestId: id}
 	}
 	return w
 }
 
-// HasConversations reports whether a Commit has sends or changes of members.
-func HasConversations(r *vipkvpb.CommitRequest) bool { return len(r.Sends)+len(r.MemberChanges) > 0 }
+// HasConversations reports whether a Commit has sends, changes of members or conditions on those.
+func HasConversations(r *vipkvpb.CommitRequest) bool {
+	return len(r.Sends)+len(r.MemberChanges)+len(r.MemberConditions) > 0
+}
 
-// ConversationsOf groups the sends and changes of a valid Commit by stream. The streams with sends come first, in the order of
-// those. The others follow in the order of their changes.
+// ConversationsOf groups the sends, changes and conditions of a valid Commit by stream. The streams with sends come first, in the
+// order of those. The others follow in the order of their changes.
 func ConversationsOf(r *vipkvpb.CommitRequest) (writes []ConversationWrite) {
 	for _, send := range r.Sends {
 		writes = append(writes, ConversationWrite{Send: send})
 	}
-	firstCondition := len(r.Conditions) + len(r.Unchanged)
 	for _, m := range r.MemberChanges {
-		i := indexOfStream(writes, m.Change.Stream)
-		if i < 0 {
-			i, writes = len(writes), append(writes, ConversationWrite{})
+		if i := indexOfStream(writes, m.Stream); i >= 0 {
+			writes[i].Members = m
+		} else {
+			writes = append(writes, ConversationWrite{Members: m})
 		}
-		writes[i].Members, writes[i].FirstCondition = m, firstCondition
-		firstCondition += len(m.Conditions)
+	}
+	for i, c := range r.MemberConditions {
+		w := &writes[indexOfStream(writes, c.Stream)]
+		w.Conditions, w.Indexes = append(w.Conditions, c), append(w.Indexes, len(r.Conditions)+len(r.Unchanged)+i)
 	}
 	return writes
 }
@@ -92,8 +101,8 @@ func AnswerOfCommit(r *vipkvpb.CommitRequest, version uint64, duplicate bool, he
 	writes := ConversationsOf(r)
 	for _, m := range r.MemberChanges {
 		changed := &vipkvpb.SetMembersResponse{Version: version, Duplicate: duplicate}
-		if m.Change.Record != nil {
-			changed.Seq = heads[n+indexOfStream(writes, m.Change.Stream)].FirstSeq
+		if m.Record != nil {
+			changed.Seq = heads[n+indexOfStream(writes, m.Stream)].FirstSeq
 		}
 		resp.MembersChanged = append(resp.MembersChanged, changed)
 	}
@@ -126,12 +135,14 @@ func validConversations(r *vipkvpb.CommitRequest) (size int, err error) {
 		uses[string(s.Stream)], longest = sent, max(longest, len(s.Stream))
 		size += len(s.Stream) + len(s.ClientId) + len(s.Body)
 	}
-	users, conditions := 0, 0
-	for _, m := range r.MemberChanges {
-		if err := validMemberChange(m); err != nil {
+	users := 0
+	for _, c := range r.MemberChanges {
+		if c == nil {
+			return 0, rpcerr.Invalid("member_changes", "must not have an empty entry")
+		}
+		if err := ValidSetMembers(c); err != nil {
 			return 0, err
 		}
-		c := m.Change
 		switch use := uses[string(c.Stream)]; {
 		case use&(appended|changed) != 0:
 			return 0, rpcerr.Invalid("member_changes.stream", "has an append or another change of members in this transaction; join them")
@@ -139,10 +150,18 @@ func validConversations(r *vipkvpb.CommitRequest) (size int, err error) {
 			return 0, rpcerr.Invalid("member_changes.record", "must be unset, because the transaction also sends to this conversation")
 		}
 		uses[string(c.Stream)] |= changed
-		users, conditions, longest = users+len(c.Set)+len(c.Remove), conditions+len(m.Conditions), max(longest, len(c.Stream))
+		users, longest = users+len(c.Set)+len(c.Remove), max(longest, len(c.Stream))
 		size += len(c.Stream) + len(c.Record.GetClientId()) + len(c.Record.GetBody())
 		for _, entry := range CommitOfMembers(c).Mutations {
 			size += len(entry.Key)
+		}
+	}
+	for _, c := range r.MemberConditions {
+		if uses[string(c.GetStream())]&(sent|changed) == 0 {
+			return 0, rpcerr.Invalid("member_conditions.stream", "needs a send or a change of members in this transaction")
+		}
+		if err := ValidUser("member_conditions.user", c.User); err != nil {
+			return 0, err
 		}
 	}
 	// Each intent has a copy of the primary key, which is a head. See fitsOneEntry for why one range must refuse this too.
@@ -152,19 +171,12 @@ func validConversations(r *vipkvpb.CommitRequest) (size int, err error) {
 		return 0, rpcerr.TooLarge("number of streams", len(uses), maxCommitAppends)
 	case users > maxMemberChanges:
 		return 0, rpcerr.TooLarge("number of users", users, maxMemberChanges)
-	case conditions > maxMemberChanges:
-		return 0, rpcerr.TooLarge("number of conditions on members", conditions, maxMemberChanges)
+	case len(r.MemberConditions) > maxMemberChanges:
+		return 0, rpcerr.TooLarge("number of conditions on members", len(r.MemberConditions), maxMemberChanges)
 	case copies > maxBatchBytes:
 		return 0, rpcerr.TooLarge("length of a conversation's name times the number of mutations", copies, maxBatchBytes)
 	}
 	return size, nil
-}
-
-func validMemberChange(m *vipkvpb.SetMembersIfRequest) error {
-	if m.GetChange() == nil {
-		return rpcerr.Invalid("member_changes.change", "must be set")
-	}
-	return cmp.Or(validMemberConditions(m.Conditions), ValidSetMembers(m.Change))
 }
 
 // conversationsWithoutIDs is validWithoutIDs for the sends and changes of a valid Commit.
@@ -173,7 +185,7 @@ func conversationsWithoutIDs(r *vipkvpb.CommitRequest) error {
 	if slices.ContainsFunc(r.Sends, func(s *vipkvpb.SendRequest) bool { return s.RequestId != nil }) {
 		return rpcerr.Invalid("sends.request_id", reason)
 	}
-	if slices.ContainsFunc(r.MemberChanges, func(m *vipkvpb.SetMembersIfRequest) bool { return m.RequestId != nil || m.Change.RequestId != nil }) {
+	if slices.ContainsFunc(r.MemberChanges, func(m *vipkvpb.SetMembersRequest) bool { return m.RequestId != nil }) {
 		return rpcerr.Invalid("member_changes.request_id", reason)
 	}
 	return nil
@@ -181,9 +193,10 @@ func conversationsWithoutIDs(r *vipkvpb.CommitRequest) error {
 
 // addConversations adds the heads of a valid request's conversations to a command.
 func (c *Command) addConversations(r *vipkvpb.CommitRequest) {
+	c.Price += len(r.MemberConditions) * (MaxUserBytes + headerBytes)
 	for _, w := range ConversationsOf(r) {
 		if w.Members != nil {
-			c.addMembers(w.Members.Change, w.Members.Conditions)
+			c.addMembers(w.Members, nil)
 		} else {
 			c.addAppends([]*vipkvpb.AppendRequest{{Stream: w.Stream()}})
 		}
@@ -221,35 +234,51 @@ func (d digester) conversations(r *vipkvpb.CommitRequest) {
 	}
 	d.number(uint64(len(r.MemberChanges)))
 	for _, m := range r.MemberChanges {
-		d.bytes(DigestOfMembers(m.Change, m.Conditions))
+		d.bytes(DigestOfMembers(m, nil))
+	}
+	d.number(uint64(len(r.MemberConditions)))
+	for _, c := range r.MemberConditions {
+		d.bytes(c.Stream)
+		d.bytes([]byte(c.User))
+		d.number(c.Version)
 	}
 }
 
 // reserveConversation is reserve for a conversation.
-func (e *eval) reserveConversation(w ConversationWrite) (pendingAppend, error) {
-	if w.Members == nil {
+func (e *eval) reserveConversation(w ConversationWrite) (p pendingAppend, err error) {
+	switch err := e.checkMemberConditions(w); {
+	case err != nil:
+		return p, err
+	case w.Members == nil:
 		return e.reserveSend(w.Send)
+	case w.Send == nil:
+		return e.reserveMembers(w.Members, nil)
 	}
-	var p pendingAppend
-	var err error
-	if w.Send == nil {
-		p, err = e.reserveMembers(w.Members.Change, w.Members.Conditions)
-	} else {
-		p, err = e.reserveMembersAndSend(w)
-	}
-	if failed, ok := errors.AsType[*rpcerr.ConditionFailedError](err); ok {
-		failed.Index += uint32(w.FirstCondition)
-	}
-	return p, err
+	return e.reserveMembersAndSend(w.Members, w.Send)
 }
 
-func (e *eval) reserveMembersAndSend(w ConversationWrite) (p pendingAppend, err error) {
-	change := w.Members.Change
+func (e *eval) checkMemberConditions(w ConversationWrite) error {
+	if len(w.Conditions) == 0 {
+		return nil
+	}
+	a, err := e.newAppender(w.Stream())
+	if err != nil {
+		return err
+	}
+	conditions := make([]*vipkvpb.MemberCondition, len(w.Conditions))
+	for i, c := range w.Conditions {
+		conditions[i] = &vipkvpb.MemberCondition{User: c.User, Version: c.Version}
+	}
+	err = a.checkMembers(conditions)
+	if failed, ok := errors.AsType[*rpcerr.ConditionFailedError](err); ok {
+		failed.Index = uint32(w.Indexes[failed.Index])
+	}
+	return err
+}
+
+func (e *eval) reserveMembersAndSend(change *vipkvpb.SetMembersRequest, send *vipkvpb.SendRequest) (p pendingAppend, err error) {
 	a, err := e.newAppender(change.Stream)
 	if err != nil {
-		return p, err
-	}
-	if err := a.checkMembers(w.Members.Conditions); err != nil {
 		return p, err
 	}
 	if err := a.checkExpected(appendOfMembers(change)); err != nil {
@@ -261,7 +290,7 @@ func (e *eval) reserveMembersAndSend(w ConversationWrite) (p pendingAppend, err 
 	}
 	e.newMembers = members
 	defer func() { e.newMembers = nil }()
-	p, err = e.reserveSend(w.Send)
+	p, err = e.reserveSend(send)
 	p.members = members
 	return p, err
 }
@@ -284,7 +313,7 @@ func (p *pendingMembers) find(e *eval, s streamKeys, user string) (m *vipkvpb.Me
 // lockConversation is lockStream for a conversation. If the request allows it, it commits the transaction instead.
 func (e *eval) lockConversation(r *internalpb.PrewriteRequest, w ConversationWrite, resp *internalpb.PrewriteResponse) error {
 	if w.Members != nil {
-		until, err := e.leasedUntil(w.Members.Change)
+		until, err := e.leasedUntil(w.Members)
 		if resp.EditsUntil = max(resp.EditsUntil, until); err != nil {
 			return err
 		}
@@ -333,9 +362,4 @@ func (e *eval) publishNow(stream []byte, p *pendingAppend) (*vipkvpb.AppendRespo
 		return nil, err
 	}
 	return p.answer(e.Now), a.publishPending(p, e.Now)
-}
-
-// Size returns the approximate size of the write's intent.
-func (w ConversationWrite) Size() int {
-	return gproto.Size(w.Send) + gproto.Size(w.Members) + 4*versionOverhead
 }

@@ -57,20 +57,15 @@ func ValidSetMembersIf(r *vipkvpb.SetMembersIfRequest) error {
 		return rpcerr.Invalid("change.request_id", "must not be set; use the request_id of SetMembersIf")
 	case n == 0:
 		return rpcerr.Invalid("conditions", "must not be empty; SetMembers makes a change without conditions")
-	}
-	return cmp.Or(validMemberConditions(r.Conditions), ValidSetMembers(r.Change), validRequestID(r.RequestId))
-}
-
-func validMemberConditions(conditions []*vipkvpb.MemberCondition) error {
-	if n := len(conditions); n > maxMemberChanges {
+	case n > maxMemberChanges:
 		return rpcerr.TooLarge("number of conditions", n, maxMemberChanges)
 	}
-	for _, c := range conditions {
+	for _, c := range r.Conditions {
 		if err := ValidUser("conditions.user", c.GetUser()); err != nil {
 			return err
 		}
 	}
-	return nil
+	return cmp.Or(ValidSetMembers(r.Change), validRequestID(r.RequestId))
 }
 
 // appendOfMembers returns the append of a SetMembers, which may have no record.

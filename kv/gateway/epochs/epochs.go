@@ -31,7 +31,7 @@ func Request(b branch.Branch, request any, doubts func(*vipkvpb.RequestId) bool)
 			send(b, doubts, r.RequestId, s.GetOptions())
 		}
 		for _, change := range r.MemberChanges {
-			setMembers(b, doubts(r.RequestId), change.GetChange())
+			setMembers(b, doubts(r.RequestId), change)
 		}
 	case *vipkvpb.SetMembersRequest:
 		setMembers(b, doubts(r.RequestId), r)

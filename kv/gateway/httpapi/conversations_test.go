@@ -29,8 +29,9 @@ func TestCommitWithConversations(t *testing.T) {
 	const route = "/vipkv.v1.KV/CommitWithConversations"
 	const send = `"mutations":[{"key":"aw=="}],"sends":[{"stream":"cw==","user":"ada"}]`
 	n.expect(403, `"notMember"`, "POST", route, `{`+send+`}`)
-	n.expect(200, `"sent":[{"seq":"1"`, "POST", route, `{`+send+`,"memberChanges":[{"change":{"stream":"cw==","set":[{"user":"ada"}]}}]}`)
-	n.expect(400, `member_changes.change`, "POST", route, `{"memberChanges":[{}]}`)
+	n.expect(200, `"sent":[{"seq":"1"`, "POST", route, `{`+send+`,"memberChanges":[{"stream":"cw==","set":[{"user":"ada"}]}]}`)
+	n.expect(412, `"conditionFailed"`, "POST", route, `{`+send+`,"memberConditions":[{"stream":"cw==","user":"ada"}]}`)
+	n.expect(400, `member_conditions.stream`, "POST", route, `{"memberConditions":[{"stream":"cw==","user":"ada"}]}`)
 	n.expect(400, `CommitWithConversations`, "POST", "/vipkv.v1.KV/Commit", `{`+send+`}`)
 }
 

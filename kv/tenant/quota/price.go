@@ -85,7 +85,7 @@ func priceOf(request any) (p price) {
 	case *vipkvpb.SetMaxRequest:
 		p.units, p.addsData = writeUnits(r.Key, nil), true
 	case *vipkvpb.CommitRequest:
-		p.units, p.addsData = int64(len(r.Conditions)+len(r.Unchanged)), len(r.Appends) > 0
+		p.units, p.addsData = int64(len(r.Conditions)+len(r.Unchanged)+len(r.MemberConditions)), len(r.Appends) > 0
 		for _, m := range r.Mutations {
 			p.units += writeUnits(m.GetKey(), m.GetValue())
 			p.addsData = p.addsData || !m.GetDelete() && !savesCursor(r, m)

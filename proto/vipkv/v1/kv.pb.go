@@ -1706,20 +1706,21 @@ type CommitRequest struct {
 	// The Commit saves a consumer's position, registered or not. It fails with Ambiguous if its call may have begun before a
 	// promotion, a recovery or a replacement (see RequestId). cursor implies it.
 	SavesPosition bool `protobuf:"varint,13,opt,name=saves_position,json=savesPosition,proto3" json:"saves_position,omitempty"`
-	// The next two are for CommitWithConversations; Commit refuses them. Their entries have no request ids of their own. A stream
+	// The next three are for CommitWithConversations; Commit refuses them. Their entries have no request ids of their own. A stream
 	// may have one send and one change of members, but then no append. Both count towards the limits of appends.
 	//
 	// Each send names its user, and may have options. Its client id is treated like those of appends, and a change of members
 	// counts as a mutation there.
 	Sends []*SendRequest `protobuf:"bytes,14,rep,name=sends,proto3" json:"sends,omitempty"`
-	// Together they name at most 1,000 users, and have at most 1,000 conditions. A change needs no condition. In ConditionFailed,
-	// the indexes of these conditions follow those of unchanged.
+	// Together they name at most 1,000 users.
 	//
 	// If a stream also has a send, the members change first, and the send is checked against the result. The change must then have
 	// no record: the sent one takes its place, so it makes a new conversation, and new members see it.
-	MemberChanges []*SetMembersIfRequest `protobuf:"bytes,15,rep,name=member_changes,json=memberChanges,proto3" json:"member_changes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	MemberChanges []*SetMembersRequest `protobuf:"bytes,15,rep,name=member_changes,json=memberChanges,proto3" json:"member_changes,omitempty"`
+	// At most 1,000. They are checked before the members change. In ConditionFailed, their indexes follow those of unchanged.
+	MemberConditions []*ConversationCondition `protobuf:"bytes,16,rep,name=member_conditions,json=memberConditions,proto3" json:"member_conditions,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *CommitRequest) Reset() {
@@ -1815,11 +1816,79 @@ func (x *CommitRequest) GetSends() []*SendRequest {
 	return nil
 }
 
-func (x *CommitRequest) GetMemberChanges() []*SetMembersIfRequest {
+func (x *CommitRequest) GetMemberChanges() []*SetMembersRequest {
 	if x != nil {
 		return x.MemberChanges
 	}
 	return nil
+}
+
+func (x *CommitRequest) GetMemberConditions() []*ConversationCondition {
+	if x != nil {
+		return x.MemberConditions
+	}
+	return nil
+}
+
+// ConversationCondition is a MemberCondition in a Commit.
+type ConversationCondition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"` // the Commit must have a send to this stream, or a change of its members
+	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	Version       uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // Member.version; 0: the user must not be a member
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConversationCondition) Reset() {
+	*x = ConversationCondition{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConversationCondition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConversationCondition) ProtoMessage() {}
+
+func (x *ConversationCondition) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConversationCondition.ProtoReflect.Descriptor instead.
+func (*ConversationCondition) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *ConversationCondition) GetStream() []byte {
+	if x != nil {
+		return x.Stream
+	}
+	return nil
+}
+
+func (x *ConversationCondition) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *ConversationCondition) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
 }
 
 type CommitResponse struct {
@@ -1835,7 +1904,7 @@ type CommitResponse struct {
 
 func (x *CommitResponse) Reset() {
 	*x = CommitResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1847,7 +1916,7 @@ func (x *CommitResponse) String() string {
 func (*CommitResponse) ProtoMessage() {}
 
 func (x *CommitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1860,7 +1929,7 @@ func (x *CommitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitResponse.ProtoReflect.Descriptor instead.
 func (*CommitResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CommitResponse) GetVersion() uint64 {
@@ -1907,7 +1976,7 @@ type ProgressRequest struct {
 
 func (x *ProgressRequest) Reset() {
 	*x = ProgressRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1919,7 +1988,7 @@ func (x *ProgressRequest) String() string {
 func (*ProgressRequest) ProtoMessage() {}
 
 func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1932,7 +2001,7 @@ func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRequest.ProtoReflect.Descriptor instead.
 func (*ProgressRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ProgressRequest) GetRequestId() *RequestId {
@@ -1954,7 +2023,7 @@ type ProgressResponse struct {
 
 func (x *ProgressResponse) Reset() {
 	*x = ProgressResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1966,7 +2035,7 @@ func (x *ProgressResponse) String() string {
 func (*ProgressResponse) ProtoMessage() {}
 
 func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1979,7 +2048,7 @@ func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressResponse.ProtoReflect.Descriptor instead.
 func (*ProgressResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ProgressResponse) GetTotal() uint32 {
@@ -2015,7 +2084,7 @@ type Barrier struct {
 
 func (x *Barrier) Reset() {
 	*x = Barrier{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2027,7 +2096,7 @@ func (x *Barrier) String() string {
 func (*Barrier) ProtoMessage() {}
 
 func (x *Barrier) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2040,7 +2109,7 @@ func (x *Barrier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Barrier.ProtoReflect.Descriptor instead.
 func (*Barrier) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Barrier) GetOwner() string {
@@ -2075,7 +2144,7 @@ type SetBarrierRequest struct {
 
 func (x *SetBarrierRequest) Reset() {
 	*x = SetBarrierRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2087,7 +2156,7 @@ func (x *SetBarrierRequest) String() string {
 func (*SetBarrierRequest) ProtoMessage() {}
 
 func (x *SetBarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2100,7 +2169,7 @@ func (x *SetBarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBarrierRequest.ProtoReflect.Descriptor instead.
 func (*SetBarrierRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetBarrierRequest) GetOwner() string {
@@ -2134,7 +2203,7 @@ type ReleaseBarrierRequest struct {
 
 func (x *ReleaseBarrierRequest) Reset() {
 	*x = ReleaseBarrierRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2146,7 +2215,7 @@ func (x *ReleaseBarrierRequest) String() string {
 func (*ReleaseBarrierRequest) ProtoMessage() {}
 
 func (x *ReleaseBarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2159,7 +2228,7 @@ func (x *ReleaseBarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseBarrierRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseBarrierRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ReleaseBarrierRequest) GetOwner() string {
@@ -2184,7 +2253,7 @@ type BarriersRequest struct {
 
 func (x *BarriersRequest) Reset() {
 	*x = BarriersRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2196,7 +2265,7 @@ func (x *BarriersRequest) String() string {
 func (*BarriersRequest) ProtoMessage() {}
 
 func (x *BarriersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2209,7 +2278,7 @@ func (x *BarriersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarriersRequest.ProtoReflect.Descriptor instead.
 func (*BarriersRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{34}
 }
 
 // BarriersResponse is the state after the call.
@@ -2224,7 +2293,7 @@ type BarriersResponse struct {
 
 func (x *BarriersResponse) Reset() {
 	*x = BarriersResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2236,7 +2305,7 @@ func (x *BarriersResponse) String() string {
 func (*BarriersResponse) ProtoMessage() {}
 
 func (x *BarriersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2249,7 +2318,7 @@ func (x *BarriersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarriersResponse.ProtoReflect.Descriptor instead.
 func (*BarriersResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{34}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *BarriersResponse) GetSafePoint() uint64 {
@@ -2283,7 +2352,7 @@ type VersionsRequest struct {
 
 func (x *VersionsRequest) Reset() {
 	*x = VersionsRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2295,7 +2364,7 @@ func (x *VersionsRequest) String() string {
 func (*VersionsRequest) ProtoMessage() {}
 
 func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2308,7 +2377,7 @@ func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsRequest.ProtoReflect.Descriptor instead.
 func (*VersionsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{35}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *VersionsRequest) GetKey() []byte {
@@ -2336,7 +2405,7 @@ type VersionsResponse struct {
 
 func (x *VersionsResponse) Reset() {
 	*x = VersionsResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2348,7 +2417,7 @@ func (x *VersionsResponse) String() string {
 func (*VersionsResponse) ProtoMessage() {}
 
 func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2361,7 +2430,7 @@ func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsResponse.ProtoReflect.Descriptor instead.
 func (*VersionsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{36}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *VersionsResponse) GetLock() *Lock {
@@ -2399,7 +2468,7 @@ type StoredVersion struct {
 
 func (x *StoredVersion) Reset() {
 	*x = StoredVersion{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2411,7 +2480,7 @@ func (x *StoredVersion) String() string {
 func (*StoredVersion) ProtoMessage() {}
 
 func (x *StoredVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2424,7 +2493,7 @@ func (x *StoredVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredVersion.ProtoReflect.Descriptor instead.
 func (*StoredVersion) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{37}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *StoredVersion) GetVersion() uint64 {
@@ -2483,7 +2552,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2495,7 +2564,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2508,7 +2577,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{38}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Lock) GetOn() *Lockable {
@@ -2552,7 +2621,7 @@ type Lockable struct {
 
 func (x *Lockable) Reset() {
 	*x = Lockable{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2564,7 +2633,7 @@ func (x *Lockable) String() string {
 func (*Lockable) ProtoMessage() {}
 
 func (x *Lockable) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2577,7 +2646,7 @@ func (x *Lockable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lockable.ProtoReflect.Descriptor instead.
 func (*Lockable) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{39}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Lockable) GetName() []byte {
@@ -2617,7 +2686,7 @@ type LocksRequest struct {
 
 func (x *LocksRequest) Reset() {
 	*x = LocksRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[40]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2629,7 +2698,7 @@ func (x *LocksRequest) String() string {
 func (*LocksRequest) ProtoMessage() {}
 
 func (x *LocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[40]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2642,7 +2711,7 @@ func (x *LocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocksRequest.ProtoReflect.Descriptor instead.
 func (*LocksRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{40}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *LocksRequest) GetResumeToken() []byte {
@@ -2663,7 +2732,7 @@ type LocksResponse struct {
 
 func (x *LocksResponse) Reset() {
 	*x = LocksResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[41]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2675,7 +2744,7 @@ func (x *LocksResponse) String() string {
 func (*LocksResponse) ProtoMessage() {}
 
 func (x *LocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[41]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2688,7 +2757,7 @@ func (x *LocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocksResponse.ProtoReflect.Descriptor instead.
 func (*LocksResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{41}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LocksResponse) GetLocks() []*Lock {
@@ -2726,7 +2795,7 @@ type HeldTurn struct {
 
 func (x *HeldTurn) Reset() {
 	*x = HeldTurn{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2738,7 +2807,7 @@ func (x *HeldTurn) String() string {
 func (*HeldTurn) ProtoMessage() {}
 
 func (x *HeldTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2751,7 +2820,7 @@ func (x *HeldTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldTurn.ProtoReflect.Descriptor instead.
 func (*HeldTurn) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{42}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *HeldTurn) GetOwner() []byte {
@@ -2801,7 +2870,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[43]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2813,7 +2882,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[43]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2826,7 +2895,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{43}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *LocateRequest) GetStart() []byte {
@@ -2868,7 +2937,7 @@ type EndpointLocality struct {
 
 func (x *EndpointLocality) Reset() {
 	*x = EndpointLocality{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[44]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2880,7 +2949,7 @@ func (x *EndpointLocality) String() string {
 func (*EndpointLocality) ProtoMessage() {}
 
 func (x *EndpointLocality) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[44]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2893,7 +2962,7 @@ func (x *EndpointLocality) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndpointLocality.ProtoReflect.Descriptor instead.
 func (*EndpointLocality) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{44}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *EndpointLocality) GetEndpoint() string {
@@ -2922,7 +2991,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[45]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2934,7 +3003,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[45]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2947,7 +3016,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{45}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *LocateResponse) GetRanges() []*RangeRoute {
@@ -2988,7 +3057,7 @@ type Turn_Span struct {
 
 func (x *Turn_Span) Reset() {
 	*x = Turn_Span{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[46]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3000,7 +3069,7 @@ func (x *Turn_Span) String() string {
 func (*Turn_Span) ProtoMessage() {}
 
 func (x *Turn_Span) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[46]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3162,7 +3231,7 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x06delete\x18\x04 \x01(\bR\x06delete\x12\x12\n" +
 	"\x03add\x18\x05 \x01(\x12H\x00R\x03add\x12\x19\n" +
 	"\aset_max\x18\x06 \x01(\x12H\x00R\x06setMaxB\b\n" +
-	"\x06number\"\xf6\x03\n" +
+	"\x06number\"\xc2\x04\n" +
 	"\rCommitRequest\x123\n" +
 	"\n" +
 	"conditions\x18\x01 \x03(\v2\x13.vipkv.v1.ConditionR\n" +
@@ -3176,8 +3245,13 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\n" +
 	"turn_owner\x18\f \x01(\v2\x13.vipkv.v1.RequestIdR\tturnOwner\x12%\n" +
 	"\x0esaves_position\x18\r \x01(\bR\rsavesPosition\x12+\n" +
-	"\x05sends\x18\x0e \x03(\v2\x15.vipkv.v1.SendRequestR\x05sends\x12D\n" +
-	"\x0emember_changes\x18\x0f \x03(\v2\x1d.vipkv.v1.SetMembersIfRequestR\rmemberChanges\"\xf1\x01\n" +
+	"\x05sends\x18\x0e \x03(\v2\x15.vipkv.v1.SendRequestR\x05sends\x12B\n" +
+	"\x0emember_changes\x18\x0f \x03(\v2\x1b.vipkv.v1.SetMembersRequestR\rmemberChanges\x12L\n" +
+	"\x11member_conditions\x18\x10 \x03(\v2\x1f.vipkv.v1.ConversationConditionR\x10memberConditions\"]\n" +
+	"\x15ConversationCondition\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"\xf1\x01\n" +
 	"\x0eCommitResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1c\n" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x124\n" +
@@ -3303,7 +3377,7 @@ func file_vipkv_v1_kv_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_kv_proto_rawDescData
 }
 
-var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
 var file_vipkv_v1_kv_proto_goTypes = []any{
 	(*FollowerRead)(nil),          // 0: vipkv.v1.FollowerRead
 	(*GetRequest)(nil),            // 1: vipkv.v1.GetRequest
@@ -3332,35 +3406,36 @@ var file_vipkv_v1_kv_proto_goTypes = []any{
 	(*Unchanged)(nil),             // 24: vipkv.v1.Unchanged
 	(*Mutation)(nil),              // 25: vipkv.v1.Mutation
 	(*CommitRequest)(nil),         // 26: vipkv.v1.CommitRequest
-	(*CommitResponse)(nil),        // 27: vipkv.v1.CommitResponse
-	(*ProgressRequest)(nil),       // 28: vipkv.v1.ProgressRequest
-	(*ProgressResponse)(nil),      // 29: vipkv.v1.ProgressResponse
-	(*Barrier)(nil),               // 30: vipkv.v1.Barrier
-	(*SetBarrierRequest)(nil),     // 31: vipkv.v1.SetBarrierRequest
-	(*ReleaseBarrierRequest)(nil), // 32: vipkv.v1.ReleaseBarrierRequest
-	(*BarriersRequest)(nil),       // 33: vipkv.v1.BarriersRequest
-	(*BarriersResponse)(nil),      // 34: vipkv.v1.BarriersResponse
-	(*VersionsRequest)(nil),       // 35: vipkv.v1.VersionsRequest
-	(*VersionsResponse)(nil),      // 36: vipkv.v1.VersionsResponse
-	(*StoredVersion)(nil),         // 37: vipkv.v1.StoredVersion
-	(*Lock)(nil),                  // 38: vipkv.v1.Lock
-	(*Lockable)(nil),              // 39: vipkv.v1.Lockable
-	(*LocksRequest)(nil),          // 40: vipkv.v1.LocksRequest
-	(*LocksResponse)(nil),         // 41: vipkv.v1.LocksResponse
-	(*HeldTurn)(nil),              // 42: vipkv.v1.HeldTurn
-	(*LocateRequest)(nil),         // 43: vipkv.v1.LocateRequest
-	(*EndpointLocality)(nil),      // 44: vipkv.v1.EndpointLocality
-	(*LocateResponse)(nil),        // 45: vipkv.v1.LocateResponse
-	(*Turn_Span)(nil),             // 46: vipkv.v1.Turn.Span
-	nil,                           // 47: vipkv.v1.EndpointLocality.LabelsEntry
-	(*RequestId)(nil),             // 48: vipkv.v1.RequestId
-	(*AppendRequest)(nil),         // 49: vipkv.v1.AppendRequest
-	(*SendRequest)(nil),           // 50: vipkv.v1.SendRequest
-	(*SetMembersIfRequest)(nil),   // 51: vipkv.v1.SetMembersIfRequest
-	(*AppendResponse)(nil),        // 52: vipkv.v1.AppendResponse
-	(*SendResponse)(nil),          // 53: vipkv.v1.SendResponse
-	(*SetMembersResponse)(nil),    // 54: vipkv.v1.SetMembersResponse
-	(*RangeRoute)(nil),            // 55: vipkv.v1.RangeRoute
+	(*ConversationCondition)(nil), // 27: vipkv.v1.ConversationCondition
+	(*CommitResponse)(nil),        // 28: vipkv.v1.CommitResponse
+	(*ProgressRequest)(nil),       // 29: vipkv.v1.ProgressRequest
+	(*ProgressResponse)(nil),      // 30: vipkv.v1.ProgressResponse
+	(*Barrier)(nil),               // 31: vipkv.v1.Barrier
+	(*SetBarrierRequest)(nil),     // 32: vipkv.v1.SetBarrierRequest
+	(*ReleaseBarrierRequest)(nil), // 33: vipkv.v1.ReleaseBarrierRequest
+	(*BarriersRequest)(nil),       // 34: vipkv.v1.BarriersRequest
+	(*BarriersResponse)(nil),      // 35: vipkv.v1.BarriersResponse
+	(*VersionsRequest)(nil),       // 36: vipkv.v1.VersionsRequest
+	(*VersionsResponse)(nil),      // 37: vipkv.v1.VersionsResponse
+	(*StoredVersion)(nil),         // 38: vipkv.v1.StoredVersion
+	(*Lock)(nil),                  // 39: vipkv.v1.Lock
+	(*Lockable)(nil),              // 40: vipkv.v1.Lockable
+	(*LocksRequest)(nil),          // 41: vipkv.v1.LocksRequest
+	(*LocksResponse)(nil),         // 42: vipkv.v1.LocksResponse
+	(*HeldTurn)(nil),              // 43: vipkv.v1.HeldTurn
+	(*LocateRequest)(nil),         // 44: vipkv.v1.LocateRequest
+	(*EndpointLocality)(nil),      // 45: vipkv.v1.EndpointLocality
+	(*LocateResponse)(nil),        // 46: vipkv.v1.LocateResponse
+	(*Turn_Span)(nil),             // 47: vipkv.v1.Turn.Span
+	nil,                           // 48: vipkv.v1.EndpointLocality.LabelsEntry
+	(*RequestId)(nil),             // 49: vipkv.v1.RequestId
+	(*AppendRequest)(nil),         // 50: vipkv.v1.AppendRequest
+	(*SendRequest)(nil),           // 51: vipkv.v1.SendRequest
+	(*SetMembersRequest)(nil),     // 52: vipkv.v1.SetMembersRequest
+	(*AppendResponse)(nil),        // 53: vipkv.v1.AppendResponse
+	(*SendResponse)(nil),          // 54: vipkv.v1.SendResponse
+	(*SetMembersResponse)(nil),    // 55: vipkv.v1.SetMembersResponse
+	(*RangeRoute)(nil),            // 56: vipkv.v1.RangeRoute
 }
 var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.GetRequest.follower:type_name -> vipkv.v1.FollowerRead
@@ -3368,81 +3443,82 @@ var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	4,  // 2: vipkv.v1.BatchGetResponse.items:type_name -> vipkv.v1.Item
 	0,  // 3: vipkv.v1.ScanRequest.follower:type_name -> vipkv.v1.FollowerRead
 	4,  // 4: vipkv.v1.ScanResponse.items:type_name -> vipkv.v1.Item
-	48, // 5: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
-	48, // 6: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
-	48, // 7: vipkv.v1.LockRequest.owner:type_name -> vipkv.v1.RequestId
+	49, // 5: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
+	49, // 6: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
+	49, // 7: vipkv.v1.LockRequest.owner:type_name -> vipkv.v1.RequestId
 	17, // 8: vipkv.v1.LockRequest.turn:type_name -> vipkv.v1.Turn
-	46, // 9: vipkv.v1.Turn.scans:type_name -> vipkv.v1.Turn.Span
-	48, // 10: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
-	48, // 11: vipkv.v1.AddExpiringRequest.request_id:type_name -> vipkv.v1.RequestId
-	48, // 12: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
+	47, // 9: vipkv.v1.Turn.scans:type_name -> vipkv.v1.Turn.Span
+	49, // 10: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
+	49, // 11: vipkv.v1.AddExpiringRequest.request_id:type_name -> vipkv.v1.RequestId
+	49, // 12: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
 	23, // 13: vipkv.v1.CommitRequest.conditions:type_name -> vipkv.v1.Condition
 	25, // 14: vipkv.v1.CommitRequest.mutations:type_name -> vipkv.v1.Mutation
-	48, // 15: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
+	49, // 15: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
 	24, // 16: vipkv.v1.CommitRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	49, // 17: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
-	48, // 18: vipkv.v1.CommitRequest.turn_owner:type_name -> vipkv.v1.RequestId
-	50, // 19: vipkv.v1.CommitRequest.sends:type_name -> vipkv.v1.SendRequest
-	51, // 20: vipkv.v1.CommitRequest.member_changes:type_name -> vipkv.v1.SetMembersIfRequest
-	52, // 21: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
-	53, // 22: vipkv.v1.CommitResponse.sent:type_name -> vipkv.v1.SendResponse
-	54, // 23: vipkv.v1.CommitResponse.members_changed:type_name -> vipkv.v1.SetMembersResponse
-	48, // 24: vipkv.v1.ProgressRequest.request_id:type_name -> vipkv.v1.RequestId
-	30, // 25: vipkv.v1.BarriersResponse.barriers:type_name -> vipkv.v1.Barrier
-	38, // 26: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
-	37, // 27: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
-	39, // 28: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
-	39, // 29: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
-	38, // 30: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
-	42, // 31: vipkv.v1.LocksResponse.turns:type_name -> vipkv.v1.HeldTurn
-	47, // 32: vipkv.v1.EndpointLocality.labels:type_name -> vipkv.v1.EndpointLocality.LabelsEntry
-	55, // 33: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
-	44, // 34: vipkv.v1.LocateResponse.localities:type_name -> vipkv.v1.EndpointLocality
-	1,  // 35: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
-	3,  // 36: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
-	6,  // 37: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
-	8,  // 38: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
-	10, // 39: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
-	12, // 40: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
-	19, // 41: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
-	20, // 42: vipkv.v1.KV.AddExpiring:input_type -> vipkv.v1.AddExpiringRequest
-	21, // 43: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
-	14, // 44: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
-	16, // 45: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
-	26, // 46: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
-	26, // 47: vipkv.v1.KV.CommitWithConversations:input_type -> vipkv.v1.CommitRequest
-	28, // 48: vipkv.v1.KV.Progress:input_type -> vipkv.v1.ProgressRequest
-	31, // 49: vipkv.v1.KV.SetBarrier:input_type -> vipkv.v1.SetBarrierRequest
-	32, // 50: vipkv.v1.KV.ReleaseBarrier:input_type -> vipkv.v1.ReleaseBarrierRequest
-	33, // 51: vipkv.v1.KV.Barriers:input_type -> vipkv.v1.BarriersRequest
-	35, // 52: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
-	40, // 53: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
-	43, // 54: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
-	2,  // 55: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
-	5,  // 56: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
-	7,  // 57: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
-	9,  // 58: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
-	11, // 59: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
-	13, // 60: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
-	22, // 61: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
-	22, // 62: vipkv.v1.KV.AddExpiring:output_type -> vipkv.v1.NumberResponse
-	22, // 63: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
-	15, // 64: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
-	18, // 65: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
-	27, // 66: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
-	27, // 67: vipkv.v1.KV.CommitWithConversations:output_type -> vipkv.v1.CommitResponse
-	29, // 68: vipkv.v1.KV.Progress:output_type -> vipkv.v1.ProgressResponse
-	34, // 69: vipkv.v1.KV.SetBarrier:output_type -> vipkv.v1.BarriersResponse
-	34, // 70: vipkv.v1.KV.ReleaseBarrier:output_type -> vipkv.v1.BarriersResponse
-	34, // 71: vipkv.v1.KV.Barriers:output_type -> vipkv.v1.BarriersResponse
-	36, // 72: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
-	41, // 73: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
-	45, // 74: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
-	55, // [55:75] is the sub-list for method output_type
-	35, // [35:55] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	50, // 17: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
+	49, // 18: vipkv.v1.CommitRequest.turn_owner:type_name -> vipkv.v1.RequestId
+	51, // 19: vipkv.v1.CommitRequest.sends:type_name -> vipkv.v1.SendRequest
+	52, // 20: vipkv.v1.CommitRequest.member_changes:type_name -> vipkv.v1.SetMembersRequest
+	27, // 21: vipkv.v1.CommitRequest.member_conditions:type_name -> vipkv.v1.ConversationCondition
+	53, // 22: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
+	54, // 23: vipkv.v1.CommitResponse.sent:type_name -> vipkv.v1.SendResponse
+	55, // 24: vipkv.v1.CommitResponse.members_changed:type_name -> vipkv.v1.SetMembersResponse
+	49, // 25: vipkv.v1.ProgressRequest.request_id:type_name -> vipkv.v1.RequestId
+	31, // 26: vipkv.v1.BarriersResponse.barriers:type_name -> vipkv.v1.Barrier
+	39, // 27: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
+	38, // 28: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
+	40, // 29: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
+	40, // 30: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
+	39, // 31: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
+	43, // 32: vipkv.v1.LocksResponse.turns:type_name -> vipkv.v1.HeldTurn
+	48, // 33: vipkv.v1.EndpointLocality.labels:type_name -> vipkv.v1.EndpointLocality.LabelsEntry
+	56, // 34: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
+	45, // 35: vipkv.v1.LocateResponse.localities:type_name -> vipkv.v1.EndpointLocality
+	1,  // 36: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
+	3,  // 37: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
+	6,  // 38: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
+	8,  // 39: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
+	10, // 40: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
+	12, // 41: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
+	19, // 42: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
+	20, // 43: vipkv.v1.KV.AddExpiring:input_type -> vipkv.v1.AddExpiringRequest
+	21, // 44: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
+	14, // 45: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
+	16, // 46: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
+	26, // 47: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
+	26, // 48: vipkv.v1.KV.CommitWithConversations:input_type -> vipkv.v1.CommitRequest
+	29, // 49: vipkv.v1.KV.Progress:input_type -> vipkv.v1.ProgressRequest
+	32, // 50: vipkv.v1.KV.SetBarrier:input_type -> vipkv.v1.SetBarrierRequest
+	33, // 51: vipkv.v1.KV.ReleaseBarrier:input_type -> vipkv.v1.ReleaseBarrierRequest
+	34, // 52: vipkv.v1.KV.Barriers:input_type -> vipkv.v1.BarriersRequest
+	36, // 53: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
+	41, // 54: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
+	44, // 55: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
+	2,  // 56: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
+	5,  // 57: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
+	7,  // 58: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
+	9,  // 59: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
+	11, // 60: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
+	13, // 61: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
+	22, // 62: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
+	22, // 63: vipkv.v1.KV.AddExpiring:output_type -> vipkv.v1.NumberResponse
+	22, // 64: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
+	15, // 65: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
+	18, // 66: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
+	28, // 67: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
+	28, // 68: vipkv.v1.KV.CommitWithConversations:output_type -> vipkv.v1.CommitResponse
+	30, // 69: vipkv.v1.KV.Progress:output_type -> vipkv.v1.ProgressResponse
+	35, // 70: vipkv.v1.KV.SetBarrier:output_type -> vipkv.v1.BarriersResponse
+	35, // 71: vipkv.v1.KV.ReleaseBarrier:output_type -> vipkv.v1.BarriersResponse
+	35, // 72: vipkv.v1.KV.Barriers:output_type -> vipkv.v1.BarriersResponse
+	37, // 73: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
+	42, // 74: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
+	46, // 75: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
+	56, // [56:76] is the sub-list for method output_type
+	36, // [36:56] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_kv_proto_init() }
@@ -3464,7 +3540,7 @@ func file_vipkv_v1_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_kv_proto_rawDesc), len(file_vipkv_v1_kv_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   48,
+			NumMessages:   49,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

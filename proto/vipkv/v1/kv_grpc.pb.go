@@ -80,8 +80,8 @@ type KVClient interface {
 	// whereas their Commit ignores both. Each send and change is checked as by the plain call, and has the same effects and
 	// price. If one is refused, nothing is written, and the call fails with that error.
 	//
-	// It is for back ends: a send needs append, and with an expectation also read. The action member does not stand in for these.
-	// A change of members needs the actions of SetMembers.
+	// It is for back ends: a send needs append, and with an expectation or a condition also read.
+	// The action member does not stand in for these. A change of members needs the actions of SetMembers.
 	CommitWithConversations(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
 	// Progress reports the progress of a large Commit on this node. A Commit is large if it exceeds 4 MiB, or if it spans
 	// several ranges and exceeds about 1 MiB or 2,048 keys. Call it on the connection of the Commit.
@@ -352,8 +352,8 @@ type KVServer interface {
 	// whereas their Commit ignores both. Each send and change is checked as by the plain call, and has the same effects and
 	// price. If one is refused, nothing is written, and the call fails with that error.
 	//
-	// It is for back ends: a send needs append, and with an expectation also read. The action member does not stand in for these.
-	// A change of members needs the actions of SetMembers.
+	// It is for back ends: a send needs append, and with an expectation or a condition also read.
+	// The action member does not stand in for these. A change of members needs the actions of SetMembers.
 	CommitWithConversations(context.Context, *CommitRequest) (*CommitResponse, error)
 	// Progress reports the progress of a large Commit on this node. A Commit is large if it exceeds 4 MiB, or if it spans
 	// several ranges and exceeds about 1 MiB or 2,048 keys. Call it on the connection of the Commit.
