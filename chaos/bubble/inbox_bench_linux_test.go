@@ -5,8 +5,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/vipkv/vipkv/chaos/bubble"
 	"github.com/vipkv/vipkv/kv/client"
-	"github.com/vipkv/vipkv/kv/client/clienttest"
 )
 
 // The inbox of the benchmarks has benchRooms conversations, each with benchMessages unread messages.
@@ -14,12 +14,15 @@ const benchRooms, benchMessages = 50, 6
 
 // benchInbox fills bob's inbox with send, and measures its first page. The CPU time is that of the client and the node together.
 func benchInbox(b *testing.B, o client.InboxOptions, send func(c *client.Client, room string) error) client.InboxPage {
-	cluster := clienttest.Start(b, 1)
-	c, err := client.Open(cluster.Options())
+	cluster, err := bubble.New(b.Context(), 1, bubble.Options{Dir: b.TempDir(), UntrackedDisks: true}) // in real time
 	if err != nil {
 		b.Fatal(err)
 	}
-	defer c.Close()
+	defer cluster.Close()
+	c, err := cluster.Tenant(b.Context(), "acme")
+	if err != nil {
+		b.Fatal(err)
+	}
 	for i := range benchRooms {
 		room, members := fmt.Sprint("chat/", i), []client.Member{{User: "ada"}, {User: "bob"}}
 		_, err := c.SetMembers(b.Context(), room, client.MemberChanges{Set: members, Record: &client.Record{}})
