@@ -62,7 +62,7 @@ func (r *catchUp) restart(h Head, m Member) {
 // read returns the next update, without its position.
 func (r *catchUp) read(ctx context.Context, c *Client) (Update, error) {
 	for {
-		r.next.Badge = r.o.Badges
+		r.next.Badge, r.next.Replies = r.o.Badges, r.o.Replies
 		page, err := c.HistoryPage(ctx, r.stream, r.user, *r.next)
 		if _, removed := errors.AsType[*rpcerr.NotMemberError](err); removed {
 			return Update{Conversation: Conversation{Left: true}}, nil
@@ -72,10 +72,10 @@ func (r *catchUp) read(ctx context.Context, c *Client) (Update, error) {
 		// The user may have left and joined again since the inbox was read.
 		if !r.from.matches(page.Head, page.Member) || r.bounded && r.behind(page) > uint64(r.o.MaxBehind) {
 			r.restart(page.Head, page.Member)
-		} else if r.next = page.Next; len(page.Records) > 0 || r.next == nil {
+		} else if r.next = page.Next; len(page.Records)+len(page.Threads) > 0 || r.next == nil {
 			v := Conversation{Stream: r.stream, Head: page.Head, Member: page.Member, Unread: page.Member.Unread(page.Head),
 				Annotation: page.Annotation, Badge: page.Badge}
-			u := Update{Conversation: v, Reset: r.reset, Records: page.Records}
+			u := Update{Conversation: v, Reset: r.reset, Records: page.Records, Threads: page.Threads}
 			if r.o.Annotations {
 				u.detachAnnotations(r.from.ChangedAfter)
 			}

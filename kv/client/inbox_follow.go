@@ -55,6 +55,7 @@ type FollowOptions struct {
 	MaxBehind   int  // see SyncOptions
 	Annotations bool // see SyncOptions
 	Badges      bool // see SyncOptions
+	Replies     bool // see SyncOptions
 }
 
 // FollowInbox yields what Sync does, and then each change of the user's conversations as it happens: new, edited and
@@ -92,6 +93,8 @@ type follower struct {
 	yield func(Update, error) bool
 	// left has the newest version yielded of each conversation that a read has found left, while the watch may be behind that.
 	left map[string]uint64
+	// counted has the version of some threads that recount has read, so that an erasure does not read a thread for each reply.
+	counted map[recordRef]uint64
 	// sets has the version of each AnnotationSet that was yielded, while the watch may be behind that.
 	sets map[recordRef]uint64
 	// outdated is SyncState.outdated at the start of the catch-up. The state's token may not lead to these conversations again,
@@ -243,7 +246,8 @@ func (f *follower) advance(resolved uint64) {
 
 // syncer returns a syncer whose updates pass through f.filter.
 func (f *follower) syncer() *syncer {
-	o := SyncOptions{Recent: f.o.Recent, MaxBehind: f.o.MaxBehind, Annotations: f.o.Annotations, Badges: f.o.Badges}
+	o := SyncOptions{Recent: f.o.Recent, MaxBehind: f.o.MaxBehind, Annotations: f.o.Annotations, Badges: f.o.Badges,
+		Replies: f.o.Replies}
 	return &syncer{c: f.c, user: f.user, state: &f.state.SyncState, o: o,
 		delivered: f.state.Delivered, yield: func(u Update, _ error) bool { return f.filter(u) == nil }}
 }
@@ -405,6 +409,10 @@ func (f *follower) apply(ctx context.Context, c *Change, cursorStays bool) error
 	case d == nil || c.Kind == ChangeMember && c.Member.FirstSeq != d.Member.FirstSeq:
 		return f.load(ctx, c)
 	}
+	threads, err := f.recount(ctx, c)
+	if err != nil {
+		return err
+	}
 	otherBadge, err := f.applyToBadge(ctx, d, c, cursorStays) // it may fail, so it precedes all changes of the state
 	if err != nil {
 		return err
@@ -413,12 +421,12 @@ func (f *follower) apply(ctx context.Context, c *Change, cursorStays bool) error
 		return f.annotate(d, c)
 	}
 	records, changed := d.apply(c, f.state.Conversations[c.Stream].ChangedAfter, cursorStays)
-	if !changed && !otherBadge {
+	if !changed && !otherBadge && len(threads) == 0 {
 		return nil
 	} else if !changed {
 		records = nil
 	}
-	return f.emit(Update{Conversation: d.conversation(c.Stream), Records: records})
+	return f.emit(Update{Conversation: d.conversation(c.Stream), Records: records, Threads: threads})
 }
 
 func (d *Delivered) conversation(stream string) Conversation {

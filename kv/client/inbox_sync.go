@@ -44,6 +44,8 @@ type SyncOptions struct {
 	Annotations bool
 	// Badges sets Update.Badge. It does not show in the state, so a device that turns it on gets its first badges from Inbox.
 	Badges bool
+	// Replies sets Update.Threads. Like Badges, it does not show in the state, so turn it on for a new state.
+	Replies bool
 }
 
 // Update is a change to a device's copy of one conversation. To apply it:
@@ -71,6 +73,10 @@ type Update struct {
 	// of its user on its record, or deletes it if its value is empty. Both may concern records that the device has not loaded.
 	AnnotationSets []AnnotationSet
 	Annotations    []Annotation
+
+	// Threads replace the threads of their roots, which the device may not have loaded. They need the option Replies. A reply that
+	// FollowInbox yields live comes without its thread, so use ApplyThreads.
+	Threads []Thread `json:",omitempty"`
 }
 
 // Sync yields the updates that bring a device up to date, however long it was away: new, edited and recalled records,

@@ -28,8 +28,10 @@ func (g *Gateway) history(ctx context.Context, req *vipkvpb.HistoryRequest) (*vi
 
 // filteredHistory is history for a request with the option filter or replies.
 func (g *Gateway) filteredHistory(ctx context.Context, req *vipkvpb.HistoryRequest) (*vipkvpb.HistoryResponse, error) {
-	_, invalid := mvcc.NewHistoryPlan(Principal(ctx).Tenant(), req)
-	if err := cmp.Or(g.cfg.ClusterVersion.Require(version.Threads, "a history with a filter or with replies"), invalid); err != nil {
+	if err := g.cfg.ClusterVersion.Require(version.Threads, "a history with a filter or with replies"); err != nil {
+		return nil, err
+	}
+	if _, err := mvcc.NewHistoryPlan(Principal(ctx).Tenant(), req); err != nil { // the limits are lowered below
 		return nil, err
 	}
 	req = gproto.CloneOf(req)

@@ -49,6 +49,14 @@ func TestCanariesAreNowhereOnDisk(t *testing.T) {
 		}
 	}
 	put(0, 8)
+	labels := []string{rand.Text(), client.ThreadLabel(8)}
+	canaries = append(canaries, []byte(labels[0]), []byte(labels[1]))
+	if _, err := tenant.Import(ctx, "talk", []client.Record{{Labels: labels}}, client.AppendOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := tenant.Redact(ctx, "talk", 9); err != nil { // it keeps the label of the thread
+		t.Fatal(err)
+	}
 	c.start(2)
 	c.start(3)
 	c.waitReplicated()

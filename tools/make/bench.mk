@@ -65,6 +65,8 @@ bench/scale: $(if $(BENCH),,build) ## what calls cost on 3, 12 and 24 nodes, ove
 SIZE = -vipkv=$(CURDIR)/bin/vipkv -messages='$(abspath $(MESSAGES))' -keep='$(abspath $(KEEP))' $(call save,-report) $(BENCH)
 bench/history: build ## one node with 1 and 10 million messages and a small cache (six minutes, and twelve to load; MESSAGES, KEEP; BENCH="-rows=REGEXP -sizes=N,N")
 	$(call bench-test,./chaos/suite/size,TestHistory) $(SIZE)
+bench/thread: build ## opens a thread of 20 replies among 100,000 later messages, with a warm and a cold disk (one minute; MESSAGES)
+	$(call bench-test,./chaos/suite/size,TestThread) $(SIZE)
 bench/operations: build ## backup, repair and restore of three nodes with 10 GiB in 1 GiB of memory, as root (50 minutes; 40 GiB and a tenth of the disk free; MESSAGES, KEEP; BENCH=-node-mib=N)
 	$(call bench-test,./chaos/suite/size,TestOperations) $(SIZE)
 bench/density: ## 100,000 idle tenants, and 200 and 20,000 active ones against one (three minutes)

@@ -49,6 +49,7 @@
 //	P | 'm' | seq | 'a' | 'u' | user                    one of them; without a user, the application's
 //	P | 'z' | 'D'                                       the annotation of the stream itself
 //	P | 'z' | 'h'                                       head row
+//	P | 'z' | 't' | seq (8, big endian)                 where replies to the 256 records from seq on may lie
 //	P | 'z' | 'w' | seq (8, big endian)                 id block: the ids of the records from seq on
 //	P | 'z' | 'd' | user | 0x00 0x01 | 0 or 1           a member, or its read cursor
 //	tenant | 'i' | 'j' or 'l' | user | 0x00 0x01 | name  index: a stream that the user has joined, or left
@@ -78,13 +79,15 @@
 // The fields of a record:
 //
 //	size  field
-//	1     state: 0 appended, 1 replaced, 2 redacted
+//	1     state: 0 appended, 1 replaced, 2 redacted; plus 0x80 if the envelope has labels (record_labels.go)
 //	1     source of the id: 0 none, 1 client id, 2 request id; plus 4 if the id begins with a sender (its length
-//	      in one byte, and the user); plus 0x80 if a tag follows the id
+//	      in one byte, and the user); plus 0x80 if a tag follows the id, 0x10 if the record is quiet, and 8 if its
+//	      sender's cursor has stayed
 //	...   length of the id as a uvarint, and the id
 //	8     tag: a hash of the request id; only in the first record of an append
 //	8     timestamp of the append; absent in state 0, in which the version has this timestamp
-//	...   envelope; in state 2 nothing, or the time of the erasure whose repetition has removed the sender (8)
+//	...   envelope; in state 2 nothing, or the time of the erasure whose repetition has removed the sender (8).
+//	      A redacted reply has that time, which may be 0, and then an envelope
 //
 // The plaintext in an envelope consists of a kind byte, a digest and the value. The digest is the first 8 bytes of a
 // SHA-256 over the request. It is present only if the version has a request id, and then bit 7 of the kind byte is set.
@@ -254,6 +257,8 @@
 //	I17. If a head has hints and members, no record above hints.redactedUpTo is redacted. A redaction raises that number in its
 //	    own command or with its lease. The first members raise it to the last record. With hints.newestIntact, the last
 //	    record is not redacted either.
+//	I18. Each readable reply to a readable root lies in a span of the row for the root's block (threads.go). The spans may cover
+//	    any other records too, so an aborted transaction may leave one. No count is stored.
 //
 // To test: go test ./txn/mvcc. The tests compare plain keys and streams with models, under random splits and garbage
 // collection, and recount the stored bytes after each command. testdata holds data-driven tests of garbage collection.

@@ -51,9 +51,11 @@ type streamRows struct {
 	intent    versionRef // on the head; its key is nil if there is none
 	events    []versionRef
 	members   []versionRef // with their cursors, and the stream's own annotation
+	replyRows []versionRef
 
 	originalTimes bool   // a record has an original time
 	annotated     uint64 // the last record with annotations; 0: none
+	labelled      uint64 // the last record with labels; 0: none
 }
 
 // BeginRange says that the next items belong to a range that starts at a replicated key.
@@ -87,6 +89,8 @@ func (s *StreamSurvey) Add(engineKey, value []byte) {
 		}
 	case isMemberRow(part), isRow(part, keys.RowAnnotation):
 		rows.members = append(rows.members, ref())
+	case len(part) == 2+seqBytes && isRow(part[:2], rowReplies):
+		rows.replyRows = append(rows.replyRows, ref())
 	case isRow(part, rowHead):
 		if h := (headRow{version: ts, size: len(value)}); rows.head.version == 0 && h.parse(f.rest) == nil {
 			rows.head = h
@@ -138,6 +142,9 @@ func (r *streamRows) addRecord(seq uint64, f *foundVersion) {
 		return
 	}
 	r.originalTimes = r.originalTimes || rec.timeMs != 0
+	if rec.labelled {
+		r.labelled = seq
+	}
 	if err != nil {
 		rec.appended = f.ts // a damaged record is still there, and reading it reports the damage
 	}
@@ -279,6 +286,9 @@ func (b *BrokenStream) Mend(m Mending) error {
 	h.hints = hints{} // the stubs are redacted, and the newest record may be another
 	h.floor, h.last, h.deleted = b.Floor, b.Last, b.Deleted
 	header := header{kind: kindRow, start: m.Now}
+	if err := b.mendReplyRows(header, func(key, value []byte) error { return set(key, m.Now, value) }); err != nil {
+		return err
+	}
 	return set(r.keys.row(rowHead), m.Now, h.append(header.append(nil)))
 }
 
@@ -291,6 +301,9 @@ func (b *BrokenStream) obsolete() []versionRef {
 	if !b.HeadLost {
 		key := keys.Version(r.keys.row(rowHead), r.head.version)
 		list = append(list, versionRef{key, int64(len(key) + r.head.size)})
+	}
+	if b.lacksReplyRows() {
+		list = append(list, r.replyRows...)
 	}
 	dropsMembers := b.newEpoch && len(r.members) > 0
 	if dropsMembers {

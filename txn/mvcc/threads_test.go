@@ -12,6 +12,7 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/label"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn/mvcc"
@@ -173,6 +174,26 @@ func TestAReplyNeedsItsRoot(t *testing.T) {
 	}
 }
 
+func TestRepliesCountAfterTheLossOfTheirTail(t *testing.T) {
+	for _, lost := range []bool{true, false} {
+		c := withMembers(t, "ann")
+		c.mustDo(t, replying("ann", 1))
+		var tail storage.Reader // none, or an old one
+		if !lost {
+			tail = c.store.NewView()
+		}
+		c.mustDo(t, records("s", 300))
+		c.mustDo(t, replying("ann", 1))
+		c.mustDo(t, replying("ann", 290))
+		c.mustDo(t, records("s", 300))
+		c.split(keys.StreamRecord(testTenant, []byte("s"), 400))
+		c.recoverFrom(t, []storage.Reader{c.store.NewView(), tail})
+		if threads, _ := c.countReplies(t, 1, 290); threads[1].Replies != 2 || threads[290].Replies != 1 {
+			t.Errorf("with the tail lost (%t) or old, the threads are %v", lost, threads)
+		}
+	}
+}
+
 // A flag that is changed on the disk must not turn labels into a body, or a body into labels.
 func TestTheFlagForLabelsIsAuthenticated(t *testing.T) {
 	for _, send := range []*vipkvpb.SendRequest{replying("ann", 1), {Stream: []byte("s"), User: "ann", Body: []byte("\x00\x02\x01x")}} {
@@ -182,6 +203,7 @@ func TestTheFlagForLabelsIsAuthenticated(t *testing.T) {
 		c.store.Each(func(k, v []byte) {
 			if bytes.HasPrefix(k, prefix) {
 				v[10] ^= 0x80
+				c.store.Set(k, v)
 			}
 		})
 		if _, err := c.read(&vipkvpb.ReadRequest{Stream: send.Stream}, func() {}); !isA[*rpcerr.IntegrityError](err) {

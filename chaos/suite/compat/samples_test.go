@@ -81,6 +81,9 @@ func openSample(t *testing.T, archive string) {
 		if c.Format >= version.Annotations {
 			checkAnnotations(t, c.client.WithCredential(c.Rooms.Credential))
 		}
+		if c.Format >= version.Threads {
+			checkThreads(t, c.client.WithCredential(c.Rooms.Credential))
+		}
 		if c.Format >= version.Push {
 			checkImported(t, c.client.WithCredential(c.Rooms.Credential))
 			checkSystemRange(t, admin)

@@ -82,6 +82,7 @@ func TestSampleBackupsRestore(t *testing.T) {
 			must(t, err)
 			checkDigest(t, admin, name, m)
 			checkCopiedAnnotations(t, c, admin, name)
+			checkCopiedThreads(t, c, admin, name)
 		}
 	})
 }
@@ -97,6 +98,7 @@ func TestSampleExportsImport(t *testing.T) {
 		must(t, err)
 		checkDigest(t, admin, "imported", c.Files.Moments[len(c.Files.Moments)-1])
 		checkCopiedAnnotations(t, c, admin, "imported")
+		checkCopiedThreads(t, c, admin, "imported")
 	})
 }
 

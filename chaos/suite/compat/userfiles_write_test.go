@@ -74,6 +74,9 @@ func TestWriteUserFiles(t *testing.T) {
 		if sample.Format >= version.Annotations {
 			addAnnotations(t, members)
 		}
+		if sample.Format >= version.Threads {
+			addThreads(t, members)
+		}
 	}
 	backUp()
 	mark("kv put colour green", "kv del doomed", "stream replace chat 3 drei")

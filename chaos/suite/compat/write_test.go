@@ -99,6 +99,9 @@ func TestWriteSample(t *testing.T) {
 	if format >= version.Annotations {
 		addAnnotations(t, fillers[0].c.WithCredential(sample.Rooms.Credential))
 	}
+	if format >= version.Threads {
+		addThreads(t, fillers[0].c.WithCredential(sample.Rooms.Credential))
+	}
 	if format >= version.Push {
 		addImported(t, fillers[0].c.WithCredential(sample.Rooms.Credential))
 		placeSystemRange(t, admin)

@@ -207,7 +207,8 @@ func erasure(t tenant) {
 	t.expect(all(t.c.Inbox(ctx, "ada", client.InboxOptions{})), "[]")
 }
 
-func tokens(t tenant) {
+// signIn returns a client with a token of a user, which may act as a member of the conversations room/*.
+func (t tenant) signIn(user string) *client.Client {
 	ctx := t.Context()
 	public, private, err := ed25519.GenerateKey(nil)
 	must(t, err)
@@ -217,13 +218,18 @@ func tokens(t tenant) {
 	must(t, t.admin.SetRole(ctx, t.name, role))
 	key, err := t.admin.AddTokenKey(ctx, t.name, der, "")
 	must(t, err)
-	text, err := token.Signer{KeyID: key.Key.Id, Authority: key.Authority, Key: private}.SignFor("ada", "user", time.Now(), 10*time.Minute)
+	text, err := token.Signer{KeyID: key.Key.Id, Authority: key.Authority, Key: private}.SignFor(user, "user", time.Now(), 10*time.Minute)
 	must(t, err)
+	return t.c.WithCredential(text)
+}
+
+func tokens(t tenant) {
+	ctx := t.Context()
 	t.create("room/ours", "ada", "bob")
 	t.create("room/bobs", "bob")
 	t.create("staff", "ada")
 
-	t.c = t.c.WithCredential(text)
+	t.c = t.signIn("ada")
 	t.expect(t.send("room/ours", "", "", "hi"), "seq=2")
 	t.expect(t.history("room/ours", "ada", client.HistoryOptions{After: 1}), "[2 ada: hi]")
 	t.expect(t.members("room/ours", ""), "[ada first=1 read=2; bob first=1]")

@@ -36,6 +36,7 @@ var scenarios = []struct {
 	{"tokens", tokens}, {"devices", devices}, {"changes", changes}, {"watches", watches}, {"consumers", consumers},
 	{"following", following}, {"following-imports", followingImports}, {"following-since", followingSince},
 	{"followers", followers}, {"slow-follower", slowFollower},
+	{"threads", threads}, {"filters", filters}, {"send-options", sendOptions}, {"threads-on-devices", threadsOnDevices},
 	{"annotations", annotations}, {"conditional-annotations", conditionalAnnotations}, {"following-annotations", followingAnnotations},
 	{"snapshot", snapshot}, {"expiry", expiry}, {"sizes", sizes},
 }

@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
 
 	"github.com/vipkv/vipkv/chaos/host/limits"
 	"github.com/vipkv/vipkv/chaos/measure"
@@ -43,10 +41,7 @@ func startLimited(t *testing.T, dir string, memory uint64) *limitedCluster {
 		t.Cleanup(func() { must(t, c.groups[i].Close()) })
 	}
 	c.watchMemory()
-	eachFile(t, dir, func(path string, _ int64) { // pages that an earlier run has cached would not count against the limits
-		f := sure(os.Open(path))(t)
-		must(t, errors.Join(f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close()))
-	})
+	evict(t, dir) // pages that an earlier run has cached would not count against the limits
 	open, kept := proc.Reopen, len(sure(filepath.Glob(filepath.Join(dir, "node?")))(t))
 	if kept == 0 {
 		open = proc.New

@@ -66,6 +66,17 @@ func examples() map[string]example {
 			}
 			return seen, err
 		}},
+		"places of replies": {func(ctx context.Context, cl *client.Client) error {
+			reply := client.Record{Labels: []string{"photo", client.ThreadLabel(1)}, Quiet: true}
+			return errors.Join(second(cl.SetMembers(ctx, "thread", client.MemberChanges{Set: []client.Member{{User: "cy"}}, Record: &client.Record{}})),
+				second(cl.Import(ctx, "thread", []client.Record{reply, reply}, client.AppendOptions{})), second(cl.Redact(ctx, "thread", 3)))
+		}, func(ctx context.Context, cl *client.Client) (seen string, _ error) {
+			page, err := cl.HistoryPage(ctx, "thread", "cy", client.HistoryOptions{Replies: true})
+			for _, r := range page.Records {
+				seen += fmt.Sprintln(r.Labels, r.Quiet, page.Thread(r.Seq).Replies)
+			}
+			return fmt.Sprint(seen, err), nil
+		}},
 		"head": {func(ctx context.Context, cl *client.Client) error {
 			return second(cl.Truncate(ctx, "emptied", 3))
 		}, head("emptied")},

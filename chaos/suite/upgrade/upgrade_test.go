@@ -88,6 +88,9 @@ func TestRollingUpgrade(t *testing.T) {
 	if released < version.Annotations {
 		s.refuseAnnotations(released)
 	}
+	if released < version.Threads && released >= version.Push {
+		s.refuseThreads()
+	}
 	s.operator.expect(0, "", "upgrade", "finish", "--yes")
 	if released < version.Annotations {
 		s.annotationsFrom = s.run.Now()
@@ -101,6 +104,7 @@ func TestRollingUpgrade(t *testing.T) {
 	s.useOldCommands()
 	s.useConversations(released)
 	s.useAnnotations(released)
+	s.useThreads(released)
 	for n := 1; n <= 3; n++ {
 		s.refuseOldBinary(n)
 	}

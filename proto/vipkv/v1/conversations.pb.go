@@ -1169,7 +1169,7 @@ type Thread struct {
 	LastReplySeq uint64                 `protobuf:"varint,3,opt,name=last_reply_seq,json=lastReplySeq,proto3" json:"last_reply_seq,omitempty"` // of the newest counted reply; 0 if there is none
 	LastReplyMs  int64                  `protobuf:"varint,4,opt,name=last_reply_ms,json=lastReplyMs,proto3" json:"last_reply_ms,omitempty"`    // its time, in milliseconds since 1970
 	// The greatest version of its replies, including the redacted ones. A watch's changes up to this version are counted already.
-	// Above it, the APPEND of a reply adds one, and its first REDACT takes one away.
+	// Above it, the APPEND of a reply that is not redacted adds one. After the REDACT of a reply, read the thread again.
 	Version uint64 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
 	// There may be more replies, because the call has read 200,000 records for its threads. It reads the newest ones first.
 	AtLeast       bool `protobuf:"varint,6,opt,name=at_least,json=atLeast,proto3" json:"at_least,omitempty"`

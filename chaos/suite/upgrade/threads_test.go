@@ -1,0 +1,54 @@
+package upgrade_test
+
+import (
+	"path/filepath"
+	"strings"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/version"
+)
+
+// refuseThreads checks that nothing stores a label, or ignores a filter, before the upgrade is finished.
+func (s *scenario) refuseThreads() {
+	ctx, cl, quiet := s.t.Context(), s.userClient(), client.Record{Quiet: true}
+	for name, err := range map[string]error{
+		"Send":    errorOf(cl.Send(ctx, "visits", "ada", quiet, client.SendOptions{})),
+		"Import":  errorOf(cl.Import(ctx, "visits", []client.Record{quiet}, client.AppendOptions{})),
+		"History": errorOf(cl.HistoryPage(ctx, "visits", "ada", client.HistoryOptions{Replies: true})),
+	} {
+		if err == nil || !strings.Contains(err.Error(), "vipkv upgrade finish") {
+			s.t.Errorf("%s before the end of the upgrade: %v", name, err)
+		}
+	}
+}
+
+// useThreads checks that the release's commands read replies as plain messages, that its backup job keeps their labels, and that it
+// makes no tenant without them.
+func (s *scenario) useThreads(released version.Version) {
+	if released >= version.Threads || released < version.Push {
+		return
+	}
+	ctx := s.t.Context()
+	_, credential, err := s.adminClient().Admin().CreateTenant(ctx, "forum")
+	must(s.t, err)
+	cl, user, oldUser := s.userClient().WithCredential(credential), s.operator, s.oldUser
+	user.credential, oldUser.credential = credential, credential
+	must(s.t, errorOf(cl.SetMembers(ctx, "help", client.MemberChanges{Record: &client.Record{}, Set: []client.Member{{User: "ada"}}})))
+	reply := client.Record{Body: []byte("try again"), Quiet: true, Labels: []string{client.ThreadLabel(1)}}
+	must(s.t, errorOf(cl.Send(ctx, "help", "ada", reply, client.SendOptions{})))
+	oldUser.expect(0, "try again", "conversation", "history", "help", "--user", "ada")
+
+	dir := s.t.TempDir()
+	to, file := "dir:"+filepath.Join(dir, "backup"), filepath.Join(dir, "forum.ndjson")
+	s.oldOperator.expect(0, "", "backup", "run", "--tenant", "forum", "--to", to)
+	s.oldOperator.expect(exitOther, "use a newer vipkv", "restore", "--tenant", "forum", "--as", "old-forum", "--from", to)
+	s.operator.expect(0, "", "restore", "--tenant", "forum", "--as", "new-forum", "--from", to)
+	made, err := s.adminClient().Admin().CreateCredential(ctx, client.Owner{Tenant: "new-forum"}, "")
+	must(s.t, err)
+	page, err := cl.WithCredential(made.Credential).HistoryPage(ctx, "help", "ada", client.HistoryOptions{Replies: true})
+	if must(s.t, err); page.Thread(1).Replies != 1 {
+		s.t.Errorf("the restored threads are %v", page.Threads)
+	}
+	user.expect(0, "", "export", "--file", file)
+	s.oldOperator.expect(exitOther, "labels", "import", "--format", "export", "--dry-run", "--file", file)
+}
