@@ -84,6 +84,12 @@ func (c sizedChat) roomCalls() []countedCall {
 			return failure(c.MarkRead(ctx, "hall", onlineUser(1+run), 9, client.MarkReadOptions{}))
 		}},
 		{"History", false, func(int) error { return failure(c.HistoryPage(ctx, "hall", author, client.HistoryOptions{Limit: 50})) }},
+		{"SendWithOptions", false, func(int) error {
+			return failure(c.Send(ctx, "hall", author, client.Record{Quiet: true, Labels: []string{client.ThreadLabel(1)}}, client.SendOptions{}))
+		}},
+		{"ImportWithLabels", false, func(int) error {
+			return failure(c.Import(ctx, "hall", []client.Record{{Sender: "ada", Labels: []string{client.ThreadLabel(1)}}}, client.AppendOptions{}))
+		}},
 		{"Amend", false, func(run int) error { return failure(c.Recall(ctx, "hall", author, uint64(2+run))) }},
 		{"Annotate", false, func(run int) error {
 			return failure(c.Annotate(ctx, "hall", author, uint64(2+run), []byte("👍"), client.AnnotateOptions{}))

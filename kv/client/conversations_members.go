@@ -72,12 +72,16 @@ type MemberCondition struct {
 // which has the index of the first one that does not. Use it to change a member without undoing a concurrent change or
 // removal. A condition may also name a user that m leaves alone, such as the moderator who makes the change.
 func (c *Client) SetMembersIf(ctx context.Context, stream string, m MemberChanges, conditions ...MemberCondition) (MembersChanged, error) {
-	req := &vipkvpb.SetMembersIfRequest{Change: m.message(stream), RequestId: requestID(m.RequestID)}
-	for _, cond := range conditions {
-		req.Conditions = append(req.Conditions, &vipkvpb.MemberCondition{User: cond.User, Version: cond.Version})
-	}
+	req := &vipkvpb.SetMembersIfRequest{Change: m.message(stream), Conditions: memberConditions(conditions), RequestId: requestID(m.RequestID)}
 	return c.membersChanged(callConversations(ctx, c, vipkvpb.ConversationsClient.SetMembersIf, req,
 		call{name: "set members", key: streamRoutingKey(stream), writes: true}))
+}
+
+func memberConditions(conditions []MemberCondition) (list []*vipkvpb.MemberCondition) {
+	for _, c := range conditions {
+		list = append(list, &vipkvpb.MemberCondition{User: c.User, Version: c.Version})
+	}
+	return list
 }
 
 // message returns the request without its id.
@@ -105,7 +109,7 @@ type MembersOptions struct {
 	User  string // who asks; if set, the call fails with *rpcerr.NotMemberError unless this user is a member
 	After string // only the users after this one
 	Limit int    // members per page; 0: 100; at most 1,000
-	// States sets Member.State, whose notices may then include recalled records. A user's token is denied.
+	// States sets Member.State, whose notices may then include records that are recalled or below FirstSeq. A user's token is denied.
 	States bool
 }
 

@@ -130,7 +130,7 @@ func sendOptions(t tenant) {
 	must(t, err)
 	_, err = t.c.Edit(t.Context(), "room", "ada", client.Record{Seq: 5, Version: page.Records[0].Version, Body: []byte("new")})
 	must(t, err)
-	t.expect(t.history("room", "bob", client.HistoryOptions{Filter: client.HistoryFilter{Label: "x"}}), "[5 ada: new (replaced)]")
+	t.expect(t.history("room", "bob", client.HistoryOptions{Filter: client.HistoryFilter{Label: "x"}}), "[5 ada: #a new (replaced)]")
 }
 
 // The numbers of replies reach a device that syncs, and one that is online.

@@ -51,6 +51,11 @@ func actions() []action {
 		{"read inbox", 8, (*sequence).readInbox},
 		{"sync devices", 16, (*sequence).syncDevices},
 		{"pause devices", 2, (*sequence).pauseDevices},
+		// conversations_txn.go
+		{"commit with conversations", 30, (*sequence).commitWithConversations},
+		// private.go
+		{"set state", 20, (*sequence).setState},
+		{"mark thread read", 6, (*sequence).markThreadRead},
 		// threads.go
 		{"send with options", 30, (*sequence).sendWithOptions},
 		{"filter history", 12, (*sequence).filterHistory},

@@ -9,6 +9,8 @@ import (
 	"time"
 
 
+	"golang.org/x/sys/unix"
+
 	"github.com/vipkv/vipkv/chaos/host/limits"
 	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/observe"

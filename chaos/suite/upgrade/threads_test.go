@@ -28,8 +28,8 @@ func (s *scenario) useThreads(released version.Version) {
 	if released >= version.Threads || released < version.Push {
 		return
 	}
-	ctx := s.t.Context()
-	_, credential, err := s.adminClient().Admin().CreateTenant(ctx, "forum")
+	ctx, admin := s.t.Context(), s.userClient().WithCredential(s.operator.credential).Admin()
+	_, credential, err := admin.CreateTenant(ctx, "forum")
 	must(s.t, err)
 	cl, user, oldUser := s.userClient().WithCredential(credential), s.operator, s.oldUser
 	user.credential, oldUser.credential = credential, credential
@@ -43,7 +43,7 @@ func (s *scenario) useThreads(released version.Version) {
 	s.oldOperator.expect(0, "", "backup", "run", "--tenant", "forum", "--to", to)
 	s.oldOperator.expect(exitOther, "use a newer vipkv", "restore", "--tenant", "forum", "--as", "old-forum", "--from", to)
 	s.operator.expect(0, "", "restore", "--tenant", "forum", "--as", "new-forum", "--from", to)
-	made, err := s.adminClient().Admin().CreateCredential(ctx, client.Owner{Tenant: "new-forum"}, "")
+	made, err := admin.CreateCredential(ctx, client.Owner{Tenant: "new-forum"}, "")
 	must(s.t, err)
 	page, err := cl.WithCredential(made.Credential).HistoryPage(ctx, "help", "ada", client.HistoryOptions{Replies: true})
 	if must(s.t, err); page.Thread(1).Replies != 1 {
