@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/vipkv/vipkv/proto/label"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -34,7 +35,7 @@ func (c *Client) Import(ctx context.Context, stream string, records []Record, o 
 	method := vipkvpb.ConversationsClient.Import
 	for i, r := range records {
 		m := req.Records[i]
-		if m.Labels, m.Quiet = r.Labels, r.Quiet; len(r.Labels) > 0 || r.Quiet {
+		if m.Labels, m.Quiet = label.Set(r.Labels), r.Quiet; m.Labels != nil || r.Quiet {
 			method = vipkvpb.ConversationsClient.ImportWithLabels
 		}
 		if m.Sender = r.Sender; r.OriginalTime.IsZero() {

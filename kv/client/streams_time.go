@@ -16,7 +16,7 @@ func recordOf(r *vipkvpb.Record) Record {
 	record := Record{
 		Seq: r.Seq, ClientID: r.ClientId, Body: r.Body, Version: r.Version, State: RecordState(r.State), Sender: r.Sender,
 		AppendTime:  time.UnixMilli(proto.Timestamp(cmp.Or(r.AppendedVersion, r.Version)).Physical()),
-		Annotations: annotationsOf(r), AnnotationsVersion: r.Annotations.GetVersion(), Labels: r.Labels, Quiet: r.Quiet,
+		Annotations: annotationsOf(r), AnnotationsVersion: r.Annotations.GetVersion(), Labels: r.Labels.GetItems(), Quiet: r.Quiet,
 	}
 	if record.State != RecordAppended {
 		record.AppendedVersion = cmp.Or(r.AppendedVersion, r.Version)

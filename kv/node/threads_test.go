@@ -13,7 +13,7 @@ func TestSearchesOfALongRoomAreBounded(t *testing.T) {
 	const replies, batch = 210_000, 10_000
 	c, room := newChatter(t, 1), []byte("room")
 	c.join("room", "ann")
-	records := slices.Repeat([]*vipkvpb.Record{{Labels: []string{label.Thread(1)}}}, batch)
+	records := slices.Repeat([]*vipkvpb.Record{{Labels: label.Set([]string{label.Thread(1)})}}, batch)
 	for range replies / batch {
 		outcomeOf(c.ImportWithLabels(c.ctx, &vipkvpb.ImportRequest{Append: &vipkvpb.AppendRequest{Stream: room, Records: records}})).must(t)
 	}

@@ -72,6 +72,7 @@ func TestRules(t *testing.T) {
 	reads["Watch"], reads["Admin"] = "Changes Subscribe ListConsumers", reads["Admin"]+" GetTenantHistory ListTenantConsumers"
 	writes["Watch"], writes["Admin"] = "RegisterConsumer", writes["Admin"]+" ReleaseConsumer"
 	reads["Conversations"], writes["Conversations"] = "Members History Inbox", "SetMembers SetMembersIf Send MarkRead Amend Annotate EraseUser EraseUserBefore Import"
+	writes["Conversations"] += " SendWithOptions ImportWithLabels SetState MarkThreadRead"
 	want := map[string]Rule{}
 	for _, service := range []string{"KV", "Streams", "Conversations", "Watch", "Admin"} {
 		admin, role := service == "Admin", RoleTenant

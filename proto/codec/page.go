@@ -104,6 +104,7 @@ type recordDecoder struct {
 	bodies        []byte
 	texts         strings.Builder
 	annotationRoom
+	labelRoom
 }
 
 func (d *recordDecoder) decode(b []byte, r *vipkvpb.Record) (ok bool) {
@@ -159,7 +160,8 @@ func (d *recordDecoder) setBytes(r *vipkvpb.Record, field byte, value []byte) (o
 	case recordSender:
 		r.Sender = d.text(value)
 	case recordLabels:
-		r.Labels = append(r.Labels, d.text(value))
+		r.Labels, ok = d.decodeLabels(value)
+		return ok
 	case recordBody:
 		r.Body = d.bytes(value)
 	case recordAnnotations:

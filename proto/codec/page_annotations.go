@@ -71,13 +71,13 @@ func (d *recordDecoder) decodeSet(b []byte) (set *vipkvpb.AnnotationSet, ok bool
 	return set, len(b) == 0
 }
 
-// cutAnnotations divides a record that AppendRecord has encoded before its last field, the annotations. set is their encoding.
-func cutAnnotations(record []byte) (others, set []byte) {
+// cutAnnotations divides a record that AppendRecord has encoded around its annotations. set is their encoding.
+func cutAnnotations(record []byte) (before, set, after []byte) {
 	for i := 0; i < len(record); {
 		tag := record[i]
 		if tag == recordAnnotationsTag {
-			_, set, _ = cutField(record[i:], tag)
-			return record[:i], set
+			_, set, after = cutField(record[i:], tag)
+			return record[:i], set, after
 		}
 		number, n := protowire.ConsumeVarint(record[i+1:])
 		if n < 0 {
@@ -87,13 +87,13 @@ func cutAnnotations(record []byte) (others, set []byte) {
 			i += int(min(number, uint64(len(record))))
 		}
 	}
-	return record, nil
+	return record, nil, nil
 }
 
 // AnnotationBytes returns the total size of the sets of annotations in encoded records.
 func AnnotationBytes(records []byte) (n int) {
 	for record, rest, ok := cutRecord(records); ok; record, rest, ok = cutRecord(rest) {
-		_, set := cutAnnotations(record)
+		_, set, _ := cutAnnotations(record)
 		n += len(set)
 	}
 	return n
@@ -103,8 +103,9 @@ func AnnotationBytes(records []byte) (n int) {
 func WithoutAnnotations(records []byte) []byte {
 	out := make([]byte, 0, len(records))
 	for record, rest, ok := cutRecord(records); ok; record, rest, ok = cutRecord(rest) {
-		others, _ := cutAnnotations(record)
-		out = protowire.AppendBytes(protowire.AppendTag(out, pageRecords, protowire.BytesType), others)
+		before, _, after := cutAnnotations(record)
+		out = protowire.AppendVarint(protowire.AppendTag(out, pageRecords, protowire.BytesType), uint64(len(before)+len(after)))
+		out = append(append(out, before...), after...)
 	}
 	return out
 }

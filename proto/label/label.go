@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // The limits of a record's labels.
@@ -52,6 +53,14 @@ func AfterRedaction(labels []string) []string {
 		return []string{Thread(root)}
 	}
 	return nil
+}
+
+// Set returns labels for Record.labels, which is nil if there are none.
+func Set(labels []string) *vipkvpb.LabelSet {
+	if len(labels) == 0 {
+		return nil
+	}
+	return &vipkvpb.LabelSet{Items: labels}
 }
 
 // Check returns an error about the named field unless a record may have these labels. The error repeats no label.

@@ -25,7 +25,7 @@ import (
 func hot() []protoreflect.FullName {
 	return slices.Concat(aliased(), names("vipkv.v1",
 		"Calls", "Call", "Answers", "Answer", "RequestId", "GetRequest", "GetResponse", "PutRequest", "PutResponse",
-		"Record", "HeadResponse", "AppendRequest", "AppendResponse", "ReadRequest", "ReadResponse",
+		"Record", "LabelSet", "HeadResponse", "AppendRequest", "AppendResponse", "ReadRequest", "ReadResponse",
 		"Member", "SendRequest", "SendOptions", "SendResponse", "HistoryRequest", "HistoryResponse", "InboxRequest", "InboxResponse", "Conversation",
 		"SubscribeResponse", "WatchEvent", "Change", "Badge", "HistoryFilter", "Thread",
 		"Annotation", "AnnotationSet", "AnnotationChange", "AnnotateRequest", "AnnotateResponse",

@@ -41,7 +41,7 @@ func (a *appender) marksOf(rec *vipkvpb.Record) (labels sealedLabels, quiet bool
 	if a.sender == "" && !a.imports {
 		return nil, false
 	}
-	return encodeLabels(rec.GetLabels()), rec.GetQuiet()
+	return encodeLabels(rec.GetLabels().GetItems()), rec.GetQuiet()
 }
 
 // conflict returns a StreamConflictError that describes the stream's current head.

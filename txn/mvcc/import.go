@@ -41,7 +41,7 @@ func (c *Command) importRecords(r *internalpb.ImportRecordsRequest) error {
 		if timeMs < before {
 			return rpcerr.Invalid("records.time_ms", "must be positive, and not before that of the previous record")
 		}
-		if err := label.Check("records.labels", rec.GetLabels()...); err != nil {
+		if err := label.Check("records.labels", rec.GetLabels().GetItems()...); err != nil {
 			return err
 		}
 		if before = timeMs; rec.GetSender() == "" {

@@ -96,10 +96,10 @@ func validLoadedStream(s *vipkvpb.LoadedStream) error {
 			return rpcerr.Invalid("streams.records.state", "is unknown, or a redacted record has a body")
 		case rec.Version != 0 && rec.AppendedVersion > rec.Version:
 			return rpcerr.Invalid("streams.records.appended_version", "lies after the record's version")
-		case label.RootOf(rec.Labels) >= rec.Seq:
+		case label.RootOf(rec.Labels.GetItems()) >= rec.Seq:
 			return rpcerr.Invalid("streams.records.labels", "the root of a thread must precede its replies")
 		}
-		if err := cmp.Or(validValue(rec.Body), label.Check("streams.records.labels", rec.Labels...)); err != nil {
+		if err := cmp.Or(validValue(rec.Body), label.Check("streams.records.labels", rec.Labels.GetItems()...)); err != nil {
 			return err
 		}
 	}
@@ -339,7 +339,7 @@ func (l *loader) record(k streamKeys, rec *vipkvpb.Record) error {
 	if rec.State == recordRedacted && rec.Sender == "" {
 		stored.erasedBefore = rec.GetErasedBefore()
 	}
-	content := recordContent{labels: encodeLabels(rec.Labels), body: rec.Body}
+	content := recordContent{labels: encodeLabels(rec.Labels.GetItems()), body: rec.Body}
 	if rec.State == recordRedacted {
 		content.labels = content.labels.afterRedaction()
 	}

@@ -15,7 +15,7 @@ import (
 // recordsOfSend returns the one record of a send, without its sender.
 func recordsOfSend(r *vipkvpb.SendRequest) []*vipkvpb.Record {
 	return []*vipkvpb.Record{{ClientId: r.ClientId, Body: r.Body, ClientIdMs: r.ClientIdMs,
-		Labels: r.Options.GetLabels(), Quiet: r.Options.GetQuiet()}}
+		Labels: label.Set(r.Options.GetLabels()), Quiet: r.Options.GetQuiet()}}
 }
 
 // appendOfSend returns the append of a send. records is the result of recordsOfSend.

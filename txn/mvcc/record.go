@@ -7,6 +7,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/label"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -192,7 +193,7 @@ func (e *eval) convertRecord(rec *vipkvpb.Record, key []byte, f *foundVersion, w
 		rec.Body = content.body
 	}
 	if stored.labelled {
-		rec.Labels = e.labelTexts(content.labels)
+		rec.Labels = label.Set(e.labelTexts(content.labels))
 	}
 	return err
 }

@@ -130,11 +130,13 @@ func (e *eval) labelTexts(labels sealedLabels) (texts []string) {
 
 // labelBytes returns about what a record's labels add to its stored or encoded size. rec may be nil.
 func labelBytes(rec *vipkvpb.Record) (n int) {
-	for _, l := range rec.GetLabels() {
-		n += 2 + len(l)
+	for _, l := range rec.GetLabels().GetItems() {
+		n += 4 + len(l)
 	}
 	return n
 }
 
 // NeedsThreads reports whether a record has labels or is quiet, which needs the gate version.Threads. rec may be nil.
-func NeedsThreads(rec *vipkvpb.Record) bool { return len(rec.GetLabels()) > 0 || rec.GetQuiet() }
+func NeedsThreads(rec *vipkvpb.Record) bool {
+	return len(rec.GetLabels().GetItems()) > 0 || rec.GetQuiet()
+}

@@ -40,7 +40,7 @@ func (s streamKeys) replies(block uint64) []byte { return s.row(rowReplies, enco
 // repliesAmong returns the replies among records that are numbered from first on.
 func repliesAmong(records []*vipkvpb.Record, first uint64) (list []reply) {
 	for i, rec := range records {
-		if root := label.RootOf(rec.GetLabels()); root != 0 {
+		if root := label.RootOf(rec.GetLabels().GetItems()); root != 0 {
 			list = append(list, reply{first + uint64(i), root})
 		}
 	}

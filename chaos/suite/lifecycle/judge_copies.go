@@ -89,7 +89,7 @@ func (k sink) Key(it *vipkvpb.Item) error {
 func (k sink) Record(name []byte, r *vipkvpb.Record) error {
 	st := k.streams[string(name)]
 	st.records = append(st.records, record{r.Seq, r.ClientId, string(r.Body), client.RecordState(r.State), r.Version,
-		millis(cmp.Or(r.AppendedVersion, r.Version)), r.Sender, r.TimeMs, marksOf(r.Labels, r.Quiet)})
+		millis(cmp.Or(r.AppendedVersion, r.Version)), r.Sender, r.TimeMs, marksOf(r.Labels.GetItems(), r.Quiet)})
 	k.streams[string(name)] = st
 	for _, a := range r.Annotations.GetItems() {
 		k.annotate(string(name), client.Annotation{Seq: r.Seq, User: a.User, Value: a.Value, Version: a.Version})

@@ -84,7 +84,7 @@ func (d *Digest) Record(_ []byte, rec *vipkvpb.Record) error {
 
 // labels hashes a record's labels and whether it is quiet. It adds nothing for a record that has neither.
 func (d *Digest) labels(rec *vipkvpb.Record) error {
-	for _, l := range rec.Labels {
+	for _, l := range rec.Labels.GetItems() {
 		d.Bytes += uint64(len(l))
 		if err := d.add('l', [][]byte{[]byte(l)}); err != nil {
 			return err

@@ -71,6 +71,6 @@ func (s state) applyLater(stream []byte, rec *vipkvpb.Record) {
 	}
 	if redacted {
 		rec.State, rec.Body, rec.AppendedVersion = vipkvpb.RecordState_RECORD_REDACTED, nil, appendedAt(rec)
-		rec.Labels = label.AfterRedaction(rec.Labels)
+		rec.Labels = label.Set(label.AfterRedaction(rec.Labels.GetItems()))
 	}
 }

@@ -45,7 +45,7 @@ func TestEachEpochOfEachCallIsTranslated(t *testing.T) {
 	stored := func(protoreflect.Name) []byte { return bytes.Repeat([]byte{1}, branch.EpochBytes) }
 	seen := func(in protoreflect.Name) []byte { return b.Epoch(stored(in)) }
 	expected := func(in protoreflect.Name) []byte {
-		if in == "AppendRequest" || in == "SetMembersRequest" {
+		if in == "AppendRequest" || in == "SetMembersRequest" || in == "SendOptions" {
 			return branch.Condition{Epoch: seen(in), ID: b.ID}.Encode()
 		}
 		return stored(in)

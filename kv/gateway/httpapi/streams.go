@@ -88,7 +88,7 @@ type record struct {
 
 func recordOf(r *vipkvpb.Record, withBody bool) *record {
 	out := &record{Seq: r.Seq, Sender: r.Sender, ClientID: r.ClientId, Version: r.Version, TimeMs: r.TimeMs,
-		Labels: r.Labels, Quiet: r.Quiet,
+		Labels: r.Labels.GetItems(), Quiet: r.Quiet,
 		AppendedMs: proto.Timestamp(cmp.Or(r.AppendedVersion, r.Version)).Physical(),
 		State:      strings.ToLower(strings.TrimPrefix(r.State.String(), "RECORD_"))}
 	if out.Annotations = annotationSetOf(r.Annotations); withBody && r.State != vipkvpb.RecordState_RECORD_REDACTED {

@@ -145,7 +145,7 @@ func (w *Writer) Record(stream []byte, rec *vipkvpb.Record) error {
 		return fmt.Errorf("stream %q: record %d has the unknown state %d: use a newer vipkv", stream, rec.Seq, rec.State)
 	}
 	r := row{Type: "record", Seq: count(rec.Seq), ClientID: rec.ClientId, Sender: rec.Sender, State: stateNames()[rec.State],
-		Version: rec.Version, AppendedVersion: rec.AppendedVersion, TimeMs: millis(rec.TimeMs), Labels: rec.Labels, Quiet: rec.Quiet}
+		Version: rec.Version, AppendedVersion: rec.AppendedVersion, TimeMs: millis(rec.TimeMs), Labels: rec.Labels.GetItems(), Quiet: rec.Quiet}
 	r.Stream, r.StreamBase64 = encode(stream)
 	r.Value, r.ValueBase64 = encode(rec.Body)
 	w.counts.Records++

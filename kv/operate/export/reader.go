@@ -236,7 +236,7 @@ func (r *Reader) acceptRecord(stream []byte, row *row) (func(Sink) error, error)
 	r.last = row.Seq
 	r.counts.Records++
 	rec := &vipkvpb.Record{Seq: uint64(row.Seq), ClientId: row.ClientID, Sender: row.Sender, Body: body, State: state,
-		Version: row.Version, AppendedVersion: row.AppendedVersion, TimeMs: int64(row.TimeMs), Labels: row.Labels, Quiet: row.Quiet}
+		Version: row.Version, AppendedVersion: row.AppendedVersion, TimeMs: int64(row.TimeMs), Labels: label.Set(row.Labels), Quiet: row.Quiet}
 	r.record = rec
 	return func(s Sink) error { return s.Record(stream, rec) }, nil
 }

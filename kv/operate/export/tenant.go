@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/label"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -153,7 +154,7 @@ func copyStream(ctx context.Context, cl *client.Client, s opened, sink Sink) err
 		for _, r := range page.Records {
 			rec := &vipkvpb.Record{Seq: r.Seq, ClientId: r.ClientID, Sender: r.Sender, Body: r.Body, Version: r.Version,
 				State: vipkvpb.RecordState(r.State), AppendedVersion: r.AppendedVersion, Annotations: annotationsOf(r),
-				Labels: r.Labels, Quiet: r.Quiet}
+				Labels: label.Set(r.Labels), Quiet: r.Quiet}
 			if !r.OriginalTime.IsZero() {
 				rec.TimeMs = r.OriginalTime.UnixMilli()
 			}

@@ -82,6 +82,7 @@ type Record struct {
 	// second in the future, by the cluster's calendar, is refused too.
 	ClientIdMs      int64       `protobuf:"varint,5,opt,name=client_id_ms,json=clientIdMs,proto3" json:"client_id_ms,omitempty"`
 	State           RecordState `protobuf:"varint,6,opt,name=state,proto3,enum=vipkv.v1.RecordState" json:"state,omitempty"`                  // set by the store
+	Quiet           bool        `protobuf:"varint,13,opt,name=quiet,proto3" json:"quiet,omitempty"`                                           // as in SendOptions, or as given to Conversations.ImportWithLabels; it never changes
 	AppendedVersion uint64      `protobuf:"varint,7,opt,name=appended_version,json=appendedVersion,proto3" json:"appended_version,omitempty"` // set by the store for a replaced or redacted record: the Append's version
 	Sender          string      `protobuf:"bytes,8,opt,name=sender,proto3" json:"sender,omitempty"`                                           // the user of Conversations.Send, or as given to Conversations.Import; otherwise empty
 	// The original time of an imported record, in milliseconds since 1970, as given to Conversations.Import. Seek and
@@ -92,11 +93,9 @@ type Record struct {
 	// Only in backups and Restore.Load: the repetition of an erasure has removed the sender, and has spared what that user wrote
 	// from this timestamp on.
 	ErasedBefore *uint64 `protobuf:"varint,11,opt,name=erased_before,json=erasedBefore,proto3,oneof" json:"erased_before,omitempty"`
-	// The next two are as in SendOptions, or as given to Conversations.ImportWithLabels. Replace keeps both. A redaction or an
-	// erasure keeps quiet and the label of the record's thread, and deletes the other labels. Where a watch leaves out the body, it
-	// leaves out the labels too.
-	Labels        []string `protobuf:"bytes,12,rep,name=labels,proto3" json:"labels,omitempty"`
-	Quiet         bool     `protobuf:"varint,13,opt,name=quiet,proto3" json:"quiet,omitempty"`
+	// As in SendOptions, or as given to Conversations.ImportWithLabels; absent if it has none. Replace keeps them. A redaction or an
+	// erasure deletes all but that of the record's thread. Where a watch leaves out the body, it leaves out the labels too.
+	Labels        *LabelSet `protobuf:"bytes,12,opt,name=labels,proto3" json:"labels,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -173,6 +172,13 @@ func (x *Record) GetState() RecordState {
 	return RecordState_RECORD_APPENDED
 }
 
+func (x *Record) GetQuiet() bool {
+	if x != nil {
+		return x.Quiet
+	}
+	return false
+}
+
 func (x *Record) GetAppendedVersion() uint64 {
 	if x != nil {
 		return x.AppendedVersion
@@ -208,18 +214,56 @@ func (x *Record) GetErasedBefore() uint64 {
 	return 0
 }
 
-func (x *Record) GetLabels() []string {
+func (x *Record) GetLabels() *LabelSet {
 	if x != nil {
 		return x.Labels
 	}
 	return nil
 }
 
-func (x *Record) GetQuiet() bool {
+// LabelSet has the labels of one record, in the order in which they were given.
+type LabelSet struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []string               `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LabelSet) Reset() {
+	*x = LabelSet{}
+	mi := &file_vipkv_v1_streams_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LabelSet) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LabelSet) ProtoMessage() {}
+
+func (x *LabelSet) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_streams_proto_msgTypes[1]
 	if x != nil {
-		return x.Quiet
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
 	}
-	return false
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LabelSet.ProtoReflect.Descriptor instead.
+func (*LabelSet) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *LabelSet) GetItems() []string {
+	if x != nil {
+		return x.Items
+	}
+	return nil
 }
 
 // Annotation is a small value on a record or a conversation; see Conversations.Annotate.
@@ -234,7 +278,7 @@ type Annotation struct {
 
 func (x *Annotation) Reset() {
 	*x = Annotation{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[1]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -246,7 +290,7 @@ func (x *Annotation) String() string {
 func (*Annotation) ProtoMessage() {}
 
 func (x *Annotation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[1]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -259,7 +303,7 @@ func (x *Annotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Annotation.ProtoReflect.Descriptor instead.
 func (*Annotation) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{1}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Annotation) GetUser() string {
@@ -294,7 +338,7 @@ type AnnotationSet struct {
 
 func (x *AnnotationSet) Reset() {
 	*x = AnnotationSet{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[2]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -306,7 +350,7 @@ func (x *AnnotationSet) String() string {
 func (*AnnotationSet) ProtoMessage() {}
 
 func (x *AnnotationSet) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[2]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -319,7 +363,7 @@ func (x *AnnotationSet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnotationSet.ProtoReflect.Descriptor instead.
 func (*AnnotationSet) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{2}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *AnnotationSet) GetItems() []*Annotation {
@@ -349,7 +393,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[3]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -361,7 +405,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[3]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -374,7 +418,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *AppendRequest) GetStream() []byte {
@@ -425,7 +469,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[4]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -437,7 +481,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[4]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -450,7 +494,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *AppendResponse) GetFirstSeq() uint64 {
@@ -503,7 +547,7 @@ type BatchAppendRequest struct {
 
 func (x *BatchAppendRequest) Reset() {
 	*x = BatchAppendRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[5]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -515,7 +559,7 @@ func (x *BatchAppendRequest) String() string {
 func (*BatchAppendRequest) ProtoMessage() {}
 
 func (x *BatchAppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[5]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -528,7 +572,7 @@ func (x *BatchAppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchAppendRequest.ProtoReflect.Descriptor instead.
 func (*BatchAppendRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *BatchAppendRequest) GetAppends() []*AppendRequest {
@@ -561,7 +605,7 @@ type BatchAppendResponse struct {
 
 func (x *BatchAppendResponse) Reset() {
 	*x = BatchAppendResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[6]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -573,7 +617,7 @@ func (x *BatchAppendResponse) String() string {
 func (*BatchAppendResponse) ProtoMessage() {}
 
 func (x *BatchAppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[6]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -586,7 +630,7 @@ func (x *BatchAppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchAppendResponse.ProtoReflect.Descriptor instead.
 func (*BatchAppendResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *BatchAppendResponse) GetOutcomes() []*AppendOutcome {
@@ -607,7 +651,7 @@ type AppendOutcome struct {
 
 func (x *AppendOutcome) Reset() {
 	*x = AppendOutcome{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[7]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -619,7 +663,7 @@ func (x *AppendOutcome) String() string {
 func (*AppendOutcome) ProtoMessage() {}
 
 func (x *AppendOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[7]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -632,7 +676,7 @@ func (x *AppendOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendOutcome.ProtoReflect.Descriptor instead.
 func (*AppendOutcome) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AppendOutcome) GetAppended() *AppendResponse {
@@ -665,7 +709,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[8]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -677,7 +721,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[8]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -690,7 +734,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReadRequest) GetStream() []byte {
@@ -761,7 +805,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[9]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -773,7 +817,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[9]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -786,7 +830,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReadResponse) GetRecords() []*Record {
@@ -831,7 +875,7 @@ type ReplaceRequest struct {
 
 func (x *ReplaceRequest) Reset() {
 	*x = ReplaceRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[10]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -843,7 +887,7 @@ func (x *ReplaceRequest) String() string {
 func (*ReplaceRequest) ProtoMessage() {}
 
 func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[10]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -856,7 +900,7 @@ func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReplaceRequest) GetStream() []byte {
@@ -911,7 +955,7 @@ type ReplaceResponse struct {
 
 func (x *ReplaceResponse) Reset() {
 	*x = ReplaceResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[11]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -923,7 +967,7 @@ func (x *ReplaceResponse) String() string {
 func (*ReplaceResponse) ProtoMessage() {}
 
 func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[11]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -936,7 +980,7 @@ func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReplaceResponse) GetVersion() uint64 {
@@ -965,7 +1009,7 @@ type RedactRequest struct {
 
 func (x *RedactRequest) Reset() {
 	*x = RedactRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[12]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -977,7 +1021,7 @@ func (x *RedactRequest) String() string {
 func (*RedactRequest) ProtoMessage() {}
 
 func (x *RedactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[12]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -990,7 +1034,7 @@ func (x *RedactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactRequest.ProtoReflect.Descriptor instead.
 func (*RedactRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RedactRequest) GetStream() []byte {
@@ -1030,7 +1074,7 @@ type RedactResponse struct {
 
 func (x *RedactResponse) Reset() {
 	*x = RedactResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[13]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1086,7 @@ func (x *RedactResponse) String() string {
 func (*RedactResponse) ProtoMessage() {}
 
 func (x *RedactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[13]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1099,7 @@ func (x *RedactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactResponse.ProtoReflect.Descriptor instead.
 func (*RedactResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RedactResponse) GetVersion() uint64 {
@@ -1077,7 +1121,7 @@ type TruncateRequest struct {
 
 func (x *TruncateRequest) Reset() {
 	*x = TruncateRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[14]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1089,7 +1133,7 @@ func (x *TruncateRequest) String() string {
 func (*TruncateRequest) ProtoMessage() {}
 
 func (x *TruncateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[14]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1102,7 +1146,7 @@ func (x *TruncateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateRequest.ProtoReflect.Descriptor instead.
 func (*TruncateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TruncateRequest) GetStream() []byte {
@@ -1142,7 +1186,7 @@ type TruncateResponse struct {
 
 func (x *TruncateResponse) Reset() {
 	*x = TruncateResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[15]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1154,7 +1198,7 @@ func (x *TruncateResponse) String() string {
 func (*TruncateResponse) ProtoMessage() {}
 
 func (x *TruncateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[15]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1167,7 +1211,7 @@ func (x *TruncateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateResponse.ProtoReflect.Descriptor instead.
 func (*TruncateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TruncateResponse) GetFloorSeq() uint64 {
@@ -1188,7 +1232,7 @@ type RetainRequest struct {
 
 func (x *RetainRequest) Reset() {
 	*x = RetainRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[16]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1200,7 +1244,7 @@ func (x *RetainRequest) String() string {
 func (*RetainRequest) ProtoMessage() {}
 
 func (x *RetainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[16]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1213,7 +1257,7 @@ func (x *RetainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetainRequest.ProtoReflect.Descriptor instead.
 func (*RetainRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RetainRequest) GetStream() []byte {
@@ -1245,7 +1289,7 @@ type RetainResponse struct {
 
 func (x *RetainResponse) Reset() {
 	*x = RetainResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[17]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1257,7 +1301,7 @@ func (x *RetainResponse) String() string {
 func (*RetainResponse) ProtoMessage() {}
 
 func (x *RetainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[17]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1270,7 +1314,7 @@ func (x *RetainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetainResponse.ProtoReflect.Descriptor instead.
 func (*RetainResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{18}
 }
 
 type DeleteStreamRequest struct {
@@ -1284,7 +1328,7 @@ type DeleteStreamRequest struct {
 
 func (x *DeleteStreamRequest) Reset() {
 	*x = DeleteStreamRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[18]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1296,7 +1340,7 @@ func (x *DeleteStreamRequest) String() string {
 func (*DeleteStreamRequest) ProtoMessage() {}
 
 func (x *DeleteStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[18]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1309,7 +1353,7 @@ func (x *DeleteStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStreamRequest.ProtoReflect.Descriptor instead.
 func (*DeleteStreamRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DeleteStreamRequest) GetStream() []byte {
@@ -1342,7 +1386,7 @@ type DeleteStreamResponse struct {
 
 func (x *DeleteStreamResponse) Reset() {
 	*x = DeleteStreamResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[19]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1354,7 +1398,7 @@ func (x *DeleteStreamResponse) String() string {
 func (*DeleteStreamResponse) ProtoMessage() {}
 
 func (x *DeleteStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[19]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1367,7 +1411,7 @@ func (x *DeleteStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteStreamResponse.ProtoReflect.Descriptor instead.
 func (*DeleteStreamResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DeleteStreamResponse) GetVersion() uint64 {
@@ -1386,7 +1430,7 @@ type HeadRequest struct {
 
 func (x *HeadRequest) Reset() {
 	*x = HeadRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[20]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1398,7 +1442,7 @@ func (x *HeadRequest) String() string {
 func (*HeadRequest) ProtoMessage() {}
 
 func (x *HeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[20]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1411,7 +1455,7 @@ func (x *HeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeadRequest.ProtoReflect.Descriptor instead.
 func (*HeadRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *HeadRequest) GetStream() []byte {
@@ -1447,7 +1491,7 @@ type HeadResponse struct {
 
 func (x *HeadResponse) Reset() {
 	*x = HeadResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[21]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1459,7 +1503,7 @@ func (x *HeadResponse) String() string {
 func (*HeadResponse) ProtoMessage() {}
 
 func (x *HeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[21]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1472,7 +1516,7 @@ func (x *HeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeadResponse.ProtoReflect.Descriptor instead.
 func (*HeadResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *HeadResponse) GetExists() bool {
@@ -1568,7 +1612,7 @@ type BatchHeadRequest struct {
 
 func (x *BatchHeadRequest) Reset() {
 	*x = BatchHeadRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[22]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1580,7 +1624,7 @@ func (x *BatchHeadRequest) String() string {
 func (*BatchHeadRequest) ProtoMessage() {}
 
 func (x *BatchHeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[22]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1593,7 +1637,7 @@ func (x *BatchHeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchHeadRequest.ProtoReflect.Descriptor instead.
 func (*BatchHeadRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *BatchHeadRequest) GetStreams() [][]byte {
@@ -1612,7 +1656,7 @@ type BatchHeadResponse struct {
 
 func (x *BatchHeadResponse) Reset() {
 	*x = BatchHeadResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[23]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1624,7 +1668,7 @@ func (x *BatchHeadResponse) String() string {
 func (*BatchHeadResponse) ProtoMessage() {}
 
 func (x *BatchHeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[23]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1637,7 +1681,7 @@ func (x *BatchHeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchHeadResponse.ProtoReflect.Descriptor instead.
 func (*BatchHeadResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *BatchHeadResponse) GetHeads() []*HeadResponse {
@@ -1661,7 +1705,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[24]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1673,7 +1717,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[24]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1686,7 +1730,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListRequest) GetPrefix() []byte {
@@ -1734,7 +1778,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[25]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1746,7 +1790,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[25]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1759,7 +1803,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListResponse) GetStreams() []*NamedHead {
@@ -1786,7 +1830,7 @@ type NamedHead struct {
 
 func (x *NamedHead) Reset() {
 	*x = NamedHead{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[26]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1798,7 +1842,7 @@ func (x *NamedHead) String() string {
 func (*NamedHead) ProtoMessage() {}
 
 func (x *NamedHead) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[26]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1811,7 +1855,7 @@ func (x *NamedHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedHead.ProtoReflect.Descriptor instead.
 func (*NamedHead) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *NamedHead) GetStream() []byte {
@@ -1839,7 +1883,7 @@ type AppendRememberedRequest struct {
 
 func (x *AppendRememberedRequest) Reset() {
 	*x = AppendRememberedRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[27]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1851,7 +1895,7 @@ func (x *AppendRememberedRequest) String() string {
 func (*AppendRememberedRequest) ProtoMessage() {}
 
 func (x *AppendRememberedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[27]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1864,7 +1908,7 @@ func (x *AppendRememberedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRememberedRequest.ProtoReflect.Descriptor instead.
 func (*AppendRememberedRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AppendRememberedRequest) GetAppend() *AppendRequest {
@@ -1892,7 +1936,7 @@ type SeekRequest struct {
 
 func (x *SeekRequest) Reset() {
 	*x = SeekRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[28]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1904,7 +1948,7 @@ func (x *SeekRequest) String() string {
 func (*SeekRequest) ProtoMessage() {}
 
 func (x *SeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[28]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1917,7 +1961,7 @@ func (x *SeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekRequest.ProtoReflect.Descriptor instead.
 func (*SeekRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SeekRequest) GetStream() []byte {
@@ -1951,7 +1995,7 @@ type SeekResponse struct {
 
 func (x *SeekResponse) Reset() {
 	*x = SeekResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[29]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1963,7 +2007,7 @@ func (x *SeekResponse) String() string {
 func (*SeekResponse) ProtoMessage() {}
 
 func (x *SeekResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[29]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1976,7 +2020,7 @@ func (x *SeekResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekResponse.ProtoReflect.Descriptor instead.
 func (*SeekResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SeekResponse) GetSeq() uint64 {
@@ -2003,7 +2047,7 @@ type BatchLastRequest struct {
 
 func (x *BatchLastRequest) Reset() {
 	*x = BatchLastRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[30]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2015,7 +2059,7 @@ func (x *BatchLastRequest) String() string {
 func (*BatchLastRequest) ProtoMessage() {}
 
 func (x *BatchLastRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[30]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2028,7 +2072,7 @@ func (x *BatchLastRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchLastRequest.ProtoReflect.Descriptor instead.
 func (*BatchLastRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *BatchLastRequest) GetStreams() [][]byte {
@@ -2054,7 +2098,7 @@ type BatchLastResponse struct {
 
 func (x *BatchLastResponse) Reset() {
 	*x = BatchLastResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[31]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2066,7 +2110,7 @@ func (x *BatchLastResponse) String() string {
 func (*BatchLastResponse) ProtoMessage() {}
 
 func (x *BatchLastResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[31]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2079,7 +2123,7 @@ func (x *BatchLastResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchLastResponse.ProtoReflect.Descriptor instead.
 func (*BatchLastResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BatchLastResponse) GetStreams() []*LastRecord {
@@ -2099,7 +2143,7 @@ type LastRecord struct {
 
 func (x *LastRecord) Reset() {
 	*x = LastRecord{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[32]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2111,7 +2155,7 @@ func (x *LastRecord) String() string {
 func (*LastRecord) ProtoMessage() {}
 
 func (x *LastRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[32]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2124,7 +2168,7 @@ func (x *LastRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastRecord.ProtoReflect.Descriptor instead.
 func (*LastRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LastRecord) GetHead() *HeadResponse {
@@ -2145,7 +2189,7 @@ var File_vipkv_v1_streams_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\n" +
-	"\x16vipkv/v1/streams.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/request.proto\"\xb5\x03\n" +
+	"\x16vipkv/v1/streams.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/request.proto\"\xc9\x03\n" +
 	"\x06Record\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x1b\n" +
 	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12\x12\n" +
@@ -2153,16 +2197,18 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\aversion\x18\x04 \x01(\x04R\aversion\x12 \n" +
 	"\fclient_id_ms\x18\x05 \x01(\x03R\n" +
 	"clientIdMs\x12+\n" +
-	"\x05state\x18\x06 \x01(\x0e2\x15.vipkv.v1.RecordStateR\x05state\x12)\n" +
+	"\x05state\x18\x06 \x01(\x0e2\x15.vipkv.v1.RecordStateR\x05state\x12\x14\n" +
+	"\x05quiet\x18\r \x01(\bR\x05quiet\x12)\n" +
 	"\x10appended_version\x18\a \x01(\x04R\x0fappendedVersion\x12\x16\n" +
 	"\x06sender\x18\b \x01(\tR\x06sender\x12\x17\n" +
 	"\atime_ms\x18\t \x01(\x03R\x06timeMs\x129\n" +
 	"\vannotations\x18\n" +
 	" \x01(\v2\x17.vipkv.v1.AnnotationSetR\vannotations\x12(\n" +
-	"\rerased_before\x18\v \x01(\x04H\x00R\ferasedBefore\x88\x01\x01\x12\x16\n" +
-	"\x06labels\x18\f \x03(\tR\x06labels\x12\x14\n" +
-	"\x05quiet\x18\r \x01(\bR\x05quietB\x10\n" +
-	"\x0e_erased_before\"P\n" +
+	"\rerased_before\x18\v \x01(\x04H\x00R\ferasedBefore\x88\x01\x01\x12*\n" +
+	"\x06labels\x18\f \x01(\v2\x12.vipkv.v1.LabelSetR\x06labelsB\x10\n" +
+	"\x0e_erased_before\" \n" +
+	"\bLabelSet\x12\x14\n" +
+	"\x05items\x18\x01 \x03(\tR\x05items\"P\n" +
 	"\n" +
 	"Annotation\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x14\n" +
@@ -2342,105 +2388,107 @@ func file_vipkv_v1_streams_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_streams_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_streams_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_vipkv_v1_streams_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_vipkv_v1_streams_proto_goTypes = []any{
 	(RecordState)(0),                // 0: vipkv.v1.RecordState
 	(*Record)(nil),                  // 1: vipkv.v1.Record
-	(*Annotation)(nil),              // 2: vipkv.v1.Annotation
-	(*AnnotationSet)(nil),           // 3: vipkv.v1.AnnotationSet
-	(*AppendRequest)(nil),           // 4: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),          // 5: vipkv.v1.AppendResponse
-	(*BatchAppendRequest)(nil),      // 6: vipkv.v1.BatchAppendRequest
-	(*BatchAppendResponse)(nil),     // 7: vipkv.v1.BatchAppendResponse
-	(*AppendOutcome)(nil),           // 8: vipkv.v1.AppendOutcome
-	(*ReadRequest)(nil),             // 9: vipkv.v1.ReadRequest
-	(*ReadResponse)(nil),            // 10: vipkv.v1.ReadResponse
-	(*ReplaceRequest)(nil),          // 11: vipkv.v1.ReplaceRequest
-	(*ReplaceResponse)(nil),         // 12: vipkv.v1.ReplaceResponse
-	(*RedactRequest)(nil),           // 13: vipkv.v1.RedactRequest
-	(*RedactResponse)(nil),          // 14: vipkv.v1.RedactResponse
-	(*TruncateRequest)(nil),         // 15: vipkv.v1.TruncateRequest
-	(*TruncateResponse)(nil),        // 16: vipkv.v1.TruncateResponse
-	(*RetainRequest)(nil),           // 17: vipkv.v1.RetainRequest
-	(*RetainResponse)(nil),          // 18: vipkv.v1.RetainResponse
-	(*DeleteStreamRequest)(nil),     // 19: vipkv.v1.DeleteStreamRequest
-	(*DeleteStreamResponse)(nil),    // 20: vipkv.v1.DeleteStreamResponse
-	(*HeadRequest)(nil),             // 21: vipkv.v1.HeadRequest
-	(*HeadResponse)(nil),            // 22: vipkv.v1.HeadResponse
-	(*BatchHeadRequest)(nil),        // 23: vipkv.v1.BatchHeadRequest
-	(*BatchHeadResponse)(nil),       // 24: vipkv.v1.BatchHeadResponse
-	(*ListRequest)(nil),             // 25: vipkv.v1.ListRequest
-	(*ListResponse)(nil),            // 26: vipkv.v1.ListResponse
-	(*NamedHead)(nil),               // 27: vipkv.v1.NamedHead
-	(*AppendRememberedRequest)(nil), // 28: vipkv.v1.AppendRememberedRequest
-	(*SeekRequest)(nil),             // 29: vipkv.v1.SeekRequest
-	(*SeekResponse)(nil),            // 30: vipkv.v1.SeekResponse
-	(*BatchLastRequest)(nil),        // 31: vipkv.v1.BatchLastRequest
-	(*BatchLastResponse)(nil),       // 32: vipkv.v1.BatchLastResponse
-	(*LastRecord)(nil),              // 33: vipkv.v1.LastRecord
-	(*RequestId)(nil),               // 34: vipkv.v1.RequestId
-	(*ErrorDetail)(nil),             // 35: vipkv.v1.ErrorDetail
+	(*LabelSet)(nil),                // 2: vipkv.v1.LabelSet
+	(*Annotation)(nil),              // 3: vipkv.v1.Annotation
+	(*AnnotationSet)(nil),           // 4: vipkv.v1.AnnotationSet
+	(*AppendRequest)(nil),           // 5: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),          // 6: vipkv.v1.AppendResponse
+	(*BatchAppendRequest)(nil),      // 7: vipkv.v1.BatchAppendRequest
+	(*BatchAppendResponse)(nil),     // 8: vipkv.v1.BatchAppendResponse
+	(*AppendOutcome)(nil),           // 9: vipkv.v1.AppendOutcome
+	(*ReadRequest)(nil),             // 10: vipkv.v1.ReadRequest
+	(*ReadResponse)(nil),            // 11: vipkv.v1.ReadResponse
+	(*ReplaceRequest)(nil),          // 12: vipkv.v1.ReplaceRequest
+	(*ReplaceResponse)(nil),         // 13: vipkv.v1.ReplaceResponse
+	(*RedactRequest)(nil),           // 14: vipkv.v1.RedactRequest
+	(*RedactResponse)(nil),          // 15: vipkv.v1.RedactResponse
+	(*TruncateRequest)(nil),         // 16: vipkv.v1.TruncateRequest
+	(*TruncateResponse)(nil),        // 17: vipkv.v1.TruncateResponse
+	(*RetainRequest)(nil),           // 18: vipkv.v1.RetainRequest
+	(*RetainResponse)(nil),          // 19: vipkv.v1.RetainResponse
+	(*DeleteStreamRequest)(nil),     // 20: vipkv.v1.DeleteStreamRequest
+	(*DeleteStreamResponse)(nil),    // 21: vipkv.v1.DeleteStreamResponse
+	(*HeadRequest)(nil),             // 22: vipkv.v1.HeadRequest
+	(*HeadResponse)(nil),            // 23: vipkv.v1.HeadResponse
+	(*BatchHeadRequest)(nil),        // 24: vipkv.v1.BatchHeadRequest
+	(*BatchHeadResponse)(nil),       // 25: vipkv.v1.BatchHeadResponse
+	(*ListRequest)(nil),             // 26: vipkv.v1.ListRequest
+	(*ListResponse)(nil),            // 27: vipkv.v1.ListResponse
+	(*NamedHead)(nil),               // 28: vipkv.v1.NamedHead
+	(*AppendRememberedRequest)(nil), // 29: vipkv.v1.AppendRememberedRequest
+	(*SeekRequest)(nil),             // 30: vipkv.v1.SeekRequest
+	(*SeekResponse)(nil),            // 31: vipkv.v1.SeekResponse
+	(*BatchLastRequest)(nil),        // 32: vipkv.v1.BatchLastRequest
+	(*BatchLastResponse)(nil),       // 33: vipkv.v1.BatchLastResponse
+	(*LastRecord)(nil),              // 34: vipkv.v1.LastRecord
+	(*RequestId)(nil),               // 35: vipkv.v1.RequestId
+	(*ErrorDetail)(nil),             // 36: vipkv.v1.ErrorDetail
 }
 var file_vipkv_v1_streams_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.Record.state:type_name -> vipkv.v1.RecordState
-	3,  // 1: vipkv.v1.Record.annotations:type_name -> vipkv.v1.AnnotationSet
-	2,  // 2: vipkv.v1.AnnotationSet.items:type_name -> vipkv.v1.Annotation
-	1,  // 3: vipkv.v1.AppendRequest.records:type_name -> vipkv.v1.Record
-	34, // 4: vipkv.v1.AppendRequest.request_id:type_name -> vipkv.v1.RequestId
-	4,  // 5: vipkv.v1.BatchAppendRequest.appends:type_name -> vipkv.v1.AppendRequest
-	34, // 6: vipkv.v1.BatchAppendRequest.request_id:type_name -> vipkv.v1.RequestId
-	8,  // 7: vipkv.v1.BatchAppendResponse.outcomes:type_name -> vipkv.v1.AppendOutcome
-	5,  // 8: vipkv.v1.AppendOutcome.appended:type_name -> vipkv.v1.AppendResponse
-	35, // 9: vipkv.v1.AppendOutcome.error:type_name -> vipkv.v1.ErrorDetail
-	1,  // 10: vipkv.v1.ReadResponse.records:type_name -> vipkv.v1.Record
-	22, // 11: vipkv.v1.ReadResponse.head:type_name -> vipkv.v1.HeadResponse
-	2,  // 12: vipkv.v1.ReadResponse.annotation:type_name -> vipkv.v1.Annotation
-	34, // 13: vipkv.v1.ReplaceRequest.request_id:type_name -> vipkv.v1.RequestId
-	34, // 14: vipkv.v1.RedactRequest.request_id:type_name -> vipkv.v1.RequestId
-	34, // 15: vipkv.v1.TruncateRequest.request_id:type_name -> vipkv.v1.RequestId
-	34, // 16: vipkv.v1.RetainRequest.request_id:type_name -> vipkv.v1.RequestId
-	34, // 17: vipkv.v1.DeleteStreamRequest.request_id:type_name -> vipkv.v1.RequestId
-	22, // 18: vipkv.v1.BatchHeadResponse.heads:type_name -> vipkv.v1.HeadResponse
-	27, // 19: vipkv.v1.ListResponse.streams:type_name -> vipkv.v1.NamedHead
-	22, // 20: vipkv.v1.NamedHead.head:type_name -> vipkv.v1.HeadResponse
-	4,  // 21: vipkv.v1.AppendRememberedRequest.append:type_name -> vipkv.v1.AppendRequest
-	22, // 22: vipkv.v1.SeekResponse.head:type_name -> vipkv.v1.HeadResponse
-	33, // 23: vipkv.v1.BatchLastResponse.streams:type_name -> vipkv.v1.LastRecord
-	22, // 24: vipkv.v1.LastRecord.head:type_name -> vipkv.v1.HeadResponse
-	1,  // 25: vipkv.v1.LastRecord.record:type_name -> vipkv.v1.Record
-	4,  // 26: vipkv.v1.Streams.Append:input_type -> vipkv.v1.AppendRequest
-	28, // 27: vipkv.v1.Streams.AppendRemembered:input_type -> vipkv.v1.AppendRememberedRequest
-	6,  // 28: vipkv.v1.Streams.BatchAppend:input_type -> vipkv.v1.BatchAppendRequest
-	9,  // 29: vipkv.v1.Streams.Read:input_type -> vipkv.v1.ReadRequest
-	29, // 30: vipkv.v1.Streams.Seek:input_type -> vipkv.v1.SeekRequest
-	31, // 31: vipkv.v1.Streams.BatchLast:input_type -> vipkv.v1.BatchLastRequest
-	11, // 32: vipkv.v1.Streams.Replace:input_type -> vipkv.v1.ReplaceRequest
-	13, // 33: vipkv.v1.Streams.Redact:input_type -> vipkv.v1.RedactRequest
-	15, // 34: vipkv.v1.Streams.Truncate:input_type -> vipkv.v1.TruncateRequest
-	17, // 35: vipkv.v1.Streams.Retain:input_type -> vipkv.v1.RetainRequest
-	19, // 36: vipkv.v1.Streams.DeleteStream:input_type -> vipkv.v1.DeleteStreamRequest
-	21, // 37: vipkv.v1.Streams.Head:input_type -> vipkv.v1.HeadRequest
-	23, // 38: vipkv.v1.Streams.BatchHead:input_type -> vipkv.v1.BatchHeadRequest
-	25, // 39: vipkv.v1.Streams.List:input_type -> vipkv.v1.ListRequest
-	5,  // 40: vipkv.v1.Streams.Append:output_type -> vipkv.v1.AppendResponse
-	5,  // 41: vipkv.v1.Streams.AppendRemembered:output_type -> vipkv.v1.AppendResponse
-	7,  // 42: vipkv.v1.Streams.BatchAppend:output_type -> vipkv.v1.BatchAppendResponse
-	10, // 43: vipkv.v1.Streams.Read:output_type -> vipkv.v1.ReadResponse
-	30, // 44: vipkv.v1.Streams.Seek:output_type -> vipkv.v1.SeekResponse
-	32, // 45: vipkv.v1.Streams.BatchLast:output_type -> vipkv.v1.BatchLastResponse
-	12, // 46: vipkv.v1.Streams.Replace:output_type -> vipkv.v1.ReplaceResponse
-	14, // 47: vipkv.v1.Streams.Redact:output_type -> vipkv.v1.RedactResponse
-	16, // 48: vipkv.v1.Streams.Truncate:output_type -> vipkv.v1.TruncateResponse
-	18, // 49: vipkv.v1.Streams.Retain:output_type -> vipkv.v1.RetainResponse
-	20, // 50: vipkv.v1.Streams.DeleteStream:output_type -> vipkv.v1.DeleteStreamResponse
-	22, // 51: vipkv.v1.Streams.Head:output_type -> vipkv.v1.HeadResponse
-	24, // 52: vipkv.v1.Streams.BatchHead:output_type -> vipkv.v1.BatchHeadResponse
-	26, // 53: vipkv.v1.Streams.List:output_type -> vipkv.v1.ListResponse
-	40, // [40:54] is the sub-list for method output_type
-	26, // [26:40] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	4,  // 1: vipkv.v1.Record.annotations:type_name -> vipkv.v1.AnnotationSet
+	2,  // 2: vipkv.v1.Record.labels:type_name -> vipkv.v1.LabelSet
+	3,  // 3: vipkv.v1.AnnotationSet.items:type_name -> vipkv.v1.Annotation
+	1,  // 4: vipkv.v1.AppendRequest.records:type_name -> vipkv.v1.Record
+	35, // 5: vipkv.v1.AppendRequest.request_id:type_name -> vipkv.v1.RequestId
+	5,  // 6: vipkv.v1.BatchAppendRequest.appends:type_name -> vipkv.v1.AppendRequest
+	35, // 7: vipkv.v1.BatchAppendRequest.request_id:type_name -> vipkv.v1.RequestId
+	9,  // 8: vipkv.v1.BatchAppendResponse.outcomes:type_name -> vipkv.v1.AppendOutcome
+	6,  // 9: vipkv.v1.AppendOutcome.appended:type_name -> vipkv.v1.AppendResponse
+	36, // 10: vipkv.v1.AppendOutcome.error:type_name -> vipkv.v1.ErrorDetail
+	1,  // 11: vipkv.v1.ReadResponse.records:type_name -> vipkv.v1.Record
+	23, // 12: vipkv.v1.ReadResponse.head:type_name -> vipkv.v1.HeadResponse
+	3,  // 13: vipkv.v1.ReadResponse.annotation:type_name -> vipkv.v1.Annotation
+	35, // 14: vipkv.v1.ReplaceRequest.request_id:type_name -> vipkv.v1.RequestId
+	35, // 15: vipkv.v1.RedactRequest.request_id:type_name -> vipkv.v1.RequestId
+	35, // 16: vipkv.v1.TruncateRequest.request_id:type_name -> vipkv.v1.RequestId
+	35, // 17: vipkv.v1.RetainRequest.request_id:type_name -> vipkv.v1.RequestId
+	35, // 18: vipkv.v1.DeleteStreamRequest.request_id:type_name -> vipkv.v1.RequestId
+	23, // 19: vipkv.v1.BatchHeadResponse.heads:type_name -> vipkv.v1.HeadResponse
+	28, // 20: vipkv.v1.ListResponse.streams:type_name -> vipkv.v1.NamedHead
+	23, // 21: vipkv.v1.NamedHead.head:type_name -> vipkv.v1.HeadResponse
+	5,  // 22: vipkv.v1.AppendRememberedRequest.append:type_name -> vipkv.v1.AppendRequest
+	23, // 23: vipkv.v1.SeekResponse.head:type_name -> vipkv.v1.HeadResponse
+	34, // 24: vipkv.v1.BatchLastResponse.streams:type_name -> vipkv.v1.LastRecord
+	23, // 25: vipkv.v1.LastRecord.head:type_name -> vipkv.v1.HeadResponse
+	1,  // 26: vipkv.v1.LastRecord.record:type_name -> vipkv.v1.Record
+	5,  // 27: vipkv.v1.Streams.Append:input_type -> vipkv.v1.AppendRequest
+	29, // 28: vipkv.v1.Streams.AppendRemembered:input_type -> vipkv.v1.AppendRememberedRequest
+	7,  // 29: vipkv.v1.Streams.BatchAppend:input_type -> vipkv.v1.BatchAppendRequest
+	10, // 30: vipkv.v1.Streams.Read:input_type -> vipkv.v1.ReadRequest
+	30, // 31: vipkv.v1.Streams.Seek:input_type -> vipkv.v1.SeekRequest
+	32, // 32: vipkv.v1.Streams.BatchLast:input_type -> vipkv.v1.BatchLastRequest
+	12, // 33: vipkv.v1.Streams.Replace:input_type -> vipkv.v1.ReplaceRequest
+	14, // 34: vipkv.v1.Streams.Redact:input_type -> vipkv.v1.RedactRequest
+	16, // 35: vipkv.v1.Streams.Truncate:input_type -> vipkv.v1.TruncateRequest
+	18, // 36: vipkv.v1.Streams.Retain:input_type -> vipkv.v1.RetainRequest
+	20, // 37: vipkv.v1.Streams.DeleteStream:input_type -> vipkv.v1.DeleteStreamRequest
+	22, // 38: vipkv.v1.Streams.Head:input_type -> vipkv.v1.HeadRequest
+	24, // 39: vipkv.v1.Streams.BatchHead:input_type -> vipkv.v1.BatchHeadRequest
+	26, // 40: vipkv.v1.Streams.List:input_type -> vipkv.v1.ListRequest
+	6,  // 41: vipkv.v1.Streams.Append:output_type -> vipkv.v1.AppendResponse
+	6,  // 42: vipkv.v1.Streams.AppendRemembered:output_type -> vipkv.v1.AppendResponse
+	8,  // 43: vipkv.v1.Streams.BatchAppend:output_type -> vipkv.v1.BatchAppendResponse
+	11, // 44: vipkv.v1.Streams.Read:output_type -> vipkv.v1.ReadResponse
+	31, // 45: vipkv.v1.Streams.Seek:output_type -> vipkv.v1.SeekResponse
+	33, // 46: vipkv.v1.Streams.BatchLast:output_type -> vipkv.v1.BatchLastResponse
+	13, // 47: vipkv.v1.Streams.Replace:output_type -> vipkv.v1.ReplaceResponse
+	15, // 48: vipkv.v1.Streams.Redact:output_type -> vipkv.v1.RedactResponse
+	17, // 49: vipkv.v1.Streams.Truncate:output_type -> vipkv.v1.TruncateResponse
+	19, // 50: vipkv.v1.Streams.Retain:output_type -> vipkv.v1.RetainResponse
+	21, // 51: vipkv.v1.Streams.DeleteStream:output_type -> vipkv.v1.DeleteStreamResponse
+	23, // 52: vipkv.v1.Streams.Head:output_type -> vipkv.v1.HeadResponse
+	25, // 53: vipkv.v1.Streams.BatchHead:output_type -> vipkv.v1.BatchHeadResponse
+	27, // 54: vipkv.v1.Streams.List:output_type -> vipkv.v1.ListResponse
+	41, // [41:55] is the sub-list for method output_type
+	27, // [27:41] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_streams_proto_init() }
@@ -2451,14 +2499,14 @@ func file_vipkv_v1_streams_proto_init() {
 	file_vipkv_v1_errors_proto_init()
 	file_vipkv_v1_request_proto_init()
 	file_vipkv_v1_streams_proto_msgTypes[0].OneofWrappers = []any{}
-	file_vipkv_v1_streams_proto_msgTypes[3].OneofWrappers = []any{}
+	file_vipkv_v1_streams_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_streams_proto_rawDesc), len(file_vipkv_v1_streams_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   33,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

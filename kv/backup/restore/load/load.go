@@ -169,7 +169,7 @@ func (l *Loader) Record(stream []byte, rec *vipkvpb.Record) error {
 		l.originalTimes = true
 	}
 	labelBytes := 0
-	for _, text := range rec.Labels {
+	for _, text := range rec.Labels.GetItems() {
 		labelBytes += len(text)
 	}
 	if labelBytes > 0 || rec.Quiet {
