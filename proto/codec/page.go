@@ -104,7 +104,7 @@ type recordDecoder struct {
 	bodies        []byte
 	texts         strings.Builder
 	annotationRoom
-	labelRoom
+	labels []labelRoom // unused ones
 }
 
 func (d *recordDecoder) decode(b []byte, r *vipkvpb.Record) (ok bool) {
@@ -160,8 +160,7 @@ func (d *recordDecoder) setBytes(r *vipkvpb.Record, field byte, value []byte) (o
 	case recordSender:
 		r.Sender = d.text(value)
 	case recordLabels:
-		r.Labels, ok = d.decodeLabels(value)
-		return ok
+		return d.decodeLabels(value, r)
 	case recordBody:
 		r.Body = d.bytes(value)
 	case recordAnnotations:

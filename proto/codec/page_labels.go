@@ -3,38 +3,36 @@ package codec
 import (
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/vipkv/vipkv/proto/label"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 const labelItemTag = 1<<3 | byte(protowire.BytesType)
 
-// labelRoom is the unused memory for the labels of a page.
+// labelRoom is the memory for the labels of one record.
 type labelRoom struct {
-	labelSets []vipkvpb.LabelSet
-	labels    []string
+	set   vipkvpb.LabelSet
+	items [label.MaxCount]string
 }
 
-// decodeLabels decodes a LabelSet. It expects that the remaining records have as many labels.
-func (d *recordDecoder) decodeLabels(b []byte) (set *vipkvpb.LabelSet, ok bool) {
-	count, rest := 0, b
-	for ; len(rest) > 0; count++ {
-		_, value, next := cutField(rest, labelItemTag)
-		if rest = next; value == nil {
-			return nil, false
+// labelRoomsMax bounds the rooms that are allocated together, because few records of a page may have labels.
+const labelRoomsMax = 64
+
+// decodeLabels decodes the LabelSet of r. It expects that the next records have as much text as r.
+func (d *recordDecoder) decodeLabels(b []byte, r *vipkvpb.Record) (ok bool) {
+	if len(d.labels) == 0 {
+		d.labels = make([]labelRoom, min(max(d.records, 1), labelRoomsMax))
+		d.texts.Reset()
+		d.texts.Grow(min(d.left, (len(b)+len(r.ClientId)+len(r.Sender)+r.Annotations.SizeVT())*len(d.labels)))
+	}
+	room := &d.labels[0]
+	r.Labels, room.set.Items, d.labels = &room.set, room.items[:0], d.labels[1:]
+	for len(b) > 0 {
+		_, value, rest := cutField(b, labelItemTag)
+		if value == nil {
+			return false
 		}
+		room.set.Items, b = append(room.set.Items, d.text(value)), rest
 	}
-	if len(d.labelSets) == 0 {
-		d.labelSets = make([]vipkvpb.LabelSet, max(d.records, 1))
-	}
-	if len(d.labels) < count {
-		d.labels = make([]string, max(count, min(count*d.records, d.left/2))) // each takes two bytes at least
-	}
-	set, d.labelSets = &d.labelSets[0], d.labelSets[1:]
-	set.Items, d.labels = d.labels[:count:count], d.labels[count:]
-	for i := range set.Items {
-		var value []byte
-		_, value, b = cutField(b, labelItemTag)
-		set.Items[i] = d.text(value)
-	}
-	return set, true
+	return true
 }
