@@ -17,8 +17,8 @@ import (
 
 const failurePauseMax = 30 * time.Second
 
-// FailurePolicy says what a consumer does if its function fails, or writes what the cluster refuses as invalid or too
-// large. The consumer sends the same batch again, until it has failed Attempts times. Then it halves the batch until one
+// FailurePolicy says what a consumer does if its function fails, or writes what the cluster refuses, such as too large
+// a value or a stranger's message. The consumer sends the same batch again, until it has failed Attempts times. Then it halves the batch until one
 // change is left, and processes the others. When that change has failed Attempts times too, the consumer skips it, sends
 // it to the dead-letter stream, or returns a *BatchError.
 //
@@ -200,7 +200,8 @@ func refusesEveryBatch(err error) bool {
 func refusesWrites(err error) bool {
 	typed, _ := errors.AsType[rpcerr.Error](err)
 	switch typed.(type) {
-	case *rpcerr.InvalidArgumentError, *rpcerr.TooLargeError, *rpcerr.NotNumberError, *rpcerr.StreamConflictError:
+	case *rpcerr.InvalidArgumentError, *rpcerr.TooLargeError, *rpcerr.NotNumberError, *rpcerr.StreamConflictError,
+		*rpcerr.NotMemberError, *rpcerr.ReadOnlyError:
 		return !isAmbiguous(err)
 	}
 	return false

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -171,4 +173,26 @@ func TestMovingExpiryWorksInParallel(t *testing.T) {
 	r.is("the failure is reported", failedWith[*rpcerr.InvalidArgumentError](redactDue(ctx, c, time.Now().Add(time.Hour))), "true")
 	r.is("messages", r.bodies(recipeRoom, "bob"), "[]")
 	r.is("timers", len(r.keys("due/")), "1")
+}
+
+func TestManualQuotesTheCodeThatRuns(t *testing.T) {
+	read := func(name string) string {
+		text, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	_, sends, _ := strings.Cut(read("../../docs/develop/transactions.md"), "## Messages and members")
+	for source, page := range map[string]string{"example_moving_test.go": read("../../docs/develop/moving.md"), "txn_conversations_test.go": sends} {
+		blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(page, -1)
+		if len(blocks) == 0 {
+			t.Errorf("the page of %s has no Go code", source)
+		}
+		for _, block := range blocks {
+			if !strings.Contains(read(source), block[1]) {
+				t.Errorf("%s does not have this code:\n%s", source, block[1])
+			}
+		}
+	}
 }

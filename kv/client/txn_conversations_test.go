@@ -200,3 +200,31 @@ func TestTxSendIsDeliveredLiveAndOnceAfterALostAnswer(t *testing.T) {
 	r.send("bob", "thanks")
 	r.receive(ctx, received, "ada 2", "bob 3")
 }
+
+// A bot answers each message. Its removal from one room does not end it for the others.
+func TestConsumerAnswersAsAMember(t *testing.T) {
+	r, c, ctx := startRecipe(t)
+	const without = "chat/group/0"
+	r.ok(enrol(ctx, c, without, client.Member{User: "ada"}))
+	r.ok(c.Send(ctx, without, "ada", client.Record{}, client.SendOptions{}))
+	r.send("ada", "one")
+	r.send("ada", "two")
+	events := make(chan string, 10)
+	policy := &client.FailurePolicy{Attempts: 1, Skip: true, Report: func(e *client.BatchError) {
+		events <- fmt.Sprint("skipped ", failedWith[*rpcerr.NotMemberError](e))
+	}}
+	r.run(func(ctx context.Context, c *client.Client) error {
+		o := client.ConsumeOptions{Cursor: []byte("bot"), InitialState: true, Limit: 1, OnFailure: policy}
+		return c.Consume(ctx, client.StreamPrefix("chat/"), o, func(tx *client.Tx, changes []client.Change) error {
+			for _, change := range changes {
+				if change.Record.Sender == "ada" {
+					tx.Send(change.Stream, "cy", client.Record{Body: append([]byte("re "), change.Record.Body...)}, client.SendOptions{})
+				} else if change.Record.Sender == "cy" {
+					events <- string(change.Record.Body)
+				}
+			}
+			return nil
+		})
+	})
+	r.receive(ctx, events, "skipped true", "re one", "re two")
+}
