@@ -68,6 +68,10 @@ func ProvesNoEffect(err error, request any) bool {
 			i -= len(r.Conditions) + len(r.Unchanged) // those on members come last, and are like those on keys
 			return i < 0 || i < len(r.MemberConditions) && r.MemberConditions[i].GetVersion() != 0
 		})
+	case *vipkvpb.SendRequest:
+		if o := r.Options; o != nil && o.ExpectLastSeq != nil {
+			return ProvesNoEffect(err, &vipkvpb.AppendRequest{ExpectLastSeq: o.ExpectLastSeq, ExpectEpoch: o.ExpectEpoch})
+		}
 	case *vipkvpb.AppendRequest:
 		var conflict *StreamConflictError
 		if errors.As(err, &conflict) {
