@@ -60,6 +60,7 @@ func (b Badge) needsRead(c *Change) bool {
 // the state after it.
 func (b Badge) after(c *Change, m Member, cursorStays bool) Badge {
 	r, readSeq, floor := c.Record, m.ReadSeq, uint64(0)
+	marked := m.State.UnreadFrom != 0
 	readable := r.State != RecordRedacted && !r.Quiet && !c.Truncated && r.Seq >= m.FirstSeq
 	switch c.Kind {
 	case ChangeAppend:
@@ -67,7 +68,7 @@ func (b Badge) after(c *Change, m Member, cursorStays bool) Badge {
 			b.Preview, b.seqs = &r, append([]uint64{r.Seq}, b.seqs[:min(len(b.seqs), MaxBadge-1)]...)
 		}
 		if r.Sender == m.User && !cursorStays && c.Version >= m.Version { // an earlier membership had another cursor
-			readSeq = max(readSeq, r.Seq)
+			readSeq, marked = max(readSeq, r.Seq), false
 		}
 		b.lastSeq = max(b.lastSeq, r.Seq)
 	case ChangeReplace:
@@ -83,7 +84,7 @@ func (b Badge) after(c *Change, m Member, cursorStays bool) Badge {
 			b.Preview = nil
 		}
 	}
-	if m.State.UnreadFrom != 0 { // the move of the cursor that ends the mark causes a read
+	if marked { // the move of the cursor that ends the mark causes a read
 		readSeq = 0
 	}
 	if i := slices.IndexFunc(b.seqs, func(seq uint64) bool { return seq <= readSeq || seq < floor }); i >= 0 {
@@ -94,7 +95,7 @@ func (b Badge) after(c *Change, m Member, cursorStays bool) Badge {
 }
 
 // applyToBadge applies a change to its conversation's badge and private state, and reports whether either looks different now.
-// One read gets both, so they always agree.
+// One read gets both.
 func (f *follower) applyToBadge(ctx context.Context, d *Delivered, c *Change, cursorStays bool) (differs bool, err error) {
 	b, known := f.badges[c.Stream]
 	if d.Member.State.outdatedBy(c) || f.o.Badges && (!known || b.needsRead(c)) {
@@ -102,7 +103,7 @@ func (f *follower) applyToBadge(ctx context.Context, d *Delivered, c *Change, cu
 		if _, removed := errors.AsType[*rpcerr.NotMemberError](err); err != nil && !removed { // the watch brings a removal
 			return false, err
 		}
-		if b = now.Badge; err == nil {
+		if b = now.Badge; err == nil && c.Kind != ChangeAnnotation { // which may yield nothing; the change of the state is still to come
 			differs, d.Member.State = !d.Member.State.same(now.Member.State), now.Member.State
 		}
 	}

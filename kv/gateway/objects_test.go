@@ -186,7 +186,8 @@ func checkCharge(t *testing.T, f protoreflect.FieldDescriptor) {
 		t.Fatal(err)
 	}
 	size, limit := int(reflect.TypeOf(goType.Zero().Interface()).Elem().Size()), objectBytes
-	if name := f.Message().Name(); name == "Record" || name == "SetMembersRequest" || name == "SendRequest" { // a Commit has only 10,000 of them, or none
+	few := []protoreflect.Name{"Record", "SetMembersRequest", "SendRequest", "SendOptions", "MemberState"}
+	if slices.Contains(few, f.Message().Name()) { // a Commit has only 10,000 of them, or none
 		limit += 48
 	}
 	empty := protowire.AppendBytes(protowire.AppendTag(nil, f.Number(), protowire.BytesType), nil)

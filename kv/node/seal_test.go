@@ -57,6 +57,14 @@ func TestCanariesAreNowhereOnDisk(t *testing.T) {
 	if _, err := tenant.Redact(ctx, "talk", 9); err != nil { // it keeps the label of the thread
 		t.Fatal(err)
 	}
+	draft := canary()
+	canaries = append(canaries, draft)
+	if _, err := tenant.SetMembers(ctx, "talk", client.MemberChanges{Set: []client.Member{{User: "ann"}}}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := tenant.SetState(ctx, "talk", "ann", client.StateChange{Data: draft}); err != nil {
+		t.Fatal(err)
+	}
 	c.start(2)
 	c.start(3)
 	c.waitReplicated()

@@ -144,6 +144,8 @@ func TestRequestsAgainstNaiveCheck(t *testing.T) {
 				&vipkvpb.AnnotateRequest{Stream: a, Seq: 1, User: "u"}:         n.may(a, appendTo),
 				&vipkvpb.AnnotateRequest{Stream: a, IfVersion: new(uint64(0))}: n.may(a, amend, read),
 				&vipkvpb.AnnotateRequest{Stream: a, Imported: true}:            n.may(a, read, appendTo, amend),
+				&vipkvpb.SetStateRequest{Stream: a, User: "u"}:                 n.may(a, read, appendTo),
+				&vipkvpb.MarkThreadReadRequest{Stream: a, User: "u"}:           n.may(a, read, appendTo),
 				"a request of a later version":                                 false,
 			} {
 				if err := rule.CheckRequest(p, "m", request); (err == nil) != want {

@@ -51,7 +51,7 @@
 //	P | 'z' | 'h'                                       head row
 //	P | 'z' | 't' | seq (8, big endian)                 where replies to the 256 records from seq on may lie
 //	P | 'z' | 'w' | seq (8, big endian)                 id block: the ids of the records from seq on
-//	P | 'z' | 'd' | user | 0x00 0x01 | 0 or 1           a member, or its read cursor
+//	P | 'z' | 'd' | user | 0x00 0x01 | 0, 1 or 2        a member, its read cursor, or its private state
 //	tenant | 'i' | 'j' or 'l' | user | 0x00 0x01 | name  index: a stream that the user has joined, or left
 //	tenant | 'i' | 'j' | user | 0x00 0x01               the count of a long list of joined streams
 //
@@ -203,6 +203,12 @@
 // SetMembers changes members, alone or in a Commit: it is a transaction on the index, whose changes to the members follow the records in the
 // intent on the head. A user's list of joined streams is never split, so it can be counted (members_count.go).
 //
+// # Private states
+//
+// A member's private state (members_state*.go, members_notices.go) is a sealed row after its cursor. Like the cursor, it has one
+// version in each membership. The head has the size of all states, so a stream without any needs no lookup. A send adds its
+// notices to the states of other members. Readers leave out what the cursor, the floor or a recall has ended.
+//
 // # Annotations
 //
 // An annotation (annotations*.go) is sealed and versioned like a plain key, and its versions recognise retries in the same
@@ -248,22 +254,24 @@
 //	    no command sees the members from before. Nor does an edit that it forbids commit after it, because it waits for the lease.
 //	    The index only says where to look.
 //	I13. After a timestamp T, any change to a stream with members leaves a timestamp above T in its head or in the
-//	    cursor, which garbage collection never removes. So a sync needs no old versions (ChangedSince).
+//	    member's cursor or state, which garbage collection never removes. So a sync needs no old versions (ChangedSince).
 //	I14. The times of a stream's readable records (RecordTimeMs) never fall, and none lies after its record's append. An
 //	    original time serves only Seek and retention. Ids, rounds and garbage collection go by versions.
 //	I15. If a list of joined streams has a count, it is the number of keys whose newest version or intent is an entry.
 //	I16. A record, its summary and its annotations lie in one range, and are purged in one batch. Each change of an annotation
 //	    replaces the summary, which counts those that are not deleted. Before the first value there is no summary, but
 //	    there may be tombstones.
-//	I17. If a head has hints and members, no record above hints.redactedUpTo is redacted. A redaction raises that number in its
+//	I17. If a head has hints and members, no record above hints.redactedUpTo is redacted or quiet. A redaction raises that number in its
 //	    own command or with its lease. The first members raise it to the last record. With hints.newestIntact, the last
 //	    record is not redacted either.
 //	I18. Each readable reply to a readable root lies in a span of the row for the root's block (threads.go). The spans may cover
 //	    any other records too, so an aborted transaction may leave one. No count is stored.
+//	I19. states.stateBytes is the size of the states of the present members, and no record above states.recalledUpTo that has a
+//	    notice is redacted. A change of a state is no change for any other member's sync (I13).
 //
 // To test: go test ./txn/mvcc. The tests compare plain keys and streams with models, under random splits and garbage
 // collection, and recount the stored bytes after each command. testdata holds data-driven tests of garbage collection.
 //
 // Decided in ADR 0005 (streams), 0015 (request ids), 0021 (garbage, barriers), 0027 (transactions), 0071 (members),
-// 0100 (threads).
+// 0100 (threads), 0101 (private states).
 package mvcc

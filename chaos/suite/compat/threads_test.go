@@ -11,6 +11,7 @@ import (
 const threadedRoom = "threaded"
 
 // addThreads makes a conversation with a labelled record, and with replies to it: a present, an edited, a recalled and an erased one.
+// It also adds the other data of the gate version.Threads.
 func addThreads(t *testing.T, user *client.Client) {
 	ctx := t.Context()
 	_, err := user.SetMembers(ctx, threadedRoom, client.MemberChanges{Record: &client.Record{},
@@ -30,6 +31,7 @@ func addThreads(t *testing.T, user *client.Client) {
 	must(t, err)
 	_, err = user.EraseUser(ctx, "vanished", client.EraseOptions{})
 	must(t, err)
+	addStates(t, user)
 }
 
 // checkThreads reads the conversation of addThreads.
@@ -45,6 +47,7 @@ func checkThreads(t *testing.T, user *client.Client) {
 	if got != want {
 		t.Errorf("the records are %s, want %s", got, want)
 	}
+	checkStates(t, user)
 }
 
 // checkCopiedThreads is checkThreads for a tenant that was made from a sample's backup or export.

@@ -90,6 +90,14 @@ func examples() map[string]example {
 		"cursor": {func(ctx context.Context, cl *client.Client) error {
 			return second(cl.MarkRead(ctx, "read", "ada", 1, client.MarkReadOptions{}))
 		}, members("read")},
+		"state": {func(ctx context.Context, cl *client.Client) error {
+			return second(cl.SetState(ctx, "read", "ada", client.StateChange{Muted: new(true), Data: []byte("\xffdraft"),
+				Hide: []client.SeqRange{{First: 1, Last: 1}}}))
+		}, func(ctx context.Context, cl *client.Client) (string, error) {
+			page, err := cl.HistoryPage(ctx, "read", "ada", client.HistoryOptions{})
+			s := page.Member.State
+			return fmt.Sprint(s.Muted, s.Data, s.Hidden, s.Version), err
+		}},
 		"joined": {func(ctx context.Context, cl *client.Client) error {
 			for n := range 40 { // so that the list has a count, which the copies must pass over
 				join := client.MemberChanges{Set: []client.Member{{User: "eve"}}, Record: &client.Record{}}

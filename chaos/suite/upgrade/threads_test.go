@@ -8,13 +8,16 @@ import (
 	"github.com/vipkv/vipkv/proto/version"
 )
 
-// refuseThreads checks that nothing stores a label, or ignores a filter, before the upgrade is finished.
+// refuseThreads checks that nothing stores a label or a private state, or ignores a filter, before the upgrade is finished.
 func (s *scenario) refuseThreads() {
 	ctx, cl, quiet := s.t.Context(), s.userClient(), client.Record{Quiet: true}
 	for name, err := range map[string]error{
 		"Send":    errorOf(cl.Send(ctx, "visits", "ada", quiet, client.SendOptions{})),
 		"Import":  errorOf(cl.Import(ctx, "visits", []client.Record{quiet}, client.AppendOptions{})),
 		"History": errorOf(cl.HistoryPage(ctx, "visits", "ada", client.HistoryOptions{Replies: true})),
+
+		"SetState":       errorOf(cl.SetState(ctx, "visits", "ada", client.StateChange{Muted: new(true)})),
+		"MarkThreadRead": cl.MarkThreadRead(ctx, "visits", "ada", 0, 1),
 	} {
 		if err == nil || !strings.Contains(err.Error(), "vipkv upgrade finish") {
 			s.t.Errorf("%s before the end of the upgrade: %v", name, err)

@@ -87,6 +87,17 @@ func TestNumbersAsStrings(t *testing.T) {
 	}
 }
 
+func TestSampleWithStatesAndItsDamage(t *testing.T) {
+	file := sample(t, "states")
+	var damaged []string
+	for from, to := range map[string]string{`"unread_from":6`: `"unread_from":10`, `"first":4`: `"first":3`, `"first":1`: `"first":0`,
+		`"last":4`: `"last":10`, `"seq":8`: `"seq":5`, `"root":3`: `"root":5`, `"mention":true`: `"mention":false`, `"muted"`: `"mute"`,
+		`"draft"`: `"` + strings.Repeat("x", 1025) + `"`, `"value_base64"`: `"value":"","value_base64"`, `{"seq":5,"root":3}`: `null`} {
+		damaged = append(damaged, strings.Replace(file, from, to, 1))
+	}
+	checkSample(t, file, damaged...)
+}
+
 func TestALongLineNamesTheLimit(t *testing.T) {
 	header, _, _ := strings.Cut(sample(t, "v1"), "\n")
 	_, _, err := rewrite(header + "\n" + strings.Repeat("x", lineBytesMax+1))
@@ -119,6 +130,7 @@ func FuzzReader(f *testing.F) {
 	f.Add(sample(f, "v2"))
 	f.Add(sample(f, "v3"))
 	f.Add(sample(f, "v4"))
+	f.Add(sample(f, "states"))
 	f.Fuzz(func(t *testing.T, file string) {
 		header, rows, err := rewrite(file)
 		if err != nil {

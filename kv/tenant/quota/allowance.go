@@ -41,6 +41,8 @@ func markerBytes(request any) (n int) {
 		return markerOverheadBytes + len(r.Stream)
 	case *vipkvpb.RetainRequest:
 		return markerOverheadBytes + len(r.Stream)
+	case *vipkvpb.SetStateRequest: // the row that recognises a retry
+		return markerOverheadBytes + len(r.Stream)
 	}
 	return n
 }
