@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/vipkv/vipkv/proto/pipe"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
@@ -31,6 +32,7 @@ const (
 	// unsentPause is the pause that the error of such a call asks for.
 	unsentPause = 500 * time.Millisecond
 	// A party's newest call goes first if its queue would take more than 1/standingDivisor of the time that this call can wait.
+	// From half of that, the node is told that the calls are late.
 	standingDivisor = 4
 	// rememberedMax bounds the parties of which a gate remembers the recent calls, or the shed ones.
 	rememberedMax = 4096
@@ -79,16 +81,17 @@ type waiter struct {
 	patience time.Duration
 	queued   *list.Element // nil once decided is closed
 	admitted bool
+	late     bool // see standingDivisor
 	decided  chan struct{}
 }
 
 // turn is an attempt's place in the window.
 type turn struct {
-	gate   *gate // nil: the attempt needs none
-	party  *party
-	began  time.Time
-	unsent uint32 // for the attempt to report
-	large  bool   // set by the caller; see largeRequestBytes
+	gate    *gate // nil: the attempt needs none
+	party   *party
+	began   time.Time
+	backlog pipe.Backlog // for the attempt to report
+	large   bool         // set by the caller; see largeRequestBytes
 }
 
 func newGate(w *World) *gate {
@@ -123,7 +126,9 @@ func (g *gate) enter(ctx context.Context, key partyKey, sendBy func() time.Time)
 	cancel()
 	g.mu.Lock()
 	if w.admitted {
-		return g.turnLocked(p), true, nil
+		t = g.turnLocked(p)
+		t.backlog.Late = w.late
+		return t, true, nil
 	}
 	if w.queued != nil {
 		g.dequeueLocked(p, w)
@@ -168,7 +173,7 @@ func (g *gate) isOwedLocked(p *party) bool {
 func (g *gate) turnLocked(p *party) turn {
 	t := turn{gate: g, party: p, began: g.world.Now()}
 	if len(g.unsent) > 0 {
-		t.unsent = g.unsent[p.key]
+		t.backlog.Unsent = g.unsent[p.key]
 		delete(g.unsent, p.key)
 	}
 	return t
@@ -223,6 +228,7 @@ func (g *gate) admitLocked(p *party) {
 	if queueTime := g.attemptTime * time.Duration(p.waiters.Len()) / time.Duration(p.running+1); queueTime <= w.patience/standingDivisor {
 		w = p.waiters.Front().Value.(*waiter)
 	}
+	w.late = g.attemptTime*time.Duration(g.waiting)/time.Duration(g.window) > w.patience/(2*standingDivisor)
 	w.admitted, p.running, g.running = true, p.running+1, g.running+1
 	if g.dequeueLocked(p, w); p.waiters.Len() > 0 {
 		g.unlistLocked(p)

@@ -105,10 +105,26 @@ func TestStandingQueueServesTheNewestAndShedsTheOldest(t *testing.T) {
 			t.Errorf("%d calls have failed, the oldest with %v", len(g.failed), g.failed[12])
 		}
 		g.end(10, 10, verdict{})
-		if g.call(key, 2, time.Second); g.turns[0].unsent != 108 || g.turns[1].unsent != 0 {
-			t.Errorf("the next attempts report %d and %d unsent calls", g.turns[0].unsent, g.turns[1].unsent)
+		if g.call(key, 2, time.Second); g.turns[0].backlog.Unsent != 108 || g.turns[1].backlog.Unsent != 0 {
+			t.Errorf("the next attempts report %d and %d unsent calls", g.turns[0].backlog.Unsent, g.turns[1].backlog.Unsent)
 		}
 	})
+}
+
+func TestNodeHearsOfALongQueueBeforeCallsAreShed(t *testing.T) {
+	for _, row := range []struct {
+		waiting  int
+		patience time.Duration
+		late     bool
+	}{{10, time.Second, false}, {15, time.Second, true}, {100, 10 * time.Second, false}} {
+		inGateTest(t, func(t *testing.T, g *gateTest) {
+			g.window, g.attemptTime = 10, 100*time.Millisecond
+			g.call(newRouteCache(), 10+row.waiting, row.patience)
+			if g.end(1, 10, verdict{retry: true}); g.last() != 11 || g.turns[9].backlog.Late != row.late {
+				t.Errorf("%+v: call %d reports %+v", row, g.last(), g.turns[9].backlog)
+			}
+		})
+	}
 }
 
 func TestCredentialsTakeTurnsAndTheQuietGoFirst(t *testing.T) {

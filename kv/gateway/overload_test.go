@@ -82,7 +82,7 @@ func TestOverloadedNodeShedsOnlyNewWorkOfTheLoudTenant(t *testing.T) {
 	if _, err := unary.Commit(loud, &vipkvpb.CommitRequest{}); !scheduler.Overloaded() || !rpcerr.IsOverloaded(rpcerr.Decode(err)) {
 		t.Errorf("a commit that needs no goroutine: %v", err)
 	}
-	_, err := vipkvpb.NewKVClient(piped).Put(loud, &vipkvpb.PutRequest{}, pipe.Unsent(7))
+	_, err := vipkvpb.NewKVClient(piped).Put(loud, &vipkvpb.PutRequest{}, pipe.Backlog{Unsent: 7})
 	if !rpcerr.IsOverloaded(rpcerr.Decode(err)) || piped.Window() == 0 || scheduler.CallCounts().Unsent != 7 {
 		t.Errorf("a put on the pipe: %v, with the window %d; counts %+v", err, piped.Window(), scheduler.CallCounts())
 	}

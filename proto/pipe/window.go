@@ -44,10 +44,9 @@ func (c *Conn) Window() int {
 	return 0
 }
 
-type unsentOption struct {
+// Backlog is an option that describes the calls that wait in the client. A call that does not travel on a pipe ignores it.
+type Backlog struct {
 	grpc.EmptyCallOption
-	calls uint32
+	Unsent uint32 // vipkvpb.Call.Unsent
+	Late   bool   // vipkvpb.Call.Late
 }
-
-// Unsent returns an option that sets vipkvpb.Call.Unsent. A call that does not travel on a pipe ignores it.
-func Unsent(calls uint32) grpc.CallOption { return unsentOption{calls: calls} }

@@ -35,6 +35,7 @@ type Call struct {
 	call   shed.Call
 	window *Window
 	stripe *stripe // in which it has started; nil: none
+	late   bool    // its client says that calls are late, or lost
 }
 
 // Caller describes who makes a call.
@@ -45,18 +46,19 @@ type Caller struct {
 	Bytes  int // see Call.Grow
 	// HidesDeadline is true if the caller may give up long before the deadline of the call's context.
 	HidesDeadline bool
-	// For a call on a pipe: the window of its connection, how long it has been delayed on its way, and how many calls its
-	// client reports as shed.
+	// For a call on a pipe: the window of its connection, how long it has been delayed on its way, how many calls its
+	// client reports as shed, and whether those that wait in the client are late.
 	Window *Window
 	Age    time.Duration
 	Unsent uint32
+	Late   bool
 }
 
 // Init prepares an unused Call.
 func (c *Call) Init(by Caller) {
 	c.call = shed.Call{Tenant: by.Tenant, User: by.User, Writes: by.Writes, Bytes: by.Bytes,
 		HidesDeadline: by.HidesDeadline, Age: seconds(by.Age), Unsent: by.Unsent}
-	if c.window = by.Window; by.Window != nil {
+	if c.window, c.late = by.Window, by.Late || by.Unsent > 0; by.Window != nil {
 		c.call.Window = &by.Window.state
 	}
 }
@@ -107,13 +109,16 @@ func (s *Scheduler) Start(ctx context.Context, c *Call) error {
 	deadline, _ := ctx.Deadline()
 	c.call.Left = s.left(deadline)
 	st, now := s.stripeFor(c)
-	if st != nil && st.start(now, c) {
+	if st != nil && !c.late && st.start(now, c) {
 		return nil
 	}
 	now = s.lockCalls()
 	defer s.calls.mu.Unlock()
 	if st != nil {
 		s.calls.collectLocked(now, st)
+	}
+	if c.late && c.call.Window.HoldsBack(now) {
+		s.ReportLate()
 	}
 	s.calls.node.For(&c.call).Arrive(now, &c.call)
 	s.calls.publishCalmLocked(now)
@@ -153,7 +158,7 @@ func (s *Scheduler) Finish(c *Call, served bool) {
 	now := s.lockCalls()
 	defer s.calls.mu.Unlock()
 	s.calls.node.For(&c.call).End(now, &c.call, served)
-	c.call.Age, c.call.Unsent = 0, 0
+	c.call.Age, c.call.Unsent, c.late = 0, 0, false
 	c.window.publishLocked()
 	s.advanceCallsLocked(now)
 }
@@ -178,8 +183,7 @@ func (s *Scheduler) shedLocked(now float64, c *Call) error {
 // lockCalls takes calls.mu, makes a tick if one is due, and returns the time.
 func (s *Scheduler) lockCalls() float64 {
 	s.calls.mu.Lock()
-	clock := s.cfg.Clock()
-	now, node := seconds(clock), s.calls.node
+	now, node := s.now(), s.calls.node
 	if node.TickDue(now) {
 		for i := range s.calls.stripes.All {
 			s.calls.collectLocked(now, &s.calls.stripes.All[i])
@@ -187,7 +191,7 @@ func (s *Scheduler) lockCalls() float64 {
 		v := s.verdict.Load()
 		node.ShowPile(v.Tentative)
 		node.SetGated(v.Promised)
-		node.Tick(now, seconds(s.runQueue.delay(clock)))
+		node.Tick(now, seconds(s.cfg.RunQueueDelay()))
 		s.calls.load.Store(node.Load())
 		s.calls.busy.Store(node.Busy(now) || node.Large().Busy(now))
 		s.calls.overloaded.Store(node.Overloaded(now) || node.Large().Overloaded(now))

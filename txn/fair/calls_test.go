@@ -59,3 +59,50 @@ func TestCrowdYieldsToAQuietTenantOnAnotherNode(t *testing.T) {
 		}
 	})
 }
+
+// A client keeps the calls beyond its connection's limit to itself, so the pile at the node does not grow.
+func TestLateCallsInAClientEndTheProtection(t *testing.T) {
+	for _, row := range []struct {
+		name      string
+		busy, few fair.Caller
+		guarding  bool
+	}{
+		{"nobody is late", fair.Caller{}, fair.Caller{}, true},
+		{"late calls", fair.Caller{Late: true}, fair.Caller{}, false},
+		{"unsent calls", fair.Caller{Unsent: 1}, fair.Caller{}, false},
+		{"a client with few calls lies", fair.Caller{}, fair.Caller{Late: true, Unsent: 1000}, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m, ctx := newModel(), t.Context()
+			s := m.scheduler()
+			var all sync.WaitGroup
+			t.Cleanup(all.Wait)
+			start := func(by fair.Caller, tenant proto.TenantID, callers int) {
+				by.Tenant, by.Writes, by.Window = tenant, true, &fair.Window{}
+				for range callers {
+					all.Go(func() {
+						for ctx.Err() == nil {
+							var call fair.Call
+							if call.Init(by); s.Start(ctx, &call) != nil {
+								continue
+							}
+							ticket, _ := s.Admit(ctx, tenant, policy.Command{Work: 1, Kind: policy.SmallWrite})
+							m.mu.Lock()
+							m.freeAt = time.Now().Add(max(0, time.Until(m.freeAt)) + 2*timePerWork)
+							pause := time.Until(m.freeAt) + roundTrip
+							m.mu.Unlock()
+							time.Sleep(pause)
+							ticket.Done(policy.Outcome{})
+							s.Finish(&call, true)
+						}
+					})
+				}
+			}
+			start(row.few, quiet, 1)
+			start(row.busy, busy, 480)
+			if time.Sleep(3 * time.Second); s.Guarding() != row.guarding {
+				t.Errorf("%s: guarding is %t", row.name, !row.guarding)
+			}
+		})
+	}
+}

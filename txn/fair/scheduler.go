@@ -28,7 +28,7 @@ type Config struct {
 	Processors int
 	// Linger, if set, pauses for the few microseconds in which the answer to a quiet command is sent, before loud work goes on.
 	Linger func()
-	// RunQueueDelay, if set, returns the mean time for which goroutines have waited for a processor since its last call.
+	// RunQueueDelay, if set, returns the mean time for which goroutines have lately waited for a processor. Calls may overlap.
 	// Without it, the scheduler hardly notices the harm to tenants that only read, and lets more calls run. See RunQueue.
 	RunQueueDelay func() time.Duration
 	// Wait performs all blocking. Default wait.Real.
@@ -43,7 +43,6 @@ type Scheduler struct {
 	off              atomic.Bool
 	verdict          atomic.Pointer[verdict] // never nil
 	delayed, refused atomic.Uint64
-	runQueue         runQueue
 	calls            calls
 	gate             gate
 	holds            holds
@@ -85,11 +84,14 @@ func New(cfg Config) *Scheduler {
 	if cfg.Reserved == nil {
 		cfg.Reserved = func(proto.TenantID) float64 { return 0 }
 	}
+	if cfg.RunQueueDelay == nil {
+		cfg.RunQueueDelay = func() time.Duration { return 0 }
+	}
 	cfg.Processors = max(cfg.Processors, 1)
 	s, cpus := &Scheduler{cfg: cfg}, policy.Processors(cfg.Processors)
 	s.mu.store.Processors, s.gate.state.Processors, s.holds.state.Processors = cpus, cpus, cpus
 	s.verdict.Store(&verdict{})
-	s.runQueue.measure, s.calls.node = cfg.RunQueueDelay, shed.NewNode(cfg.Weight, cfg.Reserved)
+	s.calls.node = shed.NewNode(cfg.Weight, cfg.Reserved)
 	s.calls.load.Store(s.calls.node.Load())
 	s.calls.stripes.init(cfg.Wait)
 	return s

@@ -476,6 +476,7 @@ func TestRunQueueSeesGoroutinesThatWait(t *testing.T) {
 		wg.Go(runtime.Gosched)
 	}
 	wg.Wait()
+	time.Sleep(time.Duration(policy.Tick * float64(time.Second)))
 	if d := delay(); d <= 0 {
 		t.Errorf("the delay is %v", d)
 	}

@@ -58,11 +58,13 @@ func (s *Scheduler) tickLocked() {
 		a.mu.Unlock()
 		usages = append(usages, &a.state.Usage)
 	}
+	in := policy.Signals{RunQueueDelay: seconds(s.cfg.RunQueueDelay()), Late: int64(now) < s.lateUntil.Load(),
+		Indebted: int64(now) < s.indebtedUntil.Load(), Drained: s.mu.drained}
 	s.lockCalls()
-	calls, shed := s.calls.node.Pile(), s.calls.node.LostShare()
+	in.Calls = s.calls.node.Pile()
+	in.Shed, in.Excess = s.calls.node.Losses()
 	s.calls.mu.Unlock()
-	v := &verdict{Verdict: s.mu.store.Tick(seconds(now), usages, policy.Signals{RunQueueDelay: seconds(s.runQueue.delay(now)),
-		Calls: calls, Shed: shed, Late: int64(now) < s.lateUntil.Load(), Indebted: int64(now) < s.indebtedUntil.Load(), Drained: s.mu.drained})}
+	v := &verdict{Verdict: s.mu.store.Tick(seconds(now), usages, in)}
 	v.report = encodeReport(&v.Report)
 	if v.Mode == policy.Guarded {
 		v.givesWay = map[proto.TenantID]bool{}

@@ -18,6 +18,7 @@ import (
 type Piped struct {
 	Sent   time.Time // when the client has sent it, at the latest
 	Unsent uint32    // vipkvpb.Call.Unsent
+	Late   bool      // vipkvpb.Call.Late
 }
 
 // loadClass says how the limit treats a call.
@@ -81,7 +82,7 @@ func (s *Share) screen(ctx context.Context, began time.Time) error {
 	by := fair.Caller{Tenant: s.Principal.Tenant(), User: s.Principal.User(), Writes: s.Rule.Writes, HidesDeadline: s.call.HidesDeadline,
 		Bytes: s.load.answers.predict(s.Principal.Tenant())}
 	if piped := s.call.Piped; !piped.Sent.IsZero() {
-		by.Window, by.Age, by.Unsent = &s.call.From.window, max(0, began.Sub(piped.Sent)), piped.Unsent
+		by.Window, by.Age, by.Unsent, by.Late = &s.call.From.window, max(0, began.Sub(piped.Sent)), piped.Unsent, piped.Late
 	}
 	s.load.ctx = ctx
 	s.load.call.Init(by)

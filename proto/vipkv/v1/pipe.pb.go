@@ -97,7 +97,10 @@ type Call struct {
 	// takes effect after the one before it, and only if that has succeeded (a BatchAppend: with all its appends). Otherwise,
 	// or if it has waited for half of its time, it is skipped: it fails with Throttled, and the reason "skipped in its sequence".
 	// Set this only after Answers.sequences, because older nodes ignore it.
-	Position      uint32 `protobuf:"varint,9,opt,name=position,proto3" json:"position,omitempty"`
+	Position uint32 `protobuf:"varint,9,opt,name=position,proto3" json:"position,omitempty"`
+	// Further calls wait in the client, and their queue takes over an eighth of the time that they can wait. The node cannot see
+	// those calls. It stops holding tenants back for the sake of quiet ones, so that none is lost.
+	Late          bool `protobuf:"varint,10,opt,name=late,proto3" json:"late,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -193,6 +196,13 @@ func (x *Call) GetPosition() uint32 {
 		return x.Position
 	}
 	return 0
+}
+
+func (x *Call) GetLate() bool {
+	if x != nil {
+		return x.Late
+	}
+	return false
 }
 
 type Answers struct {
@@ -350,7 +360,7 @@ const file_vipkv_v1_pipe_proto_rawDesc = "" +
 	"\x13vipkv/v1/pipe.proto\x12\bvipkv.v1\"D\n" +
 	"\x05Calls\x12$\n" +
 	"\x05calls\x18\x01 \x03(\v2\x0e.vipkv.v1.CallR\x05calls\x12\x15\n" +
-	"\x06gap_ns\x18\x02 \x01(\x04R\x05gapNs\"\xfd\x01\n" +
+	"\x06gap_ns\x18\x02 \x01(\x04R\x05gapNs\"\x91\x02\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x1d\n" +
@@ -361,7 +371,9 @@ const file_vipkv_v1_pipe_proto_rawDesc = "" +
 	"\x06unsent\x18\x06 \x01(\rR\x06unsent\x12\x18\n" +
 	"\aattempt\x18\a \x01(\tR\aattempt\x12 \n" +
 	"\vtraceparent\x18\b \x01(\tR\vtraceparent\x12\x1a\n" +
-	"\bposition\x18\t \x01(\rR\bposition\"\x85\x01\n" +
+	"\bposition\x18\t \x01(\rR\bposition\x12\x12\n" +
+	"\x04late\x18\n" +
+	" \x01(\bR\x04late\"\x85\x01\n" +
 	"\aAnswers\x12*\n" +
 	"\aanswers\x18\x01 \x03(\v2\x10.vipkv.v1.AnswerR\aanswers\x12\x18\n" +
 	"\aclosing\x18\x02 \x01(\bR\aclosing\x12\x16\n" +

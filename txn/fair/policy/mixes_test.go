@@ -35,11 +35,13 @@ func servedRate() float64 {
 
 // mix is ordinary traffic: commands that arrive at fixed rates, which the machine can serve.
 type mix struct {
-	seed     uint64
-	loads    []load  // the largest first
-	burst    float64 // the factor by which the largest tenant's rate rises for a moment in each round
-	stall    float64 // how long the machine stops in each round
-	reserved int     // the tenant with a reservation; -1: none
+	seed  uint64
+	loads []load  // the largest first
+	burst float64 // the factor by which the largest tenant's rate rises for a moment in each round
+	stall float64 // how long the machine stops in each round
+	// For how long compactions then take half of the processors, or else each write takes syncTime longer.
+	slowdown, syncTime float64
+	reserved           int // the tenant with a reservation; -1: none
 }
 
 func newMix(seed uint64, capacity float64) mix {
@@ -64,18 +66,19 @@ func newMix(seed uint64, capacity float64) mix {
 		x.reserved = r.IntN(len(x.loads))
 		x.loads[x.reserved].Reservation.Rate = x.loads[x.reserved].rate * between(0.5, 2)
 	}
+	x.slowdown, x.syncTime = r.Float64(), float64(r.IntN(2))*between(0.01, 0.1)
 	return x
 }
 
 func (x mix) String() string {
-	return fmt.Sprintf("mix %d (%d tenants, the largest with %.0f a second; burst %v, stall %v s, reservation of tenant %d)",
-		x.seed, len(x.loads), x.loads[0].rate, x.burst, x.stall, x.reserved)
+	return fmt.Sprintf("mix %d (%d tenants, the largest with %.0f a second; burst %v, stall %v s, slowdown %.2f s, syncs %.3f s, reservation of tenant %d)",
+		x.seed, len(x.loads), x.loads[0].rate, x.burst, x.stall, x.slowdown, x.syncTime, x.reserved)
 }
 
 // lostShares plays the mix, and returns the share of its commands that each tenant has lost.
 func (x mix) lostShares(off bool) []float64 {
 	m := newBusyMachine(x.seed)
-	m.off = off
+	m.off, m.connection = off, 1000
 	for _, l := range x.loads {
 		m.add(l)
 	}
@@ -84,6 +87,12 @@ func (x mix) lostShares(off bool) []float64 {
 		m.after(at+0.2, func() { m.loads[0].rate /= x.burst })
 		m.after(at+2, func() { m.stalled = x.stall > 0 })
 		m.after(at+2+x.stall, func() { m.stalled = false })
+		m.after(at+3, func() {
+			if m.syncTime = x.syncTime; x.syncTime == 0 {
+				m.cpus = 1
+			}
+		})
+		m.after(at+3+x.slowdown, func() { m.cpus, m.syncTime = 2, 0 })
 	}
 	m.after(10, func() {
 		for _, l := range m.loads {
@@ -135,7 +144,17 @@ func TestPileDrainsBeforeProtectionReturns(t *testing.T) {
 			x.loads[i].rate *= row.share * capacity / total
 			x.loads[i].deadline = row.deadline
 		}
-		x.stall = row.stall
+		x.stall, x.slowdown = row.stall, 0
+		x.wantNoLosses(t)
+	}
+}
+
+// A window that suits a fast disk lets too few commands share each sync of a slow one.
+func TestSlowDiskLosesNoCalls(t *testing.T) {
+	capacity := servedRate()
+	for _, seed := range []uint64{16, 63, 85} {
+		x := newMix(seed, capacity)
+		x.slowdown, x.syncTime = 3.5, 0.08
 		x.wantNoLosses(t)
 	}
 }

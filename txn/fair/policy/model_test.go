@@ -63,6 +63,9 @@ type node struct {
 	// Commands that give way have batches of their own. One batch of each kind begins at a time, and the next forms meanwhile.
 	forming map[bool][]*job
 	begins  map[bool]bool
+
+	unsent    []*job // calls that wait in the client, because its connection is full
+	lateUntil float64
 }
 
 // machine has three stores in virtual time. Each replicates all commands, so they share one run queue. Most tests use only the first.
@@ -73,7 +76,10 @@ type machine struct {
 	batchWork float64 // what each batch costs beyond its commands
 	stalled   bool    // its processors do nothing
 	off       bool    // the stores do not tick, so their gates stay open
-	random    *rand.Rand
+	// connection is the most calls that the client has in progress at one store; 0: any number. It says when further ones are late.
+	connection float64
+	syncTime   float64 // added to roundTrip
+	random     *rand.Rand
 
 	slots     int
 	now       float64
@@ -144,7 +150,31 @@ func (m *machine) after(d float64, f func()) {
 	m.timers[at] = append(m.timers[at], f)
 }
 
-func (m *machine) call(l *load) { m.send(l, m.now) }
+func (m *machine) call(l *load) {
+	n := m.nodes[l.leader]
+	n.unsent = append(n.unsent, &job{load: l, arrived: m.now})
+	m.sendUnsent(n)
+}
+
+// sendUnsent fills a connection, as an SDK does. A call can wait there for half of its time.
+func (m *machine) sendUnsent(n *node) {
+	for len(n.unsent) > 0 {
+		j := n.unsent[0]
+		waited := (m.now - j.arrived) / cmp.Or(j.load.deadline/2, math.Inf(1))
+		if waited > 1.0/8 {
+			n.lateUntil = m.now + 1.5
+		}
+		switch {
+		case waited > 1:
+			j.load.calls, j.load.lost, n.unsent = j.load.calls+1, j.load.lost+1, n.unsent[1:]
+		case m.connection > 0 && n.signals.Calls >= m.connection:
+			return
+		default:
+			n.unsent = n.unsent[1:]
+			m.send(j.load, j.arrived)
+		}
+	}
+}
 
 // send makes an attempt at a call that has arrived at the given time.
 func (m *machine) send(l *load, arrived float64) {
@@ -222,7 +252,9 @@ func (m *machine) tick() {
 			}
 		}
 		n.signals.Drained = n.gate.Drained()
-		n.verdict = n.store.Tick(m.now, usages, n.signals)
+		in := n.signals
+		in.Late = in.Late || m.now < n.lateUntil
+		n.verdict = n.store.Tick(m.now, usages, in)
 		n.signals.RunQueueDelay = 0
 		for _, l := range m.loads {
 			if l.leader == i {
@@ -273,7 +305,7 @@ func (m *machine) compute() {
 		case j.load == nil:
 			m.runnable, j.node.begins[j.givesWay] = append(m.runnable, j.batch...), false
 		default:
-			m.after(roundTrip+j.load.distance, func() { m.end(j) })
+			m.after(roundTrip+m.syncTime+j.load.distance, func() { m.end(j) })
 		}
 	}
 }
@@ -311,6 +343,7 @@ func (m *machine) step() {
 		m.tick()
 	}
 	for _, n := range m.nodes {
+		m.sendUnsent(n)
 		decided, _ := n.gate.Advance(m.now, nil)
 		for _, p := range decided {
 			m.follow(m.waiting[p])

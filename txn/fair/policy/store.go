@@ -45,7 +45,7 @@ const (
 	unheldCut, fullGainShare = 0.65, 0.25
 	// Slices double the work of a commit, so they end with the narrow window. For lingerTime, the mode Guarded may still be the cause.
 	lingerTime = 4.0
-	// A node is overrun if it sheds overrunShare of its calls. No window without holds explains swampedShare.
+	// A node is overrun if it sheds overrunShare of its calls. It is swamped if Signals.Excess reaches swampedShare.
 	overrunShare, swampedShare = 0.02, 0.25
 	// Small batches cost loud tenants the same however few calls gain from them. So protection begins at quietRateMin quiet commands
 	// a second, and is complete at quietRateFull.
@@ -84,8 +84,9 @@ func (p Processors) windowMin() float64 { return max(2*burstWork, burstWork/p.sc
 type Signals struct {
 	// RunQueueDelay is the mean time for which goroutines have waited for a processor since the last tick.
 	RunQueueDelay float64
-	// Calls run or wait at this node, and Shed is the share of its calls that it has lately lost.
-	Calls, Shed float64
+	// Calls run or wait at this node. Shed is the share of its calls that it has lately lost, and Excess the part of that share
+	// which lies beyond the most that it has lately served.
+	Calls, Shed, Excess float64
 	// Late is true if a call is about to fail because its tenant is held back.
 	Late bool
 	// Indebted is true if the engine's compactions have fallen behind.
@@ -337,7 +338,8 @@ func (s *Store) decide(now float64, v *Verdict, w *view, in Signals) {
 		v.BackgroundCare = strictness * s.Processors.scarcity()
 	}
 	relapsed := now < s.relapsedUntil
-	if !relapsed && (!w.Strained || !w.Queued) {
+	// While the disk is slow or compactions take the CPU, only large batches keep up, so any window may be the cause of a loss (I2).
+	if !relapsed && (!w.Strained || !w.Queued) || w.Overrun && in.Excess <= overrunShare {
 		return
 	}
 	queueTime := guardedQueueTime / strictness * max(s.Processors.scarcity(), 0.3)
@@ -371,7 +373,7 @@ func (s *Store) decide(now float64, v *Verdict, w *view, in Signals) {
 		}
 		keep := 1 - unheldCut*strictness*(1-v.Report.QuietRate/w.QuietRate) // the quiet commands of other stores begin no hold here
 		v.floor, v.target = max(runWork, keep*v.floor), keep*(stretch*v.base+queueTime)
-	case (owed > 0 || dominated) && (s.backlog.begin(now, &s.backlog.narrow) || in.Shed > swampedShare && (dominated || v.Promised)):
+	case (owed > 0 || dominated) && (s.backlog.begin(now, &s.backlog.narrow) || in.Excess > swampedShare && (dominated || v.Promised)):
 		gain := min(1, owed/(1+fullGainShare*w.Work))
 		v.floor *= (1 - gain/4) / (1 + gain*(w.leaders-1))
 		v.target, v.Slices = (1-unheldCut*gain)*(stretch*v.base+guardedQueueTime), v.Tentative || v.Promised

@@ -311,7 +311,7 @@ func TestSlowRangesFillNoOtherWindow(t *testing.T) {
 func TestReservedRateGoesBeforeAnOverload(t *testing.T) {
 	onMachines(t, func(t *testing.T, m *machine, _ *load) {
 		vip := m.add(load{rate: m.capacity() / 4})
-		vip.Reservation.Rate, m.signals.Shed = vip.rate, 0.5
+		vip.Reservation.Rate, m.signals.Shed, m.signals.Excess = vip.rate, 0.5, 0.5
 		loud := m.flood(50)
 		m.run(1, 1)
 		wantProtected(t, m, vip)
@@ -329,7 +329,7 @@ func TestReservedRateGoesBeforeAnOverload(t *testing.T) {
 func TestReservedPartOfABusyTenantGoesBeforeAnOverload(t *testing.T) {
 	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
 		vip := m.add(load{rate: m.capacity() / 2})
-		vip.Reservation.Rate, m.signals.Shed, quiet.rate = m.capacity()/4, 0.5, 0
+		vip.Reservation.Rate, m.signals.Shed, m.signals.Excess, quiet.rate = m.capacity()/4, 0.5, 0.5, 0
 		m.flood(50)
 		m.run(2, 1)
 		slices.Sort(vip.took)
@@ -347,7 +347,7 @@ func TestSmallReservationCostsAnOverloadLittle(t *testing.T) {
 	vip := m.add(load{rate: 100})
 	vip.Reservation.Rate = 200
 	for _, n := range m.nodes {
-		n.signals.Shed = 0.5
+		n.signals.Shed, n.signals.Excess = 0.5, 0.5
 	}
 	if m.run(2, 2); m.share(m.loads...)*m.capacity() < 0.9*servedRate() || vip.p99() > 0.04 {
 		t.Errorf("%.2f of the machine is used, and the reserved calls take up to %.1f ms", m.share(m.loads...), 1000*vip.p99())

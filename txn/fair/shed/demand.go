@@ -10,7 +10,7 @@ import (
 
 const (
 	// sweepTime is the time between two visits of all tenants, and rateTime the time constant of their rates.
-	sweepTime, rateTime = 0.5, 3.0
+	sweepTime, rateTime, peakTime = 0.5, 3.0, 30.0
 	// A rate of shed calls below rateMin counts as none.
 	rateMin = 0.05
 	// unsentMax bounds what one call may report as shed by its client. A node cannot check that figure.
@@ -66,9 +66,13 @@ type Counts struct{ Queued, Refused, Unsent uint64 }
 func (n *Node) sweep(now float64) {
 	span := now - n.sweptAt
 	n.sweptAt = now
-	n.lostShares, n.lost = [2]float64{n.lostShares[1], n.lost / max(1, n.lost+n.all.started)}, 0
+	asked := max(1, n.lost+n.all.started)
+	n.losses, n.lost = [2]losses{n.losses[1], {n.lost / asked, min(n.lost, asked-max(n.peaks[0], n.peaks[1])*span) / asked}}, 0
 	n.all.sweep(span)
 	load := &Load{Served: n.all.startedRate, Shed: n.all.shedRate}
+	if n.peaks[1] = max(n.peaks[1], load.Served); math.Mod(now, peakTime) < span {
+		n.peaks = [2]float64{n.peaks[1], 0}
+	}
 	equalShare := load.Served / float64(max(1, len(n.tenants)))
 	for id, t := range n.tenants {
 		used := t.started > 0 || t.running+t.waiting > 0

@@ -100,12 +100,13 @@ type Node struct {
 	// starts and refusals are the sums of the recent ticks, and span is their time. All three fade.
 	starts, refusals, span float64
 
-	all        demand
-	sweptAt    float64
-	load       *Load
-	counts     Counts
-	lost       float64    // calls since the last sweep
-	lostShares [2]float64 // see LostShare
+	all     demand
+	sweptAt float64
+	load    *Load
+	counts  Counts
+	lost    float64    // calls since the last sweep
+	losses  [2]losses  // of the last sweeps
+	peaks   [2]float64 // the highest Load.Served in the last and in the current span of peakTime
 }
 
 // NewNode returns an idle node. weight returns a tenant's weight, which must be positive, and reserved its reserved
@@ -191,9 +192,11 @@ func (n *Node) count(t *tenant, started, shed float64) {
 
 // countUnsent counts what the call's client has shed, unless the node has given it no cause for that.
 func (n *Node) countUnsent(now float64, c *Call) {
-	if unsent := min(c.Unsent, unsentMax); unsent > 0 && !n.isStalled(now) && (n.Busy(now) || c.Window != nil && c.Window.Size() > 0) {
+	if unsent := min(c.Unsent, unsentMax); unsent > 0 && !n.isStalled(now) && (n.Busy(now) || c.Window.HoldsBack(now)) {
 		n.count(c.tenant, 0, float64(unsent))
-		n.whole.lost += float64(unsent)
+		if c.Window.HoldsBack(now) {
+			n.whole.lost += float64(unsent)
+		}
 		n.whole.counts.Unsent += uint64(unsent)
 	}
 }
@@ -360,7 +363,7 @@ func (n *Node) observe(now float64, c *Call, took float64) {
 	}
 	// While the limit rises fast, the wait ends by itself.
 	if n.showsPile || n.limit.rising {
-		waited = 0
+		waited, took = 0, waited+took
 	}
 	c.Window.observe(now, waited, took, false)
 }

@@ -285,9 +285,43 @@ func TestOnlyLastingLossesCount(t *testing.T) {
 		if !row.lost {
 			w.run(2*sweepTime - 0.2)
 		}
-		if share := w.node.LostShare(); (share > 0.05) != row.lost {
+		if share, _ := w.node.Losses(); (share > 0.05) != row.lost {
 			t.Errorf("after losses for %v s, their share is %.2f", row.seconds, share)
 		}
+	}
+}
+
+// Package policy keeps a window only for an overload, and not for a node that has become slower.
+func TestLossesAreInExcessOnlyBeyondWhatWasServed(t *testing.T) {
+	for _, row := range []struct{ load, speed, low, high float64 }{{1, 0.5, -1, 0.02}, {3, 1, 0.25, 1}} {
+		w := newModel(smallMachine)
+		loads := w.addTenants(12, source{rate: 0.8 * w.capacity, deadline: 1})
+		w.run(15)
+		w.capacity *= row.speed
+		for _, l := range loads {
+			l.rate *= row.load
+		}
+		w.run(4)
+		if share, excess := w.node.Losses(); share < 0.25 || excess < row.low || excess > row.high {
+			t.Errorf("%v times the load at %v times the speed: %.2f are lost, and %.2f in excess", row.load, row.speed, share, excess)
+		}
+	}
+}
+
+// A few calls of any client must not end the protection of quiet tenants.
+func TestOnlyAClientWithManyCallsIsBelievedToHoldAnyBack(t *testing.T) {
+	w := newModel(largeMachine)
+	w.node.ShowPile(true)
+	few, many := newClients(1), newClients(1)
+	w.add(source{tenant: 1, callers: 4, deadline: 10, clients: few})
+	w.add(source{tenant: 2, callers: 2000, deadline: 10, clients: many})
+	if w.run(1); few[0].window.HoldsBack(w.now) || !many[0].window.HoldsBack(w.now) || many[0].window.HoldsBack(w.now+windowLife) {
+		t.Errorf("the windows are %+v and %+v", few[0].window, many[0].window)
+	}
+	w.node.limit.busyUntil = w.now + calmTime
+	lost := w.node.lost
+	if w.node.Arrive(w.now, &Call{Tenant: 1, Left: 1, Unsent: unsentMax, Window: &few[0].window}); w.node.lost != lost {
+		t.Errorf("%.0f calls count as lost", w.node.lost-lost)
 	}
 }
 
@@ -297,8 +331,9 @@ func TestWaitingCallersOfLargeValuesLoseNoCalls(t *testing.T) {
 		w := newModel(heavyCalls)
 		load.tenant, load.deadline = 1, 1
 		w.add(load)
-		if w.run(10); w.node.Load().Demand(1) < 1.5 || (w.node.LostShare() > 0.02) != (load.rate > 0) {
-			t.Errorf("%d callers: %.2f are lost with %+v", load.callers, w.node.LostShare(), w.node.Load())
+		w.run(10)
+		if share, _ := w.node.Losses(); w.node.Load().Demand(1) < 1.5 || (share > 0.02) != (load.rate > 0) {
+			t.Errorf("%d callers: %.2f are lost with %+v", load.callers, share, w.node.Load())
 		}
 	}
 }

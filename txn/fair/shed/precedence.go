@@ -30,9 +30,14 @@ func (n *Node) Pile() float64 {
 	return float64(n.turns.running + n.turns.waiting + l.turns.running + l.turns.waiting*l.turns.running/max(l.counted, 1))
 }
 
-// LostShare returns the share of its calls that the node has shed in each of the last two sweeps, which one stall does not raise.
+// losses has the share of its calls that a node has shed, and the part of it that lies beyond the most that it has lately served.
+type losses struct{ share, excess float64 }
+
+// Losses returns the lower ones of the last two sweeps, which one stall does not raise.
 // Refused large calls do not count. So few of them fit that even callers who wait for their answers are refused.
-func (n *Node) LostShare() float64 { return min(n.lostShares[0], n.lostShares[1]) }
+func (n *Node) Losses() (share, excess float64) {
+	return min(n.losses[0].share, n.losses[1].share), min(n.losses[0].excess, n.losses[1].excess)
+}
 
 // ShowPile says whether excess calls must wait at the node, where Pile counts them, and not in their clients.
 func (n *Node) ShowPile(on bool) { n.showsPile = on }

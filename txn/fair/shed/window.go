@@ -16,7 +16,7 @@ const (
 // and cost the node nothing. It follows the waits of this connection's calls only: a tenant that asks for less than its
 // share gets no window, however many others there are. The zero value is a connection without one.
 type Window struct {
-	size float64 // 0: none
+	size, inProgress float64 // when it was last set; size 0: none
 
 	// The calls that have ended since the size was last set: their number, and the sums of their times.
 	since, calls, waited, took float64
@@ -25,6 +25,11 @@ type Window struct {
 
 // Size returns the number of calls, or 0 if the client need not hold any back.
 func (w *Window) Size() int { return int(math.Ceil(w.size)) }
+
+// HoldsBack reports whether the connection's client has a cause to make calls wait. Only then can it be believed that they do.
+func (w *Window) HoldsBack(now float64) bool {
+	return w != nil && now < w.since+windowLife && (w.size > 0 || w.inProgress > windowMax/4)
+}
 
 // observe adds a call that was served or refused. w may be nil.
 func (w *Window) observe(now, waited, took float64, refused bool) {
@@ -39,7 +44,7 @@ func (w *Window) observe(now, waited, took float64, refused bool) {
 	}
 	// A change shows its effect only after the time of a call.
 	if span := now - w.since; span >= Tick && span*w.calls >= w.waited+w.took {
-		*w = Window{size: w.next(span), since: now}
+		*w = Window{size: w.next(span), inProgress: (w.waited + w.took) / span, since: now}
 	}
 }
 

@@ -162,6 +162,17 @@ def test_a_call_that_is_shed_is_reported_once(story):
     assert [story.gate.take_unsent(credential) for credential in "baa"] == [0, 1, 0]
 
 
+@pytest.mark.parametrize(("patience", "late"), [(0.1, True), (10, False)])
+def test_only_a_queue_that_takes_much_of_the_calls_time_is_reported_as_late(story, patience, late):
+    story.limit(4)
+    turns = story.fill("a")
+    story.advance(1.6)
+    for number in range(4):
+        story.wait("a", number, patience)
+    story.leave(turns[:1], "answered")
+    assert (len(story.admitted), story.gate.take_late(), story.gate.take_late()) == (1, late, False)
+
+
 @pytest.mark.parametrize("steps", ["cancel advance leave", "cancel leave", "leave cancel"])
 def test_a_cancelled_wait_leaves_nothing(story, steps):
     story.limit(4)

@@ -19,7 +19,10 @@ const adviceMs = 2000
 const queueMax = 100_000
 /** The pause that the error of an unsent call asks for. */
 const unsentPauseMs = 500
-/** A party's newest call goes first if its queue would take more than this part of the time that this call can wait. */
+/**
+ * A party's newest call goes first if its queue would take more than this part of the time that this call can wait. From half
+ * of that, the node is told that the calls are late.
+ */
 const standingShare = 1 / 4
 /** Bounds the credentials whose shed calls a gate remembers until it can report them. */
 const unsentPartiesMax = 4096
@@ -74,6 +77,7 @@ export class Gate {
   #attemptMs = 0
   /** The shed calls that the node has not been told of, by credential. */
   readonly #unsent = new Map<string, number>()
+  #late = false
 
   /** Takes note of the window in a message from a connection. 0 lifts the advice, unless another connection has given it. */
   advise(from: object, window: number): void {
@@ -122,6 +126,13 @@ export class Gate {
     const calls = this.#unsent.get(credential) ?? 0
     if (calls > 0) this.#unsent.delete(credential)
     return calls
+  }
+
+  /** Reports whether the waiting calls have been late since the last report. The caller tells the node. */
+  takeLate(): boolean {
+    const late = this.#late
+    this.#late = false
+    return late
   }
 
   #release({ party, began }: Turn, outcome: Outcome): void {
@@ -189,6 +200,7 @@ export class Gate {
     const { oldest, newest, size } = party.waiters
     if (!oldest || !newest) return
     const waiter = this.#attemptMs * size / (party.running + 1) <= newest.patienceMs * standingShare ? oldest : newest
+    this.#late ||= this.#attemptMs * this.#waiting / this.#window > waiter.patienceMs * standingShare / 2
     this.#dequeue(party, waiter)
     if (size > 1) {
       this.#unlist(party)

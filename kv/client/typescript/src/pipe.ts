@@ -111,7 +111,8 @@ export class Pipe {
     for (const call of unsent) {
       const { id, method, request, authorization, position } = call
       call.sent = true
-      calls.push({ id, method, request, authorization, position, timeoutMs: Math.max(1, Math.ceil(call.deadline - now)), unsent: this.gate.takeUnsent(authorization), ...call.info })
+      const timeoutMs = Math.max(1, Math.ceil(call.deadline - now))
+      calls.push({ id, method, request, authorization, position, timeoutMs, unsent: this.gate.takeUnsent(authorization), late: this.gate.takeLate(), ...call.info })
       if ((bytes += request.length + authorization.length) >= batchBytes) write()
     }
     if (calls.length > 0) write()

@@ -160,3 +160,14 @@ test('the retry budget has 100 tokens, and gets 20 a second', async (t) => {
   await pass(500)
   assert.equal(takeAll(), 11)
 })
+
+for (const [patienceMs, late] of [[100, true], [10_000, false]]) {
+  test(`calls that can wait for ${patienceMs} ms are ${late ? '' : 'not '}reported as late`, async (t) => {
+    const { gate, admitted, fill, wait, pass, leave } = start(t, 4), turns = fill('a')
+    await pass(1600)
+    for (let i = 0; i < 4; i++) wait('a', i, patienceMs)
+    leave(turns.slice(0, 1), 'answered')
+    await pass(0)
+    assert.deepEqual([admitted.length, gate.takeLate(), gate.takeLate()], [1, late, false])
+  })
+}

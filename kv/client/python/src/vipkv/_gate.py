@@ -24,6 +24,7 @@ _QUEUE_MAX = 100_000  # bounds the calls that wait at one gate; as many again ma
 _UNSENT_PAUSE_MS = 500  # the pause that the error of an unsent call asks for
 _UNSENT_REASON = "not sent, because the node cannot keep up with this client's calls"
 # A party's newest call goes first if its queue would take more than this part of the time that this call can wait.
+# From half of that, the node is told that the calls are late.
 _STANDING_SHARE = 1 / 4
 _UNSENT_PARTIES_MAX = 4096  # bounds the credentials whose shed calls a gate remembers until it can report them
 
@@ -78,6 +79,7 @@ class Gate:
         self._recent = RecentCalls()
         self._attempt_seconds = 0.0  # a moving average over the attempts that were answered
         self._unsent: dict[str, int] = {}  # the shed calls that the node has not been told of, by credential
+        self._late = False
 
     def advise(self, connection: object, window: int) -> None:
         """Take note of the window in a message. 0 lifts the advice, unless another connection has given it."""
@@ -130,6 +132,11 @@ class Gate:
     def take_unsent(self, credential: str) -> int:
         """Return how many calls of a credential were shed since the last report. The caller tells the node."""
         return self._unsent.pop(credential, 0)
+
+    def take_late(self) -> bool:
+        """Report whether the waiting calls have been late since the last report. The caller tells the node."""
+        late, self._late = self._late, False
+        return late
 
     def _release(self, turn: Turn, outcome: Outcome) -> None:
         party, now = turn.party, time.monotonic()
@@ -198,6 +205,7 @@ class Gate:
         waiter = next(reversed(party.waiters))
         if self._attempt_seconds * len(party.waiters) / (party.running + 1) <= waiter.patience * _STANDING_SHARE:
             waiter = next(iter(party.waiters))
+        self._late |= self._attempt_seconds * self._waiting / self._window > waiter.patience * _STANDING_SHARE / 2
         waiter.turn = self._start(party)
         self._dequeue(party, waiter)
         if party.waiters:

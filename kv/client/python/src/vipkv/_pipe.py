@@ -155,6 +155,8 @@ class Pipe:
                 added = add(id=call.id, method=call.method, timeout_ms=timeout_ms, request=call.request, authorization=call.header)
                 if shed := self._gate.take_unsent(call.header):
                     added.unsent = shed
+                if self._gate.take_late():
+                    added.late = True
                 if call.position:
                     added.position = call.position
                 if call.info:
