@@ -65,7 +65,7 @@ explore: ## search for unknown faults with new seeds and the slow stages, for MI
 	@$(GATE) explore $(MINUTES)m
 
 release: ## qualify a commit that has passed CI for a release (up to two hours, as root)
-	@$(GATE) record release
+	@$(GATE) release
 
 test-all: ## all stages of CI, the release and the exploration (hours, as root; STAGES='A B': only these)
 	@$(GATE) record $(STAGES)

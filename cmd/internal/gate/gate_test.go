@@ -116,6 +116,37 @@ func TestAFixRepeatsOnlyTheStagesThatItConcerns(t *testing.T) {
 	p.expect(t.Context(), release, "", "", "") // refused
 }
 
+func TestAReleaseNeedsANewResultOfEachStage(t *testing.T) {
+	p, all := newProject(t), []stage{{tier: release, command: "a"}, {tier: explore, command: "b"}}
+	run := func(f func(*runner) error) (string, error) {
+		var out strings.Builder
+		r := &runner{dir: p.dir, logs: t.TempDir(), out: &out}
+		err := r.recording(func() error { return f(r) })
+		return out.String(), err
+	}
+	expect := func(report string) {
+		t.Helper()
+		out, err := run(func(r *runner) error { return r.release(t.Context(), all) })
+		if !strings.Contains(out, report) || (err == nil) != strings.HasPrefix(report, "2 passed") || strings.Contains(out, "=== make b") {
+			t.Fatalf("want %q, got %v:\n%s", report, err, out)
+		}
+	}
+	record := func() { _, _ = run(func(r *runner) error { return r.runAll(t.Context(), all[1:]) }) }
+	expect("no result since the last release")
+	record()
+	expect("2 passed")
+	p.commit(versionFile, "1.1.0-dev")
+	expect("no result since the last release")
+	t.Setenv("GO_BROKEN", "yes")
+	record()
+	expect("1 passed, 1 failed")
+	t.Setenv("GO_BROKEN", "")
+	p.commit("x", "a fix")
+	record()
+	p.commit(versionFile, "1.1.0")
+	expect("2 passed")
+}
+
 func TestAFailedStageIsRepeatedOnce(t *testing.T) {
 	p := newProject(t)
 	t.Setenv("GO_BROKEN", "yes")

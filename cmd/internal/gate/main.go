@@ -3,6 +3,7 @@
 //	gate run NAME...       runs these tiers or stages in the working tree
 //	gate record [NAME...]  runs them, or all, in a clean checkout of HEAD, unless their recorded results still hold
 //	gate explore DURATION  runs slow stages and new seeds in such a checkout
+//	gate release           records the release's stages, and requires a result since the last release of those that explore
 //	gate missing NAME...   prints the packages that they need and this machine lacks
 //
 // It continues after a failure, ends with a table, and fails unless each stage has passed.
@@ -32,8 +33,11 @@ func gate(args []string) error {
 	if len(args) == 2 && args[0] == explore {
 		return r.recording(func() error { return r.explore(ctx, stages(), args[1]) })
 	}
+	if len(args) == 1 && args[0] == release {
+		return r.recording(func() error { return r.release(ctx, stages()) })
+	}
 	if len(args) == 0 || !slices.Contains([]string{"run", "record", "missing"}, args[0]) {
-		return errors.New("usage: gate run|record|missing [TIER|STAGE], or gate explore DURATION")
+		return errors.New("usage: gate run|record|missing [TIER|STAGE], gate explore DURATION, or gate release")
 	}
 	chosen, names := stages(), args[1:]
 	for _, name := range names {

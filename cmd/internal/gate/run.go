@@ -52,6 +52,10 @@ type runner struct {
 }
 
 func (r *runner) runAll(ctx context.Context, all []stage) error {
+	return r.report(r.settleAll(ctx, all))
+}
+
+func (r *runner) settleAll(ctx context.Context, all []stage) []result {
 	results := make([]result, len(all))
 	for _, tier := range []string{change, ci, release, explore} {
 		var lanes sync.WaitGroup
@@ -66,7 +70,7 @@ func (r *runner) runAll(ctx context.Context, all []stage) error {
 		}
 		lanes.Wait()
 	}
-	return r.report(results)
+	return results
 }
 
 func (r *runner) report(results []result) error {
