@@ -3,20 +3,16 @@ package proc_test
 import (
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
-	"github.com/vipkv/vipkv/chaos/proc/proctest"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -158,43 +154,4 @@ func TestRestoreFinishesAfterKills(t *testing.T) {
 			t.Errorf("after a kill of the %s: digest %v, want %v", victim, got, want)
 		}
 	}
-}
-
-var restoreMessages = flag.Int("restore-messages", 0, "how many messages TestRestoreRate imports and restores")
-
-// TestRestoreRate measures a restore against the import of the same messages (make bench CASE=restore).
-func TestRestoreRate(t *testing.T) {
-	if *restoreMessages == 0 {
-		t.Skip("needs -restore-messages")
-	}
-	o, dir, r := newOperator(t, proc.Options{}), t.TempDir(), rand.New(rand.NewPCG(1, 2))
-	file := ok(os.Create(filepath.Join(dir, "messages.jsonl")))(t)
-	words, rooms := strings.Fields(string(sample(t)[:1<<16])), rand.NewZipf(r, 1.2, 4, 9999)
-	for i, e := 0, json.NewEncoder(file); i < *restoreMessages; i++ {
-		text := ""
-		for range 1 + r.IntN(8) {
-			text += words[r.IntN(len(words))] + " "
-		}
-		must(t, e.Encode(message{Tenant: "acme", Conversation: fmt.Sprint("room/", rooms.Uint64()),
-			From: fmt.Sprint("user-", r.IntN(50)), ClientID: fmt.Sprint("m-", i), TS: 1_700_000_000 + int64(i), Text: text}))
-	}
-	must(t, file.Close())
-	measure := func(label string, args ...string) float64 {
-		cmd, began := o.command(args...), time.Now()
-		if code, _, errs := proctest.Run(t, cmd); code != 0 {
-			t.Fatalf("%s: %s", label, errs)
-		}
-		rate := float64(*restoreMessages) / time.Since(began).Seconds()
-		t.Logf("%s: %.0f records a second, %v, at most %d MiB of memory", label, rate,
-			time.Since(began).Round(time.Millisecond), cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss>>10)
-		return rate
-	}
-	dest := "dir:" + t.TempDir()
-	imported := measure("import", "import", "--file", file.Name(), "--credentials", filepath.Join(dir, "credentials.json"))
-	measure("backup", "backup", "run", "--to", dest)
-	restored := measure("restore", "restore", "--from", dest, "--tenant", "acme", "--as", "copy")
-	if got, want := o.run("tenant", "digest", "copy"), o.run("tenant", "digest", "acme"); got != want || got.Records != *restoreMessages {
-		t.Fatalf("digest %v, want %v", got, want)
-	}
-	t.Logf("restore / import: %.1f (target: 3)", restored/imported)
 }

@@ -71,14 +71,6 @@ bench/density: ## 100,000 idle tenants, and 200 and 20,000 active ones against o
 	$(call bench-test,./chaos/proc,TestDensity) -tenants=100000 $(BENCH)
 bench/planner: ## the planner with 1,000 simulated stores and 1,000,000 ranges (five minutes, 2 GiB of memory)
 	$(call bench-test,./placement/schedule,TestLargeCluster) -stores=1002 -ranges=1000000 $(BENCH)
-bench/repair: ## the repair of 2 GiB against a plain copy, and the clients' p99 meanwhile
-	$(call bench-test,./chaos/proc,TestRepairRate) -repair-mib=2048 $(BENCH)
-bench/backup: ## puts during a backup, an incremental run, and 2 GiB against 200 MiB (ten minutes, 12 GiB of disk)
-	$(call bench-test,./chaos/suite/backups,TestCost) -small-mib=200 -large-mib=2048 $(BENCH)
-bench/backup-memory: ## the memory of run, list, prune and restore with 10,000 tenants (five minutes)
-	$(call bench-test,./chaos/suite/backups,TestMemory) -tenants=10000 $(BENCH)
-bench/restore: ## a restore of 1,000,000 messages against their import
-	$(call bench-test,./chaos/proc,TestRestoreRate) -restore-messages=1000000 $(BENCH)
 bench/bulk: build bench-program ## import, full backup and restore beside PostgreSQL, on capped and distant nodes, and beside a chat, as root (50 minutes, and 20 for OTHER; 35 GB of disk; MESSAGES; OTHER=/path/of/vipkv; BENCH=-rows=A,B)
 	bin/bench -bulk 500000 -messages '$(MESSAGES)' -vipkv-base '$(OTHER)' $(call save,-json) $(BENCH)
 bench/restore-all: ## restore --all of 1,000 small tenants (needs minio)

@@ -79,15 +79,12 @@ type summary struct {
 	Job, Run, Time    string
 	Full, Incremental int
 	Rows, Bytes       int64
-	TookMs            int64 `json:"took_ms"`
-	state             *os.ProcessState
 }
 
 func (c *cluster) backUp(to string, args ...string) (s summary) {
 	c.t.Helper()
-	out, state := c.expect(0, "{", append([]string{"backup", "run", "--json", "--to", to}, args...)...)
+	out, _ := c.expect(0, "{", append([]string{"backup", "run", "--json", "--to", to}, args...)...)
 	must(c.t, json.Unmarshal([]byte(out[strings.LastIndex(out, "\n{")+1:]), &s))
-	s.state = state
 	return s
 }
 

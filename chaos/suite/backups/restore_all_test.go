@@ -3,6 +3,7 @@
 package backups_test
 
 import (
+	"flag"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -35,11 +36,16 @@ func (s *server) delayed(t *testing.T, delay time.Duration, requests *atomic.Int
 	return p.URL
 }
 
+var (
+	tenantCount = flag.Int("tenants", 0, "TestRestoreAllTime: the number of tenants; 0: skip the test")
+	chainLength = flag.Int("chain", 30, "TestRestoreAllTime: the number of backups in the chains")
+)
+
 // TestRestoreAllTime prints the figures of `make bench CASE=restore-all`. Each tenant begins with a key, and gets another before
 // every tenth backup.
 func TestRestoreAllTime(t *testing.T) {
 	const to, limitMiB = "s3://backups/prod", 256
-	tenants, runs := flagValue[int]("tenants"), flagValue[int]("chain")
+	tenants, runs := *tenantCount, *chainLength
 	if tenants == 0 {
 		t.Skip("needs -tenants")
 	}
