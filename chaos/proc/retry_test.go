@@ -249,7 +249,7 @@ func TestReleaseHoldsNoFaults(t *testing.T) {
 	chaos, err := bin.chaos()
 	must(t, err)
 	marks := [][]byte{[]byte("proto/fault.enabled"), []byte("proto/fault/point.Hit"), []byte("proto/fault/point.KillAt"),
-		[]byte("proto/fault/point.traps"), []byte("main.parseFaultRule"), []byte("main.armPoint"),
+		[]byte("proto/fault/point.traps"), []byte("cli/start.parseFaultRule"), []byte("cli/start.armPoint"),
 		[]byte("engine.(*injector)")}
 	with := symbols(t, chaos)
 	for _, mark := range marks {
@@ -258,7 +258,7 @@ func TestReleaseHoldsNoFaults(t *testing.T) {
 		}
 	}
 	without := symbols(t, bin.release)
-	if !bytes.Contains(without, []byte("main.runNode")) {
+	if !bytes.Contains(without, []byte("cli/start.RunNode")) {
 		t.Fatal("the release binary has no symbols to look at")
 	}
 	for line := range bytes.Lines(without) {

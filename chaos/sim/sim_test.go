@@ -320,7 +320,7 @@ func TestSameCore(t *testing.T) {
 		{"raftstore/replica", "raftstore"}, {"raftstore", "kv/node/member"}, {"kv/node/member", "kv/node"},
 		{"placement", "kv/node/member"}, {"placement/tso", "kv/node/member"}, {"kv/gateway", "kv/node"},
 		{"kv/gateway/admin", "kv/node/member"},
-		{"txn/mvcc", "kv/node/member"}, {"encryption", "kv/node/member"}, {"kv/client", "cmd/vipkv"},
+		{"txn/mvcc", "kv/node/member"}, {"encryption", "kv/node/member"}, {"kv/client", "cmd/internal/cli"},
 	} {
 		for _, dir := range []string{".", "../../" + same.in} {
 			if !importsIn(t, dir, "github.com/vipkv/vipkv/"+same.what) {

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 )
 
 // The page works without those before it. Its calls are still found after all nodes have restarted.
@@ -31,5 +33,5 @@ func TestGuideToFailedCalls(t *testing.T) {
 	startDemo(t, data)
 	shell := &contextShell{t: t, env: map[string]string{"VIPKV_CONTEXT_FILE": filepath.Join(data, "contexts.json")}}
 	id := regexp.MustCompile(`[0-9a-f]{16}`).FindString(string(failure))
-	shell.want(exitOK, "NotMember", "call show --timeout 5m "+strings.ToUpper(id))
+	shell.want(cli.ExitOK, "NotMember", "call show --timeout 5m "+strings.ToUpper(id))
 }

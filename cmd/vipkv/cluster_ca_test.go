@@ -13,6 +13,8 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
+
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 )
 
 // Programs without the VIPKV client can verify a node with ca.crt: gRPC with Go's usual check and, if it is
@@ -24,7 +26,7 @@ func TestOthersKnowTheClusterByItsCertificate(t *testing.T) {
 		t.Fatal(err)
 	}
 	code, printed, errs := vipkv(t, "", "-e", d.ready.Endpoints[0], "--credential", d.ready.Credential, "cluster", "ca")
-	if code != exitOK || printed != string(file) {
+	if code != cli.ExitOK || printed != string(file) {
 		t.Errorf("exit %d: %s; it printed %q, the file holds %q", code, errs, printed, file)
 	}
 	roots := x509.NewCertPool()

@@ -6,44 +6,14 @@ import (
 	"strings"
 	"testing"
 
-	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 )
-
-func TestCorrectClockSaysWhatItDid(t *testing.T) {
-	const hour = 3600_000
-	for _, c := range []struct {
-		answer *vipkvpb.CorrectClockResponse
-		want   string
-	}{
-		{&vipkvpb.CorrectClockResponse{FromMs: hour, ToMs: 3 * hour},
-			"went from 1970-01-01 01:00:00.000 UTC to 1970-01-01 03:00:00.000 UTC, 2h0m0s forward"},
-		{&vipkvpb.CorrectClockResponse{FromMs: hour, ToMs: hour}, "is right"},
-		{&vipkvpb.CorrectClockResponse{FromMs: 9 * hour, ToMs: 9 * hour, AheadMs: 8 * hour, CalendarMs: hour},
-			"the calendar is at 1970-01-01 01:00:00.000 UTC"},
-		{&vipkvpb.CorrectClockResponse{FromMs: hour, ToMs: hour, AheadMs: hour, DriftMs: 10 * hour},
-			"is 1h0m0s ahead of the nodes' clocks and cannot go back\n" +
-				"it runs slower until they have caught up, in 10h0m0s"},
-	} {
-		var out bytes.Buffer
-		if err := (&app{out: &out}).printCorrection(c.answer); err != nil || !strings.Contains(out.String(), c.want) {
-			t.Errorf("%v: %v, %q", c.answer, err, out.String())
-		}
-	}
-}
-
-// vipkv start --config FILE --data DIR uses the identity directory that the file names.
-func TestDataFlagKeepsConfiguredIdentity(t *testing.T) {
-	locator := nodeLocator{config: writeFile(t, "node.yaml", "data: a\nidentity: id\n"), data: "b"}
-	if _, dir, err := locator.find(); err != nil || dir != "id" {
-		t.Errorf("the identity directory is %q, %v", dir, err)
-	}
-}
 
 func TestInterruptedInitReportsNoTimeout(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	var out bytes.Buffer
-	run(ctx, &app{out: &out, err: &out}, []string{"cluster", "init", "--data", t.TempDir() + "/node"})
+	run(ctx, &cli.App{Out: &out, Err: &out}, []string{"cluster", "init", "--data", t.TempDir() + "/node"})
 	if !strings.Contains(out.String(), "interrupted; the request remains pending") {
 		t.Error(out.String())
 	}
@@ -51,7 +21,7 @@ func TestInterruptedInitReportsNoTimeout(t *testing.T) {
 
 func TestAdvanceNeedsATimeAndAConfirmation(t *testing.T) {
 	run := session(t)
-	run("y\n", "cluster correct-clock --advance-to soon", exitUsage, "--advance-to")
-	run("y\n", "cluster correct-clock --advance-to=", exitUsage, "--advance-to")
-	run("", "cluster correct-clock --advance-to 2040-01-01T00:00:00Z", exitUsage, "the time was not changed")
+	run("y\n", "cluster correct-clock --advance-to soon", cli.ExitUsage, "--advance-to")
+	run("y\n", "cluster correct-clock --advance-to=", cli.ExitUsage, "--advance-to")
+	run("", "cluster correct-clock --advance-to 2040-01-01T00:00:00Z", cli.ExitUsage, "the time was not changed")
 }

@@ -16,8 +16,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/vipkv/vipkv/chaos/suite/compat"
+	"github.com/vipkv/vipkv/cmd/internal/cli"
+	"github.com/vipkv/vipkv/cmd/internal/cli/demo"
 	"github.com/vipkv/vipkv/kv/client/clienttest"
-	"github.com/vipkv/vipkv/kv/node"
 )
 
 // Each command and flag of the release exists, and each flag still takes a value of the release's kind.
@@ -35,7 +36,7 @@ func TestTheCommandsOfTheReleaseExist(t *testing.T) {
 			continue
 		}
 		path, flagText, hasFlag := strings.Cut(strings.TrimSpace(line), " --")
-		root := newRoot(&app{env: func(string) string { return "" }})
+		root := newRoot(&cli.App{Env: func(string) string { return "" }})
 		root.InitDefaultCompletionCmd()
 		c, rest, err := root.Find(strings.Fields(path)[1:])
 		if err != nil || len(rest) > 0 {
@@ -65,60 +66,6 @@ func TestTheCommandsOfTheReleaseExist(t *testing.T) {
 	}
 }
 
-func TestTheExitCodesOfTheReleaseStay(t *testing.T) {
-	for code, name := range []string{"ok", "error", "usage", "not-found", "conflict", "denied", "unavailable",
-		"ambiguous", "directory-refused", "corrupt", "disk-full", "verdict", "problems"} {
-		if got := exitCodes()[code].name; got != name {
-			t.Errorf("exit code %d was %s, and is %s", code, name, got)
-		}
-	}
-}
-
-// releaseConfig has every key and every setting of the release.
-const releaseConfig = `
-data: node
-keyfile: keyfile
-identity: node.identity
-listen: 127.0.0.1:7400
-listen-peer: 127.0.0.1:7401
-listen-http: 127.0.0.1:7402
-advertise: localhost:7400
-advertise-peer: localhost:7401
-advertise-http: localhost:7402
-join: [localhost:7411, localhost:7421]
-join-token: "@token"
-locality: {zone: a, rack: "3"}
-names: [kv.example.net]
-plaintext: true
-admin-credential-out: admin.credential
-log-level: warn
-set:
-  cache-bytes: 268435456
-  disk-reserve-bytes: 1073741824
-  heartbeat-interval: 250ms
-  history: 1h
-  lost-after: 5m
-  requests-max: 1024
-  split-bytes: 67108864
-  tick-interval: 50ms
-`
-
-func TestTheConfigurationOfTheReleaseIsValid(t *testing.T) {
-	cfg := defaultNodeConfig()
-	if err := readConfig(writeFile(t, "vipkv.yaml", releaseConfig), &cfg); err != nil {
-		t.Fatal(err)
-	}
-	if err := cfg.validate(); err != nil || len(cfg.Set) != 8 {
-		t.Errorf("%v, %d settings", err, len(cfg.Set))
-	}
-	for name, value := range cfg.Set {
-		tunables := node.DefaultTunables()
-		if err := tunables.Set(name, value); err != nil || tunables == node.DefaultTunables() {
-			t.Errorf("%s=%s has no effect: %v", name, value, err)
-		}
-	}
-}
-
 // --insecure-plaintext means --plaintext, and so allows loopback only.
 func TestTheEarlierNameOfPlaintext(t *testing.T) {
 	config := writeFile(t, "vipkv.yaml", "insecure-plaintext: true\n")
@@ -127,7 +74,7 @@ func TestTheEarlierNameOfPlaintext(t *testing.T) {
 		"--advertise", "kv.example.net:1"}
 	for _, args := range [][]string{{"--insecure-plaintext"}, {"--config", config}} {
 		code, _, errs := vipkv(t, "", slices.Concat(start, args)...)
-		if code != exitUsage || !strings.Contains(errs, "is not a loopback address") {
+		if code != cli.ExitUsage || !strings.Contains(errs, "is not a loopback address") {
 			t.Errorf("%v: exit %d, %s", args, code, errs)
 		}
 	}
@@ -136,10 +83,10 @@ func TestTheEarlierNameOfPlaintext(t *testing.T) {
 	}
 	cluster := clienttest.Start(t, 1) // speaks TLS
 	put := []string{"-e", cluster.Endpoints()[0], "--credential", cluster.Tenant("t"), "kv", "put", "a", "1"}
-	if code, _, errs := vipkv(t, "", append(put, "--insecure-plaintext=false", "--timeout=5m")...); code != exitOK {
+	if code, _, errs := vipkv(t, "", append(put, "--insecure-plaintext=false", "--timeout=5m")...); code != cli.ExitOK {
 		t.Errorf("with TLS: exit %d, %s", code, errs)
 	}
-	if code, _, errs := vipkv(t, "", append(put, "--insecure-plaintext", "--timeout=200ms")...); code != exitUnavailable {
+	if code, _, errs := vipkv(t, "", append(put, "--insecure-plaintext", "--timeout=200ms")...); code != cli.ExitUnavailable {
 		t.Errorf("without TLS: exit %d, %s", code, errs)
 	}
 }
@@ -150,7 +97,7 @@ func TestADirectoryFromBeforeTheReleaseIsRefusedUnchanged(t *testing.T) {
 	if err := compat.Unpack("testdata/bea3461.tar.gz", dir); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Rename(filepath.Join(dir, "data"), demoDir(dir).data(1)); err != nil {
+	if err := os.Rename(filepath.Join(dir, "data"), demo.Dir(dir).Data(1)); err != nil {
 		t.Fatal(err)
 	}
 	before := checksums(t, dir)
@@ -171,7 +118,7 @@ func TestADirectoryFromBeforeTheReleaseIsRefusedUnchanged(t *testing.T) {
 		cmd := exec.CommandContext(ctx, self, args...)
 		cmd.Dir, cmd.Env = dir, append(os.Environ(), beVipkv+"=1")
 		out, _ := cmd.CombinedOutput() // the exit code is checked
-		if code := cmd.ProcessState.ExitCode(); code != exitDirectory ||
+		if code := cmd.ProcessState.ExitCode(); code != cli.ExitDirectory ||
 			!strings.Contains(string(out), "from before the first release") || !strings.Contains(string(out), "vipkv migrate") {
 			t.Errorf("%v: exit %d, %s", args, code, out)
 		}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 	"github.com/vipkv/vipkv/proto/problem"
 )
 
@@ -28,7 +29,7 @@ func checkCommand(t *testing.T, where, command string) {
 	if !ours {
 		return
 	}
-	c, args, err := newRoot(&app{}).Find(strings.Fields(line))
+	c, args, err := newRoot(&cli.App{}).Find(strings.Fields(line))
 	if err == nil {
 		err = c.ParseFlags(args)
 	}
@@ -84,7 +85,7 @@ func TestTheConsoleRefusesBadAddressesAndATenantsCredential(t *testing.T) {
 	run := func(credential string, args ...string) string {
 		t.Helper()
 		code, out, errs := vipkv(t, "", append([]string{"-e", d.ready.Endpoints[0], "--credential", credential}, args...)...)
-		if code != exitOK {
+		if code != cli.ExitOK {
 			t.Fatalf("%q: exit %d: %s", args, code, errs)
 		}
 		return out
@@ -103,11 +104,11 @@ func TestTheConsoleRefusesBadAddressesAndATenantsCredential(t *testing.T) {
 		credential, flag string
 		want             int
 	}{
-		{d.ready.AdminCredential, "--listen=:0", exitUsage},
-		{d.ready.AdminCredential, "--listen=7480", exitUsage},
-		{d.ready.AdminCredential, "--browse", exitUsage},
-		{d.ready.AdminCredential, "--backups=ftp://x", exitUsage},
-		{revoked.Credential, "--listen=127.0.0.1:0", exitDenied},
+		{d.ready.AdminCredential, "--listen=:0", cli.ExitUsage},
+		{d.ready.AdminCredential, "--listen=7480", cli.ExitUsage},
+		{d.ready.AdminCredential, "--browse", cli.ExitUsage},
+		{d.ready.AdminCredential, "--backups=ftp://x", cli.ExitUsage},
+		{revoked.Credential, "--listen=127.0.0.1:0", cli.ExitDenied},
 	} {
 		code, out, errs := vipkv(t, "", "console", "-e", d.ready.Endpoints[0], "--credential", c.credential, c.flag)
 		if code != c.want || out != "" {

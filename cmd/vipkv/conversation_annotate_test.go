@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 	"github.com/vipkv/vipkv/kv/client/clienttest"
 )
 
@@ -20,40 +21,40 @@ func TestAnnotations(t *testing.T) {
 			t.Errorf("%.80s: exit %d: %s%s", command, got, out, errs)
 		}
 	}
-	want(exitOK, ``, "add room ada bob --message hi")
-	want(exitOK, `"annotation":null,"records":\[\{"annotations":\[\]`, "history room -u ada --annotations --json")
-	want(exitOK, `on message 1 is set`, "annotate room 1 yes --user bob")
-	want(exitOK, `on the conversation is set`, "annotate room 0 Lunch --if-version 0")
-	want(exitOK, `"deleted":false,"seq":1,`, "annotate room 1 - --user ada --json")
-	want(exitConflict, `the annotation has the version \d+`, "annotate room 0 Tea --if-version 0")
-	want(exitConflict, `the annotation does not exist`, "annotate room 1 x --if-version 7")
-	want(exitDenied, `not a member`, "annotate room 1 x --user eve")
-	want(exitNotFound, `room`, "annotate room 2 x --user ada")
-	want(exitUsage, `256`, "annotate room 1 --user ada "+strings.Repeat("x", 257))
-	want(exitUsage, `leave out --user`, "annotate room 0 x --user ada")
-	want(exitUsage, `1 to 128 bytes`, "annotate room 1 x --user=")
-	want(exitUsage, `either a VALUE or --delete`, "annotate room 1")
-	want(exitUsage, `either a VALUE or --delete`, "annotate room 1 x --delete")
-	want(exitUsage, `SEQ must be`, "annotate room one x")
+	want(cli.ExitOK, ``, "add room ada bob --message hi")
+	want(cli.ExitOK, `"annotation":null,"records":\[\{"annotations":\[\]`, "history room -u ada --annotations --json")
+	want(cli.ExitOK, `on message 1 is set`, "annotate room 1 yes --user bob")
+	want(cli.ExitOK, `on the conversation is set`, "annotate room 0 Lunch --if-version 0")
+	want(cli.ExitOK, `"deleted":false,"seq":1,`, "annotate room 1 - --user ada --json")
+	want(cli.ExitConflict, `the annotation has the version \d+`, "annotate room 0 Tea --if-version 0")
+	want(cli.ExitConflict, `the annotation does not exist`, "annotate room 1 x --if-version 7")
+	want(cli.ExitDenied, `not a member`, "annotate room 1 x --user eve")
+	want(cli.ExitNotFound, `room`, "annotate room 2 x --user ada")
+	want(cli.ExitUsage, `256`, "annotate room 1 --user ada "+strings.Repeat("x", 257))
+	want(cli.ExitUsage, `leave out --user`, "annotate room 0 x --user ada")
+	want(cli.ExitUsage, `1 to 128 bytes`, "annotate room 1 x --user=")
+	want(cli.ExitUsage, `either a VALUE or --delete`, "annotate room 1")
+	want(cli.ExitUsage, `either a VALUE or --delete`, "annotate room 1 x --delete")
+	want(cli.ExitUsage, `SEQ must be`, "annotate room one x")
 
-	want(exitOK, `TEXT\n1 .* hi\n$`, "history room -u ada")
-	want(exitOK, `TEXT\n0 +\(annotation\) +- +Lunch\n1 .* hi\n1 .* ada +"\\x1b\\xff"\n1 .* bob +yes\n$`, "history room -u ada --annotations")
-	want(exitOK, `"user":"ada","value":"G/8=","value_encoding":"base64"`, "history room -u ada --annotations --json")
-	want(exitOK, `\nroom +Lunch +1 `, "inbox -u ada --annotations")
-	want(exitOK, `"annotation":\{"value":"Lunch","version":`, "inbox -u ada --annotations --json")
-	want(exitOK, `is deleted`, "annotate room 1 --delete --user ada")
+	want(cli.ExitOK, `TEXT\n1 .* hi\n$`, "history room -u ada")
+	want(cli.ExitOK, `TEXT\n0 +\(annotation\) +- +Lunch\n1 .* hi\n1 .* ada +"\\x1b\\xff"\n1 .* bob +yes\n$`, "history room -u ada --annotations")
+	want(cli.ExitOK, `"user":"ada","value":"G/8=","value_encoding":"base64"`, "history room -u ada --annotations --json")
+	want(cli.ExitOK, `\nroom +Lunch +1 `, "inbox -u ada --annotations")
+	want(cli.ExitOK, `"annotation":\{"value":"Lunch","version":`, "inbox -u ada --annotations --json")
+	want(cli.ExitOK, `is deleted`, "annotate room 1 --delete --user ada")
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	out := &lineCounter{lines: 3, cancel: cancel}
-	a := &app{out: out, err: t.Output(), env: func(string) string { return "" }}
+	a := &cli.App{Out: out, Err: t.Output(), Env: func(string) string { return "" }}
 	code := run(ctx, a, append(strings.Fields("watch --streams --annotations --initial-state"), base...))
-	if code != exitOK || out.String() != "append room 1 hi\nannotation room 1 <bob> yes\nannotation room 0 Lunch\n" {
+	if code != cli.ExitOK || out.String() != "append room 1 hi\nannotation room 1 <bob> yes\nannotation room 0 Lunch\n" {
 		t.Errorf("exit %d: %s", code, out)
 	}
 
-	want(exitOK, ``, "remove room bob")
-	want(exitDenied, `--imported deletes`, "annotate room 1 --delete --user bob")
-	want(exitOK, `is deleted`, "annotate room 1 --delete --user bob --imported")
-	want(exitOK, `"records":\[\{"annotations":\[\]`, "history room -u ada --annotations --json")
+	want(cli.ExitOK, ``, "remove room bob")
+	want(cli.ExitDenied, `--imported deletes`, "annotate room 1 --delete --user bob")
+	want(cli.ExitOK, `is deleted`, "annotate room 1 --delete --user bob --imported")
+	want(cli.ExitOK, `"records":\[\{"annotations":\[\]`, "history room -u ada --annotations --json")
 }

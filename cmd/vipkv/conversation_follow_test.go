@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 	"github.com/vipkv/vipkv/kv/client/clienttest"
 )
 
@@ -21,9 +22,9 @@ func TestInboxIsFollowed(t *testing.T) {
 			t.Fatalf("%s: exit %d: %s", command, code, errs)
 		}
 	}
-	do(exitOK, "add room ada bob")
-	do(exitUsage, "inbox --user ada --follow --sync")
-	do(exitUsage, "inbox --follow")
+	do(cli.ExitOK, "add room ada bob")
+	do(cli.ExitUsage, "inbox --user ada --follow --sync")
+	do(cli.ExitUsage, "inbox --follow")
 
 	// follow runs a command. Each step is another command, if any, and the lines that the first one then prints.
 	follow := func(command string, steps [][]string) {
@@ -33,13 +34,13 @@ func TestInboxIsFollowed(t *testing.T) {
 		printed, out := io.Pipe()
 		exit := make(chan int, 1)
 		go func() {
-			exit <- run(ctx, &app{out: out, err: out, env: func(string) string { return "" }}, args(command))
+			exit <- run(ctx, &cli.App{Out: out, Err: out, Env: func(string) string { return "" }}, args(command))
 			_ = out.Close() // never fails
 		}()
 		lines := bufio.NewScanner(printed)
 		for _, step := range steps {
 			if step[0] != "" {
-				do(exitOK, step[0])
+				do(cli.ExitOK, step[0])
 			}
 			for _, want := range step[1:] {
 				if lines.Scan(); lines.Text() != want {
@@ -47,7 +48,7 @@ func TestInboxIsFollowed(t *testing.T) {
 				}
 			}
 		}
-		if cancel(); lines.Scan() || <-exit != exitOK {
+		if cancel(); lines.Scan() || <-exit != cli.ExitOK {
 			t.Errorf("at the end: %q", lines.Text())
 		}
 	}
@@ -60,17 +61,17 @@ func TestInboxIsFollowed(t *testing.T) {
 		{"remove room ada", "left room"},
 	})
 
-	do(exitOK, "add new bob --history")
+	do(cli.ExitOK, "add new bob --history")
 	_, listed, _ := vipkv(t, "", args("inbox --user ada --sync")...)
 	_, token, _ := strings.Cut(listed, "\ntoken ")
-	do(exitOK, "send new missed --user bob")
-	do(exitUsage, "inbox --user ada --follow --since ?")
+	do(cli.ExitOK, "send new missed --user bob")
+	do(cli.ExitUsage, "inbox --user ada --follow --since ?")
 	follow("inbox --user ada --follow --since="+token, [][]string{
 		{"", "append new 2 <bob> missed", "following the inbox; Ctrl-C ends it"},
 		{"send new live --user bob", "append new 3 <bob> live"},
 	})
 
-	do(exitOK, "annotate new 1 yes --user bob")
+	do(cli.ExitOK, "annotate new 1 yes --user bob")
 	follow("inbox --user ada --follow --annotations --since="+token, [][]string{
 		{"", "append new 2 <bob> missed", "append new 3 <bob> live", "annotations new 1 <bob> yes", "following the inbox; Ctrl-C ends it"},
 		{"annotate new 0 Lunch", "update new 3 unread, annotation Lunch"},

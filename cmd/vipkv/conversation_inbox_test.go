@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 	"github.com/vipkv/vipkv/kv/client/clienttest"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -26,7 +27,7 @@ func TestInboxWithoutBadgesWaitsOnlyOnce(t *testing.T) {
 	run := func(command string) string {
 		t.Helper()
 		code, out, errs := vipkv(t, "", append(strings.Fields(command), "-e", cluster.Endpoints()[0], "--credential", credential)...)
-		if code != exitOK || strings.Contains(out, "badge") {
+		if code != cli.ExitOK || strings.Contains(out, "badge") {
 			t.Fatalf("%s: exit %d: %s%s", command, code, out, errs)
 		}
 		return out

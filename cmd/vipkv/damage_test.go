@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 	"github.com/vipkv/vipkv/proto/porttest"
 )
 
@@ -40,7 +41,7 @@ func (n *loneNode) must(err error) {
 func newLoneNode(t *testing.T) *loneNode {
 	n := &loneNode{t: t, dir: t.TempDir(), keyfile: filepath.Join(t.TempDir(), "keyfile")}
 	n.client, n.peer = porttest.Reserve(t), porttest.Reserve(t)
-	if code, _, errs := vipkv(t, "", "keyfile", "create", n.keyfile); code != exitOK {
+	if code, _, errs := vipkv(t, "", "keyfile", "create", n.keyfile); code != cli.ExitOK {
 		t.Fatal(errs)
 	}
 	return n
@@ -53,7 +54,7 @@ func (n *loneNode) create() {
 	n.await(func() bool { _, err := os.Stat(admin); return err == nil })
 	code, out, errs := vipkv(n.t, "", "--endpoints", n.client, "--credential", "@"+admin, "--timeout", "1m",
 		"tenant", "create", "app")
-	if n.tenantKey = regexp.MustCompile(`vipkv1_\S+`).FindString(out); code != exitOK {
+	if n.tenantKey = regexp.MustCompile(`vipkv1_\S+`).FindString(out); code != cli.ExitOK {
 		n.t.Fatal(errs)
 	}
 }
@@ -99,7 +100,7 @@ func (n *loneNode) kv(stdin string, args ...string) (out string, ok bool) {
 		var code int
 		code, out, _ = vipkv(n.t, stdin, append([]string{"--endpoints", n.client, "--credential", n.tenantKey,
 			"--timeout", "500ms", "kv"}, args...)...)
-		return code == exitOK || code == exitNotFound
+		return code == cli.ExitOK || code == cli.ExitNotFound
 	})
 	return out, ok
 }
@@ -187,7 +188,7 @@ func TestDamagedNodeIsWholeOrEndsAsCorrupt(t *testing.T) {
 			n.signal(syscall.SIGTERM)
 			code := n.cmd.ProcessState.ExitCode()
 			t.Logf("%s %s: exit code %d", name, how, code)
-			if !served && (code != exitCorrupt || !strings.Contains(n.output.String(), "join again")) {
+			if !served && (code != cli.ExitCorrupt || !strings.Contains(n.output.String(), "join again")) {
 				t.Errorf("%s %s: exit code %d: %s", name, how, code, n.output.String())
 			}
 		}

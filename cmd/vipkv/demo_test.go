@@ -2,9 +2,7 @@ package main
 
 import (
 	"bufio"
-	"context"
 	"encoding/json"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,128 +10,16 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
-	"github.com/vipkv/vipkv/kv/node"
-	clusterversion "github.com/vipkv/vipkv/proto/version"
-	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/cmd/internal/cli"
+	"github.com/vipkv/vipkv/cmd/internal/cli/demo"
 )
-
-func ports(from int) func(int) ([]string, error) {
-	return func(n int) (out []string, err error) {
-		for i := range n {
-			out = append(out, fmt.Sprintf("127.0.0.1:%d", from+i))
-		}
-		return out, nil
-	}
-}
-
-func TestPlanDemo(t *testing.T) {
-	first, err := planDemo(0, demoPlan{}, ports(100))
-	if err != nil || len(first.Nodes) != 3 || first.Nodes[2].ListenHTTP != "127.0.0.1:108" {
-		t.Fatalf("%+v %v", first, err)
-	}
-	again, err := planDemo(0, first, ports(200))
-	if err != nil || !reflect.DeepEqual(again, first) {
-		t.Errorf("a second run has other addresses: %+v %v", again, err)
-	}
-	five, err := planDemo(5, first, ports(200))
-	if err != nil || len(five.Nodes) != 5 || !reflect.DeepEqual(five.Nodes[:3], first.Nodes) ||
-		five.Nodes[3].Listen != "127.0.0.1:200" {
-		t.Errorf("%+v %v", five, err)
-	}
-	if _, err := planDemo(2, first, ports(1)); err == nil {
-		t.Error("a node with data was left out")
-	}
-	one, err := planDemo(1, demoPlan{}, freeAddresses)
-	if err != nil || len(one.Nodes) != 1 || one.Nodes[0].Listen == one.Nodes[0].ListenPeer {
-		t.Errorf("%+v %v", one, err)
-	}
-}
-
-func TestPlanIsKept(t *testing.T) {
-	p, err := planDemo(2, demoPlan{}, ports(1))
-	if err != nil {
-		t.Fatal(err)
-	}
-	file := filepath.Join(t.TempDir(), "demo.json")
-	if err := writeJSONFile(file, p); err != nil {
-		t.Fatal(err)
-	}
-	got, err := loadDemoPlan(file)
-	if err != nil || !reflect.DeepEqual(got, p) {
-		t.Errorf("%+v %v", got, err)
-	}
-}
-
-func TestStartArgsOfADemo(t *testing.T) {
-	p, err := planDemo(3, demoPlan{}, ports(1))
-	if err != nil {
-		t.Fatal(err)
-	}
-	set := []string{"split-bytes=1", "lost-after=2s"}
-	first := strings.Join(p.startArgs("d", 1, set), " ")
-	want := "start --data d/node1 --keyfile d/keyfile --listen 127.0.0.1:1 --listen-peer 127.0.0.1:2" +
-		" --listen-http 127.0.0.1:3 --init --admin-credential-out d/admin.credential" +
-		fmt.Sprintf(" --set cache-bytes=%d --set split-bytes=1 --set lost-after=2s", node.DefaultCacheBytes()/3)
-	if first != want {
-		t.Errorf("got  %s\nwant %s", first, want)
-	}
-	third := strings.Join(p.startArgs("d", 3, nil), " ")
-	if strings.Contains(third, "--init") || strings.Contains(third, "admin-credential") {
-		t.Errorf("got %s", third)
-	}
-	// vipkv start accepts these arguments.
-	a := &app{err: &strings.Builder{}, out: &strings.Builder{}, env: func(string) string { return "" }}
-	c, args, err := newRoot(a).Find(p.startArgs("d", 3, set))
-	if err != nil || c.Name() != "start" {
-		t.Fatal(err)
-	}
-	if err := c.ParseFlags(args); err != nil || len(c.Flags().Args()) != 0 {
-		t.Errorf("%v %v", c.Flags().Args(), err)
-	}
-}
-
-// A child is started again when it ends, and stopped with SIGTERM when the demo ends.
-func TestDemoChild(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	events := make(chan demoEvent, 100)
-	marker := filepath.Join(t.TempDir(), "ran")
-	c := &demoChild{
-		node: 1, exe: "/bin/sh", log: filepath.Join(t.TempDir(), "log"), restartDelay: time.Millisecond,
-		args:   []string{"-c", `if [ -e "$0" ]; then exec sleep 600; fi; touch "$0"; exit 3`, marker},
-		report: func(e demoEvent) { events <- e },
-	}
-	done := make(chan error, 1)
-	go func() { done <- c.run(ctx) }()
-	for _, want := range []string{"started", "exited", "restarted"} {
-		if e := <-events; e.Event != want || e.Node != 1 || e.PID == 0 || (want == "exited" && e.Code != 3) {
-			t.Fatalf("got %+v, want %s", e, want)
-		}
-	}
-	begin := time.Now()
-	cancel()
-	if err := <-done; err != nil || time.Since(begin) > demoStopTimeout/2 {
-		t.Errorf("stopped after %v: %v", time.Since(begin), err)
-	}
-	// A node that cannot run is not restarted.
-	c.args = []string{"-c", fmt.Sprintf("exit %d", exitDirectory)}
-	err := c.run(t.Context())
-	if code, _ := explain(err); code != exitDirectory {
-		t.Errorf("got %v", err)
-	}
-	c.args, c.restartDelay = []string{"-c", "exit 1"}, 0
-	if err := c.run(t.Context()); err != nil {
-		t.Error(err)
-	}
-}
 
 // demoProcess is a demo in a process of its own.
 type demoProcess struct {
 	cmd   *exec.Cmd
 	lines *bufio.Scanner
-	ready demoReady
+	ready demo.Ready
 }
 
 func startDemo(t *testing.T, dir string, args ...string) *demoProcess {
@@ -189,7 +75,7 @@ func TestDemo(t *testing.T) {
 	vipkvOK := func(args ...string) string {
 		t.Helper()
 		code, out, errs := vipkv(t, "", append(append([]string{}, tenant...), args...)...)
-		if code != exitOK {
+		if code != cli.ExitOK {
 			t.Fatalf("%v: exit %d: %s", args, code, errs)
 		}
 		return out
@@ -201,12 +87,12 @@ func TestDemo(t *testing.T) {
 	if d.ready.Context != "demo" || !d.ready.ContextSelected || d.ready.UpgradeWaits {
 		t.Errorf("got %+v", d.ready)
 	}
-	shell.want(exitOK, "1\n", "kv get a")
-	shell.want(exitOK, "demo", "tenant list")
+	shell.want(cli.ExitOK, "1\n", "kv get a")
+	shell.want(cli.ExitOK, "demo", "tenant list")
 	if err := syscall.Kill(d.ready.PIDs[0], syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	var e demoEvent
+	var e demo.Event
 	d.next(t, &e)
 	if e.Event != "restarted" || e.Node != 1 || e.PID == d.ready.PIDs[0] {
 		t.Errorf("got %+v", e)
@@ -216,7 +102,7 @@ func TestDemo(t *testing.T) {
 	}
 	d.ready.PIDs[0] = e.PID
 	d.stop(t)
-	shell.want(exitUnavailable, "start it: vipkv demo --data "+shellQuote(dir), "kv get a --timeout 100ms")
+	shell.want(cli.ExitUnavailable, "start it: vipkv demo --data "+cli.ShellQuote(dir), "kv get a --timeout 100ms")
 
 	again := startDemo(t, dir, "--no-restart")
 	if !reflect.DeepEqual(again.ready.Endpoints, d.ready.Endpoints) || again.ready.Credential != d.ready.Credential {
@@ -231,43 +117,5 @@ func TestDemo(t *testing.T) {
 	again.next(t, &e)
 	if e.Event != "exited" || e.Node != 1 || e.Code != -1 {
 		t.Errorf("got %+v", e)
-	}
-}
-
-// Nodes get their ids in the order in which they join. The demo's node n must get id n.
-func TestNodesAddedToADemoDoNotJoinAtOnce(t *testing.T) {
-	a := &app{env: func(string) string { return "" }}
-	d := &demo{a: a, dir: demoDir(t.TempDir())}
-	if err := d.prepare(3); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(d.dir.adminCredential(), []byte("of an earlier run"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	started := 0
-	if err := d.bringUp(ctx, func(int) { started++ }); err == nil || started != 1 {
-		t.Errorf("started %d nodes before node 1 was live; %v", started, err)
-	}
-}
-
-func TestDemoTellsOfAWaitingUpgrade(t *testing.T) {
-	const newest = uint32(clusterversion.Newest)
-	d := &demo{exe: "/opt/vipkv", absolute: "/srv/demo"}
-	for _, c := range []struct {
-		version, target uint32
-		context, want   string
-	}{
-		{1, 1, "demo-2", "/opt/vipkv upgrade finish --context demo-2\n"},
-		{newest - 1, 0, "", "upgrade finish -e 127.0.0.1:1 --credential @/srv/demo/admin.credential\n"},
-		{1, newest, "demo", ""},
-		{newest, newest, "demo", ""},
-	} {
-		got := d.upgradeNotice(demoReady{Endpoints: []string{"127.0.0.1:1"}, Context: c.context,
-			UpgradeWaits: upgradeWaits(&vipkvpb.Upgrade{Version: c.version, Target: c.target})})
-		if !strings.HasSuffix(got, c.want) || (got == "") != (c.want == "") {
-			t.Errorf("%+v: got %q", c, got)
-		}
 	}
 }

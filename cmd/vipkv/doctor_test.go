@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 	"github.com/vipkv/vipkv/proto/keys"
 )
 
@@ -52,7 +53,7 @@ func TestDoctorBundleAuditAndWatchOnADemo(t *testing.T) {
 		for deadline := time.Now().Add(time.Minute); ; <-time.After(200 * time.Millisecond) {
 			var output strings.Builder
 			a := shell.app(nil)
-			a.out, a.err = &output, &output
+			a.Out, a.Err = &output, &output
 			if got := run(t.Context(), a, args); got == code && strings.Contains(output.String(), text) {
 				return
 			} else if time.Now().After(deadline) {
@@ -61,19 +62,19 @@ func TestDoctorBundleAuditAndWatchOnADemo(t *testing.T) {
 		}
 	}
 	keyfile := filepath.Join(dir, "keyfile")
-	eventually(exitOK, "ok     certificates\n", "doctor")
-	shell.want(exitOK, "  completion ", "--help")
+	eventually(cli.ExitOK, "ok     certificates\n", "doctor")
+	shell.want(cli.ExitOK, "  completion ", "--help")
 
 	// The bundle hides a key even if it is the bound of a range.
 	const planted = "plantedplanted"
-	shell.want(exitOK, "", "kv put", planted+"-key", planted+"-value")
-	shell.want(exitOK, "", "stream append", planted+"-stream", planted+"-body")
+	shell.want(cli.ExitOK, "", "kv put", planted+"-key", planted+"-value")
+	shell.want(cli.ExitOK, "", "stream append", planted+"-stream", planted+"-body")
 	bound := keys.Plain(1, []byte(planted+"-key"))
-	shell.want(exitOK, "", "range split --hex", hex.EncodeToString(bound))
-	eventually(exitOK, "planted", "range", "list")
+	shell.want(cli.ExitOK, "", "range split --hex", hex.EncodeToString(bound))
+	eventually(cli.ExitOK, "planted", "range", "list")
 	zipFile := filepath.Join(out, "b.zip")
-	shell.want(exitOK, ", 0 missing", "debug bundle", zipFile)
-	shell.want(exitConflict, "exists", "debug bundle", zipFile)
+	shell.want(cli.ExitOK, ", 0 missing", "debug bundle", zipFile)
+	shell.want(cli.ExitConflict, "exists", "debug bundle", zipFile)
 	files := unzipped(t, zipFile)
 	if !strings.Contains(files["ranges.json"], `"tenant 1 #`) || !strings.Contains(files["nodes/1/metrics.txt"], "vipkv_") {
 		t.Errorf("the bundle lacks ranges or metrics: %s", files["contents.json"])
@@ -92,27 +93,27 @@ func TestDoctorBundleAuditAndWatchOnADemo(t *testing.T) {
 	}
 
 	export := filepath.Join(out, "audit.jsonl")
-	eventually(exitOK, "SplitRange", "audit", "list", "--kind", "admin")
-	eventually(exitOK, "peer_address=", "audit", "list")
-	shell.want(exitOK, " 0 findings", "audit verify")
-	shell.want(exitOK, "wrote", "audit export", export)
-	shell.want(exitOK, " 0 findings", "audit verify", export)
+	eventually(cli.ExitOK, "SplitRange", "audit", "list", "--kind", "admin")
+	eventually(cli.ExitOK, "peer_address=", "audit", "list")
+	shell.want(cli.ExitOK, " 0 findings", "audit verify")
+	shell.want(cli.ExitOK, "wrote", "audit export", export)
+	shell.want(cli.ExitOK, " 0 findings", "audit verify", export)
 	content, _ := os.ReadFile(export)
 	edited := writeFile(t, "edited", strings.Replace(string(content), "SplitRange", "MergeRange", 1))
-	shell.want(exitProblems, "does not match its signature", "audit verify --keyfile", keyfile, edited)
+	shell.want(cli.ExitProblems, "does not match its signature", "audit verify --keyfile", keyfile, edited)
 
-	shell.want(exitOK, "", "config set tick-interval 30ms")
-	eventually(exitProblems, "but all nodes pin another value", "doctor")
+	shell.want(cli.ExitOK, "", "config set tick-interval 30ms")
+	eventually(cli.ExitProblems, "but all nodes pin another value", "doctor")
 	other := filepath.Join(out, "keyfile")
-	shell.want(exitOK, "", "keyfile create", other)
-	shell.want(exitProblems, "keyfile lacks the cluster's root key", "doctor --data", d.ready.Data[0], "--keyfile", other)
+	shell.want(cli.ExitOK, "", "keyfile create", other)
+	shell.want(cli.ExitProblems, "keyfile lacks the cluster's root key", "doctor --data", d.ready.Data[0], "--keyfile", other)
 
 	// A watch outlasts the cluster, and ends without an error.
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	r, w := io.Pipe()
 	a, exit := shell.app(nil), make(chan int, 1)
-	a.out, a.err = w, io.Discard
+	a.Out, a.Err = w, io.Discard
 	go func() {
 		defer w.Close()
 		exit <- run(ctx, a, []string{"status", "--watch", "--json", "--interval", "100ms", "--timeout", "1s"})
@@ -126,11 +127,11 @@ func TestDoctorBundleAuditAndWatchOnADemo(t *testing.T) {
 			interrupt()
 		}
 	}
-	if code := <-exit; code != exitOK || !sawOutage {
+	if code := <-exit; code != cli.ExitOK || !sawOutage {
 		t.Errorf("the watch ended with %d; it saw the outage: %v", code, sawOutage)
 	}
 	reach := []string{"--timeout", "200ms", "-e", d.ready.Endpoints[0], "--credential", d.ready.AdminCredential}
-	shell.want(exitProblems, d.ready.Endpoints[0]+" does not answer", "doctor", reach...)
-	shell.want(exitOK, "status.json is missing", "debug bundle", append(reach, filepath.Join(out, "down.zip"))...)
-	shell.want(exitOK, " 0 findings", "audit verify --keyfile", keyfile, d.ready.Data[0])
+	shell.want(cli.ExitProblems, d.ready.Endpoints[0]+" does not answer", "doctor", reach...)
+	shell.want(cli.ExitOK, "status.json is missing", "debug bundle", append(reach, filepath.Join(out, "down.zip"))...)
+	shell.want(cli.ExitOK, " 0 findings", "audit verify --keyfile", keyfile, d.ready.Data[0])
 }

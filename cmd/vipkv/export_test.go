@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 )
 
 func TestAnImportedExportIsExportedAgain(t *testing.T) {
@@ -18,26 +20,26 @@ func TestAnImportedExportIsExportedAgain(t *testing.T) {
 	}
 	sample := readPage(t, "kv/operate/export/testdata/v1.ndjson")
 	whole, cut := writeFile(t, "whole", sample), writeFile(t, "cut", sample[:strings.Index(sample, `{"type":"end"`)])
-	want(exitOther, "cut off", "import --format export --as copy --file", cut)
-	want(exitOK, "imported; keys: 3, streams: 2, records: 3", "import --format export --as copy --file", whole)
-	want(exitOK, "imported before", "import --format export --as copy --file", whole)
-	want(exitConflict, "", "import --format export --as demo --file", whole)
+	want(cli.ExitOther, "cut off", "import --format export --as copy --file", cut)
+	want(cli.ExitOK, "imported; keys: 3, streams: 2, records: 3", "import --format export --as copy --file", whole)
+	want(cli.ExitOK, "imported before", "import --format export --as copy --file", whole)
+	want(cli.ExitConflict, "", "import --format export --as demo --file", whole)
 
-	credential := "--credential=" + strings.TrimSpace(want(exitOK, "", "tenant credential create copy"))
+	credential := "--credential=" + strings.TrimSpace(want(cli.ExitOK, "", "tenant credential create copy"))
 	// The header is new, and so is the version of a key that expires.
 	changing := regexp.MustCompile(`^.*\n|"version":"\d+","expires`)
 	const note = "exported from tenant copy: keys: 3, streams: 2, records: 3\n" // on standard error
-	got := strings.TrimSuffix(want(exitOK, note, "export", credential), note)
+	got := strings.TrimSuffix(want(cli.ExitOK, note, "export", credential), note)
 	if changing.ReplaceAllString(got, "") != changing.ReplaceAllString(sample, "") {
 		t.Errorf("exported\n%s", got)
 	}
 	file := filepath.Join(dir, "again")
-	want(exitOK, "keys: 3", "export --file", file, credential)
-	want(exitConflict, "exists", "export --file", file, credential)
-	want(exitOK, "records: 3", "import --format export --dry-run --file", file)
+	want(cli.ExitOK, "keys: 3", "export --file", file, credential)
+	want(cli.ExitConflict, "exists", "export --file", file, credential)
+	want(cli.ExitOK, "records: 3", "import --format export --dry-run --file", file)
 
-	want(exitOK, "", "tenant role set copy reader --allow read:")
-	reader := "--credential=" + strings.TrimSpace(want(exitOK, "", "tenant credential create copy --role reader"))
-	want(exitOK, "from tenant copy: keys: 3", "export --file", file+".gz", reader)
-	want(exitOK, "from tenant copy: keys: 3", "import --format export --dry-run --file", file+".gz")
+	want(cli.ExitOK, "", "tenant role set copy reader --allow read:")
+	reader := "--credential=" + strings.TrimSpace(want(cli.ExitOK, "", "tenant credential create copy --role reader"))
+	want(cli.ExitOK, "from tenant copy: keys: 3", "export --file", file+".gz", reader)
+	want(cli.ExitOK, "from tenant copy: keys: 3", "import --format export --dry-run --file", file+".gz")
 }

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 	"github.com/vipkv/vipkv/proto/porttest"
 )
 
@@ -148,7 +149,7 @@ func TestGuides(t *testing.T) {
 	demo.stop(t)
 	startDemo(t, data)
 	again := &contextShell{t: t, env: map[string]string{"VIPKV_CONTEXT_FILE": filepath.Join(data, "contexts.json")}}
-	again.want(exitOK, "blue", "kv get colour --timeout 5m")
+	again.want(cli.ExitOK, "blue", "kv get colour --timeout 5m")
 }
 
 // The README's first screen is also checked with -short, on one node.

@@ -10,6 +10,8 @@ import (
 
 	"golang.org/x/text/encoding/unicode"
 
+	"github.com/vipkv/vipkv/cmd/internal/cli"
+	"github.com/vipkv/vipkv/cmd/internal/cli/start"
 	"github.com/vipkv/vipkv/kv/client/clienttest"
 )
 
@@ -36,38 +38,38 @@ func TestImportOfFilesAsPeopleHaveThem(t *testing.T) {
 		check       string // a command of the tenant; empty: want is in the output of the import
 		want        []string
 	}{
-		{slack, "--tenant=acme  --conversation=general", exitOK, "stream read general" + november,
+		{slack, "--tenant=acme  --conversation=general", cli.ExitOK, "stream read general" + november,
 			[]string{`U01     1700000000.000200  {"from":"U01","ts":1700000000,"text":"hi <@U02>"}`, "U02     1700000000.000900"}},
-		{slack, "--tenant=acme", exitUsage, "", []string{"give --conversation NAME"}},
-		{telegram, "--tenant=acme", exitOK, "conversation history Team --user user2",
+		{slack, "--tenant=acme", cli.ExitUsage, "", []string{"give --conversation NAME"}},
+		{telegram, "--tenant=acme", cli.ExitOK, "conversation history Team --user user2",
 			[]string{"2023-11-14", `{"from":"Ada","ts":1700000000,"text":"hi"}`, `{"from":"user2","ts":1700000060,"text":"see this"`}},
-		{telegram, "--tenant=acme", exitOK, "conversation history Team --user user2 --text", []string{"user1 (Ada)  hi\n", "user2        see this\n"}},
-		{header + "acme,lines,ada,1,1700000000,\"one\n\ttwo\x1b\"\n", "--members", exitOK, "conversation history lines --user ada --text",
+		{telegram, "--tenant=acme", cli.ExitOK, "conversation history Team --user user2 --text", []string{"user1 (Ada)  hi\n", "user2        see this\n"}},
+		{header + "acme,lines,ada,1,1700000000,\"one\n\ttwo\x1b\"\n", "--members", cli.ExitOK, "conversation history lines --user ada --text",
 			[]string{"ada     one\n  ", `      two\x1b`}},
-		{newestFirst, "--times=original", exitUsage, "", []string{"after 0 appended messages", "give --sort, which orders the messages by time\n"}},
-		{newestFirst, "--times=original  --sort", exitOK, "stream read back --last 1", []string{"second"}},
-		{noIDs, "", exitOther, "", []string{"or --make-ids"}},
-		{noIDs, "--make-ids", exitOK, "", []string{"appended: 2,"}},
-		{noIDs, "--make-ids  --file=part-2.csv", exitUsage, "", []string{"several files", "cat PART1 PART2"}},
-		{telegram, "", exitUsage, "", []string{"give --tenant NAME"}},
-		{otherHeaders, "", exitOther, "", []string{`found: "Channel", "Author", "Message ID", "Timestamp", "Content"`, "--map"}},
-		{otherHeaders, "--tenant=acme  --map=conversation=Channel,from=Author,client_id=Message ID,ts=Timestamp,text=Content", exitOK,
+		{newestFirst, "--times=original", cli.ExitUsage, "", []string{"after 0 appended messages", "give --sort, which orders the messages by time\n"}},
+		{newestFirst, "--times=original  --sort", cli.ExitOK, "stream read back --last 1", []string{"second"}},
+		{noIDs, "", cli.ExitOther, "", []string{"or --make-ids"}},
+		{noIDs, "--make-ids", cli.ExitOK, "", []string{"appended: 2,"}},
+		{noIDs, "--make-ids  --file=part-2.csv", cli.ExitUsage, "", []string{"several files", "cat PART1 PART2"}},
+		{telegram, "", cli.ExitUsage, "", []string{"give --tenant NAME"}},
+		{otherHeaders, "", cli.ExitOther, "", []string{`found: "Channel", "Author", "Message ID", "Timestamp", "Content"`, "--map"}},
+		{otherHeaders, "--tenant=acme  --map=conversation=Channel,from=Author,client_id=Message ID,ts=Timestamp,text=Content", cli.ExitOK,
 			"stream read other", []string{`{"from":"ada","ts":1700000000,"text":"hi"}`}},
 		{`{"tenant":"acme","conversation":"slack","from":"U01","client_id":"1","ts":"1700000000.250200","text":"hi"}`, "--times=original",
-			exitOK, "stream read slack --json" + november, []string{`"time_ms":1700000000250`}},
-		{header + "acme,\xbf\xcd\xb7\xfe,\xd5\xc5\xc8\xfd,1,2023-11-14T22:13:20+08:00,\xc4\xe3\xba\xc3\r\n", "--encoding=gbk", exitOK,
+			cli.ExitOK, "stream read slack --json" + november, []string{`"time_ms":1700000000250`}},
+		{header + "acme,\xbf\xcd\xb7\xfe,\xd5\xc5\xc8\xfd,1,2023-11-14T22:13:20+08:00,\xc4\xe3\xba\xc3\r\n", "--encoding=gbk", cli.ExitOK,
 			"stream read 客服", []string{`{"from":"张三","ts":1699971200,"text":"你好"}`}},
-		{unicodeText, "", exitOK, "stream read 售后", []string{`{"from":"张三","ts":1700000000,"text":"你好"}`}},
-		{"\ufeff" + header + "acme,zh,张三,1,2023/11/14 22:13,你好\r\n", "", exitOK, "stream read zh", []string{`"ts":1699971180`}},
-		{"\ufeff" + strings.ReplaceAll(header, ",", ";") + "acme;de;Jörg;1;14.11.2023 22:13;Hallo, Welt\r\n", "", exitOK, "stream read de",
+		{unicodeText, "", cli.ExitOK, "stream read 售后", []string{`{"from":"张三","ts":1700000000,"text":"你好"}`}},
+		{"\ufeff" + header + "acme,zh,张三,1,2023/11/14 22:13,你好\r\n", "", cli.ExitOK, "stream read zh", []string{`"ts":1699971180`}},
+		{"\ufeff" + strings.ReplaceAll(header, ",", ";") + "acme;de;Jörg;1;14.11.2023 22:13;Hallo, Welt\r\n", "", cli.ExitOK, "stream read de",
 			[]string{`{"from":"Jörg","ts":1699971180,"text":"Hallo, Welt"}`}},
-		{header + "acme,de2,Jörg,1,01.02.2024 22:13,x\r\n", "", exitOther, "", []string{"--time-format '%d.%m.%Y %H:%M' or"}},
-		{header + "acme,de2,Jörg,1,01.02.2024 22:13,x\r\n", "--time-format=%d.%m.%Y %H:%M", exitOK, "stream read de2", []string{`"ts":1706796780`}},
-		{strings.TrimSuffix(header, "\n") + "acme,cr,a,1,1700000000,x\racme,cr,a,2,1700000000,y\racme,cr2,a,3,1700000000,z\r", "", exitOK, "",
+		{header + "acme,de2,Jörg,1,01.02.2024 22:13,x\r\n", "", cli.ExitOther, "", []string{"--time-format '%d.%m.%Y %H:%M' or"}},
+		{header + "acme,de2,Jörg,1,01.02.2024 22:13,x\r\n", "--time-format=%d.%m.%Y %H:%M", cli.ExitOK, "stream read de2", []string{`"ts":1706796780`}},
+		{strings.TrimSuffix(header, "\n") + "acme,cr,a,1,1700000000,x\racme,cr,a,2,1700000000,y\racme,cr2,a,3,1700000000,z\r", "", cli.ExitOK, "",
 			[]string{"appended: 3,"}},
-		{header + "acme,e,ada,1,yesterday,a\r\nAcme,e,ada,2,1700000000,b\r\nacme,,ada,3,1700000000,c\r\n", "--dry-run", exitOther, "",
+		{header + "acme,e,ada,1,yesterday,a\r\nAcme,e,ada,2,1700000000,b\r\nacme,,ada,3,1700000000,c\r\n", "--dry-run", cli.ExitOther, "",
 			[]string{"has 3 bad lines:\n  line 2: ", "\n  line 3: ", "\n  line 4: "}},
-		{header + "acme.,p,a,1,1700000000,x\nacme,p,a,2,1700000000,y\n", "--dry-run", exitOK, "", []string{"line 3: the tenant differs"}},
+		{header + "acme.,p,a,1,1700000000,x\nacme,p,a,2,1700000000,y\n", "--dry-run", cli.ExitOK, "", []string{"line 3: the tenant differs"}},
 	} {
 		args := slices.DeleteFunc(slices.Concat(admin, []string{writeFile(t, "f", c.file)}, strings.Split(c.flags, "  ")),
 			func(arg string) bool { return arg == "" })
@@ -80,20 +82,20 @@ func TestImportOfFilesAsPeopleHaveThem(t *testing.T) {
 		}
 	}
 	day := writeFile(t, "2023-11-14.json", slack)
-	expect(t, exitOK, "members added: 2", "", slices.Concat(admin, []string{filepath.Dir(day), "--tenant", "acme"})...)
-	expect(t, exitOK, "", "", slices.Concat(acme, []string{"conversation", "remove", "Team", "user2"})...)
+	expect(t, cli.ExitOK, "members added: 2", "", slices.Concat(admin, []string{filepath.Dir(day), "--tenant", "acme"})...)
+	expect(t, cli.ExitOK, "", "", slices.Concat(acme, []string{"conversation", "remove", "Team", "user2"})...)
 	again := slices.Concat(admin, []string{writeFile(t, "f", telegram), "--tenant", "acme"})
-	expect(t, exitOK, "  user2 in Team of tenant acme\n", "", again...)
-	expect(t, exitOK, "members added: 1", "", append(again, "--readmit")...)
-	expect(t, exitOK, "", "", slices.Concat(acme, []string{"conversation", "remove", "Team", "user1", "user2"})...)
-	expect(t, exitOK, "", "", slices.Concat(acme, []string{"stream", "delete", "Team"})...)
-	expect(t, exitOK, "makes them anew)\n  Team of tenant acme\n", "", again...)
-	expect(t, exitOK, "members added: 2", "", append(again, "--reimport-deleted")...)
+	expect(t, cli.ExitOK, "  user2 in Team of tenant acme\n", "", again...)
+	expect(t, cli.ExitOK, "members added: 1", "", append(again, "--readmit")...)
+	expect(t, cli.ExitOK, "", "", slices.Concat(acme, []string{"conversation", "remove", "Team", "user1", "user2"})...)
+	expect(t, cli.ExitOK, "", "", slices.Concat(acme, []string{"stream", "delete", "Team"})...)
+	expect(t, cli.ExitOK, "makes them anew)\n  Team of tenant acme\n", "", again...)
+	expect(t, cli.ExitOK, "members added: 2", "", append(again, "--reimport-deleted")...)
 }
 
 func TestConfigWithFlagSpellingOrOddSpaces(t *testing.T) {
-	var cfg nodeConfig
-	if err := readConfig(writeFile(t, "c.yaml", "locality: zone=a, rack=3\n"), &cfg); err != nil || fmt.Sprint(cfg.Locality) != "map[rack:3 zone:a]" {
+	var cfg start.NodeConfig
+	if err := start.ReadConfig(writeFile(t, "c.yaml", "locality: zone=a, rack=3\n"), &cfg); err != nil || fmt.Sprint(cfg.Locality) != "map[rack:3 zone:a]" {
 		t.Errorf("%v, %v", cfg.Locality, err)
 	}
 	for text, want := range map[string]string{
@@ -101,7 +103,7 @@ func TestConfigWithFlagSpellingOrOddSpaces(t *testing.T) {
 		"locality:\n\u00a0\u00a0zone: a\n":         "line 2 has a no-break space",
 		"data: d\nlocality: zone\n":                `line 2: "zone" is not key=value`,
 	} {
-		expect(t, exitUsage, want, "", "start", "--config", writeFile(t, "c.yaml", text))
+		expect(t, cli.ExitUsage, want, "", "start", "--config", writeFile(t, "c.yaml", text))
 	}
 }
 
@@ -114,23 +116,13 @@ func TestHugeFilesAreRefusedByTheirSize(t *testing.T) {
 	for _, line := range []string{"start --config F", "kv get k --credential @F", "import --file - --credentials F", "import --dry-run --file F",
 		"import --format export --dry-run --file F", "tenant verify-shred F", "token sign F --role r", "kv commit F"} {
 		args := strings.Fields(strings.ReplaceAll(line, "F", huge) + " -e " + cluster.Endpoints()[0])
-		if code, _, errs := vipkv(t, "", args...); code == exitOK || !strings.Contains(errs, "is longer than") {
+		if code, _, errs := vipkv(t, "", args...); code == cli.ExitOK || !strings.Contains(errs, "is longer than") {
 			t.Errorf("%s: exit %d: %.200s", line, code, errs)
 		}
 	}
-	expect(t, exitUsage, "longer than the limit of 2", "    ", "chaos", "check", "-", "--max-size", "2")
+	expect(t, cli.ExitUsage, "longer than the limit of 2", "    ", "chaos", "check", "-", "--max-size", "2")
 }
 
-func TestCommitStopsAtTheFirstMutationTooMany(t *testing.T) {
-	list := func(item string, n int) string { return "[" + strings.Repeat(item+",", n-1) + item + "]" }
-	for document, want := range map[string]string{
-		`{"mutations":` + list("{}", 1_000_000) + "}":                        "line 1: mutation 100001 is too many",
-		`{"appends":` + list(`{"records":`+list("0", 50_000)+"}", 20) + "}":  "append 3 is too many",
-		`{"mutations":` + list(`{"key":"\\\",[","value":""}`, 100_000) + "}": "",
-	} {
-		if err := checkCommitSize([]byte(document)); (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("%.40s: %v", document, err)
-		}
-	}
-	expect(t, exitUsage, "mutation 100001", `{"mutations":`+list("{}", 200_000)+"}", "kv", "commit", "-")
+func TestCommitWithTooManyMutationsIsAUsageError(t *testing.T) {
+	expect(t, cli.ExitUsage, "mutation 100001", `{"mutations":[`+strings.Repeat("{},", 199_999)+"{}]}", "kv", "commit", "-")
 }

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/vipkv/vipkv/cmd/internal/cli/demo"
 )
 
 var importMiB = flag.Int("import-mib", 1, "the size of each file of TestImportMemory, in MiB")
@@ -51,7 +53,7 @@ func TestImportMemory(t *testing.T) {
 			}
 			for _, mode := range []string{"--dry-run", "--times=original", "--continue"} {
 				cmd := exec.CommandContext(t.Context(), os.Args[0], "import", "--file", file, "--tenant", shape.name, mode, "--timeout", "10m",
-					"-e", d.ready.Endpoints[0], "--credential", "@"+demoDir(dir).adminCredential())
+					"-e", d.ready.Endpoints[0], "--credential", "@"+demo.Dir(dir).AdminCredential())
 				cmd.Env = append(os.Environ(), beVipkv+"=1", "VIPKV_CONTEXT_FILE="+filepath.Join(dir, "contexts.json"))
 				out, peakMiB, err := runMeasured(cmd)
 				if err != nil || !strings.Contains(out, fmt.Sprintf("messages: %d,", messages)) {

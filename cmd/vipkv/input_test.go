@@ -10,14 +10,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/client/clienttest"
-	"github.com/vipkv/vipkv/kv/node"
 )
 
 // expect runs a command line, checks its exit code and that its output contains want, and returns standard output.
@@ -36,11 +35,11 @@ func TestEveryFlagReadsDaysAndDecimalNumbers(t *testing.T) {
 	visit = func(c *cobra.Command) {
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
 			text, want := "010", "10"
-			_, past := f.Value.(pastTime)
-			if since, ok := f.Value.(sinceTime); ok {
+			_, past := f.Value.(cli.PastTime)
+			if since, ok := f.Value.(cli.SinceTime); ok {
 				past = true
-				if err := errors.Join(since.Set("7d"), since.Set("-7d"), since.Set("0")); err != nil || !since.at.IsZero() {
-					t.Errorf("%s --%s: %v, %v", c.CommandPath(), f.Name, since.at, err)
+				if err := errors.Join(since.Set("7d"), since.Set("-7d"), since.Set("0")); err != nil || !since.At.IsZero() {
+					t.Errorf("%s --%s: %v, %v", c.CommandPath(), f.Name, since.At, err)
 				}
 			}
 			switch kind := f.Value.Type(); {
@@ -64,7 +63,7 @@ func TestEveryFlagReadsDaysAndDecimalNumbers(t *testing.T) {
 			visit(sub)
 		}
 	}
-	visit(newRoot(&app{}))
+	visit(newRoot(&cli.App{}))
 	if checked < 30 {
 		t.Errorf("only %d flags", checked)
 	}
@@ -76,7 +75,7 @@ func TestVersionsSurviveRounding(t *testing.T) {
 	base := []string{"-e", cluster.Endpoints()[0] + ", ", "--credential", cluster.Tenant("t"), "--json"}
 	run := func(stdin, line string) string {
 		t.Helper()
-		return expect(t, exitOK, "", stdin, slices.Concat(base, strings.Fields(line))...)
+		return expect(t, cli.ExitOK, "", stdin, slices.Concat(base, strings.Fields(line))...)
 	}
 	version := func(out string) string {
 		var v map[string]any
@@ -112,15 +111,15 @@ func TestVersionsSurviveRounding(t *testing.T) {
 
 func TestReadAtATime(t *testing.T) {
 	for _, text := range []string{"1700000000", "1700000000000", "2023-11-14T22:13:20Z"} {
-		var at readTime
+		var at cli.ReadTime
 		var errs strings.Builder
 		err := at.Set(text)
-		(&app{err: &errs}).noteReadTime(at)
-		if err != nil || at.timestamp != 1700000000000<<18 || !strings.Contains(errs.String(), "2023-11-14T22:13:20.000Z") {
-			t.Errorf("%s: %d, %q, %v", text, at.timestamp, &errs, err)
+		(&cli.App{Err: &errs}).NoteReadTime(at)
+		if err != nil || at.Timestamp != 1700000000000<<18 || !strings.Contains(errs.String(), "2023-11-14T22:13:20.000Z") {
+			t.Errorf("%s: %d, %q, %v", text, at.Timestamp, &errs, err)
 		}
 	}
-	expect(t, exitUsage, "has no time zone", "", "kv", "scan", "--at", "2026-12-27 09:29:34")
+	expect(t, cli.ExitUsage, "has no time zone", "", "kv", "scan", "--at", "2026-12-27 09:29:34")
 }
 
 func TestCommitAndScriptAsPeopleSaveThem(t *testing.T) {
@@ -131,18 +130,18 @@ func TestCommitAndScriptAsPeopleSaveThem(t *testing.T) {
 		code int
 		want string
 	}{
-		{`{"conditions":[{"key":"a","version":"0"}],"mutations":[{"key":"a","value":"1"}]}`, exitOK, "ok"},
-		{"\ufeff{\"mutations\":[{\"key\":\"a\",\"add\":\"2\"}]}\r\n", exitOK, "ok"},
-		{`{"mutations":[{"key":"a","value":1}]}`, exitUsage, "c.json: line 1: mutations[0].value must be a string"},
-		{"{\"mutations\":[\n{\"key\":\"a\",\"value\":\"1\"},\n]}", exitUsage, "c.json: line 3: a comma"},
-		{"{\"conditions\":[\n{\"key\":\"a\",\"version\":4.7e+17}]}", exitUsage, `line 2: condition 0: version: "4.7e+17"`},
-		{"{\"conditions\":[\n{\"key\":\"a\",\"version\":\"\"}]}", exitUsage, "not a whole number"},
-		{"\xff\xfe{\x00", exitUsage, "UTF-16"},
+		{`{"conditions":[{"key":"a","version":"0"}],"mutations":[{"key":"a","value":"1"}]}`, cli.ExitOK, "ok"},
+		{"\ufeff{\"mutations\":[{\"key\":\"a\",\"add\":\"2\"}]}\r\n", cli.ExitOK, "ok"},
+		{`{"mutations":[{"key":"a","value":1}]}`, cli.ExitUsage, "c.json: line 1: mutations[0].value must be a string"},
+		{"{\"mutations\":[\n{\"key\":\"a\",\"value\":\"1\"},\n]}", cli.ExitUsage, "c.json: line 3: a comma"},
+		{"{\"conditions\":[\n{\"key\":\"a\",\"version\":4.7e+17}]}", cli.ExitUsage, `line 2: condition 0: version: "4.7e+17"`},
+		{"{\"conditions\":[\n{\"key\":\"a\",\"version\":\"\"}]}", cli.ExitUsage, "not a whole number"},
+		{"\xff\xfe{\x00", cli.ExitUsage, "UTF-16"},
 	} {
 		expect(t, c.code, c.want, "", append(base, "kv", "commit", writeFile(t, "c.json", c.text))...)
 	}
-	expect(t, exitOK, "a    3\nb    1\n", "\ufeffput b 1\r\nget a\r\nget b\r\n", append(base, "txn", "-")...)
-	expect(t, exitUsage, "UTF-16", "\xff\xfep\x00", append(base, "txn", "-")...)
+	expect(t, cli.ExitOK, "a    3\nb    1\n", "\ufeffput b 1\r\nget a\r\nget b\r\n", append(base, "txn", "-")...)
+	expect(t, cli.ExitUsage, "UTF-16", "\xff\xfep\x00", append(base, "txn", "-")...)
 }
 
 func TestSecretsAsPeopleSaveThem(t *testing.T) {
@@ -151,26 +150,26 @@ func TestSecretsAsPeopleSaveThem(t *testing.T) {
 		t.Helper()
 		expect(t, code, want, "", "-e", cluster.Endpoints()[0], "--credential", credential, "kv", "put", "a", "1")
 	}
-	created := expect(t, exitOK, "", "", "-e", cluster.Endpoints()[0], "--credential", cluster.AdminCredential(),
+	created := expect(t, cli.ExitOK, "", "", "-e", cluster.Endpoints()[0], "--credential", cluster.AdminCredential(),
 		"tenant", "create", "x")
 	credential := cluster.Tenant("t")
 	file := writeFile(t, "key", "\ufeff"+credential+"\r\n")
 	t.Setenv("HOME", filepath.Dir(file))
 	for _, good := range []string{"@" + file, "@~/key", credential + "\r", "@" + writeFile(t, "out", created)} {
-		get(exitOK, "ok", good)
+		get(cli.ExitOK, "ok", good)
 	}
-	get(exitDenied, "write @"+file, file)
-	get(exitUsage, "none is empty", "@"+writeFile(t, "none", "\n"))
-	get(exitDenied, "2 credentials", "@"+writeFile(t, "two", created+credential))
+	get(cli.ExitDenied, "write @"+file, file)
+	get(cli.ExitUsage, "none is empty", "@"+writeFile(t, "none", "\n"))
+	get(cli.ExitDenied, "2 credentials", "@"+writeFile(t, "two", created+credential))
 
 	dir := t.TempDir()
 	start := []string{"start", "--data", filepath.Join(dir, "data"), "--keyfile", "none", "--join", "127.0.0.1:1", "--join-token"}
-	expect(t, exitUsage, "token is empty", "", append(start, "@"+writeFile(t, "token", "\n"))...)
-	expect(t, exitUsage, "the token is empty", "", append(start, "")...)
-	expect(t, exitUsage, "write @", "", append(start, file)...)
+	expect(t, cli.ExitUsage, "token is empty", "", append(start, "@"+writeFile(t, "token", "\n"))...)
+	expect(t, cli.ExitUsage, "the token is empty", "", append(start, "")...)
+	expect(t, cli.ExitUsage, "write @", "", append(start, file)...)
 
 	keyfile := filepath.Join(dir, "keyfile")
-	expect(t, exitOK, "", "", "keyfile", "create", keyfile)
+	expect(t, cli.ExitOK, "", "", "keyfile", "create", keyfile)
 	content, err := os.ReadFile(keyfile)
 	if err != nil {
 		t.Fatal(err)
@@ -181,32 +180,8 @@ func TestSecretsAsPeopleSaveThem(t *testing.T) {
 	}
 }
 
-func TestConfigAsPeopleWriteIt(t *testing.T) {
-	home := t.TempDir()
-	t.Setenv("HOME", home)
+func TestMistakesInTheConfigAreLocated(t *testing.T) {
 	t.Chdir(t.TempDir())
-	const text = "\ufeffdata: ~/store\r\nkeyfile: k\r\nnames: kv.example.net\r\nset:\r\n  history: 1d\r\n  cache-bytes: 1GiB\r\n"
-	locator := nodeLocator{config: writeFile(t, "c.yaml", text)}
-	cfg, _, err := locator.find()
-	if err != nil || cfg.validate() != nil || cfg.Data != home+"/store" || !slices.Equal(cfg.Names, []string{"kv.example.net"}) {
-		t.Errorf("%+v, %v, %v", cfg, err, cfg.validate())
-	}
-	tunables := node.DefaultTunables()
-	for name, value := range cfg.Set {
-		if err := tunables.Set(name, value); err != nil {
-			t.Error(err)
-		}
-	}
-	if tunables.History != 24*time.Hour || tunables.CacheBytes != 1<<30 {
-		t.Errorf("%+v", tunables)
-	}
-	// A node whose data is in a directory named ~ still finds it.
-	if err := os.Mkdir("~", 0o700); err != nil {
-		t.Fatal(err)
-	}
-	if cfg, _, err := locator.find(); err != nil || cfg.Data != "~/store" {
-		t.Errorf("%q, %v", cfg.Data, err)
-	}
 	for more, want := range map[string]string{
 		"log_level: info":              "line 3: field log_level not found; did you mean log-level?",
 		"log-level: loud":              `line 3: log-level: unknown level "loud"`,
@@ -216,20 +191,8 @@ func TestConfigAsPeopleWriteIt(t *testing.T) {
 		"set:\n\n  history: yesterday": "line 5: set: ",
 	} {
 		file := writeFile(t, "c.yaml", "data: d\nkeyfile: k\n"+more)
-		expect(t, exitUsage, file+": "+want, "", "start", "--config", file)
+		expect(t, cli.ExitUsage, file+": "+want, "", "start", "--config", file)
 	}
-	expect(t, exitUsage, "vipkv: --set: ", "", "start", "--config", locator.config, "--set", "history=x")
-}
-
-func FuzzCommit(f *testing.F) {
-	f.Add([]byte(`{"conditions":[{"key":"a","version":"1"}],"mutations":[{"key":"a","add":2}],"appends":[{"stream":"s"}]}`))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		tx, err := parseCommit(b)
-		if err == nil && len(tx.Conditions)+len(tx.Mutations)+len(tx.Numbers)+len(tx.Appends) == 0 {
-			t.Error("an empty transaction")
-		}
-		if err != nil && strings.HasPrefix(err.Error(), "line 0") {
-			t.Error(err)
-		}
-	})
+	file := writeFile(t, "c.yaml", "data: d\nkeyfile: k\nset:\n  history: 1d\n")
+	expect(t, cli.ExitUsage, "vipkv: --set: ", "", "start", "--config", file, "--set", "history=x")
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 	"github.com/vipkv/vipkv/encryption/authority"
 	"github.com/vipkv/vipkv/kv/node/identity"
 )
@@ -22,7 +23,7 @@ func TestKubernetesUsage(t *testing.T) {
 		"start --release kv --data x --keyfile k --init":    "not for a pod of the chart",
 		"start --release kv --data x --keyfile k --names a": "this is no pod",
 	} {
-		if code, _, errs := vipkv(t, "", strings.Fields("kubernetes "+line)...); code != exitUsage || !strings.Contains(errs, says) {
+		if code, _, errs := vipkv(t, "", strings.Fields("kubernetes "+line)...); code != cli.ExitUsage || !strings.Contains(errs, says) {
 			t.Errorf("%s: exit %d, %s", line, code, errs)
 		}
 	}
@@ -33,7 +34,7 @@ func TestKubernetesStartReplacesALostCredential(t *testing.T) {
 	start := func(says string) {
 		t.Helper()
 		code, _, errs := vipkv(t, "", "kubernetes", "start", "--release=kv", "--data", data, "--keyfile=k", "--admin-credential-out=c")
-		if code != exitUsage || !strings.Contains(errs, says) {
+		if code != cli.ExitUsage || !strings.Contains(errs, says) {
 			t.Errorf("exit %d, %s; want %q", code, errs, says)
 		}
 	}
@@ -74,10 +75,10 @@ func TestNodeProbe(t *testing.T) {
 		code int
 		says string
 	}{
-		"healthz": {exitOK, "healthz passes"},
-		"votez":   {exitUnavailable, "votez fails: catching up"},
-		"readyz":  {exitUnavailable, "is not that of a node"},
-		"metrics": {exitUsage, "unknown probe"},
+		"healthz": {cli.ExitOK, "healthz passes"},
+		"votez":   {cli.ExitUnavailable, "votez fails: catching up"},
+		"readyz":  {cli.ExitUnavailable, "is not that of a node"},
+		"metrics": {cli.ExitUsage, "unknown probe"},
 	} {
 		code, out, errs := vipkv(t, "", "node", "probe", probe, "--http", server.Listener.Addr().String())
 		if code != want.code || !strings.Contains(out+errs, want.says) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 	"github.com/vipkv/vipkv/kv/client/clienttest"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -14,7 +15,7 @@ func TestReadFlags(t *testing.T) {
 	cluster := clienttest.Start(t, 1)
 	base := []string{"-e", cluster.Endpoints()[0], "--credential", cluster.Tenant("t"), "kv"}
 	for _, command := range []string{"put k v", "get k", "get k --stale 2s", "scan --at 9 --min-at 7"} {
-		if code, _, errs := vipkv(t, "", slices.Concat(base, strings.Fields(command))...); code != exitOK {
+		if code, _, errs := vipkv(t, "", slices.Concat(base, strings.Fields(command))...); code != cli.ExitOK {
 			t.Fatalf("%s: %s", command, errs)
 		}
 	}
@@ -32,7 +33,7 @@ func TestScanDoesNotEndWithALoneHeading(t *testing.T) {
 	for i := range 1000 {
 		put = append(put, fmt.Sprintf("put k%d v", i))
 	}
-	if code, _, errs := vipkv(t, "", put...); code != exitOK {
+	if code, _, errs := vipkv(t, "", put...); code != cli.ExitOK {
 		t.Fatal(errs)
 	}
 	_, out, errs := vipkv(t, "", append(base, "kv", "scan", "--limit", "1000")...)

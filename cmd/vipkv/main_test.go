@@ -17,6 +17,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/vipkv/vipkv/cmd/internal/cli"
+	"github.com/vipkv/vipkv/cmd/internal/cli/trial"
 	"github.com/vipkv/vipkv/kv/client/clienttest"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
@@ -45,7 +47,7 @@ func TestMain(m *testing.M) {
 func vipkv(t *testing.T, stdin string, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	var out, errs bytes.Buffer
-	a := &app{in: strings.NewReader(stdin), out: &out, err: &errs, env: func(string) string { return "" }}
+	a := &cli.App{In: strings.NewReader(stdin), Out: &out, Err: &errs, Env: func(string) string { return "" }}
 	code = run(t.Context(), a, args)
 	return code, out.String(), errs.String()
 }
@@ -55,7 +57,7 @@ func TestTheProcessEndsWithTheCode(t *testing.T) {
 	cmd.Env = append(os.Environ(), beVipkv+"=1")
 	out, err := cmd.CombinedOutput()
 	var exit *exec.ExitError
-	if !errors.As(err, &exit) || exit.ExitCode() != exitUsage || !json.Valid(out) {
+	if !errors.As(err, &exit) || exit.ExitCode() != cli.ExitUsage || !json.Valid(out) {
 		t.Errorf("%v: %s", err, out)
 	}
 	cmd = exec.CommandContext(t.Context(), os.Args[0], "version")
@@ -112,7 +114,7 @@ func TestUsageErrors(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			code, out, errs := vipkv(t, `{"mutation":[]}`, c.args...)
-			if code != exitUsage || !strings.Contains(errs, c.says) || !strings.HasPrefix(errs, "vipkv: ") {
+			if code != cli.ExitUsage || !strings.Contains(errs, c.says) || !strings.HasPrefix(errs, "vipkv: ") {
 				t.Errorf("exit %d, stderr %q, want %q", code, errs, c.says)
 			}
 			if out != "" {
@@ -133,25 +135,25 @@ func TestExitCodes(t *testing.T) {
 		args  []string
 		code  int
 	}{
-		{"put", nil, []string{"kv", "put", "a", "1"}, exitOK},
-		{"get", nil, []string{"kv", "get", "a"}, exitOK},
-		{"missing key", nil, []string{"kv", "get", "b"}, exitNotFound},
-		{"condition", nil, []string{"kv", "put", "--if-absent", "a", "2"}, exitConflict},
-		{"stream conflict", nil, []string{"stream", "append", "s", "x", "--expect-last-seq", "3"}, exitConflict},
-		{"not the admin", nil, []string{"status"}, exitDenied},
-		{"unknown credential", nil, []string{"--credential", "z", "kv", "get", "a"}, exitDenied},
+		{"put", nil, []string{"kv", "put", "a", "1"}, cli.ExitOK},
+		{"get", nil, []string{"kv", "get", "a"}, cli.ExitOK},
+		{"missing key", nil, []string{"kv", "get", "b"}, cli.ExitNotFound},
+		{"condition", nil, []string{"kv", "put", "--if-absent", "a", "2"}, cli.ExitConflict},
+		{"stream conflict", nil, []string{"stream", "append", "s", "x", "--expect-last-seq", "3"}, cli.ExitConflict},
+		{"not the admin", nil, []string{"status"}, cli.ExitDenied},
+		{"unknown credential", nil, []string{"--credential", "z", "kv", "get", "a"}, cli.ExitDenied},
 		{"missing tenant", nil, []string{"--credential", cluster.AdminCredential(), "tenant", "show", "z"},
-			exitNotFound},
+			cli.ExitNotFound},
 		{"tenant exists", nil, []string{"--credential", cluster.AdminCredential(), "tenant", "create", "t"},
-			exitConflict},
-		{"invalid", rpcerr.Invalid("key", "empty"), []string{"kv", "get", "a"}, exitUsage},
-		{"throttled", rpcerr.Throttled("quota", time.Hour), []string{"kv", "get", "a"}, exitUnavailable},
+			cli.ExitConflict},
+		{"invalid", rpcerr.Invalid("key", "empty"), []string{"kv", "get", "a"}, cli.ExitUsage},
+		{"throttled", rpcerr.Throttled("quota", time.Hour), []string{"kv", "get", "a"}, cli.ExitUnavailable},
 		{"unavailable", status.Error(codes.Unavailable, "x"), []string{"--timeout", "1s", "kv", "get", "a"},
-			exitUnavailable},
-		{"ambiguous", rpcerr.Ambiguous("x"), []string{"kv", "put", "a", "1"}, exitAmbiguous},
-		{"integrity", rpcerr.Integrity("tag"), []string{"kv", "get", "a"}, exitCorrupt},
-		{"internal", status.Error(codes.Internal, "x"), []string{"kv", "get", "a"}, exitOther},
-		{"no file", nil, []string{"--credential", "@/does/not/exist", "kv", "get", "a"}, exitOther},
+			cli.ExitUnavailable},
+		{"ambiguous", rpcerr.Ambiguous("x"), []string{"kv", "put", "a", "1"}, cli.ExitAmbiguous},
+		{"integrity", rpcerr.Integrity("tag"), []string{"kv", "get", "a"}, cli.ExitCorrupt},
+		{"internal", status.Error(codes.Internal, "x"), []string{"kv", "get", "a"}, cli.ExitOther},
+		{"no file", nil, []string{"--credential", "@/does/not/exist", "kv", "get", "a"}, cli.ExitOther},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			seen := map[string]bool{}
@@ -159,7 +161,7 @@ func TestExitCodes(t *testing.T) {
 				switch {
 				case call.Method == "Locate":
 					return nil
-				case c.code == exitAmbiguous && seen[call.RequestID]: // ends the call before its timeout
+				case c.code == cli.ExitAmbiguous && seen[call.RequestID]: // ends the call before its timeout
 					return status.Error(codes.PermissionDenied, "x")
 				}
 				seen[call.RequestID] = true
@@ -171,7 +173,7 @@ func TestExitCodes(t *testing.T) {
 			}
 			code, out, errs := vipkv(t, "", append(append([]string{"--json"}, base...), c.args...)...)
 			document := out
-			if c.code != exitOK {
+			if c.code != cli.ExitOK {
 				document = errs
 			}
 			var v struct {
@@ -184,7 +186,7 @@ func TestExitCodes(t *testing.T) {
 			if err := json.Unmarshal([]byte(document), &v); err != nil {
 				t.Fatalf("%v in %q", err, document)
 			}
-			if code != c.code || (code != exitOK && (v.Error.Exit != code || v.Error.Code != exitCodes()[code].name)) {
+			if code != c.code || (code != cli.ExitOK && (v.Error.Exit != code || v.Error.Code != cli.ExitCodes()[code].Name)) {
 				t.Errorf("exit %d: %s", code, document)
 			}
 		})
@@ -194,11 +196,11 @@ func TestExitCodes(t *testing.T) {
 // Errors of the command line itself are JSON too, and help is no error.
 func TestJSONUsageErrorAndHelp(t *testing.T) {
 	code, _, errs := vipkv(t, "", "kv", "get", "--json", "--colour")
-	if code != exitUsage || !json.Valid([]byte(errs)) {
+	if code != cli.ExitUsage || !json.Valid([]byte(errs)) {
 		t.Errorf("exit %d: %s", code, errs)
 	}
 	for _, args := range [][]string{{}, {"--help"}, {"kv"}, {"help", "start"}, {"version"}} {
-		if code, out, errs := vipkv(t, "", args...); code != exitOK || out == "" || errs != "" {
+		if code, out, errs := vipkv(t, "", args...); code != cli.ExitOK || out == "" || errs != "" {
 			t.Errorf("%v: exit %d, %q, %q", args, code, out, errs)
 		}
 	}
@@ -207,12 +209,12 @@ func TestJSONUsageErrorAndHelp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, n := range exitCodes() {
-		if !strings.Contains(out, n.name) || code != exitOK {
-			t.Errorf("help exit-codes does not explain %s", n.name)
+	for i, n := range cli.ExitCodes() {
+		if !strings.Contains(out, n.Name) || code != cli.ExitOK {
+			t.Errorf("help exit-codes does not explain %s", n.Name)
 		}
-		if !strings.Contains(string(page), fmt.Sprintf("\n| %d | %s |", i, n.name)) {
-			t.Errorf("docs/reference/cli.md does not list %d, %s", i, n.name)
+		if !strings.Contains(string(page), fmt.Sprintf("\n| %d | %s |", i, n.Name)) {
+			t.Errorf("docs/reference/cli.md does not list %d, %s", i, n.Name)
 		}
 	}
 }
@@ -223,7 +225,7 @@ func TestRoundTripsThroughTheCommandLine(t *testing.T) {
 	must := func(stdin string, args ...string) string {
 		t.Helper()
 		code, out, errs := vipkv(t, stdin, append(append([]string{}, base...), args...)...)
-		if code != exitOK {
+		if code != cli.ExitOK {
 			t.Fatalf("%v: exit %d: %s", args, code, errs)
 		}
 		return out
@@ -260,7 +262,7 @@ func TestRoundTripsThroughTheCommandLine(t *testing.T) {
 		t.Errorf("read:\n%s", got)
 	}
 	if code, _, errs := vipkv(t, "", append(append([]string{}, base...), "stream", "replace", "s", "4", "x")...); code !=
-		exitNotFound {
+		cli.ExitNotFound {
 		t.Errorf("a record that is not there is replaced: exit %d: %s", code, errs)
 	}
 	if got := must("", "stream", "truncate", "s", "--before", "3", "--json"); got != "{\"floor_seq\":3}\n" {
@@ -268,7 +270,7 @@ func TestRoundTripsThroughTheCommandLine(t *testing.T) {
 	}
 	bench := must("", "bench", "append", "--json", "--callers", "1,4", "--duration", "1s", "--streams", "3")
 	var result struct {
-		Runs []benchResult
+		Runs []trial.BenchResult
 	}
 	if err := json.Unmarshal([]byte(bench), &result); err != nil || len(result.Runs) != 2 ||
 		result.Runs[1].Operations == 0 || result.Runs[1].Errors != 0 || result.Runs[1].P50 == 0 {
@@ -298,10 +300,10 @@ func TestDefaultLimitsAreTold(t *testing.T) {
 		appended = append(appended, "body")
 	}
 	commit := fmt.Sprintf(`{"mutations":[%s]}`, strings.Join(mutations, ","))
-	if code, _, errs := vipkv(t, commit, append(append([]string{}, base...), "kv", "commit", "-")...); code != exitOK {
+	if code, _, errs := vipkv(t, commit, append(append([]string{}, base...), "kv", "commit", "-")...); code != cli.ExitOK {
 		t.Fatal(errs)
 	}
-	if code, _, errs := vipkv(t, "", appended...); code != exitOK {
+	if code, _, errs := vipkv(t, "", appended...); code != cli.ExitOK {
 		t.Fatal(errs)
 	}
 	for _, c := range []struct {
@@ -322,7 +324,7 @@ func TestDefaultLimitsAreTold(t *testing.T) {
 		{"stream read s --json", 1, "more records follow: go on with --after 100\n"},
 	} {
 		code, out, errs := vipkv(t, "", append(append([]string{}, base...), strings.Fields(c.args)...)...)
-		if n := strings.Count(out, "\n"); code != exitOK || n != c.lines || errs != c.note {
+		if n := strings.Count(out, "\n"); code != cli.ExitOK || n != c.lines || errs != c.note {
 			t.Errorf("%s: exit %d, %d lines, %q", c.args, code, n, errs)
 		}
 	}
@@ -339,7 +341,7 @@ func TestStreamListEmptyAndCut(t *testing.T) {
 	for i := range 1000 {
 		names = append(names, fmt.Sprint("s", i))
 	}
-	if code, _, errs := vipkv(t, "", append(append(base, "fan-out", "body"), names...)...); code != exitOK {
+	if code, _, errs := vipkv(t, "", append(append(base, "fan-out", "body"), names...)...); code != cli.ExitOK {
 		t.Fatal(errs)
 	}
 	for prefix, note := range map[string]string{"s": "", "": "more streams follow: --limit N shows more, --limit 0 all\n"} {
@@ -355,7 +357,7 @@ func TestBenchFailsWhenOperationsFail(t *testing.T) {
 	cluster := clienttest.Start(t, 1)
 	bench := []string{"-e", cluster.Endpoints()[0], "--credential", cluster.Tenant("t"),
 		"bench", "put", "--callers", "1", "--duration", "1s"}
-	for max, want := range map[string]int{"0": exitOther, "100": exitOK} {
+	for max, want := range map[string]int{"0": cli.ExitOther, "100": cli.ExitOK} {
 		failed := false
 		cluster.Before(func(_ context.Context, call clienttest.Call) error {
 			if call.Method != "Put" || failed {
@@ -365,17 +367,9 @@ func TestBenchFailsWhenOperationsFail(t *testing.T) {
 			return status.Error(codes.PermissionDenied, "no")
 		})
 		code, out, errs := vipkv(t, "", append(append([]string{}, bench...), "--failed-max", max)...)
-		if code != want || strings.Contains(errs, "vipkv: 1 of ") != (code != exitOK) || !strings.Contains(out, "P99") {
+		if code != want || strings.Contains(errs, "vipkv: 1 of ") != (code != cli.ExitOK) || !strings.Contains(out, "P99") {
 			t.Errorf("--failed-max %s: exit %d: %s%s", max, code, out, errs)
 		}
-	}
-}
-
-// Failed operations are no progress of their caller.
-func TestSlowestCaller(t *testing.T) {
-	callers := []benchCaller{{600, 60}, {600, 5}, {600, 20}}
-	if got := slowestCallerRatio(callers); got != 4 {
-		t.Errorf("got %v", got)
 	}
 }
 
@@ -390,17 +384,8 @@ func TestIfVersionZeroDoesNotWriteUnconditionally(t *testing.T) {
 	base := []string{"-e", cluster.Endpoints()[0], "--credential", cluster.Tenant("t")}
 	for _, command := range []string{"kv put k v", "kv del k", "stream replace s 1 v"} {
 		args := slices.Concat(base, strings.Fields(command+" --if-version 0"))
-		if code, out, errs := vipkv(t, "", args...); code != exitUsage {
+		if code, out, errs := vipkv(t, "", args...); code != cli.ExitUsage {
 			t.Errorf("%s: exit %d: %s%s", command, code, out, errs)
-		}
-	}
-}
-
-func TestHugeTTLDoesNotWrapAround(t *testing.T) {
-	for _, ms := range []int64{1<<58 + 1, -1<<58 + 1} {
-		tx, err := parseCommit(fmt.Appendf(nil, `{"mutations":[{"key":"k","value":"v","ttl_ms":%d}]}`, ms))
-		if err == nil {
-			t.Errorf("ttl_ms %d became %v", ms, tx.Mutations[0].TTL)
 		}
 	}
 }
@@ -409,7 +394,7 @@ func TestSecondDashAppendsNoEmptyRecord(t *testing.T) {
 	cluster := clienttest.Start(t, 1)
 	code, out, errs := vipkv(t, "body", "-e", cluster.Endpoints()[0], "--credential", cluster.Tenant("t"),
 		"stream", "append", "s", "-", "-")
-	if code != exitUsage {
+	if code != cli.ExitUsage {
 		t.Errorf("exit %d: %s%s", code, out, errs)
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 )
 
 // demoShell starts a demo of one node, and returns a function that runs a command line against it as contextShell.want does.
@@ -25,38 +27,38 @@ func TestOrdinaryMistakesWithBackupsAreExplained(t *testing.T) {
 	place, credentials := "dir:"+filepath.Join(dir, "backups"), filepath.Join(dir, "tenants.json")
 	quietBackup := func(want func(int, string, string, ...string) string) {
 		t.Helper()
-		if out := want(exitOK, "", "backup run --to", place); strings.Contains(out, "warning") {
+		if out := want(cli.ExitOK, "", "backup run --to", place); strings.Contains(out, "warning") {
 			t.Errorf("a backup warns: %s", out)
 		}
 	}
-	first(exitOK, "", "kv put k v")
-	first(exitOK, "so it has no data at", "tenant clone demo --at -5m --as early")
+	first(cli.ExitOK, "", "kv put k v")
+	first(cli.ExitOK, "so it has no data at", "tenant clone demo --at -5m --as early")
 	quietBackup(first)
-	first(exitUsage, "even if its tenant still serves", "backup forget demo --yes --from", place)
+	first(cli.ExitUsage, "even if its tenant still serves", "backup forget demo --yes --from", place)
 
-	first(exitOther, "nobody", "backup run --job hourly --tenant demo,nobody --to", place)
-	if out := first(exitOK, "", "doctor --ignore space --ignore health"); !strings.Contains(out, "backup hourly failed") {
+	first(cli.ExitOther, "nobody", "backup run --job hourly --tenant demo,nobody --to", place)
+	if out := first(cli.ExitOK, "", "doctor --ignore space --ignore health"); !strings.Contains(out, "backup hourly failed") {
 		t.Errorf("doctor omits a failing job:\n%s", out)
 	}
 
 	// The recovery window of a name continues in the tenant that it has left.
-	first(exitOK, "", "tenant clone demo --as copy")
-	first(exitOK, "", "tenant replace demo --by copy")
-	first(exitOK, "", "tenant delete copy --yes")
+	first(cli.ExitOK, "", "tenant clone demo --as copy")
+	first(cli.ExitOK, "", "tenant replace demo --by copy")
+	first(cli.ExitOK, "", "tenant delete copy --yes")
 	quietBackup(first)
-	if out := first(exitOK, "named demo until", "backup list --from", place); strings.Count(out, "named") != 1 ||
+	if out := first(cli.ExitOK, "named demo until", "backup list --from", place); strings.Count(out, "named") != 1 ||
 		strings.Count(out, "gone from later backups") != 1 {
 		t.Errorf("only the former data has another name and is gone:\n%s", out)
 	}
 
-	out := second(exitConflict, "--source-keyfile", "restore --all --from", place, "--credentials-out", credentials)
+	out := second(cli.ExitConflict, "--source-keyfile", "restore --all --from", place, "--credentials-out", credentials)
 	if strings.Contains(out, "rpc error") || !strings.Contains(out, "run the same command again") {
 		t.Errorf("a restore without the keyfile:\n%s", out)
 	}
-	second(exitOK, "also has backups of the cluster", "backup run --to", place)
+	second(cli.ExitOK, "also has backups of the cluster", "backup run --to", place)
 	quietBackup(second)
 
 	export := filepath.Join(dir, "demo.ndjson")
-	first(exitOK, "", "export --file", export)
-	second(exitOther, "--format export", "import --file", export, "--credentials", credentials)
+	first(cli.ExitOK, "", "export --file", export)
+	second(cli.ExitOther, "--format export", "import --file", export, "--credentials", credentials)
 }

@@ -10,13 +10,15 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 )
 
 var commandsPage = flag.String("commands-page", "", "write the manual's page of commands to this file")
 
 // TestCommandReference builds the manual's page of commands from their help. `make reference` saves it.
 func TestCommandReference(t *testing.T) {
-	root := newRoot(&app{env: func(string) string { return "" }})
+	root := newRoot(&cli.App{Env: func(string) string { return "" }})
 	var page strings.Builder
 	page.WriteString("# Commands\n\n<!-- Written by make reference from the help texts. Do not edit. -->\n\n" +
 		"This page has the help of every `vipkv` command. [Conventions](cli.md) describes values, JSON output and exit codes.\n\n")

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -9,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 	"github.com/vipkv/vipkv/kv/client/clienttest"
-	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 func TestTraceAndSlow(t *testing.T) {
@@ -27,38 +26,26 @@ func TestTraceAndSlow(t *testing.T) {
 		code         int
 		out, errText string
 	}{
-		{tenant, "kv put k hello --trace", exitOK, "", "\n  replicate "},
-		{tenant, "kv get k --trace", exitOK, "hello", "KV/Get: OK in "},
-		{tenant, "kv get k --trace --json", exitOK, "hello", `{"name":"evaluate","us":`},
-		{admin, "slow --tenant acme --at-least 1h", exitOK, "", "no call of 200 ms or longer"},
-		{admin, "slow --at-least 1h --json", exitOK, `{"calls":[],"silent":[],"threshold_us":200000}`, ""},
-		{admin, "slow --tenant nobody", exitNotFound, "", "nobody"},
-		{admin, "slow --node 9", exitNotFound, "", "node 9 is not a member"},
-		{admin, "slow --limit 0", exitUsage, "", "--limit"},
-		{tenant, "conversation send room hello --user eve", exitDenied, "", "\ndetails: vipkv call show "},
-		{tenant, "call list --failed", exitOK, "NotMember", ""},
-		{admin, "call list --tenant acme --until 1h", exitOK, "", "no logged call"},
-		{admin, "call show 0123456789abcdef", exitNotFound, "", "no node has logged"},
-		{admin, "call show 12", exitUsage, "", "16 hexadecimal digits"},
-		{tenant, "slow", exitDenied, "", "admin credential"},
-		{[]string{"-e", older.Endpoints()[0], "--credential", older.AdminCredential()}, "slow", exitOther, "", "older build"},
-		{nil, "start --data d --keyfile k --otlp-endpoint collector:4318", exitUsage, "", "otlp-endpoint must be the URL"},
+		{tenant, "kv put k hello --trace", cli.ExitOK, "", "\n  replicate "},
+		{tenant, "kv get k --trace", cli.ExitOK, "hello", "KV/Get: OK in "},
+		{tenant, "kv get k --trace --json", cli.ExitOK, "hello", `{"name":"evaluate","us":`},
+		{admin, "slow --tenant acme --at-least 1h", cli.ExitOK, "", "no call of 200 ms or longer"},
+		{admin, "slow --at-least 1h --json", cli.ExitOK, `{"calls":[],"silent":[],"threshold_us":200000}`, ""},
+		{admin, "slow --tenant nobody", cli.ExitNotFound, "", "nobody"},
+		{admin, "slow --node 9", cli.ExitNotFound, "", "node 9 is not a member"},
+		{admin, "slow --limit 0", cli.ExitUsage, "", "--limit"},
+		{tenant, "conversation send room hello --user eve", cli.ExitDenied, "", "\ndetails: vipkv call show "},
+		{tenant, "call list --failed", cli.ExitOK, "NotMember", ""},
+		{admin, "call list --tenant acme --until 1h", cli.ExitOK, "", "no logged call"},
+		{admin, "call show 0123456789abcdef", cli.ExitNotFound, "", "no node has logged"},
+		{admin, "call show 12", cli.ExitUsage, "", "16 hexadecimal digits"},
+		{tenant, "slow", cli.ExitDenied, "", "admin credential"},
+		{[]string{"-e", older.Endpoints()[0], "--credential", older.AdminCredential()}, "slow", cli.ExitOther, "", "older build"},
+		{nil, "start --data d --keyfile k --otlp-endpoint collector:4318", cli.ExitUsage, "", "otlp-endpoint must be the URL"},
 	} {
 		code, out, errs := vipkv(t, "", slices.Concat(c.as, strings.Fields(c.command))...)
 		if code != c.code || !strings.Contains(out, c.out) || !strings.Contains(errs, c.errText) {
 			t.Errorf("%s: exit %d\n%s%s", c.command, code, out, errs)
 		}
-	}
-}
-
-func TestSlowNamesTheLongestPhasesAndSilentNodes(t *testing.T) {
-	var out, errs bytes.Buffer
-	err := (&app{out: &out, err: &errs}).printSlow(&vipkvpb.ListSlowCallsResponse{
-		Silent: []*vipkvpb.SilentNode{{NodeId: 3, Reason: "it is down"}},
-		Calls: []*vipkvpb.TimedCall{{TotalUs: 300_000}, {TotalUs: 500_000, Phases: []*vipkvpb.CallPhase{
-			{Name: "admit", Us: 9}, {Name: "latch", Us: 100_000}, {Name: "replicate", Us: 399_000}}}}})
-	if text := out.String(); err != nil || !strings.Contains(text, "not timed") || strings.Contains(text, "admit") ||
-		!strings.Contains(text, "replicate 399 ms, latch 100 ms") || !strings.Contains(errs.String(), "node 3 are missing: it is down") {
-		t.Errorf("%v\n%s%s", err, text, &errs)
 	}
 }

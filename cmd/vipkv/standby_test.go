@@ -3,6 +3,8 @@ package main
 import (
 	"path/filepath"
 	"testing"
+
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 )
 
 // No mistake in naming the cluster or the tenants lets a command act on others.
@@ -21,6 +23,6 @@ func TestStandbyRefusesUnclearTargets(t *testing.T) {
 		"standby resume --on east":                      "either a tenant's name or --all",
 		"standby unpair east":                           "east",
 	} {
-		shell.want(exitUsage, text, line)
+		shell.want(cli.ExitUsage, text, line)
 	}
 }

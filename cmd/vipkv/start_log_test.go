@@ -15,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 	"github.com/vipkv/vipkv/encryption"
 )
 
@@ -47,11 +48,11 @@ func TestStalledLogStopsNeitherCallsNorTheExit(t *testing.T) {
 			defer time.AfterFunc(2*time.Minute, func() { _ = cmd.Process.Kill() }).Stop()
 			if !observe.Poll(t.Context(), time.Minute, func() bool {
 				code, _, _ := vipkv(t, "", "tenant", "list", "-e", addrs[0], "--credential", "@"+credential)
-				return code == exitOK
+				return code == cli.ExitOK
 			}) {
 				t.Fatal("the node does not serve")
 			}
-			if code, _, errs := vipkv(t, "", "tenant", "create", "acme", "-e", addrs[0], "--credential", "@"+credential); code != exitOK {
+			if code, _, errs := vipkv(t, "", "tenant", "create", "acme", "-e", addrs[0], "--credential", "@"+credential); code != cli.ExitOK {
 				t.Error(errs)
 			}
 			metrics, err := measure.Scrape(t.Context(), &http.Transport{}, addrs[2])
@@ -75,9 +76,9 @@ func (w *slowWriter) Write(p []byte) (int, error) {
 func TestSlowLogGetsTheReasonOfAnExit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		errs := &slowWriter{}
-		a := &app{err: errs, env: func(string) string { return "" }}
+		a := &cli.App{Err: errs, Env: func(string) string { return "" }}
 		code := run(t.Context(), a, []string{"kubernetes", "start", "--init", "--data", t.TempDir(), "--keyfile", "k"})
-		if got := errs.text.String(); a.queue == nil || code != exitUsage || !strings.Contains(got, "\nhint: ") {
+		if got := errs.text.String(); a.Queue == nil || code != cli.ExitUsage || !strings.Contains(got, "\nhint: ") {
 			t.Errorf("exit code %d: %q", code, got)
 		}
 	})

@@ -19,6 +19,9 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/vipkv/vipkv/cmd/internal/cli"
+	"github.com/vipkv/vipkv/cmd/internal/cli/start"
 )
 
 func textOf(t *testing.T, path string) string {
@@ -49,7 +52,7 @@ func TestSourceMakesOnlyCallsOfSystemServices(t *testing.T) {
 	callOf := map[string]string{"Fadvise": "fadvise64", "FcntlFlock": "fcntl", "FcntlInt": "fcntl", "PrctlRetInt": "prctl",
 		"SetsockoptInt": "setsockopt", "Syscall": "getpid", "Errno": "getpid", "Signal": "getpid"}
 	use, seen := regexp.MustCompile(`\b(?:unix|syscall)\.(?:(SYS_\w+)|([A-Z]\w*)\()`), 0
-	for _, dir := range []string{"cmd/vipkv", "encryption", "kv", "placement", "proto", "raftstore", "txn"} {
+	for _, dir := range []string{"cmd/vipkv", "cmd/internal/cli", "encryption", "kv", "placement", "proto", "raftstore", "txn"} {
 		err := filepath.WalkDir(filepath.Join("../..", dir), func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err
@@ -116,17 +119,17 @@ func startUnder(filter []unix.SockFilter, cmd *exec.Cmd) error {
 func TestNodeRunsUnderTheFilterOfSystemServices(t *testing.T) {
 	dir, calls := t.TempDir(), systemServiceCalls(t)
 	data, keyfile, admin := filepath.Join(dir, "data"), filepath.Join(dir, "keyfile"), filepath.Join(dir, "admin")
-	if code, _, stderr := vipkv(t, "", "keyfile", "create", keyfile); code != exitOK {
+	if code, _, stderr := vipkv(t, "", "keyfile", "create", keyfile); code != cli.ExitOK {
 		t.Fatal(stderr)
 	}
-	start := []string{os.Args[0], "start", "--data", data, "--keyfile", keyfile,
+	command := []string{os.Args[0], "start", "--data", data, "--keyfile", keyfile,
 		"--listen", "127.0.0.1:0", "--listen-peer", "127.0.0.1:0", "--listen-http", "127.0.0.1:0"}
 	// run runs a node until its log matches, calls use with the match, and stops the node.
 	run := func(calls, args []string, until string, use func(match []string)) (log string) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
 		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-		cmd.Env, cmd.SysProcAttr = append(os.Environ(), beVipkv+"=1", envNoClockWait+"="), &syscall.SysProcAttr{Setpgid: true}
+		cmd.Env, cmd.SysProcAttr = append(os.Environ(), beVipkv+"=1", start.EnvNoClockWait+"="), &syscall.SysProcAttr{Setpgid: true}
 		stderr, err := cmd.StderrPipe()
 		if err == nil {
 			err = startUnder(killingFilter(t, calls), cmd)
@@ -151,8 +154,8 @@ func TestNodeRunsUnderTheFilterOfSystemServices(t *testing.T) {
 	}
 	const serves = `node serves.* client=(\S+)`
 	const ready = serves + `(?s:.*)credential written|credential written(?s:.*)` + serves
-	run(calls, append(start, "--init", "--admin-credential-out", admin), ready, func(match []string) {
-		if code, _, stderr := vipkv(t, "", "tenant", "create", "t", "-e", match[1]+match[2], "--credential", "@"+admin, "--timeout", "1m"); code != exitOK {
+	run(calls, append(command, "--init", "--admin-credential-out", admin), ready, func(match []string) {
+		if code, _, stderr := vipkv(t, "", "tenant", "create", "t", "-e", match[1]+match[2], "--credential", "@"+admin, "--timeout", "1m"); code != cli.ExitOK {
 			t.Error(stderr)
 		}
 	})
@@ -174,7 +177,7 @@ func TestNodeRunsUnderTheFilterOfSystemServices(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		log := run(slices.Concat(calls, strings.Fields(further)), slices.Concat(justBooted, start), serves+"|waiting for the clock", func([]string) {})
+		log := run(slices.Concat(calls, strings.Fields(further)), slices.Concat(justBooted, command), serves+"|waiting for the clock", func([]string) {})
 		if strings.Contains(log, "cannot wait for NTP") != warns {
 			t.Errorf("with @system-service%s after a boot:\n%s", further, log)
 		}

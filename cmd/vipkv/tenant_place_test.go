@@ -3,6 +3,8 @@ package main
 import (
 	"path/filepath"
 	"testing"
+
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 )
 
 func TestForgottenFlagWeakensNoPolicy(t *testing.T) {
@@ -15,15 +17,15 @@ func TestForgottenFlagWeakensNoPolicy(t *testing.T) {
 		code  int
 		text  string
 	}{
-		{"--require region=eu --replicas 5", exitOK, "5 replicas on nodes with region=eu"},
-		{"--leaders zone=a", exitConflict, "tenant demo requires region=eu"},
-		{"--leaders zone=a --require region=eu", exitConflict, "add --replicas 5"},
-		{"", exitOK, "5 replicas on nodes with region=eu\n"},
-		{"--require region=eu --replicas 3", exitOK, "3 replicas on nodes with region=eu"},
-		{"--require none --require zone=a", exitUsage, "not KEY=VALUE"},
-		{"--require none --leaders zone=a", exitOK, "3 replicas outside the pools, leaders on nodes with zone=a"},
-		{"--require region=eu", exitOK, "3 replicas on nodes with region=eu\n"},
-		{"--reset", exitOK, "none: 3 replicas"},
+		{"--require region=eu --replicas 5", cli.ExitOK, "5 replicas on nodes with region=eu"},
+		{"--leaders zone=a", cli.ExitConflict, "tenant demo requires region=eu"},
+		{"--leaders zone=a --require region=eu", cli.ExitConflict, "add --replicas 5"},
+		{"", cli.ExitOK, "5 replicas on nodes with region=eu\n"},
+		{"--require region=eu --replicas 3", cli.ExitOK, "3 replicas on nodes with region=eu"},
+		{"--require none --require zone=a", cli.ExitUsage, "not KEY=VALUE"},
+		{"--require none --leaders zone=a", cli.ExitOK, "3 replicas outside the pools, leaders on nodes with zone=a"},
+		{"--require region=eu", cli.ExitOK, "3 replicas on nodes with region=eu\n"},
+		{"--reset", cli.ExitOK, "none: 3 replicas"},
 	} {
 		shell.want(c.code, c.text, "--timeout 5m tenant place demo "+c.flags)
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 	"github.com/vipkv/vipkv/kv/client/clienttest"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -23,7 +24,7 @@ func TestLeakedCredential(t *testing.T) {
 	cluster := clienttest.Start(t, 1)
 	leaked := cluster.Tenant("acme")
 	admin := administrator(t, cluster)
-	if code, _, errs := admin("", "tenant", "credential", "create", "acme", "--label", "the new one"); code != exitOK {
+	if code, _, errs := admin("", "tenant", "credential", "create", "acme", "--label", "the new one"); code != cli.ExitOK {
 		t.Fatal(errs)
 	}
 	var list struct{ Credentials []struct{ ID, Label string } }
@@ -33,18 +34,18 @@ func TestLeakedCredential(t *testing.T) {
 		t.Fatalf("%v: %s %s", err, out, errs)
 	}
 	id := list.Credentials[0].ID
-	if code, _, errs := admin("", "tenant", "credential", "revoke", "acme", id); code != exitOK {
+	if code, _, errs := admin("", "tenant", "credential", "revoke", "acme", id); code != cli.ExitOK {
 		t.Error(errs)
 	}
-	if code, _, _ := vipkv(t, "", "-e", cluster.Endpoints()[0], "--credential", leaked, "kv", "get", "k"); code != exitDenied {
+	if code, _, _ := vipkv(t, "", "-e", cluster.Endpoints()[0], "--credential", leaked, "kv", "get", "k"); code != cli.ExitDenied {
 		t.Errorf("the revoked credential: exit %d", code)
 	}
-	if code, _, _ := admin("", "tenant", "credential", "revoke", "acme", id); code != exitNotFound {
+	if code, _, _ := admin("", "tenant", "credential", "revoke", "acme", id); code != cli.ExitNotFound {
 		t.Errorf("again: exit %d", code)
 	}
 	// An operator may paste the whole text of a leaked credential. Its secret is neither sent nor printed.
 	code, _, errs := admin("", "tenant", "credential", "revoke", "acme", leaked[:len(leaked)-1]+"x")
-	if secret := strings.Split(leaked, "_")[2]; code != exitUsage || strings.Contains(errs, secret) {
+	if secret := strings.Split(leaked, "_")[2]; code != cli.ExitUsage || strings.Contains(errs, secret) {
 		t.Errorf("with a typing error: exit %d: %s", code, errs)
 	}
 	admin("", "tenant", "credential", "revoke", "acme", leaked)
@@ -53,7 +54,7 @@ func TestLeakedCredential(t *testing.T) {
 		t.Errorf("%d calls, the last for %v", len(revoked), r)
 	}
 	// An empty name, perhaps from an unset variable, must not mean the administrators.
-	if code, _, _ := admin("", "tenant", "credential", "create", ""); code != exitUsage {
+	if code, _, _ := admin("", "tenant", "credential", "create", ""); code != cli.ExitUsage {
 		t.Errorf("no name: exit %d", code)
 	}
 	admin("", "cluster", "credential", "list")
@@ -69,7 +70,7 @@ func TestDeletionNeedsTheName(t *testing.T) {
 	cluster.Tenant("acme")
 	admin := administrator(t, cluster)
 	for _, typed := range []string{"", "\n", "yes\n", "acm\n"} {
-		if code, _, errs := admin(typed, "tenant", "delete", "acme"); code != exitUsage ||
+		if code, _, errs := admin(typed, "tenant", "delete", "acme"); code != cli.ExitUsage ||
 			!strings.Contains(errs, "not deleted") {
 			t.Errorf("%q: exit %d: %s", typed, code, errs)
 		}
@@ -78,27 +79,12 @@ func TestDeletionNeedsTheName(t *testing.T) {
 		t.Fatalf("%d deletions without a confirmation", n)
 	}
 	code, out, errs := admin("acme\n", "tenant", "delete", "acme")
-	if code != exitOK || !strings.Contains(out, "deleting") ||
+	if code != cli.ExitOK || !strings.Contains(out, "deleting") ||
 		!strings.Contains(out, "its keys are being destroyed; 0 B deleted, ranges that may still hold data: 1") {
 		t.Errorf("exit %d: %s%s", code, out, errs)
 	}
-	if code, out, errs := admin("", "tenant", "delete", "acme", "--yes", "--json"); code != exitOK ||
+	if code, out, errs := admin("", "tenant", "delete", "acme", "--yes", "--json"); code != cli.ExitOK ||
 		!strings.Contains(out, `"deletion":{"bytes_deleted":0,"keys_destroyed":false,"ranges_left":1}`) {
 		t.Errorf("--yes: exit %d: %s%s", code, out, errs)
-	}
-}
-
-func TestProgressOfADeletionIsPrinted(t *testing.T) {
-	for asJSON, want := range map[bool]string{
-		false: "its keys are destroyed; 3.0 MiB deleted, ranges that may still hold data: 2",
-		true:  `"deletion":{"bytes_deleted":3145728,"keys_destroyed":true,"ranges_left":2}`,
-	} {
-		var out strings.Builder
-		a := &app{out: &out}
-		a.json = asJSON
-		err := a.printTenant(&vipkvpb.Tenant{Deletion: &vipkvpb.Deletion{KeysDestroyed: true, BytesDeleted: 3 << 20, RangesLeft: 2}})
-		if err != nil || !strings.Contains(out.String(), want) {
-			t.Errorf("%s, %v", &out, err)
-		}
 	}
 }

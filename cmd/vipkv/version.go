@@ -7,13 +7,15 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 )
 
-func newVersion(a *app) *cobra.Command {
+func newVersion(a *cli.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "Print the version", Args: argsBetween(0, 0),
+		Use: "version", Short: "Print the version", Args: cli.ArgsBetween(0, 0),
 		RunE: func(*cobra.Command, []string) error {
-			return a.result(object{"version": version(), "go": runtime.Version()},
+			return a.Result(cli.Object{"version": version(), "go": runtime.Version()},
 				"vipkv %s (%s, %s/%s)\n", version(), runtime.Version(), runtime.GOOS, runtime.GOARCH)
 		},
 	}

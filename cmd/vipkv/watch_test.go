@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/vipkv/vipkv/cmd/internal/cli"
 )
 
 func TestConsumerUsageErrors(t *testing.T) {
@@ -18,7 +20,7 @@ func TestConsumerUsageErrors(t *testing.T) {
 		"watch a/ --cursor c --exec cat --dead-letter d --skip-failed": "cannot be combined",
 		"consumer list --tenant=":                                      "must not be empty",
 	} {
-		if code, _, errs := vipkv(t, "", strings.Fields(line)...); code != exitUsage || !strings.Contains(errs, says) {
+		if code, _, errs := vipkv(t, "", strings.Fields(line)...); code != cli.ExitUsage || !strings.Contains(errs, says) {
 			t.Errorf("%s: exit %d: %s", line, code, errs)
 		}
 	}

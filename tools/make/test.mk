@@ -16,7 +16,8 @@ APART := ./cmd/internal/tidy ./cmd/internal/gate ./proto/fault $(addprefix ./cha
 # With -short, these skip all their tests.
 ONLY_LONG := ./chaos/suite/backups ./chaos/suite/streams
 # make test leaves these to CI, for their CPU time.
-HARNESS = $(filter-out $(APART) $(ONLY_LONG),$(filter ./chaos/% ./placement/schedule ./txn/fair/% ./kv/operate/% ./cmd/internal/% ./cmd/chat,$(TESTED)))
+HARNESS = $(filter-out $(APART) $(ONLY_LONG) ./cmd/internal/cli%, \
+	$(filter ./chaos/% ./placement/schedule ./txn/fair/% ./kv/operate/% ./cmd/internal/% ./cmd/chat,$(TESTED)))
 # These tests of kv/node and kv/gateway move much data, which is slow with the race detector. make race-heavy runs them.
 LARGE := TestLargestTransaction|TestFanOut|TestUnreadPipesDoNotLock|TestTinyFrames|TestIdlePipesHoldNo|TestUnreadAnswersHoldNo
 INTEGRATION = $(call packages,^//go:build.*integration)

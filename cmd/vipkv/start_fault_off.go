@@ -1,8 +1,0 @@
-//go:build !chaos
-
-package main
-
-import "github.com/vipkv/vipkv/kv/node"
-
-// injectFaults does nothing, because this build lacks the tag chaos.
-func injectFaults(*node.Config) error { return nil }
