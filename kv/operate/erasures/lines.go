@@ -40,6 +40,12 @@ func newScanner(r io.Reader) *scanner {
 	return &scanner{in: bufio.NewReaderSize(r, lineBytesMax), quotedIn: bufio.NewReader(nil)}
 }
 
+// reset makes the scanner read another list.
+func (s *scanner) reset(r io.Reader) {
+	s.in.Reset(r)
+	s.lines, s.separator = 0, 0
+}
+
 // each passes on all entries. It fails at the first line that it does not understand.
 func (s *scanner) each(f func(Entry)) error {
 	for {

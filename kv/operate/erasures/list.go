@@ -3,8 +3,7 @@
 package erasures
 
 import (
-	"bytes"
-	"errors"
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -69,7 +68,8 @@ func Read(r io.Reader) ([][]Entry, error) {
 	return users, nil
 }
 
-// rereadable returns a function that opens the content of r from its start. Unless r is a plain file, it fills kept.
+// rereadable returns a function that opens the content of r from its start. Unless r is a plain file, the first
+// reader fills kept, and must be read to its end before the next is opened.
 func rereadable(r io.Reader, kept *spool) (open func() io.Reader, _ error) {
 	if content := plainFile(r); content != nil {
 		if content.Size() > listBytesMax {
@@ -77,22 +77,15 @@ func rereadable(r io.Reader, kept *spool) (open func() io.Reader, _ error) {
 		}
 		return func() io.Reader { return io.NewSectionReader(content, 0, content.Size()) }, nil
 	}
-	in, err := input.NewReader(r)
+	in, err := input.Inflate(r)
 	if err != nil {
 		return nil, err
 	}
-	// Only the head is checked on the way, because parsing would delay the refusal of endless input by seconds.
-	head := new(bytes.Buffer)
-	switch err := newScanner(input.Limit(io.TeeReader(in, head), headBytes)).each(func(Entry) {}); {
-	case err == nil:
-		return kept.open, kept.fill(head)
-	case !errors.Is(err, input.ErrTooLong):
-		return nil, err
-	}
-	if err = kept.fill(input.Limit(io.MultiReader(head, in), listBytesMax)); errors.Is(err, input.ErrTooLong) {
-		err = fmt.Errorf("%w; split it", err)
-	}
-	return kept.open, err
+	first := io.Reader(&lookahead{in: input.Limit(in, listBytesMax), kept: kept, spooled: spoolReader{s: kept}})
+	return func() io.Reader {
+		defer func() { first = nil }()
+		return cmp.Or(first, kept.open())
+	}, nil
 }
 
 // plainFile returns the rest of r if that is a regular file without compression, and nil otherwise.

@@ -5,6 +5,7 @@ import (
 	"compress/gzip"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -106,6 +107,40 @@ func TestEndlessInputIsRefused(t *testing.T) {
 	}
 }
 
+// The input goes wrong after the head, which is checked as it arrives.
+func TestEndlessWrongInputAfterValidLinesIsRefusedEarly(t *testing.T) {
+	const valid = 50_000
+	head, random := longList(valid), make([]byte, 1<<20)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(random) // it does not fail
+	for name, text := range map[string]string{
+		"random bytes":     string(random),
+		"zeros":            "\x00",
+		"one line":         "x",
+		"an open quote":    "\"\n\n\n,",
+		"UTF-16":           "b\x00;\x001\x00\n\x00",
+		"a wrong time":     "bob;now\n",
+		"another's syntax": `{"user":"bob"}` + "\n",
+	} {
+		in := &endless{text: bytes.Repeat([]byte(text), len(random)/len(text))}
+		_, err := Read(io.MultiReader(strings.NewReader(head), in))
+		if !strings.HasPrefix(fmt.Sprint(err), fmt.Sprint("line ", valid+1, ":")) || in.read > 2*spoolBlockBytes {
+			t.Errorf("%s: %.200v, after %d wrong bytes", name, err, in.read)
+		}
+	}
+}
+
+// A sample may begin inside an id with line breaks, and then looks wrong.
+func TestMisleadingSamplesLoseNoLines(t *testing.T) {
+	const n = 60_000
+	var b strings.Builder
+	for i := range n {
+		fmt.Fprintf(&b, "\"%d%s\",1798363774\n", i, strings.Repeat("\nx", 20))
+	}
+	if users, err := Read(strings.NewReader(b.String())); len(users) != n {
+		t.Errorf("%d of %d users: %v", len(users), n, err)
+	}
+}
+
 // longList returns n lines with different users.
 func longList(n int) string {
 	var b strings.Builder
@@ -174,8 +209,13 @@ func TestSpoolLeavesNoIDsOnTheDisk(t *testing.T) {
 	content := longList(150_000) + "the-last-user"
 	s := &spool{memoryLeft: 300 << 10}
 	defer s.close()
-	if err := s.fill(strings.NewReader(content)); err != nil || s.blocks[0].content == nil || s.file == nil {
-		t.Fatalf("the blocks are not in both the memory and a file: %v", err)
+	for block := range slices.Chunk([]byte(content), spoolBlockBytes) {
+		if err := s.add(block); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if s.blocks[0].content == nil || s.file == nil {
+		t.Fatal("the blocks are not in both the memory and a file")
 	}
 	for range 2 {
 		if got, err := io.ReadAll(s.open()); err != nil || string(got) != content {
@@ -194,7 +234,7 @@ func TestSpoolLeavesNoIDsOnTheDisk(t *testing.T) {
 	}
 
 	t.Setenv("TMPDIR", filepath.Join(dir, "missing"))
-	if err := new(spool).fill(strings.NewReader(content)); !strings.Contains(fmt.Sprint(err), "TMPDIR") {
+	if err := new(spool).add([]byte("bob")); !strings.Contains(fmt.Sprint(err), "TMPDIR") {
 		t.Errorf("without a temporary directory: %v", err)
 	}
 }

@@ -25,6 +25,7 @@ const (
 type spool struct {
 	memoryLeft int
 	blocks     []spoolBlock
+	packed     []byte // reused by add
 
 	file      *os.File
 	fileBytes int64
@@ -43,27 +44,17 @@ func (b spoolBlock) nonce() []byte {
 	return binary.BigEndian.AppendUint64(make([]byte, 4, 12), uint64(b.at))
 }
 
-// fill adds all that r has.
-func (s *spool) fill(r io.Reader) error {
-	var plain bytes.Buffer
-	packed := make([]byte, s2.MaxEncodedLen(spoolBlockBytes))
-	for {
-		plain.Reset()
-		_, readErr := io.CopyN(&plain, r, spoolBlockBytes) // io.ReadFull would hide that a gzip file is cut off
-		if readErr != nil && readErr != io.EOF {
-			return readErr
-		}
-		if err := s.add(s2.Encode(packed, plain.Bytes())); err != nil {
-			return fmt.Errorf("so long a list needs a temporary file, in the directory that TMPDIR names, unless it is a plain file: %w", err)
-		}
-		if readErr == io.EOF {
-			return nil
-		}
+// add stores up to spoolBlockBytes as the next block.
+func (s *spool) add(plain []byte) error {
+	s.packed = s2.Encode(s.packed[:cap(s.packed)], plain)
+	if err := s.addPacked(s.packed); err != nil {
+		return fmt.Errorf("so long a list needs a temporary file, in the directory that TMPDIR names, unless it is a plain file: %w", err)
 	}
+	return nil
 }
 
-// add may overwrite packed.
-func (s *spool) add(packed []byte) error {
+// addPacked may overwrite packed.
+func (s *spool) addPacked(packed []byte) error {
 	if s.memoryLeft -= len(packed); s.memoryLeft >= 0 {
 		s.blocks = append(s.blocks, spoolBlock{content: bytes.Clone(packed)})
 		return nil
@@ -103,19 +94,20 @@ func (s *spool) close() {
 }
 
 // open returns the input from its start.
-func (s *spool) open() io.Reader { return &spoolReader{s: s, blocks: s.blocks} }
+func (s *spool) open() io.Reader { return &spoolReader{s: s} }
 
+// spoolReader also reads the blocks that are added after it has returned io.EOF.
 type spoolReader struct {
 	s      *spool
-	blocks []spoolBlock // those after the current one
+	next   int // the block after the current one
 	sealed []byte
 	plain  []byte
 	unread bytes.Reader // of plain
 }
 
 func (r *spoolReader) Read(p []byte) (int, error) {
-	for ; r.unread.Len() == 0 && len(r.blocks) > 0; r.blocks = r.blocks[1:] {
-		if err := r.load(r.blocks[0]); err != nil {
+	for ; r.unread.Len() == 0 && r.next < len(r.s.blocks); r.next++ {
+		if err := r.load(r.s.blocks[r.next]); err != nil {
 			return 0, fmt.Errorf("read the temporary file: %v", err) // its io.EOF must not pass for the list's end
 		}
 	}
