@@ -19,6 +19,7 @@ import (
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
@@ -41,8 +42,8 @@ func (w *world) splitAt(key []byte) {
 }
 
 // newChat returns a world in which ada is a member of the room. The two lists of the index lie in ranges of their own.
-func newChat(t *testing.T) *world {
-	w := newWorldAt(t, version.Newest)
+func newChat(t *testing.T, adjust ...func(*txn.Config)) *world {
+	w := newWorldAt(t, version.Newest, adjust...)
 	w.splitAt(keys.Index(tenant, []byte{byte(keys.Left)}))
 	w.setMembers(join(1, "ada"))
 	synctest.Wait()

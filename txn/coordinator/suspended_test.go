@@ -17,6 +17,7 @@ import (
 	"github.com/vipkv/vipkv/txn"
 	"github.com/vipkv/vipkv/txn/coordinator"
 	"github.com/vipkv/vipkv/txn/mvcc"
+	"github.com/vipkv/vipkv/txn/txntest"
 )
 
 // confirmFence returns a timestamp from after the range of a key has confirmed a fence.
@@ -36,12 +37,37 @@ func (w *world) confirmFence(key []byte) uint64 {
 	return uint64(now)
 }
 
+// keyService fails or hangs once it is down.
+type keyService struct {
+	down  atomic.Bool
+	hangs bool
+}
+
+func (k *keyService) sealerFor(ctx context.Context, _ proto.TenantID) (mvcc.Sealer, error) {
+	if !k.down.Load() {
+		return txntest.Sealer{}, nil
+	} else if k.hangs {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return nil, &rpcerr.KeyUnavailableError{KeyUnavailable: &vipkvpb.KeyUnavailable{}}
+}
+
 // A removal waits for the member's lease, and then takes its commit timestamp. If its coordinator is lost, it is aborted.
+// Neither needs the tenant's keys.
 func TestFenceOutlastsARemovalThatWaitsForALease(t *testing.T) {
-	for name, lost := range map[string]bool{"committed": false, "aborted": true} {
+	for name, c := range map[string]struct{ lost, noKeys, hangs bool }{
+		"committed":                         {},
+		"aborted":                           {lost: true},
+		"committed without keys":            {noKeys: true},
+		"aborted without keys":              {lost: true, noKeys: true},
+		"committed while key services hang": {noKeys: true, hangs: true},
+		"aborted while key services hang":   {lost: true, noKeys: true, hangs: true},
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newChat(t)
+				lost, service := c.lost, &keyService{hangs: c.hangs}
+				w := newChat(t, func(cfg *txn.Config) { cfg.SealerFor = service.sealerFor })
 				for range 2 {
 					answer[*vipkvpb.SendResponse](w, &vipkvpb.SendRequest{Stream: []byte(room), User: "ada", Body: make([]byte, 17<<10)})
 				}
@@ -60,6 +86,7 @@ func TestFenceOutlastsARemovalThatWaitsForALease(t *testing.T) {
 					removed <- resp.GetVersion()
 				}()
 				synctest.Wait()
+				service.down.Store(c.noKeys)
 
 				began := time.Now()
 				if w.confirmFence(keys.Plain(tenant, nil)); time.Since(began) > 0 {
