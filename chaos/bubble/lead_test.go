@@ -11,6 +11,7 @@ import (
 	"github.com/vipkv/vipkv/kv/backup/restore"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/node"
+	"github.com/vipkv/vipkv/kv/tenant/custody/shredreport"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/credential"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -194,6 +195,24 @@ func TestTenantIsCreatedAtTheClusterTime(t *testing.T) {
 		now := proto.Timestamp(sure(sure(c.Tenant(ctx, "acme"))(t).Begin(ctx))(t))
 		if age := now.Physical() - sure(admin.GetTenant(ctx, "acme"))(t).CreatedMs; max(age, -age) > 1000 {
 			t.Errorf("the new tenant is %d ms old", age)
+		}
+	})
+}
+
+func TestShredReportHasTheCalendarUnderALead(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c, ctx := sure(bubble.New(t.Context(), 1, options(t)))(t), t.Context()
+		defer func() { must(t, c.Close()) }()
+		admin := sure(c.Admin(ctx))(t)
+		advance(t, admin, lead)
+		created := time.Now()
+		sure(c.NewTenant(ctx, "acme"))(t)
+		time.Sleep(20 * time.Second)
+		deleted := time.Now()
+		report, _, err := shredreport.Open(sure(admin.ShredTenant(ctx, "acme", 0))(t))
+		must(t, err)
+		if report.Created.Sub(created).Abs() > 2*time.Second || report.Deleted.Sub(deleted).Abs() > 2*time.Second {
+			t.Errorf("the tenant lived from %v to %v, and its report says from %v to %v", created, deleted, report.Created, report.Deleted)
 		}
 	})
 }

@@ -35,8 +35,7 @@ func (k *Keeper) shredDeleted(ctx context.Context, deleted *internalpb.DeletedKe
 	id := proto.TenantID(deleted.Tenant)
 	s := &shred{Keeper: k, deleted: deleted, destroyKeysOf: destroyKeysOf, report: &shredreport.Report{
 		Cluster: k.cfg.Cluster, Tenant: deleted.Name, TenantID: deleted.Tenant, Domain: fmt.Sprintf("%016x", deleted.Keys.GetDomainId()),
-		Created: timeOf(deleted.CreatedMs), Deleted: timeOf(deleted.DeletedMs), Complete: true,
-		Copies: []shredreport.Copy{}, Remaining: []string{},
+		Complete: true, Copies: []shredreport.Copy{}, Remaining: []string{},
 		NotCovered: []string{
 			"The names of keys and streams, client ids, sizes and times are not encrypted on the nodes' disks. They stay " +
 				"there until the data is erased and compacted, and in copies of the disks.",
@@ -65,10 +64,22 @@ func (k *Keeper) shredDeleted(ctx context.Context, deleted *internalpb.DeletedKe
 	if err != nil {
 		return nil, err
 	}
-	s.report.Reported, s.report.Final = timeOf(time.Now().UnixMilli()), len(s.report.Remaining) == 0
+	s.setDates(time.Now().UnixMilli())
+	s.report.Final = len(s.report.Remaining) == 0
 	k.audit("ShredKeys", id, map[string]string{"domain_id": s.report.Domain,
 		"complete": fmt.Sprint(s.report.Complete), "final": fmt.Sprint(s.report.Final)})
 	return shredreport.Sign(s.report, signer)
+}
+
+// setDates dates the report by the calendar. A tenant's creation has the cluster's time, which may have had a lead, and a node's
+// clock may have been ahead at the deletion. So neither date may follow one that is known to be later, such as that of a data key.
+func (s *shred) setDates(nowMs int64) {
+	deletedMs := min(s.deleted.DeletedMs, nowMs)
+	createdMs := min(s.deleted.CreatedMs, deletedMs)
+	for _, dek := range s.deleted.Keys.GetDeks() {
+		createdMs = min(createdMs, dek.CreatedMs)
+	}
+	s.report.Created, s.report.Deleted, s.report.Reported = timeOf(createdMs), timeOf(deletedMs), timeOf(nowMs)
 }
 
 // timeOf rounds up to whole seconds, so that "before" stays true.
