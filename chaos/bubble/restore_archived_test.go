@@ -12,6 +12,8 @@ import (
 	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/backup/restore"
 	"github.com/vipkv/vipkv/kv/backup/store"
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto"
 )
 
 // coldStore answers as if the objects with a text in their names were archived.
@@ -42,5 +44,40 @@ func TestRestoreAllFailsForAnArchivedTenant(t *testing.T) {
 				t.Errorf("got %+v", got)
 			}
 		})
+	})
+}
+
+// An operator's credential is revoked between two backups.
+func TestKeptCredentialsNeedTheNewestRecords(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		a, ctx := newKeptSite(t, nil), t.Context()
+		sure(a.NewTenant(ctx, "app"))(t)
+		operator := a.issue(client.Owner{Admin: true}, "")
+		first := a.backUp()
+		a.revoke(client.Owner{Admin: true}, operator)
+		last := a.backUp()
+		must(t, a.Close())
+
+		b := newKeptSite(t, a.Cluster)
+		defer func() { must(t, b.Close()) }()
+		dir := sure(store.Open(ctx, "dir:"+a.dir, store.Options{}))(t)
+		archiveRecordsOf := func(run proto.Timestamp) {
+			a.archive = archive.New(coldStore{dir, fmt.Sprintf("%016x/CLUSTER", uint64(run))})
+		}
+		archiveRecordsOf(last)
+		from := restore.Backup{Archive: a.archive, Admin: b.admin}
+		plan := sure(restore.PlanAll(ctx, from, restore.AllOptions{}))(t)
+		plan.Target.Keep = sure(restore.KeepCredentials(ctx, from, plan.Catalog))(t)
+		if got := sure(plan.Run(ctx, nil))(t); len(got) != 1 || !errors.Is(got[0].Err, store.ErrArchived) {
+			t.Errorf("with the newest records archived: %+v", got)
+		}
+		if tenants := sure(b.admin.ListTenants(ctx))(t); len(tenants) > 0 {
+			t.Errorf("the refused restore has left %v", tenants)
+		}
+
+		archiveRecordsOf(first)
+		if kept := sure(b.restore(a, 0))(t); kept.AsOf < last || len(kept.Warnings) > 0 {
+			t.Errorf("with older records archived: %+v", kept)
+		}
 	})
 }

@@ -103,8 +103,17 @@ func (a *Archive) StoreUsage(ctx context.Context, generation uint64, day uint32,
 	return a.closeUsage(ctx, generation, day)
 }
 
+// UnusableRecordsError says that the ClusterRecords of a run are damaged, missing or archived.
+type UnusableRecordsError struct {
+	Run *Run
+	Err error
+}
+
+func (e *UnusableRecordsError) Error() string { return e.Err.Error() }
+func (e *UnusableRecordsError) Unwrap() error { return e.Err }
+
 // ClusterRecords returns the newest records of each cluster and list of tenants, the newest first. Where those are
-// damaged or partial, it also takes earlier ones. damage has an error for each object that it has passed over.
+// damaged or partial, it also takes earlier ones. damage has an *UnusableRecordsError for each object that it has passed over.
 func (c *Catalog) ClusterRecords(ctx context.Context) (found []*ClusterRecords, damage []error, err error) {
 	seen, complete := map[string]bool{}, map[string]bool{}
 	for _, r := range slices.Backward(c.Runs) {
@@ -114,7 +123,7 @@ func (c *Catalog) ClusterRecords(ctx context.Context) (found []*ClusterRecords, 
 		}
 		records := &ClusterRecords{Run: r}
 		if err := c.archive.getJSON(ctx, r.folder().clusterRecords(), records); unusable(err) {
-			damage = append(damage, err)
+			damage = append(damage, &UnusableRecordsError{r, err})
 		} else if err != nil {
 			return nil, nil, err
 		} else if !seen[job] || !records.Partial {

@@ -33,8 +33,9 @@ type AccessKeeper struct {
 	// Days and DaysDone count the days of usage. They may be read during Finish.
 	Days, DaysDone atomic.Uint64
 
-	backup  Backup
-	records []*archive.ClusterRecords // the newest first
+	backup   Backup
+	records  []*archive.ClusterRecords // the newest first
+	archived []error                   // for the records that are in an archive class
 
 	turn    chan struct{}    // capacity 1; its holder owns the fields below, so all tenants wait for an adoption
 	adopted map[string]error // by cluster
@@ -58,6 +59,7 @@ func KeepCredentials(ctx context.Context, b Backup, catalog *archive.Catalog) (*
 		return nil, cmp.Or(err, cmp.Or(damage...), catalog.CheckNotEmpty(), ErrNoCredentials)
 	}
 	k := &AccessKeeper{backup: b, records: records, turn: make(chan struct{}, 1), adopted: map[string]error{}}
+	k.archived, damage = archive.SplitArchived(damage)
 	for _, err := range damage {
 		k.warn("the operators' credentials and the usage are from an earlier backup: %v", err)
 	}
@@ -127,6 +129,12 @@ func (k *AccessKeeper) keptEarlier(s *Source) {
 // adopt loads the authority and the operators of a cluster.
 func (k *AccessKeeper) adopt(ctx context.Context, cluster string) error {
 	i := slices.IndexFunc(k.records, func(r *archive.ClusterRecords) bool { return r.Run.Cluster == cluster })
+	// Older records may have a revoked credential or a replaced authority. Unlike damaged ones, the newest can be brought back.
+	for _, err := range k.archived {
+		if e, ok := errors.AsType[*archive.UnusableRecordsError](err); ok && e.Run.Cluster == cluster && (i < 0 || e.Run.To > k.records[i].Run.To) {
+			return fmt.Errorf("the newest credentials of the operators and the clients' authority cannot be read: %w", err)
+		}
+	}
 	if i < 0 {
 		return fmt.Errorf("cluster %s: %w", cluster, ErrNoCredentials)
 	}
