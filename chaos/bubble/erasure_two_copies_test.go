@@ -135,6 +135,59 @@ func TestErasureReachesAllLostWrites(t *testing.T) {
 	})
 }
 
+// The promoted west has never heard of the users. East gets Ada's erasure as a superseded copy, and Bob's in its clone. Cy's comes
+// from a replay.
+func TestErasureReachesAUserWhoHasOnlyLostWrites(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes of two clusters in virtual time")
+	}
+	inBubble(t, func(t *testing.T) {
+		p, ctx := newPaired(t, 1), t.Context()
+		p.cut()
+		for _, user := range []string{"ada", "bob", "cy", "dan"} {
+			p.east.signUp(p.bank, user, "lost")
+		}
+		must(t, p.west.promote("bank"))
+		bank, all, since := sure(p.west.Open(p.credential))(t), client.StreamPrefix("").WithMembers(), client.ChangesOptions{}
+		since.Token = sure(bank.Changes(ctx, all, since))(t).Token
+		p.west.erase("ada")
+		if seen := sure(bank.Changes(ctx, all, since))(t).Changes; len(seen) > 0 {
+			t.Errorf("a watch shows %v", seen)
+		}
+		p.heal()
+		p.east.await("bank", "superseded")
+		p.east.awaitContents("bank", "[k=first :in : :in bob:lost :in cy:lost :in dan:lost +bob +cy +dan]")
+
+		sure(sites.KeepLost(ctx, p.east.admin, p.east.await("bank", "superseded")))(t)
+		must(t, p.east.rejoin("bank", false))
+		p.west.erase("bob")
+		sure(bank.EraseUserBefore(ctx, "cy", time.Now().Add(-time.Second), client.EraseOptions{TrustTime: true}))(t)
+		p.east.awaitContents("bank-lost", "[k=first :in : :in : :in : :in dan:lost +dan]")
+		p.west.has("bank", "[k=first]")
+	})
+}
+
+func TestRestoreLeavesOutAUserWhoHasOnlyLostWrites(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: minutes of two clusters in virtual time")
+	}
+	inBubble(t, func(t *testing.T) {
+		p := newPaired(t, 1)
+		p.cut()
+		p.east.signUp(p.bank, "ada", "lost")
+		p.west.SetClock(1, time.Minute) // so that the erasure follows east's backup
+		p.west.restart()
+		must(t, p.west.promote("bank"))
+		p.west.erase("ada")
+		p.backUpBoth()("restored", false)
+		p.west.has("restored", "[k=first :in :]")
+		source := sure(restore.FromCluster(t.Context(), p.west.admin, "bank", 0))(t)
+		defer source.Close()
+		sure(source.Into(t.Context(), p.west.admin, restore.Target{Name: "clone"}))(t)
+		p.west.has("clone", "[k=first]")
+	})
+}
+
 // East has applied Bob's erasure before it serves again, so his new account is known to be newer. Ada's lost writes are not.
 func TestErasureReachesTheLostWritesOfASecondPromotion(t *testing.T) {
 	if testing.Short() {

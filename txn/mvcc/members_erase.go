@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/cespare/xxhash/v2"
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
@@ -23,6 +24,16 @@ const (
 	eraseReadBytes  = 8 << 20
 	eraseWriteBytes = 512 << 10
 )
+
+// traceStreamPrefix begins the names of the streams that hold nothing but the tombstones of NewTracePlan.
+const traceStreamPrefix = "vipkv-erased/"
+
+// NewTracePlan returns a plan that leaves the tombstone of an erased member for a user who has no stream. Backups and other copies
+// of the tenant learn of the erasure from it. Watches do not show it (gate version.Outcomes). at is the time of the erasure.
+func NewTracePlan(tenant proto.TenantID, user string, at uint64) *ErasePlan {
+	stream := fmt.Appendf(nil, "%s%02x", traceStreamPrefix, byte(xxhash.Sum64String(user))) // erasures in one stream take turns
+	return NewErasePlan(tenant, &internalpb.EraseSenderRequest{Stream: stream, User: user, FromSeq: 1, ErasedAt: at}, math.MaxInt)
+}
 
 func (c *Command) eraseSender(r *internalpb.EraseSenderRequest) error {
 	c.initWrite(r, nil, c.headKey(r.Stream))

@@ -93,7 +93,7 @@ func (r *roundReader) addErasure(key []byte, after proto.Timestamp) error {
 		return err
 	}
 	c, err := r.change(key, &f)
-	if err == nil {
+	if err == nil && c != nil {
 		c.Version, c.Removed = uint64(min(f.ts, r.Now)), r.backsUpMembers()
 		r.put(key, c)
 	}
@@ -134,6 +134,8 @@ func (r *roundReader) memberChange(row []byte, f *foundVersion) (*vipkvpb.Change
 	case of == keys.OfCursor:
 		c.Kind = vipkvpb.ChangeKind_CHANGE_KIND_CURSOR
 		c.Member.ReadSeq, err = cursorSeq(f)
+	case f.erasedAt() != 0 && !r.backsUpMembers() && bytes.HasPrefix(r.name, []byte(traceStreamPrefix)):
+		return nil, nil
 	case f.kind == kindTombstone:
 		if c.Removed, c.Erased = true, f.erasedAt() != 0; r.backsUpMembers() {
 			c.Member.Version = uint64(f.erasedAt())

@@ -92,7 +92,8 @@ func (s *sequence) judgeLostWrites(t *tenant) {
 	equalLists(s, "the lost writes", slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(want)))
 }
 
-// eraseAfterPromotion erases the members of a promoted tenant, and waits until the clone with its lost writes has no trace of them.
+// eraseAfterPromotion erases the users of the clone with the lost writes in the promoted tenant, which may not know them. It waits
+// until the clone has no trace of them.
 func (s *sequence) eraseAfterPromotion(t *tenant, primary *client.Admin) {
 	traces := func(admin *client.Admin, name string) (members, all map[string]bool) {
 		members, all = map[string]bool{}, map[string]bool{}
@@ -106,6 +107,8 @@ func (s *sequence) eraseAfterPromotion(t *tenant, primary *client.Admin) {
 		return members, all
 	}
 	members, _ := traces(primary, t.name)
+	lostMembers, _ := traces(s.admin, t.name+"-lost")
+	maps.Copy(members, lostMembers)
 	erased := slices.Sorted(maps.Keys(members))
 	s.logf("erase %q in the promoted %v", erased, t)
 	for _, user := range erased {
