@@ -68,6 +68,8 @@ func actions() []action {
 		{"retain stream", 6, (*sequence).retainStream},
 		{"retain tenant", 3, (*sequence).retainTenant},
 		{"sweep", 1, (*sequence).sweep},
+		// ordered.go
+		{"write in order", 8, (*sequence).writeInOrder},
 		// retries.go
 		{"retry", 14, (*sequence).retry},
 		{"send again", 5, (*sequence).sendAgain},
@@ -154,6 +156,8 @@ func finale() []action {
 		{"lead: switch sites", 1, (*sequence).switchUnderLead},
 		{"last: replicas", 1, (*sequence).verifyRanges},
 		{"last: expiry", 1, (*sequence).expireCredential},
+		{"last: crash pool", 1, (*sequence).crashPool},
+		{"last: late day", 1, (*sequence).restoreLateDay},
 	}
 }
 

@@ -14,7 +14,8 @@
 //     Drills run in a second cluster. After a disaster, the sequence continues in the recovered cluster
 //     (recoveries.go), or in the one at the second site (sites.go).
 //  4. The steps of finale read all tenants, and each recovery window at its ends and at sampled moments. Then wrong
-//     clocks leave a lead, under which the sequence writes, clones and switches sites (clocks.go).
+//     clocks leave a lead, under which the sequence writes, clones and switches sites (clocks.go). Some sequences end
+//     with a loss of nodes that the service reports must survive (reports_kept.go).
 //
 // The model is model.go (each tenant's states and changes), model_writes.go (the rules of writes), model_members.go
 // (conversations), model_annotations.go, and model_backups.go (what a destination must restore). It states what the manual promises. Where the

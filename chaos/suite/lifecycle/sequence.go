@@ -63,6 +63,7 @@ type sequence struct {
 	losses  int      // how many clusters have been lost
 	oldCAs  int      // see addOldCA
 	lead    bool     // wrong clocks have left the cluster's time ahead of the calendar
+	pooled  bool     // see labelPool
 	wire    wire
 	root    *client.Client // has the admin credential; all other clients share its connections
 	admin   *client.Admin
@@ -167,7 +168,7 @@ func (s *sequence) step(a action) {
 func (s *sequence) start() {
 	var err error
 	s.cluster, err = bubble.New(s.ctx, s.result.Nodes, bubble.Options{Dir: s.cfg.Dir, Seed: s.cfg.Seed, Log: s.cfg.NodeLog,
-		TinyCaches: s.cfg.Seed%3 == 0, Workers: []int{1, 8}[s.cfg.Seed/3%2],
+		TinyCaches: s.cfg.Seed%3 == 0, Workers: []int{1, 8}[s.cfg.Seed/3%2], Amend: s.labelPool,
 		Tune: func(t *node.Tunables) {
 			t.History = history
 			t.TickInterval, t.HeartbeatInterval = 250*time.Millisecond, time.Second // idle time costs less

@@ -79,7 +79,7 @@ func (s *sequence) verifyAndRemove(standby *client.Admin, names []string) {
 // work plays the calls of applications, with the given actions among them.
 func (s *sequence) work(more ...func() bool) {
 	steps := append(more, s.put, s.deleteKey, s.count, s.deleteRange, s.commit, s.append, s.edit, s.redact, s.truncate, s.deleteStream,
-		s.setMembers, s.send, s.markRead, s.amend, s.eraseUser, s.scan, s.retry, s.continueWatches, s.syncDevices, s.consume)
+		s.setMembers, s.send, s.markRead, s.amend, s.eraseUser, s.scan, s.retry, s.continueWatches, s.syncDevices, s.consume, s.writeInOrder)
 	for _, i := range s.rand.Perm(len(steps)) {
 		time.Sleep(2 * time.Millisecond) // as between steps
 		s.marks = append(s.marks, s.now())
