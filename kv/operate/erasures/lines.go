@@ -161,6 +161,9 @@ func explainHeader(fields []string, err error) error {
 // parseEntry refuses relative times, which would erase more with each replay. It also refuses stray characters, with which a replay
 // would succeed without finding the user.
 func parseEntry(fields []string, quoted bool) (e Entry, err error) {
+	if len(fields) == 1 {
+		return e, fmt.Errorf("the columns must be user and time, but the line has only %+.40q; add its time, or remove it if it is a title", fields[0])
+	}
 	if len(fields) != 2 && len(fields) != 3 {
 		return e, fmt.Errorf("the columns must be user and time, and optionally position, but the line has %d", len(fields))
 	}

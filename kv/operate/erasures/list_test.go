@@ -36,6 +36,7 @@ func TestRead(t *testing.T) {
 		"user,time\nbob\n":                                                         "line 2: the columns must be user and time",
 		"bob," + at + ",shop,1":                                                    "line 1: the columns must be user and time",
 		"bob\x00," + at:                                                            "has a control character",
+		"Erased users\nuser,time":                                                  `only "Erased users"; add its time, or remove it if it is a title`,
 		"bob,now":                                                                  `line 1: "now" is not a time`,
 		"bob,2026-12-27":                                                           `line 1: "2026-12-27" has no time zone`,
 		"bob ," + at:                                                               `line 1: the user "bob " begins or ends with white space`,
