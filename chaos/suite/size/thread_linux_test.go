@@ -4,12 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/client"
 )
 
@@ -31,6 +33,7 @@ type threadCall struct {
 // TestThread times the reads of a room whose first message has a few replies, which are spread evenly among many later messages.
 func TestThread(t *testing.T) {
 	texts, dir, tune := begin(t), t.TempDir(), tuning{cache: "256MiB"}
+	must(t, encryption.CreateKeyfile(filepath.Join(dir, "keyfile")))
 	withNode(t, dir, tune, func(n *meteredNode) { loadThread(t, tenantClient(t, n.root, "forum"), texts) })
 	calls := []threadCall{
 		{"the thread", client.HistoryOptions{Filter: client.HistoryFilter{Label: client.ThreadLabel(threadRoot)}}, threadReplies, 0},
