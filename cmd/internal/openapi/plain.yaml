@@ -199,6 +199,13 @@ paths:
         - *reverse
         - {name: changedAfter, in: query, schema: *u64, description: "Only messages sent, edited or recalled after this at of an inbox."}
         - {name: badge, in: query, schema: *bool, description: "Include the badge of the member, as in an inbox."}
+        - {name: replies, in: query, schema: *bool, description: Include the threads of the messages.}
+        - {name: hideReplies, in: query, schema: *bool, description: Leave out the quiet replies in threads.}
+        - {name: thread, in: query, schema: *u64, description: Only the replies to this message. Not with label.}
+        - {name: label, in: query, schema: *text, description: Only messages with this label.}
+        - {name: sender, in: query, schema: *text, description: Only messages of this user.}
+        - {name: since, in: query, schema: *text, description: "Only messages at or after this time, such as 2026-12-27T09:30:00Z or -5m."}
+        - {name: until, in: query, schema: *text, description: Only messages before this time.}
         - *epoch
         - *annotations
       responses:
@@ -208,7 +215,19 @@ paths:
             application/json:
               schema:
                 type: object
-                properties: {<<: *head, records: {type: array, items: *record}, member: *member, more: *bool, resumeSeq: *u64, annotation: *annotation, badge: *badge}
+                properties:
+                  <<: *head
+                  records: {type: array, items: *record}
+                  member: *member
+                  more: *bool
+                  resumeSeq: *u64
+                  annotation: *annotation
+                  badge: *badge
+                  threads:
+                    type: array
+                    items:
+                      type: object
+                      properties: {root: *u64, replies: {type: integer}, lastReplySeq: *u64, lastReplyMs: *u64, version: *u64, atLeast: *bool}
         default: *error
     post:
       operationId: sendMessage
@@ -216,6 +235,12 @@ paths:
       parameters:
         - *user
         - *clientId
+        - {name: thread, in: query, schema: *u64, description: The message to which this one replies.}
+        - {name: label, in: query, schema: {type: array, items: *text}, description: "Up to 4 labels of 64 bytes, or 3 with thread."}
+        - {name: quiet, in: query, schema: *bool, description: "The message counts in no badge, and is no preview. It implies keepCursor."}
+        - {name: keepCursor, in: query, schema: *bool, description: Move the sender's read cursor only if nothing was unread.}
+        - {name: expectLastSeq, in: query, schema: *u64, description: The last number that the conversation must have.}
+        - *epoch
         - {name: notify, in: query, schema: {type: array, items: *text}, description: Up to 50 users whose inboxes count the message as a mention.}
         - {name: follower, in: query, schema: {type: array, items: *text}, description: Up to 50 users whose inboxes count it as a reply in its thread.}
         - {name: remember, in: query, schema: *text, description: "How long the client id is recognised, from 10m to 7d."}
@@ -389,6 +414,8 @@ components:
         version: *u64
         state: {type: string, enum: [appended, replaced, redacted]}
         appendedMs: *u64
+        labels: {type: array, items: *text}
+        quiet: *bool
         annotations: {type: object, properties: {items: {type: array, items: *annotation}, version: *u64}}
     PlainAnnotation:
       type: object
