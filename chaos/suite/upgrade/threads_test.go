@@ -42,6 +42,7 @@ func (s *scenario) useThreads(released version.Version) {
 	to, file := "dir:"+filepath.Join(dir, "backup"), filepath.Join(dir, "forum.ndjson")
 	s.oldOperator.expect(0, "", "backup", "run", "--tenant", "forum", "--to", to)
 	s.oldOperator.expect(exitOther, "use a newer vipkv", "restore", "--tenant", "forum", "--as", "old-forum", "--from", to)
+	s.oldOperator.expect(exitConflict, "use a newer vipkv", "tenant", "clone", "forum", "--as", "cloned-forum")
 	s.operator.expect(0, "", "restore", "--tenant", "forum", "--as", "new-forum", "--from", to)
 	made, err := admin.CreateCredential(ctx, client.Owner{Tenant: "new-forum"}, "")
 	must(s.t, err)

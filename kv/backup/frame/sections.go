@@ -53,6 +53,9 @@ func (c Counts) WithErasureTimes() Counts { return c.extended(int(Members) + 3) 
 // WithThreads returns c for a part that has labels, quiet records or the states of members.
 func (c Counts) WithThreads() Counts { return c.extended(int(Members) + 4) }
 
+// HasThreads reports whether c is from WithThreads.
+func (c Counts) HasThreads() bool { return len(c) >= int(Members)+4 }
+
 // Plus returns the counts of a part that has the frames of both.
 func (c Counts) Plus(other Counts) Counts {
 	sum := c.extended(len(other))

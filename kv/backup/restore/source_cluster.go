@@ -138,7 +138,7 @@ func (r *clusterReader) pages(ctx context.Context, s vipkvpb.BackupSection) page
 				return nil, io.EOF
 			}
 			resp, err = r.admin.ReadBackup(ctx, &vipkvpb.ReadBackupRequest{Tenant: r.tenant, From: uint64(r.from), To: uint64(r.at), Section: s,
-				Cursor: resp.GetCursor(), KnowsAnnotations: true})
+				Cursor: resp.GetCursor(), KnowsAnnotations: true, KnowsThreads: true})
 			if err != nil {
 				return nil, err
 			}

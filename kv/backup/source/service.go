@@ -208,6 +208,9 @@ func (s *Service) ReadBackup(ctx context.Context, req *vipkvpb.ReadBackupRequest
 		if r.resp.Annotations && req.Section != 0 && !req.KnowsAnnotations { // a backup job reads all sections, and opens no frame
 			return nil, errOldCaller("annotations")
 		}
+		if frame.Counts(r.cursor.Frames).HasThreads() && req.Section != 0 && !req.KnowsThreads {
+			return nil, errOldCaller("labels, quiet records or private states")
+		}
 		if req.Section != 0 && r.cursor.Section != req.Section {
 			return r.resp, nil
 		}

@@ -1492,6 +1492,7 @@ type ReadBackupRequest struct {
 	KnowsMembers bool `protobuf:"varint,6,opt,name=knows_members,json=knowsMembers,proto3" json:"knows_members,omitempty"`
 	// The caller knows annotations. It matters only to a request for one section, whose caller reads the rows itself.
 	KnowsAnnotations bool `protobuf:"varint,7,opt,name=knows_annotations,json=knowsAnnotations,proto3" json:"knows_annotations,omitempty"`
+	KnowsThreads     bool `protobuf:"varint,8,opt,name=knows_threads,json=knowsThreads,proto3" json:"knows_threads,omitempty"` // likewise for labels, quiet records and the private states of members
 	// Asks how to read a full backup from many nodes at once. The answer then has spans and next_address instead of frames.
 	// Nodes of 0.6.0 ignore it.
 	Divide bool `protobuf:"varint,70,opt,name=divide,proto3" json:"divide,omitempty"`
@@ -1578,6 +1579,13 @@ func (x *ReadBackupRequest) GetKnowsMembers() bool {
 func (x *ReadBackupRequest) GetKnowsAnnotations() bool {
 	if x != nil {
 		return x.KnowsAnnotations
+	}
+	return false
+}
+
+func (x *ReadBackupRequest) GetKnowsThreads() bool {
+	if x != nil {
+		return x.KnowsThreads
 	}
 	return false
 }
@@ -2068,7 +2076,7 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\rformer_branch\x18* \x01(\tR\fformerBranch\x12\x1f\n" +
 	"\vbranched_at\x18+ \x01(\x04R\n" +
 	"branchedAt\x12!\n" +
-	"\fstored_bytes\x182 \x01(\x04R\vstoredBytes\"\xcf\x02\n" +
+	"\fstored_bytes\x182 \x01(\x04R\vstoredBytes\"\xf4\x02\n" +
 	"\x11ReadBackupRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -2076,7 +2084,8 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\asection\x18\x04 \x01(\x0e2\x17.vipkv.v1.BackupSectionR\asection\x12\x16\n" +
 	"\x06cursor\x18\x05 \x01(\fR\x06cursor\x12#\n" +
 	"\rknows_members\x18\x06 \x01(\bR\fknowsMembers\x12+\n" +
-	"\x11knows_annotations\x18\a \x01(\bR\x10knowsAnnotations\x12\x16\n" +
+	"\x11knows_annotations\x18\a \x01(\bR\x10knowsAnnotations\x12#\n" +
+	"\rknows_threads\x18\b \x01(\bR\fknowsThreads\x12\x16\n" +
 	"\x06divide\x18F \x01(\bR\x06divide\x12\x1f\n" +
 	"\vended_spans\x18G \x03(\fR\n" +
 	"endedSpans\x12(\n" +
