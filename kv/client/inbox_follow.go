@@ -351,7 +351,7 @@ func (f *follower) filter(u Update) error {
 		}
 	}
 	same := !f.setBadge(u.Stream, u.Badge) && u.Member.State.same(d.Member.State) &&
-		len(u.Records)+len(u.AnnotationSets) == 0 && u.Member.Version == d.Member.Version && u.Member.ReadSeq == d.Member.ReadSeq &&
+		len(u.Records)+len(u.AnnotationSets)+len(u.Threads) == 0 && u.Member.Version == d.Member.Version && u.Member.ReadSeq == d.Member.ReadSeq &&
 		u.Head.FloorSeq == d.Head.FloorSeq && u.Head.Members == d.Head.Members && u.Annotation.Version == d.Annotation.Version
 	if d.Head, d.Member, d.Annotation = u.Head, u.Member, u.Annotation; same {
 		return nil
