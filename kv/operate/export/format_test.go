@@ -92,7 +92,7 @@ func TestSampleWithStatesAndItsDamage(t *testing.T) {
 	var damaged []string
 	for from, to := range map[string]string{`"unread_from":6`: `"unread_from":10`, `"first":4`: `"first":3`, `"first":1`: `"first":0`,
 		`"last":4`: `"last":10`, `"seq":8`: `"seq":5`, `"root":3`: `"root":5`, `"mention":true`: `"mention":false`, `"muted"`: `"mute"`,
-		`"draft"`: `"` + strings.Repeat("x", 1025) + `"`, `"value_base64"`: `"value":"","value_base64"`, `{"seq":5,"root":3}`: `null`} {
+		`"grüß"`: `"` + strings.Repeat("x", 1025) + `"`, `"value_base64"`: `"value":"","value_base64"`, `{"seq":5,"root":3}`: `null`} {
 		damaged = append(damaged, strings.Replace(file, from, to, 1))
 	}
 	checkSample(t, file, damaged...)
