@@ -94,19 +94,11 @@ func fieldOf(value any) field {
 }
 
 // elements returns the elements of an array, and none for anything else.
-func (f field) elements() (list []field) {
-	var parts []json.RawMessage
-	if !bytes.HasPrefix(f.raw, []byte("[")) || json.Unmarshal(f.raw, &parts) != nil {
+func (f field) elements() []field {
+	if !bytes.HasPrefix(f.raw, []byte("[")) {
 		return nil
 	}
-	for _, raw := range parts {
-		part := field{raw: raw}
-		if part.isText() {
-			_ = json.Unmarshal(raw, &part.text) // it is part of a valid array
-		}
-		list = append(list, part)
-	}
-	return list
+	return splitArray(f.raw)
 }
 
 // rewrite calls edit with each object in a field, the outer ones first. edit reports whether it has changed the object, and
@@ -161,7 +153,7 @@ func richText(f field, inline bool) string {
 	}
 	parts, separator := f.elements(), "\n"
 	if f.raw[0] == '{' {
-		parts, _ = splitObject(f.raw) // it is part of a valid object
+		parts = splitObject(f.raw)
 	}
 	if inline {
 		separator = ""

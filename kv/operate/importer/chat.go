@@ -226,10 +226,7 @@ type fieldSet map[string]field
 // fieldSet splits a valid JSON object. It ignores an empty string that repeats a field, because Telegram writes such a
 // second "text" in some service messages.
 func (r *reader) fieldSet(line int, raw []byte) (fieldSet, error) {
-	fields, err := splitObject(raw)
-	if err != nil {
-		return nil, r.malformed(line, "%v", err)
-	}
+	fields := splitObject(raw)
 	set := make(fieldSet, len(fields))
 	for _, f := range fields {
 		if _, twice := set[f.name]; !twice {
@@ -251,8 +248,7 @@ func (s fieldSet) text(name string) string {
 func (s fieldSet) object(name string) fieldSet {
 	set := fieldSet{}
 	if raw := s[name].raw; len(raw) > 0 && raw[0] == '{' {
-		fields, _ := splitObject(raw) // it is part of a valid object
-		for _, f := range fields {
+		for _, f := range splitObject(raw) {
 			set[f.name] = f
 		}
 	}

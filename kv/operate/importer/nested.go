@@ -32,8 +32,7 @@ func fieldAt(fields []field, path string) (field, bool) {
 	case fields[i].raw[0] != '{':
 		return field{}, false
 	}
-	inner, _ := splitObject(fields[i].raw) // it is a part of valid JSON
-	return fieldAt(inner, rest)
+	return fieldAt(splitObject(fields[i].raw), rest)
 }
 
 func indexOfField(fields []field, name string) int {

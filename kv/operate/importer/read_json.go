@@ -82,32 +82,32 @@ func (r *reader) readArray(take func(line int, b []byte) error) error {
 // nextObject returns the bytes from an opening brace to the one that matches it. It leaves all checks to r.object: if
 // there is no such brace, it returns what it has read.
 func (r *reader) nextObject() (b []byte, err error) {
-	inString, escaped := false, false
-	for depth := 0; len(b) <= r.objectBytesMax(); {
-		c, err := r.in.ReadByte()
-		if err == io.EOF {
+	inString, escaped, depth := false, false, 0
+	for closed := false; !closed && len(b) <= r.objectBytesMax(); {
+		if _, err := r.in.Peek(1); err == io.EOF {
 			break
-		}
-		if err != nil {
+		} else if err != nil {
 			return nil, r.readError(err)
 		}
-		if b = append(b, c); c == '\n' {
-			r.line++
-		}
-		switch {
-		case escaped:
-			escaped = false
-		case c == '"':
-			inString = !inString
-		case inString:
-			escaped = c == '\\'
-		case c == '{':
-			depth++
-		case c == '}':
-			if depth--; depth == 0 {
-				return b, nil
+		part, _ := r.in.Peek(min(r.in.Buffered(), r.objectBytesMax()+1-len(b))) // cannot fail: the bytes are buffered
+		n := 0
+		for ; n < len(part) && !closed; n++ {
+			switch c := part[n]; {
+			case escaped:
+				escaped = false
+			case c == '"':
+				inString = !inString
+			case inString:
+				escaped = c == '\\'
+			case c == '{':
+				depth++
+			case c == '}':
+				depth--
+				closed = depth == 0
 			}
 		}
+		b, r.line = append(b, part[:n]...), r.line+bytes.Count(part[:n], []byte("\n"))
+		_, _ = r.in.Discard(n)
 	}
 	return b, nil
 }
@@ -131,9 +131,11 @@ func (r *reader) object(line int, b []byte, take func(line int, b []byte) error)
 
 func (r *reader) checkObject(line int, b []byte) error {
 	lineAt := func(offset int) int { return line + input.LineAt(b, offset) - 1 }
-	d := json.NewDecoder(bytes.NewReader(b))
-	var whole json.RawMessage
-	err := d.Decode(&whole)
+	whole, err := json.RawMessage(b), error(nil)
+	if !json.Valid(b) || b[0] != '{' { // only a decoder says what is wrong
+		whole = nil
+		err = json.NewDecoder(bytes.NewReader(b)).Decode(&whole)
+	}
 	switch syntax, isSyntax := errors.AsType[*json.SyntaxError](err); {
 	case isSyntax:
 		return r.malformed(lineAt(int(syntax.Offset)-1), "%s", input.SyntaxCause(b, int(syntax.Offset)-1))
@@ -154,33 +156,5 @@ func (r *reader) checkObject(line int, b []byte) error {
 
 // plainObject reads a valid object that has the fields of a message.
 func (r *reader) plainObject(line int, b []byte) error {
-	fields, err := splitObject(b)
-	if err != nil {
-		return r.malformed(line, "%v", err)
-	}
-	return r.message(line, r.columns.withNested(fields))
-}
-
-// splitObject returns the fields of a valid JSON object, including those whose names repeat.
-func splitObject(b []byte) (fields []field, err error) {
-	d := json.NewDecoder(bytes.NewReader(b))
-	if _, err := d.Token(); err != nil {
-		return nil, err
-	}
-	for d.More() {
-		name, err := d.Token()
-		if err != nil {
-			return nil, err
-		}
-		var f field
-		f.name, _ = name.(string) // the name of a field is always a string
-		if err = d.Decode(&f.raw); err == nil && f.isText() {
-			err = json.Unmarshal(f.raw, &f.text)
-		}
-		if err != nil {
-			return nil, err
-		}
-		fields = append(fields, f)
-	}
-	return fields, nil
+	return r.message(line, r.columns.withNested(splitObject(b)))
 }

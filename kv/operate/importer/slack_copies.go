@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"bytes"
 	"cmp"
 	"maps"
 	"slices"
@@ -21,8 +22,8 @@ func reduceCopies(p *post) (changed bool) {
 		}
 		return reduceToReference(f)
 	}
-	for name := range p.further {
-		changed = p.further.rewrite(name, reduce) || changed
+	for name, f := range p.further {
+		changed = mayHaveCopy(f.raw) && p.further.rewrite(name, reduce) || changed
 	}
 	return changed
 }
@@ -36,6 +37,14 @@ func withoutLabel(text, part string) string {
 	}
 	link, _, _ = strings.Cut(link, "|")
 	return before + part + link + ">" + after
+}
+
+// mayHaveCopy spares taking the blocks of each message apart. It looks for the names of the fields that make isCopy true, and for an
+// escape that could hide one.
+func mayHaveCopy(raw []byte) bool {
+	return slices.ContainsFunc([]string{`"user"`, `"author_`, `"is_`, `"from_url"`, `\u00`}, func(mark string) bool {
+		return bytes.Contains(raw, []byte(mark))
+	})
 }
 
 // isCopy reports whether a nested object has content of a user who may not be the sender.
