@@ -3,6 +3,7 @@ package load
 import (
 	"cmp"
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -24,6 +26,7 @@ const (
 	prepareEvery = time.Second
 	// A span asks every scatterPoll whether its range has moved, for at most scatterWaitMax.
 	scatterPoll, scatterWaitMax = 200 * time.Millisecond, 20 * time.Second
+	aheadPoll, aheadWaitMax     = 50 * time.Millisecond, 2 * time.Second
 )
 
 // fill stores one span.
@@ -139,12 +142,29 @@ func (l *Loader) sendTo(ctx context.Context, address string, r request, asTable 
 	}
 	return l.share.onNode(ctx, l.share.Pool.reached(address), r.cost, func(ctx context.Context) error {
 		total := l.share.Pool.sentBytes.Add(uint64(r.cost))
-		_, err := Patiently(ctx, l.began, func() (int, error) { return l.admin.Load(ctx, r.message(asTable, total)) })
+		_, err := Patiently(ctx, l.began, func() (int, error) { return l.sendOnTime(ctx, r.message(asTable, total)) })
 		if err == nil {
 			l.stored.Add(int64(r.cost))
 		}
 		return err
 	})
+}
+
+// sendOnTime repeats a request for a moment while its versions lie ahead. They may be the tenant's creation time, which is only one
+// node's estimate of the cluster's time.
+func (l *Loader) sendOnTime(ctx context.Context, req *vipkvpb.LoadRequest) (written int, err error) {
+	for {
+		written, err = l.admin.Load(ctx, req)
+		if !IsAhead(err) || time.Since(l.began) > aheadWaitMax || (wait.Real{}).Sleep(ctx, aheadPoll) != nil {
+			return written, err
+		}
+	}
+}
+
+// IsAhead reports whether a load was refused because a row's version lies ahead of the cluster's time.
+func IsAhead(err error) bool {
+	invalid, ok := errors.AsType[*rpcerr.InvalidArgumentError](err)
+	return ok && invalid.Field == "version"
 }
 
 // onNewNode makes a call that nodes of 0.6.0 lack. If it reaches no newer node, it records that for Unprepared and returns nil,

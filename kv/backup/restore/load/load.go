@@ -1,5 +1,5 @@
 // Package load fills a new tenant with existing keys and streams, as a client with the admin credential. Restores,
-// clones, imports of exports and migrations use it.
+// clones, imports and migrations use it.
 //
 // The tenant serves nobody until Finish. Rows that it has already are skipped, so an interrupted load is completed by
 // repeating it with the same origin.

@@ -51,25 +51,39 @@ func (p *Pool) CheckRoom(ctx context.Context, need Need) error {
 	if err != nil || fits(nodes, need.Policy, size.bytes) {
 		return err
 	}
-	most := sort.Search(int(min(size.bytes, math.MaxInt)), func(n int) bool { return !fits(nodes, need.Policy, uint64(n)+1) })
-	return &rpcerr.DiskFullError{DiskFull: &vipkvpb.DiskFull{NeededBytes: size.bytes, FreeBytes: uint64(most)}}
+	most := mostThatFits(size.bytes, func(n uint64) bool { return fits(nodes, need.Policy, n) })
+	return &rpcerr.DiskFullError{DiskFull: &vipkvpb.DiskFull{NeededBytes: size.bytes, FreeBytes: most}}
+}
+
+// mostThatFits returns the largest size up to limit that fits, or 0.
+func mostThatFits(limit uint64, fits func(bytes uint64) bool) uint64 {
+	return uint64(sort.Search(int(min(limit, math.MaxInt)), func(n int) bool { return !fits(uint64(n) + 1) }))
+}
+
+func knowsSpace(n *vipkvpb.Node) bool {
+	return n.DiskReserveBytes != 0 && n.State == vipkvpb.NodeState_NODE_STATE_LIVE
 }
 
 // fits reports whether the nodes may have room for all replicas of so many bytes. A node holds at most one replica of each row.
 // It counts as having room if its space is unknown, or if the ranges can do without it.
 func fits(nodes []*vipkvpb.Node, policy *vipkvpb.PlacementPolicy, bytes uint64) bool {
+	return fitsAsPart(nodes, policy, bytes, bytes)
+}
+
+// fitsAsPart is fits for the next bytes of a load that then has loadBytes.
+func fitsAsPart(nodes []*vipkvpb.Node, policy *vipkvpb.PlacementPolicy, bytes, loadBytes uint64) bool {
 	var suited, low, room uint64
 	for _, n := range nodes {
 		if !fanout.Admits(n, policy.GetRequire()) {
 			continue
 		}
 		switch suited++; {
-		case n.DiskReserveBytes == 0 || n.State != vipkvpb.NodeState_NODE_STATE_LIVE:
+		case !knowsSpace(n):
 			room += bytes
 		case n.DiskFreeBytes < n.DiskReserveBytes:
 			low++
 		default:
-			room += min(bytes, diskroom.ForLoad(n.DiskFreeBytes, n.DiskReserveBytes, bytes))
+			room += min(bytes, diskroom.ForLoad(n.DiskFreeBytes, n.DiskReserveBytes, loadBytes))
 		}
 	}
 	if suited == 0 { // Begin names what the policy lacks
