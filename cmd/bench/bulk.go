@@ -20,7 +20,7 @@ import (
 const (
 	// bulkHistory is the mean number of messages in a conversation of -bulk.
 	bulkHistory = 100
-	bulkRows    = "postgres,idle,capped-3,capped-6,distant,chat,large"
+	bulkRows    = "postgres,idle,existing,slack,capped-3,capped-6,distant,chat,large"
 )
 
 // bulkOptions are the flags of the measurement of imports, backups and restores.

@@ -17,12 +17,14 @@ const (
 	largeOnThree  = "large, three capped nodes"
 	largeOnSix    = "large, six capped nodes"
 
-	opImport     = "import"
-	opBackup     = "full backup"
-	opBaseBackup = "full backup by the base's command"
-	opRestore    = "restore"
-	opClone      = "clone"
-	opNone       = "the chat alone"
+	opImport         = "import"
+	opImportExisting = "import into an existing tenant"
+	opImportSlack    = "import of a Slack export"
+	opBackup         = "full backup"
+	opBaseBackup     = "full backup by the base's command"
+	opRestore        = "restore"
+	opClone          = "clone"
+	opNone           = "the chat alone"
 )
 
 // bulkCase is one operation on one system.

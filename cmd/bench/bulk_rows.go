@@ -48,6 +48,8 @@ func (b bulkBuild) measureRows(ctx context.Context) error {
 	}{
 		{wants("idle"), bulkSetting{title: onIdle, size: 3, source: &messages},
 			[]bulkStep{(*bulkCluster).importMessages, keep, restore, (*bulkCluster).clone}},
+		{wants("existing"), bulkSetting{title: onIdle, size: 3, source: new(bulkSource)}, []bulkStep{(*bulkCluster).importIntoTenant}},
+		{wants("slack"), bulkSetting{title: onIdle, size: 3, source: new(bulkSource)}, []bulkStep{(*bulkCluster).importSlack}},
 		{!wants("idle") && wants("capped-3", "capped-6", "distant"), bulkSetting{size: 1, source: &messages}, []bulkStep{(*bulkCluster).importMessages, keep}},
 		{wants("capped-3"), bulkSetting{title: onThreeCapped, size: 3, source: &messages, capped: true}, []bulkStep{restore, backUp}},
 		{wants("capped-6"), bulkSetting{title: onSixCapped, size: 6, source: &messages, capped: true},
@@ -69,7 +71,9 @@ func (b bulkBuild) measureRows(ctx context.Context) error {
 	return nil
 }
 
-func (c *bulkCluster) importMessages(ctx context.Context) error {
+func (c *bulkCluster) importMessages(ctx context.Context) error { return c.importAs(ctx, opImport) }
+
+func (c *bulkCluster) importAs(ctx context.Context, operation string) error {
 	f, err := os.Create(filepath.Join(c.home, "messages.jsonl"))
 	if err != nil {
 		return err
@@ -77,7 +81,26 @@ func (c *bulkCluster) importMessages(ctx context.Context) error {
 	if err := errors.Join(c.data.WriteForImport(f, tenant), f.Close()); err != nil {
 		return err
 	}
-	return c.timed(ctx, opImport, c.binary, "import", "--file", f.Name(), "--credentials", filepath.Join(c.home, "credentials.json"), "--members")
+	return c.timed(ctx, operation, c.binary, "import", "--file", f.Name(), "--credentials", filepath.Join(c.home, "credentials.json"), "--members")
+}
+
+func (c *bulkCluster) importSlack(ctx context.Context) error {
+	f, err := os.Create(filepath.Join(c.home, "slack.zip"))
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(c.data.WriteSlackExport(f), f.Close()); err != nil {
+		return err
+	}
+	return c.timed(ctx, opImportSlack, c.binary, "import", "--file", f.Name(), "--tenant", tenant, "--credentials", filepath.Join(c.home, "credentials.json"))
+}
+
+// importIntoTenant measures the appends, which fill a tenant that exists.
+func (c *bulkCluster) importIntoTenant(ctx context.Context) error {
+	if _, err := c.command(ctx, c.binary, "tenant", "create", tenant); err != nil {
+		return err
+	}
+	return c.importAs(ctx, opImportExisting)
 }
 
 // appendValues makes a tenant with a stream of random records for each MB.

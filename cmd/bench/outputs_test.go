@@ -14,21 +14,21 @@ func TestCheckOutputs(t *testing.T) {
 		t.Fatal(err)
 	}
 	for args, want := range map[string]string{
-		"-chat -json old.json -svg new.svg":      "",
-		"-single idle -json missing/new.json":    "-json: ",
-		"-json .":                                "-json: ",
-		"-chat -json old.json -svg missing/c":    "-svg: ",
-		"-chat -json new.json -profile old.json": "-profile: ",
-		"-single idle -profile profiles":         "-profile needs -chat",
-		"-single online -profile old.json":       "-profile: ",
-		"-chat -systems postgres -profile profiles":  "-profile needs vipkv",
-		"-chat -vipkv-base old":                  "",
-		"-chat -systems vipkv-base":              "-vipkv-base and the system",
-		"-chat -subkey-age 1s":                   "-subkey-age must",
-		"-chat -only send -svg new.svg":          "-svg draws",
-		"-chat -only curve-64 -svg new.svg":      "",
-		"-chat -restarts 0":                      "-warm-up must",
-		"-chat -keep old.json":                   "-keep: ",
+		"-chat -json old.json -svg new.svg":         "",
+		"-single idle -json missing/new.json":       "-json: ",
+		"-json .":                                   "-json: ",
+		"-chat -json old.json -svg missing/c":       "-svg: ",
+		"-chat -json new.json -profile old.json":    "-profile: ",
+		"-single idle -profile profiles":            "-profile needs -chat",
+		"-single online -profile old.json":          "-profile: ",
+		"-chat -systems postgres -profile profiles": "-profile needs vipkv",
+		"-chat -vipkv-base old":                     "",
+		"-chat -systems vipkv-base":                 "-vipkv-base and the system",
+		"-chat -subkey-age 1s":                      "-subkey-age must",
+		"-chat -only send -svg new.svg":             "-svg draws",
+		"-chat -only curve-64 -svg new.svg":         "",
+		"-chat -restarts 0":                         "-warm-up must",
+		"-chat -keep old.json":                      "-keep: ",
 	} {
 		o, err := parseFlags(flag.NewFlagSet("bench", flag.ContinueOnError), strings.Fields(args))
 		if err == nil {
