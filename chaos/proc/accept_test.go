@@ -94,6 +94,11 @@ func (s *story) runImport(t *testing.T, appended int) error {
 // soon. The import must still complete, with each message once and in order.
 func (s *story) importUnderFire(t *testing.T) {
 	ctx, c := within(t, importWithin), s.c
+	for name := range s.messages.tenants { // only existing tenants get appends
+		if code, _, errs := vipkv(t, c, s.admin, "tenant", "create", name); code != 0 {
+			t.Fatal(errs)
+		}
+	}
 	done := make(chan error, 1)
 	began := time.Now()
 	go func() { done <- s.runImport(t, s.messages.count) }()

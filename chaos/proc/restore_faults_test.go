@@ -190,6 +190,7 @@ func TestRestoreRate(t *testing.T) {
 		return rate
 	}
 	dest := "dir:" + t.TempDir()
+	o.run("tenant", "create", "acme") // so that the import appends
 	imported := measure("import", "import", "--file", file.Name(), "--credentials", filepath.Join(dir, "credentials.json"))
 	measure("backup", "backup", "run", "--to", dest)
 	restored := measure("restore", "restore", "--from", dest, "--tenant", "acme", "--as", "copy")

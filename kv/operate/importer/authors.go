@@ -3,11 +3,11 @@ package importer
 import (
 	"encoding/binary"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/operate/importer/spill"
 )
 
 // authors remembers who has written in each conversation of JSON or CSV, for Config.Members. Such a conversation ends only with
@@ -91,62 +91,33 @@ func (r *reader) passAuthors() error {
 	})
 }
 
-// nameLists holds linked lists of names in bounded memory: all but the newest names lie in a temporary file. A list is the
-// offset at which its last element ends, and 0 is the empty list. An element is a name, its length, and the list before it.
-type nameLists struct {
-	file    *os.File // nil until newest has first outgrown tableMemoryBytes
-	written uint64   // the length of the file
-	newest  []byte   // what follows the file
-}
+// nameLists holds linked lists of names in bounded memory. A list is the offset of its last element plus 1, and 0 is the empty list.
+// An element is the list before it, and a name.
+type nameLists struct{ spool spill.Spool }
 
 // extend returns a list with further names at its end.
-func (l *nameLists) extend(list uint64, names []string) (_ uint64, err error) {
+func (l *nameLists) extend(list uint64, names []string) (uint64, error) {
 	for _, name := range names {
-		l.newest = binary.LittleEndian.AppendUint16(append(l.newest, name...), uint16(len(name)))
-		l.newest = binary.LittleEndian.AppendUint64(l.newest, list)
-		list = l.written + uint64(len(l.newest))
-	}
-	if len(l.newest) < tableMemoryBytes {
-		return list, nil
-	}
-	if l.file == nil {
-		if l.file, err = temporaryFile(0); err != nil {
-			return 0, tableError(err)
+		offset, err := l.spool.Write(append(binary.AppendUvarint(nil, list), name...))
+		if err != nil {
+			return 0, err
 		}
+		list = uint64(offset) + 1
 	}
-	_, err = l.file.Write(l.newest)
-	l.written, l.newest = l.written+uint64(len(l.newest)), l.newest[:0]
-	return list, tableError(err)
+	return list, nil
 }
 
 // read returns the names of a list, in the order in which they were added.
 func (l *nameLists) read(list uint64) (names []string, err error) {
-	for link := make([]byte, 2+8); list != 0; list = binary.LittleEndian.Uint64(link[2:]) {
-		if err := l.readBefore(list, link); err != nil {
+	for element, linkBytes := []byte(nil), 0; list != 0; {
+		if element, _, err = l.spool.Read(int64(list-1), element); err != nil {
 			return nil, err
 		}
-		name := make([]byte, binary.LittleEndian.Uint16(link))
-		if err := l.readBefore(list-uint64(len(link)), name); err != nil {
-			return nil, err
-		}
-		names = append(names, string(name))
+		list, linkBytes = binary.Uvarint(element)
+		names = append(names, string(element[linkBytes:]))
 	}
 	slices.Reverse(names)
 	return names, nil
 }
 
-// readBefore fills p with the part of an element that ends at an offset.
-func (l *nameLists) readBefore(end uint64, p []byte) (err error) {
-	if at := end - uint64(len(p)); at >= l.written {
-		copy(p, l.newest[at-l.written:])
-	} else {
-		_, err = l.file.ReadAt(p, int64(at))
-	}
-	return tableError(err)
-}
-
-func (l *nameLists) close() {
-	if l.file != nil {
-		_ = l.file.Close() // its content is not needed
-	}
-}
+func (l *nameLists) close() { l.spool.Close() }

@@ -40,7 +40,7 @@ func TestNameListsOutgrowTheirMemory(t *testing.T) {
 	defer l.close()
 	var lists [3]uint64
 	var want [3][]string
-	for i := 0; l.written < 2*tableMemoryBytes || len(l.newest) == 0; i++ {
+	for i := 0; l.spool.End() < 5*tableMemoryBytes/2; i++ {
 		name := fmt.Sprint(i, strings.Repeat("x", 900+i%100))
 		lists[i%3], want[i%3] = must(l.extend(lists[i%3], []string{name})), append(want[i%3], name)
 	}

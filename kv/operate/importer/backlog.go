@@ -92,7 +92,7 @@ func (w *worker) appendGroup(ctx context.Context, g *group) error {
 		return err
 	}
 	before := s.done()
-	defer func() { w.im.Progress.Add(s.done() - before) }()
+	defer func() { w.im.Progress.done.Add(s.done() - before) }()
 	for _, packed := range g.packed {
 		if err := s.add(ctx, unpack(packed)); err != nil {
 			return err

@@ -57,14 +57,30 @@ type filing struct {
 	*importer
 	chat     *chat
 	first    message
-	cl       *client.Client // nil in a dry run that cannot read the tenant
-	tx       *client.Tx     // nil if cl is, or if its role cannot read the catalogue
-	readOnly bool           // nothing is entered
+	cl       *client.Client          // nil in a dry run that cannot read the tenant, and if the tenant waits for the loader
+	tx       *client.Tx              // nil if cl is, or if its role cannot read the catalogue
+	put      func(key, value []byte) // enters a key; nil: nothing is entered
 	warnings []string
 }
 
 // file returns the conversation of a chat, and enters it into the catalogue. It precedes the append of the first message.
 func (im *importer) file(ctx context.Context, c *chat, first message) (name string, err error) {
+	t, err := im.routeOf(ctx, &first)
+	if err != nil {
+		return "", err
+	} else if t.way != wayLoad {
+		name, err = im.fileInTenant(ctx, c, first)
+	} else {
+		name, err = im.fileStaged(ctx, t, c, first)
+		err = im.afterStaging(t, err)
+	}
+	if err != nil {
+		return "", err
+	}
+	return name, im.filed.put(keyOf(name), xxhash.Sum64String(c.origin.id))
+}
+
+func (im *importer) fileInTenant(ctx context.Context, c *chat, first message) (name string, err error) {
 	if err := im.checkCluster(ctx, &first); err != nil {
 		return "", err
 	}
@@ -75,7 +91,10 @@ func (im *importer) file(ctx context.Context, c *chat, first message) (name stri
 	var f filing
 	readOnly := im.DryRun
 	attempt := func(tx *client.Tx) (err error) {
-		f = filing{importer: im, chat: c, first: first, cl: t.cl, tx: tx, readOnly: readOnly}
+		f = filing{importer: im, chat: c, first: first, cl: t.cl, tx: tx}
+		if !readOnly {
+			f.put = func(key, value []byte) { tx.Put(key, value) }
+		}
 		name, err = f.decide(ctx)
 		return err
 	}
@@ -94,7 +113,7 @@ func (im *importer) file(ctx context.Context, c *chat, first message) (name stri
 	for _, text := range f.warnings {
 		im.shared.warn(first, text)
 	}
-	return name, im.filed.put(keyOf(name), xxhash.Sum64String(c.origin.id))
+	return name, nil
 }
 
 func (f *filing) decide(ctx context.Context) (string, error) {
@@ -140,15 +159,18 @@ func (f *filing) useGivenName(ctx context.Context) error {
 	id, key := f.chat.origin.id, conversationPrefix+f.chat.name
 	holder, err := f.get(ctx, key)
 	switch {
-	case err != nil || id == "" || holder == id || f.cl == nil:
+	case err != nil || id == "" || holder == id:
 		return err
 	case holder != "":
 		f.warn("the conversation of --conversation was imported from another chat; the members of each can read both")
 		return nil
 	}
-	head, err := f.cl.Head(ctx, f.chat.name)
-	if err == nil && !head.Exists && !f.readOnly {
-		f.tx.Put([]byte(key), []byte(id))
+	var head client.Head
+	if f.cl != nil {
+		head, err = f.cl.Head(ctx, f.chat.name)
+	}
+	if err == nil && !head.Exists && f.put != nil {
+		f.put([]byte(key), []byte(id))
 	}
 	return err
 }
@@ -176,12 +198,12 @@ func (f *filing) match(ctx context.Context, name string) (verdict, error) {
 // enter writes the chat's keys, unless they would stay as they were.
 func (f *filing) enter(conversation string, was chatEntry) error {
 	o := f.chat.origin
-	if o.Conversation = conversation; f.readOnly || o.id == "" || o.chatEntry == was {
+	if o.Conversation = conversation; f.put == nil || o.id == "" || o.chatEntry == was {
 		return nil
 	}
 	value, err := json.Marshal(o.chatEntry)
-	f.tx.Put([]byte(chatPrefix+o.id), value)
-	f.tx.Put([]byte(conversationPrefix+conversation), []byte(o.id))
+	f.put([]byte(chatPrefix+o.id), value)
+	f.put([]byte(conversationPrefix+conversation), []byte(o.id))
 	return err
 }
 
@@ -214,6 +236,19 @@ func (f *filing) warn(text string) { f.warnings = append(f.warnings, text) }
 // storeUserNames writes the names of an export's users to the catalogue.
 func (im *importer) storeUserNames(ctx context.Context, names map[string]string) error {
 	const perCommit = 1000
+	route, err := im.routeOf(ctx, &message{tenant: im.Tenant, mayChange: true})
+	if err != nil {
+		return err
+	} else if route.way == wayLoad && len(names) > 0 {
+		for user, name := range names {
+			if err := im.stage.addKey(route, []byte(userPrefix+user), []byte(name)); err != nil {
+				return im.afterStaging(route, err)
+			}
+		}
+		return nil
+	} else if route.way == wayLoad && route.bytes > 0 {
+		return nil
+	}
 	t, err := im.tenant(ctx, im.Tenant, false)
 	if err != nil {
 		return err

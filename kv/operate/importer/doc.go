@@ -1,6 +1,6 @@
 // Package importer appends the messages of a file to streams, one stream for each conversation. The file holds JSON
 // objects or CSV, or is an export of Slack or Telegram, whose conversations also get members. The importer is an
-// ordinary user of package client.
+// ordinary user of package client, and fills new tenants through package load.
 //
 // The life of a message:
 //
@@ -8,6 +8,7 @@
 //  2. reader.message turns each object or row into a message. For an export, a chat sorts them first, and ends with the
 //     members. importer.file finds its conversation. reader.pass checks each message against the earlier ones.
 //     With Config.Sort, the messages of JSON and CSV first wait in a sorter until the file ends.
+//     importer.take sends it on its tenant's route. A new tenant's messages take the second list of steps.
 //  3. importer.dispatch creates the tenant if necessary, and passes the message to the worker of its conversation.
 //     Those of JSON and CSV wait there in a backlog for others of their conversation.
 //  4. stream.add collects a batch. stream.settle removes the messages that the stream already has.
@@ -15,6 +16,14 @@
 //     outcome is unknown, flush settles again.
 //  6. stream.storeReactions annotates the new records. At the end of a chat, stream.end stores its title, members and state.
 //     With Config.Members, reader.passAuthors ends the conversations of JSON and CSV after the whole file.
+//
+// With Config.Load, a tenant that does not exist gets its messages so:
+//
+//  3. stage.add groups the records by conversation in a temporary file, with the members, titles and keys of the catalogue.
+//  4. After the whole file, importer.checkStage adds the states, and importer.checkRoom asks for disk space.
+//  5. importer.loadStage passes the rows to the loader. loads.finish makes the tenant serve, and saves a credential.
+//  6. If appends could give another result, or the temporary space is too small, the tenant is not begun. The file is then read
+//     again, and its messages take the first list of steps.
 //
 // Invariants:
 //
@@ -36,9 +45,10 @@
 //	I10. An import adds no member whom a finished import has known, unless Config.Readmit is set. It restores no deleted title, and
 //	    moves no existing member's cursor past an unread message of the application. A deleted stream that an import has finished
 //	    stays deleted, unless Config.ReimportDeleted is set.
+//	I11. The loader and the appends give a tenant the same rows, apart from their versions.
 //
-// Goroutines: Run owns one reader and Config.Parallel workers. Each stream belongs to one worker. The only locks guard the
-// types shared and inputClock.
+// Goroutines: Run owns one reader and Config.Parallel workers. Each stream belongs to one worker. After these, up to as many
+// goroutines finish loads. The only locks guard the types shared, inputClock, loads and Progress.
 //
-// How to test it: go test ./kv/operate/importer.
+// How to test it: go test ./kv/operate/importer, and for the loader go test ./chaos/bubble -run Import.
 package importer

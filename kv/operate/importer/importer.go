@@ -1,19 +1,21 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/vipkv/vipkv/kv/backup/restore/load"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/operate/importer/spill"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -58,7 +60,7 @@ type Config struct {
 	// Admin has the admin credential. A dry run without it checks only the file.
 	Admin *client.Client
 	// Credentials holds those that earlier imports have saved, by tenant. SaveCredential must store a tenant's credential
-	// durably. A dry run does not call it. Both are used by one goroutine only.
+	// durably. A dry run does not call it. Both are used by one goroutine at a time.
 	Credentials    map[string]string
 	SaveCredential func(tenant, credential string) error
 
@@ -88,8 +90,12 @@ type Config struct {
 	Sort bool
 	// MakeIDs gives client ids to the messages of JSON or CSV, which must have none.
 	MakeIDs bool
-	// Preview is optional: a second reader of the file of Run. With it, a file that needs Sort is refused before anything is written.
-	Preview io.Reader
+	// Again is optional: a second reader of the file of Run, which shows that it is no pipe. Messages can then wait for the end of the
+	// file, so one that needs Sort is refused before anything is written. Again is read only if they cannot wait after all.
+	Again io.Reader
+	// Load fills the tenants that do not exist through the loader of restores, if their messages can wait. That is much faster, and
+	// costs temporary space for the messages. Such a tenant serves only once it is complete.
+	Load bool
 	// KeepQuotes stores the shared and forwarded messages of an export whole. The erasure of their authors does not reach them.
 	KeepQuotes bool
 	// Clean replaces the bodies that an earlier import has stored with other users' content, or without their text.
@@ -112,7 +118,7 @@ type Config struct {
 	// OnWarning is optional. It gets the first warning of each kind that concerns a stream, before the message is appended.
 	OnWarning func(Warning)
 
-	Progress *atomic.Uint64 // optional; counts the messages that are done
+	Progress *Progress // optional
 
 	streamsMax      int    // for tests; 0: the constant of that name
 	backlogBytesMax int    // likewise
@@ -159,63 +165,58 @@ type Summary struct {
 // each conversation are appended in the order of the file.
 type importer struct {
 	Config
-	workers []*worker
+	mayWait bool                // the input can be read again, and this is no dry run
+	workers []*worker           // those of the current reading are the last ones
 	memory  *semaphore.Weighted // enforces memoryBytesMax
 	shared  shared
 	input   inputClock
 
-	// Only the reader uses these fields.
+	// Only the reader uses these fields, and between the readings loadStage.
+	routes  map[string]*route // by tenant
+	ordered []*route
+	held    spill.Grouper // the messages of wayHold, as one group
+	stage   stage
+	room    *load.AppendRoom // nil in a dry run
 	tenants map[string]tenantState
 	created []string
 	status  *vipkvpb.StatusResponse // nil until currentVersion has asked for it
 	filed   digestTable             // a hash of the id of each chat, by its conversation; a dry run has no other catalogue
+
+	loaded                             tally // of the tenants that the loader has finished
+	loadedTenants, loadedConversations int
 }
 
 // Run imports a file. With an error, the summary says what was done until then, and running it again is safe. After an
 // error, one read of file may still be in progress.
 func Run(ctx context.Context, cfg Config, file io.Reader) (Summary, error) {
-	var preview func(context.Context, *reader) error
-	if cfg.Preview != nil {
-		preview = func(ctx context.Context, r *reader) error { return r.read(interruptible(ctx, cfg.Preview)) }
+	var again func(context.Context, *reader) error
+	if cfg.Again != nil {
+		again = func(ctx context.Context, r *reader) error { return r.read(interruptible(ctx, cfg.Again)) }
 	}
-	return run(ctx, cfg, preview, func(ctx context.Context, r *reader) error {
+	return run(ctx, cfg, again, func(ctx context.Context, r *reader) error {
 		return r.read(interruptible(ctx, clockedInput{file, r.clock}))
 	})
 }
 
-func run(ctx context.Context, cfg Config, preview, read func(context.Context, *reader) error) (Summary, error) {
+// run imports what read passes to a reader. again is optional, and passes the same once more.
+func run(ctx context.Context, cfg Config, again, read func(context.Context, *reader) error) (Summary, error) {
 	if cfg.Batch < 1 || cfg.Parallel < 1 || !cfg.DryRun && (cfg.Admin == nil || cfg.SaveCredential == nil) {
 		return Summary{}, errors.New("an import needs Batch, Parallel, Admin and SaveCredential")
 	}
 	if cfg.Progress == nil {
-		cfg.Progress = new(atomic.Uint64)
+		cfg.Progress = new(Progress)
 	}
-	im := &importer{Config: cfg, memory: semaphore.NewWeighted(memoryBytesMax), tenants: make(map[string]tenantState)}
-	if err := im.previewOrder(ctx, preview); err != nil {
-		return Summary{}, err
+	im := &importer{Config: cfg, mayWait: again != nil && !cfg.DryRun, memory: semaphore.NewWeighted(memoryBytesMax),
+		tenants: make(map[string]tenantState), routes: make(map[string]*route)}
+	if im.shared.onWarning = cfg.OnWarning; !cfg.DryRun {
+		im.room = load.NewAppendRoom(cfg.Admin.Admin())
 	}
-	im.shared.onWarning = cfg.OnWarning
 	defer im.shared.close()
 	defer im.filed.close()
-	g, running := errgroup.WithContext(ctx)
-	for range cfg.Parallel {
-		w := &worker{im: im, jobs: make(chan job, queueLength), streams: make(map[string]*stream)}
-		im.workers = append(im.workers, w)
-		g.Go(func() error { return w.run(running) })
-	}
-	r := im.newReader(running)
-	defer r.seen.close()
-	g.Go(func() error {
-		if err := read(running, r); err != nil {
-			return err // the end of running stops the workers
-		}
-		for _, w := range im.workers {
-			close(w.jobs)
-		}
-		return nil
-	})
-	err := g.Wait()
-	if seamsErr := im.shared.warnOfSeams(r.file); err == nil {
+	defer im.held.Close()
+	defer im.stage.close()
+	r, err := im.readAll(ctx, again, read)
+	if seamsErr := im.shared.warnOfSeams(r.file, im.loaded.messages); err == nil {
 		err = seamsErr
 	}
 	if err == nil {
@@ -237,11 +238,73 @@ func run(ctx context.Context, cfg Config, preview, read func(context.Context, *r
 	return s, err
 }
 
-func (im *importer) newReader(ctx context.Context) *reader {
+// readAll stores the messages, each tenant's in its way. It returns the reader that has the warnings.
+func (im *importer) readAll(ctx context.Context, again, read func(context.Context, *reader) error) (*reader, error) {
+	r, err := im.withWorkers(ctx, im.take, func(ctx context.Context, r *reader) error {
+		if err := read(ctx, r); err != nil {
+			return err
+		}
+		return im.releaseHeld(ctx)
+	})
+	cutShort := errors.Is(err, errReadAgain)
+	if cutShort {
+		im.stage.close()
+		im.Progress.enter(PhaseAppending)
+	} else if err == nil {
+		err = im.loadStage(ctx)
+	}
+	if err != nil && !cutShort || !im.uses(wayAgain) {
+		return r, err
+	}
+	for _, t := range im.ordered {
+		if t.way == wayAgain {
+			if err := im.awaitLoad(ctx, t); err != nil {
+				return r, err
+			}
+		}
+	}
+	im.filed.close()
+	second, err := im.withWorkers(ctx, im.takeAgain, again)
+	if cutShort {
+		r = second
+	}
+	return r, err
+}
+
+func (im *importer) uses(w way) bool {
+	return slices.ContainsFunc(im.ordered, func(t *route) bool { return t.way == w })
+}
+
+// withWorkers runs one reading, whose messages go to take. It returns when the workers have appended all that they have got.
+func (im *importer) withWorkers(
+	ctx context.Context, take func(context.Context, message) error, read func(context.Context, *reader) error,
+) (*reader, error) {
+	g, running := errgroup.WithContext(ctx)
+	earlier := len(im.workers)
+	for range im.Parallel {
+		w := &worker{im: im, jobs: make(chan job, queueLength), streams: make(map[string]*stream)}
+		im.workers = append(im.workers, w)
+		g.Go(func() error { return w.run(running) })
+	}
+	r := im.newReader(running, take)
+	defer r.seen.close()
+	g.Go(func() error {
+		if err := read(running, r); err != nil {
+			return err // the end of running stops the workers
+		}
+		for _, w := range im.workers[earlier:] {
+			close(w.jobs)
+		}
+		return nil
+	})
+	return r, g.Wait()
+}
+
+func (im *importer) newReader(ctx context.Context, take func(context.Context, message) error) *reader {
 	r := &reader{format: im.Format, tenant: im.Tenant, conversation: im.Conversation, columns: im.Columns, encoding: im.Encoding,
 		extra: im.Extra, zone: im.Zone, timeFormat: im.TimeFormat, times: im.Times, uniqueIDs: im.DryRun || im.Continue,
-		members: im.Members, keepQuotes: im.KeepQuotes, sort: im.Sort, makeIDs: im.MakeIDs, dryRun: im.DryRun, clock: &im.input,
-		emit: func(m message) error { return im.dispatch(ctx, m) }}
+		members: im.Members, keepQuotes: im.KeepQuotes, sort: im.Sort, makeIDs: im.MakeIDs, writesLast: im.DryRun || im.mayWait,
+		clock: &im.input, emit: func(m message) error { return take(ctx, m) }}
 	r.fileChat = func(c *chat, first message) (string, error) { return im.file(ctx, c, first) }
 	if im.DryRun {
 		r.problemsMax = im.ProblemsMax
@@ -255,7 +318,10 @@ func (im *importer) newReader(ctx context.Context) *reader {
 func (im *importer) summary(r *reader) Summary {
 	s := Summary{CreatedTenants: append([]string{}, im.created...), DryRun: im.DryRun,
 		Warnings: append([]Warning{}, slices.Concat(r.warnings, im.shared.warnings)...)}
-	var total tally
+	slices.SortFunc(s.CreatedTenants, func(a, b string) int { return cmp.Compare(im.routes[a].number, im.routes[b].number) })
+	s.CreatedTenants = slices.Compact(s.CreatedTenants)
+	total := im.loaded
+	s.Conversations = im.loadedConversations
 	for _, w := range im.workers {
 		s.Conversations += w.conversations
 		total.add(w.parked)
@@ -263,7 +329,7 @@ func (im *importer) summary(r *reader) Summary {
 			total.add(st.tally)
 		}
 	}
-	s.Tenants, s.Messages, s.Appended, s.Duplicates = len(im.tenants), total.messages, total.appended, total.duplicates
+	s.Tenants, s.Messages, s.Appended, s.Duplicates = len(im.tenants)+im.loadedTenants, total.messages, total.appended, total.duplicates
 	s.Unverified, s.Uncompared, s.Members, s.Annotations = total.unverified, total.uncompared, total.members, total.annotations
 	s.Cleaned, s.KeptOut, s.Left, s.Removed = total.cleaned, im.shared.keptOut.sorted(), im.shared.left.sorted(), im.shared.removed.sorted()
 	s.Deleted, s.Skipped = im.shared.deleted.sorted(), total.skipped
@@ -302,7 +368,7 @@ func (im *importer) dispatch(ctx context.Context, m message) error {
 	if err := im.memory.Acquire(ctx, m.memoryBytes()); err != nil {
 		return err
 	}
-	w := im.workers[xxhash.Sum64String(m.tenant+"\x00"+m.conversation)%uint64(len(im.workers))]
+	w := im.workers[len(im.workers)-1-int(xxhash.Sum64String(m.tenant+"\x00"+m.conversation)%uint64(im.Parallel))]
 	select {
 	case w.jobs <- job{m, t}:
 		return nil

@@ -11,7 +11,11 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-const membersPerCall = 1000 // the limit of SetMembers
+const (
+	membersPerCall = 1000 // the limit of SetMembers
+
+	tooManyConversations = "the user %q has as many conversations as a user may have, and becomes no member of this one"
+)
 
 // departures says which of the users whom an export does not have as members of a chat have left it.
 type departures struct {
@@ -171,7 +175,7 @@ func (p *memberPlan) apply(ctx context.Context) error {
 			return err
 		}
 		for _, user := range full {
-			p.shared.warn(p.end, fmt.Sprintf("the user %q has as many conversations as a user may have, and becomes no member of this one", user))
+			p.shared.warn(p.end, fmt.Sprintf(tooManyConversations, user))
 			delete(p.state.users, p.hashUser(user))
 		}
 		for _, m := range part[:len(part)-len(full)] {
@@ -185,6 +189,13 @@ func (p *memberPlan) apply(ctx context.Context) error {
 // addMembers adds members, except the users who are at their limit of conversations, as a workspace's bot may be. It
 // returns those, and moves the others to the front of the slice.
 func (s *stream) addMembers(ctx context.Context, members []client.Member) (full []string, err error) {
+	bytes := 0
+	for _, m := range members {
+		bytes += memberOverheadBytes + len(m.Data) + 2*(len(s.name)+len(m.User))
+	}
+	if err := s.takeRoom(ctx, bytes); err != nil {
+		return nil, err
+	}
 	for len(members) > 0 {
 		if _, err = s.cl.SetMembers(ctx, s.name, client.MemberChanges{Set: members}); err == nil {
 			break

@@ -1,8 +1,6 @@
 package importer
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"time"
 )
@@ -29,7 +27,7 @@ func (r *reader) checkOrder(m message, at time.Time) error {
 		hint := lateSortHint
 		if m.mayChange {
 			hint = "the message lies too far from its place in the export; " + importTimesHint
-		} else if r.dryRun {
+		} else if r.writesLast {
 			hint = sortHint
 		}
 		return &Error{Invalid, fmt.Sprintf("%s: the time goes backwards, from %s at line %d to %s", m.where(),
@@ -41,29 +39,6 @@ func (r *reader) checkOrder(m message, at time.Time) error {
 			"to order it by time, import it into a new stream with --sort")
 	}
 	return r.seen.times.put(key, uint64(ms), uint64(m.line))
-}
-
-// previewOrder fails if the file needs Config.Sort. An import that found this out halfway would have appended messages before which
-// the older ones no longer fit. All other errors are left to the import, which stores the lines before them.
-func (im *importer) previewOrder(ctx context.Context, read func(context.Context, *reader) error) error {
-	if read == nil || im.Times != TimesOriginal || im.Sort || im.DryRun {
-		return nil
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	r := im.newReader(ctx)
-	defer r.seen.close()
-	r.dryRun, r.members, r.uniqueIDs, r.fileChat, r.storeUserNames = true, false, false, nil, nil
-	r.emit = func(m message) error {
-		if m.mayChange { // an export is sorted as it is read
-			cancel()
-		}
-		return ctx.Err()
-	}
-	if e, ok := errors.AsType[*Error](read(ctx, r)); ok && e.Hint == sortHint {
-		return e
-	}
-	return nil
 }
 
 // passInOrder passes on a message of JSON or CSV whose turn has come.

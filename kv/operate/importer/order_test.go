@@ -1,9 +1,7 @@
 package importer
 
 import (
-	"bytes"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"reflect"
 	"slices"
@@ -20,7 +18,7 @@ func TestNewestFirstFile(t *testing.T) {
 		t.Error(got)
 	}
 	c := newImportCase(t)
-	c.cfg.Times, c.cfg.Preview = TimesOriginal, strings.NewReader(file)
+	c.cfg.Times, c.cfg.Again = TimesOriginal, strings.NewReader(file)
 	_, ofFile := c.run(t.Context(), file)
 	_, ofFolder := c.runFolder(folderOf(files{"m.csv": file}))
 	for _, err := range []error{ofFile, ofFolder} {
@@ -35,7 +33,7 @@ func TestNewestFirstFile(t *testing.T) {
 	c.verify(table + strings.Join(append(rows, sameTime...), "") + forwards)
 }
 
-func TestSorterMergesRunsAndStoresNoText(t *testing.T) {
+func TestSorterMergesRuns(t *testing.T) {
 	for _, runKeys := range []int{1, 7, 500, 0} {
 		s := sorter{runKeys: runKeys}
 		var want, got []message
@@ -54,9 +52,6 @@ func TestSorterMergesRunsAndStoresNoText(t *testing.T) {
 		}))
 		if slices.SortFunc(want, func(a, b message) int { return int(a.sentMs - b.sentMs) }); !reflect.DeepEqual(got, want) {
 			t.Errorf("runs of %d keys: the messages differ", runKeys)
-		}
-		if bytes.Contains(must(io.ReadAll(io.NewSectionReader(s.spool.file, 0, s.spool.bytes))), []byte("secret")) {
-			t.Error("the temporary file has the text")
 		}
 		s.close()
 	}

@@ -72,10 +72,9 @@ func (s *stream) noteSeams(missing []message) error {
 }
 
 // warnOfSeams warns of the messages that may be new although they were found. In a file that repeats an earlier one, it spares
-// the conversations without new messages. The workers must have ended.
-func (s *shared) warnOfSeams(file string) error {
-	var found, missing uint64
-	repeats := false
+// the conversations without new messages. The workers must have ended. loaded is the number of messages of new tenants.
+func (s *shared) warnOfSeams(file string, loaded uint64) error {
+	found, missing, repeats := uint64(0), loaded, false
 	err := s.seams.each(func(_ digest, words []uint64) error {
 		c := seamsOf(words)
 		found, missing, repeats = found+c.found, missing+c.missing, repeats || c.overlaps()

@@ -30,7 +30,7 @@ type reader struct {
 	times                Times
 	members, keepQuotes  bool
 	sort, makeIDs        bool
-	dryRun               bool
+	writesLast           bool // with original times, nothing of JSON or CSV is written before the whole file is read
 	problemsMax          int
 	uniqueIDs            bool                // look for client ids that repeat anywhere in a conversation
 	emit                 func(message) error // receives the messages, in order

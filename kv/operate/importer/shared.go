@@ -31,6 +31,21 @@ func (s *shared) warn(m message, text string) {
 	}
 }
 
+// addWarnings adds those that were collected elsewhere.
+func (s *shared) addWarnings(others warnings) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, other := range others {
+		for i := range other.Count {
+			at, file := min(i, len(other.Lines)-1), "" // the places after those that it has are only counted
+			if len(other.Files) > at {
+				file = other.Files[at]
+			}
+			s.warnings.add(file, other.Lines[at], other.Text)
+		}
+	}
+}
+
 // get is digestTable.get for one of the shared tables.
 func (s *shared) get(t *digestTable, key digest, words []uint64) (bool, error) {
 	s.mu.Lock()

@@ -10,6 +10,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"github.com/vipkv/vipkv/kv/operate/importer/spill"
 )
 
 // sortRunKeys is the number of keys that are sorted in memory at once.
@@ -23,7 +25,7 @@ const sortRunKeys = 512 << 10
 type sorter struct {
 	runKeys int // for tests; 0: sortRunKeys
 
-	spool  spool
+	spool  spill.Spool
 	count  int64
 	keys   *os.File      // for each message a sortKey and the digest of its conversation; sortRuns overwrites them
 	out    *bufio.Writer // of keys
@@ -50,14 +52,14 @@ func compareKeys(a, b sortKey) int { return bytes.Compare(a[:], b[:]) }
 // add takes the next message of the file.
 func (s *sorter) add(m message, at time.Time) (err error) {
 	if s.keys == nil {
-		if s.keys, err = temporaryFile(0); err != nil {
-			return tableError(err)
+		if s.keys, err = spill.NewFile(0); err != nil {
+			return err
 		}
 		s.out = bufio.NewWriter(s.keys)
 	}
-	offset, err := s.spool.write(m)
+	offset, err := s.spool.Write(m.pack())
 	if err != nil {
-		return tableError(err)
+		return err
 	}
 	var key sortKey
 	binary.BigEndian.PutUint64(key[:], uint64(at.Unix())^1<<63)
@@ -65,7 +67,7 @@ func (s *sorter) add(m message, at time.Time) (err error) {
 	key.setOffset(offset)
 	conversation := keyOf(m.tenant, m.conversation)
 	if _, err := s.out.Write(append(key[:], conversation[:]...)); err != nil {
-		return tableError(err)
+		return spill.Wrap(err)
 	}
 	s.count++
 	trend := [2]uint64{uint64(at.UnixMicro())}
@@ -82,14 +84,14 @@ func (s *sorter) each(f func(message, time.Time) error) error {
 	if s.count == 0 {
 		return nil
 	}
+	var packed []byte
 	runs, err := s.sortRuns()
 	for heap.Init(&runs); err == nil && len(runs) > 0; {
-		var m message
 		run := runs[0]
-		if m, err = s.spool.read(max(run.next.offset(), ^run.next.offset())); err != nil {
+		if packed, _, err = s.spool.Read(max(run.next.offset(), ^run.next.offset()), packed); err != nil {
 			break
 		}
-		if err := f(m, run.next.time()); err != nil {
+		if err := f(unpack(packed), run.next.time()); err != nil {
 			return err
 		}
 		if _, err = io.ReadFull(run.rest, run.next[:]); err == io.EOF {
@@ -98,7 +100,7 @@ func (s *sorter) each(f func(message, time.Time) error) error {
 			heap.Fix(&runs, 0)
 		}
 	}
-	return tableError(err)
+	return spill.Wrap(err)
 }
 
 // sortRuns replaces the content of s.keys by sorted runs of keys. These are shorter, so they overwrite only what was read.
@@ -135,7 +137,7 @@ func (s *sorter) sortRuns() (runs sortedRuns, err error) {
 }
 
 func (s *sorter) close() {
-	s.spool.close()
+	s.spool.Close()
 	s.trends.close()
 	if s.keys != nil {
 		_ = s.keys.Close() // its content is not needed

@@ -17,8 +17,9 @@ import (
 
 // Limits for appending one batch.
 const (
-	batchBytesMax = 256 << 10
-	attemptsMax   = 5 // attempts per batch that may end in a conflict or an unknown outcome
+	batchBytesMax    = 256 << 10
+	rowOverheadBytes = 64 // about what a row takes on a disk besides its names and its content
+	attemptsMax      = 5  // attempts per batch that may end in a conflict or an unknown outcome
 	// continueAttemptsMax replaces attemptsMax with Config.Continue, where other clients may be appending too.
 	continueAttemptsMax = 100
 )
@@ -221,13 +222,17 @@ func (s *stream) flush(ctx context.Context) error {
 // take more records.
 func (s *stream) append(ctx context.Context) (client.Appended, error) {
 	records, send := make([]client.Record, len(s.pending)), s.cl.Append // which older clusters know too
-	for i, m := range s.pending {
-		if records[i] = (client.Record{ClientID: m.clientID, Body: m.body, Sender: m.sender}); m.timeMs != 0 {
-			records[i].OriginalTime = time.UnixMilli(m.timeMs)
-		}
+	bytes := 0
+	for i := range s.pending {
+		m := &s.pending[i]
+		r := m.record()
+		records[i], bytes = forAppend(r), bytes+r.SizeVT()+(1+len(m.reactions))*(len(s.name)+rowOverheadBytes)
 		if m.needsImport() {
 			send = s.cl.Import
 		}
+	}
+	if err := s.takeRoom(ctx, bytes); err != nil {
+		return client.Appended{}, err
 	}
 	for expectedSeq := s.lastSeq; ; {
 		reply, err := send(ctx, s.name, records, client.AppendOptions{ExpectLastSeq: &expectedSeq})
@@ -242,6 +247,14 @@ func (s *stream) append(ctx context.Context) (client.Appended, error) {
 			return reply, err
 		}
 	}
+}
+
+// takeRoom precedes a write. It fails while the disks still have room for the tenants that serve.
+func (s *stream) takeRoom(ctx context.Context, bytes int) error {
+	if s.room == nil {
+		return nil
+	}
+	return s.room.Take(ctx, s.tenant, bytes)
 }
 
 // dropSenders lets a role that may only append store the pending messages. It reports whether it has changed them.

@@ -3,9 +3,10 @@ package importer
 import (
 	"crypto/sha256"
 	"encoding/binary"
-	"fmt"
 	"io"
 	"os"
+
+	"github.com/vipkv/vipkv/kv/operate/importer/spill"
 )
 
 const (
@@ -84,7 +85,7 @@ func (t *digestTable) put(key digest, words ...uint64) error {
 		slot = binary.LittleEndian.AppendUint64(slot, w)
 	}
 	_, err = t.slots.WriteAt(slot, at*int64(t.slotBytes))
-	return tableError(err)
+	return spill.Wrap(err)
 }
 
 // find returns the slot that has a key, or else the empty one that it would get. slot is valid until the next call.
@@ -92,7 +93,7 @@ func (t *digestTable) find(key digest) (at int64, slot []byte, err error) {
 	for at = int64(binary.LittleEndian.Uint64(key[:]) % uint64(t.size)); ; at %= t.size {
 		slots := t.probe[:min(probeSlots, t.size-at)*int64(t.slotBytes)]
 		if _, err := t.slots.ReadAt(slots, at*int64(t.slotBytes)); err != nil {
-			return 0, nil, tableError(err)
+			return 0, nil, spill.Wrap(err)
 		}
 		for ; len(slots) > 0; slots, at = slots[t.slotBytes:], at+1 {
 			if d := digest(slots); d == key || d == (digest{}) {
@@ -108,8 +109,8 @@ func (t *digestTable) grow(words int) error {
 	next.probe = make([]byte, probeSlots*next.slotBytes)
 	if bytes := next.size * int64(next.slotBytes); bytes <= tableMemoryBytes {
 		next.slots = make(memory, bytes)
-	} else if f, err := temporaryFile(bytes); err != nil {
-		return tableError(err)
+	} else if f, err := spill.NewFile(bytes); err != nil {
+		return err
 	} else {
 		next.slots = f
 	}
@@ -127,7 +128,7 @@ func (t *digestTable) each(f func(key digest, words []uint64) error) error {
 	chunk, words := make([]byte, tableSlotsMin*t.slotBytes), make([]uint64, max(t.slotBytes-len(digest{}), 0)/8)
 	for at := int64(0); at < t.size; at += tableSlotsMin {
 		if _, err := t.slots.ReadAt(chunk, at*int64(t.slotBytes)); err != nil {
-			return tableError(err)
+			return spill.Wrap(err)
 		}
 		for slot := chunk; len(slot) > 0; slot = slot[t.slotBytes:] {
 			if digest(slot) == (digest{}) {
@@ -154,27 +155,4 @@ func decodeWords(slot []byte, words []uint64) {
 	for i := range words {
 		words[i] = binary.LittleEndian.Uint64(slot[len(digest{})+8*i:])
 	}
-}
-
-// temporaryFile returns a file of zeros that vanishes when it is closed, or when the process dies.
-func temporaryFile(bytes int64) (*os.File, error) {
-	f, err := os.CreateTemp("", "vipkv-import-")
-	if err != nil {
-		return nil, err
-	}
-	if err = os.Remove(f.Name()); err == nil {
-		err = f.Truncate(bytes)
-	}
-	if err != nil {
-		_ = f.Close() // err says more
-		return nil, err
-	}
-	return f, nil
-}
-
-func tableError(err error) error {
-	if err != nil {
-		return fmt.Errorf("a large import needs a temporary file, in the directory that TMPDIR names: %w", err)
-	}
-	return nil
 }

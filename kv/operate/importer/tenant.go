@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/vipkv/vipkv/kv/backup/restore/load"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/credential"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -52,6 +53,7 @@ type tenantState struct {
 	keep time.Duration
 	// stateDenied is set once the credential could not read a state, because each refusal enters the audit log.
 	stateDenied *atomic.Bool
+	room        *load.AppendRoom // that of the importer
 }
 
 // tenant returns the state of a tenant. Unless this is a dry run, it creates a tenant that does not exist.
@@ -65,8 +67,9 @@ func (im *importer) tenant(ctx context.Context, name string, withRetention bool)
 	case im.Admin == nil:
 		credential = ""
 	case im.DryRun:
-		_, err = im.Admin.Admin().GetTenant(ctx, name)
-		if t.isNew = status.Code(err) == codes.NotFound; t.isNew {
+		var found *vipkvpb.Tenant
+		found, err = im.Admin.Admin().GetTenant(ctx, name)
+		if t.isNew = status.Code(err) == codes.NotFound || isBeingLoaded(found); t.isNew {
 			credential, err = "", nil
 		}
 	default:
@@ -91,7 +94,7 @@ func (im *importer) tenant(ctx context.Context, name string, withRetention bool)
 	if credential != "" {
 		t.cl = im.Admin.WithCredential(credential)
 	}
-	t.stateDenied = new(atomic.Bool)
+	t.stateDenied, t.room = new(atomic.Bool), im.room
 	im.tenants[name] = t
 	return t, nil
 }

@@ -98,7 +98,7 @@ func (w *worker) process(ctx context.Context, j job) error {
 	} else {
 		err = s.add(ctx, j.message)
 	}
-	w.im.Progress.Add(s.done() - before)
+	w.im.Progress.done.Add(s.done() - before)
 	if len(s.pending) > 0 {
 		w.unflushed[s] = true
 	} else {
@@ -146,7 +146,7 @@ func (w *worker) flush(ctx context.Context) error {
 	for s := range w.unflushed {
 		before := s.done()
 		err := s.flush(ctx)
-		w.im.Progress.Add(s.done() - before)
+		w.im.Progress.done.Add(s.done() - before)
 		if err != nil {
 			return err
 		}
