@@ -128,8 +128,8 @@ func (r *reader) checkNotUTF8() error {
 // replaced these by U+FFFD.
 func (r *reader) checkText(line int, b []byte) error {
 	if r.decoded.codec == nil {
-		if i := input.InvalidUTF8(b); i >= 0 {
-			return r.malformed(line+input.LineAt(b, i)-1, "not valid UTF-8; name the file's encoding with --encoding, "+
+		if !utf8.Valid(b) {
+			return r.malformed(line+input.LineAt(b, input.InvalidUTF8(b))-1, "not valid UTF-8; name the file's encoding with --encoding, "+
 				"such as windows-1252, gbk or shift_jis")
 		}
 		return nil

@@ -213,9 +213,10 @@ func (r *reader) sortFields(fields []field) (known map[string]field, extra map[s
 
 // string returns the field's text, or the digits of a whole number.
 func (f field) string() (string, error) {
-	switch raw := string(f.raw); {
-	case f.isText():
+	if f.isText() {
 		return f.text, nil
+	}
+	switch raw := string(f.raw); {
 	case raw == "null":
 		return "", errors.New("is null; it must be a string")
 	case raw[0] == '{':
