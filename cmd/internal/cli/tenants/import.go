@@ -43,6 +43,9 @@ The command needs the admin credential. With --credentials FILE, it saves the te
 in FILE, and later runs reuse them. Without this flag, each run creates a new credential for each
 tenant. Other commands take one of them as --credential @FILE:TENANT.
 
+A tenant that does not exist is filled much faster, after the whole file is read, and serves
+only once it is complete. That needs space in TMPDIR, and does not apply to a pipe.
+
 If the import was interrupted, run it again. Message n of a conversation is record n of its
 stream: the command compares the messages that the stream has, and appends the rest. For a file
 that continues the conversations, such as the next day's export, give --continue.

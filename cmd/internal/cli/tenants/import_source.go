@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/vipkv/vipkv/cmd/internal/cli"
@@ -17,9 +16,9 @@ import (
 
 // importSource is what vipkv import reads: a file, or the folder of an export.
 type importSource struct {
-	file    io.Reader
-	bytes   int64     // of file; 0: unknown
-	preview io.Reader // a second reader of file; nil for a pipe
+	file  io.Reader
+	bytes int64     // of file; 0: unknown
+	again io.Reader // a second reader of file; nil for a pipe
 
 	folder fs.FS
 	name   string // of folder
@@ -42,7 +41,7 @@ func sourceOf(f *os.File) (s importSource, err error) {
 		s.folder, err = importer.OpenZip(f, info.Size())
 		return s, err
 	case info.Mode().IsRegular():
-		s.preview = io.NewSectionReader(f, 0, info.Size())
+		s.again = io.NewSectionReader(f, 0, info.Size())
 	}
 	s.file, s.bytes = f, info.Size()
 	return s, nil
@@ -50,22 +49,26 @@ func sourceOf(f *os.File) (s importSource, err error) {
 
 // importWithProgress runs the import. If standard error is a terminal, it shows the progress.
 func importWithProgress(ctx context.Context, a *cli.App, cfg importer.Config, from importSource) (importer.Summary, error) {
-	counted, previewed := new(cli.ByteCounter), new(cli.ByteCounter)
-	if from.preview != nil {
-		cfg.Preview = io.TeeReader(from.preview, previewed)
-	}
-	cfg.Progress = new(atomic.Uint64)
+	counted := new(cli.ByteCounter)
+	cfg.Again, cfg.Load, cfg.Progress = from.again, true, new(importer.Progress)
 	began := time.Now()
 	defer a.ShowEvery(func() string {
-		if n := previewed.N.Load(); n > 0 && counted.N.Load() == 0 {
-			return cli.ProgressBar(n, uint64(from.bytes)) + "checking the order of the messages"
-		}
-		messages := cfg.Progress.Load()
-		return fmt.Sprintf("%s%d messages  %.0f/s", cli.ProgressBar(counted.N.Load(), uint64(from.bytes)), messages,
-			float64(messages)/time.Since(began).Seconds())
+		phase, read, done := cfg.Progress.Now()
+		return importProgress(phase, read, done, cli.ProgressBar(counted.N.Load(), uint64(from.bytes)), time.Since(began))
 	})()
 	if from.folder != nil {
 		return importer.RunFolder(ctx, cfg, from.folder, from.name)
 	}
 	return importer.Run(ctx, cfg, io.TeeReader(from.file, counted))
+}
+
+// importProgress returns the line of progress. ofFile is the bar of the bytes that were read.
+func importProgress(phase importer.Phase, read, done uint64, ofFile string, elapsed time.Duration) string {
+	switch phase {
+	case importer.PhaseReading:
+		return fmt.Sprintf("%sstep 1 of 2, reading: %d messages", ofFile, read)
+	case importer.PhaseStoring:
+		return fmt.Sprintf("%sstep 2 of 2, storing: %d of %d messages", cli.ProgressBar(done, read), done, read)
+	}
+	return fmt.Sprintf("%s%d messages  %.0f/s", ofFile, done, float64(done)/elapsed.Seconds())
 }

@@ -3,6 +3,7 @@ package tenants
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -25,6 +26,18 @@ func TestImportHint(t *testing.T) {
 		_, hint := cli.Explain(importFailed("f", importer.Summary{}, cli.Failf(code, "", "x")))
 		if strings.Contains(hint, "again") != again {
 			t.Errorf("exit %d: %q", code, hint)
+		}
+	}
+}
+
+func TestImportProgressNamesItsStep(t *testing.T) {
+	for phase, want := range map[importer.Phase]string{
+		importer.PhaseAppending: "[file] 50 messages  25/s",
+		importer.PhaseReading:   "[file] step 1 of 2, reading: 200 messages",
+		importer.PhaseStoring:   cli.ProgressBar(1, 4) + "step 2 of 2, storing: 50 of 200 messages",
+	} {
+		if got := importProgress(phase, 200, 50, "[file] ", 2*time.Second); got != want {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }
