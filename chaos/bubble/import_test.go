@@ -265,3 +265,39 @@ func TestImportThatDoesNotFitLeavesRoomForOthers(t *testing.T) {
 		must(t, neighbour.put())
 	}, disks.amend)
 }
+
+// The cluster gives no standby to a tenant that was loaded.
+func TestImportedTenantGetsAStandbyAfterAddAll(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		p, ctx := newPaired(t, 1), t.Context()
+		w := &loadWorld{t: t, Cluster: p.east.Cluster}
+		during := w.importConfig("during")
+		during.SaveCredential = func(string, string) error { return p.east.add("") }
+		if got := sure(messagesFile(30, 3, 0).run(ctx, w.importConfig("before")))(t); len(got.Warnings) > 0 {
+			t.Errorf("without add --all: %v", got.Warnings)
+		}
+		if got := sure(messagesFile(30, 3, 0).run(ctx, during))(t); !strings.Contains(fmt.Sprint(got.Warnings), "vipkv standby add") {
+			t.Errorf("with add --all during the load: %v", got.Warnings)
+		}
+		sure(messagesFile(30, 3, 0).run(ctx, w.importConfig("csv")))(t)
+		sure(slackFiles("[]").run(ctx, w.importConfig("slack")))(t)
+		p.east.await("csv", "primary following;")
+		p.east.await("slack", "primary following;")
+	})
+}
+
+func TestImportStopsAtTheDefaultQuota(t *testing.T) {
+	withLoadWorld(t, 1, func(t *testing.T, w *loadWorld) {
+		ctx := t.Context()
+		sure(w.admin.SetDefaultQuota(ctx, client.QuotaChange{StorageBytes: new(uint64(128 << 10))}))(t)
+		sure(messagesFile(30, 3, 0).run(ctx, w.importConfig("small")))(t)
+		if sure(w.admin.GetTenant(ctx, "small"))(t).Origin == nil {
+			t.Error("a tenant that fits was not loaded")
+		}
+		w.Net.Narrow(w.ClientAddr(), w.Addr(1), 64<<10) // the nodes need a moment to see that a tenant is full
+		_, err := messagesFile(400, 7, 3000).run(ctx, w.importConfig("large"))
+		if _, full := errors.AsType[*rpcerr.QuotaFullError](err); !full {
+			t.Errorf("the import has ended with %v", err)
+		}
+	})
+}

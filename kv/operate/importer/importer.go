@@ -180,6 +180,7 @@ type importer struct {
 	tenants map[string]tenantState
 	created []string
 	status  *vipkvpb.StatusResponse // nil until currentVersion has asked for it
+	addsAll *bool                   // likewise for needsStandby
 	filed   digestTable             // a hash of the id of each chat, by its conversation; a dry run has no other catalogue
 
 	loaded                             tally // of the tenants that the loader has finished
@@ -251,7 +252,9 @@ func (im *importer) readAll(ctx context.Context, again, read func(context.Contex
 		im.stage.close()
 		im.Progress.enter(PhaseAppending)
 	} else if err == nil {
-		err = im.loadStage(ctx)
+		if err = im.loadStage(ctx); err == nil {
+			im.warnOfStandbys(ctx)
+		}
 	}
 	if err != nil && !cutShort || !im.uses(wayAgain) {
 		return r, err

@@ -63,6 +63,8 @@ func (im *importer) loadStage(ctx context.Context) error {
 	defer im.stage.close()
 	if err := im.checkStage(ctx); err != nil || !im.uses(wayLoad) {
 		return err
+	} else if err := im.checkQuota(ctx); err != nil {
+		return err
 	}
 	all := &loads{importer: im, pool: load.NewPool(ctx, im.Admin.Admin(), load.Config{MemoryBytes: loadMemoryBytes})}
 	if err := im.checkRoom(ctx, all.pool); err != nil {
@@ -107,6 +109,18 @@ func (im *importer) loadStage(ctx context.Context) error {
 	}
 	err = cmp.Or(finish(), err)
 	return cmp.Or(all.finishes.Wait(), err)
+}
+
+// warnOfStandbys follows the loads. An operator may have run "standby add --all" since they, or an interrupted attempt, began.
+func (im *importer) warnOfStandbys(ctx context.Context) {
+	if im.addsAll = nil; im.loadedTenants == 0 || !im.needsStandby(ctx) {
+		return
+	}
+	for _, t := range im.ordered {
+		if t.way == wayLoad {
+			im.shared.warn(t.first, "the tenant may have no standby, because it was incomplete; run vipkv standby add for it")
+		}
+	}
 }
 
 // begin sets l.loader, unless the tenant gets wayAgain.

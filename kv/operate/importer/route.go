@@ -66,7 +66,11 @@ func (im *importer) routeOf(ctx context.Context, m *message) (*route, error) {
 			return nil, fmt.Errorf("%s: tenant %q: %w", m.place(), m.tenant, err)
 		}
 		t.serves = found.GetPhase() == vipkvpb.TenantPhase_TENANT_PHASE_ACTIVE
-		if (t.missing || isBeingLoaded(found)) && version.Of(current) >= version.Guarantees { // older nodes lack the fast calls
+		switch {
+		case version.Of(current) < version.Guarantees: // older nodes lack the fast calls
+		case t.missing && im.needsStandby(ctx):
+			im.shared.warn(t.first, "this tenant is filled by appends, which is slower: only then does vipkv standby add --all cover it")
+		case t.missing || isBeingLoaded(found):
 			t.way = wayLoad
 		}
 	}
@@ -80,6 +84,16 @@ func (im *importer) routeOf(ctx context.Context, m *message) (*route, error) {
 	}
 	im.routes[m.tenant], im.ordered = t, append(im.ordered, t)
 	return t, nil
+}
+
+// needsStandby reports whether the cluster may give its new tenants a standby. It leaves out those that are loaded, which the user
+// would take for protected.
+func (im *importer) needsStandby(ctx context.Context) bool {
+	if im.addsAll == nil {
+		s, err := im.Admin.Admin().StandbyStatus(ctx, "")
+		im.addsAll = new(s.GetSummary().GetAddsAll() || err != nil && status.Code(err) != codes.Unimplemented)
+	}
+	return *im.addsAll
 }
 
 // take receives each message of the first reading.

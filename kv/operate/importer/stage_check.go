@@ -5,6 +5,10 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
+	"fmt"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/backup/restore/load"
 	"github.com/vipkv/vipkv/kv/operate/importer/spill"
@@ -76,6 +80,22 @@ func (im *importer) checkConversation(ctx context.Context, t *route, name string
 		st.users[s.hashUser(m.User)] = true
 	}
 	return im.stage.addKey(t, s.stateKey(), st.encode())
+}
+
+// checkQuota gives wayAgain to the tenants that may exceed the storage quota of new ones. The loader ignores quotas, so the import
+// would succeed, and leave a tenant that refuses all writes.
+func (im *importer) checkQuota(ctx context.Context) error {
+	const growthMax = 4 // of a short message, by its keys and its encryption
+	use, err := im.Admin.Admin().GetQuota(ctx, "")
+	if err != nil && status.Code(err) != codes.Unimplemented {
+		return fmt.Errorf("ask for the quota of new tenants: %w", err)
+	}
+	for _, t := range im.ordered {
+		if limit := use.GetQuota().GetStorageBytes(); t.way == wayLoad && t.missing && limit != 0 && growthMax*t.bytes > limit {
+			im.readAgain(t, "the messages may exceed the storage quota of new tenants")
+		}
+	}
+	return nil
 }
 
 // checkRoom returns a *rpcerr.DiskFullError if the disks cannot hold all tenants that the stage would create.
