@@ -41,6 +41,7 @@ type route struct {
 	warnings warnings  // they count only once the tenant is loaded
 	bytes    uint64    // of its staged rows
 	rows     hash.Hash // of these; see checkStage
+	stored   uint64    // a generous estimate of what they count towards a storage quota
 	newestMs int64     // the newest original time
 }
 

@@ -53,7 +53,7 @@ func (s *stage) close() {
 // put adds s.entry to a group.
 func (s *stage) put(t *route, kind byte, name string) error {
 	s.name = append(append(binary.BigEndian.AppendUint32(s.name[:0], uint32(t.number)), kind), name...)
-	t.bytes += uint64(len(s.entry))
+	t.bytes, t.stored = t.bytes+uint64(len(s.entry)), t.stored+uint64(2*(len(s.entry)+rowOverheadBytes)+len(name))
 	return s.rows.Add(s.name, s.entry)
 }
 
@@ -82,7 +82,7 @@ func (s *stage) add(t *route, m message) (err error) {
 	if cost > mvcc.MaxAnnotationSetBytes {
 		return beyondLimits
 	}
-	t.newestMs = max(t.newestMs, m.timeMs)
+	t.newestMs, t.stored = max(t.newestMs, m.timeMs), t.stored+2*uint64(cost)
 	if s.entry, err = codec.Append(binary.AppendVarint(append(s.entry[:0], messageEntry), m.sentMs), m.record()); err != nil {
 		return fmt.Errorf("%s: %w", m.where(), err)
 	}
@@ -113,6 +113,7 @@ func (s *stage) addEnd(t *route, end message) (err error) {
 	if cost > mvcc.MaxMemberBytes {
 		return beyondLimits
 	}
+	t.stored += 2 * uint64(cost) // a member also has a cursor, and entries in the index
 	if end.mayChange {
 		if err := s.ended.put(keyOf(end.conversation)); err != nil {
 			return err

@@ -85,13 +85,12 @@ func (im *importer) checkConversation(ctx context.Context, t *route, name string
 // checkQuota gives wayAgain to the tenants that may exceed the storage quota of new ones. The loader ignores quotas, so the import
 // would succeed, and leave a tenant that refuses all writes.
 func (im *importer) checkQuota(ctx context.Context) error {
-	const growthMax = 4 // of a short message, by its keys and its encryption
 	use, err := im.Admin.Admin().GetQuota(ctx, "")
 	if err != nil && status.Code(err) != codes.Unimplemented {
 		return fmt.Errorf("ask for the quota of new tenants: %w", err)
 	}
 	for _, t := range im.ordered {
-		if limit := use.GetQuota().GetStorageBytes(); t.way == wayLoad && t.missing && limit != 0 && growthMax*t.bytes > limit {
+		if limit := use.GetQuota().GetStorageBytes(); t.way == wayLoad && t.missing && limit != 0 && t.stored > limit {
 			im.readAgain(t, "the messages may exceed the storage quota of new tenants")
 		}
 	}
