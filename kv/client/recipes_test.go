@@ -164,3 +164,14 @@ func TestRecipePush(t *testing.T) {
 		}
 	}
 }
+
+func TestRecipeShowsAMessageOnlyToMembers(t *testing.T) {
+	r, c, ctx := startRecipe(t)
+	sent := r.send("ada", "photo.jpg")
+	m, err := messageAt(ctx, c, recipeRoom, "bob", sent.Seq)
+	r.ok(err)
+	r.is("a member's message", string(m.Body), "photo.jpg")
+	r.remove("bob")
+	_, err = messageAt(ctx, c, recipeRoom, "bob", sent.Seq)
+	r.is("a former member's error", err, client.ErrNotFound.Error())
+}
