@@ -26,9 +26,9 @@ type SetMembers struct {
 // errors, such as *rpcerr.NotMemberError. Written.Sent has the outcome of each call, in their order. If another request has
 // sent the record's ClientID, the commit fails as Client.Commit describes.
 //
-// A transaction can send one message to each conversation, and cannot also append to it. It needs a back end's credential,
-// so user must not be empty. Set o.KeepCursor if the user may not have seen the earlier messages. Conditions are as for
-// Tx.SetMembers: pass one if the right to send depends on a member's Data.
+// A transaction can send one message to each conversation, and cannot also append to it. Its sends can notify 256 users in all.
+// It needs a back end's credential, so user must not be empty. Set o.KeepCursor if the user may not have seen the earlier
+// messages. Conditions are as for Tx.SetMembers: pass one if the right to send depends on a member's Data.
 func (tx *Tx) Send(stream, user string, r Record, o SendOptions, conditions ...MemberCondition) {
 	tx.Sends = append(tx.Sends, Send{stream, user, r, o, slices.Clone(conditions)})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -47,13 +48,26 @@ func joining(r *vipkvpb.CommitRequest, user string, rooms ...string) *vipkvpb.Co
 	return r
 }
 
-// state describes the keys, the rooms with their members' cursors, and the length of bob's inbox.
+// state describes the keys, the rooms with their members' cursors and notices and the replies to their first records, and the length
+// of bob's inbox.
 func (w *world) state() string {
 	text := w.readAll()
 	for _, name := range []string{room, otherRoom} {
 		text += " " + name + ":" + w.bodies(name)
-		for _, m := range answer[*vipkvpb.MembersResponse](w, &vipkvpb.MembersRequest{Stream: []byte(name)}).Members {
+		for _, m := range answer[*vipkvpb.MembersResponse](w, &vipkvpb.MembersRequest{Stream: []byte(name), States: true}).Members {
 			text += fmt.Sprintf(",%s@%d", m.User, m.ReadSeq)
+			for _, n := range m.State.GetNotices() {
+				text += fmt.Sprintf("!%d", n.Seq)
+			}
+		}
+		roots := []uint64{1}
+		search := &internalpb.RecordSearch{Stream: []byte(name), Reverse: true, NarrowTo: roots, Spans: []*internalpb.SeqSpan{{Lo: 1, Hi: 100}}}
+		for ; len(search.Spans) > 0; search.NarrowTo = nil {
+			resp := answer[*internalpb.RepliesResponse](w, &internalpb.RepliesRequest{Search: search, Roots: roots})
+			for _, thread := range resp.Threads {
+				text += strings.Repeat("+reply", int(thread.Replies))
+			}
+			search.Spans = resp.Spans
 		}
 	}
 	return fmt.Sprint(text, " ", len(answer[*internalpb.IndexResponse](w, &internalpb.IndexRequest{User: "bob"}).Entries))
@@ -85,6 +99,17 @@ func conversationCases() []conversationCase {
 		{"a new member sends", func() *vipkvpb.CommitRequest {
 			return appending(sending(joining(write(9, "", ""), "bob", room), "bob", room), "s", "", "y")
 		}, "111 room:x,ada@0,bob@2 zoo:,ada@0 1"},
+		{"replies that mention a new member", func() *vipkvpb.CommitRequest {
+			r := sending(joining(write(9, "a", "2"), "bob", room, otherRoom), "ada", room, otherRoom)
+			r.Sends[0].Options = &vipkvpb.SendOptions{Labels: []string{"thread:1"}, Notify: []string{"bob"}}
+			r.Sends[1].Options = &vipkvpb.SendOptions{Labels: []string{"thread:1"}, Followers: []string{"bob"}}
+			return r
+		}, "211 room:x,ada@2,bob@0!2+reply zoo:x,ada@2,bob@0!2+reply 2"},
+		{"a reply that commits at its head", func() *vipkvpb.CommitRequest {
+			r := sending(write(9, "a", "2"), "ada", room)
+			r.Sends[0].Options = &vipkvpb.SendOptions{Labels: []string{"thread:1"}}
+			return r
+		}, "211 room:x,ada@2+reply zoo:,ada@0 0"},
 	}
 }
 

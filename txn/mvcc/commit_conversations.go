@@ -16,6 +16,10 @@ import (
 // This file has the sends and changes of members in a Commit (gate version.Threads). Like an append, each conversation is
 // checked and sealed first, and becomes a pendingAppend. A Commit in one range publishes that at once.
 
+// maxCommitNotified limits the users that all sends of a Commit notify. Each notice rewrites a whole private state, of up to
+// memberstate.BytesMax. Together with the rest of the Commit, those must fit into one log entry.
+const maxCommitNotified = 256
+
 // ConversationWrite is what a Commit does to one conversation. At least one of Send and Members is set.
 type ConversationWrite struct {
 	Send       *vipkvpb.SendRequest
@@ -118,7 +122,7 @@ func validConversations(r *vipkvpb.CommitRequest) (size int, err error) {
 		return 0, rpcerr.TooLarge("number of streams", n, maxCommitAppends)
 	}
 	const appended, sent, changed = 1, 2, 4
-	uses, longest := map[string]int{}, 0
+	uses, longest, notified := map[string]int{}, 0, 0
 	for _, a := range r.Appends {
 		uses[string(a.Stream)] = appended
 	}
@@ -134,6 +138,7 @@ func validConversations(r *vipkvpb.CommitRequest) (size int, err error) {
 		}
 		uses[string(s.Stream)], longest = sent, max(longest, len(s.Stream))
 		size += len(s.Stream) + len(s.ClientId) + len(s.Body)
+		notified += len(s.Options.GetNotify()) + len(s.Options.GetFollowers())
 	}
 	users := 0
 	for _, c := range r.MemberChanges {
@@ -171,6 +176,8 @@ func validConversations(r *vipkvpb.CommitRequest) (size int, err error) {
 		return 0, rpcerr.TooLarge("number of streams", len(uses), maxCommitAppends)
 	case users > maxMemberChanges:
 		return 0, rpcerr.TooLarge("number of users", users, maxMemberChanges)
+	case notified > maxCommitNotified:
+		return 0, rpcerr.TooLarge("number of users that the sends notify", notified, maxCommitNotified)
 	case len(r.MemberConditions) > maxMemberChanges:
 		return 0, rpcerr.TooLarge("number of conditions on members", len(r.MemberConditions), maxMemberChanges)
 	case copies > maxBatchBytes:

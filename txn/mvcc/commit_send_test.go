@@ -3,12 +3,16 @@ package mvcc
 import (
 	"bytes"
 	"encoding/hex"
+	"errors"
+	"fmt"
 	"reflect"
 	"testing"
 
 	gproto "google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/vipkv/vipkv/proto/memberstate"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -42,6 +46,26 @@ func TestDigestCoversEachFieldOfASend(t *testing.T) {
 				note(f.Name(), m.Interface().(*vipkvpb.SendRequest))
 			}
 		}
+	}
+}
+
+// A range refuses a log entry of 32 MiB as if it were busy, so the caller of such a Commit would try again for ever.
+func TestNoticesOfACommitFitIntoOneLogEntry(t *testing.T) {
+	r := &vipkvpb.CommitRequest{}
+	for i := range maxCommitAppends {
+		r.Sends = append(r.Sends, &vipkvpb.SendRequest{Stream: fmt.Append(nil, i), User: "ada",
+			Options: &vipkvpb.SendOptions{Labels: []string{"thread:1"}, Notify: []string{"bob"}, Followers: []string{"cy"}}})
+	}
+	if err := validCommit(r); err != nil {
+		t.Fatal(err)
+	}
+	r.Sends[0].Options.Notify = []string{"bob", "dee"}
+	if _, large := errors.AsType[*rpcerr.TooLargeError](validCommit(r)); !large {
+		t.Errorf("one user too many: %v", validCommit(r))
+	}
+	states := maxCommitNotified + maxCommitAppends // a reply may also change its sender's
+	if most := maxBatchBytes + maxRequestBytes + states*(memberstate.BytesMax+3*maxStreamNameBytes); most >= 32<<20 {
+		t.Errorf("a Commit may write %d bytes", most)
 	}
 }
 

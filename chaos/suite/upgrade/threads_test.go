@@ -18,6 +18,7 @@ func (s *scenario) refuseThreads() {
 
 		"SetState":       errorOf(cl.SetState(ctx, "visits", "ada", client.StateChange{Muted: new(true)})),
 		"MarkThreadRead": cl.MarkThreadRead(ctx, "visits", "ada", 0, 1),
+		"Commit":         errorOf(cl.Commit(ctx, client.Transaction{Sends: []client.Send{{Stream: "visits", User: "ada"}}})),
 	} {
 		if err == nil || !strings.Contains(err.Error(), "vipkv upgrade finish") {
 			s.t.Errorf("%s before the end of the upgrade: %v", name, err)
