@@ -106,6 +106,17 @@ func (r recipeTest) keys(start string) (all []string) {
 	return all
 }
 
+func TestRecipeMessageAt(t *testing.T) {
+	r, c, ctx := startRecipe(t)
+	seq := r.send("ada", "photo").Seq
+	r.ok(c.SetState(ctx, recipeRoom, "bob", client.StateChange{Hide: []client.SeqRange{{First: seq, Last: seq}}}))
+	r.remove("cy")
+	for user, want := range map[string]string{"ada": "photo false", "bob": " true", "cy": " true"} {
+		found, err := messageAt(ctx, c, recipeRoom, user, seq)
+		r.is("the message for "+user, fmt.Sprintf("%s %t", found.Body, errors.Is(err, client.ErrNotFound)), want)
+	}
+}
+
 func TestRecipeTyping(t *testing.T) {
 	r, c, ctx := startRecipe(t)
 	shown := make(chan string, 10)
