@@ -89,7 +89,7 @@
 //	    It is the primary key, it is written last, and the transaction takes two rounds unless it lies in one range. For
 //	    C7, the first mutation has its intent when the head checks the conditions, or else the head has an abort mark.
 //	    A Commit with conversations locks their heads last too, and never takes one round. It checks its reads for a limited
-//	    time, after a probe. Only the ranges of its other conversations can hold up a head.
+//	    time, after a probe. Only the ranges of its other conversations, and in a later attempt those of its appends, can hold up a head.
 //	C9. A start timestamp from before the tenant became the primary may equal a copied one, so ranges accept it only from recovery.
 //	C10. Nothing is read at a timestamp from the stock, and no time limit counts from it. A range takes such an id for that of
 //	    a coordinator that was delayed, by Config.StockAgeMax at most. An id that C9 would refuse is not used.
