@@ -20,7 +20,7 @@ const chatCallers = 64 // the default of -callers
 
 // chatOptions are the flags of the chat workload.
 type chatOptions struct {
-	on                        bool
+	on, delays                bool
 	size                      chat.Size
 	ranges, callers           int
 	warmUp, restartWindow     time.Duration
@@ -39,6 +39,8 @@ func (c *chatOptions) define(f *flag.FlagSet) {
 	f.StringVar(&c.systemList, "systems", "postgres-live,vipkv,postgres",
 		"with -chat: the `list` of systems to measure; there are also vipkv-new, vipkv-base, vipkv-base-new and vipkv-3")
 	f.StringVar(&c.baseBinary, "vipkv-base", "", "with -chat: `path` of the vipkv binary of the system vipkv-base; -systems is then vipkv,vipkv-base by default")
+	f.BoolVar(&c.delays, "delays", false,
+		"with -chat: add 0.2 ms to each round trip and 0.5 ms to each sync, as root; without -only, measure the mix with up to 64 callers")
 	f.StringVar(&c.keep, "keep", "", "with -chat: keep the loaded data of VIPKV and PostgreSQL in `directory`, and start from a copy of it")
 	f.DurationVar(&c.warmUp, "warm-up", 20*time.Second, "with -chat: duration of the load on each system before the windows of a cell")
 	f.DurationVar(&c.restartWindow, "restart-window", 30*time.Second, "with -chat: duration of a window of the cell restart")
@@ -112,7 +114,8 @@ func (c *chatOptions) selectCells(only *regexp.Regexp) error {
 		if cell.name == chatHeadline {
 			names = append(names, fmt.Sprint("curve-", cell.callers))
 		}
-		if slices.ContainsFunc(names, only.MatchString) && (cell.kind != ageCell || only.String() != "") {
+		byDefault := cell.kind != ageCell && (!c.delays || cell.hasDelays())
+		if slices.ContainsFunc(names, only.MatchString) && (byDefault || only.String() != "") {
 			c.cells = append(c.cells, cell)
 		}
 	}

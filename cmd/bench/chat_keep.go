@@ -47,7 +47,7 @@ func (c contents) String() string {
 // open starts the servers with the history in them. If keep is not empty and the system can be reopened, they start from
 // a copy of the data in keep. If that data does not exist yet, open loads it first.
 func (s *chatServers) open(ctx context.Context, keep string) error {
-	if keep == "" && s.subkeyAge > 0 { // only stopped nodes can be aged, and two systems may share a load
+	if keep == "" && (s.subkeyAge > 0 || s.slow != nil) { // only stopped nodes can be aged or moved, and two systems may share a load
 		keep = filepath.Join(filepath.Dir(s.dir), "kept")
 		if err := os.MkdirAll(keep, 0o700); err != nil {
 			return err
@@ -74,6 +74,9 @@ func (s *chatServers) open(ctx context.Context, keep string) error {
 	if err := s.ageData(ctx); err != nil {
 		return fmt.Errorf("age the data: %w", err)
 	}
+	if err := s.moveToSlowDisks(ctx); err != nil {
+		return fmt.Errorf("move the data to slow disks: %w", err)
+	}
 	s.isLoaded = true
 	if err := s.start(ctx, s); err != nil {
 		return err
@@ -87,8 +90,7 @@ func (s *chatServers) ageData(ctx context.Context) error {
 	if s.subkeyAge == 0 {
 		return nil
 	}
-	in := func(name string) string { return filepath.Join(s.dir, name) }
-	c := age.Config{Keyfile: in("keyfile"), Stores: []string{in("node1"), in("node2"), in("node3")}, Length: s.data.StreamLength, SubkeyAge: s.subkeyAge}
+	c := age.Config{Keyfile: filepath.Join(s.dir, "keyfile"), Stores: s.nodeDirs(), Length: s.data.StreamLength, SubkeyAge: s.subkeyAge}
 	for _, t := range s.Tenants {
 		c.Tenants = append(c.Tenants, t.ID)
 	}
@@ -155,7 +157,7 @@ func (s *chatServers) loadAndKeep(ctx context.Context, kept string) error {
 	return errors.Join(os.Rename(partial, kept), os.RemoveAll(s.dir))
 }
 
-// copyTree copies a directory with its owners and permissions, which PostgreSQL checks. to must not exist.
+// copyTree copies a directory with its owners and permissions, which PostgreSQL checks. to must not exist, unless from ends in "/.".
 func copyTree(ctx context.Context, from, to string) error {
 	if out, err := exec.CommandContext(ctx, "cp", "-a", from, to).CombinedOutput(); err != nil {
 		return fmt.Errorf("copy %s: %w: %s", from, err, out)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/cmd/bench/chat"
+	"github.com/vipkv/vipkv/cmd/bench/delay"
 )
 
 // The names of the figures that only the chat workload has.
@@ -42,6 +43,8 @@ type chatReport struct {
 	RestartSeconds float64       `json:"restart_seconds"`
 	WindowSeconds  float64       `json:"window_seconds"`
 	Systems        []*chatResult `json:"systems"`
+	// Delays is what -delays has added, as measured before the windows. It is nil without that flag.
+	Delays *delay.Latencies `json:"delays,omitempty"`
 }
 
 // chatResult holds the results of one system.
@@ -132,8 +135,8 @@ func (r *chatReport) windows(system, cell string) []figures {
 
 // figuresTable has the figures of each cell and system.
 func (r *chatReport) figuresTable() table {
-	spread := []string{rate, p99, serverCPU, clientCPU}
-	names := slices.Concat(spread, []string{backgroundCPU, p50, deliveryP99, memory, deviceIO, allocated, compacted, compactedPerOp,
+	spread := []string{rate, p99, serverCPU, clientCPU, switches}
+	names := slices.Concat(spread, []string{backgroundCPU, kernelCPU, p50, deliveryP99, memory, deviceIO, allocated, compacted, compactedPerOp,
 		poolSize, forwarded, otherCores})
 	t := table{append([]string{"cell", "system"}, names...)}
 	for _, c := range r.cells() {
@@ -157,7 +160,7 @@ func (r *chatReport) figuresTable() table {
 
 // ratiosTable has the ratios of one system to some others. It leaves out a figure that the other lacks.
 func (r *chatReport) ratiosTable(system string, include func(other string) bool) table {
-	names := []string{rate, p99, serverCPU, clientCPU, memory, allocated, compactedPerOp}
+	names := []string{rate, p99, serverCPU, clientCPU, switches, memory, allocated, compactedPerOp}
 	t := table{append([]string{"cell", system + " divided by"}, names...)}
 	for _, c := range r.cells() {
 		ours := r.windows(system, c.name)
@@ -192,6 +195,9 @@ func (r *chatReport) print(w io.Writer) {
 		}
 	}
 	fmt.Fprintln(w, "\n"+rateNote, "The lowest and the highest window are in parentheses.")
+	if r.Delays != nil {
+		fmt.Fprintln(w, r.delaysNote())
+	}
 	for _, s := range r.Systems {
 		if s.Ranges > 0 {
 			fmt.Fprintf(w, "%s had %d ranges at the end.\n", s.System, s.Ranges)

@@ -11,6 +11,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/cmd/bench/age"
 	"github.com/vipkv/vipkv/cmd/bench/chat"
+	"github.com/vipkv/vipkv/cmd/bench/delay"
 )
 
 // The names of systems in the report.
@@ -51,6 +52,7 @@ type chatServers struct {
 	pools       map[int]int // the best size of PostgreSQL's pool for the mix, by the number of callers
 	run         *chat.Run
 	result      *chatResult
+	slow        *delay.Machine // nil without -delays
 
 	// These fields are set by start, and are nil while the servers are stopped.
 	*cluster

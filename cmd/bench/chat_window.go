@@ -122,7 +122,7 @@ func (s *chatServers) measureWork(ctx context.Context, w chatWindow) (figures, e
 	if !s.forks {
 		m.all = withChildren(w.all) // of the other systems
 	}
-	writtenBefore := syncedDeviceBytes(s.dir)
+	writtenBefore := s.deviceBytes()
 	var profiles errgroup.Group
 	if w.profiles != "" {
 		profiles.Go(func() error { return profileWindow(ctx, s.vipkv, w.profiles, w.leadIn, w.length) })
@@ -135,7 +135,7 @@ func (s *chatServers) measureWork(ctx context.Context, w chatWindow) (figures, e
 	n := float64(operations.Load())
 	f[attempted] = n
 	f.charge(background.Seconds()/n, runtime.NumCPU())
-	f[deviceIO] = float64(syncedDeviceBytes(s.dir)-writtenBefore) / n
+	f[deviceIO] = float64(s.deviceBytes()-writtenBefore) / n
 	return f, nil
 }
 

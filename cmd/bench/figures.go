@@ -16,7 +16,7 @@ func overall(windows []figures, name string) float64 {
 	switch name {
 	case rate:
 		return mean(completed) / measure.Mean(windows, func(f figures) float64 { return f[completed] / f[rate] })
-	case serverCPU, clientCPU, backgroundCPU, deviceIO, allocated, compactedPerOp:
+	case serverCPU, clientCPU, kernelCPU, switches, backgroundCPU, deviceIO, allocated, compactedPerOp:
 		return measure.Mean(windows, func(f figures) float64 { return f[name] * f[completed] }) / mean(completed)
 	case failures:
 		return math.Round(mean(name) * float64(len(windows)))

@@ -3,6 +3,7 @@ module github.com/vipkv/vipkv/cmd/bench
 go 1.26.0
 
 require (
+	github.com/hanwen/go-fuse/v2 v2.12.1
 	github.com/jackc/pglogrepl v0.0.0-20251213150135-2e8d0df862c1
 	github.com/jackc/pgx/v5 v5.12.0
 	github.com/vipkv/vipkv v0.0.0

@@ -27,6 +27,8 @@ type usage struct {
 	memory int64
 	// written is the number of bytes that all processes have written to the block device.
 	written int64
+	// switches is the number of times that any processor has switched between threads.
+	switches int64
 }
 
 // since returns the usage between an earlier reading and u. The field memory keeps the value of u.
@@ -37,7 +39,7 @@ func (u usage) since(before usage) usage {
 	return usage{
 		servers: u.servers - before.servers, all: u.all - before.all,
 		client: u.client - before.client, machine: u.machine - before.machine,
-		memory: u.memory, written: u.written - before.written, io: u.io,
+		memory: u.memory, written: u.written - before.written, io: u.io, switches: u.switches - before.switches,
 	}
 }
 
@@ -60,6 +62,7 @@ func (m meter) read() usage {
 	}
 	// The counters come after the slow steps, so that they show the same moment.
 	u.client, u.machine = processorTime(os.Getpid()), machineTime()
+	u.switches = machineSwitches()
 	for _, pid := range servers {
 		u.servers += processorTime(pid) + endedChildrenTime(pid)
 	}
@@ -169,6 +172,12 @@ func machineTime() time.Duration {
 		return 0
 	}
 	return sumTicks(fields[1:4]) + sumTicks(fields[6:9]) // excludes idle and iowait
+}
+
+func machineSwitches() int64 {
+	text, _ := os.ReadFile("/proc/stat")
+	_, rest, _ := strings.Cut(string(text), "\nctxt ")
+	return leadingNumber(rest)
 }
 
 // sumTicks adds up fields that count kernel ticks.

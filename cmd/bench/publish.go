@@ -42,9 +42,17 @@ func readReport(file, name string) (block measure.Report, headline string, _ err
 		return block, "", err
 	case block.Commit == "":
 		return block, "", errors.New("it names no commit, so commit your changes first")
+	case name == "chat-delays":
+		if err := cmp.Or(readJSON(file, &chat), chat.checkDelays(), chat.checkPublishable()); err != nil {
+			return block, "", err
+		}
+		block.Text = chat.delayedText()
 	case name == "chat":
 		if err := cmp.Or(readJSON(file, &chat), chat.checkPublishable()); err != nil {
 			return block, "", err
+		}
+		if chat.Delays != nil {
+			return block, "", errors.New("it was measured with -delays")
 		}
 		block.Text, block.Chart, headline = chat.text(), string(chat.chart()), chat.headline()
 	case isPair:
@@ -92,7 +100,7 @@ func (r *chatReport) checkPublishable() error {
 	for _, s := range r.Systems {
 		for _, c := range chatCells(r.Callers) {
 			switch n := len(s.Cells[c.name]); {
-			case !c.appliesTo(s.System), c.kind == ageCell:
+			case !c.appliesTo(s.System), c.kind == ageCell, r.Delays != nil && !c.hasDelays():
 			case n == 0:
 				return fmt.Errorf("it lacks results of %s", s.System)
 			case n < publishedWindowsMin && c.kind != restartCell:

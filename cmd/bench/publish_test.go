@@ -8,10 +8,11 @@ import (
 	"testing"
 
 	"github.com/vipkv/vipkv/chaos/measure"
+	"github.com/vipkv/vipkv/cmd/bench/delay"
 )
 
 type results struct {
-	chat                         chatReport
+	chat, delayed                chatReport
 	plain, ranges, conversations report
 	suite                        measure.Report
 }
@@ -34,9 +35,11 @@ func writeResults(t *testing.T, change func(*results)) (dir string) {
 		s.Cells["curve-256"] = slices.Repeat([]figures{{completed: 1, rate: 4500, p99: 90, compacted: 7, poolSize: 32}}, 5)
 		r.chat.Systems = append(r.chat.Systems, s)
 	}
+	r.delayed = r.chat
+	r.delayed.Delays = &delay.Latencies{RoundTrip: addedRoundTrip, Sync: addedSync}
 	change(r)
 	dir = t.TempDir()
-	for name, report := range map[string]any{"chat": r.chat, "plain": r.plain, "ranges": r.ranges, "conversations": r.conversations,
+	for name, report := range map[string]any{"chat": r.chat, "chat-delays": r.delayed, "plain": r.plain, "ranges": r.ranges, "conversations": r.conversations,
 		"scale": r.suite, "overload": r.suite, "isolation": r.suite, "standby": r.suite, "history": r.suite, "operations": r.suite,
 		"bulk": r.suite} {
 		if err := writeJSON(filepath.Join(dir, name+".json"), report); err != nil {
@@ -65,6 +68,25 @@ func copyDocuments(t *testing.T) (root string, read func() string) {
 		}
 	}
 	return root, func() string { return string(readIn(root, performancePage)) + string(readIn(root, readmeFile)) }
+}
+
+func TestDelayedRowsNeedTheirDelays(t *testing.T) {
+	read := func(name string, change func(*results)) (string, error) {
+		block, _, err := readReport(filepath.Join(writeResults(t, change), name+".json"), name)
+		return block.Text, err
+	}
+	if text, err := read("chat-delays", func(*results) {}); err != nil || !strings.Contains(text, "0.20 ms more, and a sync 0.50 ms") ||
+		!strings.Contains(text, "| 16 | VIPKV | 1,000 |") {
+		t.Errorf("%v\n%s", err, text)
+	}
+	for _, change := range []func(*results){func(r *results) { r.delayed.Delays = nil }, func(r *results) { r.delayed.Delays.Sync /= 2 }} {
+		if _, err := read("chat-delays", change); err == nil {
+			t.Error("a report with other delays is published")
+		}
+	}
+	if _, err := read("chat", func(r *results) { r.chat = r.delayed }); err == nil {
+		t.Error("a report with delays is published as one without")
+	}
 }
 
 func TestPublish(t *testing.T) {

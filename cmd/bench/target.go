@@ -17,6 +17,8 @@ const (
 	p999       = "p99.9 ms"
 	serverCPU  = "server us/op" // processor time of the three nodes
 	clientCPU  = "client us/op"
+	kernelCPU  = "kernel I/O us/op" // processor time of the kernel's I/O threads
+	switches   = "switches/op"      // of threads, on the whole machine
 	memory     = "server MB"
 	deviceIO   = "device B/op" // bytes that the whole machine has written to the block device
 	otherCores = "other cores" // processors used by neither the systems, the kernel's I/O threads, nor this program

@@ -6,7 +6,7 @@ BENCH ?=
 BASE ?= HEAD~1
 LOAD ?= bin/vipkv bench put --callers 1,64,256
 
-PUBLISHED := scale ranges conversations plain chat overload isolation standby history operations bulk
+PUBLISHED := scale ranges conversations plain chat chat-delays overload isolation standby history operations bulk
 RESULTS := $(CURDIR)/bin/results
 # save is the flag $(1) with the file for a case's report. A run with flags of its own saves none.
 save = $(if $(BENCH),,$(shell mkdir -p $(RESULTS))$(1)=$(RESULTS)/$(@F).json)
@@ -26,6 +26,11 @@ bench/chat: build build-bench ## a chat workload against PostgreSQL, with 1 to 1
 SMALL_CHAT = $(CHAT) -tenants 120 -conversations 20000
 bench/chat-costs: build bench-program ## the CPU time, memory, allocations and compactions of a smaller chat against another build's (eight minutes; OTHER=/path/of/vipkv)
 	$(SMALL_CHAT) -only mix -vipkv-base '$(or $(OTHER),$(error give OTHER=/path/of/another/vipkv))' $(BENCH)
+bench/chat-delays: build bench-program ## the smaller chat against PostgreSQL, with 0.2 ms more for a round trip and 0.5 ms for a sync, as root (25 minutes)
+	$(SMALL_CHAT) -delays $(call save,-json) $(BENCH)
+bench/chat-calm: build bench-program ## the smaller chat with 1, 4, 16 and 64 callers against another build (three minutes; OTHER=/path/of/vipkv; KEEP=DIR; BENCH=-delays)
+	$(SMALL_CHAT) -only '^curve-(1|4|16|64)$$' -subkey-age 0 -warm-up 6s -windows 4 -window 4s \
+		-vipkv-base '$(or $(OTHER),$(error give OTHER=/path/of/another/vipkv))' $(BENCH)
 bench/chat-age: build bench-program ## inboxes and pages of a year's messages against new ones (seven minutes; BENCH=-subkey-age=1h: as 0.6.0 wrote them)
 	$(SMALL_CHAT) -only 'previews|older' -systems vipkv,vipkv-new $(BENCH)
 bench/plain: build build-bench ## single operations against an etcd without TLS and authentication (20 minutes)

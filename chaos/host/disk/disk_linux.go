@@ -33,12 +33,22 @@ type Disk struct {
 	watchdog      *exec.Cmd // the watchdog process; nil unless the disk is frozen
 	watchdogStdin io.Closer // the watchdog's input; closing it thaws the disk
 	down          bool      // true between PowerOff and PowerOn
+	options       Options
+}
+
+// Options describe a disk that differs from that of New.
+type Options struct {
+	ImageDir  string // the directory of the image file
+	NoJournal bool   // the file system has no journal, so it does not survive PowerOff
 }
 
 // New creates a disk of the given size in bytes, creates the directory dir, and mounts the disk there. The sparse image
 // file is in the parent directory of dir.
-func New(dir string, bytes int64) (d *Disk, err error) {
-	d = &Disk{mount: dir, size: bytes}
+func New(dir string, bytes int64) (*Disk, error) { return NewWith(dir, bytes, Options{}) }
+
+// NewWith is New with options.
+func NewWith(dir string, bytes int64, o Options) (d *Disk, err error) {
+	d = &Disk{mount: dir, size: bytes, options: o}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, d.Close())
@@ -47,14 +57,14 @@ func New(dir string, bytes int64) (d *Disk, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return d, err
 	}
-	if d.image, err = os.CreateTemp(filepath.Dir(dir), "disk-*.img"); err != nil {
+	if d.image, err = os.CreateTemp(cmp.Or(o.ImageDir, filepath.Dir(dir)), "disk-*.img"); err != nil {
 		return d, err
 	}
 	defer os.Remove(d.image.Name())
 	if err := d.image.Truncate(bytes); err != nil {
 		return d, err
 	}
-	if err := format(d.image.Name()); err != nil {
+	if err := d.format(d.image.Name()); err != nil {
 		return d, err
 	}
 	if d.loop, err = attachLoop(d.image); err != nil {
@@ -64,8 +74,12 @@ func New(dir string, bytes int64) (d *Disk, err error) {
 }
 
 // format creates an empty ext4 file system that reserves no blocks for root.
-func format(path string) error {
-	out, err := exec.Command("mkfs.ext4", "-q", "-F", "-m", "0", path).CombinedOutput()
+func (d *Disk) format(path string) error {
+	args := []string{"-q", "-F", "-m", "0"}
+	if d.options.NoJournal {
+		args = append(args, "-O", "^has_journal")
+	}
+	out, err := exec.Command("mkfs.ext4", append(args, path)...).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("mkfs.ext4: %w: %s", err, out)
 	}
@@ -103,7 +117,11 @@ func attachLoop(image *os.File) (*os.File, error) {
 }
 
 func (d *Disk) mountDevice() error {
-	err := unix.Mount(d.loop.Name(), d.mount, "ext4", unix.MS_NOATIME, mountOptions)
+	options := mountOptions
+	if d.options.NoJournal {
+		options = "noinit_itable" // or the kernel would write the inode tables in the background
+	}
+	err := unix.Mount(d.loop.Name(), d.mount, "ext4", unix.MS_NOATIME, options)
 	if err != nil {
 		return fmt.Errorf("mount %s: %w", d.loop.Name(), err)
 	}
@@ -170,7 +188,7 @@ func (d *Disk) Reformat() error {
 	if err := d.Unmount(); err != nil {
 		return err
 	}
-	if err := format(d.loop.Name()); err != nil {
+	if err := d.format(d.loop.Name()); err != nil {
 		return err
 	}
 	return d.mountDevice()
