@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/vipkv/vipkv/kv/gateway/admission"
+	"github.com/vipkv/vipkv/proto/rawconn"
 )
 
 // addressConnsMax bounds the anonymous connections of one address on a port, however many files the process may open. It is as
@@ -84,7 +85,7 @@ func (p *portListener) run() {
 	for {
 		c, err := p.Listener.Accept()
 		if err == nil {
-			if c = p.admit(c); c == nil {
+			if c = p.admit(rawconn.Wrap(c)); c == nil {
 				continue
 			}
 		}

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/vipkv/vipkv/proto/codec"
+	"github.com/vipkv/vipkv/proto/rawconn"
 )
 
 const (
@@ -58,7 +59,8 @@ type Dialer struct {
 // New returns a Dialer. It must be closed.
 func New() *Dialer {
 	d := &Dialer{lookUp: lookUpHost, connect: func(ctx context.Context, addr string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "tcp", addr)
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+		return rawconn.Wrap(conn), err
 	}}
 	d.closed, d.close = context.WithCancel(context.Background())
 	d.mu.names, d.mu.avoided = map[string]*name{}, map[string]time.Time{}

@@ -3,6 +3,7 @@ package dial
 import (
 	"errors"
 	"net"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -10,7 +11,10 @@ import (
 
 // limitUnacknowledged makes a TCP connection break when its data has not been acknowledged for the duration d.
 func limitUnacknowledged(conn net.Conn, d time.Duration) error {
-	tcp, ok := conn.(*net.TCPConn)
+	tcp, ok := conn.(interface { // a *net.TCPConn, which package rawconn may have wrapped
+		syscall.Conn
+		SetNoDelay(bool) error
+	})
 	if !ok {
 		return nil
 	}

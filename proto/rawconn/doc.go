@@ -1,0 +1,6 @@
+// Package rawconn reads and writes TCP connections without telling Go's scheduler.
+//
+// An ordinary system call may block, so it wakes the runtime's monitor thread, which then polls every 20 microseconds until the
+// process is idle again. On a calm node, that happens for nearly every message. But Go's sockets never block: a call that cannot
+// proceed fails at once, and the goroutine then waits in the network poller. So their calls need no monitor.
+package rawconn
