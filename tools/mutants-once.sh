@@ -19,7 +19,7 @@ for ((i = 0; i < cores; i++)); do
 done
 status=0
 go test -tags chaos -overlay "$overlay" ./raftstore ./raftstore/replica ./raftstore/support ./txn ./kv/gateway/conversation \
-	./txn/coordinator ./kv/gateway/online ./kv/standby/follow ./chaos/suite/standby \
+	./txn/coordinator ./kv/gateway/online ./kv/standby/follow ./chaos/suite/standby ./chaos/suite/logdisk \
 	-run Mutant -count=1 -v -timeout=15m || status=1
 for ((i = 0; i < cores; i++)); do
 	wait "${pids[$i]}" || status=1

@@ -17,7 +17,7 @@ import (
 const workers = 8
 
 // watchPaths samples the metrics of the present nodes, which each restart resets. The function that it returns fails the
-// test unless several workers were busy at once, and commands have waited for the disk.
+// test unless several workers were busy at once, the log was written directly, and commands have waited for the disk.
 func watchPaths(t *testing.T, c *machine.Cluster) (check func()) {
 	ctx, stop := context.WithCancel(t.Context())
 	var addresses []string
@@ -40,7 +40,8 @@ func watchPaths(t *testing.T, c *machine.Cluster) (check func()) {
 	return func() {
 		stop()
 		sampler.Wait()
-		least := map[string]float64{"vipkv_raftstore_workers": workers, "vipkv_raftstore_awake_workers": workers / 2}
+		least := map[string]float64{"vipkv_raftstore_workers": workers, "vipkv_raftstore_awake_workers": workers / 2,
+			"vipkv_store_direct_syncs_total": 1}
 		if *set.faults == "" { // a short run may find all data in memory
 			least["vipkv_store_disk_waits_total"] = 1
 		}

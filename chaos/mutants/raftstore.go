@@ -317,6 +317,24 @@ func replicaMutants() []Mutant {
 func engineMutants() []Mutant {
 	return []Mutant{
 		{
+			Name:    "direct-write-without-sync",
+			Does:    "acknowledges a direct write of the log before it is durable",
+			Breaks:  "directlog I1: a sync returns when all earlier writes are durable",
+			Killers: []string{ownTest}, // in chaos/suite/logdisk
+			Edits: []Edit{
+				{"raftstore/engine/directlog.Disk.Open", "unix.O_DSYNC", "map[bool]int{false: unix.O_DSYNC}[MUTANT]"},
+			},
+		},
+		{
+			Name:    "cached-write-without-sync",
+			Does:    "acknowledges a write of the log that is only in the page cache",
+			Breaks:  "directlog I1: a sync returns when all earlier writes are durable",
+			Killers: []string{ownTest}, // in chaos/suite/logdisk
+			Edits: []Edit{
+				{"raftstore/engine/directlog.Writer.Sync", "err = w.file.SyncData()", "if !MUTANT { err = w.file.SyncData() }"},
+			},
+		},
+		{
 			Name:   "skip-checksum",
 			Does:   "accepts corrupted bytes from the simulated disk",
 			Breaks: "engine: damaged bytes are reported as ErrCorrupt",

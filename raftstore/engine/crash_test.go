@@ -91,7 +91,9 @@ func survivor(fs engine.FS, past *enginetest.History) error {
 }
 
 // Power fails at every operation on a file. The disk then holds a prefix of the steps with all durable ones.
-func TestCrashAtEveryFileOperation(t *testing.T) {
+func TestCrashAtEveryFileOperation(t *testing.T) { withEachLog(t, crashAtEveryFileOperation) }
+
+func crashAtEveryFileOperation(t *testing.T, open opener) {
 	disk := engine.NewCrashableMemFS()
 	var mu sync.Mutex
 	var past enginetest.History
@@ -110,7 +112,7 @@ func TestCrashAtEveryFileOperation(t *testing.T) {
 			return false
 		},
 	})
-	e, err := engine.OpenPebble(storeDir, engine.Options{FS: fs, MemTableBytes: 256 << 10, CacheBytes: 1 << 20})
+	e, err := open(storeDir, engine.Options{FS: fs, MemTableBytes: 256 << 10, CacheBytes: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -143,7 +145,9 @@ func TestCrashAtEveryFileOperation(t *testing.T) {
 
 // Any operation on a file fails, even if only once. Then OnFatal is called once, every later call returns the error,
 // and all acknowledged writes survive a restart and a power loss.
-func TestFaultAtEveryFileOperation(t *testing.T) {
+func TestFaultAtEveryFileOperation(t *testing.T) { withEachLog(t, faultAtEveryFileOperation) }
+
+func faultAtEveryFileOperation(t *testing.T, open opener) {
 	for _, c := range []struct {
 		name  string
 		err   error
@@ -161,7 +165,7 @@ func TestFaultAtEveryFileOperation(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			for skip := 0; ; skip += c.step * stride() {
 				rule := engine.FaultRule{Ops: c.ops, Path: storeDir, Skip: skip, Count: c.count, Err: c.err}
-				done, err := faultyStory(rule, c.want)
+				done, err := faultyStory(open, rule, c.want)
 				if err != nil {
 					t.Fatalf("fault at operation %d: %v", skip, err)
 				}
@@ -175,7 +179,7 @@ func TestFaultAtEveryFileOperation(t *testing.T) {
 }
 
 // faultyStory runs the story under rule. done is true if no operation failed.
-func faultyStory(rule engine.FaultRule, want error) (done bool, err error) {
+func faultyStory(open opener, rule engine.FaultRule, want error) (done bool, err error) {
 	disk := engine.NewCrashableMemFS()
 	fs := engine.InjectFS(disk, rule)
 	var fatal atomic.Int32
@@ -187,7 +191,7 @@ func faultyStory(rule engine.FaultRule, want error) (done bool, err error) {
 			fatal.Add(100)
 		}
 	}}
-	e, err := engine.OpenPebble(storeDir, o)
+	e, err := open(storeDir, o)
 	if err != nil {
 		if !errors.Is(err, want) || fatal.Load() != 0 {
 			return false, fmt.Errorf("open: %w, and %d calls of OnFatal", err, fatal.Load())

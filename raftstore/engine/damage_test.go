@@ -78,15 +78,15 @@ func smallStore(fs engine.FS) engine.Options {
 
 // usedStore runs a random history of writes, range snapshots, flushes, compactions and restarts. It returns the data,
 // and the directory after a crash and after a clean stop.
-func usedStore(t *testing.T, r *rand.Rand) (want enginetest.Model, crashed, stopped image) {
+func usedStore(t *testing.T, open opener, r *rand.Rand) (want enginetest.Model, crashed, stopped image) {
 	disk := engine.NewCrashableMemFS()
-	e, err := engine.OpenPebble(storeDir, smallStore(disk))
+	e, err := open(storeDir, smallStore(disk))
 	must(t, err)
 	for step := range 20 + r.IntN(30) {
 		switch r.IntN(16) {
 		case 0:
 			must(t, e.Close())
-			e, err = engine.OpenPebble(storeDir, smallStore(disk))
+			e, err = open(storeDir, smallStore(disk))
 			must(t, err)
 		case 1, 2:
 			must(t, engine.FlushOrCompact(e, r.IntN(3) == 0))
@@ -161,14 +161,17 @@ func damages(r *rand.Rand, data []byte) map[string][]byte {
 }
 
 // Whichever file is damaged, after a clean stop or a crash, the store has all its data or reports ErrCorrupt.
-func TestDamagedStoreIsWholeOrRefused(t *testing.T) {
+func TestDamagedStoreIsWholeOrRefused(t *testing.T) { withEachLog(t, damagedStoreIsWholeOrRefused) }
+
+func damagedStoreIsWholeOrRefused(t *testing.T, open opener) {
 	seeds := uint64(8)
-	if testing.Short() {
+	// Each abandoned recovery keeps retrying its flush until the process ends, which slows all later tests.
+	if testing.Short() || strings.HasSuffix(t.Name(), "/direct") {
 		seeds = 2
 	}
 	for seed := range seeds {
 		r := rand.New(rand.NewPCG(seed, 0))
-		want, crashed, stopped := usedStore(t, r)
+		want, crashed, stopped := usedStore(t, open, r)
 		for i, files := range []image{crashed, stopped} {
 			end := []string{"crash", "stop"}[i]
 			if refused, err := wholeOrRefused(t, files, want); refused || err != nil {
@@ -262,7 +265,9 @@ func TestDamagedManifestWithoutRecord(t *testing.T) {
 // No crash is taken for damage. Power fails at every file operation of several starts and stops, and keeps none, some
 // or all of the unsynced writes. The file Synced may also be that of an earlier run, as after a rollback to a release
 // that does not keep it.
-func TestCrashInStartOrStopIsNoDamage(t *testing.T) {
+func TestCrashInStartOrStopIsNoDamage(t *testing.T) { withEachLog(t, crashInStartOrStopIsNoDamage) }
+
+func crashInStartOrStopIsNoDamage(t *testing.T, open opener) {
 	disk := engine.NewCrashableMemFS()
 	r := rand.New(rand.NewPCG(1, 2))
 	var mu sync.Mutex
@@ -287,7 +292,7 @@ func TestCrashInStartOrStopIsNoDamage(t *testing.T) {
 	})
 	step := 0
 	for _, steps := range []int{0, 13, 0, 17} {
-		e, err := engine.OpenPebble(storeDir, smallStore(fs))
+		e, err := open(storeDir, smallStore(fs))
 		must(t, err)
 		for end := step + steps; step < end; step++ {
 			b, sync, err := story(fs, e, step)

@@ -20,7 +20,7 @@
 //     Raft log entries or the effects of applied entries. The caller asks for a sync if the batch has log entries or
 //     votes.
 //  2. Commit checks the keys and passes a Pebble batch to DB.Apply. Concurrent calls share a sync of the write-ahead
-//     log.
+//     log, which package directlog writes if the file system allows it (directfs.go).
 //  3. Reads go through Get, NewIter or NewView. NextPrefix skips a key's other versions. IterOptions.MinTS and MaxTS
 //     skip the blocks of a table whose timestamps are all outside that interval (props.go). A view on Pebble reports
 //     its waits for the disk (diskwait.go).

@@ -97,4 +97,5 @@ type Metrics struct {
 	RowsRead    uint64 // by iterators that are closed
 	Seeks       uint64 // point reads, and seeks of iterators that are closed
 	DiskWaits   uint64 // reads that told a storage.DiskWaiter of a wait, by views that are closed
+	DirectSyncs uint64 // syncs of the write-ahead log that were one direct write (package directlog)
 }

@@ -3,12 +3,14 @@ package engine
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/raftstore/engine/directlog"
 )
 
 // FlushOrCompact flushes the memtable and, if compact is true, compacts everything.
@@ -79,4 +81,42 @@ func BlocksOf(file File) (map[string][]block.Handle, error) {
 		blocks["filter"] = append(blocks["filter"], h.Handle)
 	}
 	return blocks, nil
+}
+
+// ImitatedDisk lets engines write their logs through package directlog on any file system.
+type ImitatedDisk struct{ writes atomic.Uint64 }
+
+// Writes returns the number of direct writes.
+func (d *ImitatedDisk) Writes() uint64 { return d.writes.Load() }
+
+// OpenPebble opens an engine that uses d.
+func (d *ImitatedDisk) OpenPebble(dir string, o Options) (Engine, error) {
+	o.logDisk = imitatedDevices{d, o.FS}
+	return OpenPebble(dir, o)
+}
+
+type imitatedDevices struct {
+	*ImitatedDisk
+	fs FS
+}
+
+func (d imitatedDevices) Open(path string) directlog.Device {
+	f, err := d.fs.OpenReadWrite(path, "")
+	if err != nil {
+		return nil
+	}
+	return imitatedDevice{f, d.ImitatedDisk}
+}
+
+type imitatedDevice struct {
+	File
+	disk *ImitatedDisk
+}
+
+func (d imitatedDevice) WriteDurably(p []byte, offset int64) error {
+	d.disk.writes.Add(1)
+	if _, err := d.WriteAt(p, offset); err != nil {
+		return err
+	}
+	return d.SyncData()
 }

@@ -53,6 +53,8 @@ type Options struct {
 	// corruption. errors.Is(err, ErrFailed) is true for it, and every later call returns it. OnFatal runs on any
 	// goroutine with locks held, so it must neither block nor call the engine. Default: no call.
 	OnFatal func(error)
+
+	logDisk logDisk // see chooseLogDisk
 }
 
 const (
@@ -161,7 +163,8 @@ func (e *pebbleEngine) ShrinkCache(bytes int) {
 
 // pebbleOptions returns the options of a store.
 func (e *pebbleEngine) pebbleOptions() *pebble.Options {
-	fs := &gradualFS{FS: freshLogsFS{e.failingFS(), &e.lastPurgedLog}, dir: e.dir, ballast: e.ballast, pacer: &e.pacer,
+	direct := directFS{e.failingFS(), e.opts.logDisk, e.ballast}
+	fs := &gradualFS{FS: freshLogsFS{direct, &e.lastPurgedLog}, dir: e.dir, ballast: e.ballast, pacer: &e.pacer,
 		closing: e.closing}
 	e.synced.dir = e.dir
 	e.synced.FS = &fence{FS: pacedFS{FS: fs, pacer: &e.pacer, closing: e.closing},

@@ -30,7 +30,7 @@ processes: ## tests with real processes: faults, bad input, a short acceptance r
 	$(TEST) ./chaos/live $(call sliced,chaos/live) -count=1 -timeout=10m
 
 machines: ## tests of the network namespaces and disks that make chaos uses (as root; CHAOS_REQUIRE=1: skip none)
-	$(TEST) ./chaos/host/sandbox ./chaos/host/netns ./chaos/host/disk ./chaos/host/limits -count=1 -timeout=10m
+	$(TEST) ./chaos/host/sandbox ./chaos/host/netns ./chaos/host/disk ./chaos/host/limits ./chaos/suite/logdisk -count=1 -timeout=10m
 
 chaos-smoke: ## kill and pause real processes for a minute
 	$(SMOKE)

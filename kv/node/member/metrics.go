@@ -147,6 +147,8 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 				func(e engine.Metrics) uint64 { return e.Seeks }),
 			size("disk_waits_total", "Times that a command waited for a read from the disk, and let others run meanwhile.",
 				func(e engine.Metrics) uint64 { return e.DiskWaits }),
+			size("direct_syncs_total", "Syncs of the write-ahead log that bypassed the page cache. If it stays 0, the node's log says why.",
+				func(e engine.Metrics) uint64 { return e.DirectSyncs }),
 		}})
 }
 
