@@ -82,10 +82,11 @@ func (p *portListener) open() { p.greet.Store(nil) }
 // run accepts connections and passes each to the greeter or to Accept. It ends when the listener is closed or fails
 // permanently.
 func (p *portListener) run() {
+	var sockets rawconn.Group
 	for {
 		c, err := p.Listener.Accept()
 		if err == nil {
-			if c = p.admit(rawconn.Wrap(c)); c == nil {
+			if c = p.admit(sockets.Wrap(c)); c == nil {
 				continue
 			}
 		}

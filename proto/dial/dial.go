@@ -58,9 +58,10 @@ type Dialer struct {
 
 // New returns a Dialer. It must be closed.
 func New() *Dialer {
+	var sockets rawconn.Group
 	d := &Dialer{lookUp: lookUpHost, connect: func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
-		return rawconn.Wrap(conn), err
+		return sockets.Wrap(conn), err
 	}}
 	d.closed, d.close = context.WithCancel(context.Background())
 	d.mu.names, d.mu.avoided = map[string]*name{}, map[string]time.Time{}

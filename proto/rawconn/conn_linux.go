@@ -8,16 +8,26 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
+	"time"
 	"unsafe"
 )
 
 // rawBytesMax is the largest buffer for a raw call. The runtime cannot interrupt such a call, so it must be short.
 const rawBytesMax = 64 << 10
 
+// monitorSleepMax is how long the runtime's monitor may sleep after a raw call. It is about two of the runtime's time slices.
+const monitorSleepMax = 20 * time.Millisecond
+
+// Group is a set of connections that share the duty to wake the runtime's monitor. The zero value is ready, and needs no closing.
+type Group struct {
+	timed atomic.Bool // a timer ends the monitor's sleep within monitorSleepMax
+}
+
 // Wrap returns a connection that behaves like c, also in its deadlines and errors. It returns c itself unless that is a
 // *net.TCPConn. The result then has the methods of that type.
-func Wrap(c net.Conn) net.Conn {
+func (g *Group) Wrap(c net.Conn) net.Conn {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {
 		return c
@@ -27,6 +37,7 @@ func Wrap(c net.Conn) net.Conn {
 		return c // it is not open, which its first use reports
 	}
 	w := &conn{TCPConn: tcp, socket: socket}
+	w.in.group, w.out.group = g, g
 	w.in.try, w.out.try = w.in.read, w.out.write
 	return w
 }
@@ -39,7 +50,8 @@ type conn struct {
 
 // transfer is a read or write in progress. A closure with this state would be allocated for each call.
 type transfer struct {
-	try func(fd uintptr) (done bool) // read or write; immutable
+	group *Group                       // immutable
+	try   func(fd uintptr) (done bool) // read or write; immutable
 
 	mu    sync.Mutex // held during the whole transfer
 	b     []byte
@@ -48,22 +60,29 @@ type transfer struct {
 }
 
 func (t *transfer) read(fd uintptr) bool {
-	t.n, t.errno = call(syscall.SYS_READ, fd, t.b)
+	t.n, t.errno = t.group.call(syscall.SYS_READ, fd, t.b)
 	return t.errno != syscall.EAGAIN
 }
 
 func (t *transfer) write(fd uintptr) bool {
 	for t.errno = 0; t.n < len(t.b) && t.errno == 0; {
 		var n int
-		n, t.errno = call(syscall.SYS_WRITE, fd, t.b[t.n:])
+		n, t.errno = t.group.call(syscall.SYS_WRITE, fd, t.b[t.n:])
 		t.n += n
 	}
 	return t.errno != syscall.EAGAIN
 }
 
-func call(trap, fd uintptr, b []byte) (int, syscall.Errno) {
+func (g *Group) call(trap, fd uintptr, b []byte) (int, syscall.Errno) {
 	for {
-		n, _, errno := syscall.RawSyscall(trap, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)))
+		var n uintptr
+		var errno syscall.Errno
+		if g.timed.Load() || g.timed.Swap(true) {
+			n, _, errno = syscall.RawSyscall(trap, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)))
+		} else {
+			time.AfterFunc(monitorSleepMax, func() { g.timed.Store(false) }) // first, so that the woken monitor sees it
+			n, _, errno = syscall.Syscall(trap, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)))
+		}
 		if errno == 0 {
 			return int(n), 0
 		} else if errno != syscall.EINTR {

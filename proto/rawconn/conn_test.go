@@ -26,7 +26,8 @@ func pipe() (near, far net.Conn, stop func(), err error) {
 	if far, err = l.Accept(); err != nil {
 		return nil, nil, nil, errors.Join(err, near.Close())
 	}
-	return rawconn.Wrap(near), rawconn.Wrap(far), func() { _, _ = near.Close(), far.Close() }, nil
+	var group rawconn.Group
+	return group.Wrap(near), group.Wrap(far), func() { _, _ = near.Close(), far.Close() }, nil
 }
 
 func mustPipe(t *testing.T) (near, far net.Conn) {
