@@ -1,6 +1,7 @@
 package proc_test
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -255,6 +256,7 @@ func damageLog(t *testing.T, dir string, damage func([]byte) []byte) {
 	newest := logs[len(logs)-1]
 	b, err := os.ReadFile(newest)
 	must(t, err)
+	b = bytes.TrimRight(b, "\x00") // damage in the zeros after the log's end would test nothing
 	if len(b) < 1000 {
 		t.Fatalf("%s has %d bytes only: there is nothing to damage", newest, len(b))
 	}

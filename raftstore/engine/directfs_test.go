@@ -3,6 +3,7 @@ package engine_test
 import (
 	"bytes"
 	"errors"
+	"sync"
 	"testing"
 	"time"
 
@@ -69,5 +70,56 @@ func TestZeroedTailHidesNoDamage(t *testing.T) {
 	}
 	if found == 0 {
 		t.Error("no damage was found in either log")
+	}
+}
+
+// Pebble accepts zeros only at the end of the newest log. So a start must retire a log that a crash has left, even one without
+// rows, before it creates the next. Power fails again at every file operation of that start.
+func TestSecondCrashAfterAZeroedTail(t *testing.T) {
+	for _, content := range []string{"a torn write", "a sync without rows", "a row"} {
+		first := engine.NewCrashableMemFS()
+		e, err := new(engine.ImitatedDisk).OpenPebble(storeDir, smallStore(first))
+		must(t, err)
+		var b storage.Batch
+		if content == "a row" {
+			b.Set(keys.LogEntry(1, 1), []byte("kept"))
+		}
+		must(t, e.Commit(&b, true))
+		files := imageOf(t, first.CrashClone())
+		must(t, e.Close())
+		if log := files.newest(".log"); content == "a torn write" {
+			files = files.with(log, make([]byte, len(files[log]))).with(engine.Synced, nil)
+		}
+		disk := engine.NewCrashableMemFS()
+		must(t, disk.MkdirAll(storeDir, 0o755))
+		must(t, errors.Join(engine.SyncDir(disk, disk.PathDir(storeDir)), engine.SyncDir(disk, "/")))
+		for name, data := range files {
+			must(t, engine.WriteFile(disk, disk.PathJoin(storeDir, name), data))
+		}
+		var mu sync.Mutex
+		var crashes []engine.FS
+		fs := engine.InjectFS(disk, engine.FaultRule{Ops: engine.FaultWrite | engine.FaultSync, Active: func() bool {
+			mu.Lock()
+			defer mu.Unlock()
+			crashes = append(crashes, disk.CrashClone())
+			return false
+		}})
+		e, err = new(engine.ImitatedDisk).OpenPebble(storeDir, smallStore(fs))
+		must(t, err)
+		must(t, e.Close())
+		if len(crashes) == 0 {
+			t.Fatal("void: the start has written nothing")
+		}
+		for i, crashed := range crashes {
+			e, err := engine.OpenPebble(storeDir, smallStore(crashed))
+			if err != nil {
+				t.Errorf("%s, crash %d of %d: %v", content, i, len(crashes), err)
+				continue
+			}
+			if _, err := e.Get(keys.LogEntry(1, 1)); content == "a row" && err != nil {
+				t.Errorf("crash %d: %v", i, err)
+			}
+			must(t, e.Close())
+		}
 	}
 }
