@@ -18,10 +18,13 @@ func CallerOf(ctx context.Context) route.Caller {
 		return route.Retrying
 	case c.Stream:
 		return route.Patient
-	case c.share != nil && c.share.IsLarge():
-		return route.Bulky
 	case c.Attempt.Retries > 0:
 		return route.Retrying
+	case c.share != nil && c.share.IsLarge():
+		return route.Bulky
 	}
 	return route.Plain
 }
+
+// StepAside implements route.Config.StepAside.
+func StepAside(ctx context.Context) bool { return ctx.Value(callerKey{}).(*caller).share.StepAside() }

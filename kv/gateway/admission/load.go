@@ -3,6 +3,7 @@ package admission
 import (
 	"context"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -68,7 +69,7 @@ type loadShare struct {
 	ctx     context.Context // nil unless the call may have to wait
 	class   loadClass
 	answers *answerSizes // of the method
-	running bool
+	running atomic.Bool  // StepAside may clear it from another goroutine
 	call    fair.Call
 }
 
@@ -106,7 +107,7 @@ func (s *Share) screenCall() error {
 // weigh records that the request takes n bytes. It refuses a large one for which the node has no room, so that it need not be
 // read or decoded.
 func (s *Share) weigh(n int64) error {
-	if s.load.running || !s.load.call.Grow(int(n)) {
+	if s.load.running.Load() || !s.load.call.Grow(int(n)) {
 		return nil
 	}
 	return s.screenCall()
@@ -115,7 +116,7 @@ func (s *Share) weigh(n int64) error {
 // startRunning waits until the node has room for the call, unless it runs already. request is nil if it is not at hand.
 func (s *Share) startRunning(request any) error {
 	scheduler, ctx, class := s.control.cfg.Scheduler, s.load.ctx, loadClassOfRequest(s.load.class, request)
-	if ctx == nil || class == exempt || s.load.running {
+	if ctx == nil || class == exempt || s.load.running.Load() {
 		return nil
 	}
 	if class == background && scheduler.Shedding() {
@@ -126,7 +127,7 @@ func (s *Share) startRunning(request any) error {
 	if err := scheduler.Start(ctx, &s.load.call); err != nil {
 		return err
 	}
-	if s.load.running = true; class == waits {
+	if s.load.running.Store(true); class == waits {
 		s.stopRunning(false)
 	}
 	return nil
@@ -134,8 +135,7 @@ func (s *Share) startRunning(request any) error {
 
 // stopRunning gives the call's room to the next call, if it holds any.
 func (s *Share) stopRunning(served bool) {
-	if s.load.running {
-		s.load.running = false
+	if s.load.running.Swap(false) {
 		s.control.cfg.Scheduler.Finish(&s.load.call, served)
 	}
 }

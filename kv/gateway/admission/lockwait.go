@@ -7,6 +7,8 @@ const waitingBytesMin = 4 << 10
 // a call that waits for its first lock. A large request may not, because its retries would keep all other large requests of
 // the tenant waiting, including the commit of that transaction.
 func (s *Share) WaitForTurn() bool {
+	s.asideMu.Lock()
+	defer s.asideMu.Unlock()
 	if s.holdsTurn || !s.leavesRoom() {
 		return false
 	}

@@ -42,6 +42,7 @@ const (
 	changeBytes                    // memory of the changes that are queued for watches
 	overdraft                      // bytes of pipes' answers beyond the quota of unsent; unlimited
 	writingStreams                 // see Connection.HoldStream
+	setAside                       // bytes of large requests that wait for an unavailable range; see Share.StepAside
 	resourceCount
 )
 

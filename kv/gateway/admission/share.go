@@ -3,6 +3,7 @@ package admission
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -18,7 +19,7 @@ import (
 )
 
 // Share tracks the resources that one call holds. Only the goroutine that executes the call uses it, except that in a
-// streaming call, one goroutine may charge requests while another one charges answers.
+// streaming call, one goroutine may charge requests while another one charges answers. Any goroutine may call StepAside.
 type Share struct {
 	control *Control
 	call    Call
@@ -38,6 +39,9 @@ type Share struct {
 	holdsUserTurn bool     // see takeTurn
 	holdsSoleTurn bool     // see takeTurn
 	large         bool     // see IsLarge
+	asideCharge   int64    // bytes that StepAside has moved out of requestCharge
+	// asideMu guards requestCharge, asideCharge and the turns once the request is decoded.
+	asideMu sync.Mutex
 
 	predicted    bool  // answerCharge is an estimate made by ExpectPredicted
 	answerCharge int64 // bytes charged by Expect, until the answer is ready
@@ -359,9 +363,12 @@ func (s *Share) ChargeDecoding(ctx context.Context, countObjects func() (int, er
 
 // ReleaseRequest releases the charge of the newest message.
 func (s *Share) ReleaseRequest() {
+	s.asideMu.Lock()
+	defer s.asideMu.Unlock()
 	s.releaseTurn()
 	s.pool.addIn(s.stripe, s.party, received, -s.requestCharge)
-	s.requestCharge = 0
+	s.pool.add(s.party, setAside, -s.asideCharge)
+	s.requestCharge, s.asideCharge = 0, 0
 }
 
 // Expect charges n bytes for an answer before the call executes. This way the node does not prepare many answers only

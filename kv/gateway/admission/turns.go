@@ -40,6 +40,27 @@ func (s *Share) takeTurn(ctx context.Context) error {
 // IsLarge reports whether the request has needed a turn. Once a unary call's request is decoded, any goroutine may ask.
 func (s *Share) IsLarge() bool { return s.large }
 
+// StepAside lets a large request wait for an unavailable range without holding what the requests for other ranges need. It
+// gives up the call's turn and its place among the running calls, and moves its memory to a separate limit for the rest of
+// the call. It reports false, and changes nothing, if that limit is reached or the call has ended. The answer of a read
+// stays charged, so a read needs room there too.
+func (s *Share) StepAside() bool {
+	s.asideMu.Lock()
+	defer s.asideMu.Unlock()
+	if s.requestCharge == 0 {
+		return s.asideCharge > 0
+	}
+	if !s.Rule.Writes && s.pool.room(s.party, unsent) < s.control.cfg.UnsentBytesMax/4 || !s.pool.take(s.party, setAside, s.requestCharge) {
+		return false
+	}
+	if s.releaseTurn(); s.load.class != polls { // those start again on their own goroutine
+		s.stopRunning(false)
+	}
+	s.pool.addIn(s.stripe, s.party, received, -s.requestCharge)
+	s.requestCharge, s.asideCharge = 0, s.requestCharge
+	return true
+}
+
 // halfOf returns a context that ends after half of the time that the call has left.
 func (s *Share) halfOf(ctx context.Context) (context.Context, context.CancelFunc) {
 	if left, ok := wait.Left(ctx, s.control.cfg.Wait); ok && !s.call.Stream {

@@ -53,3 +53,26 @@ func TestHeldTenantHasOneLargeRequestWhileNoneWouldFail(t *testing.T) {
 		time.Sleep(3 * time.Second)
 	})
 }
+
+// Each read that waits keeps the charge for its answer, and the cleanup of a commit may ask after its call has ended.
+func TestReadsStepAsideOnlyWhileOthersHaveRoomForAnswers(t *testing.T) {
+	c := newControl(nil)
+	var shares []*Share
+	var nest func() error
+	nest = func() error {
+		return c.Do(t.Context(), Call{Method: vipkvpb.KV_BatchGet_FullMethodName, Credential: "tenant 1"}, func(ctx context.Context, s *Share) error {
+			err := errors.Join(s.Receive(largeBytes), s.ChargeDecoding(ctx, objects(0)), s.Expect(4<<20))
+			if err != nil || !s.StepAside() {
+				return err
+			}
+			shares = append(shares, s)
+			return nest()
+		})
+	}
+	if err := nest(); err != nil || len(shares) != 4 {
+		t.Fatalf("%d reads have stepped aside, want half of the quota for answers: %v", len(shares), err)
+	}
+	if shares[0].StepAside() || c.held(received) != 0 {
+		t.Errorf("an ended call has stepped aside, or %d bytes are still charged", c.held(received))
+	}
+}

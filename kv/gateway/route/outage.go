@@ -13,6 +13,7 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
@@ -31,7 +32,8 @@ const (
 	Patient Caller = iota
 	// Plain is a client that may not retry. It waits out even a slow failover. After plainAfterMs, up to plainWaitsMax commands go on waiting.
 	Plain
-	// Bulky is like Plain, but holds one of its tenant's few turns for large requests, so it waits only for failoverMs.
+	// Bulky is like Plain, but holds much memory and one of its tenant's few turns for large requests. If it can give those up
+	// (Config.StepAside), it waits until its deadline, and otherwise only for failoverMs.
 	Bulky
 	// Retrying is an SDK. After retryingAfterMs, up to retryingWaitsMax commands go on waiting, until a failover should be over.
 	Retrying
@@ -47,6 +49,11 @@ const (
 	retryingAfterMs, failoverMs, plainAfterMs = 1000, 3000, 10_000
 	// These bound the commands that go on waiting, for all ranges together. The first is far below an SDK's window.
 	retryingWaitsMax, plainWaitsMax = 16, 64
+	// The commands that have stepped aside hold no turns, and all resume at once. So only resumedMax of them make an attempt
+	// at one range at a time.
+	resumedMax = 2
+	// A command that has stepped aside fails this long before its deadline, so that its caller learns the cause and the outcome.
+	noticeTime = 100 * time.Millisecond
 	// A probe ends when no client has asked for its range for forgetAfterMs.
 	forgetAfterMs = 10_000
 	// probesMax bounds the probes in progress. Commands for further ranges wait until their deadlines.
@@ -67,6 +74,7 @@ type outages struct {
 	count   atomic.Int32 // len(byRange); while it is 0, commands do not take mu
 	waiting atomic.Int32 // see retryingWaitsMax
 	probes  sync.WaitGroup
+	resumed *wait.Turns[uint64] // by range; see resumedMax
 
 	mu      sync.Mutex
 	byRange map[uint64]*outage
@@ -189,6 +197,31 @@ func (r *Router) probe(ctx context.Context, o *outage, route mvcc.Route) {
 func isUnanswered(err error) bool {
 	_, notLeader := errors.AsType[*rpcerr.NotLeaderError](err)
 	return notLeader || err != nil && rpcerr.RetryOf(err) == rpcerr.Unknown
+}
+
+// stepsAside reports whether a command is Bulky, and has given up its turn and its memory to wait for the end of the outage.
+func (r *Router) stepsAside(ctx context.Context, o *outage) bool {
+	return r.callerOf(ctx) == Bulky && r.cfg.MonotonicMs()-o.probedMs >= probeMs && r.cfg.StepAside(ctx)
+}
+
+// awaitEnd reports whether the outage has ended in time. Each attempt would send a large request again, so it leaves them to
+// the probe.
+func (r *Router) awaitEnd(ctx context.Context, o *outage) bool {
+	for ctx.Err() == nil {
+		pause := forgetAfterMs / 2 * time.Millisecond
+		if left, known := wait.Left(ctx, r.cfg.Wait); known {
+			if pause = min(pause, left-noticeTime); pause <= 0 {
+				break
+			}
+		}
+		o.askedMs.Store(r.cfg.MonotonicMs())
+		limited, cancel := r.cfg.Wait.WithTimeout(ctx, pause)
+		err := r.cfg.Wait.Await(limited, o.ended)
+		if cancel(); err == nil {
+			return true
+		}
+	}
+	return false
 }
 
 // mayWait reports whether a command may make an attempt at a range that has an outage. counted says whether the command is

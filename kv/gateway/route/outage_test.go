@@ -25,6 +25,8 @@ type troubledRanges struct {
 	trouble  func(context.Context, *mvcc.Command) error
 	until    time.Time
 	attempts atomic.Int32 // at range 3
+	// roomAside is the result of Config.StepAside.
+	roomAside bool
 }
 
 func (f *troubledRanges) Execute(ctx context.Context, _ proto.StoreID, cmd *mvcc.Command) (*mvcc.Response, error) {
@@ -50,6 +52,7 @@ func troubledRouter(t *testing.T, lasts time.Duration, trouble func(context.Cont
 	f.Locations = []*internalpb.RangeLocation{routetest.Range(2, "", "m", 1, 1), routetest.Range(3, "m", "", 1, 1)}
 	cfg := DefaultConfig()
 	cfg.Ranges, cfg.CallerOf = f, func(ctx context.Context) Caller { return ctx.Value(callerKey{}).(Caller) }
+	cfg.StepAside = func(context.Context) bool { return f.roomAside }
 	r := New(cfg)
 	t.Cleanup(r.Close)
 	return r, f
@@ -126,6 +129,44 @@ func TestFailoverRefusesNoCommand(t *testing.T) {
 			startCrowd(t, r, by, func(err error) { t.Errorf("caller %d: %v", by, err) }).Wait()
 		})
 	}
+}
+
+func TestCommandsThatStepAsideWaitWithoutAttemptsAndResumeInTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		back := time.Now().Add(25 * time.Second)
+		var running atomic.Int32
+		r, f := troubledRouter(t, time.Hour, func(_ context.Context, cmd *mvcc.Command) error {
+			if time.Now().Before(back) {
+				return notLeader(0)
+			} else if cmd.Epoch != 0 {
+				defer running.Add(-1)
+				if n := running.Add(1); n > resumedMax {
+					t.Errorf("%d commands run at once", n)
+				}
+				time.Sleep(10 * time.Millisecond)
+			}
+			return nil
+		})
+		f.roomAside = true
+		c := startCrowd(t, r, Bulky, func(err error) { t.Error(err) })
+		time.Sleep(2 * time.Second)
+		f.attempts.Store(0)
+		if time.Sleep(20 * time.Second); f.attempts.Load() > 200 {
+			t.Errorf("%d attempts, want only the probe's", f.attempts.Load())
+		}
+		c.Wait()
+	})
+}
+
+func TestCommandThatStepsAsideFailsBeforeItsDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, f := troubledRouter(t, time.Hour, hasNoLeader)
+		f.roomAside = true
+		began := time.Now()
+		if err := sendAs(t, r, Bulky, "z"); !errors.Is(err, mvcc.ErrUnavailable) || time.Since(began) != 30*time.Second-noticeTime {
+			t.Errorf("after %v: %v", time.Since(began), err)
+		}
+	})
 }
 
 // An overloaded leader, a lock or the oracle may keep all commands waiting for seconds. The range is not unavailable then.

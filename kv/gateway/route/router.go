@@ -43,6 +43,9 @@ type Config struct {
 	CachedInbox func(context.Context, proto.TenantID, string, func([]byte) bool, *mvcc.AnswerMemory) ([][]byte, []*internalpb.InboxEntry, bool)
 	// CallerOf returns on whose behalf a command with the context is sent. Default: all callers are Patient.
 	CallerOf func(context.Context) Caller
+	// StepAside asks a Bulky caller to give up what calls to other ranges need, and reports whether it has, now or before. It
+	// is required if CallerOf returns Bulky.
+	StepAside func(context.Context) bool
 	// Self is the store of this node.
 	Self proto.StoreID
 	// Timeout bounds one command with all its attempts, if the caller's context has no deadline. DefaultConfig sets 10
@@ -108,7 +111,7 @@ func New(cfg Config) *Router {
 	byStart := func(a, b cacheItem) bool { return bytes.Compare(a.start, b.start) < 0 }
 	r := &Router{cfg: cfg, lookups: map[string]chan struct{}{}, cache: btree.NewG(16, byStart)}
 	r.published.Store(r.cache.Clone())
-	r.outages.byRange = map[uint64]*outage{}
+	r.outages.byRange, r.outages.resumed = map[uint64]*outage{}, wait.NewTurns[uint64](resumedMax, cfg.Wait)
 	return r
 }
 
@@ -144,6 +147,7 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 	beganMs := r.cfg.MonotonicMs()
 	var rangeID uint64 // of the last attempt
 	counted := false   // see mayWait
+	aside := false     // the command has stepped aside
 	defer func() {
 		if counted {
 			r.outages.waiting.Add(-1)
@@ -178,13 +182,24 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 			return nil, mvcc.ErrMultiRange
 		}
 		rangeID = loc.desc.RangeId
-		if o := r.outages.of(rangeID); o != nil && !r.mayWait(ctx, o, cmd, &counted) {
+		if o := r.outages.of(rangeID); o != nil && r.stepsAside(ctx, o) {
+			if aside = true; !r.awaitEnd(ctx, o) {
+				return nil, r.giveUp(ctx, rangeID, lastErr, maybeWritten)
+			}
+			continue // the range may have changed
+		} else if o != nil && !r.mayWait(ctx, o, cmd, &counted) {
+			return nil, r.giveUp(ctx, rangeID, lastErr, maybeWritten)
+		}
+		if aside && r.outages.resumed.Acquire(ctx, rangeID) != nil {
 			return nil, r.giveUp(ctx, rangeID, lastErr, maybeWritten)
 		}
 		limit := r.cfg.AttemptTimeout * time.Duration(max(timeouts, 1))
 		limit += time.Duration(cmd.Round.GetWaitMs()) * time.Millisecond
 		times.SentTo(loc.desc.RangeId, uint64(store))
 		resp, timedOut, err := r.attempt(ctx, limit, store, loc.desc, withFollowersInside(cmd, outsideRange))
+		if aside {
+			r.outages.resumed.Release(rangeID)
+		}
 		if err == nil {
 			r.confirmLeader(loc, store)
 			r.outages.end(r.outages.of(rangeID))
