@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -93,6 +94,8 @@ type conn struct {
 
 	newUntil      time.Time // see wastedLife; guarded by Pacer.mu
 	authenticated atomic.Bool
+	lost          atomic.Bool // see countLost
+	joined, left  sync.Once   // its source's pool
 
 	began atomic.Pointer[time.Time] // when the server has last read early bytes; nil again after the turn
 	cost  chan time.Duration        // capacity 1: the turn has ended
@@ -188,12 +191,19 @@ func (c *conn) Write(b []byte) (int, error) {
 // Close implements net.Conn.
 func (c *conn) Close() error {
 	c.stopClock()
+	c.joined.Do(func() {}) // a call may authenticate after its connection has ended
+	if c.authenticated.Load() {
+		c.left.Do(func() { c.source.port.pacer.count(c.source, -1, 0) })
+	}
 	return c.Conn.Close()
 }
 
 // Keep tells the wrapped connection that its caller has authenticated; see admission.Control.Listen.
 func (c *conn) Keep() {
-	c.authenticated.Store(true)
+	c.joined.Do(func() {
+		c.authenticated.Store(true)
+		c.source.port.pacer.count(c.source, 1, 0)
+	})
 	if k, ok := c.Conn.(interface{ Keep() }); ok {
 		k.Keep()
 	}

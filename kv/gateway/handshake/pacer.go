@@ -69,6 +69,7 @@ type Pacer struct {
 		sync.Mutex
 		queues   []*queue // none is empty
 		bySource map[source]*queue
+		pools    map[source]pool // none is empty
 	}
 }
 
@@ -94,7 +95,7 @@ func New(cfg Config) *Pacer {
 		refused: ended.WithLabelValues("refused"),
 		waiting: prometheus.NewGauge(prometheus.GaugeOpts{Name: "vipkv_gateway_waiting_handshakes",
 			Help: "New connections of clients that wait for their TLS handshake."})}
-	p.mu.bySource = map[source]*queue{}
+	p.mu.bySource, p.mu.pools = map[source]*queue{}, map[source]pool{}
 	cfg.Registerer.MustRegister(ended, p.waiting)
 	return p
 }
@@ -180,6 +181,7 @@ func (p *Pacer) enter(c *conn) {
 	}
 	q.conns = append(q.conns, c)
 	p.waiting.Inc()
+	p.limitIfCollapsedLocked(c.source, q)
 	p.trimLocked(q)
 	wait.Signal(p.wake)
 }

@@ -22,6 +22,7 @@ const (
 func CallGivenUp(c net.Conn) {
 	if paced, ok := c.(*conn); ok && paced.authenticated.Load() {
 		paced.source.port.pacer.countIfWasted(paced)
+		paced.source.port.pacer.countLost(paced)
 	}
 }
 
