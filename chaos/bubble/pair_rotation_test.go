@@ -39,3 +39,29 @@ func TestKeyRotationDoesNotStopWritesWithMaxLag(t *testing.T) {
 		t.Logf("the rotation took %v", time.Since(rotating))
 	})
 }
+
+// The link is so narrow that each turn of the bank's rotation waits for seconds. The shop has no standby.
+func TestLaggingStandbyDelaysNoOtherKeyRotation(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		p, ctx := newPaired(t, 1), t.Context()
+		for i := range 20 {
+			value := make([]byte, 50_000)
+			sure(rand.Read(value))(t)
+			sure(p.bank.Put(ctx, fmt.Append(nil, i), value, client.PutOptions{}))(t)
+		}
+		sure(sure(p.east.Tenant(ctx, "shop"))(t).Put(ctx, []byte("k"), []byte("v"), client.PutOptions{}))(t)
+		sure(p.east.admin.AddStandby(ctx, &vipkvpb.AddStandbyRequest{Tenants: choice("bank"), MaxLagMs: new(int64(60_000))}))(t)
+		p.east.until("true", func() string { return fmt.Sprint(p.east.await("bank", "primary").MaxLagEnforced) })
+		p.between(func(from, to string) { p.east.Net.Narrow(from, to, 30_000) })
+		sure(p.east.admin.RotateTenantKeys(ctx, "bank", ""))(t)
+		time.Sleep(5 * time.Second)
+		sure(p.east.admin.RotateTenantKeys(ctx, "shop", ""))(t)
+		time.Sleep(4 * time.Second)
+		if rot := sure(p.east.admin.TenantKeys(ctx, "shop"))(t).Rotation; rot != nil {
+			t.Errorf("the shop's rotation has not ended: %v", rot)
+		}
+		if sure(p.east.admin.TenantKeys(ctx, "bank"))(t).Rotation == nil {
+			t.Error("void: the bank's rotation has ended")
+		}
+	})
+}

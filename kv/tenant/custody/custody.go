@@ -33,10 +33,10 @@ import (
 	"github.com/vipkv/vipkv/kv/tenant/spans"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/act"
-	"github.com/vipkv/vipkv/proto/byterate"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
@@ -75,13 +75,14 @@ type Keeper struct {
 	cfg     Config
 	metrics metrics
 
-	meters map[proto.TenantID]*byterate.Meter // Run replaces the map between turns
-	paces  map[proto.TenantID]*pace           // likewise
-	busy   sync.Map                           // by store, a channel of capacity 1; see paced
+	turns *wait.Turns[struct{}] // see turnsMax
+	busy  sync.Map              // by store, a channel of capacity 1; see paced
 }
 
 // New returns a Keeper.
-func New(cfg Config) *Keeper { return &Keeper{cfg: cfg, metrics: newMetrics(cfg.Registerer)} }
+func New(cfg Config) *Keeper {
+	return &Keeper{cfg: cfg, metrics: newMetrics(cfg.Registerer), turns: wait.NewTurns[struct{}](turnsMax, nil)}
+}
 
 // Describe returns the names and states of a tenant's keys.
 func (k *Keeper) Describe(ctx context.Context, name string) (*vipkvpb.TenantKeysInfo, error) {

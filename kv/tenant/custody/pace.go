@@ -7,7 +7,6 @@ import (
 
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/kv/tenant/spans"
-	"github.com/vipkv/vipkv/proto"
 )
 
 // Resealed values reach a standby through the same journal as the tenant's own writes. If the tenant has a bound on its lag, a
@@ -25,30 +24,20 @@ const (
 
 // pace is what a Keeper has learned about the link of one tenant's standby.
 type pace struct {
-	maxLag   time.Duration
 	bytes    float64 // that a turn may reseal
 	left     float64 // of bytes; during a turn, guarded by turn.mu
 	caughtUp bool    // the standby has all resealed values
 }
 
-// nextPaces returns the paces of the rotations whose tenants have a bound.
-func (k *Keeper) nextPaces(list []*tenant.Rotation) map[proto.TenantID]*pace {
-	paces := map[proto.TenantID]*pace{}
-	for _, rot := range list {
-		if maxLag := k.cfg.MaxLag(rot.Tenant); maxLag > 0 {
-			p := cmp.Or(k.paces[rot.Tenant], &pace{bytes: stepBytes})
-			p.maxLag, paces[rot.Tenant] = maxLag, p
-		}
-	}
-	return paces
-}
-
 // resealAtPace is like resealForATurn, and keeps to the tenant's pace if it has one.
-func (k *Keeper) resealAtPace(ctx context.Context, rot *tenant.Rotation, ranges spans.Ranges) error {
-	p := k.paces[rot.Tenant]
-	if p == nil {
+func (k *rotator) resealAtPace(ctx context.Context, rot *tenant.Rotation, ranges spans.Ranges) error {
+	maxLag := k.cfg.MaxLag(rot.Tenant)
+	if maxLag <= 0 {
+		k.pace = nil
 		return k.resealForATurn(ctx, rot, ranges)
 	}
+	k.pace = cmp.Or(k.pace, &pace{bytes: stepBytes})
+	p := k.pace
 	if !p.caughtUp {
 		if err := k.awaitStandby(ctx, rot.Tenant); err != nil {
 			return err
@@ -63,7 +52,7 @@ func (k *Keeper) resealAtPace(ctx context.Context, rot *tenant.Rotation, ranges 
 	behind := k.awaitStandby(ctx, rot.Tenant)
 	if p.caughtUp = behind == nil; p.caughtUp {
 		// The wait also has the fixed delays of the link, so this estimate of what fits is never too high.
-		growth := min(p.maxLag/lagParts, catchUpMax).Seconds() / max(time.Since(began), time.Millisecond).Seconds()
+		growth := min(maxLag/lagParts, catchUpMax).Seconds() / max(time.Since(began), time.Millisecond).Seconds()
 		p.bytes = max((p.bytes-p.left)*min(growth, 2), stepBytes)
 	} else {
 		p.bytes = stepBytes

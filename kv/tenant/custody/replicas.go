@@ -115,9 +115,12 @@ func dropCaughtUp(indexes map[uint64]uint64, view *internalpb.ClusterViewRespons
 }
 
 // awaitStandby is awaitReplicas for the copy in a paired cluster, which may be promoted at any time.
-func (k *Keeper) awaitStandby(ctx context.Context, t proto.TenantID) error {
+// Meanwhile, it leaves the rotation's place among turnsMax to another one.
+func (k *rotator) awaitStandby(ctx context.Context, t proto.TenantID) error {
 	if k.cfg.AwaitStandby == nil {
 		return nil
 	}
+	k.turns.Release(struct{}{})
+	defer k.turns.Reacquire(struct{}{})
 	return k.cfg.AwaitStandby(ctx, t)
 }

@@ -1,14 +1,12 @@
 package custody
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
+	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/encryption"
@@ -35,44 +33,62 @@ const (
 	idlePause = 2 * time.Second
 	// stepTimeout bounds a turn that hangs.
 	stepTimeout = 30 * time.Second
-	// turnsMax bounds the tenants that have a turn at the same time.
+	// turnsMax bounds the tenants that have a turn at the same time. One that waits for its standby does not count.
 	turnsMax = 8
 )
 
-// Run carries out rotations while this node leads the system range. It returns nil when ctx ends.
+// rotator is what a Keeper remembers between the turns of one rotation. The rotation's goroutine owns it.
+type rotator struct {
+	*Keeper
+	meter byterate.Meter
+	pace  *pace // nil unless the tenant has a bound on its lag
+}
+
+// Run carries out rotations while this node leads the system range. Each has a goroutine, so one that waits holds up no other.
+// Run returns nil when ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
-	for pause := idlePause; (wait.Real{}).Sleep(ctx, pause) == nil; {
+	var all sync.WaitGroup
+	defer all.Wait()
+	var running sync.Map // has the tenants with a goroutine
+	for (wait.Real{}).Sleep(ctx, idlePause) == nil {
 		var list []*tenant.Rotation
-		if k.cfg.IsLeader() && k.cfg.ClusterVersion.Open(version.Custody) {
+		if k.leads() {
 			list, _ = k.cfg.Registry.Rotations(ctx) // after an error, the next look follows
 		}
 		k.metrics.set(list)
-		if pause = idlePause; k.takeTurns(ctx, list) {
-			pause = time.Millisecond
+		for _, rot := range list {
+			if _, runs := running.LoadOrStore(rot.Tenant, nil); !runs {
+				all.Go(func() {
+					defer running.Delete(rot.Tenant)
+					(&rotator{Keeper: k}).run(ctx, rot.Tenant)
+				})
+			}
 		}
 	}
 	return nil
 }
 
-// takeTurns gives each rotation a turn, and reports whether any has succeeded.
-func (k *Keeper) takeTurns(ctx context.Context, list []*tenant.Rotation) bool {
-	meters := map[proto.TenantID]*byterate.Meter{}
-	for _, rot := range list {
-		meters[rot.Tenant] = cmp.Or(k.meters[rot.Tenant], new(byterate.Meter))
+func (k *Keeper) leads() bool { return k.cfg.IsLeader() && k.cfg.ClusterVersion.Open(version.Custody) }
+
+// run takes the turns of a tenant's rotation until that ends, its record cannot be read, or the node no longer leads.
+func (k *rotator) run(ctx context.Context, id proto.TenantID) {
+	for k.turns.Acquire(ctx, struct{}{}) == nil {
+		var rot *tenant.Rotation
+		if k.leads() {
+			rot, _ = k.cfg.Registry.RotationOf(ctx, id) // after an error, Run begins again
+		}
+		pause := idlePause
+		if rot != nil && k.takeTurn(ctx, rot) {
+			pause = time.Millisecond
+		}
+		if k.turns.Release(struct{}{}); rot == nil || (wait.Real{}).Sleep(ctx, pause) != nil {
+			return
+		}
 	}
-	k.meters, k.paces = meters, k.nextPaces(list)
-	var succeeded atomic.Bool
-	var turns errgroup.Group
-	turns.SetLimit(turnsMax)
-	for _, rot := range list {
-		turns.Go(func() error { succeeded.CompareAndSwap(false, k.takeTurn(ctx, rot)); return nil })
-	}
-	_ = turns.Wait() // no function fails
-	return succeeded.Load()
 }
 
 // takeTurn advances a rotation, and reports whether that succeeded. If not, it stores the reason for operators.
-func (k *Keeper) takeTurn(ctx context.Context, rot *tenant.Rotation) bool {
+func (k *rotator) takeTurn(ctx context.Context, rot *tenant.Rotation) bool {
 	limited, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	before := gproto.CloneOf(rot.RotationRecord)
@@ -92,7 +108,7 @@ func (k *Keeper) takeTurn(ctx context.Context, rot *tenant.Rotation) bool {
 	return false
 }
 
-func (k *Keeper) advance(ctx context.Context, rot *tenant.Rotation) error {
+func (k *rotator) advance(ctx context.Context, rot *tenant.Rotation) error {
 	registry, progress := k.cfg.Registry, rot.Progress
 	record, err := registry.ByID(ctx, rot.Tenant)
 	if _, gone := errors.AsType[*tenant.NotFoundError](err); gone || err == nil && record.Keys == nil {
@@ -143,7 +159,7 @@ func (k *Keeper) advance(ctx context.Context, rot *tenant.Rotation) error {
 }
 
 // continuePass reseals for one turn, and saves the progress.
-func (k *Keeper) continuePass(ctx context.Context, rot *tenant.Rotation) error {
+func (k *rotator) continuePass(ctx context.Context, rot *tenant.Rotation) error {
 	progress := rot.Progress
 	if len(rot.Next) == 0 {
 		if progress.Phase == checking { // a recovery may continue this pass on any replica, and would not go back
@@ -157,7 +173,7 @@ func (k *Keeper) continuePass(ctx context.Context, rot *tenant.Rotation) error {
 	if err != nil {
 		return err
 	}
-	before, meter := gproto.CloneOf(rot.RotationRecord), k.meters[rot.Tenant]
+	before, meter := gproto.CloneOf(rot.RotationRecord), &k.meter
 	meter.Observe(progress.PassBytes, 0)
 	err = k.resealAtPace(ctx, rot, ranges)
 	if len(rot.Next) == 0 {
@@ -181,7 +197,7 @@ func (k *Keeper) continuePass(ctx context.Context, rot *tenant.Rotation) error {
 
 // endPass retires the old keys after a pass that proves them unused, and otherwise prepares another pass. The first pass
 // proves nothing, because a transaction may have committed old values behind it.
-func (k *Keeper) endPass(ctx context.Context, rot *tenant.Rotation) error {
+func (k *rotator) endPass(ctx context.Context, rot *tenant.Rotation) error {
 	if rot.Progress.Phase == resealing || rot.PassResealed {
 		rot.Progress.Phase, rot.Progress.PassBytes = checking, 0
 		return k.cfg.Registry.SaveRotation(ctx, rot, nil)

@@ -43,12 +43,12 @@ type turn struct {
 }
 
 // resealForATurn advances the pass in rot, which has begun. Also after an error, rot has only progress that was made.
-func (k *Keeper) resealForATurn(ctx context.Context, rot *tenant.Rotation, ranges spans.Ranges) error {
+func (k *rotator) resealForATurn(ctx context.Context, rot *tenant.Rotation, ranges spans.Ranges) error {
 	if !k.cfg.ClusterVersion.Open(version.Resumption) { // the record can hold only one position
 		ranges = ranges[:1]
 	}
 	pending := spans.Decode(rot.Next, rot.Pending)
-	t := &turn{Keeper: k, rot: rot, ends: time.Now().Add(turnTime), room: spansMax - len(pending), pace: k.paces[rot.Tenant],
+	t := &turn{Keeper: k.Keeper, rot: rot, ends: time.Now().Add(turnTime), room: spansMax - len(pending), pace: k.pace,
 		mayWrite: rot.Progress.Phase == resealing || rot.PassResealed}
 	byLeader := t.cut(pending, ranges)
 	errs := make([]error, len(byLeader))

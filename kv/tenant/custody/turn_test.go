@@ -59,8 +59,8 @@ func (r *rows) send(_ context.Context, cmd *mvcc.Command) (*mvcc.Response, error
 	return &mvcc.Response{Message: resp}, nil
 }
 
-func (r *rows) keeper(v version.Version) *Keeper {
-	return &Keeper{cfg: Config{Send: r.send, ClusterVersion: version.Fixed(v)}}
+func (r *rows) keeper(v version.Version) *rotator {
+	return &rotator{Keeper: &Keeper{cfg: Config{Send: r.send, ClusterVersion: version.Fixed(v)}}}
 }
 
 func newPass(phase vipkvpb.KeyRotationPhase) *tenant.Rotation {
