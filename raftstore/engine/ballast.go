@@ -35,8 +35,8 @@ type ballast struct {
 	releases atomic.Uint64 // the number of times that the file was deleted to free its space
 	loopDone chan struct{} // closed when spaceLoop returns
 
-	mu     sync.Mutex // held while the file is created or removed
-	exists bool       // the file exists and has its full size
+	mu     sync.Mutex  // held while the file is created or removed
+	exists atomic.Bool // the file exists and has its full size; changed under mu
 }
 
 // newBallast returns the ballast for dir. It deletes any ballast file that an earlier process has left.
@@ -70,7 +70,7 @@ func (b *ballast) freeBytes() (bytes uint64, ok bool) {
 func (b *ballast) restore() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if free, ok := b.freeBytes(); b.exists || !ok || free < 4*b.size {
+	if free, ok := b.freeBytes(); b.exists.Load() || !ok || free < 4*b.size {
 		return nil
 	}
 	f, err := CreateFile(b.fs, b.path())
@@ -83,7 +83,7 @@ func (b *ballast) restore() error {
 		b.releases.Add(1)
 		return fmt.Errorf("make the ballast: %w", errors.Join(err, b.fs.Remove(b.path())))
 	}
-	b.exists = true
+	b.exists.Store(true)
 	return nil
 }
 
@@ -121,9 +121,7 @@ func lacksBlocks(f File, size uint64) bool {
 // A store refuses new data when its free space falls below a threshold. Compactions must continue on such a store,
 // because only they free the space of deleted data. So the reserve must be far below that threshold.
 func (b *ballast) compactionReserve() uint64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.exists {
+	if b.exists.Load() { // without mu, or compactions would wait while the file is written
 		return b.size / 4
 	}
 	return b.size
@@ -194,14 +192,14 @@ func (b *ballast) retry(op func() error) error {
 func (b *ballast) release(seenReleases uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.exists {
+	if !b.exists.Load() {
 		return b.releases.Load() > seenReleases
 	}
 	if err := b.fs.Remove(b.path()); err != nil {
 		b.log.Error("the disk is full, and the ballast cannot be removed", "error", err)
 		return false
 	}
-	b.exists = false
+	b.exists.Store(false)
 	b.releases.Add(1)
 	b.log.Warn("the disk is full: the store uses its reserved space", "bytes", b.size)
 	return true
