@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync"
 
 	"github.com/vipkv/vipkv/kv/standby/journal"
 	"github.com/vipkv/vipkv/kv/standby/link"
@@ -33,6 +34,7 @@ func (n *Node) newFences() *tenant.Fences {
 // newPairs returns the Standby service. Its function literals use components that are made later.
 func (n *Node) newPairs() *pair.Service {
 	now, kv := n.member.Commits().Begin, n.member.SystemKV()
+	copies := sync.OnceValue(n.restores) // it remembers what first copies have lately written
 	s := pair.New(pair.Config{Self: n.id.Member, MemberAuthority: n.id.Authority.Raw,
 		KV: kv, EraseHistory: kv.EraseHistory, Registry: n.registry, Fences: n.standby.fences,
 		Journal: journal.New(journal.Config{Router: n.member.Router(), Now: now, Fences: n.standby.fences, Ranges: n.tenantRanges()}),
@@ -53,6 +55,9 @@ func (n *Node) newPairs() *pair.Service {
 		Split: func(ctx context.Context, key []byte) error {
 			_, err := n.admin.SplitRange(ctx, &vipkvpb.SplitRangeRequest{Key: key})
 			return err
+		},
+		AwaitRoom: func(ctx context.Context, key []byte, bytes, total uint64) error {
+			return copies().AwaitRoom(ctx, key, bytes, total)
 		},
 		SafePoints: n.freshSafePoints, ClusterVersion: n.member.Version, Events: n.events.Record, Audit: n.recordAct, Logger: n.log})
 	n.metrics.MustRegister(s)

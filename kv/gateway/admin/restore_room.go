@@ -41,11 +41,19 @@ type loadRoom struct {
 
 // awaitRoom returns nil once the rows of a command may be written, or a *rpcerr.DiskFullError. total is LoadRequest.total_bytes.
 func (r *Restores) awaitRoom(ctx context.Context, cmd *mvcc.Command, total uint64) error {
-	bytes, total := uint64(cmd.Price), cmp.Or(total, math.MaxUint64)
-	if !cmd.AsTable {
-		bytes *= loggedCopies
+	if cmd.AsTable {
+		return r.awaitBytes(ctx, cmd.Route.Key, uint64(cmd.Price), total)
 	}
-	for {
+	return r.AwaitRoom(ctx, cmd.Route.Key, uint64(cmd.Price), total)
+}
+
+// AwaitRoom is like awaitRoom, for rows that go through the log of the range with a replicated key.
+func (r *Restores) AwaitRoom(ctx context.Context, key []byte, bytes, total uint64) error {
+	return r.awaitBytes(ctx, key, bytes*loggedCopies, total)
+}
+
+func (r *Restores) awaitBytes(ctx context.Context, key []byte, bytes, total uint64) error {
+	for total = cmp.Or(total, math.MaxUint64); ; {
 		all, err := r.room.figures(ctx, r.Admin.Cluster)
 		if err != nil {
 			return err
@@ -53,7 +61,7 @@ func (r *Restores) awaitRoom(ctx context.Context, cmd *mvcc.Command, total uint6
 		if _, room := tightest(all, total); room >= bytes && r.room.spend(bytes, room) {
 			return nil
 		}
-		ranges, err := r.Admin.Steps.Lookup(ctx, cmd.Route.Key, 1) // the router's cache may predate the range's move
+		ranges, err := r.Admin.Steps.Lookup(ctx, key, 1) // the router's cache may predate the range's move
 		if err != nil {
 			return status.Errorf(codes.Unavailable, "find the range of a row: %v", err)
 		}

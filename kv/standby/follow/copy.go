@@ -66,6 +66,13 @@ type pages struct {
 	bytes   uint64
 	at      proto.Timestamp
 	pending spans.Pending // after these pages
+	sizes   []pageSize    // of those that have rows
+}
+
+// pageSize is the first replicated key of a page, and its bytes.
+type pageSize struct {
+	key   []byte
+	bytes uint64
 }
 
 // followJournal runs rounds until they have passed the newest page.
@@ -128,7 +135,11 @@ func (c *copier) read(ctx context.Context, at proto.Timestamp, pending spans.Pen
 		if err != nil {
 			return pages{}, fmt.Errorf("the other cluster has sent a damaged page: %w", err)
 		}
-		out.rows, out.bytes = slices.AppendSeq(out.rows, rows.Ops), out.bytes+uint64(len(page.Rows))
+		first := len(out.rows)
+		if out.rows, out.bytes = slices.AppendSeq(out.rows, rows.Ops), out.bytes+uint64(len(page.Rows)); len(out.rows) > first {
+			key, _, _ := keys.ParseData(out.rows[first].Key) // the write refuses a malformed key
+			out.sizes = append(out.sizes, pageSize{key, uint64(len(page.Rows))})
+		}
 		if len(page.Next) > 0 {
 			out.pending = append(out.pending, &internalpb.RowSpan{From: page.Next, Until: asked[i].Until})
 		}
@@ -139,6 +150,11 @@ func (c *copier) read(ctx context.Context, at proto.Timestamp, pending spans.Pen
 
 func (c *copier) write(ctx context.Context, answer pages) error {
 	id, p := c.tenant.Local, c.position(c.tenant)
+	for i := 0; c.cfg.AwaitRoom != nil && i < len(answer.sizes); i++ {
+		if err := c.cfg.AwaitRoom(ctx, answer.sizes[i].key, answer.sizes[i].bytes, p.totalBytes); err != nil {
+			return err
+		}
+	}
 	p.wholeAt = answer.at // stored first, so that newest also covers a page that is written in part
 	if err := c.commit(ctx, positions{id: p}); err != nil {
 		return err

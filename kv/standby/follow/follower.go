@@ -75,8 +75,11 @@ type Config struct {
 	// SafePoints returns the safe points that this cluster wants at a fresh timestamp.
 	SafePoints func(context.Context) (safepoint.Points, error)
 	// Split splits a range at a replicated key.
-	Split  func(ctx context.Context, key []byte) error
-	Logger *slog.Logger
+	Split func(ctx context.Context, key []byte) error
+	// AwaitRoom, if set, returns nil once a first copy of total bytes (0: unknown) may add rows at a replicated key. It fails while
+	// the disks still have room for other writes.
+	AwaitRoom func(ctx context.Context, key []byte, bytes, total uint64) error
+	Logger    *slog.Logger
 
 	ClusterVersion version.Source
 }

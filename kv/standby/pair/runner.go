@@ -94,7 +94,7 @@ func newRunner(term context.Context, s *Service) *runner {
 	r.trials.Store(&map[uint32]keyTrial{})
 	r.follower = follow.New(follow.Config{Local: s.cfg.Journal, Source: newSource(r, s.control), KV: s.cfg.KV, SafePoints: s.cfg.SafePoints,
 		Lane:  func(l follow.Lane) follow.Source { return newSource(r, s.data[l]) },
-		Split: s.cfg.Split, Logger: s.cfg.Logger, ClusterVersion: s.cfg.ClusterVersion})
+		Split: s.cfg.Split, AwaitRoom: s.cfg.AwaitRoom, Logger: s.cfg.Logger, ClusterVersion: s.cfg.ClusterVersion})
 	return r
 }
 

@@ -86,7 +86,8 @@ type Config struct {
 	// Eraser and Shred act on the copies that no journal reaches. Shred fails unless it is complete.
 	Eraser func() Eraser
 	Shred  func(context.Context, *vipkvpb.ShredTenantRequest) error
-	// Split and SafePoints are those of follow.Config.
+	// Split, AwaitRoom and SafePoints are those of follow.Config.
+	AwaitRoom      func(ctx context.Context, key []byte, bytes, total uint64) error
 	Split          func(ctx context.Context, key []byte) error
 	SafePoints     func(context.Context) (safepoint.Points, error)
 	ClusterVersion version.Source
