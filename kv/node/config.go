@@ -112,6 +112,12 @@ type Network interface {
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
+// NameService is a Network that has host names. The node then passes only IP addresses to Dial, once it has joined.
+type NameService interface {
+	// LookUp returns the IP addresses of a host, at least one. It fails when ctx ends.
+	LookUp(ctx context.Context, host string) ([]string, error)
+}
+
 // Addresses are the addresses on which a node listens.
 type Addresses struct{ Client, Peer, HTTP string }
 

@@ -39,6 +39,10 @@ type connections struct {
 }
 
 func newConnections(network Network) *connections {
+	if names, ok := network.(NameService); ok {
+		d := dial.NewOver(names.LookUp, network.Dial)
+		return &connections{dialer: d, connect: d.TCP, open: map[member.Target]*dial.Conn{}}
+	}
 	d := dial.New()
 	return &connections{dialer: d, connect: connectFunc(d, network), open: map[member.Target]*dial.Conn{}}
 }

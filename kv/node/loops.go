@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/vipkv/vipkv/proto/watchdog"
 )
 
 // loopSet knows which long-lived loops of a node have not returned. The zero value is ready.
@@ -21,10 +23,7 @@ func (s *loopSet) run(ctx context.Context, loop func(context.Context) error, fau
 	name := strings.NewReplacer("(*", "", ")", "", "-fm", "").Replace(path.Base(function)) // such as audit.Log.Run
 	s.names.Store(&name, nil)
 	defer s.names.Delete(&name)
-	if faultPoint != nil {
-		ctx = pointContext{ctx, func() { faultPoint(name) }}
-	}
-	return loop(ctx)
+	return loop(watchdog.Loop(watchdog.WithFaultPoints(ctx, faultPoint), name))
 }
 
 // running lists the loops, for a message.
@@ -38,16 +37,4 @@ func (s *loopSet) running() string {
 	}
 	slices.Sort(names)
 	return strings.Join(names, ", ")
-}
-
-// pointContext gives each loop a fault point without a line of its own: every loop asks for Done before it waits.
-type pointContext struct {
-	context.Context
-	hit func()
-}
-
-// Done implements context.Context.
-func (c pointContext) Done() <-chan struct{} {
-	c.hit()
-	return c.Context.Done()
 }

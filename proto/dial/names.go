@@ -31,6 +31,13 @@ type name struct {
 	began   time.Time     // when that look-up began
 }
 
+// NewOver returns a Dialer for another network than the operating system's. It must be closed.
+func NewOver(lookUp func(ctx context.Context, host string) ([]string, error), connect Func) *Dialer {
+	d := New()
+	d.lookUp, d.connect = lookUp, connect
+	return d
+}
+
 // TCP connects directly to addr, whatever the proxy variables say. If the host has several addresses, the first to
 // accept wins. Those that were passed to Avoid are tried last.
 func (d *Dialer) TCP(ctx context.Context, addr string) (net.Conn, error) {

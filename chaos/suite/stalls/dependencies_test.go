@@ -99,17 +99,13 @@ type valvedNetwork struct {
 }
 
 func (n valvedNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	passed := make(chan struct{})
-	go func() { n.names.pass(); close(passed) }()
-	select {
-	case <-passed:
-		return n.Network.Dial(ctx, addr)
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	if err := n.names.passUnless(ctx); err != nil {
+		return nil, err
 	}
+	return n.Network.Dial(ctx, addr)
 }
 
-// This is worse than an outage of DNS, in which nodes use the last answer (package dial).
+// This is worse than an outage of DNS, in which nodes use the last answer (TestNameService).
 func TestNodeCannotOpenConnections(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		var names valve

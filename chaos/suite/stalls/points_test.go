@@ -25,7 +25,7 @@ func TestEachLoopPauses(t *testing.T) {
 				needed := []string{pacerLoop, "member.placementServer.runDriver", "member.placementServer.runOracle",
 					"member.reporter.run", "placement.Driver.Run", oracleLoop}
 				if system != victim {
-					needed = append(needed, "member.Member.runBatcher")
+					needed = append(needed, batcherLoop)
 				}
 				var asleep, ended []string
 				loops := slices.DeleteFunc(w.pointNames(), isLock)
@@ -50,6 +50,7 @@ func TestEachLoopPauses(t *testing.T) {
 					must(t, w.cluster.WaitHealthy(t.Context(), 3))
 				}
 				t.Logf("%d of %d loops had no round to make: %v", len(asleep), len(loops), asleep)
+				w.pauseFromTheStart(system, asleep)
 				if slices.Sort(needed); !slices.Equal(ended, needed) {
 					t.Errorf("the node has ended for %v, want %v", ended, needed)
 				}
@@ -57,6 +58,43 @@ func TestEachLoopPauses(t *testing.T) {
 		})
 	}
 }
+
+// pauseFromTheStart restarts the victim with loops that seldom make a round, and so reaches them all. Those of Raft pause alone,
+// because the victim cannot lead without them. All others pause together.
+func (w *world) pauseFromTheStart(system int, loops []string) {
+	restartWith := func(loops []string, then func()) {
+		must(w.t, w.cluster.Stop(victim))
+		for _, loop := range loops {
+			w.point(loop).close(0)
+		}
+		must(w.t, w.cluster.Start(victim))
+		then()
+		w.expect(fmt.Sprint(loops, " from the start"), recovery, 4*time.Second, w.supervise)
+		for _, loop := range loops {
+			if !w.point(loop).open() {
+				w.t.Errorf("void: %s was not reached", loop)
+			}
+		}
+		if w.ended != nil {
+			w.t.Fatalf("%v: the node has ended: %v", loops, w.ended)
+		}
+		must(w.t, w.cluster.WaitHealthy(w.t.Context(), 3))
+	}
+	var others []string
+	for _, loop := range loops {
+		switch loop {
+		case "raftstore.Store.Run", "transport.Transport.Run":
+			restartWith([]string{loop}, func() {})
+		case batcherLoop: // only a follower of the system range uses it, and there it is reached
+		case "node.Node.writeAdminCredential": // it ends in the cluster's first seconds
+		default:
+			others = append(others, loop)
+		}
+	}
+	restartWith(others, func() { w.lead(system, victim) })
+}
+
+const batcherLoop = "member.Member.runBatcher"
 
 const pacerLoop = "handshake.Pacer.Run"
 
@@ -77,8 +115,7 @@ func (w *world) connectUntilItHangs() {
 	w.t.Fatal("void: clients still connect")
 }
 
-// Each lock stays held on the node that leads the system range and a tenant's range. A busy machine slows the watchdog down by
-// design, so the time until the exit is left to its own tests and to TestEachLoopPauses.
+// Each lock stays held on the node that leads the system range and a tenant's range.
 func TestEachLockStaysHeld(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1, promptReal, nil)
@@ -100,8 +137,8 @@ func TestEachLockStaysHeld(t *testing.T) {
 	}
 }
 
-// holdUntilExit requires that the victim ends because of the lock, and that calls then are prompt. The victim has only two seconds
-// to show the cause, which a busy machine may miss: that is the result.
+// holdUntilExit requires that the victim ends because of the lock. A busy machine slows the watchdog down by design, and may miss
+// the two seconds in which the victim shows the cause. So it returns an error if calls are late, or the cause is not shown.
 func (w *world) holdUntilExit(lock string) error {
 	if !w.cluster.Running(victim) {
 		must(w.t, w.cluster.Start(victim))
@@ -111,13 +148,16 @@ func (w *world) holdUntilExit(lock string) error {
 	w.point(lock).close(0)
 	defer w.point(lock).open()
 	end := time.Now().Add(patience)
-	for w.offer(6*time.Second, 0, w.supervise); w.ended == nil && time.Now().Before(end); {
+	late := w.offer(recovery, 2*time.Second, w.supervise)
+	for w.ended == nil && time.Now().Before(end) {
 		w.wait(stepTime)
 	}
 	if w.ended == nil {
 		w.t.Fatalf("the node has not ended, and /healthz has said %q", w.probed)
 	}
-	w.expect(lock, 0, 2*time.Second, w.supervise)
+	if len(late) > 0 {
+		return fmt.Errorf("calls are late: %v", late)
+	}
 	if !strings.Contains(w.ended.Error(), lock) || !strings.Contains(w.probed, lock) {
 		return fmt.Errorf("the node has ended with %w, and /healthz has said %q", w.ended, w.probed)
 	}

@@ -32,13 +32,17 @@ func TestLog(t *testing.T) {
 	for err := pipe.SetWriteDeadline(time.Now().Add(time.Second)); err == nil; {
 		_, err = pipe.Write([]byte{0})
 	}
-	must(t, c.Kill(2))
-	f.expect("the log is blocked, and a node is down", 5*time.Second, 5*time.Second, func() {})
-	must(t, c.Start(2))
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	must(t, c.WaitHealthy(ctx, 3))
-	f.expect("the log is blocked", 0, 10*time.Second, func() {})
+	f.expectOf("the log is blocked, and a node is down", 5*time.Second, 5*time.Second, func() {}, func() (end func()) {
+		f.lead(victim, victim)
+		must(t, c.Kill(2))
+		return func() {
+			must(t, c.Start(2))
+			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			defer cancel()
+			must(t, c.WaitHealthy(ctx, 3))
+		}
+	})
+	f.expectOf("the log is blocked", 0, 10*time.Second, func() {}, func() (end func()) { return func() {} })
 	if events := f.stalls(); events != "" {
 		t.Errorf("the events are %q", events)
 	}
@@ -52,6 +56,16 @@ func TestLog(t *testing.T) {
 func TestOverloadAndPausesAreNoStall(t *testing.T) {
 	c := proctest.NewCluster(t, proc.Options{Binary: proctest.Build(t)})
 	f := newTraffic(t, c.View, c, promptReal)
+	f.expectOf("the overload has ended", recovery, 2*time.Second, func() {}, func() (end func()) {
+		overloadAndPause(t, c, f)
+		return func() {}
+	})
+	if events := f.stalls(); events != "" || !c.Running(1) || !c.Running(2) || !c.Running(3) {
+		t.Errorf("a node has ended, or has stalled: %q", events)
+	}
+}
+
+func overloadAndPause(t *testing.T, c *proc.Cluster, f *traffic) {
 	stop := background(t, func(ctx context.Context) {
 		var callers sync.WaitGroup
 		for range 8 {
@@ -79,9 +93,4 @@ func TestOverloadAndPausesAreNoStall(t *testing.T) {
 	}
 	pause(10 * time.Second)
 	time.Sleep(3 * time.Second)
-	stop()
-	f.expect("the overload has ended", recovery, 2*time.Second, func() {})
-	if events := f.stalls(); events != "" || !c.Running(1) || !c.Running(2) || !c.Running(3) {
-		t.Errorf("a node has ended, or has stalled: %q", events)
-	}
 }

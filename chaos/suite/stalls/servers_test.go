@@ -35,10 +35,10 @@ func TestTraceCollector(t *testing.T) {
 	url := serve(t, &answers, func(http.ResponseWriter, *http.Request) {})
 	w := newWorld(t, 3, promptReal, func(_ int, cfg *node.Config) { cfg.OTLPEndpoint, cfg.RunQueueDelay = url, fair.RunQueue() })
 	for mode, delay := range delays() {
-		answers.close(delay)
-		w.unaffected("the collector "+mode, 12*time.Second)
-		w.persist(answers.requireMet)
-		answers.open()
+		w.unaffectedBy("the collector "+mode, 12*time.Second, func() (end func()) {
+			answers.close(delay)
+			return func() { w.persist(answers.requireMet); answers.open() }
+		})
 	}
 }
 
@@ -70,18 +70,29 @@ func TestVault(t *testing.T) {
 		})
 	}
 
+	// After a failed check, no call waits for the next one. So a repeated outage begins only when a check has succeeded again.
+	during := func(outage string, length time.Duration, begin func() (end func())) {
+		var pause time.Duration
+		w.unaffectedBy(outage, length, func() (end func()) {
+			w.offer(pause, 0, w.supervise)
+			pause = 2 * v.CheckEvery
+			return begin()
+		})
+	}
 	// Reading a named pipe hangs while its writer is silent, as reading from a lost network file system does. This comes first,
-	// because after a failed check no call waits for the next one.
-	must(t, syscall.Mkfifo(token+".pipe", 0o600))
-	writer := sure(os.OpenFile(token+".pipe", os.O_RDWR, 0))(t)
-	must(t, os.Rename(token+".pipe", token))
-	w.unaffected("the token file hangs", 22*time.Second)
-	must(t, errors.Join(os.Remove(token), os.WriteFile(token, []byte("token"), 0o600), writer.Close()))
-
+	// while no check has failed.
+	during("the token file hangs", 22*time.Second, func() (end func()) {
+		must(t, syscall.Mkfifo(token+".pipe", 0o600))
+		writer := sure(os.OpenFile(token+".pipe", os.O_RDWR, 0))(t)
+		must(t, os.Rename(token+".pipe", token))
+		return func() {
+			must(t, errors.Join(os.Remove(token), os.WriteFile(token, []byte("token"), 0o600), writer.Close()))
+		}
+	})
 	for mode, delay := range delays() {
-		answers.close(delay)
-		w.unaffected("Vault "+mode, 18*time.Second)
-		w.persist(answers.requireMet)
-		answers.open()
+		during("Vault "+mode, 18*time.Second, func() (end func()) {
+			answers.close(delay)
+			return func() { w.persist(answers.requireMet); answers.open() }
+		})
 	}
 }

@@ -141,17 +141,32 @@ func (f *traffic) createTenant(ctx context.Context) error {
 
 // expect begins a call of each kind every two seconds, for the time grace+length. Those that begin after grace must be prompt.
 // meanwhile is called five times a second.
-//
-// In real time, a busy machine delays calls too, but not always the same ones. So the outage goes on, and a kind fails only if it
-// is late in each repetition.
 func (f *traffic) expect(outage string, grace, length time.Duration, meanwhile func()) {
 	f.t.Helper()
-	faults := f.offer(grace, length, meanwhile)
-	for end := time.Now().Add(patience); f.prompt == promptReal && len(faults) > 0 && time.Now().Before(end); {
+	f.report(outage, f.offer(grace, length, meanwhile))
+}
+
+// expectOf is expect in real time, for an outage that lasts from begin until end.
+//
+// A busy machine delays calls too, but not always the same ones. So the whole outage is repeated, and a kind fails only if it is
+// late in each repetition. To pass, a kind must have been prompt from the end of one outage's grace on.
+func (f *traffic) expectOf(outage string, grace, length time.Duration, meanwhile func(), begin func() (end func())) {
+	f.t.Helper()
+	play := func() map[string]string {
+		defer begin()()
+		return f.offer(grace, length, meanwhile)
+	}
+	faults := play()
+	for end := time.Now().Add(patience); len(faults) > 0 && time.Now().Before(end); {
 		f.t.Logf("%s: repeating for %v", outage, faults)
-		again := f.offer(0, length, meanwhile)
+		again := play()
 		maps.DeleteFunc(faults, func(kind, _ string) bool { return again[kind] == "" })
 	}
+	f.report(outage, faults)
+}
+
+func (f *traffic) report(outage string, faults map[string]string) {
+	f.t.Helper()
 	for kind, fault := range faults {
 		f.t.Errorf("%s: %s: %s", outage, kind, fault)
 	}

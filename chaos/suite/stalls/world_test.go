@@ -1,6 +1,7 @@
 package stalls
 
 import (
+	"context"
 	"errors"
 	"maps"
 	"os"
@@ -31,10 +32,13 @@ type shutting struct {
 	met    atomic.Bool
 }
 
-func (v *valve) pass() {
+func (v *valve) pass() { _ = v.passUnless(context.Background()) } // this context never ends
+
+// passUnless returns the context's error if that ends first.
+func (v *valve) passUnless(ctx context.Context) error {
 	s := v.shut.Load()
 	if s == nil {
-		return
+		return nil
 	}
 	s.met.Store(true)
 	var delayed <-chan time.Time
@@ -44,7 +48,10 @@ func (v *valve) pass() {
 	select {
 	case <-s.opened:
 	case <-delayed:
+	case <-ctx.Done():
+		return ctx.Err()
 	}
+	return nil
 }
 
 // close makes callers wait for delay, or until the valve opens if that is 0.
@@ -154,6 +161,13 @@ func (w *world) wait(d time.Duration) {
 func (w *world) unaffected(outage string, length time.Duration) {
 	w.t.Helper()
 	w.expect(outage, 0, length, w.supervise)
+	w.expectNoStall(outage)
+}
+
+// unaffectedBy is unaffected in real time; see expectOf.
+func (w *world) unaffectedBy(outage string, length time.Duration, begin func() (end func())) {
+	w.t.Helper()
+	w.expectOf(outage, 0, length, w.supervise, begin)
 	w.expectNoStall(outage)
 }
 
