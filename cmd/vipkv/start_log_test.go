@@ -21,7 +21,7 @@ import (
 
 // Both outputs of the node go to a pipe that is full, or whose reader has exited.
 func TestStalledLogStopsNeitherCallsNorTheExit(t *testing.T) {
-	for _, reader := range []string{"blocked", "gone"} {
+	for _, reader := range []string{"blocked", "gone", "blocked at a crash"} {
 		t.Run(reader, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
@@ -59,7 +59,12 @@ func TestStalledLogStopsNeitherCallsNorTheExit(t *testing.T) {
 			if dropped := metrics["vipkv_log_lines_dropped_total"]; err != nil || (dropped > 0) != (reader == "gone") {
 				t.Errorf("%v lines were dropped: %v", dropped, err)
 			}
-			if err := errors.Join(cmd.Process.Signal(syscall.SIGTERM), cmd.Wait()); err != nil {
+			if reader == "blocked at a crash" { // the runtime reports this signal as it does a panic
+				err := errors.Join(cmd.Process.Signal(syscall.SIGABRT), cmd.Wait())
+				if ended := cmd.ProcessState.Sys().(syscall.WaitStatus); ended.Signal() != syscall.SIGABRT {
+					t.Errorf("after SIGABRT: %v", err)
+				}
+			} else if err := errors.Join(cmd.Process.Signal(syscall.SIGTERM), cmd.Wait()); err != nil {
 				t.Errorf("after SIGTERM: %v", err)
 			}
 		})

@@ -2,6 +2,7 @@ package start
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"log"
 	"os"
@@ -18,6 +19,13 @@ import (
 
 // queueOutput makes all further output to a.Err go through a queue, so that no reader can block a node. run flushes it.
 func queueOutput(a *cli.App) *logqueue.Queue {
+	if a.OwnsProcess {
+		if out, err := logqueue.UnblockStderr(); err != nil {
+			fmt.Fprintf(a.Err, "warning: after a panic, the node exits only if its log is read: %v\n", err)
+		} else {
+			a.Err = out
+		}
+	}
 	a.Queue = logqueue.New(a.Err)
 	a.Err = a.Queue
 	if a.OwnsProcess {
