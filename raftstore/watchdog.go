@@ -33,10 +33,11 @@ func (s *Store) Checks() []watchdog.Check {
 	}
 	for i, w := range s.workers {
 		applies := &w.applies.progress
+		idle := func() bool { return !applies.writing.Load() && len(w.applies.wake) == 0 }
 		applied, logged := applies.advanced(), s.logs.progress.advanced()
 		// A slow disk or a write stall of the engine holds up the log writer too.
 		checks = append(checks, watchdog.Check{Name: fmt.Sprint("the applier of worker ", i),
-			Works: func() bool { return applied() || !applies.writing.Load() }, Excused: func() bool { return !logged() }})
+			Works: func() bool { return applied() || idle() }, Excused: func() bool { return !logged() }})
 	}
 	return checks
 }

@@ -23,7 +23,7 @@ func TestEachLoopPauses(t *testing.T) {
 				w := newWorld(t, 3, promptVirtual, nil)
 				w.unaffected("nothing is stuck", 5*time.Second)
 				needed := []string{pacerLoop, "member.placementServer.runDriver", "member.placementServer.runOracle",
-					"member.reporter.run", "placement.Driver.Run", oracleLoop}
+					"member.reporter.run", "placement.Driver.Run", "raftstore: applier 0", oracleLoop}
 				if system != victim {
 					needed = append(needed, batcherLoop)
 				}
