@@ -35,12 +35,8 @@ func TestProcess(t *testing.T) {
 	for range lineCount {
 		_, _ = q.Write(append(bytes.Repeat([]byte{'x'}, 1000), '\n'))
 	}
-	if os.Getenv(envRole) == "full log" {
-		time.Sleep(200 * time.Millisecond)
-	} else {
-		for q.Flush(); q.Dropped() == 0 && !q.empty(); {
-			q.Flush()
-		}
+	for q.Flush(); os.Getenv(envRole) == "all lines" && !q.empty(); {
+		q.Flush()
 	}
 	go panic("the cause")
 	select {}
