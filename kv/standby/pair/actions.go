@@ -70,7 +70,8 @@ func (s *Service) checkWithPeer(ctx context.Context, c *candidate) error {
 }
 
 // AwaitStandby returns nil once a tenant's standby, if it has one, has its present keys and rows. It needs the runner.
-func (s *Service) AwaitStandby(ctx context.Context, t proto.TenantID) error {
+// It first reads a row of each tenant, and then calls waits, unless it has nothing to wait for.
+func (s *Service) AwaitStandby(ctx context.Context, t proto.TenantID, waits func()) error {
 	if err := s.cfg.Fences.Learn(ctx); err != nil || !journals(s.cfg.Fences.Pair(t)) {
 		return err
 	}
@@ -80,6 +81,7 @@ func (s *Service) AwaitStandby(ctx context.Context, t proto.TenantID) error {
 	if err := cmp.Or(err1, err2); err != nil {
 		return err
 	}
+	waits()
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	for r := s.runner.Load(); r != nil && r.seen.Load().connected() && sleep(ctx, retryPause); {

@@ -57,8 +57,9 @@ type Config struct {
 	EraseHistory func(ctx context.Context, key string) error
 	// Signer returns the authority that clients know the cluster by.
 	Signer func(context.Context) (*authority.Authority, error)
-	// AwaitStandby returns nil once a tenant's standby, if it has one, has its present keys and rows.
-	AwaitStandby func(context.Context, proto.TenantID) error
+	// AwaitStandby returns nil once a tenant's standby, if it has one, has its present keys and rows. It calls waits at most
+	// once, when it has done its costly reads and begins to wait.
+	AwaitStandby func(ctx context.Context, t proto.TenantID, waits func()) error
 	// MaxLag returns the bound on the lag of a tenant's standby, or 0. It must not block.
 	MaxLag func(proto.TenantID) time.Duration
 	// IsLeader reports whether this node leads the system range. It is harmless if two nodes believe so.

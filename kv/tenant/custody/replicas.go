@@ -115,12 +115,15 @@ func dropCaughtUp(indexes map[uint64]uint64, view *internalpb.ClusterViewRespons
 }
 
 // awaitStandby is awaitReplicas for the copy in a paired cluster, which may be promoted at any time.
-// Meanwhile, it leaves the rotation's place among turnsMax to another one.
+// While it only waits, it leaves the rotation's place among turnsMax to another one.
 func (k *rotator) awaitStandby(ctx context.Context, t proto.TenantID) error {
 	if k.cfg.AwaitStandby == nil {
 		return nil
 	}
-	k.turns.Release(struct{}{})
-	defer k.turns.Reacquire(struct{}{})
-	return k.cfg.AwaitStandby(ctx, t)
+	released := false
+	err := k.cfg.AwaitStandby(ctx, t, func() { k.turns.Release(struct{}{}); released = true })
+	if released {
+		k.turns.Reacquire(struct{}{})
+	}
+	return err
 }
