@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/vipkv/vipkv/kv/standby/journal"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
@@ -51,4 +53,18 @@ func TestFirstCopyReadsSeveralRangesAtOnce(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestFirstCopyWithoutRoomSparesTheLink(t *testing.T) {
+	withPair(t, 1, func(p *pair) {
+		calls := 0
+		p.f = p.west.follower(tapped{p.east.feed(), func(*internalpb.JournalRowsResponse) { calls++ }})
+		p.west.noRoom = rpcerr.DiskFull(nil)
+		if run(p.f, time.Minute, p.tenants...); calls == 0 || calls > 6 {
+			p.Errorf("the copy has fetched pages %d times in a minute", calls)
+		}
+		p.west.noRoom = nil
+		run(p.f, 15*time.Second, p.tenants...)
+		p.checkEqual()
+	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 )
@@ -17,6 +18,9 @@ import (
 const (
 	roundInterval = 500 * time.Millisecond
 	trimInterval  = 2 * time.Second
+	// fullPause follows a first copy that lacks disk space. That may last for days, and each attempt fetches pages over the link
+	// that other standbys need.
+	fullPause = 10 * time.Second
 	// tickSlack is how early a job may start, because two readings of one tick differ slightly.
 	tickSlack = time.Millisecond
 	// nearMillis is how far apart the positions of tenants in one round may be. A bounded round of a tenant that is further behind
@@ -150,6 +154,9 @@ func (r *runner) finish(j *job, c class, due time.Time, jobErr error, cancelled 
 		}
 		if st.due = due; err != nil {
 			st.due = retryAt
+		}
+		if _, full := errors.AsType[*rpcerr.DiskFullError](err); full && c == copying {
+			st.due = nextTick(fullPause)
 		}
 		if cancelled || errors.Is(err, errOvertaken) {
 			continue

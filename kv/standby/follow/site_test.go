@@ -44,6 +44,8 @@ func get[T any](v T, err error) T { must(err); return v }
 
 // site is a cluster of one executor, whose ranges are in memory.
 type site struct {
+	noRoom error // the result of Config.AwaitRoom
+
 	*journal.Journal
 	engine *txntest.Engine
 	exec   *txn.Executor
@@ -213,6 +215,7 @@ func (s *site) follower(source follow.Source) *follow.Follower {
 func (s *site) followerOn(source follow.Source, lane func(follow.Lane) follow.Source) *follow.Follower {
 	return follow.New(follow.Config{Local: s.Journal, Source: source, KV: s.kv, Logger: slog.New(slog.DiscardHandler), ClusterVersion: version.Fixed(s.version),
 		Lane:       lane,
+		AwaitRoom:  func(context.Context, []byte, uint64, uint64) error { return s.noRoom },
 		SafePoints: func(context.Context) (safepoint.Points, error) { return s.wanted, nil },
 		Split:      func(_ context.Context, key []byte) error { s.split(key); return nil }})
 }
