@@ -45,7 +45,7 @@ func (s *Share) log(err error, code codes.Code, took time.Duration) error {
 		return nil
 	}
 	logCall := s.control.cfg.LogCall
-	if logCall == nil || s.Rule.Public || s.Rule.OpensPipe || code == codes.Canceled && s.call.endsByHangingUp() {
+	if logCall == nil || s.Rule.Public || s.Rule.OpensPipe || code == codes.Canceled && s.call.EndsByHangingUp() {
 		return err
 	}
 	e := s.ended(err, code, took)

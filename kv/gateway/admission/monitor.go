@@ -66,8 +66,8 @@ func (e *Ended) Latency() time.Duration {
 	return e.Elapsed + e.Took
 }
 
-// endsByHangingUp reports whether it is normal for a caller to leave the call before its answer.
-func (c Call) endsByHangingUp() bool {
+// EndsByHangingUp reports whether it is normal for a caller to leave the call before its answer.
+func (c Call) EndsByHangingUp() bool {
 	return c.Stream || c.Method == vipkvpb.Watch_Changes_FullMethodName || c.Method == vipkvpb.Conversations_Inbox_FullMethodName
 }
 

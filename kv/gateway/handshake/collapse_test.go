@@ -12,6 +12,7 @@ func TestOnlyACollapsedPoolOnABusyNodeIsRefused(t *testing.T) {
 		lost, kept int
 		pause      time.Duration
 		calm       bool
+		polls      bool
 		refused    int
 	}{
 		{lost: collapseMin, kept: collapseMin - 1, refused: wave - limitMax},
@@ -19,6 +20,7 @@ func TestOnlyACollapsedPoolOnABusyNodeIsRefused(t *testing.T) {
 		{lost: collapseMin - 1},
 		{lost: collapseMin, pause: wastedLife + time.Millisecond},
 		{lost: collapseMin, calm: true},
+		{lost: collapseMin, polls: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			t.Logf("%+v", row)
@@ -30,9 +32,13 @@ func TestOnlyACollapsedPoolOnABusyNodeIsRefused(t *testing.T) {
 				old[len(old)-1].Keep()
 			}
 			time.Sleep(wastedLife)
+			giveUp := CallGivenUp
+			if row.polls {
+				giveUp = PollGivenUp
+			}
 			for _, c := range old[:row.lost] {
-				CallGivenUp(c)
-				CallGivenUp(c) // a pipelined call
+				giveUp(c)
+				giveUp(c) // a pipelined call
 				c.Close()
 			}
 			time.Sleep(row.pause)

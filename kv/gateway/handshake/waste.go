@@ -26,6 +26,14 @@ func CallGivenUp(c net.Conn) {
 	}
 }
 
+// PollGivenUp is CallGivenUp for a call that may wait for changes. A client that restarts leaves all of those at once, so they are
+// no sign that its pool has collapsed.
+func PollGivenUp(c net.Conn) {
+	if paced, ok := c.(*conn); ok && paced.authenticated.Load() {
+		paced.source.port.pacer.countIfWasted(paced)
+	}
+}
+
 func (p *Pacer) countIfWasted(c *conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

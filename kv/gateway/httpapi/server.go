@@ -133,7 +133,11 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	default:
 		err := s.call(r.Context(), x)
 		if r.ProtoMajor == 1 && r.Context().Err() != nil {
-			handshake.CallGivenUp(r.Context().Value(connectionKey{}).(*admission.Connection).Conn)
+			report := handshake.CallGivenUp
+			if (admission.Call{Method: x.route.method}).EndsByHangingUp() {
+				report = handshake.PollGivenUp
+			}
+			report(r.Context().Value(connectionKey{}).(*admission.Connection).Conn)
 		}
 		if err != nil {
 			x.fail(err)
