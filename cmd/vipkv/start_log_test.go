@@ -64,6 +64,11 @@ func TestStalledLogStopsNeitherCallsNorTheExit(t *testing.T) {
 				if ended := cmd.ProcessState.Sys().(syscall.WaitStatus); ended.Signal() != syscall.SIGABRT {
 					t.Errorf("after SIGABRT: %v", err)
 				}
+				report, err := os.ReadFile(filepath.Join(dir, "data", "crash.log"))
+				if text := string(report); !strings.Contains(text, "SIGABRT") || !strings.Contains(text, "runWrites") {
+					t.Errorf("the report lacks its cause or the stacks: %.200q, %v", text, err)
+				}
+				t.Logf("the report has %d bytes", len(report))
 			} else if err := errors.Join(cmd.Process.Signal(syscall.SIGTERM), cmd.Wait()); err != nil {
 				t.Errorf("after SIGTERM: %v", err)
 			}

@@ -80,6 +80,8 @@ type Config struct {
 	WallMs func() int64
 	// RunQueueDelay tells the scheduler how short the process is of CPU; see fair.Config. Default: it is not told.
 	RunQueueDelay func() time.Duration
+	// OnStore, if set, is called once DataDir is a store that this node has locked.
+	OnStore func()
 	// OnScheduler, if set, is called with the node's scheduler once that exists.
 	OnScheduler func(*fair.Scheduler)
 	// ResealAfter is the time between a change of the root key and the start of re-encrypting the system's records.

@@ -3,13 +3,17 @@ package logqueue
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"os"
 	"os/exec"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -23,9 +27,15 @@ func TestProcess(t *testing.T) {
 	if os.Getenv(envRole) == "" {
 		return
 	}
+	if os.Getenv(envRole) != "child of a script" {
+		t.Setenv("SYSTEMD_EXEC_PID", strconv.Itoa(os.Getpid()))
+	}
 	out, err := UnblockStderr()
 	if err != nil {
 		t.Fatal(err)
+	}
+	if os.Getenv(envRole) == "child of a script" {
+		return
 	}
 	q := New(out)
 	if os.Getenv(envRole) == "long report" {
@@ -48,12 +58,15 @@ func (q *Queue) empty() bool {
 	return q.mu.drained == nil
 }
 
-// eachOutput runs f with a pipe, as a container has, and with a socket, as a service of systemd has. panics runs the process.
+// outputs has a pipe, as a container has, and a socket, as a service of systemd has.
+var outputs = map[string]func() (r, w *os.File, err error){"pipe": os.Pipe, "socket": func() (r, w *os.File, err error) {
+	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
+	return os.NewFile(uintptr(fds[0]), "r"), os.NewFile(uintptr(fds[1]), "w"), err
+}}
+
+// eachOutput runs f with each of the outputs. panics runs the process.
 func eachOutput(t *testing.T, f func(t *testing.T, r io.Reader, panics func(role string))) {
-	for name, open := range map[string]func() (r, w *os.File, err error){"pipe": os.Pipe, "socket": func() (r, w *os.File, err error) {
-		fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
-		return os.NewFile(uintptr(fds[0]), "r"), os.NewFile(uintptr(fds[1]), "w"), err
-	}} {
+	for name, open := range outputs {
 		t.Run(name, func(t *testing.T) {
 			r, w, err := open()
 			if err != nil {
@@ -98,4 +111,26 @@ func TestReportOfAPanicBeginsInTheLog(t *testing.T) {
 			t.Errorf("%.20q: %v", text, err)
 		}
 	})
+}
+
+func TestOutputOfTheParentStillWaits(t *testing.T) {
+	if os.Getpid() == 1 {
+		t.Skip("a child of process 1 counts as a service")
+	}
+	for name, open := range outputs {
+		r, w, err := open()
+		if err != nil {
+			t.Fatal(err)
+		}
+		fd, cmd := w.Fd(), exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestProcess$")
+		cmd.Env, cmd.Stderr = append(os.Environ(), envRole+"=child of a script"), w
+		if err := errors.Join(unix.SetNonblock(int(fd), false), cmd.Run()); err != nil {
+			t.Fatal(err)
+		}
+		if flags, err := unix.FcntlInt(fd, unix.F_GETFL, 0); err != nil || flags&unix.O_NONBLOCK != 0 {
+			t.Errorf("%s: the parent's writes no longer wait: %v", name, err)
+		}
+		r.Close()
+		w.Close()
+	}
 }

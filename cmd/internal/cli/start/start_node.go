@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"runtime/debug"
 	"slices"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/cmd/internal/cli"
 	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/kv/node/bootclock"
+	"github.com/vipkv/vipkv/kv/node/logqueue"
 	"github.com/vipkv/vipkv/txn/fair"
 )
 
@@ -43,6 +45,11 @@ func RunNode(ctx context.Context, c NodeConfig) error {
 		Names: c.Names, Plaintext: c.Plaintext, OTLPEndpoint: c.OTLPEndpoint, OTLPGetenv: os.Getenv,
 		AdminCredentialOut: c.AdminCredentialOut, Version: c.version, Logger: c.Logger,
 		Tunables: node.DefaultTunables(), RunQueueDelay: fair.RunQueue(), LogLinesDropped: c.logLinesDropped,
+	}
+	cfg.OnStore = func() { // any earlier, the file would make a new directory look foreign
+		if err := logqueue.KeepCrashes(filepath.Join(c.Data, "crash.log")); err != nil {
+			c.Logger.Warn("the report of a crash will go only to standard error", "error", err)
+		}
 	}
 	if cfg.CORSOrigins, err = ParseOrigins("--cors-origin", c.CORSOrigins); err != nil {
 		return err
