@@ -18,7 +18,7 @@ import (
 //
 // It leaves three outputs alone: a file, which has no reader to wait for; a terminal, whose small buffer would lose most of each
 // report; and an open file that other processes may share, because their writes would fail too.
-func UnblockStderr() (*os.File, error) {
+func UnblockStderr(getenv func(string) string) (*os.File, error) {
 	info, err := os.Stderr.Stat()
 	if err != nil {
 		return nil, err
@@ -30,7 +30,7 @@ func UnblockStderr() (*os.File, error) {
 	switch {
 	case err == nil:
 		err = unix.Dup2(fd, syscall.Stderr)
-	case !isMainProcess():
+	case !isMainProcess(getenv):
 		return os.Stderr, nil
 	default:
 		if fd, err = unix.FcntlInt(uintptr(syscall.Stderr), unix.F_DUPFD_CLOEXEC, 0); err == nil {
@@ -45,6 +45,6 @@ func UnblockStderr() (*os.File, error) {
 
 // isMainProcess reports whether this is the main process of a container or a service, whose output was opened for it alone.
 // Before version 248, systemd does not set the variable.
-func isMainProcess() bool {
-	return os.Getpid() == 1 || os.Getppid() == 1 || os.Getenv("SYSTEMD_EXEC_PID") == strconv.Itoa(os.Getpid())
+func isMainProcess(getenv func(string) string) bool {
+	return os.Getpid() == 1 || os.Getppid() == 1 || getenv("SYSTEMD_EXEC_PID") == strconv.Itoa(os.Getpid())
 }

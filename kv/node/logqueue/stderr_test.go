@@ -30,7 +30,7 @@ func TestProcess(t *testing.T) {
 	if os.Getenv(envRole) != "child of a script" {
 		t.Setenv("SYSTEMD_EXEC_PID", strconv.Itoa(os.Getpid()))
 	}
-	out, err := UnblockStderr()
+	out, err := UnblockStderr(os.Getenv)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,7 +115,7 @@ func TestReportOfAPanicBeginsInTheLog(t *testing.T) {
 
 func TestOutputOfTheParentStillWaits(t *testing.T) {
 	if os.Getpid() == 1 {
-		t.Skip("a child of process 1 counts as a service")
+		t.Skip("needs another process than 1, whose children count as services")
 	}
 	for name, open := range outputs {
 		r, w, err := open()

@@ -20,7 +20,7 @@ import (
 // queueOutput makes all further output to a.Err go through a queue, so that no reader can block a node. run flushes it.
 func queueOutput(a *cli.App) *logqueue.Queue {
 	if a.OwnsProcess {
-		if out, err := logqueue.UnblockStderr(); err != nil {
+		if out, err := logqueue.UnblockStderr(a.Env); err != nil {
 			fmt.Fprintf(a.Err, "warning: after a panic, the node exits only if its log is read: %v\n", err)
 		} else {
 			a.Err = out
