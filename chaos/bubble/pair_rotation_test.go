@@ -25,6 +25,7 @@ func TestKeyRotationDoesNotStopWritesWithMaxLag(t *testing.T) {
 		}
 		sure(p.east.admin.AddStandby(ctx, &vipkvpb.AddStandbyRequest{Tenants: choice("bank"), MaxLagMs: new(int64(5000))}))(t)
 		p.east.until("true", func() string { return fmt.Sprint(p.east.await("bank", "primary").MaxLagEnforced) })
+		time.Sleep(2 * time.Second) // the bound may be in force before a round has fetched the values
 		p.between(func(from, to string) { p.east.Net.Narrow(from, to, linkBytesPerSecond) })
 		sure(p.east.admin.RotateTenantKeys(ctx, "bank", ""))(t)
 		rotating := time.Now()
