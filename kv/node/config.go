@@ -80,6 +80,8 @@ type Config struct {
 	WallMs func() int64
 	// RunQueueDelay tells the scheduler how short the process is of CPU; see fair.Config. Default: it is not told.
 	RunQueueDelay func() time.Duration
+	// OnStore, if set, is called once DataDir is a store that this node has locked.
+	OnStore func()
 	// OnScheduler, if set, is called with the node's scheduler once that exists.
 	OnScheduler func(*fair.Scheduler)
 	// ResealAfter is the time between a change of the root key and the start of re-encrypting the system's records.
@@ -110,6 +112,12 @@ type Network interface {
 	Listen(addr string) (net.Listener, error)
 	// Dial connects to an address. It fails when ctx ends.
 	Dial(ctx context.Context, addr string) (net.Conn, error)
+}
+
+// NameService is a Network that has host names. The node then passes only IP addresses to Dial, once it has joined.
+type NameService interface {
+	// LookUp returns the IP addresses of a host, at least one. It fails when ctx ends.
+	LookUp(ctx context.Context, host string) ([]string, error)
 }
 
 // Addresses are the addresses on which a node listens.

@@ -33,10 +33,10 @@ import (
 	"github.com/vipkv/vipkv/kv/tenant/spans"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/act"
-	"github.com/vipkv/vipkv/proto/byterate"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
@@ -57,8 +57,9 @@ type Config struct {
 	EraseHistory func(ctx context.Context, key string) error
 	// Signer returns the authority that clients know the cluster by.
 	Signer func(context.Context) (*authority.Authority, error)
-	// AwaitStandby returns nil once a tenant's standby, if it has one, has its present keys and rows.
-	AwaitStandby func(context.Context, proto.TenantID) error
+	// AwaitStandby returns nil once a tenant's standby, if it has one, has its present keys and rows. It calls waits at most
+	// once, when it has done its costly reads and begins to wait.
+	AwaitStandby func(ctx context.Context, t proto.TenantID, waits func()) error
 	// MaxLag returns the bound on the lag of a tenant's standby, or 0. It must not block.
 	MaxLag func(proto.TenantID) time.Duration
 	// IsLeader reports whether this node leads the system range. It is harmless if two nodes believe so.
@@ -75,13 +76,14 @@ type Keeper struct {
 	cfg     Config
 	metrics metrics
 
-	meters map[proto.TenantID]*byterate.Meter // Run replaces the map between turns
-	paces  map[proto.TenantID]*pace           // likewise
-	busy   sync.Map                           // by store, a channel of capacity 1; see paced
+	turns *wait.Turns[struct{}] // see turnsMax
+	busy  sync.Map              // by store, a channel of capacity 1; see paced
 }
 
 // New returns a Keeper.
-func New(cfg Config) *Keeper { return &Keeper{cfg: cfg, metrics: newMetrics(cfg.Registerer)} }
+func New(cfg Config) *Keeper {
+	return &Keeper{cfg: cfg, metrics: newMetrics(cfg.Registerer), turns: wait.NewTurns[struct{}](turnsMax, nil)}
+}
 
 // Describe returns the names and states of a tenant's keys.
 func (k *Keeper) Describe(ctx context.Context, name string) (*vipkvpb.TenantKeysInfo, error) {
