@@ -34,7 +34,7 @@ type FollowState struct {
 // Delivered is what a FollowState knows of one conversation, besides its SyncPosition.
 type Delivered struct {
 	Head    Head              `json:"head"`
-	Member  Member            `json:"member"`
+	Member  Member            `json:"member"`          // with its private state, such as a draft
 	LastSeq uint64            `json:"last_seq"`        // the greatest number yielded
 	Edits   map[uint64]uint64 `json:"edits,omitempty"` // by number: the versions yielded above SyncPosition.ChangedAfter
 
@@ -55,11 +55,12 @@ type FollowOptions struct {
 	MaxBehind   int  // see SyncOptions
 	Annotations bool // see SyncOptions
 	Badges      bool // see SyncOptions
+	Replies     bool // see SyncOptions
 }
 
 // FollowInbox yields what Sync does, and then each change of the user's conversations as it happens: new, edited and
-// recalled records, truncations, the user's joins and removals, and moves of the user's read cursor. It yields each record
-// once and in its conversation's order, and again for each edit or recall. Only an update with Reset starts a conversation
+// recalled records, truncations, the user's joins and removals, moves of the user's read cursor, and changes of Member.State.
+// It yields each record once and in its conversation's order, and again for each edit or recall. Only an update with Reset starts a conversation
 // anew. The bodies of records may be shared with other loops, and must not be modified. Head.Members and Head.Keep are
 // those of the last catch-up.
 //
@@ -92,6 +93,8 @@ type follower struct {
 	yield func(Update, error) bool
 	// left has the newest version yielded of each conversation that a read has found left, while the watch may be behind that.
 	left map[string]uint64
+	// counted has the version of some threads that recount has read, so that an erasure does not read a thread for each reply.
+	counted map[recordRef]uint64
 	// sets has the version of each AnnotationSet that was yielded, while the watch may be behind that.
 	sets map[recordRef]uint64
 	// outdated is SyncState.outdated at the start of the catch-up. The state's token may not lead to these conversations again,
@@ -108,7 +111,7 @@ func (f *follower) start(ctx context.Context) (*activeWatch, error) {
 		return nil, err
 	}
 	f.c.follows = false
-	inbox := &vipkvpb.WatchTarget{Kind: &vipkvpb.WatchTarget_Inbox{Inbox: f.user}, Annotations: f.o.Annotations}
+	inbox := &vipkvpb.WatchTarget{Kind: &vipkvpb.WatchTarget_Inbox{Inbox: f.user}, Annotations: f.o.Annotations, States: true}
 	return f.c.startWatch(ctx, Target{message: inbox}, WatchOptions{}, f.state.Token)
 }
 
@@ -243,7 +246,8 @@ func (f *follower) advance(resolved uint64) {
 
 // syncer returns a syncer whose updates pass through f.filter.
 func (f *follower) syncer() *syncer {
-	o := SyncOptions{Recent: f.o.Recent, MaxBehind: f.o.MaxBehind, Annotations: f.o.Annotations, Badges: f.o.Badges}
+	o := SyncOptions{Recent: f.o.Recent, MaxBehind: f.o.MaxBehind, Annotations: f.o.Annotations, Badges: f.o.Badges,
+		Replies: f.o.Replies}
 	return &syncer{c: f.c, user: f.user, state: &f.state.SyncState, o: o,
 		delivered: f.state.Delivered, yield: func(u Update, _ error) bool { return f.filter(u) == nil }}
 }
@@ -346,8 +350,8 @@ func (f *follower) filter(u Update) error {
 			f.sets[recordRef{u.Stream, set.Seq}] = set.Version
 		}
 	}
-	same := !f.setBadge(u.Stream, u.Badge) &&
-		len(u.Records)+len(u.AnnotationSets) == 0 && u.Member.Version == d.Member.Version && u.Member.ReadSeq == d.Member.ReadSeq &&
+	same := !f.setBadge(u.Stream, u.Badge) && u.Member.State.same(d.Member.State) &&
+		len(u.Records)+len(u.AnnotationSets)+len(u.Threads) == 0 && u.Member.Version == d.Member.Version && u.Member.ReadSeq == d.Member.ReadSeq &&
 		u.Head.FloorSeq == d.Head.FloorSeq && u.Head.Members == d.Head.Members && u.Annotation.Version == d.Annotation.Version
 	if d.Head, d.Member, d.Annotation = u.Head, u.Member, u.Annotation; same {
 		return nil
@@ -396,7 +400,7 @@ func (d *Delivered) take(r Record, changedAfter uint64) bool {
 func (f *follower) apply(ctx context.Context, c *Change, cursorStays bool) error {
 	d := f.state.Delivered[c.Stream]
 	switch {
-	case d != nil && (c.Kind == ChangeMember || c.Kind == ChangeCursor) && c.Version <= d.Member.Version:
+	case d != nil && (c.Kind == ChangeMember || c.Kind == ChangeCursor) && c.Version <= d.Member.Version && !d.Member.State.outdatedBy(c):
 		return nil
 	case d == nil && c.Version <= f.left[c.Stream]:
 		return nil
@@ -404,6 +408,10 @@ func (f *follower) apply(ctx context.Context, c *Change, cursorStays bool) error
 		return f.leave(c.Stream)
 	case d == nil || c.Kind == ChangeMember && c.Member.FirstSeq != d.Member.FirstSeq:
 		return f.load(ctx, c)
+	}
+	threads, err := f.recount(ctx, c)
+	if err != nil {
+		return err
 	}
 	otherBadge, err := f.applyToBadge(ctx, d, c, cursorStays) // it may fail, so it precedes all changes of the state
 	if err != nil {
@@ -413,12 +421,12 @@ func (f *follower) apply(ctx context.Context, c *Change, cursorStays bool) error
 		return f.annotate(d, c)
 	}
 	records, changed := d.apply(c, f.state.Conversations[c.Stream].ChangedAfter, cursorStays)
-	if !changed && !otherBadge {
+	if !changed && !otherBadge && len(threads) == 0 {
 		return nil
 	} else if !changed {
 		records = nil
 	}
-	return f.emit(Update{Conversation: d.conversation(c.Stream), Records: records})
+	return f.emit(Update{Conversation: d.conversation(c.Stream), Records: records, Threads: threads})
 }
 
 func (d *Delivered) conversation(stream string) Conversation {
@@ -429,10 +437,12 @@ func (d *Delivered) conversation(stream string) Conversation {
 func (d *Delivered) apply(c *Change, changedAfter uint64, cursorStays bool) (records []Record, changed bool) {
 	switch c.Kind {
 	case ChangeMember:
-		readSeq := d.Member.ReadSeq
+		readSeq, private := d.Member.ReadSeq, d.Member.State
 		d.Member = c.Member
-		d.Member.ReadSeq = readSeq
+		d.Member.ReadSeq, d.Member.State = readSeq, private
 		return nil, true
+	case ChangeState:
+		return nil, false
 	case ChangeCursor:
 		changed = c.Member.ReadSeq > d.Member.ReadSeq
 		d.Member.ReadSeq = max(d.Member.ReadSeq, c.Member.ReadSeq)
@@ -452,7 +462,7 @@ func (d *Delivered) apply(c *Change, changedAfter uint64, cursorStays bool) (rec
 	if c.Kind == ChangeAppend && r.Sender == d.Member.User && !cursorStays { // the change of the cursor follows, and then has no effect
 		d.Member.ReadSeq = max(d.Member.ReadSeq, r.Seq)
 	}
-	return []Record{r}, !c.Truncated && r.Seq >= d.Head.FloorSeq
+	return []Record{r}, !c.Truncated && r.Seq >= d.Head.FloorSeq && !d.Member.State.Hides(r.Seq)
 }
 
 // load reads a conversation that is new to the state, or in which the member has got another FirstSeq. The read includes

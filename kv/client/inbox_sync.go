@@ -44,12 +44,15 @@ type SyncOptions struct {
 	Annotations bool
 	// Badges sets Update.Badge. It does not show in the state, so a device that turns it on gets its first badges from Inbox.
 	Badges bool
+	// Replies sets Update.Threads. Like Badges, it does not show in the state, so turn it on for a new state.
+	Replies bool
 }
 
 // Update is a change to a device's copy of one conversation. To apply it:
 //
 //  1. If Left is true, delete the conversation.
-//  2. If Reset is true, delete its records. In any case, delete those below Head.FloorSeq.
+//  2. If Reset is true, delete its records. In any case, delete those below Head.FloorSeq, and those that
+//     Member.State hides.
 //  3. Store each of Records in place of the record with its number.
 //  4. With the option Annotations, store Annotation, which is always the conversation's current one. Keep those of the
 //     records apart from the records, as ApplyAnnotations does.
@@ -70,10 +73,15 @@ type Update struct {
 	// of its user on its record, or deletes it if its value is empty. Both may concern records that the device has not loaded.
 	AnnotationSets []AnnotationSet
 	Annotations    []Annotation
+
+	// Threads replace the threads of their roots, which the device may not have loaded. They need the option Replies. A reply that
+	// FollowInbox yields live comes without its thread, so use ApplyThreads.
+	Threads []Thread `json:",omitempty"`
 }
 
 // Sync yields the updates that bring a device up to date, however long it was away: new, edited and recalled records,
-// unread counts, and the conversations that the user has joined or left. After a restore of the tenant, it loads everything
+// unread counts, private states, and the conversations that the user has joined or left.
+// After a restore of the tenant, it loads everything
 // anew. It reads many conversations at a time, and yields the one with the newest record first. To stay up to date, call it
 // in a loop with SyncOptions.Wait.
 //

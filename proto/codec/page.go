@@ -30,6 +30,8 @@ const (
 	recordTimeMs          = 9
 	recordAnnotations     = 10
 	recordErasedBefore    = 11
+	recordLabels          = 12
+	recordQuiet           = 13
 )
 
 // cutPage decodes the records at the beginning of b if m is a page, and returns the rest of b. m must be empty. If aliases is
@@ -102,6 +104,7 @@ type recordDecoder struct {
 	bodies        []byte
 	texts         strings.Builder
 	annotationRoom
+	labels []labelRoom // unused ones
 }
 
 func (d *recordDecoder) decode(b []byte, r *vipkvpb.Record) (ok bool) {
@@ -142,6 +145,8 @@ func setNumber(r *vipkvpb.Record, field byte, n uint64) (ok bool) {
 		r.TimeMs = int64(n)
 	case recordErasedBefore:
 		r.ErasedBefore = new(n)
+	case recordQuiet:
+		r.Quiet = n != 0
 	default:
 		return false
 	}
@@ -154,6 +159,8 @@ func (d *recordDecoder) setBytes(r *vipkvpb.Record, field byte, value []byte) (o
 		r.ClientId = d.text(value)
 	case recordSender:
 		r.Sender = d.text(value)
+	case recordLabels:
+		return d.decodeLabels(value, r)
 	case recordBody:
 		r.Body = d.bytes(value)
 	case recordAnnotations:

@@ -40,6 +40,10 @@ func ProvesNoEffect(err error, request any) bool {
 	case *vipkvpb.AnnotateRequest: // a record that is full now may have room later
 		_, full := errors.AsType[*TooLargeError](err)
 		return !full && isPermanentRefusal(err, func(uint32) bool { return r.GetIfVersion() != 0 })
+	case *vipkvpb.SetStateRequest: // a full conversation may have room later, and a range may come to lie within the stream
+		_, full := errors.AsType[*TooLargeError](err)
+		_, early := errors.AsType[*StreamConflictError](err)
+		return !full && !early && isPermanentRefusal(err, func(uint32) bool { return r.GetIfVersion() != 0 })
 	case *vipkvpb.CommitRequest:
 		var conflict *StreamConflictError
 		if errors.As(err, &conflict) {
@@ -51,8 +55,8 @@ func ProvesNoEffect(err error, request any) bool {
 				return bytes.Equal(a.Stream, conflict.Stream) && !temporary && ProvesNoEffect(err, a)
 			})
 		}
-		if _, large := errors.AsType[*TooLargeError](err); large && len(r.Unchanged) > 0 {
-			return false // a span of r.Unchanged that has too many keys now may have fewer later
+		if _, large := errors.AsType[*TooLargeError](err); large && len(r.Unchanged)+len(r.MemberChanges) > 0 {
+			return false // a span of r.Unchanged, a conversation or an inbox that is too large now may be smaller later
 		}
 		return isPermanentRefusal(err, func(index uint32) bool {
 			// The index counts r.Conditions first, then r.Unchanged. A condition with version 0 means that the key must
@@ -61,8 +65,13 @@ func ProvesNoEffect(err error, request any) bool {
 			if i < len(r.Conditions) {
 				return r.Conditions[i].Version != 0
 			}
-			return i < len(r.Conditions)+len(r.Unchanged)
+			i -= len(r.Conditions) + len(r.Unchanged) // those on members come last, and are like those on keys
+			return i < 0 || i < len(r.MemberConditions) && r.MemberConditions[i].GetVersion() != 0
 		})
+	case *vipkvpb.SendRequest:
+		if o := r.Options; o != nil && o.ExpectLastSeq != nil {
+			return ProvesNoEffect(err, &vipkvpb.AppendRequest{ExpectLastSeq: o.ExpectLastSeq, ExpectEpoch: o.ExpectEpoch})
+		}
 	case *vipkvpb.AppendRequest:
 		var conflict *StreamConflictError
 		if errors.As(err, &conflict) {

@@ -25,14 +25,15 @@ import (
 func hot() []protoreflect.FullName {
 	return slices.Concat(aliased(), names("vipkv.v1",
 		"Calls", "Call", "Answers", "Answer", "RequestId", "GetRequest", "GetResponse", "PutRequest", "PutResponse",
-		"Record", "HeadResponse", "AppendRequest", "AppendResponse", "ReadRequest", "ReadResponse",
-		"Member", "SendRequest", "SendResponse", "HistoryRequest", "HistoryResponse", "InboxRequest", "InboxResponse", "Conversation",
-		"SubscribeResponse", "WatchEvent", "Change", "Badge",
+		"Record", "LabelSet", "HeadResponse", "AppendRequest", "AppendResponse", "ReadRequest", "ReadResponse",
+		"Member", "SendRequest", "SendOptions", "SendResponse", "HistoryRequest", "HistoryResponse", "InboxRequest", "InboxResponse", "Conversation",
+		"SubscribeResponse", "WatchEvent", "Change", "Badge", "HistoryFilter", "Thread",
 		"Annotation", "AnnotationSet", "AnnotationChange", "AnnotateRequest", "AnnotateResponse",
-		"LoadRequest", "LoadedStream", "Item",
+		"LoadRequest", "LoadedStream", "Item", "MemberState", "SeqRange", "Notice",
 	), names("vipkv.node.v1",
 		"ExecuteRequest", "ExecuteResponse", "NamedMessage", "ExecuteAllRequest", "ExecuteAllResponse", "InboxPartResponse", "InboxEntry",
 		"InboxPartRequest", "IndexRequest", "IndexResponse", "IndexEntry", "LedInboxRequest", "LedInbox",
+		"SeqSpan", "RecordSearch", "FilterRequest", "FilterResponse", "RepliesRequest", "RepliesResponse",
 		"RaftBatch", "RaftMessage", "PollRequest", "PollResponse", "ChangePush", "BackupRows",
 	))
 }

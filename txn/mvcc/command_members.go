@@ -12,6 +12,10 @@ func (c *Command) parseMembers() error {
 		return c.send(r)
 	case *vipkvpb.MarkReadRequest:
 		return c.markRead(r)
+	case *vipkvpb.MarkThreadReadRequest:
+		return c.markThreadRead(r)
+	case *vipkvpb.SetStateRequest:
+		return c.setState(r)
 	case *vipkvpb.HistoryRequest:
 		return c.history(r)
 	case *vipkvpb.MembersRequest:
@@ -20,6 +24,12 @@ func (c *Command) parseMembers() error {
 		return c.inboxPart(r)
 	case *internalpb.BadgesRequest:
 		return c.badges(r)
+	case *internalpb.FilterRequest:
+		return c.filter(r)
+	case *internalpb.RepliesRequest:
+		return c.replies(r)
+	case *internalpb.LoadRepliesRequest:
+		return c.loadReplies(r)
 	case *internalpb.IndexRequest:
 		return c.index(r)
 	case *internalpb.EditRequest:

@@ -49,8 +49,9 @@
 //	P | 'm' | seq | 'a' | 'u' | user                    one of them; without a user, the application's
 //	P | 'z' | 'D'                                       the annotation of the stream itself
 //	P | 'z' | 'h'                                       head row
+//	P | 'z' | 't' | seq (8, big endian)                 where replies to the 256 records from seq on may lie
 //	P | 'z' | 'w' | seq (8, big endian)                 id block: the ids of the records from seq on
-//	P | 'z' | 'd' | user | 0x00 0x01 | 0 or 1           a member, or its read cursor
+//	P | 'z' | 'd' | user | 0x00 0x01 | 0, 1 or 2        a member, its read cursor, or its private state
 //	tenant | 'i' | 'j' or 'l' | user | 0x00 0x01 | name  index: a stream that the user has joined, or left
 //	tenant | 'i' | 'j' | user | 0x00 0x01               the count of a long list of joined streams
 //
@@ -78,13 +79,15 @@
 // The fields of a record:
 //
 //	size  field
-//	1     state: 0 appended, 1 replaced, 2 redacted
+//	1     state: 0 appended, 1 replaced, 2 redacted; plus 0x80 if the envelope has labels (record_labels.go)
 //	1     source of the id: 0 none, 1 client id, 2 request id; plus 4 if the id begins with a sender (its length
-//	      in one byte, and the user); plus 0x80 if a tag follows the id
+//	      in one byte, and the user); plus 0x80 if a tag follows the id, 0x10 if the record is quiet, and 8 if its
+//	      sender's cursor has stayed
 //	...   length of the id as a uvarint, and the id
 //	8     tag: a hash of the request id; only in the first record of an append
 //	8     timestamp of the append; absent in state 0, in which the version has this timestamp
-//	...   envelope; in state 2 nothing, or the time of the erasure whose repetition has removed the sender (8)
+//	...   envelope; in state 2 nothing, or the time of the erasure whose repetition has removed the sender (8).
+//	      A redacted reply has that time, which may be 0, and then an envelope
 //
 // The plaintext in an envelope consists of a kind byte, a digest and the value. The digest is the first 8 bytes of a
 // SHA-256 over the request. It is present only if the version has a request id, and then bit 7 of the kind byte is set.
@@ -149,7 +152,8 @@
 // removed when the transaction is settled. It blocks writes and prewrites, but not reads or the checks of conditions.
 //
 // The intent of an append lies on the stream's head row (append_txn.go). Instead of a version, it holds the first
-// sequence number (8), the stream's epoch (16), and the stored records encoded like the list of keys.
+// sequence number (8), the stream's epoch (16), and the stored records encoded like the list of keys. That of a send
+// also holds its other rows, such as the cursor (commit_send.go).
 //
 // When a transaction ends, its primary key gets a mark at keys.Mark(key, start timestamp). That engine key sorts after
 // the intent and before all versions. A mark has the same header as a version. In the mark of a committed transaction,
@@ -196,8 +200,14 @@
 // one command, under the latch of the head. A record's sender is a part of its id.
 //
 // The index lists the streams of each user. Its keys are versioned like plain keys, and have empty values. Only
-// SetMembers changes members: it is a transaction on the index, whose changes to the members follow the records in the
+// SetMembers changes members, alone or in a Commit: it is a transaction on the index, whose changes to the members follow the records in the
 // intent on the head. A user's list of joined streams is never split, so it can be counted (members_count.go).
+//
+// # Private states
+//
+// A member's private state (members_state*.go, members_notices.go) is a sealed row after its cursor. Like the cursor, it has one
+// version in each membership. The head has the size of all states, so a stream without any needs no lookup. A send adds its
+// notices to the states of other members. Readers leave out what the cursor, the floor or a recall has ended.
 //
 // # Annotations
 //
@@ -244,19 +254,24 @@
 //	    no command sees the members from before. Nor does an edit that it forbids commit after it, because it waits for the lease.
 //	    The index only says where to look.
 //	I13. After a timestamp T, any change to a stream with members leaves a timestamp above T in its head or in the
-//	    cursor, which garbage collection never removes. So a sync needs no old versions (ChangedSince).
+//	    member's cursor or state, which garbage collection never removes. So a sync needs no old versions (ChangedSince).
 //	I14. The times of a stream's readable records (RecordTimeMs) never fall, and none lies after its record's append. An
 //	    original time serves only Seek and retention. Ids, rounds and garbage collection go by versions.
 //	I15. If a list of joined streams has a count, it is the number of keys whose newest version or intent is an entry.
 //	I16. A record, its summary and its annotations lie in one range, and are purged in one batch. Each change of an annotation
 //	    replaces the summary, which counts those that are not deleted. Before the first value there is no summary, but
 //	    there may be tombstones.
-//	I17. If a head has hints and members, no record above hints.redactedUpTo is redacted. A redaction raises that number in its
+//	I17. If a head has hints and members, no record above hints.redactedUpTo is redacted or quiet. A redaction raises that number in its
 //	    own command or with its lease. The first members raise it to the last record. With hints.newestIntact, the last
 //	    record is not redacted either.
+//	I18. Each readable reply to a readable root lies in a span of the row for the root's block (threads.go). The spans may cover
+//	    any other records too, so an aborted transaction may leave one. No count is stored.
+//	I19. states.stateBytes is the size of the states of the present members, and no record above states.recalledUpTo that has a
+//	    notice is redacted. A change of a state is no change for any other member's sync (I13).
 //
 // To test: go test ./txn/mvcc. The tests compare plain keys and streams with models, under random splits and garbage
 // collection, and recount the stored bytes after each command. testdata holds data-driven tests of garbage collection.
 //
-// Decided in ADR 0005 (streams), 0015 (request ids), 0021 (garbage, barriers), 0027 (transactions), 0071 (members).
+// Decided in ADR 0005 (streams), 0015 (request ids), 0021 (garbage, barriers), 0027 (transactions), 0071 (members),
+// 0100 (threads), 0101 (private states).
 package mvcc

@@ -43,7 +43,7 @@ const (
 // Add a new kind here first: the tests of this package refuse a write of any other key. TestEveryKindOfRow (here, for
 // rotation and garbage collection) and TestEveryKindOfRowIsCopied (chaos/suite/streams, for backup, clone, export and
 // digest) then fail until they have an example of it, and until each feature treats the example as the table says.
-func rowKinds() [18]RowKind {
+func rowKinds() [21]RowKind {
 	const tail = string(rune(keys.PartTail))
 	return [...]RowKind{
 		{"key", keys.SpacePlain, "", "", true, InAllCopies},
@@ -53,6 +53,7 @@ func rowKinds() [18]RowKind {
 		{"stream annotation", keys.SpaceStreams, tail + string(rune(keys.RowAnnotation)), "", true, InAllCopies},
 		{"head", keys.SpaceStreams, tail + string(rune(rowHead)), "", false, InAllCopies},
 		{"event", keys.SpaceStreams, tail + string(rowEvents), "", false, InAllCopies},
+		{"places of replies", keys.SpaceStreams, tail + string(rowReplies), "", false, Derived},
 		{"id block", keys.SpaceStreams, tail + string(rowIDs), "", false, InNoCopy},
 		{"remembered id", keys.SpaceStreams, tail + string(rowRemembered), "", false, InNoCopy},
 		{"ledger", keys.SpaceStreams, tail + string(rowLedger), "", false, InNoCopy},
@@ -61,6 +62,8 @@ func rowKinds() [18]RowKind {
 		{"lease", keys.SpaceStreams, tail + string(rowLease), "", false, InNoCopy},
 		{"member", keys.SpaceStreams, tail + string(rune(rowMembers)), string(rune(keys.OfMember)), true, InAllCopies},
 		{"cursor", keys.SpaceStreams, tail + string(rune(rowMembers)), string(rune(keys.OfCursor)), false, InCopiesNotDigest},
+		{"state", keys.SpaceStreams, tail + string(rune(rowMembers)), string(rune(keys.OfState)), true, InCopiesNotDigest},
+		{"state request", keys.SpaceStreams, tail + string(rowStateRequest), "", false, InNoCopy},
 		{joinedCountKind, keys.SpaceInternal, string(rune(keys.Joined)), "", false, InNoCopy},
 		{"joined", keys.SpaceInternal, string(rune(keys.Joined)), "", true, Derived},
 		{"left", keys.SpaceInternal, string(rune(keys.Left)), "", true, Derived},
@@ -127,7 +130,7 @@ func envelopeOf(key []byte, f *foundVersion) ([]byte, error) {
 		}
 	case kindRecord:
 		record, err := recordOf(f)
-		if err != nil || record.state == recordRedacted {
+		if err != nil || !record.hasEnvelope() {
 			return nil, err
 		}
 		return record.envelope, nil
@@ -179,5 +182,9 @@ func versionsOfIntent(key, stored []byte) ([][]byte, error) {
 		return [][]byte{in.version}, nil
 	}
 	pending, err := parsePending(in.version)
-	return append(pending.records, pending.members.versions()...), err
+	versions := append(pending.records, pending.members.versions()...)
+	for i := 1; i < len(pending.rows); i += 2 {
+		versions = append(versions, pending.rows[i])
+	}
+	return versions, err
 }

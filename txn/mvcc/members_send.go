@@ -2,30 +2,45 @@ package mvcc
 
 import (
 	"cmp"
-	"errors"
 
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/proto/label"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // This file has Send and MarkRead, the two commands that move a read cursor.
 
+// recordsOfSend returns the one record of a send, without its sender.
+func recordsOfSend(r *vipkvpb.SendRequest) []*vipkvpb.Record {
+	return []*vipkvpb.Record{{ClientId: r.ClientId, Body: r.Body, ClientIdMs: r.ClientIdMs,
+		Labels: label.Set(r.Options.GetLabels()), Quiet: r.Options.GetQuiet()}}
+}
+
+// appendOfSend returns the append of a send. records is the result of recordsOfSend.
 func appendOfSend(r *vipkvpb.SendRequest, records []*vipkvpb.Record) *vipkvpb.AppendRequest {
-	return &vipkvpb.AppendRequest{Stream: r.Stream, RequestId: r.RequestId, Records: records}
+	add := &vipkvpb.AppendRequest{Stream: r.Stream, RequestId: r.RequestId, Records: records}
+	if o := r.Options; o != nil {
+		add.ExpectLastSeq, add.ExpectEpoch = o.ExpectLastSeq, o.ExpectEpoch
+	}
+	return add
+}
+
+// validSend checks what a send has beside its append.
+func validSend(r *vipkvpb.SendRequest) error {
+	return cmp.Or(ValidUser("user", r.User), label.Check("options.labels", r.Options.GetLabels()...), validNotices(r.Options))
 }
 
 func (c *Command) send(r *vipkvpb.SendRequest) error {
-	err := ValidUser("user", r.User)
-	records := []*vipkvpb.Record{{ClientId: r.ClientId, Body: r.Body, ClientIdMs: r.ClientIdMs}}
+	err, records := validSend(r), recordsOfSend(r)
 	if add := appendOfSend(r, records); err == nil && r.RememberMs == 0 {
 		err = c.append(add)
 	} else if err == nil {
 		err = c.appendRemembered(&vipkvpb.AppendRememberedRequest{Append: add, RememberMs: r.RememberMs})
 	}
 	c.Written, c.RequestID, c.ReadsMembers = r, &r.RequestId, true
-	c.Price += len(r.Stream) + 2*len(r.User) + versionOverhead
+	c.Price += len(r.Stream) + 2*len(r.User) + versionOverhead + priceNotices(r.Stream, r.Options)
 	c.run = func(e *eval) (gproto.Message, error) { return e.send(r, appendOfSend(r, records)) } // r may get its id later
 	return err
 }
@@ -37,29 +52,54 @@ func (e *eval) send(r *vipkvpb.SendRequest, add *vipkvpb.AppendRequest) (*vipkvp
 	if err != nil {
 		return nil, err
 	}
-	a.sender = r.User
+	a.asSender(r)
 	var sent *vipkvpb.AppendResponse
 	if r.RememberMs == 0 {
 		sent, err = a.appendOnce(add)
 	} else {
 		sent, err = a.appendRemembered(add, r.RememberMs)
 	}
-	if _, conflict := errors.AsType[*rpcerr.StreamConflictError](err); conflict { // it describes the head
-		_, stranger := a.requireMember(a.keys, r.User)
-		err = cmp.Or(stranger, err)
-	}
 	if err != nil {
-		return nil, err
+		return nil, a.hideFromStranger(err)
 	}
 	resp := &vipkvpb.SendResponse{Seq: sent.FirstSeq, Epoch: sent.Epoch, Version: sent.Version, Duplicate: sent.Duplicate}
 	if sent.Duplicate {
 		return resp, nil
 	}
-	c, err := a.readCursor(a.keys, r.User)
-	if err != nil {
-		return nil, err
+	return resp, a.moveSenderCursor(r.User)
+}
+
+// asSender makes the appender check, prepare and publish the record of a send.
+func (a *appender) asSender(r *vipkvpb.SendRequest) {
+	a.sender, a.options = r.User, r.Options
+}
+
+// cursorStays reports whether the next record must leave its sender's cursor alone.
+func (a *appender) cursorStays() (bool, error) {
+	if !a.options.GetKeepCursor() && !a.options.GetQuiet() {
+		return false, nil
 	}
-	return resp, a.moveCursor(c, resp.Seq)
+	m, err := a.requireMember(a.keys, a.sender)
+	if err != nil {
+		return false, err
+	}
+	c, err := a.readCursor(a.keys, a.sender)
+	if err != nil || unread(&a.h, &vipkvpb.Member{FirstSeq: m.FirstSeq, ReadSeq: c.seq}) > 0 {
+		return true, err
+	}
+	return a.markedUnread(a.sender)
+}
+
+// moveSenderCursor raises the cursor of a user to the record that publish has just written, unless that says otherwise.
+func (a *appender) moveSenderCursor(user string) error {
+	if a.leftCursor {
+		return nil
+	}
+	c, err := a.readCursor(a.keys, user)
+	if err != nil {
+		return err
+	}
+	return a.moveCursor(c, a.h.last)
 }
 
 // checkMaySend fails unless a.sender is a member who may write. A plain append passes.
@@ -85,7 +125,7 @@ func (c *Command) markRead(r *vipkvpb.MarkReadRequest) error {
 	return cmp.Or(validStream(r.Stream), ValidUser("user", r.User))
 }
 
-// markRead leaves the head alone, so the stream's window stays valid.
+// markRead leaves the head alone, so the stream's window stays valid. Only the end of a mark as unread may replace it.
 func (e *eval) markRead(r *vipkvpb.MarkReadRequest) (*vipkvpb.MarkReadResponse, error) {
 	a, err := e.newAppender(r.Stream)
 	if err != nil {
@@ -101,6 +141,8 @@ func (e *eval) markRead(r *vipkvpb.MarkReadRequest) (*vipkvpb.MarkReadResponse, 
 	c, err := a.readCursor(a.keys, r.User)
 	if m.ReadSeq = max(c.seq, min(r.Seq, a.h.last)); err == nil && m.ReadSeq > c.seq {
 		err = a.moveCursor(c, m.ReadSeq)
+	} else if err == nil {
+		err = a.endMark(r.User, r.Seq)
 	}
 	return &vipkvpb.MarkReadResponse{ReadSeq: m.ReadSeq, Unread: unread(&a.h, m)}, err
 }

@@ -97,7 +97,7 @@ func holdsRound(r *internalpb.RoundRequest, spanEnd, rangeEnd []byte) bool {
 func ChangeBytes(c *vipkvpb.Change) int {
 	const overhead = 64 // at least its other fields, encoded
 	return overhead + len(c.Key) + len(c.Value) + recordContentBytes(c.Record) + len(c.Member.GetUser()) + len(c.Member.GetData()) +
-		len(c.Annotation.GetUser()) + len(c.Annotation.GetValue())
+		len(c.Annotation.GetUser()) + len(c.Annotation.GetValue()) + c.Member.GetState().SizeVT()
 }
 
 // roundReader fills one page of a round.
@@ -435,6 +435,7 @@ func (r *roundReader) streamChange(row []byte, f *foundVersion) (*vipkvpb.Change
 	case appended == 0 || appended == c.Version || r.req.From == 0:
 		c.Kind = vipkvpb.ChangeKind_CHANGE_KIND_APPEND
 		c.Imported = r.req.Backup == 0 && c.Record.GetSender() != "" && f.rest[1]&(timeFollows|isUntimedImport) != 0
+		c.CursorStays = r.req.Backup == 0 && f.rest[1]&senderStayed != 0
 	case c.Record.State == vipkvpb.RecordState_RECORD_REPLACED:
 		c.Kind = vipkvpb.ChangeKind_CHANGE_KIND_REPLACE
 	default:

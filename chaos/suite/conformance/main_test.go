@@ -32,10 +32,12 @@ var scenarios = []struct {
 	run  func(t tenant)
 }{
 	{"conditional-members", conditionalMembers},
+	{"conversations-in-transactions", conversationsInTransactions},
 	{"members", members}, {"messages", messages}, {"amendments", amendments}, {"inbox", inbox}, {"erasure", erasure},
 	{"tokens", tokens}, {"devices", devices}, {"changes", changes}, {"watches", watches}, {"consumers", consumers},
 	{"following", following}, {"following-imports", followingImports}, {"following-since", followingSince},
 	{"followers", followers}, {"slow-follower", slowFollower},
+	{"threads", threads}, {"filters", filters}, {"send-options", sendOptions}, {"threads-on-devices", threadsOnDevices},
 	{"annotations", annotations}, {"conditional-annotations", conditionalAnnotations}, {"following-annotations", followingAnnotations},
 	{"snapshot", snapshot}, {"expiry", expiry}, {"sizes", sizes},
 }

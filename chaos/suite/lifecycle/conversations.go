@@ -77,14 +77,7 @@ func (s *sequence) setMembersIn(t *tenant) bool {
 		s.appended(t, client.Append{Stream: name, Records: []client.Record{*c.Record}},
 			client.Appended{FirstSeq: got.Seq, LastSeq: got.Seq, Epoch: h.Epoch, Version: got.Version})
 	}
-	for _, m := range c.Set {
-		old := st.members[m.User]
-		m.FirstSeq, m.ReadSeq, m.Version = cmp.Or(m.FirstSeq, old.firstSeq, got.Seq, st.last+1), old.readSeq, got.Version
-		t.setMember(name, m.User, memberOf(m))
-	}
-	for _, user := range c.Remove {
-		t.removeMember(name, user)
-	}
+	t.changeMembers(name, c, cmp.Or(got.Seq, st.last+1), got.Version)
 	s.settle(t, got.Version)
 	return true
 }
@@ -142,6 +135,9 @@ func (s *sequence) markRead() bool {
 	}
 	s.must(err)
 	m.readSeq = max(m.readSeq, min(seq, st.last))
+	if m.own.marked() && seq >= m.own.unreadFrom {
+		m.own = m.own.withCursor(m.readSeq)
+	}
 	equal(s, "the cursor", got, client.Marked{ReadSeq: m.readSeq, Unread: st.unread(m)})
 	t.setMember(name, user, m)
 	t.settle(s.now())
@@ -177,7 +173,7 @@ func (s *sequence) amend() bool {
 	var err error
 	before := r
 	if recall {
-		r.body, r.state = "", client.RecordRedacted
+		r = r.redacted(r.version)
 		r.version, err = t.client.Recall(s.ctx, name, user, r.seq)
 	} else {
 		r.body, r.state = string(sent.Body), client.RecordReplaced

@@ -122,7 +122,8 @@ func headOf(h client.Head) head {
 }
 
 func recordOf(r client.Record) record {
-	return record{r.Seq, r.ClientID, string(r.Body), r.State, r.Version, unixMs(r.AppendTime), r.Sender, unixMs(r.OriginalTime)}
+	return record{r.Seq, r.ClientID, string(r.Body), r.State, r.Version, unixMs(r.AppendTime), r.Sender, unixMs(r.OriginalTime),
+		marksOf(r.Labels, r.Quiet)}
 }
 
 func changeOf(c client.Change) change {
@@ -146,9 +147,11 @@ func (s *sequence) dump(c *client.Client) (state, uint64) {
 		}
 		equal(s, "the number of records of "+named.Name, uint64(len(read.records)), read.last+1-read.floor)
 		if read.members = map[string]member{}; strings.HasPrefix(named.Name, conversationsPrefix) {
-			for m, err := range c.Members(s.ctx, named.Name, client.MembersOptions{}) {
+			for m, err := range c.Members(s.ctx, named.Name, client.MembersOptions{States: true}) {
 				s.must(err)
-				read.members[m.User] = memberOf(m)
+				in := memberOf(m)
+				in.own = privateOf(m.State)
+				read.members[m.User] = in
 			}
 			read.annotations = s.readAnnotations(c, named.Name)
 		}

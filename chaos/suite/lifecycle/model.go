@@ -109,6 +109,7 @@ type record struct {
 	appendedMs int64
 	sender     string
 	originalMs int64 // 0: none
+	marks
 }
 
 // recordID identifies a record in a tenant and in all its copies. A new stream may reuse the name and the number.
@@ -217,7 +218,7 @@ func (st state) lines(at uint64) (lines []string) {
 			lines = append(lines, fmt.Sprintf("%s: %v", name, r))
 		}
 		for _, user := range st.streams[name].users() {
-			lines = append(lines, memberLine(name, user, st.streams[name].members[user]))
+			lines = append(lines, memberLine(name, user, st.streams[name].asOwner(st.streams[name].members[user])))
 		}
 		lines = append(lines, st.streams[name].annotations.lines(name, st.streams[name].floor)...)
 	}
@@ -236,8 +237,8 @@ func (h head) String() string {
 }
 
 func (r record) String() string {
-	return fmt.Sprintf("record %d %q, %v, version %d, client id %q, appended %d by %q, original time %d",
-		r.seq, r.body, r.state, r.version, r.clientID, r.appendedMs, r.sender, r.originalMs)
+	return fmt.Sprintf("record %d %q, %v, version %d, client id %q, appended %d by %q, original time %d, %+v",
+		r.seq, r.body, r.state, r.version, r.clientID, r.appendedMs, r.sender, r.originalMs, r.marks)
 }
 
 // domainText returns the id of the tenant's keys, as reports and backup commands write it.

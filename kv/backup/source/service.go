@@ -208,6 +208,9 @@ func (s *Service) ReadBackup(ctx context.Context, req *vipkvpb.ReadBackupRequest
 		if r.resp.Annotations && req.Section != 0 && !req.KnowsAnnotations { // a backup job reads all sections, and opens no frame
 			return nil, errOldCaller("annotations")
 		}
+		if frame.Counts(r.cursor.Frames).HasThreads() && req.Section != 0 && !req.KnowsThreads {
+			return nil, errOldCaller("labels, quiet records or private states")
+		}
 		if req.Section != 0 && r.cursor.Section != req.Section {
 			return r.resp, nil
 		}
@@ -319,6 +322,11 @@ func (s *Service) addRows(ctx context.Context, r *reading) error {
 	}
 	if slices.ContainsFunc(rows, func(row *vipkvpb.Change) bool { return row.Record.GetErasedBefore() != 0 }) {
 		c.Frames = frame.Counts(c.Frames).WithErasureTimes()
+	}
+	if slices.ContainsFunc(rows, func(row *vipkvpb.Change) bool {
+		return mvcc.NeedsThreads(row.Record) || row.Kind == vipkvpb.ChangeKind_CHANGE_KIND_STATE
+	}) {
+		c.Frames = frame.Counts(c.Frames).WithThreads()
 	}
 	count := &c.Frames[r.Section-frame.Keys]
 	if c.Span != nil && *count == frame.SpanFramesMax {

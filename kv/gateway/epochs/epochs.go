@@ -9,6 +9,7 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto/branch"
+	"github.com/vipkv/vipkv/proto/label"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -26,10 +27,18 @@ func Request(b branch.Branch, request any, doubts func(*vipkvpb.RequestId) bool)
 		appends(b, doubts(r.RequestId), r.Appends...)
 	case *vipkvpb.CommitRequest:
 		appends(b, doubts(r.RequestId), r.Appends...)
+		for _, s := range r.Sends {
+			send(b, doubts, r.RequestId, s.GetOptions())
+		}
+		for _, change := range r.MemberChanges {
+			setMembers(b, doubts(r.RequestId), change)
+		}
 	case *vipkvpb.SetMembersRequest:
 		setMembers(b, doubts(r.RequestId), r)
 	case *vipkvpb.SetMembersIfRequest:
 		setMembers(b, doubts(r.RequestId), r.Change)
+	case *vipkvpb.SendRequest:
+		send(b, doubts, r.RequestId, r.Options)
 
 	// No digest covers the epochs of the others. Branch.Epoch is its own inverse.
 	case *vipkvpb.DeleteStreamRequest:
@@ -48,6 +57,10 @@ func Request(b branch.Branch, request any, doubts func(*vipkvpb.RequestId) bool)
 		r.ExpectEpoch = b.Epoch(r.ExpectEpoch)
 	case *vipkvpb.AmendRequest:
 		r.ExpectEpoch = b.Epoch(r.ExpectEpoch)
+	case *vipkvpb.SetStateRequest:
+		r.ExpectEpoch = b.Epoch(r.ExpectEpoch)
+	case *vipkvpb.MarkThreadReadRequest:
+		r.ExpectEpoch = b.Epoch(r.ExpectEpoch)
 	case *vipkvpb.AnnotateRequest:
 		r.ExpectEpoch = b.Epoch(r.ExpectEpoch)
 	}
@@ -58,6 +71,14 @@ func appends(b branch.Branch, doubted bool, list ...*vipkvpb.AppendRequest) {
 		if r != nil {
 			r.ExpectEpoch = condition(b, r.ExpectEpoch, r.GetExpectLastSeq() > 0 && doubted)
 		}
+	}
+}
+
+// send rewrites the options of a send, which may be nil.
+func send(b branch.Branch, doubts func(*vipkvpb.RequestId) bool, id *vipkvpb.RequestId, o *vipkvpb.SendOptions) {
+	if o != nil {
+		numbered := o.GetExpectLastSeq() > 0 || label.RootOf(o.Labels) != 0
+		o.ExpectEpoch = condition(b, o.ExpectEpoch, numbered && doubts(id))
 	}
 }
 
@@ -95,6 +116,9 @@ func Answer(b branch.Branch, answer any) any {
 		r = gproto.CloneOf(r)
 		for _, a := range r.Appended {
 			a.Epoch = b.Epoch(a.Epoch)
+		}
+		for _, s := range r.Sent {
+			s.Epoch = b.Epoch(s.Epoch)
 		}
 		return r
 	case *vipkvpb.BatchAppendResponse:

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/label"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -152,7 +153,8 @@ func copyStream(ctx context.Context, cl *client.Client, s opened, sink Sink) err
 		last = &page
 		for _, r := range page.Records {
 			rec := &vipkvpb.Record{Seq: r.Seq, ClientId: r.ClientID, Sender: r.Sender, Body: r.Body, Version: r.Version,
-				State: vipkvpb.RecordState(r.State), AppendedVersion: r.AppendedVersion, Annotations: annotationsOf(r)}
+				State: vipkvpb.RecordState(r.State), AppendedVersion: r.AppendedVersion, Annotations: annotationsOf(r),
+				Labels: label.Set(r.Labels), Quiet: r.Quiet}
 			if !r.OriginalTime.IsZero() {
 				rec.TimeMs = r.OriginalTime.UnixMilli()
 			}

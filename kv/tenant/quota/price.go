@@ -49,6 +49,11 @@ type price struct {
 	answer   answerKind
 }
 
+// add adds the price of a part of a Commit.
+func (p *price) add(part price) {
+	p.units, p.addsData = p.units+part.units, p.addsData || part.addsData
+}
+
 // started returns the number of blocks that n bytes begin, and at least 1.
 func started(n, blockBytes int) int64 { return int64(max(1, (n+blockBytes-1)/blockBytes)) }
 
@@ -80,13 +85,19 @@ func priceOf(request any) (p price) {
 	case *vipkvpb.SetMaxRequest:
 		p.units, p.addsData = writeUnits(r.Key, nil), true
 	case *vipkvpb.CommitRequest:
-		p.units, p.addsData = int64(len(r.Conditions)+len(r.Unchanged)), len(r.Appends) > 0
+		p.units, p.addsData = int64(len(r.Conditions)+len(r.Unchanged)+len(r.MemberConditions)), len(r.Appends) > 0
 		for _, m := range r.Mutations {
 			p.units += writeUnits(m.GetKey(), m.GetValue())
 			p.addsData = p.addsData || !m.GetDelete() && !savesCursor(r, m)
 		}
 		for _, a := range r.Appends {
 			p.units += appendUnits(a)
+		}
+		for _, send := range r.Sends {
+			p.add(priceOf(send))
+		}
+		for _, change := range r.MemberChanges {
+			p.add(priceOf(change))
 		}
 	case *vipkvpb.LockRequest:
 		p.units = started(len(r.Turn.GetReads())+len(r.Turn.GetScans())+len(r.Turn.GetWrites()), turnUnitKeys)
@@ -115,6 +126,7 @@ func priceOf(request any) (p price) {
 		if p.units, p.addsData = writeUnits(nil, r.Body), true; r.RememberMs != 0 {
 			p.units++
 		}
+		p.units += int64(len(r.Options.GetNotify()) + len(r.Options.GetFollowers()))
 	case *vipkvpb.ImportRequest: // each sender may need an entry in the index
 		senders := map[string]bool{"": true}
 		for _, record := range r.Append.GetRecords() {
@@ -137,10 +149,19 @@ func priceOf(request any) (p price) {
 		if p.units, p.addsData = writeUnits(nil, r.Value), len(r.Value) > 0 || r.Imported; r.Imported {
 			p.units += 2 // the user's entry in the index is written twice
 		}
+	case *vipkvpb.SetStateRequest: // the state, and the row that recognises a retry
+		p.units, p.addsData = 2, len(r.Data) > 0 || len(r.Hide) > 0
 	case *vipkvpb.EraseUserRequest, *vipkvpb.EraseUserBeforeRequest:
 		p.units = eraseUnits
+	case *vipkvpb.HistoryRequest:
+		p.units, p.answer = 1, pageAnswer
+		for _, ms := range [...]int64{r.Filter.GetSinceMs(), r.Filter.GetBeforeMs()} {
+			if ms != 0 {
+				p.units += seekUnits
+			}
+		}
 	case *vipkvpb.ScanRequest, *vipkvpb.ReadRequest, *vipkvpb.ListRequest, *vipkvpb.ChangesRequest,
-		*vipkvpb.HistoryRequest, *vipkvpb.MembersRequest, *vipkvpb.InboxRequest:
+		*vipkvpb.MembersRequest, *vipkvpb.InboxRequest:
 		p.answer = pageAnswer
 	}
 	p.units = max(p.units, 1)
@@ -177,16 +198,17 @@ func surchargeOf(request, answer any) (units int64) {
 	case *vipkvpb.ReadResponse:
 		pageBytes = recordBytes(a, codec.EncodedRecords(a))
 	case *vipkvpb.HistoryResponse:
-		pageBytes = recordBytes(a, codec.EncodedRecords(a)) + len(a.GetBadge().GetPreview().GetBody())
+		pageBytes = recordBytes(a, codec.EncodedRecords(a)) + len(a.GetBadge().GetPreview().GetBody()) + a.GetMember().GetState().SizeVT()
 		units = int64(a.GetScanned() / scannedPerUnit)
 	case *vipkvpb.MembersResponse:
 		for _, m := range a.GetMembers() {
-			pageBytes += itemBytes + len(m.User) + len(m.Data)
+			pageBytes += itemBytes + len(m.User) + len(m.Data) + m.State.SizeVT()
 		}
 	case *vipkvpb.InboxResponse:
 		units = int64((a.GetTotal()-a.GetCached())/inboxUnitConversations + a.GetScanned()/scannedPerUnit)
 		for _, c := range a.GetConversations() {
 			pageBytes += itemBytes + len(c.Stream) + len(c.LastRecord.GetBody()) + len(c.Badge.GetPreview().GetBody()) + c.Annotation.SizeVT()
+			pageBytes += c.Member.GetState().SizeVT()
 		}
 	case *vipkvpb.EraseUserResponse:
 		return int64(a.GetRecords()) + int64(a.GetConversations())

@@ -33,8 +33,11 @@ type Member struct {
 	Data     []byte `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`                          // for the application, such as a role or a nickname; at most 256 bytes; all members can read it
 	// Set by the store: the read cursor, which is the number of the last record that the member has read. It starts at 0,
 	// also for a user who was a member before.
-	ReadSeq       uint64 `protobuf:"varint,5,opt,name=read_seq,json=readSeq,proto3" json:"read_seq,omitempty"`
-	Version       uint64 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"` // set by the store: the commit timestamp of the last SetMembers that has set this member
+	ReadSeq uint64 `protobuf:"varint,5,opt,name=read_seq,json=readSeq,proto3" json:"read_seq,omitempty"`
+	Version uint64 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"` // set by the store: the commit timestamp of the last SetMembers that has set this member
+	// Set by Inbox and History for their own user, and by Members with states. It is absent until the member's first SetState or
+	// notice. No watch has it, and SetMembers ignores it.
+	State         *MemberState `protobuf:"bytes,7,opt,name=state,proto3" json:"state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -109,6 +112,13 @@ func (x *Member) GetVersion() uint64 {
 		return x.Version
 	}
 	return 0
+}
+
+func (x *Member) GetState() *MemberState {
+	if x != nil {
+		return x.State
+	}
+	return nil
 }
 
 type SetMembersRequest struct {
@@ -386,9 +396,10 @@ func (x *SetMembersResponse) GetSeq() uint64 {
 type MembersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
-	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`    // if set, this user must be a member; otherwise a stream that does not exist has no members
-	After         string                 `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`  // next_after of the previous page; empty: from the first
-	Limit         uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"` // 0: 100; at most 1,000
+	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`      // if set, this user must be a member; otherwise a stream that does not exist has no members
+	After         string                 `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`    // next_after of the previous page; empty: from the first
+	Limit         uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`   // 0: 100; at most 1,000
+	States        bool                   `protobuf:"varint,5,opt,name=states,proto3" json:"states,omitempty"` // fill Member.state, for example to leave muted members out of a push; denied to a user's token
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -449,6 +460,13 @@ func (x *MembersRequest) GetLimit() uint32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *MembersRequest) GetStates() bool {
+	if x != nil {
+		return x.States
+	}
+	return false
 }
 
 type MembersResponse struct {
@@ -517,11 +535,12 @@ type SendRequest struct {
 	User   string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
 	// At most 256 bytes; may be empty. It identifies the record among those of this user, so the ids of two users never
 	// collide. The same id with another body fails with StreamConflict. Without it, the request id identifies the record.
-	ClientId      string     `protobuf:"bytes,3,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
-	Body          []byte     `protobuf:"bytes,4,opt,name=body,proto3" json:"body,omitempty"`                                  // at most 1 MiB
-	ClientIdMs    int64      `protobuf:"varint,5,opt,name=client_id_ms,json=clientIdMs,proto3" json:"client_id_ms,omitempty"` // as in Record
-	RememberMs    int64      `protobuf:"varint,6,opt,name=remember_ms,json=rememberMs,proto3" json:"remember_ms,omitempty"`   // as in AppendRememberedRequest, which needs a client id; 0: ids are recognised for 10 minutes
-	RequestId     *RequestId `protobuf:"bytes,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	ClientId      string       `protobuf:"bytes,3,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
+	Body          []byte       `protobuf:"bytes,4,opt,name=body,proto3" json:"body,omitempty"`                                  // at most 1 MiB
+	ClientIdMs    int64        `protobuf:"varint,5,opt,name=client_id_ms,json=clientIdMs,proto3" json:"client_id_ms,omitempty"` // as in Record
+	RememberMs    int64        `protobuf:"varint,6,opt,name=remember_ms,json=rememberMs,proto3" json:"remember_ms,omitempty"`   // as in AppendRememberedRequest, which needs a client id; 0: ids are recognised for 10 minutes
+	RequestId     *RequestId   `protobuf:"bytes,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Options       *SendOptions `protobuf:"bytes,8,opt,name=options,proto3" json:"options,omitempty"` // for SendWithOptions
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -605,6 +624,120 @@ func (x *SendRequest) GetRequestId() *RequestId {
 	return nil
 }
 
+func (x *SendRequest) GetOptions() *SendOptions {
+	if x != nil {
+		return x.Options
+	}
+	return nil
+}
+
+// SendOptions has what a send may say beside its body. A send that repeats a client id with other labels or another value of
+// quiet fails with StreamConflict. A duplicate is recognised before the expectations are checked, and notifies nobody again.
+type SendOptions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 4 different texts of 1 to 64 bytes, by which History can filter. They are encrypted like the body, and whoever sees
+	// the record sees them.
+	//
+	// The label "thread:N" makes the record a reply to record N, the root of its thread. N is a decimal number without leading
+	// zeros. A record may have one such label, and no other label may begin with "thread:". If the conversation has no record N
+	// yet, the send fails with StreamConflict. A reply is usually quiet.
+	Labels []string `protobuf:"bytes,1,rep,name=labels,proto3" json:"labels,omitempty"`
+	// The record counts in no Badge, and is no preview. It still counts in Conversation.unread, and is delivered and synced like
+	// any other. It implies keep_cursor.
+	Quiet bool `protobuf:"varint,2,opt,name=quiet,proto3" json:"quiet,omitempty"`
+	// The sender's read cursor moves to the record only if the sender had no unread record. Use it to send on a user's behalf.
+	KeepCursor    bool    `protobuf:"varint,3,opt,name=keep_cursor,json=keepCursor,proto3" json:"keep_cursor,omitempty"`
+	ExpectLastSeq *uint64 `protobuf:"varint,4,opt,name=expect_last_seq,json=expectLastSeq,proto3,oneof" json:"expect_last_seq,omitempty"` // the conversation's last number must be this one (StreamConflict)
+	ExpectEpoch   []byte  `protobuf:"bytes,5,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"`                // the epoch of expect_last_seq and of a thread's root; empty: no condition
+	// At most 50 different users, whose inboxes then count the record as a mention. The sender, and users who are no members, are
+	// skipped.
+	Notify []string `protobuf:"bytes,6,rep,name=notify,proto3" json:"notify,omitempty"`
+	// Like notify, for at most 50 users who follow the record's thread, such as those who have written in it. Their inboxes count
+	// the record as a reply, unless it also mentions them. It needs the label of a thread. See MemberState.notices.
+	Followers     []string `protobuf:"bytes,7,rep,name=followers,proto3" json:"followers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SendOptions) Reset() {
+	*x = SendOptions{}
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SendOptions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SendOptions) ProtoMessage() {}
+
+func (x *SendOptions) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SendOptions.ProtoReflect.Descriptor instead.
+func (*SendOptions) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *SendOptions) GetLabels() []string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *SendOptions) GetQuiet() bool {
+	if x != nil {
+		return x.Quiet
+	}
+	return false
+}
+
+func (x *SendOptions) GetKeepCursor() bool {
+	if x != nil {
+		return x.KeepCursor
+	}
+	return false
+}
+
+func (x *SendOptions) GetExpectLastSeq() uint64 {
+	if x != nil && x.ExpectLastSeq != nil {
+		return *x.ExpectLastSeq
+	}
+	return 0
+}
+
+func (x *SendOptions) GetExpectEpoch() []byte {
+	if x != nil {
+		return x.ExpectEpoch
+	}
+	return nil
+}
+
+func (x *SendOptions) GetNotify() []string {
+	if x != nil {
+		return x.Notify
+	}
+	return nil
+}
+
+func (x *SendOptions) GetFollowers() []string {
+	if x != nil {
+		return x.Followers
+	}
+	return nil
+}
+
 type SendResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
@@ -617,7 +750,7 @@ type SendResponse struct {
 
 func (x *SendResponse) Reset() {
 	*x = SendResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[8]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -629,7 +762,7 @@ func (x *SendResponse) String() string {
 func (*SendResponse) ProtoMessage() {}
 
 func (x *SendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[8]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -642,7 +775,7 @@ func (x *SendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendResponse.ProtoReflect.Descriptor instead.
 func (*SendResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SendResponse) GetSeq() uint64 {
@@ -686,7 +819,7 @@ type MarkReadRequest struct {
 
 func (x *MarkReadRequest) Reset() {
 	*x = MarkReadRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[9]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -698,7 +831,7 @@ func (x *MarkReadRequest) String() string {
 func (*MarkReadRequest) ProtoMessage() {}
 
 func (x *MarkReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[9]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -711,7 +844,7 @@ func (x *MarkReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadRequest.ProtoReflect.Descriptor instead.
 func (*MarkReadRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *MarkReadRequest) GetStream() []byte {
@@ -759,7 +892,7 @@ type MarkReadResponse struct {
 
 func (x *MarkReadResponse) Reset() {
 	*x = MarkReadResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[10]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -771,7 +904,7 @@ func (x *MarkReadResponse) String() string {
 func (*MarkReadResponse) ProtoMessage() {}
 
 func (x *MarkReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[10]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -784,7 +917,7 @@ func (x *MarkReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadResponse.ProtoReflect.Descriptor instead.
 func (*MarkReadResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MarkReadResponse) GetReadSeq() uint64 {
@@ -815,16 +948,18 @@ type HistoryRequest struct {
 	ChangedAfter uint64 `protobuf:"varint,8,opt,name=changed_after,json=changedAfter,proto3" json:"changed_after,omitempty"`
 	// Fill Record.annotations and HistoryResponse.annotation. changed_after then also selects the records whose annotations
 	// have changed. Each record comes with all its annotations, which replace those that the caller has.
-	Annotations   bool   `protobuf:"varint,9,opt,name=annotations,proto3" json:"annotations,omitempty"`
-	ExpectEpoch   []byte `protobuf:"bytes,10,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"` // see HeadResponse.epoch
-	Badge         bool   `protobuf:"varint,11,opt,name=badge,proto3" json:"badge,omitempty"`                               // fill HistoryResponse.badge, whichever records the page selects; it then holds 1 MiB less
+	Annotations   bool           `protobuf:"varint,9,opt,name=annotations,proto3" json:"annotations,omitempty"`
+	ExpectEpoch   []byte         `protobuf:"bytes,10,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"` // see HeadResponse.epoch
+	Badge         bool           `protobuf:"varint,11,opt,name=badge,proto3" json:"badge,omitempty"`                               // fill HistoryResponse.badge, whichever records the page selects; it then holds 1 MiB less
+	Filter        *HistoryFilter `protobuf:"bytes,12,opt,name=filter,proto3" json:"filter,omitempty"`                              // absent: all records
+	Replies       bool           `protobuf:"varint,13,opt,name=replies,proto3" json:"replies,omitempty"`                           // fill HistoryResponse.threads; the page then has at most 1,000 records, and holds about 3 MB
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[11]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -836,7 +971,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[11]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -849,7 +984,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *HistoryRequest) GetStream() []byte {
@@ -929,25 +1064,215 @@ func (x *HistoryRequest) GetBadge() bool {
 	return false
 }
 
+func (x *HistoryRequest) GetFilter() *HistoryFilter {
+	if x != nil {
+		return x.Filter
+	}
+	return nil
+}
+
+func (x *HistoryRequest) GetReplies() bool {
+	if x != nil {
+		return x.Replies
+	}
+	return false
+}
+
+// HistoryFilter selects the records that meet all of its conditions. The times and the label of a thread lead directly to their
+// records. For the other conditions, a call reads through the conversation. It reads at most 100,000 records, so a page with
+// more may be short or empty. HistoryResponse.scanned says what that has cost.
+//
+// A redacted record has lost its labels, except that of its thread, and an erased one also its sender. So that a device learns of
+// that, changed_after returns such records whatever label and sender say.
+type HistoryFilter struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Label  string                 `protobuf:"bytes,1,opt,name=label,proto3" json:"label,omitempty"` // the record has this label; "thread:N" selects the replies to record N
+	Sender string                 `protobuf:"bytes,2,opt,name=sender,proto3" json:"sender,omitempty"`
+	// In milliseconds since 1970, by the times that Streams.Seek uses; 0: no bound.
+	SinceMs       int64 `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`             // the record's time is at or after this one
+	BeforeMs      int64 `protobuf:"varint,4,opt,name=before_ms,json=beforeMs,proto3" json:"before_ms,omitempty"`          // the record's time is before this one
+	HideReplies   bool  `protobuf:"varint,5,opt,name=hide_replies,json=hideReplies,proto3" json:"hide_replies,omitempty"` // leave out the quiet records that belong to a thread
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryFilter) Reset() {
+	*x = HistoryFilter{}
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryFilter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryFilter) ProtoMessage() {}
+
+func (x *HistoryFilter) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryFilter.ProtoReflect.Descriptor instead.
+func (*HistoryFilter) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *HistoryFilter) GetLabel() string {
+	if x != nil {
+		return x.Label
+	}
+	return ""
+}
+
+func (x *HistoryFilter) GetSender() string {
+	if x != nil {
+		return x.Sender
+	}
+	return ""
+}
+
+func (x *HistoryFilter) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *HistoryFilter) GetBeforeMs() int64 {
+	if x != nil {
+		return x.BeforeMs
+	}
+	return 0
+}
+
+func (x *HistoryFilter) GetHideReplies() bool {
+	if x != nil {
+		return x.HideReplies
+	}
+	return false
+}
+
+// Thread counts the replies to a record, which are the records with the label "thread:" and its number.
+type Thread struct {
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Root         uint64                 `protobuf:"varint,1,opt,name=root,proto3" json:"root,omitempty"`
+	Replies      uint32                 `protobuf:"varint,2,opt,name=replies,proto3" json:"replies,omitempty"`                                 // without those that were recalled, redacted or erased
+	LastReplySeq uint64                 `protobuf:"varint,3,opt,name=last_reply_seq,json=lastReplySeq,proto3" json:"last_reply_seq,omitempty"` // of the newest counted reply; 0 if there is none
+	LastReplyMs  int64                  `protobuf:"varint,4,opt,name=last_reply_ms,json=lastReplyMs,proto3" json:"last_reply_ms,omitempty"`    // its time, in milliseconds since 1970
+	// The greatest version of its replies, including the redacted ones. A watch's changes up to this version are counted already.
+	// Above it, the APPEND of a reply that is not redacted adds one. After the REDACT of a reply, read the thread again.
+	Version uint64 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
+	// There may be more replies, because the call has read 200,000 records for its threads. It reads the newest ones first.
+	AtLeast       bool `protobuf:"varint,6,opt,name=at_least,json=atLeast,proto3" json:"at_least,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Thread) Reset() {
+	*x = Thread{}
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Thread) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Thread) ProtoMessage() {}
+
+func (x *Thread) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Thread.ProtoReflect.Descriptor instead.
+func (*Thread) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *Thread) GetRoot() uint64 {
+	if x != nil {
+		return x.Root
+	}
+	return 0
+}
+
+func (x *Thread) GetReplies() uint32 {
+	if x != nil {
+		return x.Replies
+	}
+	return 0
+}
+
+func (x *Thread) GetLastReplySeq() uint64 {
+	if x != nil {
+		return x.LastReplySeq
+	}
+	return 0
+}
+
+func (x *Thread) GetLastReplyMs() int64 {
+	if x != nil {
+		return x.LastReplyMs
+	}
+	return 0
+}
+
+func (x *Thread) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *Thread) GetAtLeast() bool {
+	if x != nil {
+		return x.AtLeast
+	}
+	return false
+}
+
 type HistoryResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*Record              `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	Head    *HeadResponse          `protobuf:"bytes,2,opt,name=head,proto3" json:"head,omitempty"`
 	Member  *Member                `protobuf:"bytes,3,opt,name=member,proto3" json:"member,omitempty"`
-	// There may be more records. With changed_after, such a page may be short or empty.
+	// There may be more records. With changed_after, a filter or hidden records, such a page may be short or empty.
 	More            bool        `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`
 	ResumeSeq       uint64      `protobuf:"varint,5,opt,name=resume_seq,json=resumeSeq,proto3" json:"resume_seq,omitempty"`                   // with more: the after_seq of the next page, or with reverse its before_seq
 	Annotation      *Annotation `protobuf:"bytes,6,opt,name=annotation,proto3" json:"annotation,omitempty"`                                   // with annotations: that of the conversation, changed or not; absent if it has none
 	WithAnnotations bool        `protobuf:"varint,7,opt,name=with_annotations,json=withAnnotations,proto3" json:"with_annotations,omitempty"` // confirms the option annotations, which older releases ignore
 	Badge           *Badge      `protobuf:"bytes,8,opt,name=badge,proto3" json:"badge,omitempty"`                                             // with badge; older releases leave it out
-	Scanned         uint32      `protobuf:"varint,9,opt,name=scanned,proto3" json:"scanned,omitempty"`                                        // as in InboxResponse
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	Scanned         uint32      `protobuf:"varint,9,opt,name=scanned,proto3" json:"scanned,omitempty"`                                        // as in InboxResponse, also for a filter and for threads
+	// With replies, ordered by root: the threads of the page's records that have or had replies. With changed_after, also the
+	// threads in which a reply has changed, even if the filter hides that reply. Each replaces the one that the caller has. Threads
+	// whose roots the member cannot see are left out.
+	Threads       []*Thread `protobuf:"bytes,10,rep,name=threads,proto3" json:"threads,omitempty"`
+	WithFilter    bool      `protobuf:"varint,11,opt,name=with_filter,json=withFilter,proto3" json:"with_filter,omitempty"` // confirms the options filter and replies, which releases up to 0.7.0 ignore
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[12]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -959,7 +1284,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[12]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -972,7 +1297,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *HistoryResponse) GetRecords() []*Record {
@@ -1038,6 +1363,20 @@ func (x *HistoryResponse) GetScanned() uint32 {
 	return 0
 }
 
+func (x *HistoryResponse) GetThreads() []*Thread {
+	if x != nil {
+		return x.Threads
+	}
+	return nil
+}
+
+func (x *HistoryResponse) GetWithFilter() bool {
+	if x != nil {
+		return x.WithFilter
+	}
+	return false
+}
+
 type AmendRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
@@ -1054,7 +1393,7 @@ type AmendRequest struct {
 
 func (x *AmendRequest) Reset() {
 	*x = AmendRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[13]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1066,7 +1405,7 @@ func (x *AmendRequest) String() string {
 func (*AmendRequest) ProtoMessage() {}
 
 func (x *AmendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[13]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1079,7 +1418,7 @@ func (x *AmendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AmendRequest.ProtoReflect.Descriptor instead.
 func (*AmendRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AmendRequest) GetStream() []byte {
@@ -1148,7 +1487,7 @@ type AmendResponse struct {
 
 func (x *AmendResponse) Reset() {
 	*x = AmendResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[14]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1160,7 +1499,7 @@ func (x *AmendResponse) String() string {
 func (*AmendResponse) ProtoMessage() {}
 
 func (x *AmendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[14]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1173,7 +1512,7 @@ func (x *AmendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AmendResponse.ProtoReflect.Descriptor instead.
 func (*AmendResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AmendResponse) GetVersion() uint64 {
@@ -1207,7 +1546,7 @@ type AnnotateRequest struct {
 
 func (x *AnnotateRequest) Reset() {
 	*x = AnnotateRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[15]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1219,7 +1558,7 @@ func (x *AnnotateRequest) String() string {
 func (*AnnotateRequest) ProtoMessage() {}
 
 func (x *AnnotateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[15]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1232,7 +1571,7 @@ func (x *AnnotateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnotateRequest.ProtoReflect.Descriptor instead.
 func (*AnnotateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AnnotateRequest) GetStream() []byte {
@@ -1301,7 +1640,7 @@ type AnnotateResponse struct {
 
 func (x *AnnotateResponse) Reset() {
 	*x = AnnotateResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[16]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1313,7 +1652,7 @@ func (x *AnnotateResponse) String() string {
 func (*AnnotateResponse) ProtoMessage() {}
 
 func (x *AnnotateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[16]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1326,7 +1665,7 @@ func (x *AnnotateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnotateResponse.ProtoReflect.Descriptor instead.
 func (*AnnotateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AnnotateResponse) GetVersion() uint64 {
@@ -1352,7 +1691,7 @@ type InboxRequest struct {
 	Page        []byte                 `protobuf:"bytes,5,opt,name=page,proto3" json:"page,omitempty"`                                   // next_page of the previous answer to the same request; empty: the first page
 	Sync        bool                   `protobuf:"varint,6,opt,name=sync,proto3" json:"sync,omitempty"`                                  // return a token and at; since implies it
 	// A token. Only conversations that have changed after it are returned: by a new, replaced or redacted record, a
-	// truncation, an annotation, a change of any member, or this user's read cursor. So are those from which the user was removed. A
+	// truncation, an annotation, a change of any member, or this user's read cursor or state. So are those from which the user was removed. A
 	// conversation may be returned again without a change, and all are if the caller's role lets it read other streams than
 	// before. A device that then has more conversations than total must list the inbox, and drop those that are missing.
 	//
@@ -1368,7 +1707,7 @@ type InboxRequest struct {
 
 func (x *InboxRequest) Reset() {
 	*x = InboxRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[17]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1380,7 +1719,7 @@ func (x *InboxRequest) String() string {
 func (*InboxRequest) ProtoMessage() {}
 
 func (x *InboxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[17]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1393,7 +1732,7 @@ func (x *InboxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxRequest.ProtoReflect.Descriptor instead.
 func (*InboxRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *InboxRequest) GetUser() string {
@@ -1486,15 +1825,17 @@ type InboxResponse struct {
 	Cached          uint32 `protobuf:"varint,8,opt,name=cached,proto3" json:"cached,omitempty"`
 	WithAnnotations bool   `protobuf:"varint,9,opt,name=with_annotations,json=withAnnotations,proto3" json:"with_annotations,omitempty"` // as in HistoryResponse
 	WithBadges      bool   `protobuf:"varint,10,opt,name=with_badges,json=withBadges,proto3" json:"with_badges,omitempty"`               // confirms the option badges, which older releases ignore
-	TotalBadge      uint32 `protobuf:"varint,11,opt,name=total_badge,json=totalBadge,proto3" json:"total_badge,omitempty"`               // with badges: like total_unread, the sum of all Badge.count
+	TotalBadge      uint32 `protobuf:"varint,11,opt,name=total_badge,json=totalBadge,proto3" json:"total_badge,omitempty"`               // with badges: like total_unread, the sum of Badge.count, without muted conversations
 	Scanned         uint32 `protobuf:"varint,12,opt,name=scanned,proto3" json:"scanned,omitempty"`                                       // the stored versions that were read for badges, plus their size in KiB; 100 cost a unit
+	TotalMentions   uint32 `protobuf:"varint,13,opt,name=total_mentions,json=totalMentions,proto3" json:"total_mentions,omitempty"`      // with badges: the sums of Badge.mentions and Badge.replies, with muted conversations
+	TotalReplies    uint32 `protobuf:"varint,14,opt,name=total_replies,json=totalReplies,proto3" json:"total_replies,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *InboxResponse) Reset() {
 	*x = InboxResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[18]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1506,7 +1847,7 @@ func (x *InboxResponse) String() string {
 func (*InboxResponse) ProtoMessage() {}
 
 func (x *InboxResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[18]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1519,7 +1860,7 @@ func (x *InboxResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxResponse.ProtoReflect.Descriptor instead.
 func (*InboxResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *InboxResponse) GetConversations() []*Conversation {
@@ -1606,6 +1947,20 @@ func (x *InboxResponse) GetScanned() uint32 {
 	return 0
 }
 
+func (x *InboxResponse) GetTotalMentions() uint32 {
+	if x != nil {
+		return x.TotalMentions
+	}
+	return 0
+}
+
+func (x *InboxResponse) GetTotalReplies() uint32 {
+	if x != nil {
+		return x.TotalReplies
+	}
+	return 0
+}
+
 // Conversation is an entry of an inbox.
 type Conversation struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1616,10 +1971,11 @@ type Conversation struct {
 	// The number of records after the read cursor that the member may see: last_seq - max(read_seq, first_seq - 1,
 	// floor_seq - 1). Redacted records count too.
 	Unread     uint64      `protobuf:"varint,5,opt,name=unread,proto3" json:"unread,omitempty"`
-	LastRecord *Record     `protobuf:"bytes,6,opt,name=last_record,json=lastRecord,proto3" json:"last_record,omitempty"` // with last_records; absent if the member may see no record
+	LastRecord *Record     `protobuf:"bytes,6,opt,name=last_record,json=lastRecord,proto3" json:"last_record,omitempty"` // with last_records; absent if the member may see no record, or has hidden the last one
 	Annotation *Annotation `protobuf:"bytes,7,opt,name=annotation,proto3" json:"annotation,omitempty"`                   // with annotations: that of the conversation; absent if it has none
 	Badge      *Badge      `protobuf:"bytes,8,opt,name=badge,proto3" json:"badge,omitempty"`                             // with badges
-	// The last record or an unread one may be redacted. Otherwise the badge follows from unread and last_record.
+	// The last record or an unread one may be redacted, quiet or hidden, or the conversation is marked as unread. Otherwise the
+	// badge's count and preview follow from unread and last_record.
 	MaybeRedacted bool `protobuf:"varint,9,opt,name=maybe_redacted,json=maybeRedacted,proto3" json:"maybe_redacted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1627,7 +1983,7 @@ type Conversation struct {
 
 func (x *Conversation) Reset() {
 	*x = Conversation{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[19]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1639,7 +1995,7 @@ func (x *Conversation) String() string {
 func (*Conversation) ProtoMessage() {}
 
 func (x *Conversation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[19]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1652,7 +2008,7 @@ func (x *Conversation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Conversation.ProtoReflect.Descriptor instead.
 func (*Conversation) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Conversation) GetStream() []byte {
@@ -1718,8 +2074,9 @@ func (x *Conversation) GetMaybeRedacted() bool {
 	return false
 }
 
-// Badge is what a list of chats shows of a conversation. It leaves out the records that were recalled, redacted or erased. It
-// covers the newest 10,000 unread records, and for the preview the 1,000 before these.
+// Badge is what a list of chats shows of a conversation. It leaves out the records that are quiet or hidden, or were
+// recalled, redacted or erased. Records are unread after the read cursor, and from MemberState.unread_from on. It covers the
+// newest 10,000 unread records, and for the preview the 1,000 before these.
 type Badge struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Count   uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`    // of the unread records that can be read; it stops at 100
@@ -1727,13 +2084,15 @@ type Badge struct {
 	// The numbers of the counted records, the newest first, with which a device keeps the count up to date. If it is empty, they
 	// are the last count numbers of the conversation.
 	Seqs          []uint64 `protobuf:"varint,3,rep,packed,name=seqs,proto3" json:"seqs,omitempty"`
+	Mentions      uint32   `protobuf:"varint,4,opt,name=mentions,proto3" json:"mentions,omitempty"` // the number of MemberState.notices with mention
+	Replies       uint32   `protobuf:"varint,5,opt,name=replies,proto3" json:"replies,omitempty"`   // the number of the other notices
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Badge) Reset() {
 	*x = Badge{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[20]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1745,7 +2104,7 @@ func (x *Badge) String() string {
 func (*Badge) ProtoMessage() {}
 
 func (x *Badge) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[20]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1758,7 +2117,7 @@ func (x *Badge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Badge.ProtoReflect.Descriptor instead.
 func (*Badge) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Badge) GetCount() uint32 {
@@ -1782,6 +2141,20 @@ func (x *Badge) GetSeqs() []uint64 {
 	return nil
 }
 
+func (x *Badge) GetMentions() uint32 {
+	if x != nil {
+		return x.Mentions
+	}
+	return 0
+}
+
+func (x *Badge) GetReplies() uint32 {
+	if x != nil {
+		return x.Replies
+	}
+	return 0
+}
+
 type EraseUserRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	User          string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
@@ -1792,7 +2165,7 @@ type EraseUserRequest struct {
 
 func (x *EraseUserRequest) Reset() {
 	*x = EraseUserRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[21]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1804,7 +2177,7 @@ func (x *EraseUserRequest) String() string {
 func (*EraseUserRequest) ProtoMessage() {}
 
 func (x *EraseUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[21]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1817,7 +2190,7 @@ func (x *EraseUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseUserRequest.ProtoReflect.Descriptor instead.
 func (*EraseUserRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *EraseUserRequest) GetUser() string {
@@ -1851,7 +2224,7 @@ type EraseUserBeforeRequest struct {
 
 func (x *EraseUserBeforeRequest) Reset() {
 	*x = EraseUserBeforeRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[22]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1863,7 +2236,7 @@ func (x *EraseUserBeforeRequest) String() string {
 func (*EraseUserBeforeRequest) ProtoMessage() {}
 
 func (x *EraseUserBeforeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[22]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1876,7 +2249,7 @@ func (x *EraseUserBeforeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseUserBeforeRequest.ProtoReflect.Descriptor instead.
 func (*EraseUserBeforeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *EraseUserBeforeRequest) GetUser() string {
@@ -1928,7 +2301,7 @@ type EraseUserResponse struct {
 
 func (x *EraseUserResponse) Reset() {
 	*x = EraseUserResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[23]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1940,7 +2313,7 @@ func (x *EraseUserResponse) String() string {
 func (*EraseUserResponse) ProtoMessage() {}
 
 func (x *EraseUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[23]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1953,7 +2326,7 @@ func (x *EraseUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseUserResponse.ProtoReflect.Descriptor instead.
 func (*EraseUserResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *EraseUserResponse) GetResumeToken() []byte {
@@ -2007,7 +2380,7 @@ type ImportRequest struct {
 
 func (x *ImportRequest) Reset() {
 	*x = ImportRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[24]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2019,7 +2392,7 @@ func (x *ImportRequest) String() string {
 func (*ImportRequest) ProtoMessage() {}
 
 func (x *ImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[24]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2032,7 +2405,7 @@ func (x *ImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportRequest.ProtoReflect.Descriptor instead.
 func (*ImportRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ImportRequest) GetAppend() *AppendRequest {
@@ -2046,14 +2419,15 @@ var File_vipkv_v1_conversations_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\n" +
-	"\x1cvipkv/v1/conversations.proto\x12\bvipkv.v1\x1a\x16vipkv/v1/request.proto\x1a\x16vipkv/v1/streams.proto\"\x9f\x01\n" +
+	"\x1cvipkv/v1/conversations.proto\x12\bvipkv.v1\x1a\x1bvipkv/v1/member_state.proto\x1a\x16vipkv/v1/request.proto\x1a\x16vipkv/v1/streams.proto\"\xcc\x01\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1b\n" +
 	"\tfirst_seq\x18\x02 \x01(\x04R\bfirstSeq\x12\x1b\n" +
 	"\tread_only\x18\x03 \x01(\bR\breadOnly\x12\x12\n" +
 	"\x04data\x18\x04 \x01(\fR\x04data\x12\x19\n" +
 	"\bread_seq\x18\x05 \x01(\x04R\areadSeq\x12\x18\n" +
-	"\aversion\x18\x06 \x01(\x04R\aversion\"\xa9\x02\n" +
+	"\aversion\x18\x06 \x01(\x04R\aversion\x12+\n" +
+	"\x05state\x18\a \x01(\v2\x15.vipkv.v1.MemberStateR\x05state\"\xa9\x02\n" +
 	"\x11SetMembersRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\"\n" +
 	"\x03set\x18\x02 \x03(\v2\x10.vipkv.v1.MemberR\x03set\x12\x16\n" +
@@ -2077,17 +2451,18 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x12SetMembersResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1c\n" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x12\x10\n" +
-	"\x03seq\x18\x03 \x01(\x04R\x03seq\"h\n" +
+	"\x03seq\x18\x03 \x01(\x04R\x03seq\"\x80\x01\n" +
 	"\x0eMembersRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x04 \x01(\rR\x05limit\"\x88\x01\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\x12\x16\n" +
+	"\x06states\x18\x05 \x01(\bR\x06states\"\x88\x01\n" +
 	"\x0fMembersResponse\x12*\n" +
 	"\amembers\x18\x01 \x03(\v2\x10.vipkv.v1.MemberR\amembers\x12*\n" +
 	"\x04head\x18\x02 \x01(\v2\x16.vipkv.v1.HeadResponseR\x04head\x12\x1d\n" +
 	"\n" +
-	"next_after\x18\x03 \x01(\tR\tnextAfter\"\xe1\x01\n" +
+	"next_after\x18\x03 \x01(\tR\tnextAfter\"\x92\x02\n" +
 	"\vSendRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1b\n" +
@@ -2098,7 +2473,18 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\vremember_ms\x18\x06 \x01(\x03R\n" +
 	"rememberMs\x122\n" +
 	"\n" +
-	"request_id\x18\a \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\"n\n" +
+	"request_id\x18\a \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\x12/\n" +
+	"\aoptions\x18\b \x01(\v2\x15.vipkv.v1.SendOptionsR\aoptions\"\xf6\x01\n" +
+	"\vSendOptions\x12\x16\n" +
+	"\x06labels\x18\x01 \x03(\tR\x06labels\x12\x14\n" +
+	"\x05quiet\x18\x02 \x01(\bR\x05quiet\x12\x1f\n" +
+	"\vkeep_cursor\x18\x03 \x01(\bR\n" +
+	"keepCursor\x12+\n" +
+	"\x0fexpect_last_seq\x18\x04 \x01(\x04H\x00R\rexpectLastSeq\x88\x01\x01\x12!\n" +
+	"\fexpect_epoch\x18\x05 \x01(\fR\vexpectEpoch\x12\x16\n" +
+	"\x06notify\x18\x06 \x03(\tR\x06notify\x12\x1c\n" +
+	"\tfollowers\x18\a \x03(\tR\tfollowersB\x12\n" +
+	"\x10_expect_last_seq\"n\n" +
 	"\fSendResponse\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\fR\x05epoch\x12\x18\n" +
@@ -2113,7 +2499,7 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"request_id\x18\x05 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\"E\n" +
 	"\x10MarkReadResponse\x12\x19\n" +
 	"\bread_seq\x18\x01 \x01(\x04R\areadSeq\x12\x16\n" +
-	"\x06unread\x18\x02 \x01(\x04R\x06unread\"\xc5\x02\n" +
+	"\x06unread\x18\x02 \x01(\x04R\x06unread\"\x90\x03\n" +
 	"\x0eHistoryRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1b\n" +
@@ -2127,7 +2513,22 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\vannotations\x18\t \x01(\bR\vannotations\x12!\n" +
 	"\fexpect_epoch\x18\n" +
 	" \x01(\fR\vexpectEpoch\x12\x14\n" +
-	"\x05badge\x18\v \x01(\bR\x05badge\"\xe8\x02\n" +
+	"\x05badge\x18\v \x01(\bR\x05badge\x12/\n" +
+	"\x06filter\x18\f \x01(\v2\x17.vipkv.v1.HistoryFilterR\x06filter\x12\x18\n" +
+	"\areplies\x18\r \x01(\bR\areplies\"\x98\x01\n" +
+	"\rHistoryFilter\x12\x14\n" +
+	"\x05label\x18\x01 \x01(\tR\x05label\x12\x16\n" +
+	"\x06sender\x18\x02 \x01(\tR\x06sender\x12\x19\n" +
+	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\x12\x1b\n" +
+	"\tbefore_ms\x18\x04 \x01(\x03R\bbeforeMs\x12!\n" +
+	"\fhide_replies\x18\x05 \x01(\bR\vhideReplies\"\xb5\x01\n" +
+	"\x06Thread\x12\x12\n" +
+	"\x04root\x18\x01 \x01(\x04R\x04root\x12\x18\n" +
+	"\areplies\x18\x02 \x01(\rR\areplies\x12$\n" +
+	"\x0elast_reply_seq\x18\x03 \x01(\x04R\flastReplySeq\x12\"\n" +
+	"\rlast_reply_ms\x18\x04 \x01(\x03R\vlastReplyMs\x12\x18\n" +
+	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x19\n" +
+	"\bat_least\x18\x06 \x01(\bR\aatLeast\"\xb5\x03\n" +
 	"\x0fHistoryResponse\x12*\n" +
 	"\arecords\x18\x01 \x03(\v2\x10.vipkv.v1.RecordR\arecords\x12*\n" +
 	"\x04head\x18\x02 \x01(\v2\x16.vipkv.v1.HeadResponseR\x04head\x12(\n" +
@@ -2140,7 +2541,11 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"annotation\x12)\n" +
 	"\x10with_annotations\x18\a \x01(\bR\x0fwithAnnotations\x12%\n" +
 	"\x05badge\x18\b \x01(\v2\x0f.vipkv.v1.BadgeR\x05badge\x12\x18\n" +
-	"\ascanned\x18\t \x01(\rR\ascanned\"\xee\x01\n" +
+	"\ascanned\x18\t \x01(\rR\ascanned\x12*\n" +
+	"\athreads\x18\n" +
+	" \x03(\v2\x10.vipkv.v1.ThreadR\athreads\x12\x1f\n" +
+	"\vwith_filter\x18\v \x01(\bR\n" +
+	"withFilter\"\xee\x01\n" +
 	"\fAmendRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x10\n" +
@@ -2181,7 +2586,7 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\await_ms\x18\b \x01(\rR\x06waitMs\x12 \n" +
 	"\vannotations\x18\t \x01(\bR\vannotations\x12\x16\n" +
 	"\x06badges\x18\n" +
-	" \x01(\bR\x06badges\"\x83\x03\n" +
+	" \x01(\bR\x06badges\"\xcf\x03\n" +
 	"\rInboxResponse\x12<\n" +
 	"\rconversations\x18\x01 \x03(\v2\x16.vipkv.v1.ConversationR\rconversations\x12\x1b\n" +
 	"\tnext_page\x18\x02 \x01(\fR\bnextPage\x12!\n" +
@@ -2197,7 +2602,9 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"withBadges\x12\x1f\n" +
 	"\vtotal_badge\x18\v \x01(\rR\n" +
 	"totalBadge\x12\x18\n" +
-	"\ascanned\x18\f \x01(\rR\ascanned\"\xdf\x02\n" +
+	"\ascanned\x18\f \x01(\rR\ascanned\x12%\n" +
+	"\x0etotal_mentions\x18\r \x01(\rR\rtotalMentions\x12#\n" +
+	"\rtotal_replies\x18\x0e \x01(\rR\ftotalReplies\"\xdf\x02\n" +
 	"\fConversation\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04left\x18\x02 \x01(\bR\x04left\x12*\n" +
@@ -2210,11 +2617,13 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"annotation\x18\a \x01(\v2\x14.vipkv.v1.AnnotationR\n" +
 	"annotation\x12%\n" +
 	"\x05badge\x18\b \x01(\v2\x0f.vipkv.v1.BadgeR\x05badge\x12%\n" +
-	"\x0emaybe_redacted\x18\t \x01(\bR\rmaybeRedacted\"]\n" +
+	"\x0emaybe_redacted\x18\t \x01(\bR\rmaybeRedacted\"\x93\x01\n" +
 	"\x05Badge\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12*\n" +
 	"\apreview\x18\x02 \x01(\v2\x10.vipkv.v1.RecordR\apreview\x12\x12\n" +
-	"\x04seqs\x18\x03 \x03(\x04R\x04seqs\"I\n" +
+	"\x04seqs\x18\x03 \x03(\x04R\x04seqs\x12\x1a\n" +
+	"\bmentions\x18\x04 \x01(\rR\bmentions\x12\x18\n" +
+	"\areplies\x18\x05 \x01(\rR\areplies\"I\n" +
 	"\x10EraseUserRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12!\n" +
 	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\"\xa2\x01\n" +
@@ -2233,21 +2642,26 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x06spared\x18\x05 \x01(\bR\x06spared\x12\x1a\n" +
 	"\bposition\x18\x06 \x01(\tR\bposition\"@\n" +
 	"\rImportRequest\x12/\n" +
-	"\x06append\x18\x01 \x01(\v2\x17.vipkv.v1.AppendRequestR\x06append2\xba\x06\n" +
+	"\x06append\x18\x01 \x01(\v2\x17.vipkv.v1.AppendRequestR\x06append2\xdb\b\n" +
 	"\rConversations\x12G\n" +
 	"\n" +
 	"SetMembers\x12\x1b.vipkv.v1.SetMembersRequest\x1a\x1c.vipkv.v1.SetMembersResponse\x12K\n" +
 	"\fSetMembersIf\x12\x1d.vipkv.v1.SetMembersIfRequest\x1a\x1c.vipkv.v1.SetMembersResponse\x12C\n" +
 	"\aMembers\x12\x18.vipkv.v1.MembersRequest\x1a\x19.vipkv.v1.MembersResponse\"\x03\x90\x02\x01\x125\n" +
-	"\x04Send\x12\x15.vipkv.v1.SendRequest\x1a\x16.vipkv.v1.SendResponse\x12A\n" +
-	"\bMarkRead\x12\x19.vipkv.v1.MarkReadRequest\x1a\x1a.vipkv.v1.MarkReadResponse\x12C\n" +
+	"\x04Send\x12\x15.vipkv.v1.SendRequest\x1a\x16.vipkv.v1.SendResponse\x12@\n" +
+	"\x0fSendWithOptions\x12\x15.vipkv.v1.SendRequest\x1a\x16.vipkv.v1.SendResponse\x12A\n" +
+	"\bMarkRead\x12\x19.vipkv.v1.MarkReadRequest\x1a\x1a.vipkv.v1.MarkReadResponse\x12S\n" +
+	"\x0eMarkThreadRead\x12\x1f.vipkv.v1.MarkThreadReadRequest\x1a .vipkv.v1.MarkThreadReadResponse\x12A\n" +
+	"\bSetState\x12\x19.vipkv.v1.SetStateRequest\x1a\x1a.vipkv.v1.SetStateResponse\x12C\n" +
 	"\aHistory\x12\x18.vipkv.v1.HistoryRequest\x1a\x19.vipkv.v1.HistoryResponse\"\x03\x90\x02\x01\x128\n" +
 	"\x05Amend\x12\x16.vipkv.v1.AmendRequest\x1a\x17.vipkv.v1.AmendResponse\x12A\n" +
 	"\bAnnotate\x12\x19.vipkv.v1.AnnotateRequest\x1a\x1a.vipkv.v1.AnnotateResponse\x12=\n" +
 	"\x05Inbox\x12\x16.vipkv.v1.InboxRequest\x1a\x17.vipkv.v1.InboxResponse\"\x03\x90\x02\x01\x12D\n" +
 	"\tEraseUser\x12\x1a.vipkv.v1.EraseUserRequest\x1a\x1b.vipkv.v1.EraseUserResponse\x12P\n" +
 	"\x0fEraseUserBefore\x12 .vipkv.v1.EraseUserBeforeRequest\x1a\x1b.vipkv.v1.EraseUserResponse\x12;\n" +
-	"\x06Import\x12\x17.vipkv.v1.ImportRequest\x1a\x18.vipkv.v1.AppendResponseB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x06Import\x12\x17.vipkv.v1.ImportRequest\x1a\x18.vipkv.v1.AppendResponse\x12E\n" +
+	"\x10ImportWithLabels\x12\x17.vipkv.v1.ImportRequest\x1a\x18.vipkv.v1.AppendResponseBE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_conversations_proto_rawDescOnce sync.Once
@@ -2261,7 +2675,7 @@ func file_vipkv_v1_conversations_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_conversations_proto_rawDescData
 }
 
-var file_vipkv_v1_conversations_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_vipkv_v1_conversations_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_vipkv_v1_conversations_proto_goTypes = []any{
 	(*Member)(nil),                 // 0: vipkv.v1.Member
 	(*SetMembersRequest)(nil),      // 1: vipkv.v1.SetMembersRequest
@@ -2271,85 +2685,105 @@ var file_vipkv_v1_conversations_proto_goTypes = []any{
 	(*MembersRequest)(nil),         // 5: vipkv.v1.MembersRequest
 	(*MembersResponse)(nil),        // 6: vipkv.v1.MembersResponse
 	(*SendRequest)(nil),            // 7: vipkv.v1.SendRequest
-	(*SendResponse)(nil),           // 8: vipkv.v1.SendResponse
-	(*MarkReadRequest)(nil),        // 9: vipkv.v1.MarkReadRequest
-	(*MarkReadResponse)(nil),       // 10: vipkv.v1.MarkReadResponse
-	(*HistoryRequest)(nil),         // 11: vipkv.v1.HistoryRequest
-	(*HistoryResponse)(nil),        // 12: vipkv.v1.HistoryResponse
-	(*AmendRequest)(nil),           // 13: vipkv.v1.AmendRequest
-	(*AmendResponse)(nil),          // 14: vipkv.v1.AmendResponse
-	(*AnnotateRequest)(nil),        // 15: vipkv.v1.AnnotateRequest
-	(*AnnotateResponse)(nil),       // 16: vipkv.v1.AnnotateResponse
-	(*InboxRequest)(nil),           // 17: vipkv.v1.InboxRequest
-	(*InboxResponse)(nil),          // 18: vipkv.v1.InboxResponse
-	(*Conversation)(nil),           // 19: vipkv.v1.Conversation
-	(*Badge)(nil),                  // 20: vipkv.v1.Badge
-	(*EraseUserRequest)(nil),       // 21: vipkv.v1.EraseUserRequest
-	(*EraseUserBeforeRequest)(nil), // 22: vipkv.v1.EraseUserBeforeRequest
-	(*EraseUserResponse)(nil),      // 23: vipkv.v1.EraseUserResponse
-	(*ImportRequest)(nil),          // 24: vipkv.v1.ImportRequest
-	(*Record)(nil),                 // 25: vipkv.v1.Record
-	(*RequestId)(nil),              // 26: vipkv.v1.RequestId
-	(*HeadResponse)(nil),           // 27: vipkv.v1.HeadResponse
-	(*Annotation)(nil),             // 28: vipkv.v1.Annotation
-	(*AppendRequest)(nil),          // 29: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),         // 30: vipkv.v1.AppendResponse
+	(*SendOptions)(nil),            // 8: vipkv.v1.SendOptions
+	(*SendResponse)(nil),           // 9: vipkv.v1.SendResponse
+	(*MarkReadRequest)(nil),        // 10: vipkv.v1.MarkReadRequest
+	(*MarkReadResponse)(nil),       // 11: vipkv.v1.MarkReadResponse
+	(*HistoryRequest)(nil),         // 12: vipkv.v1.HistoryRequest
+	(*HistoryFilter)(nil),          // 13: vipkv.v1.HistoryFilter
+	(*Thread)(nil),                 // 14: vipkv.v1.Thread
+	(*HistoryResponse)(nil),        // 15: vipkv.v1.HistoryResponse
+	(*AmendRequest)(nil),           // 16: vipkv.v1.AmendRequest
+	(*AmendResponse)(nil),          // 17: vipkv.v1.AmendResponse
+	(*AnnotateRequest)(nil),        // 18: vipkv.v1.AnnotateRequest
+	(*AnnotateResponse)(nil),       // 19: vipkv.v1.AnnotateResponse
+	(*InboxRequest)(nil),           // 20: vipkv.v1.InboxRequest
+	(*InboxResponse)(nil),          // 21: vipkv.v1.InboxResponse
+	(*Conversation)(nil),           // 22: vipkv.v1.Conversation
+	(*Badge)(nil),                  // 23: vipkv.v1.Badge
+	(*EraseUserRequest)(nil),       // 24: vipkv.v1.EraseUserRequest
+	(*EraseUserBeforeRequest)(nil), // 25: vipkv.v1.EraseUserBeforeRequest
+	(*EraseUserResponse)(nil),      // 26: vipkv.v1.EraseUserResponse
+	(*ImportRequest)(nil),          // 27: vipkv.v1.ImportRequest
+	(*MemberState)(nil),            // 28: vipkv.v1.MemberState
+	(*Record)(nil),                 // 29: vipkv.v1.Record
+	(*RequestId)(nil),              // 30: vipkv.v1.RequestId
+	(*HeadResponse)(nil),           // 31: vipkv.v1.HeadResponse
+	(*Annotation)(nil),             // 32: vipkv.v1.Annotation
+	(*AppendRequest)(nil),          // 33: vipkv.v1.AppendRequest
+	(*MarkThreadReadRequest)(nil),  // 34: vipkv.v1.MarkThreadReadRequest
+	(*SetStateRequest)(nil),        // 35: vipkv.v1.SetStateRequest
+	(*MarkThreadReadResponse)(nil), // 36: vipkv.v1.MarkThreadReadResponse
+	(*SetStateResponse)(nil),       // 37: vipkv.v1.SetStateResponse
+	(*AppendResponse)(nil),         // 38: vipkv.v1.AppendResponse
 }
 var file_vipkv_v1_conversations_proto_depIdxs = []int32{
-	0,  // 0: vipkv.v1.SetMembersRequest.set:type_name -> vipkv.v1.Member
-	25, // 1: vipkv.v1.SetMembersRequest.record:type_name -> vipkv.v1.Record
-	26, // 2: vipkv.v1.SetMembersRequest.request_id:type_name -> vipkv.v1.RequestId
-	1,  // 3: vipkv.v1.SetMembersIfRequest.change:type_name -> vipkv.v1.SetMembersRequest
-	3,  // 4: vipkv.v1.SetMembersIfRequest.conditions:type_name -> vipkv.v1.MemberCondition
-	26, // 5: vipkv.v1.SetMembersIfRequest.request_id:type_name -> vipkv.v1.RequestId
-	0,  // 6: vipkv.v1.MembersResponse.members:type_name -> vipkv.v1.Member
-	27, // 7: vipkv.v1.MembersResponse.head:type_name -> vipkv.v1.HeadResponse
-	26, // 8: vipkv.v1.SendRequest.request_id:type_name -> vipkv.v1.RequestId
-	26, // 9: vipkv.v1.MarkReadRequest.request_id:type_name -> vipkv.v1.RequestId
-	25, // 10: vipkv.v1.HistoryResponse.records:type_name -> vipkv.v1.Record
-	27, // 11: vipkv.v1.HistoryResponse.head:type_name -> vipkv.v1.HeadResponse
-	0,  // 12: vipkv.v1.HistoryResponse.member:type_name -> vipkv.v1.Member
-	28, // 13: vipkv.v1.HistoryResponse.annotation:type_name -> vipkv.v1.Annotation
-	20, // 14: vipkv.v1.HistoryResponse.badge:type_name -> vipkv.v1.Badge
-	26, // 15: vipkv.v1.AmendRequest.request_id:type_name -> vipkv.v1.RequestId
-	26, // 16: vipkv.v1.AnnotateRequest.request_id:type_name -> vipkv.v1.RequestId
-	19, // 17: vipkv.v1.InboxResponse.conversations:type_name -> vipkv.v1.Conversation
-	27, // 18: vipkv.v1.Conversation.head:type_name -> vipkv.v1.HeadResponse
-	0,  // 19: vipkv.v1.Conversation.member:type_name -> vipkv.v1.Member
-	25, // 20: vipkv.v1.Conversation.last_record:type_name -> vipkv.v1.Record
-	28, // 21: vipkv.v1.Conversation.annotation:type_name -> vipkv.v1.Annotation
-	20, // 22: vipkv.v1.Conversation.badge:type_name -> vipkv.v1.Badge
-	25, // 23: vipkv.v1.Badge.preview:type_name -> vipkv.v1.Record
-	29, // 24: vipkv.v1.ImportRequest.append:type_name -> vipkv.v1.AppendRequest
-	1,  // 25: vipkv.v1.Conversations.SetMembers:input_type -> vipkv.v1.SetMembersRequest
-	2,  // 26: vipkv.v1.Conversations.SetMembersIf:input_type -> vipkv.v1.SetMembersIfRequest
-	5,  // 27: vipkv.v1.Conversations.Members:input_type -> vipkv.v1.MembersRequest
-	7,  // 28: vipkv.v1.Conversations.Send:input_type -> vipkv.v1.SendRequest
-	9,  // 29: vipkv.v1.Conversations.MarkRead:input_type -> vipkv.v1.MarkReadRequest
-	11, // 30: vipkv.v1.Conversations.History:input_type -> vipkv.v1.HistoryRequest
-	13, // 31: vipkv.v1.Conversations.Amend:input_type -> vipkv.v1.AmendRequest
-	15, // 32: vipkv.v1.Conversations.Annotate:input_type -> vipkv.v1.AnnotateRequest
-	17, // 33: vipkv.v1.Conversations.Inbox:input_type -> vipkv.v1.InboxRequest
-	21, // 34: vipkv.v1.Conversations.EraseUser:input_type -> vipkv.v1.EraseUserRequest
-	22, // 35: vipkv.v1.Conversations.EraseUserBefore:input_type -> vipkv.v1.EraseUserBeforeRequest
-	24, // 36: vipkv.v1.Conversations.Import:input_type -> vipkv.v1.ImportRequest
-	4,  // 37: vipkv.v1.Conversations.SetMembers:output_type -> vipkv.v1.SetMembersResponse
-	4,  // 38: vipkv.v1.Conversations.SetMembersIf:output_type -> vipkv.v1.SetMembersResponse
-	6,  // 39: vipkv.v1.Conversations.Members:output_type -> vipkv.v1.MembersResponse
-	8,  // 40: vipkv.v1.Conversations.Send:output_type -> vipkv.v1.SendResponse
-	10, // 41: vipkv.v1.Conversations.MarkRead:output_type -> vipkv.v1.MarkReadResponse
-	12, // 42: vipkv.v1.Conversations.History:output_type -> vipkv.v1.HistoryResponse
-	14, // 43: vipkv.v1.Conversations.Amend:output_type -> vipkv.v1.AmendResponse
-	16, // 44: vipkv.v1.Conversations.Annotate:output_type -> vipkv.v1.AnnotateResponse
-	18, // 45: vipkv.v1.Conversations.Inbox:output_type -> vipkv.v1.InboxResponse
-	23, // 46: vipkv.v1.Conversations.EraseUser:output_type -> vipkv.v1.EraseUserResponse
-	23, // 47: vipkv.v1.Conversations.EraseUserBefore:output_type -> vipkv.v1.EraseUserResponse
-	30, // 48: vipkv.v1.Conversations.Import:output_type -> vipkv.v1.AppendResponse
-	37, // [37:49] is the sub-list for method output_type
-	25, // [25:37] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	28, // 0: vipkv.v1.Member.state:type_name -> vipkv.v1.MemberState
+	0,  // 1: vipkv.v1.SetMembersRequest.set:type_name -> vipkv.v1.Member
+	29, // 2: vipkv.v1.SetMembersRequest.record:type_name -> vipkv.v1.Record
+	30, // 3: vipkv.v1.SetMembersRequest.request_id:type_name -> vipkv.v1.RequestId
+	1,  // 4: vipkv.v1.SetMembersIfRequest.change:type_name -> vipkv.v1.SetMembersRequest
+	3,  // 5: vipkv.v1.SetMembersIfRequest.conditions:type_name -> vipkv.v1.MemberCondition
+	30, // 6: vipkv.v1.SetMembersIfRequest.request_id:type_name -> vipkv.v1.RequestId
+	0,  // 7: vipkv.v1.MembersResponse.members:type_name -> vipkv.v1.Member
+	31, // 8: vipkv.v1.MembersResponse.head:type_name -> vipkv.v1.HeadResponse
+	30, // 9: vipkv.v1.SendRequest.request_id:type_name -> vipkv.v1.RequestId
+	8,  // 10: vipkv.v1.SendRequest.options:type_name -> vipkv.v1.SendOptions
+	30, // 11: vipkv.v1.MarkReadRequest.request_id:type_name -> vipkv.v1.RequestId
+	13, // 12: vipkv.v1.HistoryRequest.filter:type_name -> vipkv.v1.HistoryFilter
+	29, // 13: vipkv.v1.HistoryResponse.records:type_name -> vipkv.v1.Record
+	31, // 14: vipkv.v1.HistoryResponse.head:type_name -> vipkv.v1.HeadResponse
+	0,  // 15: vipkv.v1.HistoryResponse.member:type_name -> vipkv.v1.Member
+	32, // 16: vipkv.v1.HistoryResponse.annotation:type_name -> vipkv.v1.Annotation
+	23, // 17: vipkv.v1.HistoryResponse.badge:type_name -> vipkv.v1.Badge
+	14, // 18: vipkv.v1.HistoryResponse.threads:type_name -> vipkv.v1.Thread
+	30, // 19: vipkv.v1.AmendRequest.request_id:type_name -> vipkv.v1.RequestId
+	30, // 20: vipkv.v1.AnnotateRequest.request_id:type_name -> vipkv.v1.RequestId
+	22, // 21: vipkv.v1.InboxResponse.conversations:type_name -> vipkv.v1.Conversation
+	31, // 22: vipkv.v1.Conversation.head:type_name -> vipkv.v1.HeadResponse
+	0,  // 23: vipkv.v1.Conversation.member:type_name -> vipkv.v1.Member
+	29, // 24: vipkv.v1.Conversation.last_record:type_name -> vipkv.v1.Record
+	32, // 25: vipkv.v1.Conversation.annotation:type_name -> vipkv.v1.Annotation
+	23, // 26: vipkv.v1.Conversation.badge:type_name -> vipkv.v1.Badge
+	29, // 27: vipkv.v1.Badge.preview:type_name -> vipkv.v1.Record
+	33, // 28: vipkv.v1.ImportRequest.append:type_name -> vipkv.v1.AppendRequest
+	1,  // 29: vipkv.v1.Conversations.SetMembers:input_type -> vipkv.v1.SetMembersRequest
+	2,  // 30: vipkv.v1.Conversations.SetMembersIf:input_type -> vipkv.v1.SetMembersIfRequest
+	5,  // 31: vipkv.v1.Conversations.Members:input_type -> vipkv.v1.MembersRequest
+	7,  // 32: vipkv.v1.Conversations.Send:input_type -> vipkv.v1.SendRequest
+	7,  // 33: vipkv.v1.Conversations.SendWithOptions:input_type -> vipkv.v1.SendRequest
+	10, // 34: vipkv.v1.Conversations.MarkRead:input_type -> vipkv.v1.MarkReadRequest
+	34, // 35: vipkv.v1.Conversations.MarkThreadRead:input_type -> vipkv.v1.MarkThreadReadRequest
+	35, // 36: vipkv.v1.Conversations.SetState:input_type -> vipkv.v1.SetStateRequest
+	12, // 37: vipkv.v1.Conversations.History:input_type -> vipkv.v1.HistoryRequest
+	16, // 38: vipkv.v1.Conversations.Amend:input_type -> vipkv.v1.AmendRequest
+	18, // 39: vipkv.v1.Conversations.Annotate:input_type -> vipkv.v1.AnnotateRequest
+	20, // 40: vipkv.v1.Conversations.Inbox:input_type -> vipkv.v1.InboxRequest
+	24, // 41: vipkv.v1.Conversations.EraseUser:input_type -> vipkv.v1.EraseUserRequest
+	25, // 42: vipkv.v1.Conversations.EraseUserBefore:input_type -> vipkv.v1.EraseUserBeforeRequest
+	27, // 43: vipkv.v1.Conversations.Import:input_type -> vipkv.v1.ImportRequest
+	27, // 44: vipkv.v1.Conversations.ImportWithLabels:input_type -> vipkv.v1.ImportRequest
+	4,  // 45: vipkv.v1.Conversations.SetMembers:output_type -> vipkv.v1.SetMembersResponse
+	4,  // 46: vipkv.v1.Conversations.SetMembersIf:output_type -> vipkv.v1.SetMembersResponse
+	6,  // 47: vipkv.v1.Conversations.Members:output_type -> vipkv.v1.MembersResponse
+	9,  // 48: vipkv.v1.Conversations.Send:output_type -> vipkv.v1.SendResponse
+	9,  // 49: vipkv.v1.Conversations.SendWithOptions:output_type -> vipkv.v1.SendResponse
+	11, // 50: vipkv.v1.Conversations.MarkRead:output_type -> vipkv.v1.MarkReadResponse
+	36, // 51: vipkv.v1.Conversations.MarkThreadRead:output_type -> vipkv.v1.MarkThreadReadResponse
+	37, // 52: vipkv.v1.Conversations.SetState:output_type -> vipkv.v1.SetStateResponse
+	15, // 53: vipkv.v1.Conversations.History:output_type -> vipkv.v1.HistoryResponse
+	17, // 54: vipkv.v1.Conversations.Amend:output_type -> vipkv.v1.AmendResponse
+	19, // 55: vipkv.v1.Conversations.Annotate:output_type -> vipkv.v1.AnnotateResponse
+	21, // 56: vipkv.v1.Conversations.Inbox:output_type -> vipkv.v1.InboxResponse
+	26, // 57: vipkv.v1.Conversations.EraseUser:output_type -> vipkv.v1.EraseUserResponse
+	26, // 58: vipkv.v1.Conversations.EraseUserBefore:output_type -> vipkv.v1.EraseUserResponse
+	38, // 59: vipkv.v1.Conversations.Import:output_type -> vipkv.v1.AppendResponse
+	38, // 60: vipkv.v1.Conversations.ImportWithLabels:output_type -> vipkv.v1.AppendResponse
+	45, // [45:61] is the sub-list for method output_type
+	29, // [29:45] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_conversations_proto_init() }
@@ -2357,17 +2791,19 @@ func file_vipkv_v1_conversations_proto_init() {
 	if File_vipkv_v1_conversations_proto != nil {
 		return
 	}
+	file_vipkv_v1_member_state_proto_init()
 	file_vipkv_v1_request_proto_init()
 	file_vipkv_v1_streams_proto_init()
 	file_vipkv_v1_conversations_proto_msgTypes[1].OneofWrappers = []any{}
-	file_vipkv_v1_conversations_proto_msgTypes[15].OneofWrappers = []any{}
+	file_vipkv_v1_conversations_proto_msgTypes[8].OneofWrappers = []any{}
+	file_vipkv_v1_conversations_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_conversations_proto_rawDesc), len(file_vipkv_v1_conversations_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,18 +19,22 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Conversations_SetMembers_FullMethodName      = "/vipkv.v1.Conversations/SetMembers"
-	Conversations_SetMembersIf_FullMethodName    = "/vipkv.v1.Conversations/SetMembersIf"
-	Conversations_Members_FullMethodName         = "/vipkv.v1.Conversations/Members"
-	Conversations_Send_FullMethodName            = "/vipkv.v1.Conversations/Send"
-	Conversations_MarkRead_FullMethodName        = "/vipkv.v1.Conversations/MarkRead"
-	Conversations_History_FullMethodName         = "/vipkv.v1.Conversations/History"
-	Conversations_Amend_FullMethodName           = "/vipkv.v1.Conversations/Amend"
-	Conversations_Annotate_FullMethodName        = "/vipkv.v1.Conversations/Annotate"
-	Conversations_Inbox_FullMethodName           = "/vipkv.v1.Conversations/Inbox"
-	Conversations_EraseUser_FullMethodName       = "/vipkv.v1.Conversations/EraseUser"
-	Conversations_EraseUserBefore_FullMethodName = "/vipkv.v1.Conversations/EraseUserBefore"
-	Conversations_Import_FullMethodName          = "/vipkv.v1.Conversations/Import"
+	Conversations_SetMembers_FullMethodName       = "/vipkv.v1.Conversations/SetMembers"
+	Conversations_SetMembersIf_FullMethodName     = "/vipkv.v1.Conversations/SetMembersIf"
+	Conversations_Members_FullMethodName          = "/vipkv.v1.Conversations/Members"
+	Conversations_Send_FullMethodName             = "/vipkv.v1.Conversations/Send"
+	Conversations_SendWithOptions_FullMethodName  = "/vipkv.v1.Conversations/SendWithOptions"
+	Conversations_MarkRead_FullMethodName         = "/vipkv.v1.Conversations/MarkRead"
+	Conversations_MarkThreadRead_FullMethodName   = "/vipkv.v1.Conversations/MarkThreadRead"
+	Conversations_SetState_FullMethodName         = "/vipkv.v1.Conversations/SetState"
+	Conversations_History_FullMethodName          = "/vipkv.v1.Conversations/History"
+	Conversations_Amend_FullMethodName            = "/vipkv.v1.Conversations/Amend"
+	Conversations_Annotate_FullMethodName         = "/vipkv.v1.Conversations/Annotate"
+	Conversations_Inbox_FullMethodName            = "/vipkv.v1.Conversations/Inbox"
+	Conversations_EraseUser_FullMethodName        = "/vipkv.v1.Conversations/EraseUser"
+	Conversations_EraseUserBefore_FullMethodName  = "/vipkv.v1.Conversations/EraseUserBefore"
+	Conversations_Import_FullMethodName           = "/vipkv.v1.Conversations/Import"
+	Conversations_ImportWithLabels_FullMethodName = "/vipkv.v1.Conversations/ImportWithLabels"
 )
 
 // ConversationsClient is the client API for Conversations service.
@@ -47,7 +51,7 @@ const (
 // A back end names any user, and needs the actions that each call lists. A token with the claim "sub", whose role allows
 // the action member, acts for that user alone: it may leave the field user empty, and is denied if it names another. The
 // action member stands in for read, append and amend in all calls but SetMembers, SetMembersIf, EraseUser,
-// EraseUserBefore and Import, unless the role denies those.
+// EraseUserBefore, Import and ImportWithLabels, unless the role denies those.
 type ConversationsClient interface {
 	// SetMembers adds, changes and removes members, and may append a record, all or none. A removal holds as soon as the
 	// call returns. It needs read, append and amend, and to remove members also delete.
@@ -64,11 +68,22 @@ type ConversationsClient interface {
 	// returns its number and moves no cursor, even if the user has been removed since. A member with read_only gets the
 	// error ReadOnly. It needs append.
 	Send(ctx context.Context, in *SendRequest, opts ...grpc.CallOption) (*SendResponse, error)
+	// SendWithOptions is Send for a request with options. Nodes of release 0.7.0 and older refuse it, whereas their Send ignores
+	// the options. With expect_last_seq or expect_epoch, it also needs read.
+	SendWithOptions(ctx context.Context, in *SendRequest, opts ...grpc.CallOption) (*SendResponse, error)
 	// MarkRead raises a member's read cursor, and never lowers it. It is idempotent. It needs read and append, but a token
 	// with the action member needs only that read is not denied.
 	MarkRead(ctx context.Context, in *MarkReadRequest, opts ...grpc.CallOption) (*MarkReadResponse, error)
-	// History returns the records that a member may see: those from its first_seq and the stream's floor on. Bounds below
-	// these are no error. It needs read.
+	// MarkThreadRead ends a member's notices in a thread, up to a number. It moves no cursor. It is idempotent, and needs the
+	// same actions as MarkRead.
+	MarkThreadRead(ctx context.Context, in *MarkThreadReadRequest, opts ...grpc.CallOption) (*MarkThreadReadResponse, error)
+	// SetState changes a member's private state: it mutes the conversation, marks it as unread, hides records, or stores data
+	// such as a draft. read_only does not forbid it. It needs the same actions as MarkRead.
+	//
+	// Errors, in this order: NotMember; ConditionFailed; StreamConflict if a range begins above the last number; TooLarge.
+	SetState(ctx context.Context, in *SetStateRequest, opts ...grpc.CallOption) (*SetStateResponse, error)
+	// History returns the records that a member may see: those from its first_seq and the stream's floor on, except the ones
+	// that it has hidden (MemberState.hidden). Bounds below these are no error. It needs read.
 	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error)
 	// Amend replaces or redacts a record that the member has sent. The record keeps its number, sender and client id. It
 	// needs amend, and to replace also read.
@@ -112,6 +127,9 @@ type ConversationsClient interface {
 	// Times never fall within a stream. The call fails with StreamConflict if its first record is older than the stream's
 	// newest readable one, or if a time lies in the future.
 	Import(ctx context.Context, in *ImportRequest, opts ...grpc.CallOption) (*AppendResponse, error)
+	// ImportWithLabels is Import for records that have labels or are quiet. Nodes of release 0.7.0 and older refuse it, whereas
+	// their Import ignores both. A reply's root may be an earlier record of the same request.
+	ImportWithLabels(ctx context.Context, in *ImportRequest, opts ...grpc.CallOption) (*AppendResponse, error)
 }
 
 type conversationsClient struct {
@@ -162,10 +180,40 @@ func (c *conversationsClient) Send(ctx context.Context, in *SendRequest, opts ..
 	return out, nil
 }
 
+func (c *conversationsClient) SendWithOptions(ctx context.Context, in *SendRequest, opts ...grpc.CallOption) (*SendResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SendResponse)
+	err := c.cc.Invoke(ctx, Conversations_SendWithOptions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *conversationsClient) MarkRead(ctx context.Context, in *MarkReadRequest, opts ...grpc.CallOption) (*MarkReadResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(MarkReadResponse)
 	err := c.cc.Invoke(ctx, Conversations_MarkRead_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *conversationsClient) MarkThreadRead(ctx context.Context, in *MarkThreadReadRequest, opts ...grpc.CallOption) (*MarkThreadReadResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MarkThreadReadResponse)
+	err := c.cc.Invoke(ctx, Conversations_MarkThreadRead_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *conversationsClient) SetState(ctx context.Context, in *SetStateRequest, opts ...grpc.CallOption) (*SetStateResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetStateResponse)
+	err := c.cc.Invoke(ctx, Conversations_SetState_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -242,6 +290,16 @@ func (c *conversationsClient) Import(ctx context.Context, in *ImportRequest, opt
 	return out, nil
 }
 
+func (c *conversationsClient) ImportWithLabels(ctx context.Context, in *ImportRequest, opts ...grpc.CallOption) (*AppendResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AppendResponse)
+	err := c.cc.Invoke(ctx, Conversations_ImportWithLabels_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ConversationsServer is the server API for Conversations service.
 // All implementations must embed UnimplementedConversationsServer
 // for forward compatibility.
@@ -256,7 +314,7 @@ func (c *conversationsClient) Import(ctx context.Context, in *ImportRequest, opt
 // A back end names any user, and needs the actions that each call lists. A token with the claim "sub", whose role allows
 // the action member, acts for that user alone: it may leave the field user empty, and is denied if it names another. The
 // action member stands in for read, append and amend in all calls but SetMembers, SetMembersIf, EraseUser,
-// EraseUserBefore and Import, unless the role denies those.
+// EraseUserBefore, Import and ImportWithLabels, unless the role denies those.
 type ConversationsServer interface {
 	// SetMembers adds, changes and removes members, and may append a record, all or none. A removal holds as soon as the
 	// call returns. It needs read, append and amend, and to remove members also delete.
@@ -273,11 +331,22 @@ type ConversationsServer interface {
 	// returns its number and moves no cursor, even if the user has been removed since. A member with read_only gets the
 	// error ReadOnly. It needs append.
 	Send(context.Context, *SendRequest) (*SendResponse, error)
+	// SendWithOptions is Send for a request with options. Nodes of release 0.7.0 and older refuse it, whereas their Send ignores
+	// the options. With expect_last_seq or expect_epoch, it also needs read.
+	SendWithOptions(context.Context, *SendRequest) (*SendResponse, error)
 	// MarkRead raises a member's read cursor, and never lowers it. It is idempotent. It needs read and append, but a token
 	// with the action member needs only that read is not denied.
 	MarkRead(context.Context, *MarkReadRequest) (*MarkReadResponse, error)
-	// History returns the records that a member may see: those from its first_seq and the stream's floor on. Bounds below
-	// these are no error. It needs read.
+	// MarkThreadRead ends a member's notices in a thread, up to a number. It moves no cursor. It is idempotent, and needs the
+	// same actions as MarkRead.
+	MarkThreadRead(context.Context, *MarkThreadReadRequest) (*MarkThreadReadResponse, error)
+	// SetState changes a member's private state: it mutes the conversation, marks it as unread, hides records, or stores data
+	// such as a draft. read_only does not forbid it. It needs the same actions as MarkRead.
+	//
+	// Errors, in this order: NotMember; ConditionFailed; StreamConflict if a range begins above the last number; TooLarge.
+	SetState(context.Context, *SetStateRequest) (*SetStateResponse, error)
+	// History returns the records that a member may see: those from its first_seq and the stream's floor on, except the ones
+	// that it has hidden (MemberState.hidden). Bounds below these are no error. It needs read.
 	History(context.Context, *HistoryRequest) (*HistoryResponse, error)
 	// Amend replaces or redacts a record that the member has sent. The record keeps its number, sender and client id. It
 	// needs amend, and to replace also read.
@@ -321,6 +390,9 @@ type ConversationsServer interface {
 	// Times never fall within a stream. The call fails with StreamConflict if its first record is older than the stream's
 	// newest readable one, or if a time lies in the future.
 	Import(context.Context, *ImportRequest) (*AppendResponse, error)
+	// ImportWithLabels is Import for records that have labels or are quiet. Nodes of release 0.7.0 and older refuse it, whereas
+	// their Import ignores both. A reply's root may be an earlier record of the same request.
+	ImportWithLabels(context.Context, *ImportRequest) (*AppendResponse, error)
 	mustEmbedUnimplementedConversationsServer()
 }
 
@@ -343,8 +415,17 @@ func (UnimplementedConversationsServer) Members(context.Context, *MembersRequest
 func (UnimplementedConversationsServer) Send(context.Context, *SendRequest) (*SendResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Send not implemented")
 }
+func (UnimplementedConversationsServer) SendWithOptions(context.Context, *SendRequest) (*SendResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SendWithOptions not implemented")
+}
 func (UnimplementedConversationsServer) MarkRead(context.Context, *MarkReadRequest) (*MarkReadResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method MarkRead not implemented")
+}
+func (UnimplementedConversationsServer) MarkThreadRead(context.Context, *MarkThreadReadRequest) (*MarkThreadReadResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method MarkThreadRead not implemented")
+}
+func (UnimplementedConversationsServer) SetState(context.Context, *SetStateRequest) (*SetStateResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetState not implemented")
 }
 func (UnimplementedConversationsServer) History(context.Context, *HistoryRequest) (*HistoryResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method History not implemented")
@@ -366,6 +447,9 @@ func (UnimplementedConversationsServer) EraseUserBefore(context.Context, *EraseU
 }
 func (UnimplementedConversationsServer) Import(context.Context, *ImportRequest) (*AppendResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Import not implemented")
+}
+func (UnimplementedConversationsServer) ImportWithLabels(context.Context, *ImportRequest) (*AppendResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ImportWithLabels not implemented")
 }
 func (UnimplementedConversationsServer) mustEmbedUnimplementedConversationsServer() {}
 func (UnimplementedConversationsServer) testEmbeddedByValue()                       {}
@@ -460,6 +544,24 @@ func _Conversations_Send_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Conversations_SendWithOptions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SendRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ConversationsServer).SendWithOptions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Conversations_SendWithOptions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ConversationsServer).SendWithOptions(ctx, req.(*SendRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Conversations_MarkRead_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(MarkReadRequest)
 	if err := dec(in); err != nil {
@@ -474,6 +576,42 @@ func _Conversations_MarkRead_Handler(srv interface{}, ctx context.Context, dec f
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ConversationsServer).MarkRead(ctx, req.(*MarkReadRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Conversations_MarkThreadRead_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MarkThreadReadRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ConversationsServer).MarkThreadRead(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Conversations_MarkThreadRead_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ConversationsServer).MarkThreadRead(ctx, req.(*MarkThreadReadRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Conversations_SetState_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetStateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ConversationsServer).SetState(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Conversations_SetState_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ConversationsServer).SetState(ctx, req.(*SetStateRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -604,6 +742,24 @@ func _Conversations_Import_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Conversations_ImportWithLabels_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ImportRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ConversationsServer).ImportWithLabels(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Conversations_ImportWithLabels_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ConversationsServer).ImportWithLabels(ctx, req.(*ImportRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Conversations_ServiceDesc is the grpc.ServiceDesc for Conversations service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -628,8 +784,20 @@ var Conversations_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Conversations_Send_Handler,
 		},
 		{
+			MethodName: "SendWithOptions",
+			Handler:    _Conversations_SendWithOptions_Handler,
+		},
+		{
 			MethodName: "MarkRead",
 			Handler:    _Conversations_MarkRead_Handler,
+		},
+		{
+			MethodName: "MarkThreadRead",
+			Handler:    _Conversations_MarkThreadRead_Handler,
+		},
+		{
+			MethodName: "SetState",
+			Handler:    _Conversations_SetState_Handler,
 		},
 		{
 			MethodName: "History",
@@ -658,6 +826,10 @@ var Conversations_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Import",
 			Handler:    _Conversations_Import_Handler,
+		},
+		{
+			MethodName: "ImportWithLabels",
+			Handler:    _Conversations_ImportWithLabels_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

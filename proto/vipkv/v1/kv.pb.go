@@ -1706,8 +1706,21 @@ type CommitRequest struct {
 	// The Commit saves a consumer's position, registered or not. It fails with Ambiguous if its call may have begun before a
 	// promotion, a recovery or a replacement (see RequestId). cursor implies it.
 	SavesPosition bool `protobuf:"varint,13,opt,name=saves_position,json=savesPosition,proto3" json:"saves_position,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The next three are for CommitWithConversations; Commit refuses them. Their entries have no request ids of their own. A stream
+	// may have one send and one change of members, but then no append. Both count towards the limits of appends.
+	//
+	// Each send names its user, and may have options. Its client id is treated like those of appends, and a change of members
+	// counts as a mutation there.
+	Sends []*SendRequest `protobuf:"bytes,14,rep,name=sends,proto3" json:"sends,omitempty"`
+	// Together they name at most 1,000 users.
+	//
+	// If a stream also has a send, the members change first, and the send is checked against the result. The change must then have
+	// no record: the sent one takes its place, so it makes a new conversation, and new members see it.
+	MemberChanges []*SetMembersRequest `protobuf:"bytes,15,rep,name=member_changes,json=memberChanges,proto3" json:"member_changes,omitempty"`
+	// At most 1,000. They are checked before the members change. In ConditionFailed, their indexes follow those of unchanged.
+	MemberConditions []*ConversationCondition `protobuf:"bytes,16,rep,name=member_conditions,json=memberConditions,proto3" json:"member_conditions,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *CommitRequest) Reset() {
@@ -1796,18 +1809,102 @@ func (x *CommitRequest) GetSavesPosition() bool {
 	return false
 }
 
-type CommitResponse struct {
+func (x *CommitRequest) GetSends() []*SendRequest {
+	if x != nil {
+		return x.Sends
+	}
+	return nil
+}
+
+func (x *CommitRequest) GetMemberChanges() []*SetMembersRequest {
+	if x != nil {
+		return x.MemberChanges
+	}
+	return nil
+}
+
+func (x *CommitRequest) GetMemberConditions() []*ConversationCondition {
+	if x != nil {
+		return x.MemberConditions
+	}
+	return nil
+}
+
+// ConversationCondition is a MemberCondition in a Commit.
+type ConversationCondition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // for a duplicate without mutations: the version of its first append, which may be 0
-	Duplicate     bool                   `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
-	Appended      []*AppendResponse      `protobuf:"bytes,3,rep,name=appended,proto3" json:"appended,omitempty"` // one for each append of the request, in its order
+	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"` // the Commit must have a send to this stream, or a change of its members
+	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	Version       uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // Member.version; 0: the user must not be a member
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
+func (x *ConversationCondition) Reset() {
+	*x = ConversationCondition{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConversationCondition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConversationCondition) ProtoMessage() {}
+
+func (x *ConversationCondition) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConversationCondition.ProtoReflect.Descriptor instead.
+func (*ConversationCondition) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *ConversationCondition) GetStream() []byte {
+	if x != nil {
+		return x.Stream
+	}
+	return nil
+}
+
+func (x *ConversationCondition) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *ConversationCondition) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+type CommitResponse struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Version        uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // for a duplicate without mutations: the version of its first append, which may be 0
+	Duplicate      bool                   `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	Appended       []*AppendResponse      `protobuf:"bytes,3,rep,name=appended,proto3" json:"appended,omitempty"`                                   // one for each append of the request, in its order
+	Sent           []*SendResponse        `protobuf:"bytes,4,rep,name=sent,proto3" json:"sent,omitempty"`                                           // likewise for sends
+	MembersChanged []*SetMembersResponse  `protobuf:"bytes,5,rep,name=members_changed,json=membersChanged,proto3" json:"members_changed,omitempty"` // likewise for member_changes
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
 func (x *CommitResponse) Reset() {
 	*x = CommitResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1819,7 +1916,7 @@ func (x *CommitResponse) String() string {
 func (*CommitResponse) ProtoMessage() {}
 
 func (x *CommitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1832,7 +1929,7 @@ func (x *CommitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitResponse.ProtoReflect.Descriptor instead.
 func (*CommitResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CommitResponse) GetVersion() uint64 {
@@ -1856,6 +1953,20 @@ func (x *CommitResponse) GetAppended() []*AppendResponse {
 	return nil
 }
 
+func (x *CommitResponse) GetSent() []*SendResponse {
+	if x != nil {
+		return x.Sent
+	}
+	return nil
+}
+
+func (x *CommitResponse) GetMembersChanged() []*SetMembersResponse {
+	if x != nil {
+		return x.MembersChanged
+	}
+	return nil
+}
+
 type ProgressRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     *RequestId             `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // of the Commit
@@ -1865,7 +1976,7 @@ type ProgressRequest struct {
 
 func (x *ProgressRequest) Reset() {
 	*x = ProgressRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1877,7 +1988,7 @@ func (x *ProgressRequest) String() string {
 func (*ProgressRequest) ProtoMessage() {}
 
 func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1890,7 +2001,7 @@ func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRequest.ProtoReflect.Descriptor instead.
 func (*ProgressRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ProgressRequest) GetRequestId() *RequestId {
@@ -1912,7 +2023,7 @@ type ProgressResponse struct {
 
 func (x *ProgressResponse) Reset() {
 	*x = ProgressResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1924,7 +2035,7 @@ func (x *ProgressResponse) String() string {
 func (*ProgressResponse) ProtoMessage() {}
 
 func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1937,7 +2048,7 @@ func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressResponse.ProtoReflect.Descriptor instead.
 func (*ProgressResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ProgressResponse) GetTotal() uint32 {
@@ -1973,7 +2084,7 @@ type Barrier struct {
 
 func (x *Barrier) Reset() {
 	*x = Barrier{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1985,7 +2096,7 @@ func (x *Barrier) String() string {
 func (*Barrier) ProtoMessage() {}
 
 func (x *Barrier) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1998,7 +2109,7 @@ func (x *Barrier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Barrier.ProtoReflect.Descriptor instead.
 func (*Barrier) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Barrier) GetOwner() string {
@@ -2033,7 +2144,7 @@ type SetBarrierRequest struct {
 
 func (x *SetBarrierRequest) Reset() {
 	*x = SetBarrierRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2045,7 +2156,7 @@ func (x *SetBarrierRequest) String() string {
 func (*SetBarrierRequest) ProtoMessage() {}
 
 func (x *SetBarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2058,7 +2169,7 @@ func (x *SetBarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBarrierRequest.ProtoReflect.Descriptor instead.
 func (*SetBarrierRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetBarrierRequest) GetOwner() string {
@@ -2092,7 +2203,7 @@ type ReleaseBarrierRequest struct {
 
 func (x *ReleaseBarrierRequest) Reset() {
 	*x = ReleaseBarrierRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2104,7 +2215,7 @@ func (x *ReleaseBarrierRequest) String() string {
 func (*ReleaseBarrierRequest) ProtoMessage() {}
 
 func (x *ReleaseBarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2117,7 +2228,7 @@ func (x *ReleaseBarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseBarrierRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseBarrierRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ReleaseBarrierRequest) GetOwner() string {
@@ -2142,7 +2253,7 @@ type BarriersRequest struct {
 
 func (x *BarriersRequest) Reset() {
 	*x = BarriersRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2154,7 +2265,7 @@ func (x *BarriersRequest) String() string {
 func (*BarriersRequest) ProtoMessage() {}
 
 func (x *BarriersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2167,7 +2278,7 @@ func (x *BarriersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarriersRequest.ProtoReflect.Descriptor instead.
 func (*BarriersRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{34}
 }
 
 // BarriersResponse is the state after the call.
@@ -2182,7 +2293,7 @@ type BarriersResponse struct {
 
 func (x *BarriersResponse) Reset() {
 	*x = BarriersResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2194,7 +2305,7 @@ func (x *BarriersResponse) String() string {
 func (*BarriersResponse) ProtoMessage() {}
 
 func (x *BarriersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2207,7 +2318,7 @@ func (x *BarriersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarriersResponse.ProtoReflect.Descriptor instead.
 func (*BarriersResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{34}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *BarriersResponse) GetSafePoint() uint64 {
@@ -2241,7 +2352,7 @@ type VersionsRequest struct {
 
 func (x *VersionsRequest) Reset() {
 	*x = VersionsRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2253,7 +2364,7 @@ func (x *VersionsRequest) String() string {
 func (*VersionsRequest) ProtoMessage() {}
 
 func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2266,7 +2377,7 @@ func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsRequest.ProtoReflect.Descriptor instead.
 func (*VersionsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{35}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *VersionsRequest) GetKey() []byte {
@@ -2294,7 +2405,7 @@ type VersionsResponse struct {
 
 func (x *VersionsResponse) Reset() {
 	*x = VersionsResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2306,7 +2417,7 @@ func (x *VersionsResponse) String() string {
 func (*VersionsResponse) ProtoMessage() {}
 
 func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2319,7 +2430,7 @@ func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsResponse.ProtoReflect.Descriptor instead.
 func (*VersionsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{36}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *VersionsResponse) GetLock() *Lock {
@@ -2357,7 +2468,7 @@ type StoredVersion struct {
 
 func (x *StoredVersion) Reset() {
 	*x = StoredVersion{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2369,7 +2480,7 @@ func (x *StoredVersion) String() string {
 func (*StoredVersion) ProtoMessage() {}
 
 func (x *StoredVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2382,7 +2493,7 @@ func (x *StoredVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredVersion.ProtoReflect.Descriptor instead.
 func (*StoredVersion) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{37}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *StoredVersion) GetVersion() uint64 {
@@ -2441,7 +2552,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2453,7 +2564,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2466,7 +2577,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{38}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Lock) GetOn() *Lockable {
@@ -2510,7 +2621,7 @@ type Lockable struct {
 
 func (x *Lockable) Reset() {
 	*x = Lockable{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2522,7 +2633,7 @@ func (x *Lockable) String() string {
 func (*Lockable) ProtoMessage() {}
 
 func (x *Lockable) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2535,7 +2646,7 @@ func (x *Lockable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lockable.ProtoReflect.Descriptor instead.
 func (*Lockable) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{39}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Lockable) GetName() []byte {
@@ -2575,7 +2686,7 @@ type LocksRequest struct {
 
 func (x *LocksRequest) Reset() {
 	*x = LocksRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[40]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2587,7 +2698,7 @@ func (x *LocksRequest) String() string {
 func (*LocksRequest) ProtoMessage() {}
 
 func (x *LocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[40]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2600,7 +2711,7 @@ func (x *LocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocksRequest.ProtoReflect.Descriptor instead.
 func (*LocksRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{40}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *LocksRequest) GetResumeToken() []byte {
@@ -2621,7 +2732,7 @@ type LocksResponse struct {
 
 func (x *LocksResponse) Reset() {
 	*x = LocksResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[41]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2633,7 +2744,7 @@ func (x *LocksResponse) String() string {
 func (*LocksResponse) ProtoMessage() {}
 
 func (x *LocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[41]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2646,7 +2757,7 @@ func (x *LocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocksResponse.ProtoReflect.Descriptor instead.
 func (*LocksResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{41}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LocksResponse) GetLocks() []*Lock {
@@ -2684,7 +2795,7 @@ type HeldTurn struct {
 
 func (x *HeldTurn) Reset() {
 	*x = HeldTurn{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2696,7 +2807,7 @@ func (x *HeldTurn) String() string {
 func (*HeldTurn) ProtoMessage() {}
 
 func (x *HeldTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2709,7 +2820,7 @@ func (x *HeldTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldTurn.ProtoReflect.Descriptor instead.
 func (*HeldTurn) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{42}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *HeldTurn) GetOwner() []byte {
@@ -2759,7 +2870,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[43]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2771,7 +2882,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[43]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2784,7 +2895,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{43}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *LocateRequest) GetStart() []byte {
@@ -2826,7 +2937,7 @@ type EndpointLocality struct {
 
 func (x *EndpointLocality) Reset() {
 	*x = EndpointLocality{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[44]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2838,7 +2949,7 @@ func (x *EndpointLocality) String() string {
 func (*EndpointLocality) ProtoMessage() {}
 
 func (x *EndpointLocality) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[44]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2851,7 +2962,7 @@ func (x *EndpointLocality) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndpointLocality.ProtoReflect.Descriptor instead.
 func (*EndpointLocality) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{44}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *EndpointLocality) GetEndpoint() string {
@@ -2880,7 +2991,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[45]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2892,7 +3003,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[45]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2905,7 +3016,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{45}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *LocateResponse) GetRanges() []*RangeRoute {
@@ -2946,7 +3057,7 @@ type Turn_Span struct {
 
 func (x *Turn_Span) Reset() {
 	*x = Turn_Span{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[46]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2958,7 +3069,7 @@ func (x *Turn_Span) String() string {
 func (*Turn_Span) ProtoMessage() {}
 
 func (x *Turn_Span) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[46]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2992,7 +3103,7 @@ var File_vipkv_v1_kv_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\n" +
-	"\x11vipkv/v1/kv.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/request.proto\x1a\x16vipkv/v1/streams.proto\"O\n" +
+	"\x11vipkv/v1/kv.proto\x12\bvipkv.v1\x1a\x1cvipkv/v1/conversations.proto\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/request.proto\x1a\x16vipkv/v1/streams.proto\"O\n" +
 	"\fFollowerRead\x12(\n" +
 	"\x10max_staleness_ms\x18\x01 \x01(\rR\x0emaxStalenessMs\x12\x15\n" +
 	"\x06min_at\x18\x02 \x01(\x04R\x05minAt\"b\n" +
@@ -3120,7 +3231,7 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x06delete\x18\x04 \x01(\bR\x06delete\x12\x12\n" +
 	"\x03add\x18\x05 \x01(\x12H\x00R\x03add\x12\x19\n" +
 	"\aset_max\x18\x06 \x01(\x12H\x00R\x06setMaxB\b\n" +
-	"\x06number\"\x83\x03\n" +
+	"\x06number\"\xc2\x04\n" +
 	"\rCommitRequest\x123\n" +
 	"\n" +
 	"conditions\x18\x01 \x03(\v2\x13.vipkv.v1.ConditionR\n" +
@@ -3133,11 +3244,20 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x06cursor\x18\x06 \x01(\fR\x06cursor\x122\n" +
 	"\n" +
 	"turn_owner\x18\f \x01(\v2\x13.vipkv.v1.RequestIdR\tturnOwner\x12%\n" +
-	"\x0esaves_position\x18\r \x01(\bR\rsavesPosition\"~\n" +
+	"\x0esaves_position\x18\r \x01(\bR\rsavesPosition\x12+\n" +
+	"\x05sends\x18\x0e \x03(\v2\x15.vipkv.v1.SendRequestR\x05sends\x12B\n" +
+	"\x0emember_changes\x18\x0f \x03(\v2\x1b.vipkv.v1.SetMembersRequestR\rmemberChanges\x12L\n" +
+	"\x11member_conditions\x18\x10 \x03(\v2\x1f.vipkv.v1.ConversationConditionR\x10memberConditions\"]\n" +
+	"\x15ConversationCondition\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"\xf1\x01\n" +
 	"\x0eCommitResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1c\n" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x124\n" +
-	"\bappended\x18\x03 \x03(\v2\x18.vipkv.v1.AppendResponseR\bappended\"E\n" +
+	"\bappended\x18\x03 \x03(\v2\x18.vipkv.v1.AppendResponseR\bappended\x12*\n" +
+	"\x04sent\x18\x04 \x03(\v2\x16.vipkv.v1.SendResponseR\x04sent\x12E\n" +
+	"\x0fmembers_changed\x18\x05 \x03(\v2\x1c.vipkv.v1.SetMembersResponseR\x0emembersChanged\"E\n" +
 	"\x0fProgressRequest\x122\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\"b\n" +
@@ -3219,7 +3339,8 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\n" +
 	"localities\x18\x03 \x03(\v2\x1a.vipkv.v1.EndpointLocalityR\n" +
 	"localities\x12\x12\n" +
-	"\x04slow\x18\x04 \x01(\bR\x04slow2\xdb\t\n" +
+	"\x04slow\x18\x04 \x01(\bR\x04slow2\xa9\n" +
+	"\n" +
 	"\x02KV\x127\n" +
 	"\x03Get\x12\x14.vipkv.v1.GetRequest\x1a\x15.vipkv.v1.GetResponse\"\x03\x90\x02\x01\x12F\n" +
 	"\bBatchGet\x12\x19.vipkv.v1.BatchGetRequest\x1a\x1a.vipkv.v1.BatchGetResponse\"\x03\x90\x02\x01\x12:\n" +
@@ -3232,7 +3353,8 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x06SetMax\x12\x17.vipkv.v1.SetMaxRequest\x1a\x18.vipkv.v1.NumberResponse\x12=\n" +
 	"\x05Begin\x12\x16.vipkv.v1.BeginRequest\x1a\x17.vipkv.v1.BeginResponse\"\x03\x90\x02\x01\x125\n" +
 	"\x04Lock\x12\x15.vipkv.v1.LockRequest\x1a\x16.vipkv.v1.LockResponse\x12;\n" +
-	"\x06Commit\x12\x17.vipkv.v1.CommitRequest\x1a\x18.vipkv.v1.CommitResponse\x12F\n" +
+	"\x06Commit\x12\x17.vipkv.v1.CommitRequest\x1a\x18.vipkv.v1.CommitResponse\x12L\n" +
+	"\x17CommitWithConversations\x12\x17.vipkv.v1.CommitRequest\x1a\x18.vipkv.v1.CommitResponse\x12F\n" +
 	"\bProgress\x12\x19.vipkv.v1.ProgressRequest\x1a\x1a.vipkv.v1.ProgressResponse\"\x03\x90\x02\x01\x12E\n" +
 	"\n" +
 	"SetBarrier\x12\x1b.vipkv.v1.SetBarrierRequest\x1a\x1a.vipkv.v1.BarriersResponse\x12M\n" +
@@ -3240,7 +3362,8 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\bBarriers\x12\x19.vipkv.v1.BarriersRequest\x1a\x1a.vipkv.v1.BarriersResponse\"\x03\x90\x02\x01\x12F\n" +
 	"\bVersions\x12\x19.vipkv.v1.VersionsRequest\x1a\x1a.vipkv.v1.VersionsResponse\"\x03\x90\x02\x01\x12=\n" +
 	"\x05Locks\x12\x16.vipkv.v1.LocksRequest\x1a\x17.vipkv.v1.LocksResponse\"\x03\x90\x02\x01\x12@\n" +
-	"\x06Locate\x12\x17.vipkv.v1.LocateRequest\x1a\x18.vipkv.v1.LocateResponse\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x06Locate\x12\x17.vipkv.v1.LocateRequest\x1a\x18.vipkv.v1.LocateResponse\"\x03\x90\x02\x01BE\n" +
+	"\x12io.github.vipkv.v1P\x01Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_kv_proto_rawDescOnce sync.Once
@@ -3254,7 +3377,7 @@ func file_vipkv_v1_kv_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_kv_proto_rawDescData
 }
 
-var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
 var file_vipkv_v1_kv_proto_goTypes = []any{
 	(*FollowerRead)(nil),          // 0: vipkv.v1.FollowerRead
 	(*GetRequest)(nil),            // 1: vipkv.v1.GetRequest
@@ -3283,31 +3406,36 @@ var file_vipkv_v1_kv_proto_goTypes = []any{
 	(*Unchanged)(nil),             // 24: vipkv.v1.Unchanged
 	(*Mutation)(nil),              // 25: vipkv.v1.Mutation
 	(*CommitRequest)(nil),         // 26: vipkv.v1.CommitRequest
-	(*CommitResponse)(nil),        // 27: vipkv.v1.CommitResponse
-	(*ProgressRequest)(nil),       // 28: vipkv.v1.ProgressRequest
-	(*ProgressResponse)(nil),      // 29: vipkv.v1.ProgressResponse
-	(*Barrier)(nil),               // 30: vipkv.v1.Barrier
-	(*SetBarrierRequest)(nil),     // 31: vipkv.v1.SetBarrierRequest
-	(*ReleaseBarrierRequest)(nil), // 32: vipkv.v1.ReleaseBarrierRequest
-	(*BarriersRequest)(nil),       // 33: vipkv.v1.BarriersRequest
-	(*BarriersResponse)(nil),      // 34: vipkv.v1.BarriersResponse
-	(*VersionsRequest)(nil),       // 35: vipkv.v1.VersionsRequest
-	(*VersionsResponse)(nil),      // 36: vipkv.v1.VersionsResponse
-	(*StoredVersion)(nil),         // 37: vipkv.v1.StoredVersion
-	(*Lock)(nil),                  // 38: vipkv.v1.Lock
-	(*Lockable)(nil),              // 39: vipkv.v1.Lockable
-	(*LocksRequest)(nil),          // 40: vipkv.v1.LocksRequest
-	(*LocksResponse)(nil),         // 41: vipkv.v1.LocksResponse
-	(*HeldTurn)(nil),              // 42: vipkv.v1.HeldTurn
-	(*LocateRequest)(nil),         // 43: vipkv.v1.LocateRequest
-	(*EndpointLocality)(nil),      // 44: vipkv.v1.EndpointLocality
-	(*LocateResponse)(nil),        // 45: vipkv.v1.LocateResponse
-	(*Turn_Span)(nil),             // 46: vipkv.v1.Turn.Span
-	nil,                           // 47: vipkv.v1.EndpointLocality.LabelsEntry
-	(*RequestId)(nil),             // 48: vipkv.v1.RequestId
-	(*AppendRequest)(nil),         // 49: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),        // 50: vipkv.v1.AppendResponse
-	(*RangeRoute)(nil),            // 51: vipkv.v1.RangeRoute
+	(*ConversationCondition)(nil), // 27: vipkv.v1.ConversationCondition
+	(*CommitResponse)(nil),        // 28: vipkv.v1.CommitResponse
+	(*ProgressRequest)(nil),       // 29: vipkv.v1.ProgressRequest
+	(*ProgressResponse)(nil),      // 30: vipkv.v1.ProgressResponse
+	(*Barrier)(nil),               // 31: vipkv.v1.Barrier
+	(*SetBarrierRequest)(nil),     // 32: vipkv.v1.SetBarrierRequest
+	(*ReleaseBarrierRequest)(nil), // 33: vipkv.v1.ReleaseBarrierRequest
+	(*BarriersRequest)(nil),       // 34: vipkv.v1.BarriersRequest
+	(*BarriersResponse)(nil),      // 35: vipkv.v1.BarriersResponse
+	(*VersionsRequest)(nil),       // 36: vipkv.v1.VersionsRequest
+	(*VersionsResponse)(nil),      // 37: vipkv.v1.VersionsResponse
+	(*StoredVersion)(nil),         // 38: vipkv.v1.StoredVersion
+	(*Lock)(nil),                  // 39: vipkv.v1.Lock
+	(*Lockable)(nil),              // 40: vipkv.v1.Lockable
+	(*LocksRequest)(nil),          // 41: vipkv.v1.LocksRequest
+	(*LocksResponse)(nil),         // 42: vipkv.v1.LocksResponse
+	(*HeldTurn)(nil),              // 43: vipkv.v1.HeldTurn
+	(*LocateRequest)(nil),         // 44: vipkv.v1.LocateRequest
+	(*EndpointLocality)(nil),      // 45: vipkv.v1.EndpointLocality
+	(*LocateResponse)(nil),        // 46: vipkv.v1.LocateResponse
+	(*Turn_Span)(nil),             // 47: vipkv.v1.Turn.Span
+	nil,                           // 48: vipkv.v1.EndpointLocality.LabelsEntry
+	(*RequestId)(nil),             // 49: vipkv.v1.RequestId
+	(*AppendRequest)(nil),         // 50: vipkv.v1.AppendRequest
+	(*SendRequest)(nil),           // 51: vipkv.v1.SendRequest
+	(*SetMembersRequest)(nil),     // 52: vipkv.v1.SetMembersRequest
+	(*AppendResponse)(nil),        // 53: vipkv.v1.AppendResponse
+	(*SendResponse)(nil),          // 54: vipkv.v1.SendResponse
+	(*SetMembersResponse)(nil),    // 55: vipkv.v1.SetMembersResponse
+	(*RangeRoute)(nil),            // 56: vipkv.v1.RangeRoute
 }
 var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.GetRequest.follower:type_name -> vipkv.v1.FollowerRead
@@ -3315,75 +3443,82 @@ var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	4,  // 2: vipkv.v1.BatchGetResponse.items:type_name -> vipkv.v1.Item
 	0,  // 3: vipkv.v1.ScanRequest.follower:type_name -> vipkv.v1.FollowerRead
 	4,  // 4: vipkv.v1.ScanResponse.items:type_name -> vipkv.v1.Item
-	48, // 5: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
-	48, // 6: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
-	48, // 7: vipkv.v1.LockRequest.owner:type_name -> vipkv.v1.RequestId
+	49, // 5: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
+	49, // 6: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
+	49, // 7: vipkv.v1.LockRequest.owner:type_name -> vipkv.v1.RequestId
 	17, // 8: vipkv.v1.LockRequest.turn:type_name -> vipkv.v1.Turn
-	46, // 9: vipkv.v1.Turn.scans:type_name -> vipkv.v1.Turn.Span
-	48, // 10: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
-	48, // 11: vipkv.v1.AddExpiringRequest.request_id:type_name -> vipkv.v1.RequestId
-	48, // 12: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
+	47, // 9: vipkv.v1.Turn.scans:type_name -> vipkv.v1.Turn.Span
+	49, // 10: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
+	49, // 11: vipkv.v1.AddExpiringRequest.request_id:type_name -> vipkv.v1.RequestId
+	49, // 12: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
 	23, // 13: vipkv.v1.CommitRequest.conditions:type_name -> vipkv.v1.Condition
 	25, // 14: vipkv.v1.CommitRequest.mutations:type_name -> vipkv.v1.Mutation
-	48, // 15: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
+	49, // 15: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
 	24, // 16: vipkv.v1.CommitRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	49, // 17: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
-	48, // 18: vipkv.v1.CommitRequest.turn_owner:type_name -> vipkv.v1.RequestId
-	50, // 19: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
-	48, // 20: vipkv.v1.ProgressRequest.request_id:type_name -> vipkv.v1.RequestId
-	30, // 21: vipkv.v1.BarriersResponse.barriers:type_name -> vipkv.v1.Barrier
-	38, // 22: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
-	37, // 23: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
-	39, // 24: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
-	39, // 25: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
-	38, // 26: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
-	42, // 27: vipkv.v1.LocksResponse.turns:type_name -> vipkv.v1.HeldTurn
-	47, // 28: vipkv.v1.EndpointLocality.labels:type_name -> vipkv.v1.EndpointLocality.LabelsEntry
-	51, // 29: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
-	44, // 30: vipkv.v1.LocateResponse.localities:type_name -> vipkv.v1.EndpointLocality
-	1,  // 31: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
-	3,  // 32: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
-	6,  // 33: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
-	8,  // 34: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
-	10, // 35: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
-	12, // 36: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
-	19, // 37: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
-	20, // 38: vipkv.v1.KV.AddExpiring:input_type -> vipkv.v1.AddExpiringRequest
-	21, // 39: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
-	14, // 40: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
-	16, // 41: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
-	26, // 42: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
-	28, // 43: vipkv.v1.KV.Progress:input_type -> vipkv.v1.ProgressRequest
-	31, // 44: vipkv.v1.KV.SetBarrier:input_type -> vipkv.v1.SetBarrierRequest
-	32, // 45: vipkv.v1.KV.ReleaseBarrier:input_type -> vipkv.v1.ReleaseBarrierRequest
-	33, // 46: vipkv.v1.KV.Barriers:input_type -> vipkv.v1.BarriersRequest
-	35, // 47: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
-	40, // 48: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
-	43, // 49: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
-	2,  // 50: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
-	5,  // 51: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
-	7,  // 52: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
-	9,  // 53: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
-	11, // 54: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
-	13, // 55: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
-	22, // 56: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
-	22, // 57: vipkv.v1.KV.AddExpiring:output_type -> vipkv.v1.NumberResponse
-	22, // 58: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
-	15, // 59: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
-	18, // 60: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
-	27, // 61: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
-	29, // 62: vipkv.v1.KV.Progress:output_type -> vipkv.v1.ProgressResponse
-	34, // 63: vipkv.v1.KV.SetBarrier:output_type -> vipkv.v1.BarriersResponse
-	34, // 64: vipkv.v1.KV.ReleaseBarrier:output_type -> vipkv.v1.BarriersResponse
-	34, // 65: vipkv.v1.KV.Barriers:output_type -> vipkv.v1.BarriersResponse
-	36, // 66: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
-	41, // 67: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
-	45, // 68: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
-	50, // [50:69] is the sub-list for method output_type
-	31, // [31:50] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	50, // 17: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
+	49, // 18: vipkv.v1.CommitRequest.turn_owner:type_name -> vipkv.v1.RequestId
+	51, // 19: vipkv.v1.CommitRequest.sends:type_name -> vipkv.v1.SendRequest
+	52, // 20: vipkv.v1.CommitRequest.member_changes:type_name -> vipkv.v1.SetMembersRequest
+	27, // 21: vipkv.v1.CommitRequest.member_conditions:type_name -> vipkv.v1.ConversationCondition
+	53, // 22: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
+	54, // 23: vipkv.v1.CommitResponse.sent:type_name -> vipkv.v1.SendResponse
+	55, // 24: vipkv.v1.CommitResponse.members_changed:type_name -> vipkv.v1.SetMembersResponse
+	49, // 25: vipkv.v1.ProgressRequest.request_id:type_name -> vipkv.v1.RequestId
+	31, // 26: vipkv.v1.BarriersResponse.barriers:type_name -> vipkv.v1.Barrier
+	39, // 27: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
+	38, // 28: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
+	40, // 29: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
+	40, // 30: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
+	39, // 31: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
+	43, // 32: vipkv.v1.LocksResponse.turns:type_name -> vipkv.v1.HeldTurn
+	48, // 33: vipkv.v1.EndpointLocality.labels:type_name -> vipkv.v1.EndpointLocality.LabelsEntry
+	56, // 34: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
+	45, // 35: vipkv.v1.LocateResponse.localities:type_name -> vipkv.v1.EndpointLocality
+	1,  // 36: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
+	3,  // 37: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
+	6,  // 38: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
+	8,  // 39: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
+	10, // 40: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
+	12, // 41: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
+	19, // 42: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
+	20, // 43: vipkv.v1.KV.AddExpiring:input_type -> vipkv.v1.AddExpiringRequest
+	21, // 44: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
+	14, // 45: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
+	16, // 46: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
+	26, // 47: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
+	26, // 48: vipkv.v1.KV.CommitWithConversations:input_type -> vipkv.v1.CommitRequest
+	29, // 49: vipkv.v1.KV.Progress:input_type -> vipkv.v1.ProgressRequest
+	32, // 50: vipkv.v1.KV.SetBarrier:input_type -> vipkv.v1.SetBarrierRequest
+	33, // 51: vipkv.v1.KV.ReleaseBarrier:input_type -> vipkv.v1.ReleaseBarrierRequest
+	34, // 52: vipkv.v1.KV.Barriers:input_type -> vipkv.v1.BarriersRequest
+	36, // 53: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
+	41, // 54: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
+	44, // 55: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
+	2,  // 56: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
+	5,  // 57: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
+	7,  // 58: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
+	9,  // 59: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
+	11, // 60: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
+	13, // 61: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
+	22, // 62: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
+	22, // 63: vipkv.v1.KV.AddExpiring:output_type -> vipkv.v1.NumberResponse
+	22, // 64: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
+	15, // 65: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
+	18, // 66: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
+	28, // 67: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
+	28, // 68: vipkv.v1.KV.CommitWithConversations:output_type -> vipkv.v1.CommitResponse
+	30, // 69: vipkv.v1.KV.Progress:output_type -> vipkv.v1.ProgressResponse
+	35, // 70: vipkv.v1.KV.SetBarrier:output_type -> vipkv.v1.BarriersResponse
+	35, // 71: vipkv.v1.KV.ReleaseBarrier:output_type -> vipkv.v1.BarriersResponse
+	35, // 72: vipkv.v1.KV.Barriers:output_type -> vipkv.v1.BarriersResponse
+	37, // 73: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
+	42, // 74: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
+	46, // 75: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
+	56, // [56:76] is the sub-list for method output_type
+	36, // [36:56] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_kv_proto_init() }
@@ -3391,6 +3526,7 @@ func file_vipkv_v1_kv_proto_init() {
 	if File_vipkv_v1_kv_proto != nil {
 		return
 	}
+	file_vipkv_v1_conversations_proto_init()
 	file_vipkv_v1_errors_proto_init()
 	file_vipkv_v1_request_proto_init()
 	file_vipkv_v1_streams_proto_init()
@@ -3404,7 +3540,7 @@ func file_vipkv_v1_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_kv_proto_rawDesc), len(file_vipkv_v1_kv_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   48,
+			NumMessages:   49,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
