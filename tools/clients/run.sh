@@ -51,7 +51,7 @@ conda() {
 }
 
 # The stubs are generated from these files, which are in $work/proto.
-protos=(vipkv/v1/{conversations,errors,kv,pipe,request,status,streams,watch}.proto)
+protos=(vipkv/v1/{conversations,errors,kv,member_state,pipe,request,status,streams,watch}.proto)
 mkdir -p "$work/proto/vipkv/v1" "$cache"
 cp proto/vipkv/v1/*.proto kv/client/status.proto "$work/proto/vipkv/v1"
 

@@ -1,6 +1,7 @@
 // Annotations, as reads return them and devices keep them.
 import { status } from '@grpc/grpc-js'
 import { fromCode } from './errors.js'
+import { isHidden, type MemberState } from './member-state.js'
 
 /** A small encrypted value on a record or a conversation, such as a reaction or a title. */
 export interface Annotation {
@@ -35,11 +36,13 @@ export interface AnnotationChanges {
  * and is replaced rather than modified.
  */
 export function applyAnnotations(
-  update: AnnotationChanges & { left: boolean, reset: boolean, head: { floorSeq: number } }, bySeq: Map<number, Annotation[]>,
+  update: AnnotationChanges & { left: boolean, reset: boolean, head: { floorSeq: number }, member?: { state?: MemberState | undefined } },
+  bySeq: Map<number, Annotation[]>,
 ): void {
   const store = (seq: number, list: Annotation[]) => list.length > 0 ? bySeq.set(seq, list) : bySeq.delete(seq)
   if (update.left || update.reset) bySeq.clear()
-  if (update.head.floorSeq > 1) for (const seq of bySeq.keys()) if (seq < update.head.floorSeq) bySeq.delete(seq)
+  const { head: { floorSeq }, member = {} } = update
+  if (floorSeq > 1 || member.state?.hidden.length) for (const seq of bySeq.keys()) if (seq < floorSeq || isHidden(member, seq)) bySeq.delete(seq)
   for (const { seq, annotations } of update.annotationSets) store(seq, annotations)
   for (const changed of update.annotations) {
     const list = (bySeq.get(changed.seq) ?? []).filter(({ user }) => user !== changed.user)

@@ -16,7 +16,7 @@ export interface WriteOptions extends CallOptions {
 }
 
 type Check<T> = (value: unknown, name: string) => T
-type Checked<S> = { [K in keyof S]?: S[K] extends Check<infer T> ? T : never }
+export type Checked<S> = { [K in keyof S]?: S[K] extends Check<infer T> ? T : never }
 
 function kindOf(value: unknown): string {
   return value === null ? 'null' : Array.isArray(value) ? 'an array' : typeof value

@@ -35,6 +35,9 @@ export type Change = { version: bigint } & (
 /** A change of an AnnotatedTarget. An annotation has no value if it was deleted, or if its record has been truncated since. */
 export type AnyChange = Change | { kind: 'annotation', version: bigint, stream: string, annotation: Annotation, deleted: boolean, truncated: boolean }
 
+/** @internal The watch of an inbox also says when the user's private state has changed. */
+export type InboxChange = AnyChange | { kind: 'state', version: bigint, stream: string }
+
 /** A Batch or a ChangesPage of an AnnotatedTarget. */
 export type WithAnnotations<B extends Batch> = Omit<B, 'changes'> & { changes: AnyChange[] }
 
@@ -123,6 +126,11 @@ export function changeOf(c: pb.Change): AnyChange {
     }
     default: return { kind: 'unknown', version, key: Buffer.from(c.key) }
   }
+}
+
+/** @internal */
+export function inboxChangeOf(c: pb.Change): InboxChange {
+  return c.kind === pb.ChangeKind.STATE ? { kind: 'state', version: c.version, stream: textOf(c.key) } : changeOf(c)
 }
 
 /** @internal */

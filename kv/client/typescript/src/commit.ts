@@ -1,6 +1,9 @@
 import { create } from '@bufbuild/protobuf'
 import * as args from './args.js'
 import type { Caller, CallStart } from './caller.js'
+import {
+  conversationFields, type MembersChanged, membersChangedOf, newSend, newSetMembers, type Send, type Sent, sentOf, type SetMembers,
+} from './conversation-writes.js'
 import { AmbiguousError, invalid, withCallId } from './errors.js'
 import * as pb from './gen/vipkv/v1/kv_pb.js'
 import { rangeOf, type Span, spanChecks } from './reads.js'
@@ -17,6 +20,9 @@ export interface Written {
 export interface Committed extends Written {
   /** One for each append, in their order. */
   appended: Appended[]
+  /** If the commit has sends or changes of members: one for each of them, in their order. */
+  sent?: Sent[]
+  membersChanged?: MembersChanged[]
 }
 
 export type Mutation =
@@ -35,6 +41,10 @@ export interface Commit {
   mutations?: Mutation[] | undefined
   /** At most one for each stream. */
   appends?: Append[] | undefined
+  /** As for `Tx.send`. In a ConditionFailedError, the indexes of their conditions follow those of `unchanged`. */
+  sends?: Send[] | undefined
+  /** As for `Tx.setMembers`. The indexes of their conditions come last. */
+  memberChanges?: SetMembers[] | undefined
 }
 
 /** The AmbiguousError of a commit or a transaction. */
@@ -65,9 +75,14 @@ export async function sendCommit(
   // An attempt that times out is aborted, so without more time a large commit might never finish.
   const bytes = request.mutations.reduce((sum, m) => sum + m.key.length + m.value.length, 0)
   const extraMs = 1000 * ((bytes >> 20) + (request.mutations.length >> 12))
+  const conversations = request.sends.length + request.memberChanges.length > 0 // an older node's Commit would drop them
   try {
-    const { version, duplicate, appended } = await caller.call(pb.KV.method.commit, request, { signal, extraMs, resumed, start, unordered: !ordered })
-    return { version, duplicate, appended: appended.map(appendedOf) }
+    const { version, duplicate, appended, sent, membersChanged } = await caller.call(
+      conversations ? pb.KV.method.commitWithConversations : pb.KV.method.commit, request, { signal, extraMs, resumed, start, unordered: !ordered })
+    return {
+      version, duplicate, appended: appended.map(appendedOf),
+      ...conversations && { sent: sent.map(sentOf), membersChanged: membersChanged.map(membersChangedOf) },
+    }
   } catch (err) {
     throw err instanceof AmbiguousError ? new UnresolvedError(err, (next) => sendCommit(caller, request, next, true)) : err
   }
@@ -75,8 +90,11 @@ export async function sendCommit(
 
 /** @internal */
 export function commitRequest(commit: unknown, requestId: { id?: Uint8Array }): pb.CommitRequest {
-  const checks = { conditions: args.list(condition), unchanged: args.list(unchanged), mutations: args.list(mutation), appends: args.list(newAppend) }
-  return create(pb.CommitRequestSchema, { ...args.fields(commit, checks, 'commit'), requestId })
+  const { sends, memberChanges, ...rest } = args.fields(commit, {
+    conditions: args.list(condition), unchanged: args.list(unchanged), mutations: args.list(mutation), appends: args.list(newAppend),
+    sends: args.list(newSend), memberChanges: args.list(newSetMembers),
+  }, 'commit')
+  return create(pb.CommitRequestSchema, { ...rest, ...conversationFields(sends, memberChanges), requestId })
 }
 
 function condition(value: unknown, name: string): pb.Condition {

@@ -7,10 +7,10 @@ import type { WatchTarget } from './gen/vipkv/v1/watch_pb.js'
 import { textOf } from './records.js'
 
 /**
- * Applies if a consumer's function throws, or writes what the cluster refuses as invalid or too large. The consumer sends
- * the batch again until it has failed `attempts` times. Then it halves the batch until one change is left, and processes
- * the others. When that change has failed `attempts` times too, the consumer skips it, appends it to the dead-letter
- * stream, or ends with a BatchError.
+ * Applies if a consumer's function throws, writes what the cluster refuses as invalid or too large, or sends for a user who
+ * may not write. The consumer sends the batch again until it has failed `attempts` times. Then it halves the batch until one
+ * change is left, and processes the others. When that change has failed `attempts` times too, the consumer skips it, appends it
+ * to the dead-letter stream, or ends with a BatchError.
  *
  * Errors that any batch would get, such as an unreachable cluster or a full quota, do not count. But the consumer cannot
  * tell that of the function's own errors: while a receiver is down, `skip` skips change after change.
@@ -89,7 +89,8 @@ export function refusesEveryBatch(err: unknown): boolean {
 
 /** @internal Reports whether a commit has failed because of what it was to write. */
 export function refusesWrites(err: unknown): boolean {
-  return [errors.InvalidArgumentError, errors.TooLargeError, errors.NotNumberError, errors.StreamConflictError].some((kind) => err instanceof kind)
+  return [errors.InvalidArgumentError, errors.TooLargeError, errors.NotNumberError, errors.StreamConflictError, errors.NotMemberError,
+    errors.ReadOnlyError].some((kind) => err instanceof kind)
 }
 
 /** @internal Returns the records for a change that has failed for good. Data that does not fit gets a record of its own. */

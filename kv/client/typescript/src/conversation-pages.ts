@@ -4,12 +4,18 @@ import type * as args from './args.js'
 import type { Badge } from './badge.js'
 import type * as r from './records.js'
 import type { RecordsOptions } from './streams.js'
+import type { HistoryFilter, Thread } from './threads.js'
 
-export interface HistoryOptions extends RecordsOptions {
+export interface HistoryOptions extends RecordsOptions, HistoryFilter {
   /** Only records that were sent, edited or recalled after this timestamp, or with `annotations` annotated. It cannot be combined with `reverse`. */
   changedAfter?: bigint | undefined
   /** Also return the member's badge with each page. */
   badge?: boolean | undefined
+}
+
+export interface HistoryPageOptions extends HistoryOptions {
+  /** Also return `threads`. A page then has at most 1,000 records. */
+  replies?: boolean | undefined
 }
 
 export interface HistoryPage {
@@ -17,7 +23,12 @@ export interface HistoryPage {
   head: r.Head
   member: r.Member
   /** The options for the next page, if there may be one. */
-  next: HistoryOptions | undefined
+  next: HistoryPageOptions | undefined
+  /**
+   * With the option `replies`, by root: the threads of the page's records that have or had replies. With `changedAfter`, also
+   * those in which a reply has changed, even if the filter hides that reply.
+   */
+  threads?: Map<number, Thread> | undefined
   /** With the option `badge`. */
   badge?: Badge | undefined
   /** With the option `annotations`: that of the conversation itself, if it has one. */
@@ -47,7 +58,7 @@ export interface InboxOptions extends args.CallOptions {
   /** The most conversations. A page has 100 by default, and at most 10,000. An iterator has no limit by default. */
   limit?: number | undefined
   lastRecords?: boolean | undefined
-  /** Also return a count and a preview without recalled, redacted and erased records. */
+  /** Also return a count and a preview without quiet, hidden, recalled, redacted and erased records, and count the notices. */
   badges?: boolean | undefined
   /** Also return each conversation's own annotation, such as its title. */
   annotations?: boolean | undefined
@@ -70,8 +81,11 @@ export interface InboxPage {
   /** The number of all the user's conversations. */
   total: number
   totalUnread: number
-  /** With the option `badges`: the sum of the counts of all the user's conversations. */
+  /** With the option `badges`: the sum of the counts of all the user's conversations that are not muted. */
   totalBadge?: number | undefined
+  /** With the option `badges`: the sums of `Badge.mentions` and `Badge.replies` over all conversations, muted or not. */
+  totalMentions?: number | undefined
+  totalReplies?: number | undefined
   /** The options for the next page, if there is one. */
   next: InboxPageOptions | undefined
   token: Buffer

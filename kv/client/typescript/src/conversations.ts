@@ -1,41 +1,21 @@
+import { create } from '@bufbuild/protobuf'
 import { checkConfirmed, ownAnnotation } from './annotations.js'
 import * as args from './args.js'
 import { badgeIn, checkBadges, timed } from './badge.js'
 import type { Caller } from './caller.js'
 import type { Written } from './commit.js'
-import type { Conversation, HistoryOptions, HistoryPage, InboxOptions, InboxPage, InboxPageOptions } from './conversation-pages.js'
+import type { Conversation, HistoryOptions, HistoryPage, HistoryPageOptions, InboxOptions, InboxPage, InboxPageOptions } from './conversation-pages.js'
+import * as w from './conversation-writes.js'
 import { invalid } from './errors.js'
 import { followInbox, type FollowOptions } from './follow.js'
 import { Conversations as Service } from './gen/vipkv/v1/conversations_pb.js'
+import { RequestIdSchema } from './gen/vipkv/v1/request_pb.js'
+import { checkedChange, seqOrLast, type StateChange } from './member-state.js'
 import * as r from './records.js'
 import { recordsChecks } from './streams.js'
 import type { FollowState, SyncState } from './sync-state.js'
 import { sync, type SyncOptions, type Update } from './sync.js'
-
-/** A member to add or change: the user's id alone, or an object. */
-export type NewMember = string | {
-  user: string
-  /** The first record that the member may see; 1 shows the whole history. Default: unchanged, or for a new member the next one. */
-  firstSeq?: number | undefined
-  readOnly?: boolean | undefined
-  /** At most 256 bytes, which all members can read. */
-  data?: args.Data | undefined
-}
-
-/** `set` and `remove` together name 1 to 1,000 users. */
-export interface MemberChanges extends r.Expectations, args.WriteOptions {
-  set?: NewMember[] | undefined
-  remove?: string[] | undefined
-  /** Appended without a sender, such as "Ada has joined". A new conversation needs one. */
-  record?: r.NewRecord | undefined
-}
-
-/** Requires a user's membership to be as it was read. A `Member` will do. */
-export interface MemberCondition {
-  user: string
-  /** `Member.version`, which sends and read cursors do not change. `0n`: the user must not be a member. */
-  version: bigint
-}
+import { checkFiltered, filterChecks, filterMessage, threadsIn } from './threads.js'
 
 /** A record from another system. */
 export interface ImportedRecord {
@@ -47,6 +27,9 @@ export interface ImportedRecord {
   sender?: string | undefined
   /** The original time, in milliseconds since 1970. Default: that of the append. */
   timeMs?: number | undefined
+  /** As for `send`. A reply's root may be an earlier record of the same call. */
+  labels?: string[] | undefined
+  quiet?: boolean | undefined
 }
 
 export interface AnnotateOptions extends args.WriteOptions, r.EpochOptions {
@@ -56,32 +39,26 @@ export interface AnnotateOptions extends args.WriteOptions, r.EpochOptions {
   imported?: boolean | undefined
 }
 
-export interface Sent extends Written {
-  seq: number
-  epoch: Buffer
+export interface MembersOptions extends args.CallOptions {
+  /** Who asks. This user must be a member. */
+  user?: string | undefined
+  /** Only the users after this one. */
+  after?: string | undefined
+  /** Also return the private states, whose notices may then include recalled records. A user's token is denied. */
+  states?: boolean | undefined
 }
 
 const calling = { signal: args.signal }
 const writing = { signal: args.signal, requestId: args.requestId }
-const historyChecks = { ...recordsChecks, changedAfter: args.versionOrZero, badge: args.flag }
+const historyChecks = { ...recordsChecks, changedAfter: args.versionOrZero, badge: args.flag, ...filterChecks }
 const inboxChecks = { limit: args.natural, lastRecords: args.flag, badges: args.flag, annotations: args.flag, ...calling }
+const changesChecks = { ...w.memberChecks, ...writing }
+const sendChecks = { ...w.sendChecks, ...writing }
 
-function newMember(value: unknown, name: string): { user: string } {
-  if (typeof value !== 'object') return { user: args.text(value, name) }
-  const m = args.fields(value, { user: args.text, firstSeq: args.wide, readOnly: args.flag, data: args.data }, name)
-  return { ...m, user: args.required(m.user, `${name}.user`) }
-}
-
-const changesChecks = { set: args.list(newMember), remove: args.list(args.text), record: r.newRecord, ...r.expectations, ...writing }
-
-function memberCondition(value: unknown, name: string): MemberCondition {
-  const given = value as Partial<MemberCondition> | undefined
-  return { user: args.text(given?.user, `${name}.user`), version: args.versionOrZero(given?.version, `${name}.version`) }
-}
-
-function importedRecord(value: unknown, name: string): { body: Buffer } {
+function importedRecord(value: unknown, name: string): { body: Buffer, labels?: string[], quiet?: boolean } {
   const timeMs = (time: unknown, field: string) => BigInt(args.between(1, Number.MAX_SAFE_INTEGER)(time, field))
-  const record = args.fields(value, { body: args.data, clientId: args.text, clientIdMs: args.wide, sender: args.text, timeMs }, name)
+  const record = args.fields(value,
+    { body: args.data, clientId: args.text, clientIdMs: args.wide, sender: args.text, timeMs, labels: args.list(args.text), quiet: args.flag }, name)
   return { ...record, body: args.required(record.body, `${name}.body`) }
 }
 
@@ -101,26 +78,24 @@ export class Conversations {
   }
 
   /** Adds, changes and removes members, and may append a record, all or none. `seq` is that record's number, or 0. */
-  async setMembers(stream: string, changes: MemberChanges): Promise<Written & { seq: number }> {
+  async setMembers(stream: string, changes: w.MemberChanges): Promise<w.MembersChanged> {
     const { signal, requestId = {}, ...o } = args.fields(changes, changesChecks)
-    const { version, duplicate, seq } = await this.#caller.call(Service.method.setMembers, { stream: r.streamName(stream), requestId, ...o }, { signal })
-    return { version, duplicate, seq: Number(seq) }
+    return w.membersChangedOf(await this.#caller.call(Service.method.setMembers, { stream: r.streamName(stream), requestId, ...o }, { signal }))
   }
 
   /**
    * Is `setMembers` if all conditions hold, and otherwise throws a `ConditionFailedError` with the index of the first one
    * that does not. Use it to change a member without undoing a concurrent change or removal.
    */
-  async setMembersIf(stream: string, changes: MemberChanges, conditions: MemberCondition[]): Promise<Written & { seq: number }> {
+  async setMembersIf(stream: string, changes: w.MemberChanges, conditions: w.MemberCondition[]): Promise<w.MembersChanged> {
     const { signal, requestId = {}, ...o } = args.fields(changes, changesChecks)
-    const request = { change: { stream: r.streamName(stream), ...o }, conditions: args.list(memberCondition)(conditions, 'conditions'), requestId }
-    const { version, duplicate, seq } = await this.#caller.call(Service.method.setMembersIf, request, { signal })
-    return { version, duplicate, seq: Number(seq) }
+    const request = { change: { stream: r.streamName(stream), ...o }, conditions: w.memberConditions(conditions, 'conditions'), requestId }
+    return w.membersChangedOf(await this.#caller.call(Service.method.setMembersIf, request, { signal }))
   }
 
   /** Yields the members with their read cursors, ordered by user. With the option `user`, that user must be a member. */
-  async *members(stream: string, options?: args.CallOptions & { user?: string | undefined, after?: string | undefined }): AsyncGenerator<r.Member, void, undefined> {
-    const { signal, ...o } = args.fields(options, { user: args.text, after: args.text, ...calling })
+  async *members(stream: string, options?: MembersOptions): AsyncGenerator<r.Member, void, undefined> {
+    const { signal, ...o } = args.fields(options, { user: args.text, after: args.text, states: args.flag, ...calling })
     do {
       const page = await this.#caller.call(Service.method.members, { stream: r.streamName(stream), limit: 1000, ...o }, { signal })
       yield* page.members.map(r.memberOf)
@@ -129,12 +104,11 @@ export class Conversations {
   }
 
   /** Appends a member's message, and raises the member's read cursor to it. Each user has client ids of their own. */
-  async send(stream: string, user: string, message: r.NewRecord, options?: args.WriteOptions & { rememberMs?: number | undefined }): Promise<Sent> {
-    const { signal, requestId = {}, rememberMs } = args.fields(options, { rememberMs: args.wide, ...writing })
-    const { body, clientId, clientIdMs } = r.newRecord(message, 'message')
-    const { seq, epoch, version, duplicate } = await this.#caller.call(Service.method.send,
-      { ...who(stream, user), body, clientId, clientIdMs, rememberMs, requestId }, { signal })
-    return { seq: Number(seq), epoch: Buffer.from(epoch), version, duplicate }
+  async send(stream: string, user: string, message: r.NewRecord, options?: w.SendOptions & args.WriteOptions): Promise<w.Sent> {
+    const { signal, requestId = {}, ...o } = args.fields(options, sendChecks)
+    const request = w.sendRequest(r.streamName(stream), args.text(user, 'user'), r.newRecord(message, 'message'), o)
+    request.requestId = create(RequestIdSchema, requestId)
+    return w.sentOf(await this.#caller.call(request.options ? Service.method.sendWithOptions : Service.method.send, request, { signal }))
   }
 
   /** Replaces the body of the member's own message, if that still has the given version, and returns the new version. */
@@ -171,20 +145,43 @@ export class Conversations {
     stream: string, user: string, seq: number, options?: args.CallOptions & { expectEpoch?: Uint8Array | undefined },
   ): Promise<{ readSeq: number, unread: number }> {
     const { signal, expectEpoch } = args.fields(options, { expectEpoch: args.opaque, ...calling })
-    const request = { ...who(stream, user), seq: args.wide(seq === Infinity ? Number.MAX_SAFE_INTEGER : seq, 'seq'), epoch: expectEpoch, requestId: {} }
+    const request = { ...who(stream, user), seq: seqOrLast(seq, 'seq'), epoch: expectEpoch, requestId: {} }
     const { readSeq, unread } = await this.#caller.call(Service.method.markRead, request, { signal })
     return { readSeq: Number(readSeq), unread: Number(unread) }
   }
 
-  /** Returns one page of the records that a member may see. */
-  async historyPage(stream: string, user: string, options?: HistoryOptions): Promise<HistoryPage> {
-    const { signal, after = 0, before = 0, ...o } = args.fields(options, { ...historyChecks, limit: args.positive })
-    const request = { ...who(stream, user), afterSeq: BigInt(after), beforeSeq: BigInt(before), ...o }
+  /**
+   * Ends a member's notices in the thread of `root`, up to the reply `seq`. It does not move the read cursor. The root 0 stands
+   * for all threads of the conversation, and the number Infinity for all replies.
+   */
+  async markThreadRead(stream: string, user: string, root: number, seq: number, options?: args.CallOptions & r.EpochOptions): Promise<void> {
+    const { signal, expectEpoch } = args.fields(options, { expectEpoch: args.opaque, ...calling })
+    const request = { ...who(stream, user), root: args.wide(root, 'root'), seq: seqOrLast(seq, 'seq'), expectEpoch, requestId: {} }
+    await this.#caller.call(Service.method.markThreadRead, request, { signal })
+  }
+
+  /** Changes a member's private state. The user's devices get it as `member.state` from `inbox`, `historyPage`, `sync` and `followInbox`. */
+  async setState(stream: string, user: string, change: StateChange): Promise<Written> {
+    const { signal, requestId = {}, ...o } = checkedChange(change)
+    const { version, duplicate } = await this.#caller.call(Service.method.setState, { ...who(stream, user), requestId, ...o }, { signal })
+    return { version, duplicate }
+  }
+
+  /** Returns one page of the records that a member may see and has not hidden. */
+  async historyPage(stream: string, user: string, options?: HistoryPageOptions): Promise<HistoryPage> {
+    const { signal, after = 0, before = 0, label, sender, sinceMs, untilMs, hideReplies, ...o } =
+      args.fields(options, { ...historyChecks, limit: args.positive, replies: args.flag })
+    const filter = filterMessage({ label, sender, sinceMs, untilMs, hideReplies })
+    const request = { ...who(stream, user), afterSeq: BigInt(after), beforeSeq: BigInt(before), filter, ...o }
     const page = await this.#caller.call(Service.method.history, request, { signal, onRangeWait: this.#onRangeWait })
     checkConfirmed(o.annotations, page)
     checkBadges(o.badge, page.badge !== undefined)
+    checkFiltered(filter !== undefined || o.replies, page)
     const next = page.more ? { ...options, [o.reverse ? 'before' : 'after']: Number(page.resumeSeq) } : undefined
-    return { records: page.records.map(r.recordOf), head: r.headOf(page.head), member: r.memberOf(page.member), next, ...ownAnnotation(page), ...badgeIn(page) }
+    return {
+      records: page.records.map(r.recordOf), head: r.headOf(page.head), member: r.memberOf(page.member), next, ...ownAnnotation(page), ...badgeIn(page),
+      ...o.replies && { threads: threadsIn(page) },
+    }
   }
 
   /** Yields the records of all pages of `historyPage`. */
@@ -213,7 +210,7 @@ export class Conversations {
         lastRecord: c.lastRecord && r.recordOf(c.lastRecord), ...ownAnnotation(c), ...badgeIn(c),
       })),
       total: page.total, totalUnread: Number(page.totalUnread), token: Buffer.from(page.token), at: page.at, sinceAt: page.sinceAt,
-      ...page.withBadges && { totalBadge: page.totalBadge },
+      ...page.withBadges && { totalBadge: page.totalBadge, totalMentions: page.totalMentions, totalReplies: page.totalReplies },
       next: page.nextPage.length > 0 ? { ...options, page: Buffer.from(page.nextPage), waitMs: 0 } : undefined,
     }
   }
@@ -255,7 +252,8 @@ export class Conversations {
   async importRecords(stream: string, records: ImportedRecord[], options?: r.Expectations & args.WriteOptions): Promise<r.Appended> {
     const { signal, requestId = {}, ...expected } = args.fields(options, { ...r.expectations, ...writing })
     const append = { stream: r.streamName(stream), records: args.list(importedRecord)(records, 'records'), requestId, ...expected }
-    return r.appendedOf(await this.#caller.call(Service.method.import, { append }, { signal }))
+    const labelled = append.records.some(({ labels = [], quiet }) => labels.length > 0 || quiet) // an older node's Import would drop both
+    return r.appendedOf(await this.#caller.call(labelled ? Service.method.importWithLabels : Service.method.import, { append }, { signal }))
   }
 
   /** Removes a user from all conversations, and redacts all that the user has sent. After an error, call it again. */

@@ -190,6 +190,7 @@ export function fromDetail(detail: ErrorDetail | undefined, message?: string): V
 /** @internal Returns the error for a gRPC status without a detail. */
 export function fromCode(number: number, message: string): VipkvError {
   const code = (status[number] ?? 'UNKNOWN') as Code
+  if (code === 'UNIMPLEMENTED') message += "; a node's release may be too old for this call: upgrade all nodes"
   return Object.assign(new (byCode[code] ?? VipkvError)(message), { code })
 }
 

@@ -5,11 +5,12 @@ import * as args from './args.js'
 import { Badge } from './badge.js'
 import type { Caller } from './caller.js'
 import type { Source } from './catch-up.js'
-import { type AnyChange, changeOf } from './changes.js'
+import { type AnyChange, type InboxChange, inboxChangeOf } from './changes.js'
 import type { HistoryPage, InboxPage, InboxPageOptions, Reads } from './conversation-pages.js'
 import { GapError, invalid, NotMemberError } from './errors.js'
 import { type WatchEvent, WatchStartSchema } from './gen/vipkv/v1/watch_pb.js'
-import { headOf, type StreamRecord, textOf } from './records.js'
+import { isHidden, isOutdated, sameState } from './member-state.js'
+import { headOf, type Member, type StreamRecord, textOf } from './records.js'
 import { Restarts } from './restarts.js'
 import { type Delivered, FollowState, nowhere, type Position, positionOf, raised } from './sync-state.js'
 import { departure, type Listed, Syncer, type Update, updateOf, type Updates } from './sync.js'
@@ -41,7 +42,7 @@ export interface FollowOptions extends args.CallOptions {
   onLive?: (() => void) | undefined
 }
 
-type StreamChange = Extract<AnyChange, { stream: string }>
+type StreamChange = Extract<InboxChange, { stream: string }>
 
 /** @internal */
 export async function* followInbox(
@@ -54,7 +55,7 @@ export async function* followInbox(
   })
   const { signal, since } = o
   if (o.fromNow && since?.length) throw invalid('options', 'fromNow and since exclude each other')
-  const start = create(WatchStartSchema, { target: { kind: { case: 'inbox', value: args.text(user, 'user') }, annotations: o.annotations } })
+  const start = create(WatchStartSchema, { target: { kind: { case: 'inbox', value: args.text(user, 'user') }, annotations: o.annotations, states: true } })
   // A start keeps its turn until the caller's code runs, so the users of a storm become live one after the other.
   let starting = false
   const endStart = () => {
@@ -152,7 +153,7 @@ class Follower {
       this.#advance(0n)
       this.o.onLive?.()
     }
-    for (const change of changes.map(changeOf)) {
+    for (const change of changes.map(inboxChangeOf)) {
       if ('stream' in change) yield* this.#apply(change, cursorStays)
     }
     if (token.length > 0) {
@@ -236,7 +237,8 @@ class Follower {
       positions.set(stream, raised(positions.get(stream) ?? nowhere, at))
       this.state.token = Buffer.from(update.token, 'base64')
       const same = records.length + annotationSets.length === 0 && member.version === old?.member.version && member.readSeq === old.member.readSeq &&
-        head.floorSeq === old.head.floorSeq && head.members === old.head.members && annotation?.version === old.annotation?.version
+        head.floorSeq === old.head.floorSeq && head.members === old.head.members && annotation?.version === old.annotation?.version &&
+        sameState(member.state, old.member.state)
       if (this.#setBadge(stream, update.badge) || !same) yield updateOf(this.state, update, update.reset, records)
     }
   }
@@ -244,27 +246,38 @@ class Follower {
   /** Yields a change of the watch, unless a catch-up has read it already. */
   async *#apply(change: StreamChange, cursorStays: boolean): Updates {
     const { stream } = change, d = this.state.delivered.get(stream)
-    if (d && (change.kind === 'member' || change.kind === 'cursor') && change.version <= d.member.version) return
+    if (d && (change.kind === 'member' || change.kind === 'cursor') && change.version <= d.member.version && !isOutdated(d.member.state, change)) return
     if (!d && this.#isPast(change)) return
     if (change.kind === 'member' && change.removed) {
       yield* this.#leave(stream)
     } else if (!d || change.kind === 'member' && change.member.firstSeq !== d.member.firstSeq) {
       yield* this.#load(change)
     } else {
-      const otherBadge = this.o.badges && await this.#applyToBadge(d, change, cursorStays) // it may fail, so it precedes all changes of the state
+      const { state } = d.member
+      // The read may fail, so it precedes all changes of the state.
+      const otherBadge = (this.o.badges === true || isOutdated(state, change)) && await this.#applyToBadge(d, change, cursorStays)
+      const otherState = !sameState(state, d.member.state)
       if (change.kind === 'annotation') {
+        if (otherState) yield updateOf(this.state, { stream, ...d, badge: this.#badges.get(stream) }, false, [])
         yield* this.#annotate(d, change)
         return
       }
       const records = applyTo(d, change, this.#changedAfter(stream), cursorStays)
-      if (records || otherBadge) yield updateOf(this.state, { stream, ...d, badge: this.#badges.get(stream) }, false, records ?? [])
+      if (records || otherBadge || otherState) yield updateOf(this.state, { stream, ...d, badge: this.#badges.get(stream) }, false, records ?? [])
     }
   }
 
-  /** Applies a change to its conversation's badge, and reports whether that looks different now. */
+  /**
+   * Applies a change to its conversation's badge and private state, and reports whether the badge looks different now. One
+   * read gets both, so they always agree.
+   */
   async #applyToBadge(d: Delivered, change: StreamChange, cursorStays: boolean): Promise<boolean> {
     let badge = this.#badges.get(change.stream)
-    if (!badge || badge.needsRead(change)) badge = (await this.#peek(change.stream, true))?.badge ?? new Badge() // the watch brings a removal
+    if (!badge || badge.needsRead(change) || isOutdated(d.member.state, change)) {
+      const now = await this.#peek(change.stream, this.o.badges) // the watch brings a removal
+      if (now) d.member = withState(d.member, now.member)
+      badge = now?.badge ?? new Badge()
+    }
     return this.#setBadge(change.stream, badge.after(change, d.member, cursorStays))
   }
 
@@ -290,7 +303,7 @@ class Follower {
     const known = seq === 0 ? d.annotation?.version ?? d.head.annotationDeleted : this.sets.get(`${seq} ${stream}`)
     if (change.truncated || version <= greater(this.#changedAfter(stream), known ?? 0n)) return
     if (seq === 0) d.annotation = change.deleted ? undefined : annotation
-    else if (seq < Math.max(d.member.firstSeq, d.head.floorSeq)) return
+    else if (seq < Math.max(d.member.firstSeq, d.head.floorSeq) || isHidden(d.member, seq)) return
     yield updateOf(this.state, { stream, ...d, badge: this.#badges.get(stream), annotations: seq === 0 ? [] : [annotation] }, false, [])
   }
 
@@ -322,6 +335,13 @@ function greater(a: bigint, b: bigint): bigint {
   return a > b ? a : b
 }
 
+/** Returns a copy of a member with the private state of another. */
+function withState(member: Member, { state }: Member): Member {
+  const copy: Member = { ...member, state }
+  if (!state) delete copy.state
+  return copy
+}
+
 /** Returns a timestamp after which a catch-up finds all that the first page of a conversation lacks. */
 function completeUpTo({ records, head }: Update): bigint {
   if ((records.at(-1)?.seq ?? head.lastSeq) === head.lastSeq) return head.lastVersion
@@ -341,7 +361,7 @@ function applyTo(d: Delivered, change: StreamChange, changedAfter: bigint, curso
   const readUpTo = (seq: number) => { d.member = { ...d.member, readSeq: Math.max(d.member.readSeq, seq) } }
   switch (change.kind) {
     case 'member':
-      d.member = { ...change.member, readSeq: d.member.readSeq }
+      d.member = withState({ ...change.member, readSeq: d.member.readSeq }, d.member)
       return []
     case 'cursor':
       if (change.readSeq <= d.member.readSeq) return undefined
@@ -360,7 +380,7 @@ function applyTo(d: Delivered, change: StreamChange, changedAfter: bigint, curso
         else d.head.lastOriginalMs = record.timeMs
       }
       if (appended && record.sender === d.member.user && !cursorStays) readUpTo(record.seq) // the change of the cursor follows, and then has no effect
-      return !change.truncated && record.seq >= d.head.floorSeq ? [record] : undefined
+      return !change.truncated && record.seq >= d.head.floorSeq && !isHidden(d.member, record.seq) ? [record] : undefined
     }
     default:
       return undefined

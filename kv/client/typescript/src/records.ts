@@ -5,7 +5,9 @@ import * as args from './args.js'
 import { StreamConflictError } from './errors.js'
 import type * as conversations from './gen/vipkv/v1/conversations_pb.js'
 import * as pb from './gen/vipkv/v1/streams_pb.js'
+import { type MemberState, stateOf } from './member-state.js'
 import { timeOf } from './pool.js'
+import { labelled } from './threads.js'
 
 /** A record to append: its body alone, or an object. */
 export type NewRecord = args.Data | {
@@ -30,6 +32,12 @@ export interface StreamRecord {
   appendedMs: number
   /** The time to show: its original time if it was imported with one, and otherwise appendedMs. */
   timeMs: number
+  /** If it has any. A redacted record keeps only that of its thread. */
+  labels?: string[]
+  /** If it is a reply: the number of the record to which it replies. */
+  root?: number
+  /** Present and true if it counts in no badge, and is no preview. */
+  quiet?: boolean
   /** From reads with the option `annotations`, if the record ever had any. Ordered by user, so the application's comes first. */
   annotations?: Annotation[]
   /** With `annotations`: the version of their newest change, which may be a deletion. */
@@ -85,6 +93,8 @@ export interface Member {
   /** The last record that the member has read. */
   readSeq: number
   version: bigint
+  /** Only in the user's own inbox and history, and from `members` with `states`. It is absent until the first `setState` or notice. */
+  state?: MemberState | undefined
 }
 
 /** @internal */
@@ -120,6 +130,8 @@ export function recordOf(r: pb.Record): StreamRecord {
     seq: Number(r.seq), body: Buffer.from(r.body), clientId: r.clientId, sender: r.sender,
     state: (['appended', 'replaced', 'redacted'] as const)[r.state], version: r.version, appendedMs, timeMs: Number(r.timeMs) || appendedMs,
   }
+  if (r.labels.length > 0) Object.assign(record, labelled(r.labels))
+  if (r.quiet) record.quiet = true
   if (!r.annotations) return record
   return { ...record, annotations: r.annotations.items.map((a) => annotationOf(r.seq, a)), annotationsVersion: r.annotations.version }
 }
@@ -143,7 +155,7 @@ export function appendedOf({ firstSeq, lastSeq, epoch, version, duplicate }: pb.
 export function memberOf(m: conversations.Member | undefined): Member {
   return {
     user: m?.user ?? '', firstSeq: Number(m?.firstSeq ?? 0), readOnly: m?.readOnly ?? false, data: Buffer.from(m?.data ?? []),
-    readSeq: Number(m?.readSeq ?? 0), version: m?.version ?? 0n,
+    readSeq: Number(m?.readSeq ?? 0), version: m?.version ?? 0n, ...m?.state && { state: stateOf(m.state) },
   }
 }
 

@@ -5,6 +5,7 @@ import {
   AmendRequestSchema, AnnotateRequestSchema, ImportRequestSchema, SetMembersIfRequestSchema, SetMembersRequestSchema,
 } from './gen/vipkv/v1/conversations_pb.js'
 import { CommitRequestSchema, DeleteRangeRequestSchema, DeleteRequestSchema, PutRequestSchema } from './gen/vipkv/v1/kv_pb.js'
+import { SetStateRequestSchema } from './gen/vipkv/v1/member_state_pb.js'
 import { AppendRememberedRequestSchema, type AppendRequest, AppendRequestSchema, ReplaceRequestSchema } from './gen/vipkv/v1/streams_pb.js'
 
 export interface Verdict {
@@ -84,16 +85,18 @@ export function provesNoEffect(err: unknown, request: Message): boolean {
   if (err instanceof errors.ConditionFailedError) {
     if (isMessage(request, PutRequestSchema) || isMessage(request, DeleteRequestSchema)) return request.ifVersion !== 0n
     if (isMessage(request, ReplaceRequestSchema) || isMessage(request, AmendRequestSchema)) return true
-    if (isMessage(request, AnnotateRequestSchema)) return (request.ifVersion ?? 0n) !== 0n
+    if (isMessage(request, AnnotateRequestSchema) || isMessage(request, SetStateRequestSchema)) return (request.ifVersion ?? 0n) !== 0n
     if (!isMessage(request, CommitRequestSchema)) return false
     const condition = request.conditions[err.index]
-    return condition ? condition.version !== 0n : err.index < request.conditions.length + request.unchanged.length
+    if (condition) return condition.version !== 0n
+    const onMember = err.index - request.conditions.length - request.unchanged.length
+    return onMember < 0 || (request.memberConditions[onMember]?.version ?? 0n) !== 0n
   }
   if (err instanceof errors.StreamConflictError) {
     if (isMessage(request, AppendRequestSchema)) return isPermanentConflict(err, request)
     if (!isMessage(request, CommitRequestSchema)) return false
     // A commit without mutations is a duplicate while its first stream remembers the client ids.
-    const mayPass = request.mutations.length === 0 && request.appends.slice(0, 1).some(mayForgetIds)
+    const mayPass = request.mutations.length === 0 && (request.appends.slice(0, 1).some(mayForgetIds) || request.sends.some((s) => s.clientId !== ''))
     return request.appends.some((a) =>
       err.stream.equals(a.stream) && !(mayPass && a.expectLastSeq === undefined) && isPermanentConflict(err, a))
   }
@@ -101,8 +104,8 @@ export function provesNoEffect(err: unknown, request: Message): boolean {
   // A timestamp in the future becomes valid, and what is too full now may have room later.
   if (isMessage(request, DeleteRangeRequestSchema)) return err.constructor === errors.VipkvError
   if (!(err instanceof errors.TooLargeError)) return true
-  if (isMessage(request, AnnotateRequestSchema)) return false
-  return !isMessage(request, SetMembersRequestSchema) && !(isMessage(request, CommitRequestSchema) && request.unchanged.length > 0)
+  if (isMessage(request, AnnotateRequestSchema) || isMessage(request, SetStateRequestSchema)) return false
+  return !isMessage(request, SetMembersRequestSchema) && !(isMessage(request, CommitRequestSchema) && request.unchanged.length + request.memberChanges.length > 0)
 }
 
 function isPermanentConflict(err: errors.StreamConflictError, append: AppendRequest): boolean {

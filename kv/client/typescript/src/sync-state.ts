@@ -1,6 +1,7 @@
 import type { Annotation } from './annotations.js'
 import * as args from './args.js'
 import { invalid } from './errors.js'
+import type { MemberState } from './member-state.js'
 import type { Head, Member } from './records.js'
 
 /** @internal How far a device's copy of one conversation has got. */
@@ -64,6 +65,19 @@ function numberIn(value: unknown): number {
   return args.natural(value, 'a number')
 }
 
+function stateIn(s: Fields): MemberState {
+  return {
+    muted: args.flag(s.muted, 'muted'), unreadFrom: numberIn(s.unread_from), data: bytesIn(s.data), version: versionIn(s.version),
+    hidden: (s.hidden as Fields[]).map(({ first, last }) => ({ first: numberIn(first), last: numberIn(last) })),
+    notices: (s.notices as Fields[]).map(({ seq, root, mention }) => ({ seq: numberIn(seq), root: numberIn(root), mention: args.flag(mention, 'mention') })),
+    changed: versionIn(s.changed),
+  }
+}
+
+function storedState({ muted, unreadFrom, hidden, data, version, notices, changed }: MemberState): Fields {
+  return { muted, unread_from: unreadFrom, hidden, data: data.toString('base64'), version: String(version), notices, changed: String(changed) }
+}
+
 function parseInto<T extends SyncState>(state: T, json: string): T {
   try {
     state.load(JSON.parse(json) as Fields)
@@ -110,7 +124,7 @@ export class SyncState {
 
 /**
  * How far `followInbox` has got for one user. Store it with JSON.stringify. A stored SyncState, or a state from the Go SDK,
- * can take its place: that loses nothing, but may repeat records.
+ * can take its place: that loses nothing, but may repeat records. It includes the user's private states, such as drafts.
  */
 export class FollowState extends SyncState {
   /** @internal */
@@ -134,6 +148,7 @@ export class FollowState extends SyncState {
         member: {
           user: args.text(m.user, 'user'), firstSeq: numberIn(m.first_seq), readOnly: args.flag(m.read_only, 'read_only'),
           data: bytesIn(m.data), readSeq: numberIn(m.read_seq), version: versionIn(m.version),
+          ...m.state !== undefined && { state: stateIn(m.state as Fields) },
         },
         lastSeq: numberIn(d.last_seq),
         edits: new Map(Object.entries(d.edits as Fields).map(([seq, version]) => [numberIn(Number(seq)), versionIn(version)])),
@@ -150,6 +165,7 @@ export class FollowState extends SyncState {
       },
       member: {
         user: m.user, first_seq: m.firstSeq, read_only: m.readOnly, data: m.data.toString('base64'), read_seq: m.readSeq, version: String(m.version),
+        ...m.state && { state: storedState(m.state) },
       },
       last_seq: lastSeq,
       edits: Object.fromEntries([...edits].map(([seq, version]) => [seq, String(version)])),

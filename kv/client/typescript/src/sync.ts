@@ -31,7 +31,8 @@ export interface SyncOptions extends args.CallOptions {
 
 /**
  * A change to a device's copy of one conversation. If `left` is true, delete the conversation. If `reset` is true, delete
- * its records; in any case, delete those below `head.floorSeq`. Then store each record in place of the one with its number.
+ * its records; in any case, delete those below `head.floorSeq`, and those for which `isHidden(member, seq)` is true. Then store
+ * each record in place of the one with its number.
  * With the option `annotations`, `annotation` is always the conversation's current one. The records come without theirs: keep
  * those apart, as `applyAnnotations` does.
  */

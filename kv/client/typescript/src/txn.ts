@@ -2,11 +2,13 @@ import { create } from '@bufbuild/protobuf'
 import * as args from './args.js'
 import type { Caller, CallStart } from './caller.js'
 import { type Committed, sendCommit } from './commit.js'
+import * as w from './conversation-writes.js'
 import { ConditionFailedError, invalid, NotNumberError, ThrottledError } from './errors.js'
+import { type SendRequest, type SetMembersRequest, SetMembersRequestSchema } from './gen/vipkv/v1/conversations_pb.js'
 import * as pb from './gen/vipkv/v1/kv_pb.js'
 import type { Record as RecordMessage } from './gen/vipkv/v1/streams_pb.js'
 import * as reads from './reads.js'
-import { type NewRecord, newRecords } from './records.js'
+import { type NewRecord, newRecord, newRecords, streamName } from './records.js'
 import { type TurnKeys, TxnTurn } from './txn-turn.js'
 
 const runsMax = 100
@@ -50,6 +52,9 @@ export class Tx {
   readonly #scanned = new Map<reads.Range, reads.Range>()
   readonly #pending = new Map<string, Pending>()
   readonly #appends = new Map<string, RecordMessage[]>()
+  readonly #sends: w.Guarded<SendRequest>[] = []
+  readonly #memberChanges: w.Guarded<SetMembersRequest>[] = []
+  #request: pb.CommitRequest | undefined
   #ended = false
   /** @internal The key that holds a registered consumer's position. */
   cursor: Buffer | undefined
@@ -138,6 +143,29 @@ export class Tx {
     if (all.length > 0) this.#appends.set(name, all)
   }
 
+  /**
+   * Sends a member's message at the commit, which checks it like `conversations.send`, and fails as a whole with the same errors.
+   * The result has an entry in `sent` for each call. A transaction can send one message to each conversation, and cannot also
+   * append to it. It needs a back end's credential. Set `keepCursor` if the user may not have seen the earlier messages.
+   * Conditions are as for `setMembers`: pass one if the right to send depends on a member's `data`.
+   */
+  send(stream: string, user: string, message: NewRecord, options?: w.SendOptions, conditions: w.MemberCondition[] = []): void {
+    this.#checkOpen()
+    const request = w.sendRequest(streamName(stream), args.text(user, 'user'), newRecord(message, 'message'), args.fields(options, w.sendChecks))
+    this.#sends.push(w.guarded(request, w.memberConditions(conditions, 'conditions')))
+  }
+
+  /**
+   * Changes members at the commit, once for each conversation. The result has an entry in `membersChanged` for each call. If the
+   * transaction also sends to the conversation, the members change first, and the message takes the place of `record`.
+   * If a condition is false, the function runs again. If the next run fails on it in the same way, the error is a ConditionFailedError.
+   */
+  setMembers(stream: string, changes: Omit<w.MemberChanges, keyof args.WriteOptions>, conditions: w.MemberCondition[] = []): void {
+    this.#checkOpen()
+    const request = create(SetMembersRequestSchema, { stream: streamName(stream), ...args.fields(changes, w.memberChecks, 'changes') })
+    this.#memberChanges.push(w.guarded(request, w.memberConditions(conditions, 'conditions')))
+  }
+
   /** @internal */
   end(): void {
     this.#ended = true
@@ -145,16 +173,25 @@ export class Tx {
 
   /** @internal Without writes it sends nothing, because all reads were made at one timestamp. */
   async commit(): Promise<Committed> {
-    if (this.#pending.size + this.#appends.size === 0) return { version: this.#at, duplicate: false, appended: [] }
+    if (this.#pending.size + this.#appends.size + this.#sends.length + this.#memberChanges.length === 0) return { version: this.#at, duplicate: false, appended: [] }
     const pending = [...this.#pending.values()]
     const stored = await this.#fetch(pending.filter((p) => !p.write && !combine(p.numbers)).map((p) => p.key))
-    return sendCommit(this.#caller, create(pb.CommitRequestSchema, {
+    this.#request = create(pb.CommitRequestSchema, {
       mutations: pending.map((p) => mutationOf(p, stored.get(reads.idOf(p.key)))),
       appends: [...this.#appends].map(([stream, records]) => ({ stream: Buffer.from(stream), records })),
       conditions: [...this.#versions.values()],
       unchanged: cover([...this.#scanned.keys()]).map((range) => ({ ...range, since: this.#at })),
       cursor: this.cursor, requestId: {}, turnOwner: this.#turn.owner, savesPosition: Boolean(this.positionFrom),
-    }), this.#signal, false, this.positionFrom)
+      ...w.conversationFields(this.#sends, this.#memberChanges),
+    })
+    return sendCommit(this.#caller, this.#request, this.#signal, false, this.positionFrom)
+  }
+
+  /** @internal Describes the condition on a member that has made the commit fail, if there is one. */
+  falseCondition(err: unknown): string | undefined {
+    if (!this.#request || !(err instanceof ConditionFailedError)) return undefined
+    const { conditions, unchanged, memberConditions } = this.#request, c = memberConditions[err.index - conditions.length - unchanged.length]
+    return c && JSON.stringify([reads.idOf(Buffer.from(c.stream)), c.user, String(c.version), String(err.actualVersion)])
   }
 
   /** @internal Returns what the next run should lock. */
@@ -251,6 +288,7 @@ export async function runTxn<T>(caller: Caller, f: (tx: Tx) => T | Promise<T>, s
 }
 
 async function runUntilCommitted<T>(caller: Caller, f: (tx: Tx) => T | Promise<T>, signal: AbortSignal | undefined, turn: TxnTurn): Promise<TxnResult<T>> {
+  let lastFalse: string | undefined
   for (let run = 1; ; run++) {
     signal?.throwIfAborted()
     const tx = new Tx(caller, signal, turn)
@@ -266,6 +304,10 @@ async function runUntilCommitted<T>(caller: Caller, f: (tx: Tx) => T | Promise<T
     } catch (err) {
       // After a lost answer, a failed condition arrives here only if it proves that no attempt took effect.
       if (!(err instanceof ConditionFailedError || err instanceof ThrottledError && err.locked)) throw err
+      // The function may have derived a condition on a member from its reads. If it repeats a false one, no further run helps.
+      const falseCondition = tx.falseCondition(err)
+      if (falseCondition && falseCondition === lastFalse) throw err
+      lastFalse = falseCondition
       // If a turn was not enough, the part that a scan shows may be moving, like the head of a queue.
       if (run >= turnAfterRuns && run < runsMax) await turn.take(tx.turnKeys(run > turnAfterRuns), signal)
       const refusal = turn.refusal ? `; it got no turn: ${turn.refusal}` : ''

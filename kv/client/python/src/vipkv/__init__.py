@@ -3,9 +3,11 @@
 from vipkv import aio
 from vipkv._blocking import Client, Conversations, Streams, Tx, connect
 from vipkv._changes import Batch, Change, Target
-from vipkv._conversations import Erased, Marked, MembersChanged, Sent
+from vipkv._conversation_writes import Send, SetMembers
+from vipkv._conversations import Erased, Marked
 from vipkv._credential import sign_token
 from vipkv._failure import BatchError, FailurePolicy
+from vipkv._member_state import MemberState, Notice, SeqRange
 from vipkv._state import FollowState, SyncPosition, SyncState
 from vipkv._streams import RecordsPage
 from vipkv._sync import Update
@@ -28,13 +30,17 @@ from vipkv._types import (
     InboxPage,
     Item,
     Member,
+    MembersChanged,
     Mutation,
     NewRecord,
     Put,
     Record,
+    Sent,
     SetMax,
+    Thread,
     Unchanged,
     Written,
+    thread_label,
 )
 from vipkv.errors import (
     AmbiguousError,
@@ -112,6 +118,7 @@ __all__ = [
     "KeyUnavailableError",
     "Marked",
     "Member",
+    "MemberState",
     "MembersChanged",
     "Mutation",
     "NewRecord",
@@ -121,6 +128,7 @@ __all__ = [
     "NotNumberError",
     "NotPrimaryError",
     "NotSenderError",
+    "Notice",
     "PermissionDeniedError",
     "Put",
     "QuotaFullError",
@@ -129,8 +137,11 @@ __all__ = [
     "RecordsPage",
     "RequestOutsideWindowError",
     "RequestReusedError",
+    "Send",
     "Sent",
+    "SeqRange",
     "SetMax",
+    "SetMembers",
     "StaleEpochError",
     "StreamConflictError",
     "Streams",
@@ -139,6 +150,7 @@ __all__ = [
     "TailFullError",
     "Target",
     "TenantStateError",
+    "Thread",
     "ThrottledError",
     "TooLargeError",
     "Tx",
@@ -154,4 +166,5 @@ __all__ = [
     "aio",
     "connect",
     "sign_token",
+    "thread_label",
 ]

@@ -131,6 +131,10 @@ def several(values: Iterable[T], name: str) -> list[T]:
     return list(values)
 
 
+def texts(values: Iterable[str], name: str) -> list[str]:
+    return [text(value, name) for value in several(values, name)]
+
+
 def instance(value: object, kind: type[T], name: str) -> T:
     if not isinstance(value, kind):
         raise _wrong_type(name, f"a {kind.__name__}", value)

@@ -79,6 +79,8 @@ class Tx(_Wrapper):
     add = _local(AsyncTx.add)
     set_max = _local(AsyncTx.set_max)
     append = _local(AsyncTx.append)
+    send = _local(AsyncTx.send)
+    set_members = _local(AsyncTx.set_members)
 
 
 class Streams(_Wrapper):
@@ -112,6 +114,8 @@ class Conversations(_Wrapper):
     recall = _blocking(AsyncConversations.recall)
     annotate = _blocking(AsyncConversations.annotate)
     mark_read = _blocking(AsyncConversations.mark_read)
+    mark_thread_read = _blocking(AsyncConversations.mark_thread_read)
+    set_state = _blocking(AsyncConversations.set_state)
     history_page = _blocking(AsyncConversations.history_page)
     history = _iterating(AsyncConversations.history, _AHEAD)
     inbox_page = _blocking(AsyncConversations.inbox_page)

@@ -16,7 +16,19 @@ from vipkv.v1 import watch_pb2 as pb
 _CHANGES = Method("Watch/Changes", pb.ChangesResponse)
 
 ChangeKind = Literal[
-    "unknown", "put", "delete", "append", "replace", "redact", "truncate", "retain", "delete_stream", "member", "cursor", "annotation"
+    "unknown",
+    "put",
+    "delete",
+    "append",
+    "replace",
+    "redact",
+    "truncate",
+    "retain",
+    "delete_stream",
+    "member",
+    "cursor",
+    "annotation",
+    "state",
 ]
 _KINDS: dict[int, ChangeKind] = {
     pb.CHANGE_KIND_PUT: "put",
@@ -30,6 +42,7 @@ _KINDS: dict[int, ChangeKind] = {
     pb.CHANGE_KIND_MEMBER: "member",
     pb.CHANGE_KIND_CURSOR: "cursor",
     pb.CHANGE_KIND_ANNOTATION: "annotation",
+    pb.CHANGE_KIND_STATE: "state",  # no target has it, because it serves only follow_inbox
 }
 
 

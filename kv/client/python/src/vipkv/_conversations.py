@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncGenerator, Callable, Iterable
 from dataclasses import dataclass
+from datetime import datetime
 
 import grpc
 
@@ -10,39 +11,36 @@ from vipkv import _types as t
 from vipkv._args import Data, Duration
 from vipkv._caller import Caller
 from vipkv._catch_up import Limits, Reads
+from vipkv._conversation_writes import Send, member_conditions, members_request
 from vipkv._follow import Follower, Turns, calling_on_live
+from vipkv._history_filter import filter_message
 from vipkv._live import LiveIterator
+from vipkv._member_state import range_message
 from vipkv._pool import Method
 from vipkv._state import FollowState, SyncState
 from vipkv._status import from_code, invalid
 from vipkv._sync import Syncer, Update
+from vipkv._types import MembersChanged, Sent
 from vipkv._watch import Feed
 from vipkv.v1 import conversations_pb2 as pb
+from vipkv.v1 import member_state_pb2
 from vipkv.v1.streams_pb2 import AppendResponse
 
 _SET_MEMBERS = Method("Conversations/SetMembers", pb.SetMembersResponse)
 _SET_MEMBERS_IF = Method("Conversations/SetMembersIf", pb.SetMembersResponse)
 _MEMBERS = Method("Conversations/Members", pb.MembersResponse)
 _SEND = Method("Conversations/Send", pb.SendResponse)
+_SEND_WITH_OPTIONS = Method("Conversations/SendWithOptions", pb.SendResponse)
 _AMEND = Method("Conversations/Amend", pb.AmendResponse)
 _ANNOTATE = Method("Conversations/Annotate", pb.AnnotateResponse)
 _MARK_READ = Method("Conversations/MarkRead", pb.MarkReadResponse)
+_MARK_THREAD_READ = Method("Conversations/MarkThreadRead", member_state_pb2.MarkThreadReadResponse)
+_SET_STATE = Method("Conversations/SetState", member_state_pb2.SetStateResponse)
 _HISTORY = Method("Conversations/History", pb.HistoryResponse)
 _INBOX = Method("Conversations/Inbox", pb.InboxResponse)
 _ERASE_USER = Method("Conversations/EraseUser", pb.EraseUserResponse)
 _IMPORT = Method("Conversations/Import", AppendResponse)
-
-
-@dataclass(frozen=True, slots=True)
-class MembersChanged(t.Written):
-    seq: int
-    """Of the record; 0 without one."""
-
-
-@dataclass(frozen=True, slots=True)
-class Sent(t.Written):
-    seq: int
-    epoch: bytes
+_IMPORT_WITH_LABELS = Method("Conversations/ImportWithLabels", AppendResponse)
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,30 +57,6 @@ class Erased:
     records: int
 
 
-def _member(given: str | t.Member) -> pb.Member:
-    m = given if isinstance(given, t.Member) else t.Member(given)
-    first_seq = args.whole(m.first_seq, "first_seq")
-    return pb.Member(user=args.text(m.user, "user"), first_seq=first_seq, read_only=m.read_only, data=args.data(m.data, "data"))
-
-
-def _changes(
-    stream: str,
-    members: Iterable[str | t.Member],
-    remove: Iterable[str],
-    record: Data | t.NewRecord | None,
-    expect_last_seq: int | None,
-    expect_epoch: bytes | None,
-) -> pb.SetMembersRequest:
-    return pb.SetMembersRequest(
-        stream=args.stream(stream),
-        set=[_member(m) for m in args.several(members, "members")],
-        remove=[args.text(user, "remove") for user in args.several(remove, "remove")],
-        record=None if record is None else t.record_message(record),
-        expect_last_seq=None if expect_last_seq is None else args.whole(expect_last_seq, "expect_last_seq"),
-        expect_epoch=args.opaque(expect_epoch, "expect_epoch"),
-    )
-
-
 def _limits(recent: int | None, max_behind: int | None, annotations: bool, badges: bool) -> Limits:
     return Limits(args.positive(recent, "recent"), args.positive(max_behind, "max_behind"), bool(annotations), bool(badges))
 
@@ -95,6 +69,13 @@ def _check_confirmed(annotations: bool, answer: pb.HistoryResponse | pb.InboxRes
 def _check_badges(asked: bool, confirmed: bool) -> None:
     if asked and not confirmed:
         raise from_code(grpc.StatusCode.FAILED_PRECONDITION.value[0], "a node's release is too old for badges: upgrade all nodes")
+
+
+def _check_filtered(asked: bool, answer: pb.HistoryResponse) -> None:
+    if asked and not answer.with_filter:
+        raise from_code(
+            grpc.StatusCode.FAILED_PRECONDITION.value[0], "a node's release is too old for filters and threads: upgrade all nodes"
+        )
 
 
 class AsyncConversations:
@@ -118,10 +99,9 @@ class AsyncConversations:
 
         Members who are not named stay as they are. A new conversation needs a record, such as "Ada has joined".
         """
-        request = _changes(stream, members, remove, record, expect_last_seq, expect_epoch)
+        request = members_request(stream, members, remove, record, expect_last_seq, expect_epoch)
         request.MergeFrom(pb.SetMembersRequest(request_id=args.request_id(request_id)))
-        answer = await self._caller.write(_SET_MEMBERS, request)
-        return MembersChanged(answer.version, answer.duplicate, answer.seq)
+        return MembersChanged._of(await self._caller.write(_SET_MEMBERS, request))
 
     async def set_members_if(
         self,
@@ -141,19 +121,20 @@ class AsyncConversations:
         a member without undoing a concurrent change or removal.
         """
         request = pb.SetMembersIfRequest(
-            change=_changes(stream, members, remove, record, expect_last_seq, expect_epoch),
-            conditions=[
-                pb.MemberCondition(user=args.text(user, "a user in versions"), version=args.whole(version, "a version in versions"))
-                for user, version in args.instance(versions, dict, "versions").items()
-            ],
+            change=members_request(stream, members, remove, record, expect_last_seq, expect_epoch),
+            conditions=member_conditions(versions),
             request_id=args.request_id(request_id),
         )
-        answer = await self._caller.write(_SET_MEMBERS_IF, request)
-        return MembersChanged(answer.version, answer.duplicate, answer.seq)
+        return MembersChanged._of(await self._caller.write(_SET_MEMBERS_IF, request))
 
-    async def members(self, stream: str, *, user: str = "", after: str = "") -> AsyncGenerator[t.Member, None]:
-        """Yield the members with their read cursors, ordered by user. If `user` is given, it must be a member."""
-        request = pb.MembersRequest(stream=args.stream(stream), user=args.text(user, "user"), after=args.text(after, "after"), limit=1000)
+    async def members(self, stream: str, *, user: str = "", after: str = "", states: bool = False) -> AsyncGenerator[t.Member, None]:
+        """Yield the members with their read cursors, ordered by user. If `user` is given, it must be a member.
+
+        `states` adds the private states, whose notices may then include recalled records. A user's token is denied.
+        """
+        request = pb.MembersRequest(
+            stream=args.stream(stream), user=args.text(user, "user"), after=args.text(after, "after"), limit=1000, states=states
+        )
         while True:
             page = await self._caller.read(_MEMBERS, request)
             for m in page.members:
@@ -163,21 +144,47 @@ class AsyncConversations:
             request.after = page.next_after
 
     async def send(
-        self, stream: str, user: str, message: Data | t.NewRecord, *, remember: Duration = 0, request_id: bytes | None = None
+        self,
+        stream: str,
+        user: str,
+        message: Data | t.NewRecord,
+        *,
+        remember: Duration = 0,
+        request_id: bytes | None = None,
+        labels: Iterable[str] = (),
+        quiet: bool = False,
+        keep_cursor: bool = False,
+        notify: Iterable[str] = (),
+        followers: Iterable[str] = (),
+        expect_last_seq: int | None = None,
+        expect_epoch: bytes | None = None,
     ) -> Sent:
-        """Append a member's message, and raise the member's read cursor to it. Each user has client ids of their own."""
-        record = t.record_message(message)
-        request = pb.SendRequest(
-            stream=args.stream(stream),
-            user=args.text(user, "user"),
-            body=record.body,
-            client_id=record.client_id,
-            client_id_ms=record.client_id_ms,
-            remember_ms=args.millis(remember, "remember"),
-            request_id=args.request_id(request_id),
-        )
-        answer = await self._caller.write(_SEND, request)
-        return Sent(answer.version, answer.duplicate, answer.seq, answer.epoch)
+        """Append a member's message, and raise the member's read cursor to it. Each user has client ids of their own.
+
+        A message may have 4 different `labels` of 1 to 64 bytes, which are encrypted like its body. `thread_label` returns the one of
+        a reply. A `quiet` message counts in no badge, and is no preview. With that or `keep_cursor`, the cursor moves only if the
+        sender had no unread record.
+
+        The inboxes of the members in `notify` count the message as a mention, and those of the thread's `followers` as a reply. Each
+        list has at most 50 users. The sender, and users who are no members, are skipped.
+
+        `expect_epoch` is the epoch of `expect_last_seq` and of a thread's root. With either, the call needs the right to read.
+        """
+        request = Send(
+            stream,
+            user,
+            message,
+            remember=remember,
+            labels=labels,
+            quiet=quiet,
+            keep_cursor=keep_cursor,
+            notify=notify,
+            followers=followers,
+            expect_last_seq=expect_last_seq,
+            expect_epoch=expect_epoch,
+        )._message()
+        request.request_id.CopyFrom(args.request_id(request_id))
+        return Sent._of(await self._caller.write(_SEND_WITH_OPTIONS if request.HasField("options") else _SEND, request))
 
     async def edit(
         self,
@@ -251,6 +258,54 @@ class AsyncConversations:
         answer = await self._caller.write(_MARK_READ, request)
         return Marked(answer.read_seq, answer.unread)
 
+    async def mark_thread_read(self, stream: str, user: str, root: int, seq: int = 2**64 - 1, *, expect_epoch: bytes | None = None) -> None:
+        """End a member's notices in the thread of `root`, up to the reply `seq`, by default all. The read cursor stays.
+
+        The root 0 stands for all threads of the conversation.
+        """
+        request = member_state_pb2.MarkThreadReadRequest(
+            stream=args.stream(stream),
+            user=args.text(user, "user"),
+            root=args.whole(root, "root"),
+            seq=args.whole(seq, "seq"),
+            expect_epoch=args.opaque(expect_epoch, "expect_epoch"),
+        )
+        await self._caller.write(_MARK_THREAD_READ, request)
+
+    async def set_state(
+        self,
+        stream: str,
+        user: str,
+        *,
+        muted: bool | None = None,
+        unread_from: int | None = None,
+        hide: Iterable[int | tuple[int, int]] = (),
+        data: Data | None = None,
+        if_version: int | None = None,
+        request_id: bytes | None = None,
+        expect_epoch: bytes | None = None,
+    ) -> t.Written:
+        """Change a member's private state. What is left out stays as it is. The user's devices get the result as `Member.state`.
+
+        `unread_from` marks the conversation as unread, and 0 ends the mark. `hide` deletes records for this member, for good: single
+        ones, or ranges from a first to a last number. A member may have 1,000 separate ranges. In both, a number above the stream's
+        last one stands for that, except at the start of a range. `data` has at most 1 KiB.
+        An `if_version` of 0 means that the state has never been set.
+        """
+        request = member_state_pb2.SetStateRequest(
+            stream=args.stream(stream),
+            user=args.text(user, "user"),
+            muted=None if muted is None else args.instance(muted, bool, "muted"),
+            unread_from=None if unread_from is None else args.whole(unread_from, "unread_from"),
+            hide=[range_message(r) for r in args.several(hide, "hide")],
+            data=None if data is None else args.data(data, "data"),
+            if_version=None if if_version is None else args.whole(if_version, "if_version"),
+            request_id=args.request_id(request_id),
+            expect_epoch=args.opaque(expect_epoch, "expect_epoch"),
+        )
+        answer = await self._caller.write(_SET_STATE, request)
+        return t.Written(answer.version, answer.duplicate)
+
     async def history_page(
         self,
         stream: str,
@@ -264,12 +319,22 @@ class AsyncConversations:
         annotations: bool = False,
         expect_epoch: bytes | None = None,
         badge: bool = False,
+        label: str | None = None,
+        sender: str | None = None,
+        since: datetime | None = None,
+        until: datetime | None = None,
+        hide_replies: bool = False,
+        replies: bool = False,
     ) -> t.HistoryPage:
-        """Return one page of the records that a member may see.
+        """Return one page of the records that a member may see and has not hidden.
 
         `changed_after` selects those that were sent, edited or recalled after a timestamp. It excludes `reverse`.
         `annotations` adds those of the records and of the conversation. `changed_after` then also selects the records whose
-        annotations have changed. `badge` adds the member's badge.
+        annotations have changed. `badge` adds the member's badge. `replies` adds `threads`, and limits the page to 1,000 records.
+
+        `label`, `sender`, `since <= time < until` and `hide_replies`, which leaves out the quiet replies, select the records that meet
+        all of them. The times and a thread's label lead directly to their records. For the others, a page reads up to 100,000 records,
+        and may be empty although more follow. With `changed_after`, redacted records are returned whatever `label` and `sender` say.
         """
         request = pb.HistoryRequest(
             stream=args.stream(stream),
@@ -282,14 +347,18 @@ class AsyncConversations:
             annotations=annotations,
             expect_epoch=args.opaque(expect_epoch, "expect_epoch"),
             badge=badge,
+            filter=filter_message(label, sender, since, until, hide_replies),
+            replies=replies,
         )
         page = await self._caller.read(_HISTORY, request)
         _check_badges(badge, page.HasField("badge"))
         _check_confirmed(annotations, page)
+        _check_filtered(replies or request.HasField("filter"), page)
         records = [t.Record._of(m) for m in page.records]
         resume_seq = page.resume_seq if page.more else None
         head, member = t.Head._of(page.head), t.Member._of(page.member)
-        return t.HistoryPage(records, head, member, resume_seq, t.own_annotation(page.annotation), t.Badge._in(page))
+        threads = {m.root: t.Thread._of(m) for m in page.threads}
+        return t.HistoryPage(records, head, member, resume_seq, t.own_annotation(page.annotation), t.Badge._in(page), threads)
 
     async def history(
         self,
@@ -303,6 +372,11 @@ class AsyncConversations:
         changed_after: int = 0,
         annotations: bool = False,
         expect_epoch: bytes | None = None,
+        label: str | None = None,
+        sender: str | None = None,
+        since: datetime | None = None,
+        until: datetime | None = None,
+        hide_replies: bool = False,
     ) -> AsyncGenerator[t.Record, None]:
         """Yield the records of all pages of `history_page`."""
         left, epoch = args.left(limit), b""
@@ -317,6 +391,11 @@ class AsyncConversations:
                 changed_after=changed_after,
                 annotations=annotations,
                 expect_epoch=expect_epoch,
+                label=label,
+                sender=sender,
+                since=since,
+                until=until,
+                hide_replies=hide_replies,
             )
             epoch = page.head._continuing(stream, epoch)
             for record in page.records:
@@ -344,7 +423,7 @@ class AsyncConversations:
         `page` is the `next_page` of an earlier answer. `sync` asks for a token. With such a token as `since`, only the
         conversations that have changed are returned, after waiting up to `wait` (at most 30 s) for one.
         `annotations` adds each conversation's own annotation, such as its title.
-        `badges` adds a count and a preview without recalled, redacted and erased records.
+        `badges` adds a count and a preview without quiet, hidden, recalled, redacted and erased records, and counts the notices.
         """
         request = pb.InboxRequest(
             user=args.text(user, "user"),
@@ -373,9 +452,9 @@ class AsyncConversations:
             )
             for m in answer.conversations
         ]
-        badge = answer.total_badge if badges else None
+        totals = (answer.total_badge, answer.total_mentions, answer.total_replies) if badges else (None, None, None)
         return t.InboxPage(
-            conversations, answer.total, answer.total_unread, answer.next_page, answer.token, answer.at, answer.since_at, badge
+            conversations, answer.total, answer.total_unread, answer.next_page, answer.token, answer.at, answer.since_at, *totals
         )
 
     async def inbox(
@@ -482,7 +561,8 @@ class AsyncConversations:
         append = t.Append(stream, [], expect_last_seq, expect_epoch)._message()
         append.records.extend(args.instance(r, t.ImportedRecord, "records")._message() for r in args.several(records, "records"))
         append.request_id.CopyFrom(args.request_id(request_id))
-        return t.Appended._of(await self._caller.write(_IMPORT, pb.ImportRequest(append=append)))
+        labelled = any(r.labels or r.quiet for r in append.records)  # an older node's Import would drop both
+        return t.Appended._of(await self._caller.write(_IMPORT_WITH_LABELS if labelled else _IMPORT, pb.ImportRequest(append=append)))
 
     async def erase_user(self, user: str) -> Erased:
         """Remove a user from all conversations, and redact all that the user has sent. After an error, call it again."""

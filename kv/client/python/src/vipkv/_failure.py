@@ -26,7 +26,14 @@ REFUSALS_OF_EVERY_BATCH = (
     errors.ClosedError,
 )
 # With these, a commit fails because of what it was to write.
-REFUSALS_OF_WRITES = (errors.InvalidArgumentError, errors.TooLargeError, errors.NotNumberError, errors.StreamConflictError)
+REFUSALS_OF_WRITES = (
+    errors.InvalidArgumentError,
+    errors.TooLargeError,
+    errors.NotNumberError,
+    errors.StreamConflictError,
+    errors.NotMemberError,
+    errors.ReadOnlyError,
+)
 
 _PAUSE_SECONDS_MAX = 30
 _RECORD_BYTES_MAX = 1 << 20
@@ -46,7 +53,7 @@ class BatchError(errors.VipkvError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FailurePolicy:
-    """Applies if a consumer's function raises, or writes what the cluster refuses as invalid or too large.
+    """Applies if a consumer's function raises, writes what is invalid or too large, or sends for a user who may not write.
 
     The consumer sends the batch again until it has failed `attempts` times. Then it halves the batch until one change is
     left, and processes the others. When that change has failed `attempts` times too, the consumer skips it, appends it to

@@ -6,7 +6,7 @@ from contextlib import aclosing
 from dataclasses import replace
 
 from vipkv._args import stream_name
-from vipkv._badge import badge_after, needs_read
+from vipkv._badge import badge_after, is_outdated, needs_read
 from vipkv._caller import ON_RANGE_WAIT, Caller
 from vipkv._catch_up import Limits, Reads
 from vipkv._changes import Change
@@ -91,7 +91,7 @@ class Follower:
         """Yield the updates, and None after each catch-up."""
         if since and not self._state._token and not self._state._positions:
             await self._start_at(since)
-        target, begun = pb.WatchTarget(inbox=self._user, annotations=self._limits.annotations), False
+        target, begun = pb.WatchTarget(inbox=self._user, annotations=self._limits.annotations, states=True), False
         restarts = Restarts(caller.pool)
         while True:
             feed = None
@@ -233,7 +233,7 @@ class Follower:
         """Yield a change of the watch, unless a catch-up has read it already."""
         d = self._state._delivered.get(change.stream)
         joined = change.member if change.kind == "member" else None
-        if d and change.member and change.version <= d.member.version:
+        if d and change.member and change.version <= d.member.version and not is_outdated(d.member.state, change):
             return
         if not d and change.version <= self._left.get(change.stream, 0):
             return
@@ -244,26 +244,32 @@ class Follower:
             async for update in self._load(change.stream, change.version, joined):
                 yield update
         elif annotation := change.annotation:
+            private = d.member.state
             await self._apply_to_badge(d, change, cursor_stays)
+            if d.member.state != private:
+                yield Update(change.stream, d.head, d.member, annotation=d.annotation)
             if not change.truncated and self._is_news(change.stream, d, annotation):
                 if not annotation.seq:
                     d.annotation = None if change.deleted else annotation
                 yield Update(change.stream, d.head, d.member, annotation=d.annotation, annotations=[annotation] if annotation.seq else [])
         else:
-            other_badge = await self._apply_to_badge(d, change, cursor_stays)  # it may fail, so it precedes all changes of the state
+            differs = await self._apply_to_badge(d, change, cursor_stays)  # it may fail, so it precedes all changes of the state
             records = _apply_to(d, change, self._changed_after(change.stream), cursor_stays)
-            if records is not None or other_badge:
+            if records is not None or differs:
                 yield Update(change.stream, d.head, d.member, records or [], annotation=d.annotation)
 
     async def _apply_to_badge(self, d: Delivered, change: Change, cursor_stays: bool) -> bool:
-        """Apply a change to its conversation's badge, and report whether that looks different now."""
-        if not self._limits.badges:
-            return False
-        badge = self._badges.get(change.stream)
-        if not badge or needs_read(badge, change):
-            now = await self._reads.history(change.stream, self._user, before=1, limit=1, badge=True)
-            badge = now.badge if now and now.badge else Badge()  # the watch brings a removal
-        return self._set_badge(change.stream, badge_after(badge, change, d.member, cursor_stays))
+        """Apply a change to its conversation's badge and private state, and report whether either looks different now.
+
+        One read gets both, so they always agree.
+        """
+        badges, badge, differs = self._limits.badges, self._badges.get(change.stream), False
+        if is_outdated(d.member.state, change) or (badges and (not badge or needs_read(badge, change))):
+            now = await self._reads.history(change.stream, self._user, before=1, limit=1, badge=badges)
+            badge = now.badge if now else None  # the watch brings a removal
+            if now and now.member.state != d.member.state:
+                d.member, differs = replace(d.member, state=now.member.state), True
+        return (badges and self._set_badge(change.stream, badge_after(badge or Badge(), change, d.member, cursor_stays))) or differs
 
     def _set_badge(self, stream: str, badge: Badge | None) -> bool:
         """Store a conversation's badge, and report whether the caller may have seen another."""
@@ -278,6 +284,8 @@ class Follower:
             return False
         if not changed.seq:
             return changed.version > (d.annotation.version if d.annotation else d.head.annotation_deleted)
+        if d.member.state.hides(changed.seq):
+            return False
         return changed.seq >= max(d.member.first_seq, d.head.floor_seq) and changed.version > self._sets.get((stream, changed.seq), 0)
 
     async def _load(self, stream: str, version: int, joined: Member | None) -> Updates:
@@ -301,7 +309,7 @@ class Follower:
 
 
 def _visible(d: Delivered) -> tuple[object, ...]:
-    return d.member.version, d.member.read_seq, d.head.floor_seq, d.head.members, d.annotation
+    return d.member.version, d.member.read_seq, d.member.state, d.head.floor_seq, d.head.members, d.annotation
 
 
 def _complete_up_to(first: Update) -> int:
@@ -325,7 +333,7 @@ def _apply_to(d: Delivered, change: Change, changed_after: int, cursor_stays: bo
     """Return the records to yield for a change, or None if it has no effect."""
     record, member, appended = change.record, change.member, change.kind == "append"
     if member and change.kind == "member":
-        d.member = replace(member, read_seq=d.member.read_seq)
+        d.member = replace(member, read_seq=d.member.read_seq, state=d.member.state)
         return []
     if member and member.read_seq > d.member.read_seq:
         d.member = replace(d.member, read_seq=member.read_seq)
@@ -340,4 +348,4 @@ def _apply_to(d: Delivered, change: Change, changed_after: int, cursor_stays: bo
         d.head = replace(d.head, last_seq=record.seq, last_version=change.version, last_original_time=original)
     if appended and record.sender == d.member.user and not cursor_stays:  # the change of the cursor follows, and then has no effect
         d.member = replace(d.member, read_seq=max(d.member.read_seq, record.seq))
-    return [record] if not change.truncated and record.seq >= d.head.floor_seq else None
+    return [record] if not change.truncated and record.seq >= d.head.floor_seq and not d.member.state.hides(record.seq) else None

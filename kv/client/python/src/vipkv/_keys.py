@@ -7,6 +7,7 @@ from vipkv import _args as args
 from vipkv import _types as t
 from vipkv._args import Data, Duration
 from vipkv._caller import LOCATE, Caller
+from vipkv._conversation_writes import Send, SetMembers, commit_part
 from vipkv._pool import Method
 from vipkv._status import invalid
 from vipkv._txn import SCAN, AsyncTx, TxnResult, fetch_many, run_txn, send_commit
@@ -149,8 +150,13 @@ class Keys:
         conditions: Sequence[t.Condition] = (),
         unchanged: Sequence[t.Unchanged] = (),
         request_id: bytes | None = None,
+        sends: Sequence[Send] = (),
+        member_changes: Sequence[SetMembers] = (),
     ) -> t.Committed:
-        """Make all changes if all conditions hold, and otherwise none. An unknown outcome is an UnresolvedError."""
+        """Make all changes if all conditions hold, and otherwise none. An unknown outcome is an UnresolvedError.
+
+        In a ConditionFailedError, the index counts `conditions`, `unchanged`, and the `versions` of `sends` and of `member_changes`.
+        """
         request = pb.CommitRequest(
             mutations=[_mutation(m) for m in args.several(mutations, "mutations")],
             appends=t.append_messages(appends),
@@ -158,6 +164,10 @@ class Keys:
             unchanged=[_unchanged(args.instance(u, t.Unchanged, "unchanged")) for u in args.several(unchanged, "unchanged")],
             request_id=args.request_id(request_id),
         )
+        for send in args.several(sends, "sends"):
+            request.MergeFrom(commit_part(args.instance(send, Send, "sends")))
+        for change in args.several(member_changes, "member_changes"):
+            request.MergeFrom(commit_part(args.instance(change, SetMembers, "member_changes")))
         return await send_commit(self._caller, request, ordered=True)
 
     @overload

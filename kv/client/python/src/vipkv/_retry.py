@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from google.protobuf.message import Message
 
 from vipkv import errors
-from vipkv.v1 import conversations_pb2, kv_pb2, streams_pb2
+from vipkv.v1 import conversations_pb2, kv_pb2, member_state_pb2, streams_pb2
 
 # A pause makes no room for a watch, but another node may have some.
 _TOO_MANY_WATCHES = "the tenant has too many watches on this node"
@@ -88,18 +88,22 @@ def proves_no_effect(err: BaseException, request: Message) -> bool:
             errors.ConditionFailedError(),
             streams_pb2.ReplaceRequest(if_version=version)
             | conversations_pb2.AmendRequest(if_version=version)
-            | conversations_pb2.AnnotateRequest(if_version=version),
+            | conversations_pb2.AnnotateRequest(if_version=version)
+            | member_state_pb2.SetStateRequest(if_version=version),
         ):
             return version != 0
-        case errors.ConditionFailedError(index=index), kv_pb2.CommitRequest(conditions=conditions, unchanged=unchanged):
-            return conditions[index].version != 0 if index < len(conditions) else index < len(conditions) + len(unchanged)
+        case errors.ConditionFailedError(index=index), kv_pb2.CommitRequest() as commit:
+            if index < len(commit.conditions):
+                return commit.conditions[index].version != 0
+            on_member = index - len(commit.conditions) - len(commit.unchanged)
+            return on_member < 0 or (on_member < len(commit.member_conditions) and commit.member_conditions[on_member].version != 0)
         case errors.ConditionFailedError(index=index), conversations_pb2.SetMembersIfRequest(conditions=members):
             return index < len(members) and members[index].version != 0
         case errors.StreamConflictError() as conflict, streams_pb2.AppendRequest() as append:
             return _is_permanent(conflict, append)
-        case errors.StreamConflictError() as conflict, kv_pb2.CommitRequest(mutations=mutations, appends=appends):
+        case errors.StreamConflictError() as conflict, kv_pb2.CommitRequest(mutations=mutations, appends=appends, sends=sends):
             # A commit without mutations is a duplicate while its first stream remembers the client ids.
-            may_pass = not mutations and any(_may_forget_ids(a) for a in appends[:1])
+            may_pass = not mutations and (any(_may_forget_ids(a) for a in appends[:1]) or any(s.client_id for s in sends))
             return any(
                 a.stream == conflict.stream and (a.HasField("expect_last_seq") or not may_pass) and _is_permanent(conflict, a)
                 for a in appends
@@ -109,11 +113,14 @@ def proves_no_effect(err: BaseException, request: Message) -> bool:
             return type(err) is errors.VipkvError
         case (
             errors.TooLargeError(),
-            conversations_pb2.SetMembersRequest() | conversations_pb2.SetMembersIfRequest() | conversations_pb2.AnnotateRequest(),
+            conversations_pb2.SetMembersRequest()
+            | conversations_pb2.SetMembersIfRequest()
+            | conversations_pb2.AnnotateRequest()
+            | member_state_pb2.SetStateRequest(),
         ):
             return False
-        case errors.TooLargeError(), kv_pb2.CommitRequest(unchanged=unchanged):
-            return not unchanged
+        case errors.TooLargeError(), kv_pb2.CommitRequest(unchanged=unchanged, member_changes=changes):
+            return not unchanged and not changes
     return isinstance(err, errors.VipkvError) and err.code == "INVALID_ARGUMENT"
 
 

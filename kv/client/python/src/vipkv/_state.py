@@ -2,11 +2,12 @@
 
 import json
 from base64 import b64decode, b64encode
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from datetime import timedelta
 from typing import Any, NamedTuple, NotRequired, Self, TypedDict
 
 from vipkv import _args as args
+from vipkv._member_state import NO_STATE, MemberState, Notice, SeqRange
 from vipkv._status import invalid
 from vipkv._types import Annotation, Head, Member
 
@@ -65,6 +66,30 @@ def _number(value: Any) -> int:
     return args.whole(int(value) if isinstance(value, str) else value, "a number")
 
 
+def _stored_state(s: MemberState) -> dict[str, Any]:
+    return {
+        "muted": s.muted,
+        "unread_from": s.unread_from,
+        "hidden": [r._asdict() for r in s.hidden],
+        "data": _encode(s.data),
+        "version": str(s.version),
+        "notices": [asdict(n) for n in s.notices],
+        "changed": str(s.changed),
+    }
+
+
+def _state_in(s: Any) -> MemberState:
+    return MemberState(
+        args.instance(s["muted"], bool, "muted"),
+        _number(s["unread_from"]),
+        tuple(SeqRange(_number(r["first"]), _number(r["last"])) for r in s["hidden"]),
+        _decode(s["data"]),
+        _number(s["version"]),
+        tuple(Notice(_number(n["seq"]), _number(n["root"]), args.instance(n["mention"], bool, "mention")) for n in s["notices"]),
+        _number(s["changed"]),
+    )
+
+
 class SyncState:
     """The state of `sync`. It never expires, and all SDKs have the same format."""
 
@@ -102,7 +127,7 @@ class SyncState:
 
 
 class FollowState(SyncState):
-    """The state of `follow_inbox` for one user.
+    """The state of `follow_inbox` for one user. It includes the user's private states, such as drafts.
 
     A stored SyncState, or a state from the Go SDK, can take its place: that loses nothing, but may repeat records.
     """
@@ -137,6 +162,8 @@ class FollowState(SyncState):
             }
             if h.last_original_time:
                 followed[stream]["head"]["last_original_ms"] = round(h.last_original_time.timestamp() * 1000)
+            if m.state != NO_STATE:
+                followed[stream]["member"]["state"] = _stored_state(m.state)
             if d.annotation:
                 followed[stream]["annotation"] = {"value": _encode(d.annotation.value), "version": str(d.annotation.version)}
         return {**super()._fields(), "followed": followed}
@@ -149,9 +176,10 @@ class FollowState(SyncState):
             last_seq, floor_seq, last_version, members = (_number(h[k]) for k in ("last_seq", "floor_seq", "last_version", "members"))
             first_seq, read_seq, version = (_number(m[k]) for k in ("first_seq", "read_seq", "version"))
             original = args.moment(_number(h["last_original_ms"])) if "last_original_ms" in h else None
+            private = _state_in(m["state"]) if "state" in m else NO_STATE
             self._delivered[stream] = Delivered(
                 Head(True, last_seq, floor_seq, _decode(h["epoch"]), last_version, keep, members, last_original_time=original),
-                Member(args.text(m["user"], "user"), first_seq, bool(m["read_only"]), _decode(m["data"]), read_seq, version),
+                Member(args.text(m["user"], "user"), first_seq, bool(m["read_only"]), _decode(m["data"]), read_seq, version, private),
                 _number(d["last_seq"]),
                 {_number(seq): _number(edit) for seq, edit in d["edits"].items()},
                 Annotation(0, "", _decode(a["value"]), _number(a["version"])) if a else None,

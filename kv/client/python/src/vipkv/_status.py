@@ -49,6 +49,8 @@ def from_detail(detail: errors_pb2.ErrorDetail, message: str = "") -> errors.Vip
 
 def from_code(number: int, message: str) -> errors.VipkvError:
     code = _CODES.get(number, "UNKNOWN")
+    if code == "UNIMPLEMENTED":
+        message += "; a node's release may be too old for this call: upgrade all nodes"
     return with_fields(_BY_CODE.get(code, errors.VipkvError)(message), code=code)
 
 

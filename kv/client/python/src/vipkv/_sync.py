@@ -20,8 +20,8 @@ class Update:
     """A change to a device's copy of one conversation.
 
     If `left` is true, delete the conversation. If `reset` is true, delete its records; in any case, delete those below
-    `head.floor_seq`. Then store each record in place of the one with its number. The records come without their
-    annotations: keep those apart, as `apply_annotations` does.
+    `head.floor_seq`, and those that `member.state` hides. Then store each record in place of the one with its number. The records
+    come without their annotations: keep those apart, as `apply_annotations` does.
 
     `position` and `token` let a device keep its own state, `{"token": token, "conversations": {stream: position}}`, which `loads`
     accepts as JSON. With the update, it stores the position, or deletes it if `left` is true, and the token unless that is "".
@@ -64,8 +64,8 @@ class Update:
 
         if self.left or self.reset:
             by_seq.clear()
-        elif self.head.floor_seq > 1:
-            for seq in [seq for seq in by_seq if seq < self.head.floor_seq]:
+        elif self.head.floor_seq > 1 or self.member.state.hidden:
+            for seq in [seq for seq in by_seq if seq < self.head.floor_seq or self.member.state.hides(seq)]:
                 del by_seq[seq]
         for whole in self.annotation_sets:
             store(whole.seq, whole.annotations)

@@ -14,10 +14,11 @@ from vipkv import errors
 from vipkv._args import Data, Duration
 from vipkv._call_info import with_call_id
 from vipkv._caller import Caller, CallStart
+from vipkv._conversation_writes import Send, SetMembers, commit_part
 from vipkv._pool import Method
 from vipkv._status import invalid, with_fields
 from vipkv._txn_turn import TxnTurn
-from vipkv._types import Appended, Committed, Item, NewRecords, item_of, record_messages
+from vipkv._types import Appended, Committed, Item, Member, MembersChanged, NewRecord, NewRecords, Sent, item_of, record_messages
 from vipkv.v1 import kv_pb2, streams_pb2
 
 T = TypeVar("T")
@@ -25,6 +26,7 @@ T = TypeVar("T")
 SCAN = Method("KV/Scan", kv_pb2.ScanResponse)
 _BATCH_GET = Method("KV/BatchGet", kv_pb2.BatchGetResponse)
 _COMMIT = Method("KV/Commit", kv_pb2.CommitResponse)
+_COMMIT_WITH_CONVERSATIONS = Method("KV/CommitWithConversations", kv_pb2.CommitResponse)
 _RUNS_MAX = 100
 _TURN_AFTER_RUNS = 2  # lost runs after which a transaction asks for a turn
 _PREFETCH_BYTES_MAX = 16 << 20  # the size of the values at which a prefetch stops
@@ -67,12 +69,19 @@ async def send_commit(
     """The commit of a transaction is never `ordered`, because an earlier write may be waiting for its locks."""
     # An attempt that times out is aborted, so without more time a large commit might never finish.
     extra = (request.ByteSize() >> 20) + (len(request.mutations) >> 12)
+    method = _COMMIT_WITH_CONVERSATIONS if request.sends or request.member_changes else _COMMIT  # an older node's Commit would drop them
     try:
-        answer = await caller.write(_COMMIT, request, extra=extra, resumed=resumed, start=start, ordered=ordered)
+        answer = await caller.write(method, request, extra=extra, resumed=resumed, start=start, ordered=ordered)
     except errors.AmbiguousError as err:
         unresolved = with_call_id(errors.UnresolvedError(*err.args), err.call_id)
         raise with_fields(unresolved, _again=lambda: send_commit(caller, request, True)) from err.__cause__
-    return Committed(answer.version, answer.duplicate, [Appended._of(a) for a in answer.appended])
+    return Committed(
+        answer.version,
+        answer.duplicate,
+        [Appended._of(a) for a in answer.appended],
+        sent=[Sent._of(m) for m in answer.sent],
+        members_changed=[MembersChanged._of(m) for m in answer.members_changed],
+    )
 
 
 class _NumberChange(NamedTuple):
@@ -156,6 +165,8 @@ class AsyncTx:
         self._whole_scans: set[tuple[bytes, bytes]] = set()  # the spans that they were asked for
         self._pending: dict[bytes, _Pending] = {}
         self._appends: dict[bytes, list[streams_pb2.Record]] = {}
+        self._conversations: list[kv_pb2.CommitRequest] = []  # one for each send and change of members
+        self._request: kv_pb2.CommitRequest | None = None  # of the commit
         self._cursor = b""  # the key that holds a registered consumer's position
         self._position_from: CallStart | None = None  # when a consumer got the position that it saves
         self._ended = False
@@ -235,6 +246,68 @@ class AsyncTx:
         if messages := record_messages(records):
             self._appends.setdefault(args.stream(stream), []).extend(messages)
 
+    def send(
+        self,
+        stream: str,
+        user: str,
+        message: Data | NewRecord,
+        *,
+        remember: Duration = 0,
+        labels: Iterable[str] = (),
+        quiet: bool = False,
+        keep_cursor: bool = False,
+        notify: Iterable[str] = (),
+        followers: Iterable[str] = (),
+        expect_last_seq: int | None = None,
+        expect_epoch: bytes | None = None,
+        versions: dict[str, int] | None = None,
+    ) -> None:
+        """Send a member's message at the commit, which checks it like `conversations.send`, and fails as a whole with the same errors.
+
+        The result has an entry in `sent` for each call. A transaction can send one message to each conversation, and cannot also
+        append to it. It needs a back end's credential. Set `keep_cursor` if the user may not have seen the earlier messages.
+        `versions` is as for `set_members`: pass it if the right to send depends on a member's `data`.
+        """
+        self._check_open()
+        write = Send(
+            stream,
+            user,
+            message,
+            remember=remember,
+            labels=labels,
+            quiet=quiet,
+            keep_cursor=keep_cursor,
+            notify=notify,
+            followers=followers,
+            expect_last_seq=expect_last_seq,
+            expect_epoch=expect_epoch,
+            versions=versions,
+        )
+        self._conversations.append(commit_part(write))
+
+    def set_members(
+        self,
+        stream: str,
+        members: Iterable[str | Member] = (),
+        *,
+        remove: Iterable[str] = (),
+        record: Data | NewRecord | None = None,
+        expect_last_seq: int | None = None,
+        expect_epoch: bytes | None = None,
+        versions: dict[str, int] | None = None,
+    ) -> None:
+        """Change members at the commit, once for each conversation. The result has an entry in `members_changed` for each call.
+
+        If the transaction also sends to the conversation, the members change first, and the message takes the place of `record`.
+        Each user in `versions` must have that `Member.version`; 0 stands for no member. Otherwise the function runs again, and if
+        that run fails in the same way, the error is a ConditionFailedError.
+        """
+        self._check_open()
+        write = SetMembers(
+            stream, members, remove=remove, record=record, expect_last_seq=expect_last_seq, expect_epoch=expect_epoch, versions=versions
+        )
+        self._conversations.append(commit_part(write))
+
     def _check_open(self) -> None:
         if self._ended:
             raise invalid("tx", "is used after its function has returned")
@@ -307,10 +380,10 @@ class AsyncTx:
             yield key, None
 
     async def _commit(self) -> Committed:
-        if not self._pending and not self._appends:  # all reads were made at one timestamp, so they need no check
+        if not (self._pending or self._appends or self._conversations):  # all reads were made at one timestamp, so they need no check
             return Committed(self._at, False, [])
         stored = await self._fetch([key for key, p in self._pending.items() if not p.written and not p.combined()])
-        request = kv_pb2.CommitRequest(
+        request = self._request = kv_pb2.CommitRequest(
             mutations=[pending.mutation(key, stored.get(key)) for key, pending in self._pending.items()],
             appends=[streams_pb2.AppendRequest(stream=name, records=records) for name, records in self._appends.items()],
             conditions=[kv_pb2.Condition(key=key, version=version) for key, version in self._versions.items()],
@@ -319,7 +392,16 @@ class AsyncTx:
             saves_position=self._position_from is not None,
             turn_owner=self._turn.owner if self._turn.held else None,
         )
+        for part in self._conversations:
+            request.MergeFrom(part)
         return await send_commit(self._caller, request, start=self._position_from)
+
+    def _false_condition(self, err: errors.VipkvError) -> tuple[kv_pb2.ConversationCondition, int] | None:
+        """Return the condition on a member that has made the commit fail, with the version that it has found."""
+        if self._request is None or not isinstance(err, errors.ConditionFailedError):
+            return None
+        i, conditions = err.index - len(self._request.conditions) - len(self._request.unchanged), self._request.member_conditions
+        return (conditions[i], err.actual_version) if 0 <= i < len(conditions) else None
 
 
 def _cover(spans: Iterable[tuple[bytes, bytes]]) -> list[tuple[bytes, bytes]]:
@@ -353,7 +435,7 @@ async def run_txn(caller: Caller, f: Callable[[AsyncTx], T | Awaitable[T]]) -> T
 
 
 async def _run_until_committed(caller: Caller, f: Callable[[AsyncTx], T | Awaitable[T]], turn: TxnTurn) -> TxnResult[T]:
-    run = 0
+    run, last_false = 0, None
     while True:
         run, tx = run + 1, AsyncTx(caller, turn)
         if turn.held:
@@ -364,9 +446,13 @@ async def _run_until_committed(caller: Caller, f: Callable[[AsyncTx], T | Awaita
             tx._ended = True
         try:
             done = await tx._commit()
-            return TxnResult(done.version, done.duplicate, done.appended, value)
+            return TxnResult(done.version, done.duplicate, done.appended, value, sent=done.sent, members_changed=done.members_changed)
         except (errors.ConditionFailedError, errors.ThrottledError) as err:  # raised only if no attempt took effect
             if isinstance(err, errors.ThrottledError) and not err.locked:
+                raise
+            # The function may have derived a condition on a member from its reads. If it repeats a false one, no further run helps.
+            before, last_false = last_false, tx._false_condition(err)
+            if last_false and last_false == before:
                 raise
             if _TURN_AFTER_RUNS <= run < _RUNS_MAX:
                 # If a turn was not enough, the part that a scan shows may move, like the head of a queue.

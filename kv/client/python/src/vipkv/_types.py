@@ -7,6 +7,7 @@ from typing import Any, Literal, Self
 
 from vipkv import _args as args
 from vipkv._args import Data, Duration
+from vipkv._member_state import NO_STATE, MemberState
 from vipkv._status import with_fields
 from vipkv.errors import StreamConflictError
 from vipkv.v1 import conversations_pb2, kv_pb2, streams_pb2
@@ -61,9 +62,33 @@ class Appended(Written):
 
 
 @dataclass(frozen=True, slots=True)
+class MembersChanged(Written):
+    seq: int
+    """Of the record; 0 without one."""
+
+    @classmethod
+    def _of(cls, m: conversations_pb2.SetMembersResponse) -> Self:
+        return cls(m.version, m.duplicate, m.seq)
+
+
+@dataclass(frozen=True, slots=True)
+class Sent(Written):
+    seq: int
+    epoch: bytes
+
+    @classmethod
+    def _of(cls, m: conversations_pb2.SendResponse) -> Self:
+        return cls(m.version, m.duplicate, m.seq, m.epoch)
+
+
+@dataclass(frozen=True, slots=True)
 class Committed(Written):
     appended: list[Appended]
     """One for each append, in their order."""
+    sent: list[Sent] = field(default_factory=list, kw_only=True)
+    """Likewise for the sends."""
+    members_changed: list[MembersChanged] = field(default_factory=list, kw_only=True)
+    """Likewise for the changes of members."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,10 +134,15 @@ class ImportedRecord:
     client_id: str = ""
     """It identifies the record among those of its sender."""
     client_id_time: datetime | None = None
+    labels: Sequence[str] = ()
+    """As for `send`. A reply's root may be an earlier record of the same call."""
+    quiet: bool = False
 
     def _message(self) -> streams_pb2.Record:
         message = record_message(NewRecord(self.body, self.client_id, self.client_id_time))
         message.sender = args.text(self.sender, "sender")
+        message.labels.extend(args.texts(self.labels, "labels"))
+        message.quiet = args.instance(self.quiet, bool, "quiet")
         if self.time is not None:
             message.time_ms = args.whole(args.time_ms(self.time, "time"), "time, in milliseconds since 1970", 1)
         return message
@@ -170,6 +200,34 @@ class AnnotationSet:
     """Ordered by user; empty if all were deleted."""
 
 
+_THREAD_PREFIX = "thread:"
+
+
+def thread_label(root: int) -> str:
+    """Return the label that makes a message a reply to the record `root`. A reply is usually quiet."""
+    return f"{_THREAD_PREFIX}{args.whole(root, 'root', 1):d}"
+
+
+@dataclass(frozen=True, slots=True)
+class Thread:
+    """Counts the replies to a record."""
+
+    root: int
+    replies: int
+    """Without those that were recalled, redacted or erased."""
+    last_reply_seq: int
+    """Of the newest counted reply; 0 if there is none."""
+    last_reply_time: datetime | None
+    version: int
+    """The greatest version of the replies, including the redacted ones. A watch's changes up to it are counted already."""
+    at_least: bool
+    """There may be more replies, because the call has read 200,000 records for its threads."""
+
+    @classmethod
+    def _of(cls, m: conversations_pb2.Thread) -> Self:
+        return cls(m.root, m.replies, m.last_reply_seq, args.moment(m.last_reply_ms) if m.last_reply_seq else None, m.version, m.at_least)
+
+
 RecordState = Literal["appended", "replaced", "redacted"]
 _STATES: tuple[RecordState, ...] = ("appended", "replaced", "redacted")
 
@@ -192,6 +250,15 @@ class Record:
     """From reads with the option `annotations`. Ordered by user, so the application's comes first."""
     annotations_version: int = 0
     """Of their newest change, which may be a deletion; 0 if the record never had any."""
+    labels: tuple[str, ...] = ()
+    """A redacted record keeps only that of its thread."""
+    quiet: bool = False
+    """It counts in no badge, and is no preview."""
+
+    @property
+    def root(self) -> int:
+        """The number of the record to which this one replies, or 0 if it is no reply."""
+        return next((int(label.removeprefix(_THREAD_PREFIX)) for label in self.labels if label.startswith(_THREAD_PREFIX)), 0)
 
     @classmethod
     def _of(cls, m: streams_pb2.Record) -> Self:
@@ -199,7 +266,8 @@ class Record:
         time = args.moment(m.time_ms) if m.time_ms else appended
         changed = m.annotations.version if m.HasField("annotations") else 0
         annotations = tuple(Annotation(m.seq, a.user, a.value, a.version) for a in m.annotations.items) if changed else ()
-        return cls(m.seq, m.body, m.client_id, m.sender, _STATES[m.state], m.version, appended, time, annotations, changed)
+        labels = tuple(given) if (given := m.labels) else ()
+        return cls(m.seq, m.body, m.client_id, m.sender, _STATES[m.state], m.version, appended, time, annotations, changed, labels, m.quiet)
 
 
 @dataclass(frozen=True, slots=True)
@@ -237,7 +305,7 @@ class Head:
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """A user's membership in a conversation. `set_members` ignores `read_seq` and `version`."""
+    """A user's membership in a conversation. `set_members` ignores `read_seq`, `version` and `state`."""
 
     user: str
     first_seq: int = 0
@@ -248,10 +316,13 @@ class Member:
     read_seq: int = 0
     """The last record that the member has read."""
     version: int = 0
+    state: MemberState = NO_STATE
+    """Private. Only the user's own inbox and history have it, and `members` with `states`."""
 
     @classmethod
     def _of(cls, m: conversations_pb2.Member) -> Self:
-        return cls(m.user, m.first_seq, m.read_only, m.data, m.read_seq, m.version)
+        state = MemberState._of(m.state) if m.HasField("state") else NO_STATE
+        return cls(m.user, m.first_seq, m.read_only, m.data, m.read_seq, m.version, state)
 
 
 BADGE_MAX = 100
@@ -259,9 +330,10 @@ BADGE_MAX = 100
 
 @dataclass(frozen=True, slots=True)
 class Badge:
-    """What a list of chats shows of a conversation. It leaves out the records that were recalled, redacted or erased.
+    """What a list of chats shows of a conversation. It leaves out the records that are quiet, hidden, recalled, redacted or erased.
 
-    It covers the newest 10,000 unread records, and for the preview the 1,000 before these.
+    Records are unread after the read cursor, and from the state's `unread_from` on. It covers the newest 10,000 unread records, and
+    for the preview the 1,000 before these.
     """
 
     count: int = 0
@@ -270,6 +342,10 @@ class Badge:
     """The newest record that the member can read."""
     _seqs: tuple[int, ...] = field(default=(), compare=False, repr=False)  # of the counted records, the newest first
     _last_seq: int = field(default=0, compare=False, repr=False)  # the newest record that the badge knows of
+    mentions: int = 0
+    """The number of the member's notices that are mentions."""
+    replies: int = 0
+    """The number of the other notices."""
 
     @classmethod
     def _in(cls, m: conversations_pb2.Conversation | conversations_pb2.HistoryResponse) -> Self | None:
@@ -277,7 +353,8 @@ class Badge:
             return None
         last_seq = m.head.last_seq
         seqs = tuple(m.badge.seqs or range(last_seq, last_seq - min(m.badge.count, BADGE_MAX), -1))
-        return cls(len(seqs), Record._of(m.badge.preview) if m.badge.HasField("preview") else None, seqs, last_seq)
+        preview = Record._of(m.badge.preview) if m.badge.HasField("preview") else None
+        return cls(len(seqs), preview, seqs, last_seq, m.badge.mentions, m.badge.replies)
 
 
 def inbox_time(head: Head, badge: Badge | None) -> datetime:
@@ -322,7 +399,11 @@ class InboxPage:
     since_at: int
     """With `since`: the `at` of that token."""
     total_badge: int | None = None
-    """With `badges`: the sum of the counts of all the user's conversations."""
+    """With `badges`: the sum of the counts of all the user's conversations that are not muted."""
+    total_mentions: int | None = None
+    """With `badges`: the sum of `Badge.mentions` over all conversations, muted or not."""
+    total_replies: int | None = None
+    """Likewise for `Badge.replies`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -336,6 +417,11 @@ class HistoryPage:
     """With the option `annotations`: that of the conversation itself."""
     badge: Badge | None = None
     """With the option `badge`."""
+    threads: dict[int, Thread] = field(default_factory=dict)
+    """With the option `replies`, by root: the threads of the page's records that have or had replies.
+
+    With `changed_after`, also those in which a reply has changed, even if the filter hides that reply.
+    """
 
 
 @dataclass(frozen=True, slots=True)
