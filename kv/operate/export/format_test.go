@@ -67,6 +67,16 @@ func TestSampleWithAnnotationsAndItsDamage(t *testing.T) {
 }
 
 // The HTTP API prints numbers as strings, and so do scripts that build a file from its answers.
+func TestSampleWithLabelsAndItsDamage(t *testing.T) {
+	file := sample(t, "labels")
+	var damaged []string
+	for from, to := range map[string]string{`"greeting"`: `""`, `"photo"`: `"thread:1"`, `"photo","thread:1"`: `"thread:2"`,
+		`["thread:1"]`: `["photo"]`, `["greeting"]`: `["a","b","c","d","e"]`} {
+		damaged = append(damaged, strings.Replace(file, from, to, 1))
+	}
+	checkSample(t, file, damaged...)
+}
+
 func TestNumbersAsStrings(t *testing.T) {
 	for _, name := range []string{"v1", "v2", "v3", "v4"} {
 		header, want, _ := strings.Cut(sample(t, name), "\n")
