@@ -15,7 +15,7 @@ from google.protobuf.json_format import MessageToDict, ParseDict
 import vipkv
 from vipkv.v1 import conversations_pb2, errors_pb2, status_pb2, watch_pb2
 
-CASES = json.loads((CHECKOUT / "kv/client/testdata/devices.json").read_text())
+CASES = [case for name in ("devices", "device_states") for case in json.loads((CHECKOUT / f"kv/client/testdata/{name}.json").read_text())]
 ERRORS = json.loads((CHECKOUT / "kv/client/testdata/retries.json").read_text())["errors"]
 
 
@@ -77,6 +77,10 @@ def describe(u: vipkv.Update) -> str:
     if u.badge:
         preview = f"{u.badge.preview.seq}:{u.badge.preview.body.decode()}" if u.badge.preview else "0:"
         words.append(f"badge {u.badge.count}/{preview} at {round(u.time.timestamp() * 1000)}")
+        words += [f"notices {u.badge.mentions}+{u.badge.replies}"] if u.badge.mentions or u.badge.replies else []
+    if (s := u.member.state).changed:
+        words += [f"state@{s.changed}={s.data.decode()}", *["muted"] * s.muted, *[f"unread from {s.unread_from}"] * bool(s.unread_from)]
+        words += [*(f"hidden {r.first}-{r.last}" for r in s.hidden), *(f"{'@' if n.mention else '^'}{n.seq}/{n.root}" for n in s.notices)]
     for whole in u.annotation_sets:
         words += [f"set {whole.seq}@{whole.version}", *map(value, whole.annotations)]
     words += [f"change {value(a)}" for a in u.annotations]

@@ -8,7 +8,7 @@ from typing import Any
 
 import grpc
 import pytest
-from cluster import CREDENTIAL, DIR, PATIENCE, Proxy, open_pipe, unique, until
+from cluster import CREDENTIAL, DIR, ENDPOINTS, PATIENCE, Proxy, open_pipe, unique, until
 from scripted import RefusalError, scripted_node
 
 import vipkv
@@ -46,6 +46,42 @@ def test_history_is_filtered_and_counts_replies(db: vipkv.Client, room: str) -> 
         c.send(room, "ada", "x", labels=[thread_label(99)])
     with pytest.raises(vipkv.TooLargeError):
         c.send(room, "ada", "x", labels=list("abcde"))
+
+
+def test_live_device_and_one_that_syncs_count_the_replies_as_the_history_does() -> None:
+    room, ada, reply, live, away, syncing = (
+        unique("room"),
+        unique("ada"),
+        {"labels": [thread_label(1)], "quiet": True},
+        {},
+        {},
+        vipkv.SyncState(),
+    )
+
+    def count(threads: dict[int, vipkv.Thread]) -> tuple[int, int] | None:
+        return (threads[1].replies, threads[1].last_reply_seq) if threads else None
+
+    async def main() -> None:
+        async with asyncio.timeout(PATIENCE), vipkv.aio.connect(ENDPOINTS, CREDENTIAL, timeout=PATIENCE) as db:
+            c = db.conversations
+            await c.set_members(room, [ada, "bob"], record="created")
+            updates = c.follow_inbox(ada, vipkv.FollowState(), replies=True)
+            for *calls, expected in (
+                (c.send(room, "bob", "2", **reply), (1, 2)),
+                (c.send(room, "bob", "3", **reply), c.send(room, "bob", "4", **reply), (3, 4)),
+                (c.recall(room, "bob", 4), (2, 3)),
+                (c.set_state(room, ada, hide=[2]), c.recall(room, "bob", 2), (1, 3)),
+            ):
+                for call in calls:
+                    await call
+                while count(live) != expected:
+                    (await anext(updates)).apply_threads(live)
+                async for update in c.sync(ada, syncing, replies=True):
+                    update.apply_threads(away)
+                assert count(away) == count((await c.history_page(room, ada, replies=True)).threads) == expected
+            await updates.aclose()
+
+    asyncio.run(main())
 
 
 def test_imported_records_keep_their_labels_and_are_found_by_time(db: vipkv.Client) -> None:

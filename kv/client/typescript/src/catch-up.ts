@@ -14,6 +14,7 @@ export interface Limits {
   maxBehind?: number | undefined
   annotations?: boolean | undefined
   badges?: boolean | undefined
+  replies?: boolean | undefined
   signal?: AbortSignal | undefined
 }
 
@@ -65,7 +66,7 @@ export class CatchUp {
 
   async #read(calls: Reads): Promise<Step> {
     for (;;) {
-      const options = { ...this.#next, annotations: this.o.annotations, badge: this.o.badges }
+      const options = { ...this.#next, annotations: this.o.annotations, badge: this.o.badges, replies: this.o.replies }
       const page = await calls.historyPage(this.stream, this.user, options).catch((err: unknown) => {
         if (!(err instanceof NotMemberError)) throw err
       })
@@ -74,7 +75,7 @@ export class CatchUp {
       // The user may have left and joined again since the inbox was read.
       if (!this.#matches(page.head, page.member) || this.#behind(page) > this.#maxBehind) {
         this.#restart(page.head, page.member)
-      } else if (page.records.length > 0 || !page.next) {
+      } else if (page.records.length + (page.threads?.size ?? 0) > 0 || !page.next) {
         const reset = this.#reset
         this.#reset = false
         return { ...page, reset, ...this.#detachAnnotations(page.records) }

@@ -98,5 +98,5 @@ export interface InboxPage {
 /** @internal */
 export interface Reads {
   inboxPage: (user: string, options?: InboxPageOptions) => Promise<InboxPage>
-  historyPage: (stream: string, user: string, options?: HistoryOptions) => Promise<HistoryPage>
+  historyPage: (stream: string, user: string, options?: HistoryPageOptions) => Promise<HistoryPage>
 }

@@ -55,11 +55,11 @@ const inboxChecks = { limit: args.natural, lastRecords: args.flag, badges: args.
 const changesChecks = { ...w.memberChecks, ...writing }
 const sendChecks = { ...w.sendChecks, ...writing }
 
-function importedRecord(value: unknown, name: string): { body: Buffer, labels?: string[], quiet?: boolean } {
+function importedRecord(value: unknown, name: string): { body: Buffer, labels: { items: string[] } | undefined, quiet?: boolean } {
   const timeMs = (time: unknown, field: string) => BigInt(args.between(1, Number.MAX_SAFE_INTEGER)(time, field))
-  const record = args.fields(value,
+  const { labels: items = [], ...record } = args.fields(value,
     { body: args.data, clientId: args.text, clientIdMs: args.wide, sender: args.text, timeMs, labels: args.list(args.text), quiet: args.flag }, name)
-  return { ...record, body: args.required(record.body, `${name}.body`) }
+  return { ...record, body: args.required(record.body, `${name}.body`), labels: items.length > 0 ? { items } : undefined }
 }
 
 function who(stream: string, user: string): { stream: Buffer, user: string } {
@@ -252,7 +252,7 @@ export class Conversations {
   async importRecords(stream: string, records: ImportedRecord[], options?: r.Expectations & args.WriteOptions): Promise<r.Appended> {
     const { signal, requestId = {}, ...expected } = args.fields(options, { ...r.expectations, ...writing })
     const append = { stream: r.streamName(stream), records: args.list(importedRecord)(records, 'records'), requestId, ...expected }
-    const labelled = append.records.some(({ labels = [], quiet }) => labels.length > 0 || quiet) // an older node's Import would drop both
+    const labelled = append.records.some(({ labels, quiet }) => labels ?? quiet) // an older node's Import would drop both
     return r.appendedOf(await this.#caller.call(labelled ? Service.method.importWithLabels : Service.method.import, { append }, { signal }))
   }
 

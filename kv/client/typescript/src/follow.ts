@@ -6,7 +6,7 @@ import { Badge } from './badge.js'
 import type { Caller } from './caller.js'
 import type { Source } from './catch-up.js'
 import { type AnyChange, type InboxChange, inboxChangeOf } from './changes.js'
-import type { HistoryPage, InboxPage, InboxPageOptions, Reads } from './conversation-pages.js'
+import type { HistoryPage, HistoryPageOptions, InboxPage, InboxPageOptions, Reads } from './conversation-pages.js'
 import { GapError, invalid, NotMemberError } from './errors.js'
 import { type WatchEvent, WatchStartSchema } from './gen/vipkv/v1/watch_pb.js'
 import { isHidden, isOutdated, sameState } from './member-state.js'
@@ -14,6 +14,7 @@ import { headOf, type Member, type StreamRecord, textOf } from './records.js'
 import { Restarts } from './restarts.js'
 import { type Delivered, FollowState, nowhere, type Position, positionOf, raised } from './sync-state.js'
 import { departure, type Listed, Syncer, type Update, updateOf, type Updates } from './sync.js'
+import type { Thread } from './threads.js'
 import { type Feed, mayRestart, startFeed } from './watch.js'
 
 export interface FollowOptions extends args.CallOptions {
@@ -31,6 +32,8 @@ export interface FollowOptions extends args.CallOptions {
   annotations?: boolean | undefined
   /** Give each update a `badge`. It does not show in the state, so a device that turns it on gets its first badges from `inbox`. */
   badges?: boolean | undefined
+  /** Also deliver the numbers of replies, for `applyThreads`. It does not show in the state, so turn it on for a new state. */
+  replies?: boolean | undefined
   /** With a new state: yield the user's conversations without their records, and then only what happens later. */
   fromNow?: boolean | undefined
   /**
@@ -42,6 +45,9 @@ export interface FollowOptions extends args.CallOptions {
   onLive?: (() => void) | undefined
 }
 
+/** Bounds `Follower.counted`. */
+const countedThreadsMax = 1000
+
 type StreamChange = Extract<InboxChange, { stream: string }>
 
 /** @internal */
@@ -51,7 +57,7 @@ export async function* followInbox(
   if (!(state instanceof FollowState)) throw invalid('state', 'must be a FollowState: use new FollowState() or FollowState.parse()')
   const o = args.fields(options, {
     recent: args.positive, maxBehind: args.positive, annotations: args.flag, fromNow: args.flag, since: args.opaque, onLive: args.callable,
-    badges: args.flag, signal: args.signal,
+    badges: args.flag, replies: args.flag, signal: args.signal,
   })
   const { signal, since } = o
   if (o.fromNow && since?.length) throw invalid('options', 'fromNow and since exclude each other')
@@ -92,6 +98,7 @@ export async function* followInbox(
       [feed, event] = await startFeed(caller, { ...start, since: state.token }, signal)
       follower.left.clear() // a new watch begins after all that has been read
       follower.sets.clear()
+      follower.counted.clear()
       for (begun = true; ; event = await feed.next({ deadline: Infinity, signal })) {
         for await (const update of follower.handle(event)) {
           endStart()
@@ -116,6 +123,8 @@ class Follower {
   readonly left = new Map<string, bigint>()
   /** By "SEQ STREAM": the version of each set of annotations that was yielded, while the watch may be behind that. */
   readonly sets = new Map<string, bigint>()
+  /** By "ROOT STREAM": the version of some threads that were read, so that an erasure does not read a thread for each reply. */
+  readonly counted = new Map<string, bigint>()
   /** As of the start of the catch-up. The token may not lead to these conversations again, so they get a position only with their last page. */
   #outdated = new Set<string>()
   /** By stream. Badges hold the text of messages, so they are no part of the stored state. */
@@ -238,7 +247,7 @@ class Follower {
       this.state.token = Buffer.from(update.token, 'base64')
       const same = records.length + annotationSets.length === 0 && member.version === old?.member.version && member.readSeq === old.member.readSeq &&
         head.floorSeq === old.head.floorSeq && head.members === old.head.members && annotation?.version === old.annotation?.version &&
-        sameState(member.state, old.member.state)
+        sameState(member.state, old.member.state) && !update.threads?.size
       if (this.#setBadge(stream, update.badge) || !same) yield updateOf(this.state, update, update.reset, records)
     }
   }
@@ -254,7 +263,8 @@ class Follower {
       yield* this.#load(change)
     } else {
       const { state } = d.member
-      // The read may fail, so it precedes all changes of the state.
+      // The reads may fail, so they precede all changes of the state.
+      const threads = this.o.replies && change.kind === 'redact' ? await this.#recount(change) : undefined
       const otherBadge = (this.o.badges === true || isOutdated(state, change)) && await this.#applyToBadge(d, change, cursorStays)
       const otherState = !sameState(state, d.member.state)
       if (change.kind === 'annotation') {
@@ -263,8 +273,19 @@ class Follower {
         return
       }
       const records = applyTo(d, change, this.#changedAfter(stream), cursorStays)
-      if (records || otherBadge || otherState) yield updateOf(this.state, { stream, ...d, badge: this.#badges.get(stream) }, false, records ?? [])
+      if (records || otherBadge || otherState || threads?.size) {
+        yield updateOf(this.state, { stream, ...d, badge: this.#badges.get(stream), threads }, false, records ?? [])
+      }
     }
+  }
+
+  /** Reads the thread of a redacted reply. A device cannot just subtract one: it may never have counted the reply, and does not know the one before. */
+  async #recount({ stream, version, record: { seq, root } }: Extract<StreamChange, { record: unknown }>): Promise<Map<number, Thread> | undefined> {
+    if (!root || version <= (this.counted.get(`${root} ${stream}`) ?? 0n)) return undefined
+    const page = await this.#read(stream, { after: seq - 1, before: seq + 1, changedAfter: 1n, replies: true })
+    if (this.counted.size >= countedThreadsMax) this.counted.clear()
+    this.counted.set(`${root} ${stream}`, page?.threads?.get(root)?.version ?? 0n)
+    return page?.threads
   }
 
   /**
@@ -291,7 +312,12 @@ class Follower {
 
   /** Returns a page without records, or undefined if the user is no member. */
   #peek(stream: string, badge = false): Promise<HistoryPage | undefined> {
-    return this.source.inTurn.historyPage(stream, this.user, { before: 1, limit: 1, badge, signal: this.o.signal }).catch((err: unknown) => {
+    return this.#read(stream, { before: 1, limit: 1, badge })
+  }
+
+  /** Returns undefined if the user is no member. */
+  #read(stream: string, options: HistoryPageOptions): Promise<HistoryPage | undefined> {
+    return this.source.inTurn.historyPage(stream, this.user, { ...options, signal: this.o.signal }).catch((err: unknown) => {
       if (!(err instanceof NotMemberError)) throw err
       return undefined
     })

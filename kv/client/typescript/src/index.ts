@@ -25,5 +25,5 @@ export type { Append, Appended, EpochOptions, Expectations, Head, Member, NewRec
 export type { AppendOptions, RecordsOptions, RecordsPage, Streams } from './streams.js'
 export { FollowState, type SyncPosition, SyncState } from './sync-state.js'
 export type { SyncOptions, Update } from './sync.js'
-export { type HistoryFilter, type Thread, threadLabel } from './threads.js'
+export { applyThreads, type HistoryFilter, type Thread, threadLabel } from './threads.js'
 export type { Tx, TxnResult } from './txn.js'

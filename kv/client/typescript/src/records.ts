@@ -130,7 +130,7 @@ export function recordOf(r: pb.Record): StreamRecord {
     seq: Number(r.seq), body: Buffer.from(r.body), clientId: r.clientId, sender: r.sender,
     state: (['appended', 'replaced', 'redacted'] as const)[r.state], version: r.version, appendedMs, timeMs: Number(r.timeMs) || appendedMs,
   }
-  if (r.labels.length > 0) Object.assign(record, labelled(r.labels))
+  if (r.labels) Object.assign(record, labelled(r.labels.items))
   if (r.quiet) record.quiet = true
   if (!r.annotations) return record
   return { ...record, annotations: r.annotations.items.map((a) => annotationOf(r.seq, a)), annotationsVersion: r.annotations.version }

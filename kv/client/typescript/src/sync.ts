@@ -6,6 +6,7 @@ import type { Conversation, InboxPage, InboxPageOptions } from './conversation-p
 import { GapError, invalid } from './errors.js'
 import { headOf, memberOf, type StreamRecord } from './records.js'
 import { type Delivered, nowhere, raised, stored, type SyncPosition, SyncState } from './sync-state.js'
+import type { Thread } from './threads.js'
 
 /** The number of further conversations whose first pages a sync reads ahead. */
 const readAheadWindow = 32
@@ -27,6 +28,8 @@ export interface SyncOptions extends args.CallOptions {
   annotations?: boolean | undefined
   /** Give each update a `badge`. It does not show in the state, so a device that turns it on gets its first badges from `inbox`. */
   badges?: boolean | undefined
+  /** Also deliver the numbers of replies, for `applyThreads`. It does not show in the state, so turn it on for a new state. */
+  replies?: boolean | undefined
 }
 
 /**
@@ -39,6 +42,11 @@ export interface SyncOptions extends args.CallOptions {
 export interface Update extends Omit<Conversation, 'lastRecord'>, AnnotationChanges {
   reset: boolean
   records: StreamRecord[]
+  /**
+   * With the option `replies`: each replaces the thread of its root, which the device may not have loaded. A reply that
+   * `followInbox` yields live comes without its thread, so use `applyThreads`.
+   */
+  threads?: Map<number, Thread> | undefined
   /**
    * `position` and `token` let a device keep its own state, `{ token, conversations: { [stream]: position } }`, which `parse`
    * accepts as JSON. With the update, it stores the position, or deletes it if `left` is true, and the token unless that is ''.
@@ -53,8 +61,9 @@ export type Updates<T = void> = AsyncGenerator<Update, T, undefined>
 /** @internal */
 export async function* sync(source: Source, user: string, state: SyncState, options: SyncOptions | undefined): Updates {
   if (!(state instanceof SyncState)) throw invalid('state', 'must be a SyncState: use new SyncState() or SyncState.parse()')
-  const o = args.fields(options,
-    { waitMs: args.count, recent: args.positive, maxBehind: args.positive, annotations: args.flag, badges: args.flag, signal: args.signal })
+  const o = args.fields(options, {
+    waitMs: args.count, recent: args.positive, maxBehind: args.positive, annotations: args.flag, badges: args.flag, replies: args.flag, signal: args.signal,
+  })
   yield* new Syncer(source, user, state, o).run()
 }
 
@@ -62,12 +71,15 @@ export async function* sync(source: Source, user: string, state: SyncState, opti
 export type Listed = Pick<Conversation, 'stream' | 'head' | 'member' | 'annotation' | 'badge'>
 
 /** @internal Returns an update with the state's present position. */
-export function updateOf(state: SyncState, content: Listed & Partial<AnnotationChanges>, reset: boolean, records: StreamRecord[]): Update {
-  const { stream, head, member, annotation, badge, annotationSets = [], annotations = [] } = content
+export function updateOf(state: SyncState, content: Listed & Partial<AnnotationChanges> & Pick<Update, 'threads'>, reset: boolean, records: StreamRecord[]): Update {
+  const { stream, head, member, annotation, badge, threads, annotationSets = [], annotations = [] } = content
   const unread = Math.max(0, head.lastSeq - Math.max(member.readSeq, member.firstSeq - 1, head.floorSeq - 1))
   const position = stored(state.positions.get(stream) ?? nowhere)
   const token = state.token.toString('base64')
-  return timed({ stream, left: false, head, member, unread, ...badge && { badge }, reset, records, annotation, annotationSets, annotations, position, token })
+  return timed({
+    stream, left: false, head, member, unread, ...badge && { badge }, reset, records, ...threads && { threads }, annotation, annotationSets, annotations,
+    position, token,
+  })
 }
 
 /** @internal */

@@ -3,6 +3,7 @@ import { status } from '@grpc/grpc-js'
 import * as args from './args.js'
 import { fromCode, invalid } from './errors.js'
 import type * as pb from './gen/vipkv/v1/conversations_pb.js'
+import type { StreamRecord } from './records.js'
 
 const threadPrefix = 'thread:'
 
@@ -23,6 +24,31 @@ export interface Thread {
   version: bigint
   /** There may be more replies, because the call has read 200,000 records for its threads. */
   atLeast: boolean
+}
+
+/** The part of an update that `applyThreads` needs. */
+interface ThreadChanges {
+  left: boolean
+  reset: boolean
+  head: { floorSeq: number }
+  member: { firstSeq: number }
+  records: StreamRecord[]
+  threads?: Map<number, Thread> | undefined
+}
+
+/**
+ * Applies an update to a device's copy of the threads of its conversation, which needs the option `replies`. It is exact for the
+ * roots that the device has got from updates. When the device loads older records with `historyPage`, it must store their threads.
+ */
+export function applyThreads({ left, reset, head, member, records, threads }: ThreadChanges, byRoot: Map<number, Thread>): void {
+  if (left || reset) byRoot.clear()
+  if (head.floorSeq > 1) for (const root of byRoot.keys()) if (root < head.floorSeq) byRoot.delete(root)
+  threads?.forEach((thread, root) => byRoot.set(root, thread))
+  for (const { root = 0, seq, state, version, timeMs } of records) { // a reply that arrives live comes without its thread
+    if (root < Math.max(head.floorSeq, member.firstSeq, 1) || state === 'redacted') continue
+    const old = byRoot.get(root) ?? { root, replies: 0, lastReplySeq: 0, version: 0n, atLeast: false }
+    if (seq > old.lastReplySeq && version > old.version) byRoot.set(root, { ...old, replies: old.replies + 1, lastReplySeq: seq, lastReplyMs: timeMs })
+  }
 }
 
 /**

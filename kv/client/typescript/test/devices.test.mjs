@@ -54,19 +54,29 @@ async function replay(t, { calls, events, together }) {
   return `127.0.0.1:${await promisify(server.bindAsync).call(server, '127.0.0.1:0', grpc.ServerCredentials.createInsecure())}`
 }
 
+/** @param {import('vipkv').MemberState} state */
+function describeState({ changed, data, muted, unreadFrom, hidden, notices }) {
+  return [
+    `state@${changed}=${data}`, ...muted ? ['muted'] : [], ...unreadFrom ? [`unread from ${unreadFrom}`] : [],
+    ...hidden.map((r) => `hidden ${r.first}-${r.last}`), ...notices.map((n) => `${n.mention ? '@' : '^'}${n.seq}/${n.root}`),
+  ]
+}
+
 /** @param {import('vipkv').Update} update */
-function describe({ stream, left, reset, records, annotation, annotationSets, annotations, badge, timeMs, unread, position: p, token }) {
+function describe({ stream, left, reset, records, annotation, annotationSets, annotations, badge, member, timeMs, unread, position: p, token }) {
   if (left) return `${stream} left, token ${atob(token)}`
   const words = [stream, ...reset ? ['reset'] : [], ...records.map((r) => `${r.seq}@${r.version}=${r.body}`)]
   const value = (a) => `${a.seq}/${a.user}@${a.version}=${a.value}`
   if (annotation) words.push(value(annotation))
   if (badge) words.push(`badge ${badge.count}/${badge.preview?.seq ?? 0}:${badge.preview?.body ?? ''} at ${timeMs}`)
+  if (badge?.mentions || badge?.replies) words.push(`notices ${badge.mentions}+${badge.replies}`)
+  if (member.state) words.push(...describeState(member.state))
   for (const set of annotationSets) words.push(`set ${set.seq}@${set.version}`, ...set.annotations.map(value))
   for (const a of annotations) words.push('change', value(a))
   return `${words.join(' ')}, ${unread} unread, position ${atob(p.epoch)}/${p.first_seq}/${p.changed_after}${p.annotations ? '/annotations' : ''}, token ${atob(token)}`
 }
 
-for (const expected of table('devices')) {
+for (const expected of [...table('devices'), ...table('device_states')]) {
   test(expected.name, { timeout: patienceMs }, async (t) => {
     const calls = expected.calls.map((e) => ({ ...e, request: undefined })), follows = expected.events.length > 0, updates = []
     const db = open(t, { endpoints: await replay(t, { ...expected, calls }), credential: 'any', plaintext: true })

@@ -40,6 +40,26 @@ test('a history is filtered, and counts the replies of its threads', slow, async
   assert.throws(() => v.threadLabel(0), v.InvalidArgumentError)
 })
 
+test('a live device and one that syncs count the replies as the history does', slow, async (t) => {
+  const { conversations: c } = open(t), room = unique('room'), ada = unique('ada'), reply = { labels: [v.threadLabel(1)], quiet: true }
+  const live = new Map(), away = new Map(), syncing = new v.SyncState(), count = (threads) => threads.has(1) ? [threads.get(1).replies, threads.get(1).lastReplySeq] : []
+  await c.setMembers(room, { set: [ada, 'bob'], record: 'created' })
+  const updates = c.followInbox(ada, new v.FollowState(), { replies: true, signal: t.signal })
+  for (const [step, expected] of [
+    [() => c.send(room, 'bob', '2', reply), [1, 2]],
+    [() => c.send(room, 'bob', '3', reply), [2, 3]],
+    [async () => c.edit(room, 'bob', await c.send(room, 'bob', '4', reply), '4!'), [3, 4]],
+    [() => c.recall(room, 'bob', 4), [2, 3]],
+    [() => c.setState(room, ada, { hide: [2] }).then(() => c.recall(room, 'bob', 2)), [1, 3]],
+  ]) {
+    await step()
+    while (String(count(live)) !== String(expected)) v.applyThreads((await updates.next()).value, live)
+    for await (const update of c.sync(ada, syncing, { replies: true })) v.applyThreads(update, away)
+    assert.deepEqual([count(away), count((await c.historyPage(room, ada, { replies: true })).threads)], [expected, expected])
+  }
+  await updates.return()
+})
+
 test('imported records keep their labels, and are found by their times', slow, async (t) => {
   const { conversations: c } = open(t), room = unique('room')
   await c.importRecords(room, [{ body: 'a', timeMs: 1000 }, { body: 'b', timeMs: 2000, labels: [v.threadLabel(1)], quiet: true }, { body: 'c', timeMs: 3000 }])

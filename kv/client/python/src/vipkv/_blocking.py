@@ -136,9 +136,10 @@ class Conversations(_Wrapper):
         on_live: Callable[[], object] | None = None,
         annotations: bool = False,
         badges: bool = False,
+        replies: bool = False,
     ) -> Generator[Update, None, None]:
         """Like `AsyncConversations.follow_inbox`. `on_live` runs on the thread of the loop over the updates."""
-        start = functools.partial(self._inner._follow, user, state, recent, max_behind, from_now, since, annotations, badges)
+        start = functools.partial(self._inner._follow, user, state, recent, max_behind, from_now, since, annotations, badges, replies)
         return BlockingIterator(self._runner, LiveIterator(self._inner._caller.pool, start), on_live)
 
 

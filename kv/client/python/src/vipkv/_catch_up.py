@@ -22,6 +22,7 @@ class Limits(NamedTuple):
     max_behind: int
     annotations: bool
     badges: bool
+    replies: bool
 
     def position(self, head: Head, member: Member, changed_after: int = 0) -> Position:
         return Position(head.epoch, member.first_seq, changed_after, self.annotations)
@@ -108,6 +109,7 @@ class CatchUp:
                 changed_after=self.start.changed_after,
                 annotations=self.limits.annotations,
                 badge=self.limits.badges,
+                replies=self.limits.replies,
             )
             if page is None:
                 return None
@@ -115,7 +117,7 @@ class CatchUp:
             # The user may have left and joined again since the inbox was read.
             if not self.start.matches(page.head, page.member) or (bound and self._behind(page) > bound):
                 self.restart(page.head, page.member)
-            elif page.records or page.resume_seq is None:
+            elif page.records or page.threads or page.resume_seq is None:
                 return page
 
     def detach_annotations(self, page: list[Record]) -> tuple[list[Record], list[AnnotationSet]]:

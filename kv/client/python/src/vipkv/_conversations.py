@@ -57,8 +57,8 @@ class Erased:
     records: int
 
 
-def _limits(recent: int | None, max_behind: int | None, annotations: bool, badges: bool) -> Limits:
-    return Limits(args.positive(recent, "recent"), args.positive(max_behind, "max_behind"), bool(annotations), bool(badges))
+def _limits(recent: int | None, max_behind: int | None, annotations: bool, badges: bool, replies: bool) -> Limits:
+    return Limits(args.positive(recent, "recent"), args.positive(max_behind, "max_behind"), bool(annotations), bool(badges), bool(replies))
 
 
 def _check_confirmed(annotations: bool, answer: pb.HistoryResponse | pb.InboxResponse) -> None:
@@ -481,6 +481,7 @@ class AsyncConversations:
         max_behind: int | None = None,
         annotations: bool = False,
         badges: bool = False,
+        replies: bool = False,
     ) -> AsyncGenerator[Update, None]:
         """Yield the updates that bring a device up to date, however long it was away.
 
@@ -493,9 +494,11 @@ class AsyncConversations:
         `max_behind`. If the state was stored with the other setting, each conversation is loaded anew once.
 
         `badges` gives each update a badge. It does not show in the state, so a device that turns it on gets its first ones from `inbox`.
+        `replies` also delivers the numbers of replies, for `Update.apply_threads`. Turn it on for a new state.
         """
         reads = Reads(self.inbox_page, self.history_page, self._caller.pool.reads_ahead)
-        return Syncer(reads, user, args.instance(state, SyncState, "state"), _limits(recent, max_behind, annotations, badges), {}).run(wait)
+        limits = _limits(recent, max_behind, annotations, badges, replies)
+        return Syncer(reads, user, args.instance(state, SyncState, "state"), limits, {}).run(wait)
 
     def follow_inbox(
         self,
@@ -509,6 +512,7 @@ class AsyncConversations:
         on_live: Callable[[], object] | None = None,
         annotations: bool = False,
         badges: bool = False,
+        replies: bool = False,
     ) -> AsyncGenerator[Update, None]:
         """Yield what `sync` does, and then each change of the user's conversations as it happens.
 
@@ -522,7 +526,7 @@ class AsyncConversations:
         """
         return LiveIterator(
             self._caller.pool,
-            lambda: calling_on_live(self._follow(user, state, recent, max_behind, from_now, since, annotations, badges), on_live),
+            lambda: calling_on_live(self._follow(user, state, recent, max_behind, from_now, since, annotations, badges, replies), on_live),
         )
 
     def _follow(
@@ -535,12 +539,13 @@ class AsyncConversations:
         since: bytes | None,
         annotations: bool,
         badges: bool,
+        replies: bool,
     ) -> AsyncGenerator[Update | Feed | None, None]:
         if (token := args.opaque(since, "since")) and from_now:
             raise invalid("from_now, since", "exclude each other")
         turns = Turns(self._caller)
         reads = Reads(self.inbox_page, self.history_page, self._caller.pool.reads_ahead, turns)
-        limits = _limits(recent, max_behind, annotations, badges)
+        limits = _limits(recent, max_behind, annotations, badges, replies)
         follower = Follower(reads, args.text(user, "user"), args.instance(state, FollowState, "state"), limits)
         return follower.run(self._caller, turns, from_now, token)
 
@@ -561,7 +566,7 @@ class AsyncConversations:
         append = t.Append(stream, [], expect_last_seq, expect_epoch)._message()
         append.records.extend(args.instance(r, t.ImportedRecord, "records")._message() for r in args.several(records, "records"))
         append.request_id.CopyFrom(args.request_id(request_id))
-        labelled = any(r.labels or r.quiet for r in append.records)  # an older node's Import would drop both
+        labelled = any(r.HasField("labels") or r.quiet for r in append.records)  # an older node's Import would drop both
         return t.Appended._of(await self._caller.write(_IMPORT_WITH_LABELS if labelled else _IMPORT, pb.ImportRequest(append=append)))
 
     async def erase_user(self, user: str) -> Erased:

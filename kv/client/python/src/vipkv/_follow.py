@@ -15,10 +15,12 @@ from vipkv._state import Delivered, FollowState, Position
 from vipkv._status import invalid
 from vipkv._sync import Syncer, Update, Updates, placed
 from vipkv._txn import call_function
-from vipkv._types import Annotation, Badge, Head, InboxPage, Member, Record
+from vipkv._types import Annotation, Badge, Head, InboxPage, Member, Record, Thread
 from vipkv._watch import Feed, may_restart, start_feed
 from vipkv.errors import GapError, VipkvError
 from vipkv.v1 import watch_pb2 as pb
+
+_COUNTED_THREADS_MAX = 1000  # bounds Follower._counted
 
 
 async def calling_on_live(
@@ -82,6 +84,8 @@ class Follower:
         self._left: dict[str, int] = {}
         # By stream and number: the version of each set of annotations that was yielded, while the watch may be behind that.
         self._sets: dict[tuple[str, int], int] = {}
+        # By stream and root: the version of some threads that were read, so that an erasure does not read a thread for each reply.
+        self._counted: dict[tuple[str, int], int] = {}
         # As of the start of the catch-up. The token may not lead to these again, so they get a position only with their last page.
         self._outdated: set[str] = set()
         # By stream. Badges hold the text of messages, so they are no part of the stored state.
@@ -100,6 +104,7 @@ class Follower:
                 feed, event = await start_feed(caller, pb.WatchStart(target=target, since=self._state._token))
                 self._left.clear()  # a new watch begins after all that has been read
                 self._sets.clear()
+                self._counted.clear()
                 begun = True
                 while True:
                     if event.sync:
@@ -226,7 +231,8 @@ class Follower:
             records = [record for record in update.records if _take(d, record, self._changed_after(stream))]
             self._state._positions[stream] = self._state._positions[stream].raised(at)
             self._state._token = b64decode(update.token)
-            if self._set_badge(stream, update.badge) or records or update.annotation_sets or not old or _visible(old) != _visible(d):
+            news = records or update.annotation_sets or update.threads
+            if self._set_badge(stream, update.badge) or news or not old or _visible(old) != _visible(d):
                 yield replace(update, records=records)
 
     async def _apply(self, change: Change, cursor_stays: bool) -> Updates:
@@ -253,10 +259,28 @@ class Follower:
                     d.annotation = None if change.deleted else annotation
                 yield Update(change.stream, d.head, d.member, annotation=d.annotation, annotations=[annotation] if annotation.seq else [])
         else:
-            differs = await self._apply_to_badge(d, change, cursor_stays)  # it may fail, so it precedes all changes of the state
+            # The reads may fail, so they precede all changes of the state.
+            threads = await self._recount(change) if self._limits.replies and change.kind == "redact" else {}
+            differs = await self._apply_to_badge(d, change, cursor_stays)
             records = _apply_to(d, change, self._changed_after(change.stream), cursor_stays)
-            if records is not None or differs:
-                yield Update(change.stream, d.head, d.member, records or [], annotation=d.annotation)
+            if records is not None or differs or threads:
+                yield Update(change.stream, d.head, d.member, records or [], annotation=d.annotation, threads=threads)
+
+    async def _recount(self, change: Change) -> dict[int, Thread]:
+        """Read the thread of a redacted reply.
+
+        A device cannot just subtract one: it may never have counted the reply, and does not know the one before.
+        """
+        r = change.record
+        if not r or not r.root or change.version <= self._counted.get((change.stream, r.root), 0):
+            return {}
+        page = await self._reads.history(change.stream, self._user, after=r.seq - 1, before=r.seq + 1, changed_after=1, replies=True)
+        if not page or r.root not in page.threads:
+            return {}
+        if len(self._counted) >= _COUNTED_THREADS_MAX:
+            self._counted.clear()
+        self._counted[change.stream, r.root] = page.threads[r.root].version
+        return page.threads
 
     async def _apply_to_badge(self, d: Delivered, change: Change, cursor_stays: bool) -> bool:
         """Apply a change to its conversation's badge and private state, and report whether either looks different now.

@@ -9,7 +9,7 @@ from typing import Any
 from vipkv._args import Duration
 from vipkv._catch_up import CatchUp, Limits, Reads
 from vipkv._state import Delivered, Position, SyncPosition, SyncState
-from vipkv._types import Annotation, AnnotationSet, Badge, Conversation, Head, Member, Record, inbox_time
+from vipkv._types import Annotation, AnnotationSet, Badge, Conversation, Head, Member, Record, Thread, inbox_time
 from vipkv.errors import GapError
 
 _READ_AHEAD_WINDOW = 32  # further conversations whose first pages a sync reads ahead
@@ -43,6 +43,8 @@ class Update:
     """Only from `follow_inbox`. Each replaces that of its user on its record, or deletes it if its value is empty."""
     badge: Badge | None = None
     """With the option `badges`: always the conversation's current one."""
+    threads: dict[int, Thread] = field(default_factory=dict)
+    """With the option `replies`: each replaces the thread of its root. A live reply comes without its thread, so use `apply_threads`."""
 
     @property
     def time(self) -> datetime:
@@ -72,6 +74,25 @@ class Update:
         for changed in self.annotations:
             by_user = {a.user: a for a in (*by_seq.get(changed.seq, ()), changed)}
             store(changed.seq, tuple(a for _, a in sorted(by_user.items()) if a.value))
+
+    def apply_threads(self, by_root: MutableMapping[int, Thread]) -> None:
+        """Apply the update to a device's copy of the threads of its conversation, which needs the option `replies`.
+
+        It is exact for the roots that the device has got from updates. When the device loads older records with `history_page`, it
+        must store their threads.
+        """
+        if self.left or self.reset:
+            by_root.clear()
+        elif self.head.floor_seq > 1:
+            for root in [root for root in by_root if root < self.head.floor_seq]:
+                del by_root[root]
+        by_root.update(self.threads)
+        for r in self.records:
+            if (root := r.root) < max(self.head.floor_seq, self.member.first_seq, 1) or r.state == "redacted":
+                continue
+            old = by_root.get(root) or Thread(root, 0, 0, None, 0, False)
+            if r.seq > old.last_reply_seq and r.version > old.version:
+                by_root[root] = replace(old, replies=old.replies + 1, last_reply_seq=r.seq, last_reply_time=r.time)
 
 
 Updates = AsyncGenerator[Update, None]
@@ -165,7 +186,15 @@ class Syncer:
             end = catch_up.start.raised(at) if page.resume_seq is None else None
             records, sets = catch_up.detach_annotations(page.records)
             update = Update(
-                stream, page.head, page.member, records, reset, annotation=page.annotation, annotation_sets=sets, badge=page.badge
+                stream,
+                page.head,
+                page.member,
+                records,
+                reset,
+                annotation=page.annotation,
+                annotation_sets=sets,
+                badge=page.badge,
+                threads=page.threads,
             )
             update = placed(update, self._state, end)
             if end and last and self._agrees():  # with this update, the device lacks nothing

@@ -141,7 +141,8 @@ class ImportedRecord:
     def _message(self) -> streams_pb2.Record:
         message = record_message(NewRecord(self.body, self.client_id, self.client_id_time))
         message.sender = args.text(self.sender, "sender")
-        message.labels.extend(args.texts(self.labels, "labels"))
+        if labels := args.texts(self.labels, "labels"):
+            message.labels.items.extend(labels)
         message.quiet = args.instance(self.quiet, bool, "quiet")
         if self.time is not None:
             message.time_ms = args.whole(args.time_ms(self.time, "time"), "time, in milliseconds since 1970", 1)
@@ -266,7 +267,7 @@ class Record:
         time = args.moment(m.time_ms) if m.time_ms else appended
         changed = m.annotations.version if m.HasField("annotations") else 0
         annotations = tuple(Annotation(m.seq, a.user, a.value, a.version) for a in m.annotations.items) if changed else ()
-        labels = tuple(given) if (given := m.labels) else ()
+        labels = tuple(m.labels.items) if m.HasField("labels") else ()
         return cls(m.seq, m.body, m.client_id, m.sender, _STATES[m.state], m.version, appended, time, annotations, changed, labels, m.quiet)
 
 
