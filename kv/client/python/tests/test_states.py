@@ -93,7 +93,8 @@ def test_live_device_and_one_that_syncs_agree_with_the_inbox(badges: bool) -> No
                     await call
                 stored = view((await c.inbox_page(ada, badges=badges)).conversations[0])
                 assert stored[2] == (expected if badges else None)
-                while live != stored:
+                annotated = any(n.seq == 5 for n in stored[1].notices)  # record 4, until it is hidden
+                while live != stored or (annotated and 4 not in reactions):
                     update = await anext(updates)
                     live = view(update)
                     seen += [(r.seq, r.state) for r in update.records]
@@ -101,7 +102,7 @@ def test_live_device_and_one_that_syncs_agree_with_the_inbox(badges: bool) -> No
                 async for update in c.sync(ada, syncing, **options):
                     away = view(update)
                 assert away == stored
-                assert (4 in reactions) == any(n.seq == 5 for n in stored[1].notices)  # from its annotation until it is hidden
+                assert (4 in reactions) == annotated
             await updates.aclose()
             assert (3, "appended") in seen and (5, "redacted") not in seen
 

@@ -44,7 +44,7 @@ export class Badge {
 
   /** @internal Returns the badge after a change, which it may include already. `member` is from before the change, with the state after it. */
   after(change: InboxChange, member: Member, cursorStays: boolean): Badge {
-    let seqs = this.#seqs, lastSeq = this.#lastSeq, { preview } = this, { readSeq } = member
+    let seqs = this.#seqs, lastSeq = this.#lastSeq, { preview } = this, { readSeq } = member, marked = Boolean(member.state?.unreadFrom)
     if (change.kind === 'cursor') {
       readSeq = change.readSeq
     } else if (change.kind === 'truncate') {
@@ -56,13 +56,13 @@ export class Badge {
       const { record } = change, readable = record.state !== 'redacted' && !record.quiet && !change.truncated && record.seq >= member.firstSeq
       if (change.kind === 'append') {
         if (readable && record.seq > lastSeq) [preview, seqs] = [record, [record.seq, ...seqs.slice(0, countMax - 1)]]
-        if (record.sender === member.user && !cursorStays && change.version >= member.version) readSeq = Math.max(readSeq, record.seq)
+        if (record.sender === member.user && !cursorStays && change.version >= member.version) [readSeq, marked] = [Math.max(readSeq, record.seq), false]
         lastSeq = Math.max(lastSeq, record.seq)
       } else if (readable && preview?.seq === record.seq && record.version > preview.version) {
         preview = record
       }
     }
-    if (member.state?.unreadFrom) readSeq = 0 // the move of the cursor that ends the mark causes a read
+    if (marked) readSeq = 0 // the move of the cursor that ends the mark causes a read
     return new Badge(seqs.filter((seq) => seq > readSeq), lastSeq, preview, this)
   }
 

@@ -266,14 +266,12 @@ class Follower {
       // The reads may fail, so they precede all changes of the state.
       const threads = this.o.replies && change.kind === 'redact' ? await this.#recount(change) : undefined
       const otherBadge = (this.o.badges === true || isOutdated(state, change)) && await this.#applyToBadge(d, change, cursorStays)
-      const otherState = !sameState(state, d.member.state)
       if (change.kind === 'annotation') {
-        if (otherState) yield updateOf(this.state, { stream, ...d, badge: this.#badges.get(stream) }, false, [])
         yield* this.#annotate(d, change)
         return
       }
       const records = applyTo(d, change, this.#changedAfter(stream), cursorStays)
-      if (records || otherBadge || otherState || threads?.size) {
+      if (records || otherBadge || !sameState(state, d.member.state) || threads?.size) {
         yield updateOf(this.state, { stream, ...d, badge: this.#badges.get(stream), threads }, false, records ?? [])
       }
     }
@@ -288,15 +286,13 @@ class Follower {
     return page?.threads
   }
 
-  /**
-   * Applies a change to its conversation's badge and private state, and reports whether the badge looks different now. One
-   * read gets both, so they always agree.
-   */
+  /** Applies a change to its conversation's badge and private state, and reports whether the badge looks different now. */
   async #applyToBadge(d: Delivered, change: StreamChange, cursorStays: boolean): Promise<boolean> {
     let badge = this.#badges.get(change.stream)
     if (!badge || badge.needsRead(change) || isOutdated(d.member.state, change)) {
       const now = await this.#peek(change.stream, this.o.badges) // the watch brings a removal
-      if (now) d.member = withState(d.member, now.member)
+      // An annotation may yield nothing, and the change of the state is still to come.
+      if (now && change.kind !== 'annotation') d.member = withState(d.member, now.member)
       badge = now?.badge ?? new Badge()
     }
     return this.#setBadge(change.stream, badge.after(change, d.member, cursorStays))

@@ -71,7 +71,8 @@ for (const badges of [true, false]) {
       await step()
       const stored = view((await c.inboxPage(ada, { badges })).conversations[0])
       assert.deepEqual(stored.badge, badges ? expected : undefined, String(step))
-      while (!isDeepStrictEqual(live, stored)) {
+      const annotated = stored.state?.notices.at(-1)?.seq === 5 // record 4, until it is hidden
+      while (!isDeepStrictEqual(live, stored) || annotated && !reactions.has(4)) {
         const { value: update } = await updates.next()
         live = view(update)
         seen.push(...update.records.map((r) => `${r.seq} ${r.state}`))
@@ -79,7 +80,7 @@ for (const badges of [true, false]) {
       }
       for await (const update of c.sync(ada, syncing, o)) away = view(update)
       assert.deepEqual(away, stored, String(step))
-      assert.equal(reactions.has(4), stored.state?.notices.at(-1)?.seq === 5) // from its annotation until it is hidden
+      assert.equal(reactions.has(4), annotated)
     }
     await updates.return()
     assert.ok(seen.includes('3 appended') && !seen.includes('5 redacted'), seen.join())

@@ -1,7 +1,7 @@
 // The compiler checks this file against the installed package. It is not run.
 import { MessagesAnnotation, StateGraph } from '@langchain/langgraph'
 import { Server } from 'socket.io'
-import { type AnnotatedTarget, type AnyChange, type Change, connect, UnresolvedError } from 'vipkv'
+import { type AnnotatedTarget, type AnyChange, applyThreads, type Change, connect, FollowState, isHidden, type Thread, threadLabel, UnresolvedError } from 'vipkv'
 import { VipkvSaver } from 'vipkv/langgraph'
 import { createAdapter } from 'vipkv/socket.io'
 
@@ -41,4 +41,16 @@ export async function annotations(plain: (changes: Change[]) => void): Promise<v
   for await (const { changes } of db.watch(annotated)) plain(changes)
   // @ts-expect-error and that of a consumer
   void db.consume(annotated, { cursor: 'c' }, (_, changes) => { plain(changes) })
+}
+
+export async function threads(byRoot: Map<number, Thread>): Promise<void> {
+  const db = connect(), c = db.conversations
+  const { sent } = await db.txn((tx) => { tx.send('room', 'ada', 'hi', { labels: [threadLabel(1)], quiet: true, notify: ['bob'] }) })
+  // @ts-expect-error a send in a transaction has no signal of its own
+  await db.txn((tx) => { tx.send('room', 'ada', 'hi', { signal: AbortSignal.abort() }) })
+  // @ts-expect-error only a page has threads
+  c.history('room', 'ada', { replies: true })
+  for await (const update of c.followInbox('ada', new FollowState(), { replies: true })) {
+    if (!isHidden(update.member, sent?.[0]?.seq ?? 0)) applyThreads(update, byRoot)
+  }
 }

@@ -29,13 +29,14 @@ def needs_read(badge: Badge, change: Change) -> bool:
 def badge_after(badge: Badge, change: Change, member: Member, cursor_stays: bool) -> Badge:
     """Return the badge after a change, which it may include already. `member` is from before the change, with the state after it."""
     preview, seqs, last_seq, read_seq = badge.preview, badge._seqs, badge._last_seq, member.read_seq
+    marked = member.state.unread_from != 0
     if record := change.record:
         readable = record.state != "redacted" and not record.quiet and not change.truncated and record.seq >= member.first_seq
         if change.kind == "append":
             if readable and record.seq > last_seq:
                 preview, seqs = record, (record.seq, *seqs[: BADGE_MAX - 1])
             if record.sender == member.user and not cursor_stays and change.version >= member.version:
-                read_seq = max(read_seq, record.seq)
+                read_seq, marked = max(read_seq, record.seq), False
             last_seq = max(last_seq, record.seq)
         elif change.kind == "redact":
             seqs = tuple(seq for seq in seqs if seq != record.seq)
@@ -47,6 +48,6 @@ def badge_after(badge: Badge, change: Change, member: Member, cursor_stays: bool
         seqs = tuple(seq for seq in seqs if seq >= change.floor_seq)
         if preview and preview.seq < change.floor_seq:
             preview = None
-    if not member.state.unread_from:  # the move of the cursor that ends the mark causes a read
+    if not marked:  # the move of the cursor that ends the mark causes a read
         seqs = tuple(seq for seq in seqs if seq > read_seq)
     return Badge(len(seqs), preview, seqs, last_seq, badge.mentions, badge.replies)

@@ -250,10 +250,7 @@ class Follower:
             async for update in self._load(change.stream, change.version, joined):
                 yield update
         elif annotation := change.annotation:
-            private = d.member.state
             await self._apply_to_badge(d, change, cursor_stays)
-            if d.member.state != private:
-                yield Update(change.stream, d.head, d.member, annotation=d.annotation)
             if not change.truncated and self._is_news(change.stream, d, annotation):
                 if not annotation.seq:
                     d.annotation = None if change.deleted else annotation
@@ -283,15 +280,13 @@ class Follower:
         return page.threads
 
     async def _apply_to_badge(self, d: Delivered, change: Change, cursor_stays: bool) -> bool:
-        """Apply a change to its conversation's badge and private state, and report whether either looks different now.
-
-        One read gets both, so they always agree.
-        """
+        """Apply a change to its conversation's badge and private state, and report whether either looks different now."""
         badges, badge, differs = self._limits.badges, self._badges.get(change.stream), False
         if is_outdated(d.member.state, change) or (badges and (not badge or needs_read(badge, change))):
             now = await self._reads.history(change.stream, self._user, before=1, limit=1, badge=badges)
             badge = now.badge if now else None  # the watch brings a removal
-            if now and now.member.state != d.member.state:
+            # An annotation may yield nothing, and the change of the state is still to come.
+            if now and not change.annotation and now.member.state != d.member.state:
                 d.member, differs = replace(d.member, state=now.member.state), True
         return (badges and self._set_badge(change.stream, badge_after(badge or Badge(), change, d.member, cursor_stays))) or differs
 
