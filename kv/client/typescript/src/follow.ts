@@ -5,14 +5,16 @@ import * as args from './args.js'
 import { Badge } from './badge.js'
 import type { Caller } from './caller.js'
 import type { Source } from './catch-up.js'
-import { type AnyChange, changeOf } from './changes.js'
-import type { HistoryPage, InboxPage, InboxPageOptions, Reads } from './conversation-pages.js'
+import { type AnyChange, type InboxChange, inboxChangeOf } from './changes.js'
+import type { HistoryPage, HistoryPageOptions, InboxPage, InboxPageOptions, Reads } from './conversation-pages.js'
 import { GapError, invalid, NotMemberError } from './errors.js'
 import { type WatchEvent, WatchStartSchema } from './gen/vipkv/v1/watch_pb.js'
-import { headOf, type StreamRecord, textOf } from './records.js'
+import { isHidden, isOutdated, sameState } from './member-state.js'
+import { headOf, type Member, type StreamRecord, textOf } from './records.js'
 import { Restarts } from './restarts.js'
 import { type Delivered, FollowState, nowhere, type Position, positionOf, raised } from './sync-state.js'
 import { departure, type Listed, Syncer, type Update, updateOf, type Updates } from './sync.js'
+import type { Thread } from './threads.js'
 import { type Feed, mayRestart, startFeed } from './watch.js'
 
 export interface FollowOptions extends args.CallOptions {
@@ -30,6 +32,8 @@ export interface FollowOptions extends args.CallOptions {
   annotations?: boolean | undefined
   /** Give each update a `badge`. It does not show in the state, so a device that turns it on gets its first badges from `inbox`. */
   badges?: boolean | undefined
+  /** Also deliver the numbers of replies, for `applyThreads`. It does not show in the state, so turn it on for a new state. */
+  replies?: boolean | undefined
   /** With a new state: yield the user's conversations without their records, and then only what happens later. */
   fromNow?: boolean | undefined
   /**
@@ -41,7 +45,10 @@ export interface FollowOptions extends args.CallOptions {
   onLive?: (() => void) | undefined
 }
 
-type StreamChange = Extract<AnyChange, { stream: string }>
+/** Bounds `Follower.counted`. */
+const countedThreadsMax = 1000
+
+type StreamChange = Extract<InboxChange, { stream: string }>
 
 /** @internal */
 export async function* followInbox(
@@ -50,11 +57,11 @@ export async function* followInbox(
   if (!(state instanceof FollowState)) throw invalid('state', 'must be a FollowState: use new FollowState() or FollowState.parse()')
   const o = args.fields(options, {
     recent: args.positive, maxBehind: args.positive, annotations: args.flag, fromNow: args.flag, since: args.opaque, onLive: args.callable,
-    badges: args.flag, signal: args.signal,
+    badges: args.flag, replies: args.flag, signal: args.signal,
   })
   const { signal, since } = o
   if (o.fromNow && since?.length) throw invalid('options', 'fromNow and since exclude each other')
-  const start = create(WatchStartSchema, { target: { kind: { case: 'inbox', value: args.text(user, 'user') }, annotations: o.annotations } })
+  const start = create(WatchStartSchema, { target: { kind: { case: 'inbox', value: args.text(user, 'user') }, annotations: o.annotations, states: true } })
   // A start keeps its turn until the caller's code runs, so the users of a storm become live one after the other.
   let starting = false
   const endStart = () => {
@@ -91,6 +98,7 @@ export async function* followInbox(
       [feed, event] = await startFeed(caller, { ...start, since: state.token }, signal)
       follower.left.clear() // a new watch begins after all that has been read
       follower.sets.clear()
+      follower.counted.clear()
       for (begun = true; ; event = await feed.next({ deadline: Infinity, signal })) {
         for await (const update of follower.handle(event)) {
           endStart()
@@ -115,6 +123,8 @@ class Follower {
   readonly left = new Map<string, bigint>()
   /** By "SEQ STREAM": the version of each set of annotations that was yielded, while the watch may be behind that. */
   readonly sets = new Map<string, bigint>()
+  /** By "ROOT STREAM": the version of some threads that were read, so that an erasure does not read a thread for each reply. */
+  readonly counted = new Map<string, bigint>()
   /** As of the start of the catch-up. The token may not lead to these conversations again, so they get a position only with their last page. */
   #outdated = new Set<string>()
   /** By stream. Badges hold the text of messages, so they are no part of the stored state. */
@@ -152,7 +162,7 @@ class Follower {
       this.#advance(0n)
       this.o.onLive?.()
     }
-    for (const change of changes.map(changeOf)) {
+    for (const change of changes.map(inboxChangeOf)) {
       if ('stream' in change) yield* this.#apply(change, cursorStays)
     }
     if (token.length > 0) {
@@ -236,7 +246,8 @@ class Follower {
       positions.set(stream, raised(positions.get(stream) ?? nowhere, at))
       this.state.token = Buffer.from(update.token, 'base64')
       const same = records.length + annotationSets.length === 0 && member.version === old?.member.version && member.readSeq === old.member.readSeq &&
-        head.floorSeq === old.head.floorSeq && head.members === old.head.members && annotation?.version === old.annotation?.version
+        head.floorSeq === old.head.floorSeq && head.members === old.head.members && annotation?.version === old.annotation?.version &&
+        sameState(member.state, old.member.state) && !update.threads?.size
       if (this.#setBadge(stream, update.badge) || !same) yield updateOf(this.state, update, update.reset, records)
     }
   }
@@ -244,27 +255,46 @@ class Follower {
   /** Yields a change of the watch, unless a catch-up has read it already. */
   async *#apply(change: StreamChange, cursorStays: boolean): Updates {
     const { stream } = change, d = this.state.delivered.get(stream)
-    if (d && (change.kind === 'member' || change.kind === 'cursor') && change.version <= d.member.version) return
+    if (d && (change.kind === 'member' || change.kind === 'cursor') && change.version <= d.member.version && !isOutdated(d.member.state, change)) return
     if (!d && this.#isPast(change)) return
     if (change.kind === 'member' && change.removed) {
       yield* this.#leave(stream)
     } else if (!d || change.kind === 'member' && change.member.firstSeq !== d.member.firstSeq) {
       yield* this.#load(change)
     } else {
-      const otherBadge = this.o.badges && await this.#applyToBadge(d, change, cursorStays) // it may fail, so it precedes all changes of the state
+      const { state } = d.member
+      // The reads may fail, so they precede all changes of the state.
+      const threads = this.o.replies && change.kind === 'redact' ? await this.#recount(change) : undefined
+      const otherBadge = (this.o.badges === true || isOutdated(state, change)) && await this.#applyToBadge(d, change, cursorStays)
       if (change.kind === 'annotation') {
         yield* this.#annotate(d, change)
         return
       }
       const records = applyTo(d, change, this.#changedAfter(stream), cursorStays)
-      if (records || otherBadge) yield updateOf(this.state, { stream, ...d, badge: this.#badges.get(stream) }, false, records ?? [])
+      if (records || otherBadge || !sameState(state, d.member.state) || threads?.size) {
+        yield updateOf(this.state, { stream, ...d, badge: this.#badges.get(stream), threads }, false, records ?? [])
+      }
     }
   }
 
-  /** Applies a change to its conversation's badge, and reports whether that looks different now. */
+  /** Reads the thread of a redacted reply. A device cannot just subtract one: it may never have counted the reply, and does not know the one before. */
+  async #recount({ stream, version, record: { seq, root } }: Extract<StreamChange, { record: unknown }>): Promise<Map<number, Thread> | undefined> {
+    if (!root || version <= (this.counted.get(`${root} ${stream}`) ?? 0n)) return undefined
+    const page = await this.#read(stream, { after: seq - 1, before: seq + 1, changedAfter: 1n, replies: true })
+    if (this.counted.size >= countedThreadsMax) this.counted.clear()
+    this.counted.set(`${root} ${stream}`, page?.threads?.get(root)?.version ?? 0n)
+    return page?.threads
+  }
+
+  /** Applies a change to its conversation's badge and private state, and reports whether the badge looks different now. */
   async #applyToBadge(d: Delivered, change: StreamChange, cursorStays: boolean): Promise<boolean> {
     let badge = this.#badges.get(change.stream)
-    if (!badge || badge.needsRead(change)) badge = (await this.#peek(change.stream, true))?.badge ?? new Badge() // the watch brings a removal
+    if (!badge || badge.needsRead(change) || isOutdated(d.member.state, change)) {
+      const now = await this.#peek(change.stream, this.o.badges) // the watch brings a removal
+      // An annotation may yield nothing, and the change of the state is still to come.
+      if (now && change.kind !== 'annotation') d.member = withState(d.member, now.member)
+      badge = now?.badge ?? new Badge()
+    }
     return this.#setBadge(change.stream, badge.after(change, d.member, cursorStays))
   }
 
@@ -278,7 +308,12 @@ class Follower {
 
   /** Returns a page without records, or undefined if the user is no member. */
   #peek(stream: string, badge = false): Promise<HistoryPage | undefined> {
-    return this.source.inTurn.historyPage(stream, this.user, { before: 1, limit: 1, badge, signal: this.o.signal }).catch((err: unknown) => {
+    return this.#read(stream, { before: 1, limit: 1, badge })
+  }
+
+  /** Returns undefined if the user is no member. */
+  #read(stream: string, options: HistoryPageOptions): Promise<HistoryPage | undefined> {
+    return this.source.inTurn.historyPage(stream, this.user, { ...options, signal: this.o.signal }).catch((err: unknown) => {
       if (!(err instanceof NotMemberError)) throw err
       return undefined
     })
@@ -290,7 +325,7 @@ class Follower {
     const known = seq === 0 ? d.annotation?.version ?? d.head.annotationDeleted : this.sets.get(`${seq} ${stream}`)
     if (change.truncated || version <= greater(this.#changedAfter(stream), known ?? 0n)) return
     if (seq === 0) d.annotation = change.deleted ? undefined : annotation
-    else if (seq < Math.max(d.member.firstSeq, d.head.floorSeq)) return
+    else if (seq < Math.max(d.member.firstSeq, d.head.floorSeq) || isHidden(d.member, seq)) return
     yield updateOf(this.state, { stream, ...d, badge: this.#badges.get(stream), annotations: seq === 0 ? [] : [annotation] }, false, [])
   }
 
@@ -322,6 +357,13 @@ function greater(a: bigint, b: bigint): bigint {
   return a > b ? a : b
 }
 
+/** Returns a copy of a member with the private state of another. */
+function withState(member: Member, { state }: Member): Member {
+  const copy: Member = { ...member, state }
+  if (!state) delete copy.state
+  return copy
+}
+
 /** Returns a timestamp after which a catch-up finds all that the first page of a conversation lacks. */
 function completeUpTo({ records, head }: Update): bigint {
   if ((records.at(-1)?.seq ?? head.lastSeq) === head.lastSeq) return head.lastVersion
@@ -341,7 +383,7 @@ function applyTo(d: Delivered, change: StreamChange, changedAfter: bigint, curso
   const readUpTo = (seq: number) => { d.member = { ...d.member, readSeq: Math.max(d.member.readSeq, seq) } }
   switch (change.kind) {
     case 'member':
-      d.member = { ...change.member, readSeq: d.member.readSeq }
+      d.member = withState({ ...change.member, readSeq: d.member.readSeq }, d.member)
       return []
     case 'cursor':
       if (change.readSeq <= d.member.readSeq) return undefined
@@ -360,7 +402,7 @@ function applyTo(d: Delivered, change: StreamChange, changedAfter: bigint, curso
         else d.head.lastOriginalMs = record.timeMs
       }
       if (appended && record.sender === d.member.user && !cursorStays) readUpTo(record.seq) // the change of the cursor follows, and then has no effect
-      return !change.truncated && record.seq >= d.head.floorSeq ? [record] : undefined
+      return !change.truncated && record.seq >= d.head.floorSeq && !isHidden(d.member, record.seq) ? [record] : undefined
     }
     default:
       return undefined
