@@ -66,6 +66,17 @@ func examples() map[string]example {
 			}
 			return seen, err
 		}},
+		"places of replies": {func(ctx context.Context, cl *client.Client) error {
+			reply := client.Record{Labels: []string{"photo", client.ThreadLabel(1)}, Quiet: true}
+			return errors.Join(second(cl.SetMembers(ctx, "thread", client.MemberChanges{Set: []client.Member{{User: "cy"}}, Record: &client.Record{}})),
+				second(cl.Import(ctx, "thread", []client.Record{reply, reply}, client.AppendOptions{})), second(cl.Redact(ctx, "thread", 3)))
+		}, func(ctx context.Context, cl *client.Client) (seen string, _ error) {
+			page, err := cl.HistoryPage(ctx, "thread", "cy", client.HistoryOptions{Replies: true})
+			for _, r := range page.Records {
+				seen += fmt.Sprintln(r.Labels, r.Quiet, page.Thread(r.Seq).Replies)
+			}
+			return fmt.Sprint(seen, err), nil
+		}},
 		"head": {func(ctx context.Context, cl *client.Client) error {
 			return second(cl.Truncate(ctx, "emptied", 3))
 		}, head("emptied")},
@@ -79,6 +90,14 @@ func examples() map[string]example {
 		"cursor": {func(ctx context.Context, cl *client.Client) error {
 			return second(cl.MarkRead(ctx, "read", "ada", 1, client.MarkReadOptions{}))
 		}, members("read")},
+		"state": {func(ctx context.Context, cl *client.Client) error {
+			return second(cl.SetState(ctx, "read", "ada", client.StateChange{Muted: new(true), Data: []byte("\xffdraft"),
+				Hide: []client.SeqRange{{First: 1, Last: 1}}}))
+		}, func(ctx context.Context, cl *client.Client) (string, error) {
+			page, err := cl.HistoryPage(ctx, "read", "ada", client.HistoryOptions{})
+			s := page.Member.State
+			return fmt.Sprint(s.Muted, s.Data, s.Hidden, s.Version), err
+		}},
 		"joined": {func(ctx context.Context, cl *client.Client) error {
 			for n := range 40 { // so that the list has a count, which the copies must pass over
 				join := client.MemberChanges{Set: []client.Member{{User: "eve"}}, Record: &client.Record{}}

@@ -67,6 +67,16 @@ func TestSampleWithAnnotationsAndItsDamage(t *testing.T) {
 }
 
 // The HTTP API prints numbers as strings, and so do scripts that build a file from its answers.
+func TestSampleWithLabelsAndItsDamage(t *testing.T) {
+	file := sample(t, "labels")
+	var damaged []string
+	for from, to := range map[string]string{`"greeting"`: `""`, `"photo"`: `"thread:1"`, `"photo","thread:1"`: `"thread:2"`,
+		`["thread:1"]`: `["photo"]`, `["greeting"]`: `["a","b","c","d","e"]`} {
+		damaged = append(damaged, strings.Replace(file, from, to, 1))
+	}
+	checkSample(t, file, damaged...)
+}
+
 func TestNumbersAsStrings(t *testing.T) {
 	for _, name := range []string{"v1", "v2", "v3", "v4"} {
 		header, want, _ := strings.Cut(sample(t, name), "\n")
@@ -75,6 +85,17 @@ func TestNumbersAsStrings(t *testing.T) {
 			t.Errorf("%s: %v\n%s", name, err, rows)
 		}
 	}
+}
+
+func TestSampleWithStatesAndItsDamage(t *testing.T) {
+	file := sample(t, "states")
+	var damaged []string
+	for from, to := range map[string]string{`"unread_from":6`: `"unread_from":10`, `"first":4`: `"first":3`, `"first":1`: `"first":0`,
+		`"last":4`: `"last":10`, `"seq":8`: `"seq":5`, `"root":3`: `"root":5`, `"mention":true`: `"mention":false`, `"muted"`: `"mute"`,
+		`"draft"`: `"` + strings.Repeat("x", 1025) + `"`, `"value_base64"`: `"value":"","value_base64"`, `{"seq":5,"root":3}`: `null`} {
+		damaged = append(damaged, strings.Replace(file, from, to, 1))
+	}
+	checkSample(t, file, damaged...)
 }
 
 func TestALongLineNamesTheLimit(t *testing.T) {
@@ -109,6 +130,7 @@ func FuzzReader(f *testing.F) {
 	f.Add(sample(f, "v2"))
 	f.Add(sample(f, "v3"))
 	f.Add(sample(f, "v4"))
+	f.Add(sample(f, "states"))
 	f.Fuzz(func(t *testing.T, file string) {
 		header, rows, err := rewrite(file)
 		if err != nil {
