@@ -106,7 +106,8 @@ func TestMembersAndMessages(t *testing.T) {
 	want(cli.ExitOK, `message 2`, "conversation send lunch oops --user eve")
 	want(cli.ExitOK, `ok`, "conversation recall lunch 2 --user eve")
 	want(cli.ExitOK, `BADGE.*\nlunch +2 +1 +2 .* created\n\n1 conversation, 2 unread, badge 1\n$`, "conversation inbox --user dee")
-	want(cli.ExitOK, `"badge":{"count":1,"preview":{.*"total_badge":1,"total_unread":2`, "conversation inbox --user dee --json")
+	want(cli.ExitOK, `"badge":{"count":1,"mentions":0,"preview":{.*"total_badge":1,"total_mentions":0,"total_replies":0,"total_unread":2`,
+		"conversation inbox --user dee --json")
 }
 
 // lineCounter cancels a context when it has got a number of lines.

@@ -14,7 +14,8 @@ import (
 
 func newConversation(a *cli.App) *cobra.Command {
 	c := cli.NewGroup("conversation", "Send messages in streams that have members, and read users' inboxes",
-		newMembersAdd(a), newMembersRemove(a), newMembersList(a), newSend(a), cli.WithEpoch(newHistory(a)), cli.WithEpoch(newMarkRead(a)),
+		newMembersAdd(a), newMembersRemove(a), newMembersList(a), cli.WithEpoch(newSend(a)), cli.WithEpoch(newHistory(a)),
+		cli.WithEpoch(newMarkRead(a)), newState(a), cli.WithEpoch(newSetState(a)),
 		cli.WithEpoch(newEdit(a)), cli.WithEpoch(newRecall(a)), cli.WithEpoch(newAnnotate(a)), newInbox(a), newEraseUser(a))
 	c.SuggestFor = []string{"send", "inbox", "chat", "members"}
 	c.Long = "A conversation is a stream with members. Each member has a read cursor, and each user has an\n" +

@@ -18,11 +18,16 @@ func followInbox(ctx context.Context, a *cli.App, cl *client.Client, user string
 			a.Note("following the inbox; Ctrl-C ends it")
 		}
 	})}
-	printed := map[string]uint64{} // by conversation: the version of its own annotation
+	type shown struct {
+		annotation, state uint64 // the versions of the conversation's own annotation, and of the private state
+		summary           string
+	}
+	printed := map[string]shown{} // by conversation
 	for u, err := range cl.FollowInbox(ctx, user, &client.FollowState{}, o) {
 		if err == nil {
-			err = printUpdate(a, u, u.Annotation.Version != printed[u.Stream])
-			printed[u.Stream] = u.Annotation.Version
+			now := shown{u.Annotation.Version, u.Member.State.Changed, stateText(u.Member.State)}
+			err = printUpdate(a, u, now != printed[u.Stream])
+			printed[u.Stream] = now
 		}
 		if err != nil {
 			return unlessInterrupted(ctx, err)
@@ -32,21 +37,24 @@ func followInbox(ctx context.Context, a *cli.App, cl *client.Client, user string
 }
 
 // printUpdate prints each record and annotation of an update as vipkv watch does, and one line for anything else.
-// annotated is true if the conversation's own annotation has changed.
-func printUpdate(a *cli.App, u client.Update, annotated bool) error {
+// changed is true if the conversation's own annotation or the private state has changed.
+func printUpdate(a *cli.App, u client.Update, changed bool) error {
 	line, name := cli.Object{}.Bytes("stream", []byte(u.Stream)), cli.Quote([]byte(u.Stream))
 	if u.Left {
 		line["kind"] = "left"
 		return a.Result(line, "left %s\n", name)
 	}
-	if u.Reset || annotated || len(u.Records)+len(u.Annotations) == 0 {
+	if u.Reset || changed || len(u.Records)+len(u.Annotations) == 0 {
 		if line["kind"] = "update"; u.Reset {
 			line["kind"] = "conversation"
 		}
 		line["unread"], line["head"], line["member"] = u.Unread, headJSON(u.Head), memberJSON(u.Member)
-		own := ""
+		own := stateText(u.Member.State)
+		if own != "" {
+			own = ", " + own
+		}
 		if u.Annotation.Version != 0 {
-			line["annotation"], own = annotationJSON(u.Annotation), ", annotation "+cli.Quote(u.Annotation.Value)
+			line["annotation"], own = annotationJSON(u.Annotation), own+", annotation "+cli.Quote(u.Annotation.Value)
 		}
 		if err := a.Result(line, "%s %s %d unread%s\n", line["kind"], name, u.Unread, own); err != nil {
 			return err

@@ -20,14 +20,15 @@ import (
 
 const inboxHelp = `Lists a user's conversations, the one with the newest message first, with their unread
 counts and last messages. The last message is the newest one that can be read. UNREAD includes
-recalled, redacted and erased messages. If there are any, the column BADGE has the count
-without them, which stops at 100.
+quiet, hidden, recalled, redacted and erased messages. If there are any, the column BADGE has
+the count without them, which stops at 100. The column STATE shows unread mentions and replies,
+and whether a conversation is muted or marked as unread. The total badge leaves out muted ones.
 
 --sync also prints a token. With --since TOKEN, only the conversations that have changed or
 that the user has left are listed, followed by a new token. Tokens never expire.
 
 --follow prints a line for each conversation, and then each new, edited and recalled message
-as it happens, until Ctrl-C. It also prints joins, removals and changes of the unread count.
+as it happens, until Ctrl-C. It also prints joins, removals and changes of the unread count or state.
 After an interruption, it prints what it has missed. With --since, it begins with the messages
 after that token instead of the list.
 
@@ -108,7 +109,7 @@ func newInbox(a *cli.App) *cobra.Command {
 }
 
 func badgeJSON(b client.Badge) cli.Object {
-	o := cli.Object{"count": b.Count, "preview": nil}
+	o := cli.Object{"count": b.Count, "mentions": b.Mentions, "replies": b.Replies, "preview": nil}
 	if b.Preview != nil {
 		o["preview"] = recordJSON(*b.Preview)
 	}
@@ -119,8 +120,12 @@ func badgeJSON(b client.Badge) cli.Object {
 func printInbox(a *cli.App, conversations []client.Conversation, last client.InboxPage, asked client.InboxOptions) error {
 	list, rows := []cli.Object{}, [][]string{{"CONVERSATION", "UNREAD", "MEMBERS", "SENT", "SENDER", "LAST MESSAGE"}}
 	showsBadges := asked.Badges && slices.ContainsFunc(conversations, func(v client.Conversation) bool {
-		return uint64(v.Badge.Count) < min(v.Unread, client.MaxBadge)
+		return uint64(v.Badge.Count) != min(v.Unread, client.MaxBadge) || v.Member.State.Muted
 	})
+	showsStates := slices.ContainsFunc(conversations, func(v client.Conversation) bool { return stateText(v.Member.State) != "" })
+	if showsStates {
+		rows[0] = slices.Insert(rows[0], 2, "STATE")
+	}
 	if showsBadges {
 		rows[0] = slices.Insert(rows[0], 2, "BADGE")
 	}
@@ -135,12 +140,16 @@ func printInbox(a *cli.App, conversations []client.Conversation, last client.Inb
 		}
 		if r := v.LastRecord; r != nil {
 			o["last_record"] = recordJSON(*r)
-			r = cmp.Or(v.Badge.Preview, r)
+		}
+		if r := cmp.Or(v.Badge.Preview, v.LastRecord); r != nil {
 			row[3], row[4], row[5] = cli.TimeText(r.Time().UnixMilli()), senderText(*r), preview(messageText(onlyText(*r)))
 		}
 		count := "-"
 		if asked.Badges && !v.Left {
 			o["badge"], count = badgeJSON(v.Badge), fmt.Sprint(v.Badge.Count)
+		}
+		if showsStates {
+			row = slices.Insert(row, 2, cmp.Or(stateText(v.Member.State), "-"))
 		}
 		if showsBadges {
 			row = slices.Insert(row, 2, count)
@@ -155,12 +164,12 @@ func printInbox(a *cli.App, conversations []client.Conversation, last client.Inb
 	document := cli.Object{"conversations": list, "total": last.Total, "total_unread": last.TotalUnread}
 	footer := fmt.Sprintf("%s, %d unread", cli.Plural(last.Total, "conversation"), last.TotalUnread)
 	if asked.Badges {
-		document["total_badge"] = last.TotalBadge
+		document["total_badge"], document["total_mentions"], document["total_replies"] = last.TotalBadge, last.TotalMentions, last.TotalReplies
 	}
 	if showsBadges {
 		footer += fmt.Sprintf(", badge %d", last.TotalBadge)
 	}
-	footer += "\n"
+	footer = strings.Join(append([]string{footer}, noticeCounts(last.TotalMentions, last.TotalReplies)...), ", ") + "\n"
 	if token := base64.RawURLEncoding.EncodeToString(last.Token); token != "" {
 		document["token"], document["at"] = token, last.At
 		document.WithText("at")

@@ -1,11 +1,13 @@
 package data
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/vipkv/vipkv/cmd/internal/cli"
 	"github.com/vipkv/vipkv/kv/client"
@@ -24,39 +26,58 @@ If the conversation does not exist, it is created. Its first record is --message
 A user who is a member already keeps the read cursor, and gets the --read-only and --data of
 this command. --if-absent and --if-version keep that from undoing somebody else's change.`
 
+// memberFlags are the options of "conversation add", and of the step "add-member" of a transaction.
+type memberFlags struct {
+	each              client.Member
+	history, ifAbsent bool
+	data              string
+	conditions        memberConditions
+}
+
+func (m *memberFlags) register(f *pflag.FlagSet) {
+	f.BoolVar(&m.history, "history", false, "let the users see all earlier messages")
+	f.Uint64Var(&m.each.FirstSeq, "first-seq", 0, "let the users see the messages from this number on")
+	f.BoolVar(&m.each.ReadOnly, "read-only", false, "the users may not send or edit")
+	f.BoolVar(&m.ifAbsent, "if-absent", false, "only if none of the users is a member")
+	f.Var(&m.conditions, "if-version", ifMemberVersionHelp)
+	f.StringVar(&m.data, "data", "", "up to 256 bytes for the application, such as a role; all members can read it")
+}
+
+// members checks the parsed flags, and returns the users as members. It adds the conditions of --if-absent to m.conditions.
+func (m *memberFlags) members(f *pflag.FlagSet, users []string) (set []client.Member, err error) {
+	each := m.each
+	if f.Changed("first-seq") && (m.history || each.FirstSeq == 0) {
+		return nil, cli.Usagef("--history is the same as --first-seq 1", "--first-seq must be positive, and cannot be combined with --history")
+	}
+	if each.Data = []byte(m.data); m.history {
+		each.FirstSeq = 1
+	}
+	for _, each.User = range users {
+		if set = append(set, each); m.ifAbsent {
+			m.conditions = append(m.conditions, client.MemberCondition{User: each.User})
+		}
+	}
+	return set, nil
+}
+
 func newMembersAdd(a *cli.App) *cobra.Command {
-	var each client.Member
-	var history, ifAbsent bool
-	var conditions memberConditions
-	var data, message string
+	var m memberFlags
+	var message string
 	c := &cobra.Command{
 		Use: "add NAME USER...", Short: "Add members to a conversation, and create it if necessary", Long: membersAddHelp,
 		Example: "  vipkv conversation add room/1 ada bob\n  vipkv conversation add room/1 cy --history --message 'cy has joined'",
 		Args:    cli.ArgsBetween(2, -1),
 		RunE: func(c *cobra.Command, args []string) error {
-			if c.Flags().Changed("first-seq") && (history || each.FirstSeq == 0) {
-				return cli.Usagef("--history is the same as --first-seq 1", "--first-seq must be positive, and cannot be combined with --history")
+			users := distinct(args[1:])
+			set, err := m.members(c.Flags(), users)
+			if err != nil {
+				return err
 			}
-			if each.Data = []byte(data); history {
-				each.FirstSeq = 1
-			}
-			users, m := distinct(args[1:]), client.MemberChanges{Record: announcement(c, message)}
-			for _, each.User = range users {
-				if m.Set = append(m.Set, each); ifAbsent {
-					conditions = append(conditions, client.MemberCondition{User: each.User})
-				}
-			}
-			return changeMembers(c.Context(), a, args[0], users, m, conditions)
+			return changeMembers(c.Context(), a, args[0], users, client.MemberChanges{Set: set, Record: announcement(c, message)}, m.conditions)
 		},
 	}
-	f := c.Flags()
-	f.BoolVar(&history, "history", false, "let the users see all earlier messages")
-	f.Uint64Var(&each.FirstSeq, "first-seq", 0, "let the users see the messages from this number on")
-	f.BoolVar(&each.ReadOnly, "read-only", false, "the users may not send or edit")
-	f.BoolVar(&ifAbsent, "if-absent", false, "only if none of the users is a member")
-	f.Var(&conditions, "if-version", ifMemberVersionHelp)
-	f.StringVar(&data, "data", "", "up to 256 bytes for the application, such as a role; all members can read it")
-	f.StringVar(&message, "message", "", "append this record in the same step")
+	m.register(c.Flags())
+	c.Flags().StringVar(&message, "message", "", "append this record in the same step")
 	return c
 }
 
@@ -151,6 +172,7 @@ func noSuchConversation(name string) error {
 func newMembersList(a *cli.App) *cobra.Command {
 	var user string
 	var limit int
+	var states bool
 	c := &cobra.Command{
 		Use: "members NAME", Short: "List the members of a conversation, and how far each has read", Args: cli.ArgsBetween(1, 1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -164,7 +186,7 @@ func newMembersList(a *cli.App) *cobra.Command {
 			defer cl.Close()
 			var members []client.Member
 			var page client.MembersPage
-			for o := (&client.MembersOptions{User: user, Limit: 1000}); o != nil && (limit == 0 || len(members) <= limit); o = page.Next {
+			for o := (&client.MembersOptions{User: user, Limit: 1000, States: states}); o != nil && (limit == 0 || len(members) <= limit); o = page.Next {
 				if page, err = cl.MembersPage(c.Context(), args[0], *o); err != nil {
 					return conversationError(args[0], err)
 				}
@@ -178,15 +200,16 @@ func newMembersList(a *cli.App) *cobra.Command {
 					defer a.NoteMore("members")
 				}
 			}
-			return printMembers(a, members, page.Head)
+			return printMembers(a, members, page.Head, states)
 		},
 	}
 	c.Flags().StringVarP(&user, "user", "u", "", "fail unless this user is a member")
+	c.Flags().BoolVar(&states, "states", false, "also print the members' private states, which a user's token may not read")
 	c.Flags().IntVar(&limit, "limit", 1000, "maximum number of members; 0: no limit")
 	return c
 }
 
-func printMembers(a *cli.App, members []client.Member, h client.Head) error {
+func printMembers(a *cli.App, members []client.Member, h client.Head, states bool) error {
 	list, rows := []cli.Object{}, [][]string{{"USER", "SEES FROM", "READ UP TO", "UNREAD", "MAY", "DATA"}}
 	for _, m := range members {
 		o, may, data := memberJSON(m), "write", ""
@@ -200,11 +223,21 @@ func printMembers(a *cli.App, members []client.Member, h client.Head) error {
 		list = append(list, o.WithText("version"))
 		rows = append(rows, []string{cli.Quote([]byte(m.User)), cli.U64(m.FirstSeq), cli.U64(m.ReadSeq), cli.U64(m.Unread(h)), may, data})
 	}
+	if states {
+		rows[0] = slices.Insert(rows[0], 5, "STATE")
+		for i, m := range members {
+			list[i]["state"], rows[i+1] = stateJSON(m.State), slices.Insert(rows[i+1], 5, cmp.Or(stateText(m.State), "-"))
+		}
+	}
 	return a.ResultTable(cli.Object{"members": list, "head": headJSON(h)}, rows)
 }
 
 func memberJSON(m client.Member) cli.Object {
-	return cli.Object{"user": m.User, "first_seq": m.FirstSeq, "read_seq": m.ReadSeq, "read_only": m.ReadOnly}.Bytes("data", m.Data)
+	o := cli.Object{"user": m.User, "first_seq": m.FirstSeq, "read_seq": m.ReadSeq, "read_only": m.ReadOnly}.Bytes("data", m.Data)
+	if hasState(m.State) {
+		o["state"] = stateJSON(m.State)
+	}
+	return o
 }
 
 // describeMemberChange adds a change of a member or a cursor to o, and returns the text that follows the stream's name.

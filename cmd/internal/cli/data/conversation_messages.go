@@ -1,7 +1,6 @@
 package data
 
 import (
-	"encoding/hex"
 	"encoding/json"
 	"math"
 	"os"
@@ -24,80 +23,57 @@ func textArgument(a *cli.App, args []string, index int) ([]byte, error) {
 	return cli.Codec{}.Value(a, "-", ValueBytesMax)
 }
 
-func newSend(a *cli.App) *cobra.Command {
-	var user actingUser
-	var r client.Record
-	var o client.SendOptions
-	c := &cobra.Command{
-		Use: "send NAME [TEXT|-] --user USER", Short: "Send a message as a member", Args: cli.ArgsBetween(1, 2),
-		Long: "Appends a message, and raises the sender's read cursor to it. Without TEXT, the message is read\n" +
-			"from standard input.\n\n" +
-			"If a user sends a message again with the same --client-id within 10 minutes, it is not appended\n" +
-			"twice. --remember extends that time to up to 7 days; give it with every attempt.",
-		RunE: func(c *cobra.Command, args []string) error {
-			if c.Flags().Changed("remember") && (r.ClientID == "" || o.Remember <= 0) {
-				return cli.Usagef("for example --client-id m-17 --remember 7d", "--remember needs --client-id, and 10m to 7d")
-			}
-			cl, err := user.open(a, c)
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
-			if r.Body, err = textArgument(a, args, 1); err != nil {
-				return err
-			}
-			sent, err := cl.Send(c.Context(), args[0], user.name, r, o)
-			if err != nil {
-				return conversationError(args[0], withHint[*rpcerr.StreamConflictError](err, "give each message its own --client-id"))
-			}
-			text := "ok, message"
-			if sent.Duplicate {
-				text = "sent before: message"
-			}
-			return a.Result(cli.Object{"seq": sent.Seq, "duplicate": sent.Duplicate, "epoch": hex.EncodeToString(sent.Epoch),
-				"version": sent.Version}.WithText("version"), "%s %d\n", text, sent.Seq)
-		},
-	}
-	user.register(c)
-	c.Flags().StringVar(&r.ClientID, "client-id", "", "identifies the message among those of this user")
-	c.Flags().DurationVar(&o.Remember, "remember", 0, "recognise the client id for this long, from 10m to 7d")
-	return c
-}
-
 func newHistory(a *cli.App) *cobra.Command {
 	var user actingUser
 	var o client.HistoryOptions
 	var changedAfter cli.ReadTime
+	var filter filterFlags
 	var limit int
 	var asText bool
 	c := &cobra.Command{
 		Use: "history NAME --user USER", Short: "Print the messages that a member may see", Args: cli.ArgsBetween(1, 1),
-		Long: "Prints the newest messages that a member may see, the oldest of them first. With --after or\n" +
-			"--changed-after, it prints the first ones instead. It does not move the read cursor.\n\n" +
+		Long: "Prints the newest messages that a member may see, the oldest of them first. With --after, --since\n" +
+			"or --changed-after, it prints the first ones instead. It does not move the read cursor.\n\n" +
+			"A message must match all filters. --label, --sender and --hide-replies read through the conversation,\n" +
+			"so in a long one, narrow them with numbers or times. With --replies, a \"+\" says that there may be more.\n\n" +
 			"An import stores each message as JSON with a field \"text\". On a terminal, or with --text, only that\n" +
 			"text is printed. A pipe, --text=false and --json get the whole body.\n\n" +
 			"\"vipkv stream read\" prints all messages, and needs no member.",
+		Example: "  vipkv conversation history room/1 --user bob --hide-replies --replies\n" +
+			"  vipkv conversation history room/1 --user bob --thread 2\n" +
+			"  vipkv conversation history room/1 --user bob --label poll --sender ada --since 48h",
 		RunE: func(c *cobra.Command, args []string) error {
 			if limit < 0 {
 				return cli.Usagef("", "--limit is negative")
 			}
+			if err := filter.finish(c.Flags()); err != nil {
+				return err
+			}
+			o.Filter = filter.HistoryFilter
 			cl, err := user.open(a, c)
 			if err != nil {
 				return err
 			}
 			defer cl.Close()
-			o.Reverse = !c.Flags().Changed("after") && !c.Flags().Changed("changed-after")
+			o.Reverse = !slices.ContainsFunc([]string{"after", "since", "changed-after"}, c.Flags().Changed)
 			if o.ChangedAfter, o.Limit = changedAfter.Timestamp, 1000; limit > 0 {
 				o.Limit = min(limit, 999) + 1 // the extra record shows whether there are more
 			}
 			var records []client.Record
 			var page client.HistoryPage
 			var more bool
+			counted := threads{}
 			for next := &o; next != nil && !more; next = page.Next {
 				if page, err = cli.InEpoch(c, cl, args).HistoryPage(c.Context(), args[0], user.name, *next); err != nil {
 					return conversationError(args[0], err)
 				}
+				for _, t := range page.Threads {
+					counted[t.Root] = t
+				}
 				if records = append(records, page.Records...); limit > 0 && len(records) > limit {
+					for _, r := range records[limit:] {
+						delete(counted, r.Seq)
+					}
 					records, more = records[:limit], true
 				}
 			}
@@ -113,7 +89,7 @@ func newHistory(a *cli.App) *cobra.Command {
 				out, isFile := a.Out.(*os.File)
 				asText = isFile && term.IsTerminal(int(out.Fd()))
 			}
-			return printMessages(a, records, asText, o.Annotations, page.Annotation)
+			return printMessages(a, records, counted, asText, o, page.Annotation)
 		},
 	}
 	user.register(c)
@@ -122,30 +98,50 @@ func newHistory(a *cli.App) *cobra.Command {
 	f.Uint64Var(&o.Before, "before", 0, "print messages with a smaller number; 0: no limit")
 	f.Var(&changedAfter, "changed-after", "print messages that were sent, edited or recalled after this timestamp or time, such as -1h")
 	f.BoolVar(&o.Annotations, "annotations", false, "also print the annotations of the messages, and as number 0 that of the conversation")
+	f.BoolVar(&o.Replies, "replies", false, "also print the number of replies to each message")
+	filter.register(f)
 	f.BoolVar(&asText, "text", false, "print only the field \"text\" of a body that is JSON (default: on a terminal)")
 	f.IntVar(&limit, "limit", 100, "maximum number of messages; 0: no limit")
 	return c
 }
 
 // printMessages prints a history. own is the annotation of the conversation itself.
-func printMessages(a *cli.App, records []client.Record, asText, withAnnotations bool, own client.Annotation) error {
-	list, rows := []cli.Object{}, [][]string{{"SEQ", "SENT", "SENDER", "TEXT"}}
+func printMessages(a *cli.App, records []client.Record, counted threads, asText bool, asked client.HistoryOptions, own client.Annotation) error {
+	list, rows := []cli.Object{}, [][]string{}
+	labelled := slices.ContainsFunc(records, hasLabels)
+	add := func(row []string, labels, replies string) {
+		if asked.Replies {
+			row = slices.Insert(row, 3, replies)
+		}
+		if labelled {
+			row = slices.Insert(row, 3, labels)
+		}
+		rows = append(rows, row)
+	}
+	add([]string{"SEQ", "SENT", "SENDER", "TEXT"}, "LABELS", "REPLIES")
 	if own.Version != 0 {
-		rows = append(rows, annotationRow(own))
+		add(annotationRow(own), "", "")
 	}
 	for _, r := range records {
 		o := recordJSON(r)
-		if list = append(list, o); withAnnotations {
+		if list = append(list, o); asked.Annotations {
 			o["annotations"] = annotationsJSON(r.Annotations)
 		}
-		rows = append(rows, messageRows(r, asText)...)
+		lines := messageRows(r, asText)
+		add(lines[0], labelsText(r), repliesText(counted[r.Seq]))
+		for _, row := range lines[1:] {
+			add(row, "", "")
+		}
 		for _, v := range r.Annotations {
-			rows = append(rows, annotationRow(v))
+			add(annotationRow(v), "", "")
 		}
 	}
 	document := cli.Object{"records": list}
-	if withAnnotations {
+	if asked.Annotations {
 		document["annotation"] = annotationJSON(own)
+	}
+	if asked.Replies {
+		document["threads"] = counted.json()
 	}
 	return a.ResultTable(document, rows)
 }
@@ -190,11 +186,19 @@ func messageText(r client.Record) string {
 
 func newMarkRead(a *cli.App) *cobra.Command {
 	var user actingUser
+	var root seqFlag
+	var allThreads bool
 	c := &cobra.Command{
 		Use: "read NAME [SEQ] --user USER", Aliases: []string{"mark-read"}, Short: "Mark messages as read", Args: cli.ArgsBetween(1, 2),
 		Long: "Raises a member's read cursor to the message SEQ, or to the newest message. The cursor never\n" +
-			"moves back. To print the messages, use \"vipkv conversation history\".",
+			"moves back. To print the messages, use \"vipkv conversation history\".\n\n" +
+			"That also ends the member's mentions, except those in threads. --thread and --all-threads end the\n" +
+			"mentions and replies in threads instead, and do not move the cursor.",
+		Example: "  vipkv conversation read room/1 --user bob\n  vipkv conversation read room/1 --user ada --thread 2",
 		RunE: func(c *cobra.Command, args []string) (err error) {
+			if allThreads && root != 0 {
+				return cli.Usagef("", "--thread cannot be combined with --all-threads")
+			}
 			seq := uint64(math.MaxUint64)
 			if len(args) > 1 {
 				if seq, err = seqArgument(args[1]); err != nil {
@@ -206,6 +210,12 @@ func newMarkRead(a *cli.App) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
+			if allThreads || root != 0 {
+				if err := cli.InEpoch(c, cl, args).MarkThreadRead(c.Context(), args[0], user.name, uint64(root), seq); err != nil {
+					return conversationError(args[0], err)
+				}
+				return a.Result(cli.Object{"root": uint64(root)}, "ok, the replies are marked as read\n")
+			}
 			m, err := cli.InEpoch(c, cl, args).MarkRead(c.Context(), args[0], user.name, seq, client.MarkReadOptions{})
 			if err != nil {
 				return conversationError(args[0], err)
@@ -214,6 +224,8 @@ func newMarkRead(a *cli.App) *cobra.Command {
 		},
 	}
 	user.register(c)
+	c.Flags().Var(&root, "thread", "mark the replies to the message with this number as read")
+	c.Flags().BoolVar(&allThreads, "all-threads", false, "mark the replies in all threads as read")
 	return c
 }
 

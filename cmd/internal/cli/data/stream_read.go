@@ -111,6 +111,12 @@ func recordTable(records []client.Record, times bool) [][]string {
 	for _, r := range records {
 		rows = append(rows, []string{cli.U64(r.Seq), cli.TimeText(r.Time().UnixMilli()), senderText(r), cli.Quote([]byte(r.ClientID)), bodyText(r)})
 	}
+	if slices.ContainsFunc(records, hasLabels) {
+		rows[0] = slices.Insert(rows[0], 4, "LABELS")
+		for i, r := range records {
+			rows[i+1] = slices.Insert(rows[i+1], 4, labelsText(r))
+		}
+	}
 	senders := slices.ContainsFunc(records, func(r client.Record) bool { return r.Sender != "" })
 	for i := 0; i < len(rows) && !senders; i++ {
 		rows[i] = slices.Delete(rows[i], 2, 3)
@@ -122,10 +128,10 @@ func recordTable(records []client.Record, times bool) [][]string {
 }
 
 func recordJSON(r client.Record) cli.Object {
-	return cli.Object{
+	return withLabels(cli.Object{
 		"seq": r.Seq, "client_id": r.ClientID, "version": r.Version, "state": r.State.String(),
 		"appended_ms": r.AppendTime.UnixMilli(),
-	}.WithText("version").Bytes("body", r.Body).Sender(r).OriginalTime(r)
+	}.WithText("version").Bytes("body", r.Body).Sender(r).OriginalTime(r), r)
 }
 
 func bodyText(r client.Record) string {

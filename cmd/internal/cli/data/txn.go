@@ -33,11 +33,19 @@ with more than eight "lock" steps, other writers of the data wait for the transa
   delete KEY
   delete-prefix PREFIX delete all keys that begin with PREFIX, at most 100,000
   append STREAM BODY   append a record; the body is the rest of the line
+  send NAME USER BODY  send a message to a conversation as its member USER
+  add-member NAME USER...
+  remove-member NAME USER...
   lock KEY             wait for other transactions that lock KEY; runs before all other steps
   commit               optional, as the last step
   abort                end without writing anything
 
 If a key contains spaces, tabs or quotes, write all of it in double quotes, as in Go.
+
+The steps send, add-member and remove-member take the options of "vipkv conversation send", "add"
+and "remove", except --user, --message and --expect-epoch. A send also takes --if-version. Write
+options before NAME. Members change before a message is sent, whatever the order of the steps.
+A transaction can send one message to each conversation, and a new conversation needs one.
 
 After exit code 7 the transaction may have taken effect, and running it again may repeat it. To
 retry safely, begin with "check MARKER absent" and "put MARKER 1", with a key of your own for each
@@ -47,9 +55,10 @@ This example moves 5 from one account to another, unless the first has too littl
 
   vipkv txn "check account/1 >= 5" "add account/1 -5" "add account/2 5" "scan account/"
 
-This example appends a message only if its sender is a member of the room:
+This example sends a message only if its sender is not banned, and the next one bans a member:
 
-  vipkv txn "get member/1/ada" "append room/1 hello"`
+  vipkv txn "check ban/ada absent" "send --keep-cursor --label gift room/1 ada a rose for you"
+  vipkv txn "put ban/bob spam" "remove-member room/1 bob"`
 
 const (
 	TxnStepsMax       = 100_000
@@ -64,6 +73,9 @@ type TxnStep struct {
 	value string
 	Delta int64    // the number to add, for the verb "add"
 	check txnCheck // for the verb "check"
+
+	send    *client.Send       // for the verb "send"
+	members *client.SetMembers // for the verbs "add-member" and "remove-member"
 }
 
 // errAborted is returned by the step "abort", so that the transaction does not commit.
@@ -91,19 +103,20 @@ func newTxn(a *cli.App) *cobra.Command {
 			defer cl.Close()
 			var seen []client.Item
 			var appends []client.Append
+			var writes conversationWrites
 			written, err := cl.TxnWith(c.Context(), o, func(tx *client.Tx) (err error) {
 				tx.Progress = commitProgress(a)
 				seen, err = RunSteps(c.Context(), tx, steps)
-				appends = tx.Appends
+				appends, writes = tx.Appends, conversationWrites{tx.Sends, tx.MemberChanges}
 				return err
 			})
 			if err != nil && !errors.Is(err, errAborted) {
-				return err
+				return writes.explain(err)
 			}
 			if err != nil {
 				defer a.Note("aborted: nothing was written")
 			}
-			return printTxn(a, written, seen, appends)
+			return printTxn(a, written, seen, appends, writes)
 		},
 	}
 	cmd.Flags().BoolVar(&o.Snapshot, "snapshot", false,
@@ -164,6 +177,14 @@ func parseStep(line string) (s TxnStep, err error) {
 	}
 	var rest string
 	s.Verb, rest, _ = strings.Cut(line, " ")
+	switch s.Verb {
+	case "send":
+		s.send, err = parseSend(rest)
+		return s, err
+	case "add-member", "remove-member":
+		s.members, err = parseMemberChange(rest, s.Verb == "add-member")
+		return s, err
+	}
 	hasKey := rest != ""
 	key, rest, err := cutKey(rest)
 	if err != nil {
@@ -235,6 +256,10 @@ func RunSteps(ctx context.Context, tx *client.Tx, steps []TxnStep) (seen []clien
 			tx.Delete(s.Key)
 		case "append":
 			tx.Append(string(s.Key), client.Record{Body: []byte(s.value)})
+		case "send":
+			tx.Send(s.send.Stream, s.send.User, s.send.Record, s.send.Options, s.send.Conditions...)
+		case "add-member", "remove-member":
+			setMembers(tx, s.members)
 		case "delete-prefix":
 			if err := tx.DeleteRange(ctx, s.Key, client.PrefixEnd(s.Key)); err != nil {
 				return nil, err
@@ -270,7 +295,7 @@ func RunSteps(ctx context.Context, tx *client.Tx, steps []TxnStep) (seen []clien
 	return seen, nil
 }
 
-func printTxn(a *cli.App, w client.Written, seen []client.Item, appends []client.Append) error {
+func printTxn(a *cli.App, w client.Written, seen []client.Item, appends []client.Append, writes conversationWrites) error {
 	if a.JSON {
 		items := make([]cli.Object, len(seen))
 		for i, item := range seen {
@@ -278,14 +303,15 @@ func printTxn(a *cli.App, w client.Written, seen []client.Item, appends []client
 		}
 		out := commitJSON(w, appends)
 		out["items"] = items
+		writes.addJSON(out, w)
 		return a.PrintJSON(out)
 	}
 	if len(seen) == 0 && w.Version != 0 {
-		return printCommit(a, w, appends)
+		return errors.Join(printCommit(a, w, appends), writes.print(a, w))
 	}
 	rows := [][]string{{"KEY", "VALUE"}}
 	for _, item := range seen {
 		rows = append(rows, []string{cli.Quote(item.Key), cli.Quote(item.Value)})
 	}
-	return errors.Join(a.Table(rows), printAppended(a, w, appends))
+	return errors.Join(a.Table(rows), printAppended(a, w, appends), writes.print(a, w))
 }

@@ -221,5 +221,5 @@ func describeChange(c client.Change) (cli.Object, string) {
 	if c.Truncated {
 		body = "(truncated)"
 	}
-	return o.Bytes("body", r.Body).Sender(r).OriginalTime(r), name + " " + cli.U64(r.Seq) + " " + ownedText(r.Sender, body)
+	return withLabels(o, r).Bytes("body", r.Body).Sender(r).OriginalTime(r), name + " " + cli.U64(r.Seq) + " " + ownedText(r.Sender, body)
 }
