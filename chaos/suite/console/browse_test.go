@@ -41,8 +41,13 @@ func (c *cluster) fill() {
 		_, err := cl.SetMembers(ctx, room, client.MemberChanges{Set: []client.Member{{User: script, Data: []byte(script)}},
 			Record: &client.Record{Body: []byte("joined")}})
 		must(t, err)
-		_, err = cl.Send(ctx, room, script, client.Record{Body: []byte(text)}, client.SendOptions{})
+		_, err = cl.Send(ctx, room, script, client.Record{Body: []byte(text), Labels: []string{script}}, client.SendOptions{})
 		must(t, err)
+		if text == script {
+			reply := client.Record{Body: []byte("a reply"), Labels: []string{client.ThreadLabel(2)}, Quiet: true}
+			_, err = cl.Send(ctx, room, script, reply, client.SendOptions{})
+			must(t, err)
+		}
 		_, err = cl.Annotate(ctx, room, script, 2, []byte("👍 "+script), client.AnnotateOptions{})
 		must(t, err)
 		_, err = cl.Annotate(ctx, room, "", 0, []byte(`{"title":"About `+text+`"}`), client.AnnotateOptions{})
@@ -99,6 +104,16 @@ func (b tab) browseAsOwner(link string) {
 		b.says(selector, script)
 	}
 	b.fitsLaptop("annotations")
+	b.follow(".message a", "1 reply")
+	b.says(".message .about", "quiet")
+	b.Wait(slow, `document.querySelectorAll(".message").length === 2`)
+	b.Picture("thread")
+	b.follow(".message .parts a", script)
+	b.Wait(slow, `document.querySelectorAll(".message").length === 1`)
+	b.follow(".turn a", "All records")
+	b.Wait(slow, `document.querySelectorAll(".message").length === 3`)
+	b.Do(chromedp.SendKeys("input.prefix", script))
+	b.Wait(slow, `document.querySelectorAll(".message").length === 1`)
 	b.follow(".message a", "#2")
 	b.says("pre", script)
 	b.says("td", "👍")

@@ -71,10 +71,11 @@ func retentionCell(h client.Head) cell {
 func (s *source) streamPart(ctx context.Context, q query) []widget {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	name, before := q.name("stream"), q.number("before")
-	page, err := s.data().Read(ctx, name, client.ReadOptions{Reverse: true, Before: before, Limit: browseRows, MaxBytes: browseBytes, Annotations: true})
-	h := page.Head
-	records := widget{Title: "Records", Width: 8, Empty: "It has no such record.", Messages: []message{}}
+	name := q.name("stream")
+	page, err := s.selectRecords(ctx, q)
+	h := page.head
+	records := widget{Title: "Records", Width: 8, Empty: "It has no such record.", Messages: []message{},
+		Search: &search{Label: "Label", Value: q.Get("label"), Link: link("stream", "stream", escapeName(name)) + "&label="}}
 	if err != nil || !h.Exists {
 		records.Empty = "There is no such stream. It appears here with its first record."
 		return []widget{dataWidget(records, err)}
@@ -87,18 +88,15 @@ func (s *source) streamPart(ctx context.Context, q query) []widget {
 	for _, m := range members.Members {
 		shownAs[m.User] = displayName(m)
 	}
-	for _, r := range slices.Backward(page.Records) {
-		records.Messages = append(records.Messages, messageOf(name, r, shownAs))
+	for _, r := range page.shown {
+		m := messageOf(name, r, shownAs)
+		m.Replies = page.repliesLink(name, r.Seq)
+		records.Messages = append(records.Messages, m)
 	}
-	if n := len(page.Records); n > 0 && page.Records[n-1].Seq > h.FloorSeq {
-		records.Turn = []choice{{Text: "Older", Link: q.with("before", fmt.Sprint(page.Records[n-1].Seq))}}
-	}
-	if records.Note = "Live"; before != 0 {
-		records.Note, records.Turn = fmt.Sprint("Before number ", before), append(records.Turn, choice{Text: "Newest, live", Link: q.with("before", "")})
-	}
+	page.describe(&records, q)
 	facts := widget{Title: "Stream", Facts: []fact{{"Kind", kindCell(h)}, {"Records", recordsCell(h)}, {"Members", number(float64(h.Members), whole)},
 		{"Last append", lastAppendCell(h)}, {"Keeps records", retentionCell(h)}}}
-	facts.Facts = append(annotationFacts(page.Annotation), facts.Facts...)
+	facts.Facts = append(annotationFacts(page.annotation), facts.Facts...)
 	read := command{"Read it", "vipkv stream read " + argument(name)}
 	if h.Members == 0 {
 		return []widget{facts, records, commandsWidget(4, read, command{"Append a record", "vipkv stream append " + argument(name) + " hello"})}
@@ -142,7 +140,7 @@ func messageOf(stream string, r client.Record, shownAs map[string]string) messag
 		m.Lines[messageLinesMax] = "…"
 	}
 	m.Mark = map[client.RecordState]string{client.RecordReplaced: "edited", client.RecordRedacted: "redacted"}[r.State]
-	m.Annotations = summarise(r.Annotations)
+	m.Annotations, m.Labels, m.Quiet = summarise(r.Annotations), labelLinks(stream, r), r.Quiet
 	return m
 }
 
@@ -181,8 +179,8 @@ func (s *source) recordPart(ctx context.Context, q query) []widget {
 	r := page.Records[0]
 	state := cmp.Or(messageOf(name, r, nil).Mark, "as appended")
 	return []widget{
-		{Title: "Record", Facts: []fact{{"Stream", nameCell("stream", name)}, {"Sender", userCell(r.Sender)}, {"Time", timeCell(r.Time().UnixMilli())},
-			{"Written, and version", versionCell(r.Version)}, {"State", text(state)}, {"Client id", keyCell(r.ClientID)}}},
+		{Title: "Record", Facts: append([]fact{{"Stream", nameCell("stream", name)}, {"Sender", userCell(r.Sender)}, {"Time", timeCell(r.Time().UnixMilli())},
+			{"Written, and version", versionCell(r.Version)}, {"State", text(state)}, {"Client id", keyCell(r.ClientID)}}, labelFacts(name, r)...)},
 		valueWidget("Body", r.Body, q),
 		commandsWidget(4, command{"Delete its body for ever", fmt.Sprintf("vipkv stream redact %s %d", argument(name), seq)}),
 		annotationsWidget(r.Annotations),

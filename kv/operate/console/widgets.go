@@ -87,6 +87,9 @@ type message struct {
 	Mark   string   `json:"mark,omitempty"` // edited or redacted
 
 	Annotations []string `json:"annotations,omitempty"` // see summarise
+	Labels      []choice `json:"labels,omitempty"`      // each leads to the records that have it
+	Quiet       bool     `json:"quiet,omitempty"`
+	Replies     *choice  `json:"replies,omitempty"` // their number, which leads to the thread
 }
 
 type problemView struct {

@@ -37,7 +37,7 @@ function newSearch(search) {
   let timer = 0;
   field.oninput = () => {
     clearTimeout(timer);
-    timer = setTimeout(() => field.isConnected && location.replace(search.link + encodeURIComponent(field.value)), 300);
+    timer = setTimeout(() => field.isConnected && location.replace(field.dataset.link + encodeURIComponent(field.value)), 300);
   };
   return field;
 }
@@ -63,6 +63,7 @@ export function newCard(first) {
     note.className = widget.note === "Live" && !widget.stale ? "badge good" : "";
     note.textContent = widget.stale ? "not up to date" : (widget.note ?? "");
     if (widget.keep && !moved && empty.hidden) return;
+    if (field && widget.search) field.dataset.link = widget.search.link;
     if (field && moved && document.activeElement !== field) field.value = widget.search?.value ?? "";
     fill(tabs, choices(widget.tabs));
     fill(chips, choices(widget.chips));

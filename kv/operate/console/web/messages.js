@@ -1,5 +1,5 @@
 /** @import {Message, View} from "./types.js" */
-import { el, fill, link } from "./dom.js";
+import { choices, el, fill, link } from "./dom.js";
 import { formatTime } from "./format.js";
 
 /** @param {Message} m */
@@ -8,11 +8,12 @@ function drawMessage(m) {
   const avatar = el("span", "avatar", letters[0]?.toUpperCase() ?? "#");
   const hash = [...(m.user ?? m.sender)].reduce((sum, letter) => (sum * 31 + (letter.codePointAt(0) ?? 0)) % 9, 0);
   avatar.style.setProperty("--tone", `var(--line${m.sender ? hash : 9})`);
-  const about = [m.user, formatTime(m.timeMs), m.mark].filter(Boolean).join(" · ");
+  const about = [m.user, formatTime(m.timeMs), m.mark, m.quiet && "quiet"].filter(Boolean).join(" · ");
   return el("div", "message", avatar, el("div", "",
     el("div", "about", ...(m.sender ? [el("b", "", m.sender)] : []), el("span", "", about), link(m.link, "", `#${m.seq}`)),
     el("p", m.raw ? "raw" : "", m.lines.join("\n")),
-    el("div", "parts", ...(m.annotations ?? []).map((text) => el("span", "", text)))));
+    el("div", "parts", ...choices(m.replies && [m.replies]), ...choices(m.labels),
+      ...(m.annotations ?? []).map((text) => el("span", "", text)))));
 }
 
 /**

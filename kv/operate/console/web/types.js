@@ -10,7 +10,7 @@
  * @typedef {{text: string, link: string, chosen?: boolean}} Choice
  * @typedef {{label: string, value: string, link: string}} Search
  * @typedef {{seq: string, link: string, sender: string, user?: string, timeMs: number, lines: string[], raw?: boolean,
- *   mark?: string, annotations?: string[]}} Message
+ *   mark?: string, annotations?: string[], labels?: Choice[], quiet?: boolean, replies?: Choice}} Message
  * @typedef {{tone: string, word: string, sentence: string, problems: number}} Verdict
  * @typedef {{tone: string, text: string, age?: string, reason: string, remedy: string, command: string, links?: Choice[]}} Problem
  * @typedef {{label: string, value: string, sub: string, tone?: string, link?: string}} Tile
