@@ -27,4 +27,6 @@ if [ -n "$(field context)" ]; then
 fi
 # The console and the context have the credential of the tenant demo, so that is the first workspace.
 echo "The console's pages Streams and Inbox show the workspace demo."
-bin/chat -tenants demo,acme,globex -endpoints "$endpoints" -admin-credential "$1/admin.credential" -assistant "${ASSISTANT:-}"
+pid=$(sed -n '1s/.*"pids": *\[ *\([0-9]*\).*/\1/p' "$events")
+VIPKV_CONSOLE_LINK=$(field console) bin/chat -node-pid "${pid:-0}" \
+	-tenants demo,acme,globex -endpoints "$endpoints" -admin-credential "$1/admin.credential" -assistant "${ASSISTANT:-}"

@@ -118,11 +118,19 @@ func (r rooms) react(ctx context.Context, user, room string, seq uint64, reactio
 // announce shows a notice after a room's newest message. It follows the change that it tells of, so a crash in between
 // loses the notice. The text names users by their aliases.
 func (r rooms) announce(ctx context.Context, room, text string) error {
-	head, err := r.c.Head(ctx, room)
-	if err != nil {
-		return err
+	var newest uint64
+	for record, err := range r.c.Records(ctx, room, client.ReadOptions{Reverse: true, Limit: pageMessages}) {
+		if err != nil {
+			return err
+		} else if !isReply(record) {
+			newest = record.Seq
+			break
+		}
 	}
-	err = r.annotate(ctx, "", room, head.LastSeq, func(old []byte) []byte {
+	if newest == 0 { // the messages have expired
+		return nil
+	}
+	err := r.annotate(ctx, "", room, newest, func(old []byte) []byte {
 		notices := append(appValueOf(old).Notices, text)
 		return withField(old, "notices", notices[max(0, len(notices)-noticesMax):])
 	})

@@ -81,13 +81,14 @@ func TestConcurrentMutesReachAllPagesOfTheirUser(t *testing.T) {
 		g.Go(func() error { return f.mute(t.Context(), "Bob", name, true) })
 	}
 	check(t, g.Wait())
-	mutes := func(n int) func(update) bool {
-		return func(u update) bool { return u.Settings != nil && len(u.Settings.Muted) == n }
+	for muted := map[string]bool{}; !muted[room] || !muted[general]; {
+		for _, u := range bob.until(isSync).Updates {
+			muted[u.Room] = u.Muted
+		}
 	}
-	bob.update(mutes(2))
 	f.do("mute", request{User: "Bob", Room: room})
-	f.open(request{User: "Bob"}).update(mutes(1))
-	f.open(request{User: "Ada"}).update(mutes(0))
+	f.hasMuted("Bob", general)
+	f.hasMuted("Ada")
 }
 
 func TestTypingReachesTheOtherMembers(t *testing.T) {

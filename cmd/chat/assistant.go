@@ -21,12 +21,16 @@ import (
 const (
 	assistantName = "assistant"
 	answerTimeout = 2 * time.Minute
+
+	// notConnected is the answer of an assistant that has no command.
+	notConnected = "No model is connected to me yet. Stop the chat, and start it again with a command that reads the conversation " +
+		"and prints an answer:\n\nmake chat ASSISTANT='ollama run llama3.2'\n\nWithout make, give the command to the flag -assistant."
 )
 
 // assistant answers the messages that contain @assistant.
 type assistant struct {
 	rooms
-	command string
+	command string // may be empty
 	log     *slog.Logger
 }
 
@@ -45,7 +49,10 @@ func (a assistant) run(ctx context.Context) error {
 // once.
 func (a assistant) consume(ctx context.Context, prefix string, cursor []byte) error {
 	options := client.ConsumeOptions{Cursor: cursor, Limit: 1,
-		Warn: func(err error) { a.log.Warn("the assistant may miss questions", "error", err) }}
+		Warn: func(err error) { a.log.Warn("the assistant may miss questions", "error", err) },
+		// A room may refuse the answer, for example because it is full. That must not stop the answers in other rooms.
+		OnFailure: &client.FailurePolicy{Attempts: 3, Skip: true,
+			Report: func(err *client.BatchError) { a.log.Warn("the assistant could not answer", "error", err) }}}
 	for {
 		err := a.c.Consume(ctx, client.StreamPrefix(prefix), options, func(tx *client.Tx, changes []client.Change) error {
 			for _, change := range changes {
@@ -65,28 +72,45 @@ func (a assistant) consume(ctx context.Context, prefix string, cursor []byte) er
 	}
 }
 
-// react appends the answer to tx if a change is a question. It reads the room as the user who asks, so the command gets
+// react adds the answer to tx if a change is a question. It reads the room as the user who asks, so the command gets
 // no message that is hidden from that user.
 func (a assistant) react(ctx context.Context, tx *client.Tx, change client.Change) error {
 	m := messageOf(change.Record)
-	if change.Kind != client.ChangeAppend || m.Notice || m.User == assistantName || !strings.Contains(m.Text, "@"+assistantName) {
+	if change.Kind != client.ChangeAppend || m.Notice || m.User == assistantName || len(mentionsIn(m.Text, assistantName)) == 0 {
 		return nil
 	}
 	if err := a.adoptAuthor(ctx, change.Stream, change.Record); err != nil {
 		return err
 	}
-	conversation, err := a.history(ctx, m.User, change.Stream, m.Seq+1)
+	var conversation []message
+	var err error
+	if isReply(change.Record) {
+		conversation, err = a.thread(ctx, m.User, change.Stream, m.Root, m.Seq+1)
+	} else {
+		conversation, err = a.history(ctx, m.User, change.Stream, m.Seq+1)
+	}
 	if is[*rpcerr.NotMemberError](err) { // the user has left since
 		return nil
 	} else if err != nil {
 		return err
 	}
-	tx.Append(change.Stream, body{User: assistantName, Text: a.answer(ctx, conversation)}.record())
+	answer := body{User: assistantName, Text: a.answer(ctx, conversation)}.record()
+	if !isReply(change.Record) {
+		tx.Append(change.Stream, answer)
+		return nil
+	}
+	// Only a member's message can have labels, so the assistant joins in the same transaction.
+	answer.Labels, answer.Quiet = []string{client.ThreadLabel(m.Root)}, true
+	tx.SetMembers(change.Stream, client.MemberChanges{Set: []client.Member{{User: assistantName}}})
+	tx.Send(change.Stream, assistantName, answer, client.SendOptions{Notify: &client.Notify{Followers: []string{m.User}}})
 	return nil
 }
 
 // answer runs the command. Users' text goes only to its standard input, never into a command line.
 func (a assistant) answer(ctx context.Context, conversation []message) string {
+	if a.command == "" {
+		return notConnected
+	}
 	var in bytes.Buffer
 	for _, m := range conversation {
 		if !m.Notice && !m.Recalled {

@@ -76,8 +76,8 @@ func TestPrivateRoomIsForItsMembersOnly(t *testing.T) {
 	f.do("leave", request{User: "Bob", Room: room})
 
 	for _, user := range []string{"Bob", "Eve"} {
-		q := request{User: user, Room: room, Name: user, Text: "hi", ID: "2", Seq: 3}
-		for _, action := range []string{"history", "send", "edit", "recall", "read", "invite", "react", "rename", "mute", "typing"} {
+		q := request{User: user, Room: room, Name: user, Text: "hi", ID: "2", Seq: 3, Root: 2}
+		for _, action := range []string{"history", "send", "edit", "recall", "read", "invite", "react", "rename", "mute", "typing", "later", "thread", "read-thread"} {
 			f.expect(http.StatusForbidden, action, q)
 		}
 		f.expect(http.StatusConflict, "join", q)
@@ -297,6 +297,7 @@ func TestBadRequestsReachNoCluster(t *testing.T) {
 		{"send", request{User: "Ada", Room: general, ID: "1", Text: " "}},
 		{"send", request{User: "Ada", Room: general, ID: "1", Text: strings.Repeat("x", textBytesMax+1)}},
 		{"recall", request{User: "Ada", Room: general}},
+		{"thread", request{User: "Ada", Room: general}},
 		{"react", request{User: "Ada", Room: general, Seq: 1, Text: "a b"}},
 		{"history", request{User: "Ada", Room: selfPrefix + f.alias("Ada")}},
 	} {

@@ -45,16 +45,27 @@ type update struct {
 	Order       int64        `json:"order"`             // the time of the preview, in milliseconds
 	Cleared     []uint64     `json:"cleared,omitempty"` // the messages that have no other annotations than those below
 	Annotations []annotation `json:"annotations,omitempty"`
-	Settings    *settings    `json:"settings,omitempty"` // only in the user's own conversation
+	Threads     []thread     `json:"threads,omitempty"`
+
+	// The user's private state.
+	Muted  bool        `json:"muted"`
+	Alerts []alert     `json:"alerts,omitempty"`
+	Hidden [][2]uint64 `json:"hidden,omitempty"` // the ranges of messages that the user has deleted for themselves
 }
 
 func (r rooms) updateOf(ctx context.Context, user string, u client.Update) (update, error) {
-	out := update{Room: u.Stream, Left: u.Left, Reset: u.Reset, Unread: u.Unread, Position: u.Position}
-	if strings.HasPrefix(u.Stream, selfPrefix) {
-		for _, record := range u.Records {
-			out.Settings = new(settingsOf(record))
-		}
+	out := update{Room: u.Stream, Left: u.Left, Reset: u.Reset, Unread: u.Unread, Position: u.Position, Muted: u.Member.State.Muted}
+	if strings.HasPrefix(u.Stream, selfPrefix) { // the page keeps only its position
 		return out, nil
+	}
+	for _, n := range u.Member.State.Notices {
+		out.Alerts = append(out.Alerts, alert{n.Seq, n.Root, n.Mention})
+	}
+	for _, h := range u.Member.State.Hidden {
+		out.Hidden = append(out.Hidden, [2]uint64{h.First, h.Last})
+	}
+	for _, t := range u.Threads {
+		out.Threads = append(out.Threads, threadOf(t))
 	}
 	out.First, out.Last, out.Order = max(u.Member.FirstSeq, u.Head.FloorSeq), u.Head.LastSeq, u.Time().UnixMilli()
 	out.Messages, out.Title = messagesOf(u.Records), appValueOf(u.Annotation.Value).Title
@@ -89,7 +100,7 @@ func (r rooms) followInbox(ctx context.Context, user string, from client.SyncSta
 		}
 		updates, live = nil, true
 	}
-	o := client.FollowOptions{Recent: pageMessages, MaxBehind: missedMax, Annotations: true, Badges: true, OnLive: flush}
+	o := client.FollowOptions{Recent: pageMessages, MaxBehind: missedMax, Annotations: true, Badges: true, Replies: true, OnLive: flush}
 	for u, err := range r.c.FollowInbox(ctx, user, state, o) {
 		if err != nil {
 			return cmp.Or(context.Cause(ctx), err)
@@ -162,7 +173,9 @@ func (r rooms) members(ctx context.Context, user, room string) (map[string]uint6
 		if err != nil {
 			return nil, err
 		}
-		cursors[m.User] = m.ReadSeq
+		if m.User != assistantName { // it joins only to answer in threads
+			cursors[m.User] = m.ReadSeq
+		}
 	}
 	return cursors, nil
 }

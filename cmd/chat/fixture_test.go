@@ -36,7 +36,9 @@ func check(t *testing.T, err error) {
 
 func start(t *testing.T) *fixture {
 	cluster := clienttest.Start(t, 1)
-	return (&fixture{t: t, cluster: cluster, secret: cluster.Tenant("acme")}).anotherServer()
+	f := (&fixture{t: t, cluster: cluster, secret: cluster.Tenant("acme")}).anotherServer()
+	check(t, f.register(t.Context(), "Ada", "Bob", "Cy")) // so others can invite them
+	return f
 }
 
 // anotherServer starts a server with a client of its own, on the same cluster.

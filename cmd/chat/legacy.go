@@ -2,11 +2,13 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
 // The chat of release 0.3.0 stored its rooms as plain streams. Those are public rooms as they are, but for two things
@@ -57,6 +59,26 @@ func (r rooms) adoptCursors(ctx context.Context, user string) error {
 		}
 	}
 	return nil
+}
+
+// adoptMutes moves the mutes that releases up to 0.7.0 kept in a user's own record into the private states. It empties the record
+// last, so the next call finishes what a crash has left.
+func (r rooms) adoptMutes(ctx context.Context, user string) error {
+	record, err := r.ownRecord(ctx, user)
+	var settings struct{ Muted []string }
+	if err != nil || json.Unmarshal(record.Body, &settings) != nil || len(settings.Muted) == 0 {
+		return err
+	}
+	for _, room := range settings.Muted {
+		if err := r.mute(ctx, user, room, true); err != nil && !is[*rpcerr.NotMemberError](err) {
+			return err
+		}
+	}
+	record.Body = []byte("{}")
+	if _, err = r.c.Edit(ctx, selfPrefix+r.alias(user), user, record); is[*rpcerr.ConditionFailedError](err) {
+		return nil // another page was quicker
+	}
+	return err
 }
 
 // legacyRoomPattern matches the rooms of release 0.4.0, which have their title or their users in the name of the stream.

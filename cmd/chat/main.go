@@ -3,8 +3,10 @@
 //
 //	rooms.go        public and private rooms and direct messages, each of which is a conversation
 //	messages.go     how messages are sent, read, edited and recalled
+//	threads.go      replies, and who hears of them
+//	mentions.go     mentions and mute
 //	annotations.go  reactions, titles and notices
-//	users.go        private settings, and the aliases that keep names erasable
+//	users.go        who is known, and the aliases that keep names erasable
 //	typing.go       who is typing
 //	events.go       how a page stays up to date
 //	request.go      the calls that a page can make
@@ -26,6 +28,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"os/signal"
 	"strings"
@@ -54,7 +57,8 @@ func run(ctx context.Context) error {
 	adminFile := flag.String("admin-credential", "", "`file` with the admin credential, to create the tenants")
 	tenants := flag.String("tenants", "acme,globex", "`names` of the tenants, with commas")
 	port := flag.Int("port", 0, "`port` on 127.0.0.1 (default: a free one)")
-	command := flag.String("assistant", "", "shell `command` that reads a conversation and prints an answer (default: no assistant)")
+	command := flag.String("assistant", "", "shell `command` that reads a conversation and prints an answer (default: the assistant says how to connect one)")
+	nodePID := flag.Int("node-pid", 0, "`process` of a node on this machine, which the first screen invites the visitor to kill")
 	flag.Parse()
 	if *endpoints == "" || *adminFile == "" || flag.NArg() > 0 {
 		return errors.New("usage: chat -endpoints HOST:PORT -admin-credential FILE; make chat also starts a cluster")
@@ -70,7 +74,8 @@ func run(ctx context.Context) error {
 	}
 	defer admin.Close()
 
-	s := &server{tenants: map[string]rooms{}, hasAssistant: *command != "", log: slog.New(slog.NewTextHandler(os.Stderr, nil))}
+	s := &server{tenants: map[string]rooms{}, hasAssistant: *command != "", nodePID: *nodePID,
+		log: slog.New(slog.NewTextHandler(os.Stderr, nil))}
 	for name := range strings.SplitSeq(*tenants, ",") {
 		c, revoke, err := openTenant(ctx, admin, name)
 		if err != nil {
@@ -88,14 +93,16 @@ func run(ctx context.Context) error {
 	}
 	g, groupCtx := errgroup.WithContext(ctx)
 	for name, r := range s.tenants {
-		if s.hasAssistant {
-			g.Go(func() error { return assistant{r, *command, s.log.With("tenant", name)}.run(groupCtx) })
-		}
+		g.Go(func() error { return assistant{r, *command, s.log.With("tenant", name)}.run(groupCtx) })
 	}
 	web := &http.Server{Handler: s.handler(), ReadHeaderTimeout: 10 * time.Second}
 	defer context.AfterFunc(groupCtx, func() { _ = web.Close() })() // browsers send again what got no answer
 	g.Go(func() error { return web.Serve(listener) })
-	fmt.Printf("Open http://%s in two windows. Ctrl-C stops the chat.\n", listener.Addr())
+	link := "http://" + listener.Addr().String()
+	if console := os.Getenv("VIPKV_CONSOLE_LINK"); console != "" { // it holds a secret; see web/tour.js
+		link += "/#console=" + url.QueryEscape(console)
+	}
+	fmt.Printf("Open %s in two windows. Ctrl-C stops the chat.\n", link)
 	if err := g.Wait(); ctx.Err() == nil {
 		return err
 	}

@@ -38,12 +38,18 @@ type message struct {
 	Edited   bool      `json:"edited"`
 	Recalled bool      `json:"recalled"`
 
+	Root        uint64 `json:"root,omitempty"`     // of its thread
+	Quiet       bool   `json:"quiet,omitempty"`    // with Root: it shows only in its thread
+	SentVersion uint64 `json:"sentVersion,string"` // Version before any edit
+
 	Annotations []annotation `json:"annotations,omitempty"` // only in the history; an update has them apart
+	Thread      *thread      `json:"thread,omitempty"`      // likewise
 }
 
 func messageOf(r client.Record) message {
 	m := message{Seq: r.Seq, ID: r.ClientID, Version: r.Version, Time: r.Time(), Annotations: annotationsOf(r.Annotations),
-		Edited: r.State == client.RecordReplaced, Recalled: r.State == client.RecordRedacted}
+		Edited: r.State == client.RecordReplaced, Recalled: r.State == client.RecordRedacted,
+		Root: r.Root(), Quiet: r.Quiet, SentVersion: cmp.Or(r.AppendedVersion, r.Version)}
 	if json.Unmarshal(r.Body, &m.body) != nil || m.Text == "" { // it was recalled, or written by another program
 		m.body = body{Text: string(r.Body)}
 	}
@@ -65,22 +71,58 @@ func messagesOf(records []client.Record) []message {
 }
 
 // send stores a member's message. The browser chooses its id, and repeats the call until it gets an answer. The stream
-// recognises the id for a day, so the message is stored once.
-func (r rooms) send(ctx context.Context, user, room, id, text string) error {
-	record := body{Text: text}.record()
+// recognises the id for a day, so the message is stored once. If root is not 0, the message is a reply in that thread.
+func (r rooms) send(ctx context.Context, user, room, id, text string, root uint64) (err error) {
+	record, o := body{Text: text}.record(), client.SendOptions{Remember: 24 * time.Hour}
 	record.ClientID = id
-	_, err := r.c.Send(ctx, room, user, record, client.SendOptions{Remember: 24 * time.Hour})
+	var notify client.Notify
+	if notify.Mentioned, err = r.mentioned(ctx, user, room, text); err != nil {
+		return err
+	}
+	if root != 0 {
+		record.Labels, record.Quiet = []string{client.ThreadLabel(root)}, true
+		if notify.Followers, err = r.followers(ctx, user, room, root); err != nil {
+			return err
+		}
+	}
+	if len(notify.Mentioned)+len(notify.Followers) > 0 {
+		o.Notify = &notify
+	}
+	_, err = r.c.Send(ctx, room, user, record, o)
 	return err
 }
 
-// history returns a page of the messages before a number, the oldest first. If before is 0, it returns the last page.
+// history returns a page of a room's messages before a number. If before is 0, it returns the last page.
 func (r rooms) history(ctx context.Context, user, room string, before uint64) ([]message, error) {
-	page, err := r.c.HistoryPage(ctx, room, user, client.HistoryOptions{Before: before, Reverse: true, Limit: pageMessages, Annotations: true})
-	if err != nil {
-		return nil, err
+	return r.page(ctx, user, room, client.HistoryOptions{Before: before, Reverse: true, Filter: client.HistoryFilter{HideReplies: true}})
+}
+
+// later returns the first page of a room's messages after a number, and from a time on. Either may be zero.
+func (r rooms) later(ctx context.Context, user, room string, after uint64, since time.Time) ([]message, error) {
+	return r.page(ctx, user, room, client.HistoryOptions{After: after, Filter: client.HistoryFilter{HideReplies: true, Since: since}})
+}
+
+// page returns the first pageMessages messages that o selects, ordered by number. It returns fewer only if there are no more.
+func (r rooms) page(ctx context.Context, user, room string, o client.HistoryOptions) ([]message, error) {
+	messages := []message{}
+	o.Annotations, o.Replies = true, o.Filter.Label == ""
+	for next := &o; next != nil && len(messages) < pageMessages; { // a call with a filter may end early
+		next.Limit = pageMessages - len(messages)
+		page, err := r.c.HistoryPage(ctx, room, user, *next)
+		if err != nil {
+			return nil, err
+		}
+		for _, m := range messagesOf(page.Records) {
+			if t := page.Thread(m.Seq); t.Version != 0 || t.AtLeast {
+				m.Thread = new(threadOf(t))
+			}
+			messages = append(messages, m)
+		}
+		next = page.Next
 	}
-	slices.Reverse(page.Records)
-	messages := messagesOf(page.Records)
+	if o.Reverse {
+		slices.Reverse(messages)
+	}
 	return messages, r.resolve(ctx, noticesIn(messages, nil)...)
 }
 

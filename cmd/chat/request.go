@@ -4,6 +4,7 @@ import (
 	"context"
 	"regexp"
 	"strings"
+	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
 )
@@ -25,6 +26,8 @@ type request struct {
 	Text  string           `json:"text"`
 	ID    string           `json:"id"`
 	Seq   uint64           `json:"seq"`
+	Root  uint64           `json:"root"` // the first message of a thread; 0: the room itself
+	Time  time.Time        `json:"time,omitzero"`
 	On    bool             `json:"on"` // set a reaction or a mute, instead of removing it
 	State client.SyncState `json:"state"`
 }
@@ -39,6 +42,7 @@ const (
 	needText
 	needID
 	needSeq
+	needRoot
 	needReaction // Text, for a reaction
 )
 
@@ -47,8 +51,10 @@ func (q request) problem(needs fields) string {
 	switch {
 	case !validName.MatchString(q.User), needs&(needName|needPerson) != 0 && !validName.MatchString(q.Name):
 		return "A name has up to 32 letters, digits, spaces, dots and dashes."
-	case strings.EqualFold(q.User, assistantName), needs&needPerson != 0 && strings.EqualFold(q.Name, assistantName):
+	case strings.EqualFold(q.User, assistantName):
 		return "That name is taken by the assistant."
+	case needs&needPerson != 0 && strings.EqualFold(q.Name, assistantName):
+		return "The assistant is in every room. Write @assistant to ask it."
 	case needs&needRoom != 0 && !validRoom.MatchString(q.Room):
 		return "The request does not say which room it means."
 	case needs&needText != 0 && (strings.TrimSpace(q.Text) == "" || len(q.Text) > textBytesMax):
@@ -57,7 +63,7 @@ func (q request) problem(needs fields) string {
 		return "The request needs an id of up to 64 letters, digits and dashes."
 	case needs&needReaction != 0 && !validReaction.MatchString(q.Text):
 		return "A reaction has up to 64 characters, and no spaces."
-	case needs&needSeq != 0 && q.Seq == 0:
+	case needs&needSeq != 0 && q.Seq == 0, needs&needRoot != 0 && q.Root == 0:
 		return "The request does not say which message it means."
 	}
 	return ""
@@ -99,8 +105,17 @@ func actions() map[string]action {
 		"history": {needRoom, func(ctx context.Context, r rooms, q request) (any, error) {
 			return r.history(ctx, q.User, q.Room, q.Seq)
 		}},
+		"later": {needRoom, func(ctx context.Context, r rooms, q request) (any, error) {
+			return r.later(ctx, q.User, q.Room, q.Seq, q.Time)
+		}},
+		"thread": {needRoom | needRoot, func(ctx context.Context, r rooms, q request) (any, error) {
+			return r.thread(ctx, q.User, q.Room, q.Root, q.Seq)
+		}},
+		"read-thread": {needRoom | needRoot | needSeq, func(ctx context.Context, r rooms, q request) (any, error) {
+			return nil, r.c.MarkThreadRead(ctx, q.Room, q.User, q.Root, q.Seq)
+		}},
 		"send": {needRoom | needID | needText, func(ctx context.Context, r rooms, q request) (any, error) {
-			return nil, r.send(ctx, q.User, q.Room, q.ID, q.Text)
+			return nil, r.send(ctx, q.User, q.Room, q.ID, q.Text, q.Root)
 		}},
 		"edit": {needRoom | needSeq | needText, func(ctx context.Context, r rooms, q request) (any, error) {
 			return nil, r.edit(ctx, q.User, q.Room, q.Seq, q.Text)

@@ -18,7 +18,7 @@ import (
 //	stream room/NAME          a public room, which anybody may find, join and read from the beginning
 //	stream private/ID         a private room; names of streams are not encrypted, so its title is an annotation
 //	stream direct/ALIASALIAS  the direct messages of two users, whose aliases are sorted
-//	stream self/ALIAS         a user's settings
+//	stream self/ALIAS         a record whose sender is the user
 //	key alias-key             the secret from which aliases are made
 //	keys typing/ROOM:ALIAS    who is typing; they expire
 //	keys assistant...         the positions of the assistant
@@ -78,6 +78,9 @@ func (r rooms) enter(ctx context.Context, user string) error {
 	if err := r.adoptCursors(ctx, user); err != nil {
 		return err
 	}
+	if err := r.adoptMutes(ctx, user); err != nil {
+		return err
+	}
 	return r.join(ctx, user, general)
 }
 
@@ -129,6 +132,9 @@ func (r rooms) direct(ctx context.Context, user, other string) (room string, err
 	}
 	if room, err = r.legacyDirect(ctx, user, other); room != "" || err != nil {
 		return room, err
+	}
+	if err := r.checkKnown(ctx, other); err != nil {
+		return "", err
 	}
 	a, b := r.alias(user), r.alias(other)
 	room = directPrefix + min(a, b) + max(a, b)
@@ -198,6 +204,9 @@ func (r rooms) invite(ctx context.Context, user, room, guest string) error {
 	}
 	if strings.HasPrefix(room, directPrefix) {
 		return refusal("Direct messages are for two people. Open a private room for more.")
+	}
+	if err := r.checkKnown(ctx, guest); err != nil {
+		return err
 	}
 	if err := r.register(ctx, guest); err != nil {
 		return err

@@ -26,7 +26,8 @@ var localHost = regexp.MustCompile(`^(127\.0\.0\.1|localhost)(:\d+)?$`)
 type server struct {
 	tenants      map[string]rooms
 	order        []string // of the tenants on the first page
-	hasAssistant bool
+	hasAssistant bool     // it has a command
+	nodePID      int      // for the first page; may be 0
 	log          *slog.Logger
 }
 
@@ -35,7 +36,7 @@ func (s *server) handler() http.Handler {
 	files, _ := fs.Sub(web, "web") // the name is valid
 	mux.Handle("GET /", http.FileServerFS(files))
 	mux.HandleFunc("GET /api/setup", func(w http.ResponseWriter, _ *http.Request) {
-		reply(w, map[string]any{"tenants": s.order, "assistant": s.hasAssistant})
+		reply(w, map[string]any{"tenants": s.order, "assistant": s.hasAssistant, "nodePid": s.nodePID})
 	})
 	mux.HandleFunc("POST /api/{tenant}/events", s.events)
 	for name, a := range actions() {

@@ -7,7 +7,6 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
@@ -18,7 +17,7 @@ import (
 )
 
 // EraseUser removes a name from members, senders and reactions, but not from keys, notices or the names of streams. So
-// those hold an alias instead. Each user has a conversation self/ALIAS, with one record for private settings. Its sender
+// those hold an alias instead. Each user has a conversation self/ALIAS, with one record. Its sender
 // is the only way from the alias to the name, and an erasure removes it.
 
 const (
@@ -82,7 +81,7 @@ func (r rooms) register(ctx context.Context, users ...string) error {
 	return nil
 }
 
-// ownRecord returns the record with a user's settings. It makes one for a user who is new, or was erased.
+// ownRecord returns the record that leads to a user's name. It makes one for a user who is new, or was erased.
 func (r rooms) ownRecord(ctx context.Context, user string) (client.Record, error) {
 	self := selfPrefix + r.alias(user)
 	for {
@@ -106,33 +105,20 @@ func (r rooms) ownRecord(ctx context.Context, user string) (client.Record, error
 	}
 }
 
-// settings are seen only by their user, and reach all of that user's pages like a message.
-type settings struct {
-	Muted []string `json:"muted,omitempty"` // rooms
-}
-
-func settingsOf(record client.Record) (s settings) {
-	_ = json.Unmarshal(record.Body, &s) // a redacted record has the defaults
-	return s
-}
-
-// mute sets whether a room counts towards a user's badge.
-func (r rooms) mute(ctx context.Context, user, room string, on bool) error {
-	if err := r.checkMember(ctx, user, room); err != nil {
+// checkKnown refuses a name that is in no conversation, which is most likely mistyped. Whoever has opened the page is in general.
+func (r rooms) checkKnown(ctx context.Context, name string) error {
+	if inbox, err := r.c.InboxPage(ctx, name, client.InboxOptions{Limit: 1}); err != nil || inbox.Total > 0 {
 		return err
 	}
-	for {
-		record, err := r.ownRecord(ctx, user)
-		if err != nil {
-			return err
-		}
-		s := settingsOf(record)
-		s.Muted = toggle(s.Muted, room, on)
-		record.Body, _ = json.Marshal(s) // strings cannot fail
-		if _, err := r.c.Edit(ctx, selfPrefix+r.alias(user), user, record); !is[*rpcerr.ConditionFailedError](err) {
-			return err
-		}
+	some, err := r.c.MembersPage(ctx, general, client.MembersOptions{Limit: 1000})
+	if err != nil {
+		return err
 	}
+	advice := "They must open the chat once first."
+	if i := slices.IndexFunc(some.Members, func(m client.Member) bool { return strings.EqualFold(m.User, name) }); i >= 0 {
+		advice = "Did you mean " + some.Members[i].User + "?"
+	}
+	return refusal("Nobody here is called " + name + ". " + advice)
 }
 
 // toggle returns a list that has an item once if on is true, and otherwise lacks it.

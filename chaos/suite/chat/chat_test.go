@@ -53,7 +53,7 @@ func start(t *testing.T) (*proc.Cluster, string) {
 	check(t, err)
 	app, err := proc.Spec{Binary: filepath.Join(dir, "chat"), Log: filepath.Join(dir, "chat.log"), Args: []string{
 		"-endpoints", strings.Join(cluster.Endpoints(), ","), "-admin-credential", cluster.AdminFile,
-		"-port", strings.TrimPrefix(addrs[0], "127.0.0.1:"), "-assistant", "sh '" + script + "'"}}.Start()
+		"-port", strings.TrimPrefix(addrs[0], "127.0.0.1:"), "-assistant", "sh '" + script + "'", "-node-pid", "4194305"}}.Start()
 	check(t, err)
 	t.Cleanup(func() { check(t, app.Kill()) })
 	if !observe.Poll(t.Context(), patience, func() bool { return observe.Listens(t.Context(), addrs[0]) }) {

@@ -3,18 +3,22 @@
 import { call, follow, tenant, user } from "./api.js";
 import { confirmThen, drawMembers, join, wireDialogs } from "./dialogs.js";
 import { $, complain, field } from "./dom.js";
-import { apply, general, members, muted, newest, pending, rooms, state, store } from "./store.js";
+import { jump, loadNewer, loadOlder } from "./history.js";
+import { apply, general, members, messagesIn, pending, rooms, state } from "./store.js";
+import { drawTour } from "./tour.js";
 import { resetTyping, showTyping, tellTyping } from "./typing.js";
-import { drawRoom, drawRooms, titleOf } from "./view.js";
+import { drawRoom, drawRooms, linkTo, titleOf } from "./view.js";
 
-/** @type {{tenants: string[], assistant: boolean}} */
+/** @type {{tenants: string[], assistant: boolean, nodePid: number}} */
 const setup = await (await fetch("api/setup")).json();
 const input = field("text");
 
-/** @type {Map<string, string>} What was typed in other rooms and not sent. */
+/** @type {Map<string, string>} What was typed in other rooms and threads and not sent, by their links. */
 const unsent = new Map();
 let sending = Promise.resolve(); // ends when all pending messages are sent
 let current = ""; // the open room
+let root = 0; // the first message of the open thread, or 0
+let loading = false; // earlier messages are being loaded
 let editing = 0; // the number of the message that is being edited
 let synced = false; // the inbox was read since the room was opened
 let connection = new AbortController();
@@ -22,7 +26,7 @@ let connection = new AbortController();
 /** @type {import("./view.js").Handlers} */
 const handlers = {
   edit(m) {
-    if (!editing) unsent.set(current, input.value);
+    if (!editing) unsent.set(linkTo(current, root), input.value);
     compose(m.seq, m.text);
     input.focus();
   },
@@ -37,16 +41,27 @@ const handlers = {
 
 function draw() {
   const room = rooms.get(current);
-  drawRoom(current, handlers);
+  drawRoom(current, root, handlers);
   drawMembers(current);
-  input.placeholder = `Message ${titleOf(current)}`;
+  input.placeholder = root ? "Reply in the thread" : `Message ${titleOf(current)}`;
   $("outside").hidden = Boolean(room) || !synced;
   // On a phone, the list of rooms hides the open room.
-  if (room && room.last > room.read && !document.hidden && $("scroll").offsetParent) {
+  if (room && !document.hidden && $("scroll").offsetParent) markRead(room);
+  drawRooms(current);
+  // A thread is loaded when it opens. So is a room whose newest messages are all replies.
+  if (room && (root ? !room.threadSpans.has(root) : !room.past && !$("older").hidden && messagesIn(room, room.tail, 0).length === 0)) showOlder();
+}
+
+/** Marks what is shown as read: the open thread, or else the room. @param {import("./store.js").Room} room */
+function markRead(room) {
+  const seq = room.alerts.findLast((a) => a.root === root)?.seq;
+  if (root && seq && room.messages.has(seq)) {
+    room.alerts = room.alerts.filter((a) => a.root !== root);
+    call("read-thread", { room: current, root, seq }).catch(complain);
+  } else if (!root && !room.past && room.last > room.read) {
     room.read = room.last;
     call("read", { room: current, seq: room.last }).catch(complain);
   }
-  drawRooms(current);
 }
 
 function scrollToEnd() {
@@ -76,20 +91,26 @@ function compose(seq, text) {
   $("send").textContent = seq ? "Save" : "Send";
   $("cancel").hidden = !seq;
   $("hint").textContent = seq ? "Editing. Escape cancels."
-    : `Enter sends, Shift+Enter starts a line.${setup.assistant ? " Mention @assistant to ask it." : ""}`;
+    : `Enter sends, Shift+Enter starts a line. @name notifies somebody, and @assistant ${setup.assistant ? "answers" : "says how to connect a model"}.`;
 }
 
-const resumeDraft = () => compose(0, unsent.get(current) ?? "");
+const resumeDraft = () => compose(0, unsent.get(linkTo(current, root)) ?? "");
 
-/** Opens the room that the address names. Without one, a phone shows the list of rooms, and a desktop also general. */
+/** Opens the room or thread that the address names. Without one, a phone shows the list of rooms, and a desktop also general. */
 function navigate() {
-  const named = new URLSearchParams(location.hash.slice(1)).get("room");
+  const address = new URLSearchParams(location.hash.slice(1));
+  const named = address.get("room");
+  const thread = Number(address.get("thread")?.match(/^\d{1,15}$/)?.[0] ?? 0);
   const room = named && !named.includes("/") ? `room/${named}` : named || general;
   $("app").classList.toggle("in-room", Boolean(named));
-  if (room !== current) {
-    if (!editing) unsent.set(current, input.value);
-    current = room;
+  const otherRoom = room !== current;
+  if (otherRoom || thread !== root) {
+    if (!editing) unsent.set(linkTo(current, root), input.value);
+    if (otherRoom) leavePast();
+    [current, root] = [room, thread];
     resumeDraft();
+  }
+  if (otherRoom) {
     resetTyping();
     members.clear();
     synced = false;
@@ -105,12 +126,13 @@ function navigate() {
 /** @param {SubmitEvent} event */
 function submit(event) {
   event.preventDefault();
-  const draft = { room: current, id: crypto.randomUUID(), user, text: input.value.trim() };
+  const draft = { room: current, root, id: crypto.randomUUID(), user, text: input.value.trim() };
   if (!draft.text) return;
   const refused = (/** @type {Error} */ error) => {
     pending.delete(draft.id);
-    if (current === draft.room) input.value ||= draft.text;
-    else unsent.set(draft.room, unsent.get(draft.room) || draft.text);
+    const place = linkTo(draft.room, draft.root);
+    if (place === linkTo(current, root)) input.value ||= draft.text;
+    else unsent.set(place, unsent.get(place) || draft.text);
     complain(error);
     draw();
   };
@@ -121,23 +143,54 @@ function submit(event) {
     pending.set(draft.id, draft);
     sending = sending.then(() => call("send", draft)).then(() => {}, refused); // one at a time, so that they keep their order
     compose(0, "");
+    if (!root) leavePast();
     draw();
     scrollToEnd();
   }
   input.focus();
 }
 
-async function loadOlder() {
-  const room = rooms.get(current);
-  if (!room) return;
-  store(room, await call("history", { room: current, seq: newest(room)[0]?.seq }));
+async function showOlder() {
+  if (loading) return;
+  loading = true;
+  try {
+    await loadOlder(current, root);
+  } catch (error) {
+    complain(/** @type {Error} */ (error));
+    return;
+  } finally {
+    loading = false;
+  }
   const fromEnd = $("scroll").scrollHeight - $("scroll").scrollTop;
   draw();
   $("scroll").scrollTop = $("scroll").scrollHeight - fromEnd;
 }
 
+/** Draws without following the newest message. */
+function drawInPlace() {
+  const top = $("scroll").scrollTop;
+  draw();
+  $("scroll").scrollTop = top;
+}
+
+/** @param {Date} time */
+async function jumpTo(time) {
+  const room = rooms.get(current);
+  if (room) room.found = await jump(current, time);
+  draw();
+  $("messages").querySelector(".found")?.scrollIntoView();
+}
+
+/** Ends what a jump to a date has begun. */
+function leavePast() {
+  const room = rooms.get(current);
+  if (room) room.past = room.found = undefined;
+}
+
 function start() {
   $("app").hidden = false;
+  $("rooms").after($("tour"));
+  drawTour(setup.nodePid);
   $("workspace").textContent = tenant;
   $("me").textContent = user;
   document.onvisibilitychange = window.onresize = draw;
@@ -151,15 +204,22 @@ function start() {
     $("send").click();
   };
   input.oninput = () => { if (input.value && !editing) tellTyping(current); };
-  $("mute").onclick = () => call("mute", { room: current, on: !muted.has(current) }).catch(complain);
-  $("older").onclick = () => loadOlder().catch(complain);
+  $("mute").onclick = () => call("mute", { room: current, on: !rooms.get(current)?.muted }).catch(complain);
+  $("older").onclick = showOlder;
+  $("newer").onclick = () => loadNewer(current).then(drawInPlace, complain);
+  $("newest").onclick = () => {
+    leavePast();
+    draw();
+    scrollToEnd();
+  };
   $("join-room").onclick = () => join(current);
-  wireDialogs(() => current);
+  wireDialogs(() => current, jumpTo);
   navigate();
 }
 
 function askForName() {
-  $("tenant").append(...setup.tenants.map((name) => new Option(name)));
+  $("tenant").append(...setup.tenants.map((name) => new Option(name, name, false, name === tenant)));
+  drawTour(setup.nodePid);
   $("join").hidden = false;
   $("user").focus();
 }

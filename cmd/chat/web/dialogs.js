@@ -75,8 +75,9 @@ export function drawMembers(current) {
     name === user ? element("span", "note", "you") : button("quiet", "Message", () => message(name).catch(complain))));
 }
 
-/** @param {() => string} current returns the open room */
-export function wireDialogs(current) {
+/** @param {() => string} current returns the open room @param {(time: Date) => Promise<void>} jumpTo */
+export function wireDialogs(current, jumpTo) {
+  wire("jump", () => jumpTo(new Date(`${field("day").value}T00:00`)).then(() => dialog("jump").close())); // midnight where the user is
   wire("create", () => call(field("private").checked ? "create-private" : "create",
     { name: field("new-room").value.trim(), id: crypto.randomUUID() }).then(go));
   wire("direct", () => message(field("other").value.trim()));
