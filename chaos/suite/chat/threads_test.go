@@ -139,6 +139,7 @@ func TestIntegrationThreadsMentionsAndDates(t *testing.T) {
 	press(ada, "#jump [formmethod]")
 	jump(ada, "2024-03-01")
 	shows(ada, "#messages .found", "Notes of March 1")
+	shows(ada, "#messages .found .note", "2024")
 	shows(ada, "#messages .found .replies", "60 replies")
 	shows(ada, "#in-past", "earlier messages")
 	ada.Picture("chat-past")

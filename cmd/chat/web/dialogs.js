@@ -51,6 +51,7 @@ function wire(id, submit) {
     event.preventDefault();
     if (busy) return;
     busy = true;
+    $("error").togglePopover(false); // it was about the last attempt
     submit().then(() => form.reset(), complain).finally(() => { busy = false; });
   };
 }

@@ -108,7 +108,9 @@ function row({ m, follows, receipt, reactions, marks, thread }, handlers) {
   li.classList.toggle("bot", m.user === "assistant");
   for (const [name, on] of Object.entries({ ...marks, follows })) li.classList.toggle(name, on);
   if (!follows) {
-    const time = new Date(timeOf(m)).toLocaleString([], { month: "short", day: "numeric", hour: "numeric", minute: "2-digit" });
+    const date = new Date(timeOf(m));
+    const year = date.getFullYear() === new Date().getFullYear() ? undefined : "numeric";
+    const time = date.toLocaleString([], { year, month: "short", day: "numeric", hour: "numeric", minute: "2-digit" });
     li.prepend(avatar(m.user ?? ""), element("span", "author", m.user ?? ""), element("span", "note", time));
   }
   if (stored?.edited) line.append(element("span", "note", "(edited)"));
