@@ -6,7 +6,7 @@ from contextlib import aclosing
 from dataclasses import replace
 
 from vipkv._args import stream_name
-from vipkv._badge import badge_after, needs_read
+from vipkv._badge import badge_after, is_outdated, needs_read
 from vipkv._caller import ON_RANGE_WAIT, Caller
 from vipkv._catch_up import Limits, Reads
 from vipkv._changes import Change
@@ -15,10 +15,12 @@ from vipkv._state import Delivered, FollowState, Position
 from vipkv._status import invalid
 from vipkv._sync import Syncer, Update, Updates, placed
 from vipkv._txn import call_function
-from vipkv._types import Annotation, Badge, Head, InboxPage, Member, Record
+from vipkv._types import Annotation, Badge, Head, InboxPage, Member, Record, Thread
 from vipkv._watch import Feed, may_restart, start_feed
 from vipkv.errors import GapError, VipkvError
 from vipkv.v1 import watch_pb2 as pb
+
+_COUNTED_THREADS_MAX = 1000  # bounds Follower._counted
 
 
 async def calling_on_live(
@@ -82,6 +84,8 @@ class Follower:
         self._left: dict[str, int] = {}
         # By stream and number: the version of each set of annotations that was yielded, while the watch may be behind that.
         self._sets: dict[tuple[str, int], int] = {}
+        # By stream and root: the version of some threads that were read, so that an erasure does not read a thread for each reply.
+        self._counted: dict[tuple[str, int], int] = {}
         # As of the start of the catch-up. The token may not lead to these again, so they get a position only with their last page.
         self._outdated: set[str] = set()
         # By stream. Badges hold the text of messages, so they are no part of the stored state.
@@ -91,7 +95,7 @@ class Follower:
         """Yield the updates, and None after each catch-up."""
         if since and not self._state._token and not self._state._positions:
             await self._start_at(since)
-        target, begun = pb.WatchTarget(inbox=self._user, annotations=self._limits.annotations), False
+        target, begun = pb.WatchTarget(inbox=self._user, annotations=self._limits.annotations, states=True), False
         restarts = Restarts(caller.pool)
         while True:
             feed = None
@@ -100,6 +104,7 @@ class Follower:
                 feed, event = await start_feed(caller, pb.WatchStart(target=target, since=self._state._token))
                 self._left.clear()  # a new watch begins after all that has been read
                 self._sets.clear()
+                self._counted.clear()
                 begun = True
                 while True:
                     if event.sync:
@@ -226,14 +231,15 @@ class Follower:
             records = [record for record in update.records if _take(d, record, self._changed_after(stream))]
             self._state._positions[stream] = self._state._positions[stream].raised(at)
             self._state._token = b64decode(update.token)
-            if self._set_badge(stream, update.badge) or records or update.annotation_sets or not old or _visible(old) != _visible(d):
+            news = records or update.annotation_sets or update.threads
+            if self._set_badge(stream, update.badge) or news or not old or _visible(old) != _visible(d):
                 yield replace(update, records=records)
 
     async def _apply(self, change: Change, cursor_stays: bool) -> Updates:
         """Yield a change of the watch, unless a catch-up has read it already."""
         d = self._state._delivered.get(change.stream)
         joined = change.member if change.kind == "member" else None
-        if d and change.member and change.version <= d.member.version:
+        if d and change.member and change.version <= d.member.version and not is_outdated(d.member.state, change):
             return
         if not d and change.version <= self._left.get(change.stream, 0):
             return
@@ -250,20 +256,39 @@ class Follower:
                     d.annotation = None if change.deleted else annotation
                 yield Update(change.stream, d.head, d.member, annotation=d.annotation, annotations=[annotation] if annotation.seq else [])
         else:
-            other_badge = await self._apply_to_badge(d, change, cursor_stays)  # it may fail, so it precedes all changes of the state
+            # The reads may fail, so they precede all changes of the state.
+            threads = await self._recount(change) if self._limits.replies and change.kind == "redact" else {}
+            differs = await self._apply_to_badge(d, change, cursor_stays)
             records = _apply_to(d, change, self._changed_after(change.stream), cursor_stays)
-            if records is not None or other_badge:
-                yield Update(change.stream, d.head, d.member, records or [], annotation=d.annotation)
+            if records is not None or differs or threads:
+                yield Update(change.stream, d.head, d.member, records or [], annotation=d.annotation, threads=threads)
+
+    async def _recount(self, change: Change) -> dict[int, Thread]:
+        """Read the thread of a redacted reply.
+
+        A device cannot just subtract one: it may never have counted the reply, and does not know the one before.
+        """
+        r = change.record
+        if not r or not r.root or change.version <= self._counted.get((change.stream, r.root), 0):
+            return {}
+        page = await self._reads.history(change.stream, self._user, after=r.seq - 1, before=r.seq + 1, changed_after=1, replies=True)
+        if not page or r.root not in page.threads:
+            return {}
+        if len(self._counted) >= _COUNTED_THREADS_MAX:
+            self._counted.clear()
+        self._counted[change.stream, r.root] = page.threads[r.root].version
+        return page.threads
 
     async def _apply_to_badge(self, d: Delivered, change: Change, cursor_stays: bool) -> bool:
-        """Apply a change to its conversation's badge, and report whether that looks different now."""
-        if not self._limits.badges:
-            return False
-        badge = self._badges.get(change.stream)
-        if not badge or needs_read(badge, change):
-            now = await self._reads.history(change.stream, self._user, before=1, limit=1, badge=True)
-            badge = now.badge if now and now.badge else Badge()  # the watch brings a removal
-        return self._set_badge(change.stream, badge_after(badge, change, d.member, cursor_stays))
+        """Apply a change to its conversation's badge and private state, and report whether either looks different now."""
+        badges, badge, differs = self._limits.badges, self._badges.get(change.stream), False
+        if is_outdated(d.member.state, change) or (badges and (not badge or needs_read(badge, change))):
+            now = await self._reads.history(change.stream, self._user, before=1, limit=1, badge=badges)
+            badge = now.badge if now else None  # the watch brings a removal
+            # An annotation may yield nothing, and the change of the state is still to come.
+            if now and not change.annotation and now.member.state != d.member.state:
+                d.member, differs = replace(d.member, state=now.member.state), True
+        return (badges and self._set_badge(change.stream, badge_after(badge or Badge(), change, d.member, cursor_stays))) or differs
 
     def _set_badge(self, stream: str, badge: Badge | None) -> bool:
         """Store a conversation's badge, and report whether the caller may have seen another."""
@@ -278,6 +303,8 @@ class Follower:
             return False
         if not changed.seq:
             return changed.version > (d.annotation.version if d.annotation else d.head.annotation_deleted)
+        if d.member.state.hides(changed.seq):
+            return False
         return changed.seq >= max(d.member.first_seq, d.head.floor_seq) and changed.version > self._sets.get((stream, changed.seq), 0)
 
     async def _load(self, stream: str, version: int, joined: Member | None) -> Updates:
@@ -301,7 +328,7 @@ class Follower:
 
 
 def _visible(d: Delivered) -> tuple[object, ...]:
-    return d.member.version, d.member.read_seq, d.head.floor_seq, d.head.members, d.annotation
+    return d.member.version, d.member.read_seq, d.member.state, d.head.floor_seq, d.head.members, d.annotation
 
 
 def _complete_up_to(first: Update) -> int:
@@ -325,7 +352,7 @@ def _apply_to(d: Delivered, change: Change, changed_after: int, cursor_stays: bo
     """Return the records to yield for a change, or None if it has no effect."""
     record, member, appended = change.record, change.member, change.kind == "append"
     if member and change.kind == "member":
-        d.member = replace(member, read_seq=d.member.read_seq)
+        d.member = replace(member, read_seq=d.member.read_seq, state=d.member.state)
         return []
     if member and member.read_seq > d.member.read_seq:
         d.member = replace(d.member, read_seq=member.read_seq)
@@ -340,4 +367,4 @@ def _apply_to(d: Delivered, change: Change, changed_after: int, cursor_stays: bo
         d.head = replace(d.head, last_seq=record.seq, last_version=change.version, last_original_time=original)
     if appended and record.sender == d.member.user and not cursor_stays:  # the change of the cursor follows, and then has no effect
         d.member = replace(d.member, read_seq=max(d.member.read_seq, record.seq))
-    return [record] if not change.truncated and record.seq >= d.head.floor_seq else None
+    return [record] if not change.truncated and record.seq >= d.head.floor_seq and not d.member.state.hides(record.seq) else None
