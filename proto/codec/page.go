@@ -5,7 +5,6 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
-	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -38,8 +37,9 @@ const (
 // true, the bodies are parts of b.
 func cutPage(b []byte, m generated, aliases bool) (rest []byte, ok bool) {
 	switch rows := m.(type) {
-	case *internalpb.BackupRows:
-		rows.Rows, b, ok = cutChanges(b, aliases)
+	case interface{ SetRows([]*vipkvpb.Change) }: // internalpb.BackupRows, which the SDK must not link
+		list, b, ok := cutChanges(b, aliases)
+		rows.SetRows(list)
 		return b, ok
 	case *vipkvpb.LoadRequest:
 		return nil, decodeLoad(b, rows, aliases)

@@ -106,3 +106,14 @@ func TestBrokenLinkWithAnchorIsFound(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestIndirectImportsOfTheSDKCount(t *testing.T) {
+	for file, want := range map[string]int{"proto/codec/x.go": 1, "proto/codec/x_test.go": 0, "proto/other/x.go": 0} {
+		tree := newTree()
+		tree.add("kv/client/x.go", []byte("package x\nimport _ \""+module+"/proto/codec\"\n"))
+		tree.add(file, []byte("package x\nimport _ \""+module+"/proto/vipkv/node/v1\"\n"))
+		if got := SmallSDK(tree); len(got) != want {
+			t.Errorf("an import in %s: %v", file, got)
+		}
+	}
+}

@@ -129,33 +129,9 @@ func checkNoGoroutines(t *Tree, s *source) []Offence {
 // SameCores checks that the simulator (chaos/sim) runs the same core code as the product (cmd/vipkv). Both must import
 // every package in corePackages, directly or indirectly. Imports in the test files of these two packages count too.
 func SameCores(t *Tree) []Offence {
-	imports := map[string][]string{}
-	testImports := map[string][]string{}
-	for _, s := range t.sources {
-		for _, i := range s.imports {
-			folder, inModule := moduleFolder(i.path)
-			if !inModule {
-				continue
-			}
-			if strings.HasSuffix(s.path, "_test.go") {
-				testImports[s.folder] = append(testImports[s.folder], folder)
-			} else {
-				imports[s.folder] = append(imports[s.folder], folder)
-			}
-		}
-	}
 	var out []Offence
 	for _, root := range []string{"cmd/vipkv", "chaos/sim"} {
-		seen := map[string]bool{}
-		todo := append([]string{root}, testImports[root]...)
-		for len(todo) > 0 {
-			folder := todo[len(todo)-1]
-			todo = todo[:len(todo)-1]
-			if !seen[folder] {
-				seen[folder] = true
-				todo = append(todo, imports[folder]...)
-			}
-		}
+		seen := t.linkedBy(root, true)
 		for _, core := range corePackages() {
 			if !seen[core] {
 				out = append(out, Offence{root, "does not import the core package " + core})
@@ -163,4 +139,36 @@ func SameCores(t *Tree) []Offence {
 		}
 	}
 	return out
+}
+
+// SmallSDK checks that users' programs do not link the messages between nodes, also not through another package.
+func SmallSDK(t *Tree) []Offence {
+	const sdk, internal = "kv/client", "proto/vipkv/node/v1"
+	if t.linkedBy(sdk, false)[internal] {
+		return []Offence{{sdk, "links " + internal + ": go list -deps ./" + sdk + " shows through which packages"}}
+	}
+	return nil
+}
+
+// linkedBy returns the folders of this module that root imports, directly or indirectly. withTests adds the imports of its own tests.
+func (t *Tree) linkedBy(root string, withTests bool) map[string]bool {
+	imports := map[string][]string{}
+	for _, s := range t.sources {
+		for _, i := range s.imports {
+			folder, inModule := moduleFolder(i.path)
+			if inModule && (!strings.HasSuffix(s.path, "_test.go") || withTests && s.folder == root) {
+				imports[s.folder] = append(imports[s.folder], folder)
+			}
+		}
+	}
+	seen, todo := map[string]bool{}, []string{root}
+	for len(todo) > 0 {
+		folder := todo[len(todo)-1]
+		todo = todo[:len(todo)-1]
+		if !seen[folder] {
+			seen[folder] = true
+			todo = append(todo, imports[folder]...)
+		}
+	}
+	return seen
 }

@@ -34,7 +34,7 @@ func TestTree(t *testing.T) {
 		name  string
 		check func(*Tree) []Offence
 	}{
-		{"layers", Layers}, {"cores", SameCores}, {"calls", Calls}, {"state", State}, {"tests", Tests},
+		{"layers", Layers}, {"cores", SameCores}, {"sdk", SmallSDK}, {"calls", Calls}, {"state", State}, {"tests", Tests},
 		{"documents", Documents}, {"manual", Manual},
 	} {
 		t.Run(c.name, func(t *testing.T) {
