@@ -15,7 +15,16 @@ import (
 // UseInputParsers makes package input read the standard flags of a command and of all its subcommands. So no duration
 // refuses days, and no integer is octal, however a command registers its flags.
 func UseInputParsers(c *cobra.Command) {
-	replace := func(f *pflag.Flag) {
+	UseInputParsersIn(c.Flags())
+	UseInputParsersIn(c.PersistentFlags())
+	for _, sub := range c.Commands() {
+		UseInputParsers(sub)
+	}
+}
+
+// UseInputParsersIn does the same for one set of flags.
+func UseInputParsersIn(flags *pflag.FlagSet) {
+	flags.VisitAll(func(f *pflag.Flag) {
 		if _, done := f.Value.(respelled); done {
 			return
 		}
@@ -30,12 +39,7 @@ func UseInputParsers(c *cobra.Command) {
 		case "uint", "uint32", "uint64":
 			f.Value = respelled{f.Value, respell(input.ParseInt[uint64])}
 		}
-	}
-	c.Flags().VisitAll(replace)
-	c.PersistentFlags().VisitAll(replace)
-	for _, sub := range c.Commands() {
-		UseInputParsers(sub)
-	}
+	})
 }
 
 // respelled is a flag's value that gets its text in the one spelling that pflag reads correctly.

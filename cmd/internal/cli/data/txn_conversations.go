@@ -15,6 +15,7 @@ import (
 
 // cutOptions sets the flags at the start of a step's text, and returns the rest. Options come first, so that no body is taken for one.
 func cutOptions(f *pflag.FlagSet, text string) (rest string, err error) {
+	cli.UseInputParsersIn(f)
 	for strings.HasPrefix(text, "--") {
 		end := strings.IndexAny(text+" ", "= ")
 		name, value := text[2:end], ""

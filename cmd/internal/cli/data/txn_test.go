@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 func FuzzParseStep(f *testing.F) {
@@ -20,6 +21,16 @@ func FuzzParseStep(f *testing.F) {
 			t.Errorf("%q sends %q", line, s.send.Record.Body)
 		}
 	})
+}
+
+func TestStepsReadDurationsAndNumbersLikeCommands(t *testing.T) {
+	s, err := parseStep("send --client-id m --remember 7d --expect-last-seq 010 room ada hi")
+	if err != nil || s.send.Options.Remember != 7*24*time.Hour || *s.send.Options.ExpectLastSeq != 10 {
+		t.Errorf("send: %+v, %v", s.send, err)
+	}
+	if s, err = parseStep("add-member --first-seq 010 room ada"); err != nil || s.members.Changes.Set[0].FirstSeq != 10 {
+		t.Errorf("add-member: %+v, %v", s.members, err)
+	}
 }
 
 func FuzzSeqRanges(f *testing.F) {
