@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -122,6 +123,8 @@ func (a assistant) answer(ctx context.Context, conversation []message) string {
 	var out prefixWriter
 	cmd := exec.CommandContext(ctx, "sh", "-c", a.command)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &in, &out, os.Stderr, time.Second
+	// Everybody in the chat writes the command's input and reads its output, so it must not know the console's secret.
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, consoleLinkVariable+"=") })
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // so that a timeout also ends the shell's children
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	err := cmd.Run()

@@ -42,6 +42,9 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 )
 
+// consoleLinkVariable names the link to the console, which holds a secret; see web/tour.js.
+const consoleLinkVariable = "VIPKV_CONSOLE_LINK"
+
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx)
@@ -99,7 +102,7 @@ func run(ctx context.Context) error {
 	defer context.AfterFunc(groupCtx, func() { _ = web.Close() })() // browsers send again what got no answer
 	g.Go(func() error { return web.Serve(listener) })
 	link := "http://" + listener.Addr().String()
-	if console := os.Getenv("VIPKV_CONSOLE_LINK"); console != "" { // it holds a secret; see web/tour.js
+	if console := os.Getenv(consoleLinkVariable); console != "" {
 		link += "/#console=" + url.QueryEscape(console)
 	}
 	fmt.Printf("Open %s in two windows. Ctrl-C stops the chat.\n", link)

@@ -6,8 +6,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/vipkv/vipkv/kv/client"
 )
@@ -18,8 +16,15 @@ import (
 // notifiedMax is how many members a send can name in each of its lists.
 const notifiedMax = 50
 
-// mentionSign matches an "@" that is not part of a word or an address.
-var mentionSign = regexp.MustCompile(`(^|[^\pL\pM\pN/])@`)
+// unspaced matches the scripts in which no space sets a name apart from the words around it.
+const unspaced = `[\p{Han}\p{Hiragana}\p{Katakana}ー\p{Hangul}\p{Thai}]`
+
+var (
+	// mentionSign matches an "@" that is not part of a word or an address.
+	mentionSign = regexp.MustCompile(`(^|[^\pL\pM\pN/]|` + unspaced + `)@`)
+	// nameEnd matches what may follow a name.
+	nameEnd = regexp.MustCompile(`^($|[^\pL\pN]|` + unspaced + `)`)
+)
 
 // alert is a client.Notice as the page gets it. The chat uses the word "notice" for lines such as "Ada left."
 type alert struct {
@@ -36,10 +41,7 @@ func mentionsIn(text string, names ...string) []string {
 		rest := text[sign[1]:]
 		var best []string
 		for _, name := range names {
-			if len(name) > len(rest) || !strings.EqualFold(rest[:len(name)], name) {
-				continue
-			}
-			if next, _ := utf8.DecodeRuneInString(rest[len(name):]); unicode.IsLetter(next) || unicode.IsNumber(next) {
+			if len(name) > len(rest) || !strings.EqualFold(rest[:len(name)], name) || !nameEnd.MatchString(rest[len(name):]) {
 				continue
 			}
 			if len(best) == 0 || len(name) > len(best[0]) {

@@ -258,9 +258,16 @@ func (r rooms) browse(ctx context.Context, prefix string) (directory, error) {
 		if d.More = len(d.Rooms) == directoryRoomsMax; d.More || err != nil {
 			return d, err
 		}
-		if validRoom.MatchString(stream.Name) {
-			d.Rooms = append(d.Rooms, listing{stream.Name, stream.Head.Members})
+		if !validRoom.MatchString(stream.Name) {
+			continue
 		}
+		people := stream.Head.Members
+		if err := r.checkMember(ctx, assistantName, stream.Name); err == nil { // it joins only to answer in threads
+			people--
+		} else if !is[*rpcerr.NotMemberError](err) {
+			return d, err
+		}
+		d.Rooms = append(d.Rooms, listing{stream.Name, people})
 	}
 	return d, nil
 }

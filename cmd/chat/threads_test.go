@@ -72,6 +72,7 @@ func TestRepliesStayInTheirThreadAndAlertItsAuthors(t *testing.T) {
 func TestMentionsIn(t *testing.T) {
 	for text, want := range map[string]string{
 		"@ada, (@Bob) @bob": "Ada,Bob", "@Ada Lovelace!": "Ada Lovelace", "@Ada Lovelaces": "Ada", "@小明 好": "小明",
+		"请问@小明在吗": "小明", "ねえ@Adaさん": "Ada",
 		"ada@bob.example https://a.example/@bob @Adam @": "",
 	} {
 		if got := strings.Join(mentionsIn(text, "Ada", "Ada Lovelace", "Bob", "小明"), ","); got != want {
@@ -144,4 +145,23 @@ func TestAssistantWithoutACommandSaysHowToConnectOne(t *testing.T) {
 		t.Errorf("the thread: %q", got)
 	}
 	f.hasAlerts("Bob", alert{5, 2, false})
+}
+
+func TestAssistantsCommandLacksTheConsolesLink(t *testing.T) {
+	t.Setenv(consoleLinkVariable, "http://127.0.0.1:1/#secret")
+	t.Setenv("MODEL", "small")
+	a := assistant{command: `echo "$MODEL$` + consoleLinkVariable + `"`, log: slog.New(slog.DiscardHandler)}
+	if got := a.answer(t.Context(), nil); got != "small" {
+		t.Errorf("the answer: %q", got)
+	}
+}
+
+func TestDirectoryDoesNotCountTheAssistant(t *testing.T) {
+	f := start(t)
+	room := ask[string](f, "create", request{User: "Ada", Name: "launch"})
+	_, err := f.add(t.Context(), assistantName, room) // as an answer in a thread does
+	check(t, err)
+	if d := ask[directory](f, "browse", request{User: "Bob", Name: "l"}); !slices.Equal(d.Rooms, []listing{{room, 1}}) {
+		t.Errorf("the directory: %+v", d)
+	}
 }

@@ -20,12 +20,16 @@ export const linkTo = (id, root = 0) => `#${new URLSearchParams({ room: id })}${
 /** @param {number} n */
 const repliesText = (n) => `${n} ${n === 1 ? "reply" : "replies"}`;
 
+const unspaced = String.raw`[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}ー\p{sc=Hangul}\p{sc=Thai}]`;
+const mentionSign = new RegExp(String.raw`(?<=^|[^\p{L}\p{M}\p{N}/]|${unspaced})@`, "gu");
+const nameEnd = new RegExp(String.raw`^($|[^\p{L}\p{N}]|${unspaced})`, "u");
+
 /** Reports whether a text mentions the user, by the rules of mentionsIn in mentions.go. @param {string} text */
 function mentionsUser(text) {
   const lower = text.toLowerCase();
-  return [...lower.matchAll(/(?<![\p{L}\p{M}\p{N}/])@/gu)].some(({ index }) => {
+  return [...lower.matchAll(mentionSign)].some(({ index }) => {
     const rest = lower.slice(index + 1);
-    const fits = (/** @type {string} */ name) => rest.startsWith(name.toLowerCase()) && !/^[\p{L}\p{N}]/u.test(rest.slice(name.length));
+    const fits = (/** @type {string} */ name) => rest.startsWith(name.toLowerCase()) && nameEnd.test(rest.slice(name.length));
     return fits(user) && ![...members.keys()].some((name) => name.length > user.length && fits(name));
   });
 }
