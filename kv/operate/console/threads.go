@@ -2,11 +2,13 @@ package console
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/label"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
 // History has filters and counts replies, but it reads as one member: it lacks the records from before that member joined, and
@@ -43,6 +45,11 @@ func (s *source) selectRecords(ctx context.Context, q query) (selection, error) 
 	}
 	read := func(ctx context.Context) (selection, error) {
 		page, err := s.data().Read(ctx, name, o)
+		if gone, ok := errors.AsType[*rpcerr.BelowFloorError](err); ok { // replies outlive their root
+			rest := o
+			rest.After = gone.FloorSeq - 1
+			page, err = s.data().Read(ctx, name, rest)
+		}
 		if err != nil {
 			return selection{}, err
 		}

@@ -82,4 +82,8 @@ func TestLabelsAndRepliesShowButNoPrivateState(t *testing.T) {
 	shows(turn(shows(turn(shows(root.Labels[0].Link, ""), "Older"), ""), "Older"), "2 at least 2 replies")
 	thread := shows(root.Replies.Link, "2 at least 2 replies 3 quiet 4 quiet 5 quiet")
 	shows(turn(shows(turn(thread, "Newer"), ""), "Newer"), fmt.Sprint(2*searchRows+6))
+
+	// A thread outlives its root.
+	must(c.Truncate(ctx, "room", 4))
+	shows(root.Replies.Link, "4 quiet 5 quiet")
 }
