@@ -219,6 +219,7 @@ def test_older_node_refuses_what_is_new_and_gets_its_own_calls_for_the_rest() ->
 def test_after_a_lost_answer_only_a_refusal_that_lasts_ends_the_doubt() -> None:
     errors: list[RefusalError] = []
     first, second = (RefusalError(grpc.StatusCode.FAILED_PRECONDITION, "false", condition_failed={"index": i}) for i in (0, 1))
+    conflict = RefusalError(grpc.StatusCode.FAILED_PRECONDITION, "conflict", stream_conflict={"last_seq": 5})
     full, changes = (
         RefusalError(grpc.StatusCode.INVALID_ARGUMENT, "full", too_large={}),
         [SetMembers("s", ["u"], versions={"u": 0, "v": 7})],
@@ -237,6 +238,8 @@ def test_after_a_lost_answer_only_a_refusal_that_lasts_ends_the_doubt() -> None:
                 (db.conversations.set_state("s", "u", muted=True, if_version=0), first, vipkv.AmbiguousError),
                 (db.conversations.set_state("s", "u", muted=True, if_version=7), first, vipkv.ConditionFailedError),
                 (db.conversations.set_state("s", "u", muted=True, if_version=7), full, vipkv.AmbiguousError),
+                (db.conversations.send("s", "u", "x", expect_last_seq=3), conflict, vipkv.StreamConflictError),
+                (db.conversations.send("s", "u", "x", expect_last_seq=7), conflict, vipkv.AmbiguousError),
             ):
                 errors[:] = RefusalError(grpc.StatusCode.UNAVAILABLE, "lost"), last
                 with pytest.raises(expected):

@@ -101,6 +101,8 @@ def proves_no_effect(err: BaseException, request: Message) -> bool:
             return index < len(members) and members[index].version != 0
         case errors.StreamConflictError() as conflict, streams_pb2.AppendRequest() as append:
             return _is_permanent(conflict, append)
+        case errors.StreamConflictError(), conversations_pb2.SendRequest(options=o) if o.HasField("expect_last_seq"):
+            return proves_no_effect(err, streams_pb2.AppendRequest(expect_last_seq=o.expect_last_seq, expect_epoch=o.expect_epoch))
         case errors.StreamConflictError() as conflict, kv_pb2.CommitRequest(mutations=mutations, appends=appends, sends=sends):
             # A commit without mutations is a duplicate while its first stream remembers the client ids.
             may_pass = not mutations and (any(_may_forget_ids(a) for a in appends[:1]) or any(s.client_id for s in sends))
