@@ -1,8 +1,8 @@
 // What an error means for a retry. kv/client/testdata/retries.json has the cases that all clients must agree on.
-import { isMessage, type Message } from '@bufbuild/protobuf'
+import { create, isMessage, type Message } from '@bufbuild/protobuf'
 import * as errors from './errors.js'
 import {
-  AmendRequestSchema, AnnotateRequestSchema, ImportRequestSchema, SetMembersIfRequestSchema, SetMembersRequestSchema,
+  AmendRequestSchema, AnnotateRequestSchema, ImportRequestSchema, SendRequestSchema, SetMembersIfRequestSchema, SetMembersRequestSchema,
 } from './gen/vipkv/v1/conversations_pb.js'
 import { CommitRequestSchema, DeleteRangeRequestSchema, DeleteRequestSchema, PutRequestSchema } from './gen/vipkv/v1/kv_pb.js'
 import { SetStateRequestSchema } from './gen/vipkv/v1/member_state_pb.js'
@@ -94,6 +94,10 @@ export function provesNoEffect(err: unknown, request: Message): boolean {
   }
   if (err instanceof errors.StreamConflictError) {
     if (isMessage(request, AppendRequestSchema)) return isPermanentConflict(err, request)
+    if (isMessage(request, SendRequestSchema) && request.options?.expectLastSeq !== undefined) {
+      const { expectLastSeq, expectEpoch } = request.options
+      return isPermanentConflict(err, create(AppendRequestSchema, { expectLastSeq, expectEpoch }))
+    }
     if (!isMessage(request, CommitRequestSchema)) return false
     // A commit without mutations is a duplicate while its first stream remembers the client ids.
     const mayPass = request.mutations.length === 0 && (request.appends.slice(0, 1).some(mayForgetIds) || request.sends.some((s) => s.clientId !== ''))

@@ -159,12 +159,15 @@ test('after a lost answer, only a refusal that lasts ends the doubt', slow, asyn
   const failed = (index) => refusal(9, 'false', { case: 'conditionFailed', value: { index } }), full = refusal(3, 'full', { case: 'tooLarge', value: {} })
   const commit = (db) => db.commit({ memberChanges: [{ stream: 's', set: ['u'], conditions: [{ user: 'u', version: 0n }, { user: 'v', version: 7n }] }] })
   const setState = (ifVersion) => (db) => db.conversations.setState('s', 'u', { muted: true, ifVersion })
+  const conflict = refusal(9, 'conflict', { case: 'streamConflict', value: { lastSeq: 5n } })
+  const send = (expectLastSeq) => (db) => db.conversations.send('s', 'u', 'x', { expectLastSeq })
   let errors = []
   const endpoints = await scriptedNode(t, (method) => { if (method !== 'Locate') throw errors.shift() })
   const db = open(t, { endpoints, credential: 'any', plaintext: true, attemptTimeoutMs: patienceMs })
   for (const [call, last, expected] of [
     [commit, failed(0), v.UnresolvedError], [commit, failed(1), v.ConditionFailedError], [commit, full, v.UnresolvedError],
     [setState(0n), failed(0), v.AmbiguousError], [setState(7n), failed(0), v.ConditionFailedError], [setState(7n), full, v.AmbiguousError],
+    [send(3), conflict, v.StreamConflictError], [send(7), conflict, v.AmbiguousError],
   ]) {
     errors = [refusal(14, 'lost'), last]
     await assert.rejects(call(db), expected)
