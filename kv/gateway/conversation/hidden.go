@@ -9,6 +9,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto/memberstate"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
 const (
@@ -21,15 +22,16 @@ const (
 // ReadUnhidden returns the page of History for a request, without the records that its member has hidden. read returns the page
 // with them.
 func ReadUnhidden(r *vipkvpb.HistoryRequest, read func(*vipkvpb.HistoryRequest) (*vipkvpb.HistoryResponse, error)) (*vipkvpb.HistoryResponse, error) {
-	var scanned uint32
+	var scanned, searched uint32 // each page of a filter or with replies has a budget of its own, so searched limits their sum
 	for pages := 1; ; pages++ {
 		page, err := read(r)
 		if err != nil {
 			return nil, err
 		}
 		found := len(page.Records)
-		page.Scanned += scanned
-		if dropHidden(r, page); found == 0 || len(page.Records)+len(page.Threads) > 0 || !page.More || pages == hiddenPagesMax {
+		searched, page.Scanned = searched+page.Scanned, page.Scanned+scanned
+		spent := pages == hiddenPagesMax || searched >= mvcc.SearchWorkMax
+		if dropHidden(r, page); found == 0 || len(page.Records)+len(page.Threads) > 0 || !page.More || spent {
 			return page, nil
 		}
 		if r, scanned = gproto.CloneOf(r), page.Scanned; r.Reverse {
