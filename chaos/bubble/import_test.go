@@ -67,7 +67,7 @@ func messagesFile(messages, conversations, noiseBytes int) importFiles {
 func slackFiles(channels string) importFiles {
 	const day = `[{"type":"message","user":"U2","ts":"900000002.000000","text":"reply","thread_ts":"900000001.000100",
 		"attachments":[{"author_id":"U1","text":"quoted"}]},
-	{"type":"message","user":"U1","ts":"900000001.000100","text":"hi","reactions":[{"name":"+1","users":["U2","U9"],"count":2}]},
+	{"type":"message","user":"U1","ts":"900000001.000100","text":"hi","reply_count":2,"reactions":[{"name":"+1","users":["U2","U9"],"count":2}]},
 	{"type":"message","subtype":"bot_message","username":"ci","ts":"900000004.000000","text":"green"}]`
 	later := strings.ReplaceAll(day, "9000000", "9100000")
 	return importFiles{"users.json": `[{"id":"U1","real_name":"Ada"},{"id":"U2","name":"bob"}]`, "channels.json": channels,
@@ -145,6 +145,9 @@ func TestLoadedImportEqualsAppendedImport(t *testing.T) {
 				e, _ := errors.AsType[*importer.Error](err)
 				result := fmt.Sprintf("%s\n%#v\n%s", sure(json.Marshal(summary))(t), e, importedRows(t, config))
 				results[way] = strings.ReplaceAll(result, config.Tenant, "TENANT")
+			}
+			if strings.HasPrefix(c.name, "Slack w") && len(c.files) > 2 && !strings.Contains(results[1], `"labels":["thread:1"],"quiet":true`) {
+				t.Errorf("%s: the loader has made no thread:\n%s", c.name, results[1])
 			}
 			if results[0] != results[1] {
 				t.Errorf("%s: the appends give\n%s\nand the loader\n%s", c.name, results[0], results[1])

@@ -133,6 +133,7 @@ type post struct {
 	id, sender, from, text string
 	richText               string // in place of an empty text; earlier imports have stored none
 	further                fieldSet
+	thread                 thread
 	fromEdit               bool      // see message.fromEdit
 	verbatimTime           time.Time // optional: the time without regard to other messages; see message.verbatim
 }
@@ -141,7 +142,7 @@ type post struct {
 func (c *chat) pass(e *entry, p post) error {
 	r, at := c.r, time.UnixMicro(e.micros)
 	m := message{file: e.file, line: e.line, tenant: r.tenant, conversation: c.name, clientID: p.id, sender: p.sender,
-		sentMs: at.UnixMilli(), mayChange: true, fromEdit: p.fromEdit}
+		sentMs: at.UnixMilli(), mayChange: true, fromEdit: p.fromEdit, thread: p.thread}
 	if err := r.checkNames(m); err != nil {
 		return err
 	}

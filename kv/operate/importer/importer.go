@@ -364,6 +364,9 @@ func (im *importer) dispatch(ctx context.Context, m message) error {
 	if err := im.checkAnnotations(ctx, &m); err != nil {
 		return err
 	}
+	if err := im.checkThreads(ctx, &m, im.shared.warn); err != nil {
+		return err
+	}
 	t, err := im.tenant(ctx, m.tenant, m.timeMs != 0)
 	if err != nil {
 		return fmt.Errorf("%s: %w", m.place(), err)

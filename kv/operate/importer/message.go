@@ -47,6 +47,7 @@ type message struct {
 	// At the end of a conversation, title is its annotation, and formerTitle that of the previous import. Both may be nil.
 	title, formerTitle []byte
 
+	thread    thread
 	reactions []reaction // ordered by user
 	// withReactors is the body with the users who have reacted, or nil if there are none. A cluster without annotations gets it.
 	withReactors []byte
@@ -54,7 +55,7 @@ type message struct {
 }
 
 // needsImport reports whether the record has more than Append stores.
-func (m *message) needsImport() bool { return m.timeMs != 0 || m.sender != "" }
+func (m *message) needsImport() bool { return m.timeMs != 0 || m.sender != "" || m.thread.rootSeq != 0 }
 
 // hasBody reports whether the body of a record is that of the message.
 func (m *message) hasBody(body digest) bool {
@@ -72,7 +73,7 @@ func describeStream(place, tenant, conversation string) string {
 // memoryBytes returns the approximate number of bytes of memory that the message occupies.
 func (m *message) memoryBytes() int64 {
 	const overheadBytes, memberBytes = 768, 160 // the former includes a stream, which may have only this message
-	n := len(m.tenant) + len(m.conversation) + len(m.clientID) + len(m.sender) + cap(m.body) + cap(m.verbatim)
+	n := len(m.tenant) + len(m.conversation) + len(m.clientID) + len(m.sender) + len(m.thread.root) + cap(m.body) + cap(m.verbatim)
 	n += cap(m.withReactors) + cap(m.title) + cap(m.formerTitle) + (userBytesMax+reactionBytesMax)*len(m.reactions)
 	if m.left != nil {
 		n += memberBytes / 4 * (len(m.left.users) + len(m.left.names))

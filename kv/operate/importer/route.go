@@ -45,6 +45,8 @@ type route struct {
 	newestMs int64     // the newest original time
 }
 
+func (t *route) warn(m message, text string) { t.warnings.add(m.file, m.line, text) }
+
 // errReadAgain ends the first reading of an export whose tenant has got wayAgain.
 var errReadAgain = errors.New("the export must be read again")
 
@@ -118,6 +120,9 @@ func (im *importer) take(ctx context.Context, m message) error {
 		im.checkSpace(err, wayHold)
 		return nil
 	case wayLoad:
+		if err := im.checkThreads(ctx, &m, t.warn); err != nil {
+			return err
+		}
 		err = im.stage.add(t, m)
 	}
 	return im.afterStaging(t, err)

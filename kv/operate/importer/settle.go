@@ -172,7 +172,7 @@ func (s *stream) compare(m message, e indexEntry) error {
 	if e.state != client.RecordRedacted { // an erased record may be that of another message
 		s.noteReacted(m, e.seq)
 	}
-	return nil
+	return s.noteRoot(m, e.seq)
 }
 
 // cannotVerify notes that a message may be the record seq, which has lost its body in the way given.

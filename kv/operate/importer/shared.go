@@ -12,6 +12,7 @@ type shared struct {
 	seams    digestTable // with Config.MakeIDs: the seams of each conversation
 	index    digestTable // with Config.Continue: the records by stream and client id; see stream.indexKey
 	erased   digestTable // the senders whose records were erased, by stream; see stream.noteErased
+	roots    digestTable // the numbers of the roots of threads, by stream and client id
 	example  Example
 
 	reaches    digestTable // by stream; see reach.go
@@ -68,6 +69,7 @@ func (s *shared) close() {
 	s.reaches.close()
 	s.reachNames.close()
 	s.erased.close()
+	s.roots.close()
 	s.newSenders.close()
 	s.liveSenders.close()
 }

@@ -97,7 +97,7 @@ func (c *slackChat) take(line int, raw []byte) error {
 func (c *slackChat) convertEntries(sameTime []*entry) error {
 	var first *entry
 	var m fieldSet // nil: there is none
-	fromEdit := false
+	fromEdit, broadcast := false, false
 	for _, e := range sameTime {
 		f, err := c.fieldsOf(e)
 		if err != nil {
@@ -108,6 +108,7 @@ func (c *slackChat) convertEntries(sameTime []*entry) error {
 		if nested := f.object("message"); inLog && len(nested) > 0 {
 			newer = nested
 		}
+		broadcast = broadcast || newer.text("subtype") == "thread_broadcast"
 		switch {
 		case !inLog && m == nil:
 			first, m = e, f
@@ -132,7 +133,7 @@ func (c *slackChat) convertEntries(sameTime []*entry) error {
 		return nil
 	}
 	c.r.file = first.file
-	return c.r.tolerate(c.passMessage(first, m, fromEdit))
+	return c.r.tolerate(c.passMessage(first, m, fromEdit, broadcast))
 }
 
 // editedAt returns the whole second of a message's last edit, in microseconds since 1970. It is 0 without an edit.
@@ -141,9 +142,14 @@ func editedAt(m fieldSet) int64 {
 	return micros - micros%1e6
 }
 
-func (c *slackChat) passMessage(e *entry, f fieldSet, fromEdit bool) (err error) {
+func (c *slackChat) passMessage(e *entry, f fieldSet, fromEdit, broadcast bool) (err error) {
 	p := post{sender: cmp.Or(f.text("user"), f.object("comment").text("user")), fromEdit: fromEdit}
 	_, p.id, _ = slackTime(f["ts"])
+	if _, root, ok := slackTime(f["thread_ts"]); ok && root != p.id {
+		p.thread = thread{root: strings.Clone(root), broadcast: broadcast}
+	} else {
+		p.thread.isRoot = ok || f.has("reply_count")
+	}
 	if p.from = cmp.Or(p.sender, f.text("username"), f.text("bot_id")); string(f["text"].raw) != "null" {
 		if p.text, err = f["text"].string(); err != nil {
 			return c.r.malformed(e.line, `field "text" %v`, err)

@@ -39,6 +39,7 @@ type stage struct {
 	joined  digestTable // the number of conversations, by tenant and user
 	chatIDs digestTable // of the chats so far
 	ended   digestTable // the conversations of these
+	roots   stagedRoots
 
 	name, entry []byte // buffers
 }
@@ -48,6 +49,7 @@ func (s *stage) close() {
 	s.joined.close()
 	s.chatIDs.close()
 	s.ended.close()
+	s.roots.seqs.close()
 }
 
 // put adds s.entry to a group.
@@ -81,6 +83,9 @@ func (s *stage) add(t *route, m message) (err error) {
 	}
 	if cost > mvcc.MaxAnnotationSetBytes {
 		return beyondLimits
+	}
+	if err := s.roots.add(t, &m); err != nil {
+		return err
 	}
 	t.newestMs, t.stored = max(t.newestMs, m.timeMs), t.stored+2*uint64(cost)
 	if s.entry, err = codec.Append(binary.AppendVarint(append(s.entry[:0], messageEntry), m.sentMs), m.record()); err != nil {

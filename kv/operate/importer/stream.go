@@ -117,7 +117,9 @@ func (s *stream) add(ctx context.Context, m message) error {
 		s.tally.add(tally{messages: 1, skipped: 1})
 		return nil
 	}
-	if len(s.pending) > 0 && s.pendingBytes+len(m.body) > batchBytesMax {
+	// A stream that was deleted continues its numbers, so only its first append shows those of the roots.
+	awaitsRoot := m.thread.root != "" && s.lastSeq == 0 && !s.cfg.DryRun
+	if len(s.pending) > 0 && (s.pendingBytes+len(m.body) > batchBytesMax || awaitsRoot) {
 		if err := s.flush(ctx); err != nil {
 			return err
 		}
@@ -182,6 +184,9 @@ func (s *stream) flush(ctx context.Context) error {
 		if err := s.markUnfinished(ctx); err != nil {
 			return err
 		}
+		if err := s.findRoots(); err != nil {
+			return err
+		}
 		expectedSeq := s.lastSeq
 		reply, err := s.append(ctx)
 		_, conflict := errors.AsType[*rpcerr.StreamConflictError](err)
@@ -197,6 +202,9 @@ func (s *stream) flush(ctx context.Context) error {
 			s.noteRecords(reply.FirstSeq, reply.LastSeq)
 			for i, m := range s.pending {
 				s.noteReacted(m, reply.FirstSeq+uint64(i))
+				if err := s.noteRoot(m, reply.FirstSeq+uint64(i)); err != nil {
+					return err
+				}
 			}
 			s.appended += s.takePending()
 			return s.storeReactions(ctx)
