@@ -33,7 +33,7 @@ func (c *Client) Quota(ctx context.Context) (use *vipkvpb.TenantUse, err error) 
 // return none. A role needs the same as for Quota.
 func (c *Client) Eras(ctx context.Context) (eras []*vipkvpb.Era, err error) {
 	err = c.do(ctx, call{name: "get eras", invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
-		use, err := vipkvpb.NewAccountClient(conn).GetOwnQuota(ctx, &vipkvpb.GetOwnQuotaRequest{Eras: true}, opts...)
+		use, err := vipkvpb.NewAccountClient(conn).GetOwnQuota(ctx, &vipkvpb.GetOwnQuotaRequest{Eras: true, KnowsThreads: true}, opts...)
 		eras = use.GetEras()
 		return err
 	}})

@@ -282,7 +282,7 @@ func (a *appender) publish(p *pendingAppend, commit proto.Timestamp) error {
 		a.writeEventAt(commit, eventCreate, &a.h, nil)
 	}
 	if !a.h.exists() {
-		a.h.floor, a.h.epoch, a.h.deleted, a.h.originalTimes = p.first, p.epoch, false, false
+		a.h.floor, a.h.epoch, a.h.deleted, a.h.originalTimes, a.h.marked = p.first, p.epoch, false, false, false
 	}
 	added := make([]windowID, len(p.records))
 	for i, stored := range p.records {
@@ -296,7 +296,7 @@ func (a *appender) publish(p *pendingAppend, commit proto.Timestamp) error {
 		if a.noteNewest(&a.h, rec.timeMs); rec.quiet {
 			a.h.noteUncounted(p.first + uint64(i))
 		}
-		a.leftCursor = rec.cursorStays
+		a.leftCursor, a.h.marked = rec.cursorStays, a.h.marked || rec.labelled || rec.quiet
 		added[i] = windowID{rec.id.hash(a.h.epoch), commit.Physical(), rec.tag}
 	}
 	a.h.last, a.h.lastVersion = a.h.last+uint64(len(p.records)), commit

@@ -292,7 +292,7 @@ func (l *loader) newHead(k streamKeys, s *vipkvpb.LoadedStream) (headRow, error)
 	}
 	// No record is open: the ids of the loaded records are not remembered.
 	h := headRow{last: s.Head.LastSeq, floor: s.Head.FloorSeq, savedSeq: s.Head.LastSeq, lastVersion: lastVersion,
-		keepMs: s.Head.KeepMs, originalTimes: s.Head.OriginalTimes, annotated: HasAnnotations(s)}
+		keepMs: s.Head.KeepMs, originalTimes: s.Head.OriginalTimes, annotated: HasAnnotations(s), marked: s.Head.NeedsThreads}
 	if s.Head.KeepSet || h.keepMs != 0 {
 		h.keepIssuedMs = 1 // before every request
 	}

@@ -54,6 +54,7 @@ type streamRows struct {
 	replyRows []versionRef
 
 	originalTimes bool   // a record has an original time
+	marked        bool   // a record has labels or is quiet
 	annotated     uint64 // the last record with annotations; 0: none
 	labelled      uint64 // the last record with labels; 0: none
 }
@@ -142,7 +143,7 @@ func (r *streamRows) addRecord(seq uint64, f *foundVersion) {
 		return
 	}
 	r.originalTimes = r.originalTimes || rec.timeMs != 0
-	if rec.labelled {
+	if r.marked = r.marked || rec.labelled || rec.quiet; rec.labelled {
 		r.labelled = seq
 	}
 	if err != nil {
@@ -272,6 +273,7 @@ func (b *BrokenStream) Mend(m Mending) error {
 		h.savedSeq, h.openBytes = b.Last, 0
 	}
 	h.originalTimes, h.annotated = h.originalTimes || r.originalTimes, h.annotated || r.annotated >= b.Floor
+	h.marked = h.marked || r.marked
 	if n := len(r.runs); n > 0 {
 		h.lastVersion = max(h.lastVersion, r.runs[n-1].appended)
 	}

@@ -173,8 +173,10 @@ func (x *NameSpan) GetEnd() []byte {
 }
 
 type GetOwnQuotaRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Eras          bool                   `protobuf:"varint,60,opt,name=eras,proto3" json:"eras,omitempty"` // also return the eras, for an export
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Eras  bool                   `protobuf:"varint,60,opt,name=eras,proto3" json:"eras,omitempty"` // also return the eras, for an export
+	// Without it, a request for the eras fails if a stream has HeadResponse.needs_threads, because the export would be incomplete.
+	KnowsThreads  bool `protobuf:"varint,61,opt,name=knows_threads,json=knowsThreads,proto3" json:"knows_threads,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -212,6 +214,13 @@ func (*GetOwnQuotaRequest) Descriptor() ([]byte, []int) {
 func (x *GetOwnQuotaRequest) GetEras() bool {
 	if x != nil {
 		return x.Eras
+	}
+	return false
+}
+
+func (x *GetOwnQuotaRequest) GetKnowsThreads() bool {
+	if x != nil {
+		return x.KnowsThreads
 	}
 	return false
 }
@@ -288,9 +297,10 @@ const file_vipkv_v1_account_proto_rawDesc = "" +
 	"\breadable\x18\x03 \x03(\v2\x12.vipkv.v1.NameSpanR\breadable\"2\n" +
 	"\bNameSpan\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
-	"\x03end\x18\x02 \x01(\fR\x03end\"(\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\"M\n" +
 	"\x12GetOwnQuotaRequest\x12\x12\n" +
-	"\x04eras\x18< \x01(\bR\x04eras\"b\n" +
+	"\x04eras\x18< \x01(\bR\x04eras\x12#\n" +
+	"\rknows_threads\x18= \x01(\bR\fknowsThreads\"b\n" +
 	"\x13ListOwnUsageRequest\x12\x17\n" +
 	"\afrom_ms\x18\x01 \x01(\x03R\x06fromMs\x12\x13\n" +
 	"\x05to_ms\x18\x02 \x01(\x03R\x04toMs\x12\x1d\n" +

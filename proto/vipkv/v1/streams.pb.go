@@ -1485,6 +1485,7 @@ type HeadResponse struct {
 	AnnotationDeleted uint64 `protobuf:"varint,11,opt,name=annotation_deleted,json=annotationDeleted,proto3" json:"annotation_deleted,omitempty"`
 	// Set by Inbox and History: the time_ms of the newest record. 0: its time is that of last_version.
 	LastTimeMs    int64 `protobuf:"varint,12,opt,name=last_time_ms,json=lastTimeMs,proto3" json:"last_time_ms,omitempty"`
+	NeedsThreads  bool  `protobuf:"varint,13,opt,name=needs_threads,json=needsThreads,proto3" json:"needs_threads,omitempty"` // set by List, and read by Load: it may have labels, quiet records or private states
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1601,6 +1602,13 @@ func (x *HeadResponse) GetLastTimeMs() int64 {
 		return x.LastTimeMs
 	}
 	return 0
+}
+
+func (x *HeadResponse) GetNeedsThreads() bool {
+	if x != nil {
+		return x.NeedsThreads
+	}
+	return false
 }
 
 type BatchHeadRequest struct {
@@ -2302,7 +2310,7 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\x14DeleteStreamResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\"%\n" +
 	"\vHeadRequest\x12\x16\n" +
-	"\x06stream\x18\x01 \x01(\fR\x06stream\"\xfb\x02\n" +
+	"\x06stream\x18\x01 \x01(\fR\x06stream\"\xa0\x03\n" +
 	"\fHeadResponse\x12\x16\n" +
 	"\x06exists\x18\x01 \x01(\bR\x06exists\x12\x19\n" +
 	"\blast_seq\x18\x02 \x01(\x04R\alastSeq\x12\x1b\n" +
@@ -2317,7 +2325,8 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	" \x01(\bR\tannotated\x12-\n" +
 	"\x12annotation_deleted\x18\v \x01(\x04R\x11annotationDeleted\x12 \n" +
 	"\flast_time_ms\x18\f \x01(\x03R\n" +
-	"lastTimeMs\",\n" +
+	"lastTimeMs\x12#\n" +
+	"\rneeds_threads\x18\r \x01(\bR\fneedsThreads\",\n" +
 	"\x10BatchHeadRequest\x12\x18\n" +
 	"\astreams\x18\x01 \x03(\fR\astreams\"A\n" +
 	"\x11BatchHeadResponse\x12,\n" +

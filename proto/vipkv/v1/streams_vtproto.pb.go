@@ -613,6 +613,16 @@ func (m *HeadResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.NeedsThreads {
+		i--
+		if m.NeedsThreads {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x68
+	}
 	if m.LastTimeMs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LastTimeMs))
 		i--
@@ -919,7 +929,7 @@ func (m *HeadResponse) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *HeadResponse) {
-	_ = &HeadResponse{protoimpl.MessageState{}, m.Exists, m.LastSeq, m.FloorSeq, m.Epoch, m.LastVersion, m.KeepMs, m.KeepSet, m.Members, m.OriginalTimes, m.Annotated, m.AnnotationDeleted, m.LastTimeMs, nil, 0}
+	_ = &HeadResponse{protoimpl.MessageState{}, m.Exists, m.LastSeq, m.FloorSeq, m.Epoch, m.LastVersion, m.KeepMs, m.KeepSet, m.Members, m.OriginalTimes, m.Annotated, m.AnnotationDeleted, m.LastTimeMs, m.NeedsThreads, nil, 0}
 }
 
 func (m *Record) SizeVT() (n int) {
@@ -1194,6 +1204,9 @@ func (m *HeadResponse) SizeVT() (n int) {
 	}
 	if m.LastTimeMs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.LastTimeMs))
+	}
+	if m.NeedsThreads {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2956,6 +2969,26 @@ func (m *HeadResponse) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 13:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field NeedsThreads", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.NeedsThreads = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -63,7 +63,7 @@ type Loader struct {
 	unprepared     atomic.Bool
 
 	requireConversations, requireOriginalTimes, requireAnnotations, requireThreads func() error // see gateCheck
-	originalTimes, annotated                                                       bool         // the open stream has such a record
+	originalTimes, annotated, marked                                               bool         // the open stream has such a record
 
 	counts  Counts
 	pending *vipkvpb.LoadRequest
@@ -176,6 +176,7 @@ func (l *Loader) Record(stream []byte, rec *vipkvpb.Record) error {
 		if err := l.requireThreads(); err != nil {
 			return err
 		}
+		l.marked = true
 	}
 	if l.open == nil {
 		l.open, l.first = stream, rec.Seq
@@ -211,6 +212,7 @@ func (l *Loader) Head(stream []byte, head *vipkvpb.HeadResponse) error {
 	}
 	head.OriginalTimes, l.originalTimes = l.originalTimes, false
 	head.Annotated, l.annotated = l.annotated, false
+	head.NeedsThreads, l.marked = l.marked, false
 	l.open, l.ended, part.Head = nil, part, head
 	l.counts.Streams++
 	return l.added(0, len(stream)+rowOverhead)
