@@ -79,6 +79,8 @@ class Tx(_Wrapper):
     add = _local(AsyncTx.add)
     set_max = _local(AsyncTx.set_max)
     append = _local(AsyncTx.append)
+    send = _local(AsyncTx.send)
+    set_members = _local(AsyncTx.set_members)
 
 
 class Streams(_Wrapper):
@@ -112,6 +114,8 @@ class Conversations(_Wrapper):
     recall = _blocking(AsyncConversations.recall)
     annotate = _blocking(AsyncConversations.annotate)
     mark_read = _blocking(AsyncConversations.mark_read)
+    mark_thread_read = _blocking(AsyncConversations.mark_thread_read)
+    set_state = _blocking(AsyncConversations.set_state)
     history_page = _blocking(AsyncConversations.history_page)
     history = _iterating(AsyncConversations.history, _AHEAD)
     inbox_page = _blocking(AsyncConversations.inbox_page)
@@ -132,9 +136,10 @@ class Conversations(_Wrapper):
         on_live: Callable[[], object] | None = None,
         annotations: bool = False,
         badges: bool = False,
+        replies: bool = False,
     ) -> Generator[Update, None, None]:
         """Like `AsyncConversations.follow_inbox`. `on_live` runs on the thread of the loop over the updates."""
-        start = functools.partial(self._inner._follow, user, state, recent, max_behind, from_now, since, annotations, badges)
+        start = functools.partial(self._inner._follow, user, state, recent, max_behind, from_now, since, annotations, badges, replies)
         return BlockingIterator(self._runner, LiveIterator(self._inner._caller.pool, start), on_live)
 
 
