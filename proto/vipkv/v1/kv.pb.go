@@ -1710,7 +1710,7 @@ type CommitRequest struct {
 	// may have one send and one change of members, but then no append. Both count towards the limits of appends.
 	//
 	// Each send names its user, and may have options. Its client id is treated like those of appends, and a change of members
-	// counts as a mutation there.
+	// counts as a mutation there. Together they notify at most 256 users.
 	Sends []*SendRequest `protobuf:"bytes,14,rep,name=sends,proto3" json:"sends,omitempty"`
 	// Together they name at most 1,000 users.
 	//
