@@ -446,7 +446,7 @@ func TestCallsOfAPipeThatEnds(t *testing.T) {
 			}()
 			to := peer.Peer{}
 			l.mu.peer.Addr = &net.TCPAddr{}
-			sent, err := l.invoke(t.Context(), "", 0, Info{}, "x", &vipkvpb.PutRequest{}, &vipkvpb.PutResponse{},
+			sent, err := l.invoke(t.Context(), "", Backlog{}, Info{}, "x", &vipkvpb.PutRequest{}, &vipkvpb.PutResponse{},
 				&to, nil)
 			if sent != c.sent || status.Code(err) != c.want || (to.Addr != nil) != sent {
 				t.Errorf("%+v: got %v, %v", c, sent, err)
