@@ -72,6 +72,11 @@ func (l *loader) members(k streamKeys, s *vipkvpb.LoadedStream, h *headRow) (wro
 	return wrote, checkMemberLimits(count, cost)
 }
 
+// HasStates reports whether a member of a loaded stream has a private state, which needs the gate version.Threads.
+func HasStates(s *vipkvpb.LoadedStream) bool {
+	return slices.ContainsFunc(s.GetMembers(), func(m *vipkvpb.Member) bool { return m.GetState() != nil })
+}
+
 // state writes the state of a member that is being loaded, if it has one.
 func (l *loader) state(k streamKeys, m *vipkvpb.Member, h *headRow) error {
 	if m.State == nil {
