@@ -80,7 +80,9 @@ func (e *eval) eraseSender(r *internalpb.EraseSenderRequest) (*internalpb.EraseS
 	if err == nil && resp.NextSeq == 0 {
 		var kept bool
 		kept, err = e.eraseMember(s, r.User, proto.Timestamp(r.ErasedAt))
-		resp.Kept = resp.Kept || kept
+		if resp.Kept = resp.Kept || kept; err == nil {
+			err = a.eraseState(r.User, proto.Timestamp(r.ErasedAt))
+		}
 	}
 	if err != nil {
 		return nil, err

@@ -14,8 +14,13 @@ import (
 
 // This file adds the notices of a send to the members' states, and finds those whose records have been recalled.
 
-// MaxNotified limits each of the two lists of users that a send notifies.
-const MaxNotified = 50
+const (
+	// MaxNotified limits each of the two lists of users that a send notifies.
+	MaxNotified = 50
+	// noticePrice is for a state with a full list of notices, because each notice rewrites the whole row. With a lower price, the
+	// sends that share a log entry could write more than a range accepts.
+	noticePrice = statePrice + 10*memberstate.MaxNotices
+)
 
 // validNotices checks the users that a send notifies. o may be nil.
 func validNotices(o *vipkvpb.SendOptions) error {
@@ -42,7 +47,7 @@ func validNotified(field string, users []string) error {
 // priceNotices returns what the notices add to the price of a send.
 func priceNotices(stream []byte, o *vipkvpb.SendOptions) (price int) {
 	for _, user := range slices.Concat(o.GetNotify(), o.GetFollowers()) {
-		price += statePrice + len(stream) + len(user)
+		price += noticePrice + len(stream) + len(user)
 	}
 	return price
 }

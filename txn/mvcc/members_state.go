@@ -186,6 +186,22 @@ func (a *appender) endState(user string, tombstone []byte, commit proto.Timestam
 	return err
 }
 
+// eraseState erases what a present member has last set before an erasure. A copy that lacks the erasure may have set the member
+// again, which spares the membership, but not its older draft. The caller writes the head.
+func (a *appender) eraseState(user string, at proto.Timestamp) error {
+	row, err := a.openState(a.keys, &a.h, user)
+	if set := proto.Timestamp(row.value.GetVersion()); err != nil || set == 0 || set >= at {
+		return err
+	}
+	memberstate.Erase(row.value)
+	stored, _, err := a.sealState(&row)
+	if err != nil {
+		return err
+	}
+	a.removes = true
+	return a.replaceState(&a.h, &row, stored, a.Now)
+}
+
 // changesBadge reports whether a member's state may give it another count or preview than the numbers would.
 func changesBadge(h *headRow, m *vipkvpb.Member) bool {
 	if m.State == nil || h.last <= hiddenUpTo(h, m) {

@@ -12,7 +12,9 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/label"
+	"github.com/vipkv/vipkv/proto/memberstate"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn/mvcc"
@@ -210,5 +212,59 @@ func TestAWatchLearnsNothingOfStates(t *testing.T) {
 	}
 	if changed := proto.Timestamp(c.inboxEntry(t, "ann", s).Changed); changed >= proto.Timestamp(c.stateOf(t, "bob").Changed) {
 		t.Error("ann's sync learns of bob's state")
+	}
+}
+
+// A copy that lacks an erasure may set the member again, which the repetition then spares.
+func TestARepeatedErasureReachesTheStateOfAMemberWhoStays(t *testing.T) {
+	c, s := withMembers(t, "ann", "bob", "cy"), []byte("s")
+	c.carryOutAll(t, &vipkvpb.SetStateRequest{Stream: s, User: "bob", Muted: new(true), Data: []byte("old")}, hiding("bob", 1, 1))
+	at := c.tick(1)
+	c.carryOutAll(t, adding("s", "bob", "cy"), mentioning(0, "bob"), &vipkvpb.SetStateRequest{Stream: s, User: "cy", Data: []byte("new")})
+	for _, user := range []string{"ann", "bob", "cy"} {
+		r := &internalpb.EraseSenderRequest{Stream: s, User: user, FromSeq: 1, ErasedAt: uint64(at), Repeated: true}
+		must(t, c.run(mvcc.NewErasePlan(testTenant, r, 10), func() {}))
+	}
+	if bob := c.stateOf(t, "bob"); bob.Muted || len(bob.Data)+len(bob.Hidden) > 0 || bob.Version != 0 || len(bob.Notices) != 1 {
+		t.Errorf("bob has %v, want only the later notice", bob)
+	}
+	if ann, cy := c.stateOf(t, "ann"), c.stateOf(t, "cy"); ann != nil || string(cy.Data) != "new" {
+		t.Errorf("ann has %v, and cy has %v", ann, cy)
+	}
+}
+
+func TestANoticeOfALostRecordEnds(t *testing.T) {
+	c, s := withMembers(t, "ann", "bob"), []byte("s")
+	c.carryOutAll(t, records("s", 1), mentioning(0, "bob"), records("s", 300))
+	if !c.split(keys.StreamRecord(testTenant, s, 3)) || !c.split(keys.StreamRecord(testTenant, s, 4)) {
+		t.Fatal("no split")
+	}
+	views := slices.Repeat([]storage.Reader{c.store.NewView()}, len(c.bytes))
+	views[c.find(mvcc.Route{Key: keys.StreamRecord(testTenant, s, 3)})] = nil
+	if broken := c.recoverFrom(t, views); len(broken) != 1 {
+		t.Fatalf("%d streams are broken", len(broken))
+	}
+	scan := mvcc.NewNoticeScan(s, c.stateOf(t, "bob"), 0)
+	if scan == nil {
+		t.Fatal("the notice counts without a check")
+	}
+	resp, err := ask[*internalpb.BadgesResponse](c, &internalpb.BadgesRequest{Scans: []*internalpb.BadgeScan{scan}})
+	if must(t, err); !slices.Equal(resp.Scans[0].Recalled, []uint64{3}) {
+		t.Errorf("the check finds %v", resp)
+	}
+}
+
+// Writes share a log entry by their prices, and a range refuses an entry that is too large.
+func TestASendIsPricedForFullListsOfNotices(t *testing.T) {
+	users := make([]string, mvcc.MaxNotified)
+	for i := range users {
+		users[i] = fmt.Sprint("user", i)
+	}
+	c, send := withMembers(t, append(users, "ann")...), mentioning(0, users...)
+	before := c.bytes[0]
+	c.carryOutAll(t, slices.Repeat([]gproto.Message{send}, memberstate.MaxNotices)...)
+	cmd, err := mvcc.Parse(mvcc.Request{Tenant: testTenant, Message: send})
+	if must(t, err); int64(cmd.Price) < c.bytes[0]-before {
+		t.Errorf("the send has the price %d, and rewrites about %d bytes", cmd.Price, c.bytes[0]-before)
 	}
 }

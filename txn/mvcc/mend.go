@@ -278,12 +278,12 @@ func (b *BrokenStream) Mend(m Mending) error {
 	h.lastVersion = cmp.Or(h.lastVersion, m.Now)
 	if b.newEpoch {
 		m.Draw(h.epoch[:])
-		h.members, h.memberBytes = 0, 0
+		h.members, h.memberBytes, h.states = 0, 0, states{}
 		if h.keepMs, h.keepIssuedMs = 0, 0; m.KeepForever && !b.Deleted {
 			h.keepIssuedMs = 1 // before every request
 		}
 	}
-	h.hints = hints{} // the stubs are redacted, and the newest record may be another
+	h.hints, h.recalledUpTo = hints{}, b.Last // the stubs are redacted, and the newest record may be another
 	h.floor, h.last, h.deleted = b.Floor, b.Last, b.Deleted
 	header := header{kind: kindRow, start: m.Now}
 	if err := b.mendReplyRows(header, func(key, value []byte) error { return set(key, m.Now, value) }); err != nil {

@@ -232,6 +232,7 @@ func (s *sequence) applyErasure(t *tenant, e erasure) {
 		if e.covers(user, t.streams[name].members[user].version) {
 			t.removeMember(name, user)
 		}
+		t.erasePrivate(name, user, func(version uint64) bool { return e.covers(user, version) })
 		t.eraseAnnotations(name, func(key annotationKey, a annotation) bool { return e.covers(key.user, a.version) })
 		for i, r := range t.streams[name].readable() {
 			if (r.sender == user && e.before == 0 || e.replayCovers(r)) && i < len(got.streams[name].records) {

@@ -42,6 +42,7 @@ func (s *sequence) erasedFrom(want state, name string, copied stream, must []era
 		if _, found := copied.members[user]; erased(user, m.version, !found) {
 			want.removeMember(name, user)
 		}
+		want.erasePrivate(name, user, func(version uint64) bool { return erased(user, version, copied.members[user].own.clone().version == 0) })
 	}
 }
 

@@ -80,6 +80,17 @@ func (p *private) withThreadRead(root, seq uint64) *private {
 	return c
 }
 
+// erased returns the state after an erasure that has spared its membership.
+func (p *private) erased() *private { return (&private{notices: p.notices}).clone() }
+
+// erasePrivate erases what a member has set, if covers is true for the version of its last SetState.
+func (st state) erasePrivate(name, user string, covers func(version uint64) bool) {
+	if m := st.streams[name].members[user]; m.own != nil && m.own.version != 0 && covers(m.own.version) {
+		m.own = m.own.erased()
+		st.setMember(name, user, m)
+	}
+}
+
 // upTo returns the state in a copy whose stream ends with the record last.
 func (p *private) upTo(last uint64) *private {
 	c := p.clone()

@@ -107,6 +107,11 @@ func (s *sequence) judgePrivate(name, user string, copied stream, of original) {
 	var allowed []string
 	for _, in.own = range of.tenant.privatesFrom(of.at, name, user) {
 		allowed = append(allowed, copied.asOwner(in).shown)
+		erasedIn := func(t *tenant) bool { return covered(slices.Concat(t.erasures, t.repeated), user, in.own.version) }
+		if in.own != nil && in.own.version != 0 && slices.ContainsFunc(s.tenants, erasedIn) {
+			in.own = in.own.erased()
+			allowed = append(allowed, copied.asOwner(in).shown)
+		}
 	}
 	if !slices.Contains(allowed, got) {
 		s.failf("the copy of %v at %d gives %q in %s the state {%s}, want one of %q", of.tenant, of.at, user, name, got, slices.Compact(allowed))

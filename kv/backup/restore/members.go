@@ -19,6 +19,9 @@ func (s state) copyMembers(name []byte, lastSeq uint64, rows *merge, sink Sink) 
 			continue
 		}
 		if m.State != nil { // its row may be older than the cursor, and newer than the records
+			if set := m.State.Version; set != 0 && s.erases(m.User, set) { // the member was set again before the erasure was repeated
+				memberstate.Erase(m.State)
+			}
 			memberstate.Prune(m.State, m.ReadSeq, 0)
 			memberstate.Clip(m.State, lastSeq)
 			m.State.MarkedAtSeq, m.State.Changed = 0, 0

@@ -12,11 +12,12 @@ import (
 // lastMember is a Sink that keeps the last member.
 type lastMember struct {
 	discard
-	seen string
+	seen  string
+	state *vipkvpb.MemberState
 }
 
 func (l *lastMember) Member(_ []byte, m *vipkvpb.Member) error {
-	l.seen = fmt.Sprintf("set at %d, read %d", m.Version, m.ReadSeq)
+	l.seen, l.state = fmt.Sprintf("set at %d, read %d", m.Version, m.ReadSeq), m.State
 	return nil
 }
 
@@ -87,6 +88,23 @@ func TestErasureThatOvertakesARunReachesAnnotations(t *testing.T) {
 		s, d := state{at: 4, runs: m.runs(2, io.EOF), erased: erasures{}}, NewDigest()
 		if err := errors.Join(s.erased.collectOvertaking(s.runs(members)[1], 4), s.copyTo(d)); err != nil || d.Annotations != 1 {
 			t.Errorf("erasure from %d: %d annotations, want 1: %v", began, d.Annotations, err)
+		}
+	}
+}
+
+// The user writes a draft at 3. A copy that lacks the erasure sets the member again at 5.
+func TestErasureReachesTheStateOfAMemberWhoStays(t *testing.T) {
+	for erasedAt, want := range map[uint64]string{2: "draft", 4: ""} {
+		m := &model{now: 5, log: map[vipkvpb.BackupSection][]*vipkvpb.Change{
+			recordsSection: {{Key: []byte("s"), Version: 1, Record: &vipkvpb.Record{Seq: 1, Version: 1}}},
+			vipkvpb.BackupSection_BACKUP_SECTION_MEMBERS: {
+				{Kind: vipkvpb.ChangeKind_CHANGE_KIND_STATE, Key: []byte("s"), Version: 3,
+					Member: &vipkvpb.Member{User: "ada", State: &vipkvpb.MemberState{Data: []byte("draft"), Version: 3}}},
+				{Kind: vipkvpb.ChangeKind_CHANGE_KIND_MEMBER, Key: []byte("s"), Version: 5, Member: &vipkvpb.Member{User: "ada", Version: 5}}}}}
+		got := &lastMember{}
+		err := (state{at: 5, runs: m.runs(4, io.EOF), erased: erasures{"ada": erasedAt}}).copyTo(got)
+		if err != nil || got.state == nil || string(got.state.Data) != want {
+			t.Errorf("after an erasure at %d, the state is %v: %v", erasedAt, got.state, err)
 		}
 	}
 }
