@@ -461,7 +461,7 @@ func TestTimeInTheClientCounts(t *testing.T) {
 		l := openLine(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
-		go l.invoke(ctx, "", 0, Info{}, "x", &vipkvpb.PutRequest{}, &vipkvpb.PutResponse{}, new(peer.Peer), nil) // ends with ctx
+		go l.invoke(ctx, "", Backlog{}, Info{}, "x", &vipkvpb.PutRequest{}, &vipkvpb.PutResponse{}, new(peer.Peer), nil) // ends with ctx
 		time.Sleep(2 * time.Second)
 		if batch, _ := l.take(time.Now()); len(batch) != 1 || batch[0].TimeoutMs > 1001 {
 			t.Errorf("after 2 of 3 s, the client sends %v", batch)
@@ -475,7 +475,7 @@ func TestTooLargeResponse(t *testing.T) {
 		l, errs := openLine(t), []chan error{make(chan error, 1), make(chan error, 1)}
 		for _, ended := range errs {
 			go func() {
-				_, err := l.invoke(t.Context(), "", 0, Info{}, "x", &vipkvpb.PutRequest{}, &vipkvpb.PutResponse{}, new(peer.Peer), nil)
+				_, err := l.invoke(t.Context(), "", Backlog{}, Info{}, "x", &vipkvpb.PutRequest{}, &vipkvpb.PutResponse{}, new(peer.Peer), nil)
 				ended <- err
 			}()
 			synctest.Wait()

@@ -173,7 +173,7 @@ func TestRepeatedCommandsSendOnce(t *testing.T) {
 
 // The manual states these rounds of replication, and whether the room is locked (C8, C11).
 func TestRoundsOfATransactionWithASend(t *testing.T) {
-	want := []string{"2 false", "2 false", "3 true", "2 true", "4 true", "3 true"}
+	want := []string{"2 false", "2 false", "3 true", "2 true", "4 true", "3 true", "4 true", "2 false"}
 	for i, c := range conversationCases() {
 		synctest.Test(t, func(t *testing.T) {
 			w := newRooms(t)
