@@ -27,7 +27,7 @@
 //
 //   - I1. Nobody waits unless a store is strained or a recent flood returns, and no tenant waits for its own sake.
 //   - I2. Protection spends only spare capacity: it ends if calls pile up or are lost (backlog.go). A window stays only on a
-//     node that is asked for more than it has lately served. It is narrow only if that is far more.
+//     node that is asked for more than it has lately served. It is narrow only if that is far more. A large reservation keeps one too.
 //   - I3. No tenant starves: an empty window takes any command, and tenants take turns by weight.
 //   - I4. A command waits for at most waitMax. It is refused only if its caller has the time to try again, or if it would be late
 //     anyway. A refused or cancelled command has no effect, and costs its tenant nothing.

@@ -46,7 +46,8 @@ const (
 	// Slices double the work of a commit, so they end with the narrow window. For lingerTime, the mode Guarded may still be the cause.
 	lingerTime = 4.0
 	// A node is overrun if it sheds overrunShare of its calls. It is swamped if Signals.Excess reaches swampedShare.
-	overrunShare, swampedShare = 0.02, 0.25
+	// So it is, beside a large reservation, if a wide window has not ended an overrun in swampedTime. That is tried again after reliefMax.
+	overrunShare, swampedShare, swampedTime = 0.02, 0.25, 3.0
 	// Small batches cost loud tenants the same however few calls gain from them. So protection begins at quietRateMin quiet commands
 	// a second, and is complete at quietRateFull.
 	quietRateMin, quietRateFull = 5, 60
@@ -134,6 +135,7 @@ type Store struct {
 	backlog  backlog
 	mode     Mode
 	tickedAt float64
+	keptUpAt float64 // when it was last not overrun
 	// base is the time of the fastest small write, and fastest that since learnedAt.
 	base, fastest, learnedAt float64
 	recent                   float64 // see recentDrift
@@ -184,6 +186,9 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 	s.tickedAt = now
 	s.peers = slices.DeleteFunc(s.peers, func(p peer) bool { return now > p.heardAt+memory })
 	overrun := in.Shed > overrunShare || in.Late
+	if !overrun {
+		s.keptUpAt = now
+	}
 	r := s.classify(now, tenants, overrun)
 	loudPeers := slices.ContainsFunc(s.peers, func(p peer) bool { return len(p.Loud) > 0 })
 	calm := len(r.Loud) == 0 && r.background < slightWork && !loudPeers
@@ -339,7 +344,9 @@ func (s *Store) decide(now float64, v *Verdict, w *view, in Signals) {
 	}
 	relapsed := now < s.relapsedUntil
 	// While the disk is slow or compactions take the CPU, only large batches keep up, so any window may be the cause of a loss (I2).
-	if !relapsed && (!w.Strained || !w.Queued) || w.Overrun && in.Excess <= overrunShare {
+	// But clients may drop their excess without a word, and a large reservation must hold then too.
+	large := w.ReservedRate > fullGainShare/2*w.Work
+	if !relapsed && (!w.Strained || !w.Queued) || w.Overrun && in.Excess <= overrunShare && !large {
 		return
 	}
 	queueTime := guardedQueueTime / strictness * max(s.Processors.scarcity(), 0.3)
@@ -358,6 +365,7 @@ func (s *Store) decide(now float64, v *Verdict, w *view, in Signals) {
 		return
 	}
 	v.Mode, v.target = Shared, stretch*v.base+wideQueueTime
+	swamped := in.Excess > swampedShare || large && math.Mod(now-s.keptUpAt, reliefMax) > swampedTime
 	owed := w.ReservedRate // the commands a second that gain from a narrow window
 	if harms {
 		owed = max(owed, w.QuietRate)
@@ -373,7 +381,7 @@ func (s *Store) decide(now float64, v *Verdict, w *view, in Signals) {
 		}
 		keep := 1 - unheldCut*strictness*(1-v.Report.QuietRate/w.QuietRate) // the quiet commands of other stores begin no hold here
 		v.floor, v.target = max(runWork, keep*v.floor), keep*(stretch*v.base+queueTime)
-	case (owed > 0 || dominated) && (s.backlog.begin(now, &s.backlog.narrow) || in.Excess > swampedShare && (dominated || v.Promised)):
+	case (owed > 0 || dominated) && (s.backlog.begin(now, &s.backlog.narrow) || swamped && (dominated || v.Promised)):
 		gain := min(1, owed/(1+fullGainShare*w.Work))
 		v.floor *= (1 - gain/4) / (1 + gain*(w.leaders-1))
 		v.target, v.Slices = (1-unheldCut*gain)*(stretch*v.base+guardedQueueTime), v.Tentative || v.Promised

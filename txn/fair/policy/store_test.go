@@ -325,6 +325,20 @@ func TestReservedRateGoesBeforeAnOverload(t *testing.T) {
 	})
 }
 
+// The clients say that their calls are late, but report no losses.
+func TestLargeReservationHoldsWhileCallsStayLate(t *testing.T) {
+	onMachines(t, func(t *testing.T, m *machine, _ *load) {
+		vip := m.add(load{rate: m.capacity() / 4})
+		vip.Reservation.Rate, m.signals.Late = vip.rate, true
+		m.flood(50)
+		if m.run(1); m.verdict.Mode != Shared {
+			t.Errorf("at first, the mode is %d", m.verdict.Mode)
+		}
+		m.run(swampedTime, 1)
+		wantProtected(t, m, vip)
+	})
+}
+
 // Its calls are never all within the reserved rate.
 func TestReservedPartOfABusyTenantGoesBeforeAnOverload(t *testing.T) {
 	onMachines(t, func(t *testing.T, m *machine, quiet *load) {
