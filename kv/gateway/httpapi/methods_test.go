@@ -143,7 +143,7 @@ func TestEachMethodAnswersAsGRPCDoes(t *testing.T) {
 			}
 			switch stable := before.equal(after); {
 			case stable && !got.equal(before), got.code != before.code && got.code != after.code:
-				t.Errorf("%s with %s credential:\nJSON %v\ngRPC %v", path, whose, got, before)
+				t.Errorf("%s with %s credential:\nJSON %v %v\ngRPC %v %v", path, whose, got, got.answer, before, before.answer)
 			case stable && got.code == "OK":
 				exact++
 			}

@@ -11,6 +11,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"sort"
 	"sync"
@@ -227,15 +228,16 @@ func (l *Log) List(ctx context.Context, tenant uint32, limit int, match func(Key
 	}
 	l.mu.Unlock()
 	var found []*Entry
-	for key, entries := range queues {
-		enough := len(found) + limit
+	byKey := func(a, b Key) int { return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Code, b.Code)) }
+	for _, key := range slices.SortedFunc(maps.Keys(queues), byKey) { // calls with equal times must keep their order
+		entries, enough := queues[key], len(found)+limit
 		for i := len(entries) - 1; i >= 0 && len(found) < enough; i-- {
 			if match(key, entries[i]) {
 				found = append(found, entries[i])
 			}
 		}
 	}
-	slices.SortFunc(found, func(a, b *Entry) int { return cmp.Or(cmp.Compare(b.TimeMs, a.TimeMs), cmp.Compare(b.TookUs, a.TookUs)) })
+	slices.SortStableFunc(found, func(a, b *Entry) int { return cmp.Or(cmp.Compare(b.TimeMs, a.TimeMs), cmp.Compare(b.TookUs, a.TookUs)) })
 	for _, e := range found[:min(len(found), limit)] {
 		calls = append(calls, e.decode())
 	}

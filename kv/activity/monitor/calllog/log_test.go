@@ -42,6 +42,20 @@ func (l *Log) want(t *testing.T, tenant uint32, n int) []*vipkvpb.TimedCall {
 	return calls
 }
 
+func TestCallsWithEqualTimesKeepTheirOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, _ := start(t, engine.MemFS(), "calls")
+		for tenant := range uint32(20) {
+			l.offer(1+tenant, "NotFound", callinfo.NewID(nil))
+		}
+		for i, call := range l.want(t, 0, 20) {
+			if call.TenantId != uint32(1+i) {
+				t.Fatalf("call %d is of tenant %d", i, call.TenantId)
+			}
+		}
+	})
+}
+
 func TestBudgetIsForOneTenantAndCode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, _ := start(t, engine.MemFS(), "calls")
