@@ -295,7 +295,6 @@ class AsyncConversations:
         request = member_state_pb2.SetStateRequest(
             stream=args.stream(stream),
             user=args.text(user, "user"),
-            muted=None if muted is None else args.instance(muted, bool, "muted"),
             unread_from=None if unread_from is None else args.whole(unread_from, "unread_from"),
             hide=[range_message(r) for r in args.several(hide, "hide")],
             data=None if data is None else args.data(data, "data"),
@@ -303,6 +302,8 @@ class AsyncConversations:
             request_id=args.request_id(request_id),
             expect_epoch=args.opaque(expect_epoch, "expect_epoch"),
         )
+        if muted is not None:
+            request.muted = args.instance(muted, bool, "muted")
         answer = await self._caller.write(_SET_STATE, request)
         return t.Written(answer.version, answer.duplicate)
 
