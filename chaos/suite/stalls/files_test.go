@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -75,7 +76,10 @@ func TestSnapshotFiles(t *testing.T) {
 		id := ranges[len(ranges)-3].Id
 		move := func() error { return w.admin.MoveReplica(t.Context(), id, victim, added) }
 		w.wait(2 * time.Second)
-		must(t, move())
+		// The placement driver may have begun that move itself, since the new node is the only place for it.
+		if err := move(); err != nil && !strings.Contains(err.Error(), "busy with move-replica") {
+			t.Fatal(err)
+		}
 		w.unaffected("the snapshots are stuck", 16*time.Second)
 		files.mend(t)
 		if !observe.Poll(t.Context(), 2*time.Minute, func() bool {
