@@ -46,7 +46,8 @@ const (
 	// Slices double the work of a commit, so they end with the narrow window. For lingerTime, the mode Guarded may still be the cause.
 	lingerTime = 4.0
 	// A node is overrun if it sheds overrunShare of its calls. It is swamped if Signals.Excess reaches swampedShare.
-	// So it is, beside a large reservation, if a wide window has not ended an overrun in swampedTime. That is tried again after reliefMax.
+	// Beside a large reservation, an overrun that lasts for swampedTime counts as swamped too. The narrow window could then keep the
+	// overrun going, so the wide one returns for swampedTime in each reliefMax.
 	overrunShare, swampedShare, swampedTime = 0.02, 0.25, 3.0
 	// Small batches cost loud tenants the same however few calls gain from them. So protection begins at quietRateMin quiet commands
 	// a second, and is complete at quietRateFull.
