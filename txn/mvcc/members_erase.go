@@ -164,11 +164,11 @@ func (e *eval) eraseRecords(
 
 // eraseRecord redacts a record, and removes its id with the sender. h and rec are from its newest version.
 func (e *eval) eraseRecord(key []byte, h header, rec *storedRecord, r *internalpb.EraseSenderRequest) error {
-	labels, err := e.labelsOf(h, key, rec)
+	labels, err := e.labelsToKeep(h, key, rec, true)
 	if err != nil {
 		return err
 	}
-	kept := recordContent{labels: labels.afterRedaction()}
+	kept := recordContent{labels: labels}
 	if rec.state, rec.id = recordRedacted, (recordID{}); r.Repeated {
 		rec.erasedBefore = r.ErasedAt
 	}

@@ -59,6 +59,9 @@ func (a *appender) prepareNotices(seq uint64) (rows [][]byte, err error) {
 	root, total := label.RootOf(o.GetLabels()), int(a.h.stateBytes)
 	change := func(user string, edit func(*vipkvpb.MemberState) bool) error {
 		row, _, err := a.editState(user)
+		if isDamage(err) { // the member's own reads report that, and it must not silence the others
+			return nil
+		}
 		if err != nil || !edit(row.value) {
 			return err
 		}

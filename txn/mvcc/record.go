@@ -237,7 +237,7 @@ func (e *eval) amend(stream []byte, seq uint64, redacts bool, change amendment) 
 	if err != nil {
 		return 0, err
 	}
-	labels, err := e.labelsOf(f.header, key, &rec)
+	labels, err := e.labelsToKeep(f.header, key, &rec, redacts)
 	if err != nil {
 		return 0, err
 	}
@@ -245,9 +245,7 @@ func (e *eval) amend(stream []byte, seq uint64, redacts bool, change amendment) 
 	if err != nil || h == nil {
 		return f.ts, err
 	}
-	if content.labels = labels; redacts {
-		content.labels = labels.afterRedaction()
-	}
+	content.labels = labels
 	stored, err := e.appendRecord(nil, *h, key, &rec, content)
 	if err != nil {
 		return 0, err

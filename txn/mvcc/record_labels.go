@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"encoding/binary"
+	"errors"
 	"slices"
 
 	"github.com/vipkv/vipkv/proto/label"
@@ -118,6 +119,25 @@ func (e *eval) labelsOf(h header, key []byte, rec *storedRecord) (sealedLabels, 
 	}
 	c, err := e.openRecord(h, key, rec)
 	return c.labels, err
+}
+
+// labelsToKeep returns the labels for the next version of a record. A damaged record must not stop an erasure, so a redaction
+// keeps none of those that cannot be read.
+func (e *eval) labelsToKeep(h header, key []byte, rec *storedRecord, redacts bool) (sealedLabels, error) {
+	labels, err := e.labelsOf(h, key, rec)
+	switch {
+	case !redacts:
+		return labels, err
+	case isDamage(err):
+		return nil, nil
+	}
+	return labels.afterRedaction(), err
+}
+
+// isDamage reports whether an error says that a stored value can never be opened, unlike one about a missing key.
+func isDamage(err error) bool {
+	_, damaged := errors.AsType[*rpcerr.IntegrityError](err)
+	return damaged
 }
 
 // labelTexts converts labels for Record.labels.
