@@ -420,6 +420,9 @@ func (f *follower) apply(ctx context.Context, c *Change, cursorStays bool) error
 	if c.Kind == ChangeAnnotation {
 		return f.annotate(d, c)
 	}
+	if erased := d.Member.State.Erased; c.Kind == ChangeState && f.state.Conversations[c.Stream].ChangedAfter < erased && erased <= c.Version {
+		return f.load(ctx, c)
+	}
 	records, changed := d.apply(c, f.state.Conversations[c.Stream].ChangedAfter, cursorStays)
 	if !changed && !otherBadge && len(threads) == 0 {
 		return nil
@@ -465,7 +468,7 @@ func (d *Delivered) apply(c *Change, changedAfter uint64, cursorStays bool) (rec
 	return []Record{r}, !c.Truncated && r.Seq >= d.Head.FloorSeq && !d.Member.State.Hides(r.Seq)
 }
 
-// load reads a conversation that is new to the state, or in which the member has got another FirstSeq. The read includes
+// load reads a conversation that is new to the state, or in which the member now sees other records. The read includes
 // the change.
 func (f *follower) load(ctx context.Context, c *Change) error {
 	joined := c.Kind == ChangeMember

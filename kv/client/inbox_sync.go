@@ -269,7 +269,7 @@ func (p SyncPosition) raised(at uint64) SyncPosition {
 
 // matches reports whether the position belongs to this incarnation of the stream, and to the same visible history.
 func (p SyncPosition) matches(h Head, m Member) bool {
-	return bytes.Equal(p.Epoch, h.Epoch) && p.FirstSeq == m.FirstSeq
+	return bytes.Equal(p.Epoch, h.Epoch) && p.FirstSeq == m.FirstSeq && (p.ChangedAfter == 0 || p.ChangedAfter >= m.State.Erased)
 }
 
 // leave drops a conversation, if the device has it.

@@ -83,7 +83,7 @@ func (l *loader) state(k streamKeys, m *vipkvpb.Member, h *headRow) error {
 		return nil
 	}
 	row := stateRow{key: k.ofUser(m.User, keys.OfState), value: gproto.CloneOf(m.State)}
-	row.value.MarkedAtSeq = min(m.ReadSeq, h.last)
+	row.value.MarkedAtSeq, row.value.Erased = min(m.ReadSeq, h.last), 0 // devices load a copy anew in any case
 	memberstate.Clip(row.value, h.last)
 	for _, n := range row.value.Notices {
 		n.MaybeRecalled, h.recalledUpTo = false, max(h.recalledUpTo, n.Seq)

@@ -227,6 +227,8 @@ func TestARepeatedErasureReachesTheStateOfAMemberWhoStays(t *testing.T) {
 	}
 	if bob := c.stateOf(t, "bob"); bob.Muted || len(bob.Data)+len(bob.Hidden) > 0 || bob.Version != 0 || len(bob.Notices) != 1 {
 		t.Errorf("bob has %v, want only the later notice", bob)
+	} else if bob.Erased != bob.Changed {
+		t.Errorf("bob has %v, so his devices do not learn that a record is visible again", bob)
 	}
 	if ann, cy := c.stateOf(t, "ann"), c.stateOf(t, "cy"); ann != nil || string(cy.Data) != "new" {
 		t.Errorf("ann has %v, and cy has %v", ann, cy)

@@ -81,6 +81,7 @@ type memberState struct {
 	Version    uint64     `json:"version,string,omitempty"`
 	Notices    []notice   `json:"notices,omitempty"`
 	Changed    uint64     `json:"changed,string"`
+	Erased     uint64     `json:"erased,string,omitempty"`
 }
 
 type seqRange struct {
@@ -98,7 +99,7 @@ func stateOf(in *vipkvpb.MemberState) *memberState {
 	if in == nil {
 		return nil
 	}
-	out := &memberState{Muted: in.Muted, UnreadFrom: in.UnreadFrom, Version: in.Version, Changed: in.Changed}
+	out := &memberState{Muted: in.Muted, UnreadFrom: in.UnreadFrom, Version: in.Version, Changed: in.Changed, Erased: in.Erased}
 	if len(in.Data) > 0 {
 		out.Data, out.DataBase64 = textOrBytes(in.Data)
 	}

@@ -48,6 +48,11 @@ func (m *MemberState) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Erased != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Erased))
+		i--
+		dAtA[i] = 0x48
+	}
 	if m.MarkedAtSeq != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MarkedAtSeq))
 		i--
@@ -245,12 +250,15 @@ func (m *MemberState) PlainVT() bool {
 	if m.GetMarkedAtSeq() >= 1<<63 {
 		return false
 	}
+	if m.GetErased() >= 1<<63 {
+		return false
+	}
 	return len(m.unknownFields) == 0
 }
 
 // If this does not compile, run make proto.
 func _(m *MemberState) {
-	_ = &MemberState{protoimpl.MessageState{}, m.Muted, m.UnreadFrom, m.Hidden, m.Data, m.Version, m.Notices, m.Changed, m.MarkedAtSeq, nil, 0}
+	_ = &MemberState{protoimpl.MessageState{}, m.Muted, m.UnreadFrom, m.Hidden, m.Data, m.Version, m.Notices, m.Changed, m.MarkedAtSeq, m.Erased, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -327,6 +335,9 @@ func (m *MemberState) SizeVT() (n int) {
 	}
 	if m.MarkedAtSeq != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.MarkedAtSeq))
+	}
+	if m.Erased != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Erased))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -593,6 +604,25 @@ func (m *MemberState) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.MarkedAtSeq |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Erased", wireType)
+			}
+			m.Erased = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Erased |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -100,7 +100,8 @@ export class CatchUp {
   }
 
   #matches(head: Head, member: Member): boolean {
-    return this.from.epoch.equals(head.epoch) && this.from.firstSeq === member.firstSeq
+    const { epoch, firstSeq, changedAfter } = this.from
+    return epoch.equals(head.epoch) && firstSeq === member.firstSeq && (changedAfter === 0n || changedAfter >= (member.state?.erased ?? 0n))
   }
 
   /** Makes the next update begin the conversation anew. */

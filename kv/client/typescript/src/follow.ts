@@ -270,6 +270,11 @@ class Follower {
         yield* this.#annotate(d, change)
         return
       }
+      const erased = d.member.state?.erased ?? 0n
+      if (change.kind === 'state' && this.#changedAfter(stream) < erased && erased <= change.version) {
+        yield* this.#load(change)
+        return
+      }
       const records = applyTo(d, change, this.#changedAfter(stream), cursorStays)
       if (records || otherBadge || !sameState(state, d.member.state) || threads?.size) {
         yield updateOf(this.state, { stream, ...d, badge: this.#badges.get(stream), threads }, false, records ?? [])
@@ -329,7 +334,7 @@ class Follower {
     yield updateOf(this.state, { stream, ...d, badge: this.#badges.get(stream), annotations: seq === 0 ? [] : [annotation] }, false, [])
   }
 
-  /** Reads a conversation that is new to the state, or in which the member has got another firstSeq. The read includes the change. */
+  /** Reads a conversation that is new to the state, or in which the member now sees other records. The read includes the change. */
   async *#load(change: StreamChange): Updates {
     const { stream, version } = change, joined = change.kind === 'member' ? change.member : undefined
     const now = await this.#peek(stream)

@@ -70,12 +70,15 @@ function stateIn(s: Fields): MemberState {
     muted: args.flag(s.muted, 'muted'), unreadFrom: numberIn(s.unread_from), data: bytesIn(s.data), version: versionIn(s.version),
     hidden: (s.hidden as Fields[]).map(({ first, last }) => ({ first: numberIn(first), last: numberIn(last) })),
     notices: (s.notices as Fields[]).map(({ seq, root, mention }) => ({ seq: numberIn(seq), root: numberIn(root), mention: args.flag(mention, 'mention') })),
-    changed: versionIn(s.changed),
+    changed: versionIn(s.changed), ...s.erased !== undefined && { erased: versionIn(s.erased) },
   }
 }
 
-function storedState({ muted, unreadFrom, hidden, data, version, notices, changed }: MemberState): Fields {
-  return { muted, unread_from: unreadFrom, hidden, data: data.toString('base64'), version: String(version), notices, changed: String(changed) }
+function storedState({ muted, unreadFrom, hidden, data, version, notices, changed, erased }: MemberState): Fields {
+  return {
+    muted, unread_from: unreadFrom, hidden, data: data.toString('base64'), version: String(version), notices, changed: String(changed),
+    ...erased !== undefined && { erased: String(erased) },
+  }
 }
 
 function parseInto<T extends SyncState>(state: T, json: string): T {

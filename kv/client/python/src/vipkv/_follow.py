@@ -259,6 +259,10 @@ class Follower:
             # The reads may fail, so they precede all changes of the state.
             threads = await self._recount(change) if self._limits.replies and change.kind == "redact" else {}
             differs = await self._apply_to_badge(d, change, cursor_stays)
+            if change.kind == "state" and self._changed_after(change.stream) < d.member.state.erased <= change.version:
+                async for update in self._load(change.stream, change.version, None):
+                    yield update
+                return
             records = _apply_to(d, change, self._changed_after(change.stream), cursor_stays)
             if records is not None or differs or threads:
                 yield Update(change.stream, d.head, d.member, records or [], annotation=d.annotation, threads=threads)
@@ -308,7 +312,7 @@ class Follower:
         return changed.seq >= max(d.member.first_seq, d.head.floor_seq) and changed.version > self._sets.get((stream, changed.seq), 0)
 
     async def _load(self, stream: str, version: int, joined: Member | None) -> Updates:
-        """Read a conversation that is new to the state, or in which the member has got another first_seq."""
+        """Read a conversation that is new to the state, or in which the member now sees other records."""
         now = await self._reads.history(stream, self._user, before=1, limit=1)
         if now and (not joined or now.member.first_seq == joined.first_seq):
             syncer, at = self._syncer(), max(version, self._changed_after(stream))

@@ -31,7 +31,7 @@ class Position(NamedTuple):
     annotations: bool = False
 
     def matches(self, head: Head, member: Member) -> bool:
-        return self.epoch == head.epoch and self.first_seq == member.first_seq
+        return self.epoch == head.epoch and self.first_seq == member.first_seq and not 0 < self.changed_after < member.state.erased
 
     def raised(self, at: int) -> Self:
         return self._replace(changed_after=max(self.changed_after, at))
@@ -75,6 +75,7 @@ def _stored_state(s: MemberState) -> dict[str, Any]:
         "version": str(s.version),
         "notices": [asdict(n) for n in s.notices],
         "changed": str(s.changed),
+        **({"erased": str(s.erased)} if s.erased else {}),
     }
 
 
@@ -87,6 +88,7 @@ def _state_in(s: Any) -> MemberState:
         _number(s["version"]),
         tuple(Notice(_number(n["seq"]), _number(n["root"]), args.instance(n["mention"], bool, "mention")) for n in s["notices"]),
         _number(s["changed"]),
+        _number(s.get("erased", 0)),
     )
 
 
