@@ -9,6 +9,7 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/settings"
 )
 
 const reservedHead = "reservation | capacity, calls/s | its calls that succeed | p50 alone, ms | p50 in the overload | p99 alone | " +
@@ -32,6 +33,8 @@ func (c *cluster) newOverload() *overload {
 	waiting := o.others.run(window())
 	c.requireProgress(waiting)
 	o.capacity = waiting.Rate()
+	c.set("load-capacity", fmt.Sprintf("%.0f", o.capacity)) // the estimate would refuse a quarter of a fast machine
+	time.Sleep(settings.Defaults().LoadInterval + settle)   // for the nodes to report it
 	o.vip.group.rate, o.others.group.rate, o.others.group.callers = o.capacity/4, 2*o.capacity, 0
 	return o
 }
