@@ -46,9 +46,7 @@ const (
 	// Slices double the work of a commit, so they end with the narrow window. For lingerTime, the mode Guarded may still be the cause.
 	lingerTime = 4.0
 	// A node is overrun if it sheds overrunShare of its calls. It is swamped if Signals.Excess reaches swampedShare.
-	// Beside a large reservation, an overrun that lasts for swampedTime counts as swamped too. The narrow window could then keep the
-	// overrun going, so the wide one returns for swampedTime in each reliefMax.
-	overrunShare, swampedShare, swampedTime = 0.02, 0.25, 3.0
+	overrunShare, swampedShare = 0.02, 0.25
 	// Small batches cost loud tenants the same however few calls gain from them. So protection begins at quietRateMin quiet commands
 	// a second, and is complete at quietRateFull.
 	quietRateMin, quietRateFull = 5, 60
@@ -100,7 +98,7 @@ type Signals struct {
 // Verdict is the result of a tick.
 type Verdict struct {
 	Mode Mode
-	// Care is 0 unless the mode is Guarded. It rises to 1 with the rate of quiet commands, and falls with the number of processors.
+	// Care is 0 unless the mode is Guarded, or a large reservation needs it. It rises with the quiet rate, and falls with the processors.
 	Care float64
 	// BackgroundCare is Care for background work, which gives way on a strained store in any mode.
 	BackgroundCare float64
@@ -136,7 +134,6 @@ type Store struct {
 	backlog  backlog
 	mode     Mode
 	tickedAt float64
-	keptUpAt float64 // when it was last not overrun
 	// base is the time of the fastest small write, and fastest that since learnedAt.
 	base, fastest, learnedAt float64
 	recent                   float64 // see recentDrift
@@ -187,9 +184,6 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 	s.tickedAt = now
 	s.peers = slices.DeleteFunc(s.peers, func(p peer) bool { return now > p.heardAt+memory })
 	overrun := in.Shed > overrunShare || in.Late
-	if !overrun {
-		s.keptUpAt = now
-	}
 	r := s.classify(now, tenants, overrun)
 	loudPeers := slices.ContainsFunc(s.peers, func(p peer) bool { return len(p.Loud) > 0 })
 	calm := len(r.Loud) == 0 && r.background < slightWork && !loudPeers
@@ -366,7 +360,9 @@ func (s *Store) decide(now float64, v *Verdict, w *view, in Signals) {
 		return
 	}
 	v.Mode, v.target = Shared, stretch*v.base+wideQueueTime
-	swamped := in.Excess > swampedShare || large && math.Mod(now-s.keptUpAt, reliefMax) > swampedTime
+	if large && v.Promised { // a burst of compactions can leave less than the reserved rate, whatever the window
+		v.Care = s.Processors.scarcity()
+	}
 	owed := w.ReservedRate // the commands a second that gain from a narrow window
 	if harms {
 		owed = max(owed, w.QuietRate)
@@ -382,7 +378,7 @@ func (s *Store) decide(now float64, v *Verdict, w *view, in Signals) {
 		}
 		keep := 1 - unheldCut*strictness*(1-v.Report.QuietRate/w.QuietRate) // the quiet commands of other stores begin no hold here
 		v.floor, v.target = max(runWork, keep*v.floor), keep*(stretch*v.base+queueTime)
-	case (owed > 0 || dominated) && (s.backlog.begin(now, &s.backlog.narrow) || swamped && (dominated || v.Promised)):
+	case (owed > 0 || dominated) && (s.backlog.begin(now, &s.backlog.narrow) || in.Excess > swampedShare && (dominated || v.Promised)):
 		gain := min(1, owed/(1+fullGainShare*w.Work))
 		v.floor *= (1 - gain/4) / (1 + gain*(w.leaders-1))
 		v.target, v.Slices = (1-unheldCut*gain)*(stretch*v.base+guardedQueueTime), v.Tentative || v.Promised

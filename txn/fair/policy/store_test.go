@@ -325,7 +325,7 @@ func TestReservedRateGoesBeforeAnOverload(t *testing.T) {
 	})
 }
 
-// The clients say that their calls are late, but report no losses.
+// The clients say that their calls are late, but report no losses. A narrow window could be the cause of that, so the wide one stays.
 func TestLargeReservationHoldsWhileCallsStayLate(t *testing.T) {
 	onMachines(t, func(t *testing.T, m *machine, _ *load) {
 		vip := m.add(load{rate: m.capacity() / 4})
@@ -334,8 +334,11 @@ func TestLargeReservationHoldsWhileCallsStayLate(t *testing.T) {
 		if m.run(1); m.verdict.Mode != Shared {
 			t.Errorf("at first, the mode is %d", m.verdict.Mode)
 		}
-		m.run(swampedTime, 1)
-		wantProtected(t, m, vip)
+		m.run(3, 1)
+		if vip.p99() > wideQueueTime+4*(roundTrip+slot) || vip.waited+vip.refused > 0 || m.verdict.Care == 0 {
+			t.Errorf("the p99 is %.1f ms, %d commands have waited or were refused, and compactions pause with a care of %.2f",
+				1000*vip.p99(), vip.waited+vip.refused, m.verdict.Care)
+		}
 	})
 }
 
