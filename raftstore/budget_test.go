@@ -9,6 +9,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 	"github.com/vipkv/vipkv/raftstore/raftstoretest"
 )
 
@@ -29,8 +30,8 @@ func TestHungFollowerDoesNotFillItsMemory(t *testing.T) {
 					}
 					return false
 				}
-				return engine.InjectFS(disk, engine.FaultRule{
-					Ops: engine.FaultSync, Path: ".log", Active: wait})
+				return faultfs.InjectFS(disk, faultfs.FaultRule{
+					Ops: faultfs.FaultSync, Path: ".log", Active: wait})
 			}})
 		leader := c.LeaderStore(userRange)
 		if leader == victim {

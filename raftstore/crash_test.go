@@ -20,6 +20,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 	"github.com/vipkv/vipkv/raftstore/raftstoretest"
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
@@ -90,13 +91,13 @@ type recorder struct {
 	moments []moment
 }
 
-const changes = engine.FaultWrite | engine.FaultSync | engine.FaultCreate | engine.FaultRemove | engine.FaultRename
+const changes = faultfs.FaultWrite | faultfs.FaultSync | faultfs.FaultCreate | faultfs.FaultRemove | faultfs.FaultRename
 
 func (r *recorder) wrap(id proto.StoreID, disk *engine.CrashableFS) engine.FS {
 	if id != r.store {
 		return disk
 	}
-	return engine.InjectFS(disk, engine.FaultRule{Ops: changes, Active: func() bool {
+	return faultfs.InjectFS(disk, faultfs.FaultRule{Ops: changes, Active: func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if r.seen++; r.on && r.seen%r.every == 0 {

@@ -17,6 +17,7 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 	"github.com/vipkv/vipkv/raftstore/raftstoretest"
 )
 
@@ -25,13 +26,13 @@ import (
 func TestDiskFails(t *testing.T) {
 	for _, f := range []struct {
 		name string
-		ops  engine.FaultOp
+		ops  faultfs.FaultOp
 		err  error
 		want error
 	}{
-		{"sync fails", engine.FaultSync, syscall.EIO, syscall.EIO},
-		{"write fails", engine.FaultWrite, syscall.EIO, syscall.EIO},
-		{"disk is full", engine.FaultWrite | engine.FaultCreate, syscall.ENOSPC, engine.ErrDiskFull},
+		{"sync fails", faultfs.FaultSync, syscall.EIO, syscall.EIO},
+		{"write fails", faultfs.FaultWrite, syscall.EIO, syscall.EIO},
+		{"disk is full", faultfs.FaultWrite | faultfs.FaultCreate, syscall.ENOSPC, engine.ErrDiskFull},
 		{"everything fails", changes, syscall.EIO, syscall.EIO},
 	} {
 		for _, power := range []bool{false, true} {
@@ -39,7 +40,7 @@ func TestDiskFails(t *testing.T) {
 				var broken atomic.Bool
 				c := raftstoretest.New(t, raftstoretest.Options{Stores: 1,
 					WrapFS: func(_ proto.StoreID, disk *engine.CrashableFS) engine.FS {
-						return engine.InjectFS(disk, engine.FaultRule{Ops: f.ops, Path: raftstoretest.Dir, Err: f.err,
+						return faultfs.InjectFS(disk, faultfs.FaultRule{Ops: f.ops, Path: raftstoretest.Dir, Err: f.err,
 							Active: broken.Load})
 					}})
 				c.WaitLeader(userRange)
@@ -129,7 +130,7 @@ func TestTornLogTail(t *testing.T) {
 		var failure error
 		c := raftstoretest.New(t, raftstoretest.Options{Stores: 1,
 			WrapFS: func(_ proto.StoreID, disk *engine.CrashableFS) engine.FS {
-				return engine.InjectFS(disk, engine.FaultRule{Ops: engine.FaultSync, Path: ".log", Active: func() bool {
+				return faultfs.InjectFS(disk, faultfs.FaultRule{Ops: faultfs.FaultSync, Path: ".log", Active: func() bool {
 					r.mu.Lock()
 					defer r.mu.Unlock()
 					if acked := w.Acked(); r.on {
@@ -169,7 +170,7 @@ func TestQueuesAreBounded(t *testing.T) {
 				cfg.Core.StoreQueueBytesMax = 1 << 20
 			},
 			WrapFS: func(_ proto.StoreID, disk *engine.CrashableFS) engine.FS {
-				return engine.InjectFS(disk, engine.FaultRule{Ops: engine.FaultSync, Path: ".log", Active: func() bool {
+				return faultfs.InjectFS(disk, faultfs.FaultRule{Ops: faultfs.FaultSync, Path: ".log", Active: func() bool {
 					if gate := hung.Load(); gate != nil {
 						<-*gate
 					}

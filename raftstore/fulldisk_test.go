@@ -16,6 +16,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 	"github.com/vipkv/vipkv/raftstore/raftstoretest"
 )
 
@@ -32,11 +33,11 @@ func smallDisks(t *testing.T, stores int, full ...proto.StoreID) *raftstoretest.
 func fillableDisks(
 	t *testing.T, stores int, change func(*raftstore.Config),
 ) (c *raftstoretest.Cluster, fill func(free uint64, stores ...proto.StoreID)) {
-	disks := map[proto.StoreID]*engine.SmallFS{}
+	disks := map[proto.StoreID]*faultfs.SmallFS{}
 	c = three(t, raftstoretest.Options{Stores: stores,
 		Config: func(cfg *raftstore.Config) { cfg.DiskReserveBytes = 100 << 20; change(cfg) },
 		WrapFS: func(id proto.StoreID, d *engine.CrashableFS) engine.FS {
-			disks[id] = engine.NewSmallFS(d, 1000<<20)
+			disks[id] = faultfs.NewSmallFS(d, 1000<<20)
 			return disks[id]
 		}})
 	c.MustPut(raftstoretest.Key("x"), []byte("1"))

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 func TestDiskReserve(t *testing.T) {
@@ -20,7 +21,7 @@ func TestDiskReserve(t *testing.T) {
 // A disk with free space close to its reserve must not start and stop taking new data all the time.
 func TestLowDiskNeedsMoreThanItsReserve(t *testing.T) {
 	const mib = 1 << 20
-	fs := engine.NewSmallFS(engine.MemFS(), 1000*mib)
+	fs := faultfs.NewSmallFS(engine.MemFS(), 1000*mib)
 	s := &Store{Calls: &Calls{},
 		cfg: Config{FS: fs, SnapshotDir: "/", DiskReserveBytes: 100 * mib}}
 	for _, step := range []struct {

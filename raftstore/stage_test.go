@@ -17,6 +17,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 	"github.com/vipkv/vipkv/raftstore/raftstoretest"
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
@@ -102,10 +103,10 @@ func (c tableCluster) check(names ...string) {
 }
 
 // onStore applies a rule to the disk of one store.
-func onStore(store proto.StoreID, rule engine.FaultRule) func(proto.StoreID, *engine.CrashableFS) engine.FS {
+func onStore(store proto.StoreID, rule faultfs.FaultRule) func(proto.StoreID, *engine.CrashableFS) engine.FS {
 	return func(id proto.StoreID, disk *engine.CrashableFS) engine.FS {
 		if id == store {
-			return engine.InjectFS(disk, rule)
+			return faultfs.InjectFS(disk, rule)
 		}
 		return disk
 	}
@@ -146,7 +147,7 @@ func TestTableSurvivesAPowerLossAtEachSync(t *testing.T) {
 			}
 			return false
 		}
-		c := newTableCluster(t, raftstoretest.Options{WrapFS: onStore(1, engine.FaultRule{Ops: engine.FaultSync, Active: copyDisk})}, 1)
+		c := newTableCluster(t, raftstoretest.Options{WrapFS: onStore(1, faultfs.FaultRule{Ops: faultfs.FaultSync, Active: copyDisk})}, 1)
 		live.Store(c.Node(1).Disk())
 		c.must(c.offer(nil, "a", "b"))
 		acked.Add(1)
@@ -183,11 +184,11 @@ func deleting(name string) func(*internalpb.WriteCommand) {
 
 func TestTableThatAStoreRefusesIsLogged(t *testing.T) {
 	for name, o := range map[string]raftstoretest.Options{
-		"failed write": {WrapFS: onStore(3, engine.FaultRule{Ops: engine.FaultWrite, Path: "/incoming/r", Err: syscall.ENOSPC})},
-		"slow disk": {WrapFS: onStore(3, engine.FaultRule{Ops: engine.FaultRename, Path: "/incoming/r",
+		"failed write": {WrapFS: onStore(3, faultfs.FaultRule{Ops: faultfs.FaultWrite, Path: "/incoming/r", Err: syscall.ENOSPC})},
+		"slow disk": {WrapFS: onStore(3, faultfs.FaultRule{Ops: faultfs.FaultRename, Path: "/incoming/r",
 			Active: func() bool { time.Sleep(7 * time.Second); return false }})},
 		"many files": {Config: func(cfg *raftstore.Config) { cfg.EngineTablesMax *= uint64(3 - cfg.Store) }},
-		"own disk": {WrapFS: onStore(1, engine.FaultRule{Ops: engine.FaultRename, Path: "/incoming/r", Err: syscall.EIO,
+		"own disk": {WrapFS: onStore(1, faultfs.FaultRule{Ops: faultfs.FaultRename, Path: "/incoming/r", Err: syscall.EIO,
 			Active: func() bool { time.Sleep(time.Second); return true }})},
 	} {
 		run(t, name, func(t *testing.T) {
@@ -215,7 +216,7 @@ func TestTableIsRejectedAfterAReplicaHasJoined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		joined, result := make(chan struct{}), make(chan error)
 		c := newTableCluster(t, raftstoretest.Options{Stores: 4, WrapFS: onStore(2,
-			engine.FaultRule{Ops: engine.FaultRename, Path: "/incoming/r", Active: func() bool { <-joined; return false }})}, 1, 2, 3)
+			faultfs.FaultRule{Ops: faultfs.FaultRename, Path: "/incoming/r", Active: func() bool { <-joined; return false }})}, 1, 2, 3)
 		go func() { result <- c.offer(nil, "a") }()
 		synctest.Wait()
 		c.Place(userRange, 1, 2, 4)
@@ -241,7 +242,7 @@ func (c tableCluster) mergeRight(right proto.RangeID) {
 // Store 3 has the tables of both ranges, but ingests them only after the merge has begun.
 func TestTablesSurviveAMergeOfTheirRanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTableCluster(t, raftstoretest.Options{WrapFS: onStore(3, engine.FaultRule{Ops: engine.FaultOpen,
+		c := newTableCluster(t, raftstoretest.Options{WrapFS: onStore(3, faultfs.FaultRule{Ops: faultfs.FaultOpen,
 			Path: raftstoretest.StagedDir, Active: func() bool { time.Sleep(100 * time.Millisecond); return false }})}, 1, 2, 3)
 		right := splitAt(c.Cluster, userRange, "m")
 		time.Sleep(5 * time.Second)
@@ -263,7 +264,7 @@ func TestTableIsRejectedAfterAMerge(t *testing.T) {
 		run(t, name, func(t *testing.T) {
 			merged, result := make(chan struct{}), make(chan error)
 			c := newTableCluster(t, raftstoretest.Options{WrapFS: onStore(2,
-				engine.FaultRule{Ops: engine.FaultRename, Path: "/incoming/r", Active: func() bool { <-merged; return false }})}, 1, 2, 3)
+				faultfs.FaultRule{Ops: faultfs.FaultRename, Path: "/incoming/r", Active: func() bool { <-merged; return false }})}, 1, 2, 3)
 			right := splitAt(c.Cluster, userRange, "m")
 			time.Sleep(5 * time.Second)
 			go func() { result <- c.offer(nil, name) }()
@@ -315,7 +316,7 @@ func TestTablesUnderFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slow := func() bool { time.Sleep(rand.N(8 * time.Millisecond)); return false }
 		c := newTableCluster(t, raftstoretest.Options{Stores: 4, Config: cutLog, WrapFS: func(_ proto.StoreID, disk *engine.CrashableFS) engine.FS {
-			return engine.InjectFS(disk, engine.FaultRule{Ops: engine.FaultOpen, Path: raftstoretest.StagedDir, Active: slow})
+			return faultfs.InjectFS(disk, faultfs.FaultRule{Ops: faultfs.FaultOpen, Path: raftstoretest.StagedDir, Active: slow})
 		}}, 1, 2, 3)
 		var acked []string
 		var done atomic.Bool
@@ -366,7 +367,7 @@ func TestTablesAreMergedInACrowdedStore(t *testing.T) {
 		var mu sync.Mutex
 		var live atomic.Pointer[engine.CrashableFS]
 		c := newTableCluster(t, raftstoretest.Options{Config: func(cfg *raftstore.Config) { cfg.EngineTablesMax = 50 },
-			WrapFS: onStore(1, engine.FaultRule{Ops: engine.FaultSync, Active: func() bool {
+			WrapFS: onStore(1, faultfs.FaultRule{Ops: faultfs.FaultSync, Active: func() bool {
 				mu.Lock()
 				defer mu.Unlock()
 				if disk := live.Load(); disk != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 // Pages, inboxes, sends and gets of one client wait for the disk together. Calls on cached data pass them.
@@ -24,7 +25,7 @@ func TestColdCallsOverlap(t *testing.T) {
 		ctx, o := t.Context(), options(t)
 		o.UntrackedDisks = true
 		o.WrapFS = func(_ int, fs engine.FS) engine.FS {
-			return engine.InjectFS(fs, engine.FaultRule{Ops: engine.FaultRead, Path: ".sst", Active: func() bool {
+			return faultfs.InjectFS(fs, faultfs.FaultRule{Ops: faultfs.FaultRead, Path: ".sst", Active: func() bool {
 				if slow.Load() {
 					reading.Add(1)
 					time.Sleep(readTime)

@@ -10,6 +10,7 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 // tenantBytes sums up the sizes of all ranges but the system range, by their own counters.
@@ -76,7 +77,7 @@ func TestFullDisksTakeDataAgainAfterDeletes(t *testing.T) {
 		disks := map[int]engine.FS{}
 		o.WrapFS = func(n int, fs engine.FS) engine.FS {
 			if disks[n] == nil {
-				disks[n] = engine.NewSmallFS(fs, 2*smallDisk)
+				disks[n] = faultfs.NewSmallFS(fs, 2*smallDisk)
 			}
 			return disks[n]
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/bubble"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 const (
@@ -273,7 +274,7 @@ func TestCosts(t *testing.T) {
 		opts := options(t)
 		opts.Workers = 1
 		opts.WrapFS = func(_ int, fs engine.FS) engine.FS {
-			return engine.InjectFS(fs, engine.FaultRule{Ops: engine.FaultSync, Active: func() bool {
+			return faultfs.InjectFS(fs, faultfs.FaultRule{Ops: faultfs.FaultSync, Active: func() bool {
 				o.syncs.Add(1)
 				return false
 			}})

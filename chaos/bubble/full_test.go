@@ -12,6 +12,7 @@ import (
 	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 const (
@@ -25,13 +26,13 @@ const (
 // there is space, writes are accepted again.
 func TestDisksFullTogether(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		disks := map[int]*engine.SmallFS{}
+		disks := map[int]*faultfs.SmallFS{}
 		o := options(t)
 		o.UntrackedDisks = true
 		o.Tune = func(n *node.Tunables) { n.DiskReserveBytes = smallReserve }
 		o.WrapFS = func(n int, fs engine.FS) engine.FS {
 			if disks[n] == nil {
-				disks[n] = engine.NewSmallFS(fs, smallDisk)
+				disks[n] = faultfs.NewSmallFS(fs, smallDisk)
 			}
 			return disks[n]
 		}

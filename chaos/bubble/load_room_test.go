@@ -16,15 +16,16 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 // smallDisks are the disks of a cluster, by node.
-type smallDisks map[int]*engine.SmallFS
+type smallDisks map[int]*faultfs.SmallFS
 
 func (d smallDisks) amend(o *bubble.Options) {
 	o.UntrackedDisks, o.Tune = true, func(n *node.Tunables) { n.DiskReserveBytes = smallReserve }
 	o.WrapFS = func(n int, fs engine.FS) engine.FS {
-		d[n] = engine.NewSmallFS(fs, 4*smallDisk)
+		d[n] = faultfs.NewSmallFS(fs, 4*smallDisk)
 		return d[n]
 	}
 }

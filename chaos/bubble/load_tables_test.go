@@ -14,6 +14,7 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 const (
@@ -85,7 +86,7 @@ func TestLoadSurvivesTheReplacementOfANode(t *testing.T) {
 
 // With one full disk, a load goes on through the log. With all, it fails, and can be repeated once there is space.
 func TestLoadMeetsFullDisks(t *testing.T) {
-	disks := map[int]*engine.SmallFS{}
+	disks := map[int]*faultfs.SmallFS{}
 	withLongLoad(t, 3, func(t *testing.T, w *loadWorld) {
 		err := w.during(t.Context(), func() {
 			must(t, disks[3].Fill(smallReserve-1<<20))
@@ -107,7 +108,7 @@ func TestLoadMeetsFullDisks(t *testing.T) {
 	}, func(o *bubble.Options) {
 		o.UntrackedDisks, o.Tune = true, func(n *node.Tunables) { n.DiskReserveBytes = smallReserve }
 		o.WrapFS = func(n int, fs engine.FS) engine.FS {
-			disks[n] = engine.NewSmallFS(fs, 2*smallDisk)
+			disks[n] = faultfs.NewSmallFS(fs, 2*smallDisk)
 			return disks[n]
 		}
 	})

@@ -19,6 +19,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 func TestPairOperatorsActOnThePrimary(t *testing.T) {
@@ -271,7 +272,7 @@ func TestPairDropsAFullJournal(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		p := newPaired(t, 1, func(_ string, o *bubble.Options) {
 			o.UntrackedDisks, o.Tune = true, func(n *node.Tunables) { n.DiskReserveBytes = smallReserve }
-			o.WrapFS = func(_ int, fs engine.FS) engine.FS { return engine.NewSmallFS(fs, 400<<20) }
+			o.WrapFS = func(_ int, fs engine.FS) engine.FS { return faultfs.NewSmallFS(fs, 400<<20) }
 		})
 		p.cut()
 		value := make([]byte, bigValue)

@@ -16,6 +16,7 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 // awaitReadiness waits until "ready BOOL: PROBLEMS; UNPROTECTED" contains a text.
@@ -77,7 +78,7 @@ func TestPairDoesNotSwitchToAFullDisk(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		full := false
 		p := newPaired(t, 1, func(_ string, o *bubble.Options) {
-			o.WrapFS = func(_ int, fs engine.FS) engine.FS { return engine.NewSmallFS(fs, 400<<20) }
+			o.WrapFS = func(_ int, fs engine.FS) engine.FS { return faultfs.NewSmallFS(fs, 400<<20) }
 			o.UntrackedDisks, o.Tune = true, func(n *node.Tunables) {
 				if n.DiskReserveBytes = smallReserve; full {
 					n.DiskReserveBytes = 400 << 20

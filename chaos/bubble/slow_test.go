@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 // slow delays all links of a node in both directions, including those to clients.
@@ -82,7 +83,7 @@ func TestStalledDisk(t *testing.T) {
 		var stalled atomic.Int64 // the node with the stalled disk; 0: none
 		o := options(t)
 		o.WrapFS = func(n int, fs engine.FS) engine.FS {
-			return engine.InjectFS(fs, engine.FaultRule{Ops: engine.FaultWrite | engine.FaultSync,
+			return faultfs.InjectFS(fs, faultfs.FaultRule{Ops: faultfs.FaultWrite | faultfs.FaultSync,
 				Active: func() bool {
 					for stalled.Load() == int64(n) {
 						time.Sleep(10 * time.Millisecond)

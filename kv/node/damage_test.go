@@ -20,6 +20,7 @@ import (
 	"github.com/vipkv/vipkv/proto/problem"
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/raftstore/engine/enginetest"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 const victim = "k100-the-victim"
@@ -138,7 +139,7 @@ func TestAllNodesServeAgainAfterAnOutageOfTheirDisks(t *testing.T) {
 	c, acme, values := clusterWithTables(t)
 	c.stopAll()
 	var away atomic.Bool
-	disk := engine.InjectFS(engine.DefaultFS(), engine.FaultRule{Ops: engine.FaultRead, Active: away.Load, Err: syscall.EIO})
+	disk := faultfs.InjectFS(engine.DefaultFS(), faultfs.FaultRule{Ops: faultfs.FaultRead, Active: away.Load, Err: syscall.EIO})
 	configs := make([]node.Config, 3)
 	for i := range configs {
 		configs[i] = c.config(i + 1)

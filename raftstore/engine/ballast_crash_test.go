@@ -10,6 +10,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 // heldFlushes is a file system on which no table is created until release is closed.
@@ -43,11 +44,11 @@ func TestPowerLossWithLargeMemTablesOnFullDisk(t *testing.T) {
 			return engine.OpenPebble(storeDir, engine.Options{FS: fs, MemoryBytes: memoryBytes})
 		}
 		disk := engine.NewCrashableMemFS()
-		held := heldFlushes{engine.NewSmallFS(disk, diskBytes), make(chan struct{})}
+		held := heldFlushes{faultfs.NewSmallFS(disk, diskBytes), make(chan struct{})}
 		e, err := open(held)
 		check(err)
 		_, err = writeChunks(e, 0, chunks)
-		enough, tight := engine.NewSmallFS(disk.CrashClone(), diskBytes), engine.NewSmallFS(disk.CrashClone(), diskBytes)
+		enough, tight := faultfs.NewSmallFS(disk.CrashClone(), diskBytes), faultfs.NewSmallFS(disk.CrashClone(), diskBytes)
 		close(held.release)
 		check(errors.Join(err, e.Close()))
 

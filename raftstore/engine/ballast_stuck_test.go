@@ -5,13 +5,15 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 // Where preallocation reserves nothing, the ballast is written byte by byte, which takes seconds.
 func TestCompactionsDoNotWaitWhileTheBallastIsMade(t *testing.T) {
 	writing, goOn := make(chan struct{}), make(chan struct{})
 	hang := sync.OnceValue(func() bool { close(writing); <-goOn; return false })
-	fs := InjectFS(NewSmallFS(MemFS(), 64<<20), FaultRule{Ops: FaultWrite, Path: Ballast, Active: hang})
+	fs := faultfs.InjectFS(faultfs.NewSmallFS(MemFS(), 64<<20), faultfs.FaultRule{Ops: faultfs.FaultWrite, Path: Ballast, Active: hang})
 	b, err := newBallast(fs, "", slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 const chunkBytes = 64 << 10
@@ -37,7 +38,7 @@ func writeChunks(e engine.Engine, from, to int) (next int, err error) {
 // A store on a full disk continues with the space of its ballast. When that is full too, the store fails. It can be
 // opened again as soon as there is a little space, and has every acknowledged write.
 func TestFullDiskUsesTheBallast(t *testing.T) {
-	fs := engine.NewSmallFS(engine.MemFS(), 64<<20) // the ballast is 8 MiB
+	fs := faultfs.NewSmallFS(engine.MemFS(), 64<<20) // the ballast is 8 MiB
 	o := engine.Options{FS: fs, MemTableBytes: 1 << 20, CacheBytes: 1 << 20}
 	e, err := engine.OpenPebble(storeDir, o)
 	if err != nil {
@@ -81,7 +82,7 @@ func TestFullDiskUsesTheBallast(t *testing.T) {
 
 // A store that was closed with a ballast can be opened on a full disk.
 func TestStoreOpensOnFullDisk(t *testing.T) {
-	fs := engine.NewSmallFS(engine.MemFS(), 64<<20)
+	fs := faultfs.NewSmallFS(engine.MemFS(), 64<<20)
 	o := engine.Options{FS: fs, MemTableBytes: 1 << 20, CacheBytes: 1 << 20}
 	for round := range 3 {
 		e, err := engine.OpenPebble(storeDir, o)
@@ -126,7 +127,7 @@ func (w *warnings) Handle(_ context.Context, r slog.Record) error {
 
 // Compactions leave the last free space to the log and to flushes. The store continues without compactions.
 func TestCompactionWithoutSpaceIsNoFailure(t *testing.T) {
-	fs := engine.NewSmallFS(engine.MemFS(), 256<<20) // the ballast is 32 MiB
+	fs := faultfs.NewSmallFS(engine.MemFS(), 256<<20) // the ballast is 32 MiB
 	w := &warnings{slog.NewTextHandler(t.Output(), nil), make(chan string, 100)}
 	e, err := engine.OpenPebble(storeDir, engine.Options{
 		FS: fs, MemTableBytes: 256 << 10, CacheBytes: 1 << 20, Logger: slog.New(w)})
@@ -158,7 +159,7 @@ func TestCompactionWithoutSpaceIsNoFailure(t *testing.T) {
 
 // A store that takes no new data does not fill its memtable. Deletions must free disk space nevertheless.
 func TestDeletionsGiveSpaceBack(t *testing.T) {
-	fs := engine.NewSmallFS(engine.MemFS(), 64<<20) // the ballast is 8 MiB, which holds all memtables
+	fs := faultfs.NewSmallFS(engine.MemFS(), 64<<20) // the ballast is 8 MiB, which holds all memtables
 	e, err := engine.OpenPebble(storeDir, engine.Options{
 		FS: fs, MemTableBytes: 2 << 20, CacheBytes: 1 << 20, SpaceInterval: 10 * time.Millisecond})
 	if err != nil {
@@ -191,7 +192,7 @@ func TestDeletionsGiveSpaceBack(t *testing.T) {
 
 // fillingFS is a disk that another program fills right after the first ballast file was created.
 type fillingFS struct {
-	*engine.SmallFS
+	*faultfs.SmallFS
 	once sync.Once
 }
 
@@ -205,7 +206,7 @@ func (s *fillingFS) Create(name string, c vfs.DiskWriteCategory) (engine.File, e
 }
 
 func TestIncompleteBallastIsMadeAgain(t *testing.T) {
-	fs := &fillingFS{SmallFS: engine.NewSmallFS(engine.MemFS(), 64<<20)} // the ballast is 8 MiB
+	fs := &fillingFS{SmallFS: faultfs.NewSmallFS(engine.MemFS(), 64<<20)} // the ballast is 8 MiB
 	e, err := engine.OpenPebble(storeDir, engine.Options{FS: fs, MemTableBytes: 1 << 20, CacheBytes: 1 << 20})
 	if err != nil {
 		t.Fatal(err)

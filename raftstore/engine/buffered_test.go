@@ -6,13 +6,15 @@ import (
 	"io"
 	"syscall"
 	"testing"
+
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 func TestSyncOfATableCoversItsBuffer(t *testing.T) {
 	disk, block := NewCrashableMemFS(), bytes.Repeat([]byte("b"), 8<<10)
 	const blocks = 40
 	// Pebble's own writes would exceed this number.
-	counted := InjectFS(disk, FaultRule{Ops: FaultWrite, Skip: blocks*len(block)/tableWriteBytes + 1, Err: syscall.EIO})
+	counted := faultfs.InjectFS(disk, faultfs.FaultRule{Ops: faultfs.FaultWrite, Skip: blocks*len(block)/tableWriteBytes + 1, Err: syscall.EIO})
 	file, err := (&bufferedFS{FS: counted}).Create("1.sst", compactionCategory)
 	for i := 0; i < blocks && err == nil; i++ {
 		_, err = file.Write(block)

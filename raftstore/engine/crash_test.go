@@ -22,6 +22,7 @@ import (
 	"github.com/vipkv/vipkv/proto/storage"
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/raftstore/engine/enginetest"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 // story carries out one step of a workload with all kinds of writes of a store. It returns the effect of the step as a
@@ -103,8 +104,8 @@ func crashAtEveryFileOperation(t *testing.T, open opener) {
 		durable int
 	}
 	var moments []moment
-	fs := engine.InjectFS(disk, engine.FaultRule{
-		Ops: engine.FaultWrite | engine.FaultSync | engine.FaultCreate | engine.FaultRemove | engine.FaultRename,
+	fs := faultfs.InjectFS(disk, faultfs.FaultRule{
+		Ops: faultfs.FaultWrite | faultfs.FaultSync | faultfs.FaultCreate | faultfs.FaultRemove | faultfs.FaultRename,
 		Active: func() bool {
 			mu.Lock()
 			defer mu.Unlock()
@@ -152,19 +153,19 @@ func faultAtEveryFileOperation(t *testing.T, open opener) {
 		name  string
 		err   error
 		want  error
-		ops   engine.FaultOp
+		ops   faultfs.FaultOp
 		count int
 		step  int // every how many operations: they must not be so many that the test is slow
 	}{
-		{"disk full", syscall.ENOSPC, engine.ErrDiskFull, engine.FaultWrite | engine.FaultCreate, 0, 5},
-		{"disk full for a moment", syscall.ENOSPC, engine.ErrDiskFull, engine.FaultWrite, 1, 4},
-		{"sync fails", syscall.EIO, syscall.EIO, engine.FaultSync, 1, 2},
+		{"disk full", syscall.ENOSPC, engine.ErrDiskFull, faultfs.FaultWrite | faultfs.FaultCreate, 0, 5},
+		{"disk full for a moment", syscall.ENOSPC, engine.ErrDiskFull, faultfs.FaultWrite, 1, 4},
+		{"sync fails", syscall.EIO, syscall.EIO, faultfs.FaultSync, 1, 2},
 		{"disk is gone", syscall.EIO, syscall.EIO,
-			engine.FaultWrite | engine.FaultSync | engine.FaultCreate | engine.FaultRename | engine.FaultRemove, 0, 7},
+			faultfs.FaultWrite | faultfs.FaultSync | faultfs.FaultCreate | faultfs.FaultRename | faultfs.FaultRemove, 0, 7},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			for skip := 0; ; skip += c.step * stride() {
-				rule := engine.FaultRule{Ops: c.ops, Path: storeDir, Skip: skip, Count: c.count, Err: c.err}
+				rule := faultfs.FaultRule{Ops: c.ops, Path: storeDir, Skip: skip, Count: c.count, Err: c.err}
 				done, err := faultyStory(open, rule, c.want)
 				if err != nil {
 					t.Fatalf("fault at operation %d: %v", skip, err)
@@ -179,9 +180,9 @@ func faultAtEveryFileOperation(t *testing.T, open opener) {
 }
 
 // faultyStory runs the story under rule. done is true if no operation failed.
-func faultyStory(open opener, rule engine.FaultRule, want error) (done bool, err error) {
+func faultyStory(open opener, rule faultfs.FaultRule, want error) (done bool, err error) {
 	disk := engine.NewCrashableMemFS()
-	fs := engine.InjectFS(disk, rule)
+	fs := faultfs.InjectFS(disk, rule)
 	var fatal atomic.Int32
 	var past enginetest.History
 	past.Add(nil, true)
@@ -238,8 +239,8 @@ func TestFaultsReachRecycledLog(t *testing.T) {
 	if err := engine.WriteFile(disk, "/000001.log", []byte("old")); err != nil {
 		t.Fatal(err)
 	}
-	fs := engine.InjectFS(disk, engine.FaultRule{
-		Ops: engine.FaultWrite | engine.FaultSync, Path: "000002.log", Err: syscall.EIO,
+	fs := faultfs.InjectFS(disk, faultfs.FaultRule{
+		Ops: faultfs.FaultWrite | faultfs.FaultSync, Path: "000002.log", Err: syscall.EIO,
 	})
 	f, err := fs.ReuseForWrite("/000001.log", "/000002.log", "")
 	if err != nil {
@@ -258,8 +259,8 @@ func TestFaultsReachRecycledLog(t *testing.T) {
 
 // Writers that wait for a flush which cannot succeed get an error.
 func TestFailedFlushFreesStalledWriters(t *testing.T) {
-	fs := engine.InjectFS(engine.NewCrashableMemFS(), engine.FaultRule{
-		Ops: engine.FaultWrite, Path: ".sst", Err: syscall.ENOSPC,
+	fs := faultfs.InjectFS(engine.NewCrashableMemFS(), faultfs.FaultRule{
+		Ops: faultfs.FaultWrite, Path: ".sst", Err: syscall.ENOSPC,
 	})
 	e, err := engine.OpenPebble(storeDir, engine.Options{FS: fs, MemTableBytes: 64 << 10})
 	if err != nil {
@@ -429,8 +430,8 @@ func TestFailureFreezesTheDisk(t *testing.T) {
 // first write-ahead log as well.
 func TestDamagedLogAfterInterruptedFirstStart(t *testing.T) {
 	disk := engine.NewCrashableMemFS()
-	rule := engine.FaultRule{Ops: engine.FaultCreate, Path: "MANIFEST", Err: syscall.EIO}
-	fs := engine.InjectFS(disk, rule)
+	rule := faultfs.FaultRule{Ops: faultfs.FaultCreate, Path: "MANIFEST", Err: syscall.EIO}
+	fs := faultfs.InjectFS(disk, rule)
 	if _, err := engine.OpenPebble(storeDir, engine.Options{FS: fs}); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("first start: %v", err)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/vipkv/vipkv/proto/storage"
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/raftstore/engine/enginetest"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 // image is the content of a store's directory, by file name.
@@ -280,8 +281,8 @@ func crashInStartOrStopIsNoDamage(t *testing.T, open opener) {
 	}
 	var moments []moment
 	records := [][]byte{{}}
-	fs := engine.InjectFS(disk, engine.FaultRule{
-		Ops: engine.FaultWrite | engine.FaultSync | engine.FaultCreate | engine.FaultRemove | engine.FaultRename,
+	fs := faultfs.InjectFS(disk, faultfs.FaultRule{
+		Ops: faultfs.FaultWrite | faultfs.FaultSync | faultfs.FaultCreate | faultfs.FaultRemove | faultfs.FaultRename,
 		Active: func() bool {
 			mu.Lock()
 			defer mu.Unlock()
@@ -322,7 +323,7 @@ func crashInStartOrStopIsNoDamage(t *testing.T, open opener) {
 }
 
 func TestStopOnFullDiskRecordsAllWrites(t *testing.T) {
-	fs := engine.NewSmallFS(engine.MemFS(), 16<<20)
+	fs := faultfs.NewSmallFS(engine.MemFS(), 16<<20)
 	e, err := engine.OpenPebble(storeDir, smallStore(fs))
 	must(t, err)
 	var b storage.Batch

@@ -10,6 +10,7 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 // opener is engine.OpenPebble, with one way of writing the log.
@@ -98,7 +99,7 @@ func TestSecondCrashAfterAZeroedTail(t *testing.T) {
 		}
 		var mu sync.Mutex
 		var crashes []engine.FS
-		fs := engine.InjectFS(disk, engine.FaultRule{Ops: engine.FaultWrite | engine.FaultSync, Active: func() bool {
+		fs := faultfs.InjectFS(disk, faultfs.FaultRule{Ops: faultfs.FaultWrite | faultfs.FaultSync, Active: func() bool {
 			mu.Lock()
 			defer mu.Unlock()
 			crashes = append(crashes, disk.CrashClone())

@@ -12,6 +12,7 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 // waitLog has "(" for each Pause, and ")" for each Resume.
@@ -38,7 +39,7 @@ func watchedGet(t *testing.T, e engine.Engine, key int, l *waitLog) {
 // storeWithReads returns a filledStore that has key 0 cached. Its further reads call fails.
 func storeWithReads(t *testing.T, fails func() bool) engine.Engine {
 	var ready atomic.Bool
-	fs := engine.InjectFS(engine.MemFS(), engine.FaultRule{Ops: engine.FaultRead, Path: ".sst", Err: syscall.ENOMEM,
+	fs := faultfs.InjectFS(engine.MemFS(), faultfs.FaultRule{Ops: faultfs.FaultRead, Path: ".sst", Err: syscall.ENOMEM,
 		Active: func() bool { return ready.Load() && fails() }})
 	e := filledStore(t, engine.Options{FS: fs, MemTableBytes: 1 << 20, ScrubDelay: time.Hour})
 	watchedGet(t, e, 0, new(waitLog))

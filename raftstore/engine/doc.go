@@ -3,7 +3,7 @@
 // The interface Engine has two implementations that pass one conformance suite (package enginetest). The first is
 // Pebble on a directory. The second, for the simulator, is an in-memory B-tree backed by a MemDisk, a simulated disk
 // that can lose or tear writes, fill up, fail and corrupt data. This is the only package that imports Pebble; FS,
-// InjectFS and NewCrashableMemFS export the parts that other packages need.
+// faultfs.InjectFS and NewCrashableMemFS export the parts that other packages need.
 //
 // An engine key consists of a prefix and an optional timestamp suffix (package keys). The engine knows only this
 // structure, the sort order, and which keys stay out of Bloom filters (filter.go);

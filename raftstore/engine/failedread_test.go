@@ -14,6 +14,7 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 const walkedKeys, walkedVersions = 200, 50
@@ -116,8 +117,8 @@ func TestEachMoveReportsAFailedRead(t *testing.T) {
 		for _, errno := range []syscall.Errno{syscall.EIO, syscall.ENOMEM} {
 			for _, skip := range []int{1, 4, 12} { // from the opening of the table to its data blocks
 				var active atomic.Bool
-				r, err := open(engine.InjectFS(files.disk(t),
-					engine.FaultRule{Ops: engine.FaultRead, Path: ".sst", Skip: skip, Active: active.Load, Err: errno}))
+				r, err := open(faultfs.InjectFS(files.disk(t),
+					faultfs.FaultRule{Ops: faultfs.FaultRead, Path: ".sst", Skip: skip, Active: active.Load, Err: errno}))
 				must(t, err)
 				synctest.Wait() // for Pebble's own reads
 				active.Store(true)

@@ -16,6 +16,7 @@ import (
 	"github.com/vipkv/vipkv/proto/storage"
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/raftstore/engine/enginetest"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 const victim = "the-victim"
@@ -143,7 +144,7 @@ func TestABadSectorFailsTheEngine(t *testing.T) {
 			if !unreadable.Lasts(sector, storeDir) {
 				t.Error("a bad sector counts as a passing fault")
 			}
-			if unreadable.Lasts(engine.InjectFS(fs, engine.FaultRule{Ops: engine.FaultRead, Err: syscall.EIO}), storeDir) {
+			if unreadable.Lasts(faultfs.InjectFS(fs, faultfs.FaultRule{Ops: faultfs.FaultRead, Err: syscall.EIO}), storeDir) {
 				t.Error("a disk that reads nothing counts as a bad sector")
 			}
 			if sector.Bad.Store(false); unreadable.Lasts(sector, storeDir) || scrubFinds(t, sector, storeDir) {
@@ -155,21 +156,21 @@ func TestABadSectorFailsTheEngine(t *testing.T) {
 
 func TestWhichFailedReadsAreDamage(t *testing.T) {
 	for _, c := range []struct {
-		rule   engine.FaultRule
+		rule   faultfs.FaultRule
 		damage bool
 	}{
-		{engine.FaultRule{Ops: engine.FaultRead, Err: syscall.EIO}, true},
-		{engine.FaultRule{Ops: engine.FaultRead, Err: syscall.EBADMSG}, true},
-		{engine.FaultRule{Ops: engine.FaultOpen, Err: syscall.EIO}, true},
-		{engine.FaultRule{Ops: engine.FaultRead, Err: syscall.EIO, Count: 1}, false},
-		{engine.FaultRule{Ops: engine.FaultOpen, Err: syscall.EMFILE}, false},
-		{engine.FaultRule{Ops: engine.FaultRead, Err: syscall.ENOMEM}, false},
+		{faultfs.FaultRule{Ops: faultfs.FaultRead, Err: syscall.EIO}, true},
+		{faultfs.FaultRule{Ops: faultfs.FaultRead, Err: syscall.EBADMSG}, true},
+		{faultfs.FaultRule{Ops: faultfs.FaultOpen, Err: syscall.EIO}, true},
+		{faultfs.FaultRule{Ops: faultfs.FaultRead, Err: syscall.EIO, Count: 1}, false},
+		{faultfs.FaultRule{Ops: faultfs.FaultOpen, Err: syscall.EMFILE}, false},
+		{faultfs.FaultRule{Ops: faultfs.FaultRead, Err: syscall.ENOMEM}, false},
 	} {
 		fs := engine.MemFS()
 		storeWithTable(t, fs, storeDir, 50, 8)
 		var active atomic.Bool
 		c.rule.Path, c.rule.Active = ".sst", active.Load
-		e, err := engine.OpenPebble(storeDir, engine.Options{FS: engine.InjectFS(fs, c.rule), ScrubDelay: time.Hour})
+		e, err := engine.OpenPebble(storeDir, engine.Options{FS: faultfs.InjectFS(fs, c.rule), ScrubDelay: time.Hour})
 		must(t, err)
 		active.Store(true)
 		engine.Scrub(e)
@@ -189,7 +190,7 @@ func TestAnUnreadableFileAtTheStart(t *testing.T) {
 		var b storage.Batch
 		b.Set(keys.Data([]byte("k")), []byte("value"))
 		must(t, errors.Join(e.Commit(&b, true), e.Close()))
-		bad := engine.InjectFS(fs, engine.FaultRule{Ops: engine.FaultRead, Path: file, Err: syscall.EIO})
+		bad := faultfs.InjectFS(fs, faultfs.FaultRule{Ops: faultfs.FaultRead, Path: file, Err: syscall.EIO})
 		if _, err = engine.OpenReadOnly(bad, storeDir); !errors.Is(err, engine.ErrCorrupt) {
 			t.Fatalf("with an unreadable %s, opening read-only returns %v", file, err)
 		}

@@ -7,6 +7,7 @@ import (
 
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 func FuzzName(f *testing.F) {
@@ -23,7 +24,7 @@ func FuzzName(f *testing.F) {
 }
 
 func TestTablesInFlightCountAgainstTheReserve(t *testing.T) {
-	d, err := Open(engine.NewSmallFS(engine.MemFS(), 100), "/staged")
+	d, err := Open(faultfs.NewSmallFS(engine.MemFS(), 100), "/staged")
 	if err != nil {
 		t.Fatal(err)
 	}

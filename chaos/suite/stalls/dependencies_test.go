@@ -22,7 +22,7 @@ import (
 	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/kv/operate/sites"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
-	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 // delays returns how long a thing takes in each mode; see valve.close.
@@ -47,7 +47,7 @@ func TestFileBesideTheStore(t *testing.T) {
 				var full atomic.Bool
 				defer disk.open()
 				w := newWorld(t, 3, promptVirtual, func(_ int, cfg *node.Config) {
-					cfg.FS = engine.InjectFS(cfg.FS, engine.FaultRule{Ops: engine.FaultWrite | engine.FaultSync | engine.FaultCreate | engine.FaultOpen,
+					cfg.FS = faultfs.InjectFS(cfg.FS, faultfs.FaultRule{Ops: faultfs.FaultWrite | faultfs.FaultSync | faultfs.FaultCreate | faultfs.FaultOpen,
 						Path: file, Err: syscall.ENOSPC, Active: func() bool { disk.pass(); return full.Load() }})
 				})
 				create := w.calls["new tenant"]

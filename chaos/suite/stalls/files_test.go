@@ -22,11 +22,12 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 const (
 	snapshotDir = "/snapshots/"
-	writeOps    = engine.FaultCreate | engine.FaultWrite | engine.FaultSync
+	writeOps    = faultfs.FaultCreate | faultfs.FaultWrite | faultfs.FaultSync
 )
 
 // stuckThing hangs, is slow, or is full and so fails.
@@ -35,8 +36,8 @@ type stuckThing struct {
 	full atomic.Bool
 }
 
-func (s *stuckThing) inject(cfg *node.Config, path string, ops engine.FaultOp) {
-	cfg.FS = engine.InjectFS(cfg.FS, engine.FaultRule{Ops: ops, Path: path, Err: syscall.ENOSPC,
+func (s *stuckThing) inject(cfg *node.Config, path string, ops faultfs.FaultOp) {
+	cfg.FS = faultfs.InjectFS(cfg.FS, faultfs.FaultRule{Ops: ops, Path: path, Err: syscall.ENOSPC,
 		Active: func() bool { s.pass(); return s.full.Load() }})
 }
 
@@ -68,7 +69,7 @@ func TestSnapshotFiles(t *testing.T) {
 	inEachMode(t, func(t *testing.T, files *stuckThing, stick func()) {
 		w := newWorld(t, 3, promptVirtual, func(n int, cfg *node.Config) {
 			if n > 3 {
-				files.inject(cfg, snapshotDir, engine.FaultWrite|engine.FaultSync)
+				files.inject(cfg, snapshotDir, faultfs.FaultWrite|faultfs.FaultSync)
 			}
 		})
 		stick()
@@ -103,12 +104,12 @@ func TestStagedTables(t *testing.T) {
 		bubbletest.Run(t, func(t *testing.T) {
 			var files stuckThing
 			defer files.open()
-			testStagedTable(t, &files, func() { files.close(0) }, "/"+raftstore.StagedDirName+"/", engine.FaultCreate|engine.FaultOpen|engine.FaultRead)
+			testStagedTable(t, &files, func() { files.close(0) }, "/"+raftstore.StagedDirName+"/", faultfs.FaultCreate|faultfs.FaultOpen|faultfs.FaultRead)
 		})
 	})
 }
 
-func testStagedTable(t *testing.T, files *stuckThing, stick func(), path string, ops engine.FaultOp) {
+func testStagedTable(t *testing.T, files *stuckThing, stick func(), path string, ops faultfs.FaultOp) {
 	w := newWorld(t, 3, promptVirtual, func(n int, cfg *node.Config) {
 		if n == victim {
 			files.inject(cfg, path, ops)
@@ -136,7 +137,7 @@ func TestBallast(t *testing.T) {
 	inEachMode(t, func(t *testing.T, files *stuckThing, stick func()) {
 		stick()
 		w := newWorld(t, 3, promptVirtual, func(_ int, cfg *node.Config) {
-			cfg.FS = engine.NewSmallFS(cfg.FS, 4<<30)
+			cfg.FS = faultfs.NewSmallFS(cfg.FS, 4<<30)
 			files.inject(cfg, engine.Ballast, writeOps)
 		})
 		w.unaffected("the ballast is stuck", 10*time.Second)

@@ -25,6 +25,7 @@ import (
 	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 func testKey() Key { return NewKey([]byte("the pepper of the tests")) }
@@ -259,11 +260,11 @@ func TestAChangeIsRecordedBeforeAPowerFailure(t *testing.T) {
 }
 
 func TestAFullDiskAllowsOnlyWhatMendsIt(t *testing.T) {
-	for _, op := range []engine.FaultOp{engine.FaultWrite, engine.FaultSync} {
+	for _, op := range []faultfs.FaultOp{faultfs.FaultWrite, faultfs.FaultSync} {
 		synctest.Test(t, func(t *testing.T) {
 			var full atomic.Bool
 			full.Store(true)
-			fs := engine.InjectFS(engine.MemFS(), engine.FaultRule{Ops: op, Active: full.Load, Err: syscall.ENOSPC})
+			fs := faultfs.InjectFS(engine.MemFS(), faultfs.FaultRule{Ops: op, Active: full.Load, Err: syscall.ENOSPC})
 			n := start(t, Dir{fs, "audit"}, &memStream{})
 			if err := n.change("refused", false); err == nil || !strings.Contains(err.Error(), "no space") {
 				t.Errorf("a change: %v", err)

@@ -18,6 +18,7 @@ import (
 	"github.com/vipkv/vipkv/proto/problem"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 // want checks that the only finding is "check: part of the text", and has a remedy. An empty fault means no finding.
@@ -54,7 +55,7 @@ func TestEachFaultOfAMachineIsNamed(t *testing.T) {
 		"space: takes no new data":     func(m *Machine) error { m.DiskReserveBytes = 1 << 60; return nil },
 		"ports: address already in":    func(m *Machine) error { m.Listen["listen"] = taken.Addr().String(); return nil },
 		"sync: input/output error": func(m *Machine) error {
-			m.FS = engine.InjectFS(m.FS, engine.FaultRule{Ops: engine.FaultWrite, Err: syscall.EIO})
+			m.FS = faultfs.InjectFS(m.FS, faultfs.FaultRule{Ops: faultfs.FaultWrite, Err: syscall.EIO})
 			return nil
 		},
 		"join: refused": func(m *Machine) error {
@@ -85,7 +86,7 @@ func TestASlowDiskIsNamed(t *testing.T) {
 		slow := func() bool { <-time.After(80 * time.Millisecond); return false }
 		r := NewReport()
 		r.checkDisk(Machine{DataDir: t.TempDir(), DiskReserveBytes: 1,
-			FS: engine.InjectFS(engine.DefaultFS(), engine.FaultRule{Ops: engine.FaultWrite, Active: slow})})
+			FS: faultfs.InjectFS(engine.DefaultFS(), faultfs.FaultRule{Ops: faultfs.FaultWrite, Active: slow})})
 		want(t, r, "sync: takes 80ms")
 	})
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/vipkv/vipkv/proto/fault"
 	"github.com/vipkv/vipkv/proto/fault/point"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/engine/faultfs"
 )
 
 // injectFaults activates the faults that the environment variables below request.
@@ -49,7 +50,7 @@ func injectFaults(cfg *node.Config) error {
 		if err != nil {
 			return cli.Usagef("", "VIPKV_FAULT_FS: %w", err)
 		}
-		cfg.FS = engine.InjectFS(engine.DefaultFS(), rule)
+		cfg.FS = faultfs.InjectFS(engine.DefaultFS(), rule)
 	}
 	if text := os.Getenv("VIPKV_FAULT_POINT"); text != "" {
 		if err := armPoint(text); err != nil {
@@ -85,10 +86,10 @@ func skewedClock(file string, log *slog.Logger) func() int64 {
 	}
 }
 
-func parseFaultRule(text string) (rule engine.FaultRule, err error) {
-	ops := map[string]engine.FaultOp{
-		"write": engine.FaultWrite, "sync": engine.FaultSync, "create": engine.FaultCreate, "open": engine.FaultOpen,
-		"read": engine.FaultRead, "remove": engine.FaultRemove, "rename": engine.FaultRename,
+func parseFaultRule(text string) (rule faultfs.FaultRule, err error) {
+	ops := map[string]faultfs.FaultOp{
+		"write": faultfs.FaultWrite, "sync": faultfs.FaultSync, "create": faultfs.FaultCreate, "open": faultfs.FaultOpen,
+		"read": faultfs.FaultRead, "remove": faultfs.FaultRemove, "rename": faultfs.FaultRename,
 	}
 	errs := map[string]error{"ENOSPC": syscall.ENOSPC, "EIO": syscall.EIO}
 	err = eachFaultPair(text, func(key, value string) (err error) {

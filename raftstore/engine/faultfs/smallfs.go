@@ -1,4 +1,4 @@
-package engine
+package faultfs
 
 import (
 	"errors"
@@ -11,7 +11,7 @@ import (
 
 // SmallFS is a file system of a limited size, for tests: a write that does not fit fails with ENOSPC.
 type SmallFS struct {
-	FS
+	vfs.FS
 
 	mu       sync.Mutex
 	total    uint64            // the size of the file system in bytes
@@ -23,7 +23,7 @@ type SmallFS struct {
 }
 
 // NewSmallFS limits fs to total bytes.
-func NewSmallFS(fs FS, total uint64) *SmallFS {
+func NewSmallFS(fs vfs.FS, total uint64) *SmallFS {
 	return &SmallFS{FS: fs, total: total, reserved: map[string]uint64{}, inodes: map[string]int{}}
 }
 
@@ -112,18 +112,18 @@ func (s *SmallFS) take(bytes int) error {
 }
 
 // Create implements FS.
-func (s *SmallFS) Create(name string, c vfs.DiskWriteCategory) (File, error) {
-	return s.openFile(name, 0, func() (File, error) { return s.FS.Create(name, c) })
+func (s *SmallFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	return s.openFile(name, 0, func() (vfs.File, error) { return s.FS.Create(name, c) })
 }
 
 // ReuseForWrite implements FS.
-func (s *SmallFS) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory) (File, error) {
-	return s.openFile(newname, s.unreserve(oldname), func() (File, error) {
+func (s *SmallFS) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	return s.openFile(newname, s.unreserve(oldname), func() (vfs.File, error) {
 		return s.FS.ReuseForWrite(oldname, newname, c)
 	})
 }
 
-func (s *SmallFS) openFile(name string, reserved uint64, open func() (File, error)) (File, error) {
+func (s *SmallFS) openFile(name string, reserved uint64, open func() (vfs.File, error)) (vfs.File, error) {
 	if err := s.take(1); err != nil { // a directory entry needs space as well
 		return nil, err
 	}
@@ -197,7 +197,7 @@ func (s *SmallFS) unreserve(path string) uint64 {
 
 // smallFile is a file that is open for writing.
 type smallFile struct {
-	File
+	vfs.File
 	fs       *SmallFS
 	path     string
 	written  uint64 // bytes written so far
