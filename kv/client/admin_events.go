@@ -80,3 +80,34 @@ func (a *Admin) FollowEvents(
 		}
 	}
 }
+
+// KeyMap returns how the load has lain on the keys over time.
+func (a *Admin) KeyMap(ctx context.Context, req *vipkvpb.KeyMapRequest) (*vipkvpb.KeyMapResponse, error) {
+	return callAdmin(ctx, a, vipkvpb.AdminClient.KeyMap, req, call{name: "key map"})
+}
+
+// ListTenantUse returns one page of tenants, with their quotas and what they use now.
+func (a *Admin) ListTenantUse(
+	ctx context.Context, req *vipkvpb.ListTenantUseRequest,
+) (*vipkvpb.ListTenantUseResponse, error) {
+	return callAdmin(ctx, a, vipkvpb.AdminClient.ListTenantUse, req, call{name: "list what tenants use"})
+}
+
+// VerifyRange compares the replicas of the range that holds a key, which includes its tenant's prefix, as
+// RangeInfo.Start does. A replica that differs from a majority is quarantined and replaced. To compare all ranges, begin
+// with an empty key, and continue with the result's End until that is empty. Repeating the call is harmless.
+func (a *Admin) VerifyRange(ctx context.Context, key []byte) (*vipkvpb.Verification, error) {
+	return a.VerifyRangeWith(ctx, &vipkvpb.VerifyRangeRequest{Key: key})
+}
+
+// VerifyRangeWith is VerifyRange for a request.
+func (a *Admin) VerifyRangeWith(ctx context.Context, req *vipkvpb.VerifyRangeRequest) (*vipkvpb.Verification, error) {
+	return callAdmin(ctx, a, vipkvpb.AdminClient.VerifyRange, req, call{name: "verify range", extraTime: time.Minute})
+}
+
+// ConfirmRecovery resumes the tenants that a recovery, or a restore with credentials, has suspended. Revoke lost revocations
+// again first. Repeating the call is harmless.
+func (a *Admin) ConfirmRecovery(ctx context.Context) (*vipkvpb.ConfirmRecoveryResponse, error) {
+	return callAdmin(ctx, a, vipkvpb.AdminClient.ConfirmRecovery, &vipkvpb.ConfirmRecoveryRequest{},
+		call{name: "confirm the recovery", writes: true, extraTime: time.Minute})
+}

@@ -93,3 +93,26 @@ func (a *Admin) CancelOperator(ctx context.Context, id uint64) (*vipkvpb.Operato
 	req := &vipkvpb.CancelOperatorRequest{RangeId: id}
 	return callAdmin(ctx, a, vipkvpb.AdminClient.CancelOperator, req, call{name: "cancel an operator", writes: true, atMostOnce: true})
 }
+
+// TopRanges returns the busiest ranges, the busiest first, and the load of each live node. A limit of 0 means 20, and
+// one above 1000 is refused. The figures are as old as the setting load-interval.
+func (a *Admin) TopRanges(ctx context.Context, limit uint32) (*vipkvpb.TopRangesResponse, error) {
+	return callAdmin(ctx, a, vipkvpb.AdminClient.TopRanges, &vipkvpb.TopRangesRequest{Limit: limit}, call{name: "top ranges"})
+}
+
+// Capacity returns for each pool how many nodes it has, and how many its load and its data need.
+func (a *Admin) Capacity(ctx context.Context) ([]*vipkvpb.PoolCapacity, error) {
+	resp, err := callAdmin(ctx, a, vipkvpb.AdminClient.Capacity, &vipkvpb.CapacityRequest{}, call{name: "capacity"})
+	return resp.GetPools(), err
+}
+
+// MergeRange asks for the merge of a range with its right-hand neighbour, and returns at once. In the first call, pass
+// 0 as right. Then repeat the call with the RightRangeId of the response, until Merged is true. The cluster forgets the
+// request ten seconds after the last call.
+//
+// The call fails with the status code NotFound if there is no such range, and with FailedPrecondition if the two ranges
+// must stay apart.
+func (a *Admin) MergeRange(ctx context.Context, id, right uint64) (*vipkvpb.MergeRangeResponse, error) {
+	req := &vipkvpb.MergeRangeRequest{RangeId: id, RightRangeId: right}
+	return callAdmin(ctx, a, vipkvpb.AdminClient.MergeRange, req, call{name: "merge ranges"})
+}

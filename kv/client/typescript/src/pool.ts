@@ -8,7 +8,6 @@ import { Gate } from './gate.js'
 import { Pipe } from './pipe.js'
 import { RetryBudget } from './retry-budget.js'
 import { Primaries } from './sites.js'
-import { Pace } from './slow-nodes.js'
 import { type Address, fetchRoots } from './trust.js'
 import { type Bounds, onAbort, share, within } from './wait.js'
 
@@ -36,6 +35,32 @@ const rangeOutagesMax = 4096
 type Roots = (address: Address, ip: string, bounds: Bounds) => Promise<Buffer | undefined>
 
 type Suspicion = 'silent' | 'standby'
+
+/** The time between two questions to a node whether it is slow. */
+export const askGapMs = 10_000
+
+/** What a client knows about the pace of one endpoint. */
+export class Pace {
+  askAt: number | undefined
+  standIn: Node | undefined
+  /** When the endpoint may get another connection while it is slow, and how many it has got. */
+  redialAt = 0
+  redials = 0
+
+  /** Reports whether the endpoint, which has just served a call or a watch, should be asked now. */
+  takeTurn(): boolean {
+    const now = performance.now()
+    if (now < (this.askAt ??= now + askGapMs)) return false
+    this.askAt = now + askGapMs
+    this.standIn = undefined
+    return true
+  }
+
+  /** Returns the endpoint that gets the calls for this one. */
+  currentStandIn(now: number): Node | undefined {
+    return now < (this.askAt ?? 0) ? this.standIn : undefined
+  }
+}
 
 /** One endpoint. If it is a balancer, each connection may lead to another node. */
 export class Node {

@@ -1,38 +1,14 @@
 // A node that is starved of CPU loses its leaders, but still passes calls on, slowly and without an error. So a client asks.
 import { jitter } from './backoff.js'
 import type { Connection } from './connection.js'
-import type { Node, Pool } from './pool.js'
+import { askGapMs, type Node, type Pool } from './pool.js'
 
-const askGapMs = 10_000
 /** How long another endpoint stands in for a slow one. If it fails, the client does not try to leave again within this time. */
 const standInMs = 60_000
 /** So many other endpoints are asked in one round. */
 const candidatesMax = 3
 /** The time between new connections to a slow endpoint doubles from askGapMs to this. */
 const redialGapMaxMs = 160_000
-
-/** What a client knows about the pace of one endpoint. */
-export class Pace {
-  askAt: number | undefined
-  standIn: Node | undefined
-  /** When the endpoint may get another connection while it is slow, and how many it has got. */
-  redialAt = 0
-  redials = 0
-
-  /** Reports whether the endpoint, which has just served a call or a watch, should be asked now. */
-  takeTurn(): boolean {
-    const now = performance.now()
-    if (now < (this.askAt ??= now + askGapMs)) return false
-    this.askAt = now + askGapMs
-    this.standIn = undefined
-    return true
-  }
-
-  /** Returns the endpoint that gets the calls for this one. */
-  currentStandIn(now: number): Node | undefined {
-    return now < (this.askAt ?? 0) ? this.standIn : undefined
-  }
-}
 
 /** Asks a node whether it is slow: on the given connection, or on any. */
 type IsSlow = (node: Node, connection?: Connection) => Promise<boolean>
