@@ -26,7 +26,7 @@ func TestCommandReference(t *testing.T) {
 	for _, group := range append(root.Groups(), &cobra.Group{Title: "Other:"}) {
 		var links []string
 		for _, c := range root.Commands() {
-			if c.GroupID == group.ID && c.IsAvailableCommand() {
+			if c.GroupID == group.ID && (c.IsAvailableCommand() || group.ID != "") { // also the rare ones that --help leaves out
 				commands, links = append(commands, c), append(links, commandLink(c))
 			}
 		}

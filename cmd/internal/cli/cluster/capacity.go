@@ -23,7 +23,7 @@ the metrics vipkv_pool_*, for an autoscaler.`
 
 func newCapacity(a *cli.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "capacity", Short: "Show how many nodes each pool needs (needs the admin credential)", Long: capacityHelp,
+		Use: "capacity", Short: "Show how many nodes each pool needs", Long: capacityHelp,
 		Args: cli.ArgsBetween(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			cl, pools, err := openUpgraded(c.Context(), a, (*client.Admin).Capacity)

@@ -35,7 +35,7 @@ Several values are checked together, also against the nodes' pins. If one is bad
   vipkv config set split-bytes=256MiB history=1h`
 
 func newConfig(a *cli.App) *cobra.Command {
-	return cli.NewGroup("config", "Show and change the settings of a running cluster (needs the admin credential)",
+	return cli.NewGroup("config", "Show and change the settings of a running cluster",
 		&cobra.Command{Use: "list", Short: "List all settings", Long: configListHelp, Args: cli.ArgsBetween(0, 0),
 			RunE: withSettings(a, listSettings)},
 		&cobra.Command{Use: "get NAME", Short: "Print the cluster's value of a setting", Args: cli.ArgsBetween(1, 1),

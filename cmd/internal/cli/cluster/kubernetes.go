@@ -50,7 +50,7 @@ type kubernetesCommands struct {
 func newKubernetes(a *cli.App) *cobra.Command {
 	k := &kubernetesCommands{App: a}
 	c := cli.NewGroup("kubernetes", "Run the pods and hooks of the Helm chart", k.start(), k.awaitStop(), k.prepare(), k.finish())
-	c.Long = kubernetesHelp
+	c.Long, c.Hidden = kubernetesHelp, true
 	c.PersistentFlags().StringVar(&k.release, "release", "", "name of the Helm release")
 	c.PersistentFlags().StringVar(&k.adminSecret, "admin-secret", "", "Secret with the admin credential (default RELEASE-admin)")
 	return c

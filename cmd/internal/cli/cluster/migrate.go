@@ -26,7 +26,7 @@ func newMigrate(a *cli.App) *cobra.Command {
 		Use: "migrate DIR...", Short: "Load the data directories of release 0.1.0 into this cluster", Long: migrateHelp,
 		Example: "  vipkv migrate old/node1 old/node2 old/node3 --old-binary ./vipkv-old --old-keyfile old/keyfile \\\n" +
 			"    --old-credential @old/admin.credential --credentials tenants.json",
-		Args: cli.ArgsBetween(1, -1),
+		Args: cli.ArgsBetween(1, -1), Hidden: true,
 		RunE: func(c *cobra.Command, args []string) (err error) {
 			for _, name := range []string{"old-binary", "old-keyfile", "old-credential", "credentials"} {
 				if c.Flag(name).Value.String() == "" {

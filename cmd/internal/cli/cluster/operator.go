@@ -16,7 +16,7 @@ leaves the range alone for 10 minutes. A change that the range needs, for a repa
 decommission, begins again after 5 seconds.`
 
 func newOperator(a *cli.App) *cobra.Command {
-	return cli.NewGroup("operator", "List and cancel the changes that are being made to ranges (needs the admin credential)",
+	return cli.NewGroup("operator", "List and cancel the changes that are being made to ranges",
 		&cobra.Command{
 			Use: "list", Short: "List the running changes, with their reasons", Args: cli.ArgsBetween(0, 0),
 			RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {

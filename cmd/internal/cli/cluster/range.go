@@ -71,7 +71,7 @@ func newRange(a *cli.App) *cobra.Command {
 		},
 	}
 	list.Flags().IntVar(&limit, "limit", 1000, "maximum number of ranges; 0: no limit")
-	return cli.NewGroup("range", "Show and change ranges (needs the admin credential)",
+	return cli.NewGroup("range", "Show and change ranges",
 		list, newRangeTop(a), newRangeTransfer(a), newRangeSplit(a), newRangeVerify(a), newRangeShow(a), newRangeMove(a),
 		newRangeMerge(a))
 }

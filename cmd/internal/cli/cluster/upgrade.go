@@ -39,7 +39,7 @@ end until it returns or is removed.`
 const upgradePoll = 200 * time.Millisecond
 
 func newUpgrade(a *cli.App) *cobra.Command {
-	return cli.NewGroup("upgrade", "Show and finish an upgrade of the cluster (needs the admin credential)",
+	return cli.NewGroup("upgrade", "Show and finish an upgrade of the cluster",
 		newUpgradeStatus(a), newUpgradeFinish(a))
 }
 

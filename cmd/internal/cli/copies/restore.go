@@ -63,7 +63,7 @@ func newRestore(a *cli.App) *cobra.Command {
 	f := restoreFlags{from: Destination(a)}
 	c := &cobra.Command{
 		Use:   "restore --from DEST (--tenant NAME --as NAME | --all)",
-		Short: "Make a new tenant from a point in time of a backup (needs the admin credential)",
+		Short: "Make a new tenant from a point in time of a backup",
 		Long:  restoreHelp + keepCredentialsHelp, Example: restoreExample, Args: cli.ArgsBetween(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error { return explainBackup(runRestore(c.Context(), a, &f)) },
 	}

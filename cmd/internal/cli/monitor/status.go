@@ -42,7 +42,7 @@ func newStatus(a *cli.App) *cobra.Command {
 	var alone bool
 	c := &cobra.Command{
 		Use:   "status",
-		Short: "Show the state of the cluster and its problems (needs the admin credential)",
+		Short: "Show the state of the cluster and its problems",
 		Long:  statusHelp, Args: cli.ArgsBetween(0, 0),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			s, err := cl.Admin().Status(c.Context())

@@ -66,7 +66,7 @@ func newImport(a *cli.App) *cobra.Command {
 	var flags importFlags
 	var cfg importer.Config
 	c := &cobra.Command{
-		Use: "import --file F", Short: "Import chat history from Slack, Telegram, JSON or CSV (needs the admin credential)", Long: importHelp,
+		Use: "import --file F", Short: "Import chat history from Slack, Telegram, JSON or CSV", Long: importHelp,
 		Example: importExample, Args: cli.ArgsBetween(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := flags.apply(&cfg, c.Flags().Changed); err != nil {

@@ -15,7 +15,7 @@ import (
 )
 
 func newTenant(a *cli.App) *cobra.Command {
-	return cli.NewGroup("tenant", "Manage tenants, with their API keys, roles and quotas (needs the admin credential)",
+	return cli.NewGroup("tenant", "Manage tenants, with their API keys, roles and quotas",
 		newTenantCreate(a), newTenantList(a), newTenantShow(a), newTenantSet(a), NewCredentials(a, false),
 		newTenantPlace(a), newTenantRole(a), newTenantTokenKey(a),
 		newTenantQuota(a), newTenantUsage(a), newTenantReport(a), newTenantTop(a), newTenantRetain(a),
