@@ -77,3 +77,29 @@ func TestADamagedStateFailsOnlyItsOwnMember(t *testing.T) {
 		t.Errorf("bob reads his damaged state with %v", err)
 	}
 }
+
+func TestSetStateReplacesADamagedState(t *testing.T) {
+	c, s := withMembers(t, "bob"), []byte("s")
+	c.carryOutAll(t, &vipkvpb.SetStateRequest{Stream: s, User: "bob", Data: bytes.Repeat([]byte("draft"), 100)})
+	c.damageLongest(t, keys.StreamPrefix(testTenant, s))
+	c.carryOutAll(t, &vipkvpb.SetStateRequest{Stream: s, User: "bob", Muted: new(true)})
+	if bob := c.stateOf(t, "bob"); !bob.Muted || len(bob.Data) > 0 || bob.Erased != bob.Version {
+		t.Errorf("bob has %v, want a new state that makes his devices load the conversation anew", bob)
+	}
+}
+
+func TestADamagedAnnotationIsErased(t *testing.T) {
+	c, s := withMembers(t, "ann", "bob"), []byte("s")
+	c.carryOutAll(t, &vipkvpb.AnnotateRequest{Stream: s, User: "bob", Seq: 1, Value: bytes.Repeat([]byte("x"), 256)})
+	c.damageLongest(t, keys.StreamPrefix(testTenant, s))
+	history := &vipkvpb.HistoryRequest{Stream: s, User: "ann", Annotations: true}
+	if _, err := ask[*vipkvpb.HistoryResponse](c, history); !isIntegrity(err) {
+		t.Fatalf("the damaged annotation is read with %v", err)
+	}
+	r := &internalpb.EraseSenderRequest{Stream: s, User: "bob", FromSeq: 1, ErasedAt: uint64(c.tick(1))}
+	must(t, c.run(mvcc.NewErasePlan(testTenant, r, 10), func() {}))
+	page, err := ask[*vipkvpb.HistoryResponse](c, history)
+	if must(t, err); len(page.Records) != 1 || len(page.Records[0].Annotations.GetItems()) > 0 {
+		t.Errorf("after the erasure, the page is %v", page)
+	}
+}

@@ -201,7 +201,11 @@ func (e *eval) eraseAnnotation(
 	s streamKeys, seq uint64, r *internalpb.EraseSenderRequest, mayErase bool, resp *internalpb.EraseSenderResponse,
 ) error {
 	w := e.newAnnotationWrite(s, seq, r.User)
-	switch err := w.readOld(); {
+	err := w.readOld()
+	if isDamage(err) && w.old.ts != 0 { // the record's summary then keeps the bytes of the value
+		w.oldCost, err = annotationCost(r.User, []byte{0}), nil
+	}
+	switch {
 	case err != nil || w.old.ts == 0 || w.old.erasesAnnotation():
 		return err
 	case r.ErasedAt != 0 && uint64(w.old.ts) >= r.ErasedAt:

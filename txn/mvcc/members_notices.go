@@ -59,9 +59,6 @@ func (a *appender) prepareNotices(seq uint64) (rows [][]byte, err error) {
 	root, total := label.RootOf(o.GetLabels()), int(a.h.stateBytes)
 	change := func(user string, edit func(*vipkvpb.MemberState) bool) error {
 		row, _, err := a.editState(user)
-		if isDamage(err) { // the member's own reads report that, and it must not silence the others
-			return nil
-		}
 		if err != nil || !edit(row.value) {
 			return err
 		}
@@ -72,7 +69,7 @@ func (a *appender) prepareNotices(seq uint64) (rows [][]byte, err error) {
 		return err
 	}
 	if root != 0 && !o.KeepCursor && a.h.stateBytes != 0 {
-		if err := change(a.sender, func(s *vipkvpb.MemberState) bool { return memberstate.ReadThread(s, root, seq) }); err != nil {
+		if err := change(a.sender, func(s *vipkvpb.MemberState) bool { return memberstate.ReadThread(s, root, seq) }); err != nil && !isDamage(err) {
 			return nil, err
 		}
 	}
@@ -84,7 +81,7 @@ func (a *appender) prepareNotices(seq uint64) (rows [][]byte, err error) {
 			n := &vipkvpb.Notice{Seq: seq, Root: root, Mention: slices.Contains(o.Notify, user)}
 			err = change(user, func(s *vipkvpb.MemberState) bool { return memberstate.Notify(s, n, a.h.floor) })
 		}
-		if err != nil {
+		if err != nil && !isDamage(err) { // the member's own reads report that, and it must not silence the others
 			return nil, err
 		}
 	}

@@ -55,6 +55,9 @@ func (e *eval) setState(r *vipkvpb.SetStateRequest) (*vipkvpb.SetStateResponse, 
 		return nil, err
 	}
 	row, readSeq, err := a.editState(r.User)
+	if isDamage(err) && row.version != 0 && r.IfVersion == nil { // this repairs it, but what it had hidden is visible again
+		row.value.Erased, err = uint64(e.Now), nil
+	}
 	switch {
 	case err != nil:
 		return nil, err

@@ -235,6 +235,22 @@ func TestARepeatedErasureReachesTheStateOfAMemberWhoStays(t *testing.T) {
 	}
 }
 
+func TestAWatchLearnsOfAnErasedStateThatHasChangedAgain(t *testing.T) {
+	c, s := withMembers(t, "ann", "bob"), []byte("s")
+	c.carryOutAll(t, hiding("bob", 1, 1))
+	at := c.tick(1)
+	c.carryOutAll(t, adding("s", "bob"))
+	from := c.tick(1)
+	r := &internalpb.EraseSenderRequest{Stream: s, User: "bob", FromSeq: 1, ErasedAt: uint64(at), Repeated: true}
+	must(t, c.run(mvcc.NewErasePlan(testTenant, r, 10), func() {}))
+	to := c.tick(1)
+	c.carryOutAll(t, mentioning(0, "bob"))
+	got := c.round(t, &internalpb.RoundRequest{Streams: true, Cursors: true, States: true, From: uint64(from), To: uint64(to)})
+	if len(got) != 1 || got[0].Kind != vipkvpb.ChangeKind_CHANGE_KIND_STATE || got[0].Version != c.stateOf(t, "bob").Erased {
+		t.Errorf("the round has %v", got)
+	}
+}
+
 func TestANoticeOfALostRecordEnds(t *testing.T) {
 	c, s := withMembers(t, "ann", "bob"), []byte("s")
 	c.carryOutAll(t, records("s", 1), mentioning(0, "bob"), records("s", 300))

@@ -134,7 +134,7 @@ func (e *eval) labelsToKeep(h header, key []byte, rec *storedRecord, redacts boo
 	return labels.afterRedaction(), err
 }
 
-// isDamage reports whether an error says that a stored value can never be opened, unlike one about a missing key.
+// isDamage reports whether an error says that a stored value cannot be opened, even when all keys are available.
 func isDamage(err error) bool {
 	_, damaged := errors.AsType[*rpcerr.IntegrityError](err)
 	return damaged

@@ -50,8 +50,9 @@ type MemberState struct {
 	Changed uint64    `protobuf:"varint,7,opt,name=changed,proto3" json:"changed,omitempty"` // this state includes each change of the kind STATE up to this version
 	// Only in backups: the read cursor at which unread_from was set. The mark has ended if the cursor is another by now.
 	MarkedAtSeq uint64 `protobuf:"varint,8,opt,name=marked_at_seq,json=markedAtSeq,proto3" json:"marked_at_seq,omitempty"`
-	// If not 0, a repeated erasure has spared the membership at this timestamp, but has cleared hidden. The records that are visible
-	// again have not changed. So a device whose changed_after is lower, but not 0, loads the conversation anew.
+	// If not 0, hidden was cleared at this timestamp: by a repeated erasure that has spared the membership, or by a SetState that has
+	// replaced a damaged state. The records that are visible again have not changed. So a device whose changed_after is lower, but
+	// not 0, loads the conversation anew.
 	Erased        uint64 `protobuf:"varint,9,opt,name=erased,proto3" json:"erased,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
