@@ -71,9 +71,9 @@ type imported struct {
 }
 
 // runImport runs vipkv import and checks the counts that it prints. appended is how many messages must be new.
-func (s *story) runImport(t *testing.T, appended int) error {
+func (s *story) runImport(t *testing.T, appended int, flags ...string) error {
 	t.Helper()
-	code, out, errs := vipkv(t, s.c, s.admin, "import", "--json", "--file", s.messages.file, "--credentials", s.keys)
+	code, out, errs := vipkv(t, s.c, s.admin, append([]string{"import", "--json", "--file", s.messages.file, "--credentials", s.keys}, flags...)...)
 	if code != 0 {
 		return fmt.Errorf("import ended with %d: %s", code, errs)
 	}
@@ -101,7 +101,8 @@ func (s *story) importUnderFire(t *testing.T) {
 	}
 	done := make(chan error, 1)
 	began := time.Now()
-	go func() { done <- s.runImport(t, s.messages.count) }()
+	batch := fmt.Sprint("--batch=", min(64, 1+s.messages.count/(2*sampleMessages))) // a small file would be in before the first split
+	go func() { done <- s.runImport(t, s.messages.count, batch) }()
 	ranges := func(ctx context.Context) int {
 		r, err := c.Ranges(ctx)
 		if err != nil {
