@@ -23,6 +23,8 @@ const (
 	readmeFile      = "README.md"
 )
 
+var publishedPages = []string{performancePage, "docs/internals/measurements.md", readmeFile}
+
 const (
 	publishedWindowsMin = 5  // of each cell of the chat workload, except restart
 	publishedSecondsMin = 60 // of each rate, except after a restart and for the bursts of conversations
@@ -137,7 +139,7 @@ func readJSON(file string, into any) error {
 func publish(dir, root string, partial bool) error {
 	marked := regexp.MustCompile(`(?s)(<!-- make bench: ([\w-]+) -->\n).*?<!-- end -->`)
 	files, commit := map[string]string{}, ""
-	for _, page := range []string{performancePage, readmeFile} {
+	for _, page := range publishedPages {
 		text, err := os.ReadFile(filepath.Join(root, page))
 		if err != nil {
 			return err

@@ -41,7 +41,7 @@ func writeResults(t *testing.T, change func(*results)) (dir string) {
 	dir = t.TempDir()
 	for name, report := range map[string]any{"chat": r.chat, "chat-delays": r.delayed, "plain": r.plain, "ranges": r.ranges, "conversations": r.conversations,
 		"scale": r.suite, "overload": r.suite, "isolation": r.suite, "standby": r.suite, "history": r.suite, "operations": r.suite,
-		"bulk": r.suite} {
+		"bulk": r.suite, "thread": r.suite} {
 		if err := writeJSON(filepath.Join(dir, name+".json"), report); err != nil {
 			t.Fatal(err)
 		}
@@ -52,9 +52,6 @@ func writeResults(t *testing.T, change func(*results)) (dir string) {
 // copyDocuments copies the repository's own pages, so a page that loses a marker fails the tests.
 func copyDocuments(t *testing.T) (root string, read func() string) {
 	root = t.TempDir()
-	if err := os.MkdirAll(filepath.Join(root, filepath.Dir(performancePage)), 0o755); err != nil {
-		t.Fatal(err)
-	}
 	readIn := func(root, name string) []byte {
 		text, err := os.ReadFile(filepath.Join(root, name))
 		if err != nil {
@@ -62,12 +59,20 @@ func copyDocuments(t *testing.T) (root string, read func() string) {
 		}
 		return text
 	}
-	for _, name := range []string{performancePage, readmeFile} {
+	for _, name := range publishedPages {
+		if err := os.MkdirAll(filepath.Join(root, filepath.Dir(name)), 0o755); err != nil {
+			t.Fatal(err)
+		}
 		if err := os.WriteFile(filepath.Join(root, name), readIn("../..", name), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return root, func() string { return string(readIn(root, performancePage)) + string(readIn(root, readmeFile)) }
+	return root, func() (all string) {
+		for _, name := range publishedPages {
+			all += string(readIn(root, name))
+		}
+		return all
+	}
 }
 
 func TestDelayedRowsNeedTheirDelays(t *testing.T) {
@@ -118,7 +123,7 @@ func TestTableWithoutReportStaysOnlyOnRequest(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, "chat.json")); err != nil || publish(dir, root, false) == nil || publish(t.TempDir(), root, true) == nil {
 		t.Errorf("incomplete results were published (%v)", err)
 	}
-	if err := publish(dir, root, true); err != nil || strings.Count(read(), "0123abcd") != 11 {
+	if err := publish(dir, root, true); err != nil || strings.Count(read(), "0123abcd") != 12 {
 		t.Errorf("%d tables name the new commit: %v", strings.Count(read(), "0123abcd"), err)
 	}
 }

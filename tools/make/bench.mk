@@ -1,12 +1,12 @@
 # Benchmarks. Run them with nothing else on the machine.
 #
 # make bench CASE=NAME runs the rule bench/NAME, and BENCH adds flags. To add a case, add a rule. To publish it, let it write a
-# measure.Report, list it in PUBLISHED, and give docs/reference/performance.md a block of its name.
+# measure.Report, list it in PUBLISHED, and give one of the publishedPages in cmd/bench a block of its name.
 BENCH ?=
 BASE ?= HEAD~1
 LOAD ?= bin/vipkv bench put --callers 1,64,256
 
-PUBLISHED := scale ranges conversations plain chat chat-delays overload isolation standby history operations bulk
+PUBLISHED := scale ranges conversations thread plain chat chat-delays overload isolation standby history operations bulk
 RESULTS := $(CURDIR)/bin/results
 # save is the flag $(1) with the file for a case's report. A run with flags of its own saves none.
 save = $(if $(BENCH),,$(shell mkdir -p $(RESULTS))$(1)=$(RESULTS)/$(@F).json)

@@ -11,6 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/vipkv/vipkv/chaos/measure"
+	"github.com/vipkv/vipkv/chaos/proc/proctest"
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/client"
 )
@@ -66,9 +68,7 @@ func TestThread(t *testing.T) {
 		report += fmt.Sprintf("| %s | %.1f | %.1f | %.0f | %.0f |\n", call.name, medianMs(warm[i]), medianMs(cold), w.reads, w.bytes/1000)
 	}
 	report += fmt.Sprintf("\nThe thread has %d replies among %d later messages. Times are medians. %s", threadReplies, laterMessages, textsNote())
-	if t.Log("\n" + report); *reportFile != "" {
-		must(t, os.WriteFile(*reportFile, []byte(report), 0o600))
-	}
+	proctest.Report(t, *reportFile, true, measure.Report{Commit: measure.CommitOf(*binary), Text: report})
 }
 
 func loadThread(t *testing.T, c *client.Client, texts [][]byte) {
