@@ -120,9 +120,10 @@ func (o *replicaChecker) checkLeader(s *store, st *replica.Status) {
 }
 
 // maybeCompare calls compareState if the replica still exists, and its applied index is a multiple of compareEvery.
+// During an ingest, its data may be ahead of that index.
 func (o *replicaChecker) maybeCompare(s *store, id proto.RangeID) {
 	state, err := replica.ReadState(s.engine, id)
-	if err == nil && state.AppliedIndex%compareEvery == 0 {
+	if err == nil && state.AppliedIndex%compareEvery == 0 && !replica.IsIngesting(state) {
 		o.compareState(s, state)
 	}
 }

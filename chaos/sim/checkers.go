@@ -32,5 +32,6 @@ const (
 	Feeds           = "feeds"               // watches deliver exactly the commits, and none at or below a resolved timestamp
 	Versions        = "versions"            // the cluster's version never passes the format of a store
 	Residency       = "residency"           // a store that confirms that a tenant has left has none of its rows
+	Tables          = "tables"              // every member has the table of a committed entry, and no loaded row is lost
 	Invariant       = "invariant"           // any other condition
 )

@@ -12,6 +12,7 @@ import (
 	"github.com/vipkv/vipkv/encryption/authority"
 	"github.com/vipkv/vipkv/kv/node/member"
 	"github.com/vipkv/vipkv/proto"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
@@ -42,6 +43,7 @@ type cluster struct {
 	gifts          *gifts   // likewise
 	crasher        *crasher // of one of these scripts, or nil
 	history        []history.Op
+	loaded         []*vipkvpb.Item // the acknowledged rows of front.load
 	counts         Counts
 	codec          *encryption.Codec
 	authority      *authority.Authority // made on first use

@@ -62,7 +62,7 @@ func newFront(s *store) *front {
 		AllocateRange: func(ctx context.Context) (proto.RangeID, error) {
 			return f.member.AllocateRange(ctx)
 		},
-		SplitPoint: mvcc.SplitPoint,
+		SplitPoint: mvcc.SplitPoint, ProposeTable: f.proposeTable,
 		SplitBytes: s.c.o.Upper.SplitBytes, SplitInterval: time.Second,
 		TransferTimeout: 2 * time.Duration(config.ElectionTicks) * time.Duration(s.c.o.TickNS),
 		Wait:            f.proc, Logger: f.log, OnSplit: func() { s.c.count("splits") },
@@ -161,6 +161,9 @@ func (f *front) assemble(id engine.Identity) {
 	f.proc.Go(func() { f.calls.RunSplits(context.Background()) })
 	if s.c.o.Upper.Flooded {
 		f.proc.Go(f.flood)
+	}
+	if s.c.o.Tables {
+		f.proc.Go(f.load)
 	}
 	for _, loop := range f.member.Loops() {
 		f.proc.Go(func() { mustSucceed(loop(context.Background())) })

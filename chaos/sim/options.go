@@ -37,6 +37,8 @@ type Options struct {
 	// ProbeReads makes each leader confirm an extra read by a quorum round whenever its commit index advances
 	// (replicaChecker.probeRead).
 	ProbeReads bool
+	// Tables makes each node load rows, which bypass the log where they can (tables.go).
+	Tables bool
 
 	// RangesMax limits splits by the nemesis: it stops at this many ranges, not counting the system range.
 	RangesMax int
@@ -91,7 +93,8 @@ func DrawOptions(seed uint64) Options {
 	}
 	o.ProbeReads = chance(r, 0.1)
 	o.Workers = oneOf(r, []int{1}, []int{2}, []int{workersMax}, []int{1, 2, 4, workersMax})
-	if seed%5 == 0 { // instead of a draw, so that the other options of a seed do not depend on it
+	o.Tables = seed > 50 && seed%9 == 0 // the seeds that have found faults must keep their runs
+	if seed%5 == 0 {                    // instead of a draw, so that the other options of a seed do not depend on it
 		o.Zones = 2 + int(seed/5%2)
 		for _, f := range zoneFaults() {
 			o.Faults = append(o.Faults, f.name)

@@ -75,6 +75,7 @@ func Run(o Options, log func(format string, args ...any)) (res Result) {
 	if c.k.failure == nil {
 		c.replicaChecker.checkFinal()
 		c.clusterChecker.checkFinal()
+		c.checkLoaded()
 		c.judge()
 	}
 	return res

@@ -54,7 +54,7 @@ func focused(t *testing.T, seed uint64, focus string) Options {
 	u.BusyFrom, o.Zones = 0, 0
 	u.Workloads, u.Script, u.Clients, u.SplitEarly = nil, "", 4, true
 	u.FinishAfterNS, u.MergeGapNS = 0, 0
-	u.Feeds = false
+	u.Feeds, o.Tables = false, false
 	for word := range strings.FieldsSeq(focus) {
 		switch {
 		case slices.Contains(workload.Names(), word):
@@ -76,6 +76,8 @@ func focused(t *testing.T, seed uint64, focus string) Options {
 			u.HistoryNS, o.Duration = 6*sec, 15*sec
 		case word == "feeds":
 			u.Feeds = true
+		case word == "tables":
+			o.Tables, o.Duration = true, 15*sec
 		case word == "probe-reads":
 			o.ProbeReads = true
 		case word == "fast":

@@ -30,6 +30,8 @@ type store struct {
 	disk *engine.MemDisk
 	r    *rand.Rand // draws the delays of the store's disk and processor
 
+	staged map[string]stagedTable // by name
+
 	up          bool     // the process is running, or paused
 	boots       int      // number of boots; events scheduled in an earlier boot are dropped
 	paused      bool     // the process is suspended
@@ -70,7 +72,7 @@ type core struct {
 
 func newStore(c *cluster, id int) *store {
 	return &store{
-		c: c, id: proto.StoreID(id), disk: engine.NewMemDisk(),
+		c: c, id: proto.StoreID(id), disk: engine.NewMemDisk(), staged: map[string]stagedTable{},
 		r: c.k.rng("store", id), clock: newClock(c.k),
 	}
 }
@@ -140,6 +142,9 @@ func (s *store) boot() {
 		s.scheduleReady(c)
 	}
 	s.after(between(s.r, 0, s.c.o.TickNS), "tick", s.tick)
+	if s.c.o.Tables {
+		s.sweep()
+	}
 }
 
 // crash stops the process. Its disk keeps all synced data and the first keep bytes of the unsynced data, so the last
@@ -260,6 +265,9 @@ func (s *store) dispatch(c *core, e *replica.Effects) {
 	s.observe(e)
 	if e.CheckGathered {
 		s.after(s.clock.trueInterval(s.c.o.TickNS/5), "check", func() { c.post((*replica.Core).CheckGathered) })
+	}
+	for _, in := range e.Ingests {
+		s.after(s.latency(true, 0), "ingest", func() { s.ingest(c, in) })
 	}
 	write := func(log []replica.LogStep, apply replica.LogStep) bool {
 		for i := range e.Statuses {
