@@ -247,7 +247,7 @@ func replace(t *testing.T, c *proc.Cluster, lost int) int {
 // damageLog changes the newest log file of a store that is not open.
 func damageLog(t *testing.T, dir string, damage func([]byte) []byte) {
 	t.Helper()
-	logs, err := filepath.Glob(filepath.Join(dir, "*.log"))
+	logs, err := filepath.Glob(filepath.Join(dir, "[0-9]*.log"))
 	must(t, err)
 	if len(logs) == 0 {
 		t.Fatalf("no log in %s", dir)
