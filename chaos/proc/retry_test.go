@@ -250,7 +250,7 @@ func TestReleaseHoldsNoFaults(t *testing.T) {
 	must(t, err)
 	marks := [][]byte{[]byte("proto/fault.enabled"), []byte("proto/fault/point.Hit"), []byte("proto/fault/point.KillAt"),
 		[]byte("proto/fault/point.traps"), []byte("cli/start.parseFaultRule"), []byte("cli/start.armPoint"),
-		[]byte("engine.(*injector)")}
+		[]byte("faultfs.(*injector)"), []byte("vfs/errorfs.")}
 	with := symbols(t, chaos)
 	for _, mark := range marks {
 		if !bytes.Contains(with, mark) {
