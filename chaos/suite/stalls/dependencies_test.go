@@ -279,7 +279,7 @@ func TestRangeWithoutQuorum(t *testing.T) {
 		var succeeded atomic.Bool
 		defer background(t, func(ctx context.Context) {
 			var calls sync.WaitGroup
-			for ; ctx.Err() == nil; time.Sleep(time.Second / 60) {
+			for ; ctx.Err() == nil; time.Sleep(time.Second / 500) { // within one timeout, these would fill all its connections
 				calls.Go(func() {
 					if _, err := w.acme.Put(ctx, fmt.Appendf(nil, "%s/%s", lost, w.fresh("")), nil, client.PutOptions{}); err == nil {
 						succeeded.Store(true)
