@@ -23,7 +23,9 @@ const (
 	readmeFile      = "README.md"
 )
 
-var publishedPages = []string{performancePage, "docs/internals/measurements.md", readmeFile}
+func publishedPages() []string {
+	return []string{performancePage, "docs/internals/measurements.md", readmeFile}
+}
 
 const (
 	publishedWindowsMin = 5  // of each cell of the chat workload, except restart
@@ -139,7 +141,7 @@ func readJSON(file string, into any) error {
 func publish(dir, root string, partial bool) error {
 	marked := regexp.MustCompile(`(?s)(<!-- make bench: ([\w-]+) -->\n).*?<!-- end -->`)
 	files, commit := map[string]string{}, ""
-	for _, page := range publishedPages {
+	for _, page := range publishedPages() {
 		text, err := os.ReadFile(filepath.Join(root, page))
 		if err != nil {
 			return err

@@ -59,7 +59,7 @@ func copyDocuments(t *testing.T) (root string, read func() string) {
 		}
 		return text
 	}
-	for _, name := range publishedPages {
+	for _, name := range publishedPages() {
 		if err := os.MkdirAll(filepath.Join(root, filepath.Dir(name)), 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -68,7 +68,7 @@ func copyDocuments(t *testing.T) (root string, read func() string) {
 		}
 	}
 	return root, func() (all string) {
-		for _, name := range publishedPages {
+		for _, name := range publishedPages() {
 			all += string(readIn(root, name))
 		}
 		return all
