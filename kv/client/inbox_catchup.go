@@ -52,7 +52,7 @@ func (s *syncer) newCatchUp(v Conversation) *catchUp {
 
 // restart makes the next update begin the conversation anew.
 func (r *catchUp) restart(h Head, m Member) {
-	r.from, r.reset, r.bounded = SyncPosition{Epoch: h.Epoch, FirstSeq: m.FirstSeq, Annotations: r.o.Annotations}, true, false
+	r.from, r.reset, r.bounded = positionOf(h, m, 0, r.o.Annotations), true, false
 	r.next = &HistoryOptions{Limit: syncPageLimit, Annotations: r.o.Annotations}
 	if recent := cmp.Or(r.o.Recent, r.o.MaxBehind); recent > 0 {
 		r.next.After = h.LastSeq - min(h.LastSeq, uint64(recent))
@@ -72,7 +72,7 @@ func (r *catchUp) read(ctx context.Context, c *Client) (Update, error) {
 		// The user may have left and joined again since the inbox was read.
 		if !r.from.matches(page.Head, page.Member) || r.bounded && r.behind(page) > uint64(r.o.MaxBehind) {
 			r.restart(page.Head, page.Member)
-		} else if r.next = page.Next; len(page.Records)+len(page.Threads) > 0 || r.next == nil {
+		} else if r.from, r.next = r.from.hiding(page.Member), page.Next; len(page.Records)+len(page.Threads) > 0 || r.next == nil {
 			v := Conversation{Stream: r.stream, Head: page.Head, Member: page.Member, Unread: page.Member.Unread(page.Head),
 				Annotation: page.Annotation, Badge: page.Badge}
 			u := Update{Conversation: v, Reset: r.reset, Records: page.Records, Threads: page.Threads}

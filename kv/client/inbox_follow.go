@@ -185,7 +185,7 @@ func (f *follower) startAtToken(ctx context.Context) error {
 				return err
 			}
 			for _, v := range page.Conversations {
-				positions[v.Stream] = SyncPosition{Epoch: v.Head.Epoch, FirstSeq: v.Member.FirstSeq, Annotations: f.o.Annotations}
+				positions[v.Stream] = positionOf(v.Head, v.Member, 0, f.o.Annotations)
 			}
 			o, at = page.Next, page.SinceAt
 		}
@@ -311,7 +311,7 @@ func (f *follower) skipPages(ctx context.Context, o InboxOptions, began uint64) 
 
 // reset starts a conversation after a record and a timestamp, and yields it without records.
 func (f *follower) reset(v Conversation, lastSeq, at uint64) error {
-	f.state.Conversations[v.Stream] = SyncPosition{Epoch: v.Head.Epoch, FirstSeq: v.Member.FirstSeq, ChangedAfter: at, Annotations: f.o.Annotations}
+	f.state.Conversations[v.Stream] = positionOf(v.Head, v.Member, at, f.o.Annotations)
 	f.state.Delivered[v.Stream] = &Delivered{Head: v.Head, Member: v.Member, LastSeq: lastSeq, Annotation: v.Annotation}
 	f.setBadge(v.Stream, v.Badge)
 	return f.emit(Update{Conversation: v, Reset: true})
@@ -328,8 +328,7 @@ func (f *follower) filter(u Update) error {
 	if _, outdated := f.outdated[u.Stream]; outdated {
 		f.state.Conversations[u.Stream] = u.Position
 	} else if u.Reset {
-		f.state.Conversations[u.Stream] = SyncPosition{Epoch: u.Head.Epoch, FirstSeq: u.Member.FirstSeq, ChangedAfter: completeUpTo(u),
-			Annotations: f.o.Annotations}
+		f.state.Conversations[u.Stream] = positionOf(u.Head, u.Member, completeUpTo(u), f.o.Annotations)
 	}
 	d := f.state.Delivered[u.Stream]
 	if d == nil || u.Reset {
@@ -420,10 +419,12 @@ func (f *follower) apply(ctx context.Context, c *Change, cursorStays bool) error
 	if c.Kind == ChangeAnnotation {
 		return f.annotate(d, c)
 	}
-	if erased := d.Member.State.Erased; c.Kind == ChangeState && f.state.Conversations[c.Stream].ChangedAfter < erased && erased <= c.Version {
+	at := f.state.Conversations[c.Stream]
+	if !at.stillHidden(d.Member) {
 		return f.load(ctx, c)
 	}
-	records, changed := d.apply(c, f.state.Conversations[c.Stream].ChangedAfter, cursorStays)
+	f.state.Conversations[c.Stream] = at.hiding(d.Member)
+	records, changed := d.apply(c, at.ChangedAfter, cursorStays)
 	if !changed && !otherBadge && len(threads) == 0 {
 		return nil
 	} else if !changed {

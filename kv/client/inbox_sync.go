@@ -27,7 +27,12 @@ type SyncPosition struct {
 	Epoch        []byte `json:"epoch"`
 	FirstSeq     uint64 `json:"first_seq"`
 	ChangedAfter uint64 `json:"changed_after,string"`
-	Annotations  bool   `json:"annotations,omitempty"` // the copy was loaded with the option Annotations
+	Annotations  bool   `json:"annotations,omitempty"`         // the copy was loaded with the option Annotations
+	HiddenSince  uint64 `json:"hidden_since,string,omitempty"` // of the MemberState whose hidden records the copy lacks
+}
+
+func positionOf(h Head, m Member, changedAfter uint64, annotations bool) SyncPosition {
+	return SyncPosition{Epoch: h.Epoch, FirstSeq: m.FirstSeq, ChangedAfter: changedAfter, Annotations: annotations, HiddenSince: m.State.HiddenSince}
 }
 
 // SyncOptions holds the options for Sync.
@@ -243,7 +248,7 @@ func (s *syncer) update(ctx context.Context, r *catchUp, page InboxPage, last bo
 			s.removed = true
 			return s.leave(stream)
 		}
-		if u.Reset {
+		if positions[stream] = positions[stream].hiding(u.Member); u.Reset { // the caller may apply the update and stop
 			positions[stream] = SyncPosition{}
 		}
 		if u.Position, u.Token = positions[stream], s.state.Token; r.next == nil {
@@ -269,7 +274,18 @@ func (p SyncPosition) raised(at uint64) SyncPosition {
 
 // matches reports whether the position belongs to this incarnation of the stream, and to the same visible history.
 func (p SyncPosition) matches(h Head, m Member) bool {
-	return bytes.Equal(p.Epoch, h.Epoch) && p.FirstSeq == m.FirstSeq && (p.ChangedAfter == 0 || p.ChangedAfter >= m.State.Erased)
+	return bytes.Equal(p.Epoch, h.Epoch) && p.FirstSeq == m.FirstSeq && p.stillHidden(m)
+}
+
+// stillHidden reports whether the records that the copy lacks because they were hidden still are.
+func (p SyncPosition) stillHidden(m Member) bool {
+	return p.HiddenSince == 0 || p.HiddenSince == m.State.HiddenSince
+}
+
+// hiding returns the position of a copy that lacks the records which the member has hidden.
+func (p SyncPosition) hiding(m Member) SyncPosition {
+	p.HiddenSince = m.State.HiddenSince
+	return p
 }
 
 // leave drops a conversation, if the device has it.

@@ -22,9 +22,9 @@ type MemberState struct {
 	// each conversation, and loses replies first.
 	Notices []Notice `json:",omitempty"`
 	Changed uint64   `json:",omitzero"` // the commit timestamp of the last write to the state, also by a notice
-	// Erased, if not 0, is the timestamp at which a repeated erasure has cleared Hidden. Sync and FollowInbox then load the
-	// conversation anew.
-	Erased uint64 `json:",omitzero"`
+	// HiddenSince is the timestamp at which this state first hid a record, or 0. Sync and FollowInbox use it to notice that hidden
+	// records are visible again, as in a later membership.
+	HiddenSince uint64 `json:",omitzero"`
 }
 
 // SeqRange is the records from First to Last, both included.
@@ -60,7 +60,7 @@ func stateOf(pb *vipkvpb.MemberState) MemberState {
 	if pb == nil {
 		return MemberState{}
 	}
-	s := MemberState{Muted: pb.Muted, UnreadFrom: pb.UnreadFrom, Data: pb.Data, Version: pb.Version, Changed: pb.Changed, Erased: pb.Erased,
+	s := MemberState{Muted: pb.Muted, UnreadFrom: pb.UnreadFrom, Data: pb.Data, Version: pb.Version, Changed: pb.Changed, HiddenSince: pb.HiddenSince,
 		Hidden: slices.Grow([]SeqRange(nil), len(pb.Hidden)), Notices: slices.Grow([]Notice(nil), len(pb.Notices))}
 	for _, r := range pb.Hidden {
 		s.Hidden = append(s.Hidden, SeqRange{r.First, r.Last})

@@ -92,7 +92,7 @@ func Clip(s *vipkvpb.MemberState, last uint64) {
 }
 
 // Erase removes all that the member has set. The notices stay, because others have caused them.
-func Erase(s *vipkvpb.MemberState) { *s = vipkvpb.MemberState{Notices: s.Notices, Erased: s.Erased} }
+func Erase(s *vipkvpb.MemberState) { *s = vipkvpb.MemberState{Notices: s.Notices} }
 
 // Set applies a valid request, whose ranges begin at or below the stream's last number. It does not modify the request. Ranges below the
 // floor give way if there are too many.

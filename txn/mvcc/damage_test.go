@@ -83,8 +83,8 @@ func TestSetStateReplacesADamagedState(t *testing.T) {
 	c.carryOutAll(t, &vipkvpb.SetStateRequest{Stream: s, User: "bob", Data: bytes.Repeat([]byte("draft"), 100)})
 	c.damageLongest(t, keys.StreamPrefix(testTenant, s))
 	c.carryOutAll(t, &vipkvpb.SetStateRequest{Stream: s, User: "bob", Muted: new(true)})
-	if bob := c.stateOf(t, "bob"); !bob.Muted || len(bob.Data) > 0 || bob.Erased != bob.Version {
-		t.Errorf("bob has %v, want a new state that makes his devices load the conversation anew", bob)
+	if bob := c.stateOf(t, "bob"); !bob.Muted || len(bob.Data) > 0 {
+		t.Errorf("bob has %v, want a new state", bob)
 	}
 }
 

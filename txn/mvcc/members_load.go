@@ -83,8 +83,10 @@ func (l *loader) state(k streamKeys, m *vipkvpb.Member, h *headRow) error {
 		return nil
 	}
 	row := stateRow{key: k.ofUser(m.User, keys.OfState), value: gproto.CloneOf(m.State)}
-	row.value.MarkedAtSeq, row.value.Erased = min(m.ReadSeq, h.last), 0 // devices load a copy anew in any case
-	memberstate.Clip(row.value, h.last)
+	row.value.MarkedAtSeq, row.value.HiddenSince = min(m.ReadSeq, h.last), 0
+	if memberstate.Clip(row.value, h.last); len(row.value.Hidden) > 0 {
+		row.value.HiddenSince = uint64(l.Now)
+	}
 	for _, n := range row.value.Notices {
 		n.MaybeRecalled, h.recalledUpTo = false, max(h.recalledUpTo, n.Seq)
 	}

@@ -193,9 +193,6 @@ func (a *appender) eraseState(user string, at proto.Timestamp) error {
 	if set := proto.Timestamp(row.value.GetVersion()); err != nil || set == 0 || set >= at {
 		return err
 	}
-	if len(row.value.Hidden) > 0 {
-		row.value.Erased = uint64(a.Now)
-	}
 	memberstate.Erase(row.value)
 	stored, _, err := a.sealState(&row)
 	if err != nil {

@@ -55,8 +55,8 @@ func (e *eval) setState(r *vipkvpb.SetStateRequest) (*vipkvpb.SetStateResponse, 
 		return nil, err
 	}
 	row, readSeq, err := a.editState(r.User)
-	if isDamage(err) && row.version != 0 && r.IfVersion == nil { // this repairs it, but what it had hidden is visible again
-		row.value.Erased, err = uint64(e.Now), nil
+	if isDamage(err) && row.version != 0 && r.IfVersion == nil { // an empty state replaces it
+		err = nil
 	}
 	switch {
 	case err != nil:
@@ -70,7 +70,9 @@ func (e *eval) setState(r *vipkvpb.SetStateRequest) (*vipkvpb.SetStateResponse, 
 	if n := len(row.value.Hidden); n > memberstate.MaxRanges {
 		return nil, rpcerr.TooLarge("number of separate ranges that the member has hidden", n, memberstate.MaxRanges)
 	}
-	row.value.Version = uint64(e.Now)
+	if row.value.Version = uint64(e.Now); len(r.Hide) > 0 && row.value.HiddenSince == 0 {
+		row.value.HiddenSince = uint64(e.Now)
+	}
 	return &vipkvpb.SetStateResponse{Version: uint64(e.Now)}, a.saveState(&row)
 }
 

@@ -227,7 +227,7 @@ func TestARepeatedErasureReachesTheStateOfAMemberWhoStays(t *testing.T) {
 	}
 	if bob := c.stateOf(t, "bob"); bob.Muted || len(bob.Data)+len(bob.Hidden) > 0 || bob.Version != 0 || len(bob.Notices) != 1 {
 		t.Errorf("bob has %v, want only the later notice", bob)
-	} else if bob.Erased != bob.Changed {
+	} else if bob.HiddenSince != 0 {
 		t.Errorf("bob has %v, so his devices do not learn that a record is visible again", bob)
 	}
 	if ann, cy := c.stateOf(t, "ann"), c.stateOf(t, "cy"); ann != nil || string(cy.Data) != "new" {
@@ -235,19 +235,17 @@ func TestARepeatedErasureReachesTheStateOfAMemberWhoStays(t *testing.T) {
 	}
 }
 
-func TestAWatchLearnsOfAnErasedStateThatHasChangedAgain(t *testing.T) {
-	c, s := withMembers(t, "ann", "bob"), []byte("s")
+func TestHiddenSinceChangesOnlyWhenHiddenRecordsReturn(t *testing.T) {
+	c := withMembers(t, "ann", "bob")
+	c.carryOutAll(t, records("s", 1), mentioning(0, "bob"))
+	none := c.stateOf(t, "bob").HiddenSince
 	c.carryOutAll(t, hiding("bob", 1, 1))
-	at := c.tick(1)
-	c.carryOutAll(t, adding("s", "bob"))
-	from := c.tick(1)
-	r := &internalpb.EraseSenderRequest{Stream: s, User: "bob", FromSeq: 1, ErasedAt: uint64(at), Repeated: true}
-	must(t, c.run(mvcc.NewErasePlan(testTenant, r, 10), func() {}))
-	to := c.tick(1)
-	c.carryOutAll(t, mentioning(0, "bob"))
-	got := c.round(t, &internalpb.RoundRequest{Streams: true, Cursors: true, States: true, From: uint64(from), To: uint64(to)})
-	if len(got) != 1 || got[0].Kind != vipkvpb.ChangeKind_CHANGE_KIND_STATE || got[0].Version != c.stateOf(t, "bob").Erased {
-		t.Errorf("the round has %v", got)
+	first := c.stateOf(t, "bob").HiddenSince
+	c.carryOutAll(t, hiding("bob", 2, 2), adding("s", "bob"), mentioning(0, "bob"))
+	kept := c.stateOf(t, "bob").HiddenSince
+	c.carryOutAll(t, removing("s", "bob"), adding("s", "bob"), hiding("bob", 1, 1))
+	if again := c.stateOf(t, "bob").HiddenSince; none != 0 || first == 0 || kept != first || again <= first {
+		t.Errorf("it is %d at first, then %d and %d, and %d in the next membership", none, first, kept, again)
 	}
 }
 

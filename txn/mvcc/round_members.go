@@ -66,14 +66,6 @@ func (r *roundReader) addCursor(key []byte, after proto.Timestamp) error {
 		if err != nil {
 			return err
 		}
-		if f.ts > r.Now && f.kind == kindPut && r.req.States && !r.backsUpMembers() {
-			// A device must learn of MemberState.erased before its position passes it, although a later version has replaced that one.
-			if state, err := r.stateIn(key, &f); err != nil && !isDamage(err) {
-				return err
-			} else if erased := proto.Timestamp(state.GetErased()); erased > after {
-				f.ts = erased
-			}
-		}
 		later := f.ts > r.Now
 		if f.ts = min(f.ts, r.Now); f.ts <= after || later && !r.backsUpMembers() {
 			break

@@ -442,7 +442,7 @@ components:
             version: *u64
             notices: {type: array, items: {type: object, properties: {seq: *u64, root: *u64, mention: *bool}}}
             changed: *u64
-            erased: *u64
+            hiddenSince: *u64
     PlainEvent:
       type: object
       properties:

@@ -73,15 +73,15 @@ func encodeMarkThreadRead(*exchange, *vipkvpb.MarkThreadReadResponse) ([]byte, e
 
 // memberState is the private state of a member; see item for its data.
 type memberState struct {
-	Muted      bool       `json:"muted,omitempty"`
-	UnreadFrom uint64     `json:"unreadFrom,string,omitempty"`
-	Hidden     []seqRange `json:"hidden,omitempty"`
-	Data       *string    `json:"data,omitempty"`
-	DataBase64 []byte     `json:"dataBase64,omitempty"`
-	Version    uint64     `json:"version,string,omitempty"`
-	Notices    []notice   `json:"notices,omitempty"`
-	Changed    uint64     `json:"changed,string"`
-	Erased     uint64     `json:"erased,string,omitempty"`
+	Muted       bool       `json:"muted,omitempty"`
+	UnreadFrom  uint64     `json:"unreadFrom,string,omitempty"`
+	Hidden      []seqRange `json:"hidden,omitempty"`
+	Data        *string    `json:"data,omitempty"`
+	DataBase64  []byte     `json:"dataBase64,omitempty"`
+	Version     uint64     `json:"version,string,omitempty"`
+	Notices     []notice   `json:"notices,omitempty"`
+	Changed     uint64     `json:"changed,string"`
+	HiddenSince uint64     `json:"hiddenSince,string,omitempty"`
 }
 
 type seqRange struct {
@@ -99,7 +99,7 @@ func stateOf(in *vipkvpb.MemberState) *memberState {
 	if in == nil {
 		return nil
 	}
-	out := &memberState{Muted: in.Muted, UnreadFrom: in.UnreadFrom, Version: in.Version, Changed: in.Changed, Erased: in.Erased}
+	out := &memberState{Muted: in.Muted, UnreadFrom: in.UnreadFrom, Version: in.Version, Changed: in.Changed, HiddenSince: in.HiddenSince}
 	if len(in.Data) > 0 {
 		out.Data, out.DataBase64 = textOrBytes(in.Data)
 	}

@@ -111,7 +111,7 @@ type ConversationsClient interface {
 	// To keep a device up to date, list the inbox with sync, and from then on pass the newest token as since. For each
 	// conversation in an answer, call History with changed_after, and then store InboxResponse.at with the conversation as
 	// its next changed_after. Use 0 for a conversation that is new to the device, or whose epoch or first_seq has changed.
-	// See also MemberState.erased.
+	// See also MemberState.hidden_since.
 	Inbox(ctx context.Context, in *InboxRequest, opts ...grpc.CallOption) (*InboxResponse, error)
 	// EraseUser removes a user from all conversations, and redacts all records that the user has sent, also in conversations
 	// that the user has left. Those records lose their sender and client id too. The user's inbox is then empty, also for a
@@ -375,7 +375,7 @@ type ConversationsServer interface {
 	// To keep a device up to date, list the inbox with sync, and from then on pass the newest token as since. For each
 	// conversation in an answer, call History with changed_after, and then store InboxResponse.at with the conversation as
 	// its next changed_after. Use 0 for a conversation that is new to the device, or whose epoch or first_seq has changed.
-	// See also MemberState.erased.
+	// See also MemberState.hidden_since.
 	Inbox(context.Context, *InboxRequest) (*InboxResponse, error)
 	// EraseUser removes a user from all conversations, and redacts all records that the user has sent, also in conversations
 	// that the user has left. Those records lose their sender and client id too. The user's inbox is then empty, also for a

@@ -50,10 +50,10 @@ type MemberState struct {
 	Changed uint64    `protobuf:"varint,7,opt,name=changed,proto3" json:"changed,omitempty"` // this state includes each change of the kind STATE up to this version
 	// Only in backups: the read cursor at which unread_from was set. The mark has ended if the cursor is another by now.
 	MarkedAtSeq uint64 `protobuf:"varint,8,opt,name=marked_at_seq,json=markedAtSeq,proto3" json:"marked_at_seq,omitempty"`
-	// If not 0, hidden was cleared at this timestamp: by a repeated erasure that has spared the membership, or by a SetState that has
-	// replaced a damaged state. The records that are visible again have not changed. So a device whose changed_after is lower, but
-	// not 0, loads the conversation anew.
-	Erased        uint64 `protobuf:"varint,9,opt,name=erased,proto3" json:"erased,omitempty"`
+	// The timestamp at which this state first hid a record, or 0. Hidden records are visible again without having changed when the
+	// user leaves and joins again, when a repeated erasure clears the state, or when a SetState replaces a damaged one. So a device
+	// stores this number with changed_after. If it has stored one that is not 0, and now finds another, it loads the conversation anew.
+	HiddenSince   uint64 `protobuf:"varint,9,opt,name=hidden_since,json=hiddenSince,proto3" json:"hidden_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -144,9 +144,9 @@ func (x *MemberState) GetMarkedAtSeq() uint64 {
 	return 0
 }
 
-func (x *MemberState) GetErased() uint64 {
+func (x *MemberState) GetHiddenSince() uint64 {
 	if x != nil {
-		return x.Erased
+		return x.HiddenSince
 	}
 	return 0
 }
@@ -562,7 +562,7 @@ var File_vipkv_v1_member_state_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_member_state_proto_rawDesc = "" +
 	"\n" +
-	"\x1bvipkv/v1/member_state.proto\x12\bvipkv.v1\x1a\x16vipkv/v1/request.proto\"\xa0\x02\n" +
+	"\x1bvipkv/v1/member_state.proto\x12\bvipkv.v1\x1a\x16vipkv/v1/request.proto\"\xab\x02\n" +
 	"\vMemberState\x12\x14\n" +
 	"\x05muted\x18\x01 \x01(\bR\x05muted\x12\x1f\n" +
 	"\vunread_from\x18\x02 \x01(\x04R\n" +
@@ -572,8 +572,8 @@ const file_vipkv_v1_member_state_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12*\n" +
 	"\anotices\x18\x06 \x03(\v2\x10.vipkv.v1.NoticeR\anotices\x12\x18\n" +
 	"\achanged\x18\a \x01(\x04R\achanged\x12\"\n" +
-	"\rmarked_at_seq\x18\b \x01(\x04R\vmarkedAtSeq\x12\x16\n" +
-	"\x06erased\x18\t \x01(\x04R\x06erased\"4\n" +
+	"\rmarked_at_seq\x18\b \x01(\x04R\vmarkedAtSeq\x12!\n" +
+	"\fhidden_since\x18\t \x01(\x04R\vhiddenSince\"4\n" +
 	"\bSeqRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\x04R\x04last\"o\n" +

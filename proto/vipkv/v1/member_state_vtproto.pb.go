@@ -48,8 +48,8 @@ func (m *MemberState) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if m.Erased != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Erased))
+	if m.HiddenSince != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.HiddenSince))
 		i--
 		dAtA[i] = 0x48
 	}
@@ -250,7 +250,7 @@ func (m *MemberState) PlainVT() bool {
 	if m.GetMarkedAtSeq() >= 1<<63 {
 		return false
 	}
-	if m.GetErased() >= 1<<63 {
+	if m.GetHiddenSince() >= 1<<63 {
 		return false
 	}
 	return len(m.unknownFields) == 0
@@ -258,7 +258,7 @@ func (m *MemberState) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *MemberState) {
-	_ = &MemberState{protoimpl.MessageState{}, m.Muted, m.UnreadFrom, m.Hidden, m.Data, m.Version, m.Notices, m.Changed, m.MarkedAtSeq, m.Erased, nil, 0}
+	_ = &MemberState{protoimpl.MessageState{}, m.Muted, m.UnreadFrom, m.Hidden, m.Data, m.Version, m.Notices, m.Changed, m.MarkedAtSeq, m.HiddenSince, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -336,8 +336,8 @@ func (m *MemberState) SizeVT() (n int) {
 	if m.MarkedAtSeq != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.MarkedAtSeq))
 	}
-	if m.Erased != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.Erased))
+	if m.HiddenSince != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.HiddenSince))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -610,9 +610,9 @@ func (m *MemberState) UnmarshalVT(dAtA []byte) error {
 			}
 		case 9:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Erased", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field HiddenSince", wireType)
 			}
-			m.Erased = 0
+			m.HiddenSince = 0
 			for shift := uint(0); ; shift += 7 {
 				if shift >= 64 {
 					return protohelpers.ErrIntOverflow
@@ -622,7 +622,7 @@ func (m *MemberState) UnmarshalVT(dAtA []byte) error {
 				}
 				b := dAtA[iNdEx]
 				iNdEx++
-				m.Erased |= uint64(b&0x7F) << shift
+				m.HiddenSince |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -342,7 +342,7 @@ type WatchTarget_Inbox struct {
 	//
 	// A device never computes a MemberState. With the option states, it reads the state and the badge again (History with
 	// before_seq 1 and badge) after each of these changes, and after no other:
-	//   - STATE, if its version is above MemberState.changed. See also MemberState.erased
+	//   - STATE, if its version is above MemberState.changed. See also MemberState.hidden_since
 	//   - CURSOR, if the state has unread_from, or a notice without a root at or below the new cursor
 	//   - REDACT, of a record that has a notice
 	//   - TRUNCATE, if a notice or a whole hidden range lies below the new floor

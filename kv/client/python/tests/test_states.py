@@ -20,7 +20,7 @@ def test_state_is_private_and_counts_in_the_totals(db: vipkv.Client) -> None:
     version = own.set_state(room, "", muted=True, hide=[1], data="draft", if_version=0).version
     page = own.inbox_page("", badges=True)
     state, badge = page.conversations[0].member.state, page.conversations[0].badge
-    assert state == MemberState(True, 0, (SeqRange(1, 1),), b"draft", version, (Notice(2, 0, True), Notice(3, 2, False)), version)
+    assert state == MemberState(True, 0, (SeqRange(1, 1),), b"draft", version, (Notice(2, 0, True), Notice(3, 2, False)), version, version)
     assert (badge.count, badge.mentions, badge.replies, page.total_badge, page.total_mentions, page.total_replies) == (1, 1, 1, 0, 1, 1)
     assert [state.hides(seq) for seq in (1, 2)] == [True, False]
     assert [m.state.muted for m in c.members(room, states=True)] == [True, False]
@@ -39,7 +39,7 @@ def test_state_is_private_and_counts_in_the_totals(db: vipkv.Client) -> None:
         own.mark_thread_read(room, "", 2, expect_epoch=bytes(16))
     version = own.set_state(room, "", muted=False, data="", hide=[(2, 99)], if_version=version).version
     now = own.history_page(room, "")
-    assert (now.records, now.member.state) == ([], MemberState(hidden=(SeqRange(1, 3),), version=version, changed=version))
+    assert (now.records, now.member.state) == ([], MemberState(hidden=(SeqRange(1, 3),), version=version, changed=version, hidden_since=state.version))
 
 
 def view(entry: vipkv.Conversation | vipkv.Update) -> tuple[int, MemberState, tuple[int, int, int, int] | None]:

@@ -2,7 +2,7 @@ import type { AnnotationSet } from './annotations.js'
 import type { HistoryOptions, HistoryPage, Reads } from './conversation-pages.js'
 import { NotMemberError } from './errors.js'
 import type { Head, Member, StreamRecord } from './records.js'
-import { type Position, positionOf } from './sync-state.js'
+import { hiding, type Position, positionOf, stillHidden } from './sync-state.js'
 
 /** The most calls in progress with which all syncs of a client read ahead. */
 const readAheadMax = 64
@@ -75,7 +75,10 @@ export class CatchUp {
       // The user may have left and joined again since the inbox was read.
       if (!this.#matches(page.head, page.member) || this.#behind(page) > this.#maxBehind) {
         this.#restart(page.head, page.member)
-      } else if (page.records.length + (page.threads?.size ?? 0) > 0 || !page.next) {
+        continue
+      }
+      this.from = hiding(this.from, page.member)
+      if (page.records.length + (page.threads?.size ?? 0) > 0 || !page.next) {
         const reset = this.#reset
         this.#reset = false
         return { ...page, reset, ...this.#detachAnnotations(page.records) }
@@ -100,8 +103,7 @@ export class CatchUp {
   }
 
   #matches(head: Head, member: Member): boolean {
-    const { epoch, firstSeq, changedAfter } = this.from
-    return epoch.equals(head.epoch) && firstSeq === member.firstSeq && (changedAfter === 0n || changedAfter >= (member.state?.erased ?? 0n))
+    return this.from.epoch.equals(head.epoch) && this.from.firstSeq === member.firstSeq && stillHidden(this.from, member)
   }
 
   /** Makes the next update begin the conversation anew. */

@@ -12,7 +12,7 @@ import { type WatchEvent, WatchStartSchema } from './gen/vipkv/v1/watch_pb.js'
 import { isHidden, isOutdated, sameState } from './member-state.js'
 import { headOf, type Member, type StreamRecord, textOf } from './records.js'
 import { Restarts } from './restarts.js'
-import { type Delivered, FollowState, nowhere, type Position, positionOf, raised } from './sync-state.js'
+import { type Delivered, FollowState, hiding, nowhere, type Position, positionOf, raised, stillHidden } from './sync-state.js'
 import { departure, type Listed, Syncer, type Update, updateOf, type Updates } from './sync.js'
 import type { Thread } from './threads.js'
 import { type Feed, mayRestart, startFeed } from './watch.js'
@@ -270,11 +270,12 @@ class Follower {
         yield* this.#annotate(d, change)
         return
       }
-      const erased = d.member.state?.erased ?? 0n
-      if (change.kind === 'state' && this.#changedAfter(stream) < erased && erased <= change.version) {
+      const position = this.state.positions.get(stream) ?? nowhere
+      if (!stillHidden(position, d.member)) {
         yield* this.#load(change)
         return
       }
+      this.state.positions.set(stream, hiding(position, d.member))
       const records = applyTo(d, change, this.#changedAfter(stream), cursorStays)
       if (records || otherBadge || !sameState(state, d.member.state) || threads?.size) {
         yield updateOf(this.state, { stream, ...d, badge: this.#badges.get(stream), threads }, false, records ?? [])

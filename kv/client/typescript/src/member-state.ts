@@ -38,8 +38,8 @@ export interface MemberState {
   notices: Notice[]
   /** The commit timestamp of the last write to the state, also by a notice. */
   changed: bigint
-  /** The timestamp at which a repeated erasure has cleared `hidden`, if one has. Devices then load the conversation anew. */
-  erased?: bigint
+  /** The timestamp at which this state first hid a record, if it has. Devices use it to notice that hidden records are visible again. */
+  hiddenSince?: bigint
 }
 
 /** What is left out stays as it is. */
@@ -88,11 +88,11 @@ export function checkedChange(change: StateChange): args.Checked<typeof changeCh
 }
 
 /** @internal */
-export function stateOf({ muted, unreadFrom, hidden, data, version, notices, changed, erased }: pb.MemberState): MemberState {
+export function stateOf({ muted, unreadFrom, hidden, data, version, notices, changed, hiddenSince }: pb.MemberState): MemberState {
   return {
     muted, unreadFrom: Number(unreadFrom), hidden: hidden.map(({ first, last }) => ({ first: Number(first), last: Number(last) })),
     data: Buffer.from(data), version, notices: notices.map(({ seq, root, mention }) => ({ seq: Number(seq), root: Number(root), mention })), changed,
-    ...erased !== 0n && { erased },
+    ...hiddenSince !== 0n && { hiddenSince },
   }
 }
 

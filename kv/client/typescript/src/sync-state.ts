@@ -10,6 +10,7 @@ export interface Position {
   firstSeq: number
   changedAfter: bigint
   annotations: boolean
+  hiddenSince: bigint
 }
 
 /** The value for one stream under `conversations` in the JSON of a SyncState. */
@@ -19,11 +20,26 @@ export interface SyncPosition {
   changed_after: string
   /** The copy was loaded with the option `annotations`. */
   annotations?: boolean
+  /** That of the private state whose hidden records the copy lacks. */
+  hidden_since?: string
 }
 
 /** @internal */
 export function stored(p: Position): SyncPosition {
-  return { epoch: p.epoch.toString('base64'), first_seq: p.firstSeq, changed_after: String(p.changedAfter), ...p.annotations && { annotations: true } }
+  return {
+    epoch: p.epoch.toString('base64'), first_seq: p.firstSeq, changed_after: String(p.changedAfter), ...p.annotations && { annotations: true },
+    ...p.hiddenSince !== 0n && { hidden_since: String(p.hiddenSince) },
+  }
+}
+
+/** @internal Reports whether the records that the copy lacks because they were hidden still are. */
+export function stillHidden(p: Position, member: Member): boolean {
+  return p.hiddenSince === 0n || p.hiddenSince === member.state?.hiddenSince
+}
+
+/** @internal Returns the position of a copy that lacks the records which the member has hidden. */
+export function hiding(p: Position, member: Member): Position {
+  return { ...p, hiddenSince: member.state?.hiddenSince ?? 0n }
 }
 
 /** @internal Returns the position with a changedAfter of at least `at`. */
@@ -32,11 +48,11 @@ export function raised(p: Position, at: bigint): Position {
 }
 
 /** @internal The copy must be loaded anew. */
-export const nowhere: Position = { epoch: Buffer.alloc(0), firstSeq: 0, changedAfter: 0n, annotations: false }
+export const nowhere: Position = { epoch: Buffer.alloc(0), firstSeq: 0, changedAfter: 0n, annotations: false, hiddenSince: 0n }
 
 /** @internal */
 export function positionOf(head: Head, member: Member, changedAfter: bigint, annotations = false): Position {
-  return { epoch: head.epoch, firstSeq: member.firstSeq, changedAfter, annotations }
+  return { epoch: head.epoch, firstSeq: member.firstSeq, changedAfter, annotations, hiddenSince: member.state?.hiddenSince ?? 0n }
 }
 
 /** @internal What `followInbox` knows of a conversation, besides its position. */
@@ -70,14 +86,14 @@ function stateIn(s: Fields): MemberState {
     muted: args.flag(s.muted, 'muted'), unreadFrom: numberIn(s.unread_from), data: bytesIn(s.data), version: versionIn(s.version),
     hidden: (s.hidden as Fields[]).map(({ first, last }) => ({ first: numberIn(first), last: numberIn(last) })),
     notices: (s.notices as Fields[]).map(({ seq, root, mention }) => ({ seq: numberIn(seq), root: numberIn(root), mention: args.flag(mention, 'mention') })),
-    changed: versionIn(s.changed), ...s.erased !== undefined && { erased: versionIn(s.erased) },
+    changed: versionIn(s.changed), ...s.hidden_since !== undefined && { hiddenSince: versionIn(s.hidden_since) },
   }
 }
 
-function storedState({ muted, unreadFrom, hidden, data, version, notices, changed, erased }: MemberState): Fields {
+function storedState({ muted, unreadFrom, hidden, data, version, notices, changed, hiddenSince }: MemberState): Fields {
   return {
     muted, unread_from: unreadFrom, hidden, data: data.toString('base64'), version: String(version), notices, changed: String(changed),
-    ...erased !== undefined && { erased: String(erased) },
+    ...hiddenSince !== undefined && { hidden_since: String(hiddenSince) },
   }
 }
 
@@ -107,7 +123,7 @@ export class SyncState {
     for (const [stream, p] of Object.entries(conversations === null ? {} : conversations as Record<string, Fields>)) {
       this.positions.set(stream, {
         epoch: bytesIn(p.epoch), firstSeq: numberIn(p.first_seq), changedAfter: versionIn(p.changed_after),
-        annotations: args.flag(p.annotations ?? false, 'annotations'),
+        annotations: args.flag(p.annotations ?? false, 'annotations'), hiddenSince: versionIn(p.hidden_since ?? '0'),
       })
     }
   }

@@ -5,7 +5,7 @@ import { CatchUp, type Source } from './catch-up.js'
 import type { Conversation, InboxPage, InboxPageOptions } from './conversation-pages.js'
 import { GapError, invalid } from './errors.js'
 import { headOf, memberOf, type StreamRecord } from './records.js'
-import { type Delivered, nowhere, raised, stored, type SyncPosition, SyncState } from './sync-state.js'
+import { type Delivered, hiding, nowhere, raised, stored, type SyncPosition, SyncState } from './sync-state.js'
 import type { Thread } from './threads.js'
 
 /** The number of further conversations whose first pages a sync reads ahead. */
@@ -162,7 +162,7 @@ export class Syncer {
   async *#update(catchUp: CatchUp, at: bigint, inbox: InboxPage | undefined): Updates {
     const { stream } = catchUp, { positions } = this.state
     for (let page = await catchUp.take(); page; page = await catchUp.take()) {
-      if (page.reset) positions.set(stream, nowhere)
+      positions.set(stream, page.reset ? nowhere : hiding(positions.get(stream) ?? nowhere, page.member)) // the caller may apply the update and stop
       const update = updateOf(this.state, { stream, ...page }, page.reset, page.records)
       if (!page.next) {
         const end = raised(catchUp.from, at)

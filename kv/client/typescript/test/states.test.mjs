@@ -19,7 +19,7 @@ test('a state is private, and counts in the totals', slow, async (t) => {
   const { version } = await own.setState(room, '', { muted: true, hide: [1], data: 'draft', ifVersion: 0n })
   const { conversations: [{ member, badge }], totalBadge, totalMentions, totalReplies } = await own.inboxPage('', { badges: true })
   assert.deepEqual(member.state, {
-    muted: true, unreadFrom: 0, hidden: [{ first: 1, last: 1 }], data: Buffer.from('draft'), version, changed: version,
+    muted: true, unreadFrom: 0, hidden: [{ first: 1, last: 1 }], data: Buffer.from('draft'), version, changed: version, hiddenSince: version,
     notices: [{ seq: 2, root: 0, mention: true }, { seq: 3, root: 2, mention: false }],
   })
   assert.deepEqual([badge.count, badge.mentions, badge.replies, totalBadge, totalMentions, totalReplies], [1, 1, 1, 0, 1, 1])

@@ -25,7 +25,7 @@ class Limits(NamedTuple):
     replies: bool
 
     def position(self, head: Head, member: Member, changed_after: int = 0) -> Position:
-        return Position(head.epoch, member.first_seq, changed_after, self.annotations)
+        return Position(head.epoch, member.first_seq, changed_after, self.annotations, member.state.hidden_since)
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +117,9 @@ class CatchUp:
             # The user may have left and joined again since the inbox was read.
             if not self.start.matches(page.head, page.member) or (bound and self._behind(page) > bound):
                 self.restart(page.head, page.member)
-            elif page.records or page.threads or page.resume_seq is None:
+                continue
+            self.start = self.start.hiding(page.member)
+            if page.records or page.threads or page.resume_seq is None:
                 return page
 
     def detach_annotations(self, page: list[Record]) -> tuple[list[Record], list[AnnotationSet]]:

@@ -259,10 +259,12 @@ class Follower:
             # The reads may fail, so they precede all changes of the state.
             threads = await self._recount(change) if self._limits.replies and change.kind == "redact" else {}
             differs = await self._apply_to_badge(d, change, cursor_stays)
-            if change.kind == "state" and self._changed_after(change.stream) < d.member.state.erased <= change.version:
-                async for update in self._load(change.stream, change.version, None):
+            position = self._state._positions[change.stream]
+            if not position.still_hidden(d.member):
+                async for update in self._load(change.stream, change.version, joined):
                     yield update
                 return
+            self._state._positions[change.stream] = position.hiding(d.member)
             records = _apply_to(d, change, self._changed_after(change.stream), cursor_stays)
             if records is not None or differs or threads:
                 yield Update(change.stream, d.head, d.member, records or [], annotation=d.annotation, threads=threads)

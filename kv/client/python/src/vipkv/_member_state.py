@@ -48,8 +48,8 @@ class MemberState:
     """The unread mentions and replies, in ascending order. A member keeps 100 in each conversation, and loses replies first."""
     changed: int = 0
     """The commit timestamp of the last write to the state, also by a notice."""
-    erased: int = 0
-    """If not 0, the timestamp at which a repeated erasure has cleared `hidden`. Devices then load the conversation anew."""
+    hidden_since: int = 0
+    """The timestamp at which this state first hid a record, or 0. Devices use it to notice that hidden records are visible again."""
 
     def hides(self, seq: int) -> bool:
         """Report whether the member has deleted a record for itself."""
@@ -58,7 +58,7 @@ class MemberState:
     @classmethod
     def _of(cls, m: pb.MemberState) -> Self:
         hidden, notices = (SeqRange(r.first, r.last) for r in m.hidden), (Notice(n.seq, n.root, n.mention) for n in m.notices)
-        return cls(m.muted, m.unread_from, tuple(hidden), m.data, m.version, tuple(notices), m.changed, m.erased)
+        return cls(m.muted, m.unread_from, tuple(hidden), m.data, m.version, tuple(notices), m.changed, m.hidden_since)
 
 
 NO_STATE = MemberState()

@@ -20,6 +20,8 @@ class SyncPosition(TypedDict):
     changed_after: str
     annotations: NotRequired[bool]
     """The copy was loaded with the option `annotations`."""
+    hidden_since: NotRequired[str]
+    """That of the private state whose hidden records the copy lacks."""
 
 
 class Position(NamedTuple):
@@ -29,9 +31,18 @@ class Position(NamedTuple):
     first_seq: int = 0
     changed_after: int = 0
     annotations: bool = False
+    hidden_since: int = 0
 
     def matches(self, head: Head, member: Member) -> bool:
-        return self.epoch == head.epoch and self.first_seq == member.first_seq and not 0 < self.changed_after < member.state.erased
+        return self.epoch == head.epoch and self.first_seq == member.first_seq and self.still_hidden(member)
+
+    def still_hidden(self, member: Member) -> bool:
+        """Report whether the records that the copy lacks because they were hidden still are."""
+        return self.hidden_since in (0, member.state.hidden_since)
+
+    def hiding(self, member: Member) -> Self:
+        """Return the position of a copy that lacks the records which the member has hidden."""
+        return self._replace(hidden_since=member.state.hidden_since)
 
     def raised(self, at: int) -> Self:
         return self._replace(changed_after=max(self.changed_after, at))
@@ -40,6 +51,8 @@ class Position(NamedTuple):
         fields: SyncPosition = {"epoch": _encode(self.epoch), "first_seq": self.first_seq, "changed_after": str(self.changed_after)}
         if self.annotations:
             fields["annotations"] = True
+        if self.hidden_since:
+            fields["hidden_since"] = str(self.hidden_since)
         return fields
 
 
@@ -75,7 +88,7 @@ def _stored_state(s: MemberState) -> dict[str, Any]:
         "version": str(s.version),
         "notices": [asdict(n) for n in s.notices],
         "changed": str(s.changed),
-        **({"erased": str(s.erased)} if s.erased else {}),
+        **({"hidden_since": str(s.hidden_since)} if s.hidden_since else {}),
     }
 
 
@@ -88,7 +101,7 @@ def _state_in(s: Any) -> MemberState:
         _number(s["version"]),
         tuple(Notice(_number(n["seq"]), _number(n["root"]), args.instance(n["mention"], bool, "mention")) for n in s["notices"]),
         _number(s["changed"]),
-        _number(s.get("erased", 0)),
+        _number(s.get("hidden_since", 0)),
     )
 
 
@@ -121,7 +134,8 @@ class SyncState:
         self._token = _decode(fields["token"])
         for stream, p in (fields["conversations"] or {}).items():
             annotations = args.instance(p.get("annotations", False), bool, "annotations")
-            self._positions[stream] = Position(_decode(p["epoch"]), _number(p["first_seq"]), _number(p["changed_after"]), annotations)
+            changed_after, hidden_since = _number(p["changed_after"]), _number(p.get("hidden_since", 0))
+            self._positions[stream] = Position(_decode(p["epoch"]), _number(p["first_seq"]), changed_after, annotations, hidden_since)
 
     def _outdated(self, annotations: bool) -> set[str]:
         """Return the conversations that must be loaded anew, even if they have not changed since the token."""

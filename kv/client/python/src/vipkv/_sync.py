@@ -181,8 +181,8 @@ class Syncer:
         stream, positions = catch_up.stream, self._state._positions
         while (page := await catch_up.take()) is not None:
             reset, catch_up.reset = catch_up.reset, False
-            if reset:
-                positions[stream] = Position()
+            # The caller may apply the update and stop.
+            positions[stream] = Position() if reset else positions[stream].hiding(page.member)
             end = catch_up.start.raised(at) if page.resume_seq is None else None
             records, sets = catch_up.detach_annotations(page.records)
             update = Update(
