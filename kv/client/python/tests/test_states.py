@@ -39,7 +39,8 @@ def test_state_is_private_and_counts_in_the_totals(db: vipkv.Client) -> None:
         own.mark_thread_read(room, "", 2, expect_epoch=bytes(16))
     version = own.set_state(room, "", muted=False, data="", hide=[(2, 99)], if_version=version).version
     now = own.history_page(room, "")
-    assert (now.records, now.member.state) == ([], MemberState(hidden=(SeqRange(1, 3),), version=version, changed=version, hidden_since=state.version))
+    assert now.records == []
+    assert now.member.state == MemberState(hidden=(SeqRange(1, 3),), version=version, changed=version, hidden_since=state.version)
 
 
 def view(entry: vipkv.Conversation | vipkv.Update) -> tuple[int, MemberState, tuple[int, int, int, int] | None]:
