@@ -71,10 +71,15 @@ func TestReturnedMemoryIsExcludedFromHugePagesUntilItIsUsedAgain(t *testing.T) {
 	}{{16, true}, {12, true}, {4, false}, {12, false}, {16, true}} {
 		used := step.sixteenths * hugePageBytes / 16
 		clear(memory[:used])
-		if err := unix.Madvise(memory[used:], unix.MADV_DONTNEED); err != nil && used < hugePageBytes {
-			t.Fatal(err)
+		for range 10 { // the kernel may fill a page that was asked for, before the review sees its gap
+			if err := unix.Madvise(memory[used:], unix.MADV_DONTNEED); err != nil && used < hugePageBytes {
+				t.Fatal(err)
+			}
+			if h.review(page-1, page+hugePageBytes+1); h.residentShare(page) == float64(step.sixteenths)/16 {
+				break
+			}
 		}
-		if h.review(page-1, page+hugePageBytes+1); h.asked[page] != step.asked || h.excluded[page] == step.asked || len(h.asked)+len(h.excluded) != 1 {
+		if h.asked[page] != step.asked || h.excluded[page] == step.asked || len(h.asked)+len(h.excluded) != 1 {
 			t.Fatalf("with %d sixteenths in use, the pages %v are asked for, and %v excluded", step.sixteenths, h.asked, h.excluded)
 		}
 	}
