@@ -9,6 +9,8 @@ import (
 
 // This file has the badges of conversations, and the order of an inbox.
 
+const previewReach = 1000
+
 type badge struct {
 	count             int
 	preview           record // zero: none
@@ -37,6 +39,19 @@ func (s stream) badge(m member, asked bool) (b badge) {
 	if notices := s.notices(m); asked {
 		b.mentions = len(filter(notices, func(n client.Notice) bool { return n.Mention }))
 		b.replies = len(notices) - b.mentions
+	}
+	return withinReach(m, b)
+}
+
+// withinReach drops a preview that lies before the records in which a node looks for one (vipkvpb.Badge). A device may
+// still have it from the time when it was nearer.
+func withinReach(m member, b badge) badge {
+	read := m.readSeq
+	if m.own.marked() {
+		read = min(read, m.own.unreadFrom-1)
+	}
+	if b.preview.seq+previewReach <= read {
+		b.preview = record{}
 	}
 	return b
 }

@@ -216,7 +216,7 @@ func (s *sequence) sync(d *device, t *tenant) (updated bool) {
 	var got, want []string
 	for _, name := range slices.Sorted(maps.Keys(d.copies)) {
 		c := d.copies[name]
-		got = append(got, c.summary, c.badge.String())
+		got = append(got, c.summary, withinReach(t.streams[name].members[d.user], c.badge).String())
 		for _, seq := range slices.Sorted(maps.Keys(c.records)) {
 			got = append(got, fmt.Sprint(name, ": ", c.records[seq]))
 		}

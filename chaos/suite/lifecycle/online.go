@@ -201,7 +201,7 @@ func (s *sequence) judgeOnlineDevice(d *onlineDevice, t *tenant) {
 	for _, name := range slices.Sorted(maps.Keys(d.copies)) {
 		u, records := d.last[name], d.copies[name].records
 		got = append(got, fmt.Sprintf("%s: records %d to %d; %+v; %d unread", name, u.Head.FloorSeq, u.Head.LastSeq, ownMemberOf(u.Member, u.Head), u.Unread))
-		got = append(got, d.copies[name].badge.String())
+		got = append(got, withinReach(t.streams[name].members[d.user], d.copies[name].badge).String())
 		for _, seq := range slices.Sorted(maps.Keys(records)) {
 			got = append(got, fmt.Sprint(name, ": ", records[seq]))
 		}
