@@ -189,8 +189,7 @@ func (s *Scheduler) lockCalls() float64 {
 			s.calls.collectLocked(now, &s.calls.stripes.All[i])
 		}
 		v := s.verdict.Load()
-		node.ShowPile(v.Tentative)
-		node.SetGated(v.Promised)
+		node.SetGate(v.Tentative, v.Promised)
 		node.Tick(now, seconds(s.cfg.RunQueueDelay()))
 		s.calls.load.Store(node.Load())
 		s.calls.busy.Store(node.Busy(now) || node.Large().Busy(now))

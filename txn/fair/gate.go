@@ -2,7 +2,6 @@ package fair
 
 import (
 	"context"
-	"math"
 	"sync"
 	"time"
 
@@ -23,10 +22,8 @@ type gate struct {
 
 // enterGate waits until a loud command has room. Unless it fails, the caller then calls gate.leave.
 func (s *Scheduler) enterGate(ctx context.Context, now float64, p *policy.Pass) error {
-	g, left := &s.gate, math.Inf(1)
-	if d, ok := wait.Left(ctx, s.cfg.Wait); ok {
-		left = d.Seconds()
-	}
+	deadline, _ := ctx.Deadline()
+	g, left := &s.gate, s.left(deadline)
 	g.mu.Lock()
 	g.state.Arrive(now, p, left)
 	waits := p.State == policy.Waiting

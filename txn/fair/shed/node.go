@@ -85,7 +85,7 @@ type Node struct {
 	limit            limit
 	tenants          map[proto.TenantID]*tenant
 	turns            turns
-	showsPile        bool // see ShowPile
+	showsPile        bool // see SetGate
 	beyond           int  // the calls with Call.beyond that count
 	running          Call // the head of a ring of the calls that count, in the order in which they started
 	counted          int  // their number

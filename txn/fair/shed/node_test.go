@@ -197,7 +197,7 @@ func TestQuietCallsPassALimitThatHasFallen(t *testing.T) {
 func TestPileShowsBeforeCallsAreShed(t *testing.T) {
 	for _, load := range []source{{callers: 900, deadline: 10}, {rate: 1.3 * smallMachine.capacity, deadline: 1}} {
 		w := newModel(smallMachine)
-		w.node.ShowPile(true)
+		w.node.SetGate(true, false)
 		load.clients = newClients(16)
 		loud := w.addTenants(12, load)
 		w.run(0.5)
@@ -311,7 +311,7 @@ func TestLossesAreInExcessOnlyBeyondWhatWasServed(t *testing.T) {
 // A few calls of any client must not end the protection of quiet tenants.
 func TestOnlyAClientWithManyCallsIsBelievedToHoldAnyBack(t *testing.T) {
 	w := newModel(largeMachine)
-	w.node.ShowPile(true)
+	w.node.SetGate(true, false)
 	few, many := newClients(1), newClients(1)
 	w.add(source{tenant: 1, callers: 4, deadline: 10, clients: few})
 	w.add(source{tenant: 2, callers: 2000, deadline: 10, clients: many})
@@ -349,7 +349,7 @@ func TestDominantTenantAndASmallerOneDoNotQueue(t *testing.T) {
 
 func TestExcessDoesNotWaitBehindAClosedGate(t *testing.T) {
 	w := newModel(machine{capacity: 2000, distance: 0.002})
-	w.node.SetGated(true)
+	w.node.SetGate(false, true)
 	w.addTenants(50, source{rate: 2 * w.capacity, deadline: 1, clients: newClients(1)})
 	if w.run(5); w.node.room() > 1.5*shortTime*w.capacity {
 		t.Errorf("%.0f calls may run", w.node.room())

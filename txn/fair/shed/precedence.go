@@ -39,9 +39,7 @@ func (n *Node) Losses() (share, excess float64) {
 	return min(n.losses[0].share, n.losses[1].share), min(n.losses[0].excess, n.losses[1].excess)
 }
 
-// ShowPile says whether excess calls must wait at the node, where Pile counts them, and not in their clients.
-func (n *Node) ShowPile(on bool) { n.showsPile = on }
-
-// SetGated says whether commands wait at the leaders for the sake of a reservation. That hides a shortage of CPU, and the fast
-// reserved calls hide the wait of the others. The limit allows for both, or it would start calls that the leaders then refuse.
-func (n *Node) SetGated(on bool) { n.limit.gated = on }
+// SetGate says why commands wait at the leaders. If that is tentative, excess calls must wait at the node, where Pile counts them,
+// and not in their clients. If it is promised to a reservation, it hides a shortage of CPU, and the fast reserved calls hide
+// the wait of the others. The limit allows for both, or it would start calls that the leaders then refuse.
+func (n *Node) SetGate(tentative, promised bool) { n.showsPile, n.limit.gated = tentative, promised }
