@@ -23,10 +23,16 @@ const (
 // with them.
 func ReadUnhidden(r *vipkvpb.HistoryRequest, read func(*vipkvpb.HistoryRequest) (*vipkvpb.HistoryResponse, error)) (*vipkvpb.HistoryResponse, error) {
 	var scanned, searched uint32 // each page of a filter or with replies has a budget of its own, so searched limits their sum
+	var skipped *vipkvpb.HistoryResponse
 	for pages := 1; ; pages++ {
 		page, err := read(r)
 		if err != nil {
 			return nil, err
+		}
+		// The skipped records may be visible again. A device notices that only if it gets the state that has hidden them.
+		if skipped != nil && skipped.Member.GetState().GetHiddenSince() != page.Member.GetState().GetHiddenSince() {
+			skipped.Scanned += page.Scanned + uint32(len(page.Records))
+			return skipped, nil
 		}
 		found := len(page.Records)
 		searched, page.Scanned = searched+page.Scanned, page.Scanned+scanned
@@ -34,7 +40,7 @@ func ReadUnhidden(r *vipkvpb.HistoryRequest, read func(*vipkvpb.HistoryRequest) 
 		if dropHidden(r, page); found == 0 || len(page.Records)+len(page.Threads) > 0 || !page.More || spent {
 			return page, nil
 		}
-		if r, scanned = gproto.CloneOf(r), page.Scanned; r.Reverse {
+		if r, scanned, skipped = gproto.CloneOf(r), page.Scanned, page; r.Reverse {
 			r.BeforeSeq = page.ResumeSeq
 		} else {
 			r.AfterSeq = page.ResumeSeq

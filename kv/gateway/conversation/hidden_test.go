@@ -21,3 +21,16 @@ func TestHiddenRecordsDoNotMultiplyTheBudgetOfASearch(t *testing.T) {
 		}
 	}
 }
+
+func TestSkippedRecordsComeWithTheStateThatHasHiddenThem(t *testing.T) {
+	page, err := ReadUnhidden(&vipkvpb.HistoryRequest{}, func(r *vipkvpb.HistoryRequest) (*vipkvpb.HistoryResponse, error) {
+		member, seq := &vipkvpb.Member{}, r.AfterSeq+1
+		if seq == 1 { // the state is cleared after the first read
+			member.State = &vipkvpb.MemberState{HiddenSince: 7, Hidden: []*vipkvpb.SeqRange{{First: 1, Last: 1}}}
+		}
+		return &vipkvpb.HistoryResponse{Member: member, Records: []*vipkvpb.Record{{Seq: seq}}, More: true, ResumeSeq: seq}, nil
+	})
+	if err != nil || page.Member.State.GetHiddenSince() != 7 || len(page.Records) > 0 || !page.More || page.ResumeSeq != 1 {
+		t.Errorf("got %v, %v", page, err)
+	}
+}
