@@ -2,27 +2,17 @@ package bubble_test
 
 import (
 	"fmt"
-	"syscall"
 	"testing"
 
-	"github.com/vipkv/vipkv/chaos/bubble"
 	"github.com/vipkv/vipkv/kv/client"
 )
 
 // The inbox of the benchmarks has benchRooms conversations, each with benchMessages unread messages.
 const benchRooms, benchMessages = 50, 6
 
-// benchInbox fills bob's inbox with send, and measures its first page. The CPU time is that of the client and the node together.
+// benchInbox fills bob's inbox with send, and measures its first page.
 func benchInbox(b *testing.B, o client.InboxOptions, send func(c *client.Client, room string) error) client.InboxPage {
-	cluster, err := bubble.New(b.Context(), 1, bubble.Options{Dir: b.TempDir(), UntrackedDisks: true}) // in real time
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer cluster.Close()
-	c, err := cluster.Tenant(b.Context(), "acme")
-	if err != nil {
-		b.Fatal(err)
-	}
+	c := benchTenant(b)
 	for i := range benchRooms {
 		room, members := fmt.Sprint("chat/", i), []client.Member{{User: "ada"}, {User: "bob"}}
 		_, err := c.SetMembers(b.Context(), room, client.MemberChanges{Set: members, Record: &client.Record{}})
@@ -33,22 +23,13 @@ func benchInbox(b *testing.B, o client.InboxOptions, send func(c *client.Client,
 			b.Fatal(err)
 		}
 	}
-	cpuNanos := func() int64 {
-		var used syscall.Rusage
-		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &used); err != nil {
-			b.Fatal(err)
-		}
-		return used.Utime.Nano() + used.Stime.Nano()
-	}
-	b.ReportAllocs()
 	var page client.InboxPage
-	before := cpuNanos()
-	for b.Loop() {
+	benchCPU(b, func() {
+		var err error
 		if page, err = c.InboxPage(b.Context(), "bob", o); err != nil || len(page.Conversations) != benchRooms {
 			b.Fatal(page.Total, err)
 		}
-	}
-	b.ReportMetric(float64(cpuNanos()-before)/float64(b.N), "cpu-ns/op")
+	})
 	return page
 }
 
