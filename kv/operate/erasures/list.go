@@ -77,6 +77,7 @@ func rereadable(r io.Reader, kept *spool) (open func() io.Reader, _ error) {
 		}
 		return func() io.Reader { return io.NewSectionReader(content, 0, content.Size()) }, nil
 	}
+	widenPipe(r)
 	in, err := input.Inflate(r)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,7 @@
+//go:build !linux
+
+package erasures
+
+import "io"
+
+func widenPipe(io.Reader) {}
