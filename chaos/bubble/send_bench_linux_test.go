@@ -42,7 +42,7 @@ func benchCPU(b *testing.B, op func()) {
 // BenchmarkSend sends messages without labels or notices.
 func BenchmarkSend(b *testing.B) {
 	c, members := benchTenant(b), []client.Member{{User: "ada"}, {User: "bob"}}
-	if _, err := c.SetMembers(b.Context(), "chat", client.MemberChanges{Set: members}); err != nil {
+	if _, err := c.SetMembers(b.Context(), "chat", client.MemberChanges{Set: members, Record: &client.Record{}}); err != nil {
 		b.Fatal(err)
 	}
 	benchCPU(b, func() {
