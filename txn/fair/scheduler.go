@@ -8,9 +8,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/proto/striped"
 	"github.com/vipkv/vipkv/proto/wait"
-	"github.com/vipkv/vipkv/proto/watchdog"
 	"github.com/vipkv/vipkv/txn/fair/policy"
 	"github.com/vipkv/vipkv/txn/fair/shed"
 )
@@ -95,11 +93,7 @@ func New(cfg Config) *Scheduler {
 	s.verdict.Store(&verdict{})
 	s.calls.node = shed.NewNode(cfg.Weight, cfg.Reserved)
 	s.calls.load.Store(s.calls.node.Load())
-	count := 1 // a simulation must not depend on the processor that runs it
-	if _, isReal := cfg.Wait.(wait.Real); isReal {
-		count = striped.PerProcessor()
-	}
-	s.calls.stripes.Init(count)
+	s.calls.stripes.init(cfg.Wait)
 	return s
 }
 
@@ -230,8 +224,3 @@ func (s *Scheduler) lockAccount(tenant proto.TenantID, now time.Duration) *accou
 
 // Counts returns how many commands have waited, and how many were refused.
 func (s *Scheduler) Counts() (delayed, refused uint64) { return s.delayed.Load(), s.refused.Load() }
-
-// Checks returns what must not stand still.
-func (s *Scheduler) Checks() []watchdog.Check {
-	return []watchdog.Check{{Name: "the lock of the scheduler", Lock: &s.mu}, {Name: "the lock of the admitted calls", Lock: &s.calls.mu}}
-}

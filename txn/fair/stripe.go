@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/vipkv/vipkv/proto/striped"
+	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/fair/shed"
 )
 
@@ -35,6 +36,14 @@ type endedRead struct {
 type stripes struct {
 	striped.Set[stripe]
 	calmUntil atomic.Uint64 // the bits of shed.Node.CalmUntil
+}
+
+func (ss *stripes) init(w wait.Scheduler) {
+	count := 1 // a simulation must not depend on the processor that runs it
+	if _, isReal := w.(wait.Real); isReal {
+		count = striped.PerProcessor()
+	}
+	ss.Init(count)
 }
 
 // stripeFor returns the stripe in which a call may try to run, or nil.

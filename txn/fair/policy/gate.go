@@ -1,7 +1,6 @@
 package policy
 
 import (
-	"cmp"
 	"maps"
 	"math"
 	"slices"
@@ -269,8 +268,7 @@ func (g *Gate) Advance(now float64, decided []*Pass) (_ []*Pass, next float64) {
 
 func (g *Gate) refill(now float64, w *window, decided []*Pass) []*Pass {
 	for len(w.backlog) > 0 {
-		f := slices.MinFunc(w.backlog, func(a, b *flow) int { return cmp.Compare(a.tag, b.tag) })
-		for run := 0.0; run < runWork && f.waits(); {
+		for f, run := w.first(), 0.0; run < runWork && f.waits(); {
 			p := (*f.next())[0]
 			if !g.fits(w, p.Work) {
 				return decided

@@ -49,15 +49,18 @@ type peer struct {
 	heardAt float64
 }
 
-// inRange reports whether all figures are in range, which NaN is not.
-func inRange(figures ...float64) bool {
-	return !slices.ContainsFunc(figures, func(x float64) bool { return !(x >= 0 && x < figureMax) })
+// valid reports whether all figures are in range, which NaN is not.
+func (r *Report) valid() bool {
+	inRange := func(figures ...float64) bool {
+		return !slices.ContainsFunc(figures, func(x float64) bool { return !(x >= 0 && x < figureMax) })
+	}
+	return inRange(r.Work, r.QuietWork, r.QuietWorkMax, r.QuietRate, r.ReservedRate, r.Calls) &&
+		!slices.ContainsFunc(r.Loud, func(d Demand) bool { return !inRange(d.Weight, d.Done, d.Presence) || d.Weight == 0 })
 }
 
 // Hear records the report of another store. A figure that is out of range would spoil the sizes of the windows, so such a report is ignored.
 func (s *Store) Hear(now float64, from proto.StoreID, r Report) {
-	if !inRange(r.Work, r.QuietWork, r.QuietWorkMax, r.QuietRate, r.ReservedRate, r.Calls) ||
-		slices.ContainsFunc(r.Loud, func(d Demand) bool { return !inRange(d.Weight, d.Done, d.Presence) || d.Weight == 0 }) {
+	if !r.valid() {
 		return
 	}
 	s.peers = append(slices.DeleteFunc(s.peers, func(p peer) bool { return p.id == from }), peer{r, from, now})

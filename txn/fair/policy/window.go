@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
@@ -65,6 +66,11 @@ func (w *window) push(p *Pass) {
 		f.fresh = append(f.fresh, p)
 	}
 	p.window = w
+}
+
+// first returns the flow whose turn it is.
+func (w *window) first() *flow {
+	return slices.MinFunc(w.backlog, func(a, b *flow) int { return cmp.Compare(a.tag, b.tag) })
 }
 
 // pop removes the next command of a flow.

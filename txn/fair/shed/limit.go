@@ -31,6 +31,14 @@ type latency struct {
 	wasCalm       bool
 }
 
+// mean returns the mean time of a call, or 0 if none has ended lately.
+func (k *latency) mean() float64 {
+	if k.calls < 0.1 {
+		return 0
+	}
+	return k.took / k.calls
+}
+
 // limit finds the number of calls that may run at a time. By Little's law, a saturated node's latency grows in proportion
 // to that number. So each call shows which number would have given the allowed latency.
 type limit struct {
@@ -69,11 +77,12 @@ func (l *limit) tick(now, ticks, runQueueDelay float64) {
 	l.runQueueDelay += (min(runQueueDelay, 8*shortOfCPU) - l.runQueueDelay) * (1 - math.Exp2(-ticks/3))
 	for i := range l.kinds {
 		k := &l.kinds[i]
-		if k.calls < 0.1 || k.took < allTook/4 { // calls of this kind hardly occupy the node
+		took := k.mean()
+		if took == 0 || k.took < allTook/4 { // calls of this kind hardly occupy the node
 			continue
 		}
-		took, crowd := k.took/k.calls, k.crowd/k.calls
 		l.stallTime = max(l.stallTime, 3*took)
+		crowd := k.crowd / k.calls
 		fits := crowd * (longTime + k.base) / took // I5
 		if l.runQueueDelay >= shortOfCPU || l.gated {
 			fits = min(fits, max(batchMin, crowd*(shortTime+l.bases*k.base)/took))
