@@ -57,6 +57,8 @@ type Options struct {
 	AdvertisePeer func(listen string) string
 	// Clocks enables SetClock. Binary must be built with the tag chaos.
 	Clocks bool
+	// CPU, when set, is the share of a core to which each node is held at first; see LimitCPU. It needs root, and excludes Site.Enter.
+	CPU *float64
 	// Site, when set, is called for each new node, and returns the network and the disk on which that node runs.
 	Site func(node int) (Site, error)
 }
@@ -96,6 +98,7 @@ type Cluster struct {
 
 	opts  Options
 	nodes []*node
+	cpu   cpuLimit
 }
 
 // New creates a cluster, starts it, and waits until it is healthy. If New fails, it closes the cluster itself; the logs
@@ -103,6 +106,9 @@ type Cluster struct {
 func New(ctx context.Context, o Options) (c *Cluster, err error) {
 	o.Nodes = cmp.Or(o.Nodes, 3)
 	c = &Cluster{opts: o}
+	if o.CPU != nil {
+		c.cpu.share = *o.CPU
+	}
 	c.View = observe.New(c, o.Dir, waitTimeout)
 	defer func() {
 		if err != nil {
@@ -124,7 +130,7 @@ func New(ctx context.Context, o Options) (c *Cluster, err error) {
 }
 
 // Close kills all processes and closes the clients. The files stay.
-func (c *Cluster) Close() error { return errors.Join(c.KillAll(), c.CloseClients()) }
+func (c *Cluster) Close() error { return errors.Join(c.KillAll(), c.CloseClients(), c.cpu.close()) }
 
 // Keyfile returns the path of the cluster's keyfile.
 func (c *Cluster) Keyfile() string {
@@ -289,6 +295,11 @@ func (c *Cluster) AddNode(ctx context.Context) (n int, err error) {
 	if c.opts.Site != nil {
 		if site, err = c.opts.Site(n); err != nil {
 			return 0, fmt.Errorf("site of node %d: %w", n, err)
+		}
+	}
+	if c.opts.CPU != nil {
+		if site.Enter, err = c.cpu.add(); err != nil {
+			return 0, err
 		}
 	}
 	addrs, err := site.addresses(portsFrom)

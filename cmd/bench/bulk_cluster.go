@@ -7,10 +7,8 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 
-	"github.com/vipkv/vipkv/chaos/host/limits"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/proc/proctest"
 )
@@ -27,9 +25,8 @@ type bulkSetting struct {
 type bulkCluster struct {
 	bulkBuild
 	bulkSetting
-	home   string // its directory
-	nodes  *proc.Cluster
-	groups []*limits.Group // of capped nodes
+	home  string // its directory
+	nodes *proc.Cluster
 }
 
 // onCluster runs some steps on a new cluster, and deletes it.
@@ -44,14 +41,11 @@ func (b bulkBuild) onCluster(ctx context.Context, s bulkSetting, steps []bulkSte
 	defer func() {
 		cancel()
 		relay.Wait()
-		for _, g := range c.groups {
-			err = errors.Join(err, g.Close())
-		}
 		err = errors.Join(err, relayErr, os.RemoveAll(c.home))
 	}()
 	o := proc.Options{Binary: b.binary, Dir: c.home, Nodes: s.size, Keyfile: s.source.keyfile}
 	if s.capped {
-		o.Site = c.cappedSite
+		o.CPU = &c.bulk.cores
 	}
 	if s.distant {
 		o.AdvertisePeer = func(listen string) string {
@@ -67,23 +61,6 @@ func (b bulkBuild) onCluster(ctx context.Context, s bulkSetting, steps []bulkSte
 		err = steps[i](c, ctx)
 	}
 	return errors.Join(err, c.nodes.Close())
-}
-
-func (c *bulkCluster) cappedSite(n int) (proc.Site, error) {
-	g, err := limits.New(fmt.Sprint("node", n))
-	if err != nil {
-		return proc.Site{}, err
-	}
-	c.groups = append(c.groups, g)
-	return proc.Site{Data: filepath.Join(c.home, fmt.Sprint("node", n)), Enter: g.Enter}, g.LimitCPU(c.bulk.cores)
-}
-
-// limit gives each capped node a share of a core. 0 lifts the limit.
-func (c *bulkCluster) limit(cores float64) (err error) {
-	for _, g := range c.groups {
-		err = errors.Join(err, g.LimitCPU(cores))
-	}
-	return err
 }
 
 // command runs vipkv as the cluster's administrator, and returns its output.
@@ -114,12 +91,12 @@ func (c *bulkCluster) timed(ctx context.Context, operation, binary string, args 
 
 // digest returns a tenant's digest. That is no measurement, so the nodes are not capped meanwhile.
 func (c *bulkCluster) digest(ctx context.Context, name string) (string, error) {
-	if err := c.limit(0); err != nil {
+	if err := c.nodes.LimitCPU(0); err != nil {
 		return "", err
 	}
 	out, err := c.command(ctx, c.binary, "tenant", "digest", name)
 	digest, _, _ := strings.Cut(out, " ")
-	return digest, errors.Join(err, c.limit(c.bulk.cores))
+	return digest, errors.Join(err, c.nodes.LimitCPU(c.bulk.cores))
 }
 
 // checkCopy compares a tenant with the one that was backed up.

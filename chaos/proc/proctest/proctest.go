@@ -26,6 +26,30 @@ func Build(t testing.TB) string {
 	return binary
 }
 
+// BuildWithSDK builds a program with the SDK of a commit, or of this checkout if that is empty, and returns its path. The folders
+// are added to the commit, and the program is testdata/program in the last one. The test must be in a folder of chaos/suite.
+func BuildWithSDK(t testing.TB, commit string, folders ...string) string {
+	t.Helper()
+	source, program := "../../..", filepath.Join(t.TempDir(), "program")
+	run := func(name string, args ...string) {
+		if code, _, stderr := Run(t, exec.CommandContext(t.Context(), name, args...)); code != 0 {
+			t.Fatalf("%s: %s", name, stderr)
+		}
+	}
+	if commit != "" {
+		old := t.TempDir()
+		run(source+"/tools/checkout.sh", old, commit)
+		for _, folder := range folders {
+			if err := os.CopyFS(filepath.Join(old, folder), os.DirFS(filepath.Join(source, folder))); err != nil {
+				t.Fatal(err)
+			}
+		}
+		source = old
+	}
+	run("go", "build", "-C", source, "-buildvcs=false", "-o", program, "./"+folders[len(folders)-1]+"/testdata/program")
+	return program
+}
+
 // NewCluster starts a cluster that ends with the test. If the test fails, it prints the nodes' logs. An empty o.Dir
 // means a temporary directory.
 func NewCluster(t testing.TB, o proc.Options) *proc.Cluster {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/vipkv/vipkv/chaos/measure"
+	"github.com/vipkv/vipkv/chaos/workload/chat"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/wait"
 )
@@ -33,11 +33,12 @@ type Clients struct {
 	spec     Spec
 	direct   *client.Client // prepares and checks
 	users    []*user
+	ledger   *chat.Ledger
+	turn     atomic.Int64 // the number of sends so far
 	stopLoad chan struct{}
 	loads    sync.WaitGroup
 
 	mu       sync.Mutex
-	writes   []write     // the body of a message is its index
 	connects []time.Time // of each TCP connection
 }
 
@@ -48,9 +49,6 @@ type user struct {
 	client  atomic.Pointer[client.Client]
 	stop    func() error
 	state   client.FollowState
-
-	mu       sync.Mutex
-	received []string // the bodies that FollowInbox has yielded
 }
 
 // each calls f for all users, a few at a time.
@@ -65,7 +63,7 @@ func (c *Clients) each(f func(context.Context, *user) error) error {
 
 // Open creates the conversations, and connects the clients gradually.
 func (c *Clients) Open(s Spec, _ *struct{}) (err error) {
-	c.spec, c.stopLoad = s, make(chan struct{})
+	c.spec, c.stopLoad, c.ledger = s, make(chan struct{}), chat.NewLedger(0)
 	c.direct, err = client.Open(context.Background(), client.Options{Endpoints: s.Endpoints, Credential: s.Credential, Timeout: patience})
 	if err != nil {
 		return err
@@ -74,8 +72,10 @@ func (c *Clients) Open(s Spec, _ *struct{}) (err error) {
 		c.users = append(c.users, &user{name: fmt.Sprint("user", i), follows: i%2 == 0})
 	}
 	return c.each(func(ctx context.Context, u *user) error {
-		_, err := c.direct.SetMembers(ctx, u.name,
-			client.MemberChanges{Set: []client.Member{{User: u.name}}, Record: &client.Record{Body: []byte(firstBody)}})
+		if u.follows {
+			c.ledger.Expect(u.name, u.name)
+		}
+		err := c.ledger.Create(ctx, c.direct, u.name, u.name)
 		if err = errors.Join(err, c.start(u)); err == nil {
 			_, err = u.client.Load().Head(ctx, u.name)
 		}
@@ -92,7 +92,7 @@ func (c *Clients) start(u *user) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	var following sync.WaitGroup
 	if u.follows {
-		following.Go(func() { u.follow(ctx, sdk) })
+		following.Go(func() { u.follow(ctx, sdk, c.ledger) })
 	}
 	u.stop = func() error {
 		cancel()
@@ -113,17 +113,13 @@ func (c *Clients) dial(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 // follow starts FollowInbox again if it fails, as it does if it cannot begin in time.
-func (u *user) follow(ctx context.Context, sdk *client.Client) {
+func (u *user) follow(ctx context.Context, sdk *client.Client, ledger *chat.Ledger) {
 	for pause := time.Duration(0); (wait.Real{}).Sleep(ctx, pause) == nil; pause = time.Second {
 		for update := range sdk.FollowInbox(ctx, u.name, &u.state, client.FollowOptions{}) {
-			u.mu.Lock()
 			if update.Reset {
-				u.received = nil
+				ledger.Expect(u.name, u.name)
 			}
-			for _, r := range update.Records {
-				u.received = append(u.received, string(r.Body))
-			}
-			u.mu.Unlock()
+			ledger.Deliver(u.name, update)
 		}
 	}
 }
@@ -160,14 +156,6 @@ func (c *Clients) Stop(_ struct{}, _ *struct{}) error {
 }
 
 func (c *Clients) send(ctx context.Context, call measure.Call) error {
-	c.mu.Lock()
-	n := len(c.writes)
-	c.writes = append(c.writes, write{})
-	c.mu.Unlock()
-	u := c.users[n%len(c.users)]
-	_, err := u.client.Load().Send(ctx, u.name, u.name, client.Record{Body: []byte(strconv.Itoa(n))}, client.SendOptions{})
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.writes[n] = write{due: call.Due, took: time.Since(call.Due), err: err}
-	return err
+	u := c.users[int(c.turn.Add(1))%len(c.users)]
+	return c.ledger.Send(ctx, u.client.Load(), call, u.name, u.name)
 }

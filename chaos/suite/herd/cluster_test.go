@@ -3,15 +3,12 @@
 package herd_test
 
 import (
-	"fmt"
 	"net/rpc"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"syscall"
 	"testing"
 
-	"github.com/vipkv/vipkv/chaos/host/limits"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/proc/proctest"
 	"github.com/vipkv/vipkv/kv/client"
@@ -34,7 +31,7 @@ type world struct {
 	t          *testing.T
 	endpoints  []string // of all sites
 	credential string
-	groups     []*limits.Group
+	sites      []*proc.Cluster
 	standby    *client.Admin
 	clients    *rpc.Client // of a herd.Clients
 	capacity   float64
@@ -50,19 +47,8 @@ func newWorld(t *testing.T) *world {
 }
 
 func (w *world) startSite(keyfile string) *proc.Cluster {
-	dir, first := w.t.TempDir(), len(w.groups)
-	for range 3 {
-		group, err := limits.New(fmt.Sprint("node", len(w.groups)))
-		if err != nil {
-			w.t.Fatalf("this test needs root, and cgroups of version 1: %v", err)
-		}
-		w.t.Cleanup(func() { must(w.t, group.Close()) })
-		w.groups = append(w.groups, group)
-	}
-	c := proctest.NewCluster(w.t, proc.Options{Binary: *binary, Dir: dir, Keyfile: keyfile, Site: func(n int) (proc.Site, error) {
-		return proc.Site{Data: filepath.Join(dir, fmt.Sprint("node", n)), Enter: w.groups[first+n-1].Enter}, nil
-	}})
-	w.endpoints = append(w.endpoints, c.Endpoints()...)
+	c := proctest.NewCluster(w.t, proc.Options{Binary: *binary, Keyfile: keyfile, CPU: new(0.0)})
+	w.sites, w.endpoints = append(w.sites, c), append(w.endpoints, c.Endpoints()...)
 	return c
 }
 
@@ -81,29 +67,15 @@ func (w *world) addStandby() {
 
 // limitCPU holds each node to a share of a core. 0 lifts the limit.
 func (w *world) limitCPU(share float64) {
-	for _, group := range w.groups {
-		must(w.t, group.LimitCPU(share))
+	for _, site := range w.sites {
+		must(w.t, site.LimitCPU(share))
 	}
 }
 
 // startClients builds the clients' program, with the SDK of a commit unless that is empty, and starts it.
 func (w *world) startClients(commit string) {
-	t, source := w.t, "../../.."
-	run := func(name string, args ...string) {
-		if code, _, stderr := proctest.Run(t, exec.CommandContext(t.Context(), name, args...)); code != 0 {
-			t.Fatalf("%s: %s", name, stderr)
-		}
-	}
-	if commit != "" {
-		old := t.TempDir()
-		run(source+"/tools/checkout.sh", old, commit)
-		for _, folder := range []string{"/chaos/measure", "/chaos/suite/herd"} {
-			must(t, os.CopyFS(old+folder, os.DirFS(source+folder)))
-		}
-		source = old
-	}
-	cmd := exec.CommandContext(t.Context(), filepath.Join(t.TempDir(), "clients"))
-	run("go", "build", "-C", source, "-buildvcs=false", "-o", cmd.Path, "./chaos/suite/herd/testdata/program")
+	t := w.t
+	cmd := exec.CommandContext(t.Context(), proctest.BuildWithSDK(t, commit, "chaos/measure", "chaos/workload/chat", "chaos/suite/herd"))
 	ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC|syscall.SOCK_NONBLOCK, 0)
 	must(t, err)
 	theirs := os.NewFile(uintptr(ends[1]), "test")

@@ -14,7 +14,6 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/vipkv/vipkv/chaos/host/limits"
 	"github.com/vipkv/vipkv/chaos/measure"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/proc/proctest"
@@ -37,29 +36,18 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func run(t *testing.T, name string, args ...string) {
-	t.Helper()
-	if out, err := exec.CommandContext(t.Context(), name, args...).CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", name, err, out)
-	}
-}
-
-// programs builds what a benchmark needs, when it first does.
-type programs struct {
-	dir                    string
-	server, sdk, formerSDK string
-}
+// programs has the paths of the node's program, and of the load's.
+type programs struct{ server, sdk string }
 
 func newPrograms(t *testing.T) *programs {
 	if *runs == 0 {
 		t.Skip("needs -runs: make bench CASE=overload")
 	}
-	p := &programs{dir: t.TempDir(), server: *server}
+	p := &programs{server: *server}
 	if p.server == "" {
 		p.server = proctest.Build(t)
 	}
-	p.sdk = filepath.Join(p.dir, "offer")
-	run(t, "go", "build", "-o", p.sdk, "./testdata/program")
+	p.sdk = buildLoad(t, "")
 	return p
 }
 
@@ -67,18 +55,9 @@ func (p *programs) report(t *testing.T, text, chart string) {
 	proctest.Report(t, *report, *only == "" && *runs >= 3 && *warmUp >= fullWarmUp, measure.Report{Commit: measure.CommitOf(p.server), Text: text, Chart: chart})
 }
 
-// withFormerSDK returns the load program, built with the SDK of release 0.4.0.
-func (p *programs) withFormerSDK(t *testing.T) string {
-	if p.formerSDK == "" {
-		source, program := filepath.Join(p.dir, "source"), filepath.Join(p.dir, "offer-0.4.0")
-		run(t, "../../../tools/checkout.sh", source, "f0692d4c")
-		must(t, os.CopyFS(filepath.Join(source, "chaos/workload/offer"), os.DirFS("../../workload/offer")))
-		must(t, os.CopyFS(filepath.Join(source, "chaos/measure"), os.DirFS("../../measure")))
-		must(t, os.CopyFS(filepath.Join(source, "program"), os.DirFS("testdata/program")))
-		run(t, "go", "build", "-C", source, "-buildvcs=false", "-o", program, "./program")
-		p.formerSDK = program
-	}
-	return p.formerSDK
+// buildLoad builds the load program, with the SDK of a commit unless that is empty.
+func buildLoad(t *testing.T, commit string) string {
+	return proctest.BuildWithSDK(t, commit, "chaos/measure", "chaos/workload/offer", "chaos/suite/overload")
 }
 
 // newCluster starts three nodes with the default settings, each held to a share of a core. It returns a Spec
@@ -87,22 +66,8 @@ func (p *programs) newCluster(t *testing.T, cpu float64, loud, quiet int) (c *pr
 	dir := t.TempDir()
 	apis, err := proc.FreeAddresses(3)
 	must(t, err)
-	c = proctest.NewCluster(t, proc.Options{Binary: p.server, Dir: dir,
-		Args: func(n int) []string { return []string{"--listen-api", apis[n-1]} },
-		Site: func(n int) (proc.Site, error) {
-			name := "node" + strconv.Itoa(n)
-			group, err := limits.New(name)
-			if err != nil {
-				return proc.Site{}, fmt.Errorf("this benchmark needs root, and cgroups of version 1: %w", err)
-			}
-			t.Cleanup(func() {
-				if c != nil {
-					must(t, c.KillAll())
-				}
-				must(t, group.Close())
-			})
-			return proc.Site{Data: filepath.Join(dir, name), Enter: group.Enter}, group.LimitCPU(cpu)
-		}})
+	c = proctest.NewCluster(t, proc.Options{Binary: p.server, Dir: dir, CPU: &cpu,
+		Args: func(n int) []string { return []string{"--listen-api", apis[n-1]} }})
 	s.Endpoints, s.CAFile = c.Endpoints(), filepath.Join(dir, "ca.crt")
 	for _, api := range apis {
 		s.URLs = append(s.URLs, "https://"+api)

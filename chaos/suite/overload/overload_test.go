@@ -120,7 +120,7 @@ func summarize(results map[string][]offer.Result) figures {
 func (r row) measure(t *testing.T, p *programs) figures {
 	program := p.sdk
 	if r.through == formerSDK {
-		program = p.withFormerSDK(t)
+		program = buildLoad(t, "f0692d4c") // release 0.4.0
 	}
 	c, spec := p.newCluster(t, quarterCore, r.tenants, quietTenants)
 	if r.through != plainHTTP {

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/history"
-	"github.com/vipkv/vipkv/chaos/host/limits"
 	"github.com/vipkv/vipkv/chaos/judge"
 	"github.com/vipkv/vipkv/chaos/live"
 	"github.com/vipkv/vipkv/chaos/observe"
@@ -52,8 +51,6 @@ type day struct {
 	binary     string
 	credential string // the operator's
 	c          *proc.Cluster
-	groups     []*limits.Group // of all nodes
-	share      float64         // of a core, to which each node is held; 0: no limit
 	peak       float64
 	shop       *client.Client
 	load       *load.Load // the shop's; its clock is that of the report
@@ -117,14 +114,8 @@ func open(t *testing.T) *day {
 		d.peak = measureMachine(t, d.binary) / 2
 	}
 	d.figure("peak", "%.0f operations a second, on %d processors", d.peak, runtime.NumCPU())
-	t.Cleanup(func() { // after the nodes have ended
-		for _, g := range d.groups {
-			must(t, g.Close())
-		}
-	})
-	site := func(node int) (proc.Site, error) { return d.newSite(dir, node) }
 	var err error
-	d.c, err = proc.New(ctx, proc.Options{Binary: d.binary, Dir: dir, Site: site, Args: func(node int) []string {
+	d.c, err = proc.New(ctx, proc.Options{Binary: d.binary, Dir: dir, CPU: new(0.0), Args: func(node int) []string {
 		if node >= 7 && node <= 9 {
 			return []string{"--locality", "pool=vip"}
 		}
@@ -172,25 +163,6 @@ func open(t *testing.T) *day {
 	watching.Go(func() { d.watcher.run(ctx) })
 	t.Cleanup(watching.Wait)
 	return d
-}
-
-// newSite gives a node a control group, with the present limit.
-func (d *day) newSite(dir string, node int) (proc.Site, error) {
-	name := fmt.Sprint("node", node)
-	g, err := limits.New(name)
-	if err != nil {
-		return proc.Site{}, fmt.Errorf("the sales day needs root, and cgroups of version 1: %w", err)
-	}
-	d.groups = append(d.groups, g)
-	return proc.Site{Data: filepath.Join(dir, name), Enter: g.Enter}, g.LimitCPU(d.share)
-}
-
-// limitCPU holds each node, also those that join later, to a share of a core. 0 lifts the limit.
-func (d *day) limitCPU(share float64) {
-	d.share = share
-	for _, g := range d.groups {
-		must(d.t, g.LimitCPU(share))
-	}
 }
 
 // running returns the nodes whose processes run.

@@ -16,6 +16,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc/proctest"
 	"github.com/vipkv/vipkv/chaos/report"
+	"github.com/vipkv/vipkv/chaos/workload/chat"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
@@ -47,7 +48,7 @@ func (d *day) overload() {
 	crowd := openCrowd(d.t, client.Options{Endpoints: endpoints, Credential: credential})
 	calm := d.withdrawals()
 	began := d.phase("the capacity is measured")
-	d.limitCPU(overloadShare)
+	must(d.t, d.c.LimitCPU(overloadShare))
 	stopStatus := d.pollStatus(endpoints)
 	defer stopStatus()
 	capacity := measure.Load{Callers: capacityCallers, WarmUp: 3 * time.Second}.Run(ctx, 5*time.Second, crowd.send).Rate()
@@ -59,7 +60,7 @@ func (d *day) overload() {
 
 	var stages []stage
 	begin := func(name string) int64 {
-		stages = append(stages, stage{name, d.phase(name), crowd.begun()})
+		stages = append(stages, stage{name, d.phase(name), len(crowd.ledger.Sends())})
 		return stages[len(stages)-1].at
 	}
 	begin("three times the capacity")
@@ -78,8 +79,8 @@ func (d *day) overload() {
 	})
 	stopStatus()
 	d.judgeElections(d.watcher.since(began), kill{uint64(busiest), fault.Start}, calm, loaded)
-	d.limitCPU(0)
-	d.judgeStages(stages, crowd.sends(), capacity)
+	must(d.t, d.c.LimitCPU(0))
+	d.judgeStages(stages, crowd.ledger.Sends(), capacity)
 	d.replace(busiest, fault)
 	must(d.t, d.c.WaitHealthy(ctx, 4))
 	d.judgeCrowd(crowd)
@@ -115,18 +116,18 @@ func (d *day) pollStatus(endpoints []string) (stop func()) {
 }
 
 // judgeStages reports what became of the sends that began in each stage, and requires that the overload was real.
-func (d *day) judgeStages(stages []stage, sends []send, capacity float64) {
+func (d *day) judgeStages(stages []stage, sends []chat.Send, capacity float64) {
 	describe := func(from, to stage) (offered float64) {
 		counts, example := map[measure.Outcome]int{}, ""
 		for _, s := range sends[from.send:to.send] {
-			o := measure.OutcomeOf(s.err)
+			o := measure.OutcomeOf(s.Err)
 			if counts[o]++; o == measure.Failed {
-				example = "; the last failure: " + s.err.Error()
+				example = "; the last failure: " + s.Err.Error()
 			}
 		}
 		inTime := 0 // served within the stage, whenever they began
 		for _, s := range sends {
-			if at := int64(s.ended.Sub(d.load.Began)); s.err == nil && at >= from.at && at < to.at {
+			if at := int64(s.Ended.Sub(d.load.Began)); s.Err == nil && at >= from.at && at < to.at {
 				inTime++
 			}
 		}
@@ -143,7 +144,7 @@ func (d *day) judgeStages(stages []stage, sends []send, capacity float64) {
 	offered, offeredMin := describe(stages[0], stages[len(stages)-1]), 0.95*overloadFactor
 	overloaded := 0
 	for _, s := range sends {
-		if measure.OutcomeOf(s.err) == measure.Shed && rpcerr.IsOverloaded(s.err) {
+		if measure.OutcomeOf(s.Err) == measure.Shed && rpcerr.IsOverloaded(s.Err) {
 			overloaded++
 		}
 	}
@@ -184,9 +185,9 @@ func (d *day) judgeElections(samples []sample, k kill, calm, loaded map[int]int)
 
 // judgeCrowd reads all messages back, and compares them with the outcomes of the sends and with the deliveries.
 func (d *day) judgeCrowd(c *crowd) {
-	messages, err := c.readBack(d.t.Context())
+	messages, err := c.ledger.ReadBack(d.t.Context(), c.senders)
 	must(d.t, err)
-	observe.Poll(d.t.Context(), time.Minute, c.caughtUp) // the check names those who have not
+	observe.Poll(d.t.Context(), time.Minute, func() bool { return len(c.ledger.Misdelivered()) == 0 }) // the check names those who are behind
 	d.figure("messages of the crowd", "%d read back, and compared with what %d online users have received", messages, rooms/roomsPerUser)
 	d.requireNone("messages lost, doubled, misdelivered, or stored though shed", c.violations())
 }
