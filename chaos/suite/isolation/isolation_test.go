@@ -4,6 +4,7 @@ package isolation_test
 
 import (
 	"flag"
+	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -103,13 +104,24 @@ func TestIsolation(t *testing.T) {
 	must(t, err)
 	printed, err := regexp.Compile(*metrics)
 	must(t, err)
+	complete := *only == "" && *base == "" && *duration >= time.Minute && *nodeCPUs == 1
+	commit, kept := measure.CommitOf(*binary), &keptRows{}
+	if complete && *report != "" {
+		kept = readKeptRows(t, *report+".rows", commit)
+	}
 	var tables, names []string
 	measureRows := func(head string, rows []row) {
 		table := measure.Table{strings.Split(head, " | ")}
 		for _, r := range rows {
 			names = append(names, r.name)
-			if selected.MatchString(r.name) && (*only != "" || !strings.HasPrefix(r.name, "extra-")) {
-				t.Run(r.name, func(t *testing.T) { r.measure(t, &table, printed) })
+			if line, ok := kept.Lines[r.name]; ok {
+				t.Logf("%s is taken from %s", r.name, kept.file)
+				table = append(table, line)
+			} else if selected.MatchString(r.name) && (*only != "" || !strings.HasPrefix(r.name, "extra-")) {
+				lines := len(table)
+				if t.Run(r.name, func(t *testing.T) { r.measure(t, &table, printed) }) && len(table) > lines {
+					kept.add(t, r.name, table[lines])
+				}
 			}
 		}
 		if len(table) > 1 {
@@ -123,8 +135,10 @@ func TestIsolation(t *testing.T) {
 	if len(tables) == 0 && !t.Failed() {
 		t.Fatalf("-rows matches none of %s", strings.Join(names, ", "))
 	}
-	complete := *only == "" && *base == "" && *duration >= time.Minute && *nodeCPUs == 1
-	proctest.Report(t, *report, complete, measure.Report{Commit: measure.CommitOf(*binary), Text: strings.Join(tables, "\n")})
+	proctest.Report(t, *report, complete, measure.Report{Commit: commit, Text: strings.Join(tables, "\n")})
+	if kept.file != "" && !t.Failed() {
+		must(t, os.Remove(kept.file))
+	}
 }
 
 // measure adds a line for each build to the table. Each build gets a new cluster, and they take turns.
