@@ -56,7 +56,7 @@ herd: build ## disturb a thousand clients on nodes with a quarter of a core, as 
 	go test ./chaos/suite/herd -count=1 -v -timeout=90m -binary=$(CURDIR)/bin/vipkv -clients=1000 -rows='$(subst $(comma),|,$(value ROWS))'
 
 overload-http: build ## check that HTTP clients are served again after an overload, as root
-	go test ./chaos/suite/overload -run '^TestOverload$$' -count=1 -v -timeout=20m -binary=$(CURDIR)/bin/vipkv -runs=1 -rows=^HTTP -failed-max=0.2
+	go test ./chaos/suite/overload -run '^TestOverload$$' -count=1 -v -timeout=20m -binary=$(CURDIR)/bin/vipkv -runs=1 -rows=^HTTP -failed-max=0.01
 
 size-small: build ## the benchmarks history and operations with little data, for their checks, as root
 	go test ./chaos/suite/size -count=1 -v -timeout=20m -vipkv=$(CURDIR)/bin/vipkv -window=2s \
