@@ -63,7 +63,7 @@ func readReport(file, name string) (block measure.Report, headline string, _ err
 		if err := cmp.Or(readJSON(file, &pairs), pairs.checkPublishable(name == "conversations")); err != nil {
 			return block, "", err
 		}
-		block.Text, headline = pairs.table(sides[0], sides[1]), pairs.headline()
+		block.Text = pairs.table(sides[0], sides[1])
 	case block.Text == "":
 		return block, "", errors.New("it has no results")
 	}

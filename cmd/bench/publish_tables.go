@@ -175,14 +175,3 @@ func (r *report) table(ours, theirs string) string {
 	}
 	return t.String()
 }
-
-// headline is the table of the README: the ratio of each workload with 64 callers.
-func (r *report) headline() string {
-	t := table{nil, nil}
-	for _, c := range r.Cells {
-		if workload, ok := strings.CutSuffix(c.Cell, ", 64"); ok {
-			t[0], t[1] = append(t[0], workload), append(t[1], fmt.Sprintf("%.1f", c.ratio(rate)))
-		}
-	}
-	return t.String()
-}

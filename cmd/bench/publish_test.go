@@ -106,7 +106,7 @@ func TestPublish(t *testing.T) {
 		"| chat: all together | VIPKV | 1,000 | 800 | 1,200 |  | 50.0 |", "| put, 64 | 12,345 | 4,115 | 3.00 | 7.00 | 21.0 |",
 		"| VIPKV | PostgreSQL, interleaved | PostgreSQL, clustered |", "by it |  | 0.25 | 0.20 |", "| send | append | 12,345 |",
 		"](chat.svg)", "](docs/reference/chat.svg)", "| 256 | VIPKV | 4,500 |", "clustered | 4,500 | 1.00 | 90.0 | 32 |", "highest rate divided by it |  | 1.00 | 0.90 |",
-		"| operations a second with 64 callers | 1,000 | 4,000 | 5,000 |", "| put |\n|---|\n| 3.0 |",
+		"| operations a second with 64 callers | 1,000 | 4,000 | 5,000 |",
 	} {
 		if !strings.Contains(first, want) {
 			t.Errorf("the documents lack %q", want)
@@ -123,7 +123,7 @@ func TestTableWithoutReportStaysOnlyOnRequest(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, "chat.json")); err != nil || publish(dir, root, false) == nil || publish(t.TempDir(), root, true) == nil {
 		t.Errorf("incomplete results were published (%v)", err)
 	}
-	if err := publish(dir, root, true); err != nil || strings.Count(read(), "0123abcd") != 12 {
+	if err := publish(dir, root, true); err != nil || strings.Count(read(), "0123abcd") != 11 {
 		t.Errorf("%d tables name the new commit: %v", strings.Count(read(), "0123abcd"), err)
 	}
 }

@@ -55,16 +55,18 @@ func TestGuidesToChatQuoteTheirExamples(t *testing.T) {
 	}
 }
 
-// guides returns the README, and then the user's pages that its table lists, in the order of the table.
+// guides returns the README, and then the user's pages in the order of the manual's table of contents.
 func guides(t *testing.T) []string {
 	t.Helper()
-	_, table, _ := strings.Cut(readPage(t, "README.md"), "\n## Pages\n")
-	pages := append([]string{"README.md"}, regexp.MustCompile(`docs/[\w/-]+\.md`).FindAllString(table, -1)...)
+	pages := []string{"README.md"}
+	for _, link := range regexp.MustCompile(`\]\(([\w/-]+\.md)`).FindAllStringSubmatch(readPage(t, "docs/README.md"), -1) {
+		pages = append(pages, "docs/"+link[1])
+	}
 	return slices.DeleteFunc(pages, func(page string) bool { return strings.HasPrefix(page, "docs/internals/") })
 }
 
 // No page has commands to paste that TestGuides does not run.
-func TestEveryGuideIsInTheReadmesTable(t *testing.T) {
+func TestEveryGuideIsInTheTableOfContents(t *testing.T) {
 	listed, found := guides(t), 0
 	err := fs.WalkDir(os.DirFS("../.."), "docs", func(page string, _ fs.DirEntry, err error) error {
 		if page == "docs/internals" {
@@ -72,7 +74,7 @@ func TestEveryGuideIsInTheReadmesTable(t *testing.T) {
 		}
 		if err == nil && filepath.Ext(page) == ".md" && len(examplesOf(t, page)) > 0 {
 			if found++; !slices.Contains(listed, page) {
-				t.Errorf("%s has blocks marked sh, so the README's table must list it", page)
+				t.Errorf("%s has blocks marked sh, so docs/README.md must list it", page)
 			}
 		}
 		return err
