@@ -53,7 +53,7 @@ func sumOf(rates []float64) (sum float64) {
 func mixRows() []row {
 	one := func(shape func(capacity float64) mix) func(*cluster) trial {
 		return func(c *cluster) trial {
-			return c.mixTrial(*runs, window(), func(capacity float64) []mix { return []mix{shape(capacity)} })
+			return c.mixTrial(1, window(), func(capacity float64) []mix { return slices.Repeat([]mix{shape(capacity)}, *runs) })
 		}
 	}
 	return []row{
@@ -91,7 +91,8 @@ func randomMixes(capacity float64) (mixes []mix) {
 type mixTally struct{ largest, others measure.Tally }
 
 // mixTrial plays mixes with admission control on and off, in so many alternating windows each. Near the capacity, one stall
-// loses calls on either side, so the windows are added up.
+// loses calls on either side, so the windows are added up. The capacity falls as the store fills and its compactions grow,
+// so it is measured anew for each mix.
 func (c *cluster) mixTrial(windows int, span time.Duration, shapes func(capacity float64) []mix) trial {
 	g := group{work: mixedPuts}
 	largestCredentials := c.newTenants(g, largestMax)
@@ -99,12 +100,17 @@ func (c *cluster) mixTrial(windows int, span time.Duration, shapes func(capacity
 	others := c.startCallers(g, c.newTenants(g, othersMax))
 	turn := func(on bool) { c.set("admission-control", map[bool]string{true: "on", false: "off"}[on]) }
 
-	turn(false)
-	others.group.callers, others.group.shares = 256, zipf(50, 1, 0)
-	waiting := others.run(window())
-	c.requireProgress(waiting)
-	c.awaitIdle()
-	others.group.callers = 0
+	var waiting measure.Tally
+	capacity := func() float64 {
+		turn(false)
+		others.group.callers, others.group.rate, others.group.shares = 256, 0, zipf(50, 1, 0)
+		t := others.run(span)
+		c.requireProgress(t)
+		c.awaitIdle()
+		others.group.callers = 0
+		waiting.Add(t)
+		return t.Rate()
+	}
 
 	play := func(m mix) (t mixTally) {
 		for p, rates := range map[*callers][]float64{largest: m.rates[:m.largest], bursts: m.rates[:m.largest], others: m.rates[m.largest:]} {
@@ -125,13 +131,14 @@ func (c *cluster) mixTrial(windows int, span time.Duration, shapes func(capacity
 		return t
 	}
 	total, steps := map[bool]*mixTally{true: {}, false: {}}, []func(){}
-	for i, m := range shapes(waiting.Rate()) {
-		reserve := func(rate float64) {
-			name := tenantName(largestMax + len(m.rates) - m.largest)
-			_, err := c.admin.SetQuota(c.t.Context(), name, client.QuotaChange{ReservedUnitsPerSecond: new(uint64(rate))})
-			must(c.t, err)
-		}
+	for i := range shapes(1000) { // their number does not depend on the capacity
 		steps = append(steps, func() {
+			m := shapes(capacity())[i]
+			reserve := func(rate float64) {
+				name := tenantName(largestMax + len(m.rates) - m.largest)
+				_, err := c.admin.SetQuota(c.t.Context(), name, client.QuotaChange{ReservedUnitsPerSecond: new(uint64(rate))})
+				must(c.t, err)
+			}
 			if m.reserved > 0 {
 				reserve(m.reserved)
 				defer reserve(0)
