@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -35,6 +36,8 @@ func (e *pebbleEngine) Compact(
 		e.pacer.start(time.Now())
 	} else {
 		e.pacer.stop()
+		e.pacer.hurried.Add(1)
+		defer e.pacer.hurried.Add(-1)
 	}
 	before := e.pacer.totalPause()
 	err = e.db.Compact(ctx, s.Start, s.End, false)
@@ -42,9 +45,12 @@ func (e *pebbleEngine) Compact(
 }
 
 // pacer slows compactions down by pausing their reads. Pacing their writes would not be enough, because a compaction of
-// deleted data writes almost nothing. All compactions pause at the same time, so that a processor becomes idle.
+// deleted data writes almost nothing. All compactions pause at the same time, so that a processor becomes idle. It does so
+// after a paced call of Compact, and while spreadWork asks for it.
 type pacer struct {
-	busyBytes uint64 // the size of busyMemTables memtables; immutable after open
+	busyBytes  uint64               // the size of busyMemTables memtables; immutable after open
+	spreadWork func() time.Duration // see tablePace.spreadWork; may be nil
+	hurried    atomic.Int32         // the calls of Compact that must not be paced
 
 	mu           sync.Mutex
 	until        time.Time     // the end of the pacing
@@ -97,17 +103,22 @@ func (p *pacer) activeLocked(now time.Time) bool {
 
 // beforeRead records that a compaction is about to read, and returns how long it must pause first.
 func (p *pacer) beforeRead(now time.Time) (pause time.Duration) {
+	var work time.Duration
+	if p.spreadWork != nil && p.hurried.Load() == 0 {
+		work = p.spreadWork()
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.activeLocked(now) {
-		return 0
+	if p.activeLocked(now) {
+		work = paceWork
 	}
 	switch {
+	case work == 0:
 	case now.Before(p.resumeAt): // another compaction has begun a pause
 		return p.resumeAt.Sub(now)
 	case !p.workBegun.After(p.resumeAt): // the first read after a pause
 		p.workBegun = now
-	case now.Sub(p.workBegun) >= paceWork:
+	case now.Sub(p.workBegun) >= work:
 		p.resumeAt, p.paused = now.Add(pacePause), p.paused+pacePause
 		return pacePause
 	}

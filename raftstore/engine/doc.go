@@ -55,8 +55,9 @@
 //     table stays intact (see gradualFS).
 //   - I10. Pacing pauses only compactions and the removal of obsolete files, never a read or a flush. Once more
 //     than busyMemTables memtables have been flushed in a minute, it is suspended at least until that minute ends, so
-//     a busy store keeps up (see pacer). Removals speed up before Pebble's removal queue is full (see seriesJobsMax),
-//     provided that at most a few hundred views and iterators are open.
+//     a busy store keeps up (see pacer). Beside a busy Foreground, compactions pause less the further they fall behind,
+//     and not at all from debtSublevels on (see tablePace.spreadWork). Removals speed up before Pebble's removal queue
+//     is full (see seriesJobsMax), provided that at most a few hundred views and iterators are open.
 //   - I11. If a file is changed, shortened or missing, the engine has all durable batches or reports ErrCorrupt.
 //     OpenPebble does so before it changes the store, except for a changed block of a table: there the read that needs
 //     the block fails, and so does the engine, at the latest in the next scrub (see checkStore, Synced and scrubLoop).

@@ -14,11 +14,15 @@ const (
 	// Compactions are behind if level 0 has debtSublevels, or if they have to rewrite debtBytes and a quarter of the store.
 	debtSublevels, debtBytes = 10, 1 << 30
 	debtInterval             = 250 * time.Millisecond
+	// usualSublevels is the number at which a compaction out of level 0 begins.
+	usualSublevels = 3
 )
 
 // Foreground is the work to which flushes, compactions and scrubs give way.
 type Foreground interface {
-	// Guarding reports whether flushes and compactions should. It must be cheap.
+	// Busy reports whether compactions should run only as fast as they must. It must be cheap.
+	Busy() bool
+	// Guarding reports whether flushes and compactions should pause for urgent calls. It must be cheap.
 	Guarding() bool
 	// PaceTable is called before each block of a table, and may pause for some milliseconds.
 	PaceTable()
@@ -41,12 +45,12 @@ func (e *pebbleEngine) yield() error {
 // tablePace slows flushes and compactions for Options.Foreground, but only while they keep up. So it never causes a write stall.
 type tablePace struct {
 	foreground func() Foreground
-	isBehind   func() bool
+	backlog    func() backlog
+	threads    int          // that run goroutines
 	ingesting  atomic.Int32 // an ingestion may wait for flushes while it stops all reads
 
 	flushBegan atomic.Pointer[time.Time] // nil if the current flush must not be slowed
-	checkedAt  atomic.Pointer[time.Time]
-	behind     atomic.Bool
+	recent     atomic.Pointer[backlog]
 }
 
 // beginFlush allows a flush to be slowed, unless memtables have queued up for it.
@@ -74,25 +78,59 @@ func (p *tablePace) step(flush bool) {
 		}
 		return
 	}
-	if at := p.checkedAt.Load(); (at == nil || time.Since(*at) > debtInterval) && p.checkedAt.CompareAndSwap(at, new(time.Now())) {
-		p.behind.Store(p.isBehind())
-	}
-	if p.behind.Load() {
+	if p.recentBacklog().behind {
 		f.ReportDebt()
 	} else {
 		f.PaceTable()
 	}
 }
 
-// compactionsAreBehind also returns true while the engine opens or closes, which waits for compactions.
-func (e *pebbleEngine) compactionsAreBehind() bool {
+// spreadWork returns for how long compactions may work between two pauses of the pacer, or 0 if they need not pause.
+//
+// Compactions need a small part of the CPU time, but at full speed they take half of a small node for seconds, in which calls
+// pile up and fail. So they are spread out on a busy node. The time doubles with each further sublevel, until they keep up.
+func (p *tablePace) spreadWork() time.Duration {
+	if p.foreground == nil || p.ingesting.Load() > 0 {
+		return 0
+	}
+	if f := p.foreground(); f == nil || !f.Busy() {
+		return 0
+	}
+	b := p.recentBacklog()
+	if b.behind || b.lowOnSpace {
+		return 0
+	}
+	return (paceWork * time.Duration(max(1, p.threads/4))) << max(0, b.sublevels-usualSublevels)
+}
+
+// backlog says how urgent compactions are.
+type backlog struct {
+	at                 time.Time
+	sublevels          int32 // of level 0
+	behind, lowOnSpace bool
+}
+
+func (p *tablePace) recentBacklog() backlog {
+	if b := p.recent.Load(); b != nil && time.Since(b.at) <= debtInterval {
+		return *b
+	}
+	b := p.backlog()
+	b.at = time.Now()
+	p.recent.Store(&b)
+	return b
+}
+
+// compactionBacklog also counts compactions as behind while the engine opens or closes, which waits for them.
+func (e *pebbleEngine) compactionBacklog() backlog {
 	if !e.fail.opened.Load() || !e.closeMu.TryRLock() {
-		return true
+		return backlog{behind: true}
 	}
 	defer e.closeMu.RUnlock()
 	if e.closed.Load() || e.fail.get() != nil {
-		return true
+		return backlog{behind: true}
 	}
 	m := e.db.Metrics()
-	return m.Levels[0].Sublevels >= debtSublevels || m.Compact.EstimatedDebt > debtBytes+uint64(m.Total().TablesSize)/4
+	sublevels := m.Levels[0].Sublevels
+	return backlog{sublevels: sublevels, lowOnSpace: e.ballast.lowOnSpace(),
+		behind: sublevels >= debtSublevels || m.Compact.EstimatedDebt > debtBytes+uint64(m.Total().TablesSize)/4}
 }

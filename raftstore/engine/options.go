@@ -169,8 +169,8 @@ func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	e.synced.dir = e.dir
 	e.synced.FS = &fence{FS: pacedFS{FS: fs, pacer: &e.pacer, closing: e.closing},
 		fail: &e.fail, ballast: e.ballast, closing: e.closing}
-	tables := &bufferedFS{FS: &e.synced, pace: tablePace{foreground: e.opts.Foreground, isBehind: e.compactionsAreBehind}}
-	e.tablePace = &tables.pace
+	tables := &bufferedFS{FS: &e.synced, pace: tablePace{foreground: e.opts.Foreground, backlog: e.compactionBacklog, threads: runtime.GOMAXPROCS(0)}}
+	e.tablePace, e.pacer.spreadWork = &tables.pace, tables.pace.spreadWork
 	p := tableOptions(tables)
 	// Values are ciphertext, so compression saves only on keys and headers. That pays in the last level, which has most of
 	// the data and is rewritten least.
@@ -184,8 +184,8 @@ func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	p.MemTableSize = e.opts.MemTableBytes
 	p.MemTableStopWritesThreshold = memTablesMax
 	// A compaction out of level 0 rewrites most of the next level, so wait until three memtables have been flushed.
-	// Each flush adds a sublevel to level 0, and Pebble counts each sublevel as 2, hence 6.
-	p.L0CompactionThreshold = 6
+	// Each flush adds a sublevel to level 0, and Pebble counts each sublevel as 2.
+	p.L0CompactionThreshold = 2 * usualSublevels
 	// Disable read-triggered compactions. The store reads keys before it writes them, so a write load would keep
 	// triggering such compactions.
 	p.Experimental.ReadSamplingMultiplier = -1

@@ -87,6 +87,7 @@ func allocatedByScrubs() (bytes int) {
 // busyForeground delays each step of background work for as long as a scheduler may.
 type busyForeground struct{ engine.Foreground }
 
+func (busyForeground) Busy() bool     { return false }
 func (busyForeground) Guarding() bool { return false }
 
 func (busyForeground) Yield(context.Context) error {

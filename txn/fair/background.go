@@ -44,5 +44,8 @@ func (s *Scheduler) PaceTable() {
 	}
 }
 
+// Busy reports whether calls need the CPU time that a burst of compactions would take, here or on a store that shares ranges.
+func (s *Scheduler) Busy() bool { return s.verdict.Load().Busy && s.current().Busy }
+
 // ReportDebt says that compactions have fallen behind, and no longer call PaceTable. Loud tenants are then slowed instead.
 func (s *Scheduler) ReportDebt() { s.indebtedUntil.Store(int64(s.cfg.Clock() + debtLife)) }

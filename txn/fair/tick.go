@@ -151,7 +151,7 @@ func (s *Scheduler) ReportLate() { s.lateUntil.Store(int64(s.cfg.Clock() + lateL
 // Limit returns the highest work per second, divided by its weight, of a tenant that is held back on this store, or 0 if none is.
 func (s *Scheduler) Limit() float64 { return s.current().Level }
 
-// Guarding reports whether loud work gives way to quiet tenants or a large reservation, here or on a store that shares ranges.
+// Guarding reports whether loud work gives way to quiet tenants, on this store or one that shares ranges with it.
 func (s *Scheduler) Guarding() bool { return s.verdict.Load().Care > 0 && s.current().Care > 0 }
 
 // Dominance names a tenant that waits for the sake of others, and a range on which it waits.

@@ -94,7 +94,7 @@ func (m *Member) registerFairness(r prometheus.Registerer) {
 		return float64(refused)
 	}), prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_fair_pausing",
-		Help: "1 while the work of busy tenants pauses for quiet ones or a large reservation, as far as this node knows; else 0.",
+		Help: "1 while the work of busy tenants pauses for the commands of quiet ones, as far as this node knows; else 0.",
 	}, func() float64 {
 		if m.scheduler.Guarding() {
 			return 1

@@ -116,9 +116,7 @@ func (g *Gate) Apply(now float64, v *Verdict) {
 		})
 	}
 	maps.DeleteFunc(g.routes, func(_ routeKey, r *route) bool { return now > r.since+routeLife })
-	if g.verdict, g.appliedAt, g.nextUntil = *v, now, now; v.Mode != Guarded {
-		g.verdict.Care = 0 // no trial would end what it costs loud tenants (I2)
-	}
+	g.verdict, g.appliedAt, g.nextUntil = *v, now, now
 }
 
 // Drained reports whether so little is in flight that the time of a write includes no queue.

@@ -98,10 +98,12 @@ type Signals struct {
 // Verdict is the result of a tick.
 type Verdict struct {
 	Mode Mode
-	// Care is 0 unless the mode is Guarded, or a large reservation needs it. It rises with the quiet rate, and falls with the processors.
+	// Care is 0 unless the mode is Guarded. It rises with the quiet rate, and falls with the processors.
 	Care float64
 	// BackgroundCare is Care for background work, which gives way on a strained store in any mode.
 	BackgroundCare float64
+	// Busy is true if this store or one that shares ranges is strained by more than slight work.
+	Busy bool
 	// Slices is true if large requests should be divided. While the mode is Open, that holds only for the Suspects.
 	Slices bool
 	// Tentative is true if a flood is held back as long as its calls do not pile up. They must then wait where they can be counted.
@@ -337,6 +339,7 @@ func (s *Store) decide(now float64, v *Verdict, w *view, in Signals) {
 	if w.Strained && w.QuietRate >= quietRateMin {
 		v.BackgroundCare = strictness * s.Processors.scarcity()
 	}
+	v.Busy = w.Strained && w.Work > slightWork
 	relapsed := now < s.relapsedUntil
 	// While the disk is slow or compactions take the CPU, only large batches keep up, so any window may be the cause of a loss (I2).
 	// But clients may drop their excess without a word, and a large reservation must hold then too.
@@ -360,9 +363,6 @@ func (s *Store) decide(now float64, v *Verdict, w *view, in Signals) {
 		return
 	}
 	v.Mode, v.target = Shared, stretch*v.base+wideQueueTime
-	if large && v.Promised { // a burst of compactions can leave less than the reserved rate, whatever the window
-		v.Care = s.Processors.scarcity()
-	}
 	owed := w.ReservedRate // the commands a second that gain from a narrow window
 	if harms {
 		owed = max(owed, w.QuietRate)

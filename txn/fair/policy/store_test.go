@@ -335,9 +335,27 @@ func TestLargeReservationHoldsWhileCallsStayLate(t *testing.T) {
 			t.Errorf("at first, the mode is %d", m.verdict.Mode)
 		}
 		m.run(3, 1)
-		if vip.p99() > wideQueueTime+4*(roundTrip+slot) || vip.waited+vip.refused > 0 || m.verdict.Care == 0 {
-			t.Errorf("the p99 is %.1f ms, %d commands have waited or were refused, and compactions pause with a care of %.2f",
-				1000*vip.p99(), vip.waited+vip.refused, m.verdict.Care)
+		if vip.p99() > wideQueueTime+4*(roundTrip+slot) || vip.waited+vip.refused > 0 || !m.verdict.Busy {
+			t.Errorf("the p99 is %.1f ms, %d commands have waited or were refused, and compactions are spread: %t",
+				1000*vip.p99(), vip.waited+vip.refused, m.verdict.Busy)
+		}
+	})
+}
+
+func TestStoreIsBusyOnlyWhileItsLoadLasts(t *testing.T) {
+	onMachines(t, func(t *testing.T, m *machine, _ *load) {
+		if m.run(2); m.verdict.Busy {
+			t.Error("a few quiet calls make the store busy")
+		}
+		loud := m.flood(50)
+		if m.run(2); !m.verdict.Busy {
+			t.Error("the store is not busy in a flood")
+		}
+		for _, l := range loud {
+			l.callers = 0
+		}
+		if m.run(4); m.verdict.Busy {
+			t.Error("the store stays busy after the flood")
 		}
 	})
 }
