@@ -93,7 +93,7 @@ func (p *tablePace) spreadWork() time.Duration {
 	if p.foreground == nil || p.ingesting.Load() > 0 {
 		return 0
 	}
-	if f := p.foreground(); f == nil || !f.Busy() {
+	if f := p.foreground(); f == nil || !f.Busy() || f.Guarding() { // beside a flood, they must keep up, so step paces them less
 		return 0
 	}
 	b := p.recentBacklog()

@@ -47,33 +47,34 @@ func TestTablesGiveWayOnlyWhileTheyKeepUp(t *testing.T) {
 	})
 }
 
-// busyForeground is busy unless idle is set, and has no urgent calls.
+// busyForeground is busy unless idle is set.
 type busyForeground struct {
 	Foreground
-	idle bool
+	idle, guarding bool
 }
 
 func (f *busyForeground) Busy() bool     { return !f.idle }
-func (f *busyForeground) Guarding() bool { return false }
+func (f *busyForeground) Guarding() bool { return f.guarding }
 
 func TestSpreadCompactionsSpeedUpUntilTheyKeepUp(t *testing.T) {
 	for _, c := range []struct {
-		what            string
-		idle, ingesting bool
-		threads         int
-		backlog         backlog
-		want            time.Duration
+		what                      string
+		idle, guarding, ingesting bool
+		threads                   int
+		backlog                   backlog
+		want                      time.Duration
 	}{
 		{what: "a deeper level", threads: 4, want: paceWork},
 		{what: "the usual compaction", threads: 2, backlog: backlog{sublevels: usualSublevels}, want: paceWork},
 		{what: "two more sublevels", threads: 4, backlog: backlog{sublevels: usualSublevels + 2}, want: 4 * paceWork},
 		{what: "a large machine", threads: 32, backlog: backlog{sublevels: usualSublevels + 1}, want: 16 * paceWork},
 		{what: "an idle node", idle: true},
+		{what: "a flood that is held back", guarding: true},
 		{what: "an ingestion", ingesting: true},
 		{what: "a debt", backlog: backlog{behind: true}},
 		{what: "a full disk", backlog: backlog{lowOnSpace: true}},
 	} {
-		p := tablePace{foreground: func() Foreground { return &busyForeground{idle: c.idle} }, threads: c.threads,
+		p := tablePace{foreground: func() Foreground { return &busyForeground{idle: c.idle, guarding: c.guarding} }, threads: c.threads,
 			backlog: func() backlog { return c.backlog }}
 		if c.ingesting {
 			p.ingesting.Add(1)
