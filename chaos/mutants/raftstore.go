@@ -326,15 +326,6 @@ func engineMutants() []Mutant {
 			},
 		},
 		{
-			Name:    "direct-write-not-awaited",
-			Does:    "acknowledges an asynchronous write of the log as soon as it is submitted",
-			Breaks:  "directlog I1: a sync returns when all earlier writes are durable",
-			Killers: []string{ownTest}, // in chaos/suite/logdisk
-			Edits: []Edit{
-				{"raftstore/engine/directlog.queue.write", "if err := q.await()", "if MUTANT { return len(p), nil }; if err := q.await()"},
-			},
-		},
-		{
 			Name:    "cached-write-without-sync",
 			Does:    "acknowledges a write of the log that is only in the page cache",
 			Breaks:  "directlog I1: a sync returns when all earlier writes are durable",

@@ -13,7 +13,6 @@ type logDisk interface {
 	// Open returns nil if the file must be written in the ordinary way.
 	Open(path string) directlog.Device
 	Writes() uint64
-	Close() error
 }
 
 // chooseLogDisk sets e.opts.logDisk if the store is on the operating system's file system. Any other must see all writes.
@@ -21,13 +20,6 @@ func (e *pebbleEngine) chooseLogDisk() {
 	if e.opts.FS.(rereadFS).FS == vfs.Default {
 		e.opts.logDisk = directlog.NewDisk(e.dir, e.opts.Logger)
 	}
-}
-
-func (e *pebbleEngine) closeLogDisk() error {
-	if e.opts.logDisk == nil {
-		return nil
-	}
-	return e.opts.logDisk.Close()
 }
 
 // directFS writes the write-ahead logs through package directlog. It lies below the fence.

@@ -100,8 +100,6 @@ type imitatedDevices struct {
 	fs FS
 }
 
-func (imitatedDevices) Close() error { return nil }
-
 func (d imitatedDevices) Open(path string) directlog.Device {
 	f, err := d.fs.OpenReadWrite(path, "")
 	if err != nil {

@@ -11,7 +11,6 @@ import (
 func TestMutants(t *testing.T) {
 	for mutant, check := range map[string]func(*testing.T) error{
 		"direct-write-without-sync": countFlushes,
-		"direct-write-not-awaited":  countFlushes,
 		"cached-write-without-sync": losePower,
 	} {
 		t.Run(mutant, func(t *testing.T) {

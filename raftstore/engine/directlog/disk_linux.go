@@ -15,39 +15,17 @@ type Disk struct {
 	log    *slog.Logger
 	off    atomic.Bool // direct writes are not possible
 	writes atomic.Uint64
-
-	queue    *queue      // nil if the writes have been blocking from the start
-	blocking atomic.Bool // asynchronous writes are not possible
 }
 
-// NewDisk chooses the way to write logs in dir, and logs it. The Disk must be closed.
+// NewDisk chooses the way to write logs in dir, and logs it.
 func NewDisk(dir string, log *slog.Logger) *Disk {
 	d := &Disk{log: log}
 	if err := checkFileSystem(dir); err != nil {
 		d.turnOff(err)
 		return d
 	}
-	var err error
-	if d.queue, err = newQueue(); err != nil {
-		d.block(err)
-		return d
-	}
-	log.Info("the write-ahead log uses asynchronous direct writes")
+	log.Info("the write-ahead log uses direct writes")
 	return d
-}
-
-// Close frees the kernel's queue, which takes some milliseconds.
-func (d *Disk) Close() error {
-	if d.queue == nil {
-		return nil
-	}
-	return d.queue.close()
-}
-
-func (d *Disk) block(reason error) {
-	if !d.blocking.Swap(true) {
-		d.log.Info("the write-ahead log uses blocking direct writes", "reason", reason.Error())
-	}
 }
 
 // checkFileSystem accepts the file systems that overwrite blocks in place. Others accept O_DIRECT too, but they ignore it, or
@@ -96,7 +74,7 @@ func (f *device) WriteDurably(p []byte, offset int64) error {
 		return errors.ErrUnsupported
 	}
 	for done := 0; done < len(p); { // after a short write, the next one tells the reason
-		n, err := f.write(p[done:], offset+int64(done))
+		n, err := unix.Pwrite(int(f.Fd()), p[done:], offset+int64(done))
 		switch {
 		case errors.Is(err, unix.EINTR):
 			continue
@@ -113,15 +91,4 @@ func (f *device) WriteDurably(p []byte, offset int64) error {
 	}
 	f.disk.writes.Add(1)
 	return nil
-}
-
-func (f *device) write(p []byte, offset int64) (int, error) {
-	if !f.disk.blocking.Load() {
-		n, err := f.disk.queue.write(f.Fd(), p, offset)
-		if !errors.Is(err, errNotSubmitted) {
-			return n, err
-		}
-		f.disk.block(err)
-	}
-	return unix.Pwrite(int(f.Fd()), p, offset)
 }

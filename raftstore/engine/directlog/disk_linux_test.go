@@ -6,12 +6,8 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
-	"unsafe"
-
-	"golang.org/x/sys/unix"
 )
 
 // newDisk returns a Disk with an open device for the file path, and the Disk's log.
@@ -27,7 +23,7 @@ func newDisk(t *testing.T) (d *Disk, f Device, path string, log *bytes.Buffer) {
 	if f = d.Open(path); f == nil {
 		t.Fatalf("no device: %s", log)
 	}
-	t.Cleanup(func() { _, _ = f.Close(), d.Close() })
+	t.Cleanup(func() { _ = f.Close() })
 	return d, f, path, log
 }
 
@@ -48,55 +44,5 @@ func TestRefusedWriteFallsBack(t *testing.T) {
 	}
 	if !errors.Is(err, errors.ErrUnsupported) || d.Open(path) != nil || !strings.Contains(log.String(), "uses the page cache") {
 		t.Errorf("%v\n%s", err, log)
-	}
-}
-
-// writeBlock writes a block through f, and checks the file.
-func writeBlock(t *testing.T, f Device, path string, fill byte) {
-	t.Helper()
-	block := NewWriter(nil, 0, nil, nil).buffer[:blockBytes]
-	copy(block, bytes.Repeat([]byte{fill}, blockBytes))
-	if err := f.WriteDurably(block, 0); err != nil {
-		t.Fatal(err)
-	}
-	if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, block) {
-		t.Fatalf("the file lacks the block: %v", err)
-	}
-}
-
-func TestRefusedSubmissionFallsBack(t *testing.T) {
-	d, f, path, log := newDisk(t)
-	if d.blocking.Load() {
-		t.Skip("needs asynchronous I/O:", log)
-	}
-	if writeBlock(t, f, path, 1); strings.Contains(log.String(), "blocking") {
-		t.Fatal(log)
-	}
-	d.queue.request.opcode = 999
-	writeBlock(t, f, path, 2)
-	if writeBlock(t, f, path, 3); strings.Count(log.String(), "blocking direct writes") != 1 || d.Writes() != 3 {
-		t.Errorf("%d writes\n%s", d.Writes(), log)
-	}
-}
-
-// Under a filter, no call of asynchronous I/O is made. This filter would kill the test for the first.
-func TestFilterFallsBack(t *testing.T) {
-	runtime.LockOSThread() // the thread ends with the test, and the filter with it
-	filter := []unix.SockFilter{
-		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}, // loads the call's number
-		{Code: unix.BPF_JMP | unix.BPF_JEQ, K: unix.SYS_IO_SETUP, Jf: 1},
-		{Code: unix.BPF_RET, K: unix.SECCOMP_RET_KILL_PROCESS},
-		{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ALLOW},
-	}
-	program := &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
-	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
-		t.Fatal(err)
-	}
-	if _, _, errno := unix.Syscall(unix.SYS_PRCTL, unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, uintptr(unsafe.Pointer(program))); errno != 0 {
-		t.Skip("needs filters of system calls:", errno)
-	}
-	_, f, path, log := newDisk(t)
-	if writeBlock(t, f, path, 1); !strings.Contains(log.String(), `blocking direct writes" reason="the process has a filter`) {
-		t.Error(log)
 	}
 }

@@ -18,6 +18,3 @@ func (*Disk) Open(string) Device { return nil }
 
 // Writes returns 0.
 func (*Disk) Writes() uint64 { return 0 }
-
-// Close does nothing.
-func (*Disk) Close() error { return nil }

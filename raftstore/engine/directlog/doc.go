@@ -11,8 +11,6 @@
 //  2. Writer.Sync passes the buffer to a Device. If anything has gone to the page cache, or the file must grow, it writes to the
 //     page cache and syncs the file instead.
 //  3. Disk provides the devices of one store, or none if its file system lacks direct writes. It logs which way it has chosen.
-//  4. A device submits the write to the Disk's queue, and waits in Go's network poller. If the kernel has no asynchronous I/O, or
-//     the process has a filter of system calls, the device calls pwrite instead.
 //
 // Invariants:
 //
