@@ -50,8 +50,7 @@ func TestSourceMakesOnlyCallsOfSystemServices(t *testing.T) {
 	}
 	// These functions make a call of another name. Those with getpid make none, or name theirs by a constant.
 	callOf := map[string]string{"Fadvise": "fadvise64", "FcntlFlock": "fcntl", "FcntlInt": "fcntl", "PrctlRetInt": "prctl",
-		"SetsockoptInt": "setsockopt", "Syscall": "getpid", "RawSyscall": "getpid", "RawSyscall6": "getpid", "Pwrite": "pwrite64",
-		"Errno": "getpid", "Signal": "getpid", "SetNonblock": "fcntl"}
+		"SetsockoptInt": "setsockopt", "Syscall": "getpid", "Pwrite": "pwrite64", "Errno": "getpid", "Signal": "getpid", "SetNonblock": "fcntl"}
 	use, seen := regexp.MustCompile(`\b(?:unix|syscall)\.(?:(SYS_\w+)|([A-Z]\w*)\()`), 0
 	for _, dir := range []string{"cmd/vipkv", "cmd/internal/cli", "encryption", "kv", "placement", "proto", "raftstore", "txn"} {
 		err := filepath.WalkDir(filepath.Join("../..", dir), func(path string, _ fs.DirEntry, err error) error {

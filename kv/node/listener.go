@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/vipkv/vipkv/kv/gateway/admission"
-	"github.com/vipkv/vipkv/proto/rawconn"
 )
 
 // addressConnsMax bounds the anonymous connections of one address on a port, however many files the process may open. It is as
@@ -82,11 +81,10 @@ func (p *portListener) open() { p.greet.Store(nil) }
 // run accepts connections and passes each to the greeter or to Accept. It ends when the listener is closed or fails
 // permanently.
 func (p *portListener) run() {
-	var sockets rawconn.Group
 	for {
 		c, err := p.Listener.Accept()
 		if err == nil {
-			if c = p.admit(sockets.Wrap(c)); c == nil {
+			if c = p.admit(c); c == nil {
 				continue
 			}
 		}

@@ -21,7 +21,6 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/vipkv/vipkv/proto/codec"
-	"github.com/vipkv/vipkv/proto/rawconn"
 )
 
 const (
@@ -58,10 +57,8 @@ type Dialer struct {
 
 // New returns a Dialer. It must be closed.
 func New() *Dialer {
-	var sockets rawconn.Group
 	d := &Dialer{lookUp: lookUpHost, connect: func(ctx context.Context, addr string) (net.Conn, error) {
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
-		return sockets.Wrap(conn), err
+		return new(net.Dialer).DialContext(ctx, "tcp", addr)
 	}}
 	d.closed, d.close = context.WithCancel(context.Background())
 	d.mu.names, d.mu.avoided = map[string]*name{}, map[string]time.Time{}

@@ -3,7 +3,6 @@ package dial
 import (
 	"errors"
 	"net"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -11,10 +10,7 @@ import (
 
 // limitUnacknowledged makes a TCP connection break when its data has not been acknowledged for the duration d.
 func limitUnacknowledged(conn net.Conn, d time.Duration) error {
-	tcp, ok := conn.(interface { // a *net.TCPConn, which package rawconn may have wrapped
-		syscall.Conn
-		SetNoDelay(bool) error
-	})
+	tcp, ok := conn.(*net.TCPConn)
 	if !ok {
 		return nil
 	}
