@@ -12,7 +12,7 @@ RACE = $(filter-out ./kv/node ./kv/backup/% ./kv/operate/%,$(filter ./kv/%,$(TES
 	./placement ./placement/tso ./encryption ./proto/authz ./proto/dial ./proto/pipe ./chaos/workload/load
 # These have a target of their own.
 APART := ./cmd/internal/tidy ./cmd/internal/gate ./proto/fault $(addprefix ./chaos/,proc bubble live mutants host/% \
-	$(addprefix suite/,upgrade balancer chat console curl custody isolation logdisk monitoring overload rates scale scrub size stalls twosites))
+	$(addprefix suite/,upgrade balancer chat console curl custody herd isolation logdisk monitoring overload rates scale scrub size stalls twosites))
 # With -short, these skip all their tests.
 ONLY_LONG := ./chaos/suite/backups ./chaos/suite/streams
 # make test leaves these to CI, for their CPU time.
