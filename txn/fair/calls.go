@@ -188,8 +188,7 @@ func (s *Scheduler) lockCalls() float64 {
 		for i := range s.calls.stripes.All {
 			s.calls.collectLocked(now, &s.calls.stripes.All[i])
 		}
-		v := s.verdict.Load()
-		node.SetGate(v.Tentative, v.Promised)
+		node.SetGate(&s.verdict.Load().Verdict)
 		node.Tick(now, seconds(s.cfg.RunQueueDelay()))
 		s.calls.load.Store(node.Load())
 		s.calls.busy.Store(node.Busy(now) || node.Large().Busy(now))

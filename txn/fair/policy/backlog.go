@@ -29,8 +29,10 @@ func (t *trial) fail(now float64, wasOn bool) {
 
 // backlog watches whether protection makes calls pile up, or loses them.
 type backlog struct {
-	guard, narrow trial  // the mode Guarded, and the narrow window of the mode Shared
-	on            *trial // since the last tick; nil: none
+	guard, narrow, wide trial  // the mode Guarded, and the two windows of the mode Shared
+	on                  *trial // since the last tick; nil: none
+	// Another store would take the pile of a failed trial for normal. So until piledUntil, the report ends its trial too.
+	piledUntil float64
 	// peak is the highest number of calls in about the last two seconds. Their number at one moment says little, because the answers of
 	// a whole batch may be on their way. unprotected is the peak when protection began, or the lowest since.
 	peak, unprotected float64
@@ -41,6 +43,9 @@ type backlog struct {
 // tick ends a span of time. w has the calls of all nodes, because callers gather at the slowest one.
 func (b *backlog) tick(now, span float64, w *view, p Processors) {
 	failed, settling := w.Overrun || w.Calls > growthFactor*b.unprotected+p.windowMin()/2, now < b.settledAt
+	if failed && !w.Overrun && b.on != nil {
+		b.piledUntil = now + 3*Tick
+	}
 	b.peak = max(w.Calls, b.peak*math.Exp(-span/(2*memory)))
 	if b.on == nil || b.peak < b.unprotected {
 		b.unprotected = b.peak
@@ -50,7 +55,7 @@ func (b *backlog) tick(now, span float64, w *view, p Processors) {
 	} else if settling && w.Calls < b.low-chance {
 		b.low, b.peak, b.settledAt = w.Calls, w.Calls, now+reliefMin
 	}
-	for _, t := range []*trial{&b.guard, &b.narrow} {
+	for _, t := range []*trial{&b.guard, &b.narrow, &b.wide} {
 		if w.Overrun || failed && t == b.on {
 			t.fail(now, t == b.on)
 		}

@@ -13,7 +13,7 @@
 //     nearly all work. Tenants of all sizes are ordinary traffic.
 //   - A window limits the work that loud tenants have in flight together.
 //   - A hold stops loud work at its next step while a quiet command is in flight.
-//   - Protection is what lowers the rate of loud tenants: holds, and windows that are too narrow for large batches.
+//   - Protection is what makes loud tenants wait, and so lowers their rate: holds and windows.
 //
 // # The life of a command
 //

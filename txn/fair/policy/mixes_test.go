@@ -159,6 +159,27 @@ func TestSlowDiskLosesNoCalls(t *testing.T) {
 	}
 }
 
+// When batches become costly, even the wide window serves less than arrives. And with several leaders, each would take the pile
+// of another's trial for normal. The largest tenants would then wait for most of their time.
+func TestSlowerMachineLeavesNoPileToTheLargestTenants(t *testing.T) {
+	capacity := servedRate()
+	for _, leaders := range []int{1, 3} {
+		m := newBusyMachine(1)
+		m.connection = 1000
+		for i := range leaders {
+			m.add(load{rate: 0.39 * capacity / float64(leaders), leader: i, deadline: 1})
+		}
+		for i := range 40 {
+			m.add(load{rate: 0.26 * capacity / 40, leader: i % 3, deadline: 1})
+		}
+		m.run(2)
+		m.batchWork = 60
+		if m.run(6); m.loads[0].p99() > 0.35 {
+			t.Errorf("%d leaders: the largest tenant's p99 is %.0f ms", leaders, 1000*m.loads[0].p99())
+		}
+	}
+}
+
 // A tenant whose calls arrive at a fixed rate must not get used to waiting either.
 func TestLargeTenantsBelowTheCapacityKeepTheirLatency(t *testing.T) {
 	capacity, p50 := servedRate(), map[bool]float64{}

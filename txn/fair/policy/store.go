@@ -38,7 +38,7 @@ const (
 	// A dominant tenant's next burst would begin before a tick sees it. So that tenant is a suspect for suspectLife.
 	suspectLife = 120.0
 	// A window holds what the store does in stretch times its fastest write, plus a queue time. The first is for the sake of quiet
-	// tenants or of weights. The second leaves batches large enough for the full rate.
+	// tenants or of weights. The second leaves batches large enough for nearly the full rate.
 	guardedQueueTime, wideQueueTime = 0.01, 0.04
 	// Without holds, only the window protects a command, so it shrinks by up to unheldCut. A small reservation must cost little, so
 	// in the mode Shared it does so in full only if the protected commands are fullGainShare of the work.
@@ -215,7 +215,7 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 	s.backlog.tick(now, span, &w, s.Processors)
 	s.decide(now, &v, &w, in)
 	s.updateSuspects(now, &v, &w)
-	s.mode, v.Report.Guarded = v.Mode, v.Mode == Guarded
+	s.mode, v.Report.Guarded, v.Report.Overrun = v.Mode, v.Mode == Guarded, overrun || now < s.backlog.piledUntil
 	if v.Mode == Open {
 		s.probeAt, s.divisor = max(s.probeAt, now+memory/2), 1
 		return v
@@ -382,6 +382,8 @@ func (s *Store) decide(now float64, v *Verdict, w *view, in Signals) {
 		gain := min(1, owed/(1+fullGainShare*w.Work))
 		v.floor *= (1 - gain/4) / (1 + gain*(w.leaders-1))
 		v.target, v.Slices = (1-unheldCut*gain)*(stretch*v.base+guardedQueueTime), v.Tentative || v.Promised
+	case !w.Overrun && !large && !s.backlog.begin(now, &s.backlog.wide): // any window leaves the whole pile to the largest tenants
+		v.Mode, v.Promised = Open, false
 	}
 	v.Slices = (v.Slices || now < s.lingersUntil) && !w.Distant // so many rounds would outlast the callers' timeouts
 }

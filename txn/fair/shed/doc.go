@@ -11,7 +11,7 @@
 //   - A lane is the queue of one user, of one connection with pipes, or of all other calls of a tenant.
 //   - A tenant's share is its part of the limit, by weight, among the tenants that have calls.
 //   - A node is overloaded while its queue stands: from the first call that has waited too long until a second after the
-//     last refusal.
+//     last refusal. A wait that the protection of quiet tenants causes does not count (Node.SetGate).
 //   - A call is shed if the node refuses it, or if its client gives it up unsent.
 //   - A window is the number of calls that a client is advised to have in progress on one connection (window.go).
 //

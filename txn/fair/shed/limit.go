@@ -47,6 +47,7 @@ type limit struct {
 	busyUntil float64 // see calmTime
 	rising    bool    // the last tick has found room for half as many calls more
 	gated     bool    // see Node.SetGate
+	onTrial   bool    // likewise
 	learnedAt float64 // see baseTime
 	// runQueueDelay is a moving average. One tick says little, least of all where a CPU quota stops the process now and then.
 	runQueueDelay float64
@@ -84,7 +85,7 @@ func (l *limit) tick(now, ticks, runQueueDelay float64) {
 		l.stallTime = max(l.stallTime, 3*took)
 		crowd := k.crowd / k.calls
 		fits := crowd * (longTime + k.base) / took // I5
-		if l.runQueueDelay >= shortOfCPU || l.gated {
+		if l.runQueueDelay >= shortOfCPU && !l.onTrial || l.gated {
 			fits = min(fits, max(batchMin, crowd*(shortTime+l.bases*k.base)/took))
 		}
 		wanted, crowded = min(wanted, fits), crowded || crowd > max(fits, limitMin)

@@ -270,7 +270,7 @@ func (n *Node) refuse(now float64, c *Call) {
 	if c.State = Refused; !n.IsFull(now) {
 		return
 	}
-	if waited || n.Overloaded(now) && n.turns.waiting > 0 {
+	if waited && !n.limit.onTrial || n.Overloaded(now) && n.turns.waiting > 0 {
 		n.overloadedUntil = now + overloadLife
 	}
 	n.count(c.tenant, 0, 1)
@@ -297,7 +297,7 @@ func (n *Node) Advance(now float64, decided []*Call) []*Call {
 			break
 		}
 		c := n.turns.pop(t)
-		if n.waited(now, c) >= burstTime {
+		if n.waited(now, c) >= burstTime && !n.limit.onTrial {
 			n.overloadedUntil = now + overloadLife
 		}
 		n.start(now, c)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/txn/fair/policy"
 )
 
 func machines() map[string]machine {
@@ -197,7 +198,7 @@ func TestQuietCallsPassALimitThatHasFallen(t *testing.T) {
 func TestPileShowsBeforeCallsAreShed(t *testing.T) {
 	for _, load := range []source{{callers: 900, deadline: 10}, {rate: 1.3 * smallMachine.capacity, deadline: 1}} {
 		w := newModel(smallMachine)
-		w.node.SetGate(true, false)
+		w.node.SetGate(&policy.Verdict{Mode: policy.Guarded, Tentative: true})
 		load.clients = newClients(16)
 		loud := w.addTenants(12, load)
 		w.run(0.5)
@@ -205,6 +206,18 @@ func TestPileShowsBeforeCallsAreShed(t *testing.T) {
 		w.run(0.6)
 		if grows := w.node.Pile() > 1.5*early; grows != (load.rate > 0) || grows && total(loud).shed > 0 {
 			t.Errorf("%d callers: the pile goes from %.0f to %.0f, and %d calls are shed", load.callers, early, w.node.Pile(), total(loud).shed)
+		}
+	}
+}
+
+// A flood that is held back waits longer. If that got its calls refused, the gate would open although none of them fails.
+func TestWaitingCallersOfAHeldFloodAreNotRefused(t *testing.T) {
+	for _, mode := range []policy.Mode{policy.Guarded, policy.Open} {
+		w := newModel(machine{capacity: 1000, isCPU: true, distance: 0.002})
+		w.node.SetGate(&policy.Verdict{Mode: mode, Tentative: true})
+		w.addTenants(12, source{callers: 900, deadline: 10, clients: newClients(16)})
+		if w.run(5); (w.node.Counts().Refused > 0) != (mode == policy.Open) || (w.node.room() > 2*batchMin) == (mode == policy.Open) {
+			t.Errorf("in mode %d, %.0f calls may run, and %d are refused", mode, w.node.room(), w.node.Counts().Refused)
 		}
 	}
 }
@@ -311,7 +324,7 @@ func TestLossesAreInExcessOnlyBeyondWhatWasServed(t *testing.T) {
 // A few calls of any client must not end the protection of quiet tenants.
 func TestOnlyAClientWithManyCallsIsBelievedToHoldAnyBack(t *testing.T) {
 	w := newModel(largeMachine)
-	w.node.SetGate(true, false)
+	w.node.SetGate(&policy.Verdict{Mode: policy.Guarded, Tentative: true})
 	few, many := newClients(1), newClients(1)
 	w.add(source{tenant: 1, callers: 4, deadline: 10, clients: few})
 	w.add(source{tenant: 2, callers: 2000, deadline: 10, clients: many})
@@ -349,7 +362,7 @@ func TestDominantTenantAndASmallerOneDoNotQueue(t *testing.T) {
 
 func TestExcessDoesNotWaitBehindAClosedGate(t *testing.T) {
 	w := newModel(machine{capacity: 2000, distance: 0.002})
-	w.node.SetGate(false, true)
+	w.node.SetGate(&policy.Verdict{Mode: policy.Shared, Promised: true})
 	w.addTenants(50, source{rate: 2 * w.capacity, deadline: 1, clients: newClients(1)})
 	if w.run(5); w.node.room() > 1.5*shortTime*w.capacity {
 		t.Errorf("%.0f calls may run", w.node.room())

@@ -1,5 +1,7 @@
 package shed
 
+import "github.com/vipkv/vipkv/txn/fair/policy"
+
 const (
 	// A tenant is quiet if fewer than quietCalls of its calls wait or run on average. It may then run twice as many whatever the
 	// limit is, which can lie far below the running calls after it has fallen. All such calls take at most quietShare of the limit.
@@ -40,6 +42,9 @@ func (n *Node) Losses() (share, excess float64) {
 }
 
 // SetGate says why commands wait at the leaders. If that is tentative, excess calls must wait at the node, where Pile counts them,
-// and not in their clients. If it is promised to a reservation, it hides a shortage of CPU, and the fast reserved calls hide
-// the wait of the others. The limit allows for both, or it would start calls that the leaders then refuse.
-func (n *Node) SetGate(tentative, promised bool) { n.showsPile, n.limit.gated = tentative, promised }
+// and not in their clients. Refusals would end such a trial. So while the gate is closed, the limit stays wide, and no wait is an overload.
+// If the wait is promised to a reservation, it hides a shortage of CPU, and the fast reserved calls hide the wait of the others.
+// The limit allows for both, or it would start calls that the leaders then refuse.
+func (n *Node) SetGate(v *policy.Verdict) {
+	n.showsPile, n.limit.onTrial, n.limit.gated = v.Tentative, v.Tentative && v.Mode != policy.Open, v.Promised
+}
