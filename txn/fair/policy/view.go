@@ -31,7 +31,7 @@ type Report struct {
 	Work, QuietWork, QuietWorkMax float64
 	// The commands per second of quiet tenants, and those of all tenants within their reserved rates.
 	QuietRate, ReservedRate float64
-	// Queued is true if loud commands are slow. Overrun is true if calls are shed or late (see Signals), or pile up in a trial.
+	// Queued is true if loud commands are slow. Overrun is true if calls are shed, late or pile up in a trial. For Calls, see Signals.
 	Calls                     float64
 	Strained, Queued, Overrun bool
 	// Distant is true if even the fastest write mostly waits for the network. Guarded is true if that is the store's mode.
