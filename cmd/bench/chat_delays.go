@@ -68,6 +68,9 @@ func (b *chatBench) enableDelays(r *chatReport) error {
 	}
 	r.Delays = &added
 	fmt.Println(r.delaysNote())
+	if err := r.checkDelays(); err != nil && b.json != "" { // otherwise only -publish would say so, after all windows
+		return fmt.Errorf("-delays: the report could not be published, because %w; repeat the run on an idle machine", err)
+	}
 	return nil
 }
 
