@@ -29,6 +29,10 @@ const (
 	costsEnv = "VIPKV_WRITE_COSTS"
 	// runs is how often TestCosts runs each operation, one after the other.
 	runs = 300
+	// The nodes' periodic jobs allocate almost as much as an inbox does in its round trip, and chance decides how many of
+	// them fall into a short part. So the inbox runs more often, which makes its parts longer.
+	inboxRuns = 5 * runs
+	inboxName = "inbox of ten conversations"
 	// parts is the number of parts into which the runs are divided to count seeks and allocations.
 	parts = 5
 	// roomCount is the number of conversations.
@@ -99,13 +103,13 @@ func (o *odometer) quietest(run func(part int)) (seeks, allocations, bytes float
 	return seeks, allocations, bytes
 }
 
-// measure returns the cost of one run of do, without what the cluster does anyway in the same time.
-func (o *odometer) measure(do func(i int) error) cost {
+// measure returns the cost of one of n runs of do, without what the cluster does anyway in the same time.
+func (o *odometer) measure(n int, do func(i int) error) cost {
 	o.t.Helper()
-	took := make([]time.Duration, runs)
+	took := make([]time.Duration, n)
 	began, before := time.Now(), o.read()
 	busySeeks, busyAllocations, busyBytes := o.quietest(func(part int) {
-		for i := part * runs / parts; i < (part+1)*runs/parts; i++ {
+		for i := part * n / parts; i < (part+1)*n/parts; i++ {
 			from := time.Now()
 			must(o.t, do(i))
 			took[i] = time.Since(from)
@@ -117,16 +121,16 @@ func (o *odometer) measure(do func(i int) error) cost {
 	idleSeeks, idleAllocations, idleBytes := o.quietest(func(int) { time.Sleep(busy / parts) })
 	after := o.read()
 	slices.Sort(took)
-	each := func(a, b, c float64) float64 { return max(0, math.Round(((b-a)-(c-b))*10/runs)/10) }
+	each := func(a, b, c float64) float64 { return max(0, math.Round(((b-a)-(c-b))*10/float64(n))/10) }
 	return cost{
-		RoundTrips:  math.Round(float64(took[runs/2]) / float64(2*oneWay)),
+		RoundTrips:  math.Round(float64(took[n/2]) / float64(2*oneWay)),
 		Entries:     each(before.Entries, between.Entries, after.Entries),
 		Syncs:       each(before.Syncs, between.Syncs, after.Syncs),
 		Messages:    each(before.Messages, between.Messages, after.Messages),
 		Rows:        each(before.Rows, between.Rows, after.Rows),
-		Seeks:       max(0, math.Round((busySeeks-idleSeeks)*10*parts/runs)/10),
-		Allocations: math.Round((busyAllocations - idleAllocations) * parts / runs),
-		Bytes:       math.Round((busyBytes - idleBytes) * parts / runs),
+		Seeks:       max(0, math.Round((busySeeks-idleSeeks)*10*parts/float64(n))/10),
+		Allocations: math.Round((busyAllocations - idleAllocations) * parts / float64(n)),
+		Bytes:       math.Round((busyBytes - idleBytes) * parts / float64(n)),
 	}
 }
 
@@ -210,7 +214,7 @@ func operations(t *testing.T, cl *client.Client) map[string]func(i int) error {
 			o := client.HistoryOptions{Reverse: true, Limit: pageRecords, Annotations: true}
 			return failure(cl.HistoryPage(t.Context(), room(i%roomCount), "bob", o))
 		},
-		"inbox of ten conversations": func(int) error {
+		inboxName: func(int) error {
 			_, err := cl.InboxPage(t.Context(), "bob", client.InboxOptions{})
 			return err
 		},
@@ -259,7 +263,7 @@ func (o *odometer) measureDelivery(cl *client.Client) cost {
 	})
 	must(o.t, <-arrived)
 	send := operations(o.t, cl)["send"]
-	return o.measure(func(i int) error {
+	return o.measure(runs, func(i int) error {
 		if err := send(i); err != nil {
 			return err
 		}
@@ -301,7 +305,11 @@ func TestCosts(t *testing.T) {
 		got := map[string]cost{}
 		all := operations(t, cl)
 		for _, name := range slices.Sorted(maps.Keys(all)) { // an operation may warm a cache for the next
-			got[name] = o.measure(all[name])
+			n := runs
+			if name == inboxName {
+				n = inboxRuns
+			}
+			got[name] = o.measure(n, all[name])
 		}
 		got["send with delivery"] = o.measureDelivery(cl)
 		for _, name := range slices.Sorted(maps.Keys(got)) {
