@@ -305,7 +305,9 @@ func TestTableSparesYieldedKeys(t *testing.T) {
 		c.must(errors.Join(c.Node(2).Stop(), c.Node(4).Stop()))
 		c.Node(3).Start()
 		c.MustPut(raftstoretest.Key("x"), []byte("after the split"))
+		// Store 4 lacks the table's entry, and would send a range snapshot if it led. So store 2 starts first.
 		c.Node(2).Start()
+		c.MustPut(raftstoretest.Key("b"), nil)
 		c.Node(4).Start()
 		c.check("a")
 	})
