@@ -77,7 +77,7 @@ func (m *Machine) images() string { return filepath.Join(m.dir, "images") }
 func (m *Machine) PID() int { return m.child.Process.Pid }
 
 func (m *Machine) setWaits(l Latencies) error {
-	_, err := fmt.Fprintln(m.orders, int64(max(0, l.RoundTrip/2)), int64(max(0, l.Sync)))
+	_, err := fmt.Fprintln(m.orders, int64(l.RoundTrip/2), int64(l.Sync))
 	if err == nil {
 		_, err = m.answers.ReadString('\n')
 	}
@@ -129,9 +129,19 @@ func (m *Machine) Enable(want Latencies) (added Latencies, err error) {
 		if excess.RoundTrip.Abs() <= want.RoundTrip/20 && excess.Sync.Abs() <= want.Sync/20 {
 			break
 		}
-		waits = waits.minus(excess)
+		waits = Latencies{corrected(waits.RoundTrip, added.RoundTrip, want.RoundTrip), corrected(waits.Sync, added.Sync, want.Sync)}
 	}
 	return added, nil
+}
+
+// corrected returns the next wait to try. A wait costs a timer's wake-up, which the shortest ones save. Corrections by the whole error
+// would thus swing between far too little and far too much. So a wait keeps at least a quarter, and grows at most in proportion.
+func corrected(wait, added, want time.Duration) time.Duration {
+	next := wait + want - added
+	if added > 0 && added < want {
+		return min(next, wait*want/added)
+	}
+	return max(next, wait/4)
 }
 
 // routeThroughRelay sends local programs' packets for 127.0.0.1 to the device, and accepts them from there.

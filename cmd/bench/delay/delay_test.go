@@ -40,3 +40,17 @@ func TestRoundTripsAndSyncsWait(t *testing.T) {
 		t.Errorf("measured %+v with waits of %+v", got, waits)
 	}
 }
+
+func TestWaitsSettleWhereTimersAreSlow(t *testing.T) {
+	const want = 200 * time.Microsecond
+	// A timer costs as much as the wanted delay, except in the shortest waits, for which the processor stays awake.
+	added := func(wait time.Duration) time.Duration { return wait + min(want, 20*wait) }
+	wait := want
+	for range triesMax {
+		if (added(wait) - want).Abs() <= want/20 {
+			return
+		}
+		wait = corrected(wait, added(wait), want)
+	}
+	t.Errorf("the last wait of %v adds %v, want %v", wait, added(wait), want)
+}

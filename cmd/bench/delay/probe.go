@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const probes = 301
+const probes = 1001
 
 // probe measures the median latencies of loopback, and of the disk of dir.
 func probe(dir string) (l Latencies, err error) {
@@ -22,6 +22,8 @@ func probe(dir string) (l Latencies, err error) {
 	return l, err
 }
 
+// probeRoundTrip has a thread at each end. Between real programs, each packet wakes one, also on plain loopback.
+// A single thread would meet those wake-ups only behind the relay, and take them for added time.
 func probeRoundTrip() (time.Duration, error) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -38,15 +40,42 @@ func probeRoundTrip() (time.Duration, error) {
 		return 0, err
 	}
 	defer far.Close()
+	client, err := blocking(near)
+	if err != nil {
+		return 0, err
+	}
+	defer client.Close()
+	server, err := blocking(far)
+	if err != nil {
+		return 0, err
+	}
+	go echo(server)
 	b := make([]byte, 100)
-	send := func(from, to net.Conn) error {
-		if _, err := from.Write(b); err != nil {
+	return median(func() error {
+		if _, err := client.Write(b); err != nil {
 			return err
 		}
-		_, err := io.ReadFull(to, b)
+		_, err := io.ReadFull(client, b)
 		return err
+	})
+}
+
+// echo returns what it reads until the other side closes. A failure closes the connection, which that side reports.
+func echo(f *os.File) {
+	defer f.Close()
+	_, _ = io.Copy(struct{ io.Writer }{f}, struct{ io.Reader }{f}) // the wrappers keep Copy to plain reads and writes
+}
+
+// blocking returns a copy of the connection whose reads wait in the kernel.
+func blocking(c net.Conn) (*os.File, error) {
+	f, err := c.(*net.TCPConn).File()
+	if err != nil {
+		return nil, err
 	}
-	return median(func() error { return errors.Join(send(near, far), send(far, near)) })
+	if err := unix.SetNonblock(int(f.Fd()), false); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
 }
 
 // probeSync overwrites one block, so that the file system has nothing else to write.
