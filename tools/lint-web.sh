@@ -2,7 +2,7 @@
 # Lints the scripts of all web pages, and checks their JSDoc types. It installs the pinned tools into bin/web.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-command -v npm >/dev/null || { echo "make lint-web needs Node.js 18 or later with npm (Debian: nodejs, npm)" >&2; exit 1; }
+command -v npm >/dev/null || { echo "make lint-web needs Node.js 26 or later with npm (conda-forge: nodejs)" >&2; exit 1; }
 if ! cmp -s tools/web/package-lock.json bin/web/installed; then
 	mkdir -p bin/web
 	cp tools/web/package.json tools/web/package-lock.json bin/web

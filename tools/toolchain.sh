@@ -3,10 +3,10 @@
 # If the installed Go is one of them, this prints a value for GOTOOLCHAIN, with which Go fetches an older version by itself.
 # Before raising too_new, check that petermattis/goid supports that version too.
 too_new=28
-supported=go1.26.8
+supported=go1.27.5
 
 if ! installed=$(go env GOVERSION); then
-	echo "VIPKV needs Go 1.26: install it, and put it on PATH." >&2
+	echo "VIPKV needs Go 1.27: install it, and put it on PATH." >&2
 	exit 1
 fi
 minor=${installed#*go1.}
@@ -14,5 +14,5 @@ minor=${installed#*go1.}
 case $(go env GOTOOLCHAIN) in
 *auto) GOTOOLCHAIN=$supported go version >/dev/null && echo $supported && exit 0 ;;
 esac
-echo "VIPKV does not compile with $installed. Install Go 1.26, or let Go download it: export GOTOOLCHAIN=$supported" >&2
+echo "VIPKV does not compile with $installed. Install Go 1.27, or let Go download it: export GOTOOLCHAIN=$supported" >&2
 exit 1

@@ -24,11 +24,11 @@ func TestMakeSelectsAGoThatCompilesTheProgram(t *testing.T) {
 		t.Fatal(err)
 	}
 	for env, want := range map[string]string{
-		"INSTALLED=go1.26.0 GOTOOLCHAIN=local":          "built with local",
+		"INSTALLED=go1.27.0 GOTOOLCHAIN=local":          "built with local",
 		"INSTALLED=go1.27.3 GOTOOLCHAIN=auto":           "built with auto",
-		"INSTALLED=go1.28rc1 GOTOOLCHAIN=auto":          "built with go1.26.",
-		"INSTALLED=go1.30.1 GOTOOLCHAIN=local":          "Install Go 1.26",
-		"INSTALLED=go1.28.0 GOTOOLCHAIN=auto OFFLINE=1": "Install Go 1.26",
+		"INSTALLED=go1.28rc1 GOTOOLCHAIN=auto":          "built with go1.27.",
+		"INSTALLED=go1.30.1 GOTOOLCHAIN=local":          "Install Go 1.27",
+		"INSTALLED=go1.28.0 GOTOOLCHAIN=auto OFFLINE=1": "Install Go 1.27",
 	} {
 		cmd := exec.CommandContext(t.Context(), "make", "-s", "-C", "../..", "build")
 		cmd.Env = append(strings.Fields(env), "PATH="+dir+":"+os.Getenv("PATH"))

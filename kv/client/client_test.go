@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -276,7 +277,7 @@ func TestPipes(t *testing.T) {
 }
 
 func TestNothingListens(t *testing.T) {
-	client.InBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		refuse := func(context.Context, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
 		cl, err := client.Open(t.Context(), client.Options{
 			Endpoints: []string{"127.0.0.1:1"}, Credential: anyCredential(), Dial: refuse})

@@ -25,7 +25,7 @@ type gateTest struct {
 }
 
 func inGateTest(t *testing.T, f func(t *testing.T, g *gateTest)) {
-	InBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f(t, &gateTest{gate: newGate(realWorld()), ctx: t.Context(), failed: map[int]error{}})
 	})
 }

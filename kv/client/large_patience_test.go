@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
@@ -10,7 +11,7 @@ import (
 // The node takes 3 s for a put, whose attempt has 1.2 s.
 func TestOnlySilenceEndsALargeWriteAtAnOverloadedNode(t *testing.T) {
 	for _, answers := range []bool{true, false} {
-		client.InBubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			n := behindBalancer()
 			c := n.connect(t, client.Options{})
 			n.fail("overloaded")

@@ -4,13 +4,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
 )
 
 func TestExcessOfLargeValuesStaysInTheClient(t *testing.T) {
-	client.InBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := behindBalancer()
 		c := n.connect(t, client.Options{AttemptTimeout: time.Minute})
 		n.fail("full")

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -21,7 +22,7 @@ func noLeader() error {
 
 // The successes of other calls do not let the calls of a range without a leader retry at will. They go on when it is back.
 func TestCallsThatWaitForARangeRetryRarely(t *testing.T) {
-	client.InBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var refused atomic.Int32
 		back := time.Now().Add(8 * time.Second)
 		n := behindBalancer()
@@ -49,7 +50,7 @@ func TestCallsThatWaitForARangeRetryRarely(t *testing.T) {
 }
 
 func TestErrorNamesTheRangeAlthoughTheLastAttemptGetsNoAnswer(t *testing.T) {
-	client.InBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := behindBalancer()
 		var puts atomic.Int32
 		n.script = func(method string, s grpc.ServerStream) (bool, error) {
@@ -70,7 +71,7 @@ func TestErrorNamesTheRangeAlthoughTheLastAttemptGetsNoAnswer(t *testing.T) {
 }
 
 func TestLoopsThatWaitForARangeLetOthersStart(t *testing.T) {
-	client.InBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := behindBalancer()
 		n.script = func(method string, s grpc.ServerStream) (bool, error) {
 			switch method {
@@ -109,7 +110,7 @@ func TestLoopsThatWaitForARangeLetOthersStart(t *testing.T) {
 
 // A tenant's quota may be raised long before its debt is paid at the old rate.
 func TestThrottledWatchDoesNotSleepForTheWholeAdvisedTime(t *testing.T) {
-	client.InBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := behindBalancer()
 		var calls atomic.Int32
 		n.script = func(method string, s grpc.ServerStream) (bool, error) {

@@ -5,6 +5,7 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -66,7 +67,7 @@ func TestOneAddressForSeveralNodes(t *testing.T) {
 		"answer arriving": {large, 0, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			client.InBubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				var nodes []*bufconn.Listener
 				for _, node := range []gettingNode{{get: c.first}, {get: large}} {
 					listener, server := bufconn.Listen(64<<10), grpc.NewServer()

@@ -175,7 +175,7 @@ func TestOutageCostsFewConnectionsAndAttempts(t *testing.T) {
 		t.Fatal(err)
 	}
 	for fault, most := range table.Cases {
-		client.InBubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			n := behindBalancer()
 			c := n.connect(t, client.Options{})
 			n.fail(fault)
@@ -195,7 +195,7 @@ func TestOutageCostsFewConnectionsAndAttempts(t *testing.T) {
 }
 
 func TestOldOutageDoesNotSlowTheRetriesOfAnIdleClient(t *testing.T) {
-	client.InBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := behindBalancer()
 		c := n.connect(t, client.Options{})
 		n.fail("unavailable")
@@ -210,7 +210,7 @@ func TestOldOutageDoesNotSlowTheRetriesOfAnIdleClient(t *testing.T) {
 }
 
 func TestSilentNodeGetsNoConnectionAtItsOwnAddress(t *testing.T) {
-	client.InBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := &failingNode{advertised: []string{"n.test:1", "n.test:2", "n.test:3"}}
 		c := n.connect(t, client.Options{Endpoints: []string{"n.test:2", "n.test:3"}})
 		n.fail("silent")
@@ -223,7 +223,7 @@ func TestSilentNodeGetsNoConnectionAtItsOwnAddress(t *testing.T) {
 
 // The client has no route to the nodes of the other site, which are slow because all clients arrive there at once.
 func TestSwitchNeedsNoNewConnection(t *testing.T) {
-	client.InBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := &failingNode{advertised: []string{"n.test:1", "n.test:2", "n.test:3"}}
 		c := n.connect(t, client.Options{Endpoints: []string{"n.test:2", "n.test:3", "n.test:4", "n.test:5", "n.test:6"}})
 		for _, fault := range []string{"standby", "silent"} {
@@ -243,7 +243,7 @@ func TestSwitchNeedsNoNewConnection(t *testing.T) {
 }
 
 func TestRareCallsNeedNoLookUpsWhileTheClusterRecovers(t *testing.T) {
-	client.InBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := behindBalancer()
 		c := n.connect(t, client.Options{})
 		n.fail("unavailable")
@@ -261,7 +261,7 @@ func TestRareCallsNeedNoLookUpsWhileTheClusterRecovers(t *testing.T) {
 }
 
 func TestConnectionThatAnswersFirstIsKept(t *testing.T) {
-	client.InBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := behindBalancer()
 		c := n.connect(t, client.Options{})
 		n.fail("frozen")
@@ -275,7 +275,7 @@ func TestConnectionThatAnswersFirstIsKept(t *testing.T) {
 }
 
 func TestBurstIsServedByANodeThatIsSlowerThanTheAttemptTimeout(t *testing.T) {
-	client.InBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := behindBalancer()
 		c := n.connect(t, client.Options{Endpoints: []string{"n.test:2", "n.test:3"}, Timeout: 30 * time.Second})
 		n.fail("slow")
@@ -290,7 +290,7 @@ func TestBurstIsServedByANodeThatIsSlowerThanTheAttemptTimeout(t *testing.T) {
 }
 
 func TestLongUploadIsSentOnce(t *testing.T) {
-	client.InBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := behindBalancer()
 		c := n.connect(t, client.Options{Endpoints: []string{"n.test:2"}})
 		n.fail("slow")
@@ -301,7 +301,7 @@ func TestLongUploadIsSentOnce(t *testing.T) {
 }
 
 func TestWatchesThatReachNoNodeSaySo(t *testing.T) {
-	client.InBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var stalls, starts atomic.Int32
 		n := behindBalancer()
 		c := n.connect(t, client.Options{OnStall: func(error) { stalls.Add(1) }})

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -265,7 +266,7 @@ func jsonLine(t *testing.T, v any) string {
 func TestSharedRetryCases(t *testing.T) {
 	calls, errs := retryCalls(), retryErrors(t)
 	var requestLines, errorLines, caseLines []string
-	client.InBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, rc := range retryCases(calls, errs) {
 			node := rc.run(t, calls[rc.Request], errs)
 			caseLines = append(caseLines, jsonLine(t, rc))

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -58,7 +59,7 @@ func (s *scriptedSite) Invoke(ctx context.Context, method string, _, out any, op
 }
 
 func TestEachTenantFollowsItsPrimary(t *testing.T) {
-	client.InBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var puts []string
 		east := &scriptedSite{name: "east", puts: &puts, tenants: map[string]uint64{"a": 1, "b": 0}}
 		west := &scriptedSite{name: "west", puts: &puts, tenants: map[string]uint64{"a": 0, "b": 5, "m": 2}}

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -73,7 +74,7 @@ func watchInBackground(t *testing.T, c *client.Client) {
 
 func TestClientBehindOneAddressLeavesASlowNodeWithItsWatches(t *testing.T) {
 	for _, getsPerSecond := range []int{0, 1} {
-		client.InBubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			var starved atomic.Bool
 			n := withSlowNodes(behindBalancer(), func(node int) bool { return node <= 2 && starved.Load() })
 			c := n.connect(t, client.Options{})
@@ -92,7 +93,7 @@ func TestClientBehindOneAddressLeavesASlowNodeWithItsWatches(t *testing.T) {
 }
 
 func TestClientStaysAndConnectsRarelyIfAllNodesAreSlow(t *testing.T) {
-	client.InBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := withSlowNodes(behindBalancer(), func(int) bool { return true })
 		c := n.connect(t, client.Options{})
 		watchInBackground(t, c)
@@ -103,7 +104,7 @@ func TestClientStaysAndConnectsRarelyIfAllNodesAreSlow(t *testing.T) {
 }
 
 func TestWatchLeavesASlowNodeForAnotherEndpoint(t *testing.T) {
-	client.InBubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var starved atomic.Bool
 		n := withSlowNodes(&failingNode{}, func(node int) bool { return node == 1 && starved.Load() })
 		watchInBackground(t, n.connect(t, client.Options{Endpoints: []string{"n.test:2"}}))

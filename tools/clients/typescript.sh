@@ -13,7 +13,7 @@ npm_ci() {
 }
 
 typescript_dist() {
-	need npm "install Node.js 20 or later (Debian: nodejs, npm)"
+	need npm "install Node.js 26 or later (conda-forge: nodejs)"
 	need protoc "install it (Debian: protobuf-compiler)"
 	npm_ci "$ts" kv/client/typescript
 	rm -rf "$ts"/{src,test,dist} "$out"/vipkv-*.tgz
@@ -42,7 +42,6 @@ typescript_install() {
 	cp -RPl "$cache/app" "$work/app" 2>/dev/null || { rm -rf "$work/app" && cp -RP "$cache/app" "$work/app"; }
 	cp -R "$work/bare/node_modules/vipkv" "$work/app/node_modules"
 	cp kv/client/typescript/test/*.{mjs,cjs,mts} "$work/app"
-	[ "$action" != test ] || newest_node >/dev/null
 	[ "$action" != test ] || install_released "$work/app/node_modules/vipkv-released" ""
 	[ "$action" != test ] || install_released "$work/app/node_modules/vipkv-0.4.0" f0692d4c
 }
@@ -61,20 +60,7 @@ compile_package() {
 	"$ts/node_modules/.bin/tsc" --project "$1" --noCheck --noResolve --declaration false --typeRoots "$ts/node_modules/@types"
 }
 
-# newest_node prints the path of Node.js 26, which is stricter about TLS than 20.
-newest_node() {
-	if [ -n "${NODE_NEWEST:-}" ]; then
-		echo "$NODE_NEWEST"
-	elif command -v micromamba >/dev/null; then
-		conda node nodejs=26 >&2 && echo "$cache/node/bin/node"
-	elif [ -n "${CHAOS_REQUIRE:-}" ]; then
-		fail "Node.js 26 is missing: install micromamba, or set NODE_NEWEST to its path"
-	fi
-}
-
 typescript_test() (
-	local newest files
-	newest=$(newest_node)
 	cd "$work/app"
 	# The types must work in an application, from both kinds of modules.
 	[ -z "$(selected types.mts)" ] || { cp types.mts types.cts && "$ts/node_modules/.bin/tsc" --noEmit --strict --skipLibCheck \
@@ -86,13 +72,6 @@ typescript_test() (
 	[ -z "$(selected langgraph.spec.mjs)" ] ||
 		NO_COLOR=1 node_modules/.bin/vitest run --globals --testTimeout 120000 --hookTimeout 120000 langgraph.spec.mjs
 	for file in $(selected *.test.mjs); do node --test-reporter=spec "$file"; done
-	files=$(selected manual.test.mjs trust.test.mjs)
-	if [ -z "$newest" ]; then
-		echo "SKIPPED: the tests on Node.js 26 need micromamba, or its path in NODE_NEWEST"
-	elif [ -n "$files" ]; then
-		step "typescript: test on Node.js $("$newest" --version)"
-		for file in $files; do "$newest" --test-reporter=spec "$file"; done
-	fi
 )
 
 typescript_writer() { writers+=(-typescript "$work/app/writer.mjs"); }

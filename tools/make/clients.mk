@@ -1,4 +1,4 @@
-# The clients for TypeScript and Python. These targets need Node.js 20 or later with npm, protoc, and either micromamba or
+# The clients for TypeScript and Python. These targets need Node.js 26 or later with npm, protoc, and either micromamba or
 # Python 3.11 or later. They install the rest into bin/.clients. CLIENTS=typescript or CLIENTS=python selects one client.
 CLIENTS ?= typescript python
 

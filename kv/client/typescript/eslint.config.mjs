@@ -1,8 +1,9 @@
 import js from '@eslint/js'
+import { defineConfig } from 'eslint/config'
 import globals from 'globals'
 import ts from 'typescript-eslint'
 
-export default ts.config(
+export default defineConfig(
   { ignores: ['dist', 'src/gen', 'src/*.mts'] },
   js.configs.recommended,
   { files: ['test/**'], languageOptions: { globals: globals.node } },

@@ -79,7 +79,7 @@ export class Connection {
     let refusal: Error | undefined
     const credentials = !roots ? grpc.credentials.createInsecure()
       : grpc.credentials.createSsl(roots, null, null, { checkServerIdentity: (_, c) => refusal = checkServerIdentity(address.host, c) })
-    // Newer versions of Node.js refuse to send an IP address as the server's name.
+    // Node.js refuses to send an IP address as the server's name.
     const name = roots ? { 'grpc.ssl_target_name_override': isIP(address.host) ? 'vipkv' : address.host } : {}
     const target = `dns:${isIP(ip) === 6 ? `[${ip}]` : ip}:${address.port}`
     const client = new OneSocketClient(target, credentials, { ...channelOptions, ...name, 'grpc.default_authority': address.name })

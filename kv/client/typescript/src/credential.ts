@@ -1,4 +1,5 @@
 import { createPrivateKey, type KeyObject, randomUUID, sign } from 'node:crypto'
+import { crc32 } from 'node:zlib'
 import * as args from './args.js'
 import { invalid, UnauthenticatedError } from './errors.js'
 
@@ -112,16 +113,6 @@ function authorityOfKey(text: string): string {
   }
   if (crc32(body) !== parseInt(checksum, 16)) throw new UnauthenticatedError('the credential has a typing error (its checksum does not match)')
   return authority
-}
-
-/** node:zlib has this function only from Node.js 20.15 on. */
-function crc32(text: string): number {
-  let crc = -1
-  for (const byte of Buffer.from(text)) {
-    crc ^= byte
-    for (let bit = 0; bit < 8; bit++) crc = crc >>> 1 ^ 0xedb88320 & -(crc & 1)
-  }
-  return ~crc >>> 0
 }
 
 export interface TokenOptions {

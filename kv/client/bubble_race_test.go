@@ -1,5 +1,0 @@
-//go:build race
-
-package client
-
-func init() { raced = true }
