@@ -48,7 +48,8 @@ func explainJSON(b []byte, err error) error {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return fmt.Errorf("line %d: the text ends inside the JSON document", LineAt(b, len(bytes.TrimRight(b, " \t\r\n"))))
 	case errors.As(err, &syntax):
-		return fmt.Errorf("line %d: %s", LineAt(b, int(syntax.Offset)-1), SyntaxCause(b, int(syntax.Offset)-1))
+		offset, cause := SyntaxFault(b, syntax)
+		return fmt.Errorf("line %d: %s", LineAt(b, offset), cause)
 	case errors.As(err, &kind):
 		where := "the document"
 		walkJSON(b, func(path string, end int) bool {
@@ -69,9 +70,24 @@ func explainJSON(b []byte, err error) error {
 	return errors.New(message)
 }
 
-// SyntaxCause says why a JSON text cannot continue with b[offset].
-func SyntaxCause(b []byte, offset int) string {
-	offset = min(max(offset, 0), len(b))
+// SyntaxFault says where the JSON text b goes wrong, and why. The error's own offset lies behind the whole character or escape.
+func SyntaxFault(b []byte, err *json.SyntaxError) (offset int, cause string) {
+	end := min(int(err.Offset), len(b))
+	from := max(end-len(`\u0000`), 0)
+	if i := bytes.Index(b[from:end], []byte(`\u`)); i >= 0 && strings.Contains(err.Error(), "escape") && strings.Contains(err.Error(), `\u`) {
+		return from + i, `\u needs four hexadecimal digits; write a backslash as \\`
+	}
+	offset = max(end-1, 0)
+	for i := offset; i >= max(end-utf8.UTFMax, 0); i-- {
+		if _, size := utf8.DecodeRune(b[i:]); i+size > offset && size > 1 {
+			offset = i
+		}
+	}
+	return offset, syntaxCause(b, offset)
+}
+
+// syntaxCause says why a JSON text cannot continue with b[offset].
+func syntaxCause(b []byte, offset int) string {
 	before := bytes.TrimRight(b[:offset], " \t\r\n")
 	afterComma := bytes.HasSuffix(before, []byte(","))
 	switch r, _ := utf8.DecodeRune(b[offset:]); {

@@ -35,6 +35,11 @@ func TestDecodeJSON(t *testing.T) {
 		"{}\n\n{}":                         "!line 3: unexpected data",
 		"{\n// note\n}":                    "!line 2: unexpected '/'; JSON has no comments",
 		"{“name”:1}":                       "!straight double quotes",
+		`{"name":群}`:                       "!unexpected '群'",
+		"{\"name\":\xff}":                  "!not valid UTF-8",
+		`{"name":"C:\文件"}`:                 `!\文 is not an escape`,
+		`{"name":"\u00e9\d"}`:              `!\d is not an escape`,
+		"{\"name\":\"C:\\u\"\n\n\n}":       `!line 1: \u needs four hexadecimal digits`,
 		`{"name":"C:\dir"}`:                `!\d is not an escape`,
 	})
 }

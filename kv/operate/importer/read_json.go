@@ -138,7 +138,8 @@ func (r *reader) checkObject(line int, b []byte) error {
 	}
 	switch syntax, isSyntax := errors.AsType[*json.SyntaxError](err); {
 	case isSyntax:
-		return r.malformed(lineAt(int(syntax.Offset)-1), "%s", input.SyntaxCause(b, int(syntax.Offset)-1))
+		offset, cause := input.SyntaxFault(b, syntax)
+		return r.malformed(lineAt(offset), "%s", cause)
 	case len(b) > r.objectBytesMax():
 		return r.tooLong(line)
 	case err != nil:

@@ -29,7 +29,7 @@ func FuzzSplit(f *testing.F) {
 		}
 		split := map[byte]func([]byte) []field{'{': splitObject, '[': splitArray}[b[0]]
 		if got := split(b); len(got)+len(want) > 0 && !reflect.DeepEqual(got, want) {
-			t.Errorf("got %q, want %q", got, want)
+			t.Errorf("got %+v, want %+v", got, want)
 		}
 	})
 }
