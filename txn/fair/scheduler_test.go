@@ -91,8 +91,9 @@ func (m *model) do(ctx context.Context, c callers, command policy.Command, count
 
 // run applies the loads, and records what they achieve after a warm-up.
 func (m *model) run(t *testing.T, length time.Duration, loads ...callers) {
-	ctx, cancel := context.WithTimeout(t.Context(), warmUp+length)
-	defer cancel()
+	// As a deadline, the run's end would get the last commands refused for their lack of time.
+	ctx, cancel := context.WithCancel(t.Context())
+	defer time.AfterFunc(warmUp+length, cancel).Stop()
 	from := time.Now().Add(warmUp)
 	counts := func() bool { return time.Now().After(from) && ctx.Err() == nil }
 	clear(m.work)
