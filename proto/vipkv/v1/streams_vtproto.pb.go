@@ -1213,6 +1213,14 @@ func (m *HeadResponse) SizeVT() (n int) {
 }
 
 func (m *Record) UnmarshalVT(dAtA []byte) error {
+	return m.unmarshalVTDepth(dAtA, protohelpers.DefaultRecursionLimit)
+}
+
+func (m *Record) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
+	dEpTh--
+	if dEpTh < 0 {
+		return protohelpers.ErrRecursionDepth
+	}
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -1485,7 +1493,7 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			if m.Annotations == nil {
 				m.Annotations = &AnnotationSet{}
 			}
-			if err := m.Annotations.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+			if err := m.Annotations.unmarshalVTDepth(dAtA[iNdEx:postIndex], dEpTh); err != nil {
 				return err
 			}
 			iNdEx = postIndex
@@ -1541,7 +1549,7 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 			if m.Labels == nil {
 				m.Labels = &LabelSet{}
 			}
-			if err := m.Labels.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+			if err := m.Labels.unmarshalVTDepth(dAtA[iNdEx:postIndex], dEpTh); err != nil {
 				return err
 			}
 			iNdEx = postIndex
@@ -1588,6 +1596,14 @@ func (m *Record) UnmarshalVT(dAtA []byte) error {
 	return nil
 }
 func (m *LabelSet) UnmarshalVT(dAtA []byte) error {
+	return m.unmarshalVTDepth(dAtA, protohelpers.DefaultRecursionLimit)
+}
+
+func (m *LabelSet) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
+	dEpTh--
+	if dEpTh < 0 {
+		return protohelpers.ErrRecursionDepth
+	}
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -1671,6 +1687,14 @@ func (m *LabelSet) UnmarshalVT(dAtA []byte) error {
 	return nil
 }
 func (m *Annotation) UnmarshalVT(dAtA []byte) error {
+	return m.unmarshalVTDepth(dAtA, protohelpers.DefaultRecursionLimit)
+}
+
+func (m *Annotation) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
+	dEpTh--
+	if dEpTh < 0 {
+		return protohelpers.ErrRecursionDepth
+	}
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -1807,6 +1831,14 @@ func (m *Annotation) UnmarshalVT(dAtA []byte) error {
 	return nil
 }
 func (m *AnnotationSet) UnmarshalVT(dAtA []byte) error {
+	return m.unmarshalVTDepth(dAtA, protohelpers.DefaultRecursionLimit)
+}
+
+func (m *AnnotationSet) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
+	dEpTh--
+	if dEpTh < 0 {
+		return protohelpers.ErrRecursionDepth
+	}
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -1865,7 +1897,7 @@ func (m *AnnotationSet) UnmarshalVT(dAtA []byte) error {
 				return io.ErrUnexpectedEOF
 			}
 			m.Items = append(m.Items, &Annotation{})
-			if err := m.Items[len(m.Items)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+			if err := m.Items[len(m.Items)-1].unmarshalVTDepth(dAtA[iNdEx:postIndex], dEpTh); err != nil {
 				return err
 			}
 			iNdEx = postIndex
@@ -1911,6 +1943,14 @@ func (m *AnnotationSet) UnmarshalVT(dAtA []byte) error {
 	return nil
 }
 func (m *AppendRequest) UnmarshalVT(dAtA []byte) error {
+	return m.unmarshalVTDepth(dAtA, protohelpers.DefaultRecursionLimit)
+}
+
+func (m *AppendRequest) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
+	dEpTh--
+	if dEpTh < 0 {
+		return protohelpers.ErrRecursionDepth
+	}
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -2003,7 +2043,7 @@ func (m *AppendRequest) UnmarshalVT(dAtA []byte) error {
 				return io.ErrUnexpectedEOF
 			}
 			m.Records = append(m.Records, &Record{})
-			if err := m.Records[len(m.Records)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+			if err := m.Records[len(m.Records)-1].unmarshalVTDepth(dAtA[iNdEx:postIndex], dEpTh); err != nil {
 				return err
 			}
 			iNdEx = postIndex
@@ -2120,6 +2160,14 @@ func (m *AppendRequest) UnmarshalVT(dAtA []byte) error {
 	return nil
 }
 func (m *AppendResponse) UnmarshalVT(dAtA []byte) error {
+	return m.unmarshalVTDepth(dAtA, protohelpers.DefaultRecursionLimit)
+}
+
+func (m *AppendResponse) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
+	dEpTh--
+	if dEpTh < 0 {
+		return protohelpers.ErrRecursionDepth
+	}
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -2282,6 +2330,14 @@ func (m *AppendResponse) UnmarshalVT(dAtA []byte) error {
 	return nil
 }
 func (m *ReadRequest) UnmarshalVT(dAtA []byte) error {
+	return m.unmarshalVTDepth(dAtA, protohelpers.DefaultRecursionLimit)
+}
+
+func (m *ReadRequest) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
+	dEpTh--
+	if dEpTh < 0 {
+		return protohelpers.ErrRecursionDepth
+	}
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -2517,6 +2573,14 @@ func (m *ReadRequest) UnmarshalVT(dAtA []byte) error {
 	return nil
 }
 func (m *ReadResponse) UnmarshalVT(dAtA []byte) error {
+	return m.unmarshalVTDepth(dAtA, protohelpers.DefaultRecursionLimit)
+}
+
+func (m *ReadResponse) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
+	dEpTh--
+	if dEpTh < 0 {
+		return protohelpers.ErrRecursionDepth
+	}
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -2575,7 +2639,7 @@ func (m *ReadResponse) UnmarshalVT(dAtA []byte) error {
 				return io.ErrUnexpectedEOF
 			}
 			m.Records = append(m.Records, &Record{})
-			if err := m.Records[len(m.Records)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+			if err := m.Records[len(m.Records)-1].unmarshalVTDepth(dAtA[iNdEx:postIndex], dEpTh); err != nil {
 				return err
 			}
 			iNdEx = postIndex
@@ -2611,7 +2675,7 @@ func (m *ReadResponse) UnmarshalVT(dAtA []byte) error {
 			if m.Head == nil {
 				m.Head = &HeadResponse{}
 			}
-			if err := m.Head.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+			if err := m.Head.unmarshalVTDepth(dAtA[iNdEx:postIndex], dEpTh); err != nil {
 				return err
 			}
 			iNdEx = postIndex
@@ -2667,7 +2731,7 @@ func (m *ReadResponse) UnmarshalVT(dAtA []byte) error {
 			if m.Annotation == nil {
 				m.Annotation = &Annotation{}
 			}
-			if err := m.Annotation.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+			if err := m.Annotation.unmarshalVTDepth(dAtA[iNdEx:postIndex], dEpTh); err != nil {
 				return err
 			}
 			iNdEx = postIndex
@@ -2694,6 +2758,14 @@ func (m *ReadResponse) UnmarshalVT(dAtA []byte) error {
 	return nil
 }
 func (m *HeadResponse) UnmarshalVT(dAtA []byte) error {
+	return m.unmarshalVTDepth(dAtA, protohelpers.DefaultRecursionLimit)
+}
+
+func (m *HeadResponse) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
+	dEpTh--
+	if dEpTh < 0 {
+		return protohelpers.ErrRecursionDepth
+	}
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {

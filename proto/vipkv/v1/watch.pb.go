@@ -323,22 +323,21 @@ type WatchTarget_Inbox struct {
 	//   - STATE, with the option states: the user's own MemberState. It follows the APPEND of a record that notifies the user
 	//   - ANNOTATION, with the option annotations: of the conversation, and of the records from the member's first_seq on.
 	//     Drop one whose version is not above that of the AnnotationSet which History has returned for its record
-	//
 	// The changes of an event belong to one conversation, and a conversation's appends arrive in order, without gaps. An
 	// event names all watches of the call that get it, so put many users on one call.
 	//
 	// To deliver each record once and in order, keep what Conversations.Inbox describes, and for each conversation also
 	// last_seq, which is the greatest number delivered, and edits, a map from number to version. Handle the events in turn:
-	//  1. sync: catch up with Inbox and History. Later events may repeat what that has read.
-	//  2. A record, from History or from an event, is new if seq > last_seq, or if it is replaced or redacted and its
-	//     version is above both changed_after and edits[seq]. Drop all others. Note its seq in last_seq, and unless its
-	//     state is RECORD_APPENDED, its version in edits. If you do not have the conversation, load it as in step 3.
-	//  3. MEMBER: ignore it unless its version is above that of the member that you have. If removed, drop the
-	//     conversation. If the conversation is new to you or has another first_seq, load it with History, and use the
-	//     change's version as changed_after, but never lower that. NotMember there means that a removal follows.
-	//  4. token: it is your next since. Raise each changed_after to resolved, and forget the edits at or below it.
-	//  5. After the end of the call, or an error with UNAVAILABLE, RESOURCE_EXHAUSTED or Gap, start the watch again after a
-	//     random pause. Let only a few dozen users start and catch up at a time.
+	//   1. sync: catch up with Inbox and History. Later events may repeat what that has read.
+	//   2. A record, from History or from an event, is new if seq > last_seq, or if it is replaced or redacted and its
+	//      version is above both changed_after and edits[seq]. Drop all others. Note its seq in last_seq, and unless its
+	//      state is RECORD_APPENDED, its version in edits. If you do not have the conversation, load it as in step 3.
+	//   3. MEMBER: ignore it unless its version is above that of the member that you have. If removed, drop the
+	//      conversation. If the conversation is new to you or has another first_seq, load it with History, and use the
+	//      change's version as changed_after, but never lower that. NotMember there means that a removal follows.
+	//   4. token: it is your next since. Raise each changed_after to resolved, and forget the edits at or below it.
+	//   5. After the end of the call, or an error with UNAVAILABLE, RESOURCE_EXHAUSTED or Gap, start the watch again after a
+	//      random pause. Let only a few dozen users start and catch up at a time.
 	//
 	// A device never computes a MemberState. With the option states, it reads the state and the badge again (History with
 	// before_seq 1 and badge) after each of these changes, and after no other:

@@ -719,7 +719,7 @@ func (m *Command_Write) SizeVT() (n int) {
 		l = m.Write.SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	} else {
-		n += 3
+		n += 2
 	}
 	return n
 }
@@ -733,7 +733,7 @@ func (m *Command_Writes) SizeVT() (n int) {
 		l = m.Writes.SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	} else {
-		n += 3
+		n += 2
 	}
 	return n
 }
@@ -897,6 +897,14 @@ func (m *RaftBatch) SizeVT() (n int) {
 }
 
 func (m *Command) UnmarshalVT(dAtA []byte) error {
+	return m.unmarshalVTDepth(dAtA, protohelpers.DefaultRecursionLimit)
+}
+
+func (m *Command) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
+	dEpTh--
+	if dEpTh < 0 {
+		return protohelpers.ErrRecursionDepth
+	}
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -1031,12 +1039,12 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return io.ErrUnexpectedEOF
 			}
 			if oneof, ok := m.Kind.(*Command_Write); ok {
-				if err := oneof.Write.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				if err := oneof.Write.unmarshalVTDepth(dAtA[iNdEx:postIndex], dEpTh); err != nil {
 					return err
 				}
 			} else {
 				v := &WriteCommand{}
-				if err := v.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				if err := v.unmarshalVTDepth(dAtA[iNdEx:postIndex], dEpTh); err != nil {
 					return err
 				}
 				m.Kind = &Command_Write{Write: v}
@@ -1072,12 +1080,12 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 				return io.ErrUnexpectedEOF
 			}
 			if oneof, ok := m.Kind.(*Command_Writes); ok {
-				if err := oneof.Writes.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				if err := oneof.Writes.unmarshalVTDepth(dAtA[iNdEx:postIndex], dEpTh); err != nil {
 					return err
 				}
 			} else {
 				v := &WritesCommand{}
-				if err := v.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				if err := v.unmarshalVTDepth(dAtA[iNdEx:postIndex], dEpTh); err != nil {
 					return err
 				}
 				m.Kind = &Command_Writes{Writes: v}
@@ -1170,6 +1178,14 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 	return nil
 }
 func (m *WriteCommand) UnmarshalVT(dAtA []byte) error {
+	return m.unmarshalVTDepth(dAtA, protohelpers.DefaultRecursionLimit)
+}
+
+func (m *WriteCommand) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
+	dEpTh--
+	if dEpTh < 0 {
+		return protohelpers.ErrRecursionDepth
+	}
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -1364,6 +1380,14 @@ func (m *WriteCommand) UnmarshalVT(dAtA []byte) error {
 	return nil
 }
 func (m *WritesCommand) UnmarshalVT(dAtA []byte) error {
+	return m.unmarshalVTDepth(dAtA, protohelpers.DefaultRecursionLimit)
+}
+
+func (m *WritesCommand) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
+	dEpTh--
+	if dEpTh < 0 {
+		return protohelpers.ErrRecursionDepth
+	}
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -1422,7 +1446,7 @@ func (m *WritesCommand) UnmarshalVT(dAtA []byte) error {
 				return io.ErrUnexpectedEOF
 			}
 			m.Writes = append(m.Writes, &WriteCommand{})
-			if err := m.Writes[len(m.Writes)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+			if err := m.Writes[len(m.Writes)-1].unmarshalVTDepth(dAtA[iNdEx:postIndex], dEpTh); err != nil {
 				return err
 			}
 			iNdEx = postIndex
@@ -1449,6 +1473,14 @@ func (m *WritesCommand) UnmarshalVT(dAtA []byte) error {
 	return nil
 }
 func (m *RaftMessage) UnmarshalVT(dAtA []byte) error {
+	return m.unmarshalVTDepth(dAtA, protohelpers.DefaultRecursionLimit)
+}
+
+func (m *RaftMessage) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
+	dEpTh--
+	if dEpTh < 0 {
+		return protohelpers.ErrRecursionDepth
+	}
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -1882,6 +1914,14 @@ func (m *RaftMessage) UnmarshalVT(dAtA []byte) error {
 	return nil
 }
 func (m *RaftBatch) UnmarshalVT(dAtA []byte) error {
+	return m.unmarshalVTDepth(dAtA, protohelpers.DefaultRecursionLimit)
+}
+
+func (m *RaftBatch) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
+	dEpTh--
+	if dEpTh < 0 {
+		return protohelpers.ErrRecursionDepth
+	}
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -1940,7 +1980,7 @@ func (m *RaftBatch) UnmarshalVT(dAtA []byte) error {
 				return io.ErrUnexpectedEOF
 			}
 			m.Messages = append(m.Messages, &RaftMessage{})
-			if err := m.Messages[len(m.Messages)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+			if err := m.Messages[len(m.Messages)-1].unmarshalVTDepth(dAtA[iNdEx:postIndex], dEpTh); err != nil {
 				return err
 			}
 			iNdEx = postIndex

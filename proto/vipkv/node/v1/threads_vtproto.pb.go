@@ -703,6 +703,14 @@ func (m *RepliesResponse) SizeVT() (n int) {
 }
 
 func (m *SeqSpan) UnmarshalVT(dAtA []byte) error {
+	return m.unmarshalVTDepth(dAtA, protohelpers.DefaultRecursionLimit)
+}
+
+func (m *SeqSpan) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
+	dEpTh--
+	if dEpTh < 0 {
+		return protohelpers.ErrRecursionDepth
+	}
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -792,6 +800,14 @@ func (m *SeqSpan) UnmarshalVT(dAtA []byte) error {
 	return nil
 }
 func (m *RecordSearch) UnmarshalVT(dAtA []byte) error {
+	return m.unmarshalVTDepth(dAtA, protohelpers.DefaultRecursionLimit)
+}
+
+func (m *RecordSearch) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
+	dEpTh--
+	if dEpTh < 0 {
+		return protohelpers.ErrRecursionDepth
+	}
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -884,7 +900,7 @@ func (m *RecordSearch) UnmarshalVT(dAtA []byte) error {
 				return io.ErrUnexpectedEOF
 			}
 			m.Spans = append(m.Spans, &SeqSpan{})
-			if err := m.Spans[len(m.Spans)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+			if err := m.Spans[len(m.Spans)-1].unmarshalVTDepth(dAtA[iNdEx:postIndex], dEpTh); err != nil {
 				return err
 			}
 			iNdEx = postIndex
@@ -1007,6 +1023,14 @@ func (m *RecordSearch) UnmarshalVT(dAtA []byte) error {
 	return nil
 }
 func (m *FilterRequest) UnmarshalVT(dAtA []byte) error {
+	return m.unmarshalVTDepth(dAtA, protohelpers.DefaultRecursionLimit)
+}
+
+func (m *FilterRequest) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
+	dEpTh--
+	if dEpTh < 0 {
+		return protohelpers.ErrRecursionDepth
+	}
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -1067,7 +1091,7 @@ func (m *FilterRequest) UnmarshalVT(dAtA []byte) error {
 			if m.Search == nil {
 				m.Search = &RecordSearch{}
 			}
-			if err := m.Search.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+			if err := m.Search.unmarshalVTDepth(dAtA[iNdEx:postIndex], dEpTh); err != nil {
 				return err
 			}
 			iNdEx = postIndex
@@ -1208,6 +1232,14 @@ func (m *FilterRequest) UnmarshalVT(dAtA []byte) error {
 	return nil
 }
 func (m *FilterResponse) UnmarshalVT(dAtA []byte) error {
+	return m.unmarshalVTDepth(dAtA, protohelpers.DefaultRecursionLimit)
+}
+
+func (m *FilterResponse) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
+	dEpTh--
+	if dEpTh < 0 {
+		return protohelpers.ErrRecursionDepth
+	}
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -1266,7 +1298,7 @@ func (m *FilterResponse) UnmarshalVT(dAtA []byte) error {
 				return io.ErrUnexpectedEOF
 			}
 			m.Spans = append(m.Spans, &SeqSpan{})
-			if err := m.Spans[len(m.Spans)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+			if err := m.Spans[len(m.Spans)-1].unmarshalVTDepth(dAtA[iNdEx:postIndex], dEpTh); err != nil {
 				return err
 			}
 			iNdEx = postIndex
@@ -1366,6 +1398,14 @@ func (m *FilterResponse) UnmarshalVT(dAtA []byte) error {
 	return nil
 }
 func (m *RepliesRequest) UnmarshalVT(dAtA []byte) error {
+	return m.unmarshalVTDepth(dAtA, protohelpers.DefaultRecursionLimit)
+}
+
+func (m *RepliesRequest) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
+	dEpTh--
+	if dEpTh < 0 {
+		return protohelpers.ErrRecursionDepth
+	}
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -1426,7 +1466,7 @@ func (m *RepliesRequest) UnmarshalVT(dAtA []byte) error {
 			if m.Search == nil {
 				m.Search = &RecordSearch{}
 			}
-			if err := m.Search.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+			if err := m.Search.unmarshalVTDepth(dAtA[iNdEx:postIndex], dEpTh); err != nil {
 				return err
 			}
 			iNdEx = postIndex
@@ -1529,6 +1569,14 @@ func (m *RepliesRequest) UnmarshalVT(dAtA []byte) error {
 	return nil
 }
 func (m *RepliesResponse) UnmarshalVT(dAtA []byte) error {
+	return m.unmarshalVTDepth(dAtA, protohelpers.DefaultRecursionLimit)
+}
+
+func (m *RepliesResponse) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
+	dEpTh--
+	if dEpTh < 0 {
+		return protohelpers.ErrRecursionDepth
+	}
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -1587,7 +1635,7 @@ func (m *RepliesResponse) UnmarshalVT(dAtA []byte) error {
 				return io.ErrUnexpectedEOF
 			}
 			m.Spans = append(m.Spans, &SeqSpan{})
-			if err := m.Spans[len(m.Spans)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+			if err := m.Spans[len(m.Spans)-1].unmarshalVTDepth(dAtA[iNdEx:postIndex], dEpTh); err != nil {
 				return err
 			}
 			iNdEx = postIndex
