@@ -14,7 +14,8 @@ function entriesOf(folder) {
 }
 
 const [older, newer] = process.argv.slice(2).map(entriesOf)
-const options = { strictNullChecks: true, module: ts.ModuleKind.Node16, target: ts.ScriptTarget.ES2022, types: ['node'] }
+// With strict, a function that takes a Client would seem changed whenever Client gains a method.
+const options = { strict: false, strictNullChecks: true, module: ts.ModuleKind.Node16, target: ts.ScriptTarget.ES2022, types: ['node'] }
 // Classes with members that are not public would be compared by their identity.
 const host = ts.createCompilerHost(options)
 host.readFile = (file) => ts.sys.readFile(file)?.replace(/^ *(#private|private|protected)\b.*;$/gm, '')
