@@ -11,7 +11,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/klauspost/compress/s2"
+	"github.com/minio/minlz"
 )
 
 const (
@@ -45,8 +45,10 @@ func (b spoolBlock) nonce() []byte {
 }
 
 // add stores up to spoolBlockBytes as the next block.
-func (s *spool) add(plain []byte) error {
-	s.packed = s2.Encode(s.packed[:cap(s.packed)], plain)
+func (s *spool) add(plain []byte) (err error) {
+	if s.packed, err = minlz.Encode(s.packed, plain, minlz.LevelFastest); err != nil {
+		return err
+	}
 	if err := s.addPacked(s.packed); err != nil {
 		return fmt.Errorf("so long a list needs a temporary file, in the directory that TMPDIR names, unless it is a plain file: %w", err)
 	}
@@ -123,7 +125,7 @@ func (r *spoolReader) load(b spoolBlock) (err error) {
 		}
 	}
 	if err == nil {
-		r.plain, err = s2.Decode(r.plain, packed)
+		r.plain, err = minlz.Decode(r.plain, packed)
 	}
 	if err == nil {
 		r.unread.Reset(r.plain)

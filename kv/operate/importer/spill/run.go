@@ -6,7 +6,7 @@ import (
 	"io"
 	"syscall"
 
-	"github.com/klauspost/compress/s2"
+	"github.com/minio/minlz"
 )
 
 // A run is a sequence of items, each after its length. Its groups are ordered by name. Each has its name, its entries, and an
@@ -45,7 +45,9 @@ func (w *runWriter) write(b []byte) {
 
 func (w *runWriter) writeBlock() {
 	written := w.spool.written
-	w.compressed = s2.Encode(w.compressed[:cap(w.compressed)], w.block)
+	if w.compressed, w.err = minlz.Encode(w.compressed, w.block, minlz.LevelFastest); w.err != nil {
+		return
+	}
 	if _, w.err = w.spool.Write(w.compressed); w.err == nil && w.spool.written > written {
 		w.err = Wrap(w.spool.checkHalfIsFree())
 	}
@@ -115,7 +117,7 @@ func (r *runReader) fill() (err error) {
 	if compressed, r.rest.from, err = r.spool.Read(r.rest.from, nil); err != nil {
 		return err
 	}
-	r.block, err = s2.Decode(r.block[:cap(r.block)], compressed)
+	r.block, err = minlz.Decode(r.block, compressed)
 	r.unread = r.block
 	return Wrap(err)
 }
