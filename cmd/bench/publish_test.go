@@ -123,7 +123,7 @@ func TestTableWithoutReportStaysOnlyOnRequest(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, "chat.json")); err != nil || publish(dir, root, false) == nil || publish(t.TempDir(), root, true) == nil {
 		t.Errorf("incomplete results were published (%v)", err)
 	}
-	if err := publish(dir, root, true); err != nil || strings.Count(read(), "0123abcd") != 11 {
+	if err := publish(dir, root, true); err != nil || strings.Count(read(), "0123abcd") != 12 {
 		t.Errorf("%d tables name the new commit: %v", strings.Count(read(), "0123abcd"), err)
 	}
 }
