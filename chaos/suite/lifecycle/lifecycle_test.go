@@ -79,7 +79,7 @@ func TestSequences(t *testing.T) {
 // seedsThatFoundFaults leaves out those up to 40, which make lifecycle-fixed plays anyway. A new action changes the
 // sequence of each seed, so a fault also needs a test or a mutant of its own.
 func seedsThatFoundFaults() []uint64 {
-	return []uint64{41, 46, 64, 105003, 71000004, 104105100, 192275010, 648432001, 648432006, 649899007,
+	return []uint64{41, 46, 64, 105003, 71000004, 104105100, 112919006, 192275010, 648432001, 648432006, 649899007,
 		666149007, 666149024, 667712001, 667712002, 669194024, 693874000, 794918012, 794918027, 862493007, 903115068}
 }
 

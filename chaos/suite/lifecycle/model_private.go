@@ -80,8 +80,10 @@ func (p *private) withThreadRead(root, seq uint64) *private {
 	return c
 }
 
-// erased returns the state after an erasure that has spared its membership.
-func (p *private) erased() *private { return (&private{notices: p.notices}).clone() }
+// erased returns the state after an erasure that has spared its membership. Hidden records become visible, but their notices have ended.
+func (p *private) erased() *private {
+	return (&private{notices: filter(p.notices, func(n client.Notice) bool { return !p.hides(n.Seq) })}).clone()
+}
 
 // erasePrivate erases what a member has set, if covers is true for the version of its last SetState.
 func (st state) erasePrivate(name, user string, covers func(version uint64) bool) {
