@@ -14,6 +14,8 @@ npm_ci() {
 
 typescript_dist() {
 	need npm "install Node.js 26 or later (conda-forge: nodejs)"
+	# An older Node.js is less strict about TLS, so the tests could pass there with a client that fails for its users.
+	(($(node -p 'parseInt(process.versions.node)') >= 26)) || fail "Node.js $(node --version) is too old: install 26 or later (conda-forge: nodejs)"
 	need protoc "install it (Debian: protobuf-compiler)"
 	npm_ci "$ts" kv/client/typescript
 	rm -rf "$ts"/{src,test,dist} "$out"/vipkv-*.tgz

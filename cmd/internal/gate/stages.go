@@ -101,7 +101,7 @@ func stages() (all []stage) {
 func packageOf(program string) (registry, packages string) {
 	conda := map[string]string{"minio": "minio-server", "vault": "vault", "helm": "kubernetes-helm", "micromamba": "micromamba",
 		"kube-apiserver": "kubernetes-server", "kubelet": "kubernetes-node", "kubectl": "kubernetes-client",
-		"etcd": "etcd", "coredns": "coredns", "docker-compose": "docker-compose"}
+		"etcd": "etcd", "coredns": "coredns", "docker-compose": "docker-compose", "npm": "nodejs=26"}
 	debian := map[string]string{"gcc": "gcc libc6-dev", "protoc": "protobuf-compiler libprotobuf-dev", "promtool": "prometheus",
 		"ip": "iproute2", "mkfs.ext4": "e2fsprogs", "fsfreeze": "util-linux", "nft": "nftables", "systemd-analyze": "systemd",
 		"dockerd": "docker.io", "containerd": "containerd containernetworking-plugins"}
