@@ -26,8 +26,7 @@ type calls struct {
 
 	mu      sync.Mutex
 	node    *shed.Node
-	serving bool         // Scheduler.serveCalls runs
-	decided []*shed.Call // reused by advanceCallsLocked
+	serving bool // Scheduler.serveCalls runs
 }
 
 // Call is a tenant's call on the node that has received it. It must not be copied after its first use.
@@ -201,12 +200,7 @@ func (s *Scheduler) lockCalls() float64 {
 
 // advanceCallsLocked wakes the waiting calls that the policy starts or refuses now.
 func (s *Scheduler) advanceCallsLocked(now float64) {
-	decided := s.calls.node.Advance(now, s.calls.decided)
-	for _, c := range decided {
-		close(c.Wake)
-	}
-	clear(decided)
-	s.calls.decided = decided[:0]
+	s.calls.node.Advance(now, func(c *shed.Call) { close(c.Wake) })
 }
 
 // serveCalls ends the waits of calls on time. It returns when none waits.

@@ -12,9 +12,8 @@ import (
 
 // gate is the part of a Scheduler at which loud commands wait. Commands do not touch it while it is open, and quiet ones never do.
 type gate struct {
-	mu      sync.Mutex
-	state   policy.Gate
-	decided []*policy.Pass // reused by advanceLocked
+	mu    sync.Mutex
+	state policy.Gate
 	// While Scheduler.serveGate runs, wake is not nil, and makes it look at the queues before wakeAt.
 	wake   chan struct{}
 	wakeAt float64
@@ -68,15 +67,11 @@ func (g *gate) apply(now float64, v *policy.Verdict) (drained bool) {
 
 // advanceLocked wakes the commands that the policy starts or refuses now.
 func (g *gate) advanceLocked(now float64) {
-	decided, next := g.state.Advance(now, g.decided)
-	for _, p := range decided {
-		close(p.Wake)
-	}
-	clear(decided)
+	next := g.state.Advance(now, func(p *policy.Pass) { close(p.Wake) })
 	if g.wake != nil && (next < g.wakeAt || !g.state.Waits()) {
 		wait.Signal(g.wake)
 	}
-	g.decided, g.wakeAt = decided[:0], next
+	g.wakeAt = next
 }
 
 // serveGate ends rests and waits on time. It returns when no command waits.

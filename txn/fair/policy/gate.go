@@ -246,11 +246,11 @@ func (g *Gate) learn(now float64, p *Pass, o Outcome) {
 	}
 }
 
-// Advance starts and refuses waiting commands, and appends them to decided. While commands wait, it must be called again at
-// the time next at the latest.
-func (g *Gate) Advance(now float64, decided []*Pass) (_ []*Pass, next float64) {
+// Advance starts and refuses waiting commands, and passes each to decided, which must not call the gate. While commands wait,
+// Advance must be called again at the time next at the latest.
+func (g *Gate) Advance(now float64, decided func(*Pass)) (next float64) {
 	if now >= g.nextUntil {
-		decided = g.expire(now, decided)
+		g.expire(now, decided)
 	}
 	for i := range g.windows {
 		free := refillMin
@@ -258,29 +258,29 @@ func (g *Gate) Advance(now float64, decided []*Pass) (_ []*Pass, next float64) {
 			free += (refillMax - refillMin) * g.verdict.Care
 		}
 		if w := &g.windows[i]; g.fits(w, free*w.size) {
-			decided = g.refill(now, w, decided)
+			g.refill(now, w, decided)
 		}
 	}
-	return decided, g.nextUntil
+	return g.nextUntil
 }
 
-func (g *Gate) refill(now float64, w *window, decided []*Pass) []*Pass {
+func (g *Gate) refill(now float64, w *window, decided func(*Pass)) {
 	for len(w.backlog) > 0 {
 		for f, run := w.first(), 0.0; run < runWork && f.waits(); {
 			p := (*f.next())[0]
 			if !g.fits(w, p.Work) {
-				return decided
+				return
 			}
 			w.pop(f)
 			g.start(now, w, f, p)
-			decided, run = append(decided, p), run+p.Work
+			run += p.Work
+			decided(p)
 		}
 	}
-	return decided
 }
 
 // expire ends the rests and waits whose time is up, writes off stalled commands, and moves waiting ones to the windows of their routes.
-func (g *Gate) expire(now float64, decided []*Pass) []*Pass {
+func (g *Gate) expire(now float64, decided func(*Pass)) {
 	g.nextUntil = math.Inf(1)
 	g.counted = slices.DeleteFunc(g.counted, func(p *Pass) bool {
 		if p.counts && now >= p.until {
@@ -308,10 +308,9 @@ func (g *Gate) expire(now float64, decided []*Pass) []*Pass {
 					p.State, p.began = Started, now
 					f.tag = max(f.tag, min(f.tag+p.Work/p.Weight, w.clock+runWork))
 				}
-				decided = append(decided, p)
+				decided(p)
 				return true
 			})
 		}
 	}
-	return decided
 }

@@ -14,6 +14,12 @@ func verdictOf(mode Mode, care float64) *Verdict {
 	return &Verdict{Mode: mode, Care: care, base: 0.001, target: 0.01, floor: 16, smallest: 16, portion: 1}
 }
 
+// advanceGate returns the commands that Gate.Advance starts or refuses.
+func advanceGate(g *Gate, now float64) (decided []*Pass, next float64) {
+	next = g.Advance(now, func(p *Pass) { decided = append(decided, p) })
+	return decided, next
+}
+
 // I4 and I5, for any order of arrivals, ends, cancellations and verdicts.
 func TestGateDecidesAboutEveryCommand(t *testing.T) {
 	verdicts := []*Verdict{verdictOf(Open, 0), verdictOf(Shared, 0), verdictOf(Guarded, 1), verdictOf(Guarded, 0.2)}
@@ -23,7 +29,7 @@ func TestGateDecidesAboutEveryCommand(t *testing.T) {
 		waitingSince := map[*Pass]float64{}
 		advance := func() {
 			var decided []*Pass
-			if decided, next = g.Advance(now, nil); next <= now {
+			if decided, next = advanceGate(&g, now); next <= now {
 				t.Fatalf("Advance at %v wants to be called at %v", now, next)
 			}
 			for _, p := range decided {
@@ -102,7 +108,7 @@ func TestCommandThatLeavesTheQueueCostsItsTenantNoTurn(t *testing.T) {
 	}
 	_, small := arrive(1, 16), arrive(2, 1)
 	g.End(1, running, Outcome{})
-	if decided, _ := g.Advance(1, nil); !slices.Equal(decided, []*Pass{small}) || small.State != Started {
+	if decided, _ := advanceGate(&g, 1); !slices.Equal(decided, []*Pass{small}) || small.State != Started {
 		t.Errorf("the next turn went to %+v", decided)
 	}
 }

@@ -344,7 +344,7 @@ func (m *machine) step() {
 	}
 	for _, n := range m.nodes {
 		m.sendUnsent(n)
-		decided, _ := n.gate.Advance(m.now, nil)
+		decided, _ := advanceGate(&n.gate, m.now)
 		for _, p := range decided {
 			m.follow(m.waiting[p])
 			delete(m.waiting, p)

@@ -189,7 +189,9 @@ func (w *model) arrive(r *request) {
 }
 
 func (w *model) advance() {
-	for _, c := range w.node.Advance(w.now, nil) {
+	var decided []*Call
+	w.node.Advance(w.now, func(c *Call) { decided = append(decided, c) })
+	for _, c := range decided {
 		r := w.requests[c]
 		delete(w.requests, c)
 		w.decided(r)

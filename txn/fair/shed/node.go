@@ -281,14 +281,14 @@ func (n *Node) refuse(now float64, c *Call) {
 	}
 }
 
-// Advance starts and refuses waiting calls, and appends them to decided. While calls wait, it must be called after each End
-// and Tick.
-func (n *Node) Advance(now float64, decided []*Call) []*Call {
+// Advance starts and refuses waiting calls, and passes each to decided, which must not call the node. While calls wait, Advance
+// must be called after each End and Tick.
+func (n *Node) Advance(now float64, decided func(*Call)) {
 	if n.large != nil {
-		decided = n.large.Advance(now, decided)
+		n.large.Advance(now, decided)
 	}
 	if n.turns.waiting > 0 && (now >= n.nextUntil || n.Overloaded(now) && now >= n.nextHidden) {
-		decided = n.expire(now, decided)
+		n.expire(now, decided)
 	}
 	for n.turns.waiting > 0 {
 		t := n.turns.tenants[0]
@@ -301,14 +301,13 @@ func (n *Node) Advance(now float64, decided []*Call) []*Call {
 			n.overloadedUntil = now + overloadLife
 		}
 		n.start(now, c)
-		decided = append(decided, c)
+		decided(c)
 	}
-	return decided
 }
 
 // expire refuses the waiting calls whose time is up. So that it need not visit all calls for each of them, it also refuses
 // those whose time is nearly up.
-func (n *Node) expire(now float64, decided []*Call) []*Call {
+func (n *Node) expire(now float64, decided func(*Call)) {
 	n.nextUntil, n.nextHidden = math.Inf(1), math.Inf(1)
 	for _, t := range slices.Clone(n.turns.tenants) {
 		n.turns.remove(t, func(c *Call) bool {
@@ -322,11 +321,10 @@ func (n *Node) expire(now float64, decided []*Call) []*Call {
 				return false
 			}
 			n.refuse(now, c)
-			decided = append(decided, c)
+			decided(c)
 			return true
 		})
 	}
-	return decided
 }
 
 // End ends a call, in any state. served is true if the call has run and got its result, so that its time shows what the node

@@ -240,11 +240,11 @@ func TestHiddenDeadlineShortensTheWaitOnlyUnderOverload(t *testing.T) {
 	hidden, told := &Call{Tenant: 1, Left: 60, HidesDeadline: true}, &Call{Tenant: 1, Left: 60}
 	n.Arrive(1, hidden)
 	n.Arrive(1, told)
-	if n.Advance(1.3, nil); hidden.State != Waiting {
+	if n.Advance(1.3, func(*Call) {}); hidden.State != Waiting {
 		t.Fatalf("in a burst, the call has the state %d", hidden.State)
 	}
 	n.overloadedUntil = 2
-	if n.Advance(1.4, nil); hidden.State != Refused || told.State != Waiting {
+	if n.Advance(1.4, func(*Call) {}); hidden.State != Refused || told.State != Waiting {
 		t.Errorf("under overload, the states are %d with a hidden deadline and %d with a known one", hidden.State, told.State)
 	}
 }
