@@ -9,6 +9,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/striped"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/fair/shed"
 )
@@ -21,8 +22,9 @@ type calls struct {
 	// What the last change has left, for readers without the lock.
 	busy, overloaded, shedding atomic.Bool
 	load                       atomic.Pointer[shed.Load] // never nil
+	calmUntil                  atomic.Uint64             // the bits of shed.Node.CalmUntil
 
-	stripes stripes
+	stripes striped.Set[stripe]
 
 	mu      sync.Mutex
 	node    *shed.Node

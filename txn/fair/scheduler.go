@@ -64,12 +64,9 @@ type account struct {
 	tenant    proto.TenantID
 	nextTerms time.Duration // when its weight and reservation are looked up again; guarded by Scheduler.mu
 
-	mu      sync.Mutex
-	state   policy.Tenant
-	listed  bool // it is in Scheduler.mu.listed
-	used    bool // a command has arrived since it was last sampled
-	dropped bool // it is no longer in Scheduler.accounts
-	lastUse time.Duration
+	mu     sync.Mutex
+	state  policy.Tenant
+	listed bool // it is in Scheduler.mu.listed; a change needs both locks
 	// Its commands that are part of a hold, and those that give way. One of the numbers is 0, because the commands share latches
 	// and groups, so that a hold would wait for itself.
 	holding, givingWay int
@@ -93,7 +90,7 @@ func New(cfg Config) *Scheduler {
 	s.verdict.Store(&verdict{})
 	s.calls.node = shed.NewNode(cfg.Weight, cfg.Reserved)
 	s.calls.load.Store(s.calls.node.Load())
-	s.calls.stripes.init(cfg.Wait)
+	s.calls.stripes.Init(stripeCount(cfg.Wait))
 	return s
 }
 
@@ -199,27 +196,24 @@ func (t *Ticket) Done(o policy.Outcome) {
 
 // lockAccount returns the tenant's account, locked and listed for the next tick.
 func (s *Scheduler) lockAccount(tenant proto.TenantID, now time.Duration) *account {
-	for {
-		v, ok := s.accounts.Load(tenant)
-		if !ok {
-			v, _ = s.accounts.LoadOrStore(tenant, &account{tenant: tenant, lastUse: now})
-		}
-		a := v.(*account)
-		a.mu.Lock()
-		if a.listed {
-			a.lastUse, a.used = now, true
-			return a
-		}
-		a.mu.Unlock()
-		s.mu.Lock()
-		s.refreshTermsLocked(a, now)
-		a.mu.Lock()
-		if !a.listed && !a.dropped {
-			a.listed, a.used, s.mu.listed = true, true, append(s.mu.listed, a)
-		}
-		a.mu.Unlock()
-		s.mu.Unlock()
+	v, ok := s.accounts.Load(tenant)
+	if !ok {
+		v = &account{tenant: tenant}
 	}
+	a := v.(*account)
+	if a.mu.Lock(); a.listed {
+		return a
+	}
+	a.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	v, _ = s.accounts.LoadOrStore(tenant, a) // a sweep may have dropped it, and another command may have added one
+	a = v.(*account)
+	s.refreshTermsLocked(a, now)
+	if a.mu.Lock(); !a.listed {
+		a.listed, s.mu.listed = true, append(s.mu.listed, a)
+	}
+	return a
 }
 
 // Counts returns how many commands have waited, and how many were refused.

@@ -3,7 +3,6 @@ package fair
 import (
 	"math"
 	"sync"
-	"sync/atomic"
 
 	"github.com/vipkv/vipkv/proto/striped"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -32,31 +31,23 @@ type endedRead struct {
 	served bool
 }
 
-// stripes are those of one Scheduler.
-type stripes struct {
-	striped.Set[stripe]
-	calmUntil atomic.Uint64 // the bits of shed.Node.CalmUntil
-}
-
-func (ss *stripes) init(w wait.Scheduler) {
-	count := 1 // a simulation must not depend on the processor that runs it
+func stripeCount(w wait.Scheduler) int {
 	if _, isReal := w.(wait.Real); isReal {
-		count = striped.PerProcessor()
+		return striped.PerProcessor()
 	}
-	ss.Init(count)
+	return 1 // a simulation must not depend on the processor that runs it
 }
 
 // stripeFor returns the stripe in which a call may try to run, or nil.
 func (s *Scheduler) stripeFor(c *Call) (_ *stripe, now float64) {
-	ss := &s.calls.stripes
-	until := math.Float64frombits(ss.calmUntil.Load())
+	until := math.Float64frombits(s.calls.calmUntil.Load())
 	if until == 0 || !c.call.MayPass() || c.window != nil && c.window.Size() > 0 {
 		return nil, 0
 	}
 	if now = seconds(s.cfg.Clock()); now >= until {
 		return nil, 0
 	}
-	return ss.Nearby(), now
+	return s.calls.stripes.Nearby(), now
 }
 
 // start runs a call in the stripe, unless that is taken or full.
@@ -101,7 +92,7 @@ func (cs *calls) collectLocked(now float64, st *stripe) {
 
 // publishCalmLocked opens or closes the stripes.
 func (cs *calls) publishCalmLocked(now float64) {
-	if until := math.Float64bits(cs.node.CalmUntil(now)); until != cs.stripes.calmUntil.Load() {
-		cs.stripes.calmUntil.Store(until)
+	if until := math.Float64bits(cs.node.CalmUntil(now)); until != cs.calmUntil.Load() {
+		cs.calmUntil.Store(until)
 	}
 }

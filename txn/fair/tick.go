@@ -54,7 +54,6 @@ func (s *Scheduler) tickLocked() {
 		s.refreshTermsLocked(a, now)
 		a.mu.Lock()
 		a.state.Sample(seconds(now))
-		a.used = false
 		a.mu.Unlock()
 		usages = append(usages, &a.state.Usage)
 	}
@@ -69,22 +68,18 @@ func (s *Scheduler) tickLocked() {
 	if v.Mode == policy.Guarded {
 		v.givesWay = map[proto.TenantID]bool{}
 	}
-	listed := s.mu.listed[:0]
-	for _, a := range s.mu.listed {
+	s.mu.listed = slices.DeleteFunc(s.mu.listed, func(a *account) bool {
 		a.mu.Lock()
+		defer a.mu.Unlock()
 		if a.state.Apply(&v.Verdict) && v.Mode == policy.Guarded {
 			v.givesWay[a.tenant] = true
 		}
-		a.listed = a.used || a.state.Usage.Active()
-		if a.listed {
-			listed = append(listed, a)
-		}
-		a.mu.Unlock()
-	}
+		a.listed = a.state.Active()
+		return !a.listed
+	})
 	s.publishLocked(v)
 	clear(usages)
-	clear(s.mu.listed[len(listed):])
-	s.mu.listed, s.mu.usages = listed, usages
+	s.mu.usages = usages
 	if now >= s.mu.nextSweep {
 		s.mu.nextSweep = now + accountLife
 		s.sweepLocked(now)
@@ -110,15 +105,12 @@ func (s *Scheduler) refreshTermsLocked(a *account, now time.Duration) {
 	a.nextTerms, a.state.Usage.Tenant, a.state.Usage.Weight, a.state.Reservation.Rate = now+termsLife, a.tenant, weight, reserved
 }
 
-// sweepLocked drops the accounts of idle tenants.
+// sweepLocked drops the accounts of idle tenants. Terms are refreshed only while an account is in use, so they tell for how long it was not.
 func (s *Scheduler) sweepLocked(now time.Duration) {
 	for tenant, v := range s.accounts.Range {
-		a := v.(*account)
-		a.mu.Lock()
-		if a.dropped = !a.listed && now-a.lastUse > accountLife; a.dropped {
+		if a := v.(*account); !a.listed && now-a.nextTerms > accountLife {
 			s.accounts.Delete(tenant)
 		}
-		a.mu.Unlock()
 	}
 }
 

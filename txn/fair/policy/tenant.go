@@ -72,8 +72,7 @@ type Class uint8
 // The classes of commands.
 const (
 	Quiet   Class = iota // it has the right of way
-	Distant              // it is quiet, but mostly waits for the network, so a hold would not help it
-	Covered              // it is within the reserved rate of a loud tenant, and passes the window
+	Passing              // it passes the window, but begins no hold
 	Loud
 )
 
@@ -123,7 +122,9 @@ type Usage struct {
 }
 
 // Active reports whether the tenant must take part in the next tick even if no command of it arrives until then.
-func (u *Usage) Active() bool { return !u.idle || u.loud || u.rate > 0.5 }
+func (t *Tenant) Active() bool {
+	return t.sums.commands > 0 || !t.Usage.idle || t.Usage.loud || t.Usage.rate > 0.5
+}
 
 // want adds n commands with the given total work to those in flight or waiting. Both may be negative.
 func (t *Tenant) want(now float64, n int, work float64) {
@@ -148,12 +149,10 @@ func (t *Tenant) Arrive(now float64, c *Command) Class {
 		t.sums.covered++
 	}
 	switch {
-	case covered && t.loud:
-		return Covered
 	case !covered && (t.loud || t.wanting > burstWork) || c.Kind == BackgroundStep:
 		return Loud
-	case t.base > distantTime:
-		return Distant
+	case t.loud || t.base > distantTime: // it is within a loud tenant's reserved rate, or mostly waits for the network
+		return Passing
 	}
 	return Quiet
 }

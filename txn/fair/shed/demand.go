@@ -69,7 +69,7 @@ func (n *Node) sweep(now float64) {
 	asked := max(1, n.lost+n.all.started)
 	n.losses, n.lost = [2]losses{n.losses[1], {n.lost / asked, min(n.lost, asked-max(n.peaks[0], n.peaks[1])*span) / asked}}, 0
 	n.all.sweep(span)
-	load := &Load{Served: n.all.startedRate, Shed: n.all.shedRate}
+	load := &Load{Served: n.all.startedRate, Shed: n.all.shedRate, demand: map[proto.TenantID]float64{}}
 	if n.peaks[1] = max(n.peaks[1], load.Served); math.Mod(now, peakTime) < span {
 		n.peaks = [2]float64{n.peaks[1], 0}
 	}
@@ -79,9 +79,6 @@ func (n *Node) sweep(now float64) {
 		t.loud = t.took > quietCalls*span
 		t.sweep(span)
 		if t.greedy = t.shedRate > 0 && t.startedRate+t.shedRate > equalShare; t.shedRate > 0 {
-			if load.demand == nil {
-				load.demand = map[proto.TenantID]float64{}
-			}
 			load.demand[id] = min(1+t.shedRate/max(t.startedRate, rateMin), demandMax)
 			load.Tenants = append(load.Tenants, TenantLoad{id, t.startedRate, t.shedRate})
 		} else if !used {
