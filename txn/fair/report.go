@@ -1,6 +1,8 @@
 package fair
 
 import (
+	"slices"
+
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/txn/fair/policy"
@@ -34,9 +36,9 @@ func encodeReport(r *policy.Report) *internalpb.DemandReport {
 		Strained: r.Strained, Queued: r.Queued, Overrun: r.Overrun, Distant: r.Distant, Guarded: r.Guarded, Calls: uint32(r.Calls)}
 	out.HasQuiet = r.QuietRate >= formerQuietRate
 	out.Harmed = out.HasQuiet && r.Guarded
-	for _, d := range r.Loud {
+	for i, d := range slices.Concat(r.Loud, r.Parts) {
 		out.Tenants = append(out.Tenants, &internalpb.TenantDemand{Tenant: uint32(d.Tenant), Weight: float32(d.Weight),
-			Asked: float32(d.Done), Done: float32(d.Done), Wanting: float32(d.Presence), Busy: true})
+			Asked: float32(d.Done), Done: float32(d.Done), Wanting: float32(d.Presence), Busy: i < len(r.Loud)})
 	}
 	return out
 }
@@ -46,9 +48,11 @@ func decodeReport(r *internalpb.DemandReport) policy.Report {
 		QuietWork: float64(r.QuietWork), QuietWorkMax: float64(r.QuietWorkMax), ReservedRate: float64(r.ReservedRate),
 		Strained: r.Strained || r.Harmed, Distant: r.Distant, Queued: r.Queued, Overrun: r.Overrun, Guarded: r.Guarded, Calls: float64(r.Calls)}
 	for _, d := range r.Tenants {
+		demand := policy.Demand{Tenant: proto.TenantID(d.Tenant), Weight: float64(d.Weight), Done: float64(d.Done), Presence: float64(d.Wanting)}
 		if d.Busy {
-			out.Loud = append(out.Loud, policy.Demand{Tenant: proto.TenantID(d.Tenant), Weight: float64(d.Weight),
-				Done: float64(d.Done), Presence: float64(d.Wanting)})
+			out.Loud = append(out.Loud, demand)
+		} else {
+			out.Parts = append(out.Parts, demand)
 		}
 	}
 	return out

@@ -95,10 +95,12 @@ func staysInCrowd(now float64, u *Usage, elsewhere float64, usual Demand) bool {
 }
 
 // resembles reports whether a tenant may belong to a crowd whose members do the usual work. It is called once in each tick.
-func (c *crowd) resembles(u *Usage, usual float64, held bool) bool {
-	alike := u.Done > likeShare*usual && u.Presence*c.members >= likeShare*c.Presence
+// A member whose ranges have several leaders may look quiet to each, so its parts elsewhere count too.
+func (c *crowd) resembles(u *Usage, elsewhere Demand, usual float64, held bool) bool {
+	work := u.Done + elsewhere.Done
+	alike := work > likeShare*usual && (u.Presence+elsewhere.Presence)*c.members >= likeShare*c.Presence
 	if held {
-		alike = u.Done > heldLikeMin*usual && u.Done < heldLikeMax*usual && u.likeTime > 0
+		alike = work > heldLikeMin*usual && work < heldLikeMax*usual && u.likeTime > 0
 	}
 	if alike = usual > 0 && (alike || u.loud); alike {
 		u.likeTime = min(u.likeTime+Tick, likeTimeMax)
@@ -106,12 +108,4 @@ func (c *crowd) resembles(u *Usage, usual float64, held bool) bool {
 		u.likeTime = max(u.likeTime-Tick, 0)
 	}
 	return alike && !held || u.likeTime > likeTimeMin
-}
-
-// slightShare returns the share of the loudest tenant's presence up to which a small one stays quiet, unless it is a member.
-func (c *crowd) slightShare() float64 {
-	if c.members > 0 {
-		return memberWork
-	}
-	return slightShare
 }

@@ -166,15 +166,37 @@ func TestLoadDoesNotPassForDistance(t *testing.T) {
 func TestHeldCrowdThatSlowsToAQuietTenantsRateDoesNotAbsorbIt(t *testing.T) {
 	var c crowd
 	quiet, member := &Usage{Demand: Demand{Done: 100}}, &Usage{Demand: Demand{Done: 200}}
-	c.resembles(quiet, 200, false)
-	c.resembles(member, 200, false)
+	c.resembles(quiet, Demand{}, 200, false)
+	c.resembles(member, Demand{}, 200, false)
 	member.Done = 100
 	for tick := range int(likeTimeMax / Tick) {
-		if c.resembles(member, 100, true); c.resembles(quiet, 100, true) {
+		if c.resembles(member, Demand{}, 100, true); c.resembles(quiet, Demand{}, 100, true) {
 			t.Fatalf("the quiet tenant counts as a member in tick %d", tick)
 		}
 	}
-	if !c.resembles(member, 100, true) {
+	if !c.resembles(member, Demand{}, 100, true) {
 		t.Error("the member passes for quiet")
+	}
+}
+
+// A split by load usually falls inside a tenant. Each of its leaders then sees only a part of its work, which must not pass for a
+// quiet tenant. The tenant with one caller on one leader shows that a real one is still seen.
+func TestMemberOnSeveralLeadersDoesNotPassForQuiet(t *testing.T) {
+	for _, row := range []struct {
+		callers []int // of the tenant, on each leader
+		want    Mode
+	}{{[]int{3, 3}, Open}, {[]int{2, 2, 2}, Open}, {[]int{1}, Guarded}} {
+		m := newMachine(2, 1)
+		for i := range 48 {
+			m.add(load{callers: 6, leader: i % 3})
+		}
+		for leader, callers := range row.callers {
+			l := load{callers: callers, leader: leader}
+			l.Usage.Tenant = 7
+			m.add(l)
+		}
+		if m.run(5, 5); m.verdict.Mode != row.want || (m.heldShare > 0) != (row.want == Guarded) {
+			t.Errorf("with %v callers, the mode is %d, and holds take %.2f of the time", row.callers, m.verdict.Mode, m.heldShare)
+		}
 	}
 }

@@ -208,7 +208,7 @@ func (s *Store) Tick(now float64, tenants []*Usage, in Signals) Verdict {
 	}
 	r.Strained, r.Queued, r.Overrun = now < s.strainedUntil, now < s.queuedUntil, overrun
 	r.Distant, r.Calls = base > distantTime, in.Calls
-	r.Loud = r.Loud[:min(len(r.Loud), reportedMax)]
+	r.Loud, r.Parts = r.Loud[:min(len(r.Loud), reportedMax)], r.Parts[:min(len(r.Parts), reportedMax)]
 	v := Verdict{Report: r, base: base, loudWork: loud.Done, shortOfCPU: s.runQueueDelay >= shortOfCPU}
 	v.nearTime, v.smallest, v.floor = stretch*s.recent+guardedQueueTime, s.Processors.windowMin(), s.Processors.windowMin()
 	w := s.view(r)
@@ -245,8 +245,12 @@ func (s *Store) markLoud(now float64, tenants []*Usage, elsewhere map[proto.Tena
 			loudest = max(loudest, u.Presence)
 		}
 	}
+	slight := slightShare * loudest // up to this presence, a small tenant stays quiet unless it is a member
+	if s.crowd.members > 0 {
+		slight = memberWork * loudest
+	}
 	for _, u := range tenants {
-		queues := u.Presence > quietPresence && (u.Done > slightWork || u.Presence > s.crowd.slightShare()*loudest)
+		queues := u.Presence > quietPresence && (u.Done > slightWork || u.Presence > slight)
 		if u.Tenant != Background && (queues || s.crowd.includes(now, u, overrun) || crowded && staysInCrowd(now, u, elsewhere[u.Tenant], usual)) {
 			u.loudUntil = now + memory
 		}
@@ -259,7 +263,7 @@ func (s *Store) classify(now float64, tenants []*Usage, overrun bool) (r Report)
 	elsewhere, loudest := s.loudElsewhere()
 	s.markLoud(now, tenants, elsewhere, loudest, overrun)
 	usual, _ := s.usualDemand(now, tenants, elsewhere)
-	waitedFor := false
+	parts, waitedFor := s.partsElsewhere(), false
 	for _, u := range tenants {
 		if u.Tenant == Background { // it must not close the gate on tenants (I2)
 			r.background = u.Done
@@ -268,7 +272,7 @@ func (s *Store) classify(now float64, tenants []*Usage, overrun bool) (r Report)
 		loudHere := now < u.loudUntil && !u.reserved
 		_, loudThere := elsewhere[u.Tenant]
 		u.loud, r.Work, r.ReservedRate = loudHere || loudThere, r.Work+u.Done, r.ReservedRate+u.reservedRate
-		switch alike := s.crowd.resembles(u, usual.Done, s.mode == Guarded); {
+		switch alike := s.crowd.resembles(u, parts[u.Tenant], usual.Done, s.mode == Guarded); {
 		case loudHere:
 			r.Loud = append(r.Loud, u.Demand)
 		case u.loud:
@@ -277,6 +281,9 @@ func (s *Store) classify(now float64, tenants []*Usage, overrun bool) (r Report)
 		default:
 			r.smallPresence += u.Presence
 			r.QuietWork, r.QuietWorkMax = r.QuietWork+u.Done, max(r.QuietWorkMax, u.Done)
+			if u.Presence > callerPresence || u.likeTime > 0 {
+				r.Parts = append(r.Parts, u.Demand)
+			}
 			if !alike {
 				r.QuietRate, waitedFor = r.QuietRate+u.rate, waitedFor || u.waitingTime > callerTime
 			}
@@ -286,6 +293,7 @@ func (s *Store) classify(now float64, tenants []*Usage, overrun bool) (r Report)
 		r.QuietRate = max(r.QuietRate, quietRateFew)
 	}
 	sortByWork(r.Loud)
+	sortByWork(r.Parts)
 	return r
 }
 

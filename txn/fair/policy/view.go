@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// reportedMax bounds Report.Loud.
+	// reportedMax bounds Report.Loud and Report.Parts.
 	reportedMax = 64
 	// figureMax is far above any figure of a report, and far below where sums of them overflow.
 	figureMax = 1e15
@@ -36,8 +36,8 @@ type Report struct {
 	Strained, Queued, Overrun bool
 	// Distant is true if even the fastest write mostly waits for the network. Guarded is true if that is the store's mode.
 	Distant, Guarded bool
-	// Loud has the loud tenants with the most work.
-	Loud []Demand
+	// Loud has the loud tenants with the most work. Parts has the quiet ones that may be parts of a crowd's members.
+	Loud, Parts []Demand
 
 	// The presence of the quiet tenants, and the background work per second. They are not sent.
 	smallPresence, background float64
@@ -55,7 +55,7 @@ func (r *Report) valid() bool {
 		return !slices.ContainsFunc(figures, func(x float64) bool { return !(x >= 0 && x < figureMax) })
 	}
 	return inRange(r.Work, r.QuietWork, r.QuietWorkMax, r.QuietRate, r.ReservedRate, r.Calls) &&
-		!slices.ContainsFunc(r.Loud, func(d Demand) bool { return !inRange(d.Weight, d.Done, d.Presence) || d.Weight == 0 })
+		!slices.ContainsFunc(slices.Concat(r.Loud, r.Parts), func(d Demand) bool { return !inRange(d.Weight, d.Done, d.Presence) || d.Weight == 0 })
 }
 
 // Hear records the report of another store. A figure that is out of range would spoil the sizes of the windows, so such a report is ignored.
@@ -76,6 +76,18 @@ func (s *Store) loudElsewhere() (work map[proto.TenantID]float64, presence float
 		}
 	}
 	return work, presence
+}
+
+// partsElsewhere returns the sums of the other stores' Report.Parts.
+func (s *Store) partsElsewhere() map[proto.TenantID]Demand {
+	parts := map[proto.TenantID]Demand{}
+	for _, p := range s.peers {
+		for _, d := range p.Parts {
+			d.add(parts[d.Tenant])
+			parts[d.Tenant] = d
+		}
+	}
+	return parts
 }
 
 // view is the sum of a store's own report and those of others.
