@@ -11,6 +11,7 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/striped"
 	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/txn/fair/policy"
 	"github.com/vipkv/vipkv/txn/fair/shed"
 )
 
@@ -124,10 +125,10 @@ func (s *Scheduler) Start(ctx context.Context, c *Call) error {
 	s.calls.node.For(&c.call).Arrive(now, &c.call)
 	s.calls.publishCalmLocked(now)
 	var err error
-	if c.call.State == shed.Waiting {
+	if c.call.State == policy.Waiting {
 		err = s.awaitCallLocked(ctx, c, now)
 	}
-	if err == nil && c.call.State == shed.Refused {
+	if err == nil && c.call.State == policy.Refused {
 		return s.shedLocked(now, c)
 	}
 	return err

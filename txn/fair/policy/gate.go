@@ -42,12 +42,13 @@ const (
 	windows
 )
 
-// State is the state of a command at the gate.
-type State int
+// State is the state of a command at the gate, or of a call in package shed.
+type State uint8
 
-// The states of a command.
+// The states.
 const (
-	Started State = iota
+	Idle State = iota // it has not arrived, or has ended
+	Running
 	Waiting
 	Refused
 )
@@ -66,7 +67,6 @@ type Pass struct {
 	began  float64
 	until  float64 // when its wait ends, or when it stops counting
 	counts bool    // towards the window
-	ended  bool
 	// mayRetry is true if its caller has the time to try again. Any other command starts when its wait ends (I4).
 	mayRetry bool
 }
@@ -188,7 +188,7 @@ func (g *Gate) setUntil(p *Pass, until float64) {
 }
 
 func (g *Gate) start(now float64, w *window, f *flow, p *Pass) {
-	p.State, p.window, p.began, p.counts = Started, w, now, true
+	p.State, p.window, p.began, p.counts = Running, w, now, true
 	w.running, w.commands, w.clock = w.running+p.Work, w.commands+1, max(w.clock, f.tag)
 	f.tag += p.Work / p.Weight
 	g.counted = append(g.counted, p)
@@ -207,10 +207,10 @@ func (g *Gate) End(now float64, p *Pass, o Outcome) {
 	if p.State == Waiting {
 		w.remove(w.flows[p.Tenant], func(other *Pass) bool { return other == p })
 	}
-	if p.State != Started {
+	if p.State != Running {
 		return
 	}
-	p.ended = true
+	p.State = Idle
 	g.learn(now, p, o)
 	if !o.Failed && p.Kind != BackgroundStep {
 		w.done += p.Work
@@ -284,7 +284,7 @@ func (g *Gate) expire(now float64, decided func(*Pass)) {
 	g.nextUntil = math.Inf(1)
 	g.counted = slices.DeleteFunc(g.counted, func(p *Pass) bool {
 		if p.counts && now >= p.until {
-			p.route.stalled = p.route.stalled || !p.ended
+			p.route.stalled = p.route.stalled || p.State == Running
 			p.uncount()
 		} else if p.counts {
 			g.setUntil(p, p.until)
@@ -305,7 +305,7 @@ func (g *Gate) expire(now float64, decided func(*Pass)) {
 				case p.mayRetry:
 					p.State = Refused
 				default: // It takes no room, and its tenant's debt is bounded. Otherwise such commands could shut others out (I3).
-					p.State, p.began = Started, now
+					p.State, p.began = Running, now
 					f.tag = max(f.tag, min(f.tag+p.Work/p.Weight, w.clock+runWork))
 				}
 				decided(p)

@@ -108,7 +108,7 @@ func TestCommandThatLeavesTheQueueCostsItsTenantNoTurn(t *testing.T) {
 	}
 	_, small := arrive(1, 16), arrive(2, 1)
 	g.End(1, running, Outcome{})
-	if decided, _ := advanceGate(&g, 1); !slices.Equal(decided, []*Pass{small}) || small.State != Started {
+	if decided, _ := advanceGate(&g, 1); !slices.Equal(decided, []*Pass{small}) || small.State != Running {
 		t.Errorf("the next turn went to %+v", decided)
 	}
 }

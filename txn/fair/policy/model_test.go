@@ -198,7 +198,7 @@ func (m *machine) send(l *load, arrived float64) {
 
 func (m *machine) follow(j *job) {
 	switch l, n := j.load, j.node; j.State {
-	case Started:
+	case Idle, Running: // a command that bypasses the gate stays Idle
 		if j.began = m.now; m.batchWork == 0 {
 			m.runnable = append(m.runnable, j)
 		} else {

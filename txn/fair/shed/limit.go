@@ -57,10 +57,6 @@ type limit struct {
 	bases     float64 // how many times latency.base is added to shortTime
 }
 
-func newLimit() limit {
-	return limit{value: limitFirst, stallTime: stallMin, memory: 1, bases: 2}
-}
-
 // observe adds a call that has ended.
 func (l *limit) observe(c *Call, took float64) {
 	k := &l.kinds[c.kind()]

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/txn/fair/policy"
 )
 
 // machine describes a node. Its calls pass one resource in order of arrival, and then wait for a time that needs none.
@@ -179,7 +180,7 @@ func (w *model) send(c *client) {
 
 func (w *model) arrive(r *request) {
 	r.Left = r.due + r.source.deadline - w.now
-	if w.node.For(&r.Call).Arrive(w.now, &r.Call); r.State == Waiting {
+	if w.node.For(&r.Call).Arrive(w.now, &r.Call); r.State == policy.Waiting {
 		w.requests[&r.Call] = r
 		w.advance()
 	} else {
@@ -201,7 +202,7 @@ func (w *model) advance() {
 func (w *model) decided(r *request) {
 	left := r.due + r.source.deadline - w.now
 	switch {
-	case r.State == Refused:
+	case r.State == policy.Refused:
 		if r.source.shed++; w.isCPU {
 			w.freeAt = max(w.freeAt, w.now) + refusalCost/w.capacity
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/txn/fair/policy"
 )
 
 // Tick is the time between two calls of Node.Tick on a node that is in use.
@@ -29,22 +30,11 @@ const (
 	pauseMin, pauseMax, pauseFactor = 0.1, 5.0, 2
 )
 
-// State is the state of a call.
-type State uint8
-
-// The states of a call.
-const (
-	Idle State = iota // it has not arrived, or has ended
-	Running
-	Waiting
-	Refused
-)
-
 // Call is a call of a tenant. The caller sets the exported fields, except State, before the call arrives.
 type Call struct {
 	Tenant proto.TenantID
 	Writes bool
-	State  State
+	State  policy.State
 	// Bytes is the size of the call, in bytes of a write. It must not change while the call waits or runs.
 	Bytes int
 	// HidesDeadline is true if the caller may give up long before Left has passed.
@@ -119,7 +109,8 @@ func NewNode(weight, reserved func(proto.TenantID) float64) *Node {
 }
 
 func newNode(weight, reserved func(proto.TenantID) float64) *Node {
-	n := &Node{weight: weight, reserved: reserved, limit: newLimit(), tenants: map[proto.TenantID]*tenant{}, load: &Load{Limit: limitFirst}}
+	n := &Node{weight: weight, reserved: reserved, tenants: map[proto.TenantID]*tenant{}, load: &Load{Limit: limitFirst}}
+	n.limit = limit{value: limitFirst, stallTime: stallMin, memory: 1, bases: 2}
 	n.running.prev, n.running.next = &n.running, &n.running
 	return n
 }
@@ -127,7 +118,7 @@ func newNode(weight, reserved func(proto.TenantID) float64) *Node {
 // Screen refuses a call that Arrive would refuse now, and reports whether it has.
 func (n *Node) Screen(now float64, c *Call) (refused bool) {
 	c.tenant = n.tenant(c.Tenant)
-	if refused = !n.account(c).reservation.Covers(now, c.units()) && n.decide(now, c) == Refused; refused {
+	if refused = !n.account(c).reservation.Covers(now, c.units()) && n.decide(now, c) == policy.Refused; refused {
 		n.countUnsent(now, c)
 		n.refuse(now, c)
 	}
@@ -145,15 +136,15 @@ func (n *Node) Arrive(now float64, c *Call) {
 		return
 	}
 	switch n.decide(now, c) {
-	case Running:
+	case policy.Running:
 		if !n.hasRoom(1) && !n.mayOverdraw(c.tenant, n.turns.starved == 0) {
 			c.beyond, n.beyond = true, n.beyond+1
 		}
 		n.start(now, c)
-	case Refused:
+	case policy.Refused:
 		n.refuse(now, c)
 	default:
-		c.State, c.until = Waiting, now+n.patience(c)
+		c.State, c.until = policy.Waiting, now+n.patience(c)
 		if n.turns.waiting == 0 || c.until < n.nextUntil {
 			n.nextUntil = c.until
 		}
@@ -201,17 +192,17 @@ func (n *Node) countUnsent(now float64, c *Call) {
 	}
 }
 
-func (n *Node) decide(now float64, c *Call) State {
+func (n *Node) decide(now float64, c *Call) policy.State {
 	switch t := c.tenant; {
 	case n.isLate(now, c):
-		return Refused
+		return policy.Refused
 	case t.waiting == 0 && (n.turns.waiting == 0 && n.hasRoom(1) || n.mayOverdraw(t, n.turns.starved == 0) || n.passesAsQuiet(c)):
-		return Running
+		return policy.Running
 	case t.running+t.waiting == 0 && !t.greedy: // a quiet tenant, even among more loud ones than the limit
 	case n.Overloaded(now) && n.turns.ahead(c, n.room()) > n.queueMax(c): // I2, I3
-		return Refused
+		return policy.Refused
 	}
-	return Waiting
+	return policy.Waiting
 }
 
 // isLate reports whether a call would probably not end before its deadline. It judges by the tenant's own calls, because those
@@ -257,7 +248,7 @@ func (n *Node) start(now float64, c *Call) {
 		n.progressAt = now
 	}
 	n.turns.change(c.tenant, c.places(), 0)
-	c.State, c.Age, c.at, c.crowd = Running, c.Age+now-c.at, now, n.turns.running
+	c.State, c.Age, c.at, c.crowd = policy.Running, c.Age+now-c.at, now, n.turns.running
 	c.prev, c.next = n.running.prev, &n.running
 	c.prev.next, c.next.prev = c, c
 	n.count(c.tenant, 1, 0)
@@ -266,8 +257,8 @@ func (n *Node) start(now float64, c *Call) {
 
 // refuse ends a call that is not in a lane.
 func (n *Node) refuse(now float64, c *Call) {
-	waited := c.State == Waiting && n.waited(now, c) >= queueTime
-	if c.State = Refused; !n.IsFull(now) {
+	waited := c.State == policy.Waiting && n.waited(now, c) >= queueTime
+	if c.State = policy.Refused; !n.IsFull(now) {
 		return
 	}
 	if waited && !n.limit.onTrial || n.Overloaded(now) && n.turns.waiting > 0 {
@@ -331,12 +322,12 @@ func (n *Node) expire(now float64, decided func(*Call)) {
 // can do.
 func (n *Node) End(now float64, c *Call, served bool) {
 	switch c.State {
-	case Waiting:
+	case policy.Waiting:
 		if n.waited(now, c) >= queueTime { // callers over HTTP tell no deadline, and hang up
 			n.overloadedUntil = now + overloadLife
 		}
 		n.turns.remove(c.tenant, func(other *Call) bool { return other == c })
-	case Running:
+	case policy.Running:
 		n.uncount(c)
 		// A call that has timed out may have met a stalled range. But if the CPU is short, it may be that all calls time out,
 		// and nothing else would lower the limit.
@@ -344,7 +335,7 @@ func (n *Node) End(now float64, c *Call, served bool) {
 			n.observe(now, c, took*c.countedPart())
 		}
 	}
-	c.State = Idle
+	c.State = policy.Idle
 }
 
 // observe adds the times of a call that has run.

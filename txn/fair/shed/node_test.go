@@ -188,7 +188,7 @@ func TestQuietCallsPassALimitThatHasFallen(t *testing.T) {
 	n.limit.value = batchMin
 	for tenant := range proto.TenantID(100) {
 		c := &Call{Tenant: 2 + tenant, Left: 60}
-		if n.Arrive(100, c); c.State == Running != (tenant < quietShare*batchMin) {
+		if n.Arrive(100, c); c.State == policy.Running != (tenant < quietShare*batchMin) {
 			t.Fatalf("quiet call %d has the state %d", tenant, c.State)
 		}
 	}
@@ -240,11 +240,11 @@ func TestHiddenDeadlineShortensTheWaitOnlyUnderOverload(t *testing.T) {
 	hidden, told := &Call{Tenant: 1, Left: 60, HidesDeadline: true}, &Call{Tenant: 1, Left: 60}
 	n.Arrive(1, hidden)
 	n.Arrive(1, told)
-	if n.Advance(1.3, func(*Call) {}); hidden.State != Waiting {
+	if n.Advance(1.3, func(*Call) {}); hidden.State != policy.Waiting {
 		t.Fatalf("in a burst, the call has the state %d", hidden.State)
 	}
 	n.overloadedUntil = 2
-	if n.Advance(1.4, func(*Call) {}); hidden.State != Refused || told.State != Waiting {
+	if n.Advance(1.4, func(*Call) {}); hidden.State != policy.Refused || told.State != policy.Waiting {
 		t.Errorf("under overload, the states are %d with a hidden deadline and %d with a known one", hidden.State, told.State)
 	}
 }
