@@ -105,7 +105,7 @@ func (s *Scheduler) refreshTermsLocked(a *account, now time.Duration) {
 	a.nextTerms, a.state.Usage.Tenant, a.state.Usage.Weight, a.state.Reservation.Rate = now+termsLife, a.tenant, weight, reserved
 }
 
-// sweepLocked drops the accounts of idle tenants. Terms are refreshed only while an account is in use, so they tell for how long it was not.
+// sweepLocked drops the accounts of idle tenants. nextTerms shows when an account was last used.
 func (s *Scheduler) sweepLocked(now time.Duration) {
 	for tenant, v := range s.accounts.Range {
 		if a := v.(*account); !a.listed && now-a.nextTerms > accountLife {

@@ -245,7 +245,7 @@ func (s *Store) markLoud(now float64, tenants []*Usage, elsewhere map[proto.Tena
 			loudest = max(loudest, u.Presence)
 		}
 	}
-	slight := slightShare * loudest // up to this presence, a small tenant stays quiet unless it is a member
+	slight := slightShare * loudest // up to this presence, a small tenant stays quiet unless it belongs to the crowd
 	if s.crowd.members > 0 {
 		slight = memberWork * loudest
 	}

@@ -36,7 +36,7 @@ type Report struct {
 	Strained, Queued, Overrun bool
 	// Distant is true if even the fastest write mostly waits for the network. Guarded is true if that is the store's mode.
 	Distant, Guarded bool
-	// Loud has the loud tenants with the most work. Parts has the quiet ones that may be parts of a crowd's members.
+	// Loud has the loud tenants with the most work. Parts has this store's part of the quiet ones that may belong to a crowd.
 	Loud, Parts []Demand
 
 	// The presence of the quiet tenants, and the background work per second. They are not sent.
@@ -55,7 +55,8 @@ func (r *Report) valid() bool {
 		return !slices.ContainsFunc(figures, func(x float64) bool { return !(x >= 0 && x < figureMax) })
 	}
 	return inRange(r.Work, r.QuietWork, r.QuietWorkMax, r.QuietRate, r.ReservedRate, r.Calls) &&
-		!slices.ContainsFunc(slices.Concat(r.Loud, r.Parts), func(d Demand) bool { return !inRange(d.Weight, d.Done, d.Presence) || d.Weight == 0 })
+		!slices.ContainsFunc(r.Loud, func(d Demand) bool { return !inRange(d.Weight, d.Done, d.Presence) || d.Weight == 0 }) &&
+		!slices.ContainsFunc(r.Parts, func(d Demand) bool { return !inRange(d.Done, d.Presence) }) // 0.6.0 sends no weights for these
 }
 
 // Hear records the report of another store. A figure that is out of range would spoil the sizes of the windows, so such a report is ignored.
