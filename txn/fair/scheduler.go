@@ -52,9 +52,8 @@ type Scheduler struct {
 	mu struct {
 		sync.Mutex
 		store     policy.Store
-		listed    []*account      // those that take part in the next tick
-		usages    []*policy.Usage // reused by each tick
-		drained   bool            // policy.Gate.Drained after the last tick
+		listed    []*account // those that take part in the next tick
+		drained   bool       // policy.Gate.Drained after the last tick
 		nextSweep time.Duration
 	}
 }

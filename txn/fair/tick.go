@@ -49,7 +49,7 @@ func (s *Scheduler) tickLocked() {
 	if s.off.Load() {
 		return
 	}
-	now, usages := s.cfg.Clock(), s.mu.usages[:0]
+	now, usages := s.cfg.Clock(), make([]*policy.Usage, 0, len(s.mu.listed))
 	for _, a := range s.mu.listed {
 		s.refreshTermsLocked(a, now)
 		a.mu.Lock()
@@ -78,8 +78,6 @@ func (s *Scheduler) tickLocked() {
 		return !a.listed
 	})
 	s.publishLocked(v)
-	clear(usages)
-	s.mu.usages = usages
 	if now >= s.mu.nextSweep {
 		s.mu.nextSweep = now + accountLife
 		s.sweepLocked(now)
