@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -55,6 +56,9 @@ type busyForeground struct {
 
 func (f *busyForeground) Busy() bool     { return !f.idle }
 func (f *busyForeground) Guarding() bool { return f.guarding }
+
+// Yield lets the first scrub pass, which begins if a test is slow.
+func (f *busyForeground) Yield(context.Context) error { return nil }
 
 func TestSpreadCompactionsSpeedUpUntilTheyKeepUp(t *testing.T) {
 	for _, c := range []struct {
