@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/bubble"
+	"github.com/vipkv/vipkv/chaos/bubble/bubbletest"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/raftstore/engine"
@@ -77,7 +78,7 @@ func TestFullDisksTakeDataAgainAfterDeletes(t *testing.T) {
 		disks := map[int]engine.FS{}
 		o.WrapFS = func(n int, fs engine.FS) engine.FS {
 			if disks[n] == nil {
-				disks[n] = faultfs.NewSmallFS(fs, 2*smallDisk)
+				disks[n] = faultfs.NewSmallFS(fs, 2*bubbletest.SmallDisk)
 			}
 			return disks[n]
 		}
@@ -85,23 +86,23 @@ func TestFullDisksTakeDataAgainAfterDeletes(t *testing.T) {
 		must(t, err)
 		store, err := c.Tenant(t.Context(), "full")
 		must(t, err)
-		f := &filler{t: t, store: store}
-		f.fill(2 * smallDisk / bigValue)
-		for half := f.acked / 2; f.first < half; f.first++ {
-			_, err := store.Delete(t.Context(), f.key(f.first), client.DeleteOptions{})
+		f := &bubbletest.Filler{T: t, Store: store}
+		f.Fill(2 * bubbletest.SmallDisk / bubbletest.BigValue)
+		for half := f.Acked / 2; f.First < half; f.First++ {
+			_, err := store.Delete(t.Context(), f.Key(f.First), client.DeleteOptions{})
 			must(t, err)
 		}
-		f.refused(f.put())
+		f.Refused(f.Put())
 		began := time.Now()
-		for err = f.put(); err != nil; err = f.put() {
-			f.refused(err)
+		for err = f.Put(); err != nil; err = f.Put() {
+			f.Refused(err)
 			if time.Since(began) > 4*time.Minute {
 				t.Fatalf("no space 4 minutes after half of the data was deleted: %v", err)
 			}
 			time.Sleep(10 * time.Second)
 		}
 		t.Logf("new data is accepted %v after half of it was deleted", time.Since(began))
-		f.readAll()
+		f.ReadAll()
 		must(t, c.Close())
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/bubble"
+	"github.com/vipkv/vipkv/chaos/bubble/bubbletest"
 	"github.com/vipkv/vipkv/kv/backup"
 	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/backup/store"
@@ -31,7 +32,7 @@ type sizedStore struct {
 	*world
 	size        int
 	acme, small *client.Client
-	site        *pairSite
+	site        *site
 	starts      map[string][]byte // of the tenants' ranges
 	// The node's configuration at its next start.
 	behind, history, retentionEvery time.Duration
@@ -55,7 +56,7 @@ func newSizedStore(t *testing.T, size int) *sizedStore {
 		must(t, cfg.Set("merge", "off"))
 	}
 	s.world = &world{t: t, Cluster: sure(bubble.New(t.Context(), 1, o))(t)}
-	s.site = asPairSite(t, "east", s.Cluster)
+	s.site = asSite(t, s.Cluster)
 	s.acme, s.small = s.addTenant("acme"), s.addTenant("small")
 	s.addStreams(s.acme, 0, size)
 	s.addStreams(s.small, 0, 1)
@@ -209,15 +210,13 @@ func (s *sizedStore) countTenantJobs() {
 
 func (s *sizedStore) countStandby() {
 	t := s.t
-	standby := &world{t: t, Cluster: sure(s.NewNeighbor())(t)}
-	sure(standby.Add())(t)
-	west := asPairSite(t, "west", standby.Cluster)
-	must(t, s.site.pair(west))
-	must(t, s.site.add("acme"))
-	west.await("acme", "standby following;")
+	_, west, neighbor := pairWithNeighbor(t, s.Cluster, s.site.admin)
+	standby := &world{t: t, Cluster: neighbor}
+	must(t, addStandby(t, s.site.admin, &vipkvpb.TenantChoice{Name: "acme"}))
+	bubbletest.AwaitPaired(t, west, "acme", "standby following;")
 	s.count(s.world, "standby: the primary", false, s.trickle)
 	s.count(standby, "standby: the copy", false, s.trickle)
-	west.await("acme", "standby following;")
+	bubbletest.AwaitPaired(t, west, "acme", "standby following;")
 	must(t, standby.Stop(1))
 }
 

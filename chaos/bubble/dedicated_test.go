@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/bubble"
+	"github.com/vipkv/vipkv/chaos/bubble/bubbletest"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/node"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -13,21 +14,21 @@ import (
 
 // newDedicated returns a cluster with the shared nodes 1 to 3, followed by three nodes for each pool. The tenant bank has
 // the first pool to itself, and the system range lies in the last.
-func newDedicated(t *testing.T, pools ...string) (c *pairSite, credential string) {
+func newDedicated(t *testing.T, pools ...string) (c *site, credential string) {
 	ctx, o := t.Context(), options(t)
 	o.Amend = func(n int, cfg *node.Config) {
 		if n > 3 {
 			cfg.Locality = map[string]string{"pool": pools[(n-4)/3]}
 		}
 	}
-	c = asPairSite(t, "east", sure(bubble.New(ctx, 3+3*len(pools), o))(t))
+	c = asSite(t, sure(bubble.New(ctx, 3+3*len(pools), o))(t))
 	credential = sure(c.NewTenant(ctx, "bank"))(t)
 	in := func(pool string) *vipkvpb.PlacementPolicy {
 		return &vipkvpb.PlacementPolicy{Require: map[string]string{"pool": pool}, Exclusive: true}
 	}
 	sure(c.admin.PlaceTenant(ctx, "bank", in(pools[0])))(t)
 	sure(c.admin.PlaceSystemRange(ctx, in(pools[len(pools)-1])))(t)
-	c.until("placed: true", func() string {
+	bubbletest.Until(t, "the cluster", "placed: true", func() string {
 		bank, system := sure(c.admin.TenantPlacement(ctx, "bank"))(t), sure(c.admin.SystemRangePlacement(ctx))(t)
 		return fmt.Sprint("placed: ", bank.RangesPlaced+system.RangesPlaced == bank.Ranges+system.Ranges, bank, system)
 	})
@@ -35,7 +36,7 @@ func newDedicated(t *testing.T, pools ...string) (c *pairSite, credential string
 }
 
 // clientOfNodes returns a new client whose endpoints are the nodes first to last.
-func (s *pairSite) clientOfNodes(credential string, first, last int) *client.Client {
+func (s *site) clientOfNodes(credential string, first, last int) *client.Client {
 	o := s.ClientOptions()
 	o.Credential, o.Endpoints = credential, o.Endpoints[first-1:last]
 	cl := sure(client.Open(s.t.Context(), o))(s.t)

@@ -17,6 +17,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/vipkv/vipkv/chaos/bubble"
+	"github.com/vipkv/vipkv/chaos/bubble/bubbletest"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/operate/export"
 	"github.com/vipkv/vipkv/kv/operate/importer"
@@ -244,11 +246,11 @@ func TestLoadedImportKeepsAUsersLimitOfConversations(t *testing.T) {
 
 func TestImportThatDoesNotFitLeavesRoomForOthers(t *testing.T) {
 	const room = 20 << 20
-	disks := smallDisks{}
+	disks := bubbletest.SmallDisks{}
 	withLoadWorld(t, 1, func(t *testing.T, w *loadWorld) {
 		ctx, cfg, large := t.Context(), w.importConfig("acme"), messagesFile(250, 5, 100<<10)
-		neighbour := &filler{t: t, store: sure(w.Tenant(ctx, "neighbour"))(t)}
-		disks.leave(t, room)
+		neighbour := &bubbletest.Filler{T: t, Store: sure(w.Tenant(ctx, "neighbour"))(t)}
+		disks.Leave(t, room)
 		_, err := large.run(ctx, cfg)
 		if full, ok := errors.AsType[*rpcerr.DiskFullError](err); !ok || full.NeededBytes < room || full.FreeBytes == 0 || full.FreeBytes > room {
 			t.Fatalf("the import has ended with %v", err)
@@ -262,20 +264,21 @@ func TestImportThatDoesNotFitLeavesRoomForOthers(t *testing.T) {
 		got, err := large.run(ctx, cfg)
 		time.Sleep(2 * time.Second)
 		full, ok := errors.AsType[*rpcerr.DiskFullError](err)
-		if left := disks.room(t); !ok || full.NeededBytes <= full.FreeBytes || left < 1<<20 || got.Appended < 20 {
+		if left := disks.Room(t); !ok || full.NeededBytes <= full.FreeBytes || left < 1<<20 || got.Appended < 20 {
 			t.Fatalf("%d appended messages have left %d KiB, and the import has ended with %v", got.Appended, left>>10, err)
 		}
-		must(t, neighbour.put())
-	}, disks.amend)
+		must(t, neighbour.Put())
+	}, disks.Amend)
 }
 
 // The cluster gives no standby to a tenant that was loaded.
 func TestImportedTenantGetsAStandbyAfterAddAll(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		p, ctx := newPaired(t, 1), t.Context()
-		w := &loadWorld{t: t, Cluster: p.east.Cluster}
+		c, ctx := asSite(t, sure(bubble.New(t.Context(), 1, options(t)))(t)), t.Context()
+		east, _, _ := pairWithNeighbor(t, c.Cluster, c.admin)
+		w := &loadWorld{t: t, Cluster: c.Cluster}
 		during := w.importConfig("during")
-		during.SaveCredential = func(string, string) error { return p.east.add("") }
+		during.SaveCredential = func(string, string) error { return addStandby(t, c.admin, &vipkvpb.TenantChoice{All: true}) }
 		if got := sure(messagesFile(30, 3, 0).run(ctx, w.importConfig("before")))(t); len(got.Warnings) > 0 {
 			t.Errorf("without add --all: %v", got.Warnings)
 		}
@@ -284,8 +287,8 @@ func TestImportedTenantGetsAStandbyAfterAddAll(t *testing.T) {
 		}
 		sure(messagesFile(30, 3, 0).run(ctx, w.importConfig("csv")))(t)
 		sure(slackFiles("[]").run(ctx, w.importConfig("slack")))(t)
-		p.east.await("csv", "primary following;")
-		p.east.await("slack", "primary following;")
+		bubbletest.AwaitPaired(t, east, "csv", "primary following;")
+		bubbletest.AwaitPaired(t, east, "slack", "primary following;")
 	})
 }
 

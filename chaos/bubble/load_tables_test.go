@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/bubble"
+	"github.com/vipkv/vipkv/chaos/bubble/bubbletest"
 	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
@@ -89,26 +90,26 @@ func TestLoadMeetsFullDisks(t *testing.T) {
 	disks := map[int]*faultfs.SmallFS{}
 	withLongLoad(t, 3, func(t *testing.T, w *loadWorld) {
 		err := w.during(t.Context(), func() {
-			must(t, disks[3].Fill(smallReserve-1<<20))
+			must(t, disks[3].Fill(bubbletest.SmallReserve-1<<20))
 			time.Sleep(3 * time.Second)
-			must(t, errors.Join(disks[1].Fill(smallReserve-1<<20), disks[2].Fill(smallReserve-1<<20)))
+			must(t, errors.Join(disks[1].Fill(bubbletest.SmallReserve-1<<20), disks[2].Fill(bubbletest.SmallReserve-1<<20)))
 		})
 		if !errors.As(err, new(*rpcerr.DiskFullError)) || w.metric(tablesLogged) == 0 {
 			t.Fatalf("after %v logged tables, the load has ended with %v", w.metric(tablesLogged), err)
 		}
-		disks[1].Grow(smallDisk)
-		disks[2].Grow(smallDisk)
+		disks[1].Grow(bubbletest.SmallDisk)
+		disks[2].Grow(bubbletest.SmallDisk)
 		time.Sleep(5 * time.Second)
 		before := w.metric(tablesIngested)
 		if must(t, w.finish(t.Context(), w.begin(t.Context()))); w.metric(tablesIngested) != before {
 			t.Error("tables have used the reserve of a disk")
 		}
-		disks[3].Grow(smallDisk)
+		disks[3].Grow(bubbletest.SmallDisk)
 		must(t, w.WaitCaughtUp(t.Context()))
 	}, func(o *bubble.Options) {
-		o.UntrackedDisks, o.Tune = true, func(n *node.Tunables) { n.DiskReserveBytes = smallReserve }
+		o.UntrackedDisks, o.Tune = true, func(n *node.Tunables) { n.DiskReserveBytes = bubbletest.SmallReserve }
 		o.WrapFS = func(n int, fs engine.FS) engine.FS {
-			disks[n] = faultfs.NewSmallFS(fs, 2*smallDisk)
+			disks[n] = faultfs.NewSmallFS(fs, 2*bubbletest.SmallDisk)
 			return disks[n]
 		}
 	})

@@ -24,7 +24,7 @@ func TestRaisedQuotaWakesWatchesAndConsumers(t *testing.T) {
 		must(t, err)
 		watched := make(chan error, 1)
 		readers.Go(func() {
-			for _, err := range cl.Watch(ctx, inbox(), client.WatchOptions{}) {
+			for _, err := range cl.Watch(ctx, client.KeyPrefix([]byte("in/")), client.WatchOptions{}) {
 				watched <- err
 				return
 			}
@@ -42,7 +42,7 @@ func TestRaisedQuotaWakesWatchesAndConsumers(t *testing.T) {
 		var indebted sync.Once
 		var handled atomic.Int64
 		readers.Go(func() {
-			_ = cl.Consume(ctx, inbox(), cursor("bot"), func(tx *client.Tx, _ []client.Change) error {
+			_ = cl.Consume(ctx, client.KeyPrefix([]byte("in/")), client.ConsumeOptions{Cursor: []byte("bot")}, func(tx *client.Tx, _ []client.Change) error {
 				indebted.Do(func() { _, _ = cl.Put(ctx, []byte("large"), make([]byte, 1000<<10), client.PutOptions{}) })
 				handled.Add(1)
 				tx.Put([]byte("done"), nil)

@@ -1,10 +1,8 @@
 package bubble_test
 
 import (
-	"os"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -13,7 +11,6 @@ import (
 	"github.com/vipkv/vipkv/chaos/check"
 	"github.com/vipkv/vipkv/chaos/history"
 	"github.com/vipkv/vipkv/chaos/live"
-	"github.com/vipkv/vipkv/chaos/seedtest"
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/chaos/workload/load"
 	"github.com/vipkv/vipkv/kv/node"
@@ -27,25 +24,6 @@ type world struct {
 	live int // how many nodes must be live at the end
 	// outage is a time without a quorum. Operations that overlap it may fail.
 	outage struct{ from, to int64 }
-}
-
-// options returns the options of a test cluster. Set VIPKV_BUBBLE_LOG to print the nodes' logs. The seed gives the stores
-// one worker or eight, unless VIPKV_BUBBLE_WORKERS has a number. A test that counts costs must set Workers itself.
-func options(t *testing.T) bubble.Options {
-	t.Helper()
-	o := bubble.Options{Dir: t.TempDir(), Seed: seedtest.For(t.Name())}
-	if t.Name() == "TestPairSwitchOutwaitsASilentNode" {
-		o.Seed = 28561 // it once found a fault
-	}
-	if os.Getenv("VIPKV_BUBBLE_LOG") != "" {
-		o.Log = os.Stdout
-	}
-	o.Workers = []int{1, 8}[o.Seed%2]
-	if text := os.Getenv("VIPKV_BUBBLE_WORKERS"); text != "" {
-		o.Workers = sure(strconv.Atoi(text))(t)
-	}
-	t.Logf("seed of the network %d, %d workers", o.Seed, o.Workers)
-	return o
 }
 
 // changingWorkers returns options with which node 1 starts with eight workers, node 2 with one, and so on. Each node

@@ -32,5 +32,5 @@
 // Job.Run owns its goroutines: one renews the hold, and Config.Parallel others read tenants. Job.Serve has as many
 // again for the detached parts, and one for each span that is being read.
 //
-// To test: go test ./kv/backup/... and go test ./chaos/bubble -run BackupJob; with MinIO, make test-integration.
+// To test: go test ./kv/backup/... and go test ./chaos/suite/backups/virtual -run BackupJob; with MinIO, make test-integration.
 package backup

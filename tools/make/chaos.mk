@@ -63,13 +63,13 @@ size-small: build ## the benchmarks history and operations with little data, for
 		-sizes=30000 -conversations=500 -sample=5000 -cache=1MiB -node-mib=20 -memory-mib=512 -small=10000 -rate=5
 
 bubble: ## real nodes in virtual time, with the race detector: power losses, network cuts, wrong clocks, copied directories
-	$(RACED) ./chaos/bubble $(call sliced,chaos/bubble) -count=1 -timeout=60m
+	$(RACED) -p 1 $(BUBBLES) $(call sliced,$(BUBBLES)) -count=1 -timeout=60m
 
 bubble-plain: ## the same without the race detector, and without the tests of make contention and make costs
-	$(TEST) ./chaos/bubble -skip '^Test(Contended|BatchJobs|Costs)' -count=1 -timeout=60m
+	$(TEST) -p 1 $(BUBBLES) -skip '^Test(Contended|BatchJobs|Costs)' -count=1 -timeout=60m
 
 pairs: ## its tests of paired clusters, without the race detector
-	$(TEST) ./chaos/bubble -short -run '^TestPair' -count=1 -timeout=60m
+	$(TEST) ./chaos/suite/standby/pairs -short -run '^TestPair' -count=1 -timeout=60m
 
 # The tests in virtual time take all CPUs. These use real time and mostly wait, so they run afterwards, and many at once.
 STALLS_REAL := ^Test(CrowdedLockIsNoStall|EachLockStaysHeld|Log|OverloadAndPausesAreNoStall|StuckLockIsNotCrowded|TraceCollector|Vault)$$

@@ -10,8 +10,10 @@ RACE_SAMPLE := ^Test(ThreeNodes|SnapshotIsolation|WatchKeysThroughSplitsAndResta
 # The other packages in which goroutines meet. The PURE packages have none: the race detector would only make them slow.
 RACE = $(filter-out ./kv/node ./kv/backup/% ./kv/operate/%,$(filter ./kv/%,$(TESTED))) ./raftstore/transport ./txn ./txn/turn ./txn/fair ./txn/traffic \
 	./placement ./placement/tso ./encryption ./proto/authz ./proto/dial ./proto/pipe ./chaos/workload/load
+# These run each test in a bubble of its own.
+BUBBLES := ./chaos/bubble ./chaos/suite/standby/pairs ./chaos/suite/backups/virtual
 # These have a target of their own.
-APART := ./cmd/internal/tidy ./cmd/internal/gate ./proto/fault $(addprefix ./chaos/,proc bubble live mutants host/% \
+APART := ./cmd/internal/tidy ./cmd/internal/gate ./proto/fault $(BUBBLES) $(addprefix ./chaos/,proc live mutants host/% \
 	$(addprefix suite/,upgrade balancer chat console curl custody herd isolation logdisk monitoring overload rates scale scrub size stalls twosites))
 # With -short, these skip all their tests.
 ONLY_LONG := ./chaos/suite/backups ./chaos/suite/streams
@@ -22,9 +24,9 @@ HARNESS = $(filter-out $(APART) $(ONLY_LONG) ./cmd/internal/cli%, \
 LARGE := TestLargestTransaction|TestFanOut|TestUnreadPipesDoNotLock|TestTinyFrames|TestIdlePipesHoldNo|TestUnreadAnswersHoldNo
 INTEGRATION = $(call packages,^//go:build.*integration)
 FUZZ_TIME ?= 10s
-# With SLICE=2/8, slice keeps the second of every eight words of $(1), and sliced selects those tests of the package $(1).
+# With SLICE=2/8, slice keeps the second of every eight words of $(1), and sliced selects those tests of the packages $(1).
 slice = $(shell printf '%s\n' $(1) | awk -v s=$(or $(SLICE),1/1) 'BEGIN { split(s, p, "/") } NR % p[2] == p[1] % p[2]')
-sliced = $(if $(SLICE),-run '^($(shell echo $(call slice,$(shell grep -ohE '^func (Test|Fuzz|Example)\w*' $(1)/*_test.go | cut -c6-)) | tr ' ' '|'))$$')
+sliced = $(if $(SLICE),-run '^($(shell echo $(call slice,$(shell grep -ohE '^func (Test|Fuzz|Example)\w*' $(addsuffix /*_test.go,$(1)) | cut -c6-)) | tr ' ' '|'))$$')
 
 test-integration: ## tests with real MinIO, Vault, Chromium and Prometheus, which must be on PATH (docs/internals/testing.md)
 	$(TEST) -tags integration -run '^TestIntegration' -count=1 -p 1 -timeout=15m $(INTEGRATION)

@@ -1,4 +1,4 @@
-// Package bubbletest runs a test in a bubble of its own.
+// Package bubbletest runs a test in a bubble of its own, and has the options, disks, waits and checks that such tests share.
 package bubbletest
 
 import (

@@ -5,7 +5,7 @@
 // job nor an administrator obtains the authority's key. A tenant's credentials are not among them: they are in its
 // description, under its own keys, so that a shred destroys them too.
 //
-// How to test it: go test ./chaos/bubble -run KeptCredentials.
+// How to test it: go test ./chaos/suite/backups/virtual -run KeptCredentials.
 package clusterrecords
 
 import (

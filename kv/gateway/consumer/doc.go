@@ -25,5 +25,5 @@
 // Each tenant has one request to the system range in flight from a node, which carries all its waiting registrations.
 // Registry.mu is never held across I/O.
 //
-// To test: go test ./chaos/bubble -run Consumer. Decided in ADR 0060.
+// To test: go test ./chaos/suite/backups/virtual -run Consumer. Decided in ADR 0060.
 package consumer

@@ -5,7 +5,7 @@
 // there. A Server offers nothing but the service Link, and checks the record again for each call, so unpairing also ends the
 // use of open connections.
 //
-// To test: go test ./chaos/bubble -run Pair.
+// To test: go test ./chaos/suite/standby/pairs.
 package link
 
 import (

@@ -30,5 +30,5 @@
 //
 // Service.Run owns all goroutines. A turn may be held across calls, a mutex never.
 //
-// To test: go test ./chaos/bubble -run Pair.
+// To test: go test ./chaos/suite/standby/pairs.
 package pair

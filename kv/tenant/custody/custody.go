@@ -15,7 +15,7 @@
 // not answer holds up steps 2 and 3, because it may be cut off and still have the old keys. A node that starts or joins
 // later reads the new record.
 //
-// To test: go test ./chaos/bubble -run KeyRotation; with a real Vault, go test -tags integration ./chaos/suite/custody.
+// To test: go test ./chaos/bubble ./chaos/suite/standby/pairs -run KeyRotation; with a real Vault, go test -tags integration ./chaos/suite/custody.
 package custody
 
 import (
