@@ -13,8 +13,9 @@ import (
 
 // refusal is the encoded error of a shed call.
 type refusal struct {
-	pause time.Duration
-	err   error
+	pauseMs int64
+	reason  string
+	err     error
 }
 
 // Overloaded reports whether RefuseEarly may refuse calls now. It costs next to nothing.
@@ -33,7 +34,8 @@ func (c *Control) RefuseEarly(call Call, deadline time.Time) error {
 		return nil
 	}
 	var load fair.Call
-	by := fair.Caller{Tenant: p.Tenant(), User: p.User(), Writes: method.rule.Writes, Bytes: method.answers.predict(p.Tenant())}
+	by := fair.Caller{Tenant: p.Tenant(), User: p.User(), Writes: method.rule.Writes, HidesDeadline: call.HidesDeadline,
+		Bytes: method.answers.predict(p.Tenant())}
 	if !call.Piped.Sent.IsZero() {
 		by.Window, by.Unsent = &call.From.window, call.Piped.Unsent
 	}
@@ -45,12 +47,18 @@ func (c *Control) RefuseEarly(call Call, deadline time.Time) error {
 	if id := c.recordRefusal(&call, p, err); id != 0 {
 		return callinfo.Attach(rpcerr.Encode(err), id)
 	}
-	if !rpcerr.IsOverloaded(err) {
+	return c.encode(err)
+}
+
+// encode is rpcerr.Encode. The errors of shed calls are many and alike, so the last one is returned again.
+func (c *Control) encode(err error) error {
+	shed, ok := err.(*rpcerr.ThrottledError)
+	if !ok || !shed.GetOverloaded() {
 		return rpcerr.Encode(err)
 	}
 	last := c.lastRefusal.Load()
-	if pause := rpcerr.PauseOf(err); last == nil || last.pause != pause {
-		last = &refusal{pause, rpcerr.Encode(err)}
+	if last == nil || last.pauseMs != shed.RetryAfterMs || last.reason != shed.Reason {
+		last = &refusal{shed.RetryAfterMs, shed.Reason, rpcerr.Encode(err)}
 		c.lastRefusal.Store(last)
 	}
 	return last.err

@@ -27,7 +27,7 @@ func (c *Control) errorForCaller(s *Share, err error) error {
 			// The bounds of its routes are keys that the caller's role may be unable to read.
 			typed = &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}}
 		}
-		return rpcerr.Encode(typed)
+		return c.encode(typed)
 	}
 	encoded := rpcerr.Encode(err)
 	code := status.Code(encoded)

@@ -203,3 +203,58 @@ func TestCallersWithoutCredentialLeaveRoomBehindAProxy(t *testing.T) {
 		t.Errorf("a call from the same address: %v; it may be answered: %v", err, ok)
 	}
 }
+
+// A caller over HTTP has no window, so the node pays for each refusal. One that follows a wait, or that is encoded anew, costs
+// several times as much as one by RefuseEarly.
+func TestExcessOfCallsThatHideTheirDeadlineIsRefusedEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const cost, seconds = time.Millisecond, 10
+		n, random := newSlowNode(), rand.New(rand.NewPCG(1, 2))
+		work := func(ctx context.Context, s *Share) error {
+			if err := s.Authorize(nil); err != nil {
+				return err
+			}
+			return wait.Real{}.Sleep(ctx, n.add(cost))
+		}
+		var all sync.WaitGroup
+		var mu sync.Mutex
+		var served, early, late int
+		errs := map[error]bool{}
+		for i, began := 0, time.Now(); time.Since(began) < (3+seconds)*time.Second; i++ {
+			time.Sleep(time.Duration(random.ExpFloat64() * float64(cost) / 2))
+			call := Call{Method: vipkvpb.KV_Put_FullMethodName, Credential: fmt.Sprint("tenant ", 1+i%5), From: n.from, HidesDeadline: true}
+			all.Go(func() {
+				arrived, passed := time.Now(), false
+				var err error
+				if i%2 == 0 { // the others are like the first call of a connection
+					err = n.RefuseEarly(call, time.Time{})
+					passed = err == nil
+				}
+				if err == nil {
+					err = n.Do(t.Context(), call, work)
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				switch {
+				case arrived.Sub(began) < 3*time.Second:
+				case err == nil:
+					served++
+				case passed || time.Since(arrived) > 0:
+					late, errs[err] = late+1, true
+				default:
+					early, errs[err] = early+1, true
+				}
+			})
+		}
+		all.Wait()
+		time.Sleep(time.Second) // the scheduler's goroutine ends
+		if served < 0.95*seconds*1000 || late > early/10 || len(errs) > early/10 {
+			t.Errorf("%d calls were served, %d refused early and %d later, with %d errors", served, early, late, len(errs))
+		}
+		for err := range errs {
+			if !rpcerr.IsOverloaded(rpcerr.Decode(err)) {
+				t.Fatal(err)
+			}
+		}
+	})
+}

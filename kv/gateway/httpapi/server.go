@@ -141,27 +141,32 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 			report(r.Context().Value(connectionKey{}).(*admission.Connection).Conn)
 		}
 		if err != nil {
-			x.fail(err)
+			x.sendFailure(s.failureOf(err))
 			return
 		}
 		x.send()
 	}
 }
 
-// shed refuses a request for which an overloaded node has no room, and reports whether it has. Such refusals are many and
-// alike, so the last one's encoding is kept.
+// shed refuses a request for which an overloaded node has no room, and reports whether it has.
 func (s *Server) shed(x *exchange) bool {
 	err := s.services.RefuseEarly(func() admission.Call { return x.admissionCall(x.r.Context()) })
-	if err == nil {
-		return false
+	if err != nil {
+		x.sendFailure(s.failureOf(err))
 	}
-	last := s.lastShed.Load()
-	if last == nil || last.err != err {
-		last = newFailure(rpcerr.HTTPStatus(err), err)
-		s.lastShed.Store(last)
+	return err != nil
+}
+
+// failureOf encodes the error of a call. Shed calls are many and share their error, so its encoding is kept.
+func (s *Server) failureOf(err error) *failure {
+	if last := s.lastShed.Load(); last != nil && last.err == err {
+		return last
 	}
-	x.sendFailure(last)
-	return true
+	f := newFailure(rpcerr.HTTPStatus(err), err)
+	if rpcerr.IsOverloaded(rpcerr.Decode(err)) {
+		s.lastShed.Store(f)
+	}
+	return f
 }
 
 // find returns the routes of the request's path, or nil, and sets x.name. It does not clean the path as a ServeMux

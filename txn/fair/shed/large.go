@@ -38,14 +38,16 @@ func (n *Node) For(c *Call) *Node {
 	return n
 }
 
-// queueMax returns how many calls may be ahead of c on an overloaded node. A large call that would wait in vain is refused at
-// once, because receiving it is a good part of its cost.
+// queueMax returns how many calls may be ahead of c on an overloaded node. A call that would wait in vain is refused at once,
+// because receiving it is a good part of its cost.
 func (n *Node) queueMax(c *Call) float64 {
-	least := float64(limitMin)
+	wait, least := queueTime, float64(limitMin)
 	if c.isLarge() && c.HidesDeadline {
 		least = 0
 	} else if c.isLarge() {
 		least = min(least, n.patience(c)*n.rate()-1)
+	} else if c.HidesDeadline {
+		wait = hiddenWaitMax / 2 // calls end in batches, so many wait for longer than the mean
 	}
-	return max(queueTime*n.rate(), least)
+	return max(wait*n.rate(), least)
 }
