@@ -121,7 +121,7 @@ func TestSeedsThatFoundFaults(t *testing.T) {
 	if !fault.Built {
 		t.Skip("needs the tag chaos, with which they were found: make sim-short")
 	}
-	for _, seed := range []uint64{58, 61, 185, 327, 427, 455, 530, 564, 607, 634, 802, 1358, 953373008} {
+	for _, seed := range []uint64{58, 61, 185, 327, 427, 455, 530, 564, 607, 634, 802, 1358, 706571151, 953373008} {
 		if r := run(t, seed, nil); r.Err != nil {
 			t.Errorf("seed %d: %s: %v\nreplay: make sim SEEDS=1 SEED=%[1]d", seed, r.Checker, r.Err)
 		}

@@ -348,6 +348,47 @@ func TestNewMembersAreSavedAtOnce(t *testing.T) {
 	})
 }
 
+// A join that ended before the save would leave a moment in which a full stop forgets the new clock.
+func TestAJoinWaitsUntilItsClockCounts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var members atomic.Pointer[[]proto.NodeID]
+		members.Store(new([]proto.NodeID))
+		saver, cfg := &memSaver{}, testConfig(always)
+		cfg.Members = func() []proto.NodeID { return *members.Load() }
+		o, err := New(cfg, saver)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(runIn(t.Context(), o.Run))
+		if err := o.Start(t.Context(), 1); err != nil {
+			t.Fatal(err)
+		}
+		expect := func(when string, node proto.NodeID, saveErr, want error) {
+			t.Helper()
+			saver.mu.Lock()
+			saver.fail = saveErr
+			saver.mu.Unlock()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			if err := o.AwaitMember(ctx, node); !errors.Is(err, want) {
+				t.Errorf("%s: got %v, want %v", when, err, want)
+			}
+		}
+		expect("without a driver", 2, nil, ErrNotServing)
+		members.Store(&[]proto.NodeID{1, 2})
+		expect("while saves fail", 2, errNotLeader, context.DeadlineExceeded)
+		expect("a saved member", 1, errNotLeader, nil)
+		expect("a lost member", 3, errNotLeader, nil)
+		expect("once a save succeeds", 2, nil, nil)
+		if b, err := saver.LoadBound(t.Context(), 1); err != nil || !slices.Contains(b.Members, 2) {
+			t.Errorf("saved members %v, %v", b.Members, err)
+		}
+		o.Stop(1)
+		members.Store(&[]proto.NodeID{1, 2, 4})
+		expect("after the oracle has stopped", 4, nil, ErrNotServing)
+	})
+}
+
 // After an operator's order, an oracle that never received it continues from the corrected time.
 func TestCorrectedTimeOutlivesTheOracle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

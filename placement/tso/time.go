@@ -2,6 +2,7 @@ package tso
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/vipkv/vipkv/proto"
@@ -82,6 +83,30 @@ func (o *Oracle) Offsets() (offsets map[proto.NodeID]int64, lag int64, certain b
 		offsets[node] /= usPerMs
 	}
 	return offsets, lag / usPerMs, o.mu.time.certain
+}
+
+// AwaitMember returns once the saved bound names a node that has just joined. Until then, an oracle that starts after a full stop
+// would leave out its clock, and might follow a single wrong one (I7). It fails with ErrNotServing or the context's error.
+func (o *Oracle) AwaitMember(ctx context.Context, node proto.NodeID) error {
+	for {
+		members := o.cfg.Members()
+		o.mu.Lock()
+		_, _, serves := o.mu.core.Serving()
+		saved, changed := slices.Contains(o.mu.savedMembers, node), o.mu.changed
+		o.mu.Unlock()
+		switch {
+		case saved:
+			return nil
+		case !serves || len(members) == 0:
+			return ErrNotServing
+		case !slices.Contains(members, node): // a lost member counts again only after its next heartbeat
+			return nil
+		}
+		wait.Signal(o.wake)
+		if err := o.cfg.Wait.Await(ctx, changed); err != nil {
+			return err
+		}
+	}
 }
 
 // upperBoundAheadMaxMs bounds how far TrueTimeUpperBound is ahead of the calendar, which limits the effect of a

@@ -202,6 +202,9 @@ func (s *placementServer) Join(
 		return nil, err
 	}
 	resp, err := s.driver.Join(ctx, req)
+	if err == nil {
+		err = s.oracle.AwaitMember(ctx, proto.NodeID(resp.NodeId))
+	}
 	if err == nil && len(req.PublicKey) > 0 {
 		resp.Certificate, resp.Authority, err = s.certify(ctx, req.PublicKey, resp)
 	}
