@@ -76,13 +76,33 @@ func (t *tenant) unseenFrom(other *tenant) uint64 {
 	return from
 }
 
+// unseenInWest is unseenFrom for a copy of a moment at which west served. It has none of east's later writes, which would put west's
+// before an erasure in east. So only those are in order that other has too.
+func (s *sequence) unseenInWest(t, other *tenant) uint64 {
+	from := uint64(math.MaxUint64)
+	for _, stay := range s.stays {
+		seen := stay.first
+		for of := (original{tenant: other, at: math.MaxUint64}); of.tenant != nil; of = of.tenant.copyOf {
+			if of.tenant.past[0].from < stay.last {
+				seen = max(seen, of.at)
+			}
+		}
+		for of := t.copyOf; of.tenant != nil; of = of.tenant.copyOf {
+			if stay.has(of.at) && seen < of.at {
+				from = min(from, seen+1)
+			}
+		}
+	}
+	return from
+}
+
 // judgeRepeatedErasures checks whom the replacement of t has erased in by, which now has the state got, and adds that to the
 // model. It must include the users whom t has erased within its history, as far as their data provably precedes that.
 func (s *sequence) judgeRepeatedErasures(t, by *tenant, got state, search *vipkvpb.RedactionSearch) {
 	must := filter(t.erasures, func(e erasure) bool { return e.traced && e.call.first > search.CompleteFrom })
 	for i, e := range must {
 		if e.call.first <= by.since { // a later erasure follows all that by was filled with
-			must[i].before = min(cmp.Or(e.before, math.MaxUint64), by.unseenFrom(t))
+			must[i].before = min(cmp.Or(e.before, math.MaxUint64), by.unseenFrom(t), s.unseenInWest(by, t))
 		}
 	}
 	var repeated []erasure

@@ -80,7 +80,7 @@ func TestSequences(t *testing.T) {
 // sequence of each seed, so a fault also needs a test or a mutant of its own.
 func seedsThatFoundFaults() []uint64 {
 	return []uint64{41, 46, 64, 105003, 71000004, 104105100, 112919006, 192275010, 648432001, 648432006, 649899007,
-		666149007, 666149024, 667712001, 667712002, 669194024, 693874000, 794918012, 794918027, 862493007, 903115068}
+		666149007, 666149024, 667712001, 667712002, 669194024, 693874000, 706571005, 794918012, 794918027, 862493007, 903115068}
 }
 
 // playAll plays seedAt(0), seedAt(1), ... on all processors, until ok is false. It goes on after a failure, to show how often

@@ -61,6 +61,7 @@ type sequence struct {
 	spare   *site    // the second cluster; may be nil
 	peer    []string // the endpoints of the paired cluster, if there is one
 	losses  int      // how many clusters have been lost
+	stays   []window // in which west has served all tenants
 	oldCAs  int      // see addOldCA
 	lead    bool     // wrong clocks have left the cluster's time ahead of the calendar
 	pooled  bool     // see labelPool

@@ -98,7 +98,7 @@ func (s *sequence) switchSites() bool {
 		names := s.addStandby(all, s.drawActive())
 		s.backUpBothSites(west)
 		s.work(s.split, s.splitStream, s.rotateTenantKeys, s.grantAccess, s.revokeAccess, s.setQuota)
-		s.now()
+		left := s.now()
 		home := s.wire.lastExchange().conn
 		_, err := east.DeleteTenant(s.ctx, s.drawActive().name)
 		equal(s, "the status of the deletion of a paired tenant", status.Code(err), codes.FailedPrecondition)
@@ -125,7 +125,9 @@ func (s *sequence) switchSites() bool {
 			_, err := to.admin.SwitchStandby(s.ctx, &vipkvpb.SwitchStandbyRequest{Tenants: all, AdvanceClock: advance})
 			s.must(err)
 			s.awaitGoal(to.admin, names, sites.Serving)
-			s.admin = to.admin
+			if s.admin = to.admin; to.admin == east {
+				s.stays = append(s.stays, window{left, s.now()})
+			}
 			for i := range s.answered { // the client may have learned west's address
 				if a := &s.answered[i]; a.step == s.result.Steps {
 					a.conn = home
