@@ -74,7 +74,11 @@ func addStartsOfRole(record *internalpb.TenantRecord, cluster starts.List, from,
 	case !Elsewhere(from.Role) && Elsewhere(to.Role):
 		addStarts(record, cluster, 0)
 	case Elsewhere(from.Role) && to.Role == primary:
-		if from.Role == standby && len(cluster) > 0 && cluster[0].After > to.At {
+		if last := cluster.Last(); last != nil && from.Step == internalpb.PairRecord_OPENING {
+			// If this cluster's time is ahead, it has handed out timestamps after to.At while the peer still served. An erasure
+			// with one of them need not follow the peer's writes, so the tenant's period here begins only when it opens.
+			cluster = starts.List{{Id: starts.Forgotten}, {Id: last.Id, After: max(last.After, to.Since)}}
+		} else if from.Role == standby && len(cluster) > 0 && cluster[0].After > to.At {
 			// The time until this cluster's first start would count for the peer, whose writes in it have not arrived.
 			cluster = append(starts.List{{Id: cluster[0].Id, After: to.At}}, cluster[1:]...)
 		}

@@ -16,7 +16,7 @@ const (
 	// Max is the number of starts that a list remembers.
 	Max = 32
 	// Forgotten is the id of an entry that stands for any number of starts. Without it, their timestamps would count for the
-	// start before them.
+	// start before them. It also stands for the time between the two sites of a switch, in which a tenant has no writes.
 	Forgotten = 0
 )
 
