@@ -49,9 +49,9 @@ func (m *memSaver) SaveBound(_ context.Context, term uint64, b Bound, at proto.T
 		m.mu.Unlock()
 		return errNotLeader
 	}
-	if m.fail != nil {
+	if err := m.fail; err != nil {
 		m.mu.Unlock()
-		return m.fail
+		return err
 	}
 	m.saves++
 	m.rec.apply(PendingSave{Term: term, BoundMs: int64(b.Ms), Version: at})
@@ -374,7 +374,7 @@ func TestAJoinWaitsUntilItsClockCounts(t *testing.T) {
 				t.Errorf("%s: got %v, want %v", when, err, want)
 			}
 		}
-		expect("without a driver", 2, nil, ErrNotServing)
+		expect("without a driver", 2, errNotLeader, ErrNotServing)
 		members.Store(&[]proto.NodeID{1, 2})
 		expect("while saves fail", 2, errNotLeader, context.DeadlineExceeded)
 		expect("a saved member", 1, errNotLeader, nil)
