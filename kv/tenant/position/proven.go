@@ -18,13 +18,15 @@ import (
 func Proven(record, other *internalpb.TenantRecord, at uint64) uint64 {
 	reached, known := startsReached(other, at)
 	shared, before, end := Of(other, at), at, at
+	branched := false // a later era shows that a promotion or a recovery preceded the erasure
 	for _, era := range slices.Backward(tenant.ErasOf(record)) {
-		for _, own := range withGaps(periodsOf(era, end), era.After+1, end) {
+		periods := periodsOf(era, end)
+		for _, own := range withGaps(periods, era.After+1, end) {
 			unborn := own.end <= record.HistoryFrom && era.Domain == record.Keys.GetDomainId() && proto.Timestamp(own.end).Physical() < record.CreatedMs
 			if unborn {
 				continue
 			}
-			until, common := reached[own.start], shared.boundOf(own.id(era))
+			until, common := reached[own.start].end, shared.boundOf(own.id(era))
 			if !known || own.start == unrecorded {
 				until = eraReached(other, era, at)
 				common = until
@@ -32,17 +34,33 @@ func Proven(record, other *internalpb.TenantRecord, at uint64) uint64 {
 			if until < own.end {
 				before = max(until, own.begin, beforeAll)
 			}
+			loaded := own.begin <= record.HistoryFrom && record.HistoryFrom < until
+			if !loaded && !branched && common <= own.begin && mayBeginEarly(own, periods, reached[own.start]) {
+				continue // the period before it needs a proof of its own
+			}
 			// An era begins at the copied moment, but the copied writes may not have existed until the load had ended.
 			if until > max(own.begin, record.HistoryFrom) || common > own.begin {
 				return before
 			}
 			if until > own.begin {
+				branched = branched || era.Branch != 0
 				break // the era's own earlier writes precede this period
 			}
 		}
 		end = min(end, era.After+1)
 	}
 	return before
+}
+
+// mayBeginEarly reports whether one of an era's periods may have begun while another cluster still served the tenant. theirs is what
+// the erasing copy has had of its start.
+//
+// A promotion, and a switch by release 0.7.0, begin a period at the peer's last timestamp. If this site's time was ahead, it had passed
+// that timestamp long before. The record does not tell such a period from one after a restart. Only a gap before it rules that out.
+func mayBeginEarly(own period, periods []period, theirs period) bool {
+	return slices.ContainsFunc(periods, func(previous period) bool {
+		return previous.end == own.begin && (previous.start != unrecorded || theirs.begin < own.begin)
+	})
 }
 
 // ProvenInCluster is Proven for two tenants of one cluster. If both were already there at the erasure, they need no start.
@@ -93,13 +111,14 @@ func eraReached(record *internalpb.TenantRecord, era *vipkvpb.Era, at uint64) (r
 	return max(reached, end) // any era may be the unknown writer before the first one
 }
 
-// startsReached returns, by start, a timestamp that its oracle had reached when a tenant got the timestamp at. known is false if
+// startsReached returns, by start, a period that its oracle had passed when a tenant got the timestamp at. known is false if
 // the start of that timestamp is unknown.
-func startsReached(record *internalpb.TenantRecord, at uint64) (reached map[uint64]uint64, known bool) {
-	reached, eras, end := map[uint64]uint64{}, tenant.ErasOf(record), at
+func startsReached(record *internalpb.TenantRecord, at uint64) (reached map[uint64]period, known bool) {
+	reached, eras, end := map[uint64]period{}, tenant.ErasOf(record), at
 	for i, era := range slices.Backward(eras) {
 		for _, p := range periodsOf(era, end) {
-			reached[p.start], known = max(reached[p.start], p.end), known || p.end == at && p.start != unrecorded
+			known = known || p.end == at && p.start != unrecorded
+			reached[p.start] = period{p.start, p.begin, max(reached[p.start].end, p.end)}
 		}
 		end = min(end, inherited(record, eras[:i+1], at))
 	}

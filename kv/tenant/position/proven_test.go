@@ -1,6 +1,7 @@
 package position
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/vipkv/vipkv/proto/starts"
@@ -90,6 +91,57 @@ func TestAPromotionWithoutAnEraSparesTheLostWrites(t *testing.T) {
 	for at, want := range map[uint64]uint64{50: 50, 500: 101, 750: 101, 900: 900} {
 		if got := ProvenInCluster(lost, promoted, at, 100); got != want {
 			t.Errorf("an erasure at %d reaches %d, want %d", at, got, want)
+		}
+	}
+}
+
+// The tenant has come back from the site west, whose last timestamp is 400. An earlier copy has stayed in east, and erases at 500.
+func TestAnErasureFollowsThePeersWritesOnlyAfterAnOpening(t *testing.T) {
+	const east, restarted, west = 128, 256, 512
+	with := func(record *internalpb.TenantRecord, list ...uint64) *internalpb.TenantRecord {
+		era := record.Eras[len(record.Eras)-1]
+		for pair := range slices.Chunk(list, 2) {
+			era.Starts = append(era.Starts, &vipkvpb.ClusterStart{Id: pair[0], After: pair[1]})
+		}
+		return record
+	}
+	bank := func(list ...uint64) *internalpb.TenantRecord { return with(copyOf(nil, 1, 0, 0), list...) }
+	laterCopy := func(source *internalpb.TenantRecord) *internalpb.TenantRecord {
+		record := with(copyOf(source, 3, 0, 800), east, 800)
+		record.HistoryFrom = 900
+		return record
+	}
+	back := bank(east, 10, west, 200, east, 400)
+	promoted := func(at uint64) *internalpb.TenantRecord { return with(copyOf(back, 1, 64, at), east, at) }
+	early := with(copyOf(bank(east, 10), 2, 0, 100), east, 100)
+	earlyRestarted := with(copyOf(bank(east, 10), 2, 0, 100), east, 100, restarted, 450)
+	imported := with(copyOf(bank(east, 10), 2, 0, 420), east, 420)
+	imported.Eras[1].CopiedAt = 100
+	restored := func(domain, at uint64) *internalpb.TenantRecord {
+		record := with(copyOf(bank(west, 10), domain, 0, at), east, at, restarted, 300)
+		record.HistoryFrom, record.CreatedMs = 350, 1
+		return record
+	}
+	for name, c := range map[string]struct {
+		erased, kept *internalpb.TenantRecord
+		want         uint64
+	}{
+		"a switch before the erasure":      {early, bank(east, 10, west, 200, starts.Forgotten, 400, east, 450), 500},
+		"a switch after it":                {early, bank(east, 10, west, 200, starts.Forgotten, 400, east, 600), 201},
+		"a switch by 0.7.0":                {early, back, 201},
+		"that, and a restart":              {earlyRestarted, bank(east, 10, west, 200, east, 400, restarted, 450), 201},
+		"that, from a site without starts": {early, bank(east, 400), 101},
+		"that, and a later copy":           {early, laterCopy(back), 201},
+		"that, and an import":              {imported, back, 201},
+		"that, and a copy of its result":   {with(copyOf(back, 2, 0, 450), east, 450), back, 500},
+		"only a restart":                   {earlyRestarted, bank(east, 10, restarted, 450), 500},
+		"a restart before a restore":       {restored(2, 50), restored(3, 100), 500},
+		"a promotion after the erasure":    {early, promoted(600), 201},
+		"a promotion before it":            {early, promoted(450), 500},
+		"a later copy of that":             {early, laterCopy(promoted(450)), 500},
+	} {
+		if got := Proven(c.kept, c.erased, 500); got != c.want {
+			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
 	}
 }

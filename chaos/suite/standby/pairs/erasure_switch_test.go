@@ -18,28 +18,42 @@ func (s *pairSite) replacedKeeps(name, by, text string) {
 	s.warned("not provably newer than all data of "+by, true)
 }
 
-// Ada signs up again in west after her erasure in east. But east's clock is ahead, so the erasure's time lies after the switch back.
-func TestErasureBeforeASwitchBackSparesTheOtherSitesWrites(t *testing.T) {
+// Ada signs up again in west after her erasure in east. But east's clock is ahead, so the erasure's time lies after west's last write.
+func TestErasureBeforeAReturnSparesTheOtherSitesWrites(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs time: minutes of two clusters in virtual time")
 	}
-	inBubble(t, func(t *testing.T) {
-		p := newPaired(t, 1)
-		p.east.adaSays(p, "old")
-		p.east.clone("bank", "early")
-		p.settle(p.east, p.west)
-		must(t, p.west.switchHere("bank"))
-		p.settle(p.west, p.east)
-		p.east.SetClock(1, 2*time.Minute)
-		p.east.restart()
-		p.settle(p.west, p.east)
-		p.east.eraseAda("early")
-		p.west.adaSays(p, "new")
-		must(t, p.east.switchHere("bank"))
-		p.east.await("bank", "primary following")
-		must(t, p.east.remove("bank", true))
-		p.east.replacedKeeps("early", "bank", "new")
-	})
+	for name, comeBack := range map[string]func(*testing.T, *paired){
+		"switch": func(t *testing.T, p *paired) {
+			must(t, p.east.switchHere("bank"))
+			p.east.await("bank", "primary following")
+		},
+		"promotion": func(t *testing.T, p *paired) {
+			p.settle(p.west, p.east)
+			p.cut()
+			must(t, p.east.promote("bank"))
+			p.east.await("bank", "primary diverged")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				p := newPaired(t, 1)
+				p.east.adaSays(p, "old")
+				p.east.clone("bank", "early")
+				p.settle(p.east, p.west)
+				must(t, p.west.switchHere("bank"))
+				p.settle(p.west, p.east)
+				p.east.SetClock(1, 2*time.Minute)
+				p.east.restart()
+				p.settle(p.west, p.east)
+				p.east.eraseAda("early")
+				p.west.adaSays(p, "new")
+				comeBack(t, p)
+				must(t, p.east.remove("bank", true))
+				p.east.replacedKeeps("early", "bank", "new")
+			})
+		})
+	}
 }
 
 // The erasure follows the switch back, but neither copy has a write that would show it.
