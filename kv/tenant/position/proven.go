@@ -6,6 +6,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/starts"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -16,12 +17,17 @@ import (
 // It proves more than a Position does, because all tenants under one start share an oracle. Where a start is unrecorded or
 // forgotten, only the eras that both copies have are proof.
 func Proven(record, other *internalpb.TenantRecord, at uint64) uint64 {
+	return proven(record, other, at, nil)
+}
+
+// proven is Proven with the starts of a cluster, which may be nil. They order the periods that the erasing copy has missed there.
+func proven(record, other *internalpb.TenantRecord, at uint64, cluster starts.List) uint64 {
 	reached, known := startsReached(other, at)
+	addEarlierStarts(reached, cluster)
 	shared, before, end := Of(other, at), at, at
 	branched := false // a later era shows that a promotion or a recovery preceded the erasure
 	for _, era := range slices.Backward(tenant.ErasOf(record)) {
-		periods := periodsOf(era, end)
-		for _, own := range withGaps(periods, era.After+1, end) {
+		for _, own := range withGaps(periodsOf(era, end), era.After+1, end) {
 			unborn := own.end <= record.HistoryFrom && era.Domain == record.Keys.GetDomainId() && proto.Timestamp(own.end).Physical() < record.CreatedMs
 			if unborn {
 				continue
@@ -35,7 +41,8 @@ func Proven(record, other *internalpb.TenantRecord, at uint64) uint64 {
 				before = max(until, own.begin, beforeAll)
 			}
 			loaded := own.begin <= record.HistoryFrom && record.HistoryFrom < until
-			if !loaded && !branched && common <= own.begin && mayBeginEarly(own, periods, reached[own.start]) {
+			copied := common > own.begin && replacedAt(other, era.Domain) < at // Of also counts a later succession
+			if !loaded && !copied && !branched && mayBeginEarly(era, own, reached[own.start]) {
 				continue // the period before it needs a proof of its own
 			}
 			// An era begins at the copied moment, but the copied writes may not have existed until the load had ended.
@@ -56,17 +63,32 @@ func Proven(record, other *internalpb.TenantRecord, at uint64) uint64 {
 // the erasing copy has had of its start.
 //
 // A promotion, and a switch by release 0.7.0, begin a period at the peer's last timestamp. If this site's time was ahead, it had passed
-// that timestamp long before. The record does not tell such a period from one after a restart. Only a gap before it rules that out.
-func mayBeginEarly(own period, periods []period, theirs period) bool {
-	return slices.ContainsFunc(periods, func(previous period) bool {
-		return previous.end == own.begin && (previous.start != unrecorded || theirs.begin < own.begin)
-	})
+// that timestamp long before. The record does not tell such a period from one after a restart. Only the gap that a switch stores rules that out.
+func mayBeginEarly(era *vipkvpb.Era, own, theirs period) bool {
+	i := slices.IndexFunc(era.Starts, func(s *vipkvpb.ClusterStart) bool { return s.Id == own.start && s.After+1 == own.begin })
+	switch {
+	case i < 0 || own.start == unrecorded || own.begin <= era.After+1:
+		return false
+	case i > 0 && era.Starts[i-1].Id != starts.Forgotten:
+		return true
+	}
+	return i <= 1 && theirs.begin < own.begin // the oldest start, which the tenant has joined midway
 }
 
-// ProvenInCluster is Proven for two tenants of one cluster. If both were already there at the erasure, they need no start.
+// addEarlierStarts adds that each of a cluster's starts had ended when a later one was reached.
+func addEarlierStarts(reached map[uint64]period, cluster starts.List) {
+	var end uint64 // of the next older start, once one was reached
+	for _, s := range slices.Backward(cluster) {
+		if end = max(end, reached[s.Id].end); end != 0 && s.Id != starts.Forgotten {
+			reached[s.Id], end = period{s.Id, s.After + 1, end}, s.After+1
+		}
+	}
+}
+
+// ProvenInCluster is Proven for two tenants of one cluster, which has the given starts. If both were already there at the erasure, they need no start.
 //
 // A promotion before the gate version.Branches has begun no era. parted, from tenant.Registry.PartedAt, stands in for it.
-func ProvenInCluster(record, other *internalpb.TenantRecord, at, parted uint64) uint64 {
+func ProvenInCluster(record, other *internalpb.TenantRecord, cluster starts.List, at, parted uint64) uint64 {
 	wasHere := func(r *internalpb.TenantRecord) bool {
 		eras := tenant.ErasOf(r)
 		return !changedSides(r) && at > max(eras[len(eras)-1].After+1, r.HistoryFrom)
@@ -74,12 +96,12 @@ func ProvenInCluster(record, other *internalpb.TenantRecord, at, parted uint64) 
 	if wasHere(record) && wasHere(other) {
 		return at
 	}
-	proven := Proven(record, other, at)
+	before := proven(record, other, at, cluster)
 	branched := tenant.ErasOf(record).BranchedBefore(math.MaxUint64) || tenant.ErasOf(other).BranchedBefore(math.MaxUint64)
-	if afterLoad := proven > record.HistoryFrom+1; parted == 0 || branched || afterLoad {
-		return proven
+	if afterLoad := before > record.HistoryFrom+1; parted == 0 || branched || afterLoad {
+		return before
 	}
-	return min(proven, parted+1)
+	return min(before, parted+1)
 }
 
 // withGaps adds an unrecorded period for each part of the time from begin to end that periods lacks.

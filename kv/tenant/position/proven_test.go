@@ -46,7 +46,7 @@ func TestProvenWithoutStarts(t *testing.T) {
 		"a site that was upgraded first":      {early, copyOf(first, 2, 0, 900), 101, 101},
 		"a copy of the promoted tenant":       {copyOf(promoted, 3, 0, 400), copyOf(first, 2, 0, 900), beforeAll, beforeAll},
 	} {
-		if got, inCluster := Proven(c.kept, c.erased, 500), ProvenInCluster(c.kept, c.erased, 500, 0); got != c.want || inCluster != c.inCluster {
+		if got, inCluster := Proven(c.kept, c.erased, 500), ProvenInCluster(c.kept, c.erased, nil, 500, 0); got != c.want || inCluster != c.inCluster {
 			t.Errorf("%s: got %d and %d, want %d and %d", name, got, inCluster, c.want, c.inCluster)
 		}
 	}
@@ -89,7 +89,7 @@ func TestAPromotionWithoutAnEraSparesTheLostWrites(t *testing.T) {
 	promoted, lost := started(copyOf(nil, 1, 0, 0), 128, 800), started(copyOf(copyOf(nil, 1, 0, 0), 2, 0, 600), 128, 800)
 	promoted.Generation, lost.HistoryFrom = 4, 700
 	for at, want := range map[uint64]uint64{50: 50, 500: 101, 750: 101, 900: 900} {
-		if got := ProvenInCluster(lost, promoted, at, 100); got != want {
+		if got := ProvenInCluster(lost, promoted, nil, at, 100); got != want {
 			t.Errorf("an erasure at %d reaches %d, want %d", at, got, want)
 		}
 	}
@@ -117,6 +117,11 @@ func TestAnErasureFollowsThePeersWritesOnlyAfterAnOpening(t *testing.T) {
 	earlyRestarted := with(copyOf(bank(east, 10), 2, 0, 100), east, 100, restarted, 450)
 	imported := with(copyOf(bank(east, 10), 2, 0, 420), east, 420)
 	imported.Eras[1].CopiedAt = 100
+	undone := with(copyOf(bank(east, 10), 2, 0, 100), east, 100)
+	undone.Successions = []*vipkvpb.Succession{{PredecessorDomain: 1, SuccessorDomain: 2, At: 700}}
+	away := bank(east, 10, starts.Forgotten, 200, west, 210, starts.Forgotten, 400, restarted, 450)
+	importedLate := with(copyOf(bank(east, 10), 2, 0, 420), restarted, 420)
+	importedLate.Eras[1].CopiedAt = 100
 	restored := func(domain, at uint64) *internalpb.TenantRecord {
 		record := with(copyOf(bank(west, 10), domain, 0, at), east, at, restarted, 300)
 		record.HistoryFrom, record.CreatedMs = 350, 1
@@ -135,6 +140,9 @@ func TestAnErasureFollowsThePeersWritesOnlyAfterAnOpening(t *testing.T) {
 		"that, and an import":              {imported, back, 201},
 		"that, and a copy of its result":   {with(copyOf(back, 2, 0, 450), east, 450), back, 500},
 		"only a restart":                   {earlyRestarted, bank(east, 10, restarted, 450), 500},
+		"an undone replacement":            {undone, promoted(600), 201},
+		"a switch at the limit of starts":  {early, bank(starts.Forgotten, 10, east, 400), 101},
+		"a restart at that limit":          {earlyRestarted, bank(starts.Forgotten, 10, restarted, 450), 500},
 		"a restart before a restore":       {restored(2, 50), restored(3, 100), 500},
 		"a promotion after the erasure":    {early, promoted(600), 201},
 		"a promotion before it":            {early, promoted(450), 500},
@@ -143,5 +151,12 @@ func TestAnErasureFollowsThePeersWritesOnlyAfterAnOpening(t *testing.T) {
 		if got := Proven(c.kept, c.erased, 500); got != c.want {
 			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
+	}
+	cluster := starts.List{{Id: east, After: 10}, {Id: restarted, After: 300}}
+	if got := proven(with(copyOf(bank(east, 10), 2, 0, 100), east, 100, restarted, 300), away, 500, cluster); got != 500 {
+		t.Errorf("a restart while the erasing copy was at the other site: got %d", got)
+	}
+	if got := proven(laterCopy(bank(east, 10, restarted, 300)), importedLate, 500, cluster); got != 500 {
+		t.Errorf("a restart between an export and its import: got %d", got)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto/starts"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // resident is one of several copies in a cluster, of whose site it uses only the time and the starts.
@@ -61,7 +62,7 @@ func TestProvenInRandomHistories(t *testing.T) {
 		copies, erasures := []*resident{{home: sites[0], stored: copyOf(nil, r.Uint64(), 0, 0)}}, []erasure{}
 		for step := range 40 {
 			c := copies[r.IntN(len(copies))]
-			switch c.home.now += 2; r.IntN(7) {
+			switch c.home.now += 2; r.IntN(8) {
 			case 0:
 				sites[r.IntN(2)].start(r)
 			case 1:
@@ -72,13 +73,18 @@ func TestProvenInRandomHistories(t *testing.T) {
 				}
 			case 3:
 				erasures = append(erasures, erasure{step, c.home.now, c})
+			case 4: // a replacement
+				if old := copies[r.IntN(len(copies))]; old != c && old.home == c.home {
+					c.stored.HistoryFrom, c.stored.CreatedMs = c.home.now, 0 // all timestamps here lie in the first millisecond
+					c.stored.Successions = append(c.stored.Successions, &vipkvpb.Succession{PredecessorDomain: old.stored.Keys.DomainId, At: c.home.now})
+				}
 			default:
 				c.writes = append(c.writes, write{step, c.home.now})
 			}
 		}
 		for _, c := range copies {
 			for _, e := range erasures {
-				before := Proven(c.record(), e.by.record(), e.at)
+				before := proven(c.record(), e.by.record(), e.at, []starts.List{nil, c.home.starts}[seed%2])
 				for _, w := range c.writes {
 					if covered := w.ts < before; covered && w.step > e.step || !covered && !moves && w.step < e.step {
 						t.Fatalf("seed %d: the erasure of step %d at %d reaches %d, which is wrong for %+v\n%v\n%v", seed, e.step, e.at, before, w, c.record(), e.by.record())
