@@ -23,7 +23,8 @@ export RAPID_SEED := $(VIPKV_SEED)
 export CGO_ENABLED := 0
 # With the same flags, the build, the tests and the programs that tests build share their compiled packages.
 # Only make lint runs go vet. With GOGC, the compiler and the linters spend less time collecting garbage.
-export GOFLAGS += -trimpath -vet=off '-toolexec=env GOGC=400'
+# Debugging symbols would take a seventh of the compiler's time, and the release has none either.
+export GOFLAGS += -trimpath -vet=off -gcflags=all=-dwarf=false '-toolexec=env GOGC=400'
 lint: export GOGC := 400
 TEST := go test $(TEST_FLAGS)
 ASSERTED := GOFLAGS="$$GOFLAGS -tags=assertions" $(TEST)
@@ -73,12 +74,15 @@ test-all: ## all stages of CI, the release and the exploration (hours, as root; 
 bench: ## measure, and rewrite the performance page: six hours, as root (CASE=NAME: only this benchmark; CASE=list prints them)
 	@$(MAKE) --no-print-directory -j1 -k $(addprefix bench/,$(or $(CASE),$(if $(BENCH),etcd,$(PUBLISHED) publish)))
 
+# With the tag assertions, the linters use what make test has compiled. Only proto/invariant has a file that the tag excludes.
 lint: ## go vet, staticcheck, and the rules of this repository (cmd/internal/tidy)
-	go vet ./...
+	go vet -tags assertions ./...
+	go vet ./proto/invariant
 	overlay=$$(go run ./chaos/mutants/overlay) && go vet -tags chaos -overlay "$$overlay" \
 		$(call packages,^//go:build.*chaos)
-	go vet -tags integration $(INTEGRATION)
-	$(TOOL) staticcheck -tags integration ./...
+	go vet -tags assertions,integration $(INTEGRATION)
+	$(TOOL) staticcheck -tags assertions,integration ./...
+	$(TOOL) staticcheck ./proto/invariant
 	go test ./cmd/internal/tidy ./cmd/internal/gate ./chaos/mutants -count=1
 
 proto: ## generate Go code from proto/**/*.proto (needs protoc, in Debian's protobuf-compiler)

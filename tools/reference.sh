@@ -5,8 +5,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-go test -vet=off -count=1 ./cmd/vipkv -run '^TestCommandReference$' -commands-page="$work/commands.md"
-go test -vet=off -count=1 ./kv/node -run '^TestMetricReference$' -metrics-page="$work/metrics.md"
+go test -tags assertions -vet=off -count=1 ./cmd/vipkv -run '^TestCommandReference$' -commands-page="$work/commands.md"
+go test -tags assertions -vet=off -count=1 ./kv/node -run '^TestMetricReference$' -metrics-page="$work/metrics.md"
 protoc -I proto --include_source_info --include_imports -o "$work/set" proto/vipkv/v1/*.proto
 go run ./cmd/internal/rpcpage <"$work/set" >"$work/rpcs.md"
 for page in commands.md metrics.md rpcs.md; do

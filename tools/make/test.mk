@@ -22,6 +22,8 @@ HARNESS = $(filter-out $(APART) $(ONLY_LONG) ./cmd/internal/cli%, \
 	$(filter ./chaos/% ./placement/schedule ./txn/fair/% ./kv/operate/% ./cmd/internal/% ./cmd/chat,$(TESTED)))
 # These tests of kv/node and kv/gateway move much data, which is slow with the race detector. make race-heavy runs them.
 LARGE := TestLargestTransaction|TestFanOut|TestUnreadPipesDoNotLock|TestTinyFrames|TestIdlePipesHoldNo|TestUnreadAnswersHoldNo
+# These are slow only with the race detector. make test runs them without it, and make race-heavy with it.
+SLOW_RACED := TestADayOfBackupsAddsFewRecords|TestASearchSendsOnlyWhatItFinds|TestBacklogOnANarrowLinkDelaysNoOther
 INTEGRATION = $(call packages,^//go:build.*integration)
 FUZZ_TIME ?= 10s
 # With SLICE=2/8, slice keeps the second of every eight words of $(1), and sliced selects those tests of the packages $(1).
@@ -54,13 +56,16 @@ random-steps: ## more seeds for the replica's random steps
 properties: ## the short tests of the packages with property tests (SEED=7: other random inputs)
 	$(ASSERTED) -short -skip '$(LARGE)' -timeout $(TEST_TIMEOUT) $(call packages,"pgregory.net/rapid"$$) ./chaos/suite/standby
 
+race-build: ## only compile for make race, which CI does while other stages wait
+	CGO_ENABLED=1 go list -race -tags pebblegozstd -test -export $(RACE) ./kv/node ./raftstore >/dev/null
+
 race: ## the tests of packages with goroutines, with the race detector
-	$(RACED) -short -skip '$(LARGE)' -p 3 -timeout $(TEST_TIMEOUT) $(RACE)
+	$(RACED) -short -skip '$(LARGE)|$(SLOW_RACED)' -p 3 -timeout $(TEST_TIMEOUT) $(RACE)
 	$(RACED) -short -run '$(RACE_SAMPLE)' -timeout $(TEST_TIMEOUT) ./kv/node ./raftstore
 
 race-heavy: ## all tests of nodes, stores, the coordinator, backups and operators' tools, with the race detector
 	$(RACED) -short -skip '$(LARGE)' -p 3 -timeout $(TEST_TIMEOUT) $(HEAVY) ./txn/coordinator ./kv/backup/... ./kv/operate/...
-	$(RACED) -short -run '$(LARGE)' -timeout $(TEST_TIMEOUT) ./kv/node ./kv/gateway
+	$(RACED) -short -run '$(LARGE)|$(SLOW_RACED)' -timeout $(TEST_TIMEOUT) ./kv/node ./kv/gateway ./kv/activity/audit ./kv/standby/follow
 
 nullcipher: ## check that the search for plaintext finds it in a build that does not encrypt
 	$(TEST) -tags nullcipher ./encryption ./kv/node -run 'Null|Canar' -count=1
@@ -101,5 +106,5 @@ test-deploy: ## run the image, Compose, the chart and the manifests in real cont
 lint-chart: ## lint and render the Helm chart (needs helm)
 	go test -tags deploy ./cmd/internal/deploy -run '^TestRender' -count=1
 
-.PHONY: harness guides test-bench random-steps properties test-integration unit long race race-heavy nullcipher no-faults costs scale-small way fuzz-short lint-web \
+.PHONY: harness guides test-bench random-steps properties test-integration unit long race-build race race-heavy nullcipher no-faults costs scale-small way fuzz-short lint-web \
 	proto-check test-deploy lint-chart

@@ -36,6 +36,7 @@ func stages() (all []stage) {
 		{tier: ci, command: "pairs", beside: true},
 		{tier: ci, command: "costs", beside: true},
 		{tier: ci, command: "sim-short", beside: true},
+		{tier: ci, command: "race-build", needs: "gcc", beside: true},
 		{tier: ci, command: "reference-check", needs: "protoc"},
 		{tier: ci, command: "proto-check", needs: "protoc"},
 		{tier: ci, command: "guides", needs: "jq curl"},
