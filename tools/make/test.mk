@@ -19,10 +19,11 @@ APART := ./cmd/internal/tidy ./cmd/internal/gate ./proto/fault $(BUBBLES) $(addp
 ONLY_LONG := ./chaos/suite/backups ./chaos/suite/streams
 # make test leaves these to CI, for their CPU time.
 HARNESS = $(filter-out $(APART) $(ONLY_LONG) ./cmd/internal/cli%, \
-	$(filter ./chaos/% ./placement/schedule ./txn/fair/% ./kv/operate/% ./cmd/internal/% ./cmd/chat,$(TESTED)))
+	$(filter ./chaos/% ./placement/schedule ./txn/fair% ./kv/operate/% ./cmd/internal/% ./cmd/chat \
+		./kv/activity/% ./kv/backup% ./kv/standby/% ./raftstore/engine%,$(TESTED)))
 # These tests of kv/node and kv/gateway move much data, which is slow with the race detector. make race-heavy runs them.
 LARGE := TestLargestTransaction|TestFanOut|TestUnreadPipesDoNotLock|TestTinyFrames|TestIdlePipesHoldNo|TestUnreadAnswersHoldNo
-# These are slow only with the race detector. make test runs them without it, and make race-heavy with it.
+# These are slow only with the race detector. make harness runs them without it, and make race-heavy with it.
 SLOW_RACED := TestADayOfBackupsAddsFewRecords|TestASearchSendsOnlyWhatItFinds|TestBacklogOnANarrowLinkDelaysNoOther
 INTEGRATION = $(call packages,^//go:build.*integration)
 FUZZ_TIME ?= 10s
@@ -33,11 +34,11 @@ sliced = $(if $(SLICE),-run '^($(shell echo $(call slice,$(shell grep -ohE '^fun
 test-integration: ## tests with real MinIO, Vault, Chromium and Prometheus, which must be on PATH (docs/internals/testing.md)
 	$(TEST) -tags integration -run '^TestIntegration' -count=1 -p 1 -timeout=15m $(INTEGRATION)
 
-unit: ## the short tests of the product's packages
-	$(ASSERTED) -short -skip '$(LARGE)' -p 3 -parallel 8 -timeout $(TEST_TIMEOUT) $(HEAVY) \
+unit: ## the short tests of the product's packages, except those of make harness
+	$(ASSERTED) -short -skip '$(LARGE)' -p 3 -parallel 8 -timeout $(TEST_TIMEOUT) ./kv/node ./raftstore \
 		$(filter-out $(APART) $(ONLY_LONG) $(HARNESS),$(TESTED))
 
-harness: ## the short tests of chaos (simulator, lifecycle, samples of releases), of the schedulers' models, and of the operators' tools
+harness: ## the short tests of chaos (simulator, lifecycle, samples of releases), and of the schedulers, the engine, backups, standbys, monitoring and the operators' tools
 	$(ASSERTED) -short -p 3 -parallel 8 -timeout $(TEST_TIMEOUT) $(HARNESS)
 
 long: ## the packages whose tests -short skips or shortens, in full
