@@ -48,7 +48,7 @@ func ReadUnhidden(r *vipkvpb.HistoryRequest, read func(*vipkvpb.HistoryRequest) 
 	}
 }
 
-// dropHidden removes the hidden records from a page, and lets the next page begin after a hidden range, however long that is.
+// dropHidden removes the hidden records from a page, and lets the next page begin after a hidden range that it need not read.
 func dropHidden(r *vipkvpb.HistoryRequest, page *vipkvpb.HistoryResponse) {
 	hidden := page.Member.GetState().GetHidden()
 	if len(hidden) == 0 {
@@ -69,10 +69,16 @@ func dropHidden(r *vipkvpb.HistoryRequest, page *vipkvpb.HistoryResponse) {
 		if next := memberstate.Covering(hidden, page.ResumeSeq-1); next != nil {
 			page.ResumeSeq, page.More = next.First, next.First > max(r.AfterSeq+1, page.Member.FirstSeq, page.Head.FloorSeq)
 		}
-	} else if next := memberstate.Covering(hidden, page.ResumeSeq+1); next != nil {
+	} else if next := memberstate.Covering(hidden, page.ResumeSeq+1); next != nil && !mayChangeThreads(r, page, next) {
 		page.ResumeSeq, page.More = next.Last, next.Last < min(cmp.Or(r.BeforeSeq, math.MaxUint64)-1, page.Head.LastSeq)
 	}
 	if !page.More {
 		page.ResumeSeq = 0
 	}
+}
+
+// mayChangeThreads reports whether a sync must read a hidden range. A hidden reply still counts in its thread, whose root precedes it
+// and may be visible.
+func mayChangeThreads(r *vipkvpb.HistoryRequest, page *vipkvpb.HistoryResponse, hidden *vipkvpb.SeqRange) bool {
+	return r.Replies && r.ChangedAfter != 0 && hidden.First > firstVisible(page)
 }

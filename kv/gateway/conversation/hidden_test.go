@@ -34,3 +34,22 @@ func TestSkippedRecordsComeWithTheStateThatHasHiddenThem(t *testing.T) {
 		t.Errorf("got %v, %v", page, err)
 	}
 }
+
+// A page ends before the hidden record 6, or within the hidden records.
+func TestASyncOfThreadsReadsHiddenReplies(t *testing.T) {
+	for name, c := range map[string]struct {
+		req         *vipkvpb.HistoryRequest
+		first, want uint64
+	}{
+		"a sync with replies":       {&vipkvpb.HistoryRequest{ChangedAfter: 1, Replies: true}, 6, 5},
+		"no visible root before it": {&vipkvpb.HistoryRequest{ChangedAfter: 1, Replies: true}, 1, 8},
+		"a sync without replies":    {&vipkvpb.HistoryRequest{ChangedAfter: 1}, 6, 8},
+		"no sync":                   {&vipkvpb.HistoryRequest{Replies: true}, 6, 8},
+	} {
+		state := &vipkvpb.MemberState{Hidden: []*vipkvpb.SeqRange{{First: c.first, Last: 8}}}
+		page := &vipkvpb.HistoryResponse{Head: &vipkvpb.HeadResponse{LastSeq: 9}, Member: &vipkvpb.Member{FirstSeq: 1, State: state}, More: true, ResumeSeq: 5}
+		if dropHidden(c.req, page); !page.More || page.ResumeSeq != c.want {
+			t.Errorf("%s: the next page begins after %d, want %d", name, page.ResumeSeq, c.want)
+		}
+	}
+}
