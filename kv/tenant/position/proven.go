@@ -42,7 +42,7 @@ func proven(record, other *internalpb.TenantRecord, at uint64, cluster starts.Li
 			}
 			loaded := own.begin <= record.HistoryFrom && record.HistoryFrom < until
 			copied := common > own.begin && replacedAt(other, era.Domain) < at // Of also counts a later succession
-			if !loaded && !copied && !branched && mayBeginEarly(era, own, reached[own.start]) {
+			if !loaded && !copied && !branched && mayBeginEarly(record, era, own, reached[own.start]) {
 				continue // the period before it needs a proof of its own
 			}
 			// An era begins at the copied moment, but the copied writes may not have existed until the load had ended.
@@ -64,13 +64,15 @@ func proven(record, other *internalpb.TenantRecord, at uint64, cluster starts.Li
 //
 // A promotion, and a switch by release 0.7.0, begin a period at the peer's last timestamp. If this site's time was ahead, it had passed
 // that timestamp long before. The record does not tell such a period from one after a restart. Only the gap that a switch stores rules that out.
-func mayBeginEarly(era *vipkvpb.Era, own, theirs period) bool {
+func mayBeginEarly(record *internalpb.TenantRecord, era *vipkvpb.Era, own, theirs period) bool {
 	i := slices.IndexFunc(era.Starts, func(s *vipkvpb.ClusterStart) bool { return s.Id == own.start && s.After+1 == own.begin })
 	switch {
 	case i < 0 || own.start == unrecorded || own.begin <= era.After+1:
 		return false
 	case i > 0 && era.Starts[i-1].Id != starts.Forgotten:
 		return true
+	case i == 1 && (changedSides(record) || era.Domain != record.Keys.GetDomainId()):
+		return true // the forgotten starts may hide such a move, and a copy does not know whether its source has made one
 	}
 	return i <= 1 && theirs.begin < own.begin // the oldest start, which the tenant has joined midway
 }

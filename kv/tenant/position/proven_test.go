@@ -122,6 +122,8 @@ func TestAnErasureFollowsThePeersWritesOnlyAfterAnOpening(t *testing.T) {
 	away := bank(east, 10, starts.Forgotten, 200, west, 210, starts.Forgotten, 400, restarted, 450)
 	importedLate := with(copyOf(bank(east, 10), 2, 0, 420), restarted, 420)
 	importedLate.Eras[1].CopiedAt = 100
+	forgetful := bank(starts.Forgotten, 10, restarted, 450)
+	forgetful.Generation = 2
 	restored := func(domain, at uint64) *internalpb.TenantRecord {
 		record := with(copyOf(bank(west, 10), domain, 0, at), east, at, restarted, 300)
 		record.HistoryFrom, record.CreatedMs = 350, 1
@@ -143,6 +145,8 @@ func TestAnErasureFollowsThePeersWritesOnlyAfterAnOpening(t *testing.T) {
 		"an undone replacement":            {undone, promoted(600), 201},
 		"a switch at the limit of starts":  {early, bank(starts.Forgotten, 10, east, 400), 101},
 		"a restart at that limit":          {earlyRestarted, bank(starts.Forgotten, 10, restarted, 450), 500},
+		"a forgotten switch before it":     {earlyRestarted, forgetful, 101},
+		"a later copy, which cannot tell":  {earlyRestarted, laterCopy(forgetful), 101},
 		"a restart before a restore":       {restored(2, 50), restored(3, 100), 500},
 		"a promotion after the erasure":    {early, promoted(600), 201},
 		"a promotion before it":            {early, promoted(450), 500},

@@ -29,9 +29,16 @@ func (c *resident) move(r *rand.Rand, to *site) {
 		cluster = starts.List{{Id: starts.Forgotten}, {Id: cluster.Last().Id, After: to.now}}
 	}
 	own.Starts, c.home = starts.List(own.Starts).Continue(cluster, c.home.now), to
-	if kind == 2 {
+	if c.stored.Generation += 2; kind == 2 {
 		c.stored.Eras = copyOf(c.stored, own.Domain, r.Uint64(), to.now).Eras
 	}
+}
+
+// forget drops the older starts of an era, as many later ones would.
+func (c *resident) forget(r *rand.Rand) {
+	c.stored = c.record()
+	era := c.stored.Eras[r.IntN(len(c.stored.Eras))]
+	era.Starts = starts.List(era.Starts).Newest(1 + r.IntN(2))
 }
 
 // clone copies the moment of one of the writes of the present era.
@@ -78,6 +85,12 @@ func TestProvenInRandomHistories(t *testing.T) {
 					c.stored.HistoryFrom, c.stored.CreatedMs = c.home.now, 0 // all timestamps here lie in the first millisecond
 					c.stored.Successions = append(c.stored.Successions, &vipkvpb.Succession{PredecessorDomain: old.stored.Keys.DomainId, At: c.home.now})
 				}
+			case 5:
+				if moves && seed%4 < 2 {
+					c.forget(r)
+					break
+				}
+				fallthrough
 			default:
 				c.writes = append(c.writes, write{step, c.home.now})
 			}
