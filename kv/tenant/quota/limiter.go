@@ -85,16 +85,14 @@ type Limiter struct {
 
 	allowances allowances
 
-	mu struct {
-		sync.Mutex
-		fresh []*account // their records were never read
-	}
-	hasFresh chan struct{} // capacity 1
+	life context.Context // of the first reads of records; it ends with Run
+	end  context.CancelFunc
 }
 
 // NewLimiter returns a Limiter without accounts.
 func NewLimiter(cfg LimiterConfig) *Limiter {
-	l := &Limiter{cfg: cfg, metrics: newLimiterMetrics(cfg.Registerer), hasFresh: make(chan struct{}, 1)}
+	l := &Limiter{cfg: cfg, metrics: newLimiterMetrics(cfg.Registerer)}
+	l.life, l.end = context.WithCancel(context.Background())
 	l.full.Store(&map[uint32]uint64{})
 	return l
 }
@@ -106,13 +104,7 @@ func (l *Limiter) account(t proto.TenantID) *account {
 	}
 	a, loaded := l.accounts.LoadOrStore(t, &account{tenant: t, tried: make(chan struct{})})
 	if !loaded {
-		l.mu.Lock()
-		l.mu.fresh = append(l.mu.fresh, a.(*account))
-		l.mu.Unlock()
-		select {
-		case l.hasFresh <- struct{}{}:
-		default:
-		}
+		go l.loadFirst(a.(*account))
 	}
 	return a.(*account)
 }
@@ -165,37 +157,19 @@ func (l *Limiter) Drain(f func(t proto.TenantID, name string, used Counts)) {
 
 // Run reads the quotas of tenants and reports to the Driver, until ctx ends.
 func (l *Limiter) Run(ctx context.Context) error {
+	defer l.end()
 	var loops sync.WaitGroup
-	loops.Go(func() { l.loadFresh(ctx) })
 	loops.Go(func() { l.refresh(ctx) })
 	l.report(ctx)
 	loops.Wait()
 	return nil
 }
 
-// loadFresh reads the record of each new account, until ctx ends. Calls wait for these reads, so all run at once.
-func (l *Limiter) loadFresh(ctx context.Context) {
-	var loads sync.WaitGroup
-	defer loads.Wait()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-l.hasFresh:
-		}
-		l.mu.Lock()
-		fresh := l.mu.fresh
-		l.mu.fresh = nil
-		l.mu.Unlock()
-		for _, a := range fresh {
-			loads.Go(func() {
-				defer close(a.tried)
-				if err := l.load(ctx, a); err != nil && ctx.Err() == nil {
-					l.cfg.Logger.Warn("a tenant has no quota on this node until its record can be read",
-						"tenant", uint32(a.tenant), "error", err)
-				}
-			})
-		}
+// loadFirst reads the record of a new account. Calls wait for that, so it must not depend on a loop, which may be stuck.
+func (l *Limiter) loadFirst(a *account) {
+	defer close(a.tried)
+	if err := l.load(l.life, a); err != nil && l.life.Err() == nil {
+		l.cfg.Logger.Warn("a tenant has no quota on this node until its record can be read", "tenant", uint32(a.tenant), "error", err)
 	}
 }
 

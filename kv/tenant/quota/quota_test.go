@@ -392,3 +392,15 @@ func BenchmarkCall(b *testing.B) {
 		})
 	}
 }
+
+func TestFirstCallNeedsNoLoop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startNodes(t, 0, &vipkvpb.Quota{Weight: 3})
+		l := quota.NewLimiter(quota.LimiterConfig{Records: c, ClusterVersion: version.Fixed(version.Newest), Registerer: prometheus.NewRegistry()})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		if _, err := l.Begin(ctx, 1, "", "/vipkv.v1.KV/Any"); err != nil || l.Weight(1) != 3 {
+			t.Errorf("got %v and the weight %v", err, l.Weight(1))
+		}
+	})
+}
