@@ -94,20 +94,18 @@ func (b Badge) after(c *Change, m Member, cursorStays bool) Badge {
 	return b
 }
 
-// applyToBadge applies a change to its conversation's badge and private state, and reports whether either looks different now.
-// One read gets both.
-func (f *follower) applyToBadge(ctx context.Context, d *Delivered, c *Change, cursorStays bool) (differs bool, err error) {
-	b, known := f.badges[c.Stream]
-	if d.Member.State.outdatedBy(c) || f.o.Badges && (!known || b.needsRead(c)) {
-		now, err := f.c.HistoryPage(ctx, c.Stream, f.user, HistoryOptions{Before: 1, Limit: 1, Badge: f.o.Badges})
-		if _, removed := errors.AsType[*rpcerr.NotMemberError](err); err != nil && !removed { // the watch brings a removal
-			return false, err
-		}
-		if b = now.Badge; err == nil && c.Kind != ChangeAnnotation { // which may yield nothing; the change of the state is still to come
-			differs, d.Member.State = !d.Member.State.same(now.Member.State), now.Member.State
-		}
+// badgeAndState returns the badge and the private state to which a change applies. If it outdates either, one read gets both.
+func (f *follower) badgeAndState(ctx context.Context, d *Delivered, c *Change) (Badge, MemberState, error) {
+	if b, known := f.badges[c.Stream]; !d.Member.State.outdatedBy(c) && (!f.o.Badges || known && !b.needsRead(c)) {
+		return b, d.Member.State, nil
 	}
-	return f.o.Badges && f.setBadge(c.Stream, b.after(c, d.Member, cursorStays)) || differs, nil
+	now, err := f.c.HistoryPage(ctx, c.Stream, f.user, HistoryOptions{Before: 1, Limit: 1, Badge: f.o.Badges})
+	if _, removed := errors.AsType[*rpcerr.NotMemberError](err); removed { // the watch brings the removal
+		return Badge{}, d.Member.State, nil
+	} else if c.Kind == ChangeAnnotation { // which may yield nothing; the change of the state is still to come
+		return now.Badge, d.Member.State, err
+	}
+	return now.Badge, now.Member.State, err
 }
 
 // setBadge stores a conversation's badge, and reports whether the caller may have seen another.

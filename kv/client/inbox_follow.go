@@ -408,14 +408,18 @@ func (f *follower) apply(ctx context.Context, c *Change, cursorStays bool) error
 	case d == nil || c.Kind == ChangeMember && c.Member.FirstSeq != d.Member.FirstSeq:
 		return f.load(ctx, c)
 	}
-	threads, err := f.recount(ctx, c)
+	// The reads may fail, so they precede all changes of the state.
+	badge, private, err := f.badgeAndState(ctx, d, c)
 	if err != nil {
 		return err
 	}
-	otherBadge, err := f.applyToBadge(ctx, d, c, cursorStays) // it may fail, so it precedes all changes of the state
+	threads, err := f.recount(ctx, c, private)
 	if err != nil {
 		return err
 	}
+	otherBadge := !d.Member.State.same(private)
+	d.Member.State = private
+	otherBadge = f.o.Badges && f.setBadge(c.Stream, badge.after(c, d.Member, cursorStays)) || otherBadge
 	if c.Kind == ChangeAnnotation {
 		return f.annotate(d, c)
 	}

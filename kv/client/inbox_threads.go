@@ -35,11 +35,12 @@ func (u Update) ApplyThreads(byRoot map[uint64]Thread) {
 // countedThreadsMax bounds follower.counted.
 const countedThreadsMax = 1000
 
-// recount returns the thread of a reply that a change has redacted, and otherwise nothing. A device cannot just subtract one, because
-// it may never have counted the reply, and it does not know the reply before.
-func (f *follower) recount(ctx context.Context, c *Change) ([]Thread, error) {
+// recount returns the thread of a reply that a device cannot count itself, and otherwise nothing. It never gets a reply that is hidden
+// already. After a redaction it cannot just subtract one, because it may never have counted the reply, and does not know the reply before.
+func (f *follower) recount(ctx context.Context, c *Change, private MemberState) ([]Thread, error) {
 	root := recordRef{c.Stream, c.Record.Root()}
-	if !f.o.Replies || c.Kind != ChangeRedact || root.seq == 0 || c.Version <= f.counted[root] {
+	needed := c.Kind == ChangeRedact || c.Kind == ChangeAppend && private.Hides(c.Record.Seq) && !private.Hides(root.seq)
+	if !f.o.Replies || !needed || root.seq == 0 || c.Version <= f.counted[root] {
 		return nil, nil
 	}
 	page, err := f.c.HistoryPage(ctx, c.Stream, f.user,

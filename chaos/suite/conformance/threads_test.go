@@ -142,6 +142,10 @@ func threadsOnDevices(t tenant) {
 	describe := func(byRoot map[uint64]client.Thread) string {
 		return describeThreads(slices.Collect(maps.Values(byRoot)))
 	}
+	hide := func(seq uint64) {
+		_, err := t.c.SetState(ctx, "room", "ada", client.StateChange{Hide: []client.SeqRange{{First: seq, Last: seq}}})
+		must(t, err)
+	}
 	var state client.SyncState
 	synced, live := map[uint64]client.Thread{}, map[uint64]client.Thread{}
 	steps := []struct {
@@ -151,7 +155,8 @@ func threadsOnDevices(t tenant) {
 		{"1: 1 up to 2", func() { t.reply("room", "bob", 1, "two") }},
 		{"1: 2 up to 3", func() { t.reply("room", "ada", 1, "three") }},
 		{"1: 3 up to 4", func() { outcome(t.c.Recall(ctx, "room", "ada", 4)) }},
-		{"1: 2 up to 3", func() { outcome(t.c.EraseUser(ctx, "bob", client.EraseOptions{})) }},
+		{"1: 2 up to 3", func() { hide(3); t.reply("room", "bob", 1, "hidden in the first state that the device reads"); hide(5) }},
+		{"1: 3 up to 5", func() { outcome(t.c.EraseUser(ctx, "bob", client.EraseOptions{})) }},
 		{"1: 0 up to 0", func() {}},
 	}
 	for u, err := range t.c.FollowInbox(ctx, "ada", &client.FollowState{}, client.FollowOptions{Replies: true}) {

@@ -71,6 +71,8 @@ def test_live_device_and_one_that_syncs_count_the_replies_as_the_history_does() 
                 (c.send(room, "bob", "3", **reply), c.send(room, "bob", "4", **reply), (3, 4)),
                 (c.recall(room, "bob", 4), (2, 3)),
                 (c.set_state(room, ada, hide=[2]), c.recall(room, "bob", 2), (1, 3)),
+                # The first state that the live device reads hides the reply already.
+                (c.set_state(room, ada, hide=[3]), c.send(room, "bob", "5", **reply), c.set_state(room, ada, hide=[5]), (2, 5)),
             ):
                 for call in calls:
                     await call

@@ -49,6 +49,7 @@ export interface FollowOptions extends args.CallOptions {
 const countedThreadsMax = 1000
 
 type StreamChange = Extract<InboxChange, { stream: string }>
+type RecordChange = Extract<StreamChange, { record: unknown }>
 
 /** @internal */
 export async function* followInbox(
@@ -264,8 +265,11 @@ class Follower {
     } else {
       const { state } = d.member
       // The reads may fail, so they precede all changes of the state.
-      const threads = this.o.replies && change.kind === 'redact' ? await this.#recount(change) : undefined
-      const otherBadge = (this.o.badges === true || isOutdated(state, change)) && await this.#applyToBadge(d, change, cursorStays)
+      const read = this.o.badges === true || isOutdated(state, change) ? await this.#badgeAndMember(d, change) : undefined
+      const member = read?.member ?? d.member
+      const threads = this.o.replies && needsRecount(change, member) ? await this.#recount(change) : undefined
+      d.member = member
+      const otherBadge = read !== undefined && this.#setBadge(stream, read.badge.after(change, member, cursorStays))
       if (change.kind === 'annotation') {
         yield* this.#annotate(d, change)
         return
@@ -283,8 +287,8 @@ class Follower {
     }
   }
 
-  /** Reads the thread of a redacted reply. A device cannot just subtract one: it may never have counted the reply, and does not know the one before. */
-  async #recount({ stream, version, record: { seq, root } }: Extract<StreamChange, { record: unknown }>): Promise<Map<number, Thread> | undefined> {
+  /** Reads the thread of a reply. */
+  async #recount({ stream, version, record: { seq, root } }: RecordChange): Promise<Map<number, Thread> | undefined> {
     if (!root || version <= (this.counted.get(`${root} ${stream}`) ?? 0n)) return undefined
     const page = await this.#read(stream, { after: seq - 1, before: seq + 1, changedAfter: 1n, replies: true })
     if (this.counted.size >= countedThreadsMax) this.counted.clear()
@@ -292,16 +296,13 @@ class Follower {
     return page?.threads
   }
 
-  /** Applies a change to its conversation's badge and private state, and reports whether the badge looks different now. */
-  async #applyToBadge(d: Delivered, change: StreamChange, cursorStays: boolean): Promise<boolean> {
-    let badge = this.#badges.get(change.stream)
-    if (!badge || badge.needsRead(change) || isOutdated(d.member.state, change)) {
-      const now = await this.#peek(change.stream, this.o.badges) // the watch brings a removal
-      // An annotation may yield nothing, and the change of the state is still to come.
-      if (now && change.kind !== 'annotation') d.member = withState(d.member, now.member)
-      badge = now?.badge ?? new Badge()
-    }
-    return this.#setBadge(change.stream, badge.after(change, d.member, cursorStays))
+  /** Returns the badge and the member's private state to which a change applies. If it outdates either, one read gets both. */
+  async #badgeAndMember({ member }: Delivered, change: StreamChange): Promise<{ badge: Badge, member: Member }> {
+    const badge = this.#badges.get(change.stream)
+    if (badge && !badge.needsRead(change) && !isOutdated(member.state, change)) return { badge, member }
+    const now = await this.#peek(change.stream, this.o.badges) // the watch brings a removal
+    // An annotation may yield nothing, and the change of the state is still to come.
+    return { badge: now?.badge ?? new Badge(), member: now && change.kind !== 'annotation' ? withState(member, now.member) : member }
   }
 
   /** Stores a conversation's badge, and reports whether the caller may have seen another. */
@@ -374,6 +375,14 @@ function withState(member: Member, { state }: Member): Member {
 function completeUpTo({ records, head }: Update): bigint {
   if ((records.at(-1)?.seq ?? head.lastSeq) === head.lastSeq) return head.lastVersion
   return (records.findLast((record) => record.state === 'appended')?.version ?? 1n) - 1n // the next record may have the same version
+}
+
+/**
+ * Reports whether a device cannot count a change of a thread itself. It never gets a reply that is hidden already. After a redaction it
+ * cannot just subtract one: it may never have counted the reply, and does not know the one before.
+ */
+function needsRecount(change: StreamChange, member: Member): change is RecordChange {
+  return change.kind === 'redact' || change.kind === 'append' && isHidden(member, change.record.seq) && !isHidden(member, change.record.root ?? 0)
 }
 
 /** Reports whether this version of a record has not been yielded yet, and notes it. */

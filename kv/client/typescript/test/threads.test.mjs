@@ -51,6 +51,11 @@ test('a live device and one that syncs count the replies as the history does', s
     [async () => c.edit(room, 'bob', await c.send(room, 'bob', '4', reply), '4!'), [3, 4]],
     [() => c.recall(room, 'bob', 4), [2, 3]],
     [() => c.setState(room, ada, { hide: [2] }).then(() => c.recall(room, 'bob', 2)), [1, 3]],
+    [async () => { // the first state that the live device reads hides the reply already
+      await c.setState(room, ada, { hide: [3] })
+      await c.send(room, 'bob', '5', reply)
+      await c.setState(room, ada, { hide: [5] })
+    }, [2, 5]],
   ]) {
     await step()
     while (String(count(live)) !== String(expected)) v.applyThreads((await updates.next()).value, live)

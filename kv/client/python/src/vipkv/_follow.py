@@ -250,15 +250,18 @@ class Follower:
             async for update in self._load(change.stream, change.version, joined):
                 yield update
         elif annotation := change.annotation:
-            await self._apply_to_badge(d, change, cursor_stays)
+            badge, _ = await self._badge_and_member(d, change)  # this may yield nothing, and the change of the state is still to come
+            self._apply_to_badge(badge, d, change, cursor_stays)
             if not change.truncated and self._is_news(change.stream, d, annotation):
                 if not annotation.seq:
                     d.annotation = None if change.deleted else annotation
                 yield Update(change.stream, d.head, d.member, annotation=d.annotation, annotations=[annotation] if annotation.seq else [])
         else:
             # The reads may fail, so they precede all changes of the state.
-            threads = await self._recount(change) if self._limits.replies and change.kind == "redact" else {}
-            differs = await self._apply_to_badge(d, change, cursor_stays)
+            badge, member = await self._badge_and_member(d, change)
+            threads = await self._recount(change, member) if self._limits.replies else {}
+            differs, d.member = member is not d.member, member
+            differs = self._apply_to_badge(badge, d, change, cursor_stays) or differs
             position = self._state._positions[change.stream]
             if not position.still_hidden(d.member):
                 async for update in self._load(change.stream, change.version, joined):
@@ -269,13 +272,16 @@ class Follower:
             if records is not None or differs or threads:
                 yield Update(change.stream, d.head, d.member, records or [], annotation=d.annotation, threads=threads)
 
-    async def _recount(self, change: Change) -> dict[int, Thread]:
-        """Read the thread of a redacted reply.
+    async def _recount(self, change: Change, member: Member) -> dict[int, Thread]:
+        """Read the thread of a reply that a device cannot count itself.
 
-        A device cannot just subtract one: it may never have counted the reply, and does not know the one before.
+        It never gets a reply that is hidden already. After a redaction it cannot just subtract one: it may never have counted the
+        reply, and does not know the one before.
         """
         r = change.record
         if not r or not r.root or change.version <= self._counted.get((change.stream, r.root), 0):
+            return {}
+        if change.kind != "redact" and not (change.kind == "append" and member.state.hides(r.seq) and not member.state.hides(r.root)):
             return {}
         page = await self._reads.history(change.stream, self._user, after=r.seq - 1, before=r.seq + 1, changed_after=1, replies=True)
         if not page or r.root not in page.threads:
@@ -285,16 +291,19 @@ class Follower:
         self._counted[change.stream, r.root] = page.threads[r.root].version
         return page.threads
 
-    async def _apply_to_badge(self, d: Delivered, change: Change, cursor_stays: bool) -> bool:
-        """Apply a change to its conversation's badge and private state, and report whether either looks different now."""
-        badges, badge, differs = self._limits.badges, self._badges.get(change.stream), False
-        if is_outdated(d.member.state, change) or (badges and (not badge or needs_read(badge, change))):
+    async def _badge_and_member(self, d: Delivered, change: Change) -> tuple[Badge | None, Member]:
+        """Return the badge and the member's private state to which a change applies. If it outdates either, one read gets both."""
+        badges, badge, member = self._limits.badges, self._badges.get(change.stream), d.member
+        if is_outdated(member.state, change) or (badges and (not badge or needs_read(badge, change))):
             now = await self._reads.history(change.stream, self._user, before=1, limit=1, badge=badges)
             badge = now.badge if now else None  # the watch brings a removal
-            # An annotation may yield nothing, and the change of the state is still to come.
-            if now and not change.annotation and now.member.state != d.member.state:
-                d.member, differs = replace(d.member, state=now.member.state), True
-        return (badges and self._set_badge(change.stream, badge_after(badge or Badge(), change, d.member, cursor_stays))) or differs
+            if now and now.member.state != member.state:
+                member = replace(member, state=now.member.state)
+        return badge, member
+
+    def _apply_to_badge(self, badge: Badge | None, d: Delivered, change: Change, cursor_stays: bool) -> bool:
+        """Apply a change to its conversation's badge, and report whether that looks different now."""
+        return self._limits.badges and self._set_badge(change.stream, badge_after(badge or Badge(), change, d.member, cursor_stays))
 
     def _set_badge(self, stream: str, badge: Badge | None) -> bool:
         """Store a conversation's badge, and report whether the caller may have seen another."""
