@@ -41,7 +41,9 @@ func (c *CallLog) ListCalls(ctx context.Context, req *vipkvpb.ListCallsRequest) 
 	}
 	req.Limit = cmp.Or(req.Limit, ownCallsMax)
 	answers, silent, err := ask(ctx, c.Nodes, 0,
-		func() (*vipkvpb.ListCallsResponse, error) { return c.Nodes.Local.LoggedCalls(ctx, req) },
+		func(ctx context.Context) (*vipkvpb.ListCallsResponse, error) {
+			return c.Nodes.Local.LoggedCalls(ctx, req)
+		},
 		func(ctx context.Context, node internalpb.FiguresClient) (*vipkvpb.ListCallsResponse, error) {
 			return node.LoggedCalls(ctx, req)
 		})

@@ -21,7 +21,9 @@ func (m *Monitor) UnwrittenReports(_ context.Context, req *internalpb.UnwrittenR
 // GatherReports is a report.Gather.
 func (s *Server) GatherReports(ctx context.Context, req *internalpb.UnwrittenReportsRequest) (map[string]*internalpb.ReportRow, bool) {
 	answers, silent, err := ask(ctx, s, 0,
-		func() (*internalpb.UnwrittenReportsResponse, error) { return s.Local.UnwrittenReports(ctx, req) },
+		func(ctx context.Context) (*internalpb.UnwrittenReportsResponse, error) {
+			return s.Local.UnwrittenReports(ctx, req)
+		},
 		func(ctx context.Context, c internalpb.FiguresClient) (*internalpb.UnwrittenReportsResponse, error) {
 			return c.UnwrittenReports(ctx, req)
 		})

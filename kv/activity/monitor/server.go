@@ -3,6 +3,7 @@ package monitor
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -54,11 +55,11 @@ func (m *Monitor) Steps(_ context.Context, req *internalpb.StepsRequest) (*inter
 // ask calls local on this node and remote on the others, all at once. If only is not 0, it asks just that node.
 func ask[T any](
 	ctx context.Context, s *Server, only uint64,
-	local func() (T, error), remote func(context.Context, internalpb.FiguresClient) (T, error),
+	local func(context.Context) (T, error), remote func(context.Context, internalpb.FiguresClient) (T, error),
 ) (answers map[uint64]T, silent []*vipkvpb.SilentNode, err error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	calls := map[uint64]func() (T, error){uint64(s.Local.cfg.Node): local}
+	calls := map[uint64]func() (T, error){uint64(s.Local.cfg.Node): func() (T, error) { return local(ctx) }}
 	for id, connect := range s.Others() {
 		calls[uint64(id)] = func() (none T, _ error) {
 			conn, err := connect()
@@ -95,10 +96,10 @@ func ask[T any](
 }
 
 func reasonOf(err error) string {
-	switch status.Code(err) {
-	case codes.Unimplemented:
+	switch code := status.Code(err); {
+	case code == codes.Unimplemented:
 		return "it runs an older build"
-	case codes.DeadlineExceeded:
+	case code == codes.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded):
 		return fmt.Sprintf("it did not answer within %v", answerTimeout)
 	}
 	return status.Convert(err).Message()
@@ -138,7 +139,7 @@ func (s *Server) stepsWithCopies(
 func (s *Server) steps(
 	ctx context.Context, only uint64, req *internalpb.StepsRequest,
 ) (map[uint64]*internalpb.StepsResponse, []*vipkvpb.SilentNode, error) {
-	return ask(ctx, s, only, func() (*internalpb.StepsResponse, error) { return s.Local.Steps(ctx, req) },
+	return ask(ctx, s, only, func(ctx context.Context) (*internalpb.StepsResponse, error) { return s.Local.Steps(ctx, req) },
 		func(ctx context.Context, c internalpb.FiguresClient) (*internalpb.StepsResponse, error) {
 			resp, err := c.Steps(ctx, req)
 			if err != nil {
@@ -262,7 +263,7 @@ func (s *Server) ListSlowCalls(ctx context.Context, req *vipkvpb.ListSlowCallsRe
 	}
 	req.Limit = cmp.Or(req.Limit, 100)
 	answers, silent, err := ask(ctx, s, req.NodeId,
-		func() (*vipkvpb.ListSlowCallsResponse, error) { return s.Local.SlowCalls(ctx, req) },
+		func(ctx context.Context) (*vipkvpb.ListSlowCallsResponse, error) { return s.Local.SlowCalls(ctx, req) },
 		func(ctx context.Context, c internalpb.FiguresClient) (*vipkvpb.ListSlowCallsResponse, error) {
 			return c.SlowCalls(ctx, req)
 		})
