@@ -121,3 +121,29 @@ func TestRefusedRestoreNamesTheTimeThatAdmitsIt(t *testing.T) {
 		must(t, c.WaitHealthy(ctx, 3))
 	})
 }
+
+// After a restart, a cluster's timestamps are a few seconds ahead, and so are its backups.
+func TestRestoreWaitsForAMomentThatIsSlightlyAhead(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		ctx := t.Context()
+		c := sure(bubble.New(ctx, 3, options(t)))(t)
+		defer func() { must(t, c.Close()) }()
+		admin := sure(c.Admin(ctx))(t)
+		begin := func(name string, ahead time.Duration) (took time.Duration, err error) {
+			began := time.Now()
+			at := proto.MakeTimestamp(began.Add(ahead).UnixMilli(), 7)
+			_, err = admin.BeginRestore(ctx, &vipkvpb.BeginRestoreRequest{Name: name, Origin: &vipkvpb.TenantOrigin{Kind: "import", At: uint64(at)}})
+			return time.Since(began), err
+		}
+		time.Sleep(time.Minute) // the new cluster's own timestamps may be ahead at first
+		for name, ahead := range map[string]time.Duration{"past": -time.Second, "restart": 3 * time.Second, "limit": 9500 * time.Millisecond} {
+			if took, err := begin(name, ahead); err != nil || took < ahead || took > max(ahead, 0)+time.Second {
+				t.Errorf("a moment that is %v ahead: %v after %v", ahead, err, took)
+			}
+		}
+		took, err := begin("far", 11*time.Second)
+		if fails(t, err, "--advance-to "); took > time.Second {
+			t.Errorf("the refusal took %v", took)
+		}
+	})
+}

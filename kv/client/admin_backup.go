@@ -97,7 +97,11 @@ func callRestore[Request, Answer any](
 // BeginRestore makes a tenant that takes rows from Load, and serves nobody until FinishRestore. If the name belongs to
 // a tenant with the same origin, it returns that tenant.
 func (a *Admin) BeginRestore(ctx context.Context, req *vipkvpb.BeginRestoreRequest) (*vipkvpb.Tenant, error) {
-	return callRestore(ctx, a, vipkvpb.RestoreClient.BeginRestore, req, call{name: "begin a restore"})
+	op := call{name: "begin a restore"}
+	if req.GetOrigin().GetAt() != 0 {
+		op.extraTime = 10 * time.Second // the node may wait for that moment
+	}
+	return callRestore(ctx, a, vipkvpb.RestoreClient.BeginRestore, req, op)
 }
 
 // Load writes rows into a tenant from BeginRestore, and returns how many of them were new.

@@ -11,21 +11,17 @@ import (
 
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/timewait"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
-	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/coordinator"
 )
 
 // This file reads a standby for a clone, while it goes on following its primary.
 
-const (
-	// behindMax is how long a read waits for this cluster's time to reach the primary's. A switch waits as long.
-	behindMax = 10 * time.Second
-	// adviceLasts is the margin in the time that a refusal proposes. The primary's time runs on while the operator reads it.
-	adviceLasts = 5 * time.Minute
-)
+// adviceLasts is the margin in the time that a refusal proposes. The primary's time runs on while the operator reads it.
+const adviceLasts = 5 * time.Minute
 
 // Standbys says when the rows of a standby are consistent. follow.Reader implements it, and describes the methods.
 type Standbys interface {
@@ -57,15 +53,12 @@ func (s *Service) atStandbys(
 	if !req.Temporary || req.At != 0 || len(tenants) != 1 || !isStandby(tenants[0]) {
 		return req, nil
 	}
-	position, err1 := s.positionOf(ctx, tenants[0], 0)
-	now, err2 := s.cfg.Now(ctx)
-	if err := cmp.Or(err1, err2); err != nil {
-		return nil, err
+	position, err := s.positionOf(ctx, tenants[0], 0)
+	if err == nil {
+		err = s.awaitPosition(ctx, tenants[0].Name, position)
 	}
-	if position > now {
-		if err := s.awaitPosition(ctx, tenants[0].Name, position, now); err != nil {
-			return nil, err
-		}
+	if err != nil {
+		return nil, err
 	}
 	req = gproto.CloneOf(req)
 	req.At = uint64(position)
@@ -73,20 +66,15 @@ func (s *Service) atStandbys(
 }
 
 // awaitPosition waits until this cluster's time has passed a standby's position, and fails if that would take long.
-func (s *Service) awaitPosition(ctx context.Context, name string, position, now proto.Timestamp) (err error) {
-	for err == nil && now < position {
-		behind := time.Duration(position.Physical()-now.Physical()+1) * time.Millisecond
-		if behind > behindMax {
-			return status.Errorf(codes.FailedPrecondition, "the writes of the standby %q lie %v ahead of this cluster's time, so they cannot "+
-				"be read; correct any wrong clocks. If `vipkv status` shows a lead on the primary, run `vipkv cluster correct-clock "+
-				"--advance-to %s` on this cluster within %v, which makes the keys of all its tenants expire that much earlier",
-				name, behind.Round(time.Second), time.UnixMilli(position.Physical()).Add(adviceLasts).UTC().Format(time.RFC3339), adviceLasts)
-		}
-		if err = (wait.Real{}).Sleep(ctx, behind); err == nil {
-			now, err = s.cfg.Now(ctx)
-		}
+func (s *Service) awaitPosition(ctx context.Context, name string, position proto.Timestamp) error {
+	behind, err := timewait.Until(ctx, position, s.cfg.Now)
+	if behind == 0 {
+		return err
 	}
-	return err
+	return status.Errorf(codes.FailedPrecondition, "the writes of the standby %q lie %v ahead of this cluster's time, so they cannot "+
+		"be read; correct any wrong clocks. If `vipkv status` shows a lead on the primary, run `vipkv cluster correct-clock "+
+		"--advance-to %s` on this cluster within %v, which makes the keys of all its tenants expire that much earlier",
+		name, behind.Round(time.Second), time.UnixMilli(position.Physical()).Add(adviceLasts).UTC().Format(time.RFC3339), adviceLasts)
 }
 
 // readerFor returns the reader of a request's tenant. A backup job asks for all sections, and leaves a standby to the peer.

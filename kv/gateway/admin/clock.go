@@ -46,8 +46,8 @@ func (a *Admin) addLead(s *vipkvpb.StatusResponse) {
 }
 
 // aheadError refuses to restore a moment that the cluster's time has not reached: later writes would get lower versions.
-func aheadError(at, now proto.Timestamp) error {
+func aheadError(at proto.Timestamp, left time.Duration) error {
 	return status.Errorf(codes.FailedPrecondition, "the moment lies ahead of this cluster's time: check the clocks, or wait %d s; "+
 		"if the source's time was ahead, run vipkv cluster correct-clock --advance-to %s",
-		(at.Physical()-now.Physical())/1000+1, time.UnixMilli(at.Physical()+1000).UTC().Format(time.RFC3339))
+		left/time.Second+1, time.UnixMilli(at.Physical()+1000).UTC().Format(time.RFC3339))
 }
