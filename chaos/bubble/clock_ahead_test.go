@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/bubble"
+	"github.com/vipkv/vipkv/kv/backup/restore/load"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/proto"
@@ -144,6 +145,25 @@ func TestRestoreWaitsForAMomentThatIsSlightlyAhead(t *testing.T) {
 		took, err := begin("far", 11*time.Second)
 		if fails(t, err, "--advance-to "); took > time.Second {
 			t.Errorf("the refusal took %v", took)
+		}
+	})
+}
+
+// The streams of an export are newer than its moment, and a migration has no moment.
+func TestLoadWaitsForRowsThatAreSlightlyAhead(t *testing.T) {
+	withLoadWorld(t, 1, func(t *testing.T, w *loadWorld) {
+		fill := func(name string, ahead time.Duration) error {
+			req := &vipkvpb.BeginRestoreRequest{Name: name, Origin: &vipkvpb.TenantOrigin{Kind: "import", Input: "test"}}
+			l := sure(load.Begin(t.Context(), w.admin, req, load.Settings{}))(t)
+			defer l.Close()
+			version := proto.MakeTimestamp(time.Now().Add(ahead).UnixMilli(), 7)
+			must(t, l.Key(&vipkvpb.Item{Key: []byte("k"), Value: []byte("v"), Version: uint64(version)}))
+			_, err := l.Finish(t.Context())
+			return err
+		}
+		must(t, fill("near", 9*time.Second))
+		if err := fill("far", time.Minute); !load.IsAhead(err) {
+			t.Errorf("a row that is a minute ahead: %v", err)
 		}
 	})
 }

@@ -46,22 +46,26 @@ func (s *Service) positionOf(ctx context.Context, t *internalpb.TenantRecord, at
 	return position, err
 }
 
-// atStandbys returns a request whose timestamp is the position of its tenant, if it is a temporary hold of a standby without one.
+// atStandbys prepares a temporary hold of a standby. It gives a request without a timestamp the tenant's position, and waits
+// until this cluster's time has reached the timestamp.
 func (s *Service) atStandbys(
 	ctx context.Context, req *vipkvpb.BeginBackupRequest, tenants []*internalpb.TenantRecord,
 ) (*vipkvpb.BeginBackupRequest, error) {
-	if !req.Temporary || req.At != 0 || len(tenants) != 1 || !isStandby(tenants[0]) {
+	if !req.Temporary || len(tenants) != 1 || !isStandby(tenants[0]) {
 		return req, nil
 	}
-	position, err := s.positionOf(ctx, tenants[0], 0)
-	if err == nil {
-		err = s.awaitPosition(ctx, tenants[0].Name, position)
+	position, err := s.positionOf(ctx, tenants[0], req.At)
+	if err != nil && req.At != 0 { // the hold or the first read refuses such a time
+		return req, nil
 	}
 	if err != nil {
 		return nil, err
 	}
 	req = gproto.CloneOf(req)
-	req.At = uint64(position)
+	req.At = cmp.Or(req.At, uint64(position))
+	if err := s.awaitPosition(ctx, tenants[0].Name, proto.Timestamp(req.At)); err != nil {
+		return nil, err
+	}
 	return req, nil
 }
 

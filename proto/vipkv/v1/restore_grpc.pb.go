@@ -38,7 +38,8 @@ const (
 // Restore fills new tenants with existing data. It needs the admin credential. Each call can be repeated.
 type RestoreClient interface {
 	// BeginRestore makes a tenant in the phase RESTORING, with new keys and without a credential. If the name belongs to
-	// a tenant with the same origin, it returns that tenant, which may be active already.
+	// a tenant with the same origin, it returns that tenant, which may be active already. If the origin's time lies up to
+	// ten seconds ahead of the cluster's, it waits for that time. It refuses a later one.
 	BeginRestore(ctx context.Context, in *BeginRestoreRequest, opts ...grpc.CallOption) (*Tenant, error)
 	// Load writes rows into a tenant in the phase RESTORING. It skips the rows that exist, and values that have expired.
 	// It is not atomic.
@@ -184,7 +185,8 @@ func (c *restoreClient) LoadClusterRecords(ctx context.Context, in *LoadClusterR
 // Restore fills new tenants with existing data. It needs the admin credential. Each call can be repeated.
 type RestoreServer interface {
 	// BeginRestore makes a tenant in the phase RESTORING, with new keys and without a credential. If the name belongs to
-	// a tenant with the same origin, it returns that tenant, which may be active already.
+	// a tenant with the same origin, it returns that tenant, which may be active already. If the origin's time lies up to
+	// ten seconds ahead of the cluster's, it waits for that time. It refuses a later one.
 	BeginRestore(context.Context, *BeginRestoreRequest) (*Tenant, error)
 	// Load writes rows into a tenant in the phase RESTORING. It skips the rows that exist, and values that have expired.
 	// It is not atomic.

@@ -186,6 +186,21 @@ func TestCloneOfAStandbyHasItsPositionUnderALead(t *testing.T) {
 }
 
 // Restores and reports compare a tenant's creation with timestamps.
+func TestCloneOfAStandbyWaitsForAChosenTimeUnderALead(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		p, ctx := newPaired(t, 1), t.Context()
+		advance(t, p.east.admin, 9*time.Second)
+		p.put("k", "chosen")
+		at := sure(p.bank.Get(ctx, []byte("k")))(t).Version
+		p.put("k", "later")
+		time.Sleep(2 * time.Second)
+		from := sure(restore.FromCluster(ctx, p.west.admin, "bank", uint64(at)))(t)
+		defer from.Close()
+		sure(from.Into(ctx, p.west.admin, restore.Target{Name: "copy"}))(t)
+		p.west.read(sure(p.west.admin.CreateCredential(ctx, client.Owner{Tenant: "copy"}, ""))(t).Credential, "chosen")
+	})
+}
+
 func TestTenantIsCreatedAtTheClusterTime(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c, ctx := sure(bubble.New(t.Context(), 1, options(t)))(t), t.Context()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/timewait"
 	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -26,7 +27,8 @@ const (
 	prepareEvery = time.Second
 	// A span asks every scatterPoll whether its range has moved, for at most scatterWaitMax.
 	scatterPoll, scatterWaitMax = 200 * time.Millisecond, 20 * time.Second
-	aheadPoll, aheadWaitMax     = 50 * time.Millisecond, 2 * time.Second
+	// aheadPauseMin is the first pause before a request with versions that lie ahead is repeated.
+	aheadPauseMin = 50 * time.Millisecond
 )
 
 // fill stores one span.
@@ -150,12 +152,13 @@ func (l *Loader) sendTo(ctx context.Context, address string, r request, asTable 
 	})
 }
 
-// sendOnTime repeats a request for a moment while its versions lie ahead. They may be the tenant's creation time, which is only one
-// node's estimate of the cluster's time.
+// sendOnTime repeats a request during the first seconds of a load while its versions lie ahead. They may be another cluster's, or
+// the tenant's creation time, which is only one node's estimate of the cluster's time.
 func (l *Loader) sendOnTime(ctx context.Context, req *vipkvpb.LoadRequest) (written int, err error) {
 	for {
 		written, err = l.admin.Load(ctx, req)
-		if !IsAhead(err) || time.Since(l.began) > aheadWaitMax || (wait.Real{}).Sleep(ctx, aheadPoll) != nil {
+		age := time.Since(l.began)
+		if !IsAhead(err) || age > timewait.Max || (wait.Real{}).Sleep(ctx, max(aheadPauseMin, age/10)) != nil {
 			return written, err
 		}
 	}
